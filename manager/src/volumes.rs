@@ -2,18 +2,22 @@
 //!
 //! ```text
 //! affinity   the volumes that hold a task on a node
+//! copies     the project's files that a service mounts
 //! disks      the node that has a copy now
 //! reports    what a task's status says about its data
 //! records    the leader's loop, which keeps the objects up to date
 //! survey     the questions to nodes, and their answers; `surveyor` sends them
+//! inventory  the copies that nodes have and the store lacks
 //! edit       the changes that operators make; `service` serves them, and `listing` describes the result
 //! ```
 //!
 //! The decisions of a deploy are in `stacks::volumes`, and the choice of a node in the scheduler.
 
 pub mod affinity;
+pub(crate) mod copies;
 pub(crate) mod disks;
 pub mod edit;
+pub(crate) mod inventory;
 pub(crate) mod listing;
 mod records;
 pub(crate) mod removal;

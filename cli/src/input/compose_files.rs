@@ -84,6 +84,11 @@ pub fn load_with_service(
     Ok(compose::load(&options, &LocalFiles, &mut |warning| warn(warning))?)
 }
 
+/// Loads the project in or above the current directory, without its warnings.
+pub fn load_quietly() -> Result<Project> {
+    Ok(compose::load(&options_of_process()?, &LocalFiles, &mut |_| {})?)
+}
+
 /// Returns the name of the project in `files`, or else of the one in or above `directory`.
 pub fn find_project_name(files: &[PathBuf], directory: Option<&Path>) -> Result<String> {
     let options = compose::Options {

@@ -39,7 +39,7 @@ use self::networks::Links;
 use self::project_files::{ProjectFiles, Shipment, is_relative};
 pub use builds::{Build, BuildSecret, BuildSource, NamedContext, is_built};
 pub use folders::Folders;
-pub use names::service as service_name;
+pub use names::{service as service_name, undeclared_volumes};
 pub use packing::LargeFolder;
 pub use places::locate;
 pub use tree::FileTree;

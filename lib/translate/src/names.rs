@@ -3,7 +3,7 @@
 //! Invariant: these names never change between releases, or a deploy would lose track of its services and volumes.
 
 use compose::{Node, Project};
-use proto::model::NameRule;
+use proto::model::{NameRule, Volume, VolumeKind};
 use proto::stack::ResourceNames;
 
 use super::{Context, is_set};
@@ -28,6 +28,28 @@ pub(super) fn object(section: &str, node: &Node) -> String {
 pub(super) fn inactive_resources(project: &Project) -> ResourceNames {
     let names = |section| project.inactive_resources(section).map(|node| object(section, node)).collect();
     ResourceNames { networks: names("networks"), secrets: names("secrets"), configs: names("configs") }
+}
+
+/// Returns the names of the `volumes` that the project declares as external, and of the named ones that it lacks.
+pub fn undeclared_volumes(project: &Project, volumes: &[Volume]) -> Vec<String> {
+    let active = project.root().entries("volumes").map(|(_, node)| node);
+    let declared = Vec::from_iter(active.chain(project.inactive_resources("volumes")));
+
+    let is_undeclared = |volume: &&Volume| {
+        let matching =
+            declared.iter().filter(|node| may_become(&object("volumes", node), volume.id.as_str()));
+        let is_external = matching.map(|node| is_set(node, "external")).max();
+        is_external.unwrap_or(volume.kind == VolumeKind::Named)
+    };
+    volumes.iter().filter(is_undeclared).map(|volume| volume.id.to_string()).collect()
+}
+
+/// A declared name may have placeholders, such as `data-{{.Task.Slot}}`.
+fn may_become(declared: &str, name: &str) -> bool {
+    match (declared.split_once("{{"), declared.rsplit_once("}}")) {
+        (Some((before, _)), Some((_, after))) => name.starts_with(before) && name.ends_with(after),
+        _ => declared == name,
+    }
 }
 
 /// The name of the config that carries a path of the project, and of its volume if it has one.

@@ -68,12 +68,19 @@ impl Check<'_> {
                 }
                 self.refuse(&format!("deleting the volume {}", volume.id))
             }
+            Object::Volume(volume) => {
+                match before.and_then(Object::as_volume).and_then(|old| old.owner.as_ref()) {
+                    Some(owner)
+                        if !volume.is_owned_by(owner.as_str())
+                            && !self.grant.covers(Some(owner.as_str())) =>
+                    {
+                        self.refuse(&format!("taking over the volume {}", volume.id))
+                    }
+                    _ => Ok(()),
+                }
+            }
             // These follow from a call whose target was checked.
-            Object::Task(_)
-            | Object::Stack(_)
-            | Object::Keyring(_)
-            | Object::Volume(_)
-            | Object::Token(_) => Ok(()),
+            Object::Task(_) | Object::Stack(_) | Object::Keyring(_) | Object::Token(_) => Ok(()),
             Object::SwarmImage(_) => self.image_names(before, after),
             Object::Cluster(_) | Object::Dashboard(_) | Object::Issuer(_) | Object::HostCertificate(_) => {
                 self.refuse("a change to the swarm's settings")

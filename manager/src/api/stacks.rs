@@ -106,22 +106,21 @@ pub(super) async fn remove(
     api: &Control,
     request: RemoveStackRequest,
 ) -> Result<RemoveStackResponse, Status> {
-    let RemoveStackRequest { name, remove_volumes } = request;
+    let RemoveStackRequest { ref name, remove_volumes, ref kept_volumes } = request;
+    validate::limits::count("kept_volumes", kept_volumes.len())?;
     if remove_volumes {
-        removal::check(&current_view(api).await?, api.store.clock().now(), &name)?;
+        removal::check(&current_view(api).await?, api.store.clock().now(), &request)?;
     }
 
-    let removed = write::once(&api.store, rand::random(), |tx, _| match stacks::remove(tx, &name) {
+    let removed = write::once(&api.store, rand::random(), |tx, _| match stacks::remove(tx, name) {
         // The volumes outlive their stack.
-        Err(Error::NotFound { .. }) if remove_volumes && tx.volumes_by_owner(&name).next().is_some() => {
-            Ok(())
-        }
+        Err(Error::NotFound { .. }) if remove_volumes && tx.volumes_by_owner(name).next().is_some() => Ok(()),
         removed => removed,
     });
     removed.await.map_err(status)?;
 
     if remove_volumes {
-        removal::run(&api.store, &api.surveyor, &name).await?;
+        removal::run(&api.store, &api.surveyor, &request).await?;
     }
     Ok(RemoveStackResponse {})
 }

@@ -190,6 +190,7 @@ fn with_previous_spec(tx: &Transaction, current: &Service) -> Result<Service, Er
     let no_previous =
         || Error::Precondition(format!("service {:?} has no previous spec to go back to", current.name()));
     let previous = current.previous_spec.clone().ok_or_else(no_previous)?;
+    volumes::check_rollback(tx, &current.spec, &previous)?;
     Ok(Service {
         // A job has no rolling updates, so nothing would end this one.
         update_status: current.job_status.is_none().then(|| rollback_started(tx.now())),

@@ -18,6 +18,7 @@ use super::volumes::{self, Premises};
 use super::{compare, history, resources};
 use crate::capabilities;
 use crate::error::{Error, enumerate};
+use crate::volumes::listing;
 
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Options {
@@ -124,6 +125,10 @@ pub fn remove(tx: &mut Transaction, name: &str) -> Result<(), Error> {
     };
     capabilities::check(tx, Capability::Stacks)?;
     members.services.iter().for_each(|service| tx.remove(&service.id));
+    // A service that the last rollout had not reached may have declared the volume again.
+    if let Some(revision) = tx.revision(&stack.revision_id(stack.revision())).cloned() {
+        volumes::disown_external(tx, name, &revision.spec);
+    }
     stack.rollout =
         Rollout { obsolete: obsolete::ids(&members), ..next_rollout(tx, &stack, RolloutState::Removing) };
     history::save(tx, stack);
@@ -188,6 +193,8 @@ fn begin(tx: &mut Transaction, name: &str, mut target: Target<'_>) -> Result<Out
         stack.rollout = Rollout { steps: trial.steps, ..rollout };
         history::set_state(&mut stack, RolloutState::Deploying);
         history::save(tx, stack.clone());
+    } else if !target.premises.is_dry_run {
+        warnings.extend(listing::failover_warnings(tx, tx.volumes_by_owner(name)));
     }
     Ok(Outcome { changes, warnings, stack, is_first, volumes: planned, decisions: about_data.decisions })
 }

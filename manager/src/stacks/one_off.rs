@@ -19,6 +19,7 @@ use raft_store::Transaction;
 use super::{lifecycle, members};
 use crate::error::Error;
 use crate::published_ports::Attempt;
+use crate::volumes::copies;
 use crate::{capabilities, edit, validate};
 pub use undeployed::create_undeployed_one_off;
 
@@ -33,6 +34,8 @@ pub fn create_one_off(
 ) -> Result<Vec<String>, Error> {
     capabilities::check(tx, Capability::OneOffTasks)?;
     let origin = Arc::clone(members::service(tx, &request.name, &request.service)?);
+    copies::check_unreleased(tx, &origin.spec)
+        .map_err(|reason| Error::Precondition(format!("service {} {reason}", origin.name())))?;
     create_job(tx, id, request, &origin.spec)?;
 
     let mut warnings = Vec::new();

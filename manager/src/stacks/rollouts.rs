@@ -13,7 +13,7 @@ use proto::model::{
 };
 use raft_store::{Change, Object, Tables, Transaction};
 
-use super::volumes::Premises;
+use super::volumes::{self, Premises};
 use super::{begin, history, obsolete, service};
 use crate::loops::orchestrator::{Convergence, convergence};
 use crate::reconcile::{Plan, Reconciler, WorkItems, versions};
@@ -121,9 +121,11 @@ impl Reconciler for Rollouts {
             Work::Finish(state) => {
                 let warnings = obsolete::remove_resources(tx, &stack.rollout.obsolete);
                 if *state == RolloutState::Removing {
+                    volumes::forget_unused(tx, &stack);
                     return history::forget(tx, &stack);
                 }
                 stack.rollout.warnings.extend(warnings);
+                stack.rollout.warnings.extend(volumes::after_rollout(tx, &stack));
                 history::set_state(&mut stack, *state);
             }
             Work::Forget => return history::forget(tx, &stack),

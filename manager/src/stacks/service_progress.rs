@@ -8,6 +8,7 @@ use raft_store::Tables;
 
 use super::members;
 use crate::loops::orchestrator::{Convergence, convergence, may_still_run};
+use crate::volumes::listing;
 
 pub fn service_progress(
     view: &Tables,
@@ -56,7 +57,11 @@ fn judge_start(
     progress: &mut StackProgressResponse,
 ) {
     match convergence(view, service, since, now) {
-        Convergence::Converged => {}
+        Convergence::Converged => {
+            progress
+                .warnings
+                .extend(listing::failover_warnings(view, view.volumes_by_service(service.name())));
+        }
         Convergence::Failed { reason, task } => {
             let task_id = task.map(|task| task.id.to_string()).unwrap_or_default();
             progress.failures.push(Failure { task_id, ..failure(service.name(), &reason) });

@@ -3,8 +3,10 @@
 //! ```text
 //! folders      keeps the deployed files where the project's mean the same; it runs before the transaction
 //! questions    what the nodes are asked, also before the transaction
+//! owners       which volumes belong to the stack
 //! host_paths   which paths hold tasks on a node
 //! switches     what becomes of a folder's data when its mounts change
+//! rollback     which of these changes a rollback keeps
 //! groups       which services run together
 //! placing      on which node
 //! writers      who must stop before another one starts
@@ -17,9 +19,11 @@ mod context;
 pub mod folders;
 mod groups;
 mod host_paths;
+mod owners;
 mod placing;
 mod questions;
 mod report;
+mod rollback;
 mod switches;
 mod writers;
 
@@ -29,13 +33,14 @@ use raft_store::Transaction;
 pub(super) use context::Context;
 pub use context::Premises;
 pub(super) use groups::mounts_on_disk;
+pub(super) use owners::{disown_external, forget_unused};
 pub use questions::questions;
-pub(super) use report::report;
-pub use switches::keep_in_rollback;
+pub(super) use report::{after_rollout, report};
+pub use rollback::keep_in_rollback;
 pub(super) use writers::predecessors;
 
 use crate::error::Error;
-use crate::volumes::{self, edit};
+use crate::volumes::edit;
 
 /// Writes the stack's volumes, and completes `spec` with the groups of its services.
 pub(super) fn place(
@@ -44,15 +49,15 @@ pub(super) fn place(
     spec: &mut StackSpec,
 ) -> Result<(), Error> {
     if edit::is_supported(tx) {
-        for service in &spec.services {
-            for volume in volumes::declared(tx, &service.spec) {
-                edit::save(tx, volume);
-            }
-        }
+        folders::recall_single_files(tx, context, spec);
+        owners::record(tx, context, spec)?;
         folders::record(tx, context, spec);
         host_paths::record(tx, context, spec)?;
     }
     folders::check_conflicts(tx, context)?;
+    if context.is_rollback {
+        rollback::check(tx, spec)?;
+    }
     switches::check(tx, context, spec)?;
     host_paths::allow_creation(tx, context, spec);
 

@@ -2,6 +2,8 @@
 //!
 //! Invariant: while a manager lacks the capability, each stored volume is a named one with a current copy.
 
+use std::path::Path;
+
 use proto::capabilities::Capability;
 use proto::model::{Node, NodeId, Volume, VolumeKind, VolumeName};
 use raft_store::{Tables, Transaction};
@@ -36,6 +38,10 @@ pub fn save(tx: &mut Transaction, volume: Volume) {
 pub fn release(tx: &mut Transaction, name: &VolumeName) -> Result<(), Error> {
     let stored = tx.volume(name).ok_or_else(|| Error::not_found("placement of volume", name))?;
     let mut volume = Volume::clone(stored);
+    for folder in folders_of_project(tx, &volume) {
+        tx.remove(folder);
+    }
+
     if volume.current.is_none() || volume.owner.is_none() || !is_supported(tx) {
         tx.remove(name);
         return Ok(());
@@ -43,6 +49,15 @@ pub fn release(tx: &mut Transaction, name: &VolumeName) -> Result<(), Error> {
     volume.release();
     tx.update(volume);
     Ok(())
+}
+
+/// If the volume is a project that is used in place, returns its mounted folders. The next deploy records them again.
+pub(super) fn folders_of_project(view: &Tables, volume: &Volume) -> Vec<VolumeName> {
+    let directory = volume.kind.host_path().filter(|_| volume.kind.is_whole_project());
+    let Some((owner, directory)) = volume.owner.as_ref().zip(directory) else { return Vec::new() };
+
+    let is_within = |kind: &VolumeKind| matches!(kind, VolumeKind::HostPath { path, project_path: None } if Path::new(path).starts_with(directory));
+    view.host_paths_of(owner.as_str()).filter(|it| is_within(&it.kind)).map(|it| it.id.clone()).collect()
 }
 
 /// Notes that a node no longer has its copy. Returns false if it had none.

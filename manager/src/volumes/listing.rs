@@ -1,11 +1,13 @@
 //! Describes volumes for people: who uses them, and what is wrong with them.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use proto::model::{MountType, NodeState, Service, Slot, Volume, VolumeKind, VolumeName};
 use raft_store::Tables;
 
-use super::{affinity, disks};
+use super::affinity::{self, Affinity};
+use super::disks;
 use crate::error::enumerate;
 
 /// The names of the services that mount each volume.
@@ -56,6 +58,28 @@ pub fn left_behind(view: &Tables, volume: &Volume) -> Option<(String, String)> {
         remedy.push_str(&format!(", and `swarmctl volume rm --discard --node {latest} {name}` deletes them"));
     }
     Some((format!("earlier data have stayed on {}", enumerate(&nodes)), remedy))
+}
+
+/// Like [`left_behind`], if a replica has failed over and left the data of this unnamed volume.
+pub fn failover(view: &Tables, volume: &Volume) -> Option<(String, String)> {
+    let VolumeKind::Unnamed(mount) = &volume.kind else { return None };
+    let service = view.service_by_name(&mount.service)?;
+    if affinity::slot_affinity(volume, &service.spec.task) == Affinity::Preferred {
+        return None;
+    }
+
+    let (fact, remedy) = left_behind(view, volume)?;
+    let replica = format!("{}.{}", mount.service, mount.slot.0);
+    Some((format!("{replica} has another volume at {} now, and its {fact}", mount.path), remedy))
+}
+
+/// Returns a warning for each [`failover`] among these volumes.
+pub fn failover_warnings<'a>(view: &Tables, volumes: impl Iterator<Item = &'a Arc<Volume>>) -> Vec<String> {
+    volumes.filter_map(|volume| failover(view, volume)).map(as_plain_text).collect()
+}
+
+pub fn as_plain_text((fact, remedy): (String, String)) -> String {
+    format!("{fact}: {remedy}").replace('`', "\"")
 }
 
 /// Names the volume as its user knows it.

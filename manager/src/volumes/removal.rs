@@ -6,13 +6,14 @@ use std::time::{Duration, SystemTime};
 
 use proto::capabilities::Capability;
 use proto::model::{Volume, VolumeKind};
+use proto::stack::RemoveStackRequest;
 use proto::volume::Question;
 use raft_store::{Store, Tables, Transaction, View, review};
 use tokio::time::timeout;
 use tonic::Status;
 
 use super::survey::{Questions, Survey};
-use super::{Surveyor, edit};
+use super::{Surveyor, edit, inventory};
 use crate::capabilities;
 use crate::error::{Error, enumerate, status};
 use crate::store_wait::until_found;
@@ -21,11 +22,12 @@ use crate::store_wait::until_found;
 const STOP_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// Refuses before anything is removed.
-pub fn check(view: &View, now: SystemTime, stack: &str) -> Result<(), Error> {
+pub fn check(view: &View, now: SystemTime, request: &RemoveStackRequest) -> Result<(), Error> {
     capabilities::check(view, Capability::VolumeObjects)?;
+    let stack = &request.name;
     let trial = || {
         let mut tx = Transaction::trial_on(view.clone(), now);
-        removable(view, stack).iter().for_each(|volume| tx.remove(&volume.id));
+        removable(view, request).iter().for_each(|volume| tx.remove(&volume.id));
         Some(tx)
     };
     if !review::permits(&trial) {
@@ -36,7 +38,8 @@ pub fn check(view: &View, now: SystemTime, stack: &str) -> Result<(), Error> {
 }
 
 /// Waits until the stack has gone. The removal can be repeated after an error.
-pub async fn run(store: &Store, surveyor: &Surveyor, stack: &str) -> Result<(), Status> {
+pub async fn run(store: &Store, surveyor: &Surveyor, request: &RemoveStackRequest) -> Result<(), Status> {
+    let stack = &request.name;
     let gone = until_found(store, |view| view.stack(stack).is_none().then(|| view.clone()));
     let Ok(view) = timeout(STOP_TIMEOUT, gone).await else {
         let reason = format!(
@@ -45,9 +48,12 @@ pub async fn run(store: &Store, surveyor: &Surveyor, stack: &str) -> Result<(), 
         return Err(Error::Precondition(reason).into());
     };
 
-    let questions = questions(&view, &removable(&view, stack));
+    take_inventory(store, surveyor, &view, stack).await?;
+
+    let view = store.view();
+    let questions = questions(&view, &removable(&view, request));
     let survey = surveyor.ask(&view, &questions).await;
-    let recorded = store.update(|tx| Ok::<_, Error>(record(tx, stack, &questions, &survey)));
+    let recorded = store.update(|tx| Ok::<_, Error>(record(tx, request, &questions, &survey)));
     let left = recorded.await.map_err(status)?;
     if !left.is_empty() {
         let reason = format!(
@@ -60,10 +66,24 @@ pub async fn run(store: &Store, surveyor: &Surveyor, stack: &str) -> Result<(), 
     Ok(())
 }
 
+/// A copy that the store lacks would otherwise come back with the next deploy.
+async fn take_inventory(
+    store: &Store,
+    surveyor: &Surveyor,
+    view: &Tables,
+    stack: &str,
+) -> Result<(), Status> {
+    let questions = Questions { project: stack.into(), takes_inventory: true, ..Questions::default() };
+    let survey = surveyor.ask(view, &questions).await;
+    store.update(|tx| Ok::<_, Error>(inventory::record(tx, stack, &survey))).await.map_err(status)?;
+    Ok(())
+}
+
 /// The copy of a project's folder may hold the only version of what tasks have written there.
-fn removable<'a>(view: &'a Tables, stack: &str) -> Vec<&'a Volume> {
-    let owned = view.volumes_by_owner(stack).map(|volume| &**volume);
-    owned.filter(|volume| matches!(volume.kind, VolumeKind::Named | VolumeKind::Unnamed(_))).collect()
+fn removable<'a>(view: &'a Tables, request: &RemoveStackRequest) -> Vec<&'a Volume> {
+    let owned = view.volumes_by_owner(&request.name).map(|volume| &**volume);
+    let unwanted = owned.filter(|volume| request.kept_volumes.iter().all(|kept| kept != volume.id.as_str()));
+    unwanted.filter(|volume| matches!(volume.kind, VolumeKind::Named | VolumeKind::Unnamed(_))).collect()
 }
 
 fn questions(view: &Tables, volumes: &[&Volume]) -> Questions {
@@ -80,9 +100,14 @@ fn questions(view: &Tables, volumes: &[&Volume]) -> Questions {
 }
 
 /// Forgets the copies that are gone. Returns a reason for each volume that is left, unless a node keeps it as a project's file.
-fn record(tx: &mut Transaction, stack: &str, questions: &Questions, survey: &Survey) -> Vec<String> {
+fn record(
+    tx: &mut Transaction,
+    request: &RemoveStackRequest,
+    questions: &Questions,
+    survey: &Survey,
+) -> Vec<String> {
     let mut reasons = Vec::new();
-    for volume in Vec::from_iter(removable(tx, stack).into_iter().cloned()) {
+    for volume in Vec::from_iter(removable(tx, request).into_iter().cloned()) {
         let name = &volume.id;
         let was_asked = |node| {
             let mut asked = std::iter::once(&questions.to_all).chain(questions.by_node.get(node));

@@ -10,8 +10,8 @@ use tonic::{Request, Response, Status};
 
 use super::survey::Questions;
 use super::{Surveyor, affinity, disks, edit, listing};
-use crate::capabilities;
 use crate::error::{Error, status};
+use crate::{capabilities, placement};
 
 pub struct Volumes {
     pub store: Store,
@@ -34,7 +34,7 @@ impl volumes_server::Volumes for Volumes {
         let users = listing::users(&view);
         let describe = |volume: &Volume| {
             let holding = survey.copy(&view, volume);
-            let is_expected = volume.current.as_ref().is_some_and(|copy| copy.has_data);
+            let is_expected = volume.has_data();
             let lost = holding
                 .filter(|it| is_expected && !it.exists)
                 .map(|_| "it has disappeared from its node".into());
@@ -128,24 +128,45 @@ fn of_slot(SlotData { stack, service, slot, path, is_host_path }: SlotData) -> V
     Volume { owner: Some(stack).filter(|stack| !stack.is_empty()).map(Into::into), ..volume }
 }
 
-/// A task that runs elsewhere would keep writing to a copy that its successor does not get.
 fn place(tx: &mut Transaction, wanted: &Volume, node: &Node) -> Result<(), Error> {
     let mut volume = tx.volume(&wanted.id).map_or(wanted, |stored| &**stored).clone();
     if let Some(before) = volume.node().filter(|before| **before != node.id) {
-        let mut running =
-            tx.tasks_by_node(before).filter(|it| it.is_placed() && it.desired <= TaskState::Running);
-        let user = running
-            .find(|task| affinity::of(tx, task).iter().any(|it| it.is_mounted && it.name == volume.id));
-        if let Some(task) = user.filter(|_| volume.has_data_on(before)) {
-            let service = &task.service_annotations.name;
-            return Err(Error::Precondition(format!(
-                "service {service} runs with {} on another node: stop it first, with \"swarmctl stack stop\" or \
-                 \"swarmctl service scale {service}=0\"",
-                listing::subject(&volume)
-            )));
+        check_unused(tx, &volume, before)?;
+        check_may_return(tx, &volume, node)?;
+        for folder in edit::folders_of_project(tx, &volume) {
+            tx.remove(folder);
         }
     }
     volume.find_on(node);
     edit::save(tx, volume);
+    Ok(())
+}
+
+/// A task that runs elsewhere would keep writing to a copy that its successor does not get.
+fn check_unused(view: &Tables, volume: &Volume, node: &NodeId) -> Result<(), Error> {
+    let mut running =
+        view.tasks_by_node(node).filter(|it| it.is_placed() && it.desired <= TaskState::Running);
+    let user =
+        running.find(|task| affinity::of(view, task).iter().any(|it| it.is_mounted && it.name == volume.id));
+    let Some(task) = user.filter(|_| volume.has_data_on(node)) else { return Ok(()) };
+
+    let service = &task.service_annotations.name;
+    Err(Error::Precondition(format!(
+        "service {service} runs with {} on another node: stop it first, with \"swarmctl stack stop\" or \"swarmctl service \
+         scale {service}=0\"",
+        listing::subject(volume)
+    )))
+}
+
+/// The replica would fail over again at once.
+fn check_may_return(view: &Tables, volume: &Volume, node: &Node) -> Result<(), Error> {
+    if matches!(volume.kind, VolumeKind::Unnamed(_)) && disks::is_lost(view, Some(node)) {
+        return Err(Error::Precondition(format!(
+            "node {} {}, so the replica would start elsewhere without {}: make the node active first",
+            node.hostname(),
+            placement::condition(node),
+            listing::subject(volume)
+        )));
+    }
     Ok(())
 }

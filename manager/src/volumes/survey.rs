@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use proto::capabilities::Capability;
 use proto::model::{Node, NodeId, NodeState, Volume, VolumeCopy, VolumeName};
 use proto::volume::{self as wire, Holding, Question, Report};
 use raft_store::Tables;
@@ -16,6 +17,8 @@ pub struct Questions {
     pub by_node: BTreeMap<NodeId, wire::Survey>,
     /// The questions that every node gets.
     pub to_all: wire::Survey,
+    /// Asks all nodes for their inventory of the stack `project`.
+    pub takes_inventory: bool,
 }
 
 #[derive(Debug, Default)]
@@ -53,15 +56,16 @@ impl Questions {
     }
 
     pub fn is_empty(&self) -> bool {
-        self.by_node.is_empty() && self.to_all == wire::Survey::default()
+        self.by_node.is_empty() && self.to_all == wire::Survey::default() && !self.takes_inventory
     }
 
     /// The whole request to each node that has a question.
     pub fn requests<'a>(&'a self, view: &'a Tables) -> impl Iterator<Item = (&'a Node, wire::Survey)> {
         let asks_all = self.to_all != wire::Survey::default();
-        let asked = view
-            .nodes()
-            .filter(move |node| (asks_all && !node.has_left()) || self.by_node.contains_key(&node.id));
+        let asked = view.nodes().filter(move |node| {
+            let is_concerned = asks_all || (self.takes_inventory && node.can(Capability::VolumeObjects));
+            (is_concerned && !node.has_left()) || self.by_node.contains_key(&node.id)
+        });
         asked.map(|node| {
             let mut request = self.by_node.get(&node.id).cloned().unwrap_or_default();
             request.volumes.extend(self.to_all.volumes.clone());
@@ -70,15 +74,16 @@ impl Questions {
             request.paths.dedup();
             request.project.clone_from(&self.project);
             request.measure = true;
+            request.take_inventory = self.takes_inventory;
             (&**node, request)
         })
     }
 }
 
-/// A question with an index is not replaced by one without.
+/// A question with an index is not replaced by one without, and neither is the search for written files.
 fn add(survey: &mut wire::Survey, name: &VolumeName, question: Question) {
     let known = survey.volumes.entry(name.to_string()).or_default();
-    if known.index.is_empty() {
+    if known.index.is_empty() && !known.find_written {
         *known = question;
     }
 }

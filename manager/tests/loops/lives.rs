@@ -2,14 +2,12 @@
 //! rules of `docs/internals/volumes.md` whenever a task starts. This file checks the fourth.
 
 mod machines;
+mod plans;
 mod project;
-
-use std::sync::Arc;
 
 use manager::stacks::{self, Options, Outcome, Premises, Rollouts};
 use manager::volumes::Records;
 use proto::model::*;
-use proto::volume::Planned;
 use proto::volume::planned::State;
 use raft_store::Transaction;
 use rand::rngs::StdRng;
@@ -28,6 +26,7 @@ enum Step {
     ChangeVariable,
     RenameService { prune: bool },
     RenameVolume,
+    SwitchName,
     SwitchBackup,
     Constrain(Option<usize>),
     RollBack,
@@ -65,6 +64,7 @@ impl Step {
             Self::ChangeVariable,
             Self::RenameService { prune: random.random() },
             Self::RenameVolume,
+            Self::SwitchName,
             Self::SwitchBackup,
             Self::Constrain(random.random::<bool>().then_some(machine)),
             Self::RollBack,
@@ -81,12 +81,23 @@ impl Step {
 }
 
 impl Life {
+    /// Deploys the project on new machines.
+    async fn of(project: Project) -> Self {
+        let world = World::with_nodes(0).await;
+        let machines = Machines::join(&world).await;
+        let mut life = Self { world, machines, project };
+        assert!(life.deploy(false).await);
+        life.come_to_rest().await;
+        life
+    }
+
     async fn take(&mut self, step: Step) {
         let Self { world, machines, project } = self;
         match step {
             Step::ChangeVariable => project.version += 1,
             Step::RenameService { .. } => project.is_renamed ^= true,
             Step::RenameVolume => project.has_other_volume ^= true,
+            Step::SwitchName => project.names_unnamed_volume ^= true,
             Step::SwitchBackup => project.has_backup ^= true,
             Step::Constrain(machine) => project.machine = machine,
             Step::RollBack => return self.roll_back().await,
@@ -203,12 +214,9 @@ impl Life {
 
 async fn live(seed: u64) {
     let mut random = StdRng::seed_from_u64(seed);
-    let world = World::with_nodes(0).await;
-    let machines = Machines::join(&world).await;
-    let mut life = Life { world, machines, project: Project::choose(&mut random) };
-    let mut history = History(format!("seed {seed}: {:?}", life.project));
-    assert!(life.deploy(false).await);
-    life.come_to_rest().await;
+    let project = Project::choose(&mut random);
+    let mut history = History(format!("seed {seed}: {project:?}"));
+    let mut life = Life::of(project).await;
 
     for _ in 0..STEPS {
         let step = Step::choose(&mut random);
@@ -223,31 +231,6 @@ async fn live(seed: u64) {
         }
     }
     life.check_end().await;
-}
-
-#[tokio::test(start_paused = true)]
-async fn the_plan_says_what_becomes_of_unnamed_volumes() {
-    let world = World::with_nodes(0).await;
-    let machines = Machines::join(&world).await;
-    let mut life = Life { world, machines, project: Project::with_unnamed_volume() };
-    assert!(life.deploy(false).await);
-    life.come_to_rest().await;
-
-    let plan = |change: fn(&mut ServiceSpec)| {
-        let mut spec = life.project.spec();
-        change(&mut spec.services[0].spec);
-        let mut tx = Transaction::trial_on(life.world.store.view(), life.world.now());
-        let options = Options { prune: false, atomic: false };
-        let outcome = stacks::deploy(&mut tx, STACK, &spec, &[], options, &life.premises(&spec)).unwrap();
-        Vec::from_iter(outcome.volumes.iter().map(Planned::state))
-    };
-
-    assert_eq!(plan(|_| {}), [State::Found]);
-    assert_eq!(plan(|db| db.mode = Mode::Replicated { replicas: 2 }), [State::Found, State::New]);
-    assert_eq!(plan(|db| db.mode = Mode::Global), [State::New, State::LeftBehind]);
-    let move_mount =
-        |db: &mut ServiceSpec| Arc::make_mut(&mut db.task).container.mounts[0].target = "/other".into();
-    assert_eq!(plan(move_mount), [State::New, State::LeftBehind]);
 }
 
 macro_rules! lives {

@@ -1,15 +1,19 @@
 //! `stack rm`: removes stacks, and on request their volumes.
 
+use std::collections::BTreeSet;
+
 use anyhow::{Context as _, Result};
 use clap::Args;
-use proto::model::Network;
+use compose::Project;
+use proto::model::{Network, Volume};
 use proto::stack::RemoveStackRequest;
 use proto::volume::ListRequest;
 
 use super::selection;
 use crate::client::resolve::{self, Named as _};
 use crate::client::{Answer as _, Client, idempotent};
-use crate::output::warning::warn;
+use crate::input::compose_files::load_quietly;
+use crate::output::warning::{note, warn};
 use crate::progress::{Detach, WaitOptions};
 
 #[derive(Debug, Args)]
@@ -27,32 +31,71 @@ pub struct Rm {
 
 impl Rm {
     pub async fn run(mut self, client: &Client) -> Result<()> {
+        let mut project = None;
         if self.stacks.is_empty() {
-            self.stacks.push(selection::stack_or_project(None)?);
+            let stack = selection::stack_or_project(None)?;
+            if self.volumes {
+                let advice =
+                    format!("cannot read which volumes the project has; {} all", delete_command(&stack));
+                project = Some(load_quietly().context(advice)?);
+            }
+            self.stacks.push(stack);
         }
 
         let remove = async |name: &str| {
             if self.volumes {
-                // A manager of 0.3.0 would remove the stack, and ignore the rest. It lacks this call too.
-                let listed =
-                    client.volumes().list(ListRequest { stack: name.into(), ..Default::default() }).await;
-                listed.answer().context("cannot list the stack's volumes, which takes managers of 0.4.0")?;
+                remove_with_volumes(client, name, project.as_ref()).await?;
+            } else {
+                send(client, RemoveStackRequest { name: name.into(), ..Default::default() }).await?;
             }
-            let request = RemoveStackRequest { name: name.into(), remove_volumes: self.volumes };
-            idempotent::remove(request, async |request| client.control().remove_stack(request).await).await?;
-            if self.detach.is_set() {
-                return Ok(());
-            }
-            WaitOptions::wait_for_removal(client, name).await?;
-            let networks = Network::list(client, vec![], vec![]).await?;
-            for network in networks.iter().filter(|network| network.spec.annotations.stack() == Some(name)) {
-                warn(format_args!(
-                    "network {} stays, since something else is attached to it",
-                    network.name()
-                ));
-            }
-            Ok(())
+            if self.detach.is_set() { Ok(()) } else { wait(client, name).await }
         };
         resolve::for_each_concurrently(&self.stacks, self.stacks.len(), remove).await
     }
+}
+
+/// As with Compose, a `project` limits the removal to the volumes that it declares.
+async fn remove_with_volumes(client: &Client, stack: &str, project: Option<&Project>) -> Result<()> {
+    // A manager of 0.3.0 would remove the stack, and ignore the rest. It lacks this call too.
+    let before = volumes_of(client, stack).await;
+    let before = before.context("cannot list the stack's volumes, which takes managers of 0.4.0")?;
+    let kept = project.map(|project| translate::undeclared_volumes(project, &before)).unwrap_or_default();
+
+    send(client, RemoveStackRequest { name: stack.into(), remove_volumes: true, kept_volumes: kept.clone() })
+        .await?;
+
+    let left = BTreeSet::from_iter(volumes_of(client, stack).await?.into_iter().map(|volume| volume.id));
+    for volume in before.iter().filter(|volume| !left.contains(&volume.id)) {
+        note(format_args!("deleted volume {}", volume.id));
+    }
+    for name in kept {
+        note(format_args!(
+            "volume {name} stays, since it is not the project's any more; {} it",
+            delete_command(stack)
+        ));
+    }
+    Ok(())
+}
+
+fn delete_command(stack: &str) -> String {
+    format!("\"swarmctl stack rm --volumes {stack}\" deletes")
+}
+
+async fn volumes_of(client: &Client, stack: &str) -> Result<Vec<Volume>> {
+    let listed = client.volumes().list(ListRequest { stack: stack.into(), ..Default::default() }).await;
+    resolve::model(listed.answer()?.volumes.into_iter().filter_map(|it| it.volume).collect())
+}
+
+async fn send(client: &Client, request: RemoveStackRequest) -> Result<()> {
+    idempotent::remove(request, async |request| client.control().remove_stack(request).await).await
+}
+
+async fn wait(client: &Client, stack: &str) -> Result<()> {
+    WaitOptions::wait_for_removal(client, stack).await?;
+
+    let networks = Network::list(client, vec![], vec![]).await?;
+    for network in networks.iter().filter(|network| network.spec.annotations.stack() == Some(stack)) {
+        warn(format_args!("network {} stays, since something else is attached to it", network.name()));
+    }
+    Ok(())
 }

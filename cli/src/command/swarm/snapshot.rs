@@ -19,6 +19,7 @@ use crate::client::chunks::{self, chunks};
 use crate::client::{Answer as _, Client, explain};
 use crate::input::text_file;
 use crate::output::format::TextFormat;
+use crate::output::warning::note;
 use crate::units;
 
 #[derive(Debug, Subcommand)]
@@ -209,6 +210,7 @@ impl Restore {
         };
         let node_id = self.passphrase.unseal(restore).await?.node_id;
         try_println!("Swarm restored: current node ({node_id}) is now its only manager.")?;
+        note("If volumes have moved since the snapshot, \"swarmctl stack diff\" names their newer copies.");
         Ok(())
     }
 }

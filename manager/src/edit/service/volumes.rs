@@ -1,4 +1,5 @@
-//! Refuses other options for a volume that a task has: its node would reject the new tasks after the old ones have stopped.
+//! Refuses a rollback to outdated data, and other options for a volume that a task has: its node would reject the new tasks after
+//! the old ones have stopped.
 //!
 //! The managers know a volume only by the specs of tasks. If none has it under the same source, the node decides.
 
@@ -13,6 +14,22 @@ use raft_store::Tables;
 use crate::error::Error;
 use crate::placement;
 use crate::validate::LOCAL_VOLUME_DRIVER;
+use crate::volumes::copies;
+
+/// Only the rollback of a whole stack asks the nodes what tasks have written.
+pub(super) fn check_rollback(
+    tables: &Tables,
+    current: &ServiceSpec,
+    previous: &ServiceSpec,
+) -> Result<(), Error> {
+    if let Some(path) = copies::switched_path(&current.task.container, &previous.task.container) {
+        return Err(Error::Precondition(format!(
+            "the previous spec keeps the data of {path} in another place: use \"swarmctl stack rollback\", which protects them"
+        )));
+    }
+    copies::check_unreleased(tables, previous)
+        .map_err(|reason| Error::Precondition(format!("the previous spec {reason}")))
+}
 
 /// `current` is the spec that an update replaces.
 pub(super) fn check(

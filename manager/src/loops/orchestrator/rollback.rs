@@ -10,6 +10,7 @@ use proto::model::{Service, UpdateState, UpdateStatus};
 use raft_store::Transaction;
 
 use crate::published_ports::{self, Attempt};
+use crate::volumes::copies;
 
 /// The beginning of the message of an automatic rollback.
 pub(super) const MESSAGE: &str = "update rolled back";
@@ -45,6 +46,7 @@ fn with_previous_spec(tx: &mut Transaction, service: &Service) -> Result<Service
     if let Some(config) = previous.task.networks.iter().find(|config| tx.network(&config.network).is_none()) {
         return Err(format!("network {} of the previous spec was removed", config.network));
     }
+    copies::check_unreleased(tx, previous).map_err(|reason| format!("the previous spec {reason}"))?;
     let policy = tx.cluster().map(|cluster| cluster.spec.task_policy).unwrap_or_default();
     let container = &previous.task.container;
     if (container.privileged && !policy.allow_privileged)

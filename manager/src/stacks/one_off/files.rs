@@ -6,7 +6,7 @@ use std::sync::Arc;
 use proto::model::{Annotations, ServiceSpec, Slot, Volume, VolumeName};
 use raft_store::Tables;
 
-use crate::stacks::volumes::folders::name_at;
+use crate::volumes::copies::name_at;
 use crate::volumes::{affinity, disks};
 
 /// Mounts a first replica's copy in the place of each file that has no volume, unless the node of that copy is lost.

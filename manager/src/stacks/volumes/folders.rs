@@ -1,29 +1,21 @@
 //! Decides about the files of a project: which of them are a change, and whether they can be delivered.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
 use std::sync::Arc;
 
 use folder_copy::{Access, Index};
 use proto::model::{
-    ContainerSpec, DataKind, DataReference, DataSpec, DataTarget, FILES_DIGEST_LABEL, FILES_IMAGE_LABEL,
-    Mount, MountType, PROJECT_FILES_LABEL, StackSpec, Volume, VolumeKind,
+    DataKind, DataSpec, DataTarget, FILES_DIGEST_LABEL, FILES_IMAGE_LABEL, Mount, MountType,
+    PROJECT_FILES_LABEL, ServiceSpec, StackSpec, Volume, VolumeKind, clean_path,
 };
 use proto::volume::ProjectFolder;
 use raft_store::{Tables, Transaction};
 
 use super::context::{Context, hostname};
 use crate::error::{Error, enumerate};
+use crate::volumes::copies::reference_at;
 use crate::volumes::{edit, listing};
-
-/// The name of the folder whose files fill the mount.
-pub(in crate::stacks) fn name_at<'a>(container: &'a ContainerSpec, mount: &'a Mount) -> Option<&'a str> {
-    let in_config = reference_at(container, &mount.target).map(|reference| reference.name.as_str());
-    in_config.or_else(|| mount.volume_label(FILES_IMAGE_LABEL).map(|_| mount.source.as_str()))
-}
-
-fn reference_at<'a>(container: &'a ContainerSpec, target: &str) -> Option<&'a DataReference> {
-    container.data_references.iter().find(|reference| reference.target() == DataTarget::Archive(target))
-}
 
 /// Puts the deployed files into the request wherever the project's are missing or mean the same, so that no task restarts for
 /// them. Returns the index of each other folder, by its name.
@@ -188,28 +180,72 @@ pub(super) fn is_mounted(spec: &StackSpec, volume: &str) -> bool {
     !volume.is_empty() && mounts.any(|mount| mount.source == volume)
 }
 
+/// A client that lacks a file mounts it as a folder. After `stack rm`, no revision has its form any more, but its copy does.
+pub(super) fn recall_single_files(view: &Tables, context: &Context<'_>, spec: &mut StackSpec) {
+    let missing = context.premises.folders.iter().filter(|folder| folder.is_missing);
+    let missing = BTreeMap::from_iter(missing.map(|folder| (folder.name.as_str(), Path::new(&folder.path))));
+
+    for service in spec.services.iter_mut().map(|service| &mut service.spec) {
+        for index in 0..service.task.container.mounts.len() {
+            let mount = &service.task.container.mounts[index];
+            let Some(path) = missing.get(mount.source.as_str()) else { continue };
+            let Some((volume, file)) = copy_of_file(view, context, service, mount, path) else { continue };
+
+            let mount = &mut Arc::make_mut(&mut service.task).container.mounts[index];
+            mount.volume.get_or_insert_default().subpath = file.into();
+            if volume.kind.slot_mount().is_some() {
+                mount.source.clear();
+            }
+        }
+    }
+}
+
+/// Returns the volume that has the project's `path` as a single file for this mount, and the file's name.
+fn copy_of_file<'a>(
+    view: &'a Tables,
+    context: &Context<'a>,
+    service: &ServiceSpec,
+    mount: &Mount,
+    path: &Path,
+) -> Option<(&'a Volume, &'a str)> {
+    let is_there =
+        |it: &&Arc<Volume>| it.kind.slot_mount().is_some_and(|it| it.path == clean_path(&mount.target));
+    let of_replica = || view.volumes_by_service(&service.annotations.name).find(is_there);
+    let volume = view.volume(&mount.source.as_str().into()).or_else(of_replica)?;
+
+    let file = context.survey().copy(view, volume)?.project_file.as_str();
+    (path.file_name()? == file).then_some((volume, file))
+}
+
 /// Refuses files that both the project and a task have changed.
 pub(super) fn check_conflicts(view: &Tables, context: &mut Context<'_>) -> Result<(), Error> {
+    let mut conflicts = Vec::new();
     for (node, report) in &context.survey().reports {
         for (name, holding) in report.volumes.iter().filter(|(_, holding)| !holding.conflicts.is_empty()) {
             let volume = view.volume(&name.as_str().into());
             let subject = volume.map_or_else(|| format!("volume {name}"), |volume| listing::subject(volume));
-            let files = enumerate(&holding.conflicts);
-            let node = hostname(view, node);
-
-            context.refuse_for_now(if context.is_rollback {
-                format!(
-                    "the rollback would replace what a task has written to {files} in {subject} on node {node}: copy that \
-                     into the project with \"swarmctl task cp\" and deploy; a rollback to the same revision then sets it aside"
-                )
-            } else {
-                format!(
-                    "both a task and the project have changed {files} in {subject} on node {node}: make both the same, with \
-                     \"swarmctl task cp\" to keep the task's version, or \"swarmctl stack exec SERVICE tee PATH <FILE\" to keep \
-                     yours; if no task runs, move it away in the directory that \"swarmctl volume inspect {name}\" shows on that node"
-                )
-            })?;
+            conflicts.push(format!(
+                "{} in {subject} on node {}",
+                enumerate(&holding.conflicts),
+                hostname(view, node)
+            ));
         }
     }
-    Ok(())
+    if conflicts.is_empty() {
+        return Ok(());
+    }
+
+    let files = enumerate(&conflicts);
+    context.refuse_for_now(if context.is_rollback {
+        format!(
+            "the rollback would replace what a task has written to {files}: copy that into the project with \"swarmctl \
+             task cp -a\" and deploy; a rollback to the same revision then sets it aside"
+        )
+    } else {
+        format!(
+            "both a task and the project have changed {files}: make both the same, with \"swarmctl task cp -a\" to keep \
+             the task's version, or \"swarmctl stack exec SERVICE tee PATH <FILE\" to keep yours; if no task runs, move it \
+             away in the directory that \"swarmctl volume inspect\" shows on that node"
+        )
+    })
 }

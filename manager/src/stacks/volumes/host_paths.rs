@@ -5,7 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use proto::model::{
-    AFFINITY_LABEL, Mount, MountType, NodeId, PublishMode, Service, ServiceSpec, StackSpec, TaskState,
+    AFFINITY_LABEL, Mount, MountType, Node, NodeId, PublishMode, Service, ServiceSpec, StackSpec, TaskState,
     Volume, VolumeKind, VolumeName, WHOLE_PROJECT, clean_path,
 };
 use proto::volume::holding::Storage;
@@ -14,8 +14,9 @@ use raft_store::{Tables, Transaction};
 
 use super::context::{Context, has_slots, hostname};
 use crate::error::Error;
+use crate::placement;
 use crate::volumes::affinity::{self, overlap};
-use crate::volumes::edit;
+use crate::volumes::{disks, edit};
 
 pub(super) fn record(tx: &mut Transaction, context: &mut Context<'_>, spec: &StackSpec) -> Result<(), Error> {
     for folder in context.premises.folders.iter().filter(|folder| !folder.host_path.is_empty()) {
@@ -88,6 +89,9 @@ fn record_path(tx: &mut Transaction, context: &mut Context<'_>, path: &str, user
         }
         return;
     }
+    if let Some(node) = node_of_project(tx, context.stack, path).cloned() {
+        return record_in_project(tx, context, path, &node);
+    }
     let is_above =
         |volume: &Volume| volume.kind.host_path().is_some_and(|own| Path::new(path).starts_with(own));
     if affinity::stack_paths_around(tx, context.stack, path).any(is_above) {
@@ -109,8 +113,7 @@ fn record_path(tx: &mut Transaction, context: &mut Context<'_>, path: &str, user
         );
     }
 
-    let kind = VolumeKind::HostPath { path: path.into(), project_path: None };
-    let mut volume = Volume { owner: Some(context.stack.into()), ..Volume::new(name, kind) };
+    let mut volume = new_path(context.stack, path);
     if let Some(id) = nodes.first() {
         let has_it = context.survey().path(path).any(|(node, holding)| node == id && holding.exists);
         match tx.node(id) {
@@ -119,9 +122,55 @@ fn record_path(tx: &mut Transaction, context: &mut Context<'_>, path: &str, user
             // The replicas keep waiting for it.
             None => return,
         }
+    } else if let Some(node) = silent_holder(tx, context, path, users) {
+        volume.find_on(node);
     }
     edit::save(tx, volume);
     of_slots.iter().for_each(|name| tx.remove(name));
+}
+
+fn new_path(stack: &str, path: &str) -> Volume {
+    let kind = VolumeKind::HostPath { path: path.into(), project_path: None };
+    Volume { owner: Some(stack.into()), ..Volume::new(Volume::host_path_name(stack, path), kind) }
+}
+
+/// Returns the project's node, if the project is used in place and `path` is in its directory.
+pub(super) fn node_of_project<'a>(view: &'a Tables, stack: &str, path: &str) -> Option<&'a Node> {
+    let mut projects = view.host_paths_of(stack).filter(|volume| volume.kind.is_whole_project());
+    let project =
+        projects.find(|it| it.kind.host_path().is_some_and(|own| Path::new(path).starts_with(own)))?;
+    disks::holder(view, project.current.as_ref().or(project.released_copy())?)
+}
+
+/// With an object of its own, a folder has a line in plans, and is not created again after it was renamed.
+fn record_in_project(tx: &mut Transaction, context: &Context<'_>, path: &str, node: &Node) {
+    let answer = context.survey().path(path).find(|(id, _)| **id == node.id);
+    let Some((_, holding)) = answer.filter(|(_, holding)| holding.storage() == Storage::Disk) else { return };
+
+    let mut volume = new_path(context.stack, path);
+    if holding.exists {
+        volume.find_on(node);
+    } else {
+        volume.place_on(node);
+    }
+    edit::save(tx, volume);
+}
+
+/// Returns a node that does not answer, but has data at this path for another stack. That may be this one's earlier name.
+fn silent_holder<'a>(
+    view: &'a Tables,
+    context: &Context<'_>,
+    path: &str,
+    users: &[&ServiceSpec],
+) -> Option<&'a Node> {
+    if context.survey().path(path).any(|(_, holding)| holding.exists && !holding.is_empty) {
+        return None;
+    }
+    let has_path = |node: &Node| {
+        view.volumes_by_node(&node.id).any(|it| it.kind.host_path() == Some(path) && it.has_data_on(&node.id))
+    };
+    let mut silent = context.survey().failures.keys().filter_map(|id| view.node(id)).map(|node| &**node);
+    silent.find(|node| has_path(node) && users.iter().all(|user| placement::may_stay(&user.task, node)))
 }
 
 /// Returns `None` if no node was asked. A file server counts even if one node lacks its mount.

@@ -82,6 +82,13 @@ fn locate(
     if let (VolumeKind::HostPath { project_path: Some(_), .. }, Some(copy)) =
         (&volume.kind, volume.former.last())
     {
+        if context.survey().holding(view, volume, copy).is_some_and(|holding| !holding.exists) {
+            return Err(Error::Precondition(format!(
+                "that revision mounts {}, which is no longer on node {}: deploy its Compose file instead",
+                listing::subject(volume),
+                disks::hostname(view, copy)
+            )));
+        }
         let node = disks::holder(view, copy).map_or(&copy.node, |node| &node.id);
         return Ok(Whereabouts::Data([node.clone()].into()));
     }

@@ -8,10 +8,10 @@ use proto::model::{
 use proto::volume::Question;
 use raft_store::Tables;
 
-use super::folders;
+use super::host_paths;
 use super::switches::{self, Replaced};
 use crate::volumes::survey::Questions;
-use crate::volumes::{affinity, disks};
+use crate::volumes::{affinity, copies, disks, inventory};
 
 /// `indexes` describe the project's folders, by their names.
 pub fn questions(
@@ -20,9 +20,19 @@ pub fn questions(
     spec: &StackSpec,
     indexes: &BTreeMap<String, Vec<u8>>,
 ) -> Questions {
-    let mut questions = Questions { project: stack.into(), ..Questions::default() };
+    let mut questions = Questions {
+        project: stack.into(),
+        takes_inventory: inventory::is_due(view, stack),
+        ..Questions::default()
+    };
     for volume in view.volumes_by_owner(stack) {
-        questions.about_copy(view, volume, Question::default());
+        match volume.kind {
+            // A rollback may return to a released folder.
+            VolumeKind::HostPath { project_path: Some(_), .. } if volume.current.is_none() => {
+                questions.about_all_copies(view, volume, &Question::default());
+            }
+            _ => questions.about_copy(view, volume, Question::default()),
+        }
     }
     for Replaced { volume, successor } in switches::replaced(view, stack, spec) {
         let index = indexes.get(&successor).cloned().unwrap_or_default();
@@ -32,8 +42,13 @@ pub fn questions(
     for service in spec.services.iter().map(|service| &service.spec) {
         ask_about_volumes(&mut questions, view, service, indexes);
         let paths = service.task.container.mounts.iter().filter_map(|mount| mount.host_path());
-        let open = paths.filter(|path| !path.contains("{{") && is_open(view, stack, service, path));
-        questions.to_all.paths.extend(open.map(clean_path));
+        for path in paths.filter(|path| !path.contains("{{")) {
+            if is_open(view, stack, service, path) {
+                questions.to_all.paths.push(clean_path(path));
+            } else if let Some(node) = host_paths::node_of_project(view, stack, path) {
+                questions.by_node.entry(node.id.clone()).or_default().paths.push(clean_path(path));
+            }
+        }
     }
     questions
 }
@@ -46,7 +61,7 @@ fn ask_about_volumes(
 ) {
     let container = &service.task.container;
     for mount in container.mounts_of(MountType::Volume) {
-        let index = folders::name_at(container, mount).and_then(|name| indexes.get(name));
+        let index = copies::name_at(container, mount).and_then(|name| indexes.get(name));
         let question = Question { index: index.cloned().unwrap_or_default(), ..Question::default() };
 
         if mount.has_plain_name() {

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use proto::model::{
-    Mount, MountType, ServiceSpec, Slot, StackSpec, Volume, VolumeKind, VolumeName, WHOLE_PROJECT, clean_path,
+    Mount, MountType, ServiceSpec, Slot, Stack, StackSpec, Volume, VolumeKind, VolumeName, clean_path,
 };
 use proto::volume::Planned;
 use proto::volume::planned::State;
@@ -38,24 +38,78 @@ pub(in crate::stacks) fn report(view: &Tables, context: &Context<'_>, spec: &Sta
 
     let unused = view.volumes_by_owner(context.stack).filter(|volume| !seen.contains(&volume.id));
     lines.extend(unused.filter_map(|volume| left_behind(view, context, spec, volume)));
+
+    // These are external, or somebody has mounted them by hand.
+    let deployed = spec.services.iter().filter_map(|wanted| view.service_by_name(wanted.name()));
+    for name in
+        deployed.flat_map(|service| mounted_names(&service.spec)).filter(|name| seen.insert(name.clone()))
+    {
+        let volume = stored_or_new(view, name);
+        if !volume.is_owned_by(context.stack) {
+            lines.push(line(
+                view,
+                context,
+                &volume,
+                State::LeftBehind,
+                "the project does not mount it".into(),
+            ));
+        }
+    }
     lines
 }
 
-fn volumes_of(view: &Tables, service: &ServiceSpec) -> Vec<Volume> {
-    let stored_or_new = |name: VolumeName| match view.volume(&name) {
+/// Warns of what no plan can know: replicas that have failed over, and new volumes that only an image asks for.
+pub(in crate::stacks) fn after_rollout(view: &Tables, stack: &Stack) -> Vec<String> {
+    let owned = || view.volumes_by_owner(stack.id.as_str());
+    let mut warnings = listing::failover_warnings(view, owned());
+
+    for volume in owned().filter(|volume| volume.meta.created_at > stack.rollout.started_at) {
+        let VolumeKind::Unnamed(own) = &volume.kind else { continue };
+        let Some(service) = view.service_by_name(&own.service).filter(|_| own.slot == Slot(1)) else {
+            continue;
+        };
+
+        if service.spec.task.container.mounts.iter().all(|mount| clean_path(&mount.target) != own.path) {
+            warnings.push(format!(
+                "the image of {} has a new unnamed volume at {}: {}",
+                own.service,
+                own.path,
+                advise_name(volume)
+            ));
+        }
+    }
+    warnings
+}
+
+fn advise_name(unnamed: &Volume) -> String {
+    format!(
+        "it starts empty elsewhere if its node is lost; to prevent that, mount a volume with \"name: {}\" there",
+        unnamed.id
+    )
+}
+
+fn stored_or_new(view: &Tables, name: VolumeName) -> Volume {
+    match view.volume(&name) {
         Some(stored) => Volume::clone(stored),
         None => Volume::new(name, VolumeKind::Named),
-    };
+    }
+}
+
+fn mounted_names(service: &ServiceSpec) -> impl Iterator<Item = VolumeName> {
     let mounts = service.task.container.mounts_of(MountType::Volume);
     let named = mounts.filter(|mount| mount.has_plain_name() && mount.host_path().is_none());
-    let mut volumes = Vec::from_iter(named.map(|mount| stored_or_new(mount.source.as_str().into())));
+    named.map(|mount| mount.source.as_str().into())
+}
+
+fn volumes_of(view: &Tables, service: &ServiceSpec) -> Vec<Volume> {
+    let mut volumes = Vec::from_iter(mounted_names(service).map(|name| stored_or_new(view, name)));
 
     let name = &service.annotations.name;
     volumes.extend(affinity::stack_paths_of(view, &service.annotations, &service.task).cloned());
     volumes.extend(affinity::in_slots_of(view, service).cloned());
     if let Some(current) = view.service_by_name(name).filter(|_| affinity::has_slot_names(service)) {
         let claims = view.tasks_by_service(&current.id).flat_map(|task| affinity::of(view, task));
-        volumes.extend(claims.filter(|claim| claim.is_mounted).map(|claim| stored_or_new(claim.name)));
+        volumes.extend(claims.filter(|claim| claim.is_mounted).map(|claim| stored_or_new(view, claim.name)));
     }
     volumes
 }
@@ -65,11 +119,19 @@ fn in_use(view: &Tables, context: &Context<'_>, service: &ServiceSpec, volume: &
     if is_project_file && volume.former.is_empty() {
         return None;
     }
+    let may_fail_over = affinity::slot_affinity(volume, &service.task) == Affinity::UnlessLost
+        && !service.mode.is_global()
+        && !service.volume_group.contains(&volume.id);
+    if may_fail_over && volume.has_data() && disks::is_lost(view, disks::node_of(view, volume)) {
+        let condition = disks::condition(view, volume.current.as_ref()?);
+        let remark = format!("that node {condition}, so the replica starts elsewhere with an empty volume");
+        return Some(line(view, context, volume, State::LeftBehind, remark));
+    }
+
     let holding = context.survey().copy(view, volume);
-    let has_data = volume.current.as_ref().is_some_and(|copy| copy.has_data);
     let is_placed = volume.current.is_some() || service.volume_group.contains(&volume.id);
     let state = match is_placed {
-        true if has_data || holding.is_some_and(|holding| holding.exists) => State::Found,
+        true if volume.has_data() || holding.is_some_and(|holding| holding.exists) => State::Found,
         true if is_on_all_nodes(context, volume) => State::Found,
         true => State::New,
         false => State::Unplaced,
@@ -77,11 +139,10 @@ fn in_use(view: &Tables, context: &Context<'_>, service: &ServiceSpec, volume: &
 
     let mut remarks = Vec::new();
     match &volume.kind {
-        VolumeKind::Unnamed(_) if !is_project_file && !service.mode.is_global() => remarks.push(format!(
-            "it starts empty elsewhere if its node is lost; to prevent that, mount a volume with \"name: {}\" there",
-            volume.id
-        )),
-        VolumeKind::HostPath { project_path: Some(path), .. } => remarks.push(format!("{path} is used in place")),
+        _ if may_fail_over => remarks.push(advise_name(volume)),
+        VolumeKind::HostPath { project_path: Some(path), .. } => {
+            remarks.push(format!("{path} is used in place"));
+        }
         VolumeKind::ProjectFolder { path } if state == State::New && !is_missing(context, path) => {
             remarks.push("it then gets the project's files".into());
         }
@@ -98,11 +159,12 @@ fn in_use(view: &Tables, context: &Context<'_>, service: &ServiceSpec, volume: &
         remarks
             .push(format!("the project no longer has {}, but a task's changes stay there", enumerate(kept)));
     }
+    if let Some(retained) = holding.map(|holding| &holding.retained).filter(|retained| !retained.is_empty()) {
+        remarks
+            .push(format!("it keeps {}, whose folder is missing here or only marked", enumerate(retained)));
+    }
     remarks.extend(listing::outage(view, volume));
-    remarks.extend(
-        listing::left_behind(view, volume)
-            .map(|(fact, remedy)| format!("{fact}: {remedy}").replace('`', "\"")),
-    );
+    remarks.extend(listing::left_behind(view, volume).map(listing::as_plain_text));
     Some(line(view, context, volume, state, remarks.join("; ")))
 }
 
@@ -147,8 +209,10 @@ fn left_behind(view: &Tables, context: &Context<'_>, spec: &StackSpec, volume: &
         return Some(line(view, context, volume, State::LeftBehind, "each node has its own".into()));
     }
     let copy = volume.current.as_ref().filter(|copy| copy.has_data && !affinity::is_in_memory(volume))?;
-    if matches!(&volume.kind, VolumeKind::HostPath { project_path: Some(path), .. } if path == WHOLE_PROJECT)
-    {
+    if context.survey().copy(view, volume).is_some_and(|it| !it.exists && it.error.is_empty()) {
+        return None;
+    }
+    if volume.kind.is_whole_project() {
         return Some(line(view, context, volume, State::Found, "the project is used in place".into()));
     }
 
@@ -166,13 +230,16 @@ fn left_behind(view: &Tables, context: &Context<'_>, spec: &StackSpec, volume: &
         return Some(line(view, context, volume, State::Found, "no deployed service mounts it".into()));
     }
 
-    let mut remarks = Vec::new();
     let mut services = spec.services.iter().map(|service| &service.spec);
     let service =
         services.find(|service| slot.is_some_and(|mount| mount.service == service.annotations.name));
     if service.is_some_and(|service| affinity::is_used_by(volume, service)) {
-        remarks.push("unless the image declares a volume there".to_owned());
+        let remark =
+            format!("unless the image declares a volume there; a volume with \"name: {name}\" gets its data");
+        return Some(line(view, context, volume, State::LeftBehind, remark));
     }
+
+    let mut remarks = Vec::new();
     if let VolumeKind::ProjectFolder { path } = &volume.kind {
         remarks.push(format!("a mount of {path} gets its data again"));
     }
@@ -187,10 +254,11 @@ fn is_of_tool(view: &Tables, context: &Context<'_>, volume: &Volume) -> bool {
     let Some(stack) = view.stack(context.stack) else { return false };
     let mut revisions = stack.history.iter().filter_map(|it| view.revision(&stack.revision_id(it.number)));
 
+    let source = volume.kind.host_path().unwrap_or(volume.id.as_str());
     let may_have_tools = context.is_rollback || !context.premises.inactive_services.is_empty();
     may_have_tools
-        && matches!(volume.kind, VolumeKind::Named | VolumeKind::ProjectFolder { .. })
-        && !revisions.any(|revision| folders::is_mounted(&revision.spec, volume.id.as_str()))
+        && volume.kind.slot_mount().is_none()
+        && !revisions.any(|revision| folders::is_mounted(&revision.spec, source))
 }
 
 /// Returns whether the volume is a replica's copy of a project's file. Once its service has lost the mount, only the node knows.

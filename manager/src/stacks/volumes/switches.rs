@@ -1,22 +1,21 @@
 //! Guards a project's data when its mounts switch from one place to another: to another copy, or to the folder itself.
 //!
-//! Invariant: no switch hides what tasks have written, unless the user has released that copy. No rollback returns to a copy
-//! that a switch has left.
+//! Invariant: no switch hides what tasks have written, unless the user has released that copy.
 
 use std::path::Path;
-use std::sync::Arc;
 
 use proto::model::{
-    ContainerSpec, DataTarget, Mount, MountType, Service, ServiceSpec, StackSpec, Volume, VolumeKind,
-    clean_path,
+    ContainerSpec, Mount, MountType, Service, ServiceSpec, SlotMount, StackSpec, Volume, VolumeKind,
 };
-use proto::volume::ProjectFolder;
+use proto::volume::{Holding, ProjectFolder};
 use raft_store::Tables;
 
 use super::context::Context;
-use super::folders::{is_mounted, mounted_volumes, name_at};
+use super::folders::mounted_volumes;
 use crate::error::{Error, enumerate};
-use crate::volumes::{affinity, listing};
+use crate::placement;
+use crate::volumes::copies::{mount_at, name_at};
+use crate::volumes::{affinity, disks, listing};
 
 /// A copy that tasks have now, and whose place the spec gives to other files.
 pub(super) struct Replaced<'a> {
@@ -26,33 +25,63 @@ pub(super) struct Replaced<'a> {
 }
 
 pub(super) fn check(view: &Tables, context: &mut Context<'_>, spec: &StackSpec) -> Result<(), Error> {
-    if context.is_rollback {
-        return check_released(view, context, spec);
+    if !context.is_rollback {
+        check_layout(view, context, spec)?;
     }
-    check_layout(view, context, spec)?;
     if context.is_one_off {
         return Ok(());
     }
 
-    for Replaced { volume, .. } in replaced(view, context.stack, spec) {
-        let holding = context.survey().copy(view, volume);
-        if let Some(written) = holding.map(|holding| &holding.written).filter(|files| !files.is_empty()) {
-            context.refuse_for_now(format!(
-                "the tasks would no longer see what they have written to {} in {}: {}",
-                enumerate(written),
-                listing::subject(volume),
-                way_out(volume)
-            ))?;
+    // The nodes have looked for written files in the `replaced` copies.
+    let mut hidden = Vec::new();
+    let mut descriptions = Vec::new();
+    for volume in view.volumes_by_owner(context.stack) {
+        let holding = context.survey().copy(view, volume).filter(|holding| !holding.written.is_empty());
+        let is_copy =
+            |holding: &&Holding| volume.kind.slot_mount().is_none() || !holding.project_file.is_empty();
+        if let Some(holding) = holding.filter(is_copy)
+            && !is_still_in_slot(view, volume, spec)
+        {
+            hidden.push(&**volume);
+            descriptions.push(format!("{} in {}", enumerate(&holding.written), listing::subject(volume)));
         }
     }
-    Ok(())
+    if hidden.is_empty() {
+        return Ok(());
+    }
+
+    let remedy = if context.is_rollback {
+        "deploy the earlier Compose file with the present mounts instead".into()
+    } else {
+        how_to_leave(view, &hidden)
+    };
+    context.refuse_for_now(format!(
+        "the tasks would no longer see what they have written to {}: {remedy}",
+        enumerate(&descriptions)
+    ))
 }
 
-fn way_out(volume: &Volume) -> String {
+/// Returns whether the replica keeps its copy of a file, on the same node unless that is lost.
+fn is_still_in_slot(view: &Tables, volume: &Volume, spec: &StackSpec) -> bool {
+    let Some(slot) = volume.kind.slot_mount() else { return false };
+    let Some(wanted) = spec.services.iter().find(|it| it.name() == slot.service) else { return false };
+    let node = disks::node_of(view, volume).filter(|node| !disks::is_lost(view, Some(node)));
+
+    affinity::is_file_of_replica(volume, &wanted.spec)
+        && node.is_none_or(|node| placement::may_stay(&wanted.spec.task, node))
+}
+
+/// Says how to move the data of these copies into the project. No task reaches a copy after its release.
+fn how_to_leave(view: &Tables, copies: &[&Volume]) -> String {
+    let users = listing::users(view);
+    let names = Vec::from_iter(copies.iter().map(|volume| volume.id.as_str())).join(" ");
+    let source = if copies.iter().all(|volume| users.contains_key(&volume.id)) {
+        "what \"swarmctl task cp -a SERVICE:PATH NEW_PATH\" fetches after \"swarmctl stack stop\"".to_owned()
+    } else {
+        format!("the files at the mountpoint that \"swarmctl volume inspect --all-nodes {names}\" shows")
+    };
     format!(
-        "run \"swarmctl stack stop\", copy the data into the project with \"swarmctl task cp\", run \"swarmctl volume \
-         release {}\", and deploy again",
-        volume.id
+        "replace the project's version with {source}, then run \"swarmctl volume release {names}\", and try again"
     )
 }
 
@@ -61,10 +90,12 @@ pub(super) fn replaced<'a>(view: &'a Tables, stack: &str, spec: &StackSpec) -> V
     let mut replaced = Vec::new();
     for volume in view.volumes_by_owner(stack).filter(|volume| !mounted.contains(volume.id.as_str())) {
         let successor = match &volume.kind {
-            VolumeKind::Unnamed(mount) => {
-                let service = view.service_by_name(&mount.service);
-                service.and_then(|service| successor_of_file(view, volume, service, spec))
-            }
+            VolumeKind::Unnamed(mount) if loses_slot(mount, spec) => None,
+            VolumeKind::Unnamed(mount) => match view.service_by_name(&mount.service) {
+                Some(service) => successor_of_file(view, volume, service, spec),
+                None if is_still_in_slot(view, volume, spec) => None,
+                None => successor_after_removal(view, stack, mount, spec),
+            },
             VolumeKind::ProjectFolder { .. } => successor_of_folder(view, volume, spec),
             _ => None,
         };
@@ -73,7 +104,13 @@ pub(super) fn replaced<'a>(view: &'a Tables, stack: &str, spec: &StackSpec) -> V
     replaced
 }
 
-/// A replica's copy of a file is found by service and path, so it is lost to a change of either.
+/// A replica that is scaled away finds its copy again when it returns.
+fn loses_slot(mount: &SlotMount, spec: &StackSpec) -> bool {
+    let wanted = spec.services.iter().find(|wanted| wanted.name() == mount.service);
+    wanted.is_some_and(|wanted| !affinity::has_slot(&wanted.spec, mount.slot))
+}
+
+/// A replica's copy of a file is found by service and path on one node, so it is lost to a change of any of them.
 fn successor_of_file(view: &Tables, volume: &Volume, current: &Service, spec: &StackSpec) -> Option<String> {
     let path = &volume.kind.slot_mount()?.path;
     let old = &current.spec.task.container;
@@ -84,10 +121,32 @@ fn successor_of_file(view: &Tables, volume: &Volume, current: &Service, spec: &S
 
     let wanted = spec.services.iter().find(|wanted| wanted.name() == current.name());
     let is_replaced = match wanted.and_then(|wanted| mount_at(&wanted.spec.task.container, path)) {
-        Some(mount) => !mount.source.is_empty(),
+        Some(_) => !is_still_in_slot(view, volume, spec),
         None => spec.services.iter().any(|wanted| gets_new_copy(view, &wanted.spec, name)),
     };
     is_replaced.then(|| name.into())
+}
+
+/// After `stack rm`, only the node knows whether a slot's volume is the copy of a file. A successor that has data already has
+/// replaced it earlier.
+fn successor_after_removal(view: &Tables, stack: &str, slot: &SlotMount, spec: &StackSpec) -> Option<String> {
+    let container = &spec.services.iter().find(|wanted| wanted.name() == slot.service)?.spec.task.container;
+    let mount = mount_at(container, &slot.path)?;
+
+    let has_data = match mount.host_path() {
+        Some(path) => affinity::stack_paths_around(view, stack, path).any(Volume::has_data),
+        None => view.volume(&mount.source.as_str().into()).is_some_and(|it| it.has_data()),
+    };
+    successor_at(container, mount).filter(|_| !has_data)
+}
+
+/// The name of the project's files that the mount shows. It is empty for a path on the node.
+fn successor_at(container: &ContainerSpec, mount: &Mount) -> Option<String> {
+    if mount.kind == MountType::Bind {
+        Some(String::new())
+    } else {
+        name_at(container, mount).map(Into::into)
+    }
 }
 
 /// Returns whether the service gets the folder at a path at which it does not have it now.
@@ -107,15 +166,8 @@ fn successor_of_folder(view: &Tables, volume: &Volume, spec: &StackSpec) -> Opti
         let old = current.spec.task.container.mounts.iter().find(|it| it.source == volume.id.as_str())?;
 
         let container = &wanted.spec.task.container;
-        let name = name_at(container, mount_at(container, &old.target)?)?;
-        let has_data =
-            view.volume(&name.into()).and_then(|it| it.current.as_ref()).is_some_and(|it| it.has_data);
-        (!has_data).then(|| name.into())
+        successor_at(container, mount_at(container, &old.target)?)
     })
-}
-
-fn mount_at<'a>(container: &'a ContainerSpec, path: &str) -> Option<&'a Mount> {
-    container.mounts.iter().find(|mount| Path::new(&mount.target) == Path::new(path))
 }
 
 /// Refuses a layout in which a folder would lose its data to one above or below it, or to itself in another place.
@@ -134,7 +186,7 @@ fn check_layout(view: &Tables, context: &Context<'_>, spec: &StackSpec) -> Resul
     }
     let mounted = mounted_volumes(spec);
     for volume in view.volumes_by_owner(context.stack) {
-        let has_data = volume.current.as_ref().is_some_and(|copy| copy.has_data);
+        let has_data = volume.has_data();
         match &volume.kind {
             VolumeKind::ProjectFolder { path } if mounted.contains(volume.id.as_str()) => {
                 new_copies.extend((!has_data).then_some(path));
@@ -148,23 +200,25 @@ fn check_layout(view: &Tables, context: &Context<'_>, spec: &StackSpec) -> Resul
         }
     }
 
-    for (path, volume) in holding_data {
+    holding_data.retain(|(path, volume)| {
         let hides = |other: &Path| other.starts_with(path) || Path::new(path).starts_with(other);
         let is_copy = volume.kind.host_path().is_none();
-        let way_back = if is_copy && new_in_place.iter().any(|other| hides(other)) {
-            "deploy without --in-place".to_owned()
-        } else if let Some(other) = new_copies.iter().find(|other| hides(Path::new(other))) {
-            format!("mount {other} as before, and deploy with swarmctl 0.4 or later")
-        } else {
-            continue;
-        };
-        return Err(Error::Precondition(format!(
-            "the tasks would no longer see the data of {path}, which are in {}: {way_back}; or {}",
-            listing::subject(volume),
-            way_out(volume)
-        )));
+        (is_copy && new_in_place.iter().any(|other| hides(other)))
+            || new_copies.iter().any(|other| hides(Path::new(other)))
+    });
+    if holding_data.is_empty() {
+        return Ok(());
     }
-    Ok(())
+
+    let paths = Vec::from_iter(holding_data.iter().map(|(path, _)| String::clone(path)));
+    let volumes = Vec::from_iter(holding_data.iter().map(|(_, volume)| &***volume));
+    let alternative =
+        if new_in_place.is_empty() { "mount them as before, with swarmctl 0.4 or later; or " } else { "" };
+    Err(Error::Precondition(format!(
+        "the tasks would no longer see the data of {}: {alternative}{}",
+        enumerate(&paths),
+        how_to_leave(view, &volumes)
+    )))
 }
 
 /// Returns whether the deployed services already have the folder in place.
@@ -173,74 +227,4 @@ fn is_in_use(view: &Tables, stack: &str, folder: &ProjectFolder) -> bool {
     let mounts = services.flat_map(|service| &service.spec.task.container.mounts);
     let mut paths = mounts.filter_map(Mount::host_path);
     paths.any(|path| Path::new(path).starts_with(&folder.host_path))
-}
-
-/// Gives the writable copies in an earlier revision the places that the stack has switched to since.
-pub fn keep_in_rollback(view: &Tables, stack: &str, spec: &mut StackSpec) {
-    let latest = view.stack(stack).and_then(|stack| view.revision(&stack.revision_id(stack.revision())));
-    for latest in latest.iter().flat_map(|revision| &revision.spec.services) {
-        let Some(service) = spec.services.iter_mut().find(|it| it.name() == latest.name()) else { continue };
-        let present = &latest.spec.task.container;
-
-        for index in 0..service.spec.task.container.mounts.len() {
-            let earlier = &service.spec.task.container;
-            let Some(mount) = switched(view, stack, earlier, &earlier.mounts[index], present) else {
-                continue;
-            };
-
-            let container = &mut Arc::make_mut(&mut service.spec.task).container;
-            if mount.kind == MountType::Bind {
-                container.data_references.retain(|it| it.target() != DataTarget::Archive(&mount.target));
-            } else {
-                service.spec.volume_group.push(mount.source.as_str().into());
-            }
-            container.mounts[index] = mount;
-        }
-    }
-}
-
-/// Returns the mount that shows the present data in the place of an `earlier` one.
-fn switched(
-    view: &Tables,
-    stack: &str,
-    earlier: &ContainerSpec,
-    mount: &Mount,
-    present: &ContainerSpec,
-) -> Option<Mount> {
-    let name = name_at(earlier, mount).filter(|_| !mount.read_only || !mount.source.is_empty())?;
-    let above = present.mounts.iter().filter(|it| Path::new(&mount.target).starts_with(&it.target));
-    let above = above.max_by_key(|it| it.target.len())?;
-
-    if above.has_plain_name() && above.source == name && mount.source.is_empty() {
-        return Some(Mount { source: name.into(), ..mount.clone() });
-    }
-
-    let is_in_place = |it: &Volume| matches!(it.kind, VolumeKind::HostPath { project_path: Some(_), .. });
-    let is_switched = above.kind == MountType::Bind
-        && affinity::stack_paths_around(view, stack, &above.source).any(is_in_place);
-    let within = Path::new(&mount.target).strip_prefix(&above.target).ok().filter(|_| is_switched)?;
-    Some(Mount {
-        source: clean_path(&Path::new(&above.source).join(within).to_string_lossy()),
-        target: mount.target.clone(),
-        read_only: mount.read_only,
-        ..above.clone()
-    })
-}
-
-/// A released copy is outdated, and its tasks might start on a node that has none.
-fn check_released(view: &Tables, context: &Context<'_>, spec: &StackSpec) -> Result<(), Error> {
-    for volume in view.volumes_by_owner(context.stack).filter(|volume| volume.current.is_none()) {
-        if let (VolumeKind::ProjectFolder { .. }, Some(copy)) = (&volume.kind, volume.former.last())
-            && is_mounted(spec, volume.id.as_str())
-        {
-            return Err(Error::Precondition(format!(
-                "that revision mounts {}, which you have released: deploy its files instead, or return to the old data \
-                 with \"swarmctl volume place {} {}\" first",
-                listing::subject(volume),
-                volume.id,
-                copy.hostname
-            )));
-        }
-    }
-    Ok(())
 }

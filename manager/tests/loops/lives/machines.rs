@@ -64,6 +64,17 @@ impl Machines {
         self.last_rows.contains_key(place)
     }
 
+    /// The machine with the last row of a volume or host path.
+    pub fn home_of(&self, place: &str) -> usize {
+        self.last_rows[place]
+    }
+
+    /// Gives a machine data of which the store knows nothing.
+    pub fn fill(&mut self, machine: usize, volume: &str) {
+        self.machines[machine].created.insert(volume.into());
+        self.machines[machine].written.insert(volume.into());
+    }
+
     pub async fn drain(&self, world: &World, machine: usize) {
         world
             .change_node(self.node(machine).as_str(), |node| node.spec.availability = Availability::Drain)
@@ -266,10 +277,12 @@ fn place(task: &Task, mount: &Mount) -> String {
 
 /// Does what the dispatcher does with a status.
 async fn report(world: &World, task: &Task, state: TaskState) {
+    let is_of_slot =
+        |mount: &Mount| place(task, mount).starts_with(&format!("{}.", task.service_annotations.name));
     let writable = task.spec.container.mounts.iter().filter(|mount| !mount.read_only);
     let kept_data = writable.filter_map(|mount| match mount.host_path() {
         Some(path) => Some(KeptData::HostPath(path.into())),
-        None => (mount.target == UNNAMED).then(|| KeptData::UnnamedVolume(UNNAMED.into())),
+        None => is_of_slot(mount).then(|| KeptData::UnnamedVolume(UNNAMED.into())),
     });
     let container = ContainerStatus { pid: 1, kept_data: kept_data.collect(), ..ContainerStatus::default() };
     let status = TaskStatus { container: Some(container), ..TaskStatus::new(state, "", world.now()) };

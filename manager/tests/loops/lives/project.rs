@@ -23,8 +23,14 @@ pub struct Project {
     pub is_renamed: bool,
     pub has_other_volume: bool,
     pub has_backup: bool,
+    /// The database mounts the unnamed volume of `shop_db` by its name, as plans advise.
+    pub names_unnamed_volume: bool,
     /// The only machine that the database may run on.
     pub machine: Option<usize>,
+}
+
+pub fn unnamed_volume() -> VolumeName {
+    SlotMount { service: "shop_db".into(), slot: Slot(1), path: UNNAMED.into() }.volume_name()
 }
 
 impl Project {
@@ -42,6 +48,14 @@ impl Project {
         Self { has_unnamed_volume: true, ..Self::default() }
     }
 
+    pub fn with_volume() -> Self {
+        Self { has_volume: true, ..Self::default() }
+    }
+
+    pub fn with_host_path() -> Self {
+        Self { has_host_path: true, ..Self::default() }
+    }
+
     /// The named volumes and host paths that the project may have had, each with whether it has it now.
     pub fn places(&self) -> [(&'static str, bool); 3] {
         [
@@ -57,14 +71,17 @@ impl Project {
         task.container.env.push(format!("VERSION={}", self.version));
         task.placement.constraints.extend(self.machine.map(|machine| format!("node.hostname==m{machine}")));
         if self.has_unnamed_volume {
-            task.container.mounts.push(Mount {
-                kind: MountType::Volume,
-                target: UNNAMED.into(),
-                ..Mount::default()
-            });
+            let mut mount = Mount { kind: MountType::Volume, target: UNNAMED.into(), ..Mount::default() };
+            if self.names_unnamed_volume {
+                let labels = db.spec.annotations.labels.clone();
+                mount.source = unnamed_volume().to_string();
+                mount.volume = Some(VolumeOptions { labels, ..VolumeOptions::default() });
+                db.spec.volume_group.push(unnamed_volume());
+            }
+            task.container.mounts.push(mount);
         }
         // A user who chooses this order for a named volume accepts two writers.
-        if !self.has_volume && !self.has_host_path {
+        if !self.has_volume && !self.has_host_path && !self.names_unnamed_volume {
             db.spec.update.order = UpdateOrder::StartFirst;
         }
 

@@ -1,0 +1,78 @@
+//! Records the copies that nodes hold for a stack, and that the store lacks, such as after a restore from a backup.
+//!
+//! Invariant: an inventory never takes a volume from its current copy, and touches no other stack's.
+
+use std::collections::BTreeMap;
+
+use proto::model::{NameRule, Node, Slot, SlotMount, Volume, VolumeCopy, VolumeKind};
+use proto::volume::InventoryItem;
+use raft_store::{Tables, Transaction};
+
+use super::survey::Survey;
+use super::{disks, edit};
+
+/// The most items of one node that count.
+const MAX_ITEMS: usize = 1000;
+const MAX_PATH_BYTES: usize = 4096;
+
+/// Returns whether nodes may have copies that the store lacks. The first manager of a restored swarm is a new node.
+pub fn is_due(view: &Tables, stack: &str) -> bool {
+    let Some(stack) = view.stack(stack) else { return true };
+    view.managers().any(|manager| manager.meta.created_at > stack.rollout.started_at)
+}
+
+/// Returns the volumes that have got a former copy. One without a current copy is on several nodes, and none of them is known
+/// to be the right one.
+pub fn record(tx: &mut Transaction, stack: &str, survey: &Survey) -> Vec<Volume> {
+    let mut doubtful = Vec::new();
+    for mut volume in with_new_copies(tx, stack, survey) {
+        if volume.current.is_none() && volume.former.len() == 1 {
+            volume.current = volume.former.pop();
+            volume.epoch += 1;
+        } else if volume.former.len() > tx.volume(&volume.id).map_or(0, |stored| stored.former.len()) {
+            doubtful.push(volume.clone());
+        }
+        edit::save(tx, volume);
+    }
+    doubtful
+}
+
+fn with_new_copies(view: &Tables, stack: &str, survey: &Survey) -> Vec<Volume> {
+    let mut volumes = BTreeMap::new();
+    for (node, report) in survey.reports.iter().filter_map(|(id, report)| Some((view.node(id)?, report))) {
+        for item in report.inventory.iter().take(MAX_ITEMS) {
+            let Some(known) = volume_of(view, stack, item) else { continue };
+            let volume = volumes.entry(&item.name).or_insert(known);
+            if !has_copy_on(view, volume, node) {
+                volume.former.push(VolumeCopy { has_data: true, ..VolumeCopy::on(node) });
+            }
+        }
+    }
+    volumes.into_values().collect()
+}
+
+fn has_copy_on(view: &Tables, volume: &Volume, node: &Node) -> bool {
+    volume.copies().filter_map(|copy| disks::holder(view, copy)).any(|holder| holder.id == node.id)
+}
+
+/// Returns `None` for a volume that is not the stack's, that the user has released, or that a deploy looks up by its name.
+fn volume_of(view: &Tables, stack: &str, item: &InventoryItem) -> Option<Volume> {
+    let name = item.name.as_str().into();
+    let unowned = match view.volume(&name).map(|stored| Volume::clone(stored)) {
+        Some(stored) if stored.is_owned_by(stack) => return disks::node_of(view, &stored).map(|_| stored),
+        // `volume place` has chosen among several copies.
+        Some(stored) if stored.owner.is_none() && stored.kind == VolumeKind::Named => stored,
+        Some(_) => return None,
+        None => Volume::new(name, VolumeKind::Named),
+    };
+    let kind = VolumeKind::Unnamed(slot_of(stack, item)?);
+    Some(Volume { owner: Some(stack.into()), kind, ..unowned })
+}
+
+/// Each node has its own volume of a global service, whose slot is 0.
+fn slot_of(stack: &str, item: &InventoryItem) -> Option<SlotMount> {
+    let mount = SlotMount::of_volume(&item.name, &item.unnamed_at)?;
+    let is_of_stack = mount.service.starts_with(&format!("{stack}_"));
+    let is_valid = NameRule::SERVICE.check(&mount.service).is_ok() && mount.path.len() <= MAX_PATH_BYTES;
+    (is_of_stack && is_valid && mount.slot != Slot(0)).then_some(mount)
+}

@@ -1,0 +1,150 @@
+//! Single lives that check what a deploy says and records.
+
+use std::sync::Arc;
+
+use manager::stacks::{self, Options, Outcome};
+use proto::model::*;
+use proto::volume::Planned;
+use proto::volume::planned::State;
+use raft_store::Transaction;
+
+use super::machines::MACHINES;
+use super::project::{Project, STACK, unnamed_volume};
+use super::{Life, Step};
+
+impl Life {
+    /// Tries a deploy in which `change` has altered the database. Returns what it would write too.
+    fn plan(&self, change: impl Fn(&mut ServiceSpec)) -> Result<(Outcome, Transaction), String> {
+        let mut spec = self.project.spec();
+        change(&mut spec.services[0].spec);
+
+        let mut tx = Transaction::trial_on(self.world.store.view(), self.world.now());
+        let outcome = stacks::deploy(&mut tx, STACK, &spec, &[], Options::default(), &self.premises(&spec));
+        outcome.map(|outcome| (outcome, tx)).map_err(|error| error.to_string())
+    }
+
+    fn states(&self, change: impl Fn(&mut ServiceSpec)) -> Vec<State> {
+        self.plan(change).unwrap().0.volumes.iter().map(Planned::state).collect()
+    }
+
+    fn warnings(&self) -> String {
+        self.plan(|_| {}).unwrap().0.warnings.join("\n")
+    }
+
+    async fn finish(&mut self, step: Step) {
+        self.take(step).await;
+        self.come_to_rest().await;
+    }
+
+    /// Removes the stack, and gives its volume to a stack that no longer exists.
+    async fn pass_to_earlier_name(&mut self, name: &str, new_name: &str) {
+        self.finish(Step::Remove).await;
+        let volume = Volume::clone(self.world.store.view().volume(&name.into()).unwrap());
+        self.world.write(|tx| tx.remove(&volume.id)).await;
+        self.world.put(Volume { id: new_name.into(), owner: Some("old".into()), ..volume }).await;
+    }
+}
+
+fn first_mount(service: &mut ServiceSpec) -> &mut Mount {
+    &mut Arc::make_mut(&mut service.task).container.mounts[0]
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_plan_says_what_becomes_of_unnamed_volumes() {
+    let life = Life::of(Project::with_unnamed_volume()).await;
+
+    assert_eq!(life.states(|_| {}), [State::Found]);
+    assert_eq!(life.states(|db| db.mode = Mode::Replicated { replicas: 2 }), [State::Found, State::New]);
+    assert_eq!(life.states(|db| db.mode = Mode::Global), [State::New, State::LeftBehind]);
+    assert_eq!(life.states(|db| first_mount(db).target = "/other".into()), [State::New, State::LeftBehind]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_failover_is_announced_before_and_after() {
+    let mut life = Life::of(Project::with_unnamed_volume()).await;
+
+    life.take(Step::Drain(life.machines.home_of(unnamed_volume().as_str()))).await;
+    assert_eq!(life.states(|_| {}), [State::LeftBehind]);
+
+    life.come_to_rest().await;
+    assert!(life.warnings().contains("earlier data have stayed on"), "{}", life.warnings());
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_unnamed_volume_that_the_store_lacks_is_found_unless_two_nodes_have_it() {
+    let mut life = Life::of(Project::with_unnamed_volume()).await;
+    let name = unnamed_volume();
+    life.finish(Step::Remove).await;
+    life.world.write(|tx| tx.remove(&name)).await;
+
+    assert_eq!(life.states(|_| {}), [State::Found]);
+
+    life.machines.fill((life.machines.home_of(name.as_str()) + 1) % MACHINES, name.as_str());
+    assert!(life.plan(|_| {}).is_err_and(|error| error.contains("choose the right node")));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_copy_that_the_store_lacks_is_reported() {
+    let mut life = Life::of(Project::with_volume()).await;
+    let other = (life.machines.home_of("shop_data") + 1) % MACHINES;
+    life.finish(Step::Remove).await;
+
+    life.machines.fill(other, "shop_data");
+
+    assert!(life.warnings().contains(&format!("also has data on m{other}")), "{}", life.warnings());
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_owner_of_a_volume_follows_the_project() {
+    let mut life = Life::of(Project::with_volume()).await;
+    let owner = |(_, tx): (Outcome, Transaction)| tx.volume(&"shop_data".into()).unwrap().owner.clone();
+
+    assert_eq!(life.plan(|db| first_mount(db).volume = None).map(owner), Ok(None));
+
+    life.pass_to_earlier_name("shop_data", "shop_data").await;
+    assert_eq!(life.plan(|_| {}).map(owner), Ok(Some(STACK.into())));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_renamed_stack_waits_for_the_node_of_its_host_path() {
+    let mut life = Life::of(Project::with_host_path()).await;
+    let home = life.machines.home_of("/srv/data");
+    life.pass_to_earlier_name("shop:/srv/data", "old:/srv/data").await;
+
+    life.take(Step::CutOff(home)).await;
+
+    assert_eq!(life.plan(|_| {}).unwrap().0.volumes[0].node, format!("m{home}"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_service_without_a_group_runs_where_the_volume_of_its_stack_is() {
+    let mut life = Life::of(Project::with_volume()).await;
+    let mut reader = crate::support::service("shop_reader", 2);
+    let mut spec = ServiceSpec {
+        mode: reader.spec.mode,
+        volume_group: Vec::new(),
+        ..life.project.spec().services.remove(0).spec
+    };
+    spec.annotations.name = reader.name().into();
+    first_mount(&mut spec).read_only = true;
+    reader.spec = Arc::new(spec);
+
+    life.world.put(reader.clone()).await;
+    life.come_to_rest().await;
+
+    let view = life.world.store.view();
+    let nodes = Vec::from_iter(view.tasks_by_service(&reader.id).map(|task| task.node.as_ref()));
+    assert_eq!(nodes, [view.volume(&"shop_data".into()).unwrap().node(); 2]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_removed_stack_leaves_no_volume_that_no_task_has_had() {
+    let mut project = Project::with_volume();
+    project.machine = Some(MACHINES);
+    let mut life = Life::of(project).await;
+    assert_eq!(life.world.store.view().volumes().count(), 1);
+
+    life.finish(Step::Remove).await;
+
+    assert_eq!(life.world.store.view().volumes().count(), 0);
+}
