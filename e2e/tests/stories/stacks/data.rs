@@ -1,5 +1,7 @@
 //! The data of a stack outlive updates, renames and rejoins. Each host has its own `/srv`.
 
+mod second_day;
+
 use e2e::{Lab, Output, TIMEOUT, TaskRow, quoted};
 
 use super::PRELUDE;
@@ -213,6 +215,7 @@ fn what_a_task_writes_to_a_file_outlives_a_change_of_its_mounts() {
 
     for services in [
         ["app: {<<: *quick, volumes: ['./state:/moved']}", tool],
+        ["app: {<<: *quick, volumes: ['./state:/state:ro']}", tool],
         ["renamed: {<<: *quick, volumes: ['./state:/state']}", tool],
         [app, "reader: {<<: *quick, volumes: ['./state:/state:ro']}"],
     ] {
@@ -251,8 +254,10 @@ fn a_folder_moves_with_its_data_and_no_rollback_takes_it_back() {
     shop.sh("swarmctl stack deploy --in-place").fails("would no longer see the data of ./new");
     shop.sh(release).fails("still writes to");
     shop.sh(&format!("swarmctl stack stop && swarmctl task cp shop_app:/data/. new && {release}")).ok();
+    shop.sh("swarmctl task cp shop_app:/data/. new").fails("which you have released");
     shop.deploy("--in-place");
     shop.exec("app", "echo 3 >>/data/rows");
+    shop.sh("swarmctl service rollback shop_app").fails("keeps the data of /data in another place");
 
     shop.sh("swarmctl stack rollback").ok();
     shop.exec("app", "echo 4 >>/data/rows");
@@ -301,6 +306,7 @@ fn folders_in_place_are_those_of_the_project_itself() {
     moved("swarmctl volume release shop:/srv/shop; swarmctl volume release shop:/srv/shop/db").ok();
     moved("swarmctl stack deploy --in-place").ok();
     assert_eq!(moved("swarmctl stack exec inbox cat /consume/file").ok(), "scan");
+    moved("swarmctl stack rollback").fails("which is no longer on node h1");
 
     moved("swarmctl volume release shop:/srv/moved; rm db/table; swarmctl stack deploy").ok();
     assert_has(&moved("swarmctl stack rollback").ok(), &["path /srv/moved: found on h1"]);

@@ -1,0 +1,91 @@
+//! Removals, rollbacks and restores that meet data which has moved.
+
+use e2e::Lab;
+
+use super::Shop;
+use crate::services::assert_has;
+
+#[test]
+fn a_removal_deletes_only_the_volumes_that_the_project_has() {
+    let lab = Lab::swarm_with_own_folders("stack-removal", 1, 0);
+    let shop = Shop(&lab);
+    shop.set(&["db: {<<: *quick, volumes: ['a:/a', 'b:/b', 'c:/c']}", "volumes: {a: , b: , c: }"]);
+    shop.deploy("");
+    shop.set(&[
+        "db: {<<: *quick, volumes: ['a:/a', 'c:/c']}",
+        "volumes: {a: {external: true, name: shop_a}, c: }",
+    ]);
+    shop.deploy("");
+
+    assert_has(&shop.sh("swarmctl stack rm -v 2>&1").ok(), &["deleted volume shop_c", "volume shop_b stays"]);
+    assert_eq!(shop.sh("swarmctl volume ls -q").ok(), "shop_a\nshop_b");
+
+    shop.sh("swarmctl stack rm -v shop").ok();
+    assert_eq!(shop.sh("swarmctl volume ls -q").ok(), "shop_a");
+}
+
+#[test]
+fn no_rollback_starts_on_a_folder_that_was_renamed() {
+    let lab = Lab::swarm_with_own_folders("stack-renames", 1, 0);
+    let shop = Shop(&lab);
+    let deploy_with = |folder: &str, flags: &str| {
+        shop.set(&[&format!("app: {{<<: *quick, volumes: ['./{folder}:/data']}}")]);
+        shop.deploy(flags)
+    };
+
+    deploy_with("first", "");
+    deploy_with("second", "");
+    shop.exec("app", "echo row >/data/rows");
+    shop.sh("swarmctl stack rollback").fails("would no longer see what they have written to rows");
+
+    shop.sh("swarmctl stack rm").ok();
+    assert_has(&deploy_with("old", "--in-place"), &["path /srv/shop/old: new and empty"]);
+    shop.exec("app", "echo row >/data/rows");
+    shop.sh("mv old new").ok();
+    assert_has(&deploy_with("new", ""), &["path /srv/shop/new: found on h1, 4 B"]);
+    shop.sh("swarmctl stack rollback").fails("path /srv/shop/old has disappeared");
+}
+
+#[test]
+fn single_files_keep_their_data_without_their_stack() {
+    let lab = Lab::swarm_with_own_folders("stack-single-files", 1, 0);
+    let shop = Shop(&lab);
+    shop.set(&["app: {<<: *quick, volumes: ['./state:/state', './app.db:/app.db']}"]);
+    shop.sh("echo 0 >state; touch app.db").ok();
+    shop.deploy("");
+    shop.exec("app", "echo 1 >/state; echo 2 >/app.db");
+
+    shop.sh("swarmctl stack rm; rm state app.db").ok();
+    shop.deploy("");
+    assert_eq!(shop.exec("app", "cat /state /app.db"), "1\n2");
+
+    let refusal = "would no longer see what they have written to state";
+    shop.set(&["app: {<<: *quick, volumes: ['./state:/state'], deploy: {placement: {constraints: [node.role==worker]}}}"]);
+    shop.sh("echo 0 >state; swarmctl stack deploy").fails(refusal);
+    shop.sh("swarmctl stack rm; swarmctl stack deploy --in-place").fails(refusal);
+}
+
+#[test]
+fn a_restored_swarm_learns_of_the_data_that_came_after_its_snapshot() {
+    let lab = Lab::swarm_with_own_folders("stack-restore", 1, 1);
+    let manager = lab.host(1);
+    let shop = Shop(&lab);
+    let db = "db: {<<: *quick, volumes: [/db]}";
+    shop.set(&["web: *quick"]);
+    shop.deploy("");
+    shop.sh("swarmctl swarm snapshot save /srv/snapshot").ok();
+    shop.set(&["web: *quick", db]);
+    shop.deploy("");
+    shop.exec("db", "echo row >/db/table");
+    let home = shop.task("db").node;
+
+    shop.sh("swarmctl swarm leave --force").ok();
+    shop.sh(&format!("swarmctl swarm snapshot restore --advertise-addr {} /srv/snapshot", manager.addr()))
+        .ok();
+    manager.wait_nodes(2);
+
+    assert_has(&shop.deploy(""), &[&format!("(unnamed, at /db): found on {home}, 4 B")]);
+    shop.set(&["web: *quick", db, "backup: {<<: *quick, volumes_from: ['db:ro']}"]);
+    shop.deploy("");
+    assert_eq!(shop.exec("backup", "cat /db/table"), "row");
+}
