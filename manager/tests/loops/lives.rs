@@ -181,6 +181,14 @@ impl Life {
         panic!("the swarm does not come to rest");
     }
 
+    /// Lets the time pass for which a rollout waits for tasks.
+    async fn end_rollout(&mut self) {
+        for _ in 0..3 {
+            self.come_to_rest().await;
+            advance(30 * SECOND).await;
+        }
+    }
+
     /// With all machines back, a deploy either gives the tasks what the project says, or says what keeps them waiting.
     async fn check_end(&mut self) {
         self.machines.repair(&self.world).await;
@@ -188,10 +196,7 @@ impl Life {
         if !self.deploy(true).await {
             return;
         }
-        for _ in 0..3 {
-            self.come_to_rest().await;
-            advance(30 * SECOND).await;
-        }
+        self.end_rollout().await;
 
         let view = self.world.store.view();
         let rollout = &view.stack(STACK).unwrap().rollout;

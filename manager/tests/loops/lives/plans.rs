@@ -148,3 +148,17 @@ async fn a_removed_stack_leaves_no_volume_that_no_task_has_had() {
 
     assert_eq!(life.world.store.view().volumes().count(), 0);
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_unchanged_deploy_during_an_outage_does_not_spoil_its_revision() {
+    let mut life = Life::of(Project::with_volume()).await;
+    life.finish(Step::Drain(life.machines.home_of("shop_data"))).await;
+
+    assert!(life.deploy(false).await);
+    life.end_rollout().await;
+
+    let view = life.world.store.view();
+    let stack = view.stack(STACK).unwrap();
+    assert_eq!(stack.rollout.state, RolloutState::Failed);
+    assert_eq!(Vec::from_iter(stack.deployed_revisions()), [1]);
+}
