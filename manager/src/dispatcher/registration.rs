@@ -109,7 +109,11 @@ pub async fn leave(store: &Store, node: &NodeId, session: &str) -> Result<(), St
     let registered = message(session);
     let is_latest = |known: &&Arc<Node>| known.status.message.split(';').next() == Some(registered.as_str());
     let left = store.update(|tx| {
-        if let Some(known) = tx.node(node).filter(is_latest) {
+        // The swarm ends with its last manager. A replica that failed over now would start empty, and outlast a restore.
+        let is_last_manager = tx.managers().map(|manager| &manager.id).eq([node]);
+        if let Some(known) = tx.node(node).filter(is_latest)
+            && !is_last_manager
+        {
             let mut known = Node::clone(known);
             known.status.state = NodeState::Down;
             known.status.message = Node::LEFT.into();
@@ -189,7 +193,20 @@ fn address_for_others(node: &Node, source: Option<IpAddr>) -> Option<IpAddr> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::fixtures::{manager, node};
+    use crate::fixtures::{manager, node, node_id, put, store};
+
+    #[tokio::test]
+    async fn only_the_last_manager_leaves_without_a_failover() {
+        let store = store().await;
+        let mut nodes = [manager(1, "192.0.2.1:2377"), node(2)];
+        nodes.iter_mut().for_each(|node| node.status.message = message("latest"));
+        put(&store, nodes).await;
+
+        for (id, expected) in [(node_id(2), true), (node_id(1), false)] {
+            leave(&store, &id, "latest").await.unwrap();
+            assert_eq!(store.view().node(&id).unwrap().has_left(), expected);
+        }
+    }
 
     #[test]
     fn a_manager_that_connects_over_loopback_gets_its_advertised_address() {
