@@ -1,7 +1,7 @@
 //! The managers' records of volumes and their copies. See `docs/internals/volumes.md`.
 //!
 //! ```text
-//! affinity   the volumes that hold a task on a node
+//! affinity   the volumes that hold a task on a node; `slot_names` foresees those with a placeholder
 //! copies     the project's files that a service mounts
 //! disks      the node that has a copy now
 //! reports    what a task's status says about its data
@@ -23,6 +23,7 @@ mod records;
 pub(crate) mod removal;
 pub mod reports;
 mod service;
+pub(crate) mod slot_names;
 pub mod survey;
 mod surveyor;
 

@@ -19,7 +19,7 @@ use raft_store::Transaction;
 use super::{lifecycle, members};
 use crate::error::Error;
 use crate::published_ports::Attempt;
-use crate::volumes::copies;
+use crate::volumes::{copies, slot_names};
 use crate::{capabilities, edit, validate};
 pub use undeployed::create_undeployed_one_off;
 
@@ -143,7 +143,8 @@ fn adapt_task(task: &mut TaskSpec, service: &str) {
     container.health_check = Some(HealthCheck { test: HealthTest::Disabled, ..HealthCheck::default() });
 
     for mount in &mut container.mounts {
-        mount.source = with_service_name(&mount.source, service);
+        // The job's own name would lead to an empty volume.
+        mount.source = slot_names::fill(&mount.source, ".Service.Name", service);
     }
     // The task gets the present versions, and keeps them if a deploy replaces them meanwhile.
     for reference in &mut container.data_references {
@@ -179,19 +180,4 @@ fn apply_overrides(container: &mut ContainerSpec, request: &CreateOneOffRequest)
 
 fn variable_name(entry: &str) -> &str {
     entry.split_once('=').map_or(entry, |(name, _)| name)
-}
-
-/// Fills in `{{.Service.Name}}`, which would otherwise become the job's name and lead to an empty volume.
-fn with_service_name(source: &str, service: &str) -> String {
-    let mut parts = source.split("{{");
-    let mut filled = parts.next().unwrap_or_default().to_owned();
-    for part in parts {
-        match part.split_once("}}") {
-            Some((placeholder, rest)) if placeholder.trim() == ".Service.Name" => {
-                filled.extend([service, rest]);
-            }
-            _ => filled.extend(["{{", part]),
-        }
-    }
-    filled
 }

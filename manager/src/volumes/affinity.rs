@@ -30,7 +30,7 @@ pub struct Claim {
 
 /// Returns whether the spec alone gives the tasks of a replicated service volumes with a placement.
 pub fn are_placed(spec: &ServiceSpec) -> bool {
-    !spec.volume_group.is_empty() || spec.task.container.mounts.iter().any(|mount| affinity(mount).is_some())
+    !spec.volume_group.is_empty() || spec.task.container.mounts.iter().any(|mount| of_mount(mount).is_some())
 }
 
 /// Like [`are_placed`], with the volumes that only the store knows.
@@ -249,7 +249,7 @@ pub fn has_mount(task: &Task, name: &VolumeName) -> bool {
 fn of_mounts(task: &Task) -> impl Iterator<Item = (VolumeName, Affinity, &Mount)> {
     let mounts = task.spec.container.mounts.iter().filter(|_| task.slot != Slot(0));
     mounts.filter_map(|mount| {
-        let affinity = affinity(mount)?;
+        let affinity = of_mount(mount)?;
         // The name is the same on all nodes.
         let node = NodeId::from("");
         let description = NodeDescription::default();
@@ -258,7 +258,8 @@ fn of_mounts(task: &Task) -> impl Iterator<Item = (VolumeName, Affinity, &Mount)
     })
 }
 
-fn affinity(mount: &Mount) -> Option<Affinity> {
+/// The affinity that the mount itself asks for.
+pub fn of_mount(mount: &Mount) -> Option<Affinity> {
     let has = |field| has_placeholder(&mount.source, field);
     let is_found_again =
         !mount.source.is_empty() && ![".Node.", ".Task.ID", ".Task.Name"].into_iter().any(has);
@@ -313,7 +314,7 @@ mod tests {
                 volume: Some(options),
                 ..Mount::default()
             };
-            assert_eq!(affinity(&mount), expected, "{source} {driver} {option} {label}");
+            assert_eq!(of_mount(&mount), expected, "{source} {driver} {option} {label}");
         }
     }
 }

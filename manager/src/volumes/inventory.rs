@@ -2,9 +2,9 @@
 //!
 //! Invariant: an inventory never takes a volume from its current copy, and touches no other stack's.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use proto::model::{NameRule, Node, Slot, SlotMount, Volume, VolumeCopy, VolumeKind};
+use proto::model::{NameRule, Node, Slot, SlotMount, Volume, VolumeCopy, VolumeKind, VolumeName};
 use proto::volume::InventoryItem;
 use raft_store::{Tables, Transaction};
 
@@ -22,10 +22,15 @@ pub fn is_due(view: &Tables, stack: &str) -> bool {
 }
 
 /// Returns the volumes that have got a former copy. One without a current copy is on several nodes, and none of them is known
-/// to be the right one.
-pub fn record(tx: &mut Transaction, stack: &str, survey: &Survey) -> Vec<Volume> {
+/// to be the right one. Of the named volumes that the store lacks, only the `expected` ones are added.
+pub fn record(
+    tx: &mut Transaction,
+    stack: &str,
+    survey: &Survey,
+    expected: &BTreeSet<VolumeName>,
+) -> Vec<Volume> {
     let mut doubtful = Vec::new();
-    for mut volume in with_new_copies(tx, stack, survey) {
+    for mut volume in with_new_copies(tx, stack, survey, expected) {
         if volume.current.is_none() && volume.former.len() == 1 {
             volume.current = volume.former.pop();
             volume.epoch += 1;
@@ -37,11 +42,16 @@ pub fn record(tx: &mut Transaction, stack: &str, survey: &Survey) -> Vec<Volume>
     doubtful
 }
 
-fn with_new_copies(view: &Tables, stack: &str, survey: &Survey) -> Vec<Volume> {
+fn with_new_copies(
+    view: &Tables,
+    stack: &str,
+    survey: &Survey,
+    expected: &BTreeSet<VolumeName>,
+) -> Vec<Volume> {
     let mut volumes = BTreeMap::new();
     for (node, report) in survey.reports.iter().filter_map(|(id, report)| Some((view.node(id)?, report))) {
         for item in report.inventory.iter().take(MAX_ITEMS) {
-            let Some(known) = volume_of(view, stack, item) else { continue };
+            let Some(known) = volume_of(view, stack, item, expected) else { continue };
             let volume = volumes.entry(&item.name).or_insert(known);
             if !has_copy_on(view, volume, node) {
                 volume.former.push(VolumeCopy { has_data: true, ..VolumeCopy::on(node) });
@@ -56,7 +66,12 @@ fn has_copy_on(view: &Tables, volume: &Volume, node: &Node) -> bool {
 }
 
 /// Returns `None` for a volume that is not the stack's, that the user has released, or that a deploy looks up by its name.
-fn volume_of(view: &Tables, stack: &str, item: &InventoryItem) -> Option<Volume> {
+fn volume_of(
+    view: &Tables,
+    stack: &str,
+    item: &InventoryItem,
+    expected: &BTreeSet<VolumeName>,
+) -> Option<Volume> {
     let name = item.name.as_str().into();
     let unowned = match view.volume(&name).map(|stored| Volume::clone(stored)) {
         Some(stored) if stored.is_owned_by(stack) => return disks::node_of(view, &stored).map(|_| stored),
@@ -65,7 +80,11 @@ fn volume_of(view: &Tables, stack: &str, item: &InventoryItem) -> Option<Volume>
         Some(_) => return None,
         None => Volume::new(name, VolumeKind::Named),
     };
-    let kind = VolumeKind::Unnamed(slot_of(stack, item)?);
+    let kind = if expected.contains(&unowned.id) {
+        VolumeKind::Named
+    } else {
+        VolumeKind::Unnamed(slot_of(stack, item)?)
+    };
     Some(Volume { owner: Some(stack.into()), kind, ..unowned })
 }
 

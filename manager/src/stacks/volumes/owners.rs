@@ -2,17 +2,19 @@
 
 use std::collections::BTreeSet;
 
-use proto::model::{Mount, MountType, Stack, StackSpec, Volume};
+use proto::model::{Mount, MountType, Stack, StackSpec, Volume, VolumeName};
 use raft_store::{Tables, Transaction};
 
 use super::context::Context;
 use super::placing::is_external;
 use crate::error::{Error, enumerate};
-use crate::volumes::{self, disks, edit, inventory, listing};
+use crate::volumes::{self, disks, edit, inventory, listing, slot_names};
 
 /// Gives the stack the volumes that nodes hold for it, and those that `spec` declares.
 pub(super) fn record(tx: &mut Transaction, context: &mut Context<'_>, spec: &StackSpec) -> Result<(), Error> {
-    for volume in inventory::record(tx, context.stack, context.survey()) {
+    let of_slots = spec.services.iter().flat_map(|service| slot_names::of(&service.spec));
+    let expected = of_slots.map(|(name, _)| name).collect();
+    for volume in inventory::record(tx, context.stack, context.survey(), &expected) {
         report_other_copies(tx, context, &volume)?;
     }
     for service in &spec.services {
@@ -45,8 +47,8 @@ fn report_other_copies(view: &Tables, context: &mut Context<'_>, volume: &Volume
 
 /// Takes over the volumes of removed stacks that the project declares as its own, as after a new name of the stack.
 fn inherit(tx: &mut Transaction, stack: &str, spec: &StackSpec) {
-    for mount in volume_mounts(spec).filter(|mount| !is_external(mount)) {
-        let Some(stored) = tx.volume(&mount.source.as_str().into()) else { continue };
+    for (name, _) in named_volumes(spec).filter(|(_, mount)| !is_external(mount)) {
+        let Some(stored) = tx.volume(&name) else { continue };
         if stored
             .owner
             .as_ref()
@@ -64,8 +66,8 @@ fn is_removed(view: &Tables, stack: &str) -> bool {
 
 /// People declare a volume `external` to protect it from the stack's removal.
 pub(in crate::stacks) fn disown_external(tx: &mut Transaction, stack: &str, spec: &StackSpec) {
-    for mount in volume_mounts(spec).filter(|mount| is_external(mount)) {
-        if let Some(stored) = tx.volume(&mount.source.as_str().into()).filter(|it| it.is_owned_by(stack)) {
+    for (name, _) in named_volumes(spec).filter(|(_, mount)| is_external(mount)) {
+        if let Some(stored) = tx.volume(&name).filter(|it| it.is_owned_by(stack)) {
             let volume = Volume { owner: None, ..Volume::clone(stored) };
             edit::save(tx, volume);
         }
@@ -87,6 +89,10 @@ pub(in crate::stacks) fn forget_unused(tx: &mut Transaction, stack: &Stack) {
     }
 }
 
-fn volume_mounts(spec: &StackSpec) -> impl Iterator<Item = &Mount> {
-    spec.services.iter().flat_map(|service| service.spec.task.container.mounts_of(MountType::Volume))
+/// The volumes that the services mount by name, each with its mount.
+fn named_volumes(spec: &StackSpec) -> impl Iterator<Item = (VolumeName, &Mount)> {
+    spec.services.iter().flat_map(|service| {
+        let plain = service.spec.task.container.mounts_of(MountType::Volume).filter(|it| it.has_plain_name());
+        plain.map(|mount| (mount.source.as_str().into(), mount)).chain(slot_names::of(&service.spec))
+    })
 }

@@ -13,7 +13,7 @@ use super::context::Context;
 use super::{folders, switches};
 use crate::error::enumerate;
 use crate::volumes::affinity::{self, Affinity};
-use crate::volumes::{disks, listing};
+use crate::volumes::{disks, listing, slot_names};
 
 pub(in crate::stacks) fn report(view: &Tables, context: &Context<'_>, spec: &StackSpec) -> Vec<Planned> {
     let mut lines = Vec::new();
@@ -107,8 +107,13 @@ fn volumes_of(view: &Tables, service: &ServiceSpec) -> Vec<Volume> {
     let name = &service.annotations.name;
     volumes.extend(affinity::stack_paths_of(view, &service.annotations, &service.task).cloned());
     volumes.extend(affinity::in_slots_of(view, service).cloned());
+    volumes.extend(slot_names::of(service).into_iter().map(|(name, _)| stored_or_new(view, name)));
+
+    // Only tasks show the names with other placeholders, and the slots that scaling has added.
     if let Some(current) = view.service_by_name(name).filter(|_| affinity::has_slot_names(service)) {
-        let claims = view.tasks_by_service(&current.id).flat_map(|task| affinity::of(view, task));
+        let tasks = view.tasks_by_service(&current.id);
+        let alike = tasks.filter(|task| task.spec.container.mounts == service.task.container.mounts);
+        let claims = alike.flat_map(|task| affinity::of(view, task));
         volumes.extend(claims.filter(|claim| claim.is_mounted).map(|claim| stored_or_new(view, claim.name)));
     }
     volumes
@@ -129,7 +134,9 @@ fn in_use(view: &Tables, context: &Context<'_>, service: &ServiceSpec, volume: &
     }
 
     let holding = context.survey().copy(view, volume);
-    let is_placed = volume.current.is_some() || service.volume_group.contains(&volume.id);
+    let is_of_slot =
+        || volume.kind == VolumeKind::Named && mounted_names(service).all(|name| name != volume.id);
+    let is_placed = volume.current.is_some() || service.volume_group.contains(&volume.id) || is_of_slot();
     let state = match is_placed {
         true if volume.has_data() || holding.is_some_and(|holding| holding.exists) => State::Found,
         true if is_on_all_nodes(context, volume) => State::Found,

@@ -14,6 +14,7 @@ use super::{host_paths, placing};
 use crate::error::{Error, enumerate};
 use crate::stacks::members::Members;
 use crate::volumes::affinity::{self, overlap};
+use crate::volumes::slot_names;
 
 /// Where a mount writes.
 #[derive(Clone, Copy)]
@@ -215,7 +216,8 @@ fn may_run(view: &Tables, service: &Service) -> bool {
 
 impl<'a> Place<'a> {
     fn of(mount: &'a Mount) -> Option<Self> {
-        if mount.read_only || !mount.has_plain_name() || mount.is_volume_in_memory() {
+        let is_fixed = mount.has_plain_name() || slot_names::varies_only_by_slot(&mount.source);
+        if mount.read_only || !is_fixed || mount.is_volume_in_memory() {
             return None;
         }
         match mount.host_path() {

@@ -162,3 +162,24 @@ async fn an_unchanged_deploy_during_an_outage_does_not_spoil_its_revision() {
     assert_eq!(stack.rollout.state, RolloutState::Failed);
     assert_eq!(Vec::from_iter(stack.deployed_revisions()), [1]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn volumes_with_the_slot_in_their_name_are_planned_and_guarded() {
+    let mut life = Life::of(Project::with_volume()).await;
+    let per_slot = |db: &mut ServiceSpec| {
+        db.mode = Mode::Replicated { replicas: 2 };
+        first_mount(db).source = "pg-{{.Task.Slot}}".into();
+    };
+    assert_eq!(life.states(per_slot), [State::New, State::New, State::LeftBehind]);
+
+    life.finish(Step::Remove).await;
+    life.machines.fill(0, "pg-2");
+    assert_eq!(life.states(per_slot), [State::New, State::Found, State::LeftBehind]);
+
+    let mut other = crate::support::service("other", 1);
+    let spec = Arc::make_mut(&mut other.spec);
+    spec.task = life.project.spec().services.remove(0).spec.task;
+    per_slot(spec);
+    life.world.put(other).await;
+    assert!(life.plan(per_slot).is_err_and(|error| error.contains("second writer")));
+}

@@ -1,0 +1,42 @@
+//! Works out the names of volumes such as `data-{{.Task.Slot}}` before any task has them.
+
+use proto::model::{Mount, MountType, ServiceSpec, VolumeName};
+
+use super::affinity::{self, Affinity};
+
+const SLOT: &str = ".Task.Slot";
+/// The most replicas whose volumes a deploy looks at.
+const MAX_SLOTS: u64 = 1000;
+
+/// The volumes that hold the replicas on their nodes, each with its mount. Leaves out names that need more than the service's
+/// name and the slot.
+pub fn of(spec: &ServiceSpec) -> Vec<(VolumeName, &Mount)> {
+    let replicas = spec.mode.replicas().unwrap_or(0).min(MAX_SLOTS);
+    let mut names = Vec::new();
+
+    for mount in spec.task.container.mounts_of(MountType::Volume).filter(|mount| !mount.has_plain_name()) {
+        let pattern = fill(&mount.source, ".Service.Name", &spec.annotations.name);
+        if varies_only_by_slot(&pattern) && affinity::of_mount(mount) == Some(Affinity::Required) {
+            names.extend((1..=replicas).map(|slot| (fill(&pattern, SLOT, &slot.to_string()).into(), mount)));
+        }
+    }
+    names
+}
+
+/// Returns whether all services with this source have the same volumes, one for each slot.
+pub fn varies_only_by_slot(source: &str) -> bool {
+    affinity::has_placeholder(source, SLOT) && !fill(source, SLOT, "").contains("{{")
+}
+
+/// Replaces the placeholders for one field, and keeps the others.
+pub fn fill(source: &str, field: &str, value: &str) -> String {
+    let mut parts = source.split("{{");
+    let mut filled = parts.next().unwrap_or_default().to_owned();
+    for part in parts {
+        match part.split_once("}}") {
+            Some((placeholder, rest)) if placeholder.trim() == field => filled.extend([value, rest]),
+            _ => filled.extend(["{{", part]),
+        }
+    }
+    filled
+}
