@@ -144,6 +144,7 @@ fn begin(tx: &mut Transaction, name: &str, mut target: Target<'_>) -> Result<Out
     current.iter().for_each(|current| inherit_images(&mut target.spec, &current.spec));
     let (data, mut changes) = ensure_resources(tx, &target)?;
     let mut about_data = volumes::Context::new(name, target.premises, target.is_rollback);
+    about_data.is_unattended = target.cause.is_some();
     volumes::place(tx, &mut about_data, &mut target.spec)?;
     let is_new =
         !current.as_ref().is_some_and(|it| it.data == data && compare::is_same_stack(&it.spec, &target.spec));

@@ -56,7 +56,7 @@ pub(super) fn place(
     }
     folders::check_conflicts(tx, context)?;
     if context.is_rollback {
-        rollback::check(tx, spec)?;
+        rollback::check(tx, context, spec)?;
     }
     switches::check(tx, context, spec)?;
     host_paths::allow_creation(tx, context, spec);

@@ -27,6 +27,11 @@ pub fn node_of<'a>(view: &'a Tables, volume: &Volume) -> Option<&'a Node> {
     holder(view, volume.current.as_ref()?)
 }
 
+/// Like [`node_of`], but a released volume still has the node of its last copy.
+pub fn last_node_of<'a>(view: &'a Tables, volume: &Volume) -> Option<&'a Node> {
+    holder(view, volume.current.as_ref().or(volume.released_copy())?)
+}
+
 /// Returns whether tasks leave this node even if their unnamed volumes are there.
 pub fn is_lost(view: &Tables, node: Option<&Node>) -> bool {
     node.is_none_or(|node| {

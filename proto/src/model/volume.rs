@@ -146,6 +146,11 @@ impl VolumeKind {
         }
     }
 
+    /// Returns whether this is a project, or one of its folders, that is used in place.
+    pub const fn is_in_place(&self) -> bool {
+        matches!(self, Self::HostPath { project_path: Some(_), .. })
+    }
+
     /// Returns whether this is the directory of a project that is used in place.
     pub fn is_whole_project(&self) -> bool {
         matches!(self, Self::HostPath { project_path: Some(path), .. } if path == WHOLE_PROJECT)

@@ -141,8 +141,15 @@ impl<'a> Placements<'a> {
 }
 
 fn stored_node<'a>(view: &'a Tables, name: &VolumeName) -> Option<&'a NodeId> {
-    let copy = view.volume(name)?.current.as_ref()?;
+    let volume = view.volume(name)?;
+    let Some(copy) = &volume.current else { return node_until_deploy(view, volume) };
     Some(disks::holder(view, copy).map_or(&copy.node, |node| &node.id))
+}
+
+/// A project's folder is released so that the next deploy can give it another place. Until then, its tasks stay with it.
+fn node_until_deploy<'a>(view: &'a Tables, volume: &Volume) -> Option<&'a NodeId> {
+    let node = disks::holder(view, volume.released_copy()?)?;
+    (volume.kind.is_in_place() && !disks::is_lost(view, Some(node))).then_some(&node.id)
 }
 
 /// Returns whether a volume on `node` keeps its task from running elsewhere.
@@ -214,6 +221,9 @@ pub fn record(tx: &mut Transaction, task: &Task, node: &Node) -> bool {
             let owner = affinity::owner_of(task, &name).map(Into::into);
             Volume { owner, ..Volume::new(name, VolumeKind::Named) }
         });
+        if node_until_deploy(tx, &volume).is_some() {
+            continue;
+        }
         volume.place_on(node);
         // Its files have ended with their last mount.
         if affinity::is_in_memory(&volume) {

@@ -30,6 +30,8 @@ pub struct Context<'a> {
     pub stack: &'a str,
     pub premises: &'a Premises,
     pub is_rollback: bool,
+    /// The rollback follows a failed deploy, and nobody may be there to resolve a refusal.
+    pub is_unattended: bool,
     /// The spec describes a one-off task, so the deployed services keep their mounts.
     pub is_one_off: bool,
     /// One line for each decision, with the way to override it.
@@ -39,7 +41,15 @@ pub struct Context<'a> {
 
 impl<'a> Context<'a> {
     pub const fn new(stack: &'a str, premises: &'a Premises, is_rollback: bool) -> Self {
-        Self { stack, premises, is_rollback, is_one_off: false, decisions: Vec::new(), warnings: Vec::new() }
+        Self {
+            stack,
+            premises,
+            is_rollback,
+            is_unattended: false,
+            is_one_off: false,
+            decisions: Vec::new(),
+            warnings: Vec::new(),
+        }
     }
 
     pub const fn survey(&self) -> &'a Survey {

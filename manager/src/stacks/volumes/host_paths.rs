@@ -82,9 +82,8 @@ fn record_in_place(
 fn record_path(tx: &mut Transaction, context: &mut Context<'_>, path: &str, users: &[&ServiceSpec]) {
     let name = Volume::host_path_name(context.stack, path);
     if let Some(stored) = tx.volume(&name) {
-        let is_own_choice = matches!(stored.kind, VolumeKind::HostPath { project_path: Some(_), .. });
         let holding = context.survey().copy(tx, stored);
-        if !is_own_choice && holding.is_some_and(|holding| holding.storage() != Storage::Disk) {
+        if !stored.kind.is_in_place() && holding.is_some_and(|holding| holding.storage() != Storage::Disk) {
             tx.remove(&name);
         }
         return;
@@ -139,7 +138,7 @@ pub(super) fn node_of_project<'a>(view: &'a Tables, stack: &str, path: &str) -> 
     let mut projects = view.host_paths_of(stack).filter(|volume| volume.kind.is_whole_project());
     let project =
         projects.find(|it| it.kind.host_path().is_some_and(|own| Path::new(path).starts_with(own)))?;
-    disks::holder(view, project.current.as_ref().or(project.released_copy())?)
+    disks::last_node_of(view, project)
 }
 
 /// With an object of its own, a folder has a line in plans, and is not created again after it was renamed.

@@ -11,7 +11,7 @@ use proto::volume::holding::Storage;
 use raft_store::{Tables, Transaction};
 
 use super::context::{Context, hostname};
-use super::groups::Group;
+use super::groups::{Group, mounts_on_disk};
 use crate::error::{Error, enumerate};
 use crate::placement;
 use crate::volumes::affinity::{self, Affinity};
@@ -45,9 +45,12 @@ pub(super) fn place(
         volumes.push((volume, whereabouts));
     }
 
+    let is_recorded = |(volume, found): &(Volume, Whereabouts)| {
+        volume.current.is_some() || !matches!(found, Whereabouts::Data(_))
+    };
     let chosen = match choose(tx, &members, &volumes) {
-        // A rollback must take the services back whatever else is wrong. The scheduler lets their tasks wait.
-        Err(_) if context.is_rollback => None,
+        // The other services must go back all the same. The scheduler lets these tasks wait for their recorded nodes.
+        Err(_) if context.is_unattended && volumes.iter().all(is_recorded) => None,
         chosen => chosen.map_err(about_group)?,
     };
     let Some(node) = chosen.and_then(|id| tx.node(&id).cloned()) else { return Ok(()) };
@@ -82,13 +85,6 @@ fn locate(
     if let (VolumeKind::HostPath { project_path: Some(_), .. }, Some(copy)) =
         (&volume.kind, volume.former.last())
     {
-        if context.survey().holding(view, volume, copy).is_some_and(|holding| !holding.exists) {
-            return Err(Error::Precondition(format!(
-                "that revision mounts {}, which is no longer on node {}: deploy its Compose file instead",
-                listing::subject(volume),
-                disks::hostname(view, copy)
-            )));
-        }
         let node = disks::holder(view, copy).map_or(&copy.node, |node| &node.id);
         return Ok(Whereabouts::Data([node.clone()].into()));
     }
@@ -132,7 +128,7 @@ fn locate_recorded(view: &Tables, context: &mut Context<'_>, volume: &Volume) ->
             _ => "to start with an empty one",
         };
         context.refuse_for_now(format!(
-            "{} has disappeared from node {}: restore it there, or run \"swarmctl volume release {}\" {purpose}",
+            "{} has disappeared from node {}: restore or create it there, or run \"swarmctl volume release {}\" {purpose}",
             listing::subject(volume),
             node.hostname(),
             volume.id
@@ -306,7 +302,7 @@ fn out_of_reach(volume: &Volume, node: &Node) -> Error {
 
 /// Refuses constraints that would part a replica from its unnamed volume or its host path.
 pub(super) fn check_slots(view: &Tables, context: &Context<'_>, spec: &StackSpec) -> Result<(), Error> {
-    for service in spec.services.iter().map(|service| &service.spec).filter(|_| !context.is_rollback) {
+    for service in spec.services.iter().map(|service| &service.spec).filter(|_| !context.is_unattended) {
         let name = &service.annotations.name;
         for volume in view.volumes_by_service(name).filter(|volume| affinity::is_used_by(volume, service)) {
             let Some(node) = disks::node_of(view, volume).filter(|node| volume.has_data_on(&node.id)) else {
@@ -339,7 +335,9 @@ pub(super) fn release_unwanted(tx: &mut Transaction, context: &Context<'_>, spec
             let node = disks::holder(tx, copy);
             !copy.has_data && node.is_none_or(|node| placing.any(|it| !placement::may_stay(&it.task, node)))
         } else {
-            !context.is_rollback && is_freed(tx, spec, &volume.id)
+            !context.is_rollback
+                && is_freed(tx, spec, &volume.id)
+                && !has_only_global_users(tx, spec, &volume)
         };
         if is_unwanted && edit::is_supported(tx) {
             volume.current = None;
@@ -357,4 +355,14 @@ fn is_freed(view: &Tables, spec: &StackSpec, name: &VolumeName) -> bool {
     !own.is_empty()
         && own.iter().all(|mount| mount.affinity_label().is_none())
         && others.all(|other| !other.spec.volume_group.contains(name))
+}
+
+/// Returns whether only global services mount the volume, and they run on its node. A placement does not hold them back, and
+/// tells a later replicated service which copy is the first.
+fn has_only_global_users(view: &Tables, spec: &StackSpec, volume: &Volume) -> bool {
+    let Some(node) = disks::node_of(view, volume) else { return false };
+    let users =
+        Vec::from_iter(spec.services.iter().map(|it| &it.spec).filter(|it| mounts_on_disk(it, &volume.id)));
+    !users.is_empty()
+        && users.iter().all(|user| user.mode.is_global() && placement::may_stay(&user.task, node))
 }

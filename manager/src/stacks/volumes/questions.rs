@@ -26,13 +26,7 @@ pub fn questions(
         ..Questions::default()
     };
     for volume in view.volumes_by_owner(stack) {
-        match volume.kind {
-            // A rollback may return to a released folder.
-            VolumeKind::HostPath { project_path: Some(_), .. } if volume.current.is_none() => {
-                questions.about_all_copies(view, volume, &Question::default());
-            }
-            _ => questions.about_copy(view, volume, Question::default()),
-        }
+        questions.about_copy(view, volume, Question::default());
     }
     for Replaced { volume, successor } in switches::replaced(view, stack, spec) {
         let index = indexes.get(&successor).cloned().unwrap_or_default();

@@ -156,7 +156,9 @@ fn in_use(view: &Tables, context: &Context<'_>, service: &ServiceSpec, volume: &
         _ if state == State::Unplaced && (volume.driver.is_some() && !affinity::is_in_memory(volume)) => {
             remarks.push("its data are on its device or with its plugin".into());
         }
-        _ if state == State::Unplaced => remarks.push("each node has its own".into()),
+        _ if state == State::Unplaced || service.mode.is_global() => {
+            remarks.push("each node has its own".into())
+        }
         _ => {}
     }
     if let Some(dropped) = holding.map(|holding| &holding.dropped).filter(|dropped| !dropped.is_empty()) {
@@ -169,6 +171,9 @@ fn in_use(view: &Tables, context: &Context<'_>, service: &ServiceSpec, volume: &
     if let Some(retained) = holding.map(|holding| &holding.retained).filter(|retained| !retained.is_empty()) {
         remarks
             .push(format!("it keeps {}, whose folder is missing here or only marked", enumerate(retained)));
+    }
+    if volume.has_data() && holding.is_some_and(|it| !it.exists && it.error.is_empty()) {
+        remarks.push("it has disappeared since".into());
     }
     remarks.extend(listing::outage(view, volume));
     remarks.extend(listing::left_behind(view, volume).map(listing::as_plain_text));

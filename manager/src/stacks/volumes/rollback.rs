@@ -1,18 +1,39 @@
-//! Keeps the rollback of a stack from returning to a copy that its mounts have left.
+//! Keeps the rollback of a stack from returning to a place that its data have left.
 
 use std::path::Path;
 use std::sync::Arc;
 
-use proto::model::{ContainerSpec, DataTarget, Mount, MountType, StackSpec, Volume, VolumeKind, clean_path};
+use proto::model::{ContainerSpec, DataTarget, Mount, MountType, Node, StackSpec, clean_path};
 use raft_store::Tables;
 
+use super::context::Context;
 use crate::error::Error;
-use crate::volumes::{affinity, copies};
+use crate::volumes::{affinity, copies, disks};
 
-pub(super) fn check(view: &Tables, spec: &StackSpec) -> Result<(), Error> {
-    let checked = spec.services.iter().try_for_each(|service| copies::check_unreleased(view, &service.spec));
-    checked
-        .map_err(|reason| Error::Precondition(format!("that revision {reason}; or deploy its files instead")))
+pub(super) fn check(view: &Tables, context: &Context<'_>, spec: &StackSpec) -> Result<(), Error> {
+    let refusal =
+        |reason| Error::Precondition(format!("that revision {reason}; or deploy its files instead"));
+    for service in spec.services.iter().map(|service| &service.spec) {
+        copies::check_unreleased(view, service).map_err(refusal)?;
+        for path in service.task.container.mounts.iter().filter_map(Mount::host_path) {
+            check_in_place(view, context, &clean_path(path)).map_err(refusal)?;
+        }
+    }
+    Ok(())
+}
+
+/// A node would create a path of the project that was renamed since, as an empty folder.
+fn check_in_place(view: &Tables, context: &Context<'_>, path: &str) -> Result<(), String> {
+    let folders = affinity::stack_paths_around(view, context.stack, path).filter(|it| it.kind.is_in_place());
+    let mut nodes = folders.filter_map(|folder| disks::last_node_of(view, folder));
+    let lacks_it = |node: &&Node| context.survey().path(path).any(|(id, it)| *id == node.id && !it.exists);
+
+    match nodes.find(lacks_it) {
+        Some(node) => {
+            Err(format!("mounts {path}, which is no longer on node {}: move it back", node.hostname()))
+        }
+        None => Ok(()),
+    }
 }
 
 /// Gives the writable copies in an earlier revision the places that the stack has switched to since.
@@ -55,9 +76,8 @@ fn switched(
         return Some(Mount { source: name.into(), ..mount.clone() });
     }
 
-    let is_in_place = |it: &Volume| matches!(it.kind, VolumeKind::HostPath { project_path: Some(_), .. });
     let is_switched = above.kind == MountType::Bind
-        && affinity::stack_paths_around(view, stack, &above.source).any(is_in_place);
+        && affinity::stack_paths_around(view, stack, &above.source).any(|it| it.kind.is_in_place());
     let within = Path::new(&mount.target).strip_prefix(&above.target).ok().filter(|_| is_switched)?;
     Some(Mount {
         source: clean_path(&Path::new(&above.source).join(within).to_string_lossy()),

@@ -183,3 +183,25 @@ async fn volumes_with_the_slot_in_their_name_are_planned_and_guarded() {
     life.world.put(other).await;
     assert!(life.plan(per_slot).is_err_and(|error| error.contains("second writer")));
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_volume_keeps_its_node_while_its_service_is_global() {
+    let life = Life::of(Project::with_volume()).await;
+
+    let (_, tx) = life.plan(|db| db.mode = Mode::Global).unwrap();
+
+    assert!(tx.volume(&"shop_data".into()).unwrap().has_data());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_rollback_to_constraints_that_rule_out_the_data_is_refused() {
+    let mut project = Project::with_volume();
+    project.machine = Some(MACHINES);
+    let mut life = Life::of(project).await;
+    life.finish(Step::Constrain(None)).await;
+
+    let mut tx = Transaction::trial_on(life.world.store.view(), life.world.now());
+    let refusal = stacks::roll_back(&mut tx, STACK, 1, None, &Default::default()).unwrap_err();
+
+    assert!(refusal.to_string().contains("which the constraints or the platform rule out"), "{refusal}");
+}

@@ -43,7 +43,7 @@ fn no_rollback_starts_on_a_folder_that_was_renamed() {
     shop.exec("app", "echo row >/data/rows");
     shop.sh("mv old new").ok();
     assert_has(&deploy_with("new", ""), &["path /srv/shop/new: found on h1, 4 B"]);
-    shop.sh("swarmctl stack rollback").fails("path /srv/shop/old has disappeared");
+    shop.sh("swarmctl stack rollback").fails("mounts /srv/shop/old, which is no longer on node h1");
 }
 
 #[test]
