@@ -71,7 +71,7 @@ pub(super) async fn examine(
 
     let view = current_view(api).await?;
     let Settled { spec, data, indexes } = settle(&view, &name, spec, data, &premises).await?;
-    let questions = stacks::volumes::questions(&view, &name, &spec, &indexes);
+    let questions = stacks::volumes::questions(&view, &name, &spec, &premises, &indexes);
 
     let mut examined = Examined { spec, data, premises };
     examined.premises.survey = survey(api, &view, &questions, &|tx| change(tx, &examined)).await;
@@ -96,7 +96,7 @@ pub(super) async fn roll_back(
         stacks::volumes::keep_in_rollback(&view, &name, &mut spec);
 
         let Settled { spec, indexes, .. } = settle(&view, &name, spec, data, &premises).await?;
-        let questions = stacks::volumes::questions(&view, &name, &spec, &indexes);
+        let questions = stacks::volumes::questions(&view, &name, &spec, &premises, &indexes);
         premises.survey = survey(api, &view, &questions, &|tx| roll_back(tx, &premises).map(drop)).await;
     }
     begin(api, &|tx| roll_back(tx, &premises)).await

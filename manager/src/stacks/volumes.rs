@@ -5,6 +5,7 @@
 //! questions    what the nodes are asked, also before the transaction
 //! owners       which volumes belong to the stack
 //! host_paths   which paths hold tasks on a node
+//! layout       which copies a new mount would cover
 //! switches     what becomes of a folder's data when its mounts change
 //! rollback     which of these changes a rollback keeps
 //! groups       which services run together
@@ -19,6 +20,7 @@ mod context;
 pub mod folders;
 mod groups;
 mod host_paths;
+mod layout;
 mod owners;
 mod placing;
 mod questions;
@@ -57,8 +59,12 @@ pub(super) fn place(
     folders::check_conflicts(tx, context)?;
     if context.is_rollback {
         rollback::check(tx, context, spec)?;
+    } else {
+        layout::check(tx, context, spec)?;
     }
-    switches::check(tx, context, spec)?;
+    if !context.is_one_off {
+        switches::check(tx, context, spec)?;
+    }
     host_paths::allow_creation(tx, context, spec);
 
     for group in groups::assign(tx, context, spec) {

@@ -3,7 +3,8 @@
 use std::path::Path;
 
 use proto::model::{
-    ContainerSpec, DataReference, DataTarget, FILES_IMAGE_LABEL, Mount, MountType, ServiceSpec, VolumeKind,
+    ContainerSpec, DataReference, DataTarget, FILES_IMAGE_LABEL, Mount, MountType, ServiceSpec, Volume,
+    VolumeKind,
 };
 use raft_store::Tables;
 
@@ -59,4 +60,35 @@ pub fn switched_path<'a>(one: &'a ContainerSpec, other: &'a ContainerSpec) -> Op
         })
     };
     left_by(one, other).or_else(|| left_by(other, one)).map(|mount| mount.target.as_str())
+}
+
+/// Says how to move the data of these copies into the project. No task reaches a copy after its release.
+pub fn how_to_leave(view: &Tables, copies: &[&Volume]) -> String {
+    let names = Vec::from_iter(copies.iter().map(|volume| volume.id.as_str())).join(" ");
+    let command =
+        |volume: &&Volume| Some(format!("\"swarmctl task cp -a {} PATH\"", place_in_task(view, volume)?));
+
+    let fetching = match Option::<Vec<_>>::from_iter(copies.iter().map(command)) {
+        Some(commands) => {
+            format!("run \"swarmctl stack stop\", fetch the data with {}", commands.join(" and "))
+        }
+        None => format!(
+            "copy the data from the mountpoint that \"swarmctl volume inspect --all-nodes {names}\" shows"
+        ),
+    };
+    format!(
+        "move the project's version aside, {fetching}, run \"swarmctl volume release {names}\", and try again"
+    )
+}
+
+/// Returns `SERVICE:PATH` if a deployed service mounts the copy, with the mount that shows most of it.
+fn place_in_task(view: &Tables, volume: &Volume) -> Option<String> {
+    if let Some(slot) = volume.kind.slot_mount() {
+        return view.service_by_name(&slot.service).map(|_| format!("{}:{}", slot.service, slot.path));
+    }
+    let mounts =
+        view.services().flat_map(|it| it.spec.task.container.mounts.iter().map(|mount| (it.name(), mount)));
+    let own = mounts.filter(|(_, mount)| mount.source == volume.id.as_str());
+    let (service, mount) = own.min_by_key(|(_, mount)| mount.volume.as_ref().map(|it| it.subpath.len()))?;
+    Some(format!("{service}:{}", mount.target))
 }

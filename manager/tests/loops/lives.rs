@@ -151,7 +151,8 @@ impl Life {
 
     fn premises(&self, spec: &StackSpec) -> Premises {
         let view = self.world.store.view();
-        let questions = stacks::volumes::questions(&view, STACK, spec, &Default::default());
+        let questions =
+            stacks::volumes::questions(&view, STACK, spec, &Premises::default(), &Default::default());
         Premises { survey: self.machines.answer(&view, &questions), ..Premises::default() }
     }
 

@@ -224,11 +224,17 @@ pub(super) fn check_conflicts(view: &Tables, context: &mut Context<'_>) -> Resul
         for (name, holding) in report.volumes.iter().filter(|(_, holding)| !holding.conflicts.is_empty()) {
             let volume = view.volume(&name.as_str().into());
             let subject = volume.map_or_else(|| format!("volume {name}"), |volume| listing::subject(volume));
-            conflicts.push(format!(
-                "{} in {subject} on node {}",
-                enumerate(&holding.conflicts),
-                hostname(view, node)
-            ));
+            let host = hostname(view, node);
+            let files = format!("{} in {subject} on node {host}", enumerate(&holding.conflicts));
+
+            if volume.is_some_and(|volume| volume.former.iter().any(|copy| copy.node == *node)) {
+                context.refuse_for_now(format!(
+                    "a task could start on an outdated copy, which has other versions of {files}: if you no longer need \
+                     it, delete it with \"swarmctl volume rm --discard --node {host} {name}\""
+                ))?;
+            } else {
+                conflicts.push(files);
+            }
         }
     }
     if conflicts.is_empty() {

@@ -8,8 +8,10 @@ use proto::model::{
 use proto::volume::Question;
 use raft_store::Tables;
 
-use super::host_paths;
+use super::context::Premises;
 use super::switches::{self, Replaced};
+use super::{host_paths, layout};
+use crate::placement;
 use crate::volumes::survey::Questions;
 use crate::volumes::{affinity, copies, disks, inventory};
 
@@ -18,6 +20,7 @@ pub fn questions(
     view: &Tables,
     stack: &str,
     spec: &StackSpec,
+    premises: &Premises,
     indexes: &BTreeMap<String, Vec<u8>>,
 ) -> Questions {
     let mut questions = Questions {
@@ -28,9 +31,12 @@ pub fn questions(
     for volume in view.volumes_by_owner(stack) {
         questions.about_copy(view, volume, Question::default());
     }
-    for Replaced { volume, successor } in switches::replaced(view, stack, spec) {
+    for Replaced { volume, successor } in switches::replaced(view, stack, spec, premises) {
         let index = indexes.get(&successor).cloned().unwrap_or_default();
         questions.about_copy(view, volume, Question { index, find_written: true, ..Question::default() });
+    }
+    for copy in layout::covered(view, stack, spec, &premises.folders) {
+        questions.about_copy(view, copy.volume, Question { find_written: true, ..Question::default() });
     }
 
     for service in spec.services.iter().map(|service| &service.spec) {
@@ -70,7 +76,11 @@ fn ask_about_volumes(
         } else if index.is_some() && !mount.read_only {
             let is_there = |kind: &VolumeKind| matches!(kind, VolumeKind::Unnamed(it) if it.path == clean_path(&mount.target));
             for volume in view.volumes_by_service(&service.annotations.name).filter(|it| is_there(&it.kind)) {
-                match &volume.current {
+                match disks::node_of(view, volume) {
+                    // The replica moves, and may meet one of its former copies.
+                    Some(node) if !placement::may_stay(&service.task, node) => {
+                        questions.about_all_copies(view, volume, &question)
+                    }
                     Some(_) => questions.about_copy(view, volume, question.clone()),
                     None => questions.about_volume_everywhere(&volume.id, question.clone()),
                 }

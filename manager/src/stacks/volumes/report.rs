@@ -31,7 +31,8 @@ pub(in crate::stacks) fn report(view: &Tables, context: &Context<'_>, spec: &Sta
     }
 
     // A replica's copy of a file is no loss if no task has written to it.
-    let replaced = switches::replaced(view, context.stack, spec).into_iter().map(|it| it.volume);
+    let replaced =
+        switches::replaced(view, context.stack, spec, context.premises).into_iter().map(|it| it.volume);
     let replaced = replaced.filter(|volume| volume.kind.slot_mount().is_some());
     let is_unchanged = |it: &&Volume| context.survey().copy(view, it).is_some_and(|it| it.written.is_empty());
     seen.extend(replaced.filter(is_unchanged).map(|volume| volume.id.clone()));

@@ -2,19 +2,19 @@
 //!
 //! Invariant: no switch hides what tasks have written, unless the user has released that copy.
 
-use std::path::Path;
+use std::collections::BTreeSet;
 
 use proto::model::{
     ContainerSpec, Mount, MountType, Service, ServiceSpec, SlotMount, StackSpec, Volume, VolumeKind,
 };
-use proto::volume::{Holding, ProjectFolder};
+use proto::volume::Holding;
 use raft_store::Tables;
 
-use super::context::Context;
+use super::context::{Context, Premises};
 use super::folders::mounted_volumes;
 use crate::error::{Error, enumerate};
 use crate::placement;
-use crate::volumes::copies::{mount_at, name_at};
+use crate::volumes::copies::{how_to_leave, mount_at, name_at};
 use crate::volumes::{affinity, disks, listing};
 
 /// A copy that tasks have now, and whose place the spec gives to other files.
@@ -25,13 +25,6 @@ pub(super) struct Replaced<'a> {
 }
 
 pub(super) fn check(view: &Tables, context: &mut Context<'_>, spec: &StackSpec) -> Result<(), Error> {
-    if !context.is_rollback {
-        check_layout(view, context, spec)?;
-    }
-    if context.is_one_off {
-        return Ok(());
-    }
-
     // The nodes have looked for written files in the `replaced` copies.
     let mut hidden = Vec::new();
     let mut descriptions = Vec::new();
@@ -71,22 +64,15 @@ fn is_still_in_slot(view: &Tables, volume: &Volume, spec: &StackSpec) -> bool {
         && node.is_none_or(|node| placement::may_stay(&wanted.spec.task, node))
 }
 
-/// Says how to move the data of these copies into the project. No task reaches a copy after its release.
-fn how_to_leave(view: &Tables, copies: &[&Volume]) -> String {
-    let users = listing::users(view);
-    let names = Vec::from_iter(copies.iter().map(|volume| volume.id.as_str())).join(" ");
-    let source = if copies.iter().all(|volume| users.contains_key(&volume.id)) {
-        "what \"swarmctl task cp -a SERVICE:PATH NEW_PATH\" fetches after \"swarmctl stack stop\"".to_owned()
-    } else {
-        format!("the files at the mountpoint that \"swarmctl volume inspect --all-nodes {names}\" shows")
-    };
-    format!(
-        "replace the project's version with {source}, then run \"swarmctl volume release {names}\", and try again"
-    )
-}
-
-pub(super) fn replaced<'a>(view: &'a Tables, stack: &str, spec: &StackSpec) -> Vec<Replaced<'a>> {
+pub(super) fn replaced<'a>(
+    view: &'a Tables,
+    stack: &str,
+    spec: &StackSpec,
+    premises: &Premises,
+) -> Vec<Replaced<'a>> {
     let mounted = mounted_volumes(spec);
+    let after_removal = new_folder_after_removal(view, stack, &mounted, premises);
+
     let mut replaced = Vec::new();
     for volume in view.volumes_by_owner(stack).filter(|volume| !mounted.contains(volume.id.as_str())) {
         let successor = match &volume.kind {
@@ -96,12 +82,30 @@ pub(super) fn replaced<'a>(view: &'a Tables, stack: &str, spec: &StackSpec) -> V
                 None if is_still_in_slot(view, volume, spec) => None,
                 None => successor_after_removal(view, stack, mount, spec),
             },
-            VolumeKind::ProjectFolder { .. } => successor_of_folder(view, volume, spec),
+            VolumeKind::ProjectFolder { .. } => {
+                successor_of_folder(view, volume, spec).or_else(|| after_removal.clone())
+            }
             _ => None,
         };
         replaced.extend(successor.map(|successor| Replaced { volume, successor }));
     }
     replaced
+}
+
+/// After `stack rm`, nothing tells where a copy was mounted. So a new folder counts as the successor of each copy that nothing
+/// mounts, unless those may belong to services whose profiles are off.
+fn new_folder_after_removal(
+    view: &Tables,
+    stack: &str,
+    mounted: &BTreeSet<&str>,
+    premises: &Premises,
+) -> Option<String> {
+    if view.stack(stack).is_some() || !premises.inactive_services.is_empty() {
+        return None;
+    }
+    let has_data = |name: &str| view.volume(&name.into()).is_some_and(|volume| volume.has_data());
+    let mut names = premises.folders.iter().map(|folder| &folder.name);
+    names.find(|name| mounted.contains(name.as_str()) && !has_data(name)).cloned()
 }
 
 /// A replica that is scaled away finds its copy again when it returns.
@@ -168,63 +172,4 @@ fn successor_of_folder(view: &Tables, volume: &Volume, spec: &StackSpec) -> Opti
         let container = &wanted.spec.task.container;
         successor_at(container, mount_at(container, &old.target)?)
     })
-}
-
-/// Refuses a layout in which a folder would lose its data to one above or below it, or to itself in another place.
-fn check_layout(view: &Tables, context: &Context<'_>, spec: &StackSpec) -> Result<(), Error> {
-    // The paths of the project that tasks get, and that hold no data of the stack yet.
-    let mut new_in_place = Vec::new();
-    let mut new_copies = Vec::new();
-    let mut holding_data = Vec::new();
-
-    let in_place = context.premises.folders.iter().filter(|folder| !folder.host_path.is_empty());
-    for folder in in_place.filter(|folder| !is_in_use(view, context.stack, folder)) {
-        let mounts = spec.services.iter().flat_map(|service| &service.spec.task.container.mounts);
-        let within =
-            mounts.filter_map(|mount| Path::new(mount.host_path()?).strip_prefix(&folder.host_path).ok());
-        new_in_place.extend(within.map(|within| Path::new(&folder.path).join(within)));
-    }
-    let mounted = mounted_volumes(spec);
-    for volume in view.volumes_by_owner(context.stack) {
-        let has_data = volume.has_data();
-        match &volume.kind {
-            VolumeKind::ProjectFolder { path } if mounted.contains(volume.id.as_str()) => {
-                new_copies.extend((!has_data).then_some(path));
-            }
-            VolumeKind::ProjectFolder { path } | VolumeKind::HostPath { project_path: Some(path), .. }
-                if has_data =>
-            {
-                holding_data.push((path, volume));
-            }
-            _ => {}
-        }
-    }
-
-    holding_data.retain(|(path, volume)| {
-        let hides = |other: &Path| other.starts_with(path) || Path::new(path).starts_with(other);
-        let is_copy = volume.kind.host_path().is_none();
-        (is_copy && new_in_place.iter().any(|other| hides(other)))
-            || new_copies.iter().any(|other| hides(Path::new(other)))
-    });
-    if holding_data.is_empty() {
-        return Ok(());
-    }
-
-    let paths = Vec::from_iter(holding_data.iter().map(|(path, _)| String::clone(path)));
-    let volumes = Vec::from_iter(holding_data.iter().map(|(_, volume)| &***volume));
-    let alternative =
-        if new_in_place.is_empty() { "mount them as before, with swarmctl 0.4 or later; or " } else { "" };
-    Err(Error::Precondition(format!(
-        "the tasks would no longer see the data of {}: {alternative}{}",
-        enumerate(&paths),
-        how_to_leave(view, &volumes)
-    )))
-}
-
-/// Returns whether the deployed services already have the folder in place.
-fn is_in_use(view: &Tables, stack: &str, folder: &ProjectFolder) -> bool {
-    let services = view.services().filter(|service| service.spec.annotations.stack() == Some(stack));
-    let mounts = services.flat_map(|service| &service.spec.task.container.mounts);
-    let mut paths = mounts.filter_map(Mount::host_path);
-    paths.any(|path| Path::new(path).starts_with(&folder.host_path))
 }

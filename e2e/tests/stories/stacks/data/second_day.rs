@@ -38,7 +38,9 @@ fn no_rollback_starts_on_a_folder_that_was_renamed() {
     shop.exec("app", "echo row >/data/rows");
     shop.sh("swarmctl stack rollback").fails("would no longer see what they have written to rows");
 
-    shop.sh("swarmctl stack rm").ok();
+    shop.sh("swarmctl stack rm; sed -i s/second/third/ compose.yaml").ok();
+    shop.sh("swarmctl stack deploy").fails("would no longer see what they have written to rows");
+
     assert_has(&deploy_with("old", "--in-place"), &["path /srv/shop/old: new and empty"]);
     shop.exec("app", "echo row >/data/rows");
     shop.sh("mv old new").ok();
@@ -88,4 +90,26 @@ fn a_restored_swarm_learns_of_the_data_that_came_after_its_snapshot() {
     shop.set(&["web: *quick", db, "backup: {<<: *quick, volumes_from: ['db:ro']}"]);
     shop.deploy("");
     assert_eq!(shop.exec("backup", "cat /db/table"), "row");
+}
+
+#[test]
+fn only_a_copy_with_written_files_keeps_its_folder_from_being_used_in_place() {
+    let lab = Lab::swarm_with_own_folders("stack-covered", 1, 0);
+    let shop = Shop(&lab);
+    shop.set(&[
+        "app: {<<: *quick, volumes: ['./conf:/conf']}",
+        "tool: {<<: *quick, profiles: [tools], volumes: ['./out:/out']}",
+    ]);
+    shop.sh("mkdir conf; echo 1 >conf/app").ok();
+    shop.deploy("");
+    shop.sh("swarmctl stack run tool sh -c 'echo dump >/out/dump'").ok();
+
+    shop.deploy("--in-place");
+    shop.sh("swarmctl stack run tool true").fails("would no longer see the data of ./out");
+
+    shop.sh("copy=$(swarmctl volume ls --stack shop -q | grep shop_out)
+         cp -a $(swarmctl volume inspect --all-nodes --format {{.Mountpoint}} $copy) out
+         swarmctl volume release $copy")
+        .ok();
+    assert_eq!(shop.sh("swarmctl stack run tool cat /out/dump").ok(), "dump");
 }
