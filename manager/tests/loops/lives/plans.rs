@@ -67,7 +67,7 @@ async fn a_failover_is_announced_before_and_after() {
     assert_eq!(life.states(|_| {}), [State::LeftBehind]);
 
     life.come_to_rest().await;
-    assert!(life.warnings().contains("earlier data have stayed on"), "{}", life.warnings());
+    assert!(life.warnings().contains("other data have stayed on"), "{}", life.warnings());
 }
 
 #[tokio::test(start_paused = true)]

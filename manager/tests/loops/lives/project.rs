@@ -95,6 +95,7 @@ impl Project {
         spec.annotations.labels.clone_from(&labels);
         spec.update.monitor = Duration::ZERO;
         let task = Arc::make_mut(&mut spec.task);
+        task.container.image = "postgres".into();
         task.restart.delay = Duration::ZERO;
 
         for (source, _) in self.places().into_iter().filter(|(_, is_mounted)| *is_mounted) {
