@@ -135,6 +135,9 @@ async fn report(client: &Client, stack: &Stack, cause: Option<Failure>) -> Lines
             format!("stack {name} was taken back by a {}", last.description)
         }
         _ if rollout.is_rollback => format!("the rollback of stack {name} has failed"),
+        (_, _, Some(last)) if last.state == RolloutState::Deployed => {
+            format!("stack {name} stays at revision {}, which has run before", last.number)
+        }
         _ if stack.deployed_revisions().next().is_some() => {
             format!("\"swarmctl stack rollback {name}\" takes the stack back")
         }

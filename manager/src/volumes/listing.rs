@@ -53,11 +53,12 @@ pub fn left_behind(view: &Tables, volume: &Volume) -> Option<(String, String)> {
     let nodes = Vec::from_iter(volume.former.iter().map(|copy| disks::hostname(view, copy).to_owned()));
     let name = &volume.id;
 
-    let mut remedy = format!("`swarmctl volume place {name} {latest}` returns to them");
+    let mut remedy =
+        format!("after `swarmctl stack stop`, `swarmctl volume place {name} {latest}` switches to them");
     if volume.kind.host_path().is_none() {
         remedy.push_str(&format!(", and `swarmctl volume rm --discard --node {latest} {name}` deletes them"));
     }
-    Some((format!("earlier data have stayed on {}", enumerate(&nodes)), remedy))
+    Some((format!("other data have stayed on {}", enumerate(&nodes)), remedy))
 }
 
 /// Like [`left_behind`], if a replica has failed over and left the data of this unnamed volume.
@@ -70,7 +71,7 @@ pub fn failover(view: &Tables, volume: &Volume) -> Option<(String, String)> {
 
     let (fact, remedy) = left_behind(view, volume)?;
     let replica = format!("{}.{}", mount.service, mount.slot.0);
-    Some((format!("{replica} has another volume at {} now, and its {fact}", mount.path), remedy))
+    Some((format!("{replica} has another volume at {} now, and {fact}", mount.path), remedy))
 }
 
 /// Returns a warning for each [`failover`] among these volumes.

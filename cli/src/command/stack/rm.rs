@@ -65,8 +65,14 @@ async fn remove_with_volumes(client: &Client, stack: &str, project: Option<&Proj
         .await?;
 
     let left = BTreeSet::from_iter(volumes_of(client, stack).await?.into_iter().map(|volume| volume.id));
-    for volume in before.iter().filter(|volume| !left.contains(&volume.id)) {
-        note(format_args!("deleted volume {}", volume.id));
+    for name in before.iter().filter(|it| it.kind.host_path().is_none()).map(|volume| &volume.id) {
+        if !left.contains(name) {
+            note(format_args!("deleted volume {name}"));
+        } else if !kept.contains(&name.to_string()) {
+            note(format_args!(
+                "volume {name} stays, since it has the project's files and what tasks have written there"
+            ));
+        }
     }
     for name in kept {
         note(format_args!(

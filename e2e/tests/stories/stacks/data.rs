@@ -109,7 +109,7 @@ fn an_unnamed_volume_fails_over_and_its_old_data_can_be_returned_to() {
     manager.sh(&format!("swarmctl node update --availability active {}", first.node)).ok();
 
     assert_eq!(shop.exec("db", "ls /db"), "");
-    shop.sh("swarmctl stack diff").prints(&format!("earlier data have stayed on {}", first.node));
+    shop.sh("swarmctl stack diff").prints(&format!("other data have stayed on {}", first.node));
     shop.sh("swarmctl volume ls --stack shop --format '{{.Node}} {{.Size}}'")
         .prints(&format!("{} 4 B", first.node));
     let place = format!("swarmctl volume place $(swarmctl volume ls --stack shop -q | uniq) {}", first.node);

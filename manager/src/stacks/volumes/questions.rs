@@ -79,7 +79,7 @@ fn ask_about_volumes(
                 match disks::node_of(view, volume) {
                     // The replica moves, and may meet one of its former copies.
                     Some(node) if !placement::may_stay(&service.task, node) => {
-                        questions.about_all_copies(view, volume, &question)
+                        questions.about_all_copies(view, volume, &question);
                     }
                     Some(_) => questions.about_copy(view, volume, question.clone()),
                     None => questions.about_volume_everywhere(&volume.id, question.clone()),

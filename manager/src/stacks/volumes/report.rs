@@ -158,7 +158,7 @@ fn in_use(view: &Tables, context: &Context<'_>, service: &ServiceSpec, volume: &
             remarks.push("its data are on its device or with its plugin".into());
         }
         _ if state == State::Unplaced || service.mode.is_global() => {
-            remarks.push("each node has its own".into())
+            remarks.push("each node has its own".into());
         }
         _ => {}
     }
