@@ -4,6 +4,7 @@
 //! affinity   the volumes that hold a task on a node; `slot_names` foresees those with a placeholder
 //! copies     the project's files that a service mounts
 //! disks      the node that has a copy now
+//! reach      whether a service's constraints allow that node
 //! reports    what a task's status says about its data
 //! records    the leader's loop, which keeps the objects up to date
 //! survey     the questions to nodes, and their answers; `surveyor` sends them
@@ -19,6 +20,7 @@ pub(crate) mod disks;
 pub mod edit;
 pub(crate) mod inventory;
 pub(crate) mod listing;
+pub(crate) mod reach;
 mod records;
 pub(crate) mod removal;
 pub mod reports;

@@ -42,7 +42,7 @@ pub use rollback::keep_in_rollback;
 pub(super) use writers::predecessors;
 
 use crate::error::Error;
-use crate::volumes::edit;
+use crate::volumes::{edit, reach};
 
 /// Writes the stack's volumes, and completes `spec` with the groups of its services.
 pub(super) fn place(
@@ -71,7 +71,9 @@ pub(super) fn place(
         placing::place(tx, context, spec, &group)?;
     }
     placing::release_unwanted(tx, context, spec);
-    placing::check_slots(tx, context, spec)?;
+    for service in spec.services.iter().filter(|_| !context.is_unattended) {
+        reach::check(tx, &service.spec).map_err(|error| error.about("service", service.name()))?;
+    }
     context.warn_of_silent_nodes(tx);
     Ok(())
 }

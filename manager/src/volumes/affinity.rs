@@ -77,7 +77,7 @@ pub fn of(view: &Tables, task: &Task) -> Vec<Claim> {
 }
 
 /// The volumes of a service's stack that it mounts by name, and whose data are on the disk of one node.
-fn filled_volumes_of<'a>(
+pub fn filled_volumes_of<'a>(
     view: &'a Tables,
     service: &'a Annotations,
     spec: &'a TaskSpec,

@@ -14,7 +14,7 @@ use raft_store::Tables;
 use crate::error::Error;
 use crate::placement;
 use crate::validate::LOCAL_VOLUME_DRIVER;
-use crate::volumes::copies;
+use crate::volumes::{copies, reach};
 
 /// Only the rollback of a whole stack asks the nodes what tasks have written.
 pub(super) fn check_rollback(
@@ -26,6 +26,9 @@ pub(super) fn check_rollback(
         return Err(Error::Precondition(format!(
             "the previous spec keeps the data of {path} in another place: use \"swarmctl stack rollback\", which protects them"
         )));
+    }
+    if previous.annotations.stack().is_some() {
+        reach::check(tables, previous)?;
     }
     copies::check_unreleased(tables, previous)
         .map_err(|reason| Error::Precondition(format!("the previous spec {reason}")))

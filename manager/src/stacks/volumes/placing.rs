@@ -4,18 +4,18 @@
 use std::collections::BTreeSet;
 
 use proto::model::{
-    AFFINITY_LABEL, Mount, MountType, Node, NodeId, STACK_LABEL, ServiceSpec, StackSpec, TaskState, Volume,
+    AFFINITY_LABEL, Mount, MountType, NodeId, STACK_LABEL, ServiceSpec, StackSpec, TaskState, Volume,
     VolumeKind, VolumeName,
 };
 use proto::volume::holding::Storage;
 use raft_store::{Tables, Transaction};
 
-use super::context::{Context, hostname};
-use super::groups::{Group, mounts_on_disk};
+use super::context::{Context, has_slots, hostname};
+use super::groups::Group;
 use crate::error::{Error, enumerate};
 use crate::placement;
-use crate::volumes::affinity::{self, Affinity};
-use crate::volumes::{disks, edit, listing};
+use crate::volumes::reach::out_of_reach;
+use crate::volumes::{affinity, disks, edit, listing};
 
 type Nodes = BTreeSet<NodeId>;
 
@@ -290,37 +290,6 @@ fn scattered(view: &Tables, volumes: &[(&Volume, &Nodes)]) -> Error {
     ))
 }
 
-fn out_of_reach(volume: &Volume, node: &Node) -> Error {
-    Error::Precondition(format!(
-        "{} is on node {}, which the constraints or the platform rule out: allow that node, or copy the data to another \
-         one and name it with \"swarmctl volume place\"; \"swarmctl volume release {}\" starts without the data",
-        listing::subject(volume),
-        node.hostname(),
-        volume.id
-    ))
-}
-
-/// Refuses constraints that would part a replica from its unnamed volume or its host path.
-pub(super) fn check_slots(view: &Tables, context: &Context<'_>, spec: &StackSpec) -> Result<(), Error> {
-    for service in spec.services.iter().map(|service| &service.spec).filter(|_| !context.is_unattended) {
-        let name = &service.annotations.name;
-        for volume in view.volumes_by_service(name).filter(|volume| affinity::is_used_by(volume, service)) {
-            let Some(node) = disks::node_of(view, volume).filter(|node| volume.has_data_on(&node.id)) else {
-                continue;
-            };
-            let holds = match affinity::slot_affinity(volume, &service.task) {
-                Affinity::Required => true,
-                Affinity::UnlessLost => !disks::is_lost(view, Some(node)),
-                Affinity::Preferred => false,
-            };
-            if holds && !placement::may_stay(&service.task, node) {
-                return Err(out_of_reach(volume, node).about("service", name));
-            }
-        }
-    }
-    Ok(())
-}
-
 /// Drops the placements of the volumes that the project has given the affinity `none`, so that a later deploy looks for their
 /// data again. A placement without data is dropped if its node no longer suits.
 pub(super) fn release_unwanted(tx: &mut Transaction, context: &Context<'_>, spec: &StackSpec) {
@@ -335,9 +304,7 @@ pub(super) fn release_unwanted(tx: &mut Transaction, context: &Context<'_>, spec
             let node = disks::holder(tx, copy);
             !copy.has_data && node.is_none_or(|node| placing.any(|it| !placement::may_stay(&it.task, node)))
         } else {
-            !context.is_rollback
-                && is_freed(tx, spec, &volume.id)
-                && !has_only_global_users(tx, spec, &volume)
+            !context.is_rollback && is_freed(tx, spec, &volume.id)
         };
         if is_unwanted && edit::is_supported(tx) {
             volume.current = None;
@@ -347,22 +314,14 @@ pub(super) fn release_unwanted(tx: &mut Transaction, context: &Context<'_>, spec
 }
 
 /// Returns whether the project mounts the volume without any affinity, and no other service relies on its placement.
+/// A global service ignores a placement, which still tells a later replicated one where the first copy is.
 fn is_freed(view: &Tables, spec: &StackSpec, name: &VolumeName) -> bool {
-    let mounts = spec.services.iter().flat_map(|it| it.spec.task.container.mounts_of(MountType::Volume));
+    let replicated = spec.services.iter().filter(|it| has_slots(&it.spec));
+    let mounts = replicated.flat_map(|it| it.spec.task.container.mounts_of(MountType::Volume));
     let own = Vec::from_iter(mounts.filter(|mount| mount.source == name.as_str()));
     let mut others = view.services().filter(|other| spec.services.iter().all(|it| it.name() != other.name()));
 
     !own.is_empty()
         && own.iter().all(|mount| mount.affinity_label().is_none())
         && others.all(|other| !other.spec.volume_group.contains(name))
-}
-
-/// Returns whether only global services mount the volume, and they run on its node. A placement does not hold them back, and
-/// tells a later replicated service which copy is the first.
-fn has_only_global_users(view: &Tables, spec: &StackSpec, volume: &Volume) -> bool {
-    let Some(node) = disks::node_of(view, volume) else { return false };
-    let users =
-        Vec::from_iter(spec.services.iter().map(|it| &it.spec).filter(|it| mounts_on_disk(it, &volume.id)));
-    !users.is_empty()
-        && users.iter().all(|user| user.mode.is_global() && placement::may_stay(&user.task, node))
 }

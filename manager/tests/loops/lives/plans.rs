@@ -176,6 +176,12 @@ async fn volumes_with_the_slot_in_their_name_are_planned_and_guarded() {
     life.machines.fill(0, "pg-2");
     assert_eq!(life.states(per_slot), [State::New, State::Found, State::LeftBehind]);
 
+    let elsewhere = |db: &mut ServiceSpec| {
+        per_slot(db);
+        Arc::make_mut(&mut db.task).placement.constraints.push("node.hostname!=m0".into());
+    };
+    assert!(life.plan(elsewhere).is_err_and(|error| error.contains("rule out")));
+
     let mut other = crate::support::service("other", 1);
     let spec = Arc::make_mut(&mut other.spec);
     spec.task = life.project.spec().services.remove(0).spec.task;
@@ -191,6 +197,13 @@ async fn a_volume_keeps_its_node_while_its_service_is_global() {
     let (_, tx) = life.plan(|db| db.mode = Mode::Global).unwrap();
 
     assert!(tx.volume(&"shop_data".into()).unwrap().has_data());
+
+    let elsewhere = |db: &mut ServiceSpec| {
+        db.mode = Mode::Global;
+        let constraint = format!("node.hostname!=m{}", life.machines.home_of("shop_data"));
+        Arc::make_mut(&mut db.task).placement.constraints.push(constraint);
+    };
+    assert!(life.plan(elsewhere).is_err_and(|error| error.contains("rule out")));
 }
 
 #[tokio::test(start_paused = true)]
