@@ -28,6 +28,14 @@ pub fn varies_only_by_slot(source: &str) -> bool {
     affinity::has_placeholder(source, SLOT) && !fill(source, SLOT, "").contains("{{")
 }
 
+/// Returns whether `source` becomes `name` in some slot.
+pub fn may_become(source: &str, name: &str) -> bool {
+    let Some((start, _)) = source.split_once("{{") else { return false };
+    let Some(rest) = name.strip_prefix(start) else { return false };
+    let digits = rest.bytes().take_while(u8::is_ascii_digit).count();
+    (1..=digits).any(|length| fill(source, SLOT, &rest[..length]) == name)
+}
+
 /// Replaces the placeholders for one field, and keeps the others.
 pub fn fill(source: &str, field: &str, value: &str) -> String {
     let mut parts = source.split("{{");

@@ -25,7 +25,7 @@ enum Place<'a> {
     Path(&'a str),
 }
 
-/// Whether other stacks and containers may write to a place too.
+/// Other stacks and containers may write only to a shared place.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Sharing {
     Exclusive,
@@ -187,7 +187,9 @@ fn writes(service: &ServiceSpec, place: Place<'_>) -> bool {
 fn mounts_writable(task: &TaskSpec, place: Place<'_>) -> bool {
     let is_there = |own| match (own, place) {
         (Place::Volume(own), Place::Unnamed(other)) => own == other.id.as_str(),
-        (Place::Volume(own), Place::Volume(other)) => own == other,
+        (Place::Volume(own), Place::Volume(other)) => {
+            own == other || slot_names::may_become(own, other) || slot_names::may_become(other, own)
+        }
         (Place::Path(own), Place::Path(other)) => own != "/" && overlap(own, other),
         _ => false,
     };

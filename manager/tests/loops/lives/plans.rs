@@ -188,6 +188,8 @@ async fn volumes_with_the_slot_in_their_name_are_planned_and_guarded() {
     per_slot(spec);
     life.world.put(other).await;
     assert!(life.plan(per_slot).is_err_and(|error| error.contains("second writer")));
+    let by_name = |db: &mut ServiceSpec| first_mount(db).source = "pg-1".into();
+    assert!(life.plan(by_name).is_err_and(|error| error.contains("second writer")));
 }
 
 #[tokio::test(start_paused = true)]
