@@ -114,7 +114,7 @@ impl ProjectFiles {
         for (path, source) in &sources.relative {
             let folder = files.folder_in_place(path).filter(|folder| !files.in_place.contains(folder));
             if let Some(folder) = folder {
-                files.announce_in_place(context, &folder, source.mount);
+                files.announce_in_place(context, &folder, source.mount)?;
                 files.in_place.insert(folder);
             }
         }
@@ -237,7 +237,7 @@ impl ProjectFiles {
         Ok(())
     }
 
-    fn announce_in_place(&self, context: &mut Context<'_>, folder: &InPlace, mount: &Node) {
+    fn announce_in_place(&self, context: &mut Context<'_>, folder: &InPlace, mount: &Node) -> Result<()> {
         let shown = folder.path.display();
         let host_path = folder.host_path.display();
         let release = format!("\"swarmctl volume release {}:{host_path}\"", context.stack);
@@ -250,10 +250,15 @@ impl ProjectFiles {
             &format!("after {release}, a deploy decides anew"),
         );
         if self.folders.is_on_node && absolute(&folder.path, &self.directory) != folder.host_path {
-            (context.warn)(mount.says(format!(
+            let elsewhere = mount.says(format!(
                 "the stack uses {shown} in place at {host_path}, so tasks do not see this directory; {release} ends that"
-            )));
+            ));
+            if self.folders.wants_in_place {
+                return Err(elsewhere);
+            }
+            (context.warn)(elsewhere);
         }
+        Ok(())
     }
 
     /// Adds a mount of the project's files to the container. `taken` are the targets of the service's own mounts.

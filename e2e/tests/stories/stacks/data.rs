@@ -302,6 +302,7 @@ fn folders_in_place_are_those_of_the_project_itself() {
     let moved =
         |script: &str| lab.host(1).sh(&format!("cd /srv/moved; export COMPOSE_PROJECT_NAME=shop; {script}"));
     moved("swarmctl stack deploy").fails("if you have moved the project");
+    moved("swarmctl stack deploy --in-place").fails("tasks do not see this directory");
     moved("swarmctl volume release shop:/srv/shop; swarmctl volume release shop:/srv/shop/db").ok();
     moved("swarmctl stack restart inbox").fails("/srv/shop has disappeared from this node");
     moved("swarmctl stack deploy --in-place").ok();

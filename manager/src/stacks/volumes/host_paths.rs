@@ -239,6 +239,7 @@ pub(super) fn allow_creation(view: &Tables, context: &Context<'_>, spec: &mut St
                 && match current.iter().find(|old| old.source == mount.source) {
                     Some(old) if old.bind.is_some_and(|bind| bind.create_source) => true,
                     Some(_) => is_to_be_created(context, &mount.source),
+                    None if is_read_from_project(view, context, mount) => false,
                     None => is_pinned() || is_to_be_created(context, &mount.source),
                 }
         };
@@ -250,4 +251,12 @@ pub(super) fn allow_creation(view: &Tables, context: &Context<'_>, spec: &mut St
             }
         }
     }
+}
+
+/// Returns whether the mount only reads a path that the project has in place. No object guards such a path, so a rollback would
+/// create it empty after it was renamed.
+fn is_read_from_project(view: &Tables, context: &Context<'_>, mount: &Mount) -> bool {
+    let path = clean_path(&mount.source);
+    let Some(node) = node_of_project(view, context.stack, &path) else { return false };
+    mount.read_only && context.survey().path(&path).any(|(id, holding)| *id == node.id && holding.exists)
 }

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use proto::model::{
     ContainerSpec, Mount, MountType, Service, ServiceSpec, SlotMount, StackSpec, Volume, VolumeKind,
 };
-use proto::volume::Holding;
+use proto::volume::{Holding, ProjectFolder};
 use raft_store::Tables;
 
 use super::context::{Context, Premises};
@@ -44,7 +44,7 @@ pub(super) fn check(view: &Tables, context: &mut Context<'_>, spec: &StackSpec) 
     }
 
     let remedy = if context.is_rollback {
-        "deploy the earlier Compose file with the present mounts instead".into()
+        "deploy the earlier Compose file with the present mounts and constraints instead".into()
     } else {
         how_to_leave(view, &hidden)
     };
@@ -104,8 +104,11 @@ fn new_folder_after_removal(
         return None;
     }
     let has_data = |name: &str| view.volume(&name.into()).is_some_and(|volume| volume.has_data());
-    let mut names = premises.folders.iter().map(|folder| &folder.name);
-    names.find(|name| mounted.contains(name.as_str()) && !has_data(name)).cloned()
+    let is_new = |folder: &&ProjectFolder| match folder.host_path.as_str() {
+        "" => mounted.contains(folder.name.as_str()) && !has_data(&folder.name),
+        in_place => !has_data(Volume::host_path_name(stack, in_place).as_str()),
+    };
+    premises.folders.iter().find(is_new).map(|folder| folder.name.clone())
 }
 
 /// A replica that is scaled away finds its copy again when it returns.

@@ -39,13 +39,25 @@ fn no_rollback_starts_on_a_folder_that_was_renamed() {
     shop.sh("swarmctl stack rollback").fails("would no longer see what they have written to rows");
 
     shop.sh("swarmctl stack rm; sed -i s/second/third/ compose.yaml").ok();
-    shop.sh("swarmctl stack deploy").fails("would no longer see what they have written to rows");
+    for flags in ["", "--in-place"] {
+        shop.sh(&format!("swarmctl stack deploy {flags}"))
+            .fails("would no longer see what they have written to rows");
+    }
 
+    shop.sh("swarmctl volume release $(swarmctl volume ls -q | grep second)").ok();
     assert_has(&deploy_with("old", "--in-place"), &["path /srv/shop/old: new and empty"]);
     shop.exec("app", "echo row >/data/rows");
     shop.sh("mv old new").ok();
     assert_has(&deploy_with("new", ""), &["path /srv/shop/new: found on h1, 4 B"]);
     shop.sh("swarmctl stack rollback").fails("mounts /srv/shop/old, which is no longer on node h1");
+
+    shop.sh("echo 1 >a.conf").ok();
+    shop.set(&["app: {<<: *quick, volumes: ['./a.conf:/conf:ro']}"]);
+    shop.deploy("");
+    shop.sh("mv a.conf b.conf; sed -i s/a.conf/b.conf/ compose.yaml").ok();
+    shop.deploy("");
+    shop.sh("swarmctl service rollback shop_app").fails("/srv/shop/a.conf");
+    shop.sh("test ! -e a.conf").ok();
 }
 
 #[test]
