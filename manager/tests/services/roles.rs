@@ -199,6 +199,22 @@ async fn power_over_a_node_and_foreign_resources_need_an_admin_on_every_path() {
 }
 
 #[tokio::test]
+async fn only_an_admin_gives_a_stack_the_volume_of_a_removed_one() {
+    let swarm = swarm().await;
+    let left = Volume::new("shop_eu_data".into(), VolumeKind::Named);
+    put(&swarm.store, [Volume { owner: Some("shop_eu".into()), ..left }]).await;
+    let wanted = spec("shop", |task| {
+        mount(task, MountType::Volume, "shop_eu_data", &[]);
+        task.container.mounts[0].volume.get_or_insert_default().labels = in_stack("shop", "").labels;
+    });
+
+    let operator = with_token(&swarm, Role::Operator, "shop").await;
+    assert_refused(deploy(&operator, &wanted).await, "taking over the volume shop_eu_data");
+    deploy(&swarm.local(), &wanted).await.unwrap();
+    swarm.stop().await;
+}
+
+#[tokio::test]
 async fn an_operator_keeps_what_an_admin_has_granted_but_runs_no_code_with_privileges() {
     let swarm = swarm().await;
     let operator = with_token(&swarm, Role::Operator, "").await;
