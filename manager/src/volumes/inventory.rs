@@ -2,14 +2,14 @@
 //!
 //! Invariant: an inventory never takes a volume from its current copy, and touches no other stack's.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
-use proto::model::{NameRule, Node, Slot, SlotMount, Volume, VolumeCopy, VolumeKind, VolumeName};
+use proto::model::{NameRule, Node, Slot, SlotMount, Volume, VolumeCopy, VolumeKind};
 use proto::volume::InventoryItem;
 use raft_store::{Tables, Transaction};
 
 use super::survey::Survey;
-use super::{disks, edit};
+use super::{disks, edit, slot_names};
 
 /// The most items of one node that count.
 const MAX_ITEMS: usize = 1000;
@@ -22,15 +22,11 @@ pub fn is_due(view: &Tables, stack: &str) -> bool {
 }
 
 /// Returns the volumes that have got a former copy. One without a current copy is on several nodes, and none of them is known
-/// to be the right one. Of the named volumes that the store lacks, only the `expected` ones are added.
-pub fn record(
-    tx: &mut Transaction,
-    stack: &str,
-    survey: &Survey,
-    expected: &BTreeSet<VolumeName>,
-) -> Vec<Volume> {
+/// to be the right one. Of the named volumes that the store lacks, only those are added whose names match one of the
+/// `patterns` in some slot.
+pub fn record(tx: &mut Transaction, stack: &str, survey: &Survey, patterns: &[String]) -> Vec<Volume> {
     let mut doubtful = Vec::new();
-    for mut volume in with_new_copies(tx, stack, survey, expected) {
+    for mut volume in with_new_copies(tx, stack, survey, patterns) {
         if volume.current.is_none() && volume.former.len() == 1 {
             volume.current = volume.former.pop();
             volume.epoch += 1;
@@ -42,16 +38,11 @@ pub fn record(
     doubtful
 }
 
-fn with_new_copies(
-    view: &Tables,
-    stack: &str,
-    survey: &Survey,
-    expected: &BTreeSet<VolumeName>,
-) -> Vec<Volume> {
+fn with_new_copies(view: &Tables, stack: &str, survey: &Survey, patterns: &[String]) -> Vec<Volume> {
     let mut volumes = BTreeMap::new();
     for (node, report) in survey.reports.iter().filter_map(|(id, report)| Some((view.node(id)?, report))) {
         for item in report.inventory.iter().take(MAX_ITEMS) {
-            let Some(known) = volume_of(view, stack, item, expected) else { continue };
+            let Some(known) = volume_of(view, stack, item, patterns) else { continue };
             let volume = volumes.entry(&item.name).or_insert(known);
             if !has_copy_on(view, volume, node) {
                 volume.former.push(VolumeCopy { has_data: true, ..VolumeCopy::on(node) });
@@ -66,12 +57,7 @@ fn has_copy_on(view: &Tables, volume: &Volume, node: &Node) -> bool {
 }
 
 /// Returns `None` for a volume that is not the stack's, that the user has released, or that a deploy looks up by its name.
-fn volume_of(
-    view: &Tables,
-    stack: &str,
-    item: &InventoryItem,
-    expected: &BTreeSet<VolumeName>,
-) -> Option<Volume> {
+fn volume_of(view: &Tables, stack: &str, item: &InventoryItem, patterns: &[String]) -> Option<Volume> {
     let name = item.name.as_str().into();
     let unowned = match view.volume(&name).map(|stored| Volume::clone(stored)) {
         Some(stored) if stored.is_owned_by(stack) => return disks::node_of(view, &stored).map(|_| stored),
@@ -80,7 +66,7 @@ fn volume_of(
         Some(_) => return None,
         None => Volume::new(name, VolumeKind::Named),
     };
-    let kind = if expected.contains(&unowned.id) {
+    let kind = if patterns.iter().any(|pattern| slot_names::may_become(pattern, &item.name)) {
         VolumeKind::Named
     } else {
         VolumeKind::Unnamed(slot_of(stack, item)?)

@@ -2,7 +2,6 @@
 //!
 //! As with Compose, the project's folders and host paths stay. So do external volumes, which have another owner or none.
 
-use std::collections::BTreeSet;
 use std::time::{Duration, SystemTime};
 
 use proto::capabilities::Capability;
@@ -76,10 +75,7 @@ async fn take_inventory(
 ) -> Result<(), Status> {
     let questions = Questions { project: stack.into(), takes_inventory: true, ..Questions::default() };
     let survey = surveyor.ask(view, &questions).await;
-    store
-        .update(|tx| Ok::<_, Error>(inventory::record(tx, stack, &survey, &BTreeSet::new())))
-        .await
-        .map_err(status)?;
+    store.update(|tx| Ok::<_, Error>(inventory::record(tx, stack, &survey, &[]))).await.map_err(status)?;
     Ok(())
 }
 

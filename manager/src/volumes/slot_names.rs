@@ -13,14 +13,19 @@ const MAX_SLOTS: u64 = 1000;
 pub fn of(spec: &ServiceSpec) -> Vec<(VolumeName, &Mount)> {
     let replicas = spec.mode.replicas().unwrap_or(0).min(MAX_SLOTS);
     let mut names = Vec::new();
-
-    for mount in spec.task.container.mounts_of(MountType::Volume).filter(|mount| !mount.has_plain_name()) {
-        let pattern = fill(&mount.source, ".Service.Name", &spec.annotations.name);
-        if varies_only_by_slot(&pattern) && affinity::of_mount(mount) == Some(Affinity::Required) {
-            names.extend((1..=replicas).map(|slot| (fill(&pattern, SLOT, &slot.to_string()).into(), mount)));
-        }
+    for (pattern, mount) in patterns(spec) {
+        names.extend((1..=replicas).map(|slot| (fill(&pattern, SLOT, &slot.to_string()).into(), mount)));
     }
     names
+}
+
+/// Like [`of`], with a placeholder for the slot.
+pub fn patterns(spec: &ServiceSpec) -> impl Iterator<Item = (String, &Mount)> {
+    let mounts = spec.task.container.mounts_of(MountType::Volume);
+    let placed =
+        mounts.filter(|it| !it.has_plain_name() && affinity::of_mount(it) == Some(Affinity::Required));
+    let patterns = placed.map(|mount| (fill(&mount.source, ".Service.Name", &spec.annotations.name), mount));
+    patterns.filter(|(pattern, _)| varies_only_by_slot(pattern))
 }
 
 /// Returns whether all services with this source have the same volumes, one for each slot.

@@ -12,9 +12,9 @@ use crate::volumes::{self, disks, edit, inventory, listing, slot_names};
 
 /// Gives the stack the volumes that nodes hold for it, and those that `spec` declares.
 pub(super) fn record(tx: &mut Transaction, context: &mut Context<'_>, spec: &StackSpec) -> Result<(), Error> {
-    let of_slots = spec.services.iter().flat_map(|service| slot_names::of(&service.spec));
-    let expected = of_slots.map(|(name, _)| name).collect();
-    for volume in inventory::record(tx, context.stack, context.survey(), &expected) {
+    let of_slots = spec.services.iter().flat_map(|service| slot_names::patterns(&service.spec));
+    let patterns = Vec::from_iter(of_slots.map(|(pattern, _)| pattern));
+    for volume in inventory::record(tx, context.stack, context.survey(), &patterns) {
         report_other_copies(tx, context, &volume)?;
     }
     for service in &spec.services {
