@@ -5,12 +5,12 @@ use std::collections::BTreeSet;
 use proto::model::{
     Mount, MountType, ServiceSpec, Slot, Stack, StackSpec, Volume, VolumeKind, VolumeName, clean_path,
 };
-use proto::volume::Planned;
 use proto::volume::planned::State;
+use proto::volume::{Holding, Planned};
 use raft_store::Tables;
 
 use super::context::Context;
-use super::{folders, switches};
+use super::{folders, host_paths, switches};
 use crate::error::enumerate;
 use crate::volumes::affinity::{self, Affinity};
 use crate::volumes::{disks, listing, slot_names};
@@ -42,19 +42,11 @@ pub(in crate::stacks) fn report(view: &Tables, context: &Context<'_>, spec: &Sta
 
     // These are external, or somebody has mounted them by hand.
     let deployed = spec.services.iter().filter_map(|wanted| view.service_by_name(wanted.name()));
-    for name in
-        deployed.flat_map(|service| mounted_names(&service.spec)).filter(|name| seen.insert(name.clone()))
-    {
-        let volume = stored_or_new(view, name);
-        if !volume.is_owned_by(context.stack) {
-            lines.push(line(
-                view,
-                context,
-                &volume,
-                State::LeftBehind,
-                "the project does not mount it".into(),
-            ));
-        }
+    let names = deployed.flat_map(|service| mounted_names(&service.spec));
+    let dropped = names.filter(|name| seen.insert(name.clone())).map(|name| stored_or_new(view, name));
+    for volume in dropped.filter(|volume| !volume.is_owned_by(context.stack)) {
+        let remark = "the project does not mount it".into();
+        lines.push(line(view, context, &volume, State::LeftBehind, remark));
     }
     lines
 }
@@ -162,23 +154,29 @@ fn in_use(view: &Tables, context: &Context<'_>, service: &ServiceSpec, volume: &
         }
         _ => {}
     }
-    if let Some(dropped) = holding.map(|holding| &holding.dropped).filter(|dropped| !dropped.is_empty()) {
-        remarks.push(format!("the node sets aside its version of {}", enumerate(dropped)));
-    }
-    if let Some(kept) = holding.map(|holding| &holding.kept).filter(|kept| !kept.is_empty()) {
-        remarks
-            .push(format!("the project no longer has {}, but a task's changes stay there", enumerate(kept)));
-    }
-    if let Some(retained) = holding.map(|holding| &holding.retained).filter(|retained| !retained.is_empty()) {
-        remarks
-            .push(format!("it keeps {}, whose folder is missing here or only marked", enumerate(retained)));
-    }
-    if volume.has_data() && holding.is_some_and(|it| !it.exists && it.error.is_empty()) {
-        remarks.push("it has disappeared since".into());
-    }
+    remarks.extend(holding.into_iter().flat_map(|holding| findings_of_node(volume, holding)));
     remarks.extend(listing::outage(view, volume));
     remarks.extend(listing::left_behind(view, volume).map(listing::as_plain_text));
     Some(line(view, context, volume, state, remarks.join("; ")))
+}
+
+fn findings_of_node(volume: &Volume, holding: &Holding) -> Vec<String> {
+    let mut remarks = Vec::new();
+    if !holding.dropped.is_empty() {
+        remarks.push(format!("the node sets aside its version of {}", enumerate(&holding.dropped)));
+    }
+    if !holding.kept.is_empty() {
+        let files = enumerate(&holding.kept);
+        remarks.push(format!("the project no longer has {files}, but a task's changes stay there"));
+    }
+    if !holding.retained.is_empty() {
+        let files = enumerate(&holding.retained);
+        remarks.push(format!("it keeps {files}, whose folder is missing here or only marked"));
+    }
+    if volume.has_data() && !holding.exists && holding.error.is_empty() {
+        remarks.push("it has disappeared since".into());
+    }
+    remarks
 }
 
 fn is_missing(context: &Context<'_>, path: &str) -> bool {
@@ -268,9 +266,11 @@ fn is_of_tool(view: &Tables, context: &Context<'_>, volume: &Volume) -> bool {
     let mut revisions = stack.history.iter().filter_map(|it| view.revision(&stack.revision_id(it.number)));
 
     let source = volume.kind.host_path().unwrap_or(volume.id.as_str());
+    let is_in_project = |path| host_paths::node_of_project(view, context.stack, path).is_some();
     let may_have_tools = context.is_rollback || !context.premises.inactive_services.is_empty();
     may_have_tools
         && volume.kind.slot_mount().is_none()
+        && volume.kind.host_path().is_none_or(is_in_project)
         && !revisions.any(|revision| folders::is_mounted(&revision.spec, source))
 }
 
