@@ -19,6 +19,7 @@ pub mod browser;
 mod capture;
 pub mod clean;
 mod command;
+pub mod disk;
 pub mod dns;
 pub mod docker;
 pub mod engine_api;

@@ -7,6 +7,7 @@ mod idle;
 mod managers;
 mod membership;
 mod monitoring;
+mod power_cut;
 mod quorum;
 mod reads;
 mod restart;

@@ -1,15 +1,21 @@
 //! Unpacks the layers of an image into a chain of snapshots.
+//!
+//! Invariant: a snapshot is committed only when its files are on the disk. containerd syncs its own record, but not the files.
 
+use std::fs::File;
+use std::io::{self, ErrorKind};
+use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use containerd_api::Descriptor;
 use containerd_api::diff::ApplyRequest;
 use containerd_api::snapshots::{
     CommitSnapshotRequest, PrepareSnapshotRequest, RemoveSnapshotRequest, StatSnapshotRequest,
 };
+use containerd_api::{Descriptor, Mount};
 use tonic::Code;
 
 use crate::Error;
+use crate::blocking::blocking;
 use crate::containerd::{Client, failed, new_snapshot, or_absent};
 use crate::image::manifest::{self, chain_ids};
 
@@ -93,13 +99,36 @@ async fn apply(
         ..Descriptor::default()
     };
     let mounts = prepared.into_inner().mounts;
+    let directory = mounts.iter().find_map(written_directory);
     let request = ApplyRequest { diff: Some(diff), mounts, ..ApplyRequest::default() };
     let applied = client.diff().apply(request).await.map_err(failed(ACTION))?.into_inner().applied;
     let found = applied.map(|applied| applied.digest).unwrap_or_default();
-    if found == diff_id {
-        return Ok(());
+    if found != diff_id {
+        let reason = format!("layer {} is not {diff_id}", layer.digest);
+        return Err(Error::Containerd { action: ACTION, reason });
     }
-    Err(Error::Containerd { action: ACTION, reason: format!("layer {} is not {diff_id}", layer.digest) })
+
+    let Some(directory) = directory else { return Ok(()) };
+    blocking(move || sync(&directory).map_err(Error::io("sync", directory))).await
+}
+
+/// Returns `None` for a snapshot on a device of its own, which is synced when it is unmounted.
+fn written_directory(mount: &Mount) -> Option<PathBuf> {
+    if mount.r#type == "bind" {
+        return Some(mount.source.as_str().into());
+    }
+    mount.options.iter().find_map(|option| option.strip_prefix("upperdir=")).map(Into::into)
+}
+
+/// One call for the file system is much faster than one for each of a layer's files.
+fn sync(directory: &Path) -> io::Result<()> {
+    match File::open(directory) {
+        Ok(opened) => nix::unistd::syncfs(opened)?,
+        // containerd runs in another mount namespace.
+        Err(error) if error.kind() == ErrorKind::NotFound => nix::unistd::sync(),
+        Err(error) => return Err(error),
+    }
+    Ok(())
 }
 
 /// Returns false if the snapshot exists already.

@@ -1,0 +1,46 @@
+//! Gives a host's data root a file system of its own, so that a power cut loses what is only in the page cache.
+
+use crate::Host;
+use crate::command::run;
+
+/// The image is sparse.
+const SIZE: &str = "4G";
+
+/// An ext4 file system in a file of the host's folder. The lab unmounts it when it ends.
+pub struct DataDisk<'a> {
+    host: &'a Host,
+    image: String,
+    mount_point: String,
+}
+
+impl<'a> DataDisk<'a> {
+    /// The host's daemon must not have run yet.
+    pub fn attach(host: &'a Host) -> Self {
+        let image = host.folder().join("disk.img").display().to_string();
+        run("mkfs.ext4", &["-q", &image, SIZE]).ok();
+
+        let disk = Self { host, image, mount_point: host.data_root().display().to_string() };
+        disk.mount();
+        disk
+    }
+
+    /// Cuts the host's power, and boots it with `swarmd` not yet started.
+    pub fn cut_power(&self) {
+        // The daemon must not report the errors of a disk that has failed before it.
+        self.host.freeze();
+        // From here on the file system writes nothing, not even its journal. This also works for ext4.
+        run("xfs_io", &["-x", "-c", "shutdown", &self.mount_point]).ok();
+        self.host.power_off();
+
+        // Other mount namespaces may still hold the dead file system, which a mount of the same file would get.
+        let copy = format!("{}.new", self.image);
+        run("cp", &["--sparse=always", &self.image, &copy]).ok();
+        run("mv", &[&copy, &self.image]).ok();
+        self.mount();
+        self.host.power_on();
+    }
+
+    fn mount(&self) {
+        run("mount", &["--mkdir", "-o", "loop", &self.image, &self.mount_point]).ok();
+    }
+}
