@@ -149,7 +149,7 @@ fn new_spec(
     let shown = |task: &TaskSpec| {
         let mut template = task_template(task);
         insert_defaults(&mut template);
-        (template, labels::of_container(&task.container))
+        (template, labels::of_container(&task.container), task.egress.clone())
     };
     if sent.is_some_and(|sent| shown(&sent) == shown(&service.spec.task)) {
         spec.task = current.task;

@@ -64,6 +64,12 @@ fn rules_are_learned_tried_and_enforced() {
     h1.sh("swarmctl network trace api db:80").prints("allowed by --allow-from api:80 of db");
     h1.sh("swarmctl network trace far db:80 2>&1 || true").prints("--allow-from-add far:80 db");
 
+    h1.sh("docker service create -d --name idle --replicas 0 $IMG
+         docker service update -d --label-add swarmd.allow-egress=none idle
+         docker service inspect --format '{{.Spec.Labels}}' idle
+         docker service rm idle")
+        .prints("swarmd.allow-egress:none");
+
     // A daemon that was away catches up.
     h1.sh("docker service update -d --label-rm swarmd.allow-from db").ok();
     wait_until("db to be open", || connects(far, to_db[0], 80));
