@@ -4,6 +4,7 @@
 //! a clock.
 
 pub mod id;
+pub mod setting_labels;
 pub mod template;
 
 mod account;

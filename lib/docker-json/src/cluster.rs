@@ -1,5 +1,6 @@
 //! The JSON of the swarm's settings.
 
+use proto::model::setting_labels::OF_SWARM;
 use proto::model::{Cluster, ClusterSpec};
 
 use crate::answer::cluster as json;
@@ -33,7 +34,7 @@ fn spec(spec: &ClusterSpec) -> json::ClusterSpec {
         ca_cert: String::from_utf8_lossy(&ca.root).into(),
     });
     json::ClusterSpec {
-        annotations: parts::annotations_with(&spec.annotations, labels::of_swarm(spec)),
+        annotations: parts::annotations_with(&spec.annotations, &OF_SWARM, labels::of_swarm(spec)),
         orchestration: json::Orchestration {
             task_history_retention_limit: spec.orchestration.task_history_retention_limit,
         },

@@ -4,6 +4,11 @@
 
 use std::collections::BTreeMap;
 
+use proto::model::setting_labels::{
+    ACME_EMAIL, ALLOW_DEVICES, ALLOW_EGRESS, ALLOW_FROM, ALLOW_PRIVILEGED, AT_MOST_ONE, DEVICES, EGRESS_MODE,
+    MISSED, OVERLAP, PINNED_CONFIGS, PINNED_SECRETS, POLICY_MODE, PRIVILEGED, REBALANCE, REPLICAS, ROUTES,
+    SCALE_DOWN_DELAY, SCALE_ON, SCHEDULE, TIMEZONE, UNDERLAY,
+};
 use proto::model::{
     Autoscale, ClusterSpec, ContainerSpec, DataKind, Missed, Overlap, ScaleTarget, ServiceSpec, Spelled,
 };
@@ -12,29 +17,6 @@ use proto::{units, wire};
 use crate::object::{Error, Object};
 
 type Labels = BTreeMap<String, String>;
-
-const SCHEDULE: &str = "swarmd.schedule";
-const TIMEZONE: &str = "swarmd.schedule-timezone";
-const OVERLAP: &str = "swarmd.schedule-overlap";
-const MISSED: &str = "swarmd.schedule-missed";
-const REBALANCE: &str = "swarmd.rebalance";
-const AT_MOST_ONE: &str = "swarmd.at-most-one";
-const REPLICAS: &str = "swarmd.replicas";
-const SCALE_ON: &str = "swarmd.scale-on";
-const SCALE_DOWN_DELAY: &str = "swarmd.scale-down-delay";
-pub const ROUTES: &str = "swarmd.routes";
-pub const ALLOW_FROM: &str = "swarmd.allow-from";
-const POLICY_MODE: &str = "swarmd.policy-mode";
-const ALLOW_EGRESS: &str = "swarmd.allow-egress";
-const EGRESS_MODE: &str = "swarmd.egress-mode";
-const PINNED_SECRETS: &str = "swarmd.pinned-secrets";
-const PINNED_CONFIGS: &str = "swarmd.pinned-configs";
-const PRIVILEGED: &str = "swarmd.privileged";
-const DEVICES: &str = "swarmd.devices";
-const ALLOW_PRIVILEGED: &str = "swarmd.allow-privileged";
-const UNDERLAY: &str = "swarmd.underlay";
-const ACME_EMAIL: &str = "swarmd.acme-email";
-const ALLOW_DEVICES: &str = "swarmd.allow-devices";
 
 const OVERLAPS: [(&str, Overlap); 3] =
     [("skip", Overlap::Skip), ("queue", Overlap::Queue), ("replace", Overlap::Replace)];
@@ -269,5 +251,25 @@ impl<'a> Settings<'a> {
 
     fn error(&self, key: &str, reason: String) -> Error {
         self.json.error(&format!("Labels[{key}]"), reason)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proto::model::Annotations;
+    use proto::model::setting_labels::OF_SERVICE;
+
+    use super::*;
+    use crate::parts::annotations_with;
+
+    #[test]
+    fn a_stored_label_is_not_shown_as_a_setting() {
+        let labels =
+            filled([(PRIVILEGED, "true".into()), (ROUTES, "bank.test:80".into()), ("team", "a".into())]);
+        let stored = Annotations { name: "web".into(), labels };
+
+        let shown = annotations_with(&stored, &OF_SERVICE, filled([(ROUTES, "shop.test:80".into())]));
+
+        assert_eq!(shown.labels, filled([(ROUTES, "shop.test:80".into()), ("team", "a".into())]));
     }
 }

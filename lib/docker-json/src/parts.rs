@@ -18,8 +18,11 @@ pub fn annotations(annotations: &Annotations) -> json::Annotations {
 }
 
 /// Adds the labels that stand for [settings](crate::labels).
-pub fn annotations_with(annotations: &Annotations, settings: json::Map) -> json::Annotations {
+///
+/// A stored label with one of their `keys` is left out. A client would send it back, and so set it with its own rights.
+pub fn annotations_with(annotations: &Annotations, keys: &[&str], settings: json::Map) -> json::Annotations {
     let mut json = self::annotations(annotations);
+    json.labels.retain(|key, _| !keys.contains(&key.as_str()));
     json.labels.extend(settings);
     json
 }

@@ -1,5 +1,6 @@
 //! The JSON of a service, as `service inspect` prints it.
 
+use proto::model::setting_labels::OF_SERVICE;
 use proto::model::{
     AttachmentConfig, EndpointMode, FailureAction, GenericResource, JobState, Mode, Placement, PortConfig,
     Preference, RestartCondition, RestartPolicy, Service, ServiceSpec, TaskSpec, UpdateConfig, UpdateOrder,
@@ -102,7 +103,7 @@ pub fn spec(spec: &ServiceSpec) -> json::ServiceSpec {
         volume_group: _,
     } = spec;
     json::ServiceSpec {
-        annotations: parts::annotations_with(annotations, labels::of_service(spec)),
+        annotations: parts::annotations_with(annotations, &OF_SERVICE, labels::of_service(spec)),
         task_template: task_template(task),
         mode: self::mode(*mode),
         update_config: update_config(update),

@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use docker_json::labels::{ALLOW_FROM, split_rules};
+use docker_json::labels::split_rules;
+use proto::model::setting_labels::ALLOW_FROM;
 use proto::model::{PolicyRule, Selector};
 
 use super::Context;

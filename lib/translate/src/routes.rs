@@ -4,7 +4,8 @@
 
 use std::collections::BTreeMap;
 
-use docker_json::labels::{ROUTES, split};
+use docker_json::labels::split;
+use proto::model::setting_labels::ROUTES;
 use proto::model::{Route, Tls};
 
 use super::{Context, Service, traefik};

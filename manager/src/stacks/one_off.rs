@@ -57,7 +57,7 @@ fn create_job(
     let mut spec = job_spec(origin, id, request);
     files::borrow(tx, &origin.annotations, &mut spec);
     let spec = validate::service(Some((&spec).into()))?;
-    edit::service::check_new(&spec, tx.now())?;
+    validate::runnable(&spec, None)?;
     edit::service::create(tx, id, &spec, Attempt { id: rand::random(), is_first: true })?;
 
     let job = Service::clone(tx.service(id).ok_or_else(|| Error::not_found("service", id))?);

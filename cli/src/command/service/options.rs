@@ -12,7 +12,7 @@ use std::time::Duration;
 use anyhow::Result;
 use clap::builder::BoolishValueParser;
 use clap::{Arg, Args, ValueEnum};
-use proto::model::{Mode, RestartPolicy};
+use proto::model::{AFFINITY_LABEL, Mode, RestartPolicy, setting_labels};
 use proto::wire;
 use proto::wire::endpoint_spec::ResolutionMode;
 
@@ -128,10 +128,8 @@ impl Options {
     /// Applies the options that were given to `spec`, whose image must be set already. `mode` is its mode so far.
     pub fn apply(&self, mode: Mode, spec: &mut wire::ServiceSpec) -> Result<()> {
         let keys = spec.annotations.iter().flat_map(|annotations| annotations.labels.keys());
-        for key in keys.filter(|key| key.starts_with("swarmd.")) {
-            warn(format_args!(
-                "the label {key} is a setting only with Docker's client: use the flag, see docs/guides/stacks.md"
-            ));
+        for key in keys.filter(|key| key.starts_with(setting_labels::PREFIX) && *key != AFFINITY_LABEL) {
+            warn(format_args!("the label {key} has no effect: swarmctl has flags for swarmd's settings"));
         }
         self.scaling.apply(mode, spec)?;
         self.scheduling.apply(mode, spec)?;

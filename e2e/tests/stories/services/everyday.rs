@@ -98,6 +98,9 @@ pub fn devices_need_the_consent_of_the_swarm(lab: &Lab) {
     );
     lab.host(1).sh(&format!("swarmctl swarm update --allow-devices; docker swarm update --task-history-limit 6; docker {create} >&2")).ok();
     assert_eq!(lab.host(1).sh("swarmctl task exec device -- head -c 3 /dev/more | wc -c").ok(), "3");
+    lab.host(1)
+        .sh("swarmctl service update --label-add swarmd.privileged=true device")
+        .fails("use swarmctl's flag");
     assert_has(&lab.host(1).sh("swarmctl swarm update --allow-devices=false").refused(), &["device"]);
     let privileged = "swarmctl service rm device >&2; swarmctl swarm update --allow-privileged >&2
         swarmctl service create -q --name privileged --privileged --mode replicated-job $IMG mount -t tmpfs none /tmp";

@@ -8,9 +8,9 @@ use proto::stack::CreateOneOffRequest;
 use raft_store::{Tables, Transaction};
 
 use super::{create_job, create_one_off, files};
-use crate::capabilities;
 use crate::error::Error;
 use crate::stacks::{Premises, members, resources, volumes};
+use crate::{capabilities, validate};
 
 /// Creates the job, with the networks, secrets, configs and volumes that it needs. `spec` holds its service alone.
 pub fn create_undeployed_one_off(
@@ -30,6 +30,7 @@ pub fn create_undeployed_one_off(
         [only] if only.name() == request.service => &only.spec,
         _ => return Err(Error::not_found("service", &request.service)),
     };
+    validate::setting_labels(origin, None)?;
     if !request.skip_dependencies {
         check_dependencies(tx, &request.name, origin)?;
     }
