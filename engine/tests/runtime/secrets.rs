@@ -94,7 +94,8 @@ fn tmpfs_count(node: &Node) -> usize {
 #[tokio::test(flavor = "multi_thread")]
 async fn all_processes_have_the_secrets_and_no_file_of_the_node() {
     let mut node = Node::start().await;
-    let mut config = with_secrets(&node, "task", "echo length ${#FROM}; sleep 1000");
+    // The shell would exec a last `sleep`, and a process shows no environment during an exec.
+    let mut config = with_secrets(&node, "task", "echo length ${#FROM}; sleep 1000 & wait");
     let test = ["CMD", "sh", "-c", "echo $FROM"].map(str::to_owned).into();
     config.health = HealthSettings { test, timeout: Duration::from_secs(60), ..HealthSettings::default() };
     let pid = node.start_container(&config).await;
