@@ -16,6 +16,7 @@ use proto::wire::{GetUsageRequest, GetUsageResponse};
 use raft_store::Tables;
 
 use crate::volumes::affinity::has_placeholder;
+use crate::volumes::slot_names;
 
 /// Stands for all slots in the name of a volume. No service has so many replicas.
 const ANY_SLOT: Slot = Slot(u64::MAX);
@@ -24,8 +25,8 @@ const ANY_SLOT: Slot = Slot(u64::MAX);
 #[derive(Default)]
 struct Needs<'a> {
     volumes: HashMap<String, &'a str>,
-    /// Names with a slot, as the texts around its number.
-    slot_volumes: Vec<(Vec<String>, &'a str)>,
+    /// Names with a slot, each with a placeholder for it.
+    slot_volumes: Vec<(String, &'a str)>,
     /// The name is empty for an image that the node only holds for the swarm.
     images: HashMap<String, &'a str>,
 }
@@ -87,9 +88,9 @@ impl<'a> Needs<'a> {
             let nodes =
                 if names_node { Vec::from_iter(view.nodes()) } else { Vec::from_iter(view.node(asking)) };
             for name in nodes.into_iter().filter_map(|node| expand(task, node, &mount.source)) {
-                let around = Vec::from_iter(name.split(&ANY_SLOT.0.to_string()).map(str::to_owned));
-                if around.len() > 1 {
-                    self.slot_volumes.push((around, service));
+                let pattern = name.replace(&ANY_SLOT.0.to_string(), "{{.Task.Slot}}");
+                if slot_names::varies_only_by_slot(&pattern) {
+                    self.slot_volumes.push((pattern, service));
                 } else {
                     self.volumes.entry(name).or_insert(service);
                 }
@@ -98,7 +99,7 @@ impl<'a> Needs<'a> {
     }
 
     fn volume(&self, name: &str) -> Option<&'a str> {
-        let in_slot = || self.slot_volumes.iter().find(|(around, _)| has_slot(name, around));
+        let in_slot = || self.slot_volumes.iter().find(|(pattern, _)| slot_names::may_become(pattern, name));
         self.volumes.get(name).copied().or_else(|| in_slot().map(|(_, service)| *service))
     }
 }
@@ -132,13 +133,6 @@ fn future_task(service: &Service, spec: &ServiceSpec) -> Task {
 
 fn expand(task: &Task, node: &Node, source: &str) -> Option<String> {
     Context { task, node: &node.id, description: node.description.as_ref()? }.expand("source", source).ok()
-}
-
-/// Returns whether `name` consists of the texts `around`, with the number of one slot between them.
-fn has_slot(name: &str, around: &[String]) -> bool {
-    let Some(rest) = name.strip_prefix(&around[0]) else { return false };
-    let digits = rest.bytes().take_while(u8::is_ascii_digit).count();
-    !rest.starts_with('0') && (1..=digits).any(|length| around.join(&rest[..length]) == name)
 }
 
 /// The digest of an image that has one, or else its name with registry and tag.

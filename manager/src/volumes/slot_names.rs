@@ -38,7 +38,7 @@ pub fn may_become(source: &str, name: &str) -> bool {
     let Some((start, _)) = source.split_once("{{") else { return false };
     let Some(rest) = name.strip_prefix(start) else { return false };
     let digits = rest.bytes().take_while(u8::is_ascii_digit).count();
-    (1..=digits).any(|length| fill(source, SLOT, &rest[..length]) == name)
+    !rest.starts_with('0') && (1..=digits).any(|length| fill(source, SLOT, &rest[..length]) == name)
 }
 
 /// Replaces the placeholders for one field, and keeps the others.
