@@ -23,7 +23,6 @@ use proto::wire::log_broker_server::LogBrokerServer;
 use proto::wire::logs_server::LogsServer;
 use proto::wire::node_ca_server::NodeCaServer;
 use proto::wire::raft_membership_server::RaftMembershipServer;
-use raft_store::Store;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -52,7 +51,7 @@ use crate::node_requests::{NodeRequests, Registry, Tunnels};
 use crate::stats::{self, Stats};
 use crate::summaries::Summaries;
 use crate::underlay::Underlay;
-use crate::volumes::{Surveyor, Volumes};
+use crate::volumes::{Surveyor, Volumes, restored};
 use crate::{Config, images, liveness, loops, node_requests, reconcile, routes, stacks};
 
 /// A client without a certificate can only request one, which takes some KiB.
@@ -89,6 +88,7 @@ struct Builder<'a> {
     /// Logs, tunnels and statistics have connections of their own, so that their data do not delay the other calls between managers.
     bulk: Connections,
     registry: Arc<Registry>,
+    tunnels: Arc<Tunnels>,
     sessions: Arc<Sessions>,
     stats: Arc<Stats>,
     confirmations: Arc<Confirmations>,
@@ -100,12 +100,18 @@ pub(crate) fn start(config: Config, tasks: &Tasks) -> Services {
     let store = config.store.clone();
     let (audit, write_audit_log) = Audit::new(store.clone(), config.node.clone());
     tasks.spawn(write_audit_log);
+
+    let bulk = Connections::new(Arc::clone(&config.dial));
+    let registry = Arc::<Registry>::default();
+    let tunnels =
+        Tunnels::new(config.node.clone(), store.clone(), registry.clone(), bulk.clone(), tasks.stop.clone());
     let mut builder = Builder {
         tasks,
         routes: RoutesBuilder::default(),
         connections: Connections::new(Arc::clone(&config.dial)),
-        bulk: Connections::new(Arc::clone(&config.dial)),
-        registry: Arc::default(),
+        bulk,
+        registry,
+        tunnels: Arc::new(tunnels),
         sessions: Arc::default(),
         stats: Arc::default(),
         confirmations: Arc::default(),
@@ -113,7 +119,7 @@ pub(crate) fn start(config: Config, tasks: &Tasks) -> Services {
         ca: Ca::new(store.clone(), config.clock.clone(), Arc::clone(&config.signers)),
         config,
     };
-    let loops = control_loops(&store, Arc::clone(&builder.stats), Arc::clone(&builder.confirmations));
+    let loops = control_loops(&builder);
     tasks.tracker.spawn(loops::leader::run(store.clone(), store.clock(), loops, tasks.stop.clone()));
 
     let (guard, dashboard) = builder.add_accounts();
@@ -152,13 +158,7 @@ impl Builder<'_> {
             self.connections.clone(),
         );
         let logs = Logs::new(node.clone(), store.clone(), registry.clone(), self.bulk.clone(), stop.clone());
-        let tunnels = Arc::new(Tunnels::new(
-            node.clone(),
-            store.clone(),
-            registry.clone(),
-            self.bulk.clone(),
-            stop.clone(),
-        ));
+        let tunnels = self.tunnels.clone();
         let surveyor = Surveyor::new(tunnels.clone());
         let control = control.with_surveyor(surveyor.clone());
         let images =
@@ -236,8 +236,12 @@ fn with_node_api(routes: Routes, daemon: Channel) -> Routes {
 }
 
 /// The loops that run on the leader only.
-fn control_loops(store: &Store, stats: Arc<Stats>, confirmations: Arc<Confirmations>) -> Vec<ControlLoop> {
-    let store = store.clone();
+fn control_loops(parts: &Builder<'_>) -> Vec<ControlLoop> {
+    let store = parts.config.store.clone();
+    let stats = Arc::clone(&parts.stats);
+    let confirmations = Arc::clone(&parts.confirmations);
+    let surveyor = Surveyor::new(Arc::clone(&parts.tunnels));
+
     let roles = ControlLoop::new(loops::rolemanager::NAME, move |context| {
         loops::rolemanager::run(context, store.membership())
     });
@@ -255,8 +259,11 @@ fn control_loops(store: &Store, stats: Arc<Stats>, confirmations: Arc<Confirmati
     let orders = ControlLoop::new("ACME orders", move |context| {
         routes::orders::run(context, Arc::clone(&confirmations))
     });
+    let inventories =
+        ControlLoop::new("inventories", move |context| restored::run(context, surveyor.clone()));
+
     loops::leader::control_loops()
         .into_iter()
-        .chain([roles, rollouts, one_offs, holders, autoscaler, certificates, orders])
+        .chain([roles, rollouts, one_offs, holders, autoscaler, certificates, orders, inventories])
         .collect()
 }

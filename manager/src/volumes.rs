@@ -8,7 +8,7 @@
 //! reports    what a task's status says about its data
 //! records    the leader's loop, which keeps the objects up to date
 //! survey     the questions to nodes, and their answers; `surveyor` sends them
-//! inventory  the copies that nodes have and the store lacks
+//! inventory  the copies that nodes have and the store lacks; `restored` asks for them after a restore
 //! edit       the changes that operators make; `service` serves them, and `listing` describes the result
 //! ```
 //!
@@ -24,6 +24,7 @@ pub(crate) mod reach;
 mod records;
 pub(crate) mod removal;
 pub mod reports;
+pub mod restored;
 mod service;
 pub(crate) mod slot_names;
 pub mod survey;

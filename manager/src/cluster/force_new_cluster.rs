@@ -40,6 +40,7 @@ pub fn replace_managers(tx: &mut Transaction, first: FirstNode, hostname: &str) 
         volumes::edit::pass_on(tx, &former.id, &node);
     }
     tx.create(node);
+    volumes::restored::demand_inventories(tx);
 }
 
 /// The manager that had the address, and the node that this machine was. A host name identifies that node only if no

@@ -40,6 +40,7 @@ impl Reconciler for Scheduler {
             Object::Node(_) if node_matters(change) => vec![()],
             Object::Task(_) if task_matters(change) || network_owner::has_started(change, view) => vec![()],
             Object::Volume(_) if change.before.is_some() => vec![()],
+            Object::Stack(_) if has_got_inventory(change) => vec![()],
             _ => Vec::new(),
         }
     }
@@ -84,6 +85,13 @@ impl Reconciler for Scheduler {
 
 fn is_waiting(task: &Task) -> bool {
     pending_task::is_waiting(task, INPUT_STATE)
+}
+
+fn has_got_inventory(change: &Change) -> bool {
+    let (Some(Object::Stack(before)), Some(Object::Stack(after))) = (&change.before, &change.after) else {
+        return false;
+    };
+    before.inventories_due != after.inventories_due
 }
 
 /// Returns whether the node may now take tasks that it could not take before, or refuses them for another reason.

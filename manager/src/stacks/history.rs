@@ -15,7 +15,13 @@ const MAX_REVISIONS: usize = 10;
 
 pub(super) fn new_stack(name: &str, now: SystemTime) -> Stack {
     let rollout = Rollout::new(0, RolloutState::Deployed, now);
-    Stack { id: name.into(), meta: Meta::default(), history: Vec::new(), rollout }
+    Stack {
+        id: name.into(),
+        meta: Meta::default(),
+        history: Vec::new(),
+        rollout,
+        inventories_due: Vec::new(),
+    }
 }
 
 /// Returns a new stack. If Docker's client has made services of it, these are its first revision.

@@ -22,8 +22,8 @@ pub fn is_due(view: &Tables, stack: &str) -> bool {
 }
 
 /// Returns the volumes that have got a former copy. One without a current copy is on several nodes, and none of them is known
-/// to be the right one. Of the named volumes that the store lacks, only those are added whose names match one of the
-/// `patterns` in some slot.
+/// to be the right one. A named volume without a copy in the store counts only if its name is one of the `patterns`, or
+/// matches one in some slot.
 pub fn record(tx: &mut Transaction, stack: &str, survey: &Survey, patterns: &[String]) -> Vec<Volume> {
     let mut doubtful = Vec::new();
     for mut volume in with_new_copies(tx, stack, survey, patterns) {
@@ -60,7 +60,10 @@ fn has_copy_on(view: &Tables, volume: &Volume, node: &Node) -> bool {
 fn volume_of(view: &Tables, stack: &str, item: &InventoryItem, patterns: &[String]) -> Option<Volume> {
     let name = item.name.as_str().into();
     let unowned = match view.volume(&name).map(|stored| Volume::clone(stored)) {
-        Some(stored) if stored.is_owned_by(stack) => return disks::node_of(view, &stored).map(|_| stored),
+        Some(stored) if stored.is_owned_by(stack) => {
+            let is_sought = stored.epoch == 0 && patterns.contains(&item.name);
+            return (is_sought || disks::node_of(view, &stored).is_some()).then_some(stored);
+        }
         // `volume place` has chosen among several copies.
         Some(stored) if stored.owner.is_none() && stored.kind == VolumeKind::Named => stored,
         Some(_) => return None,

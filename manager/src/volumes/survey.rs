@@ -74,7 +74,7 @@ impl Questions {
             request.paths.dedup();
             request.project.clone_from(&self.project);
             request.measure = true;
-            request.take_inventory = self.takes_inventory;
+            request.take_inventory |= self.takes_inventory;
             (&**node, request)
         })
     }

@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 use std::time::SystemTime;
 
-use super::{DataId, Meta, NetworkId, NetworkSpec, RevisionId, ServiceId, ServiceSpec, StackName, TaskId};
+use super::{
+    DataId, Meta, NetworkId, NetworkSpec, NodeId, RevisionId, ServiceId, ServiceSpec, StackName, TaskId,
+};
 
 /// The label with the name of the stack that an object belongs to, as in Docker.
 pub const STACK_LABEL: &str = "com.docker.stack.namespace";
@@ -50,6 +52,8 @@ pub struct Stack {
     /// The oldest first. The last one is the current revision.
     pub history: Vec<RevisionStatus>,
     pub rollout: Rollout,
+    /// The nodes that have not listed the stack's volumes since the swarm was restored.
+    pub inventories_due: Vec<NodeId>,
 }
 
 impl Stack {

@@ -14,7 +14,7 @@ use crate::placement::missing_paths;
 use crate::placement::node_set::{NodeInfo, NodeSet};
 use crate::placement::rank::Ranking;
 use crate::reconcile::Plan;
-use crate::volumes::affinity;
+use crate::volumes::{affinity, restored};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Action {
@@ -119,7 +119,7 @@ impl<'a> Planner<'a> {
         let unused = self.placements.release_unused(task);
         self.actions.extend(unused.into_iter().map(|volume| Action::Release { volume }));
         let volumes = self.placements.of(task);
-        let Some(first) = volumes.first() else { return false };
+        let Some(first) = volumes.first() else { return self.wait_for_inventory(task) };
         if let Some(other) = volumes.iter().find(|other| other.is_required && other.node != first.node) {
             self.set_reason(task, &self.placements.explain(&[first, other], Vec::new()));
             return true;
@@ -148,6 +148,21 @@ impl<'a> Planner<'a> {
             }
             _ => return false,
         }
+        true
+    }
+
+    /// After a restore, a node may have data of the task that the store lacks. Returns false if the task need not wait.
+    fn wait_for_inventory(&mut self, task: &Task) -> bool {
+        let stack = task.service_annotations.stack();
+        let Some(node) = stack.and_then(|stack| restored::awaited_node(self.view, stack)) else {
+            return false;
+        };
+        let reason = format!(
+            "the swarm was restored, and node {} has not listed its volumes yet: the task starts once it has, or is down \
+             or drained",
+            node.hostname()
+        );
+        self.set_reason(task, &reason);
         true
     }
 

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use manager::volumes::survey::{Questions, Survey};
-use manager::volumes::{edit, reports};
+use manager::volumes::{edit, reports, restored};
 use proto::model::*;
 use proto::volume::{Holding, InventoryItem, Report};
 use raft_store::Tables;
@@ -122,6 +122,7 @@ impl Machines {
             tx.remove(&old);
             edit::pass_on(tx, &old, &unregistered);
             tx.create(unregistered.clone());
+            restored::demand_inventories(tx);
         };
         world.write(replace).await;
         world.plan_all().await;
@@ -177,6 +178,12 @@ impl Machines {
             if node.status.state == NodeState::Down || node.spec.availability == Availability::Drain {
                 self.excuse(index);
             }
+        }
+
+        for questions in restored::questions(&view) {
+            let survey = self.answer(&view, &questions);
+            world.write(|tx| restored::record(tx, &questions.project, &survey)).await;
+            has_worked = true;
         }
 
         for index in 0..MACHINES {

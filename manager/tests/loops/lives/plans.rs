@@ -9,7 +9,7 @@ use proto::volume::planned::State;
 use raft_store::Transaction;
 
 use super::machines::MACHINES;
-use super::project::{Project, STACK, unnamed_volume};
+use super::project::{Project, STACK, UNNAMED, unnamed_volume};
 use super::{Life, Step};
 
 impl Life {
@@ -81,6 +81,23 @@ async fn an_unnamed_volume_that_the_store_lacks_is_found_unless_two_nodes_have_i
 
     life.machines.fill((life.machines.home_of(name.as_str()) + 1) % MACHINES, name.as_str());
     assert!(life.plan(|_| {}).is_err_and(|error| error.contains("choose the right node")));
+}
+
+#[tokio::test(start_paused = true)]
+async fn after_a_restore_a_new_replica_goes_to_the_data_that_the_backup_lacks() {
+    let name = SlotMount { service: "shop_db".into(), slot: Slot(2), path: UNNAMED.into() }.volume_name();
+    for home in 0..MACHINES {
+        let mut life = Life::of(Project::with_unnamed_volume()).await;
+        life.machines.fill(home, name.as_str());
+        life.take(Step::Restore(0)).await;
+
+        let mut db = Service::clone(life.world.store.view().service_by_name("shop_db").unwrap());
+        Arc::make_mut(&mut db.spec).mode = Mode::Replicated { replicas: 2 };
+        life.world.write(|tx| tx.update(db.clone())).await;
+        life.come_to_rest().await;
+
+        assert_eq!(life.machines.home_of(name.as_str()), home);
+    }
 }
 
 #[tokio::test(start_paused = true)]

@@ -27,8 +27,10 @@ prop_compose! {
 }
 
 prop_compose! {
-    pub fn stack()(id in id(), meta in meta(), history in few(status()), rollout in rollout()) -> Stack {
-        Stack { id, meta, history, rollout }
+    pub fn stack()(
+        id in id(), meta in meta(), history in few(status()), rollout in rollout(), inventories_due in few(id()),
+    ) -> Stack {
+        Stack { id, meta, history, rollout, inventories_due }
     }
 }
 

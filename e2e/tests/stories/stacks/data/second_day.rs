@@ -85,21 +85,25 @@ fn a_restored_swarm_learns_of_the_data_that_came_after_its_snapshot() {
     let manager = lab.host(1);
     let shop = Shop(&lab);
     let db = "db: {<<: *quick, volumes: [/db]}";
-    shop.set(&["web: *quick"]);
+    let queue = "queue: {<<: *quick, volumes: [/queue], deploy: {replicas: 0}}";
+    shop.set(&[queue]);
     shop.deploy("");
     shop.sh("swarmctl swarm snapshot save /srv/snapshot").ok();
-    shop.set(&["web: *quick", db]);
+    shop.set(&[queue, db]);
     shop.deploy("");
+    shop.sh("swarmctl service update --replicas 1 --constraint-add node.role==worker shop_queue").ok();
+    shop.exec("queue", "echo job >/queue/jobs");
     shop.exec("db", "echo row >/db/table");
     let home = shop.task("db").node;
 
     shop.sh("swarmctl swarm leave --force").ok();
     shop.sh(&format!("swarmctl swarm snapshot restore --advertise-addr {} /srv/snapshot", manager.addr()))
         .ok();
-    manager.wait_nodes(2);
+    shop.sh("swarmctl service scale shop_queue=1").ok();
+    assert_eq!(shop.exec("queue", "cat /queue/jobs"), "job");
 
     assert_has(&shop.deploy(""), &[&format!("(unnamed, at /db): found on {home}, 4 B")]);
-    shop.set(&["web: *quick", db, "backup: {<<: *quick, volumes_from: ['db:ro']}"]);
+    shop.set(&[queue, db, "backup: {<<: *quick, volumes_from: ['db:ro']}"]);
     shop.deploy("");
     assert_eq!(shop.exec("backup", "cat /db/table"), "row");
 }
