@@ -27,6 +27,11 @@ impl Project {
         &self.inactive.services
     }
 
+    /// The mounts of the inactive services.
+    pub fn inactive_mounts(&self) -> &[Node] {
+        &self.inactive.mounts
+    }
+
     /// The objects of a section, such as `networks`, that only inactive services use.
     pub fn inactive_resources(&self, section: &str) -> impl Iterator<Item = &Node> {
         self.inactive.resources.iter().filter(move |(own, _)| *own == section).map(|(_, object)| object)

@@ -11,6 +11,7 @@ pub(crate) struct Inactive {
     pub services: Vec<String>,
     /// The networks, volumes and other objects that only these services use, each with its section.
     pub resources: Vec<(&'static str, Node)>,
+    pub mounts: Vec<Node>,
 }
 
 /// Removes and returns the services whose profiles are all inactive, except the `wanted` one and those that it needs.
@@ -67,7 +68,9 @@ pub(crate) fn remove_unused(project: &mut Node, disabled: Map) -> Inactive {
             project.remove(section);
         }
     }
-    Inactive { services: disabled.into_keys().collect(), resources }
+
+    let mounts = disabled.values().flat_map(|service| service.items("volumes")).cloned().collect();
+    Inactive { services: disabled.into_keys().collect(), resources, mounts }
 }
 
 /// The section and key of each object that these services use.

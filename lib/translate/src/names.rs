@@ -6,6 +6,7 @@ use compose::{Node, Project};
 use proto::model::{NameRule, Volume, VolumeKind};
 use proto::stack::ResourceNames;
 
+use super::folders::relative;
 use super::{Context, is_set};
 
 const SECTIONS: [(&str, NameRule); 3] =
@@ -27,7 +28,17 @@ pub(super) fn object(section: &str, node: &Node) -> String {
 /// The names of the objects that only services whose profiles are off use.
 pub(super) fn inactive_resources(project: &Project) -> ResourceNames {
     let names = |section| project.inactive_resources(section).map(|node| object(section, node)).collect();
-    ResourceNames { networks: names("networks"), secrets: names("secrets"), configs: names("configs") }
+    let binds = project.inactive_mounts().iter().filter(|mount| mount.text_of("type") == Some("bind"));
+    let sources = binds.filter_map(|mount| mount.text_of("source"));
+    let folders =
+        sources.map(|path| relative(path.as_ref(), project.directory()).display().to_string()).collect();
+
+    ResourceNames {
+        networks: names("networks"),
+        secrets: names("secrets"),
+        configs: names("configs"),
+        folders,
+    }
 }
 
 /// Returns the names of the `volumes` that the project declares as external, and of the named ones that it lacks.

@@ -27,7 +27,7 @@ impl Names {
         self.0.extend(data.into_iter().map(|data| (data.kind.name(), data.annotations.name.clone())));
     }
 
-    fn of_resources(ResourceNames { networks, secrets, configs }: &ResourceNames) -> Self {
+    fn of_resources(ResourceNames { networks, secrets, configs, .. }: &ResourceNames) -> Self {
         let lists =
             [("network", networks), (DataKind::Secret.name(), secrets), (DataKind::Config.name(), configs)];
         Self(lists.iter().flat_map(|(kind, names)| names.iter().map(|name| (*kind, name.clone()))).collect())

@@ -82,6 +82,9 @@ pub(super) fn replaced<'a>(
                 None if is_still_in_slot(view, volume, spec) => None,
                 None => successor_after_removal(view, stack, mount, spec),
             },
+            VolumeKind::ProjectFolder { path } if is_of_inactive_service(path, premises) => {
+                successor_of_folder(view, volume, spec)
+            }
             VolumeKind::ProjectFolder { .. } => {
                 successor_of_folder(view, volume, spec).or_else(|| after_removal.clone())
             }
@@ -92,15 +95,19 @@ pub(super) fn replaced<'a>(
     replaced
 }
 
+fn is_of_inactive_service(folder: &str, premises: &Premises) -> bool {
+    premises.inactive_resources.folders.iter().any(|mounted| affinity::overlap(mounted, folder))
+}
+
 /// After `stack rm`, nothing tells where a copy was mounted. So a new folder counts as the successor of each copy that nothing
-/// mounts, unless those may belong to services whose profiles are off.
+/// mounts.
 fn new_folder_after_removal(
     view: &Tables,
     stack: &str,
     mounted: &BTreeSet<&str>,
     premises: &Premises,
 ) -> Option<String> {
-    if view.stack(stack).is_some() || !premises.inactive_services.is_empty() {
+    if view.stack(stack).is_some() {
         return None;
     }
     let has_data = |name: &str| view.volume(&name.into()).is_some_and(|volume| volume.has_data());

@@ -29,7 +29,10 @@ fn no_rollback_starts_on_a_folder_that_was_renamed() {
     let lab = Lab::swarm_with_own_folders("stack-renames", 1, 0);
     let shop = Shop(&lab);
     let deploy_with = |folder: &str, flags: &str| {
-        shop.set(&[&format!("app: {{<<: *quick, volumes: ['./{folder}:/data']}}")]);
+        shop.set(&[
+            &format!("app: {{<<: *quick, volumes: ['./{folder}:/data']}}"),
+            "tool: {<<: *quick, profiles: [tools]}",
+        ]);
         shop.deploy(flags)
     };
 
@@ -119,6 +122,10 @@ fn only_a_copy_with_written_files_keeps_its_folder_from_being_used_in_place() {
     shop.sh("mkdir conf; echo 1 >conf/app").ok();
     shop.deploy("");
     shop.sh("swarmctl stack run tool sh -c 'echo dump >/out/dump'").ok();
+
+    // A new folder is not the successor of one that an inactive service mounts.
+    shop.sh("swarmctl stack rm; mv conf etc; sed -i s,./conf:,./etc:, compose.yaml").ok();
+    shop.deploy("");
 
     shop.deploy("--in-place");
     shop.sh("swarmctl stack run tool true").fails("would no longer see the data of ./out");
