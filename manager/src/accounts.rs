@@ -68,7 +68,9 @@ impl accounts_server::Accounts for Accounts {
         &self,
         request: Request<CreateTokenRequest>,
     ) -> Result<Response<IssuedToken>, Status> {
-        tokens::create(&self.store, token_of(&request), request.get_ref()).await.map(Response::new)
+        tokens::create(&self.store, &caller::actor(&request), token_of(&request), request.get_ref())
+            .await
+            .map(Response::new)
     }
 
     async fn list_tokens(
@@ -83,7 +85,9 @@ impl accounts_server::Accounts for Accounts {
         &self,
         request: Request<RevokeTokenRequest>,
     ) -> Result<Response<RevokeTokenResponse>, Status> {
-        tokens::revoke(&self.store, &request.into_inner().id.into()).await.map(Response::new)
+        tokens::revoke(&self.store, &caller::actor(&request), &request.into_inner().id.into())
+            .await
+            .map(Response::new)
     }
 
     async fn who_am_i(&self, request: Request<WhoAmIRequest>) -> Result<Response<WhoAmIResponse>, Status> {
@@ -103,7 +107,7 @@ impl accounts_server::Accounts for Accounts {
         &self,
         request: Request<SetDashboardRequest>,
     ) -> Result<Response<DashboardStatus>, Status> {
-        dashboard::set(self, request.into_inner()).await.map(Response::new)
+        dashboard::set(self, &caller::actor(&request), request.into_inner()).await.map(Response::new)
     }
 
     async fn create_login(
@@ -113,14 +117,16 @@ impl accounts_server::Accounts for Accounts {
         let (name, grant) = self.identify(&request);
         let role = request.get_ref().role.map(|_| request.get_ref().role().into());
         self.limit_logins(token_of(&request))?;
-        tokens::create_login(&self.store, token_of(&request), name, grant, role).await.map(Response::new)
+        tokens::create_login(&self.store, &caller::actor(&request), token_of(&request), name, grant, role)
+            .await
+            .map(Response::new)
     }
 
     async fn log_in(&self, request: Request<LogInRequest>) -> Result<Response<IssuedToken>, Status> {
         let token =
             token_of(&request).ok_or_else(|| Status::failed_precondition("logging in needs a token"))?;
         self.limit_logins(Some(token))?;
-        tokens::log_in(&self.store, token).await.map(Response::new)
+        tokens::log_in(&self.store, &caller::actor(&request), token).await.map(Response::new)
     }
 
     async fn log_out(
@@ -129,7 +135,7 @@ impl accounts_server::Accounts for Accounts {
     ) -> Result<Response<RevokeTokenResponse>, Status> {
         let session = token_of(&request).filter(|token| token.kind == model::TokenKind::Session);
         let session = session.ok_or_else(|| Status::failed_precondition("only a session can log out"))?;
-        tokens::revoke(&self.store, &session.id).await.map(Response::new)
+        tokens::revoke(&self.store, &caller::actor(&request), &session.id).await.map(Response::new)
     }
 
     async fn list_audit(

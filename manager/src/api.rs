@@ -31,10 +31,11 @@ use identity::Signers;
 use proto::Clock;
 use proto::stack;
 use proto::wire::{self, control_server};
-use raft_store::Store;
+use raft_store::{Actor, Store};
 use tonic::{Request, Response, Status};
 
 pub(crate) use self::services::service_status;
+use crate::access::caller;
 use crate::managers::Managers;
 use crate::volumes::Surveyor;
 use clients::{Client, Executables};
@@ -43,6 +44,8 @@ use request_id::RequestId;
 #[derive(Clone)]
 pub struct Control {
     store: Store,
+    /// The client of the present call.
+    actor: Actor,
     managers: Managers,
     clock: Clock,
     signers: Arc<Signers>,
@@ -53,12 +56,24 @@ pub struct Control {
 impl Control {
     pub fn new(store: Store, clock: Clock, signers: Arc<Signers>) -> Self {
         let managers = Managers::of(&store);
-        Self { managers, store, clock, signers, executables: Arc::default(), surveyor: Surveyor::default() }
+        Self {
+            managers,
+            store,
+            actor: Actor::Unknown,
+            clock,
+            signers,
+            executables: Arc::default(),
+            surveyor: Surveyor::default(),
+        }
     }
 
     /// Lets deploys ask the nodes about their data.
     pub(crate) fn with_surveyor(self, surveyor: Surveyor) -> Self {
         Self { surveyor, ..self }
+    }
+
+    fn for_sender_of<T>(&self, request: &Request<T>) -> Self {
+        Self { actor: caller::actor(request), ..self.clone() }
     }
 }
 
@@ -78,35 +93,35 @@ macro_rules! control {
                 &self,
                 request: Request<wire::$request>,
             ) -> Result<Response<wire::$response>, Status> {
-                $function(self, request.into_inner()).await.map(Response::new)
+                $function(&self.for_sender_of(&request), request.into_inner()).await.map(Response::new)
             })+
             $(async fn $adapted(
                 &self,
                 request: Request<wire::$adapted_request>,
             ) -> Result<Response<wire::$adapted_response>, Status> {
                 let client = Client::of(&request, &self.executables).await;
-                $adapted_function(self, client, request.into_inner()).await.map(Response::new)
+                $adapted_function(&self.for_sender_of(&request), client, request.into_inner()).await.map(Response::new)
             })+
             $(async fn $create(
                 &self,
                 request: Request<wire::$create_request>,
             ) -> Result<Response<wire::$create_response>, Status> {
                 let id = RequestId::of(&request)?;
-                $create_function(self, id, request.into_inner()).await.map(Response::new)
+                $create_function(&self.for_sender_of(&request), id, request.into_inner()).await.map(Response::new)
             })+
 
             $(async fn $stack(
                 &self,
                 request: Request<stack::$stack_request>,
             ) -> Result<Response<stack::$stack_response>, Status> {
-                $stack_function(self, request.into_inner()).await.map(Response::new)
+                $stack_function(&self.for_sender_of(&request), request.into_inner()).await.map(Response::new)
             })+
             $(async fn $once(
                 &self,
                 request: Request<stack::$once_request>,
             ) -> Result<Response<stack::$once_response>, Status> {
                 let id = RequestId::of(&request)?;
-                $once_function(self, id, request.into_inner()).await.map(Response::new)
+                $once_function(&self.for_sender_of(&request), id, request.into_inner()).await.map(Response::new)
             })+
         }
     };

@@ -16,7 +16,7 @@ use proto::account::AuditEntry;
 use proto::account::audit_entry::Outcome;
 use proto::model::{NodeId, Token};
 use proto::printable;
-use raft_store::Store;
+use raft_store::{Actor, Store};
 use tokio::sync::mpsc;
 use tonic::{Code, Extensions, Status};
 
@@ -143,7 +143,7 @@ fn without_value(status: &Status) -> String {
 async fn write(store: Store, mut queued: mpsc::Receiver<AuditEntry>) {
     let (mut entries, mut id) = (Vec::new(), rand::random());
     while !entries.is_empty() || queued.recv_many(&mut entries, MAX_QUEUED).await > 0 {
-        let written = store.update_once(id, |tx| {
+        let written = store.update_once(&Actor::System, id, |tx| {
             entries.iter().for_each(|entry| tx.audit(entry.clone()));
             Ok::<_, Infallible>(())
         });

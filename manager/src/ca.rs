@@ -27,7 +27,7 @@ use proto::wire::{
     GetUnlockKeyResponse, IssueNodeCertificateRequest, IssueNodeCertificateResponse,
     NodeCertificateStatusRequest, NodeCertificateStatusResponse, ca_server, node_ca_server,
 };
-use raft_store::Store;
+use raft_store::{Actor, Store};
 use tokio::sync::Semaphore;
 use tonic::{Request, Response, Status};
 
@@ -94,14 +94,19 @@ impl Ca {
         self.store.view().cluster().cloned().ok_or_else(missing)
     }
 
-    async fn issue(&self, peer: &Peer, request: IssueNodeCertificateRequest) -> Result<NodeId, Status> {
+    async fn issue(
+        &self,
+        actor: &Actor,
+        peer: &Peer,
+        request: IssueNodeCertificateRequest,
+    ) -> Result<NodeId, Status> {
         limits::size("csr", request.csr.len(), MAX_REQUEST_BYTES)?;
         let csr = String::from_utf8(request.csr)
             .map_err(|_| Error::from(Malformed::invalid("csr", "(binary)", "a PEM block")))?;
         match peer {
             Peer::Node { id, .. } => self.renewals.run(self.renew(id, &csr)).await,
             Peer::Local | Peer::Anonymous => {
-                self.admissions.run(self.admit(&csr, &request.token, request.availability)).await
+                self.admissions.run(self.admit(actor, &csr, &request.token, request.availability)).await
             }
         }
     }
@@ -117,7 +122,13 @@ impl Ca {
     }
 
     /// Admits a new node in the role that its token is for.
-    async fn admit(&self, csr: &str, token: &str, availability: i32) -> Result<NodeId, Status> {
+    async fn admit(
+        &self,
+        actor: &Actor,
+        csr: &str,
+        token: &str,
+        availability: i32,
+    ) -> Result<NodeId, Status> {
         let availability = wire::node_spec::Availability::try_from(availability)
             .map(Availability::from)
             .map_err(|_| Malformed::invalid("availability", availability, "active, pause or drain"))
@@ -127,7 +138,7 @@ impl Ca {
         for _ in 0..ATTEMPTS {
             let cluster = self.cluster()?;
             let signed = self.sign(&cluster, &id, join_token::role_of(&cluster, token)?, csr).await?;
-            let created = self.store.update(|tx| issue::admit(tx, &signed, token, availability));
+            let created = self.store.update(actor, |tx| issue::admit(tx, &signed, token, availability));
             if created.await.map_err(status)? {
                 tracing::info!(node = %id, "a node has joined");
                 return Ok(id);
@@ -142,7 +153,7 @@ impl Ca {
             let role = issue::node(&self.store.view(), id)?.role;
             let cluster = self.cluster()?;
             let signed = self.sign(&cluster, id, role, csr).await?;
-            let updated = self.store.update(|tx| issue::renew(tx, &signed));
+            let updated = self.store.update(&Actor::System, |tx| issue::renew(tx, &signed));
             if updated.await.map_err(status)? {
                 return Ok(id.clone());
             }
@@ -202,7 +213,7 @@ impl node_ca_server::NodeCa for Ca {
     ) -> Result<Response<IssueNodeCertificateResponse>, Status> {
         self.refuse_docker_as_manager(&request)?;
         let peer = Peer::of(request.extensions()).clone();
-        let node_id = self.issue(&peer, request.into_inner()).await?.to_string();
+        let node_id = self.issue(&caller::actor(&request), &peer, request.into_inner()).await?.to_string();
         let node_membership = wire::node_spec::Membership::from(Membership::Accepted).into();
         Ok(Response::new(IssueNodeCertificateResponse { node_id, node_membership }))
     }

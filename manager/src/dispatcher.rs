@@ -29,7 +29,7 @@ use proto::wire::{
     HeartbeatResponse, ReportRemovedVolumesRequest, ReportRemovedVolumesResponse, SessionMessage,
     SessionRequest, UpdateTaskStatusRequest, UpdateTaskStatusResponse,
 };
-use raft_store::Store;
+use raft_store::{Actor, Store};
 use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status, Streaming};
 
@@ -201,7 +201,7 @@ impl wire::dispatcher_server::Dispatcher for Dispatcher {
         let node = caller::node_id(&request)?;
         let ReportRemovedVolumesRequest { session_id, volumes } = request.into_inner();
         self.sessions.find(&node, &session_id)?;
-        let dropped = self.store.update(|tx| {
+        let dropped = self.store.update(&Actor::System, |tx| {
             for volume in &volumes {
                 crate::volumes::edit::drop_copy(tx, &volume.as_str().into(), &node);
             }

@@ -9,7 +9,7 @@ use std::time::SystemTime;
 use identity::{JoinToken, RootCa};
 use proto::model::ContainerSpec;
 use proto::model::*;
-use raft_store::{Object, ObjectId, Store};
+use raft_store::{Actor, Object, ObjectId, Store};
 
 pub const CLUSTER: &str = "cluster1";
 
@@ -23,7 +23,7 @@ pub async fn store() -> Store {
 /// Creates the objects, or replaces existing ones.
 pub async fn put<O: Into<Object>>(store: &Store, objects: impl IntoIterator<Item = O>) {
     let objects: Vec<Object> = objects.into_iter().map(Into::into).collect();
-    let written = store.update(|tx| {
+    let written = store.update(&Actor::System, |tx| {
         for object in &objects {
             match tx.get(&object.id()) {
                 None => tx.create(object.clone()),
@@ -37,7 +37,7 @@ pub async fn put<O: Into<Object>>(store: &Store, objects: impl IntoIterator<Item
 
 pub async fn remove(store: &Store, id: impl Into<ObjectId>) {
     let id = id.into();
-    let removed = store.update(|tx| {
+    let removed = store.update(&Actor::System, |tx| {
         tx.remove(&id);
         Ok::<_, ()>(())
     });

@@ -13,7 +13,7 @@ use proto::wire::{
     raft_membership_server,
 };
 use raft_store::membership;
-use raft_store::{Member, Store};
+use raft_store::{Actor, Member, Store};
 use tonic::{Request, Response, Status};
 
 use crate::access::caller;
@@ -46,7 +46,7 @@ impl Membership {
     /// Removes a new node that could not become a manager and gives up: otherwise a rotation of the root certificate
     /// would wait for it. A node that has ever had a session stays. Returns whether the node was removed.
     async fn withdraw(&self, id: &NodeId) -> Result<bool, Status> {
-        let removed = self.store.update(|tx| {
+        let removed = self.store.update(&Actor::System, |tx| {
             let is_new = |node: &Node| node.description.is_none() && node.manager.is_none();
             let withdraws = tx.node(id).is_some_and(|node| is_new(node));
             if withdraws {
@@ -58,7 +58,7 @@ impl Membership {
     }
 
     async fn set_status(&self, id: &NodeId, manager: Option<ManagerStatus>) -> Result<(), Status> {
-        let updated = self.store.update(|tx| {
+        let updated = self.store.update(&Actor::System, |tx| {
             let node = tx.node(id).ok_or_else(|| Error::not_found("node", id))?;
             if node.manager != manager {
                 let node = with_status(node, manager.clone());

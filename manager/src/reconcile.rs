@@ -22,7 +22,9 @@ use std::time::{Duration, SystemTime};
 
 use backon::{BackoffBuilder, ExponentialBackoff, ExponentialBuilder};
 use proto::Clock;
-use raft_store::{Change, Commit, Lagged, Object, Store, Tables, Term, Transaction, UpdateError, Watch};
+use raft_store::{
+    Actor, Change, Commit, Lagged, Object, Store, Tables, Term, Transaction, UpdateError, Watch,
+};
 use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
@@ -287,7 +289,7 @@ impl<R: Reconciler> Driver<R> {
             batch.iter().for_each(|action| self.reconciler.apply(action, now, tx));
             Ok(())
         };
-        self.context.store.update_as_leader(self.context.term, write).await
+        self.context.store.update_as_leader(&Actor::System, self.context.term, write).await
     }
 }
 

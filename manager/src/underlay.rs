@@ -14,7 +14,7 @@ use proto::convert::Within;
 use proto::model::{Node, NodeId, WireguardNode, WireguardReport};
 use proto::underlay::{Peers, ReportRequest, ReportResponse, WatchRequest, underlay_server};
 use proto::wire;
-use raft_store::{Store, Tables};
+use raft_store::{Actor, Store, Tables};
 use tonic::{Request, Response, Status};
 
 use self::admission::MAX_NODES;
@@ -71,7 +71,7 @@ impl underlay_server::Underlay for Underlay {
         let report = read(report.unwrap_or_default())?;
         if with_report(&self.store.view(), &node, &report)?.is_some() {
             self.report_limit.wait(&node).await?;
-            let written = self.store.update(|tx| {
+            let written = self.store.update(&Actor::System, |tx| {
                 with_report(tx, &node, &report)?.into_iter().for_each(|node| tx.update(node));
                 Ok(())
             });

@@ -235,8 +235,8 @@ impl Drop for ScratchDir {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::Transaction;
     use crate::fixtures::cluster;
+    use crate::{Actor, Transaction};
 
     async fn written(passphrase: &str) -> (tempfile::TempDir, Vec<u8>) {
         let store = Store::in_memory();
@@ -244,7 +244,7 @@ mod tests {
             tx.create(cluster());
             Ok::<_, std::convert::Infallible>(())
         };
-        store.update(create).await.unwrap();
+        store.update(&Actor::System, create).await.unwrap();
         let (dir, mut out) = (tempfile::tempdir().unwrap(), Vec::new());
         Backup::write(&store, passphrase, &mut out).unwrap();
         (dir, out)

@@ -8,11 +8,12 @@
 //! ```no_run
 //! # async fn example(store: raft_store::Store, id: proto::model::NodeId) -> Result<(), raft_store::UpdateError<&'static str>> {
 //! use proto::model::{Availability, Node};
+//! use raft_store::Actor;
 //!
 //! let mut watch = store.watch();
 //! // The closure runs again if another update changes the node first.
 //! store
-//!     .update(|tx| {
+//!     .update(&Actor::System, |tx| {
 //!         let mut node = Node::clone(tx.node(&id).ok_or("no such node")?);
 //!         node.spec.availability = Availability::Drain;
 //!         tx.update(node);
@@ -29,6 +30,7 @@
 //!
 //! Invariant: a change whose update returned survives the death of any minority of the managers at any instant.
 
+mod actor;
 pub mod backup;
 mod error;
 #[cfg(test)]
@@ -43,7 +45,6 @@ mod options;
 mod raft;
 mod raft_types;
 mod read;
-pub mod review;
 mod shared_clock;
 #[cfg(test)]
 mod simulation;
@@ -63,6 +64,7 @@ use proto::model::NodeId;
 use proto::raft::raft_server::RaftServer;
 use tonic::Extensions;
 
+pub use actor::{Actor, Reviewer};
 pub use error::Error;
 pub use options::{Options, Timing};
 pub use raft::leadership::Leadership;
@@ -141,7 +143,7 @@ impl Store {
             }
             Ok::<_, std::convert::Infallible>(())
         };
-        self.update(create).await.map_err(|error| Error::Raft(error.to_string()))
+        self.update(&Actor::System, create).await.map_err(|error| Error::Raft(error.to_string()))
     }
 
     /// Makes a group of this member alone, with all that it has, in place of a group whose other members are lost. The
@@ -303,9 +305,10 @@ impl Store {
     /// See [`UpdateError`]. Nothing was changed, except perhaps after `Unknown` and `Stopped`.
     pub async fn update<T, E>(
         &self,
+        actor: &Actor,
         change: impl FnMut(&mut Transaction) -> Result<T, E> + Send,
     ) -> Result<T, UpdateError<E>> {
-        update::update(self, None, host::random, change).await
+        update::update(self, actor, None, host::random, change).await
     }
 
     /// Makes the change of a request that has an id once, however often and on whichever managers this is called, as
@@ -316,6 +319,7 @@ impl Store {
     /// See [`UpdateError`].
     pub async fn update_once<T, E>(
         &self,
+        actor: &Actor,
         request: u128,
         change: impl FnMut(&mut Transaction) -> Result<T, E> + Send,
     ) -> Result<T, UpdateError<E>> {
@@ -327,7 +331,7 @@ impl Store {
             next = next.wrapping_add(1);
             id
         };
-        update::update(self, None, ids, change).await
+        update::update(self, actor, None, ids, change).await
     }
 
     /// Does the same as `update`, but only while this manager leads in `term`.
@@ -336,10 +340,11 @@ impl Store {
     /// See [`UpdateError`].
     pub async fn update_as_leader<T, E>(
         &self,
+        actor: &Actor,
         term: Term,
         change: impl FnMut(&mut Transaction) -> Result<T, E> + Send,
     ) -> Result<T, UpdateError<E>> {
-        update::update(self, Some(term), host::random, change).await
+        update::update(self, actor, Some(term), host::random, change).await
     }
 
     /// Returns the term that this member is in.

@@ -11,7 +11,7 @@ use crate::state::codec;
 use crate::state::command::Command;
 use crate::state::machine::Outcome;
 use crate::state::object::Kind;
-use crate::{ReadError, Store, Term, Transaction, Violation};
+use crate::{Actor, ReadError, Store, Term, Transaction, Violation};
 
 /// The number of times that a closure runs before its update fails with a conflict.
 const MAX_ATTEMPTS: usize = 32;
@@ -29,7 +29,7 @@ pub enum Error<E> {
     Aborted(E),
     #[error("{0}")]
     Violated(Violation),
-    /// The [reviewer](crate::review) has refused the update.
+    /// The [`Actor`] may not make the update.
     #[error("{0}")]
     Denied(String),
     /// The objects changed at each attempt, or were older than the view from the start.
@@ -112,11 +112,12 @@ async fn catches_up(store: &Store, base: u64) -> Result<bool, ReadError> {
 
 pub(crate) async fn update<T, E>(
     store: &Store,
+    actor: &Actor,
     term: Option<Term>,
     mut ids: impl FnMut() -> ProposalId + Send,
     mut change: impl FnMut(&mut Transaction) -> Result<T, E> + Send,
 ) -> Result<T, Error<E>> {
-    let (mut current, reviewer) = (term.is_some(), crate::review::current());
+    let mut current = term.is_some();
     for _ in 0..MAX_ATTEMPTS {
         let view = store.view();
         let base = view.index();
@@ -136,9 +137,7 @@ pub(crate) async fn update<T, E>(
         if transaction.is_outdated() {
             return Err(Error::Conflict);
         }
-        if let Some(reviewer) = &reviewer {
-            reviewer.review(&mut transaction).map_err(Error::Denied)?;
-        }
+        actor.review(&mut transaction).map_err(Error::Denied)?;
         let writes = transaction.writes_something();
         let Some(proposal) = transaction.into_proposal(ids(), term) else {
             // The update changes nothing in this view, but another manager may have changed the objects since.
@@ -149,7 +148,7 @@ pub(crate) async fn update<T, E>(
         };
         match store.propose(proposal).await? {
             Outcome::Applied { index } => {
-                reviewer.iter().for_each(|reviewer| reviewer.committed());
+                actor.committed();
                 if timeout(CATCH_UP_TIMEOUT, store.applied(index)).await.is_err() {
                     tracing::warn!(
                         index,

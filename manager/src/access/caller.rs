@@ -5,7 +5,13 @@ use std::sync::Arc;
 
 use identity::{Connection, Peer};
 use proto::model::{NodeId, Role, Token};
+use raft_store::Actor;
 use tonic::{Extensions, Request, Status};
+
+/// The client on whose behalf a handler writes to the store.
+pub fn actor<T>(request: &Request<T>) -> Actor {
+    request.extensions().get().cloned().unwrap_or(Actor::Unknown)
+}
 
 /// The node that sent the request. The access table lets only nodes make the calls that need one.
 pub fn node_id<T>(request: &Request<T>) -> Result<NodeId, Status> {

@@ -8,7 +8,7 @@ use futures_util::future::BoxFuture;
 use http::header::ORIGIN;
 use identity::{Connection, Peer};
 use proto::model::{AccessRole, Grant, Token, TokenKind};
-use raft_store::review;
+use raft_store::Actor;
 use tonic::Status;
 
 use super::bearer::{self, Tokens};
@@ -60,7 +60,7 @@ impl Clients {
         serve: Serve<'_>,
     ) -> Result<Response, Status> {
         let mut attempt = self.attempt(&request, call);
-        let (request, target) = self.find_target(request_size::check(request).await?, call).await?;
+        let (mut request, target) = self.find_target(request_size::check(request).await?, call).await?;
         attempt.target.clone_from(&target.name);
         if let Some(token) = token
             && let Err(reason) = check_role(call, token).and_then(|()| target.check(&token.grant))
@@ -70,7 +70,8 @@ impl Clients {
         let limited_to =
             token.map(|token| token.grant.clone()).filter(|grant| grant.role < AccessRole::Admin);
         let review = Arc::new(CallReview::new(attempt, limited_to, call.is_audited));
-        let response = review::scope(review.clone(), serve(request)).await?;
+        request.extensions_mut().insert(Actor::Client(review.clone()));
+        let response = serve(request).await?;
         match Status::from_header_map(response.headers()).filter(|_| call.is_audited) {
             Some(status) => Err(self.audit.record_error(&review.attempt, status)),
             None => Ok(response),

@@ -9,7 +9,7 @@ use futures_util::FutureExt as _;
 use http::header::AUTHORIZATION;
 use identity::{Connection, Peer};
 use proto::model::{ClusterId, NodeId, Role};
-use raft_store::Store;
+use raft_store::{Actor, Store};
 use tonic::Status;
 
 use super::call_limits::{ANONYMOUS_CALL_TIMEOUT, CallLimits};
@@ -45,7 +45,7 @@ impl Guard {
     /// The checks for clients are boxed, so that the many calls of nodes need no room for them.
     pub async fn call<F>(
         &self,
-        request: Request,
+        mut request: Request,
         serve: impl FnOnce(Request) -> F + Send,
     ) -> Result<Response, Status>
     where
@@ -72,6 +72,10 @@ impl Guard {
                     .call(request, rule.call, None, Box::new(|request| serve(request).boxed()))
                     .boxed()
                     .await;
+            }
+            if rule.call.role.is_some() {
+                // A local client or a manager may write anything, and this call needs no entry.
+                request.extensions_mut().insert(Actor::System);
             }
             serve(request_size::check(request).await?).await
         };

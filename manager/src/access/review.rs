@@ -4,8 +4,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use proto::account::audit_entry::Outcome;
 use proto::model::Grant;
-use raft_store::Transaction;
-use raft_store::review::Reviewer;
+use raft_store::{Reviewer, Transaction};
 
 use super::content;
 use crate::audit::{self, Attempt};
@@ -37,10 +36,8 @@ impl Reviewer for CallReview {
         Ok(())
     }
 
-    fn permits(&self, trial: &dyn Fn() -> Option<Transaction>) -> bool {
-        self.limited_to
-            .as_ref()
-            .is_none_or(|grant| trial().is_some_and(|tx| content::check(&tx, grant).is_ok()))
+    fn is_unlimited(&self) -> bool {
+        self.limited_to.is_none()
     }
 
     fn committed(&self) {

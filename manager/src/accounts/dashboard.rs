@@ -7,7 +7,7 @@ use std::time::Duration;
 use proto::account::{DashboardStatus, SetDashboardRequest};
 use proto::capabilities::Capability;
 use proto::model::{Dashboard, Sensitive, TokenKind};
-use raft_store::Store;
+use raft_store::{Actor, Store};
 use tokio::sync::watch;
 use tonic::Status;
 
@@ -53,14 +53,15 @@ pub(super) async fn status(accounts: &Accounts) -> DashboardStatus {
 
 pub(super) async fn set(
     accounts: &Accounts,
+    actor: &Actor,
     request: SetDashboardRequest,
 ) -> Result<DashboardStatus, Status> {
-    let before = write(&accounts.store, check(request)?.as_ref()).await?;
+    let before = write(&accounts.store, actor, check(request)?.as_ref()).await?;
     let status = status(accounts).await;
     if status.error.is_empty() {
         return Ok(status);
     }
-    write(&accounts.store, before.as_deref()).await?;
+    write(&accounts.store, actor, before.as_deref()).await?;
     Err(Error::Precondition(status.error).into())
 }
 
@@ -82,9 +83,13 @@ fn check(
 }
 
 /// Returns the settings before.
-async fn write(store: &Store, settings: Option<&Dashboard>) -> Result<Option<Arc<Dashboard>>, Status> {
+async fn write(
+    store: &Store,
+    actor: &Actor,
+    settings: Option<&Dashboard>,
+) -> Result<Option<Arc<Dashboard>>, Status> {
     store.linearize().await.map_err(|error| Status::unavailable(error.to_string()))?;
-    let written = store.update(|tx| {
+    let written = store.update(actor, |tx| {
         let before = tx.dashboard().cloned();
         before.iter().for_each(|before| tx.remove(&before.id));
         match settings {

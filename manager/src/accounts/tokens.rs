@@ -10,7 +10,7 @@ use proto::account::{CreateTokenRequest, IssuedToken, RevokeTokenResponse};
 use proto::capabilities::Capability;
 use proto::convert::{self, Within as _};
 use proto::model::{AccessRole, Grant, Token, TokenId, TokenKind};
-use raft_store::{Store, Transaction};
+use raft_store::{Actor, Store, Transaction};
 use tonic::Status;
 
 use crate::error::{Error, status};
@@ -35,15 +35,17 @@ struct Draft<'a> {
 
 pub(super) async fn create(
     store: &Store,
+    actor: &Actor,
     caller: Option<&Token>,
     request: &CreateTokenRequest,
 ) -> Result<IssuedToken, Status> {
     refuse_session(caller)?;
-    issue(store, check(request)?).await
+    issue(store, actor, check(request)?).await
 }
 
 pub(super) async fn create_login(
     store: &Store,
+    actor: &Actor,
     caller: Option<&Token>,
     name: String,
     own: Grant,
@@ -57,16 +59,18 @@ pub(super) async fn create_login(
     let grant = Grant { role, ..own };
     issue(
         store,
+        actor,
         Draft { name, kind: TokenKind::Login, grant, lifetime: Some(LOGIN_LIFETIME), source: caller },
     )
     .await
 }
 
-pub(super) async fn log_in(store: &Store, caller: &Token) -> Result<IssuedToken, Status> {
+pub(super) async fn log_in(store: &Store, actor: &Actor, caller: &Token) -> Result<IssuedToken, Status> {
     refuse_session(Some(caller))?;
     let (name, grant) = (caller.name.clone(), caller.grant.clone());
     issue(
         store,
+        actor,
         Draft {
             name,
             kind: TokenKind::Session,
@@ -78,8 +82,12 @@ pub(super) async fn log_in(store: &Store, caller: &Token) -> Result<IssuedToken,
     .await
 }
 
-pub(super) async fn revoke(store: &Store, id: &TokenId) -> Result<RevokeTokenResponse, Status> {
-    let revoked = store.update(|tx| {
+pub(super) async fn revoke(
+    store: &Store,
+    actor: &Actor,
+    id: &TokenId,
+) -> Result<RevokeTokenResponse, Status> {
+    let revoked = store.update(actor, |tx| {
         tx.token(id).ok_or_else(|| Error::not_found("token", id))?;
         remove_where(tx, |token| token.id == *id || token.parent.as_ref() == Some(id));
         Ok(RevokeTokenResponse {})
@@ -128,8 +136,8 @@ fn check(request: &CreateTokenRequest) -> Result<Draft<'static>, Error> {
     Ok(Draft { name: request.name.clone(), kind: TokenKind::Api, grant, lifetime, source: None })
 }
 
-async fn issue(store: &Store, draft: Draft<'_>) -> Result<IssuedToken, Status> {
-    let issued = store.update(|tx| {
+async fn issue(store: &Store, actor: &Actor, draft: Draft<'_>) -> Result<IssuedToken, Status> {
+    let issued = store.update(actor, |tx| {
         capabilities::check(tx, Capability::Accounts)?;
         let cluster = tx.cluster().ok_or_else(|| Error::Unavailable("this manager is starting".into()))?;
         let secret = AccessToken::generate(RootDigest::of(&cluster.root_ca.cert));

@@ -87,7 +87,7 @@ pub(super) async fn update(
         underlay::admission::check_switch(&api.store.view())?;
     }
     let prepared = settings::prepare(&cluster, spec, next_root, &api.signers, now).await?;
-    let updated = write::once(&api.store, rand::random(), |tx, _| {
+    let updated = write::once(&api.store, &api.actor, rand::random(), |tx, _| {
         task_policy::check_change(tx, expected(tx)?.spec.task_policy, prepared.spec.task_policy)?;
         let mut cluster = prepared.clone();
         rotate_join_tokens(&mut cluster, rotation)?;

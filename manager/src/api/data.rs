@@ -67,7 +67,7 @@ async fn create(
         revision: 1,
         is_retired: false,
     });
-    let created = write::once(&api.store, once, |tx, _| {
+    let created = write::once(&api.store, &api.actor, once, |tx, _| {
         if tx.data_object(&id).is_some() {
             return Ok(());
         }
@@ -92,7 +92,7 @@ async fn update(
     validate::changed_data(&spec)?;
     let (kind, request) = (spec.kind, rand::random());
     let mut updated = (DataId::from(id), Vec::new());
-    let written = write::once(&api.store, request, |tx, _| {
+    let written = write::once(&api.store, &api.actor, request, |tx, _| {
         let current = Arc::clone(find(tx, kind, id)?);
         if tx.present_version(&current).is_none() {
             return Err(Error::not_found(kind.name(), id));
@@ -117,7 +117,7 @@ async fn update(
 
 /// The leader deletes the version once nothing needs it.
 async fn remove(api: &Control, kind: DataKind, id: &str) -> Result<(), Status> {
-    let removed = write::once(&api.store, rand::random(), |tx, _| {
+    let removed = write::once(&api.store, &api.actor, rand::random(), |tx, _| {
         let current = Arc::clone(find(tx, kind, id)?);
         if current.is_retired {
             return Err(Error::not_found(kind.name(), id));

@@ -8,6 +8,7 @@ use proto::network::{RotateRequest, RotateResponse};
 use tonic::{Request, Response, Status};
 
 use super::Control;
+use crate::access::caller;
 use crate::error::{Error, status};
 use crate::store_wait::until_found;
 
@@ -17,8 +18,9 @@ const ROTATION_TIMEOUT: Duration = Duration::from_secs(180);
 #[compile_once::async_trait]
 impl Keys for Control {
     async fn rotate(&self, request: Request<RotateRequest>) -> Result<Response<RotateResponse>, Status> {
+        let actor = caller::actor(&request);
         let id = NetworkId::from(request.into_inner().network_id);
-        let requested = self.store.update(|tx| {
+        let requested = self.store.update(&actor, |tx| {
             let network = tx.network(&id).ok_or_else(|| Error::not_found("network", &id))?;
             let name = network.name();
             if !network.is_encrypted() {

@@ -6,6 +6,7 @@ use proto::network::{SetDefaultRequest, SetDefaultResponse};
 use tonic::{Request, Response, Status};
 
 use super::Control;
+use crate::access::caller;
 use crate::edit::policy;
 use crate::error::{Error, status};
 
@@ -15,11 +16,12 @@ impl Policies for Control {
         &self,
         request: Request<SetDefaultRequest>,
     ) -> Result<Response<SetDefaultResponse>, Status> {
+        let actor = caller::actor(&request);
         let SetDefaultRequest { network_id, policy } = request.into_inner();
         let default = DefaultPolicy::try_from(policy)
             .map_err(|_| Error::invalid("policy", policy, "allow, audit or deny is needed"))?;
         let id = NetworkId::from(network_id);
-        let written = self.store.update(|tx| {
+        let written = self.store.update(&actor, |tx| {
             let mut network =
                 Network::clone(tx.network(&id).ok_or_else(|| Error::not_found("network", &id))?);
             if network.spec.driver.name != OVERLAY_DRIVER {

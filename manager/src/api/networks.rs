@@ -67,7 +67,7 @@ pub(super) async fn create(
         // The outcome does not matter: the update checks again whether the network is in use.
         let _ = tokio::time::timeout(TASKS_END_TIMEOUT, wait_for_ending_tasks(&api.store, &old)).await;
     }
-    let created = api.store.update_once(once, |tx| {
+    let created = api.store.update_once(&api.actor, once, |tx| {
         if tx.network(&id).is_some() {
             return Ok(());
         }
@@ -78,7 +78,7 @@ pub(super) async fn create(
         edit::network::twin(tables, &id, &spec)
             .map(|other| (other.id.clone().into(), other.name().to_owned()))
     };
-    write::yield_to_twin(&api.store, id.clone().into(), "network", twin).await?;
+    write::yield_to_twin(&api.store, &api.actor, id.clone().into(), "network", twin).await?;
     let view = api.store.view();
     Ok(CreateNetworkResponse { network: view.network(&id).map(|network| (&**network).into()) })
 }
@@ -91,7 +91,7 @@ pub(super) async fn remove(
     let _ = tokio::time::timeout(TASKS_END_TIMEOUT, wait_for_ending_tasks(&api.store, &request)).await;
     let mut tasks_per_entry = usize::MAX;
     loop {
-        let removed = api.store.update(|tx| remove_from(tx, &request, tasks_per_entry)).await;
+        let removed = api.store.update(&api.actor, |tx| remove_from(tx, &request, tasks_per_entry)).await;
         match removed {
             Ok(true) => return Ok(RemoveNetworkResponse {}),
             Ok(false) => {}

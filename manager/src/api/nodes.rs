@@ -71,7 +71,7 @@ pub(super) async fn update(api: &Control, request: UpdateNodeRequest) -> Result<
     check_spec(&spec)?;
     let id = NodeId::from(request.node_id);
     let members = api.managers.status().await;
-    let updated = api.store.update(|tx| {
+    let updated = api.store.update(&api.actor, |tx| {
         let current = find(tx, id.as_str())?;
         if current.meta.version != version {
             return Err(Error::OutOfSequence { kind: "node", id: id.to_string() });
@@ -128,7 +128,7 @@ async fn remove_with(
     members: &[Member],
     update_tasks: fn(&mut Transaction, &NodeId),
 ) -> Result<(), UpdateError<Error>> {
-    let removed = api.store.update(|tx| {
+    let removed = api.store.update(&api.actor, |tx| {
         let node = Arc::clone(find(tx, &request.node_id)?);
         if node.spec.desired_role == Role::Manager {
             check_manager_removable(tx, &node, request.force, members)?;

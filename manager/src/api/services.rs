@@ -70,7 +70,7 @@ pub(super) async fn create(
         let other = tables.services_by_dns_name(&spec.annotations.name).find(|other| other.id != id)?;
         Some((other.id.clone().into(), other.name().to_owned()))
     };
-    let created = write::once(&api.store, once, |tx, attempt| {
+    let created = write::once(&api.store, &api.actor, once, |tx, attempt| {
         if tx.service(&id).is_some() {
             return Ok(());
         }
@@ -80,7 +80,7 @@ pub(super) async fn create(
         edit::service::create(tx, &id, &spec, attempt)
     });
     created.await.map_err(status)?;
-    write::yield_to_twin(&api.store, id.clone().into(), "service", twin).await?;
+    write::yield_to_twin(&api.store, &api.actor, id.clone().into(), "service", twin).await?;
     failpoint::reached("api: service created");
     let view = api.store.view();
     let service = view.service(&id).map(|service| (&**service).into());
@@ -100,7 +100,7 @@ pub(super) async fn update(
         Rollback::None => Some(validate::service(request.spec)?),
         Rollback::Previous => None,
     };
-    let updated = write::once(&api.store, rand::random(), |tx, attempt| {
+    let updated = write::once(&api.store, &api.actor, rand::random(), |tx, attempt| {
         let current = &Arc::clone(find(tx, id.as_str())?);
         if !current.has_spec_of_version(version) {
             return Err(Error::OutOfSequence { kind: "service", id: id.to_string() });
@@ -121,7 +121,7 @@ pub(super) async fn remove(
     api: &Control,
     request: RemoveServiceRequest,
 ) -> Result<RemoveServiceResponse, Status> {
-    let removed = api.store.update(|tx| {
+    let removed = api.store.update(&api.actor, |tx| {
         let id = find(tx, &request.service_id)?.id.clone();
         tx.remove(id);
         Ok(())

@@ -70,7 +70,7 @@ pub(super) async fn create_one_off(
     }
 
     let mut warnings = Vec::new();
-    let created = write::once(&api.store, once, |tx, _| {
+    let created = write::once(&api.store, &api.actor, once, |tx, _| {
         if tx.service(&id).is_none() {
             warnings = match &examined {
                 Some(examined) => create_undeployed(tx, examined)?,
@@ -91,7 +91,10 @@ pub(super) async fn renew_one_off(
     let id = ServiceId::from(request.service_id);
     let released_task = Some(request.released_task_id).filter(|task| !task.is_empty()).map(TaskId::from);
 
-    api.store.update(|tx| stacks::renew_one_off(tx, &id, released_task.clone())).await.map_err(status)?;
+    api.store
+        .update(&api.actor, |tx| stacks::renew_one_off(tx, &id, released_task.clone()))
+        .await
+        .map_err(status)?;
     Ok(RenewOneOffResponse {})
 }
 
@@ -107,7 +110,7 @@ async fn execute(
 
     let since = Some(api.store.clock().now().into());
     let mut services = Vec::new();
-    let written = write::once(&api.store, once, |tx, _| {
+    let written = write::once(&api.store, &api.actor, once, |tx, _| {
         services = command(tx, &request.name, &request.services)?;
         Ok(())
     });

@@ -8,7 +8,7 @@ use proto::stack::{
     RemoveStackResponse, RollBackStackRequest, RolloutResponse,
 };
 use proto::volume::Holding;
-use raft_store::{Transaction, View, review};
+use raft_store::{Transaction, View};
 use tonic::Status;
 
 use super::{Control, write};
@@ -109,18 +109,21 @@ pub(super) async fn remove(
     let RemoveStackRequest { ref name, remove_volumes, ref kept_volumes } = request;
     validate::limits::count("kept_volumes", kept_volumes.len())?;
     if remove_volumes {
-        removal::check(&current_view(api).await?, api.store.clock().now(), &request)?;
+        removal::check(&current_view(api).await?, &api.actor, api.store.clock().now(), &request)?;
     }
 
-    let removed = write::once(&api.store, rand::random(), |tx, _| match stacks::remove(tx, name) {
-        // The volumes outlive their stack.
-        Err(Error::NotFound { .. }) if remove_volumes && tx.volumes_by_owner(name).next().is_some() => Ok(()),
-        removed => removed,
-    });
+    let removed =
+        write::once(&api.store, &api.actor, rand::random(), |tx, _| match stacks::remove(tx, name) {
+            // The volumes outlive their stack.
+            Err(Error::NotFound { .. }) if remove_volumes && tx.volumes_by_owner(name).next().is_some() => {
+                Ok(())
+            }
+            removed => removed,
+        });
     removed.await.map_err(status)?;
 
     if remove_volumes {
-        removal::run(&api.store, &api.surveyor, &request).await?;
+        removal::run(&api.store, &api.actor, &api.surveyor, &request).await?;
     }
     Ok(RemoveStackResponse {})
 }
@@ -179,7 +182,7 @@ async fn survey(api: &Control, view: &View, questions: &Questions, change: &Chan
         let mut tx = trial(api);
         change(&mut tx).ok().map(|()| tx)
     };
-    if questions.is_empty() || !review::permits(&tried) {
+    if questions.is_empty() || !api.actor.permits(&tried) {
         return Survey::default();
     }
     api.surveyor.ask(view, questions).await
@@ -195,7 +198,7 @@ fn add_found_volumes(survey: &mut Survey, found: Vec<FoundVolume>) {
 
 async fn begin(api: &Control, rollout: &Change<'_, Outcome>) -> Result<RolloutResponse, Status> {
     let mut answer = RolloutResponse::default();
-    let begun = write::once(&api.store, rand::random(), |tx, _| {
+    let begun = write::once(&api.store, &api.actor, rand::random(), |tx, _| {
         answer = response(rollout(tx)?);
         Ok(())
     });

@@ -90,7 +90,7 @@ fn matches(tables: &Tables, filters: &wire::list_tasks_request::Filters, task: &
 
 /// A task that may still run keeps its addresses until its node has stopped it, so it is removed only then.
 pub(super) async fn remove(api: &Control, request: RemoveTaskRequest) -> Result<RemoveTaskResponse, Status> {
-    let removed = api.store.update(|tx| {
+    let removed = api.store.update(&api.actor, |tx| {
         let task = find(tx, &request.task_id)?;
         let never_ran = task.node.is_none() || task.status.state < TaskState::Assigned;
         if never_ran || task.status.state.is_terminal() {

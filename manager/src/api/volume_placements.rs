@@ -32,7 +32,7 @@ pub(super) async fn remove(
     request: RemoveVolumePlacementRequest,
 ) -> Result<RemoveVolumePlacementResponse, Status> {
     let volume = VolumeName::from(request.volume);
-    let removed = api.store.update(|tx| {
+    let removed = api.store.update(&api.actor, |tx| {
         if request.node_id.is_empty() {
             check_at_rest(tx, &volume)?;
             edit::release(tx, &volume)

@@ -1,6 +1,6 @@
 //! Writes the change of a request that may compete with a request to another manager.
 
-use raft_store::{Kind, ObjectId, Store, Tables, Transaction, UpdateError, Violation};
+use raft_store::{Actor, Kind, ObjectId, Store, Tables, Transaction, UpdateError, Violation};
 use tonic::Status;
 
 use crate::error::{Error, status};
@@ -13,6 +13,7 @@ const MAX_ATTEMPTS: u128 = 10;
 /// know yet, the change is made anew, so that it takes that one into account or names it in its error.
 pub(super) async fn once(
     store: &Store,
+    actor: &Actor,
     request: u128,
     mut change: impl FnMut(&mut Transaction, Attempt) -> Result<(), Error> + Send,
 ) -> Result<(), UpdateError<Error>> {
@@ -21,7 +22,7 @@ pub(super) async fn once(
         // The store counts the ids of its own attempts up from this one.
         let attempt = Attempt { id: request.wrapping_add(number << 64), is_first: number == 0 };
         number += 1;
-        match store.update_once(attempt.id, |tx| change(tx, attempt)).await {
+        match store.update_once(actor, attempt.id, |tx| change(tx, attempt)).await {
             Err(UpdateError::Violated(violation)) if is_race(&violation) && number < MAX_ATTEMPTS => {
                 store.linearize().await?;
             }
@@ -36,6 +37,7 @@ pub(super) async fn once(
 /// requests. If both come here, the first removal makes the second one conflict, and one object stays.
 pub(super) async fn yield_to_twin(
     store: &Store,
+    actor: &Actor,
     own: ObjectId,
     kind: &'static str,
     twin: impl Fn(&Tables) -> Option<(ObjectId, String)> + Sync,
@@ -43,7 +45,7 @@ pub(super) async fn yield_to_twin(
     if twin(&store.view()).is_none() {
         return Ok(());
     }
-    let removed = store.update(|tx| {
+    let removed = store.update(actor, |tx| {
         let Some((other, name)) = twin(tx) else { return Ok::<_, Error>(None) };
         tx.expect_unchanged(other);
         tx.remove(own.clone());
@@ -84,7 +86,7 @@ mod tests {
                     .service(&service_id(other))
                     .map(|twin| (twin.id.clone().into(), twin.name().to_owned()))
             };
-            yield_to_twin(&store, service_id(own).into(), "service", twin)
+            yield_to_twin(&store, &Actor::System, service_id(own).into(), "service", twin)
         };
         let (first, second) = tokio::join!(check(1, 2), check(2, 1));
         assert!(first.unwrap_err().message().starts_with("service \"svc2\" exists already"));

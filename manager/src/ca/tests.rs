@@ -11,6 +11,7 @@ use crate::fixtures::{self, CLUSTER, node, put};
 fn request<T>(peer: Peer, message: T) -> Request<T> {
     let mut request = Request::new(message);
     request.extensions_mut().insert(Connection::new(peer, None));
+    request.extensions_mut().insert(Actor::System);
     request
 }
 
@@ -148,7 +149,7 @@ async fn a_token_that_is_replaced_meanwhile_is_refused() {
     let cluster = swarm.ca.cluster().unwrap();
     let signed = swarm.ca.sign(&cluster, &"n1".into(), Role::Worker, &csr).await.unwrap();
     let mut attempts = 0;
-    let admitted = swarm.store.update(|tx| {
+    let admitted = swarm.store.update(&Actor::System, |tx| {
         attempts += 1;
         // As on a manager that has not received the rotation yet: its view is older.
         if attempts == 1 {
@@ -171,8 +172,9 @@ async fn a_certificate_is_signed_again_if_the_cluster_has_changed() {
     let csr = PrivateKey::generate().unwrap().signing_request().unwrap();
     let cluster = swarm.ca.cluster().unwrap();
     let signed = swarm.ca.sign(&cluster, &id, Role::Worker, &csr).await.unwrap();
-    let enters =
-        async |signed: &SignedCertificate| swarm.store.update(|tx| issue::renew(tx, signed)).await.unwrap();
+    let enters = async |signed: &SignedCertificate| {
+        swarm.store.update(&Actor::System, |tx| issue::renew(tx, signed)).await.unwrap()
+    };
     assert!(enters(&signed).await);
     let mut promoted = Node::clone(swarm.store.view().node(&id).unwrap());
     promoted.role = Role::Manager;

@@ -62,6 +62,7 @@ fn predecessors(tx: &Transaction, addr: &str, hostname: &str) -> Vec<Arc<Node>> 
 #[cfg(test)]
 mod tests {
     use proto::model::{Availability, NodeDescription, TaskState};
+    use raft_store::Actor;
 
     use super::*;
     use crate::fixtures::{in_state, manager, node, node_id, put, service, store, task, task_id};
@@ -83,7 +84,7 @@ mod tests {
             addr: "192.0.2.1:2377".into(),
             certificate: Vec::new(),
         };
-        let restored = store.update(|tx| {
+        let restored = store.update(&Actor::System, |tx| {
             replace_managers(tx, first(), "elsewhere");
             Ok::<_, ()>(())
         });
@@ -119,7 +120,10 @@ mod tests {
             ("192.0.2.4:2377", "h4", &[4]),
             ("192.0.2.9:2377", "h4", &[]),
         ] {
-            let found = store.update(|tx| Ok::<_, ()>(predecessors(tx, addr, hostname))).await.unwrap();
+            let found = store
+                .update(&Actor::System, |tx| Ok::<_, ()>(predecessors(tx, addr, hostname)))
+                .await
+                .unwrap();
             let found: Vec<_> = found.iter().map(|node| node.id.clone()).collect();
             assert_eq!(found, Vec::from_iter(replaced.iter().copied().map(node_id)), "{hostname} at {addr}");
         }

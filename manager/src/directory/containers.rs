@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use proto::model::{Network, NodeId};
 use proto::network::{ClaimOutcome, ContainerClaim};
-use raft_store::{Store, Tables, UpdateError};
+use raft_store::{Actor, Store, Tables, UpdateError};
 use tonic::Status;
 
 use crate::error::{Error, status};
@@ -56,7 +56,7 @@ pub async fn attach(
     catch_up(store).await?;
     let mut attempts = 1..MAX_ATTEMPTS;
     loop {
-        match store.update(|tx| plan::replace(tx, node, claims)).await {
+        match store.update(&Actor::System, |tx| plan::replace(tx, node, claims)).await {
             Err(UpdateError::Violated(_)) if attempts.next().is_some() => catch_up(store).await?,
             written => return written.map_err(status),
         }

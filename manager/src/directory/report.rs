@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use proto::model::{INCARNATION_BYTES, Keyring, NetworkId, NodeId};
 use proto::network::KeysReport;
-use raft_store::{Store, Tables};
+use raft_store::{Actor, Store, Tables};
 use tonic::Status;
 
 use super::handover::{Report, apply_report};
@@ -24,7 +24,7 @@ pub async fn write(
         return Ok(());
     }
     limit.wait(node).await?;
-    let written = store.update(|tx| {
+    let written = store.update(&Actor::System, |tx| {
         for keyring in changed(tx, node, &reports) {
             tx.update(keyring);
         }

@@ -3,7 +3,7 @@
 use proto::convert::Within;
 use proto::model::{Node, NodeId, TakenPort};
 use proto::wire;
-use raft_store::{Store, Tables};
+use raft_store::{Actor, Store, Tables};
 use tonic::Status;
 
 use crate::error::{Error, status};
@@ -29,7 +29,7 @@ pub async fn write(
         return Ok(());
     }
     limit.wait(node).await?;
-    let written = store.update(|tx| {
+    let written = store.update(&Actor::System, |tx| {
         changed(tx).into_iter().for_each(|node| tx.update(node));
         Ok::<_, Error>(())
     });

@@ -15,7 +15,7 @@ use std::time::Duration;
 use proto::convert::Within;
 use proto::model::{IssuanceState, ManagerStatus, Node, NodeDescription, NodeId, NodeState, VTEP_LABEL};
 use proto::wire::SessionRequest;
-use raft_store::Store;
+use raft_store::{Actor, Store};
 use tonic::Status;
 
 use super::sessions::{Session, Sessions};
@@ -63,7 +63,7 @@ pub async fn check_machine(
             "node {node} runs on another machine, at {place}, and this machine has a copy of its data"
         )));
     }
-    let asked = store.update(|tx| {
+    let asked = store.update(&Actor::System, |tx| {
         let must_ask = |known: &&Arc<Node>| {
             let message = &known.status.message;
             let (is_asked, is_answered) = (message.starts_with(QUESTION), message.ends_with(&refused));
@@ -90,7 +90,7 @@ pub async fn answer(store: &Store, sessions: &Sessions, node: &NodeId, session: 
     if !sessions.has_seen(node, session, question) {
         return;
     }
-    let answered = store.update(|tx| {
+    let answered = store.update(&Actor::System, |tx| {
         if let Some(known) = tx.node(node).filter(|known| known.status.message == question) {
             let mut known = Node::clone(known);
             known.status.message = format!("{}{}", message(session), refusal(machine));
@@ -108,7 +108,7 @@ pub async fn answer(store: &Store, sessions: &Sessions, node: &NodeId, session: 
 pub async fn leave(store: &Store, node: &NodeId, session: &str) -> Result<(), Status> {
     let registered = message(session);
     let is_latest = |known: &&Arc<Node>| known.status.message.split(';').next() == Some(registered.as_str());
-    let left = store.update(|tx| {
+    let left = store.update(&Actor::System, |tx| {
         // The swarm ends with its last manager. A replica that failed over now would start empty, and outlast a restore.
         let is_last_manager = tx.managers().map(|manager| &manager.id).eq([node]);
         if let Some(known) = tx.node(node).filter(is_latest)
@@ -154,7 +154,7 @@ pub async fn register(
     description: &NodeDescription,
     addr: Option<IpAddr>,
 ) -> Result<(), Status> {
-    let updated = store.update(|tx| {
+    let updated = store.update(&Actor::System, |tx| {
         let known = tx.node(session.node()).ok_or_else(|| Error::not_found("node", session.node()))?;
         if runs_elsewhere(known, description, addr) {
             let reason = format!("another machine has just registered as node {}", session.node());

@@ -10,7 +10,7 @@ use std::time::Duration;
 use proto::convert::{Error as Malformed, Within};
 use proto::model::{NodeId, Task, TaskId, TaskState, TaskStatus};
 use proto::wire::update_task_status_request::TaskStatusUpdate;
-use raft_store::{Store, Tables, Transaction, UpdateError};
+use raft_store::{Actor, Store, Tables, Transaction, UpdateError};
 use tokio::sync::{mpsc, oneshot};
 use tonic::Status;
 
@@ -131,7 +131,7 @@ impl Writer {
     async fn commit(&self, updates: &[Update<'_>]) -> Result<(), Status> {
         let mut parts = Vec::from_iter(updates.chunks(TASKS_PER_ENTRY).rev());
         while let Some(part) = parts.pop() {
-            let written = self.store.update(|tx| {
+            let written = self.store.update(&Actor::System, |tx| {
                 part.iter().for_each(|update| apply(tx, *update));
                 Ok::<_, Error>(())
             });

@@ -9,7 +9,7 @@ use proto::image::{
 };
 use proto::model::{Holder, ImageReference, NodeId, Role, SwarmImage};
 use proto::requests::{Blob, Chunk};
-use raft_store::{Store, Tables};
+use raft_store::{Actor, Store, Tables};
 use rand::seq::SliceRandom as _;
 use tonic::{Request, Response, Status, Streaming};
 
@@ -32,9 +32,10 @@ impl images_server::Images for Images {
     type ReadStream = Chunks;
 
     async fn push(&self, request: Request<PushRequest>) -> Result<Response<PushResponse>, Status> {
+        let actor = caller::actor(&request);
         let pushed = check(request.into_inner())?;
         self.linearize().await?;
-        self.store.update(|tx| super::push(tx, &pushed)).await.map_err(status)?;
+        self.store.update(&actor, |tx| super::push(tx, &pushed)).await.map_err(status)?;
         Ok(Response::new(PushResponse {}))
     }
 
@@ -42,6 +43,7 @@ impl images_server::Images for Images {
         &self,
         request: Request<Streaming<UploadRequest>>,
     ) -> Result<Response<UploadResponse>, Status> {
+        let actor = caller::actor(&request);
         let upload = Upload::begin(request, &self.store.view()).await?;
         let Some(own_images) = self.own_images.as_deref() else {
             return Err(Status::failed_precondition("this manager has no image store"));
@@ -49,7 +51,7 @@ impl images_server::Images for Images {
         let pushed = upload.load(own_images, self.own.clone()).await?;
 
         self.linearize().await?;
-        self.store.update(|tx| super::push(tx, &pushed)).await.map_err(status)?;
+        self.store.update(&actor, |tx| super::push(tx, &pushed)).await.map_err(status)?;
 
         let digest = pushed.reference.digest.as_deref().unwrap_or_default();
         let reference = format!("{}@{digest}", pushed.reference.with_tag());
@@ -71,10 +73,11 @@ impl images_server::Images for Images {
     }
 
     async fn remove(&self, request: Request<RemoveRequest>) -> Result<Response<RemoveResponse>, Status> {
+        let actor = caller::actor(&request);
         let name = &request.get_ref().name;
         let tag = parse_tag(name)?.with_tag();
         self.linearize().await?;
-        let removed = self.store.update(|tx| {
+        let removed = self.store.update(&actor, |tx| {
             let is_user = |image: &str| {
                 image.parse().is_ok_and(|it: ImageReference| it.digest.is_none() && it.with_tag() == tag)
             };
@@ -119,7 +122,7 @@ impl images_server::Images for Images {
 
     async fn report(&self, request: Request<ReportRequest>) -> Result<Response<ReportResponse>, Status> {
         let (node, ReportRequest { digest, has_image }) = (caller::node_id(&request)?, request.into_inner());
-        let recorded = self.store.update(|tx| {
+        let recorded = self.store.update(&Actor::System, |tx| {
             let image = tx.swarm_image(&digest.as_str().into());
             let is_news = |holder: &Holder| (*holder == Holder::Has) != has_image;
             if let Some(image) = image.filter(|image| image.holders.get(&node).is_some_and(is_news)) {

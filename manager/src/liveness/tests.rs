@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use proto::Dial;
 use proto::raft::liveness_server::Liveness as _;
-use raft_store::{Leadership, RaftId};
+use raft_store::{Actor, Leadership, RaftId};
 use tonic::transport::Channel;
 
 use super::last_heartbeats::MAX_MISSED;
@@ -92,7 +92,7 @@ async fn a_node_that_has_not_received_a_shorter_period_stays_up() {
             tx.update(cluster);
             Ok::<_, Infallible>(())
         };
-        store.update(shorten).await.unwrap();
+        store.update(&Actor::System, shorten).await.unwrap();
         // The node has not received the shorter period yet.
         tokio::time::sleep(period).await;
         assert_eq!(state(&store, 1), NodeState::Ready);

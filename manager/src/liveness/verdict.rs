@@ -4,7 +4,7 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 use proto::model::{Node, NodeId, NodeState};
-use raft_store::{Store, Tables, Term, UpdateError};
+use raft_store::{Actor, Store, Tables, Term, UpdateError};
 
 use super::last_heartbeats::Silence;
 use super::machines::MachineState;
@@ -46,7 +46,7 @@ pub fn judge(
 
 pub async fn write(store: &Store, term: Term, verdicts: &[Verdict]) -> Result<(), UpdateError<Infallible>> {
     for verdicts in verdicts.chunks(NODES_PER_ENTRY) {
-        let written = store.update_as_leader(term, |tx| {
+        let written = store.update_as_leader(&Actor::System, term, |tx| {
             for verdict in verdicts {
                 let Some(mut node) = tx.node(&verdict.node).map(|node| Node::clone(node)) else { continue };
                 (node.status.state, node.status.message) = (verdict.state, message(verdict.state).into());

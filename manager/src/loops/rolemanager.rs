@@ -14,7 +14,7 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use proto::model::{ManagerStatus, Node, NodeId, Reachability, Role};
-use raft_store::{Change, Member, Membership, Object, RaftId, Tables, UpdateError};
+use raft_store::{Actor, Change, Member, Membership, Object, RaftId, Tables, UpdateError};
 
 use crate::reconcile::{LeaderContext, loop_metrics};
 
@@ -178,7 +178,7 @@ async fn apply(context: &LeaderContext, group: &impl RaftGroup, action: &Action)
 }
 
 async fn set_role(context: &LeaderContext, id: &NodeId, role: Role) -> Result<(), String> {
-    let updated = context.store.update_as_leader(context.term, |tx| {
+    let updated = context.store.update_as_leader(&Actor::System, context.term, |tx| {
         let Some(mut node) =
             tx.node(id).filter(|node| node.spec.desired_role == role).map(|n| Node::clone(n))
         else {
@@ -195,7 +195,7 @@ async fn set_role(context: &LeaderContext, id: &NodeId, role: Role) -> Result<()
 }
 
 async fn set_status(context: &LeaderContext, id: &NodeId, status: &ManagerStatus) -> Result<(), String> {
-    let updated = context.store.update_as_leader(context.term, |tx| {
+    let updated = context.store.update_as_leader(&Actor::System, context.term, |tx| {
         if let Some(node) = tx.node(id).filter(|node| node.spec.desired_role == Role::Manager) {
             let node = with_status(node, Some(status.clone()));
             tx.update(node);

@@ -18,7 +18,7 @@ use proto::model::{
     AcmeConfig, CertificateOrder, Cluster, HostCertificate, HostName, IssuedCertificate, Issuer, Sensitive,
 };
 use proto::printable::abridged_to;
-use raft_store::{Kind, Transaction, Watch};
+use raft_store::{Actor, Kind, Transaction, Watch};
 use tokio::sync::Semaphore;
 
 use super::acme::{self, Error};
@@ -107,7 +107,7 @@ impl Orders {
     }
 
     async fn write(&self, change: impl Fn(&mut Transaction) + Sync) -> Result<(), Error> {
-        let written = self.context.store.update_as_leader(self.context.term, |tx| {
+        let written = self.context.store.update_as_leader(&Actor::System, self.context.term, |tx| {
             change(tx);
             Ok::<_, Infallible>(())
         });

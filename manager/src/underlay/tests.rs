@@ -3,6 +3,7 @@ use std::net::Ipv4Addr;
 use proptest::prelude::*;
 use proto::capabilities::{self, Capabilities, Capability};
 use proto::model::{MTU_LABEL, ROUTES_LABEL};
+use raft_store::Actor;
 
 use super::*;
 use crate::fixtures::{cluster, manager, network, node, node_id, put, service, store, task};
@@ -105,7 +106,7 @@ async fn a_node_gets_neither_the_key_nor_the_address_of_another() {
     let store = swarm([(member(1, None), 1), (member(2, None), 1)]).await;
     let stolen = with_report(&store.view(), &node_id(2), report(&mut member(1, None)));
     assert!(stolen.unwrap_err().to_string().contains("same WireGuard key"));
-    let twin = store.update(|tx| {
+    let twin = store.update(&Actor::System, |tx| {
         tx.create(Node { wireguard: member(1, None).wireguard, ..node(3) });
         Ok::<_, ()>(())
     });

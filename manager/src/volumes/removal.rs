@@ -8,7 +8,7 @@ use proto::capabilities::Capability;
 use proto::model::{Volume, VolumeKind};
 use proto::stack::RemoveStackRequest;
 use proto::volume::Question;
-use raft_store::{Store, Tables, Transaction, View, review};
+use raft_store::{Actor, Store, Tables, Transaction, View};
 use tokio::time::timeout;
 use tonic::Status;
 
@@ -22,7 +22,7 @@ use crate::store_wait::until_found;
 const STOP_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// Refuses before anything is removed.
-pub fn check(view: &View, now: SystemTime, request: &RemoveStackRequest) -> Result<(), Error> {
+pub fn check(view: &View, actor: &Actor, now: SystemTime, request: &RemoveStackRequest) -> Result<(), Error> {
     capabilities::check(view, Capability::VolumeObjects)?;
     let stack = &request.name;
     let trial = || {
@@ -30,7 +30,7 @@ pub fn check(view: &View, now: SystemTime, request: &RemoveStackRequest) -> Resu
         removable(view, request).iter().for_each(|volume| tx.remove(&volume.id));
         Some(tx)
     };
-    if !review::permits(&trial) {
+    if !actor.permits(&trial) {
         let reason = format!("only an admin can delete a volume whose name does not begin with {stack}_");
         return Err(Error::Denied(reason));
     }
@@ -38,7 +38,12 @@ pub fn check(view: &View, now: SystemTime, request: &RemoveStackRequest) -> Resu
 }
 
 /// Waits until the stack has gone. The removal can be repeated after an error.
-pub async fn run(store: &Store, surveyor: &Surveyor, request: &RemoveStackRequest) -> Result<(), Status> {
+pub async fn run(
+    store: &Store,
+    actor: &Actor,
+    surveyor: &Surveyor,
+    request: &RemoveStackRequest,
+) -> Result<(), Status> {
     let stack = &request.name;
     let gone = until_found(store, |view| view.stack(stack).is_none().then(|| view.clone()));
     let Ok(view) = timeout(STOP_TIMEOUT, gone).await else {
@@ -48,12 +53,12 @@ pub async fn run(store: &Store, surveyor: &Surveyor, request: &RemoveStackReques
         return Err(Error::Precondition(reason).into());
     };
 
-    take_inventory(store, surveyor, &view, stack).await?;
+    take_inventory(store, actor, surveyor, &view, stack).await?;
 
     let view = store.view();
     let questions = questions(&view, &removable(&view, request));
     let survey = surveyor.ask(&view, &questions).await;
-    let recorded = store.update(|tx| Ok::<_, Error>(record(tx, request, &questions, &survey)));
+    let recorded = store.update(actor, |tx| Ok::<_, Error>(record(tx, request, &questions, &survey)));
     let left = recorded.await.map_err(status)?;
     if !left.is_empty() {
         let reason = format!(
@@ -69,13 +74,17 @@ pub async fn run(store: &Store, surveyor: &Surveyor, request: &RemoveStackReques
 /// A copy that the store lacks would otherwise come back with the next deploy.
 async fn take_inventory(
     store: &Store,
+    actor: &Actor,
     surveyor: &Surveyor,
     view: &Tables,
     stack: &str,
 ) -> Result<(), Status> {
     let questions = Questions { project: stack.into(), takes_inventory: true, ..Questions::default() };
     let survey = surveyor.ask(view, &questions).await;
-    store.update(|tx| Ok::<_, Error>(inventory::record(tx, stack, &survey, &[]))).await.map_err(status)?;
+    store
+        .update(actor, |tx| Ok::<_, Error>(inventory::record(tx, stack, &survey, &[])))
+        .await
+        .map_err(status)?;
     Ok(())
 }
 

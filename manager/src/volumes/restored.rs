@@ -8,7 +8,7 @@ use std::time::Duration;
 use proto::capabilities::Capability;
 use proto::model::{Node, NodeState, Stack};
 use proto::volume as wire;
-use raft_store::{Tables, Transaction};
+use raft_store::{Actor, Tables, Transaction};
 
 use super::survey::{Questions, Survey};
 use super::surveyor::Surveyor;
@@ -91,7 +91,7 @@ async fn take_inventories(context: &LeaderContext, surveyor: &Surveyor) {
             if survey.reports.is_empty() {
                 continue;
             }
-            let written = store.update_as_leader(context.term, |tx| {
+            let written = store.update_as_leader(&Actor::System, context.term, |tx| {
                 record(tx, &questions.project, &survey);
                 Ok::<_, Infallible>(())
             });

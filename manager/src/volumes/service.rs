@@ -10,6 +10,7 @@ use tonic::{Request, Response, Status};
 
 use super::survey::Questions;
 use super::{Surveyor, affinity, disks, edit, listing};
+use crate::access::caller;
 use crate::error::{Error, status};
 use crate::{capabilities, placement};
 
@@ -56,6 +57,7 @@ impl volumes_server::Volumes for Volumes {
     }
 
     async fn place(&self, request: Request<PlaceRequest>) -> Result<Response<PlaceResponse>, Status> {
+        let actor = caller::actor(&request);
         let PlaceRequest { name, node_id, slot } = request.into_inner();
         self.store.linearize().await.map_err(|error| status(error.into()))?;
         let view = self.store.view();
@@ -68,7 +70,7 @@ impl volumes_server::Volumes for Volumes {
         wanted.find_on(node);
         self.check_exists(&view, &wanted, node).await?;
 
-        self.store.update(|tx| place(tx, &wanted, node)).await.map_err(status)?;
+        self.store.update(&actor, |tx| place(tx, &wanted, node)).await.map_err(status)?;
         Ok(Response::new(PlaceResponse {}))
     }
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use manager::loops::leader;
 use proto::model::*;
-use raft_store::{Leadership, RaftId, Store, Tables, Term};
+use raft_store::{Actor, Leadership, RaftId, Store, Tables, Term};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
@@ -79,7 +79,7 @@ async fn work(store: Store) {
             let _ = watch.next().await;
             continue;
         }
-        let report = store.update(|tx| {
+        let report = store.update(&Actor::System, |tx| {
             for (id, state) in &steps {
                 let Some(task) = tx.task(id).filter(|task| task.status.state < *state) else { continue };
                 let mut task = Task::clone(task);

@@ -9,7 +9,7 @@ use manager::stacks::{self, Options, Outcome, Premises, Rollouts};
 use manager::volumes::Records;
 use proto::model::*;
 use proto::volume::planned::State;
-use raft_store::Transaction;
+use raft_store::{Actor, Transaction};
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
 use tokio::time::advance;
@@ -161,7 +161,7 @@ impl Life {
         &self,
         rollout: impl Fn(&mut Transaction) -> Option<Outcome> + Send + Sync,
     ) -> Option<Outcome> {
-        self.world.store.update(|tx| rollout(tx).ok_or(std::fmt::Error)).await.ok()
+        self.world.store.update(&Actor::System, |tx| rollout(tx).ok_or(std::fmt::Error)).await.ok()
     }
 
     /// Returns whether anything has happened.

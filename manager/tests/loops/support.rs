@@ -10,7 +10,7 @@ use proto::Clock;
 use proto::capabilities::{self, Capabilities};
 use proto::model::*;
 use proto::model::{Mount, MountType};
-use raft_store::{Object, Store, Transaction};
+use raft_store::{Actor, Object, Store, Transaction};
 
 pub const SECOND: Duration = Duration::from_secs(1);
 
@@ -57,7 +57,7 @@ impl World {
             change(tx);
             Ok::<_, std::convert::Infallible>(())
         };
-        self.store.update(write).await.expect("the test writes what the store admits");
+        self.store.update(&Actor::System, write).await.expect("the test writes what the store admits");
     }
 
     pub async fn change_node(&self, id: &str, change: impl Fn(&mut Node) + Send + Sync) {

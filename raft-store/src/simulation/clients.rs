@@ -16,7 +16,7 @@ use tokio::time::{Instant, sleep};
 use super::World;
 use super::machine::Process;
 use crate::fixtures as make;
-use crate::{Object, Store, Transaction, UpdateError, Violation};
+use crate::{Actor, Object, Store, Transaction, UpdateError, Violation};
 
 /// The addresses that tasks can have: those of `NETWORK` without the first, the last and the gateway.
 const NETWORK: &str = "10.0.9.0/28";
@@ -131,7 +131,7 @@ impl Client<'_> {
             tx.create(make::node(&id));
             Ok::<_, Infallible>(())
         };
-        let answer = Box::pin(self.store.update(create)).await;
+        let answer = Box::pin(self.store.update(&Actor::System, create)).await;
         // After a long wait, the own replica may lag behind the answer.
         let late = started.elapsed() >= Duration::from_secs(10);
         if answer.is_ok() && !late && self.store.view().node(&id.as_str().into()).is_none() {
@@ -151,7 +151,7 @@ impl Client<'_> {
             tx.create(make::node(&id));
             Ok::<_, Infallible>(())
         };
-        let answer = Box::pin(self.store.update_as_leader(term, create)).await;
+        let answer = Box::pin(self.store.update_as_leader(&Actor::System, term, create)).await;
         self.end(&open, &answer);
     }
 
@@ -165,7 +165,7 @@ impl Client<'_> {
             tx.update(counter);
             Ok::<_, Infallible>(())
         };
-        let answer = Box::pin(self.store.update(increment)).await;
+        let answer = Box::pin(self.store.update(&Actor::System, increment)).await;
         self.end(&PendingWrite::Increment, &answer);
     }
 
@@ -178,7 +178,7 @@ impl Client<'_> {
             tx.create(make::attached(make::task(&id, "web", 1), "net", &format!("{address}/28")));
             Ok::<_, ()>(())
         };
-        let answer = Box::pin(self.store.update(take)).await;
+        let answer = Box::pin(self.store.update(&Actor::System, take)).await;
         if let Err(UpdateError::Violated(violation)) = &answer
             && !matches!(violation, Violation::AddressTaken { .. })
         {
@@ -198,7 +198,7 @@ impl Client<'_> {
             tx.remove(tasks[chosen].clone());
             Ok::<_, Infallible>(())
         };
-        let answer = Box::pin(self.store.update(release)).await;
+        let answer = Box::pin(self.store.update(&Actor::System, release)).await;
         self.end(&PendingWrite::Other, &answer);
     }
 }

@@ -13,7 +13,7 @@ use super::machine::Process;
 use super::membership_changes::MembershipChanges;
 use super::{World, clients};
 use crate::fixtures as make;
-use crate::{Store, Transaction};
+use crate::{Actor, Store, Transaction};
 
 /// The time between two checks of all machines.
 const CHECK_INTERVAL: Duration = Duration::from_millis(20);
@@ -219,7 +219,7 @@ impl FinalWrites {
                 }
                 Ok::<_, Infallible>(())
             };
-            Box::pin(store.update(create)).await.is_ok()
+            Box::pin(store.update(&Actor::System, create)).await.is_ok()
         });
         *begun = Some((process.number(), task));
     }

@@ -26,7 +26,7 @@ use crate::raft::transport::ConnectionClass;
 use crate::raft_types::codec::{put_log_id, put_vote};
 use crate::raft_types::{Address, Payload, SnapshotMeta, StoredMembers, Vote, log_id};
 use crate::state::machine::ReplicatedState;
-use crate::{Backend, Member, Term, Timing, Transaction};
+use crate::{Actor, Backend, Member, Term, Timing, Transaction};
 
 fn simulate(machines: usize, story: impl AsyncFnOnce(&Arc<World>)) {
     let loud = std::env::var_os("SWARMD_SIM_LOUD").is_some();
@@ -151,7 +151,7 @@ async fn set(world: &Arc<World>, machine: usize, availability: Availability) {
             tx.update(node);
             Ok::<_, Infallible>(())
         };
-        Box::pin(store.update(set)).await.unwrap();
+        Box::pin(store.update(&Actor::System, set)).await.unwrap();
     });
     wait_until(world, "it is set", || setting.is_finished()).await;
 }

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use proto::Dial;
 use proto::model::NodeId;
-use raft_store::{Options, Store};
+use raft_store::{Actor, Options, Store};
 use tokio::net::TcpListener;
 use tokio::runtime::{Builder, Runtime};
 use tokio::time::{Instant, sleep};
@@ -150,7 +150,7 @@ pub async fn create_large_node(store: &Store, id: &str, label_bytes: usize) {
         tx.create(node);
         Ok::<_, std::convert::Infallible>(())
     };
-    bounded("an update", store.update(create)).await.unwrap();
+    bounded("an update", store.update(&Actor::System, create)).await.unwrap();
 }
 
 /// Sets the number of log entries between snapshots, of older snapshots beside the newest, and of log entries behind
@@ -162,7 +162,7 @@ pub async fn set_snapshots(store: &Store, interval: u64, older: u64, for_slow_fo
         tx.update(cluster);
         Ok::<_, std::convert::Infallible>(())
     };
-    bounded("other settings", store.update(change)).await.unwrap();
+    bounded("other settings", store.update(&Actor::System, change)).await.unwrap();
 }
 
 /// Returns the files of a manager whose names begin with `start`, in order.

@@ -8,7 +8,7 @@ use proto::model::{
     TaskState,
 };
 use raft_store::backup::Backup;
-use raft_store::{Kind, ObjectId, Store, Transaction, UpdateError, Violation};
+use raft_store::{Actor, Kind, ObjectId, Store, Transaction, UpdateError, Violation};
 
 use crate::common::{Manager, bounded, create_node, eventually, files, group, objects, set_snapshots};
 
@@ -40,7 +40,7 @@ fn user(id: &str, version: &str, pinned: bool) -> Service {
 }
 
 async fn write(store: &Store, change: impl Fn(&mut Transaction) + Send + Sync) -> Result<(), Violation> {
-    let written = store.update(|tx| {
+    let written = store.update(&Actor::System, |tx| {
         change(tx);
         Ok::<_, ()>(())
     });

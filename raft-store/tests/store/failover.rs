@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Instant;
 
 use parking_lot::Mutex;
-use raft_store::{Store, Transaction, UpdateError};
+use raft_store::{Actor, Store, Transaction, UpdateError};
 use tokio_util::sync::CancellationToken;
 
 use crate::common::{Manager, bounded, create_node, eventually, group, leader, objects, set_snapshots};
@@ -97,7 +97,7 @@ async fn write(store: Store, answers: Arc<Mutex<Answers>>, stop: CancellationTok
             tx.create(objects::node(&id));
             Ok::<_, Infallible>(())
         };
-        let answer = store.update(create).await;
+        let answer = store.update(&Actor::System, create).await;
         let mut answers = answers.lock();
         match answer {
             Ok(()) => answers.made.insert(id),

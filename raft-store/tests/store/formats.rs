@@ -8,7 +8,7 @@
 use std::path::{Path, PathBuf};
 
 use proto::model::{Cluster, Meta};
-use raft_store::{Object, Options, Transaction};
+use raft_store::{Actor, Object, Options, Transaction};
 
 use crate::common::{Manager, create_node, eventually, objects};
 
@@ -87,7 +87,7 @@ async fn writes_a_fixture() {
         tx.update(Cluster { meta, ..objects::cluster() });
         Ok::<_, std::convert::Infallible>(())
     };
-    manager.store.update(change).await.unwrap();
+    manager.store.update(&Actor::System, change).await.unwrap();
     let written = dir.path().join("a");
     let files = || std::fs::read_dir(&written).unwrap().map(|file| file.unwrap().path());
     let has =

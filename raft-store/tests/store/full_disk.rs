@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use raft_store::{Options, Store, Timing, Transaction, UpdateError};
+use raft_store::{Actor, Options, Store, Timing, Transaction, UpdateError};
 
 use crate::common::{
     Manager, bounded, create_large_node, create_node, eventually, group, leader, objects, set_snapshots,
@@ -97,7 +97,7 @@ async fn try_to_create(store: &Store, id: &str) -> Result<(), UpdateError<Infall
         tx.create(node);
         Ok(())
     };
-    bounded("an answer", store.update(create)).await
+    bounded("an answer", store.update(&Actor::System, create)).await
 }
 
 /// Creates nodes until the disk is full, and returns the number of those that were accepted.

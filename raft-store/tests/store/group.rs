@@ -7,7 +7,7 @@ use std::time::{Duration, SystemTime};
 use proto::model::Reachability;
 use proto::{Clock, Dial as _};
 use raft_store::membership;
-use raft_store::{Options, Transaction, UpdateError, Violation};
+use raft_store::{Actor, Options, Transaction, UpdateError, Violation};
 use tokio::time::Instant;
 
 use crate::common::{
@@ -37,12 +37,12 @@ async fn all_managers_get_what_one_manager_writes() {
         tx.create(objects::network("net", "10.0.9.0/24"));
         Ok::<_, Infallible>(())
     };
-    managers[1].store.update(create).await.unwrap();
+    managers[1].store.update(&Actor::System, create).await.unwrap();
     let overlapping = |tx: &mut Transaction| {
         tx.create(objects::network("other", "10.0.9.128/25"));
         Ok::<_, Infallible>(())
     };
-    let refused = managers[2].store.update(overlapping).await.unwrap_err();
+    let refused = managers[2].store.update(&Actor::System, overlapping).await.unwrap_err();
     assert!(matches!(refused, UpdateError::Violated(Violation::SubnetOverlap { .. })), "{refused}");
     assert_eq!(managers[0].store.membership().members().len(), 3);
     let seen = managers[2].store.membership().status().await;
@@ -148,7 +148,7 @@ async fn a_manager_that_joins_late_gets_a_snapshot() {
         tx.create(objects::attached(objects::task("task", "web", 1), "net", "10.0.9.7/24"));
         Ok::<_, Infallible>(())
     };
-    first.store.update(create).await.unwrap();
+    first.store.update(&Actor::System, create).await.unwrap();
     for number in 0..100 {
         create_node(&first.store, &format!("node{number}")).await;
     }
@@ -207,7 +207,7 @@ async fn managers_can_be_removed_until_the_quorum_would_be_lost() {
         Ok::<_, Infallible>(())
     };
     let begun = Instant::now();
-    let error = alive.update(create).await.unwrap_err();
+    let error = alive.update(&Actor::System, create).await.unwrap_err();
     assert!(matches!(error, UpdateError::NoQuorum(_) | UpdateError::Unknown(_)), "{error}");
     // It does not wait for the 10 s in which a leader must answer.
     assert!(begun.elapsed() < Duration::from_secs(8), "it took {:?}", begun.elapsed());
@@ -274,7 +274,7 @@ async fn leadership_is_handed_over_without_an_election_timeout() {
         tx.create(objects::node("late"));
         Ok::<_, Infallible>(())
     };
-    let refused = old.update_as_leader(term, late).await.unwrap_err();
+    let refused = old.update_as_leader(&Actor::System, term, late).await.unwrap_err();
     assert_eq!(refused, UpdateError::LostLeadership);
 
     // A leader that is shut down hands over too. `simulation::scenarios` measures the time.
@@ -295,11 +295,11 @@ async fn a_change_of_more_than_4_mib_is_refused_with_its_size() {
         }
     };
     for manager in &managers {
-        let refused = manager.store.update(create(4 << 20)).await.unwrap_err();
+        let refused = manager.store.update(&Actor::System, create(4 << 20)).await.unwrap_err();
         let UpdateError::TooLarge { bytes, max } = refused else { panic!("{refused}") };
         assert!(bytes > 4 << 20 && max == 4 << 20, "{bytes} {max}");
     }
-    managers[1].store.update(create(3 << 20)).await.unwrap();
+    managers[1].store.update(&Actor::System, create(3 << 20)).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -399,7 +399,7 @@ async fn many_writers_on_all_managers_lose_nothing_and_share_no_address() {
         tx.create(objects::service("web", &["net"]));
         Ok::<_, Infallible>(())
     };
-    managers[0].store.update(create).await.unwrap();
+    managers[0].store.update(&Actor::System, create).await.unwrap();
     let mut writers = tokio::task::JoinSet::new();
     for writer in 0..12usize {
         let store = managers[writer % 3].store.clone();
@@ -427,7 +427,7 @@ async fn allocate(store: &raft_store::Store, id: &str) {
             tx.create(objects::attached(objects::task(id, "web", 1), "net", &address));
             Ok::<_, Infallible>(())
         };
-        match store.update(take).await {
+        match store.update(&Actor::System, take).await {
             Ok(()) => return,
             Err(UpdateError::Violated(Violation::AddressTaken { .. })) => {}
             Err(error) => panic!("{error}"),

@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime};
 
 use proto::Clock;
 use proto::model::{Task, TaskState};
-use raft_store::{Lagged, Leadership, Store, Term, Transaction, UpdateError};
+use raft_store::{Actor, Lagged, Leadership, Store, Term, Transaction, UpdateError};
 
 use crate::common::{create_node, objects};
 
@@ -19,14 +19,14 @@ async fn the_closure_runs_again_after_a_conflict_and_gives_up_after_many() {
         tx.create(objects::node("a"));
         Ok::<_, Infallible>(())
     };
-    store.update(create).await.unwrap();
+    store.update(&Actor::System, create).await.unwrap();
     assert_eq!(runs, 4);
     store.inject_conflicts(1000);
     let create = |tx: &mut Transaction| {
         tx.create(objects::node("b"));
         Ok::<_, Infallible>(())
     };
-    assert_eq!(store.update(create).await, Err(UpdateError::Conflict));
+    assert_eq!(store.update(&Actor::System, create).await, Err(UpdateError::Conflict));
 }
 
 #[tokio::test]
@@ -37,7 +37,7 @@ async fn a_task_is_written_only_if_its_last_update_differs_from_the_stored_one()
         tx.create(objects::task("t", "web", 1));
         Ok::<_, Infallible>(())
     };
-    store.update(create).await.unwrap();
+    store.update(&Actor::System, create).await.unwrap();
     let stored = Task::clone(store.view().task(&"t".into()).unwrap());
     let stopped = Task { desired: TaskState::Shutdown, ..stored.clone() };
     for (updates, index) in [(vec![&stored], 1), (vec![&stopped, &stored], 1), (vec![&stopped], 2)] {
@@ -45,7 +45,7 @@ async fn a_task_is_written_only_if_its_last_update_differs_from_the_stored_one()
             updates.iter().for_each(|task| tx.update(Task::clone(task)));
             Ok::<_, Infallible>(())
         };
-        store.update(update).await.unwrap();
+        store.update(&Actor::System, update).await.unwrap();
         assert_eq!(store.view().index(), index);
     }
 }
@@ -59,7 +59,7 @@ async fn nothing_is_committed_where_nothing_changes_or_the_closure_refuses() {
         assert!(tx.node(&"a".into()).is_some(), "it sees its own writes");
         Ok::<_, Infallible>(())
     };
-    store.update(create).await.unwrap();
+    store.update(&Actor::System, create).await.unwrap();
     let view = store.view();
     let node = view.node(&"a".into()).unwrap().clone();
     assert_eq!((node.meta.version, node.meta.created_at), (1, now));
@@ -72,13 +72,13 @@ async fn nothing_is_committed_where_nothing_changes_or_the_closure_refuses() {
         tx.remove(proto::model::NodeId::from("c"));
         Ok::<_, Infallible>(())
     };
-    store.update(same).await.unwrap();
+    store.update(&Actor::System, same).await.unwrap();
     assert_eq!(store.view().index(), 1);
     let refuse = |tx: &mut Transaction| {
         tx.remove(proto::model::NodeId::from("a"));
         Err::<(), _>("no")
     };
-    assert_eq!(store.update(refuse).await, Err(UpdateError::Aborted("no")));
+    assert_eq!(store.update(&Actor::System, refuse).await, Err(UpdateError::Aborted("no")));
     assert!(store.view().node(&"a".into()).is_some());
 
     // The object was read before another change, so trying again cannot help.
@@ -88,8 +88,8 @@ async fn nothing_is_committed_where_nothing_changes_or_the_closure_refuses() {
         tx.update(changed);
         Ok::<_, Infallible>(())
     };
-    store.update(change).await.unwrap();
-    assert_eq!(store.update(change).await, Err(UpdateError::Conflict));
+    store.update(&Actor::System, change).await.unwrap();
+    assert_eq!(store.update(&Actor::System, change).await, Err(UpdateError::Conflict));
     assert!(store.view().index() == 2 && view.index() == 1, "views never change");
 }
 
@@ -124,8 +124,23 @@ async fn an_update_as_leader_is_refused_after_the_leadership_is_lost() {
             Ok::<_, Infallible>(())
         }
     };
-    store.update_as_leader(term, create("a")).await.unwrap();
+    store.update_as_leader(&Actor::System, term, create("a")).await.unwrap();
     store.set_leadership(Leadership { leading: Some(Term(7)), leader: Some(1) });
-    assert_eq!(store.update_as_leader(term, create("b")).await, Err(UpdateError::LostLeadership));
-    store.update(create("c")).await.unwrap();
+    assert_eq!(
+        store.update_as_leader(&Actor::System, term, create("b")).await,
+        Err(UpdateError::LostLeadership)
+    );
+    store.update(&Actor::System, create("c")).await.unwrap();
+}
+
+#[tokio::test]
+async fn an_unknown_actor_writes_nothing() {
+    let store = Store::in_memory();
+    let create = |tx: &mut Transaction| {
+        tx.create(objects::node("a"));
+        Ok::<_, Infallible>(())
+    };
+
+    assert!(matches!(store.update(&Actor::Unknown, create).await, Err(UpdateError::Denied(_))));
+    assert_eq!(store.view().nodes().count(), 0);
 }

@@ -4,7 +4,7 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 use proto::model::Node;
-use raft_store::{ReadError, Store, Transaction, UpdateError};
+use raft_store::{Actor, ReadError, Store, Transaction, UpdateError};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
@@ -89,7 +89,7 @@ async fn without_a_majority_a_read_fails_soon_with_the_reason() {
         tx.update(node);
         Ok::<_, Infallible>(())
     };
-    let refused = left.store.update(same).await.unwrap_err();
+    let refused = left.store.update(&Actor::System, same).await.unwrap_err();
     assert!(matches!(refused, UpdateError::NoQuorum(_)), "{refused}");
     left.stop().await;
 }

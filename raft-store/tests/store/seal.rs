@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use mark::Mark;
 use proto::model::{Cluster, JoinTokens, RootCa, Sensitive};
-use raft_store::{Options, Seal, Store, Transaction};
+use raft_store::{Actor, Options, Seal, Store, Transaction};
 
 use crate::common::{Manager, Tcp, create_node, group, has_node};
 
@@ -37,7 +37,7 @@ async fn a_sealed_replica_cannot_be_read_without_its_seal_or_with_its_old_key() 
         tx.update(Cluster { root_ca: secrets.clone(), ..cluster });
         Ok::<_, Infallible>(())
     };
-    managers[0].store.update(write).await.unwrap();
+    managers[0].store.update(&Actor::System, write).await.unwrap();
     for i in 0..50 {
         create_node(&managers[0].store, &format!("before-{i}")).await;
     }

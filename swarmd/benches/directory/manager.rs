@@ -10,7 +10,7 @@ use proto::model::{DriverState, Endpoint as ServiceEndpoint, *};
 use proto::raft::liveness_server::{Liveness, LivenessServer};
 use proto::raft::{BeatRequest, BeatResponse};
 use proto::{Clock, Dial};
-use raft_store::{Leadership, Object, Store};
+use raft_store::{Actor, Leadership, Object, Store};
 use tokio::net::TcpListener;
 use tokio_stream::wrappers::TcpListenerStream;
 use tonic::transport::{Channel, Endpoint, Server};
@@ -114,7 +114,7 @@ fn identify<B>(mut request: http::Request<B>) -> http::Request<B> {
 }
 
 async fn write(store: &Store, objects: Vec<Object>) {
-    let written = store.update(|tx| {
+    let written = store.update(&Actor::System, |tx| {
         objects.iter().for_each(|object| tx.create(object.clone()));
         Ok::<_, ()>(())
     });
@@ -138,7 +138,7 @@ async fn change(store: &Store, tasks: &mut usize, rate: u64, seconds: u64) {
         tokio::time::sleep_until(due.into()).await;
         let (oldest, newest) = (TaskId::from(format!("task{done}")), running(*tasks, *tasks));
         *tasks += 1;
-        let replaced = store.update(|tx| {
+        let replaced = store.update(&Actor::System, |tx| {
             tx.remove(oldest.clone());
             tx.create(newest.clone());
             Ok::<_, ()>(())

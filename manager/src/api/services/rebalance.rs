@@ -19,7 +19,7 @@ pub(in crate::api) async fn rebalance(
     request: RebalanceServiceRequest,
 ) -> Result<RebalanceServiceResponse, Status> {
     let id = ServiceId::from(request.service_id);
-    let moves = api.store.update(|tx| start(tx, &id, request.dry_run)).await.map_err(status)?;
+    let moves = api.store.update(&api.actor, |tx| start(tx, &id, request.dry_run)).await.map_err(status)?;
     let service = api.store.view().service(&id).map(|service| (&**service).into());
     Ok(RebalanceServiceResponse { moves, service })
 }
@@ -74,7 +74,7 @@ fn to_wire(Move { task, to }: Move<'_>) -> rebalance_service_response::Move {
 #[cfg(test)]
 mod tests {
     use proto::model::{Task, TaskState};
-    use raft_store::{Store, UpdateError};
+    use raft_store::{Actor, Store, UpdateError};
 
     use super::*;
     use crate::fixtures::{in_state, node, put, service, service_id, store, task};
@@ -93,7 +93,7 @@ mod tests {
     }
 
     async fn call(store: &Store, dry_run: bool) -> Result<Vec<(u64, String)>, UpdateError<Error>> {
-        let moves = store.update(|tx| start(tx, &service_id(1), dry_run)).await?;
+        let moves = store.update(&Actor::System, |tx| start(tx, &service_id(1), dry_run)).await?;
         Ok(moves.into_iter().map(|planned| (planned.slot, planned.to_node_id)).collect())
     }
 

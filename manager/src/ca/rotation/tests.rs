@@ -4,7 +4,7 @@ use std::time::{Duration, SystemTime};
 use identity::{JoinToken, NodeCertificate, PrivateKey, RootCa, Signers, Subject};
 use proto::Clock;
 use proto::model::{Role, TlsInfo};
-use raft_store::Store;
+use raft_store::{Actor, Store};
 
 use super::*;
 use crate::ca::issue::{self, SignedCertificate};
@@ -19,7 +19,7 @@ fn now() -> SystemTime {
 }
 
 async fn change(store: &Store, mut change: impl FnMut(&mut Transaction) + Send) {
-    let changed = store.update(|tx| {
+    let changed = store.update(&Actor::System, |tx| {
         change(tx);
         Ok::<_, Infallible>(())
     });

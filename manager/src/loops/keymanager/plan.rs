@@ -116,7 +116,7 @@ mod tests {
     use std::time::Duration;
 
     use proto::model::{ENCRYPTED, KeyringMember, Network, TaskState};
-    use raft_store::Store;
+    use raft_store::{Actor, Store};
 
     use super::super::KeyManager;
     use super::*;
@@ -147,7 +147,7 @@ mod tests {
         let now = START + Duration::from_secs(s);
         let manager = KeyManager::new(START);
         let plan = manager.plan(&store.view(), &WorkItems::All, now);
-        let written = store.update(|tx| {
+        let written = store.update(&Actor::System, |tx| {
             plan.actions.iter().for_each(|action| manager.apply(action, now, tx));
             Ok::<_, ()>(())
         });

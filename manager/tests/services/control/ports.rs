@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use raft_store::Actor;
 use tokio::task::JoinSet;
 
 use super::*;
@@ -127,7 +128,7 @@ async fn the_store_refuses_a_shared_port_if_an_earlier_manager_would() {
         service
     });
     fixtures::put(&store, [first]).await;
-    let created = store.update(|tx| {
+    let created = store.update(&Actor::System, |tx| {
         tx.create(second.clone());
         Ok::<_, Status>(())
     });

@@ -1,6 +1,7 @@
 //! Repeats the faults that later versions of openraft have fixed, to show that they do not reach the store.
 
 use super::*;
+use crate::Actor;
 
 /// Creates nodes through `leading`, which nobody confirms, and waits until the machine `stores` has the entries.
 ///
@@ -19,7 +20,7 @@ async fn store_without_commit(
                 tx.create(crate::fixtures::node(id));
                 Ok::<_, Infallible>(())
             };
-            drop(Box::pin(store.update(create)).await);
+            drop(Box::pin(store.update(&Actor::System, create)).await);
         };
         join_all(ids.iter().map(create)).await;
     });
