@@ -48,7 +48,7 @@ const PLACEHOLDERS: &[&str] = &[
     r#"{{"{{\"\\"}} {{`}}`}}"#,
 ];
 
-/// The store keeps such a value as text, and a label separates several by spaces.
+/// Release 0.3 reads such a value as text, and a label separates several by spaces.
 fn round_trip<T: FromStr + Display + Debug + PartialEq>(input: &[u8]) -> Option<()> {
     let value: T = str::from_utf8(input).ok()?.parse().ok()?;
     let text = value.to_string();

@@ -92,6 +92,7 @@ capabilities! {
     Autoscaling = "autoscaling", "autoscaling";
     Routes = "routes", "HTTPS routes";
     Policy = "policy", "network policy";
+    RuleMessages = "rule-messages", "routes and rules as messages";
     StoppedServices = "stopped-services", "stopped services";
     OneOffTasks = "one-off-tasks", "one-off tasks";
     AtMostOne = "at-most-one", "at-most-one";

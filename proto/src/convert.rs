@@ -21,6 +21,7 @@ mod network;
 mod node;
 mod policy;
 mod port;
+mod route;
 mod scalar;
 mod service;
 mod spec;

@@ -190,7 +190,11 @@ impl<'a> Settings<'a> {
     fn rules(&mut self, list: &str, mode: &str) -> Result<Option<wire::Policy>, Error> {
         let rules = self.labels.remove(list).map(|list| split_rules(&list));
         let rules = rules.map(|rules| if rules.is_empty() { vec!["none".into()] } else { rules });
-        let policy = wire::Policy { rules: rules.unwrap_or_default(), audit: self.choice(mode, &AUDITING)? };
+        let policy = wire::Policy {
+            rules: rules.unwrap_or_default(),
+            audit: self.choice(mode, &AUDITING)?,
+            ..Default::default()
+        };
         Ok((policy != wire::Policy::default()).then_some(policy))
     }
 

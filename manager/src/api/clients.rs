@@ -48,6 +48,7 @@ impl Client {
         for spec in shown.spec.iter_mut().chain(shown.previous_spec.as_deref_mut()) {
             self.hide_ports(spec.endpoint.as_mut());
             self.hide_resources(spec.task.as_mut());
+            self.hide_rule_messages(spec);
         }
         self.hide_ports(shown.endpoint.as_mut().and_then(|endpoint| endpoint.spec.as_mut()));
         Ok(shown)
@@ -80,6 +81,17 @@ impl Client {
         if let Some(endpoint) = endpoint.filter(|_| !self.can(Capability::PublishedPorts)) {
             endpoint.ports.clear();
         }
+    }
+
+    /// A client that keeps unknown fields would send them back unchanged, beside the texts that it has edited.
+    fn hide_rule_messages(self, spec: &mut wire::ServiceSpec) {
+        if self.can(Capability::RuleMessages) {
+            return;
+        }
+
+        spec.route_specs.clear();
+        let egress = spec.task.as_mut().and_then(|task| task.egress.as_mut());
+        spec.inbound.iter_mut().chain(egress).for_each(|policy| policy.rule_specs.clear());
     }
 
     fn hide_resources(self, task: Option<&mut wire::TaskSpec>) {

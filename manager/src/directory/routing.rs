@@ -33,6 +33,7 @@ pub fn of(tables: &Tables, network: &NetworkId, service: &Service, recipient: &N
         });
     Some(Routing {
         service_name: service.name().into(),
+        route_specs: routes.iter().map(Into::into).collect(),
         routes: routes.iter().map(ToString::to_string).collect(),
         hosts: keys.collect(),
         wants_tasks: wants_tasks(service),

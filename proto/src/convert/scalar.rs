@@ -4,9 +4,11 @@ use std::ops::RangeInclusive;
 use std::str::FromStr;
 use std::time::{Duration, SystemTime};
 
+use ipnet::IpNet;
+
 use super::{Error, Within};
 use crate::field::Expected;
-use crate::model::{Annotations, Driver, Meta};
+use crate::model::{Annotations, Driver, Meta, parse_address_or_subnet};
 use crate::wire;
 
 const NANOS: u32 = 1_000_000_000;
@@ -38,6 +40,10 @@ pub(super) fn parse_optional<T: FromStr>(
     expected: &'static str,
 ) -> Result<Option<T>, Error> {
     if value.is_empty() { Ok(None) } else { parse(field, value, expected).map(Some) }
+}
+
+pub(super) fn subnet(field: &str, value: &str) -> Result<IpNet, Error> {
+    parse_address_or_subnet(value).ok_or_else(|| Error::invalid(field, value, "an IP address or a subnet"))
 }
 
 /// Reads a number whose type on the wire is wider than its range.

@@ -3,9 +3,10 @@
 use std::sync::Arc;
 
 use super::enums::enum_in;
+use super::route::routes_in;
 use super::scalar::{
     annotations_in, annotations_out, duration, duration_or_zero, duration_out, each, id, meta_in, meta_out,
-    optional_id, parse, parse_each, required, time_in, time_out, version_in, version_out,
+    optional_id, parse, required, time_in, time_out, version_in, version_out,
 };
 use super::{Error, Within};
 use crate::model::{
@@ -121,7 +122,7 @@ impl TryFrom<wire::ServiceSpec> for ServiceSpec {
             dependencies: each("dependencies", spec.dependencies, Dependency::try_from)?,
             volume_group: each("volume_group", spec.volume_group, |name| id("", name))?,
             autoscale: spec.autoscale.map(TryInto::try_into).transpose().within("autoscale")?,
-            routes: parse_each("routes", spec.routes)?,
+            routes: routes_in(spec.route_specs, spec.routes)?,
             inbound: spec.inbound.try_into().within("inbound")?,
         })
     }
@@ -142,6 +143,7 @@ impl From<&ServiceSpec> for wire::ServiceSpec {
             dependencies: spec.dependencies.iter().map(Into::into).collect(),
             volume_group: spec.volume_group.iter().map(ToString::to_string).collect(),
             autoscale: spec.autoscale.as_ref().map(Into::into),
+            route_specs: spec.routes.iter().map(Into::into).collect(),
             routes: spec.routes.iter().map(ToString::to_string).collect(),
             inbound: (&spec.inbound).into(),
             ..Default::default()

@@ -134,20 +134,32 @@ impl FromStr for Selector {
             return Ok(Self::Subnet(net));
         }
         let (kind, name) = text.split_once('=').unwrap_or(("", text));
-        let is_name = |more: &[u8]| {
-            (1..=63).contains(&name.len())
-                && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || more.contains(&byte))
+        let selector = match (kind.to_ascii_lowercase().as_str(), name.to_ascii_lowercase().as_str()) {
+            ("", "none") => Some(Self::None),
+            ("", "any" | "*") => Some(Self::Any),
+            ("" | "service", _) => Self::service(name),
+            ("stack", _) => Self::stack(name),
+            _ => None,
         };
-        match (kind.to_ascii_lowercase().as_str(), name.to_ascii_lowercase().as_str()) {
-            ("", "none") => Ok(Self::None),
-            ("", "any" | "*") => Ok(Self::Any),
-            ("" | "service", name) if is_name(b"-_") => Ok(Self::Service(name.into())),
-            ("stack", _) if is_name(b"-_.") => Ok(Self::Stack(name.into())),
-            _ => Err(Expected(
-                "a service, stack=NAME, an address, a subnet, any or none; host names are not supported",
-            )),
-        }
+        selector.ok_or(Expected(
+            "a service, stack=NAME, an address, a subnet, any or none; host names are not supported",
+        ))
     }
+}
+
+impl Selector {
+    pub(crate) fn service(name: &str) -> Option<Self> {
+        is_name(name, b"-_").then(|| Self::Service(name.to_ascii_lowercase()))
+    }
+
+    pub(crate) fn stack(name: &str) -> Option<Self> {
+        is_name(name, b"-_.").then(|| Self::Stack(name.into()))
+    }
+}
+
+fn is_name(name: &str, punctuation: &[u8]) -> bool {
+    (1..=63).contains(&name.len())
+        && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || punctuation.contains(&byte))
 }
 
 impl FromStr for PortRange {

@@ -1,4 +1,4 @@
-//! HTTPS routes, and their one text form for flags, labels and messages. See `docs/guides/routes.md`.
+//! HTTPS routes, and their one text form for flags, labels and stack files. See `docs/guides/routes.md`.
 
 use std::fmt;
 use std::str::FromStr;
@@ -17,6 +17,10 @@ const DEFAULT_TIMEOUT: Duration = Duration::from_secs(60);
 const DEFAULT_IDLE_TIMEOUT: Duration = Duration::from_secs(10 * 60);
 const MAX_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
 const MAX_ROUTE_BYTES: usize = 2048;
+
+const PORT: Expected = Expected("the port of the tasks, from 1 to 65535, as in shop.example.com:8000");
+const TIMEOUT: Expected = Expected("a timeout in whole seconds, from 1s to 24h");
+const TLS: Expected = Expected("tls=acme, tls=internal, tls=secret:NAME or tls=none");
 
 /// No public CA issues certificates below these.
 const INTERNAL_DOMAINS: [&str; 9] =
@@ -75,6 +79,46 @@ impl HostName {
 }
 
 impl Route {
+    /// A route with the default options.
+    pub(crate) fn new(host: &str, path: &str, port: u32) -> Result<Self, Expected> {
+        let host = parse_host(host)?;
+        Ok(Self {
+            path: parse_path(path)?,
+            port: u16::try_from(port).ok().filter(|port| *port > 0).ok_or(PORT)?,
+            tls: host.default_tls(),
+            host,
+            is_h2c: false,
+            is_sticky: false,
+            strips_prefix: false,
+            is_logged: false,
+            timeout: DEFAULT_TIMEOUT,
+            idle_timeout: DEFAULT_IDLE_TIMEOUT,
+            trusted: Vec::new(),
+        })
+    }
+
+    pub(crate) fn check_options(&self) -> Result<(), Expected> {
+        if !(is_timeout(self.timeout) && is_timeout(self.idle_timeout)) {
+            return Err(TIMEOUT);
+        }
+        if !self.secret().is_none_or(is_secret_name) {
+            return Err(TLS);
+        }
+
+        if self.tls == Tls::Acme && self.host.as_str().starts_with('*') {
+            return Err(Expected(
+                "tls=secret:NAME, tls=internal or tls=none for a wildcard, which ACME cannot validate over HTTP",
+            ));
+        }
+        if self.strips_prefix && self.path.is_empty() {
+            return Err(Expected("a path together with strip-prefix, as in example.com/api:8000"));
+        }
+        if self.to_string().len() > MAX_ROUTE_BYTES {
+            return Err(Expected("at most 2048 bytes"));
+        }
+        Ok(())
+    }
+
     /// The host name and the path, which no other route may have.
     pub fn location(&self) -> String {
         format!("{}{}", self.host, self.path)
@@ -82,8 +126,8 @@ impl Route {
 
     /// Reads only the location of a route, so the port may be missing.
     pub fn parse_location(text: &str) -> Result<String, Expected> {
-        let (host, path, _) = parse_target(text.split(',').next().unwrap_or_default())?;
-        Ok(format!("{host}{path}"))
+        let (host, path, _) = split_target(text.split(',').next().unwrap_or_default())?;
+        Ok(format!("{}{}", parse_host(host)?, parse_path(path)?))
     }
 
     pub fn url(&self) -> String {
@@ -106,8 +150,8 @@ impl Route {
             "sticky" => self.is_sticky = switch()?,
             "strip-prefix" => self.strips_prefix = switch()?,
             "log" => self.is_logged = switch()?,
-            "timeout" => self.timeout = parse_timeout(value)?,
-            "idle-timeout" => self.idle_timeout = parse_timeout(value)?,
+            "timeout" => self.timeout = units::parse_duration(value).ok_or(TIMEOUT)?,
+            "idle-timeout" => self.idle_timeout = units::parse_duration(value).ok_or(TIMEOUT)?,
             "trust" => self
                 .trusted
                 .push(parse_address_or_subnet(value).ok_or(Expected("an address or a subnet after trust="))?),
@@ -126,49 +170,29 @@ impl FromStr for Route {
 
     fn from_str(text: &str) -> Result<Self, Expected> {
         let mut parts = text.split(',');
-        let (host, path, port) = parse_target(parts.next().unwrap_or_default())?;
-        let port = port.and_then(|port| port.parse().ok()).filter(|port| *port > 0);
-        let mut route = Self {
-            port: port
-                .ok_or(Expected("the port of the tasks, from 1 to 65535, as in shop.example.com:8000"))?,
-            tls: host.default_tls(),
-            host,
-            path,
-            is_h2c: false,
-            is_sticky: false,
-            strips_prefix: false,
-            is_logged: false,
-            timeout: DEFAULT_TIMEOUT,
-            idle_timeout: DEFAULT_IDLE_TIMEOUT,
-            trusted: Vec::new(),
-        };
+        let (host, path, port) = split_target(parts.next().unwrap_or_default())?;
+        let port = port.and_then(|port| port.parse().ok()).unwrap_or(0);
+
+        let mut route = Self::new(host, path, port)?;
         parts.try_for_each(|option| route.set_option(option))?;
-        if route.tls == Tls::Acme && route.host.as_str().starts_with('*') {
-            return Err(Expected(
-                "tls=secret:NAME, tls=internal or tls=none for a wildcard, which ACME cannot validate over HTTP",
-            ));
-        }
-        if route.strips_prefix && route.path.is_empty() {
-            return Err(Expected("a path together with strip-prefix, as in example.com/api:8000"));
-        }
-        (route.to_string().len() <= MAX_ROUTE_BYTES).then_some(route).ok_or(Expected("at most 2048 bytes"))
+        route.check_options()?;
+        Ok(route)
     }
 }
 
 /// The port may stand after the path, or before it as in a URL.
-fn parse_target(text: &str) -> Result<(HostName, String, Option<&str>), Expected> {
+fn split_target(text: &str) -> Result<(&str, &str, Option<&str>), Expected> {
     let text = match text.trim().split_once("://") {
         None => text.trim(),
         Some((scheme, rest)) if scheme.eq_ignore_ascii_case("https") => rest,
         Some(_) => return Err(Expected("a host name without a scheme: plain HTTP is the option tls=none")),
     };
     let (authority, path) = text.split_at(text.find('/').unwrap_or(text.len()));
-    let (host, path, port) = match (authority.split_once(':'), path.split_once(':')) {
+    Ok(match (authority.split_once(':'), path.split_once(':')) {
         (Some((host, port)), _) => (host, path, Some(port)),
         (None, Some((path, port))) => (authority, path, Some(port)),
         (None, None) => (authority, path, None),
-    };
-    Ok((parse_host(host)?, parse_path(path)?, port))
+    })
 }
 
 fn parse_host(text: &str) -> Result<HostName, Expected> {
@@ -194,17 +218,19 @@ fn parse_path(text: &str) -> Result<String, Expected> {
         !["", ".", ".."].contains(&segment)
             && segment.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._~@+".contains(&byte))
     };
-    let is_valid = path.split('/').skip(1).all(is_segment);
+    let mut segments = path.split('/');
+    let is_valid = segments.next() == Some("") && segments.all(is_segment);
     is_valid
         .then(|| path.into())
         .ok_or(Expected("a path prefix such as /api, of letters, digits and - . _ ~ @ +"))
 }
 
-fn parse_timeout(text: &str) -> Result<Duration, Expected> {
-    let is_allowed = |time: &Duration| !time.is_zero() && time.subsec_nanos() == 0 && *time <= MAX_TIMEOUT;
-    units::parse_duration(text)
-        .filter(is_allowed)
-        .ok_or(Expected("a timeout in whole seconds, from 1s to 24h"))
+fn is_timeout(time: Duration) -> bool {
+    !time.is_zero() && time.subsec_nanos() == 0 && time <= MAX_TIMEOUT
+}
+
+fn is_secret_name(name: &str) -> bool {
+    !name.is_empty() && name.bytes().all(|byte| byte.is_ascii_graphic() && byte != b',')
 }
 
 impl fmt::Display for Route {
@@ -234,10 +260,8 @@ impl FromStr for Tls {
             ("acme", true) => Ok(Self::Acme),
             ("internal", true) => Ok(Self::Internal),
             ("none", true) => Ok(Self::None),
-            ("secret", false) if name.bytes().all(|byte| byte.is_ascii_graphic()) => {
-                Ok(Self::Secret(name.into()))
-            }
-            _ => Err(Expected("tls=acme, tls=internal, tls=secret:NAME or tls=none")),
+            ("secret", false) if is_secret_name(name) => Ok(Self::Secret(name.into())),
+            _ => Err(TLS),
         }
     }
 }

@@ -6,3 +6,4 @@ mod arbitrary;
 mod conversion;
 mod interface;
 mod round_trip;
+mod routes_and_rules;

@@ -102,10 +102,10 @@ impl Table {
 
 impl Maps {
     fn insert(&mut self, id: &str, service: Arc<Service>, routing: &Routing) {
-        let parse = |text: &String| {
-            text.parse().inspect_err(|error| eprintln!("skipped the route {text:?}: {error}")).ok()
+        let report = |error: &proto::field::Error| {
+            eprintln!("skipped a route of {}: {}", routing.service_name, error.clone().within("route"));
         };
-        let routes = routing.routes.iter().filter_map(parse);
+        let routes = routing.read_routes().into_iter().filter_map(|route| route.inspect_err(report).ok());
         let targets =
             Vec::from_iter(routes.map(|route| Arc::new(Target { route, service: service.clone() })));
         for target in &targets {

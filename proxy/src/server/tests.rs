@@ -55,7 +55,8 @@ impl Setup {
 
     fn route(&self, location: &str, options: &str, tasks: &[&str]) {
         let routes = vec![format!("{location}:{},tls=none{options}", self.task_port)];
-        let routing = Routing { service_name: location.into(), routes, hosts: Vec::new(), wants_tasks: true };
+        let routing =
+            Routing { service_name: location.into(), routes, wants_tasks: true, ..Routing::default() };
         let backends = tasks.iter().map(|task| (task.to_string(), task.to_string())).collect();
         let set = vec![RoutedService { id: location.into(), routing: Some(routing), backends }];
         self.server.update(ProxyCommand { kind: Kind::Update.into(), set, removed: Vec::new() });

@@ -73,6 +73,7 @@ const SERVICE: Setter = all_fields!(wire::ServiceSpec {
     dependencies: NoFlag,
     volume_group: NoFlag,
     routes: Flag("route"),
+    route_specs: Flag("route"),
     inbound: Flag("allow-from"),
     autoscale: all_fields!(wire::Autoscale {
         min_replicas: Flag("replicas"),

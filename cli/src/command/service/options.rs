@@ -134,7 +134,7 @@ impl Options {
         self.scaling.apply(mode, spec)?;
         self.scheduling.apply(mode, spec)?;
         self.rolling.apply(mode, spec)?;
-        self.traffic.apply(spec);
+        self.traffic.apply(spec)?;
         if let Some(mode) = self.endpoint_mode {
             let mode = match mode {
                 EndpointMode::Vip => ResolutionMode::Vip,

@@ -2,7 +2,7 @@
 
 use anyhow::{Result, ensure};
 use clap::{Args, ValueEnum};
-use proto::model::{PolicyRule, Route};
+use proto::model::{Policy, PolicyRule, Route};
 use proto::wire;
 
 use crate::input::list_changes::{change_by_key, change_list};
@@ -37,10 +37,12 @@ enum Mode {
 }
 
 impl Traffic {
-    pub fn apply(&self, spec: &mut wire::ServiceSpec) {
-        replace(&mut spec.routes, &self.route);
-        set_policy(&mut spec.inbound, &self.allow_from, self.policy_mode);
-        set_policy(&mut spec.task.get_or_insert_default().egress, &self.allow_egress, self.egress_mode);
+    pub fn apply(&self, spec: &mut wire::ServiceSpec) -> Result<()> {
+        if !self.route.is_empty() {
+            spec.set_routes(&self.route);
+        }
+        set_policy(&mut spec.inbound, &self.allow_from, self.policy_mode)?;
+        set_policy(&mut spec.task.get_or_insert_default().egress, &self.allow_egress, self.egress_mode)
     }
 }
 
@@ -68,15 +70,17 @@ pub struct TrafficChanges {
 
 impl TrafficChanges {
     pub fn change(&self, spec: &mut wire::ServiceSpec) -> Result<()> {
-        let location = |route: &String| Route::parse_location(route).unwrap_or_default();
+        let mut routes = spec.read_routes()?;
         for removed in &self.route_rm {
-            let count = spec.routes.extract_if(.., |route| location(route) == *removed).count();
+            let count = routes.extract_if(.., |route| route.location() == *removed).count();
             ensure!(
                 count > 0,
                 "--route-rm {removed}: the service has no such route; \"swarmctl route ls\" lists them"
             );
         }
-        change_by_key(&mut spec.routes, self.route_add.iter().map(ToString::to_string), location);
+        change_by_key(&mut routes, self.route_add.iter().cloned(), Route::location);
+        spec.set_routes(&routes);
+
         change_rules("--allow-from-rm", &mut spec.inbound, &self.allow_from_add, &self.allow_from_rm)?;
         change_rules(
             "--allow-egress-rm",
@@ -87,41 +91,40 @@ impl TrafficChanges {
     }
 }
 
-fn replace(list: &mut Vec<String>, given: &[impl ToString]) {
-    if !given.is_empty() {
-        *list = given.iter().map(ToString::to_string).collect();
-    }
-}
-
-fn set_policy(policy: &mut Option<wire::Policy>, rules: &[PolicyRule], mode: Option<Mode>) {
+fn set_policy(message: &mut Option<wire::Policy>, rules: &[PolicyRule], mode: Option<Mode>) -> Result<()> {
+    let mut policy = Policy::try_from(message.take())?;
     if !rules.is_empty() {
-        replace(&mut policy.get_or_insert_default().rules, rules);
+        policy.rules = rules.to_vec();
     }
     if let Some(mode) = mode {
-        policy.get_or_insert_default().audit = mode == Mode::Audit;
+        policy.is_audit = mode == Mode::Audit;
     }
+
+    *message = (&policy).into();
+    Ok(())
 }
 
 fn change_rules(
     flag: &str,
-    policy: &mut Option<wire::Policy>,
+    message: &mut Option<wire::Policy>,
     added: &[PolicyRule],
     removed: &[PolicyRule],
 ) -> Result<()> {
     if added.is_empty() && removed.is_empty() {
         return Ok(());
     }
-    let rules = &mut policy.get_or_insert_default().rules;
-    let [added, removed] =
-        [added, removed].map(|rules| Vec::from_iter(rules.iter().map(ToString::to_string)));
-    for rule in &removed {
+
+    let mut policy = Policy::try_from(message.take())?;
+    for rule in removed {
         ensure!(
-            rules.contains(rule),
+            policy.rules.contains(rule),
             "{flag} {rule}: the service has no such rule; \"swarmctl service inspect --pretty\" lists them"
         );
     }
-    change_list(rules, &added, &removed);
-    if rules.is_empty() {
+    change_list(&mut policy.rules, added, removed);
+    *message = (&policy).into();
+
+    if policy.rules.is_empty() {
         warn(format!(
             "{flag}: without any rule, the service is no longer restricted; the rule \"none\" allows nothing"
         ));
