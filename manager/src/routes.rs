@@ -9,8 +9,8 @@ pub(crate) mod status;
 
 use identity::web::Bundle;
 use proto::model::{
-    DataKind, HTTP_PORT, HTTPS_PORT, HostName, IssuedCertificate, Port, Protocol, Route, Sensitive,
-    ServiceId, ServiceSpec, Tls,
+    CertificateSource, DataKind, HTTP_PORT, HTTPS_PORT, HostName, IssuedCertificate, Port, Protocol, Route,
+    Sensitive, ServiceId, ServiceSpec, Tls,
 };
 use raft_store::Tables;
 
@@ -40,8 +40,12 @@ pub(crate) fn check(tables: &Tables, id: &ServiceId, spec: &ServiceSpec) -> Resu
         let Some(name) = route.secret() else { continue };
         let secret =
             tables.data_by_name(DataKind::Secret, name).ok_or_else(|| Error::not_found("secret", name))?;
-        read_certificate(&route.host, secret.id.as_str(), secret.spec.data.expose())
-            .map_err(|reason| refusal(route, format!("secret {name:?} cannot be used: {reason}")))?;
+        read_certificate(
+            &route.host,
+            CertificateSource::Secret(secret.id.clone()),
+            secret.spec.data.expose(),
+        )
+        .map_err(|reason| refusal(route, format!("secret {name:?} cannot be used: {reason}")))?;
     }
     Ok(())
 }
@@ -97,7 +101,11 @@ fn acme_directory(tables: &Tables) -> Option<&str> {
 }
 
 /// Reads a chain and its key, which must be for `host`. The error is for users.
-fn read_certificate(host: &HostName, source: &str, pem: &[u8]) -> Result<IssuedCertificate, String> {
+fn read_certificate(
+    host: &HostName,
+    source: CertificateSource,
+    pem: &[u8],
+) -> Result<IssuedCertificate, String> {
     const MAX_PEM_BYTES: usize = 32 << 10;
     if pem.len() > MAX_PEM_BYTES {
         return Err("a certificate chain and its key may have at most 32 KiB".into());
@@ -111,5 +119,5 @@ fn read_certificate(host: &HostName, source: &str, pem: &[u8]) -> Result<IssuedC
             enumerate(&names)
         ));
     }
-    Ok(IssuedCertificate { source: source.into(), pem: Sensitive::new(pem.into()), not_before, not_after })
+    Ok(IssuedCertificate { source, pem: Sensitive::new(pem.into()), not_before, not_after })
 }

@@ -57,7 +57,8 @@ pub use data::{ARCHIVE_TARGET, DataKind, DataObject, DataReference, DataSpec, Da
 pub use generic::GenericResource;
 pub use health::{Health, HealthState, Probe};
 pub use host_certificate::{
-    AcmeConfig, CertificateFailure, CertificateOrder, HostCertificate, IssuedCertificate, Issuer,
+    AcmeConfig, CertificateFailure, CertificateOrder, CertificateSource, HostCertificate, IssuedCertificate,
+    Issuer,
 };
 pub use hosts::{Family, Hosts, Usage, number};
 pub use id::{

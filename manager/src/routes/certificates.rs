@@ -7,7 +7,8 @@ use std::time::SystemTime;
 
 use identity::{PrivateKey, web};
 use proto::model::{
-    CertificateFailure, CertificateOrder, DataKind, HostCertificate, HostName, Issuer, Sensitive, Tls,
+    CertificateFailure, CertificateOrder, CertificateSource as Source, DataKind, HostCertificate, HostName,
+    Issuer, Sensitive, Tls,
 };
 use raft_store::{Change, Object, Tables, Transaction};
 
@@ -15,16 +16,6 @@ use super::{acme_directory, read_certificate};
 use crate::reconcile::{Plan, Reconciler, WorkItems, versions};
 
 pub struct Certificates;
-
-/// The origin that a certificate should have.
-#[derive(Clone, Debug, PartialEq, Eq)]
-enum Source {
-    Internal,
-    /// The id of a version.
-    Secret(String),
-    /// The URL of a directory.
-    Acme(String),
-}
 
 #[derive(Debug, PartialEq, Eq)]
 enum Step {
@@ -86,7 +77,7 @@ impl Reconciler for Certificates {
                 if let Err(error) = obtain(tx, &mut certificate, &source, now) {
                     certificate.order = None;
                     certificate.failure = Some(CertificateFailure {
-                        source: source.id().into(),
+                        source,
                         reason: error.to_string(),
                         cluster_version: cluster_version(tx),
                         ..CertificateFailure::default()
@@ -98,23 +89,12 @@ impl Reconciler for Certificates {
     }
 }
 
-impl Source {
-    fn of(tables: &Tables, host: &HostName) -> Option<Self> {
-        match &tables.certifying_route(host)?.tls {
-            Tls::Acme => Some(Self::Acme(acme_directory(tables)?.into())),
-            Tls::Internal => Some(Self::Internal),
-            Tls::Secret(name) => {
-                Some(Self::Secret(tables.data_by_name(DataKind::Secret, name)?.id.to_string()))
-            }
-            Tls::None => None,
-        }
-    }
-
-    fn id(&self) -> &str {
-        match self {
-            Self::Internal => Issuer::INTERNAL,
-            Self::Secret(id) | Self::Acme(id) => id,
-        }
+fn wanted_source(tables: &Tables, host: &HostName) -> Option<Source> {
+    match &tables.certifying_route(host)?.tls {
+        Tls::Acme => Some(Source::Acme(acme_directory(tables)?.into())),
+        Tls::Internal => Some(Source::Internal),
+        Tls::Secret(name) => Some(Source::Secret(tables.data_by_name(DataKind::Secret, name)?.id.clone())),
+        Tls::None => None,
     }
 }
 
@@ -123,7 +103,7 @@ fn cluster_version(tables: &Tables) -> u64 {
 }
 
 fn step_of(tables: &Tables, host: &HostName, now: SystemTime) -> Step {
-    match (tables.host_certificate(host), Source::of(tables, host)) {
+    match (tables.host_certificate(host), wanted_source(tables, host)) {
         (None, source) => source.map_or(Step::Wait(None), Step::Obtain),
         (Some(certificate), Some(source)) => next_step(certificate, source, cluster_version(tables), now),
         (Some(certificate), None) if certificate.order.is_some() => Step::Cancel,
@@ -134,11 +114,12 @@ fn step_of(tables: &Tables, host: &HostName, now: SystemTime) -> Step {
 
 fn next_step(certificate: &HostCertificate, source: Source, cluster_version: u64, now: SystemTime) -> Step {
     let HostCertificate { issued, order, failure, .. } = certificate;
-    let mut attempted = order.iter().map(|it| &it.directory).chain(failure.iter().map(|it| &it.source));
-    if attempted.any(|other| other != source.id()) {
+    let mut attempted =
+        order.iter().map(CertificateOrder::source).chain(failure.iter().map(|it| it.source.clone()));
+    if attempted.any(|other| other != source) {
         return Step::Cancel;
     }
-    let due = match (failure, issued.as_ref().filter(|issued| issued.source == source.id())) {
+    let due = match (failure, issued.as_ref().filter(|issued| issued.source == source)) {
         _ if certificate.active_order().is_some() => None,
         (Some(failure), _) if failure.cluster_version == cluster_version => failure.retry_at,
         (None, Some(_)) if matches!(source, Source::Secret(_)) => None,
@@ -150,7 +131,7 @@ fn next_step(certificate: &HostCertificate, source: Source, cluster_version: u64
 
 /// A route that is removed and added again must not cost another order.
 fn retire(certificate: &HostCertificate, now: SystemTime) -> Step {
-    let ordered = certificate.issued.as_ref().filter(|issued| issued.source.contains("://"));
+    let ordered = certificate.issued.as_ref().filter(|issued| matches!(issued.source, Source::Acme(_)));
     let retry_at = certificate.failure.as_ref().and_then(|failure| failure.retry_at);
     let until = ordered.map(|issued| issued.not_after).max(retry_at);
     if until > Some(now) { Step::Wait(until) } else { Step::Remove }
@@ -166,14 +147,14 @@ fn obtain(
     let issued = match source {
         Source::Acme(directory) => return activate_order(certificate, directory),
         Source::Secret(id) => {
-            let secret = tx.data_object(&id.as_str().into()).ok_or("the secret was removed")?;
-            read_certificate(host, id, secret.spec.data.expose())?
+            let secret = tx.data_object(id).ok_or("the secret was removed")?;
+            read_certificate(host, source.clone(), secret.spec.data.expose())?
         }
         Source::Internal => {
             let ca = internal_ca(tx, now)?;
             let pem =
                 web::sign(&ca.identity, &PrivateKey::from_pem(ca.key_pem.expose())?, host.as_str(), now)?;
-            read_certificate(host, source.id(), pem.as_bytes())?
+            read_certificate(host, Source::Internal, pem.as_bytes())?
         }
     };
     (certificate.issued, certificate.failure) = (Some(issued), None);
@@ -219,23 +200,23 @@ mod tests {
 
     const CA: &str = "https://ca.test";
 
+    fn acme() -> Source {
+        Source::Acme(CA.into())
+    }
+
     fn day(number: u64) -> SystemTime {
         SystemTime::UNIX_EPOCH + Duration::from_secs(number * 24 * 3600)
     }
 
-    fn issued_by(source: &str) -> HostCertificate {
-        let issued = IssuedCertificate {
-            source: source.into(),
-            pem: Sensitive::default(),
-            not_before: day(0),
-            not_after: day(90),
-        };
+    fn issued_by(source: Source) -> HostCertificate {
+        let issued =
+            IssuedCertificate { source, pem: Sensitive::default(), not_before: day(0), not_after: day(90) };
         HostCertificate { issued: Some(issued), ..HostCertificate::new("shop.test".into()) }
     }
 
     #[test]
     fn a_certificate_is_ordered_once_at_two_thirds_of_its_lifetime() {
-        let (mut certificate, acme) = (issued_by(CA), || Source::Acme(CA.into()));
+        let mut certificate = issued_by(acme());
         assert_eq!(next_step(&certificate, acme(), 0, day(59)), Step::Wait(Some(day(60))));
         assert_eq!(next_step(&certificate, acme(), 0, day(60)), Step::Obtain(acme()));
         activate_order(&mut certificate, CA).unwrap();
@@ -245,17 +226,16 @@ mod tests {
 
     #[test]
     fn only_new_settings_cut_the_backoff_short() {
-        let failure = CertificateFailure { source: CA.into(), retry_at: Some(day(62)), ..Default::default() };
-        let (certificate, acme) =
-            (HostCertificate { failure: Some(failure), ..issued_by(CA) }, || Source::Acme(CA.into()));
+        let failure = CertificateFailure { source: acme(), retry_at: Some(day(62)), ..Default::default() };
+        let certificate = HostCertificate { failure: Some(failure), ..issued_by(acme()) };
         assert_eq!(next_step(&certificate, acme(), 0, day(61)), Step::Wait(Some(day(62))));
         assert_eq!(next_step(&certificate, acme(), 1, day(61)), Step::Obtain(acme()));
     }
 
     #[test]
     fn only_an_ordered_certificate_outlives_its_routes() {
-        assert_eq!(retire(&issued_by(CA), day(1)), Step::Wait(Some(day(90))));
-        assert_eq!(retire(&issued_by(CA), day(90)), Step::Remove);
-        assert_eq!(retire(&issued_by(Issuer::INTERNAL), day(1)), Step::Remove);
+        assert_eq!(retire(&issued_by(acme()), day(1)), Step::Wait(Some(day(90))));
+        assert_eq!(retire(&issued_by(acme()), day(90)), Step::Remove);
+        assert_eq!(retire(&issued_by(Source::Internal), day(1)), Step::Remove);
     }
 }

@@ -148,7 +148,7 @@ impl Job<'_> {
                 certificate.order.take_if(|_| matches!(error, Error::Refused(_)));
                 let failure = certificate.failure.get_or_insert_default();
                 failure.retry_at = Some(self.orders.context.clock.now() + error.count(failure));
-                failure.source.clone_from(&self.stored.directory);
+                failure.source = self.stored.source();
                 failure.reason = abridged_to(&error.to_string(), 500).into();
                 failure.cluster_version = self.cluster.meta.version;
             }
@@ -178,7 +178,7 @@ impl Job<'_> {
             _ => {}
         }
         let pem = Sensitive::new(order.poll_certificate(&POLLING).await? + key.expose_pem());
-        let issued = read_certificate(&self.host, &self.stored.directory, pem.expose().as_bytes())
+        let issued = read_certificate(&self.host, self.stored.source(), pem.expose().as_bytes())
             .map_err(Error::Refused)?;
         if issued.renew_at() <= self.orders.context.clock.now() {
             return Err(Error::refused(

@@ -3,7 +3,8 @@
 use super::scalar::{id, meta_in, meta_out, required, time_in, time_out};
 use super::{Error, Within};
 use crate::model::{
-    AcmeConfig, CertificateFailure, CertificateOrder, HostCertificate, IssuedCertificate, Issuer, Sensitive,
+    AcmeConfig, CertificateFailure, CertificateOrder, CertificateSource, HostCertificate, IssuedCertificate,
+    Issuer, Sensitive,
 };
 use crate::{route, wire};
 
@@ -49,7 +50,7 @@ impl TryFrom<route::HostCertificate> for HostCertificate {
     fn try_from(certificate: route::HostCertificate) -> Result<Self, Error> {
         let issued = |issued: route::IssuedCertificate| {
             Ok(IssuedCertificate {
-                source: issued.source,
+                source: source_in(issued.source),
                 pem: Sensitive::new(issued.pem),
                 not_before: required("not_before", time_in("not_before", issued.not_before)?)?,
                 not_after: required("not_after", time_in("not_after", issued.not_after)?)?,
@@ -60,6 +61,7 @@ impl TryFrom<route::HostCertificate> for HostCertificate {
         };
         let failure =
             |route::CertificateFailure { source, reason, refusals, outages, retry_at, cluster_version }| {
+                let source = source_in(source);
                 let retry_at = time_in("retry_at", retry_at)?;
                 Ok(CertificateFailure { source, reason, refusals, outages, retry_at, cluster_version })
             };
@@ -76,7 +78,7 @@ impl TryFrom<route::HostCertificate> for HostCertificate {
 impl From<&HostCertificate> for route::HostCertificate {
     fn from(certificate: &HostCertificate) -> Self {
         let issued = |issued: IssuedCertificate| route::IssuedCertificate {
-            source: issued.source,
+            source: source_out(issued.source),
             pem: issued.pem.into_inner(),
             not_before: time_out(issued.not_before),
             not_after: time_out(issued.not_after),
@@ -86,6 +88,7 @@ impl From<&HostCertificate> for route::HostCertificate {
         };
         let failure =
             |CertificateFailure { source, reason, refusals, outages, retry_at, cluster_version }| {
+                let source = source_out(source);
                 let retry_at = retry_at.and_then(time_out);
                 route::CertificateFailure { source, reason, refusals, outages, retry_at, cluster_version }
             };
@@ -95,6 +98,40 @@ impl From<&HostCertificate> for route::HostCertificate {
             issued: certificate.issued.clone().map(issued),
             order: certificate.order.clone().map(order),
             failure: certificate.failure.clone().map(failure),
+        }
+    }
+}
+
+/// The store has the id of an issuer or of a secret's version. Only an ACME account has a URL as its id.
+fn source_in(id: String) -> CertificateSource {
+    match id.as_str() {
+        Issuer::INTERNAL => CertificateSource::Internal,
+        url if url.contains("://") => CertificateSource::Acme(id),
+        _ => CertificateSource::Secret(id.into()),
+    }
+}
+
+fn source_out(source: CertificateSource) -> String {
+    match source {
+        CertificateSource::Internal => Issuer::INTERNAL.into(),
+        CertificateSource::Secret(version) => version.to_string(),
+        CertificateSource::Acme(directory) => directory,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_stored_id_of_a_source_tells_its_kind() {
+        for (id, source) in [
+            ("internal", CertificateSource::Internal),
+            ("https://ca.test/dir", CertificateSource::Acme("https://ca.test/dir".into())),
+            ("f2hpk28e", CertificateSource::Secret("f2hpk28e".into())),
+        ] {
+            assert_eq!(source_in(id.into()), source);
+            assert_eq!(source_out(source), id);
         }
     }
 }

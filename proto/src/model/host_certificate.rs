@@ -2,7 +2,7 @@
 
 use std::time::SystemTime;
 
-use super::{HostName, IssuerId, Meta, Sensitive};
+use super::{DataId, HostName, IssuerId, Meta, Sensitive};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct AcmeConfig {
@@ -59,10 +59,19 @@ impl HostCertificate {
     }
 }
 
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub enum CertificateSource {
+    #[default]
+    Internal,
+    /// The version of a secret.
+    Secret(DataId),
+    /// The URL of a directory.
+    Acme(String),
+}
+
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct IssuedCertificate {
-    /// The id of an [`Issuer`], or of a secret's version.
-    pub source: String,
+    pub source: CertificateSource,
     /// The chain and its key.
     pub pem: Sensitive<Vec<u8>>,
     pub not_before: SystemTime,
@@ -86,10 +95,15 @@ pub struct CertificateOrder {
     pub key_authorization: String,
 }
 
+impl CertificateOrder {
+    pub fn source(&self) -> CertificateSource {
+        CertificateSource::Acme(self.directory.clone())
+    }
+}
+
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct CertificateFailure {
-    /// As in [`IssuedCertificate`].
-    pub source: String,
+    pub source: CertificateSource,
     pub reason: String,
     /// The attempts that the CA has refused. They count against its limits.
     pub refusals: u32,
