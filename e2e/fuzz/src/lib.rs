@@ -12,6 +12,7 @@ use fuzz_target::Target;
 const TARGETS: &[&[Target]] = &[
     cli::fuzzing::TARGETS,
     compose::fuzzing::TARGETS,
+    translate::fuzzing::TARGETS,
     folder_copy::fuzzing::TARGETS,
     docker_json::fuzzing::TARGETS,
     identity::fuzzing::TARGETS,

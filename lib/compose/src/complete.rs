@@ -164,18 +164,6 @@ fn request_all_devices(requests: &mut [Node]) {
     }
 }
 
-/// The secrets that the label `swarmd.routes` names as certificates. No container gets them.
-pub fn route_secrets(project: &Node) -> impl Iterator<Item = &str> {
-    let lists = project
-        .entries("services")
-        .filter_map(|(_, service)| service.at(&["deploy", "labels", "swarmd.routes"])?.text());
-    let options = lists.flat_map(|list| list.split(|c: char| c == ',' || c.is_whitespace()));
-    options
-        .filter_map(|option| option.split_once(':'))
-        .filter(|(kind, _)| kind.eq_ignore_ascii_case("tls=secret"))
-        .map(|(_, name)| name)
-}
-
 /// Adds the content of each service's `env_file` and `label_file`, below what the service sets itself.
 pub(crate) fn read_variable_files(
     reader: &mut Reader<'_>,

@@ -78,7 +78,7 @@ impl Display for Place {
 }
 
 /// Returns `; did you mean "image"?`, or nothing if no known word is similar.
-pub(crate) fn suggestion<'a>(word: &str, known: impl IntoIterator<Item = &'a str>) -> String {
+pub fn suggestion<'a>(word: &str, known: impl IntoIterator<Item = &'a str>) -> String {
     let word = word.to_lowercase();
     let tolerance = (word.len() / 3).clamp(1, 4);
     let candidates = known.into_iter().filter(|known| known.len().max(word.len()) <= 64);

@@ -42,6 +42,40 @@ pub fn used_keys(project: &Project, visit: &mut dyn FnMut(&str, &Node) -> bool) 
     walk(project.root(), PROJECT, "", visit);
 }
 
+/// A key that begins with `x-`.
+pub struct Extension<'a> {
+    /// The path of the mapping that has the key.
+    pub parent: String,
+    pub name: &'a str,
+    pub node: &'a Node,
+}
+
+pub fn extensions(project: &Project) -> Vec<Extension<'_>> {
+    fn walk<'a>(node: &'a Node, kind: Type, path: &str, found: &mut Vec<Extension<'a>>) {
+        match (kind.long(), &node.value) {
+            (Type::Named(kind, _), Value::Map(map)) => {
+                map.values().for_each(|it| walk(it, *kind, path, found))
+            }
+            (Type::List(kind, _), Value::List(items)) => {
+                items.iter().for_each(|it| walk(it, *kind, path, found))
+            }
+            (Type::Object(keys), Value::Map(map)) => {
+                for (name, node) in map {
+                    match Key::find(keys, name) {
+                        Some(key) => walk(node, key.kind, &join(path, name), found),
+                        None => found.push(Extension { parent: path.into(), name, node }),
+                    }
+                }
+            }
+            _ => {}
+        }
+    }
+
+    let mut found = Vec::new();
+    walk(project.root(), PROJECT, "", &mut found);
+    found
+}
+
 fn inner_keys(kind: Type) -> &'static [Key] {
     match kind.long() {
         Type::Object(keys) => keys,

@@ -51,10 +51,9 @@ mod schema;
 mod short_forms;
 mod yaml;
 
-pub use complete::route_secrets;
-pub use diagnostic::Diagnostic;
+pub use diagnostic::{Diagnostic, suggestion};
 pub use discover::{Options, STANDARD_INPUT};
-pub use keys::{all_keys, used_keys};
+pub use keys::{Extension, all_keys, extensions, used_keys};
 pub use node::Node;
 pub use output::Project;
 pub use reader::{Files, MAX_FILE_BYTES};

@@ -113,6 +113,14 @@ impl Node {
         matches!(self.value, Value::Null)
     }
 
+    pub const fn is_list(&self) -> bool {
+        matches!(self.value, Value::List(_))
+    }
+
+    pub const fn is_mapping(&self) -> bool {
+        matches!(self.value, Value::Map(_))
+    }
+
     pub fn text(&self) -> Option<&str> {
         match &self.value {
             Value::Text(text) | Value::Plain(text) => Some(text),

@@ -225,6 +225,13 @@ impl Normalizer<'_, '_> {
     }
 }
 
+impl Node {
+    /// Returns any single value as text. The values of an extension have the types that YAML implies.
+    pub fn to_text(&self) -> Result<String> {
+        single(&self.value, &self.place)
+    }
+}
+
 fn any(value: Value) -> Value {
     let child = |node: Node| Node { value: any(node.value), ..node };
     match value {

@@ -37,6 +37,18 @@ impl Project {
         self.inactive.resources.iter().filter(move |(own, _)| *own == section).map(|(_, object)| object)
     }
 
+    /// Finds an object even if no service uses it, so that [`root`](Self::root) lacks it.
+    pub fn declared(&self, section: &'static str, key: &str) -> Option<&Node> {
+        self.tree.at(&[section, key]).or_else(|| self.inactive.unused.get(&(section, key.into())))
+    }
+
+    /// Puts an unused object back, because an extension or a label refers to it.
+    pub fn keep(&mut self, section: &'static str, key: &str) {
+        if let Some(object) = self.inactive.unused.remove(&(section, key.into())) {
+            self.tree.or_insert(section, ()).map_mut().insert(key.into(), object);
+        }
+    }
+
     /// The top-level mapping. All values have their long form.
     pub const fn root(&self) -> &Node {
         &self.tree
@@ -61,9 +73,34 @@ impl Project {
         project
     }
 
+    /// Like [`to_json`](Self::to_json), but keeps the extension with this name below the top level too.
+    pub fn to_json_with(&self, extension: &str) -> Json {
+        let mut project = self.to_json();
+        restore(extension, &self.tree, &mut project);
+        project
+    }
+
     /// The whole project as one Compose file.
     pub fn to_yaml(&self) -> String {
         serde_saphyr::to_string(&complete(&self.tree)).expect("YAML can express all of JSON")
+    }
+}
+
+fn restore(extension: &str, node: &Node, json: &mut Json) {
+    match (&node.value, json) {
+        (Value::List(items), Json::Array(shown)) => {
+            items.iter().zip(shown).for_each(|(item, json)| restore(extension, item, json));
+        }
+        (Value::Map(map), Json::Object(shown)) => {
+            for (key, child) in map {
+                match shown.get_mut(key) {
+                    Some(json) => restore(extension, child, json),
+                    None if key == extension => _ = shown.insert(key.clone(), complete(child)),
+                    None => {}
+                }
+            }
+        }
+        _ => {}
     }
 }
 

@@ -1,8 +1,7 @@
 //! Removes the services that no active profile selects, and the objects that the remaining services do not use.
 
-use std::collections::HashSet;
+use std::collections::{BTreeMap, HashSet};
 
-use crate::complete::route_secrets;
 use crate::node::{Map, Node};
 use crate::{references, schema};
 
@@ -12,6 +11,8 @@ pub(crate) struct Inactive {
     /// The networks, volumes and other objects that only these services use, each with its section.
     pub resources: Vec<(&'static str, Node)>,
     pub mounts: Vec<Node>,
+    /// All objects that no enabled service uses, by their section and key.
+    pub unused: BTreeMap<(&'static str, String), Node>,
 }
 
 /// Removes and returns the services whose profiles are all inactive, except the `wanted` one and those that it needs.
@@ -52,17 +53,18 @@ fn with_dependencies(project: &Node, wanted: &str) -> HashSet<String> {
 
 /// Removes the objects that no enabled service uses.
 pub(crate) fn remove_unused(project: &mut Node, disabled: Map) -> Inactive {
-    let mut used = resources_of(project.entries("services").map(|(_, service)| service));
-    used.extend(route_secrets(project).map(|name| ("secrets", name.to_owned())));
+    let used = resources_of(project.entries("services").map(|(_, service)| service));
     let used_by_disabled = resources_of(disabled.values());
 
     let mut resources = Vec::new();
+    let mut unused = BTreeMap::new();
     for (section, _) in schema::sections().filter(|(section, _)| *section != "services") {
         let Some(objects) = project.get_mut(section).map(Node::map_mut) else { continue };
         for (key, object) in objects.extract_if(.., |key, _| !used.contains(&(section, key.clone()))) {
-            if used_by_disabled.contains(&(section, key)) {
-                resources.push((section, object));
+            if used_by_disabled.contains(&(section, key.clone())) {
+                resources.push((section, object.clone()));
             }
+            unused.insert((section, key), object);
         }
         if objects.is_empty() {
             project.remove(section);
@@ -70,7 +72,7 @@ pub(crate) fn remove_unused(project: &mut Node, disabled: Map) -> Inactive {
     }
 
     let mounts = disabled.values().flat_map(|service| service.items("volumes")).cloned().collect();
-    Inactive { services: disabled.into_keys().collect(), resources, mounts }
+    Inactive { services: disabled.into_keys().collect(), resources, mounts, unused }
 }
 
 /// The section and key of each object that these services use.

@@ -18,10 +18,12 @@ pub(super) fn specs(context: &Context<'_>) -> Result<Vec<DataSpec>> {
         // The others are for builds.
         let mut granted =
             std::collections::BTreeSet::from_iter(grants.filter_map(|grant| grant.text_of("source")));
+        if kind == DataKind::Secret {
+            granted.extend(context.certificates.iter().map(String::as_str));
+        }
 
-        granted.extend(compose::route_secrets(context.root()).filter(|_| kind == DataKind::Secret));
-        for (key, node) in context.root().entries(section) {
-            if granted.contains(key.as_str()) && !is_set(node, "external") {
+        for key in granted {
+            if let Some(node) = context.project.declared(section, key).filter(|it| !is_set(it, "external")) {
                 specs.push(DataSpec {
                     kind,
                     annotations: context.annotations(section, node),

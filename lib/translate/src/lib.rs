@@ -10,17 +10,19 @@ mod container;
 mod data;
 mod dependencies;
 mod deploy;
+mod extension;
 mod folders;
+#[cfg(any(test, feature = "fuzzing"))]
+pub mod fuzzing;
 mod keys;
 mod mounts;
 mod names;
 mod networks;
 mod one_service;
+mod own_settings;
 mod packing;
 mod places;
-mod policy;
 mod project_files;
-mod routes;
 mod traefik;
 mod tree;
 mod volumes_from;
@@ -38,6 +40,7 @@ use self::dependencies::Dependencies;
 use self::networks::Links;
 use self::project_files::{ProjectFiles, Shipment, is_relative};
 pub use builds::{Build, BuildSecret, BuildSource, NamedContext, is_built};
+pub use extension::{SCHEMA, SECTION, check_settings};
 pub use folders::Folders;
 pub use names::{service as service_name, undeclared_volumes};
 pub use packing::LargeFolder;
@@ -74,10 +77,19 @@ pub fn translate(
         }
     };
     keys::check(project, may_build, warn)?;
+    extension::check_places(project, warn)?;
+
     let root = project.root();
     let stack = root.text_of("name").unwrap_or_default();
-    let mut context =
-        Context { project, tree, stack, warn, decisions: Vec::new(), creatable_paths: BTreeSet::new() };
+    let mut context = Context {
+        project,
+        tree,
+        stack,
+        warn,
+        decisions: Vec::new(),
+        creatable_paths: BTreeSet::new(),
+        certificates: BTreeSet::new(),
+    };
     names::announce_changes(&mut context);
     let builds = if may_build { builds::all(&mut context)? } else { Vec::new() };
     let networks = networks::specs(&mut context)?;
@@ -94,11 +106,10 @@ pub fn translate(
     let Shipment { configs, large_folders, folders } = files.into_shipment(&context);
     let data = Vec::from_iter(data::specs(&context)?.into_iter().chain(configs));
     let of_kind = |kind| data.iter().filter(move |spec: &&DataSpec| spec.kind == kind);
-    let services = services.iter().map(|(key, service)| with_label_settings(root, key, service));
     let request = DeployStackRequest {
         name: stack.into(),
         spec: Some(stack::StackSpec {
-            services: services.collect::<Result<_>>()?,
+            services: services.values().map(Into::into).collect(),
             networks: networks.iter().map(Into::into).collect(),
         }),
         secrets: of_kind(DataKind::Secret).map(Into::into).collect(),
@@ -126,6 +137,8 @@ struct Context<'a> {
     warn: &'a mut dyn FnMut(Diagnostic),
     decisions: Vec<String>,
     creatable_paths: BTreeSet<String>,
+    /// The keys of the secrets that routes use. No container needs to get them.
+    certificates: BTreeSet<String>,
 }
 
 impl<'a> Context<'a> {
@@ -180,24 +193,23 @@ impl<'a> Service<'a> {
         links: &Links<'_>,
         dependencies: &Dependencies<'_>,
     ) -> Result<StackService> {
-        let deploy = self.node.get("deploy");
         let mut task =
             TaskSpec { container: container::spec(context, self.key, self.node)?, ..TaskSpec::default() };
         data::grant(context, self.node, &mut task.container)?;
         mounts::add(context, self, files, &mut task.container)?;
         networks::attach(context, self, links, &mut task)?;
         deploy::limit(self.node, &mut task)?;
-        let mut labels = context.labels(deploy);
+
+        let (settings, mut labels) = extension::of_service(self.node)?;
+        labels.insert(STACK_LABEL.into(), context.stack.into());
         labels.insert(IMAGE_LABEL.into(), task.container.image.clone());
-        routes::translate(context, self, &mut labels);
-        policy::translate(context, &mut labels);
 
         let mode = deploy::mode(context, self, dependencies.waiter_for(self.key))?;
         let restart = deploy::restart_policy(self.node, mode)?;
         let has_default_restart = restart.is_none();
         task.restart = restart.unwrap_or_else(|| deploy::default_restart_policy(mode));
         let (update, rollback) = deploy::update_configs(context, self.node, mode)?;
-        let spec = ServiceSpec {
+        let mut spec = ServiceSpec {
             annotations: Annotations { name: self.name.clone(), labels },
             mode,
             update,
@@ -214,20 +226,14 @@ impl<'a> Service<'a> {
             routes: Vec::new(),
             inbound: Default::default(),
         };
+        own_settings::apply(context, self, settings, &mut spec);
+
         Ok(StackService {
             spec,
             has_default_restart,
             restarts_with: dependencies.restarts_with(context, self.node),
         })
     }
-}
-
-/// Turns the labels that stand for swarmd's own settings into these settings, as Docker's API does.
-fn with_label_settings(root: &Node, key: &str, service: &StackService) -> Result<stack::StackService> {
-    let mut converted = stack::StackService::from(service);
-    let place = root.at(&["services", key, "deploy", "labels"]).unwrap_or(root);
-    let taken = docker_json::labels::take_settings(converted.spec.get_or_insert_default());
-    taken.map(|()| converted).map_err(|error| place.says(error))
 }
 
 /// Parses the text of `key`, if it has one.

@@ -7,7 +7,7 @@ use proto::model::{
 
 use super::project_files::{ProjectFiles, is_relative};
 use super::volumes_from::{self, Declared};
-use super::{Context, Result, Service, amount, choice, is_set};
+use super::{Context, Result, Service, amount, choice, extension, is_set};
 
 const SHARED_MEMORY: &str = "/dev/shm";
 const PROPAGATIONS: [(&str, Propagation); 6] = [
@@ -33,7 +33,7 @@ pub(super) fn add<'a>(
         let source = node.text_of("source").unwrap_or_default().into();
         let mut mount = Mount { kind, source, target: target.into(), read_only, ..Mount::default() };
         match kind {
-            MountType::Volume => volume(context, node, &mut mount),
+            MountType::Volume => volume(context, node, &mut mount)?,
             MountType::Bind => mount.bind = node.get("bind").map(bind_options).transpose()?,
             MountType::Tmpfs => mount.tmpfs = node.get("tmpfs").map(tmpfs_options).transpose()?,
         }
@@ -79,7 +79,7 @@ fn shared_memory(context: &mut Context<'_>, service: &Node, others: &[Mount]) ->
     Ok(Some(tmpfs(SHARED_MEMORY, TmpfsOptions { size_bytes, ..TmpfsOptions::default() })))
 }
 
-fn volume(context: &Context<'_>, node: &Node, mount: &mut Mount) {
+fn volume(context: &Context<'_>, node: &Node, mount: &mut Mount) -> Result<()> {
     let mut options = node.get("volume").map_or_else(VolumeOptions::default, |options| VolumeOptions {
         no_copy: is_set(options, "nocopy"),
         labels: options.pairs_of("labels"),
@@ -89,14 +89,16 @@ fn volume(context: &Context<'_>, node: &Node, mount: &mut Mount) {
     if let Some(key) = node.text_of("source") {
         let (name, volume) = context.object("volumes", key);
         mount.source = name;
+        options.labels.extend(volume.map(extension::volume_labels).transpose()?.unwrap_or_default());
         if let Some(volume) = volume.filter(|volume| !is_set(volume, "external")) {
             let name = volume.text_of("driver").unwrap_or_default().into();
             let driver = Driver { name, options: volume.pairs_of("driver_opts") };
             options.driver = Some(driver).filter(|driver| *driver != Driver::default());
-            options.labels.extend(context.labels(Some(volume)));
+            options.labels.extend(context.labels(None));
         }
     }
     mount.volume = Some(options);
+    Ok(())
 }
 
 fn bind_options(options: &Node) -> Result<BindOptions> {

@@ -9,7 +9,7 @@ use proto::model::{
     POLICY_OPTION, PortConfig, Protocol, PublishMode, TaskSpec, parse_address_or_subnet,
 };
 
-use super::{Context, Result, Service, choice, is_set, parse, parsed};
+use super::{Context, Result, Service, choice, extension, is_set, parse, parsed};
 
 /// Tells the managers that the project itself says `attachable: false`, so that they close a network that is open.
 const CLOSED_LABEL: &str = "swarmd.closed";
@@ -28,7 +28,7 @@ fn spec(context: &mut Context<'_>, key: &str, node: &Node) -> Result<NetworkSpec
     }
     let mut driver = Driver {
         name: node.text_of("driver").unwrap_or("bridge").into(),
-        options: node.pairs_of("driver_opts"),
+        options: extension::network_options(node)?,
     };
     if driver.name == "bridge" {
         driver.name = OVERLAY_DRIVER.into();
@@ -175,7 +175,12 @@ pub(super) fn ports(
         let is_family = |port: &PortConfig| port.host_ip.is_none_or(|net| net.prefix_len() == 0);
         match ports.get_mut(index) {
             // Projects often list a port once for each address family.
-            Some(earlier) if is_family(earlier) && is_family(&port) => earlier.host_ip = None,
+            Some(earlier) if is_family(earlier) && is_family(&port) => {
+                if earlier.allow != port.allow {
+                    return Err(node.says("the port is listed twice, with different clients: list it once"));
+                }
+                earlier.host_ip = None;
+            }
             _ => ports.push(port),
         }
     }
@@ -204,6 +209,6 @@ fn port(context: &mut Context<'_>, node: &Node) -> Result<PortConfig> {
         published: Some(parse(node, first, "a port up to 65535")?).filter(|number| *number != 0),
         mode: choice(node, "mode", &modes)?.unwrap_or_default(),
         host_ip: node.text_of("host_ip").and_then(parse_address_or_subnet),
-        allow: Vec::new(),
+        allow: extension::allowed_clients(node)?,
     })
 }

@@ -131,7 +131,7 @@ fn a_key_without_effect_warns_and_one_that_cannot_work_is_refused() {
         ("network_mode: 'container:x'", "services.a.network_mode: expected host"),
         ("mem_limit: 2g, memswap_limit: 1g", "must be at least mem_limit"),
         ("deploy: {mode: everywhere}", "expected one of replicated, global"),
-        ("deploy: {labels: {swarmd.rebalance: often}}", "services.a.deploy.labels: "),
+        ("deploy: {labels: {swarmd.rebalance: often}}", "services.a.deploy.labels.swarmd.rebalance: "),
     ] {
         let found = try_translate(&format!("services: {{a: {{image: a, {setting}}}}}")).err().unwrap();
         assert!(found.starts_with("compose.yaml:1: ") && found.contains(error), "{found}");

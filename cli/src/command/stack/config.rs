@@ -7,6 +7,7 @@ use clap::{Args, ValueEnum};
 
 use crate::input::compose_files::ComposeFiles;
 use crate::output::format::print_json;
+use crate::output::warning::warn;
 
 #[derive(Debug, Args)]
 pub struct Config {
@@ -18,6 +19,9 @@ pub struct Config {
     /// Only check the project
     #[arg(short, long)]
     quiet: bool,
+    /// Print the JSON schema of the x-swarmd sections, for editors
+    #[arg(long, conflicts_with_all = ["format", "quiet"])]
+    schema: bool,
 }
 
 #[derive(Debug, Clone, Copy, ValueEnum)]
@@ -28,12 +32,19 @@ enum Format {
 
 impl Config {
     pub fn run(self) -> Result<()> {
-        let project = self.files.load()?;
+        if self.schema {
+            return Ok(io::stdout().write_all(translate::SCHEMA.as_bytes())?);
+        }
+
+        let mut project = self.files.load()?;
+        translate::check_settings(&mut project, &mut warn)?;
+
         match self.format {
             _ if self.quiet => {}
             Format::Yaml => io::stdout().write_all(project.to_yaml().as_bytes())?,
             Format::Json => {
-                print_json(&mut io::stdout(), &serde_json::to_string_pretty(&project.to_json())?)?;
+                let json = project.to_json_with(translate::SECTION);
+                print_json(&mut io::stdout(), &serde_json::to_string_pretty(&json)?)?;
             }
         }
         Ok(())

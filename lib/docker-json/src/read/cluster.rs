@@ -6,7 +6,7 @@ use proto::wire::{self, external_ca::CaProtocol};
 use serde::de::DeserializeOwned;
 
 use super::{AVAILABILITIES, Error, Object, driver, unless_default};
-use crate::labels::Settings;
+use crate::labels;
 
 /// Docker's client sends this unless the user names another address. Without one, the node also listens on IPv6 if it
 /// advertises such an address.
@@ -48,10 +48,7 @@ fn listen_addr(json: &Object<'_>) -> Result<String, Error> {
 /// Changes the settings that the JSON has, and leaves the others.
 pub fn change_cluster(json: &Object<'_>, spec: &mut wire::ClusterSpec) -> Result<(), Error> {
     if json.object("Labels")?.is_present() {
-        let mut settings = Settings::new(json)?;
-        spec.task_policy = Some(settings.policy()?);
-        settings.apply_to_swarm(spec)?;
-        spec.annotations.get_or_insert_default().labels = settings.labels;
+        labels::apply_to_swarm(json, spec)?;
     }
     if let Some(limit) = json.object("Orchestration")?.optional("TaskHistoryRetentionLimit")? {
         spec.orchestration = Some(wire::OrchestrationConfig { task_history_retention_limit: limit });

@@ -15,7 +15,7 @@ use proto::wire::{self, NetworkAttachmentConfig};
 
 use super::container::container;
 use super::{Error, Object, driver};
-use crate::labels::Settings;
+use crate::labels;
 
 const CONDITIONS: [(&str, RestartCondition); 3] = [
     ("none", RestartCondition::None),
@@ -40,28 +40,17 @@ pub fn service_spec(json: &Object<'_>, current: &wire::ServiceSpec) -> Result<wi
     let networks = networks(json, &template, attached)?;
     let published = current.endpoint.as_ref().map_or(&[][..], |endpoint| &endpoint.ports);
     let endpoint = json.object("EndpointSpec")?;
-    let mut settings = Settings::new(json)?;
-    let mut task = wire::TaskSpec { networks, ..task(&template, &mut settings)? };
+
+    let mut task = wire::TaskSpec { networks, ..task(&template)? };
     if task.networks == attached {
         task.network_owner = current.task.as_ref().map(|task| task.network_owner.clone()).unwrap_or_default();
     }
-    let current_runtime = current.task.as_ref().and_then(|task| task.runtime.as_ref());
-    if let (Some(Runtime::Container(new)), Some(Runtime::Container(old))) =
-        (&mut task.runtime, current_runtime)
-    {
-        keep_pinned_versions(new, old);
-    }
-    Ok(wire::ServiceSpec {
+
+    let mut spec = wire::ServiceSpec {
         task: Some(task),
-        schedule: settings.schedule()?,
-        rebalance_on_join: settings.rebalance_on_join()?,
-        at_most_one: settings.at_most_one()?,
-        autoscale: settings.autoscale()?,
-        routes: settings.routes(),
-        inbound: settings.inbound()?,
         dependencies: current.dependencies.clone(),
         volume_group: current.volume_group.clone(),
-        annotations: Some(wire::Annotations { name: json.get("Name")?, labels: settings.labels }),
+        annotations: Some(wire::Annotations { name: json.get("Name")?, labels: BTreeMap::new() }),
         mode: Some(mode(&json.object("Mode")?, current.mode)?),
         update: json.nested("UpdateConfig", update_config)?,
         rollback: json.nested("RollbackConfig", update_config)?,
@@ -70,7 +59,13 @@ pub fn service_spec(json: &Object<'_>, current: &wire::ServiceSpec) -> Result<wi
             ports: ports::ports(&endpoint, published)?,
         }),
         ..wire::ServiceSpec::default()
-    })
+    };
+    labels::apply_to_service(json, &mut spec)?;
+
+    if let Some(Runtime::Container(old)) = current.task.as_ref().and_then(|task| task.runtime.as_ref()) {
+        keep_pinned_versions(spec.task.get_or_insert_default().container_mut(), old);
+    }
+    Ok(spec)
 }
 
 /// Clients before version 1.44 may name the networks beside the task, or in both places.
@@ -133,18 +128,17 @@ fn keep_pinned_versions(new: &mut wire::ContainerSpec, old: &wire::ContainerSpec
     }
 }
 
-fn task(json: &Object<'_>, settings: &mut Settings<'_>) -> Result<wire::TaskSpec, Error> {
+fn task(json: &Object<'_>) -> Result<wire::TaskSpec, Error> {
     json.refuse(&["PluginSpec", "NetworkAttachmentSpec"])?;
     json.choice("Runtime", &[("container", 0)])?;
     let needs = json.object("Resources")?;
     let limits = needs.object("Limits")?;
     let missing = || json.error("ContainerSpec", "it is missing");
     let container = json.nested("ContainerSpec", container)?.ok_or_else(missing)?;
-    let mut container = wire::ContainerSpec { pids_limit: limits.get("Pids")?, ..container };
-    settings.apply_to(&mut container)?;
+    let container = wire::ContainerSpec { pids_limit: limits.get("Pids")?, ..container };
     Ok(wire::TaskSpec {
         network_owner: String::new(),
-        egress: settings.egress()?,
+        egress: None,
         runtime: Some(Runtime::Container(Box::new(container))),
         resources: Some(wire::ResourceRequirements {
             limits: Some(resources(&limits)?),

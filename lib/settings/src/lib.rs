@@ -1,0 +1,20 @@
+//! Reads the settings that Docker lacks from their text, and writes them as labels. See
+//! `docs/internals/settings.md`.
+//!
+//! Labels and the `x-swarmd` section of stack files share one table, [`service::SETTINGS`].
+//!
+//! ```
+//! let mut labels = [("swarmd.allow-from".into(), "api:80, backup".into())].into();
+//! let settings = settings::labels::take(&mut labels).unwrap();
+//! assert_eq!(settings.inbound.rules.len(), 2);
+//! assert!(labels.is_empty());
+//! ```
+
+pub mod labels;
+pub mod service;
+mod setting;
+mod words;
+
+pub use service::ServiceSettings;
+pub use setting::{Error, Setting, Shape};
+pub use words::{SWITCH, Words};

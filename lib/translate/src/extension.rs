@@ -1,0 +1,159 @@
+//! Reads swarmd's own settings from the `x-swarmd` sections of a project, and from the labels that mean the
+//! same. See `docs/reference/x-swarmd.md`.
+//!
+//! Invariant: each key of a section takes effect or is refused.
+
+mod section;
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use compose::{Diagnostic, Extension, Node, Project};
+use ipnet::IpNet;
+use proto::model::{AFFINITY_LABEL, MULTICAST, POLICY_OPTION, Route, parse_address_or_subnet};
+use settings::service::{Draft, SETTINGS};
+use settings::{SWITCH, ServiceSettings, Setting, Words};
+
+pub use self::section::SECTION;
+use self::section::Section;
+use super::{Result, is_set};
+
+/// The JSON schema of the sections, for editors.
+pub const SCHEMA: &str = include_str!("../../../dist/x-swarmd.schema.json");
+
+/// The paths of the mappings that may have a section.
+const PARENTS: [&str; 4] = ["services", "services.ports", "networks", "volumes"];
+
+/// Labels, or the options of a driver.
+type Pairs = BTreeMap<String, String>;
+
+const OF_PORT: &[Setting<Vec<IpNet>>] = &[Setting::list("allow", |clients, text| {
+    let client = parse_address_or_subnet(text);
+    clients.push(client.ok_or_else(|| format!("expected an IP address or a subnet, found {text:?}"))?);
+    Ok(())
+})];
+
+const OF_NETWORK: &[Setting<Pairs>] = &[
+    Setting::single(POLICY_OPTION, |options, text| {
+        let words = Words(&[("allow", "allow"), ("audit", "audit"), ("deny", "deny")]);
+        match words.parse(text)? {
+            "" => Err("it is empty: set allow, audit or deny".into()),
+            policy => insert(options, POLICY_OPTION, policy),
+        }
+    }),
+    Setting::single(MULTICAST, |options, text| {
+        insert(options, MULTICAST, &SWITCH.print(SWITCH.parse(text)?))
+    }),
+];
+
+const OF_VOLUME: &[Setting<Pairs>] = &[Setting::single("affinity", |labels, text| {
+    let words = Words(&[("required", "required"), ("preferred", "preferred"), ("none", "none")]);
+    insert(labels, AFFINITY_LABEL, words.parse(text)?)
+})];
+
+/// The settings that a service has besides [`SETTINGS`]. They are stored as labels.
+const OF_SERVICE: &[Setting<Pairs>] = &[Setting::single("affinity", |labels, text| {
+    let words = Words(&[("required", "required"), ("none", "none")]);
+    insert(labels, AFFINITY_LABEL, words.parse(text)?)
+})];
+
+/// Checks the settings without translating the project, and keeps the secrets that only routes use in it.
+pub fn check_settings(project: &mut Project, warn: &mut dyn FnMut(Diagnostic)) -> Result<()> {
+    check_places(project, warn)?;
+    let root = project.root();
+
+    let mut certificates = BTreeSet::new();
+    for (_, service) in root.entries("services") {
+        let (settings, _) = of_service(service)?;
+        certificates.extend(settings.routes.iter().filter_map(Route::secret).map(String::from));
+        service.items("ports").iter().try_for_each(|port| allowed_clients(port).map(drop))?;
+    }
+    root.entries("networks").try_for_each(|(_, network)| network_options(network).map(drop))?;
+    root.entries("volumes").try_for_each(|(_, volume)| volume_labels(volume).map(drop))?;
+
+    certificates.iter().for_each(|key| project.keep("secrets", key));
+    Ok(())
+}
+
+/// Refuses the sections that nothing would read. A similar name may be another tool's, so it gets a warning.
+pub(super) fn check_places(project: &Project, warn: &mut dyn FnMut(Diagnostic)) -> Result<()> {
+    for Extension { parent, name, node } in compose::extensions(project) {
+        if name == SECTION && !PARENTS.contains(&parent.as_str()) {
+            return Err(
+                node.says("it has no effect here: put it directly under a service, port, network or volume")
+            );
+        }
+
+        let suggestion = compose::suggestion(name, [SECTION]);
+        if name != SECTION && !parent.is_empty() && !suggestion.is_empty() {
+            warn(node.says(format!("it has no effect{suggestion}")));
+        }
+    }
+
+    for (_, network) in project.root().entries("networks") {
+        let is_overlay = matches!(network.text_of("driver"), None | Some("bridge" | "overlay"));
+        if let Some(section) = network.get(SECTION)
+            && (is_set(network, "external") || !is_overlay)
+        {
+            return Err(section.says("only an overlay network that the stack creates has these settings"));
+        }
+    }
+    Ok(())
+}
+
+/// Returns the settings of a service with the project's names in them, and its remaining labels.
+pub(super) fn of_service(service: &Node) -> Result<(ServiceSettings, Pairs)> {
+    let mut labels = service.get("deploy").map(|deploy| deploy.pairs_of("labels")).unwrap_or_default();
+    let mut section = Section::of(service)?;
+    let mut draft = Draft::default();
+
+    for setting in SETTINGS {
+        let key = setting.label();
+        let Some(label) = service.at(&["deploy", "labels", &key]) else { continue };
+        if let Some(twin) = service.at(&[SECTION, setting.name]) {
+            return Err(twin.says(set_twice(&key)));
+        }
+        let text = labels.remove(&key).unwrap_or_default();
+        setting.read(&mut draft, &text).map_err(|error| label.says(error.reason))?;
+    }
+
+    section.read(SETTINGS, &mut draft)?;
+    section.read(OF_SERVICE, &mut labels)?;
+    section.finish()?;
+
+    let settings = draft.finish().map_err(|error| match service.get(SECTION) {
+        Some(section) => section.says(format!("{}: {}", error.name, error.reason)),
+        None => service.says(format!("the label {}: {}", error.label(), error.reason)),
+    })?;
+    Ok((settings, labels))
+}
+
+pub(super) fn allowed_clients(port: &Node) -> Result<Vec<IpNet>> {
+    section::read_whole(port, OF_PORT, Vec::new())
+}
+
+/// Returns `driver_opts`, with the options that the section sets.
+pub(super) fn network_options(network: &Node) -> Result<Pairs> {
+    section::read_whole(network, OF_NETWORK, network.pairs_of("driver_opts"))
+}
+
+/// Returns `labels`, with those that the section sets.
+pub(super) fn volume_labels(volume: &Node) -> Result<Pairs> {
+    section::read_whole(volume, OF_VOLUME, volume.pairs_of("labels"))
+}
+
+/// An empty value stands for the default, which needs no entry.
+fn insert(pairs: &mut Pairs, key: &str, value: &str) -> std::result::Result<(), String> {
+    if pairs.contains_key(key) {
+        return Err(set_twice(key));
+    }
+    if !value.is_empty() {
+        pairs.insert(key.into(), value.into());
+    }
+    Ok(())
+}
+
+fn set_twice(key: &str) -> String {
+    format!("the label or option {key:?} sets this too: keep only one of them")
+}

@@ -1,0 +1,169 @@
+use proto::model::StackSpec;
+use proto::stack::DeployStackRequest;
+use serde_json::{Map, Value, json};
+use settings::Shape;
+
+use super::*;
+use crate::{Folders, translate};
+
+/// The definitions of the schema, each with the place of its section in [`example`].
+const PLACES: [(&str, &str); 4] = [
+    ("service", "/services/db/x-swarmd"),
+    ("port", "/services/db/ports/0/x-swarmd"),
+    ("network", "/networks/default/x-swarmd"),
+    ("volume", "/volumes/data/x-swarmd"),
+];
+
+fn files(text: &str) -> BTreeMap<&str, &str> {
+    BTreeMap::from([("/shop/compose.yaml", text), ("/shop/file", "content")])
+}
+
+fn load(text: &str) -> Project {
+    let options = compose::Options { working_directory: "/shop".into(), ..Default::default() };
+    compose::load(&options, &files(text), &mut |_| {}).unwrap()
+}
+
+/// A warning counts as an error.
+fn request(project: &(impl ToString + ?Sized)) -> std::result::Result<DeployStackRequest, String> {
+    let text = project.to_string();
+    let mut warning = None;
+    let translation =
+        translate(&load(&text), &files(&text), &Folders::default(), true, &mut |it| warning = Some(it));
+    warning.map_or(translation, Err).map(|it| it.request).map_err(|error| error.to_string())
+}
+
+fn properties(definition: &str) -> Map<String, Value> {
+    let schema: Value = serde_json::from_str(SCHEMA).unwrap();
+    schema["definitions"][definition]["properties"].as_object().unwrap().clone()
+}
+
+/// A project with the schema's example for every key.
+fn example() -> Value {
+    let section = |definition| {
+        Map::from_iter(properties(definition).into_iter().map(|(key, it)| (key, it["examples"][0].clone())))
+    };
+    json!({
+        "services": {
+            "api": { "image": "a" },
+            "db": {
+                "image": "a", "secrets": ["password"], "configs": ["site"], "volumes": ["data:/data"],
+                "ports": [{ "target": 80, SECTION: section("port") }],
+                SECTION: section("service"),
+            },
+        },
+        "networks": { "default": { SECTION: section("network") } },
+        "volumes": { "data": { SECTION: section("volume") } },
+        "secrets": { "password": { "file": "file" } },
+        "configs": { "site": { "file": "file" } },
+    })
+}
+
+#[test]
+fn the_schema_and_the_reference_have_the_keys_of_the_tables() {
+    fn shapes<T>(table: &[Setting<T>]) -> Vec<(String, bool)> {
+        table.iter().map(|setting| (setting.name.into(), setting.shape == Shape::List)).collect()
+    }
+    let reference = include_str!("../../../../docs/reference/x-swarmd.md");
+    let of_service = [shapes(SETTINGS), shapes(OF_SERVICE)].concat();
+    let tables = [of_service, shapes(OF_PORT), shapes(OF_NETWORK), shapes(OF_VOLUME)];
+
+    for ((definition, _), table) in PLACES.into_iter().zip(tables) {
+        assert_eq!(table.iter().find(|(key, _)| !reference.contains(&format!("`{key}`"))), None);
+
+        let described = properties(definition).into_iter().map(|(key, it)| (key, it["items"].is_object()));
+        assert_eq!(BTreeMap::from_iter(described), BTreeMap::from_iter(table));
+    }
+}
+
+#[test]
+fn each_key_of_the_schema_has_an_effect_and_takes_exactly_its_words() {
+    let complete = request(&example()).unwrap();
+
+    for (definition, place) in PLACES {
+        for (key, property) in properties(definition) {
+            let mut project = example();
+            project.pointer_mut(place).unwrap().as_object_mut().unwrap().remove(&key);
+            assert!(request(&project).as_ref() != Ok(&complete), "{key} has no effect");
+
+            let Some(words) = property["anyOf"][0]["enum"].as_array() else { continue };
+            for word in words {
+                project.pointer_mut(place).unwrap()[&key] = word.clone();
+                request(&project).unwrap();
+            }
+
+            project.pointer_mut(place).unwrap()[&key] = "other".into();
+            let refusal = request(&project).unwrap_err();
+            let (_, offered) = refusal.split_once("is not one of ").unwrap();
+            let described = BTreeSet::from_iter(words.iter().filter_map(Value::as_str));
+            assert_eq!(described, offered.split(", ").collect());
+        }
+    }
+}
+
+#[test]
+fn labels_mean_the_same_as_the_section() {
+    let mut project = example();
+    let service = &mut project["services"]["db"];
+    let section = service.as_object_mut().unwrap().remove(SECTION).unwrap();
+    for (key, value) in section.as_object().unwrap() {
+        service["deploy"]["labels"][format!("swarmd.{key}")] = match value {
+            Value::Array(items) => Vec::from_iter(items.iter().filter_map(Value::as_str)).join(",").into(),
+            single => single.clone(),
+        };
+    }
+
+    assert_eq!(request(&project).unwrap(), request(&example()).unwrap());
+}
+
+#[test]
+fn a_printed_project_keeps_its_settings_and_the_secrets_of_its_routes() {
+    let mut example = example();
+    example["services"]["api"][SECTION] = json!({ "routes": "api.test:80,tls=secret:star" });
+    example["secrets"]["star"] = json!({ "file": "file" });
+    let expected = request(&example).unwrap();
+    assert_eq!(expected.secrets.len(), 2);
+
+    let mut project = load(&example.to_string());
+    check_settings(&mut project, &mut |_| {}).unwrap();
+
+    assert_eq!(request(&project.to_yaml()).unwrap(), expected);
+    assert_eq!(request(&project.to_json_with(SECTION)).unwrap(), expected);
+}
+
+#[test]
+fn rules_get_full_names_and_an_empty_list_allows_nothing() {
+    for (rules, expected) in [
+        ("[db:80, Backup, other, db:80]", "shop_db:80 shop_backup other"),
+        ("[]", "none"),
+        ("['${UNSET:-}']", "none"),
+    ] {
+        let project = format!(
+            "services: {{db: {{image: a, x-swarmd: {{allow-from: {rules}}}}}, backup: {{image: a, profiles: [b]}}}}"
+        );
+        let spec = StackSpec::try_from(request(&project).unwrap().spec.unwrap()).unwrap();
+        assert_eq!(Vec::from_iter(spec.services[0].spec.inbound.words()).join(" "), expected);
+    }
+}
+
+#[test]
+fn a_mistake_is_reported_with_its_place() {
+    for (keys, expected) in [
+        ("x-swarmd: {allow_from: a}", "x-swarmd.allow_from: unknown key; did you mean \"allow-from\"?"),
+        ("x-swarmd: {allow-from: [a, 'a:0']}", "x-swarmd.allow-from[1]: \"a:0\": expected one port"),
+        ("x-swarmd: {allow-from: [{a: 80}]}", "x-swarmd.allow-from[0]: expected"),
+        ("x-swarmd: {allow-from: null}", "x-swarmd.allow-from: expected"),
+        ("x-swarmd: {rebalance: [never]}", "x-swarmd.rebalance: expected"),
+        ("x-swarmd: {replicas: 1..3}", "x-swarmd: scale-on: it is missing"),
+        ("x-swarmd: {pinned-secrets: a}", "pinning \"a\" has no effect"),
+        ("x-swarmd: [routes]", "x-swarmd: expected a mapping"),
+        ("x-swarmd: {routes: []}, deploy: {labels: [swarmd.routes=a:1]}", "keep only one"),
+        ("x-swarm: {routes: []}", "did you mean \"x-swarmd\"?"),
+        ("deploy: {x-swarmd: {}}", "deploy.x-swarmd: it has no effect here"),
+        ("ports: [{target: 80, x-swarmd: {allow: []}}]", "allow: expected an IP address"),
+        ("networks: [shared]", "networks.shared.x-swarmd: only an overlay"),
+    ] {
+        let networks = "networks: {shared: {external: true, x-swarmd: {policy: deny}}}";
+        let error = request(&format!("{{services: {{a: {{image: a, {keys}}}}}, {networks}}}")).unwrap_err();
+        assert!(error.starts_with("compose.yaml:1: ") && error.contains(expected), "{error}");
+    }
+}

@@ -1,0 +1,55 @@
+//! The property of the reader of `x-swarmd` sections. See `docs/internals/testing.md`.
+
+use std::collections::BTreeMap;
+
+use fuzz_target::{Target, texts};
+use proto::model::{Policy, Route};
+use proto::wire;
+
+use crate::extension;
+
+pub const TARGETS: &[Target] = &[Target { name: "x-swarmd", seeds: || texts(&[PROJECT]), check: settings }];
+
+const PROJECT: &str = "
+services:
+  a:
+    image: a
+    ports: [{target: 80, x-swarmd: {allow: [10.0.0.0/8]}}]
+    x-swarmd:
+      routes: ['a.test/b:80,sticky,timeout=9s', '*.c.lan:1,tls=secret:s,trust=::1']
+      allow-from: [api:80, stack=shop:1-9/udp, '[fd00::/64]']
+      allow-egress: []
+      replicas: 1..3
+      scale-on: cpu=70%
+      at-most-one: true
+networks: {default: {x-swarmd: {policy: deny}}}
+";
+
+/// The routes and rules that a project may have reach the managers unchanged.
+fn settings(input: &[u8]) -> Option<()> {
+    let files = BTreeMap::from([("/shop/compose.yaml", str::from_utf8(input).ok()?)]);
+    let options = compose::Options { working_directory: "/shop".into(), ..Default::default() };
+    let mut project = compose::load(&options, &files, &mut |_| {}).ok()?;
+    extension::check_settings(&mut project, &mut |_| {}).ok()?;
+
+    for (_, service) in project.root().entries("services") {
+        let (settings, _) = extension::of_service(service).expect("the project was checked");
+        for route in settings.routes {
+            assert_eq!(Route::try_from(wire::RouteSpec::from(&route)), Ok(route));
+        }
+        for policy in [settings.inbound, settings.egress] {
+            assert_eq!(Policy::try_from(Option::<wire::Policy>::from(&policy)), Ok(policy));
+        }
+    }
+    Some(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn properties_hold_for_edited_seeds() {
+        TARGETS.iter().for_each(Target::test);
+    }
+}
