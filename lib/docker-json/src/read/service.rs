@@ -4,6 +4,7 @@ mod ports;
 
 use std::collections::BTreeMap;
 
+use proto::model::STACK_LABEL;
 use proto::wire::endpoint_spec::ResolutionMode;
 use proto::wire::generic_resource::Resource;
 use proto::wire::placement_preference::Preference;
@@ -62,10 +63,27 @@ pub fn service_spec(json: &Object<'_>, current: &wire::ServiceSpec) -> Result<wi
     };
     labels::apply_to_service(json, &mut spec)?;
 
+    if spec.autoscale.is_some()
+        && let (Some(Mode::Replicated(_)), Some(Mode::Replicated(_))) = (spec.mode, current.mode)
+        && !asks_for_replicas(json)?
+    {
+        spec.mode = current.mode;
+    }
     if let Some(Runtime::Container(old)) = current.task.as_ref().and_then(|task| task.runtime.as_ref()) {
         keep_pinned_versions(spec.task.get_or_insert_default().container_mut(), old);
     }
     Ok(spec)
+}
+
+/// A deploy does not, even if its file has a number. `docker service scale` makes the same call, but sends back
+/// what it has inspected, and so names the runtime.
+fn asks_for_replicas(json: &Object<'_>) -> Result<bool, Error> {
+    let replicas: Option<u64> = json.object("Mode")?.object("Replicated")?.optional("Replicas")?;
+    let stack: Option<String> = json.object("Labels")?.optional(STACK_LABEL)?;
+    let runtime: String = json.object("TaskTemplate")?.get("Runtime")?;
+
+    let is_deploy = stack.is_some() && runtime.is_empty();
+    Ok(replicas.is_some() && !is_deploy)
 }
 
 /// Clients before version 1.44 may name the networks beside the task, or in both places.
@@ -256,6 +274,23 @@ mod tests {
         });
         assert!(plain.is_ok());
         assert_eq!(with_container(other), plain);
+    }
+
+    #[test]
+    fn only_scaling_changes_the_replicas_of_a_service_that_scales_itself() {
+        let mode = |replicas| Some(Mode::Replicated(wire::ReplicatedService { replicas }));
+        let current = wire::ServiceSpec { mode: mode(3), ..Default::default() };
+
+        for (replicas, runtime, expected) in
+            [(None, "", 3), (Some(1), "", 3), (None, "container", 3), (Some(1), "container", 1)]
+        {
+            let sent = json!({
+                "Labels": { STACK_LABEL: "shop", "swarmd.replicas": "1..3", "swarmd.scale-on": "cpu=70%" },
+                "Mode": { "Replicated": { "Replicas": replicas } },
+                "TaskTemplate": { "ContainerSpec": {}, "Runtime": runtime },
+            });
+            assert_eq!(read(&sent, &current).unwrap().mode, mode(expected), "{sent}");
+        }
     }
 
     #[test]
