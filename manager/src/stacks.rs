@@ -8,6 +8,7 @@
 
 mod begin;
 mod compare;
+mod hand_changes;
 mod history;
 mod lifecycle;
 mod members;

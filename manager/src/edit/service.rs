@@ -2,6 +2,7 @@
 
 mod attachment;
 mod job;
+pub(crate) mod protections;
 mod references;
 mod task_limit;
 mod volumes;

@@ -167,13 +167,19 @@ fn begin(tx: &mut Transaction, name: &str, mut target: Target<'_>) -> Result<Out
     displaced.iter().for_each(|service| tx.remove(service));
     rollout.displaced.extend(displaced);
 
-    let mut trial = Trial::new(tx.trial(), &stack.rollout, is_new, target.is_rollback).run(&target.spec)?;
+    let mut trial = Trial::new(tx.trial(), &stack, is_new, target.is_rollback).run(&target.spec)?;
     let is_under_way = stack.rollout.state == RolloutState::Deploying
         && changes.is_empty()
         && stack.rollout.obsolete.services.len() >= rollout.obsolete.services.len();
     changes.append(&mut trial.changes);
     changes.extend(obsolete::changes(&obsolete));
-    let mut warnings = [about_data.warnings, trial.warnings].concat();
+
+    let lost_protections = trial.lost_protections;
+    // Nobody reads the outcome of an automatic rollback.
+    if rollout.cause.is_some() {
+        rollout.warnings.clone_from(&lost_protections);
+    }
+    let mut warnings = [about_data.warnings, trial.warnings, lost_protections].concat();
     warnings.extend(resources::opened_networks(tx, &target.spec.networks));
     if !left.is_empty() && !target.is_rollback {
         warnings.push(format!("the project no longer has {}: --prune removes it", enumerate(&left)));

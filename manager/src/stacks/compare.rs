@@ -106,7 +106,7 @@ pub(super) fn inherit_image(new: &mut TaskSpec, known: &TaskSpec) {
 }
 
 /// Returns whether `tag` has no digest, and otherwise names the same image as `other`.
-fn is_without_digest(tag: &str, other: &str) -> bool {
+pub(super) fn is_without_digest(tag: &str, other: &str) -> bool {
     let other = other.split('@').next().unwrap_or_default();
     tag.trim_end_matches(":latest") == other.trim_end_matches(":latest")
 }

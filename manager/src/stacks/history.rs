@@ -40,7 +40,7 @@ pub(super) fn take_over(tx: &mut Transaction, name: &str, members: &Members) -> 
 }
 
 /// Returns the service's spec with the names of its networks, secrets and configs in place of their ids.
-fn by_names(tables: &Tables, service: &Service) -> StackService {
+pub(super) fn by_names(tables: &Tables, service: &Service) -> StackService {
     let mut spec = ServiceSpec::clone(&service.spec);
     let task = Arc::make_mut(&mut spec.task);
     for config in &mut task.networks {
@@ -49,6 +49,15 @@ fn by_names(tables: &Tables, service: &Service) -> StackService {
     }
     task.container.data_references.iter_mut().for_each(|reference| reference.id = "".into());
     StackService { spec, has_default_restart: false, restarts_with: Vec::new() }
+}
+
+/// The revisions of a stack with the states of their last rollouts, the newest first.
+pub(super) fn revisions<'a>(
+    tables: &'a Tables,
+    stack: &'a Stack,
+) -> impl Iterator<Item = (&'a Revision, RolloutState)> {
+    let statuses = stack.history.iter().rev();
+    statuses.filter_map(|status| Some((&**tables.revision(&stack.revision_id(status.number))?, status.state)))
 }
 
 /// The last revision that was deployed successfully always stays, so that a rollback has a target.

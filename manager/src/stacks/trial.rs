@@ -4,18 +4,18 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use proto::model::{
-    Condition, Effect, JobState, Rollout, Service, StackService, StackSpec, Step, StepState, Task, TaskState,
+    Condition, Effect, JobState, Service, Stack, StackService, StackSpec, Step, StepState, Task, TaskState,
 };
 use proto::stack::{self, Change};
 use raft_store::Transaction;
 
-use super::{compare, service};
+use super::{compare, hand_changes, service};
 use crate::edit::service::warnings::{self, Neighbours};
 use crate::error::Error;
 
 pub(super) struct Trial<'a> {
     tx: Transaction,
-    last: &'a Rollout,
+    stack: &'a Stack,
     is_new_revision: bool,
     is_rollback: bool,
     /// The services whose tasks are replaced.
@@ -29,6 +29,8 @@ pub(super) struct Findings {
     pub steps: BTreeMap<String, Step>,
     pub changes: Vec<Change>,
     pub warnings: Vec<String>,
+    /// The warnings about protections, which also matter if nobody has asked for the rollout.
+    pub lost_protections: Vec<String>,
 }
 
 pub(super) fn change(kind: &str, name: &str, effect: Effect) -> Change {
@@ -37,10 +39,10 @@ pub(super) fn change(kind: &str, name: &str, effect: Effect) -> Change {
 }
 
 impl<'a> Trial<'a> {
-    pub fn new(tx: Transaction, last: &'a Rollout, is_new_revision: bool, is_rollback: bool) -> Self {
+    pub fn new(tx: Transaction, stack: &'a Stack, is_new_revision: bool, is_rollback: bool) -> Self {
         Self {
             tx,
-            last,
+            stack,
             is_new_revision,
             is_rollback,
             restarted: BTreeSet::new(),
@@ -62,7 +64,7 @@ impl<'a> Trial<'a> {
 
     fn apply(&mut self, wanted: &StackService, is_migration: bool) -> Result<(), Error> {
         let name = wanted.name();
-        let last = self.last.steps.get(name);
+        let last = self.stack.rollout.steps.get(name);
         let forcing =
             self.tx.service_by_name(name).and_then(|it| self.reason_to_force(it, wanted, is_migration));
         let mut step = Step {
@@ -75,10 +77,16 @@ impl<'a> Trial<'a> {
         };
         let before = service::apply(&mut self.tx, wanted, &step, self.is_rollback)?;
         let after = self.tx.service_by_name(name).ok_or_else(|| Error::not_found("service", name))?;
-        let (mut reasons, mut restarted_tasks) = (Vec::new(), Vec::new());
+
+        let mut reasons = Vec::new();
+        let mut restarted_tasks = Vec::new();
+        let mut overwritten = Vec::new();
         if let Some(before) = before {
             if before.spec != after.spec {
                 reasons = compare::differences(&before.spec, &after.spec);
+                overwritten = hand_changes::overwritten(&self.tx, self.stack, &before, &reasons);
+                let losses = hand_changes::warnings(&before.spec, &after.spec, &overwritten);
+                self.findings.lost_protections.extend(losses);
             }
             if reasons.is_empty() {
                 reasons.extend(forcing);
@@ -102,6 +110,7 @@ impl<'a> Trial<'a> {
             self.findings.changes.push(Change {
                 reasons,
                 restarted_tasks,
+                overwritten,
                 ..change("service", name, step.effect)
             });
         }
@@ -125,7 +134,7 @@ impl<'a> Trial<'a> {
         if let Some(dependency) = wanted.restarts_with.iter().find(|name| self.restarted.contains(*name)) {
             return Some(format!("it restarts with {dependency}"));
         }
-        let last = self.last.steps.get(wanted.name()).filter(|_| !self.is_rollback)?;
+        let last = self.stack.rollout.steps.get(wanted.name()).filter(|_| !self.is_rollback)?;
         let is_owed = last.is_forced && matches!(last.state, StepState::Waiting | StepState::Skipped);
         // A new spec has its own reason, and may be the one that the old tasks still have.
         let is_retried =

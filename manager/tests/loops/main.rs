@@ -9,6 +9,7 @@ mod chain;
 mod dependencies;
 mod driver;
 mod eviction;
+mod hand_changes;
 mod images;
 mod incremental;
 mod jobs;

@@ -13,7 +13,7 @@ pub fn print(changes: &[Change]) -> Result<()> {
 }
 
 fn describe(change: &Change) -> String {
-    let Change { kind, name, reasons, restarted_tasks, effect: _ } = change;
+    let Change { kind, name, reasons, restarted_tasks, overwritten, effect: _ } = change;
     let verb = match change.effect() {
         Effect::Keep => "keep",
         Effect::Create => "create",
@@ -27,7 +27,12 @@ fn describe(change: &Change) -> String {
         1..=MAX_NAMED => format!("; restarts {}", restarted_tasks.join(", ")),
         count => format!("; restarts {count} tasks"),
     };
-    format!("{verb} {kind} {name}{reasons}{restarts}")
+    let by_hand = match overwritten.as_slice() {
+        [] => String::new(),
+        settings => format!("; overwrites what was changed by hand: {}", settings.join(", ")),
+    };
+
+    format!("{verb} {kind} {name}{reasons}{restarts}{by_hand}")
 }
 
 pub fn print_volumes(volumes: &[Planned]) -> Result<()> {

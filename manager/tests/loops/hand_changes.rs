@@ -1,0 +1,124 @@
+//! What a deploy or a rollback does to changes that were made by hand, and to protections.
+
+use std::sync::Arc;
+
+use manager::stacks::{self, Options, Outcome, Rollouts};
+use proto::model::*;
+use raft_store::Transaction;
+use tokio::time::advance;
+
+use crate::support::*;
+
+type Edit = fn(&mut ServiceSpec);
+
+const NOTHING: Edit = |_| {};
+const CLOSE: Edit = |spec| spec.inbound.rules.push("shop_api:80".parse().unwrap());
+const SET_VARIABLE: Edit = |spec| container(spec).env.push("A=1".into());
+
+fn container(spec: &mut ServiceSpec) -> &mut ContainerSpec {
+    &mut Arc::make_mut(&mut spec.task).container
+}
+
+fn shop(edit: Edit) -> StackSpec {
+    let mut spec = ServiceSpec::clone(&service("shop_db", 0).spec);
+    set_image(&mut spec, "app");
+    spec.annotations.labels.insert(STACK_LABEL.into(), "shop".into());
+    edit(&mut spec);
+
+    let db = StackService { spec, has_default_restart: false, restarts_with: Vec::new() };
+    StackSpec { services: vec![db], networks: Vec::new() }
+}
+
+async fn outcome(world: &World, request: impl Fn(&mut Transaction) -> Outcome + Sync) -> Outcome {
+    let last = std::sync::Mutex::new(None);
+    world.write(|tx| *last.lock().unwrap() = Some(request(tx))).await;
+    last.into_inner().unwrap().unwrap()
+}
+
+async fn begin(world: &World, spec: &StackSpec) -> Outcome {
+    outcome(world, |tx| {
+        stacks::deploy(tx, "shop", spec, &[], Options::default(), &Default::default()).unwrap()
+    })
+    .await
+}
+
+async fn deploy(world: &World, spec: &StackSpec) -> Outcome {
+    let outcome = begin(world, spec).await;
+    for _ in 0..10 {
+        world.step(&Rollouts).await;
+        world.work().await;
+        advance(SECOND).await;
+    }
+    outcome
+}
+
+async fn roll_back(world: &World, cause: Option<Failure>) -> Outcome {
+    outcome(world, |tx| stacks::roll_back(tx, "shop", 1, cause.clone(), &Default::default()).unwrap()).await
+}
+
+async fn by_hand(world: &World, edit: Edit) {
+    let update = |tx: &mut Transaction| {
+        let mut service = Service::clone(tx.service_by_name("shop_db").unwrap());
+        edit(Arc::make_mut(&mut service.spec));
+        tx.update(service);
+    };
+    world.write(update).await;
+}
+
+fn overwritten(outcome: &Outcome) -> String {
+    outcome.changes.iter().map(|change| change.overwritten.join(", ")).collect()
+}
+
+/// An empty `part` stands for no warning.
+#[track_caller]
+fn assert_warns(warnings: &[String], part: &str) {
+    assert_eq!(warnings.len(), usize::from(!part.is_empty()), "{warnings:?}");
+    assert!(warnings.concat().contains(part), "{warnings:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_deploy_names_what_it_overwrites_and_warns_about_protections() {
+    // The first file, the change by hand, the second file, what is overwritten, and the warning.
+    let cases: [(Edit, Edit, Edit, &str, &str); _] = [
+        (NOTHING, SET_VARIABLE, NOTHING, "environment.A", ""),
+        (NOTHING, NOTHING, SET_VARIABLE, "", ""),
+        (NOTHING, CLOSE, CLOSE, "", ""),
+        (NOTHING, CLOSE, SET_VARIABLE, "allow-from", "rules are removed; it was set by hand"),
+        (CLOSE, NOTHING, NOTHING, "", "(allow-from): all its rules are removed"),
+        (CLOSE, |spec| spec.inbound.rules[0].peer = Selector::Any, CLOSE, "allow-from", "made by hand"),
+        (NOTHING, |spec| container(spec).read_only = true, NOTHING, "read_only", "made by hand"),
+        (NOTHING, |spec| spec.mode = Mode::Replicated { replicas: 2 }, SET_VARIABLE, "", ""),
+    ];
+
+    for (first, edit, second, settings, warning) in cases {
+        let world = World::with_nodes(0).await;
+        deploy(&world, &shop(first)).await;
+        by_hand(&world, edit).await;
+
+        let outcome = begin(&world, &shop(second)).await;
+        assert_eq!(overwritten(&outcome), settings);
+        assert_warns(&outcome.warnings, warning);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_revision_that_was_never_applied_is_no_change_by_hand() {
+    let world = World::with_nodes(0).await;
+    deploy(&world, &shop(NOTHING)).await;
+    begin(&world, &shop(SET_VARIABLE)).await;
+
+    let outcome = begin(&world, &shop(SET_VARIABLE)).await;
+    assert_eq!(outcome.changes[0].reasons, ["environment.A"]);
+    assert_eq!(overwritten(&outcome), "");
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_automatic_rollback_leaves_its_warning_for_the_waiting_client() {
+    let world = World::with_nodes(0).await;
+    deploy(&world, &shop(NOTHING)).await;
+    by_hand(&world, CLOSE).await;
+    deploy(&world, &shop(CLOSE)).await;
+
+    let cause = Failure { service: "shop_db".into(), reason: "it has failed".into(), task: None };
+    assert_warns(&roll_back(&world, Some(cause)).await.stack.rollout.warnings, "loses a protection");
+}
