@@ -8,6 +8,7 @@
 
 mod begin;
 mod compare;
+mod default_policies;
 mod hand_changes;
 mod history;
 mod lifecycle;

@@ -5,7 +5,8 @@ use std::sync::Arc;
 
 use proto::capabilities::Capability;
 use proto::model::{
-    DataId, DataSpec, Effect, Failure, Revision, Rollout, RolloutState, Stack, StackSpec, TaskState,
+    DataId, DataSpec, Effect, Failure, POLICY_OPTION, Revision, Rollout, RolloutState, Stack, StackSpec,
+    TaskState,
 };
 use proto::stack::Change;
 use proto::volume::Planned;
@@ -15,7 +16,7 @@ use super::members::Members;
 use super::obsolete::{self, Names};
 use super::trial::{Trial, change};
 use super::volumes::{self, Premises};
-use super::{compare, history, resources};
+use super::{compare, default_policies, history, resources};
 use crate::capabilities;
 use crate::error::{Error, enumerate};
 use crate::volumes::listing;
@@ -138,11 +139,14 @@ pub fn remove(tx: &mut Transaction, name: &str) -> Result<(), Error> {
 fn begin(tx: &mut Transaction, name: &str, mut target: Target<'_>) -> Result<Outcome, Error> {
     let is_first = tx.stack(name).is_none();
     let members = Members::of(tx, name);
+    let policies = default_policies::plan(tx, name, &target.spec.networks);
     let mut stack = open(tx, name, &members)?;
     let members = obsolete::without_inactive(tx, members, target.premises);
     let current = tx.revision(&stack.revision_id(stack.revision())).cloned();
     current.iter().for_each(|current| inherit_images(&mut target.spec, &current.spec));
-    let (data, mut changes) = ensure_resources(tx, &target)?;
+    let (data, mut changes) = ensure_resources(tx, &target, &policies)?;
+    stack.replaced_policies = policies.replaced;
+
     let mut about_data = volumes::Context::new(name, target.premises, target.is_rollback);
     about_data.is_unattended = target.cause.is_some();
     volumes::place(tx, &mut about_data, &mut target.spec)?;
@@ -174,7 +178,7 @@ fn begin(tx: &mut Transaction, name: &str, mut target: Target<'_>) -> Result<Out
     changes.append(&mut trial.changes);
     changes.extend(obsolete::changes(&obsolete));
 
-    let lost_protections = trial.lost_protections;
+    let lost_protections = [policies.warnings, trial.lost_protections].concat();
     // Nobody reads the outcome of an automatic rollback.
     if rollout.cause.is_some() {
         rollout.warnings.clone_from(&lost_protections);
@@ -248,25 +252,31 @@ fn inherit_images(spec: &mut StackSpec, known: &StackSpec) {
 }
 
 /// Returns the versions of the secrets and configs, and the changes.
-fn ensure_resources(tx: &mut Transaction, target: &Target<'_>) -> Result<(Vec<DataId>, Vec<Change>), Error> {
-    let (mut versions, mut changes) = (BTreeSet::new(), Vec::new());
-    let mut record = |kind, name: &str, effect| {
-        changes.extend((effect != Effect::Keep).then(|| change(kind, name, effect)));
-    };
-    for spec in &target.spec.networks {
+fn ensure_resources(
+    tx: &mut Transaction,
+    target: &Target<'_>,
+    policies: &default_policies::Plan,
+) -> Result<(Vec<DataId>, Vec<Change>), Error> {
+    let mut changes = Vec::new();
+    for spec in &policies.networks {
         let name = &spec.annotations.name;
-        record(
-            "network",
-            name,
-            resources::ensure_network(tx, spec).map_err(|error| error.about("network", name))?,
-        );
+        let effect = resources::ensure_network(tx, spec).map_err(|error| error.about("network", name))?;
+        let mut change = change("network", name, effect);
+        if policies.overwritten.contains(name) {
+            change.overwritten.push(POLICY_OPTION.into());
+        }
+        changes.push(change);
     }
+
+    let mut versions = BTreeSet::new();
     for (spec, earlier) in &target.data {
         let (kind, name) = (spec.kind.name(), &spec.annotations.name);
         let ensured = resources::ensure_data(tx, spec, earlier.as_ref());
         let (version, effect) = ensured.map_err(|error| error.about(kind, name))?;
         versions.insert(version);
-        record(kind, name, effect);
+        changes.push(change(kind, name, effect));
     }
+
+    changes.retain(|change| Effect::from(change.effect()) != Effect::Keep);
     Ok((versions.into_iter().collect(), changes))
 }

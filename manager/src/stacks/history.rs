@@ -1,5 +1,6 @@
 //! Adds revisions to a stack, and drops the oldest ones.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::SystemTime;
 
@@ -21,6 +22,7 @@ pub(super) fn new_stack(name: &str, now: SystemTime) -> Stack {
         history: Vec::new(),
         rollout,
         inventories_due: Vec::new(),
+        replaced_policies: BTreeMap::new(),
     }
 }
 

@@ -38,7 +38,7 @@ pub(super) fn ensure_network(tx: &mut Transaction, spec: &NetworkSpec) -> Result
     changed.annotations = spec.annotations.clone();
     // Only the managers read this setting, when a container asks to join.
     changed.attachable = spec.attachable;
-    // The default policy can change, and a project that names none keeps the operator's.
+    // The default policy can change, and stays if the spec names none: see `default_policies`.
     if let Some(policy) =
         [&spec, &network.spec].iter().find_map(|it| it.driver.options.get(POLICY_OPTION).cloned())
     {

@@ -30,9 +30,9 @@ fn shop(edit: Edit) -> StackSpec {
 }
 
 async fn outcome(world: &World, request: impl Fn(&mut Transaction) -> Outcome + Sync) -> Outcome {
-    let last = std::sync::Mutex::new(None);
-    world.write(|tx| *last.lock().unwrap() = Some(request(tx))).await;
-    last.into_inner().unwrap().unwrap()
+    let mut last = None;
+    world.write(|tx| last = Some(request(tx))).await;
+    last.unwrap()
 }
 
 async fn begin(world: &World, spec: &StackSpec) -> Outcome {
@@ -121,4 +121,61 @@ async fn an_automatic_rollback_leaves_its_warning_for_the_waiting_client() {
 
     let cause = Failure { service: "shop_db".into(), reason: "it has failed".into(), task: None };
     assert_warns(&roll_back(&world, Some(cause)).await.stack.rollout.warnings, "loses a protection");
+}
+
+fn with_default(policy: Option<DefaultPolicy>) -> StackSpec {
+    let mut network = network("shop_default", &[]).spec;
+    network.driver.name = OVERLAY_DRIVER.into();
+    network.driver.options.extend(policy.map(|policy| (POLICY_OPTION.into(), policy.name().into())));
+    network.annotations.labels.insert(STACK_LABEL.into(), "shop".into());
+    StackSpec { networks: vec![network], ..shop(NOTHING) }
+}
+
+async fn set_default(world: &World, policy: DefaultPolicy) {
+    let update = |tx: &mut Transaction| {
+        let mut network = Network::clone(tx.network_by_name("shop_default").unwrap());
+        network.spec.driver.options.insert(POLICY_OPTION.into(), policy.name().into());
+        tx.update(network);
+    };
+    world.write(update).await;
+}
+
+fn default_policy(world: &World) -> DefaultPolicy {
+    world.store.view().network_by_name("shop_default").unwrap().spec.default_policy()
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_default_policy_goes_with_its_revision_and_that_of_the_operator_comes_back() {
+    for (of_operator, named, warning) in [
+        (DefaultPolicy::Allow, "", "from deny to allow"),
+        (DefaultPolicy::Audit, "policy", "from deny to audit"),
+        (DefaultPolicy::Deny, "", ""),
+    ] {
+        let open = with_default(None);
+        let closed = with_default(Some(DefaultPolicy::Deny));
+        let world = World::with_nodes(0).await;
+        deploy(&world, &open).await;
+        set_default(&world, of_operator).await;
+        assert_eq!(deploy(&world, &open).await.changes, []);
+
+        assert_eq!(overwritten(&deploy(&world, &closed).await), named);
+        assert_eq!(default_policy(&world), DefaultPolicy::Deny);
+        assert_warns(&roll_back(&world, None).await.warnings, warning);
+        assert_eq!(default_policy(&world), of_operator);
+
+        deploy(&world, &closed).await;
+        assert_warns(&deploy(&world, &open).await.warnings, warning);
+        assert_eq!(default_policy(&world), of_operator);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_rollback_keeps_a_default_policy_that_was_set_after_the_deploy() {
+    let world = World::with_nodes(0).await;
+    deploy(&world, &with_default(None)).await;
+    deploy(&world, &with_default(Some(DefaultPolicy::Audit))).await;
+    set_default(&world, DefaultPolicy::Deny).await;
+
+    roll_back(&world, None).await;
+    assert_eq!(default_policy(&world), DefaultPolicy::Deny);
 }

@@ -6,7 +6,7 @@ use super::enums::enum_in;
 use super::scalar::{each, id, meta_in, meta_out, optional_id, required, time_in, time_out};
 use super::{Error, Within};
 use crate::model::{
-    Failure, Obsolete, Revision, RevisionStatus, Rollout, Stack, StackService, StackSpec, Step,
+    DefaultPolicy, Failure, Obsolete, Revision, RevisionStatus, Rollout, Stack, StackService, StackSpec, Step,
 };
 use crate::stack as wire;
 
@@ -80,12 +80,20 @@ impl TryFrom<wire::Stack> for Stack {
                 description: status.description,
             })
         };
+        let policy =
+            |(network, policy)| Ok((network, enum_in::<DefaultPolicy, _>("replaced_policies", policy)?));
+
         Ok(Self {
             id: id("name", stack.name)?,
             meta: meta_in(stack.meta)?,
             history: each("history", stack.history, status)?,
             rollout: required("rollout", stack.rollout)?.try_into().within("rollout")?,
             inventories_due: stack.inventories_due.into_iter().map(Into::into).collect(),
+            replaced_policies: stack
+                .replaced_policies
+                .into_iter()
+                .map(policy)
+                .collect::<Result<_, Error>>()?,
         })
     }
 }
@@ -104,6 +112,11 @@ impl From<&Stack> for wire::Stack {
             history: stack.history.iter().map(status).collect(),
             rollout: Some((&stack.rollout).into()),
             inventories_due: stack.inventories_due.iter().map(ToString::to_string).collect(),
+            replaced_policies: stack
+                .replaced_policies
+                .iter()
+                .map(|(network, policy)| (network.clone(), (*policy).into()))
+                .collect(),
         }
     }
 }

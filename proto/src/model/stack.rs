@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 use std::time::SystemTime;
 
 use super::{
-    DataId, Meta, NetworkId, NetworkSpec, NodeId, RevisionId, ServiceId, ServiceSpec, StackName, TaskId,
+    DataId, DefaultPolicy, Meta, NetworkId, NetworkSpec, NodeId, RevisionId, ServiceId, ServiceSpec,
+    StackName, TaskId,
 };
 
 /// The label with the name of the stack that an object belongs to, as in Docker.
@@ -54,6 +55,8 @@ pub struct Stack {
     pub rollout: Rollout,
     /// The nodes that have not listed the stack's volumes since the swarm was restored.
     pub inventories_due: Vec<NodeId>,
+    /// By the name of the network: the defaults that were set by hand, and that a revision has replaced.
+    pub replaced_policies: BTreeMap<String, DefaultPolicy>,
 }
 
 impl Stack {

@@ -29,8 +29,9 @@ prop_compose! {
 prop_compose! {
     pub fn stack()(
         id in id(), meta in meta(), history in few(status()), rollout in rollout(), inventories_due in few(id()),
+        replaced_policies in btree_map(text(), Just(DefaultPolicy::Audit), 0..2),
     ) -> Stack {
-        Stack { id, meta, history, rollout, inventories_due }
+        Stack { id, meta, history, rollout, inventories_due, replaced_policies }
     }
 }
 
