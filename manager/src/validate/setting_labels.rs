@@ -1,53 +1,101 @@
-//! Refuses labels that look like settings. Their service would run without the protection that its user has asked for.
+//! Refuses `swarmd.` labels that nothing reads. Their object would lack the protection that its user has asked
+//! for.
+//!
+//! An object keeps the labels that it has already, which an earlier release may have accepted.
 
 use std::collections::BTreeMap;
 
-use proto::model::ServiceSpec;
 use proto::model::setting_labels::{OF_SERVICE, PREFIX};
+use proto::model::{AFFINITY_LABEL, FILES_DIGEST_LABEL, FILES_IMAGE_LABEL, NetworkSpec, ServiceSpec};
 
 use crate::error::Error;
 
 /// The most letters that a typing error has added, dropped, changed or swapped.
 const MAX_TYPOS: usize = 2;
 
+/// The beginnings of the labels with which swarmd marks objects for itself.
+const MARKS: [&str; 5] =
+    [FILES_DIGEST_LABEL, FILES_IMAGE_LABEL, "swarmd.imported", "swarmd.one-off", "swarmd.unnamed"];
+
 type Labels = BTreeMap<String, String>;
 
-/// A service keeps the labels that its `current` spec has, which an earlier release may have accepted.
-pub fn check(spec: &ServiceSpec, current: Option<&ServiceSpec>) -> Result<(), Error> {
-    if let Some((key, setting)) = find_new(&spec.annotations.labels, current.map(|it| &it.annotations.labels))
-    {
-        let remedy = if key == setting {
-            "this label is a setting only in Compose files and with Docker's client: use swarmctl's flag for it".into()
-        } else {
-            format!("no setting has this name; did you mean {setting:?}?")
-        };
-        return Err(Error::invalid("spec.annotations.labels", key, remedy));
-    }
+/// The kind of object that has a label.
+#[derive(Clone, Copy)]
+enum Owner {
+    Service,
+    Container,
+    Volume,
+    Network,
+}
 
-    if let Some((key, setting)) =
-        find_new(&spec.task.container.labels, current.map(|it| &it.task.container.labels))
-    {
-        let remedy = format!(
-            "it has no effect on a container: set {setting:?} on the service, such as under deploy.labels"
-        );
-        return Err(Error::invalid("spec.task.container.labels", key, remedy));
+pub fn check(spec: &ServiceSpec, current: Option<&ServiceSpec>) -> Result<(), Error> {
+    let known = current.map(|it| &it.annotations.labels);
+    check_new("spec.annotations.labels", Owner::Service, &spec.annotations.labels, known)?;
+
+    let container = &spec.task.container;
+    let current = current.map(|it| &it.task.container);
+    check_new(
+        "spec.task.container.labels",
+        Owner::Container,
+        &container.labels,
+        current.map(|it| &it.labels),
+    )?;
+
+    for (index, mount) in container.mounts.iter().enumerate() {
+        let Some(volume) = &mount.volume else { continue };
+        let same = current.and_then(|it| it.mounts.iter().find(|old| old.target == mount.target));
+        let known = same.and_then(|old| old.volume.as_ref()).map(|old| &old.labels);
+        let field = format!("spec.task.container.mounts[{index}].volume_options.labels");
+        check_new(&field, Owner::Volume, &volume.labels, known)?;
     }
     Ok(())
 }
 
-/// Returns the first new or changed label that resembles a setting, with that setting.
-fn find_new<'a>(labels: &'a Labels, current: Option<&Labels>) -> Option<(&'a str, &'static str)> {
-    let mut new = labels.iter().filter(|(key, value)| current.is_none_or(|it| it.get(*key) != Some(value)));
-    new.find_map(|(key, _)| Some((key.as_str(), nearest_setting(key)?)))
+pub fn check_network(spec: &NetworkSpec, current: Option<&NetworkSpec>) -> Result<(), Error> {
+    let known = current.map(|it| &it.annotations.labels);
+    check_new("spec.annotations.labels", Owner::Network, &spec.annotations.labels, known)
+}
+
+fn check_new(field: &str, owner: Owner, labels: &Labels, known: Option<&Labels>) -> Result<(), Error> {
+    for (key, value) in labels {
+        let is_new = known.is_none_or(|known| known.get(key) != Some(value));
+        if is_new && let Some(remedy) = objection(owner, key, value) {
+            return Err(Error::invalid(field, key, remedy));
+        }
+    }
+    Ok(())
+}
+
+fn objection(owner: Owner, key: &str, value: &str) -> Option<String> {
+    let folded = key.trim().to_ascii_lowercase();
+    if !folded.starts_with(PREFIX) || MARKS.iter().any(|mark| key.starts_with(mark)) {
+        return None;
+    }
+
+    Some(match (owner, nearest_setting(&folded)) {
+        (Owner::Volume, _) if key == AFFINITY_LABEL => return None,
+        (Owner::Service, _) if key == AFFINITY_LABEL => match value {
+            "" | "required" | "none" => return None,
+            _ => format!("a service takes required or none, not {value:?}"),
+        },
+        (Owner::Service, Some(setting)) if key == setting => {
+            "this label is a setting only in Compose files and with Docker's client: use swarmctl's flag for it".into()
+        }
+        (Owner::Service, Some(setting)) | (Owner::Volume, Some(setting @ AFFINITY_LABEL)) => {
+            format!("no setting has this name; did you mean {setting:?}?")
+        }
+        (_, Some(setting)) => {
+            format!("it has no effect here: set {setting:?} on the service, such as under deploy.labels")
+        }
+        (Owner::Network, None) => "a network has no such label: its settings are driver options, such as policy=deny".into(),
+        (_, None) => format!("no setting has this name: give your own labels another prefix than {PREFIX:?}"),
+    })
 }
 
 fn nearest_setting(key: &str) -> Option<&'static str> {
-    let key = key.trim().to_ascii_lowercase();
-    if !key.starts_with(PREFIX) {
-        return None;
-    }
-    let candidates = OF_SERVICE.into_iter().filter(|setting| setting.len().abs_diff(key.len()) <= MAX_TYPOS);
-    let (typos, setting) = candidates.map(|setting| (strsim::osa_distance(&key, setting), setting)).min()?;
+    let settings = OF_SERVICE.into_iter().chain([AFFINITY_LABEL]);
+    let candidates = settings.filter(|setting| setting.len().abs_diff(key.len()) <= MAX_TYPOS);
+    let (typos, setting) = candidates.map(|setting| (strsim::osa_distance(key, setting), setting)).min()?;
     (typos <= MAX_TYPOS).then_some(setting)
 }
 
@@ -55,23 +103,48 @@ fn nearest_setting(key: &str) -> Option<&'static str> {
 mod tests {
     use std::sync::Arc;
 
+    use proto::model::{Mount, VolumeOptions};
+
     use super::*;
     use crate::fixtures::service;
 
     fn labelled(of_service: &str, of_container: &str) -> ServiceSpec {
         let mut spec = ServiceSpec::clone(&service(1, &[]).spec);
-        spec.annotations.labels.insert(of_service.into(), "true".into());
-        Arc::make_mut(&mut spec.task).container.labels.insert(of_container.into(), "true".into());
+        spec.annotations.labels.insert(of_service.into(), "none".into());
+        Arc::make_mut(&mut spec.task).container.labels.insert(of_container.into(), "none".into());
+        spec
+    }
+
+    fn with_volume(label: &str) -> ServiceSpec {
+        let volume = VolumeOptions { labels: [(label.into(), "none".into())].into(), ..Default::default() };
+        let mut spec = labelled("team", "team");
+        Arc::make_mut(&mut spec.task)
+            .container
+            .mounts
+            .push(Mount { volume: Some(volume), ..Mount::default() });
         spec
     }
 
     #[test]
-    fn a_label_that_resembles_a_setting_is_refused_unless_the_service_has_it_already() {
+    fn a_network_has_no_settings_among_its_labels() {
+        let mut spec = NetworkSpec::default();
+        spec.annotations.labels.insert("swarmd.policy".into(), "deny".into());
+
+        assert!(check_network(&spec, None).unwrap_err().to_string().contains("policy=deny"));
+        check_network(&spec, Some(&spec)).unwrap();
+    }
+
+    #[test]
+    fn a_label_that_nothing_reads_is_refused_unless_the_service_has_it_already() {
         for (spec, reason) in [
             (labelled("swarmd.privileged", "team"), "use swarmctl's flag"),
             (labelled("swarmd.allow_from", "team"), "did you mean \"swarmd.allow-from\"?"),
             (labelled("Swarmd.AllowEgress", "team"), "did you mean \"swarmd.allow-egress\"?"),
             (labelled("team", "swarmd.allow-from"), "under deploy.labels"),
+            (labelled("team", "swarmd.affinity"), "under deploy.labels"),
+            (labelled("swarmd.firewall", "team"), "no setting has this name"),
+            (with_volume("swarmd.afinity"), "did you mean \"swarmd.affinity\"?"),
+            (with_volume("swarmd.at-most-one"), "under deploy.labels"),
         ] {
             let refusal = check(&spec, None).unwrap_err().to_string();
             assert!(refusal.contains(reason), "{refusal}");
@@ -82,7 +155,8 @@ mod tests {
     #[test]
     fn other_labels_are_accepted() {
         for key in ["swarmd.affinity", "swarmd.one-off", "swarmd.imported", "swarm.routes"] {
-            check(&labelled(key, key), None).unwrap();
+            check(&labelled(key, "team"), None).unwrap();
+            check(&with_volume(key), None).unwrap();
         }
     }
 }
