@@ -1,20 +1,21 @@
 //! `network policy`: suggests rules from the recorded flows, and sets a network's default.
 
+mod suggestion;
+
 use std::collections::BTreeSet;
 
 use anyhow::{Result, bail};
 use clap::Subcommand;
-use proto::model::{DefaultPolicy, Network, PolicyRule, Selector, Service};
-use proto::network::{Flow, FlowsRequest, SetDefaultRequest};
-use swarm_client::shell_word;
+use proto::model::{DefaultPolicy, Network, Service};
+use proto::network::{FlowsRequest, SetDefaultRequest};
 
 use crate::client::resolve::Named as _;
 use crate::client::{Answer as _, Client, resolve};
-use crate::output::warning::note;
+use crate::output::warning::{note, warn};
 
 #[derive(Debug, Subcommand)]
 pub enum Command {
-    /// Print the commands that allow just the traffic seen so far
+    /// Print the commands, or the labels for stack files, that allow just the traffic seen so far
     Suggest { network: String },
     /// Decide about traffic to services without rules, and to containers
     Default {
@@ -39,6 +40,7 @@ impl Command {
 async fn suggest(client: &Client, network: &Network) -> Result<()> {
     let mut services = Service::list(client, vec![], vec![]).await?;
     services.retain(|service| service.spec.task.networks.iter().any(|config| config.network == network.id));
+    services.retain(|service| service.one_off.is_none());
     services.sort_by(|a, b| a.name().cmp(b.name()));
     let mut flows = Vec::new();
     for id in BTreeSet::from_iter(
@@ -51,22 +53,11 @@ async fn suggest(client: &Client, network: &Network) -> Result<()> {
         }
         flows.extend(answer.flows.into_iter().filter(|flow| flow.connections > 0));
     }
-    for service in &services {
-        let mut rules =
-            BTreeSet::from_iter(flows.iter().filter(|flow| flow.destination == service.name()).map(rule));
-        rules.extend(rules.is_empty().then_some(PolicyRule { peer: Selector::None, ports: None }));
-        let flags = rules.iter().map(|rule| format!(" --allow-from {}", shell_word(&rule.to_string())));
-        try_println!("swarmctl service update{} {}", String::from_iter(flags), service.name())?;
-    }
+
+    let services = Vec::from_iter(services.iter().map(|service| &service.spec.annotations));
+    let suggestion = suggestion::of(&services, &flows);
+    suggestion.lines.iter().try_for_each(|line| try_println!("{line}"))?;
+    suggestion.warnings.iter().for_each(warn);
     note("clients that connect only rarely may be missing: try the rules with --policy-mode audit first");
     Ok(())
-}
-
-/// A pair that has used very many ports gets all of them.
-fn rule(flow: &Flow) -> PolicyRule {
-    let address = flow.source.parse::<std::net::IpAddr>().map(|address| Selector::Subnet(address.into()));
-    PolicyRule {
-        peer: address.unwrap_or_else(|_| Selector::Service(flow.source.clone())),
-        ports: flow.port.parse().ok(),
-    }
 }
