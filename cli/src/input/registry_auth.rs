@@ -12,7 +12,7 @@ use std::path::PathBuf;
 
 use anyhow::{Context as _, Error, Result};
 use base64::engine::DecodePaddingMode;
-use base64::engine::general_purpose::{GeneralPurpose, PAD, STANDARD, URL_SAFE};
+use base64::engine::general_purpose::{GeneralPurpose, PAD, URL_SAFE};
 use base64::{Engine as _, alphabet};
 use proto::model::Registry;
 use serde_json::{Map, Value};
@@ -63,14 +63,6 @@ pub fn all() -> String {
         }
     }
     URL_SAFE.encode(Value::Object(logins).to_string())
-}
-
-/// The registry that a login in the form of the API names.
-pub fn registry_of(login: &str) -> Option<Registry> {
-    let json = URL_SAFE.decode(login).or_else(|_| STANDARD.decode(login));
-    let login: Value = serde_json::from_slice(&json.unwrap_or_else(|_| login.into())).ok()?;
-    let address = member(&login, "serveraddress")?.as_str()?;
-    (!address.is_empty()).then(|| Registry::at(address))
 }
 
 fn config_file() -> Result<PathBuf> {
@@ -178,7 +170,9 @@ fn member<'a>(object: &'a Value, name: &str) -> Option<&'a Value> {
 
 #[cfg(test)]
 mod tests {
+    use base64::engine::general_purpose::STANDARD;
     use serde_json::json;
+    use swarm_client::service_image::registry_of;
 
     use super::*;
 

@@ -30,6 +30,7 @@ pub mod http_once;
 pub mod image_name;
 pub mod logs;
 mod lookup;
+pub mod service_image;
 pub mod socket;
 pub mod time;
 mod transport;

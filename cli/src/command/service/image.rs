@@ -1,13 +1,10 @@
 //! The image of a service: the version that all its tasks run, and the login with which the nodes pull it.
-//!
-//! Invariant: a service has at most a login for the registry of its image.
 
 use anyhow::{Context as _, Result};
 use clap::Args;
 use clap::builder::BoolishValueParser;
-use proto::local::ResolveImageRequest;
-use proto::model::Registry;
-use proto::wire::{ContainerSpec, Platform, TaskSpec};
+use proto::wire::{ContainerSpec, TaskSpec};
+use swarm_client::service_image::{self, Version};
 
 use crate::client::{Answer as _, Client};
 use crate::image_name;
@@ -27,21 +24,8 @@ pub struct ImageOptions {
 /// The version of an image that a service gets.
 #[must_use]
 pub struct Resolved {
-    image: String,
-    /// `None`: the service has this image already, and keeps its platforms, since a change would replace its tasks.
-    platforms: Option<Vec<Platform>>,
+    version: Version,
     warning: Option<String>,
-}
-
-/// Sets another image. A login for another registry is dropped.
-pub fn change(container: &mut ContainerSpec, image: &str) {
-    let registry = Registry::of_image(image);
-    let before = Registry::of_image(&container.image);
-    container.pull_options = container.pull_options.take().filter(|options| {
-        let of_login = registry_auth::registry_of(&options.registry_auth);
-        of_login.unwrap_or(before) == registry
-    });
-    image.clone_into(&mut container.image);
 }
 
 impl ImageOptions {
@@ -74,21 +58,20 @@ impl ImageOptions {
     /// platforms of that. If the registry does not tell it, the tag stays as it is. `current` is the image that the service
     /// has so far.
     pub async fn resolve(self, client: &Client, container: &ContainerSpec, current: &str) -> Resolved {
-        let (mut image, mut platforms, mut warning) = (container.image.clone(), Vec::new(), None);
+        let mut image = container.image.clone();
+        let mut warning = None;
         let is_pinned = image.contains('@');
+
         if !(self.no_resolve_image || (is_pinned && image == current)) {
-            let registry_auth = container.pull_options.clone().unwrap_or_default().registry_auth;
-            let request = ResolveImageRequest { image: image.clone(), registry_auth };
-            match Box::pin(client.node().resolve_image(request)).await.answer() {
-                Ok(answer) if is_pinned => platforms = answer.platforms,
+            match Box::pin(client.node().resolve_image(service_image::lookup(container))).await.answer() {
                 Ok(answer) => {
-                    (image, platforms) = (image_name::with_digest(&image, &answer.digest), answer.platforms);
+                    return Resolved { version: Version::resolved(&image, answer, current), warning };
                 }
                 Err(_) if is_pinned => {}
                 Err(error) => warning = Some(format!("{}: {error:#}", without_answer(&mut image, current))),
             }
         }
-        Resolved { platforms: (image != current).then_some(platforms), image, warning }
+        Resolved { version: Version::unresolved(image, current), warning }
     }
 }
 
@@ -108,10 +91,7 @@ fn without_answer(image: &mut String, current: &str) -> String {
 impl Resolved {
     /// Sets the image, and limits the tasks to the nodes that can run it.
     pub fn apply(&self, task: &mut TaskSpec) {
-        task.container_mut().image.clone_from(&self.image);
-        if let Some(platforms) = &self.platforms {
-            task.placement.get_or_insert_default().platforms.clone_from(platforms);
-        }
+        self.version.apply(task);
     }
 
     /// It is called once the service has been created or changed.
@@ -122,10 +102,6 @@ impl Resolved {
 
 #[cfg(test)]
 mod tests {
-    use base64::Engine as _;
-    use base64::engine::general_purpose::URL_SAFE;
-    use proto::wire::container_spec::PullOptions;
-
     use super::*;
 
     #[test]
@@ -139,26 +115,6 @@ mod tests {
             let mut image = image.to_owned();
             without_answer(&mut image, current);
             assert_eq!(image, expected);
-        }
-    }
-
-    #[test]
-    fn a_login_stays_only_for_its_registry() {
-        let login = |address: &str| URL_SAFE.encode(format!(r#"{{"serveraddress":"{address}"}}"#));
-        for (registry_auth, image, stays) in [
-            (login("a.example"), "a.example/app:2", true),
-            (login("a.example"), "b.example/app", false),
-            (login("a.example"), "app", false),
-            (login("b.example"), "b.example/app", true),
-            // A login without a registry belongs to the previous image's registry.
-            (URL_SAFE.encode("{}"), "a.example/other", true),
-            (URL_SAFE.encode("{}"), "b.example/app", false),
-        ] {
-            let pull_options = Some(PullOptions { registry_auth });
-            let mut container =
-                ContainerSpec { image: "a.example/app:1".into(), pull_options, ..Default::default() };
-            change(&mut container, image);
-            assert_eq!((container.image.as_str(), container.pull_options.is_some()), (image, stays));
         }
     }
 }

@@ -10,6 +10,7 @@ use clap::builder::BoolishValueParser;
 use proto::model::{Network, NetworkMode, Service};
 use proto::wire;
 use proto::wire::update_service_request::Rollback;
+use swarm_client::service_image;
 
 use super::name_resolution::NameResolution;
 use super::options::{self, Options};
@@ -226,7 +227,7 @@ impl Update {
 
     fn change_container(&self, container: &mut wire::ContainerSpec) -> Result<()> {
         if let Some(image) = &self.image {
-            image::change(container, image);
+            service_image::change(container, image);
         }
         if let Some(args) = &self.args {
             container.args.clone_from(args);

@@ -5,8 +5,9 @@ use base64::engine::general_purpose::STANDARD;
 use fuzz_target::{Target, encodings, texts};
 use proto::model::Registry;
 use serde_json::{Value, json};
+use swarm_client::service_image::registry_of;
 
-use super::{DOCKER_HUB, encode, login, parse, registry_of};
+use super::{DOCKER_HUB, encode, login, parse};
 
 pub const CONFIG_JSON: Target = Target { name: "config-json", seeds, check };
 

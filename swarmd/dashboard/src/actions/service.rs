@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use proto::local::ResolveImageRequest;
-use proto::model::{Mode, Registry, Service, ServiceSpec, TaskSpec};
+use proto::model::{Mode, Service, ServiceSpec, TaskSpec};
 use proto::wire::update_service_request::Rollback;
-use proto::wire::{UpdateServiceRequest, Version};
-use swarm_client::image_name::{with_digest, without_digest};
+use proto::wire::{self, UpdateServiceRequest, Version};
+use swarm_client::image_name::without_digest;
+use swarm_client::service_image;
 use tonic::{Code, Status};
 
 use super::{Dialog, Field, number, words};
@@ -145,12 +145,10 @@ fn scale(spec: &mut ServiceSpec, value: &str) -> Result<()> {
 
 /// An image that cannot be found is refused, so that a typing error stops no task.
 async fn set_image(api: &Api, task: &mut TaskSpec, image: &str) -> Result<()> {
-    let container = &mut task.container;
-    // A login must not be sent to another registry.
-    container.registry_auth.take_if(|_| Registry::of_image(image) != Registry::of_image(&container.image));
-    let registry_auth =
-        container.registry_auth.as_ref().map(|login| login.expose().clone()).unwrap_or_default();
-    let resolved = api.node().resolve_image(ResolveImageRequest { image: image.into(), registry_auth }).await;
+    let mut changed = wire::TaskSpec::from(&*task);
+    service_image::change(changed.container_mut(), image);
+
+    let resolved = api.node().resolve_image(service_image::lookup(changed.container_mut())).await;
     // The browser would take a registry's refusal for the end of its session.
     let resolved = resolved
         .map_err(|error| match error.code() {
@@ -158,10 +156,8 @@ async fn set_image(api: &Api, task: &mut TaskSpec, image: &str) -> Result<()> {
             _ => error,
         })?
         .into_inner();
-    let image = if image.contains('@') { image.into() } else { with_digest(image, &resolved.digest) };
-    if image != container.image {
-        container.image = image;
-        task.placement.platforms = resolved.platforms.into_iter().map(Into::into).collect();
-    }
+
+    service_image::Version::resolved(image, resolved, &task.container.image).apply(&mut changed);
+    *task = TaskSpec::try_from(changed).map_err(|error| Status::invalid_argument(error.to_string()))?;
     Ok(())
 }
