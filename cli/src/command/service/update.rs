@@ -108,7 +108,10 @@ pub async fn roll_back(client: &Client, name: &str, wait_options: WaitOptions) -
         };
         Ok(client.control().update_service(request).await)
     });
-    let service = service_of(answer.await?.service)?;
+    let answer = answer.await?;
+    answer.warnings.iter().for_each(warn);
+
+    let service = service_of(answer.service)?;
     try_println!("{name}")?;
     wait_options.wait_for_change(client, &Change::new(undone, service)).await
 }
