@@ -15,6 +15,7 @@ mod lives;
 pub mod machines;
 pub mod order;
 mod postgres;
+mod settings;
 
 use std::collections::BTreeSet;
 use std::fs;

@@ -1,0 +1,146 @@
+//! The settings of the test, each with its spellings and with a service of its own.
+
+use serde_json::{Value, json};
+
+use self::Kind::{Autoscaled, Idle, Job, Port};
+
+pub struct Row {
+    /// The name of the setting, and of its service.
+    pub name: &'static str,
+    pub kind: Kind,
+    /// The value in the state [`State::Set`].
+    pub value: &'static str,
+    /// The name of the change in a deploy's plan and in the audit log.
+    pub change: &'static str,
+    pub is_protection: bool,
+    /// `None`: `--<name>=<value>`.
+    flags: Option<&'static str>,
+}
+
+/// What a setting needs of its service. Only those that scale themselves run tasks.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Kind {
+    Idle,
+    Job,
+    Autoscaled,
+    /// The setting belongs to a port, so it has no label.
+    Port,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum State {
+    /// The setting is absent, or has the value in [`Kind::basics`].
+    Basic,
+    Set,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub enum Spelling {
+    Section,
+    Labels,
+}
+
+pub const ROWS: &[Row] = &[
+    row("schedule", Job, "0 4 29 2 *", "schedule"),
+    row("schedule-timezone", Job, "Europe/Berlin", "schedule"),
+    row("schedule-overlap", Job, "queue", "schedule"),
+    row("schedule-missed", Job, "skip", "schedule"),
+    row("rebalance", Idle, "on-join", "rebalance"),
+    row("at-most-one", Idle, "true", "at-most-one").protects(),
+    row("replicas", Autoscaled, "1..4", "autoscaling"),
+    row("scale-on", Autoscaled, "connections=900", "autoscaling"),
+    row("scale-down-delay", Autoscaled, "9m", "autoscaling"),
+    row("routes", Idle, "shop.internal:80,sticky", "routes").flags("--route shop.internal:80,sticky"),
+    row("allow-from", Idle, "shop_routes:80", "allow-from").protects(),
+    row("policy-mode", Idle, "audit", "allow-from"),
+    row("allow-egress", Idle, "none", "allow-egress").protects(),
+    row("egress-mode", Idle, "audit", "allow-egress"),
+    row("pinned-secrets", Idle, "key", "secret key")
+        .flags("--secret-rm key --secret-add source=key,follow=false"),
+    row("pinned-configs", Idle, "site", "config site")
+        .flags("--config-rm site --config-add source=site,follow=false"),
+    row("privileged", Idle, "true", "privileged"),
+    row("devices", Idle, "/dev/null", "devices").flags("--device-add /dev/null"),
+    row("affinity", Idle, "none", "deploy.labels").flags("--label-add swarmd.affinity=none"),
+    row("allow", Port, "192.168.77.0/24", "ports")
+        .flags("--publish-add published=8080,target=80,allow=192.168.77.0/24")
+        .protects(),
+];
+
+const fn row(name: &'static str, kind: Kind, value: &'static str, change: &'static str) -> Row {
+    Row { name, kind, value, change, is_protection: false, flags: None }
+}
+
+impl Kind {
+    const fn basics(self) -> &'static [(&'static str, &'static str)] {
+        match self {
+            Job => &[("schedule", "0 3 29 2 *")],
+            Autoscaled => &[("replicas", "1..3"), ("scale-on", "connections=500")],
+            Idle | Port => &[],
+        }
+    }
+}
+
+impl Row {
+    const fn protects(self) -> Self {
+        Self { is_protection: true, ..self }
+    }
+
+    const fn flags(self, flags: &'static str) -> Self {
+        Self { flags: Some(flags), ..self }
+    }
+
+    pub fn service(&self) -> String {
+        format!("shop_{}", self.name)
+    }
+
+    pub fn as_flags(&self) -> String {
+        self.flags.map_or_else(|| format!("--{}='{}'", self.name, self.value), String::from)
+    }
+
+    /// The row's service in a stack file.
+    pub fn as_compose(&self, state: State, spelling: Spelling) -> Value {
+        let mut service =
+            json!({ "image": "$IMG", "stop_grace_period": "0s", "secrets": ["key"], "configs": ["site"] });
+        service["deploy"] = match self.kind {
+            Job => json!({ "mode": "replicated-job" }),
+            Autoscaled => json!({ "replicas": 1, "update_config": { "monitor": "100ms", "parallelism": 0 } }),
+            Idle | Port => json!({ "replicas": 0, "update_config": { "monitor": "100ms" } }),
+        };
+        if self.kind == Job {
+            service["entrypoint"] = json!(["sh", "-c", "exit"]);
+        }
+        if self.kind == Port {
+            service["ports"] = json!([{ "published": 8080, "target": 80 }]);
+        }
+
+        let own = (state == State::Set).then_some((self.name, self.value));
+        for (name, value) in self.kind.basics().iter().copied().chain(own) {
+            let place = match (self.kind, spelling) {
+                (Port, Spelling::Labels) => continue,
+                (Port, Spelling::Section) => &mut service["ports"][0]["x-swarmd"][name],
+                (_, Spelling::Labels) => &mut service["deploy"]["labels"][format!("swarmd.{name}")],
+                (_, Spelling::Section) => &mut service["x-swarmd"][name],
+            };
+            *place = value.into();
+        }
+        service
+    }
+
+    pub fn expected(&self, state: State) -> Option<&str> {
+        match state {
+            State::Basic => {
+                self.kind.basics().iter().find(|(name, _)| *name == self.name).map(|(_, value)| *value)
+            }
+            State::Set => Some(self.value),
+        }
+    }
+
+    /// `inspect` shows a setting as a label, and hides a stored label of that name.
+    pub fn observed<'a>(&self, spec: &'a Value) -> Option<&'a str> {
+        match self.kind {
+            Port => spec["EndpointSpec"]["Ports"][0]["Allow"][0].as_str(),
+            _ => spec["Labels"][format!("swarmd.{}", self.name)].as_str(),
+        }
+    }
+}
