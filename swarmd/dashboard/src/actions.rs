@@ -117,3 +117,7 @@ fn number(value: &str) -> Result<u64> {
         .parse()
         .map_err(|_| Status::invalid_argument(format!("{value:?} is not a number: expected 0 or more")))
 }
+
+fn with_warnings(result: String, warnings: &[String]) -> String {
+    warnings.iter().fold(result, |text, warning| format!("{text} Warning: {warning}."))
+}

@@ -9,7 +9,7 @@ use swarm_client::image_name::without_digest;
 use swarm_client::service_image;
 use tonic::{Code, Status};
 
-use super::{Dialog, Field, number, words};
+use super::{Dialog, Field, number, with_warnings, words};
 use crate::api::{Api, Result};
 
 #[derive(Clone, Copy)]
@@ -126,7 +126,7 @@ impl Action {
             rollback: rollback.into(),
         };
         let warnings = api.control().update_service(request).await?.into_inner().warnings;
-        Ok(warnings.iter().fold(result, |text, warning| format!("{text} Warning: {warning}.")))
+        Ok(with_warnings(result, &warnings))
     }
 }
 

@@ -3,7 +3,7 @@
 use proto::model::Stack;
 use proto::stack::RollBackStackRequest;
 
-use super::{Dialog, Field, number, words};
+use super::{Dialog, Field, number, with_warnings, words};
 use crate::api::{Api, Result};
 
 #[derive(Clone, Copy)]
@@ -31,9 +31,8 @@ impl super::Action for Action {
 
 impl Action {
     pub(super) async fn perform(self, api: &Api, name: &str, revision: &str) -> Result<String> {
-        api.control()
-            .roll_back_stack(RollBackStackRequest { name: name.into(), revision: number(revision)? })
-            .await?;
-        Ok(format!("Rolling {name} back to revision {revision}."))
+        let request = RollBackStackRequest { name: name.into(), revision: number(revision)? };
+        let warnings = api.control().roll_back_stack(request).await?.into_inner().warnings;
+        Ok(with_warnings(format!("Rolling {name} back to revision {revision}."), &warnings))
     }
 }
