@@ -24,6 +24,7 @@ mod meta;
 mod name_rule;
 mod network;
 mod node;
+mod node_condition;
 mod one_off;
 mod policy;
 mod port;
@@ -85,6 +86,7 @@ pub use node::{
     NodeDescription, NodeSpec, NodeState, NodeStatus, Platform, ROUTES_LABEL, Reachability, Role,
     SHUTDOWN_LABEL, TlsInfo, VTEP_LABEL,
 };
+pub use node_condition::{CONDITIONS_LABEL, NodeCondition, NodeConditions};
 pub use one_off::{ONE_OFF_LABEL, OneOff};
 pub use policy::{DefaultPolicy, POLICY_OPTION, Party, Policy, PolicyRule, PortRange, Selector};
 pub use port::{

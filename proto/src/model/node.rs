@@ -8,8 +8,8 @@ use std::sync::Arc;
 use ipnet::IpNet;
 
 use super::{
-    Annotations, Attachment, ContainerId, GenericResource, INGRESS_LABEL, Meta, NetworkId, NodeId, TakenPort,
-    WireguardNode,
+    Annotations, Attachment, CONDITIONS_LABEL, ContainerId, GenericResource, INGRESS_LABEL, Meta, NetworkId,
+    NodeConditions, NodeId, TakenPort, WireguardNode,
 };
 use crate::capabilities::{self, Capabilities, Capability};
 
@@ -177,6 +177,11 @@ impl Node {
         self.description.as_ref().map_or("", |description| &description.engine.version)
     }
 
+    /// The conditions that the node has last reported. They are outdated unless the node is ready.
+    pub fn conditions(&self) -> NodeConditions {
+        self.engine_label(CONDITIONS_LABEL).map(NodeConditions::parse).unwrap_or_default()
+    }
+
     pub fn is_shutting_down(&self) -> bool {
         self.engine_label(SHUTDOWN_LABEL) == Some("true")
     }
@@ -282,6 +287,14 @@ impl NodeDescription {
     /// The id of the machine; none if the node runs an earlier version.
     pub fn machine(&self) -> Option<&str> {
         self.engine.labels.get(MACHINE_LABEL).map(String::as_str)
+    }
+
+    pub fn set_conditions(&mut self, conditions: NodeConditions) {
+        if conditions.is_empty() {
+            self.engine.labels.remove(CONDITIONS_LABEL);
+        } else {
+            self.engine.labels.insert(CONDITIONS_LABEL.into(), conditions.to_string());
+        }
     }
 }
 
