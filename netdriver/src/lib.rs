@@ -23,6 +23,7 @@
 
 mod apply;
 mod config;
+pub mod conntrack_table;
 mod desired;
 mod diagnosis;
 mod driver;
