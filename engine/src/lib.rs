@@ -23,6 +23,7 @@
 //! Invariant: containers and networks outlive the engine. The next process adopts them without interrupting them.
 
 mod blocking;
+pub mod conditions;
 pub mod container;
 mod containerd;
 pub mod disk;
@@ -60,6 +61,7 @@ pub use error::{Error, Verdict};
 pub use owner::{NotOwned, Owner};
 
 use compile_once::compile_once;
+use conditions::Conditions;
 use container::SwarmTasks;
 use container::standalone::{Parts, UserContainers};
 use disk::Disk;
@@ -104,6 +106,7 @@ pub struct Handles {
     pub containers: Containers,
     pub networks: Networks,
     pub services: Services,
+    pub conditions: Conditions,
     /// `None` if the runtime has no volumes.
     pub disk: Option<Disk>,
 }
@@ -184,6 +187,7 @@ impl Handles {
             containers: Containers::new(owner, runtime, events),
             networks: networks.of(owner),
             services,
+            conditions: Conditions::default(),
             disk: None,
         }
     }

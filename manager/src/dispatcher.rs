@@ -8,6 +8,7 @@
 //! only, and only forwards.
 
 mod assignments;
+mod conditions;
 mod heartbeats;
 mod needed_data;
 mod outbox;
@@ -26,8 +27,9 @@ use std::time::Duration;
 use futures_util::Stream;
 use proto::wire::{
     self, AssignmentsMessage, AssignmentsRequest, GetUsageRequest, GetUsageResponse, HeartbeatRequest,
-    HeartbeatResponse, ReportRemovedVolumesRequest, ReportRemovedVolumesResponse, SessionMessage,
-    SessionRequest, UpdateTaskStatusRequest, UpdateTaskStatusResponse,
+    HeartbeatResponse, ReportConditionsRequest, ReportConditionsResponse, ReportRemovedVolumesRequest,
+    ReportRemovedVolumesResponse, SessionMessage, SessionRequest, UpdateTaskStatusRequest,
+    UpdateTaskStatusResponse,
 };
 use raft_store::{Actor, Store};
 use tokio_util::sync::CancellationToken;
@@ -38,6 +40,7 @@ use crate::error::{Error, status};
 use crate::fanout::{BatchWindow, Fanout};
 use crate::liveness::Liveness;
 use crate::managers::Managers;
+use crate::rate_limit::RateLimit;
 use assignments::ChangedTasks;
 use session_stream::NodeChanged;
 
@@ -54,6 +57,7 @@ pub struct Dispatcher {
     node_changes: Arc<Fanout<NodeChanged>>,
     task_changes: Arc<Fanout<ChangedTasks>>,
     reports: task_status::Reports,
+    condition_reports: RateLimit,
 }
 
 /// The work that has to run while the dispatcher serves.
@@ -77,7 +81,8 @@ impl Dispatcher {
             task_changes: Arc::clone(&task_changes),
             writer,
         };
-        (Self { store, sessions, liveness, node_changes, task_changes, reports }, tasks)
+        let condition_reports = RateLimit::default();
+        (Self { store, sessions, liveness, node_changes, task_changes, reports, condition_reports }, tasks)
     }
 
     fn heartbeats(&self) -> heartbeats::Responder {
@@ -170,6 +175,19 @@ impl wire::dispatcher_server::Dispatcher for Dispatcher {
         let updates = task_status::read(&self.store.view(), &node, updates)?;
         self.reports.write(node, updates).await?;
         Ok(Response::new(UpdateTaskStatusResponse {}))
+    }
+
+    async fn report_conditions(
+        &self,
+        request: Request<ReportConditionsRequest>,
+    ) -> Result<Response<ReportConditionsResponse>, Status> {
+        let node = caller::node_id(&request)?;
+        let report = request.into_inner();
+        self.condition_reports.wait(&node).await?;
+        self.sessions.find(&node, &report.session_id)?;
+
+        conditions::write(&self.store, &node, &report.conditions).await?;
+        Ok(Response::new(ReportConditionsResponse {}))
     }
 
     async fn assignments(

@@ -17,7 +17,7 @@ mod verdict;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use parking_lot::Mutex;
 use proto::model::{Node, NodeId, NodeState};
@@ -60,6 +60,8 @@ struct Heartbeats {
     leading: Option<(Term, LastHeartbeats)>,
     /// The nodes whose heartbeats have not been passed on to the leader yet.
     unsent: BTreeSet<NodeId>,
+    /// The wall clock in the leader's last answer, and when that arrived.
+    leader_time: Option<(SystemTime, Instant)>,
 }
 
 impl Liveness {
@@ -78,6 +80,15 @@ impl Liveness {
     /// the leader.
     pub fn reaches_leader(&self) -> watch::Receiver<bool> {
         self.reaches_leader.subscribe()
+    }
+
+    /// The leader's wall clock, with which all nodes compare their own. `None` under a leader of version 0.3 or earlier.
+    pub fn leader_time(&self) -> Option<SystemTime> {
+        let heartbeats = self.heartbeats.lock();
+        if heartbeats.leading.is_some() {
+            return Some(SystemTime::now());
+        }
+        heartbeats.leader_time.and_then(|(time, received)| time.checked_add(received.elapsed()))
     }
 
     /// Records heartbeats that another manager has passed on. Returns false if this manager does not lead.
@@ -201,12 +212,17 @@ impl Liveness {
         let nodes = std::mem::take(&mut self.heartbeats.lock().unsent);
         let sent = tokio::time::timeout(timeout, send(managers, connections, &nodes)).await;
         let sent = sent.unwrap_or_else(|_| Err(Status::deadline_exceeded("no answer from the leader")));
-        if let Err(error) = sent {
-            tracing::debug!(%error, "cannot pass heartbeats on to the leader");
-            self.heartbeats.lock().unsent.extend(nodes);
-            return Err(error.code());
+        match sent {
+            Ok(time) => {
+                self.heartbeats.lock().leader_time = time.map(|time| (time, Instant::now()));
+                Ok(())
+            }
+            Err(error) => {
+                tracing::debug!(%error, "cannot pass heartbeats on to the leader");
+                self.heartbeats.lock().unsent.extend(nodes);
+                Err(error.code())
+            }
         }
-        Ok(())
     }
 
     fn set_reaches_leader(&self, reaches: bool) {
@@ -220,15 +236,16 @@ impl Liveness {
     }
 }
 
+/// Returns the leader's wall clock.
 async fn send(
     managers: &Managers,
     connections: &Connections,
     nodes: &BTreeSet<NodeId>,
-) -> Result<(), Status> {
+) -> Result<Option<SystemTime>, Status> {
     let leader = managers.leader_addr().ok_or_else(|| Status::unavailable("there is no leader"))?;
     let node_ids = nodes.iter().map(ToString::to_string).collect();
-    LivenessClient::new(connections.channel(&leader)).beat(BeatRequest { node_ids }).await?;
-    Ok(())
+    let answer = LivenessClient::new(connections.channel(&leader)).beat(BeatRequest { node_ids }).await?;
+    Ok(answer.into_inner().time.and_then(|time| time.try_into().ok()))
 }
 
 fn round(view: &Tables) -> Duration {
@@ -242,7 +259,7 @@ pub struct Listener(pub Arc<Liveness>);
 impl liveness_server::Liveness for Listener {
     async fn beat(&self, request: Request<BeatRequest>) -> Result<Response<BeatResponse>, Status> {
         if self.0.record_relayed(request.into_inner().node_ids) {
-            return Ok(Response::new(BeatResponse {}));
+            return Ok(Response::new(BeatResponse { time: Some(SystemTime::now().into()) }));
         }
         Err(Status::failed_precondition("this manager does not lead"))
     }

@@ -3,10 +3,11 @@
 use std::fs::{File, Permissions};
 use std::net::SocketAddr;
 use std::os::unix::fs::PermissionsExt as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use anyhow::{Context as _, Result, anyhow, bail};
+use engine::conditions::Conditions;
 use engine::image::Images;
 use engine::network::{Networks, published_ports};
 use engine::runtime::containerd::Containerd;
@@ -73,12 +74,13 @@ async fn run_until(terminated: CancellationToken, settings: Settings, purpose: P
     let containerd = Arc::new(containerd?);
     let netdriver = Arc::new(open_network(&settings).await?);
     let warnings = examine(&netdriver, &containerd).await?;
-    let machine = Arc::new(machine(&settings, containerd.version(), warnings));
     // The engine ends after its clients.
     let stop_engine = CancellationToken::new();
     let (networks, engine_work) = start_networks(&netdriver, &proxy, &stop_engine);
     let engine =
         Engine::open(containerd.clone(), &networks, &settings.data_root, &settings.buildkit_host).await?;
+    let conditions = &engine.for_tasks.conditions;
+    let machine = Arc::new(machine(&settings, containerd.version(), warnings, conditions.clone()));
     let (manager_availability, manager) = watch::channel(ManagerAvailability::Starting);
     let context = context(&settings, &engine, &netdriver, manager_availability);
     let stop = CancellationToken::new();
@@ -91,6 +93,7 @@ async fn run_until(terminated: CancellationToken, settings: Settings, purpose: P
     let mut tasks = JoinSet::new();
     let (images, events) = (engine.images.clone(), engine.events.clone());
     tasks.spawn(actor.run(stop.clone()));
+    tasks.spawn(monitor(conditions.clone(), settings.data_root.clone(), stop.clone()));
     let threshold = settings.image_gc_threshold;
     tasks.extend(threshold.map(|it| collect_images(&settings, it, images.clone(), stop.clone())));
     let serves = serves_port(netdriver.clone(), networks.proxy().clone(), membership.clone());
@@ -247,6 +250,10 @@ async fn start_containerd(
     })
 }
 
+async fn monitor(conditions: Conditions, data_root: PathBuf, stop: CancellationToken) {
+    stop.run_until_cancelled(Box::pin(conditions.monitor(&data_root))).await;
+}
+
 /// Removes unused images while the disk is fuller than `threshold`, in percent, until `stop`.
 fn collect_images(
     settings: &Settings,
@@ -298,7 +305,12 @@ async fn examine(netdriver: &Netdriver, containerd: &Containerd) -> Result<Vec<S
     Ok(warnings)
 }
 
-fn machine(settings: &Settings, containerd_version: &str, warnings: Vec<String>) -> Machine {
+fn machine(
+    settings: &Settings,
+    containerd_version: &str,
+    warnings: Vec<String>,
+    conditions: Conditions,
+) -> Machine {
     let description =
         worker::description::describe(&settings.hostname, Default::default(), None, String::new());
     Machine {
@@ -313,6 +325,7 @@ fn machine(settings: &Settings, containerd_version: &str, warnings: Vec<String>)
         nano_cpus: description.nano_cpus,
         memory_bytes: description.memory_bytes,
         warnings,
+        conditions,
     }
 }
 

@@ -1,11 +1,12 @@
 //! Describes the node and its machine for `swarmctl info`.
 
+use engine::conditions::Conditions;
 use proto::local::InfoResponse;
 
 use crate::status::Status;
 
-/// The properties of the machine that do not change while the daemon runs.
-#[derive(Clone, Debug)]
+/// The properties of the machine. Only its conditions change while the daemon runs.
+#[derive(Clone)]
 pub struct Machine {
     pub hostname: String,
     /// Each is `key=value`.
@@ -18,6 +19,7 @@ pub struct Machine {
     pub memory_bytes: u64,
     /// Features that do not work on this machine, or not well: a line for each.
     pub warnings: Vec<String>,
+    pub conditions: Conditions,
 }
 
 impl Machine {
@@ -46,7 +48,13 @@ impl Machine {
             kernel_version: self.kernel.clone(),
             tasks_running: status.tasks_running,
             network_mended: status.network_mended,
-            warnings: self.warnings.iter().chain(&status.warnings).cloned().collect(),
+            warnings: self
+                .warnings
+                .iter()
+                .chain(&status.warnings)
+                .cloned()
+                .chain(self.conditions.warnings())
+                .collect(),
         }
     }
 }

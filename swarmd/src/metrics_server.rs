@@ -12,6 +12,7 @@ use futures_util::FutureExt as _;
 use http::StatusCode;
 use metrics::Scrape;
 use proto::local::info_response::State;
+use proto::model::NodeConditions;
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
@@ -25,7 +26,8 @@ const RUNTIME_TIMEOUT: Duration = Duration::from_secs(3);
 
 pub async fn serve(listener: TcpListener, engine: Engine, membership: Membership, stop: CancellationToken) {
     let (metrics, build_metrics) = CachedPage::new(|| metrics_page(&engine, &membership));
-    let (readiness, build_readiness) = CachedPage::new(|| ready(readiness_page(&membership)));
+    let (readiness, build_readiness) =
+        CachedPage::new(|| ready(readiness_page(&membership, engine.for_tasks.conditions.current())));
     let (targets, build_targets) = CachedPage::new(|| ready(discovery::page(&membership)));
     let pages = move |path: &str| match path.trim_end_matches('/') {
         "/metrics" => metrics.get(),
@@ -47,9 +49,11 @@ async fn metrics_page(engine: &Engine, membership: &Membership) -> Page {
     scrape.gauge("swarm_runtime_up", "1 if containerd has answered.", []).add([], has_answered.into());
     engine.for_tasks.networks.collect_metrics(&scrape).await;
     engine.for_tasks.networks.proxy().collect_metrics(&scrape).await;
+    engine.for_tasks.conditions.collect_metrics(&scrape);
+    let conditions = engine.for_tasks.conditions.current();
     let membership = membership.clone();
     let encoded = tokio::task::spawn_blocking(move || {
-        collect_node(&scrape, &membership);
+        collect_node(&scrape, &membership, conditions);
         worker::collect_metrics(&scrape);
         if let Ok(store) = membership.store() {
             manager::collect_metrics(&scrape, &store);
@@ -64,12 +68,12 @@ async fn metrics_page(engine: &Engine, membership: &Membership) -> Page {
     }
 }
 
-fn collect_node(scrape: &Scrape, membership: &Membership) {
+fn collect_node(scrape: &Scrape, membership: &Membership, conditions: NodeConditions) {
     let status = membership.status();
     scrape
         .gauge("swarm_build_info", "The version of swarmd.", ["version"])
         .add([env!("CARGO_PKG_VERSION")], 1.0);
-    let is_ready = obstacle(&status, membership).is_none();
+    let is_ready = obstacle(&status, membership).is_none() && conditions.blocking().is_none();
     scrape.gauge("swarm_node_ready", "1 if /readyz succeeds.", []).add([], is_ready.into());
     let repairs = scrape.counter(
         "swarm_network_repairs_total",
@@ -87,9 +91,13 @@ fn collect_node(scrape: &Scrape, membership: &Membership) {
     }
 }
 
-fn readiness_page(membership: &Membership) -> Page {
-    match obstacle(&membership.status(), membership) {
-        None => text(StatusCode::OK, "ready"),
+fn readiness_page(membership: &Membership, conditions: NodeConditions) -> Page {
+    let causes = Vec::from_iter(conditions.iter().map(|it| format!("this node {}", it.cause()))).join("; ");
+    let blocked = conditions.blocking().map(|_| causes.as_str());
+
+    match blocked.or_else(|| obstacle(&membership.status(), membership)) {
+        None if conditions.is_empty() => text(StatusCode::OK, "ready"),
+        None => text(StatusCode::OK, &format!("ready, but {causes}")),
         Some(reason) => text(StatusCode::SERVICE_UNAVAILABLE, &format!("{reason}: see \"swarmctl info\"")),
     }
 }

@@ -77,6 +77,7 @@ impl Agent {
     /// Runs until `stop`. If `leaves` is cancelled by then, tells the manager that the node has left the swarm.
     pub async fn run(mut self, stop: CancellationToken, leaves: CancellationToken) {
         let _ = stop.run_until_cancelled(self.keep_session()).await;
+        self.context.conditions.compare_clock(None);
         if let Some(departure) = self.departure.filter(|_| leaves.is_cancelled()) {
             departure.announce().await;
         }

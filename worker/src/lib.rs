@@ -238,6 +238,7 @@ impl Worker {
             local_manager: config.local_manager.clone(),
             containers: config.engine.containers.clone(),
             services,
+            conditions: config.engine.conditions.clone(),
             node,
             tunnel_address: TunnelAddressMonitor::new(
                 config.data_path_addr,

@@ -154,7 +154,7 @@ const TABLE: &[(&str, Peers, &[Call])] = &[
 
     ("docker.swarmkit.v1.Dispatcher", NODES, &[
         internal("Session"), internal("Heartbeat"), internal("StreamHeartbeats"), internal("UpdateTaskStatus"),
-        internal("Assignments"), internal("GetUsage"), internal("ReportRemovedVolumes"),
+        internal("Assignments"), internal("GetUsage"), internal("ReportRemovedVolumes"), internal("ReportConditions"),
     ]),
     ("docker.swarmkit.v1.LogBroker", NODES, &[internal("ListenSubscriptions"), internal("PublishLogs")]),
     ("swarm.network.v1.Directory", NODES, &[

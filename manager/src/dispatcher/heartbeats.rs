@@ -72,6 +72,7 @@ impl Responder {
         let view = self.store.view();
         Ok(HeartbeatResponse {
             period: heartbeat::next(&view, self.store.clock().now()).try_into().ok(),
+            leader_time: self.liveness.leader_time().map(Into::into),
             reconnect_window: heartbeat::reconnect_window(&view).try_into().ok(),
         })
     }

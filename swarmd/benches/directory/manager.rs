@@ -38,7 +38,7 @@ struct AnswersEveryHeartbeat;
 #[compile_once::async_trait]
 impl Liveness for AnswersEveryHeartbeat {
     async fn beat(&self, _: Request<BeatRequest>) -> Result<Response<BeatResponse>, Status> {
-        Ok(Response::new(BeatResponse {}))
+        Ok(Response::new(BeatResponse::default()))
     }
 }
 

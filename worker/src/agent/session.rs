@@ -5,6 +5,7 @@
 //! fails, all end, and the next session sends everything again. Tasks are not affected.
 
 mod assignments;
+mod conditions;
 mod containers;
 mod departure;
 mod directory;
@@ -22,12 +23,14 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use engine::conditions::Conditions;
 use engine::network::{DirectoryError, Networks, Underlay};
 use engine::services::Services;
 use futures_util::{FutureExt as _, TryFutureExt};
 use netdriver::wireguard;
 use proto::model::{
-    ContainerAttachment, DEFAULT_VXLAN_PORT, IPV6_EGRESS_LABEL, MTU_LABEL, Node, SHUTDOWN_LABEL, TlsInfo,
+    ContainerAttachment, DEFAULT_VXLAN_PORT, IPV6_EGRESS_LABEL, MTU_LABEL, Node, NodeConditions,
+    SHUTDOWN_LABEL, TlsInfo,
 };
 use proto::wire::dispatcher_client::DispatcherClient;
 use proto::wire::{AssignmentsRequest, SessionMessage, SessionRequest};
@@ -54,6 +57,8 @@ use registered_routes::{RegisteredRoutes, RouteReports};
 
 /// The time limit from the connection to the first message of the session.
 const REGISTRATION_TIMEOUT: Duration = Duration::from_secs(5);
+/// A node whose disk stalls must still register. The write stays in its queue.
+const SAVE_TIMEOUT: Duration = Duration::from_secs(2);
 /// The time between two heartbeats until the manager sets it.
 const HEARTBEAT_PERIOD: Duration = Duration::from_secs(1);
 /// Bounds of the timeout of a heartbeat. Between them it is the time between two heartbeats, so that the node leaves a
@@ -82,6 +87,8 @@ pub enum Error {
     CertificateRenewed,
     #[error("this node has a new route and registers again, so that new networks do not get its subnet")]
     NewRoute,
+    #[error("this node registers again to report its conditions")]
+    NewConditions,
     #[error("this machine shuts down and registers again, so that its tasks are replaced")]
     Shutdown,
     #[error("this node is stopping")]
@@ -100,7 +107,11 @@ impl Error {
     /// This node has ended the session itself, to register again.
     pub fn is_intended(&self) -> bool {
         let is_new_mtu = matches!(self, Self::TunnelAddress(tunnel_address::Error::MtuChanged { .. }));
-        is_new_mtu || matches!(self, Self::CertificateRenewed | Self::Shutdown | Self::NewRoute)
+        is_new_mtu
+            || matches!(
+                self,
+                Self::CertificateRenewed | Self::Shutdown | Self::NewRoute | Self::NewConditions
+            )
     }
 
     /// The name of the call that has failed, if it was one.
@@ -138,6 +149,7 @@ pub(crate) struct SessionContext {
     pub containers: engine::Containers,
     pub networks: Networks,
     pub services: Services,
+    pub conditions: Conditions,
     pub draining: DrainingTasks,
     pub logs: LogPublisher,
     pub tunnels: Tunnels,
@@ -156,6 +168,7 @@ pub(super) struct Session<'a> {
     /// Changes when this node gets another certificate than the one that it registered with.
     tls: watch::Receiver<TlsInfo>,
     routes: RegisteredRoutes,
+    conditions: watch::Receiver<NodeConditions>,
     /// It does not change during a session.
     tunnel_end: TunnelEnd,
     id: String,
@@ -200,6 +213,8 @@ impl<'a> Session<'a> {
         if routes.has_ipv6_egress() {
             description.engine.labels.insert(IPV6_EGRESS_LABEL.into(), true.to_string());
         }
+        let mut conditions = context.conditions.subscribe();
+        description.set_conditions(*conditions.borrow_and_update());
         let mut tls = context.tls.clone();
         description.tls = Some(tls.borrow_and_update().clone());
         if context.shutdown.is_cancelled() {
@@ -223,6 +238,7 @@ impl<'a> Session<'a> {
             manager,
             dialed,
             tls,
+            conditions,
             routes,
             tunnel_end,
             id,
@@ -248,6 +264,7 @@ impl<'a> Session<'a> {
             manager,
             dialed,
             mut tls,
+            conditions,
             routes,
             tunnel_end,
             id,
@@ -267,7 +284,9 @@ impl<'a> Session<'a> {
         let messages = follow_session(&mut stream, &containers, &held_images, on_message);
         let images = held_images::keep(&context.containers, channel.clone(), held_images.subscribe()).map(Ok);
         let stats = Box::pin(stats::report(&context.containers, channel.clone())).map(Ok);
-        let heartbeats = send_heartbeats(heartbeats, reconnect_window);
+        let heartbeats = send_heartbeats(heartbeats, reconnect_window, &context.conditions);
+        let conditions = Box::pin(conditions::report(conditions, channel.clone(), &id))
+            .map(|()| Err::<Infallible, _>(Error::NewConditions));
         let assignments = follow_assignments(context, dispatcher.clone(), &id);
         let statuses = status_reporter::report(&context.statuses, dispatcher, &id);
         let directory = directory::follow(networks, channel.clone(), &id, MESSAGE_BYTES);
@@ -291,7 +310,14 @@ impl<'a> Session<'a> {
             tokio::try_join!(directory, confirmations, keys, ports, peers, drains, claims, address_change)
         };
         let others = async {
-            tokio::try_join!(requests, images, stats, renewal, routes.until_new(&context.route_reports))
+            tokio::try_join!(
+                requests,
+                images,
+                stats,
+                conditions,
+                renewal,
+                routes.until_new(&context.route_reports)
+            )
         };
         tokio::try_join!(messages, heartbeats, assignments, statuses, network, others)
             .map(|(never, ..)| never)
@@ -329,7 +355,8 @@ impl SessionContext {
         let (local, vtep) = (address.map_or(local, IpAddr::V4), node.and_then(|node| node.vtep()));
         let advertised = vtep.filter(|vtep| *vtep != local && vtep.is_ipv4() == local.is_ipv4());
         let underlay = Underlay { local, advertised, port };
-        self.save(vec![Change::Underlay(underlay.to_string())]).await;
+        let saving = self.save(vec![Change::Underlay(underlay.to_string())]);
+        let _ = tokio::time::timeout(SAVE_TIMEOUT, saving).await;
         self.networks.start_directory(underlay);
     }
 }
@@ -364,6 +391,7 @@ async fn follow_session(
 async fn send_heartbeats(
     mut heartbeats: Heartbeats,
     reconnect_window: &mut Duration,
+    conditions: &Conditions,
 ) -> Result<Infallible, Error> {
     const CALL: &str = "Heartbeat";
     let mut period = HEARTBEAT_PERIOD;
@@ -374,6 +402,7 @@ async fn send_heartbeats(
         let answer = answer.map_err(|status| manager_call::Error::failed(CALL, status))?;
         *reconnect_window =
             answer.reconnect_window.and_then(|window| window.try_into().ok()).unwrap_or_default();
+        conditions.compare_clock(answer.leader_time.and_then(|time| time.try_into().ok()));
         let requested = answer.period.and_then(|period| Duration::try_from(period).ok());
         period = requested.filter(|period| !period.is_zero()).unwrap_or(period);
         tokio::time::sleep(period).await;

@@ -258,6 +258,7 @@ impl Dispatcher for ManagerState {
         let period = prost_types::Duration { seconds: 0, nanos: 100_000_000 };
         Ok(Response::new(wire::HeartbeatResponse {
             period: Some(period),
+            leader_time: None,
             reconnect_window: *self.reconnect_window.borrow(),
         }))
     }
@@ -276,6 +277,13 @@ impl Dispatcher for ManagerState {
         _: Request<wire::GetUsageRequest>,
     ) -> Result<Response<wire::GetUsageResponse>, Status> {
         Err(Status::unimplemented("this manager has no services"))
+    }
+
+    async fn report_conditions(
+        &self,
+        _: Request<wire::ReportConditionsRequest>,
+    ) -> Result<Response<wire::ReportConditionsResponse>, Status> {
+        Err(Status::unimplemented("this manager takes conditions only at registration"))
     }
 
     async fn report_removed_volumes(

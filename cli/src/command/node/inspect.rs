@@ -49,6 +49,12 @@ fn page(node: &Node) -> Page {
         page.field(" Availability", capitalized(availability(node.spec.availability)));
         page.field(" Address", &node.status.addr);
     });
+    page.section("Conditions", |page| {
+        for condition in node.conditions().iter() {
+            let advice = format!("The node {}: {}", condition.cause(), condition.remedy());
+            page.field(&format!(" {}", condition.name()), advice);
+        }
+    });
     if let Some(manager) = &node.manager {
         page.section("Manager Status", |page| {
             page.field(" Address", &manager.addr);
