@@ -18,16 +18,17 @@ mod spread;
 
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher, Hash};
 
-use proto::model::{Availability, Membership, Node, NodeState, TaskSpec};
+use proto::model::{Availability, Membership, Node, NodeCondition, NodeState, TaskSpec};
 use raft_store::Tables;
 
 use self::constraint::Constraint;
 
-/// Returns whether the node is ready, active and accepted, and so may be given new tasks.
+/// Returns whether the node is ready, active and accepted and its disk works, so that it may be given new tasks.
 pub fn accepts_tasks(view: &Tables, node: &Node) -> bool {
     node.status.state == NodeState::Ready
         && view.availability(node) == Availability::Active
         && node.spec.membership == Membership::Accepted
+        && node.conditions().blocking().is_none()
 }
 
 /// Completes a sentence about a node with the reason why it accepts no tasks, or with "is ready".
@@ -39,7 +40,9 @@ pub fn condition(node: &Node) -> &'static str {
         (_, Availability::Pause) => "is paused",
         (NodeState::Disconnected | NodeState::Unknown, _) => "is disconnected",
         _ if node.spec.membership != Membership::Accepted => "is not accepted",
-        (NodeState::Ready, Availability::Active) => "is ready",
+        (NodeState::Ready, Availability::Active) => {
+            node.conditions().blocking().map_or("is ready", NodeCondition::cause)
+        }
     }
 }
 

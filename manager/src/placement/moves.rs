@@ -73,6 +73,7 @@ fn may_take(
     nodes.index_of(&node.id).is_some_and(|index| {
         filter::fits(requirements, nodes, index)
             && !nodes.info(index).is_avoided
+            && nodes.info(index).conditions.is_empty()
             && nodes.tasks_of(requirements.service, index).recent_failures < TOO_MANY_FAILURES
             && requirements.missing_paths.retry_at(&node.id).is_none_or(|at| at <= started_at)
     })

@@ -3,7 +3,9 @@
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::time::{Duration, SystemTime};
 
-use proto::model::{GenericResource, Node, NodeId, Resources, ServiceId, Task};
+use proto::model::{
+    GenericResource, Node, NodeCondition, NodeConditions, NodeId, Resources, ServiceId, Task,
+};
 use raft_store::{ServiceLoad, Tables};
 
 use super::accepts_tasks;
@@ -38,6 +40,8 @@ pub struct NodeInfo<'a> {
     memory_bytes: u64,
     /// The node could not start tasks lately, and gets only those that fit on no other.
     pub is_avoided: bool,
+    /// The conditions that count against the node. Unlike a fault, they make no task leave its volumes.
+    pub conditions: NodeConditions,
 }
 
 /// The tasks of one service on one node.
@@ -67,7 +71,19 @@ impl<'a> NodeSet<'a> {
             view.tasks_by_node(node).for_each(|task| faults.count(task));
             set.nodes[index].is_avoided = faults.is_avoided(now);
         }
+        set.excuse_common_clock_skew();
         set
+    }
+
+    /// If most clocks differ from the leader's, the leader's is wrong, and its node must not get all tasks.
+    fn excuse_common_clock_skew(&mut self) {
+        let skewed = self.nodes.iter().filter(|info| info.conditions.has(NodeCondition::ClockSkew)).count();
+        if 2 * skewed <= self.nodes.len() {
+            return;
+        }
+        for info in &mut self.nodes {
+            info.conditions = info.conditions.iter().filter(|it| *it != NodeCondition::ClockSkew).collect();
+        }
     }
 
     fn count_tasks(&mut self, service: &'a ServiceId, now: SystemTime) {
@@ -150,6 +166,7 @@ impl<'a> NodeInfo<'a> {
             live_tasks: load.live_tasks,
             memory_bytes: node.description.as_ref().map_or(0, |description| description.memory_bytes),
             is_avoided: false,
+            conditions: node.conditions(),
         }
     }
 

@@ -6,6 +6,7 @@ mod addresses;
 mod allocator;
 mod at_most_one;
 mod chain;
+mod conditions;
 mod dependencies;
 mod driver;
 mod eviction;

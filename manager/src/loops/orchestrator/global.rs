@@ -48,7 +48,7 @@ fn goal_on(node: &Node, service: &Service) -> Goal {
     if is_lost {
         return Goal::Stop;
     }
-    if node.status.state != NodeState::Ready {
+    if node.status.state != NodeState::Ready || node.conditions().blocking().is_some() {
         return Goal::Keep;
     }
     match node.availability() {

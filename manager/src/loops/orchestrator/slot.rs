@@ -169,12 +169,22 @@ pub(super) fn cause(task: &Task) -> &str {
     if task.status.err.is_empty() { &task.status.message } else { &task.status.err }
 }
 
-/// A node whose daemon is silent keeps the tasks that it has started, but it will not start the others soon.
+/// A node whose daemon or disk is silent keeps the tasks that it has started, but will not start the others soon.
 fn is_lost(node: &Node, task: &Task) -> bool {
     match node.status.state {
         NodeState::Down => true,
         NodeState::Disconnected => !task.status.state.is_started(),
-        NodeState::Ready | NodeState::Unknown => false,
+        NodeState::Ready | NodeState::Unknown => {
+            needs_disk_to_start(task) && node.conditions().blocking().is_some()
+        }
+    }
+}
+
+/// The task of a job may have begun its work as soon as it is starting, and must not run twice.
+fn needs_disk_to_start(task: &Task) -> bool {
+    match task.status.state {
+        TaskState::Starting => !task.has_process() && task.job_iteration == 0,
+        state => state < TaskState::Starting,
     }
 }
 

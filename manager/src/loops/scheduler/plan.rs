@@ -183,8 +183,15 @@ impl<'a> Planner<'a> {
             let is_candidate = |info: &NodeInfo<'_>| {
                 info.accepts_tasks && !is_avoided(requirements, info) && is_chosen(info)
             };
-            let mut ranking = Ranking::new(requirements, &self.nodes, 1, is_candidate);
-            if let Some(index) = ranking.place(requirements, &mut self.nodes, task) {
+            let is_well = |info: &NodeInfo<'_>| is_candidate(info) && info.conditions.is_empty();
+            let mut place_among = |is_among: &dyn Fn(&NodeInfo<'_>) -> bool| {
+                Ranking::new(requirements, &self.nodes, 1, is_among).place(
+                    requirements,
+                    &mut self.nodes,
+                    task,
+                )
+            };
+            if let Some(index) = place_among(&is_well).or_else(|| place_among(&is_candidate)) {
                 self.assign(task, index);
                 return true;
             }
@@ -202,7 +209,7 @@ impl<'a> Planner<'a> {
     }
 
     fn place_on_best_nodes(&mut self, group: &[&'a Task], requirements: &Requirements<'_>) {
-        let is_avoided = |info: &NodeInfo<'_>| is_avoided(requirements, info);
+        let is_avoided = |info: &NodeInfo<'_>| is_avoided(requirements, info) || !info.conditions.is_empty();
         let mut sound = Ranking::new(requirements, &self.nodes, group.len(), |info| {
             info.accepts_tasks && !is_avoided(info)
         });
