@@ -2,7 +2,8 @@
 //!
 //! One plan covers all of a service, so that scaling, restarts and updates never disagree about a slot. `replicated`
 //! and `global` decide which slots a service has, `restart` when a task that has ended is followed by another one, and
-//! `update` in which order tasks of an earlier spec are replaced. `rollback` takes a failed update back,
+//! `update` in which order tasks of an earlier spec are replaced, with `handover` for the
+//! moment at which each one stops. `rollback` takes a failed update back,
 //! `rebalance` moves tasks to other nodes, `eviction` empties a drained node, and `job` plans the services that run to an
 //! end. `dependencies` holds tasks back until other services are ready, and `at_most_one` until their predecessors have
 //! surely ended. `stopped` empties a service that the user has stopped. The `reaper`, a separate loop, removes tasks that
@@ -17,6 +18,7 @@ mod convergence;
 mod dependencies;
 mod eviction;
 mod global;
+mod handover;
 mod incremental;
 mod job;
 mod large_update;
@@ -130,11 +132,12 @@ fn service_matters(change: &Change) -> bool {
         || before.one_off != after.one_off
 }
 
-/// The states on the way to `Running` change no decision, except that a job releases a task when it is `Ready`. That a
+/// The states on the way to `Running` change no decision, except `Ready` for a task that is held there. That a
 /// task has to wait does, but most changes of the reason do not.
 fn task_matters(change: &Change) -> bool {
     let (Some(before), Some(after)) = versions(change, Object::as_task) else { return true };
-    let first_state = if after.job_iteration > 0 { TaskState::Ready } else { TaskState::Running };
+    let is_held = after.job_iteration > 0 || after.desired == TaskState::Ready;
+    let first_state = if is_held { TaskState::Ready } else { TaskState::Running };
     before.desired != after.desired
         || (before.status.state != after.status.state && after.status.state >= first_state)
         || (before.status.err != after.status.err

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 use std::time::{Duration, SystemTime};
 
 use proto::model::{
-    GenericResource, Node, NodeCondition, NodeConditions, NodeId, Resources, ServiceId, Task,
+    GenericResource, Node, NodeCondition, NodeConditions, NodeId, Resources, ServiceId, Slot, Task, TaskState,
 };
 use raft_store::{ServiceLoad, Tables};
 
@@ -48,6 +48,8 @@ pub struct NodeInfo<'a> {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct TaskCount {
     pub live: u64,
+    /// The tasks that run only until their successors are prepared. They are not among `live`.
+    pub leaving: u64,
     /// The live tasks that do not run yet.
     pub starting: u64,
     pub recent_failures: u64,
@@ -90,7 +92,7 @@ impl<'a> NodeSet<'a> {
         let counts = self.tasks_by_service.entry(service).or_default();
         for (node, ServiceLoad { live, starting }) in self.view.service_loads(service) {
             let Some(index) = self.by_id.get(node) else { continue };
-            counts.insert(*index, TaskCount { live, starting, recent_failures: 0 });
+            counts.insert(*index, TaskCount { live, starting, ..TaskCount::default() });
         }
         for task in self.view.failed_tasks(service).filter(|task| counts_against_node(task, now)) {
             let Some(index) = task.node.as_ref().and_then(|node| self.by_id.get(node)) else { continue };
@@ -101,6 +103,23 @@ impl<'a> NodeSet<'a> {
     fn node_of(&mut self, task: &Task) -> Option<&mut NodeInfo<'a>> {
         let index = self.index_of(task.node.as_ref()?)?;
         Some(&mut self.nodes[index])
+    }
+
+    /// Ranks the nodes as if the task that `successor` replaces had stopped, so that an update keeps the service's spread.
+    pub fn discount_predecessor(&mut self, successor: &Task) {
+        if successor.desired != TaskState::Ready || successor.slot == Slot(0) {
+            return;
+        }
+
+        let mut of_slot = self.view.tasks_by_slot(&successor.service, successor.slot);
+        let old = of_slot.find(|task| task.desired == TaskState::Running && task.is_placed());
+        let Some(index) = old.and_then(|old| self.index_of(old.node.as_ref()?)) else { return };
+        let counts = self.tasks_by_service.get_mut(&successor.service);
+        if let Some(count) = counts.and_then(|counts| counts.get_mut(&index)).filter(|count| count.live > 0) {
+            count.live -= 1;
+            count.leaving += 1;
+            self.nodes[index].live_tasks -= 1;
+        }
     }
 
     /// Counts `task`, which the plan has placed on the node.

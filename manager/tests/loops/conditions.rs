@@ -57,7 +57,7 @@ async fn no_task_leaves_its_volume_because_of_a_condition() {
     for condition in NodeCondition::ALL {
         let world = World::with_nodes(1).await;
         let mut db = service("db", 1);
-        mount(&mut db, MountType::Volume, "data");
+        mount(&mut db, MountType::Volume, "data-{{.Task.Slot}}");
         world.put(db).await;
         world.work().await;
 

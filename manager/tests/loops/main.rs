@@ -11,6 +11,7 @@ mod dependencies;
 mod driver;
 mod eviction;
 mod hand_changes;
+mod handover;
 mod images;
 mod incremental;
 mod jobs;

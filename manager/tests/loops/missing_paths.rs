@@ -91,7 +91,8 @@ async fn an_update_waits_for_room_on_the_node_that_has_the_path() {
     world.force("web").await;
     world.plan_all().await;
     let status = TaskStatus::new(TaskState::Rejected, TaskStatus::MISSING_PATH, world.now());
-    world.change_task(&world.live("web")[0].id, |task| task.status = status.clone()).await;
+    let successor = world.live("web").into_iter().find(|task| is_on(task, "n1")).unwrap();
+    world.change_task(&successor.id, |task| task.status = status.clone()).await;
     world.plan_all().await;
     world.work_for(6, lacks_path).await;
     assert_eq!(

@@ -240,6 +240,7 @@ async fn a_task_that_is_held_back_says_what_it_waits_for() {
     let node = world.live("web")[0].node.clone().unwrap();
     world.change_spec("web", |spec| set_image(spec, "two")).await;
     world.settle(&Orchestrator).await;
+    world.prepare_successors("web").await;
     assert_eq!(reason(), format!("waits for the previous task to stop on {node}"));
     world.change_node(node.as_str(), |node| node.status.state = NodeState::Disconnected).await;
     assert_eq!(reason(), format!("waits for swarmd on {node}, which does not answer: start it"));

@@ -82,6 +82,18 @@ impl World {
         has_reported
     }
 
+    /// Places and prepares the successors that an update has created, upon which their predecessors are told to stop.
+    pub async fn prepare_successors(&self, service: &str) {
+        self.settle(&Allocator).await;
+        self.settle(&Scheduler).await;
+        for task in self.live(service) {
+            if task.desired == TaskState::Ready && task.status.state == TaskState::Assigned {
+                self.observe(&task.id, TaskState::Ready).await;
+            }
+        }
+        self.settle(&Orchestrator).await;
+    }
+
     /// The nodes of the tasks that run and shall run, sorted.
     pub fn running_on(&self, service: &str) -> Vec<String> {
         let running = self.live(service).into_iter().filter(|task| task.status.state == TaskState::Running);

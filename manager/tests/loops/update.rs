@@ -35,6 +35,7 @@ fn on_image(world: &World, image: &str) -> usize {
 
 /// Brings all tasks to their desired states.
 async fn run_and_stop(world: &World) {
+    world.prepare_successors("web").await;
     for task in world.tasks("web") {
         if task.desired > TaskState::Running && !task.status.state.is_terminal() {
             world.observe(&task.id, TaskState::Shutdown).await;
@@ -188,6 +189,7 @@ async fn failures_do_not_stop_an_update_that_shall_continue() {
 
 /// Does the same, but runs only the tasks that have a node.
 async fn run_and_stop_on_nodes(world: &World) {
+    world.prepare_successors("web").await;
     for task in world.tasks("web") {
         if task.desired > TaskState::Running && !task.status.state.is_terminal() {
             world.observe(&task.id, TaskState::Shutdown).await;
@@ -379,6 +381,7 @@ async fn raising_the_counter_replaces_tasks_though_nothing_else_changed() {
     let old = world.live("web")[0].id.clone();
     world.change_spec("web", |spec| std::sync::Arc::make_mut(&mut spec.task).force_update += 1).await;
     world.settle(&Orchestrator).await;
+    world.prepare_successors("web").await;
     assert_ne!(world.live("web")[0].id, old);
 }
 
@@ -476,6 +479,8 @@ async fn a_very_large_batch_prepares_only_its_first_tasks_ahead() {
     let old = world.live("web");
     world.change_spec("web", |spec| set_image(spec, "web:2")).await;
     world.settle(&Orchestrator).await;
+    assert_eq!(on_image(&world, "web:1"), 1024);
+    world.prepare_successors("web").await;
     assert_eq!((old.len(), on_image(&world, "web:1"), on_image(&world, "web:2")), (1027, 0, 1024));
     let last = || Vec::from_iter(world.live("web")[1024..].iter().map(|task| (task.slot.0, task.desired)));
 

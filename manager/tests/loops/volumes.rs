@@ -157,5 +157,5 @@ async fn a_missing_path_moves_only_a_volume_that_was_never_used() {
     world.set_history_limit(0).await;
     world.force("db").await;
     world.work_for(70, lacks_path).await;
-    assert_eq!((world.running_on("db").len(), placements(&world)), (0, vec![Some("n1".into())]));
+    assert_eq!((world.running_on("db").len(), placements(&world)), (1, vec![Some("n1".into())]));
 }

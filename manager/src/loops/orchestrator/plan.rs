@@ -11,8 +11,8 @@ use super::slot::{Goal, SlotId, SlotTasks, is_up_to_date, is_viable, may_still_r
 use super::slot_index::Selection;
 use super::update::{self, Candidate, UpdateProgress};
 use super::{
-    Action, at_most_one, dependencies, eviction, global, job, large_update, rebalance, replicated, restart,
-    stopped,
+    Action, at_most_one, dependencies, eviction, global, handover, job, large_update, rebalance, replicated,
+    restart, stopped,
 };
 
 pub(super) fn service(view: &Tables, id: &ServiceId, now: SystemTime) -> ServicePlan {
@@ -142,12 +142,23 @@ impl<'a> Planner<'a> {
                 return self.replace(candidate.id, &candidate.slot.without(outdated));
             }
             _ if start_first => return self.create(candidate.id, TaskState::Running),
+            Some(outdated) if handover::prepares_first(self.view, self.service, outdated) => {
+                return self.prepare_successor(candidate.id, &candidate.slot.without(outdated));
+            }
             _ => {}
         }
         candidate.outdated.into_iter().for_each(|task| self.stop(task));
         if !candidate.outdated.is_some_and(|old| large_update::must_stop_first(self.view, self.service, old))
         {
             self.replace(candidate.id, candidate.slot);
+        }
+    }
+
+    /// Creates a task that gets ready beside the running one. `attempts` are the other tasks of the slot.
+    fn prepare_successor(&mut self, id: &SlotId, attempts: &SlotTasks<'a>) {
+        match restart::creation_delayed_until(self.service, attempts).filter(|at| *at > self.now) {
+            Some(at) => self.plan.wake_up_at(at),
+            None => self.create(id, TaskState::Ready),
         }
     }
 
@@ -205,6 +216,9 @@ impl<'a> Planner<'a> {
         if let (Some(up_to_date), Some(outdated)) = (up_to_date, outdated)
             && (!start_first || outdated.has_unnamed_volume() || update::is_alive(up_to_date))
         {
+            if handover::waits_for(view, service, outdated, up_to_date) {
+                return (Some(up_to_date), Some(outdated));
+            }
             self.stop(outdated);
             self.start(slot, up_to_date);
             return (Some(up_to_date), None);
@@ -236,11 +250,13 @@ impl<'a> Planner<'a> {
         if task.desired >= TaskState::Running || self.is_held {
             return;
         }
-        if at_most_one::holds_back(self.view, self.service, slot) {
+        // The commit that stops a task leads to the next plan.
+        let must_wait = self.stopping.iter().any(|task| may_still_run(self.view, task));
+        if must_wait || at_most_one::holds_back(self.view, self.service, slot) {
             return;
         }
 
-        let at = restart::start_of(self.view, slot, task, &self.stopping);
+        let at = restart::start_of(self.view, slot, task);
         if at <= self.now {
             self.plan.raise_desired_state(task, TaskState::Running);
         } else {

@@ -149,9 +149,8 @@ pub(super) fn start_of_new_task(
     (delayed_since + delay).max(now + stop_timeout(view, &slot.tasks, stopping))
 }
 
-/// The time at which `task`, whose desired state is `Ready`, may start. `stopping` are the tasks of the slot that the
-/// same plan stops.
-pub(super) fn start_of(view: &Tables, slot: &SlotTasks<'_>, task: &Task, stopping: &[&Task]) -> SystemTime {
+/// The time at which `task`, whose desired state is `Ready`, may start.
+pub(super) fn start_of(view: &Tables, slot: &SlotTasks<'_>, task: &Task) -> SystemTime {
     // In a start-first update the old task continues to run beside the new one, which is not a restart.
     let goes_on = |other: &&Task| other.desired <= TaskState::Running && !other.status.state.is_terminal();
     let earlier =
@@ -161,8 +160,12 @@ pub(super) fn start_of(view: &Tables, slot: &SlotTasks<'_>, task: &Task, stoppin
     let delay = if is_restart { delay_after(&earlier) } else { Duration::ZERO };
     let previous = slot.not_removed().rfind(|other| !goes_on(other));
     let delayed_since = delayed_since(&earlier, previous).unwrap_or(task.meta.created_at);
-    // `task` does not wait for itself, since the plan does not stop it.
-    (delayed_since + delay).max(task.meta.created_at + stop_timeout(view, &slot.tasks, stopping))
+
+    // The predecessor may have been told to stop long after `task` was created.
+    let stopping =
+        slot.tasks.iter().filter(|old| old.desired > TaskState::Running && may_still_run(view, old));
+    let waits_since = stopping.map(|old| old.meta.updated_at).fold(task.meta.created_at, SystemTime::max);
+    (delayed_since + delay).max(waits_since + stop_timeout(view, &slot.tasks, &[]))
 }
 
 /// The beginning of the delay, if the `previous` task has waited for it already and then found a path missing.

@@ -225,7 +225,7 @@ fn task_keys(view: &Tables, service: &Service, slot: &SlotTasks<'_>, task: &Task
         (true, true) if may_run => vec![running],
         (true, false) if may_run => vec![Key::Starting],
         (true, false) if waits => {
-            vec![Key::Starting, Key::WaitsUntil(restart::start_of(view, slot, task, &[]))]
+            vec![Key::Starting, Key::WaitsUntil(restart::start_of(view, slot, task))]
         }
         (false, true) if may_run => vec![running, Key::Outdated(task.spec_version)],
         _ => return None,

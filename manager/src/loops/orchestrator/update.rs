@@ -50,7 +50,7 @@ pub(super) struct UpdateProgress<'a> {
     running_since: Vec<SystemTime>,
     failed: Vec<&'a Task>,
     slots: usize,
-    /// The new tasks of a start-first update that do not run yet.
+    /// The new tasks that do not run yet, and whose predecessors still do.
     pub(super) beside_old: Vec<&'a Task>,
     /// Set while a task of the service stops, which makes room.
     pub(super) is_stopping: bool,
@@ -249,6 +249,10 @@ fn too_many_failures(service: &Service, progress: &UpdateProgress<'_>) -> Option
 
 /// The time by which the new tasks of a start-first update must have a node.
 fn placement_deadline(service: &Service, progress: &UpdateProgress<'_>) -> Option<SystemTime> {
+    if config(service).order != UpdateOrder::StartFirst {
+        return None;
+    }
+
     let created = progress.beside_old.iter().map(|task| task.meta.created_at).max()?;
     let started = service.update_status.as_ref().and_then(|status| status.started_at);
     let latest = started.into_iter().chain(progress.room_since).fold(created, SystemTime::max);

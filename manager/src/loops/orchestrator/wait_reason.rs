@@ -77,7 +77,7 @@ fn of_slot<'a>(
         at_most_one::wait_phrase(view, service, slot)
             .or(for_dependency)
             .or_else(|| for_predecessor(view, slot))
-            .or_else(|| for_restart(restart::start_of(view, slot, task, &[]), now))
+            .or_else(|| for_restart(restart::start_of(view, slot, task), now))
     } else {
         let for_turn = |node: &Node| format!("for its turn to leave {}", node.name());
         for_node(view, task).or_else(|| eviction::node_to_leave(view, service, task).map(for_turn))

@@ -40,7 +40,8 @@ pub fn plan(view: &Tables, now: SystemTime) -> Plan<(), Action> {
     }
     let groups = group_by_requirements(view, waiting);
     let services: HashSet<&ServiceId> = groups.iter().map(|tasks| &tasks[0].service).collect();
-    let nodes = NodeSet::new(view, &services, now);
+    let mut nodes = NodeSet::new(view, &services, now);
+    groups.iter().flatten().for_each(|task| nodes.discount_predecessor(task));
     let mut planner = Planner { view, nodes, placements: Placements::new(view), actions: Vec::new() };
     let mut groups: Vec<_> =
         groups.into_iter().map(|tasks| (Requirements::of(tasks[0], view, now), tasks)).collect();
