@@ -36,6 +36,8 @@ pub enum Error {
     Busy { registry: String, reason: String, pause: Option<Duration> },
     #[error("pull of {image} failed: {reason}")]
     Pull { image: String, reason: String, retry: bool },
+    #[error("layer {digest} was damaged on this node's disk and has been removed: try again")]
+    DamagedLayer { digest: String },
     #[error("image {image} has no variant for {platform}")]
     Platform { image: String, platform: String },
     #[error("image archive is not usable: {reason}")]
@@ -129,7 +131,7 @@ impl Error {
             | Self::BindSource(_)
             | Self::Volume { .. }
             | Self::Pull { retry: false, .. } => Verdict::Reject,
-            Self::Pull { retry: true, .. } | Self::Unavailable { .. } => Verdict::Retry,
+            Self::Pull { retry: true, .. } | Self::DamagedLayer { .. } | Self::Unavailable { .. } => Verdict::Retry,
             Self::Start { .. }
             | Self::NoSuchContainer { .. }
             | Self::Exists { .. }

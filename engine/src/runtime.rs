@@ -96,6 +96,9 @@ pub trait Runtime: Send + Sync + 'static {
         progress: &watch::Sender<PullProgress>,
     ) -> Result<ResolvedImage, Error>;
 
+    /// Like `pull_from_swarm`, but also fails unless other nodes can read the whole image from this one.
+    async fn hold_for_swarm(&self, image: &str) -> Result<(), Error>;
+
     /// Reads a part of an image of this node, for another node.
     async fn read_blob(&self, blob: &Blob) -> Result<Bytes, Error>;
 

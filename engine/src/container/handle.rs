@@ -61,6 +61,10 @@ impl<R: Runtime + ?Sized> Containers<R> {
         self.runtime.pull_from_swarm(image, progress).await
     }
 
+    pub async fn hold_for_swarm(&self, image: &str) -> Result<(), Error> {
+        self.runtime.hold_for_swarm(image).await
+    }
+
     pub async fn read_blob(&self, blob: &Blob) -> Result<Bytes, Error> {
         self.runtime.read_blob(blob).await
     }

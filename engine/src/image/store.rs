@@ -15,6 +15,7 @@ mod description;
 pub mod fuzzing;
 pub(crate) mod info;
 mod labels;
+mod layer_files;
 mod load;
 pub(super) mod pull;
 mod pull_policy;
@@ -25,13 +26,14 @@ mod source;
 mod swarm;
 pub(super) mod unpack;
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use containerd_api::Descriptor;
 use containerd_api::images::GetImageRequest;
+use lock_map::KeyedLocks;
 use parking_lot::{Mutex, MutexGuard};
 use proto::model::Registry;
 use proto::with_causes;
@@ -82,8 +84,12 @@ struct Shared {
     snapshotter: String,
     registries: Registries,
     services: OnceLock<Services>,
-    /// Images that are present and unpacked, by their digest.
+    /// Images that are present, unpacked and verified, by their digest.
     infos: Mutex<HashMap<String, Arc<ImageInfo>>>,
+    /// Lets one caller at a time verify an image, by its digest.
+    verifying: KeyedLocks,
+    /// The images whose blobs were verified for other nodes, by their digest.
+    servable: Mutex<HashSet<String>>,
     descriptions: Mutex<HashMap<String, Arc<Description>>>,
     /// The digests of the images of users' containers, by container.
     users: Mutex<HashMap<String, String>>,
@@ -100,8 +106,18 @@ impl Store {
     ) -> Result<Self, Error> {
         lease::release_stale(&client).await?;
         let (services, infos, descriptions, users) = Default::default();
-        let shared =
-            Shared { client, snapshotter, registries, services, infos, descriptions, users, scratch };
+        let shared = Shared {
+            client,
+            snapshotter,
+            registries,
+            services,
+            infos,
+            descriptions,
+            users,
+            scratch,
+            verifying: KeyedLocks::default(),
+            servable: Mutex::default(),
+        };
         Ok(Self {
             shared: Arc::new(shared),
             pulls: SharedPulls::default(),
@@ -149,6 +165,11 @@ impl Store {
         let absent = || Error::NoSuchImage { image: name.full() };
         let digest = self.shared.digest_of(&name).await?.ok_or_else(absent)?;
         self.shared.info(&name, &digest).await?.ok_or_else(absent)
+    }
+
+    /// Has the images with this topmost snapshot verified before their next use.
+    pub(crate) fn suspect(&self, snapshot: &str) {
+        self.shared.lock().retain(|_, info| info.snapshot != snapshot);
     }
 
     /// `used`: the names of the containers' images.
@@ -217,28 +238,27 @@ impl Shared {
         Ok(Some(digest))
     }
 
-    /// `None` if the image is not complete. If only its snapshots are missing, it is unpacked again.
+    /// `None` if the image is not complete. If only its snapshots are missing or damaged, it is unpacked again.
     async fn info(&self, name: &Name, digest: &str) -> Result<Option<Arc<ImageInfo>>, Error> {
+        let _verifying = self.verifying.lock(digest).await;
         if let Some(info) = self.lock().get(digest) {
             return Ok(Some(info.clone()));
         }
         let Some(info) = info::read(&self.client, &name.full(), digest).await? else {
             return Ok(None);
         };
-        if !info.snapshot.is_empty()
-            && !unpack::exists(&self.client, &self.snapshotter, &info.snapshot).await?
-        {
-            let (layers, diff_ids) = (&info.layers, &info.diff_ids);
-            let unpacked = unpack::unpack(&self.client, &self.snapshotter, layers, diff_ids, || ()).await;
-            if let Err(error) = unpacked {
-                tracing::warn!(
-                    image = name.full(),
-                    error = with_causes(&error),
-                    "cannot unpack an incomplete local image"
-                );
+
+        match unpack::unpack(&self.client, &self.snapshotter, &info.layers, &info.diff_ids, || ()).await {
+            Ok(_) => {}
+            Err(error @ Error::Unavailable { .. }) => return Err(error),
+            Err(error) => {
+                tracing::warn!(image = name.full(), error = with_causes(&error), "a local image is damaged");
+                // One download then replaces all that is damaged.
+                self.verify_blobs(&info).await?;
                 return Ok(None);
             }
         }
+
         let info = Arc::new(info);
         let mut infos = self.lock();
         if infos.len() >= MAX_CACHED_INFOS {
@@ -246,6 +266,21 @@ impl Shared {
         }
         infos.insert(digest.to_owned(), info.clone());
         Ok(Some(info))
+    }
+
+    /// Reads the whole image, and returns whether it is intact now. Its damaged blobs are removed.
+    async fn verify(&self, name: &Name, digest: &str) -> Result<bool, Error> {
+        self.lock().remove(digest);
+        let Some(info) = self.info(name, digest).await? else { return Ok(false) };
+        self.verify_blobs(&info).await
+    }
+
+    async fn verify_blobs(&self, info: &ImageInfo) -> Result<bool, Error> {
+        let mut is_intact = true;
+        for layer in &info.layers {
+            is_intact &= !content::discard_if_damaged(&self.client, &layer.digest).await?;
+        }
+        Ok(is_intact)
     }
 
     fn lock(&self) -> MutexGuard<'_, HashMap<String, Arc<ImageInfo>>> {

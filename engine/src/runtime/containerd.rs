@@ -273,6 +273,10 @@ impl Runtime for Containerd {
         self.images.pull_from_swarm(image, progress).await
     }
 
+    async fn hold_for_swarm(&self, image: &str) -> Result<(), Error> {
+        self.images.hold_for_swarm(image).await
+    }
+
     async fn read_blob(&self, blob: &Blob) -> Result<Bytes, Error> {
         self.images.read_blob(blob).await
     }

@@ -248,6 +248,10 @@ impl Runtime for Fake {
         self.pull(image, None, progress).await
     }
 
+    async fn hold_for_swarm(&self, image: &str) -> Result<(), Error> {
+        self.pull_from_swarm(image, &watch::Sender::default()).await.map(drop)
+    }
+
     async fn read_blob(&self, blob: &Blob) -> Result<Bytes, Error> {
         Err(Error::NoSuchImage { image: blob.image.clone() })
     }

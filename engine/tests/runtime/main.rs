@@ -8,6 +8,7 @@
 mod busy_registry;
 mod cost;
 mod crash;
+mod damage;
 mod failures;
 mod health;
 mod image;

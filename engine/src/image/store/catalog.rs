@@ -105,6 +105,7 @@ impl Store {
             self.shared.remove_name(stored.name.clone(), number + 1 == names.len()).await?;
         }
         self.shared.lock().clear();
+        self.shared.servable.lock().clear();
         Ok(())
     }
 

@@ -1,20 +1,23 @@
-//! Reads and writes blobs in containerd's content store.
+//! Reads and writes blobs in containerd's content store. containerd verifies a blob only when it is written.
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use async_stream::try_stream;
 use containerd_api::content::{
-    Info, ReadContentRequest, UpdateRequest, WriteAction, WriteContentRequest, WriteContentResponse,
+    DeleteContentRequest, Info, ReadContentRequest, UpdateRequest, WriteAction, WriteContentRequest,
+    WriteContentResponse,
 };
 use futures_util::Stream;
 use prost_types::FieldMask;
+use sha2::{Digest as _, Sha256};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Status, Streaming};
 
 use crate::Error;
-use crate::containerd::{Client, failed};
+use crate::containerd::lease::Lease;
+use crate::containerd::{Client, failed, or_absent};
 use crate::image::manifest::{self, DOCUMENT_BYTES};
 
 pub(crate) type Labels = HashMap<String, String>;
@@ -38,6 +41,17 @@ pub(crate) struct Ingest {
 impl Ingest {
     /// `None` if the blob exists already. The client's lease protects it then.
     pub(crate) async fn open(client: &Client, digest: &str, size: u64) -> Result<Option<Self>, Error> {
+        let ingest = Self::open_unless_stored(client, digest, size).await?;
+        if ingest.is_none()
+            && !is_large_and_whole(client, digest, size).await
+            && discard_if_damaged(client, digest).await?
+        {
+            return Self::open_unless_stored(client, digest, size).await;
+        }
+        Ok(ingest)
+    }
+
+    async fn open_unless_stored(client: &Client, digest: &str, size: u64) -> Result<Option<Self>, Error> {
         static COUNT: AtomicU64 = AtomicU64::new(0);
         // Each writer needs another name, since containerd allows one writer for a name at a time.
         let count = COUNT.fetch_add(1, Ordering::Relaxed);
@@ -86,7 +100,7 @@ impl Ingest {
         if self.is_stored {
             // The client's lease protects the blob only once it was opened with it.
             let size = self.template.total.try_into().unwrap_or(0);
-            return match Self::open(client, &self.template.expected, size).await? {
+            return match Self::open_unless_stored(client, &self.template.expected, size).await? {
                 None => Ok(()),
                 Some(_) => Err(failed(WRITE)(Status::unavailable("the blob was removed meanwhile"))),
             };
@@ -122,9 +136,46 @@ pub(crate) async fn put(client: &Client, document: &[u8], labels: Labels) -> Res
     Ok(digest)
 }
 
-/// `None` if there is no such blob.
+/// `None` if there is no such blob, or if it is damaged.
 pub(super) async fn get(client: &Client, digest: &str) -> Result<Option<Vec<u8>>, Error> {
-    read(client, ReadContentRequest { digest: digest.to_owned(), offset: 0, size: 0 }).await
+    let document = read(client, ReadContentRequest { digest: digest.to_owned(), offset: 0, size: 0 }).await?;
+    Ok(document.filter(|document| manifest::is_digest_of(digest, document)))
+}
+
+/// Each new version of an image meets its large base layers again, so only their last byte is read.
+async fn is_large_and_whole(client: &Client, digest: &str, size: u64) -> bool {
+    let offset = i64::try_from(size).unwrap_or(i64::MAX) - 1;
+    let request = ReadContentRequest { digest: digest.to_owned(), offset, size: 1 };
+    size > CHUNK_BYTES as u64 && matches!(read(client, request).await, Ok(Some(last)) if last.len() == 1)
+}
+
+/// Returns true if the blob is missing now, so that it can be stored again. Only the blob's own digest decides: a manifest
+/// that lies about a size must not remove the layer of another image.
+pub(super) async fn discard_if_damaged(client: &Client, digest: &str) -> Result<bool, Error> {
+    if !digest.starts_with("sha256:") || Box::pin(actual_digest(client, digest)).await? == digest {
+        return Ok(false);
+    }
+
+    let request = DeleteContentRequest { digest: digest.to_owned() };
+    if or_absent(client.content().delete(request).await).map_err(failed(WRITE))?.is_some() {
+        tracing::warn!(digest, "removed a damaged blob of an image");
+        // Until containerd has deleted the file, it would take it for the next copy.
+        Box::pin(async { Lease::take(client).await?.release_and_collect().await }).await?;
+    }
+    Ok(true)
+}
+
+async fn actual_digest(client: &Client, digest: &str) -> Result<String, Error> {
+    let mut hash = Sha256::new();
+    for offset in (0..).step_by(CHUNK_BYTES) {
+        let request = ReadContentRequest { digest: digest.to_owned(), offset, size: CHUNK_BYTES as i64 };
+        let chunk = read(client, request).await?.unwrap_or_default();
+        hash.update(&chunk);
+        if chunk.len() < CHUNK_BYTES {
+            break;
+        }
+    }
+    Ok(manifest::digest_text(&hash.finalize()))
 }
 
 /// Reads a blob of any size from the byte `start` on. Each chunk is a request of its own: an answer that waits for a slow

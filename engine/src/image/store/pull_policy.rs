@@ -10,7 +10,6 @@ use super::pull::Pull;
 use super::shared_pulls::PullHandle;
 use super::source::Source;
 use super::{Requester, Shared, labels, target};
-use crate::Error;
 use crate::containerd::lease::Lease;
 use crate::image::manifest::Fetched;
 use crate::image::name::Name;
@@ -18,6 +17,7 @@ use crate::image::registry::Session;
 use crate::image::registry::retry::Retry;
 use crate::image::{PullPhase, RegistryAuth, ResolvedImage};
 use crate::timed::timed;
+use crate::{Error, Verdict};
 
 impl Shared {
     pub(super) async fn pull(
@@ -45,6 +45,10 @@ impl Shared {
                         "cannot pull the image: using the local one"
                     );
                     Ok(done(&name, digest, &handle))
+                }
+                // Without a digest, the image may never have been in a registry.
+                Some(_) if name.digest().is_none() && error.verdict() == Verdict::Reject => {
+                    Err(irreparable(&name, &error))
                 }
                 _ => Err(error),
             },
@@ -74,7 +78,12 @@ impl Shared {
             () = handle.until_cancelled() => return Err(cancelled(name)),
         };
         let digest = top.digest.clone();
-        if present == Some(&*digest) && self.info(name, &digest).await?.is_some() {
+        let is_up_to_date = match requester {
+            _ if present != Some(&*digest) => false,
+            Requester::Swarm => self.info(name, &digest).await?.is_some(),
+            Requester::User => Box::pin(self.verify(name, &digest)).await?,
+        };
+        if is_up_to_date {
             return Ok(digest);
         }
         self.download(name, Source::Registry(session), top, handle, requester).await.map(|()| digest)
@@ -125,6 +134,12 @@ impl Shared {
         self.lock().insert(target.digest.clone(), Arc::new(info));
         self.set_name(pull.name.full(), target, labels::new(pull.name, true), requester).await
     }
+}
+
+fn irreparable(name: &Name, cause: &Error) -> Error {
+    let reason =
+        format!("{}; the copy on this node is damaged, so pull, load or build it again", with_causes(cause));
+    Error::Pull { image: name.full(), reason, retry: false }
 }
 
 pub(super) fn cancelled(name: &Name) -> Error {

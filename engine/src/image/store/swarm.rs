@@ -34,6 +34,25 @@ impl Store {
         self.pulls.join(key, progress, |handle| shared.pull_from_swarm(name, handle)).await
     }
 
+    /// Like [`pull_from_swarm`](Self::pull_from_swarm), but other nodes also need the blobs, which a container does not.
+    pub(crate) async fn hold_for_swarm(&self, image: &str) -> Result<(), Error> {
+        let progress = watch::Sender::default();
+        let digest = self.pull_from_swarm(image, &progress).await?.digest;
+        if self.shared.servable.lock().contains(&digest) {
+            return Ok(());
+        }
+
+        let name = Name::parse(image)?;
+        if !self.shared.verify(&name, &digest).await? {
+            // The digest alone is the name of no task's pull, so no task waits for this one.
+            let key = (digest.clone(), None, Requester::Swarm);
+            let shared = self.shared.clone();
+            self.pulls.join(key, &progress, |handle| shared.download_from_swarm(name, handle)).await?;
+        }
+        self.shared.servable.lock().insert(digest);
+        Ok(())
+    }
+
     /// Reads the layer of an image that carries an archive. `image` is its digest.
     pub(crate) async fn read_only_layer(&self, image: &str) -> Result<Bytes, Error> {
         let lease = self.leases.take(&self.shared.client).await?;
@@ -76,13 +95,23 @@ impl Shared {
     ) -> Result<ResolvedImage, Error> {
         let digest = name.digest().unwrap_or_default();
         if self.digest_of(&name).await?.is_none() || self.info(&name, digest).await?.is_none() {
-            let source = Source::Swarm(self.services.get().cloned().unwrap_or_default(), name.clone());
-            let top = tokio::select! {
-                top = Retry::new(handle.progress()).repeat(|| source.manifest(digest)) => top?,
-                () = handle.until_cancelled() => return Err(cancelled(&name)),
-            };
-            self.download(&name, source, top, &handle, Requester::Swarm).await?;
+            return self.download_from_swarm(name, handle).await;
         }
+        Ok(done(&name, digest, &handle))
+    }
+
+    async fn download_from_swarm(
+        self: Arc<Self>,
+        name: Name,
+        handle: PullHandle,
+    ) -> Result<ResolvedImage, Error> {
+        let digest = name.digest().unwrap_or_default();
+        let source = Source::Swarm(self.services.get().cloned().unwrap_or_default(), name.clone());
+        let top = tokio::select! {
+        top = Retry::new(handle.progress()).repeat(|| source.manifest(digest)) => top?,
+        () = handle.until_cancelled() => return Err(cancelled(&name)),
+        };
+        self.download(&name, source, top, &handle, Requester::Swarm).await?;
         Ok(done(&name, digest, &handle))
     }
 }

@@ -17,6 +17,9 @@ use crate::Error;
 use crate::containerd::{failed, lost, or_absent};
 use crate::runtime::{Exit, OnExit, Signal, files, volumes};
 
+/// The exit code after SIGTERM.
+const TERMINATED: u32 = 128 + 15;
+
 impl Containerd {
     pub(super) async fn watch_container(&self, id: &str, on_exit: &OnExit<'_>) -> Result<Exit, Error> {
         let (mut interrupted, mut pauses) = (false, RETRY.build());
@@ -63,6 +66,9 @@ impl Containerd {
     async fn finish_container(&self, id: &str, exit: Exit) -> Result<Exit, Error> {
         let record = self.inventory.existing_record(id).await?;
         let first = record.exit.is_none();
+        if first && ![0, KILLED, TERMINATED].contains(&exit.code) {
+            self.images.suspect(&record.snapshot);
+        }
         let exit = match &record.exit {
             Some(exit) => exit.clone().into(),
             None => self.inventory.save_exit(id, record, exit).await?,

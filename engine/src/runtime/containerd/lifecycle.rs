@@ -74,11 +74,13 @@ impl Containerd {
             None => {}
         }
         self.inventory.exits.forget(id)?;
+        // This repairs a damaged image. The container can also start if its image was removed.
+        let present = self.images.info(&config.image).await;
         let mut record = Record::of(&old).with(config);
         record.folders = Folders::plan(config, &self.specs.rootfs, &record.snapshot).await?;
         let image = match record.image.as_ref().and_then(|saved| ImageConfig::deserialize(saved).ok()) {
             Some(image) => image,
-            None => self.images.info(&config.image).await?.config.clone(),
+            None => present?.config.clone(),
         };
         let spec = Some(self.specs.write(config, &image, &record.snapshot, MissingSubpath::Refuse).await?);
         let extensions = record.extensions();

@@ -36,6 +36,7 @@ impl Containerd {
         self.shims.set_interrupted(id, matches!(started, Err(Error::Unavailable { .. })));
         if started.is_err() {
             self.shims.search_later();
+            self.images.suspect(&record.snapshot);
         }
         Ok(Started { pid: started?, is_checked: record.health.is_some() })
     }

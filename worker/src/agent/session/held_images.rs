@@ -27,7 +27,7 @@ pub(super) async fn keep(
     loop {
         let images = held.borrow_and_update().clone();
         for (image, is_confirmed) in &images {
-            let pulled = containers.pull_from_swarm(image, &watch::Sender::default()).await;
+            let pulled = containers.hold_for_swarm(image).await;
             if let Err(error) = &pulled {
                 tracing::warn!(image, error = with_causes(error), "cannot keep a copy of the swarm's image");
             }
