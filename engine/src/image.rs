@@ -6,6 +6,7 @@
 //! Docker's API sees one image for each digest ([`ImageDetails`]). `swarmctl` lists one row for each name ([`ImageSummary`]).
 
 pub(crate) mod auth;
+mod auto_prune;
 mod build;
 mod commit;
 mod garbage;
@@ -34,6 +35,7 @@ use super::events::{Events, Kind};
 use crate::Error;
 use crate::services::Services;
 pub use auth::RegistryAuth;
+pub use auto_prune::AutoPrune;
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) use build::DOCKERFILES;
 pub use build::{Build, BuildError, BuildOptions, Builder, Built, NamedContext};

@@ -133,7 +133,7 @@ impl Services {
         self.ask(|manager| async move { manager.usage(volumes, images).await }).await
     }
 
-    fn is_node(&self) -> bool {
+    pub(crate) fn is_node(&self) -> bool {
         self.swarm_data.get().is_some_and(|path| path.try_exists().unwrap_or(true))
     }
 

@@ -121,7 +121,11 @@ pub struct Options {
     #[serde(default)]
     registry_mirror: Vec<String>,
 
-    /// Disk usage, in percent, above which pulled images that no container uses are removed [default: they stay]
+    /// Remove the unused images that the swarm has fetched or built, and limit the build cache [default: on]
+    #[arg(long, value_name = "on|off", ignore_case = true)]
+    auto_prune: Option<Switch>,
+
+    /// Disk usage, in percent, above which the unused images that users have pulled are removed too [default: they stay]
     #[arg(long, value_name = "PERCENT")]
     image_gc_threshold: Option<u8>,
 
@@ -234,7 +238,8 @@ pub struct Settings {
     pub oci_runtime: Option<PathBuf>,
     pub insecure_registries: Vec<String>,
     pub registry_mirrors: Vec<String>,
-    /// Percent of the disk. None: unused images stay, since their registry may be gone when they are needed again.
+    pub auto_prune: Switch,
+    /// Percent of the disk. None: the images that users have pulled stay.
     pub image_gc_threshold: Option<u8>,
     pub hostname: String,
     pub labels: BTreeMap<String, String>,
@@ -298,6 +303,7 @@ impl Options {
             oci_runtime: self.oci_runtime.or(file.oci_runtime),
             insecure_registries,
             registry_mirrors: [self.registry_mirror, file.registry_mirror].concat(),
+            auto_prune: self.auto_prune.or(file.auto_prune).unwrap_or_default(),
             image_gc_threshold: self
                 .image_gc_threshold
                 .or(file.image_gc_threshold)
@@ -440,7 +446,8 @@ mod tests {
     }
 
     #[test]
-    fn unused_images_stay_unless_there_is_a_threshold() {
+    fn only_the_images_of_the_swarm_are_pruned_unless_there_is_a_threshold() {
+        assert_eq!(settle(&[]).unwrap().auto_prune, Switch::On);
         assert_eq!(settle(&[]).unwrap().image_gc_threshold, None);
         assert_eq!(settle(&["--image-gc-threshold", "85"]).unwrap().image_gc_threshold, Some(85));
         let refused = settle(&["--image-gc-threshold", "0"]).unwrap_err().to_string();

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use anyhow::{Context as _, Result, anyhow, bail};
 use engine::conditions::Conditions;
-use engine::image::Images;
+use engine::image::{AutoPrune, Images};
 use engine::network::{Networks, published_ports};
 use engine::runtime::containerd::Containerd;
 use engine::runtime::{Controller, Runtime};
@@ -94,6 +94,9 @@ async fn run_until(terminated: CancellationToken, settings: Settings, purpose: P
     let (images, events) = (engine.images.clone(), engine.events.clone());
     tasks.spawn(actor.run(stop.clone()));
     tasks.spawn(monitor(conditions.clone(), settings.data_root.clone(), stop.clone()));
+    if settings.auto_prune == Switch::On {
+        tasks.spawn(auto_prune(engine.clone(), settings.data_root.clone(), stop.clone()));
+    }
     let threshold = settings.image_gc_threshold;
     tasks.extend(threshold.map(|it| collect_images(&settings, it, images.clone(), stop.clone())));
     let serves = serves_port(netdriver.clone(), networks.proxy().clone(), membership.clone());
@@ -252,6 +255,10 @@ async fn start_containerd(
 
 async fn monitor(conditions: Conditions, data_root: PathBuf, stop: CancellationToken) {
     stop.run_until_cancelled(Box::pin(conditions.monitor(&data_root))).await;
+}
+
+async fn auto_prune(engine: Engine, data_root: PathBuf, stop: CancellationToken) {
+    stop.run_until_cancelled(AutoPrune::new(engine.images).run(&engine.builder, &data_root)).await;
 }
 
 /// Removes unused images while the disk is fuller than `threshold`, in percent, until `stop`.

@@ -26,7 +26,7 @@ pub async fn build(
     let sources = Sources::list(build)?;
     let mut output = Output::new(&secrets, is_quiet);
 
-    let mut request = api.post(&["build"]).query("t", &build.image);
+    let mut request = api.post(&["build"]).query("t", &build.image).query("swarmd.deploy", "1");
     request = request.header("X-Registry-Config", &registry_auth::all());
     request = match &build.source {
         BuildSource::Folder { .. } => request.query("dockerfile", DOCKERFILE),

@@ -110,6 +110,11 @@ impl Builder {
         Ok(Build { builder: self.clone(), tool, options, context, workspace })
     }
 
+    /// BuildKit limits its cache itself.
+    pub(super) async fn limit_cache(&self, max_bytes: u64) -> Result<(), Error> {
+        self.buildah.limit(max_bytes).await
+    }
+
     /// Empties buildah's cache, and returns its size. That of BuildKit has other users too.
     pub async fn prune(&self) -> Result<u64, Error> {
         self.buildah.prune().await
@@ -128,9 +133,13 @@ impl Build {
         }
         let path = job.workspace.path(IMAGE_FILE);
         let archive = tokio::fs::File::open(&path).await.map_err(Error::io("open", &path))?;
+        let before = builder.images.store.catalog().await?;
         let id = builder.images.load_one(Box::new(archive)).await?;
         for tag in &options.tags {
             builder.images.tag(&id, tag).await?;
+        }
+        if options.is_for_deploy && !before.iter().any(|image| image.id() == id && image.is_of_user) {
+            builder.images.store.leave_to_swarm(&id).await?;
         }
         Ok(Built { id, tags: options.tags })
     }

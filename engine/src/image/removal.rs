@@ -146,6 +146,16 @@ impl Images {
         Ok(false)
     }
 
+    /// Deletes the image, unless it has been named since it was listed. Returns whether it did.
+    pub(super) async fn remove_unchanged(&self, listed: &CatalogEntry) -> Result<bool, crate::Error> {
+        let _naming = self.store.naming.lock().await;
+        let catalog = self.store.catalog().await?;
+        match catalog.iter().find(|image| image.id() == listed.id() && image.named == listed.named) {
+            Some(image) => self.apply(image, Plan::Delete).await.map(|_| true),
+            None => Ok(false),
+        }
+    }
+
     async fn apply(&self, image: &CatalogEntry, plan: Plan<'_>) -> Result<Vec<Removal>, crate::Error> {
         let (id, is_deleted) = (image.id(), plan == Plan::Delete);
         let names = match plan {

@@ -218,9 +218,9 @@ impl Shared {
         let images = self.list(filters).await?;
         let is_known_in_repository =
             images.iter().any(|image| repository_of(&image.name) == repository_of(&name.full()));
-        let newest = images.into_iter().max_by_key(labels::created);
+        let newest = images.iter().max_by_key(|image| labels::created(image));
         let Some((is_pulled, target)) =
-            newest.and_then(|image| Some((labels::is_pulled(&image), image.target?)))
+            newest.and_then(|image| Some((labels::is_pulled(image), image.target.clone()?)))
         else {
             return Ok(None);
         };
@@ -233,7 +233,7 @@ impl Shared {
             } else {
                 labels::untagged(is_pulled)
             };
-            self.write_name(name.full(), target, labels).await?;
+            self.write_name(name.full(), target, labels::of_swarm(labels, &images)).await?;
         }
         Ok(Some(digest))
     }

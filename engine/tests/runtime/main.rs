@@ -5,6 +5,7 @@
 
 #![allow(clippy::unwrap_used, reason = "tests")]
 
+mod auto_prune;
 mod busy_registry;
 mod cost;
 mod crash;

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::process::Stdio;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use tokio::process::Command;
 use tokio::sync::RwLock;
@@ -46,6 +47,8 @@ pub struct Buildah {
     cache: PathBuf,
     /// Builds share it, and a prune waits for them.
     in_use: Arc<RwLock<()>>,
+    /// Set while no build has run since the cache was last measured.
+    is_measured: Arc<AtomicBool>,
 }
 
 impl Buildah {
@@ -61,7 +64,7 @@ impl Buildah {
             }
         })
         .await;
-        Self { cache, in_use: Arc::default() }
+        Self { cache, in_use: Arc::default(), is_measured: Arc::default() }
     }
 
     pub fn is_installed() -> bool {
@@ -70,6 +73,7 @@ impl Buildah {
 
     pub async fn build(&self, job: &Job<'_>) -> Result<(), BuildError> {
         let _shared = self.in_use.read().await;
+        self.is_measured.store(false, Ordering::Relaxed);
         let temporary = self.cache.join(TEMPORARY);
         let created = tokio::fs::DirBuilder::new().recursive(true).mode(0o700).create(&temporary).await;
         created.map_err(Error::io("create", &temporary))?;
@@ -96,6 +100,21 @@ impl Buildah {
         let mut export = self.command("push");
         export.args(["--quiet", id.trim(), &archive(job, IMAGE_FILE)]);
         job.execute(export, None).await
+    }
+
+    /// Empties the cache if it has outgrown the limit. buildah does not know which layers were used last.
+    pub async fn limit(&self, max_bytes: u64) -> Result<(), Error> {
+        let is_building = self.in_use.try_write().is_err();
+        if self.is_measured.swap(!is_building, Ordering::Relaxed) {
+            return Ok(());
+        }
+
+        let cache = self.cache.clone();
+        if blocking(move || crate::volume::size_bytes(&cache)).await > max_bytes {
+            let bytes = self.prune().await?;
+            tracing::info!(bytes, max_bytes, "emptied the build cache, which had outgrown its limit");
+        }
+        Ok(())
     }
 
     pub async fn prune(&self) -> Result<u64, Error> {
@@ -218,6 +237,7 @@ fn flags(options: &BuildOptions) -> Vec<String> {
         args, labels, target, no_cache, network, extra_hosts, cgroup_parent, shm_size, ulimits,
         // See `Buildah::build`.
         dockerfile: _, remote: _, pull: _, cache_from: _, tags: _, logins: _, contexts: _, secrets: _,
+        is_for_deploy: _,
     } = options;
     // A network of buildah's own would change the machine's firewall.
     let network = if network.is_empty() { "host" } else { network };
@@ -231,4 +251,22 @@ fn flags(options: &BuildOptions) -> Vec<String> {
     flags.extend(extra_hosts.iter().map(|host| format!("--add-host={}", host.replacen('=', ":", 1))));
     flags.extend(ulimits.iter().map(|limit| format!("--ulimit={limit}")));
     flags
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn only_a_cache_above_its_limit_is_emptied() {
+        for (max_bytes, is_kept) in [(1 << 20, true), (1 << 10, false)] {
+            let root = tempfile::tempdir().unwrap();
+            let buildah = Buildah::open(root.path().join("cache")).await;
+            std::fs::create_dir_all(&buildah.cache).unwrap();
+            std::fs::write(buildah.cache.join("layer"), [1; 8192]).unwrap();
+
+            buildah.limit(max_bytes).await.unwrap();
+            assert_eq!(buildah.cache.exists(), is_kept);
+        }
+    }
 }

@@ -102,7 +102,7 @@ fn frontend_options(options: &BuildOptions) -> BTreeMap<String, String> {
     #[rustfmt::skip]
     let BuildOptions {
         dockerfile, remote, args, labels, target, pull, no_cache, cache_from, network, extra_hosts, cgroup_parent, shm_size,
-        ulimits, tags: _, logins: _, contexts: _, secrets: _,
+        ulimits, tags: _, logins: _, contexts: _, secrets: _, is_for_deploy: _,
     } = options;
     let plain = [
         ("add-hosts", extra_hosts.join(",")),

@@ -21,6 +21,8 @@ pub struct BuildOptions {
     /// Takes all base images from their registries.
     pub pull: bool,
     pub no_cache: bool,
+    /// A deploy builds the image, so it is removed once nothing needs it.
+    pub is_for_deploy: bool,
     pub cache_from: Vec<String>,
     /// `host` or `none`.
     pub network: String,

@@ -26,6 +26,8 @@ pub(crate) struct CatalogEntry {
     pub names: Vec<StoredName>,
     /// The last time at which the image got a name.
     pub named: Option<SystemTime>,
+    /// A user has pulled, loaded, built or tagged it, or may have under an earlier version.
+    pub is_of_user: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -63,10 +65,12 @@ impl Store {
         let (mut tags, mut entries) = (labels::tags(&images), BTreeMap::<String, CatalogEntry>::new());
         for image in images {
             let named = image.updated_at.and_then(|at| SystemTime::try_from(at).ok());
+            let is_of_user = !labels::is_of_swarm(&image);
             let Image { name, target: Some(target), .. } = image else { continue };
             let tag = if name.contains('@') { tags.remove(&name) } else { Some(name.clone()) };
             let entry = entries.entry(target.digest.clone()).or_default();
             (entry.target, entry.named) = (target, entry.named.max(named));
+            entry.is_of_user |= is_of_user;
             entry.names.push(StoredName { name, tag });
         }
         Ok(entries.into_values().collect())
@@ -92,6 +96,14 @@ impl Store {
     /// Gives the image another name, which protects it from the automatic collection.
     pub(crate) async fn tag(&self, image: &CatalogEntry, name: &Name) -> Result<(), Error> {
         self.shared.set_name(name.full(), image.target.clone(), HashMap::new(), Requester::User).await
+    }
+
+    /// Lets the automatic collection remove an image that a deploy has just built.
+    pub(crate) async fn leave_to_swarm(&self, id: &str) -> Result<(), Error> {
+        for Image { name, target, labels, .. } in self.shared.names_of(id).await? {
+            self.shared.write_name(name, target.unwrap_or_default(), labels::of_swarm(labels, &[])).await?;
+        }
+        Ok(())
     }
 
     /// Keeps the image when its names are removed.
@@ -171,8 +183,7 @@ impl Shared {
         target: &Descriptor,
         wanted: impl Fn(&str) -> bool,
     ) -> Result<(), Error> {
-        let found = or_absent(self.client.images().get(GetImageRequest { name: name.to_owned() }).await);
-        let found = found.map_err(failed("look for an image"))?.and_then(|found| found.into_inner().image);
+        let found = self.named(name).await?;
         let Some(Image { target: Some(displaced), labels, .. }) = found else { return Ok(()) };
         if displaced.digest == target.digest
             || !wanted(&displaced.digest)
@@ -181,6 +192,17 @@ impl Shared {
             return Ok(());
         }
         self.write_name(Name::of_id(&displaced.digest), displaced, labels).await
+    }
+
+    /// Protects a name that the swarm has created from the automatic collection.
+    pub(super) async fn keep_for_user(&self, name: &str) -> Result<(), Error> {
+        let Some(image) = self.named(name).await?.filter(labels::is_of_swarm) else { return Ok(()) };
+        self.write_name(image.name, image.target.unwrap_or_default(), labels::of_user(image.labels)).await
+    }
+
+    pub(super) async fn named(&self, name: &str) -> Result<Option<Image>, Error> {
+        let found = or_absent(self.client.images().get(GetImageRequest { name: name.to_owned() }).await);
+        Ok(found.map_err(failed("look for an image"))?.and_then(|found| found.into_inner().image))
     }
 
     pub(super) async fn names_of(&self, digest: &str) -> Result<Vec<Image>, Error> {

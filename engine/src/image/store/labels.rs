@@ -11,6 +11,8 @@ use containerd_api::images::Image;
 use crate::image::name::Name;
 
 const PULLED: &str = "swarm.pulled";
+/// No user has asked for this name. An image that has only such names is removed once nothing needs it.
+const OF_SWARM: &str = "swarm.collectable";
 const TAG: &str = "swarm.tag";
 
 /// The labels for a new name of an image.
@@ -23,6 +25,23 @@ pub(super) fn new(name: &Name, is_pulled: bool) -> HashMap<String, String> {
 /// The labels for a new name that does not give its tag to the image.
 pub(super) fn untagged(is_pulled: bool) -> HashMap<String, String> {
     HashMap::from_iter(is_pulled.then(|| (PULLED.to_owned(), "true".to_owned())))
+}
+
+pub(super) fn is_of_swarm(image: &Image) -> bool {
+    image.labels.contains_key(OF_SWARM)
+}
+
+/// Marks a new name as the swarm's, unless a user owns one of the names from which it derives.
+pub(super) fn of_swarm(mut labels: HashMap<String, String>, origins: &[Image]) -> HashMap<String, String> {
+    if origins.iter().all(is_of_swarm) {
+        labels.insert(OF_SWARM.to_owned(), "true".to_owned());
+    }
+    labels
+}
+
+pub(super) fn of_user(mut labels: HashMap<String, String>) -> HashMap<String, String> {
+    labels.remove(OF_SWARM);
+    labels
 }
 
 pub(super) fn is_pulled(image: &Image) -> bool {

@@ -91,7 +91,8 @@ impl Shared {
         };
 
         let name = Name::parse(&format!("{name}@{}", target.digest))?;
-        self.write_name(name.full(), target.clone(), labels::new(&name, true)).await?;
+        let labels = labels::of_swarm(labels::new(&name, true), &self.names_of(&target.digest).await?);
+        self.write_name(name.full(), target.clone(), labels).await?;
         Ok(target.digest.clone())
     }
 

@@ -84,6 +84,9 @@ impl Shared {
             Requester::User => Box::pin(self.verify(name, &digest)).await?,
         };
         if is_up_to_date {
+            if requester == Requester::User {
+                self.keep_for_user(&name.full()).await?;
+            }
             return Ok(digest);
         }
         self.download(name, Source::Registry(session), top, handle, requester).await.map(|()| digest)
@@ -132,7 +135,12 @@ impl Shared {
         let target = target(&top.document, &top.digest);
         let info = pull.fetch(top).await?;
         self.lock().insert(target.digest.clone(), Arc::new(info));
-        self.set_name(pull.name.full(), target, labels::new(pull.name, true), requester).await
+
+        let mut labels = labels::new(pull.name, true);
+        if requester == Requester::Swarm {
+            labels = labels::of_swarm(labels, self.named(&pull.name.full()).await?.as_slice());
+        }
+        self.set_name(pull.name.full(), target, labels, requester).await
     }
 }
 

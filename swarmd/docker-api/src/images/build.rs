@@ -137,6 +137,7 @@ fn options(request: &Request) -> Result<BuildOptions, Error> {
         labels: parameter(request, "labels")?,
         target: request.parameter("target").to_owned(),
         pull: request.flag("pull"),
+        is_for_deploy: request.flag("swarmd.deploy"),
         no_cache: request.flag("nocache"),
         cache_from: parameter(request, "cachefrom")?,
         network: network.to_owned(),
