@@ -69,12 +69,21 @@ pub fn remove(name: &str) {
     assert!(name.starts_with(PREFIX) && !name.contains('/'), "{name} is no name of a lab");
     let folder = Path::new(LABS).join(name);
 
+    thaw_disks(&folder);
     kill(name, &folder);
     unmount_below(&folder);
     process::remove_cgroups(name);
     remove_namespaces(name);
     if let Err(error) = fs::remove_dir_all(&folder) {
         assert!(error.kind() == std::io::ErrorKind::NotFound, "cannot remove {}: {error}", folder.display());
+    }
+}
+
+/// A story that was killed may have left a disk stalled, and a process that waits for it cannot be killed.
+fn thaw_disks(folder: &Path) {
+    let is_disk = |mount: &&PathBuf| mount.ends_with("data") && mount.with_file_name("disk.img").exists();
+    for mount in mounts_below(folder).iter().filter(is_disk) {
+        let _ = run("fsfreeze", &["--unfreeze", &mount.display().to_string()]);
     }
 }
 

@@ -1,4 +1,6 @@
-//! Gives a host's data root a file system of its own, so that a power cut loses what is only in the page cache.
+//! Gives a host's data root a file system of its own, which can stall, fill up, or lose its page cache in a power cut.
+
+use std::path::PathBuf;
 
 use crate::Host;
 use crate::command::run;
@@ -17,7 +19,7 @@ impl<'a> DataDisk<'a> {
     /// The host's daemon must not have run yet.
     pub fn attach(host: &'a Host) -> Self {
         let image = host.folder().join("disk.img").display().to_string();
-        run("mkfs.ext4", &["-q", &image, SIZE]).ok();
+        run("mkfs.ext4", &["-q", "-m0", &image, SIZE]).ok();
 
         let disk = Self { host, image, mount_point: host.data_root().display().to_string() };
         disk.mount();
@@ -40,7 +42,47 @@ impl<'a> DataDisk<'a> {
         self.host.power_on();
     }
 
+    /// Makes every write to the disk wait, until the result is dropped.
+    #[must_use]
+    pub fn stall(&self) -> Stall<'_> {
+        self.assert_mounted();
+        run("fsfreeze", &["--freeze", &self.mount_point]).ok();
+        Stall(&self.mount_point)
+    }
+
+    /// Leaves only `free_bytes` of the disk, until the result is dropped. The machine's own disk loses no space.
+    #[must_use]
+    pub fn fill(&self, free_bytes: u64) -> Filling {
+        self.assert_mounted();
+        let file = format!("{}/filling", self.mount_point);
+        run("fallocate", &["--length", SIZE, &file]).fails("No space left");
+        run("truncate", &[&format!("--size=-{free_bytes}"), &file]).ok();
+        Filling(file.into())
+    }
+
+    /// Without its mount, the data root is on the machine's own disk.
+    fn assert_mounted(&self) {
+        run("findmnt", &["--noheadings", "--output=SOURCE", "--mountpoint", &self.mount_point])
+            .prints("/dev/loop");
+    }
+
     fn mount(&self) {
         run("mount", &["--mkdir", "-o", "loop", &self.image, &self.mount_point]).ok();
+    }
+}
+
+pub struct Stall<'a>(&'a str);
+
+impl Drop for Stall<'_> {
+    fn drop(&mut self) {
+        let _ = run("fsfreeze", &["--unfreeze", self.0]);
+    }
+}
+
+pub struct Filling(PathBuf);
+
+impl Drop for Filling {
+    fn drop(&mut self) {
+        let _ = std::fs::remove_file(&self.0);
     }
 }

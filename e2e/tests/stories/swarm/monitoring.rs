@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use crate::networks::published_ports::get_within;
 
-const FLAGS: [&str; 2] = ["--metrics-addr", "0.0.0.0:9323"];
+pub(super) const FLAGS: [&str; 2] = ["--metrics-addr", "0.0.0.0:9323"];
 const ALERTS: &str = include_str!("../../../../dist/monitoring/alerts.yml");
 const DASHBOARD: &str = include_str!("../../../../dist/monitoring/grafana.json");
 const REFERENCE: &str = include_str!("../../../../docs/reference/metrics.md");
@@ -34,7 +34,7 @@ fn wait_page(host: &Host, path: &str, wanted: impl Fn(&str) -> bool) -> String {
     })
 }
 
-fn wait_status(host: &Host, path: &str, status: &str, text: &str) {
+pub(super) fn wait_status(host: &Host, path: &str, status: &str, text: &str) {
     wait_page(host, path, |page| page.split(' ').nth(1) == Some(status) && page.contains(text));
 }
 
