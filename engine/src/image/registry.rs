@@ -7,7 +7,6 @@ mod certificates;
 pub(crate) mod distribution;
 mod insecure;
 mod mirrors;
-mod proxy;
 pub(crate) mod remote;
 pub(crate) mod retry;
 mod upload;
@@ -265,7 +264,7 @@ impl Registries {
                 .redirect(redirects())
                 .user_agent(concat!("swarmd/", env!("CARGO_PKG_VERSION")));
             let builder = identity.iter().cloned().fold(builder, ClientBuilder::identity);
-            proxy::configure(builder, |name| std::env::var(name).ok())
+            proxy_env::configure(builder)
         };
         // The library makes no client on a machine without CA certificates, although it may never have to verify anything.
         let client = builder().and_then(|builder| builder.tls_certs_merge(authorities.clone()).build());

@@ -84,6 +84,7 @@ pub(super) fn connect(config: &AcmeConfig) -> Result<AccountBuilder, Error> {
         .https_only(true)
         .timeout(REQUEST_TIMEOUT)
         .user_agent(concat!("swarmd/", env!("CARGO_PKG_VERSION")));
+    let client = proxy_env::configure(client).map_err(|error| unreachable(&error))?;
     let client = if roots.is_empty() { client } else { client.tls_certs_only(roots) };
     Ok(Account::builder_with_http(Box::new(Client(client.build().map_err(|error| unreachable(&error))?))))
 }
