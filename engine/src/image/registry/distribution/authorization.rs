@@ -6,6 +6,7 @@
 //! Invariant: a server gets credentials only after it has asked for them, and without TLS only for an insecure registry.
 
 use std::collections::HashMap;
+use std::time::Duration;
 
 use http_auth::ChallengeParser;
 use parking_lot::Mutex;
@@ -13,6 +14,8 @@ use proto::model::ImageReference;
 use reqwest::header::{HeaderMap, WWW_AUTHENTICATE};
 use reqwest::{RequestBuilder, Response, StatusCode, Url};
 use serde::Deserialize;
+use serde_json::Value;
+use tokio::time::Instant;
 
 use super::{
     Access, DOCUMENT_BYTES, Distribution, Failure, Identity, Login, Refusal, Transport, accepted,
@@ -22,12 +25,34 @@ use crate::go_json;
 
 /// The most servers that may refuse a request in turn, each after a redirect by the one before.
 const MAX_REDIRECTS: usize = 3;
+/// The lifetime of a token without `expires_in`, as the specification sets it.
+const DEFAULT_LIFETIME: Duration = Duration::from_secs(60);
+const MAX_LIFETIME: Duration = Duration::from_secs(24 * 3600);
 
 /// The login or token that a server wants, by its origin and the repository.
 #[derive(Default)]
-pub(super) struct Credentials(Mutex<HashMap<(String, String), Login>>);
+pub(super) struct Credentials(Mutex<HashMap<(String, String), Credential>>);
+
+struct Credential {
+    login: Login,
+    /// `None` unless a token server has issued it.
+    renewal: Option<Renewal>,
+}
+
+#[derive(Clone)]
+struct Renewal {
+    server: TokenServer,
+    due: Instant,
+}
+
+impl From<Login> for Credential {
+    fn from(login: Login) -> Self {
+        Self { login, renewal: None }
+    }
+}
 
 /// The server that issues a registry's tokens, as a challenge names it.
+#[derive(Clone)]
 pub(super) struct TokenServer {
     pub realm: String,
     pub service: Option<String>,
@@ -36,11 +61,15 @@ pub(super) struct TokenServer {
 
 impl Credentials {
     pub(super) fn get(&self, url: &Url, image: &ImageReference) -> Option<Login> {
-        self.0.lock().get(&key(url, image)).cloned()
+        self.0.lock().get(&key(url, image)).map(|credential| credential.login.clone())
     }
 
-    fn set(&self, url: &Url, image: &ImageReference, credentials: Login) {
-        self.0.lock().insert(key(url, image), credentials);
+    fn renewal(&self, url: &Url, image: &ImageReference) -> Option<Renewal> {
+        self.0.lock().get(&key(url, image))?.renewal.clone()
+    }
+
+    fn set(&self, url: &Url, image: &ImageReference, credential: Credential) {
+        self.0.lock().insert(key(url, image), credential);
     }
 }
 
@@ -63,8 +92,7 @@ impl Distribution {
         }
         let (mut redirects, mut are_fresh) = (0..MAX_REDIRECTS, false);
         loop {
-            let credentials = self.credentials.get(&url, image).unwrap_or(Login::Anonymous);
-            let answer = with_credentials(request(url.clone()), &credentials).send().await?;
+            let answer = self.send_with_current_token(image, &url, &request).await?;
             if answer.status() != StatusCode::UNAUTHORIZED {
                 return accepted(answer, false).await;
             }
@@ -85,11 +113,37 @@ impl Distribution {
         }
     }
 
+    /// Renews a token that is about to expire, or that the server refuses without a challenge. Amazon's
+    /// registries answer an expired token with 400 or 403.
+    async fn send_with_current_token(
+        &self,
+        image: &ImageReference,
+        url: &Url,
+        request: &impl Fn(Url) -> RequestBuilder,
+    ) -> Result<Response, Failure> {
+        let send = || {
+            let login = self.credentials.get(url, image).unwrap_or(Login::Anonymous);
+            with_credentials(request(url.clone()), &login).send()
+        };
+        let Some(renewal) = self.credentials.renewal(url, image) else { return Ok(send().await?) };
+
+        if Instant::now() < renewal.due {
+            let answer = send().await?;
+            if !may_refuse_token(&answer) {
+                return Ok(answer);
+            }
+        }
+
+        let token = self.token(image, renewal.server).await?;
+        self.credentials.set(url, image, token);
+        Ok(send().await?)
+    }
+
     /// Asks `/v2/` what the registry wants, since some registries hide a private repository from a client without credentials,
     /// and do not challenge it there.
     async fn greet(&self, image: &ImageReference, registry: &Url) -> Result<(), Failure> {
         if let Login::Bearer(_) = self.login {
-            self.credentials.set(registry, image, self.login.clone());
+            self.credentials.set(registry, image, self.login.clone().into());
             return Ok(());
         }
         let answer = self.http.get(self.base(image)).send().await?;
@@ -99,7 +153,7 @@ impl Distribution {
         let wants_credentials =
             answer.url().origin() == registry.origin() && self.answer_challenge(image, &answer).await?;
         if !wants_credentials {
-            self.credentials.set(registry, image, Login::Anonymous);
+            self.credentials.set(registry, image, Login::Anonymous.into());
         }
         Ok(())
     }
@@ -108,29 +162,40 @@ impl Distribution {
     async fn answer_challenge(&self, image: &ImageReference, answer: &Response) -> Result<bool, Failure> {
         let credentials = match (token_server(answer.headers()), &self.login) {
             _ if !answer.headers().contains_key(WWW_AUTHENTICATE) => return Ok(false),
-            (Some(server), Login::Anonymous | Login::Basic(..)) => self.token(image, &server).await?,
+            (Some(server), Login::Anonymous | Login::Basic(..)) => self.token(image, server).await?,
             (None, Login::Anonymous) => return Ok(false),
-            (_, login) => login.clone(),
+            (_, login) => login.clone().into(),
         };
         self.check_tls(image, "server", &answer.url().origin().ascii_serialization())?;
         self.credentials.set(answer.url(), image, credentials);
         Ok(true)
     }
 
-    async fn token(&self, image: &ImageReference, server: &TokenServer) -> Result<Login, Failure> {
-        #[derive(Deserialize)]
+    async fn token(&self, image: &ImageReference, server: TokenServer) -> Result<Credential, Failure> {
+        #[derive(Default, Deserialize)]
         struct Answer {
             token: Option<String>,
             access_token: Option<String>,
+            /// Seconds. A value of another type does not spoil the token.
+            expires_in: Option<Value>,
         }
-        let answer = self.token_request(image, server)?.send().await?;
+
+        let requested = Instant::now();
+        let answer = self.token_request(image, &server)?.send().await?;
         let document = read(accepted(answer, true).await?, DOCUMENT_BYTES).await?;
-        let answer = go_json::from_slice::<Answer>(&document).ok();
-        let mut tokens = answer.into_iter().flat_map(|answer| [answer.token, answer.access_token]).flatten();
-        let token = tokens.find(|token| !token.is_empty());
-        // The answer is not shown, since it may have a secret.
-        let none = || Failure::Unusable(format!("the token server {} has sent no token", server.realm));
-        token.map(Login::Bearer).ok_or_else(none)
+        let answer = go_json::from_slice::<Answer>(&document).unwrap_or_default();
+
+        let mut tokens = [answer.token, answer.access_token].into_iter().flatten();
+        let Some(token) = tokens.find(|token| !token.is_empty()) else {
+            // The answer is not shown, since it may have a secret.
+            return Err(Failure::Unusable(format!("the token server {} has sent no token", server.realm)));
+        };
+
+        let seconds = answer.expires_in.and_then(|seconds| seconds.as_u64()).filter(|seconds| *seconds > 0);
+        let lifetime = seconds.map_or(DEFAULT_LIFETIME, Duration::from_secs).min(MAX_LIFETIME);
+        // The last tenth is left for a request to arrive.
+        let due = requested + lifetime * 9 / 10;
+        Ok(Credential { login: Login::Bearer(token), renewal: Some(Renewal { server, due }) })
     }
 
     pub(super) fn token_request(
@@ -176,6 +241,14 @@ impl Distribution {
             )));
         }
         Ok(())
+    }
+}
+
+fn may_refuse_token(answer: &Response) -> bool {
+    match answer.status() {
+        StatusCode::BAD_REQUEST | StatusCode::FORBIDDEN => true,
+        StatusCode::UNAUTHORIZED => !answer.headers().contains_key(WWW_AUTHENTICATE),
+        _ => false,
     }
 }
 

@@ -1,3 +1,4 @@
+use std::cell::Cell;
 use std::convert::Infallible;
 use std::path::PathBuf;
 
@@ -227,5 +228,52 @@ async fn a_mirror_is_asked_first_and_gets_no_login() {
         () = pulls => {}
         never = serve(&upstream, |request| partly_open(&upstream_host, request)) => match never {},
         never = serve(&mirror, cache) => match never {},
+    }
+}
+
+fn local_registries() -> Registries {
+    Registries::new(&["127.0.0.1/32".to_owned()], PathBuf::from("/none")).unwrap()
+}
+
+#[tokio::test]
+async fn a_token_is_renewed_when_it_expires_and_once_after_a_refusal() {
+    let (server, host) = listen().await;
+    let issued = Cell::new(0);
+    let oldest_valid = Cell::new(1);
+    let registry = |request: &str| {
+        if request.starts_with("GET /token") {
+            issued.set(issued.get() + 1);
+            return response("200 OK", "", &format!(r#"{{"token":"{}","expires_in":3600}}"#, issued.get()));
+        }
+        let challenge = format!("www-authenticate: Bearer realm=\"http://{host}/token\"\r\n");
+        match request.lines().find_map(|line| line.strip_prefix("authorization: Bearer ")) {
+            None => response("401 Unauthorized", &challenge, ""),
+            Some(token) if token.parse::<u32>().unwrap() >= oldest_valid.get() => {
+                response("200 OK", "", MANIFEST)
+            }
+            Some(_) => response("400 Bad Request", "", r#"{"errors":[{"code":"DENIED"}]}"#),
+        }
+    };
+
+    let client = local_registries().client(&host, Transport::Http, None).unwrap();
+    let image = format!("{host}/app:v1").parse().unwrap();
+    let pull_after = async |minutes: u64| {
+        tokio::time::pause();
+        tokio::time::advance(Duration::from_secs(60 * minutes)).await;
+        tokio::time::resume();
+        (client.manifest(&image).await.is_ok(), issued.get())
+    };
+    let pulls = async {
+        assert_eq!(pull_after(0).await, (true, 1));
+        assert_eq!(pull_after(30).await, (true, 1));
+        assert_eq!(pull_after(30).await, (true, 2));
+        oldest_valid.set(3);
+        assert_eq!(pull_after(0).await, (true, 3));
+        oldest_valid.set(u32::MAX);
+        assert_eq!(pull_after(0).await, (false, 4));
+    };
+    tokio::select! {
+        () = pulls => {}
+        never = serve(&server, registry) => match never {},
     }
 }
