@@ -23,8 +23,9 @@ pub enum Error {
     ImageHeld { image: String },
     #[error("no image was removed: {0}; try again, or remove single images with --force")]
     Unanswered(crate::services::Unanswered),
-    #[error("access to image {image} denied: {reason}")]
-    Denied { image: String, reason: String },
+    /// `answer` is the registry's own explanation, if it gives one.
+    #[error("access to image {image} denied: {}", explain_denial(answer.as_deref()))]
+    Denied { image: String, answer: Option<String> },
     #[error(
         "registry {registry} speaks plain HTTP: to allow it, start swarmd on each node with --insecure-registry {registry}"
     )]
@@ -85,6 +86,13 @@ pub enum Verdict {
     Fail,
     /// The same call may succeed soon.
     Retry,
+}
+
+fn explain_denial(answer: Option<&str>) -> String {
+    match answer {
+        Some(answer) => format!("the registry answers {answer}; --with-registry-auth sends a new login"),
+        None => "it does not exist, or it needs other credentials (--with-registry-auth)".to_owned(),
+    }
 }
 
 impl Error {

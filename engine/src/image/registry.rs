@@ -340,8 +340,7 @@ fn refused(name: &Name, refusal: &Refusal) -> Error {
     let is_unknown = refusal.has_code(&[ManifestUnknown, NameUnknown, NotFound])
         || (refusal.errors.is_empty() && status == StatusCode::NOT_FOUND);
     if is_denied {
-        let reason = "it does not exist, or it needs other credentials (--with-registry-auth)".to_owned();
-        return Error::Denied { image, reason };
+        return Error::Denied { image, answer: refusal.gives_reason().then(|| refusal.to_string()) };
     }
     match is_unknown {
         true => Error::NoSuchImage { image },

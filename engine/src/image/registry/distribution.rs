@@ -21,6 +21,8 @@ use crate::image::manifest::{self, DOCUMENT_BYTES, MANIFEST_TYPES};
 const DOCKER_HUB: &str = "registry-1.docker.io";
 /// The longest refusal that is read. Its text is shown to users.
 const REFUSAL_BYTES: usize = 4 << 10;
+/// The specification's descriptions of `UNAUTHORIZED` and `DENIED`, which many registries send for any cause.
+const STOCK_MESSAGES: [&str; 2] = ["authentication required", "requested access to the resource is denied"];
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) enum Transport {
@@ -88,7 +90,7 @@ pub(super) struct Refusal {
     pub status: StatusCode,
     /// The pause that the server asks for.
     pub retry_after: Option<Duration>,
-    /// Empty if the answer is not in the format of the specification.
+    /// Empty if the answer names no reason in a known format.
     pub errors: Vec<Reason>,
     /// The answer is that of the server that issues the registry's tokens.
     pub by_token_server: bool,
@@ -211,14 +213,35 @@ impl From<reqwest::Error> for Failure {
     }
 }
 
+impl Reason {
+    /// Reads a denial that is one line of text. A web page would only clutter an error.
+    fn from_line(body: &[u8]) -> Option<Self> {
+        let text = str::from_utf8(body).ok()?.trim();
+        let is_line = !text.starts_with('<') && !text.contains('\n');
+        is_line.then(|| Self { code: ErrorCode::Other, message: text.to_owned() })
+    }
+}
+
 impl Refusal {
     async fn read(answer: Response, by_token_server: bool) -> Self {
         let (status, retry_after) = (answer.status(), retry_after(answer.headers()));
         // Many refusals have a text for humans, or none.
         let body = read(answer, REFUSAL_BYTES).await.unwrap_or_default();
-        let envelope = serde_json::from_slice::<Envelope>(&body);
-        let errors = envelope.map(|envelope| envelope.errors).unwrap_or_default();
+        let errors = match serde_json::from_slice::<Envelope>(&body) {
+            Ok(envelope) => envelope.errors,
+            Err(_) if matches!(status, StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN) => {
+                Vec::from_iter(Reason::from_line(&body))
+            }
+            Err(_) => Vec::new(),
+        };
         Self { status, retry_after, errors, by_token_server }
+    }
+
+    /// Returns whether the server has said more than its status does.
+    pub(super) fn gives_reason(&self) -> bool {
+        self.errors
+            .iter()
+            .any(|error| !error.message.is_empty() && !STOCK_MESSAGES.contains(&&*error.message))
     }
 
     /// Returns whether the same request may succeed later.
@@ -238,7 +261,7 @@ impl fmt::Display for Refusal {
             write!(f, " from its token server")?;
         }
         for error in self.errors.iter().filter(|error| !error.message.is_empty()) {
-            write!(f, " ({})", error.message)?;
+            write!(f, " ({})", error.message.replace(char::is_control, " "))?;
         }
         match self.retry_after {
             Some(pause) if !pause.is_zero() => {

@@ -32,12 +32,18 @@ pub struct Pushed {
 
 #[derive(Debug, thiserror::Error)]
 pub enum RegistryError {
-    #[error("push access denied for {image}: the repository does not exist or may require 'docker login'")]
-    PushDenied { image: String },
+    #[error(
+        "push access denied for {image}: {}",
+        answer.as_deref().unwrap_or("the repository does not exist or may require 'docker login'")
+    )]
+    PushDenied { image: String, answer: Option<String> },
     #[error("push of {image} failed: {reason}")]
     Push { image: String, reason: String },
-    #[error("login attempt to {registry} failed: unauthorized: incorrect username or password")]
-    LoginDenied { registry: String },
+    #[error(
+        "login attempt to {registry} failed: unauthorized: {}",
+        answer.as_deref().unwrap_or("incorrect username or password")
+    )]
+    LoginDenied { registry: String, answer: Option<String> },
     #[error("login attempt to {registry} failed: {reason}")]
     Login { registry: String, reason: String },
     #[error(transparent)]
@@ -70,7 +76,7 @@ impl Store {
         };
         match pushing.await {
             Ok(top) => Ok(Pushed { name: image, digest: top.digest, size_bytes: top.document.len() }),
-            Err(Error::Denied { .. }) => Err(RegistryError::PushDenied { image }),
+            Err(Error::Denied { answer, .. }) => Err(RegistryError::PushDenied { image, answer }),
             Err(error) => Err(RegistryError::Push { image, reason: reason(error) }),
         }
     }
@@ -81,7 +87,7 @@ impl Store {
         let registry = name.registry().to_owned();
         match self.shared.registries.connect(&name, Some(auth), Access::Login).await {
             Ok(_) => Ok(()),
-            Err(Error::Denied { .. }) => Err(RegistryError::LoginDenied { registry }),
+            Err(Error::Denied { answer, .. }) => Err(RegistryError::LoginDenied { registry, answer }),
             Err(error) => Err(RegistryError::Login { registry, reason: reason(error) }),
         }
     }

@@ -79,9 +79,10 @@ fn explain(error: engine::Error, name: &str) -> Error {
         engine::Error::NoSuchImage { image } => {
             format!("manifest for {} not found: manifest unknown", short_name(image))
         }
-        engine::Error::Denied { image, .. } => format!(
-            "pull access denied for {}, repository does not exist or may require 'docker login'",
-            short_name(repository_of(image))
+        engine::Error::Denied { image, answer } => format!(
+            "pull access denied for {}, repository does not exist or may require 'docker login'{}",
+            short_name(repository_of(image)),
+            answer.as_ref().map(|answer| format!(": {answer}")).unwrap_or_default()
         ),
         _ if short_name(repository_of(name)) == BUILDX_IMAGE => {
             let Error { status, message } = error.into();

@@ -277,3 +277,22 @@ async fn a_token_is_renewed_when_it_expires_and_once_after_a_refusal() {
         never = serve(&server, registry) => match never {},
     }
 }
+
+#[tokio::test]
+async fn a_denial_quotes_the_registry() {
+    let (server, host) = listen().await;
+    let registries = local_registries();
+    let name = Name::parse(&format!("{host}/app:v1")).unwrap();
+
+    for (body, expected) in [
+        (r#"{"errors":[{"code":"DENIED","message":"token\nexpired"}]}"#, "403 Forbidden (token expired)"),
+        ("account suspended\n", "403 Forbidden (account suspended)"),
+        ("<html>no</html>", "it does not exist, or"),
+    ] {
+        let error = tokio::select! {
+            found = registries.resolve(&name, None, false) => found.err().unwrap(),
+            never = serve(&server, |_| response("403 Forbidden", "", body)) => match never {},
+        };
+        assert!(error.to_string().contains(expected), "{error}");
+    }
+}
