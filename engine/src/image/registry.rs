@@ -6,6 +6,7 @@
 mod certificates;
 pub(crate) mod distribution;
 mod insecure;
+mod manifest_cache;
 mod mirrors;
 pub(crate) mod remote;
 pub(crate) mod retry;
@@ -28,6 +29,7 @@ use crate::Error;
 use certificates::Certificates;
 use distribution::{Blob, Distribution, ErrorCode, Failure, Identity, Login, Refusal, Transport};
 use insecure::Insecure;
+use manifest_cache::ManifestCache;
 pub(crate) use mirrors::Mirrors;
 pub(super) use upload::Upload;
 
@@ -53,6 +55,7 @@ pub(crate) struct Registries {
     mirrors: Mirrors,
     certs_dir: PathBuf,
     connections: Mutex<Connections>,
+    pub(super) manifests: ManifestCache,
 }
 
 #[derive(Default)]
@@ -79,27 +82,12 @@ impl Registries {
             mirrors: Mirrors::default(),
             certs_dir,
             connections: Mutex::default(),
+            manifests: ManifestCache::default(),
         })
     }
 
     pub(crate) fn with_mirrors(self, mirrors: Mirrors) -> Self {
         Self { mirrors, ..self }
-    }
-
-    /// Returns whether the tag still has this digest in the registry. This does not download the manifest, which would
-    /// count against the registry's rate limit. If the answer is unclear, it is false, and the caller has to use
-    /// `resolve`.
-    pub(super) async fn has_digest(&self, name: &Name, auth: Option<&RegistryAuth>, digest: &str) -> bool {
-        let registry = name.registry();
-        let Some(transport) = self.lock().transports.get(registry).copied() else { return false };
-        let Ok(client) = self.client(registry, transport, auth) else { return false };
-        match tokio::time::timeout(FALLBACK_TIMEOUT, client.digest(name.reference())).await {
-            Ok(found) => found.is_ok_and(|found| found.as_deref() == Some(digest)),
-            Err(_) => {
-                self.lock().unreachable_since.insert(registry.to_owned(), Instant::now());
-                false
-            }
-        }
     }
 
     /// Asks the mirrors for the image's document, and then its registry, which alone gets the login. `fallback`: there is a
@@ -111,18 +99,20 @@ impl Registries {
         fallback: bool,
     ) -> Result<(Session, Fetched), Error> {
         for mirrored in self.mirrors.names(name) {
-            match self.ask(&mirrored, None, fallback).await {
+            match self.ask(name, &mirrored, None, fallback).await {
                 Ok(found) => return Ok(found),
                 Err(error) => {
                     tracing::info!(image = mirrored.full(), %error, "a mirror does not provide the image");
                 }
             }
         }
-        self.ask(name, auth, fallback).await
+        self.ask(name, name, auth, fallback).await
     }
 
+    /// `name` is the name of `image` at the server that is asked, which may be a mirror.
     async fn ask(
         &self,
+        image: &Name,
         name: &Name,
         auth: Option<&RegistryAuth>,
         fallback: bool,
@@ -135,10 +125,11 @@ impl Registries {
             return Err(unreachable("it did not answer a moment ago".to_owned()));
         }
         let timeout = if fallback { FALLBACK_TIMEOUT } else { RESOLVE_TIMEOUT };
-        let outcome = match tokio::time::timeout(timeout, self.try_transports(name, auth)).await {
-            Ok(outcome) => outcome,
-            Err(_) => Err(unreachable(format!("no answer within {} s", timeout.as_secs()))),
-        };
+        let outcome =
+            match tokio::time::timeout(timeout, Box::pin(self.try_transports(image, name, auth))).await {
+                Ok(outcome) => outcome,
+                Err(_) => Err(unreachable(format!("no answer within {} s", timeout.as_secs()))),
+            };
         let mut connections = self.lock();
         match &outcome {
             Err(Error::Unreachable { .. }) => {
@@ -152,6 +143,7 @@ impl Registries {
 
     async fn try_transports(
         &self,
+        image: &Name,
         name: &Name,
         auth: Option<&RegistryAuth>,
     ) -> Result<(Session, Fetched), Error> {
@@ -159,7 +151,7 @@ impl Registries {
         for transport in self.transports(name.registry()) {
             let client = self.client(name.registry(), transport, auth)?;
             let session = Session { client, name: name.clone() };
-            match session.manifest(None).await {
+            match self.current_manifest(image, &session).await {
                 Ok(fetched) => {
                     self.lock().transports.insert(name.registry().to_owned(), transport);
                     return Ok((session, fetched));
@@ -178,6 +170,20 @@ impl Registries {
             }
         }
         Err(last.expect("there is at least one transport"))
+    }
+
+    /// Downloads the document only if its digest is unknown.
+    async fn current_manifest(&self, image: &Name, session: &Session) -> Result<Fetched, Error> {
+        if self.manifests.knows_repository(image)
+            && let Some(digest) = session.digest().await?
+            && let Some(known) = self.manifests.get(image, &digest)
+        {
+            return Ok(known);
+        }
+
+        let fetched = session.manifest(None).await?;
+        self.manifests.insert(image, &fetched.digest, &fetched.document);
+        Ok(fetched)
     }
 
     /// Drops the client, so that the next attempt reads the certificates again, which may have been the reason for
@@ -281,6 +287,16 @@ impl Registries {
 }
 
 impl Session {
+    /// Asks for the image's digest with `HEAD`. `None` if only a download can tell.
+    async fn digest(&self) -> Result<Option<String>, Error> {
+        match self.client.digest(self.name.reference()).await {
+            Ok(named) => Ok(self.name.digest().map(str::to_owned).or(named)),
+            // Some registries do not support `HEAD`, and a refusal of it has no body that gives the reason.
+            Err(Failure::Refused(Refusal { by_token_server: false, retry_after: None, .. })) => Ok(None),
+            Err(failure) => Err(explain(&self.name, failure)),
+        }
+    }
+
     /// Gets the manifest or index with this digest, which is verified. Without `digest` it is that of the image's name.
     pub(super) async fn manifest(&self, digest: Option<&str>) -> Result<Fetched, Error> {
         let reference = match digest {

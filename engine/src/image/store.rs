@@ -20,6 +20,7 @@ mod load;
 pub(super) mod pull;
 mod pull_policy;
 mod push;
+mod resolve;
 mod save;
 mod shared_pulls;
 mod source;
@@ -29,7 +30,6 @@ pub(super) mod unpack;
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
-use std::time::Duration;
 
 use containerd_api::Descriptor;
 use containerd_api::images::GetImageRequest;
@@ -49,9 +49,8 @@ pub use push::{Pushed, RegistryError};
 pub use save::SavedArchive;
 
 use super::name::{Name, repository_of};
-use super::registry::retry::Retry;
-use super::registry::{Registries, remote};
-use super::{ImageSummary, PullProgress, RegistryAuth, RemoteImage, ResolvedImage, manifest};
+use super::registry::Registries;
+use super::{ImageSummary, PullProgress, RegistryAuth, ResolvedImage, manifest};
 use crate::containerd::lease::{self, Leases};
 use crate::containerd::{Client, failed, or_absent};
 use crate::services::Services;
@@ -60,9 +59,6 @@ use shared_pulls::SharedPulls;
 
 /// The number of image configurations in memory, each with a few KiB.
 const MAX_CACHED_INFOS: usize = 256;
-/// The time limit for a digest for which a user waits, with all that is repeated. It leaves a busy registry
-/// time for several attempts.
-const QUERY_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The rules for pulls and names differ between the swarm and the users of Docker's API.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -137,26 +133,6 @@ impl Store {
         let (shared, auth) = (self.shared.clone(), login_for(&name, auth).cloned());
         let key = (name.full(), auth.clone(), requester);
         self.pulls.join(key, progress, |handle| shared.pull(name, auth, requester, handle)).await
-    }
-
-    /// The digest to which the image's name leads in its registry. A user waits for it, and can go on without it.
-    pub(crate) async fn resolve(
-        &self,
-        image: &str,
-        auth: Option<&RegistryAuth>,
-    ) -> Result<RemoteImage, Error> {
-        let name = Name::parse(image)?;
-        let auth = login_for(&name, auth);
-        let request = || self.shared.registries.resolve(&name, auth, false);
-        let progress = watch::Sender::default();
-        let querying = Retry::first_contact(&progress).at_most(QUERY_TIMEOUT).repeat(request);
-        let answer = tokio::time::timeout(QUERY_TIMEOUT, querying).await;
-        let (session, top) = answer.map_err(|_| Error::Unreachable {
-            registry: name.registry().to_owned(),
-            reason: format!("no answer within {} s", QUERY_TIMEOUT.as_secs()),
-        })??;
-        let platforms = tokio::time::timeout(QUERY_TIMEOUT, remote::platforms(&session, &top.document)).await;
-        Ok(RemoteImage { digest: top.digest, platforms: platforms.ok().flatten().unwrap_or_default() })
     }
 
     /// An image of this node, by its name.

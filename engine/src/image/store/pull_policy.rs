@@ -64,11 +64,8 @@ impl Shared {
         handle: &PullHandle,
     ) -> Result<String, Error> {
         let fallback = present.filter(|_| requester == Requester::Swarm);
-        if let Some(digest) = fallback
-            && self.info(name, digest).await?.is_some()
-            && timed(&name.full(), "compare", self.registries.has_digest(name, auth, digest)).await
-        {
-            return Ok(digest.to_owned());
+        if let Some(digest) = present {
+            self.cache_manifest(name, digest).await;
         }
         let image = name.full();
         let resolving =

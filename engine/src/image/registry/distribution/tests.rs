@@ -296,3 +296,41 @@ async fn a_denial_quotes_the_registry() {
         assert!(error.to_string().contains(expected), "{error}");
     }
 }
+
+#[tokio::test]
+async fn a_manifest_is_downloaded_only_if_its_digest_is_unknown() {
+    let (server, host) = listen().await;
+    let current = Cell::new(MANIFEST);
+    let status_of_head = Cell::new("200 OK");
+    let downloads = Cell::new(0);
+    let digest = || manifest::digest(current.get().as_bytes());
+    let registry = |request: &str| {
+        if request.starts_with("HEAD ") {
+            return response(status_of_head.get(), &format!("docker-content-digest: {}\r\n", digest()), "");
+        }
+        downloads.set(downloads.get() + u32::from(request.contains("/manifests/")));
+        response("200 OK", "", current.get())
+    };
+
+    let registries = local_registries();
+    let downloads_for = async |image: &str| {
+        let name = Name::parse(&format!("{host}/{image}")).unwrap();
+        let (_, found) = registries.resolve(&name, None, false).await.unwrap();
+        assert_eq!(found.document, current.get().as_bytes());
+        downloads.take()
+    };
+    let lookups = async {
+        assert_eq!(downloads_for("app:v1").await, 1);
+        assert_eq!(downloads_for("app:v1").await, 0);
+        assert_eq!(downloads_for(&format!("app@{}", digest())).await, 0);
+        assert_eq!(downloads_for("other:v1").await, 1);
+        current.set("{}");
+        assert_eq!(downloads_for("app:v1").await, 1);
+        status_of_head.set("405 Method Not Allowed");
+        assert_eq!(downloads_for("app:v1").await, 1);
+    };
+    tokio::select! {
+        () = lookups => {}
+        never = serve(&server, registry) => match never {},
+    }
+}
