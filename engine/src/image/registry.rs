@@ -33,14 +33,16 @@ use manifest_cache::ManifestCache;
 pub(crate) use mirrors::Mirrors;
 pub(super) use upload::Upload;
 
-/// A third of `RESOLVE_TIMEOUT`, which leaves time to try another transport.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+/// As in Docker. It includes the DNS lookup, in which a dead name server costs 5 s, and the library divides it
+/// among the server's addresses.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(30);
 /// The longest pause between two parts of a response.
 const READ_TIMEOUT: Duration = Duration::from_secs(30);
 /// The time limit for getting a manifest, with name resolution, authentication and all transports.
-const RESOLVE_TIMEOUT: Duration = Duration::from_secs(15);
-/// The same limit if there is a local image to use instead.
-const FALLBACK_TIMEOUT: Duration = Duration::from_secs(5);
+const RESOLVE_TIMEOUT: Duration = Duration::from_secs(75);
+/// The same limit if there is a local image to use instead. It allows for slow lookups of both the registry and
+/// its token server.
+const FALLBACK_TIMEOUT: Duration = Duration::from_secs(15);
 /// For this time, a registry that did not answer is not queried again, so that many tasks do not all wait for it.
 const FALLBACK_FOR: Duration = Duration::from_secs(60);
 /// The beginning of rustls's error for an invalid certificate.

@@ -1,7 +1,6 @@
 //! Pulls images from registries, and imports them from archives.
 
 use std::io::{Cursor, Write};
-use std::time::{Duration, Instant};
 
 use engine::image::{PullPhase, PullProgress, RegistryAuth};
 use engine::runtime::Runtime;
@@ -154,30 +153,6 @@ async fn insecure_registries_need_a_setting() {
     node.runtime =
         Some(engine::runtime::containerd::Containerd::start(node.config.clone()).await.unwrap().into());
     node.pull(&name).await.unwrap();
-    node.runtime().shutdown().await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_pull_from_a_silent_registry_times_out() {
-    let node = Node::start().await;
-    let (host, _listener) = registry::silent();
-    let (name, begun) = (format!("{host}/app:v1"), Instant::now());
-    let querying = async { node.images().resolve(&name, None).await.unwrap_err() };
-    let (pulled, error) = tokio::join!(node.pull(&name), querying);
-    assert!(matches!(error, Error::Unreachable { .. }), "{error:?}");
-    let error = pulled.unwrap_err();
-    assert!(matches!(error, Error::Unreachable { .. }), "{error:?}");
-    assert!(begun.elapsed() < Duration::from_secs(20));
-
-    // If there is a local image, the registry is queried once, with a short timeout.
-    let name = format!("{host}/local:v1");
-    let archive = image::plain().oci_archive(&name);
-    node.images().load_named(Box::new(Cursor::new(archive))).await.unwrap();
-    let begun = Instant::now();
-    for _ in 0..3 {
-        assert_eq!(node.pull(&name).await.unwrap().digest, image::plain().digest());
-    }
-    assert!(begun.elapsed() < Duration::from_secs(8), "{:?}", begun.elapsed());
     node.runtime().shutdown().await;
 }
 

@@ -110,12 +110,6 @@ fn certificate(directory: &std::path::Path) {
     assert!(made.expect("openssl is installed").success());
 }
 
-/// Starts a server that accepts connections and never answers.
-pub fn silent() -> (String, TcpListener) {
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    (listener.local_addr().unwrap().to_string(), listener)
-}
-
 /// Returns whether the server answers plain HTTP, so that a test can check that it reaches the right registry.
 pub fn answers_http(host: &str) -> bool {
     let mut stream = TcpStream::connect(host).unwrap();

@@ -334,3 +334,18 @@ async fn a_manifest_is_downloaded_only_if_its_digest_is_unknown() {
         never = serve(&server, registry) => match never {},
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_silent_registry_gets_half_a_minute_unless_a_local_image_will_do() {
+    let (_server, host) = listen().await;
+    let registries = Registries::new(&[], PathBuf::from("/none")).unwrap();
+    let name = Name::parse(&format!("{host}/app:v1")).unwrap();
+
+    for (has_local_image, seconds) in [(true, 15), (true, 0), (false, 30)] {
+        let begun = tokio::time::Instant::now();
+        let error = registries.resolve(&name, None, has_local_image).await.err().unwrap();
+
+        assert!(matches!(error, crate::Error::Unreachable { .. }), "{error}");
+        assert_eq!(begun.elapsed().as_secs(), seconds);
+    }
+}
