@@ -55,13 +55,18 @@ pub async fn version(daemon: &Daemon, engine: &Engine) -> Answer {
     };
     let components = vec![
         // Clients look for the daemon's details under Docker's name.
-        component("Engine", &info.version, Some(of_engine)),
+        component("Engine", version::DOCKER_RELEASE, Some(of_engine)),
         component("swarmd", &info.version, None),
         component("containerd", &info.containerd_version, None),
         component(runtime.oci_runtime_name(), &oci.version, Some(of_runtime)),
     ];
     let platform = json::Platform { name: "swarmd".into() };
-    Ok(response::json(&json::Version { details, platform, version: info.version, components }))
+    Ok(response::json(&json::Version {
+        details,
+        platform,
+        version: version::DOCKER_RELEASE.into(),
+        components,
+    }))
 }
 
 pub async fn disk_usage(engine: &Engine) -> Answer {
@@ -86,7 +91,7 @@ pub async fn info(daemon: &Daemon, engine: &Engine) -> Answer {
         swarm: membership(daemon, &info).await?,
         id: engine_id(&info.data_root),
         name: info.hostname,
-        server_version: info.version,
+        server_version: version::DOCKER_RELEASE.into(),
         os_type: info.os,
         architecture: info.architecture,
         kernel_version: info.kernel_version,

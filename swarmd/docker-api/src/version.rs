@@ -9,6 +9,8 @@ pub struct Version(pub u32, pub u32);
 
 pub const OLDEST: Version = Version(1, 24);
 pub const NEWEST: Version = Version(1, 50);
+/// The release of Docker that introduced [`NEWEST`]. Tools refuse a server whose version is as low as swarmd's.
+pub const DOCKER_RELEASE: &str = "28.2.0";
 
 /// Takes a first segment such as `v1.41` off the path.
 pub fn split<'a, 'b>(path: &'a [&'b str]) -> Result<(Version, &'a [&'b str]), Error> {

@@ -56,6 +56,7 @@ fn answers_differ_from_those_of_dockerd_only_as_documented() {
         let theirs = scope.spawn(|| answers_of_dockerd(&lab, &requests));
         let host = lab.host(1);
         host.start();
+        assert_version_satisfies_tools(host);
         let ours = send_all(&lab, host, &host.docker_socket(), &requests);
         (theirs.join().unwrap(), ours)
     });
@@ -75,6 +76,16 @@ fn answers_differ_from_those_of_dockerd_only_as_documented() {
         outdated.map(|listed| format!("{:?}: {} is no difference", listed.requests, listed.difference)),
     );
     assert!(faults.is_empty(), "fix these, or update {DIFFERENCES}:\n{}", Vec::from_iter(faults).join("\n"));
+}
+
+/// cAdvisor needs three numbers from 1.0.0 on, and Testcontainers at least 1.6.0.
+fn assert_version_satisfies_tools(host: &Host) {
+    for (request, field) in [("GET /version", "Version"), ("GET /info", "ServerVersion")] {
+        let (_, answer) = host.request(request, "");
+        let version = answer[field].as_str().unwrap();
+        let numbers = Vec::from_iter(version.split('.').map(|number| number.parse::<u32>().unwrap()));
+        assert!(numbers.len() == 3 && numbers >= vec![1, 6, 0], "{request}: {version}");
+    }
 }
 
 fn answers_of_dockerd(lab: &Lab, requests: &[Request<'_>]) -> Vec<Answer> {
