@@ -12,7 +12,7 @@ use super::task_events::{RunningTask, TaskEvents};
 use crate::Error;
 use crate::blocking::blocking;
 use crate::events::Events;
-use crate::health::{HealthCheck, Probe, Probed};
+use crate::health::{Health, HealthCheck, Probe, Probed};
 use crate::image::{PullProgress, RegistryAuth, ResolvedImage};
 use crate::logs::{LogQuery, LogStream};
 use crate::owner::Owner;
@@ -111,6 +111,15 @@ impl<R: Runtime + ?Sized> Containers<R> {
         let start = SystemTime::now();
         let Probed { exit_code, output } = self.runtime_for(id)?.probe(id, check).await?;
         Ok(Probe { start, end: SystemTime::now(), exit_code, output })
+    }
+
+    /// Shows the results of a task's health check to the users of this machine.
+    pub fn publish_health(&self, id: &str, health: &Health) {
+        self.track(|events| events.checked(id, health));
+    }
+
+    pub(super) fn published_health(&self, id: &str) -> Option<Health> {
+        self.events.as_ref()?.health(id)
     }
 
     pub async fn kill(&self, id: &str, signal: Signal) -> Result<(), Error> {

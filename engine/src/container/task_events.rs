@@ -1,4 +1,5 @@
-//! Derives the events of tasks, and which of them run, from the calls that the worker makes to [`Containers`](super::Containers).
+//! Derives the events of tasks, which of them run and their health, from the calls that the worker makes to
+//! [`Containers`](super::Containers).
 //!
 //! A client may see the end of a container several times and by several calls, and it is published once.
 
@@ -9,6 +10,7 @@ use std::time::{Duration, SystemTime};
 use parking_lot::Mutex;
 
 use crate::events::{ContainerEvents, Events};
+use crate::health::Health;
 use crate::owner::{SERVICE_ID_LABEL, TASK_NAME_LABEL};
 use crate::runtime::{ContainerConfig, ContainerState, Exit, Status};
 
@@ -25,6 +27,8 @@ struct Tracked {
     events: ContainerEvents,
     /// The process and the time of its start, while it runs.
     process: Option<(u32, SystemTime)>,
+    /// `None` without a health check.
+    health: Option<Health>,
 }
 
 #[derive(Debug, Clone)]
@@ -39,7 +43,7 @@ pub struct RunningTask {
 impl Tracked {
     fn new(id: &str, image: &str, labels: &BTreeMap<String, String>) -> Self {
         let name = labels.get(TASK_NAME_LABEL).map_or(id, String::as_str);
-        Self { events: ContainerEvents::new(id, name, image, labels), process: None }
+        Self { events: ContainerEvents::new(id, name, image, labels), process: None, health: None }
     }
 }
 
@@ -73,6 +77,21 @@ impl TaskEvents {
         if let Some(container) = self.set_process(id, Some((pid, SystemTime::now()))) {
             container.publish(&self.events, "start", &[]);
         }
+    }
+
+    /// The first report is no event: the task is starting, or an earlier process has published its status.
+    pub fn checked(&self, id: &str, health: &Health) {
+        let mut tracked = self.tracked.lock();
+        let Some(tracked) = tracked.get_mut(id) else { return };
+
+        let before = tracked.health.replace(health.clone());
+        if before.is_some_and(|before| before.status != health.status) {
+            tracked.events.publish(&self.events, &format!("health_status: {}", health.status.as_str()), &[]);
+        }
+    }
+
+    pub fn health(&self, id: &str) -> Option<Health> {
+        self.tracked.lock().get(id)?.health.clone()
     }
 
     pub fn stopped(&self, id: &str) {

@@ -11,6 +11,7 @@ use proto::model::Network;
 use super::model::GRACE;
 use super::{Container, Containers, Error, Spec, State, Status, StopOptions, task_metrics};
 use crate::blocking::blocking;
+use crate::health::HealthCheck;
 use crate::network::Networks;
 use crate::network::local::{Attached, ContainerState, EndpointConfig, EndpointState, Lease, Sandbox};
 use crate::network_config::{Attachment, PortForward};
@@ -35,7 +36,7 @@ impl SwarmTasks {
     }
 
     pub async fn list(&self) -> Result<Vec<Container>, Error> {
-        Ok(tasks_among(self.runtime.inventory.list_details().await?))
+        Ok(self.tasks_among(self.runtime.inventory.list_details().await?))
     }
 
     /// Fails if containerd does not answer. The figures are collected before that.
@@ -54,12 +55,26 @@ impl SwarmTasks {
         if id.is_empty() {
             return Err(Error::NotFound(wanted.to_owned()));
         }
-        let mut found = tasks_among(self.runtime.inventory.find_details(id).await?);
+        let mut found = self.tasks_among(self.runtime.inventory.find_details(id).await?);
         found.retain(|task| task.name == wanted.trim_start_matches('/') || task.id.starts_with(wanted));
         if found.len() > 1 {
             return Err(Error::Ambiguous(wanted.to_owned()));
         }
         found.pop().ok_or_else(|| Error::NotFound(wanted.to_owned()))
+    }
+
+    fn tasks_among(&self, containers: Vec<ContainerDetails>) -> Vec<Container> {
+        let details = containers.into_iter().filter(|details| Owner::SwarmTask.has(&details.state.id));
+        let mut tasks = Vec::from_iter(details.map(container));
+        for task in &mut tasks {
+            task.state.health = self.containers.published_health(&task.id);
+        }
+        tasks
+    }
+
+    /// The check that the task runs, from its service and its image.
+    pub async fn health_check(&self, id: &str) -> Result<Option<HealthCheck>, Error> {
+        Ok(self.containers.health_check(id).await?)
     }
 
     /// The networks of a task with its addresses, and its ports in host mode.
@@ -167,10 +182,6 @@ fn forwards(HostPort { port, target, restriction }: &HostPort) -> Vec<PortForwar
 fn lease(addresses: &[IpNet]) -> Lease {
     let mac = ethernet::interface_mac(addresses.iter().map(IpNet::addr));
     Lease { addresses: addresses.to_vec(), mac, ..Lease::default() }
-}
-
-fn tasks_among(containers: Vec<ContainerDetails>) -> Vec<Container> {
-    containers.into_iter().filter(|details| Owner::SwarmTask.has(&details.state.id)).map(container).collect()
 }
 
 fn container(details: ContainerDetails) -> Container {

@@ -60,6 +60,11 @@ impl HealthReports {
         &self.health
     }
 
+    /// The results before they are shortened for the managers.
+    pub fn full_health(&self) -> &engine::health::Health {
+        self.monitor.health()
+    }
+
     /// The time until the next run. `age` is the container's age.
     pub fn pause(&self, age: Duration) -> Duration {
         self.monitor.pause(age)

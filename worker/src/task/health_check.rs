@@ -49,6 +49,8 @@ impl HealthChecker {
                     false
                 }
             };
+            containers.publish_health(id, self.reports.full_health());
+
             self.next = Instant::now() + self.reports.pause(self.started.elapsed());
             if has_changed {
                 return self.reports.mark_reported(age);

@@ -45,6 +45,9 @@ pub async fn inspect(engine: &Engine, container: &Container, request: Request) -
         let requested = task::host_config(&spec.config, &shown.mounts, &shown.network_settings.ports);
         shown.host_config = with_current_settings(&to_value(requested), spec);
         task::complete(&mut shown, image(engine, container).await);
+        if let Ok(Some(check)) = engine.tasks.health_check(&container.id).await {
+            shown.config.requested.healthcheck = Some(task::health_check(&check));
+        }
     } else {
         shown.host_config = host_config(spec);
     }

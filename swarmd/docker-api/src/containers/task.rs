@@ -2,9 +2,11 @@
 
 use docker_json::answer::common::{Empty, Ulimit};
 use docker_json::answer::container as json;
+use engine::health::HealthCheck;
 use engine::image::ImageDetails;
 use engine::runtime::ContainerConfig;
 use proto::log_driver::canonical_name;
+use serde_json::{Map, Value};
 
 use super::config::with_protocol;
 
@@ -42,6 +44,24 @@ pub fn host_config(
         sysctls: config.sysctls.clone(),
         ulimits: ulimits.collect(),
     }
+}
+
+/// A `CMD-SHELL` check appears as `CMD`, with its shell.
+pub fn health_check(check: &HealthCheck) -> Map<String, Value> {
+    let test = std::iter::once("CMD").chain(check.command.iter().map(String::as_str));
+    let mut shown = Map::new();
+    shown.insert("Test".into(), test.collect());
+    shown.insert("Retries".into(), check.retries.into());
+
+    for (name, time) in [
+        ("Interval", check.interval),
+        ("Timeout", check.timeout),
+        ("StartPeriod", check.start_period),
+        ("StartInterval", check.start_interval),
+    ] {
+        shown.insert(name.into(), i64::try_from(time.as_nanos()).unwrap_or(i64::MAX).into());
+    }
+    shown
 }
 
 /// Adds the settings that the task takes from its image.

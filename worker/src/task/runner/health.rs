@@ -40,6 +40,9 @@ impl Runner {
 
         let rules = StartRules::of(&self.assigned.task);
         let reports = check.map(|check| HealthReports::new(check, rules, was_running));
+        if let Some(reports) = &reports {
+            self.context.containers.publish_health(self.id().as_str(), reports.full_health());
+        }
         self.checker = reports.map(|reports| HealthChecker::new(reports, age, delay));
     }
 
