@@ -37,7 +37,9 @@ pub struct NetworkSpec {
     pub config_from: String,
     /// Empty for the built-in one.
     pub ipam_driver: String,
-    pub ipam_options: BTreeMap<String, String>,
+    /// Clients expect to get back what they have sent: no options, or an empty set of them.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub ipam_options: Option<BTreeMap<String, String>>,
     pub pools: Vec<Pool>,
 }
 

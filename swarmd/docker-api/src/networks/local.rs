@@ -26,7 +26,7 @@ pub fn read_spec(json: &Object<'_>) -> Result<NetworkSpec, Error> {
         config_only: json.get("ConfigOnly")?,
         config_from: json.object("ConfigFrom")?.get("Network")?,
         ipam_driver: ipam.get("Driver")?,
-        ipam_options: ipam.get("Options")?,
+        ipam_options: ipam.optional("Options")?,
         pools: ipam.each("Config", read_pool)?.into_iter().flatten().collect(),
     })
 }
@@ -59,7 +59,7 @@ pub fn to_json(Network { id, created, spec }: &Network, attached: &[Attached]) -
         enable_ipv6: spec.ipv6,
         ipam: json::Ipam {
             driver: spec.ipam_driver.clone(),
-            options: Some(spec.ipam_options.clone()),
+            options: spec.ipam_options.clone(),
             config: docker_json::non_empty(spec.pools.iter().map(pool).collect()),
         },
         internal: spec.internal,

@@ -100,9 +100,10 @@ async fn request_pools(plugin: &Plugin, spec: &NetworkSpec, pools: &mut Vec<Pool
         if wanted.is_empty() {
             wanted.push(None);
         }
+        let options = spec.ipam_options.clone().unwrap_or_default();
         for wanted in wanted {
             let (subnet, range) = (wanted.map(|pool| pool.subnet), wanted.and_then(|pool| pool.range));
-            let request = json!({ "AddressSpace": space, "Pool": text(subnet), "SubPool": text(range), "Options": spec.ipam_options, "V6": is_ipv6 });
+            let request = json!({ "AddressSpace": space, "Pool": text(subnet), "SubPool": text(range), "Options": options, "V6": is_ipv6 });
             let answer = plugin.call("IpamDriver.RequestPool", request).await?;
             let index = pools.len();
             pools.push(Pool { range, plugin_id: answer.get(&["PoolID"])?, ..Pool::default() });
