@@ -11,6 +11,7 @@ use sha2::{Digest, Sha256};
 use tokio::io::AsyncReadExt;
 
 use super::content::{self, CHUNK_BYTES, Ingest, Labels};
+use super::description::PARENT_LABEL;
 use super::{Store, archive, info, pull, target, unpack};
 use crate::Error;
 use crate::containerd::Client;
@@ -83,6 +84,7 @@ impl Store {
         let (target, info) = (target(&document, &id), info::from_documents(&id, parsed.clone(), &config, 0)?);
         let fetched = Fetched { document, digest: id.clone() };
         pull::keep(client, &shared.snapshotter, None, fetched, &parsed, &config, &info).await?;
+        content::label(client, &id, PARENT_LABEL.to_owned(), parent).await?;
         unpack::unpack(client, &shared.snapshotter, &info.layers, &info.diff_ids, || ()).await?;
         shared.write_name(Name::of_id(&id), target, HashMap::new()).await?;
         lease.release().await;

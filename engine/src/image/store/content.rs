@@ -5,8 +5,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use async_stream::try_stream;
 use containerd_api::content::{
-    DeleteContentRequest, Info, ReadContentRequest, UpdateRequest, WriteAction, WriteContentRequest,
-    WriteContentResponse,
+    DeleteContentRequest, Info, InfoRequest, ReadContentRequest, UpdateRequest, WriteAction,
+    WriteContentRequest, WriteContentResponse,
 };
 use futures_util::Stream;
 use prost_types::FieldMask;
@@ -215,6 +215,13 @@ async fn read(client: &Client, request: ReadContentRequest) -> Result<Option<Vec
             return Err(Error::Containerd { action: READ, reason: format!("{digest} is too big") });
         }
     }
+}
+
+/// Empty if there is no such blob.
+pub(super) async fn labels(client: &Client, digest: &str) -> Result<Labels, Error> {
+    let request = InfoRequest { digest: digest.to_owned() };
+    let answer = or_absent(client.content().info(request).await).map_err(failed(READ))?;
+    Ok(answer.and_then(|answer| answer.into_inner().info).unwrap_or_default().labels)
 }
 
 /// Sets one label of a blob.

@@ -7,11 +7,15 @@ use containerd_api::snapshots::UsageRequest;
 use serde::Deserialize;
 use serde_json::Value;
 
+use super::content;
 use super::info::{self, damaged};
 use crate::Error;
 use crate::containerd::{Client, failed, or_absent};
 use crate::go_json::{self, Field};
 use crate::image::manifest::{ConfigFile, chain_ids};
+
+/// The label of a committed image's manifest that holds the id of its parent.
+pub(super) const PARENT_LABEL: &str = "swarm.parent";
 
 /// The fields of a configuration file: those of the OCI image specification, and Docker's additions.
 const FILE: &[Field] = &[
@@ -62,6 +66,8 @@ pub struct Description {
     /// The whole configuration file (OCI image specification, "Image Configuration").
     pub file: Value,
     pub config_digest: String,
+    /// The id of the image on top of which this one was committed on this machine.
+    pub parent: Option<String>,
     pub created: Option<SystemTime>,
     pub labels: BTreeMap<String, String>,
     /// The lowest first.
@@ -119,6 +125,7 @@ pub(super) async fn read(client: &Client, snapshotter: &str, id: &str) -> Result
     Ok(Some(Description {
         created: time(&file["created"]),
         config_digest: documents.parsed.config.digest,
+        parent: content::labels(client, id).await?.remove(PARENT_LABEL),
         labels,
         layers,
         file,

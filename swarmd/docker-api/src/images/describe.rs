@@ -31,7 +31,7 @@ impl<'a> SharedLayers<'a> {
 pub fn listed(image: &ImageDetails, shared: Option<&SharedLayers<'_>>) -> json::Summary {
     json::Summary {
         id: image.id.clone(),
-        parent_id: String::new(),
+        parent_id: image.description.parent.clone().unwrap_or_default(),
         repo_tags: image.tags.clone(),
         repo_digests: image.digests.clone(),
         created: seconds(image.description.created),
@@ -51,7 +51,7 @@ pub fn inspected(image: &ImageDetails) -> json::Image {
         id: image.id.clone(),
         repo_tags: image.tags.clone(),
         repo_digests: image.digests.clone(),
-        parent: String::new(),
+        parent: description.parent.clone().unwrap_or_default(),
         comment: description.history().into_iter().next().map(|step| step.comment).unwrap_or_default(),
         created: text("created"),
         docker_version: text("docker_version"),
