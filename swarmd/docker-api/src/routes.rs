@@ -94,6 +94,7 @@ routes! {
         GET    "/containers/json"            => list::list(engine, request).await;
         POST   "/containers/create"          => Box::pin(create::create(engine, request)).await;
         POST   "/containers/prune"           => lifecycle::prune(engine, request).await;
+        DELETE "/containers/{name..}"        => lifecycle::remove_link(engine, name, request).await;
         // `docker inspect` tries the name of an image as the name of a container first.
         GET    "/containers/{name..}/json"   => Err(engine::container::Error::NotFound(name.into()).into());
 

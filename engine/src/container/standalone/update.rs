@@ -67,7 +67,7 @@ impl UserContainers {
         .await
     }
 
-    /// `change` may set the resources and the restart policy. It sees all earlier updates.
+    /// `change` may set the resources and the restart policy, and remove links. It sees all earlier updates.
     pub async fn update(
         &self,
         id: &str,
@@ -75,7 +75,8 @@ impl UserContainers {
     ) -> Result<(), Error> {
         self.operate(id, |this, entry| async move {
             let mut progress = entry.lock().await?;
-            let old = entry.get().spec;
+            let before = entry.get();
+            let old = &before.spec;
             let mut spec = old.clone();
             change(Arc::make_mut(&mut spec))?;
             if spec.auto_remove && spec.restart != RestartPolicy::No {
@@ -104,6 +105,12 @@ impl UserContainers {
                     }
                 })
                 .await?;
+            if spec.links.len() != old.links.len() {
+                progress.is_unchanged = false;
+                this.sandboxes.forget_links(&before);
+                this.sandboxes.remember_links(&entry.get());
+                this.sandboxes.rewrite_files(&entry.id);
+            }
             this.store.publish(&entry, "update", &[]);
             Ok(())
         })

@@ -3,7 +3,7 @@
 use docker_json::answer::common::Pruned;
 use docker_json::answer::container::{Exit, ExitError};
 use engine::Engine;
-use engine::container::{Container, Status, StopOptions};
+use engine::container::{Container, Spec, Status, StopOptions};
 use engine::runtime::Signal;
 use futures_util::stream;
 use http::StatusCode;
@@ -64,7 +64,10 @@ pub async fn rename(engine: &Engine, container: &Container, request: &Request) -
 
 pub async fn remove(engine: &Engine, container: &Container, request: Request) -> Answer {
     if request.flag("link") {
-        return Err(Error::unsupported("the removal of a link"));
+        let name = &container.name;
+        let message =
+            format!("cannot remove the default name of the container: name a link as {name}/<alias>");
+        return Err(Error::new(StatusCode::CONFLICT, message));
     }
     let (force, with_volumes) = (request.flag("force"), request.flag("v"));
     // The swarm removes the container of a task that has ended.
@@ -72,6 +75,27 @@ pub async fn remove(engine: &Engine, container: &Container, request: Request) ->
         true => engine.tasks.stop(&container.id, StopOptions::KILL).await,
         false => engine.containers.remove(of_user(container)?, force, with_volumes).await,
     })
+}
+
+/// Removes a link on the default bridge. `name` is `container/alias`.
+pub async fn remove_link(engine: &Engine, name: &str, request: Request) -> Answer {
+    let missing = || Error::from(engine::container::Error::NotFound(name.to_owned()));
+    let (owner, alias) = name.split_once('/').filter(|_| request.flag("link")).ok_or_else(missing)?;
+    let container = engine.containers.find(owner)?;
+    if !container.spec.links.iter().any(|link| link.alias == alias) {
+        return Err(missing());
+    }
+
+    let alias = alias.to_owned();
+    let unlink = move |spec: &mut Spec| {
+        spec.links.retain(|link| link.alias != alias);
+        // Without any link left, the container would show those with which it was created.
+        if let Some(requested) = spec.description.pointer_mut("/HostConfig/Links") {
+            requested.take();
+        }
+        Ok(())
+    };
+    done(engine.containers.update(&container.id, unlink).await)
 }
 
 pub async fn prune(engine: &Engine, request: Request) -> Answer {
