@@ -7,14 +7,14 @@ use std::time::Duration;
 
 use proto::convert::Within;
 use proto::model::{
-    AttachmentConfig, Family, Mode, NetworkMode, Placement, Preference, Resources, ServiceSpec, TaskSpec,
-    UpdateConfig, UpdateOrder,
+    AttachmentConfig, Family, Mode, NetworkMode, Placement, Resources, ServiceSpec, TaskSpec, UpdateConfig,
+    UpdateOrder,
 };
 use proto::{units, wire};
 
 use super::{container, data, labels, limits, network_mode, ports, service_name};
 use crate::error::Error;
-use crate::placement::constraint::{self, KEYS, Key};
+use crate::placement::constraint;
 
 /// No swarm can run more tasks: a larger number is probably a mistake.
 pub(super) const MAX_REPLICAS: u64 = 1_000_000;
@@ -203,12 +203,6 @@ fn check_placement(field: &str, placement: &Placement) -> Result<(), Error> {
     for (i, expression) in placement.constraints.iter().enumerate() {
         let field = format!("{field}.constraints[{i}]");
         constraint::parse(expression).map_err(|error| Error::Refused { field, reason: error.to_string() })?;
-    }
-    for (i, Preference::Spread(over)) in placement.preferences.iter().enumerate() {
-        if Key::parse(over).is_none() {
-            let field = format!("{field}.preferences[{i}].spread");
-            return Err(Error::invalid(field, over, format!("allowed are {KEYS}")));
-        }
     }
     Ok(())
 }

@@ -5,12 +5,13 @@ use std::sync::Arc;
 
 use proto::model::{
     AttachmentConfig, DataTarget, FailureAction, INGRESS_LABEL, MAX_MESH_NODES, MountType, NetworkId, Node,
-    Service, ServiceId,
+    Preference, Service, ServiceId,
 };
 use raft_store::Tables;
 
 use crate::edit::policy;
 use crate::error::enumerate;
+use crate::placement::constraint::Key;
 use crate::routes;
 
 /// Warnings beyond this number are left out.
@@ -121,7 +122,14 @@ fn without_effect(service: &Service) -> impl Iterator<Item = String> {
     });
     let mounts =
         mounts.map(|mount| format!("the propagation of {} has no effect: it is no bind mount", mount.target));
-    rollback.chain(modes).chain(mounts)
+    rollback.chain(modes).chain(mounts).chain(unknown_preferences(service))
+}
+
+fn unknown_preferences(service: &Service) -> impl Iterator<Item = String> {
+    let keys = service.spec.task.placement.preferences.iter().map(|Preference::Spread(key)| key);
+    keys.filter(|key| Key::parse(key).is_none()).map(|key| {
+        format!("the preference to spread over {key:?} has no effect: name a label as node.labels.<name>")
+    })
 }
 
 /// `spec` is the one that the client has sent.
@@ -168,6 +176,16 @@ mod tests {
             Vec::from_iter(without_effect(&service)),
             ["a rollback that fails is not rolled back: it pauses"]
         );
+    }
+
+    #[test]
+    fn a_preference_with_an_unknown_key_has_no_effect() {
+        let mut service = service(1, &[]);
+        Arc::make_mut(&mut Arc::make_mut(&mut service.spec).task).placement.preferences =
+            ["node.labels.zone", "com.example.zone"].map(|key| Preference::Spread(key.into())).into();
+
+        let warnings = Vec::from_iter(without_effect(&service));
+        assert!(warnings.len() == 1 && warnings[0].contains("com.example.zone"), "{warnings:?}");
     }
 
     #[test]
