@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::thread;
+use std::time::UNIX_EPOCH;
 
 use e2e::docker::Daemon;
 use e2e::engine_api::exchange;
@@ -101,6 +102,7 @@ fn send_all(lab: &Lab, host: &Host, socket: &Path, requests: &[Request<'_>]) -> 
     let mut variables = BTreeMap::from([("image", lab.web_image()), ("address", host.addr().to_string())]);
     let mut answers = Vec::new();
     for request in requests {
+        variables.insert("now", format!("{:.9}", UNIX_EPOCH.elapsed().unwrap().as_secs_f64()));
         let fill = |text: &str| {
             variables
                 .iter()
