@@ -62,6 +62,7 @@ pub use desired::{
     PortForward,
 };
 pub use diagnosis::checksum_errors::ChecksumErrors;
+pub use diagnosis::clues::{Clues, Hop, HostClues, Loss, TaskClues};
 pub use diagnosis::packet_path::{
     AssociationFingerprint, IpsecState, PathQuery, PathState, RemoteEndpoint, UnderlayRoute,
 };

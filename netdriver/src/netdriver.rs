@@ -158,7 +158,7 @@ impl Netdriver {
             is_supported: overlays.policy_support.is_ok(),
             cache: Default::default(),
         };
-        let diagnosis = Diagnosis { namespaces: namespaces.clone() };
+        let diagnosis = Diagnosis { namespaces: namespaces.clone(), firewall: firewall.clone() };
         Self {
             wireguard: Wireguard::open(namespaces.clone()).await,
             namespaces,

@@ -258,7 +258,8 @@ impl Trace<'_> {
             mac: other.mac.to_vec(),
             vtep: other.vtep.map(|vtep| vtep.to_string()).unwrap_or_default(),
         };
-        let look = Look { network_id: destination.network.id.to_string(), virtual_ip, far: Some(far) };
+        let look =
+            Look { network_id: destination.network.id.to_string(), virtual_ip, far: Some(far), loss: None };
         match self.ask(task, question::Kind::Look(look)).await? {
             answer::Kind::Facts(facts) => Ok(facts),
             _ => Err(UNEXPECTED_ANSWER.into()),

@@ -8,9 +8,12 @@ use std::net::{IpAddr, SocketAddr};
 
 use compile_once::compile_once;
 use ethernet::Mac;
+use netlink_packet_route::RouteNetlinkMessage;
 use ring::digest;
 
 use crate::diagnosis::Diagnosis;
+use crate::diagnosis::clues::{self, Clues, Loss, Tunnel};
+use crate::driver::filter_match::Protocol;
 use crate::driver::overlay;
 use crate::error::Error;
 use crate::esp::KeyMaterial;
@@ -49,6 +52,8 @@ pub struct PathQuery {
     /// The service address whose backends are read.
     pub virtual_ip: Option<IpAddr>,
     pub remote: Option<RemoteEndpoint>,
+    /// Asks for [`PathState::clues`] too.
+    pub loss: Option<Loss>,
 }
 
 /// The other end of the path.
@@ -85,6 +90,8 @@ pub struct PathState {
     pub ipsec: Option<IpsecState>,
     /// The TCP addresses on which the sandbox listens.
     pub listeners: Vec<SocketAddr>,
+    /// `None`: the query names no loss.
+    pub clues: Option<Clues>,
 }
 
 /// The host's route to the remote VTEP.
@@ -149,7 +156,32 @@ impl Diagnosis {
                 None => None,
             },
             listeners,
+            clues: self.read_clues(&mut handles, query, network.links.get(name::VXLAN)).await?,
         })
+    }
+
+    async fn read_clues(
+        &self,
+        handles: &mut NetnsHandles<'_>,
+        query: &PathQuery,
+        device: Option<&Link>,
+    ) -> Result<Option<Clues>, Error> {
+        let (Some(loss), Some(remote)) = (query.loss, &query.remote) else { return Ok(None) };
+
+        let mut found = Clues::default();
+        if let Some(sandbox) = handles.open(&Netns::Sandbox(query.sandbox.clone())).await? {
+            found.task = clues::of_task(sandbox, remote.address).await;
+        }
+
+        if remote.vtep != query.local
+            && let Some(vxlan) = device.and_then(Link::vxlan)
+            && let Some(host) = handles.open(&Netns::Host).await?
+        {
+            let protocol = if query.encrypted { Protocol::Esp } else { Protocol::Udp(vxlan.port) };
+            let tunnel = Tunnel { local: query.local, remote: remote.vtep, protocol };
+            found.host = clues::of_host(host, &self.firewall, &tunnel, loss).await;
+        }
+        Ok(Some(found))
     }
 
     /// The addresses on which TCP sockets listen in a sandbox.
@@ -197,14 +229,19 @@ async fn underlay(
     let Some(host) = handles.open(&Netns::Host).await? else {
         return Ok(Err("the host has no network namespace".to_owned()));
     };
-    let has_local_address = match resolve_route(host, query.local).await {
+    let has_local_address = match resolve_route(host, route::resolve(query.local)).await {
         Ok(route) => route.is_some_and(|route| route.is_local),
         Err(error) => return Ok(Err(error.to_string())),
     };
     if !has_local_address {
         return Ok(Err(format!("no device of this host has the address {}", query.local)));
     }
-    let route = match resolve_route(host, vtep).await {
+    if vtep.is_ipv6() != query.local.is_ipv6() {
+        return Ok(Err(format!("this node's tunnel address {} is of another family", query.local)));
+    }
+
+    // Routing rules may depend on the source address.
+    let route = match resolve_route(host, route::resolve_from(query.local, vtep, None)).await {
         Ok(Some(route)) => route,
         Ok(None) => return Ok(Err("the host refuses to send to it".to_owned())),
         Err(error) => return Ok(Err(error.to_string())),
@@ -222,12 +259,15 @@ async fn underlay(
     }
     let mtu = route.mtu.or(link.mtu).unwrap_or_default();
     let inner_bytes = overlay::inner_mtu(mtu, query.local, query.encrypted);
-    Ok(Ok(UnderlayRoute { device, mtu, via: route.via, source: route.source, inner_bytes }))
+    Ok(Ok(UnderlayRoute { device, mtu, via: route.via, source: Some(query.local), inner_bytes }))
 }
 
 /// The route by which the host sends to an address; `None` if it refuses to.
-async fn resolve_route(host: &NetnsHandle, to: IpAddr) -> Result<Option<ResolvedRoute>, NetlinkError> {
-    let replies = host.netlink.get(route::resolve(to)).await?;
+async fn resolve_route(
+    host: &NetnsHandle,
+    lookup: RouteNetlinkMessage,
+) -> Result<Option<ResolvedRoute>, NetlinkError> {
+    let replies = host.netlink.get(lookup).await?;
     Ok(replies.iter().find_map(route::parse_resolved))
 }
 

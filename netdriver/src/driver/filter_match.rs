@@ -1,7 +1,7 @@
 //! Decides whether the conditions of an nftables rule match the first packet of a connection. Pure.
 //!
 //! It knows the conditions that usual firewalls consist of. All others may match or not, and so may those about the
-//! sender, which can be any machine.
+//! sender, unless it is known.
 
 use std::net::IpAddr;
 
@@ -43,9 +43,11 @@ impl Protocol {
 
 #[derive(Debug, Clone, Copy)]
 pub struct Packet<'a> {
-    /// The device on which the packet arrives.
+    /// The device on which the packet arrives. Empty if the host sends it.
     pub device: &'a str,
-    /// An address of the host. `None`: the packet is of any protocol, and for any IPv4 address outside.
+    /// `None`: the sender can be any machine.
+    pub source: Option<IpAddr>,
+    /// `None`: the packet is of any protocol, and for any IPv4 address outside.
     pub destination: Option<(IpAddr, Protocol)>,
 }
 
@@ -104,6 +106,7 @@ impl Packet<'_> {
             ["meta", "nfproto", rest @ ..] => {
                 compare(rest, |name| Some((name == "ipv4") == (self.family() == "ip")))
             }
+            ["ip" | "ip6", "saddr", rest @ ..] => compare(rest, |net| has_address(net, self.source?)),
             ["ip" | "ip6", "daddr", rest @ ..] => compare(rest, |net| has_address(net, address?)),
             ["iifname" | "iif", rest @ ..] => compare(rest, |name| Some(is_device(name, self.device))),
             // A packet for the outside does not leave by the device on which it has arrived.
@@ -112,7 +115,10 @@ impl Packet<'_> {
             }
             ["ct", "state", rest @ ..] => compare(rest, |state| Some(state == "new")),
             ["ct", "status", "dnat", rest @ ..] => (Match::No, rest),
-            ["fib", "daddr", "type", rest @ ..] => compare(rest, |kind| address.map(|_| kind == "local")),
+            ["fib", "daddr", "type", rest @ ..] => {
+                let actual = if self.device.is_empty() { "unicast" } else { "local" };
+                compare(rest, |kind| address.map(|_| kind == actual))
+            }
             ["log", "prefix", _, rest @ ..] | ["log", rest @ ..] => (Match::Yes, rest),
             _ => (Match::Maybe, words.get(1..).unwrap_or_default()),
         }
@@ -158,8 +164,11 @@ mod tests {
 
     #[test]
     fn conditions_are_decided_only_if_they_are_understood() {
-        let packet =
-            Packet { device: "eth0", destination: Some(([192, 0, 2, 1].into(), Protocol::Tcp(2377))) };
+        let packet = Packet {
+            device: "eth0",
+            source: None,
+            destination: Some(([192, 0, 2, 1].into(), Protocol::Tcp(2377))),
+        };
         for (conditions, expected) in [
             ("", Match::Yes),
             ("meta l4proto 6 tcp dport { 22, 2000-3000 } ct state { new, untracked }", Match::Yes),

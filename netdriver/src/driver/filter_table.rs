@@ -7,6 +7,8 @@ pub enum Hook {
     Input,
     /// Those that the host routes.
     Forward,
+    /// Those that the host sends.
+    Output,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -57,8 +59,12 @@ impl FilterTable {
             }
             let Some(chain) = table.chains.last_mut() else { continue };
             match words.as_slice() {
-                ["type", "filter", "hook", hook @ ("input" | "forward"), .., policy] => {
-                    chain.hook = Some(if *hook == "input" { Hook::Input } else { Hook::Forward });
+                ["type", "filter", "hook", hook @ ("input" | "forward" | "output"), .., policy] => {
+                    chain.hook = Some(match *hook {
+                        "input" => Hook::Input,
+                        "forward" => Hook::Forward,
+                        _ => Hook::Output,
+                    });
                     chain.accepts = *policy != "drop;";
                 }
                 [.., "{"] => {}

@@ -34,7 +34,12 @@ struct Walk<'a, 'p> {
 }
 
 impl FilterTable {
-    /// The rule that drops the packet, whoever has sent it.
+    /// Tells users which rule drops the packet, and where it is.
+    pub fn locate_drop(&self, hook: Hook, packet: &Packet<'_>) -> Option<String> {
+        self.drops(hook, packet).map(|dropped| self.locate(&dropped.rule, dropped.chain))
+    }
+
+    /// The rule that drops the packet.
     pub(super) fn drops(&self, hook: Hook, packet: &Packet<'_>) -> Option<Dropped<'_>> {
         if self.family != "inet" && self.family != packet.family() {
             return None;
@@ -127,8 +132,11 @@ mod tests {
 
     #[test]
     fn a_packet_is_dropped_if_nothing_on_its_way_may_accept_it() {
-        let packet =
-            Packet { device: "eth0", destination: Some(([192, 0, 2, 1].into(), Protocol::Udp(4789))) };
+        let packet = Packet {
+            device: "eth0",
+            source: None,
+            destination: Some(([192, 0, 2, 1].into(), Protocol::Udp(4789))),
+        };
         for (policy, base, other, expected) in [
             ("drop", "tcp dport 22 accept", "accept", Some("policy drop")),
             ("drop", "jump other", "ip saddr 192.0.2.0/24 udp dport 4789 accept", None),

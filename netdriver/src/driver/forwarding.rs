@@ -131,7 +131,8 @@ impl FilterTable {
         if !is_firewalld(&self.name) {
             return None;
         }
-        let dropped = self.drops(Hook::Forward, &Packet { device: bridge, destination: None })?;
+        let dropped =
+            self.drops(Hook::Forward, &Packet { device: bridge, source: None, destination: None })?;
         let remedy = firewall_cmd(&format!("--zone=trusted --change-interface={bridge}"));
         Some(BlockingFilter { filter: self.locate(&dropped.rule, dropped.chain), remedy })
     }

@@ -23,7 +23,8 @@ pub struct Inbound<'a> {
 
 impl Inbound<'_> {
     pub fn obstacle(&self, table: &FilterTable) -> Option<BlockingFilter> {
-        let packet = Packet { device: self.device, destination: Some((self.address, self.protocol)) };
+        let packet =
+            Packet { device: self.device, source: None, destination: Some((self.address, self.protocol)) };
         let dropped = table.drops(Hook::Input, &packet)?;
         let remedy = match (table.family.as_str(), table.name.as_str(), dropped.base_chain) {
             (_, name, _) if is_firewalld(name) => self.firewalld(&dropped),

@@ -43,7 +43,11 @@ impl Firewall {
 
 async fn read(host: Option<&File>, hook: Hook) -> Result<Vec<FilterTable>, nft::Error> {
     let mut tables = Vec::new();
-    let number = if hook == Hook::Input { nf_tables::hook::INPUT } else { nf_tables::hook::FORWARD };
+    let number = match hook {
+        Hook::Input => nf_tables::hook::INPUT,
+        Hook::Forward => nf_tables::hook::FORWARD,
+        Hook::Output => nf_tables::hook::OUTPUT,
+    };
     let has_filter = move |socket: &mut _| nf_tables::has_foreign_filter(socket, number, "swarmd_");
     if let Ok(false) = nf_tables::with_socket(host, has_filter).await {
         return Ok(tables);

@@ -47,6 +47,31 @@ pub fn get_bridge_fdb(index: u32, mac: Mac) -> RouteNetlinkMessage {
     RouteNetlinkMessage::GetNeighbour(message)
 }
 
+/// Reads one neighbour, whether it is permanent or learned.
+pub fn get_neighbour(index: u32, address: IpAddr) -> RouteNetlinkMessage {
+    RouteNetlinkMessage::GetNeighbour(neighbour(index, address))
+}
+
+/// The outcome of ARP or neighbour discovery for one address.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Resolution {
+    Resolved(Mac),
+    Unanswered,
+}
+
+/// Reads the reply to [`get_neighbour`].
+pub fn parse_resolution(message: &RouteNetlinkMessage) -> Option<Resolution> {
+    let RouteNetlinkMessage::NewNeighbour(message) = message else { return None };
+    if [NeighbourState::Incomplete, NeighbourState::Failed].contains(&message.header.state) {
+        return Some(Resolution::Unanswered);
+    }
+
+    message.attributes.iter().find_map(|attribute| {
+        let NeighbourAttribute::LinkLayerAddress(octets) = attribute else { return None };
+        Some(Resolution::Resolved(Mac(octets.as_slice().try_into().ok()?)))
+    })
+}
+
 pub fn replace_bridge_fdb(index: u32, mac: Mac) -> RouteNetlinkMessage {
     RouteNetlinkMessage::NewNeighbour(bridge_fdb(index, mac))
 }

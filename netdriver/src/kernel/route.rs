@@ -37,11 +37,25 @@ pub fn dump() -> RouteNetlinkMessage {
 
 /// Requests the route by which the kernel sends to an address, like `ip route get`.
 pub fn resolve(to: IpAddr) -> RouteNetlinkMessage {
+    RouteNetlinkMessage::GetRoute(lookup(to))
+}
+
+/// Like [`resolve`], for a packet with this source address. With the index of a device, the packet arrives there, and
+/// the kernel also checks its reverse path.
+pub fn resolve_from(from: IpAddr, to: IpAddr, arrival_device: Option<u32>) -> RouteNetlinkMessage {
+    let mut message = lookup(to);
+    message.header.source_prefix_length = message.header.destination_prefix_length;
+    message.attributes.push(RouteAttribute::Source(from.into()));
+    message.attributes.extend(arrival_device.map(RouteAttribute::Iif));
+    RouteNetlinkMessage::GetRoute(message)
+}
+
+fn lookup(to: IpAddr) -> RouteMessage {
     let mut message = RouteMessage::default();
     message.header.address_family = if to.is_ipv4() { AddressFamily::Inet } else { AddressFamily::Inet6 };
     message.header.destination_prefix_length = if to.is_ipv4() { 32 } else { 128 };
     message.attributes.push(RouteAttribute::Destination(to.into()));
-    RouteNetlinkMessage::GetRoute(message)
+    message
 }
 
 /// The kernel's answer to [`resolve`].

@@ -109,6 +109,13 @@ pub fn is_ipv6_disabled(device: &str) -> bool {
     DeviceSysctl::new("ipv6", "disable_ipv6", "1").is_set(device)
 }
 
+/// The kernel applies the higher of the device's value and that of `all`, and 2 is the loose mode (RFC 3704).
+pub fn has_strict_rp_filter(device: &str) -> bool {
+    let has =
+        |value| ["all", device].iter().any(|name| DeviceSysctl::new("ipv4", "rp_filter", value).is_set(name));
+    has("1") && !has("2")
+}
+
 fn ignore_missing(written: io::Result<()>) -> io::Result<()> {
     written.or_else(|error| if error.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(error) })
 }

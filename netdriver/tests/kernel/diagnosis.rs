@@ -5,8 +5,8 @@ use std::net::IpAddr;
 use crate::lab::*;
 use ethernet::mac_for;
 use netdriver::{
-    CaptureFilter, CapturedPackets, ConnectResult, Desired, PathQuery, PathState, PingResult, Probe,
-    ProbeResult, RemoteEndpoint, SeenPackets, TunnelFilter,
+    CaptureFilter, CapturedPackets, Clues, ConnectResult, Desired, Loss, PathQuery, PathState, PingResult,
+    Probe, ProbeResult, RemoteEndpoint, SeenPackets, TunnelFilter,
 };
 
 const TOKEN: u16 = 0x1234;
@@ -27,8 +27,17 @@ fn address(number: usize, ipv6: bool) -> IpAddr {
 
 /// The state of host `i` for packets to the other one's task.
 async fn read_path(hosts: &[Host], i: usize) -> PathState {
+    hosts[i].driver.diagnosis.read_path(&query(hosts, i)).await.unwrap()
+}
+
+async fn read_clues(hosts: &[Host], i: usize, arrival_device: Option<u32>) -> Clues {
+    let query = PathQuery { loss: Some(Loss { arrival_device }), ..query(hosts, i) };
+    hosts[i].driver.diagnosis.read_path(&query).await.unwrap().clues.unwrap()
+}
+
+fn query(hosts: &[Host], i: usize) -> PathQuery {
     let (own, other) = (10 + i, 11 - i);
-    let query = PathQuery {
+    PathQuery {
         sandbox: format!("t{i}").into(),
         interface: 0,
         network: "red".into(),
@@ -43,8 +52,8 @@ async fn read_path(hosts: &[Host], i: usize) -> PathState {
             mac: mac_for(address(other, false)),
             vtep: hosts[1 - i].vtep,
         }),
-    };
-    hosts[i].driver.diagnosis.read_path(&query).await.unwrap()
+        loss: None,
+    }
 }
 
 fn filter(i: usize, ipv6: bool) -> CaptureFilter {
@@ -86,7 +95,7 @@ async fn a_probe_is_captured_at_each_point_of_its_path() {
         );
         assert_eq!(probed.connection, Some(ConnectResult::Refused));
         for captured in [near, far] {
-            assert_eq!(captured, CapturedPackets { task: ALL, tunnel: ALL, underlay: ALL }, "IPv6: {ipv6}");
+            assert_eq!([captured.task, captured.tunnel, captured.underlay], [ALL; 3], "IPv6: {ipv6}");
         }
     }
     for (host, desired) in hosts.iter().zip(&desired) {
@@ -97,13 +106,16 @@ async fn a_probe_is_captured_at_each_point_of_its_path() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn captures_show_where_a_probe_is_lost() {
     let (hosts, switch, _) = connected_hosts().await;
-    let rules = "table inet f { chain f { type filter hook input priority 0; udp dport 4789 drop; }; }";
+    let rules = "table inet f { chain f { type filter hook input priority 0; ip saddr 192.168.77.1 udp dport 4789 drop; }; }";
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(file.path(), rules).unwrap();
     succeeded(&hosts[1].inside(&format!("nft -f {}", file.path().display())));
     let (probed, near, far) = probe(&hosts, false, 80).await;
     assert_eq!((probed.small, probed.connection), (PingResult::Lost, Some(ConnectResult::TimedOut)));
     assert!(near.underlay.request && far.underlay.request && !far.tunnel.request && !far.task.request);
+    let clues = read_clues(&hosts, 1, far.arrival_device).await.host;
+    assert!(clues.input_rule.unwrap().ends_with("4789 drop\" in chain f of table inet f"));
+    assert_eq!((clues.output_rule, clues.rp_filter_device, clues.silent_next_hop), (None, None, None));
     succeeded(&hosts[1].inside("nft delete table inet f"));
 
     // Frames that are larger than the port's MTU are lost without an error.
@@ -142,4 +154,45 @@ async fn present_and_missing_entries_are_reported() {
     assert_eq!((near.neighbour, near.vtep), (None, None));
     assert!(!near.interface.unwrap().1.up);
     assert!(near.underlay.unwrap().is_err());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_routes_and_neighbours_of_a_task_are_read() {
+    let (hosts, _switch, _) = connected_hosts().await;
+    let after = async |command| {
+        succeeded(&hosts[0].in_sandbox("t0", command));
+        read_clues(&hosts, 0, None).await.task
+    };
+
+    let clues = after("ip neigh replace 10.9.0.11 lladdr 02:02:02:02:02:02 dev eth0 nud reachable").await;
+    assert_eq!(clues.neighbour, Some(ethernet::Mac([2; 6])));
+    assert_eq!(clues.route.unwrap().unwrap().device, "eth0");
+
+    let clues = after("ip route add 10.9.0.11 via 10.9.0.77").await;
+    assert_eq!(clues.route.unwrap().unwrap().via, Some(address(77, false)));
+    assert!(after("ip route replace unreachable 10.9.0.11").await.route.unwrap().is_err());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_wrong_route_of_a_host_shows_as_a_silent_next_hop_and_in_rp_filter() {
+    let (hosts, _switch, _) = connected_hosts().await;
+    let (.., far) = probe(&hosts, false, 80).await;
+    assert!(far.arrival_device.is_some());
+
+    for command in [
+        "ip link add side0 up type veth peer name side1",
+        "ip link set side1 up",
+        "ip route add 192.168.77.1 dev side0",
+        "sysctl net.ipv4.conf.all.rp_filter=2 net.ipv4.conf.up0.rp_filter=1",
+    ] {
+        succeeded(&hosts[1].inside(command));
+    }
+    probe(&hosts, false, 80).await;
+    let clues = read_clues(&hosts, 1, far.arrival_device).await.host;
+    assert_eq!(clues.vtep_device.as_deref(), Some("up0"));
+    assert_eq!((clues.silent_next_hop, clues.rp_filter_device), (Some(hosts[0].vtep), None));
+
+    succeeded(&hosts[1].inside("sysctl net.ipv4.conf.all.rp_filter=0"));
+    let clues = read_clues(&hosts, 1, far.arrival_device).await.host;
+    assert_eq!((clues.rp_filter_device.as_deref(), clues.input_rule), (Some("up0"), None));
 }

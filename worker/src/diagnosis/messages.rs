@@ -7,8 +7,8 @@ use engine::network::{NetworkState, SandboxState};
 use engine::network_config::{Attachment, network_key};
 use ethernet::interface_mac;
 use netdriver::{
-    CapturedPackets, ConnectResult, IpsecState, Link, PathQuery, PathState, PingResult, ProbeResult,
-    RemoteEndpoint, SeenPackets, ServiceEntry, UnderlayRoute,
+    CapturedPackets, Clues, ConnectResult, IpsecState, Link, Loss, PathQuery, PathState, PingResult,
+    ProbeResult, RemoteEndpoint, SeenPackets, ServiceEntry, UnderlayRoute,
 };
 use proto::model::{NetworkId, TaskId};
 use proto::network as wire;
@@ -65,6 +65,9 @@ pub fn path_query(
         addresses,
         virtual_ip: virtual_ip.map(|text| parse_address(text)).transpose()?,
         remote: remote.transpose()?.map(localise),
+        loss: look
+            .loss
+            .map(|loss| Loss { arrival_device: Some(loss.arrival_device).filter(|index| *index > 0) }),
     })
 }
 
@@ -94,6 +97,25 @@ pub fn facts(state: &SandboxState, look: &wire::Look, query: &PathQuery, path: &
         underlay: path.underlay.as_ref().map(route),
         keys: path.ipsec.as_ref().map(keys),
         listening: path.listeners.iter().map(ToString::to_string).collect(),
+        clues: path.clues.clone().map(clues),
+    }
+}
+
+fn clues(Clues { task, host }: Clues) -> wire::Clues {
+    let text = |address: Option<IpAddr>| address.map(|address| address.to_string()).unwrap_or_default();
+    let task_route = task.route.map(|route| match route {
+        Ok(hop) => wire::Route { device: hop.device, via: text(hop.via), ..wire::Route::default() },
+        Err(error) => wire::Route { error, ..wire::Route::default() },
+    });
+
+    wire::Clues {
+        task_route,
+        task_neighbour: task.neighbour.map(|mac| mac.0.to_vec()).unwrap_or_default(),
+        vtep_device: host.vtep_device.unwrap_or_default(),
+        silent_next_hop: text(host.silent_next_hop),
+        rp_filter_device: host.rp_filter_device.unwrap_or_default(),
+        input_rule: host.input_rule.unwrap_or_default(),
+        output_rule: host.output_rule.unwrap_or_default(),
     }
 }
 
@@ -173,6 +195,7 @@ pub fn captured(packets: CapturedPackets) -> wire::HeardOf {
         task: Some(passage(packets.task)),
         tunnel: Some(passage(packets.tunnel)),
         underlay: Some(passage(packets.underlay)),
+        arrival_device: packets.arrival_device.unwrap_or_default(),
     }
 }
 

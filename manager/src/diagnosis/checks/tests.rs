@@ -55,11 +55,12 @@ fn facts(own: &End, other: &End) -> Facts {
         underlay: Some(Route { device: "eth0".into(), mtu: 1500, inner_bytes: 1450, ..Route::default() }),
         keys: Some(KeysSeen { sending: out, associations: vec![key(true, out), key(false, back)] }),
         listening: vec!["127.0.0.11:61053".into(), "0.0.0.0:80".into()],
+        clues: None,
     }
 }
 
 fn captured(passage: Passage) -> HeardOf {
-    HeardOf { task: Some(passage), tunnel: Some(passage), underlay: Some(passage) }
+    HeardOf { task: Some(passage), tunnel: Some(passage), underlay: Some(passage), arrival_device: 2 }
 }
 
 /// Two tasks on two nodes of an encrypted network, through a service, and nothing wrong.
@@ -257,8 +258,18 @@ fn lost_after(places: usize) -> impl FnOnce(&mut Evidence) {
             let (request, reply) = (request < places, reply < places);
             Some(Passage { request, reply, ..Passage::default() })
         };
-        let near = HeardOf { task: passage(0, 11), tunnel: passage(1, 10), underlay: passage(2, 9) };
-        let far = HeardOf { task: passage(5, 6), tunnel: passage(4, 7), underlay: passage(3, 8) };
+        let near = HeardOf {
+            task: passage(0, 11),
+            tunnel: passage(1, 10),
+            underlay: passage(2, 9),
+            arrival_device: 2,
+        };
+        let far = HeardOf {
+            task: passage(5, 6),
+            tunnel: passage(4, 7),
+            underlay: passage(3, 8),
+            arrival_device: 2,
+        };
         let probed = probe(evidence);
         (probed.small, probed.full) = (Some(Echo::default()), Some(Echo::default()));
         probed.connection = Some(Connection { state: Tcp::Silent.into(), error: String::new() });

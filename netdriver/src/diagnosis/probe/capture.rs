@@ -4,8 +4,10 @@
 //! packets until [`Capture::finish`] reads them; the filter of each socket keeps out everything else.
 
 use std::fs::File;
-use std::io::{self, Read};
+use std::io;
+use std::os::fd::AsRawFd;
 
+use nix::sys::socket::{LinkAddr, recvfrom};
 use socket2::{Domain, Protocol, Socket, Type};
 
 use super::packet::{OuterPacket, PacketFilter, SNAP_BYTES};
@@ -18,6 +20,8 @@ use crate::namespaces::handle::NetnsHandles;
 
 /// `ETH_P_ALL` of linux/if_ether.h. Only with this protocol a socket also gets outgoing packets.
 const ALL_PROTOCOLS: u16 = 3;
+/// `PACKET_HOST` of linux/if_packet.h: an incoming packet that is addressed to this host.
+const FOR_THIS_HOST: u8 = 0;
 
 /// Describes the packets of one probe.
 #[derive(Debug, Clone)]
@@ -61,6 +65,8 @@ pub struct CapturedPackets {
     pub tunnel: SeenPackets,
     /// In the host's namespace.
     pub underlay: SeenPackets,
+    /// The index of the host's device on which the packets of the other node arrived.
+    pub arrival_device: Option<u32>,
 }
 
 /// A running capture. It keeps the task's namespace alive, so it must be dropped soon.
@@ -156,9 +162,15 @@ impl Capture {
         let mut captured = CapturedPackets::default();
         for CaptureSocket { point, socket, filter, are_requests } in &self.sockets {
             let mut buffer = [0; SNAP_BYTES];
-            let mut socket = socket;
-            while let Ok(length) = socket.read(&mut buffer) {
+            while let Ok((length, link)) = recvfrom::<LinkAddr>(socket.as_raw_fd(), &mut buffer) {
                 let Some(packet) = filter.parse(&buffer[..length]) else { continue };
+                // A packet passes a port before its bridge or bond, so the last device is the one that IP sees.
+                if let (Point::Underlay, Some(link)) = (point, link)
+                    && link.pkttype() == FOR_THIS_HOST
+                {
+                    captured.arrival_device = link.ifindex().try_into().ok();
+                }
+
                 let seen = match point {
                     Point::Task => &mut captured.task,
                     Point::Tunnel => &mut captured.tunnel,
