@@ -3,8 +3,10 @@
 //! Compares the reports of the nodes with the expectations of the managers. Each part becomes a step of the trace. A
 //! step that is wrong has a fault and a remedy.
 //!
-//! Invariant: a step is wrong only on evidence. A step that could not be checked is unknown.
+//! Invariant: a step is wrong only on evidence. A step that could not be checked is unknown, and so is a cause
+//! that no node has observed.
 
+mod causes;
 mod listeners;
 mod loss;
 mod outside;
@@ -80,6 +82,11 @@ pub struct Evidence {
 impl Evidence {
     pub fn is_local(&self) -> bool {
         self.source.node_id == self.destination.node_id
+    }
+
+    /// Returns whether the small echo request was answered.
+    pub fn is_answered(&self) -> bool {
+        matches!(&self.probed, Some(Ok(Probed { small: Some(echo), .. })) if echo.answered)
     }
 
     fn is_itself(&self) -> bool {

@@ -9,8 +9,8 @@ use std::sync::Arc;
 use futures_util::future::join_all;
 use proto::model::{DEFAULT_VXLAN_PORT, Network, NodeId, Task, TaskState};
 use proto::network::{
-    Facts, Far, Heard, HeardOf, Listen, Look, Probe, Probed, TraceRequest, TraceResponse, TraceStep, Trail,
-    answer, question,
+    Facts, Far, Heard, HeardOf, Listen, Look, Loss, Probe, Probed, TraceRequest, TraceResponse, TraceStep,
+    Trail, answer, question,
 };
 use raft_store::View;
 use tonic::Status;
@@ -175,8 +175,8 @@ impl Trace<'_> {
         let virtual_ip =
             destination.service.as_ref().map(|service| service.virtual_ip.to_string()).unwrap_or_default();
         let (near, far) = tokio::join!(
-            self.look(&self.source, destination, virtual_ip.clone(), &backend_end),
-            self.look(backend, destination, String::new(), &source_end),
+            self.look(&self.source, destination, virtual_ip.clone(), &backend_end, None),
+            self.look(backend, destination, String::new(), &source_end, None),
         );
         let udp_port = self.view.cluster().map(|cluster| cluster.vxlan_port).filter(|port| *port > 0);
         let mut evidence = Evidence {
@@ -194,6 +194,10 @@ impl Trace<'_> {
             captured: None,
         };
         self.send(destination, backend, virtual_ip, &mut evidence).await;
+        if !evidence.is_answered() {
+            Box::pin(self.gather_clues(destination, backend, &mut evidence)).await;
+        }
+
         let mut steps = checks::path(&evidence);
         if let Some(at) = steps.iter().position(|step| step.name == "underlay") {
             steps.splice(at..at, self.wireguard_path(backend));
@@ -230,6 +234,24 @@ impl Trace<'_> {
         });
     }
 
+    /// Asks both nodes what may explain the loss of the probe. Without an answer, the cause stays unknown.
+    async fn gather_clues(&self, destination: &Destination, backend: &Arc<Task>, evidence: &mut Evidence) {
+        let (Some(Ok(probed)), Ok(near), Ok(far)) = (&evidence.probed, &mut evidence.near, &mut evidence.far)
+        else {
+            return;
+        };
+        let loss =
+            |heard: Option<HeardOf>| Some(Loss { arrival_device: heard.unwrap_or_default().arrival_device });
+        let captured = evidence.captured.clone().and_then(Result::ok);
+
+        let (of_source, of_backend) = tokio::join!(
+            self.look(&self.source, destination, String::new(), &evidence.destination, loss(probed.heard)),
+            self.look(backend, destination, String::new(), &evidence.source, loss(captured)),
+        );
+        near.clues = of_source.ok().and_then(|facts| facts.clues);
+        far.clues = of_backend.ok().and_then(|facts| facts.clues);
+    }
+
     /// Lets the node of the source send a probe.
     pub(super) async fn probe(&self, probe: Probe) -> Result<Probed, String> {
         match self.ask(&self.source, question::Kind::Probe(probe)).await? {
@@ -251,6 +273,7 @@ impl Trace<'_> {
         destination: &Destination,
         virtual_ip: String,
         other: &End,
+        loss: Option<Loss>,
     ) -> Result<Facts, String> {
         let far = Far {
             task_id: other.task.clone(),
@@ -258,8 +281,7 @@ impl Trace<'_> {
             mac: other.mac.to_vec(),
             vtep: other.vtep.map(|vtep| vtep.to_string()).unwrap_or_default(),
         };
-        let look =
-            Look { network_id: destination.network.id.to_string(), virtual_ip, far: Some(far), loss: None };
+        let look = Look { network_id: destination.network.id.to_string(), virtual_ip, far: Some(far), loss };
         match self.ask(task, question::Kind::Look(look)).await? {
             answer::Kind::Facts(facts) => Ok(facts),
             _ => Err(UNEXPECTED_ANSWER.into()),

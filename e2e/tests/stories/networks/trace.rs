@@ -134,6 +134,12 @@ fn trace_names_the_cause_of_lost_packets() {
     setup.wait_no_fault();
     setup.in_task(2, &setup.web, REMOVE_DROP_RULE);
 
+    // A wrong MAC address in the task's own neighbour table.
+    let entry = format!("{} dev eth0", setup.web.address("10.0.9."));
+    setup.in_task(1, &setup.client, &format!("ip neigh replace {entry} lladdr 02:02:02:02:02:02 nud noarp"));
+    setup.assert_fault("web", "probe", &["(ARP) table of client.1 on h1 has 02:02:02:02:02:02"]);
+    setup.in_task(1, &setup.client, &format!("ip neigh del {entry}"));
+
     // No program listens on the port.
     setup.assert_fault(
         "web:81",

@@ -19,6 +19,16 @@ impl Listeners {
         self.0.iter().any(|socket| socket.port() == port && !socket.ip().is_loopback())
     }
 
+    /// Returns whether a socket is bound to this address, or to a wildcard that covers it.
+    pub fn accept(&self, address: SocketAddr) -> bool {
+        let is_wildcard = |socket: &SocketAddr| {
+            socket.ip().is_unspecified()
+                && socket.port() == address.port()
+                && (socket.is_ipv6() || address.is_ipv4())
+        };
+        self.0.contains(&address) || self.0.iter().any(is_wildcard)
+    }
+
     /// Says where the task listens instead of `port`.
     pub fn remedy(&self, port: u16) -> String {
         if let Some(own) = self.0.iter().find(|socket| socket.port() == port && socket.ip().is_loopback()) {

@@ -88,7 +88,10 @@ fn connection(outside: &ExternalProbe, to: SocketAddr) -> TraceStep {
         State::Connected => _ = step.saw("", format!("TCP {to}: connected")),
         State::Refused => {
             step.saw("", format!("TCP {to}: refused"));
-            step.wrong(format!("nobody listens on TCP {to}"), "packets arrive there: is the port right?");
+            step.wrong(
+                format!("the connection to TCP {to} is refused"),
+                "is the port right, or does a firewall reject it?",
+            );
         }
         State::Silent => {
             step.saw("", format!("TCP {to}: no answer"));

@@ -5,10 +5,11 @@ use std::net::SocketAddr;
 use proto::network::connection::State;
 use proto::network::{Echo, Probed, TraceStep};
 
+use super::causes::unknown;
 use super::listeners::Listeners;
-use super::loss::{Size, captured_at_task, lost};
+use super::loss::{Size, captured_at_task, is_lost_between_nodes, lost};
 use super::step::StepBuilder;
-use super::{AUDIT_REMEDY, Evidence, Service};
+use super::{Evidence, Service};
 
 pub fn small(evidence: &Evidence) -> TraceStep {
     let mut step = StepBuilder::new("probe");
@@ -62,6 +63,15 @@ pub fn full(evidence: &Evidence) -> TraceStep {
                 format!("raise the MTU on {node}, or {set}"),
             );
         }
+        None if !is_lost_between_nodes(evidence, probed, Size::Full) => {
+            let direction = direction(evidence);
+            step.wrong(
+                format!(
+                    "full packets ({bytes} bytes) are lost {direction}, packets of {largest} bytes arrive"
+                ),
+                unknown(&format!("the MTUs and packet filters on the path, or use {set}")),
+            );
+        }
         None => {
             step.wrong(
                 format!("full packets ({bytes} bytes) are lost {}, packets of {largest} bytes arrive: the underlay's MTU is smaller than its devices report", direction(evidence)),
@@ -111,6 +121,16 @@ pub fn port(evidence: &Evidence, port: u16) -> TraceStep {
     let connection = probed.connection.clone().unwrap_or_default();
     match connection.state() {
         State::Connected => _ = step.saw("", format!("TCP {address}: connected")),
+        State::Refused if is_listening(evidence, address) => {
+            step.saw("", format!("TCP {address}: refused"));
+            step.wrong(
+                format!(
+                    "{} on {} listens on TCP port {port}, but the connection is refused",
+                    end.name, end.node
+                ),
+                unknown("the packet filters of both tasks"),
+            );
+        }
         State::Refused => {
             step.saw("", format!("TCP {address}: refused"));
             let fault =
@@ -123,7 +143,8 @@ pub fn port(evidence: &Evidence, port: u16) -> TraceStep {
         }
         State::Silent => {
             step.saw("", format!("TCP {address}: no answer"));
-            let remedy = "does a packet filter in the task, or on the way, drop the connection?";
+            let remedy =
+                unknown("the packet filters of both tasks, and whether the program accepts connections");
             step.wrong(format!("TCP port {port} of {} on {} does not answer", end.name, end.node), remedy);
         }
         State::Failed => {
@@ -131,11 +152,15 @@ pub fn port(evidence: &Evidence, port: u16) -> TraceStep {
             step.saw("", format!("TCP {address}: {error}"));
             step.wrong(
                 format!("cannot connect to {address} ({} on {}): {error}", end.name, end.node),
-                AUDIT_REMEDY,
+                unknown("the routes and packet filters of both tasks"),
             );
         }
     }
     step.done()
+}
+
+fn is_listening(evidence: &Evidence, address: SocketAddr) -> bool {
+    evidence.far.as_ref().is_ok_and(|facts| Listeners::parse(&facts.listening).accept(address))
 }
 
 pub fn virtual_address(evidence: &Evidence, service: &Service) -> TraceStep {
@@ -159,10 +184,10 @@ pub fn virtual_address(evidence: &Evidence, service: &Service) -> TraceStep {
             let what = if how.is_some() { "a connection" } else { "an echo" };
             step.saw("", format!("{what} through {vip}: no answer"));
             let fault = format!("{what} to {vip} does not arrive, though the backend is reached directly");
-            let remedy = format!(
-                "another backend may have failed, or other rules in the namespace of {} on {} drop it: `nft list ruleset` there",
+            let remedy = unknown(&format!(
+                "the other backends, and the routes and packet filters in the namespace of {} on {}",
                 evidence.source.name, evidence.source.node
-            );
+            ));
             step.wrong(fault, remedy);
         }
     }

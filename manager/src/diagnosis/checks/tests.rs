@@ -2,7 +2,7 @@ use std::net::IpAddr;
 
 use proto::network::connection::State as Tcp;
 use proto::network::trace_step::State;
-use proto::network::{Association, Connection, Device, Echo, Far, KeysSeen, Passage, Route, Table};
+use proto::network::{Association, Clues, Connection, Device, Echo, Far, KeysSeen, Passage, Route, Table};
 
 use super::*;
 
@@ -284,21 +284,72 @@ fn the_place_where_a_packet_was_lost_is_named() {
     let expected = [
         "the packet did not leave client.1 on h1: it was dropped there",
         "it left client.1 and did not reach the VXLAN device on h1",
-        "h1 does not send it: its own packet filter drops UDP 4789 to 192.0.2.4",
+        "h1 does not send it",
         "it left h1 (192.0.2.3) and never arrived at h2 (192.0.2.4): UDP 4789 is dropped on the way",
-        "it arrived at h2 and not at its VXLAN device: h2's packet filter drops UDP 4789 from 192.0.2.3",
+        "it arrived at h2 and not at its VXLAN device",
         "it reached the VXLAN device on h2 and not web.1",
         "it reached web.1 on h2, which did not answer",
         "the answer left web.1 and did not reach the VXLAN device on h2",
-        "h2 does not send it: its own packet filter drops UDP 4789 to 192.0.2.3",
+        "h2 does not send it",
         "the answer is lost: it left h2 (192.0.2.4) and never arrived at h1 (192.0.2.3): UDP 4789 is dropped on the way",
-        "the answer is lost: it arrived at h1 and not at its VXLAN device: h1's packet filter drops UDP 4789 from 192.0.2.4",
+        "the answer is lost: it arrived at h1 and not at its VXLAN device",
         "the answer reached the VXLAN device on h1 and not client.1",
         "the answer of web.1 came back to client.1 on h1 and was not let in",
     ];
     for (places, expected) in expected.iter().enumerate() {
         assert_eq!(first_fault(lost_after(places)), format!("probe: {expected}"), "after {places} places");
     }
+}
+
+#[test]
+fn without_a_clue_the_cause_of_a_loss_is_unknown() {
+    for places in 0..=12 {
+        let mut evidence = without_faults();
+        lost_after(places)(&mut evidence);
+
+        let step = probe::small(&evidence);
+        assert!(step.remedy.starts_with("the cause is unknown"), "{step:?}");
+    }
+}
+
+fn clues(facts: &mut Facts) -> &mut Clues {
+    facts.clues.get_or_insert_default()
+}
+
+fn task_route(facts: &mut Facts) -> &mut Route {
+    clues(facts).task_route.insert(Route { device: "eth0".into(), ..Route::default() })
+}
+
+#[test]
+fn a_cause_is_named_if_it_was_observed_where_the_packet_was_lost() {
+    let assert_ends = |places, change: fn(&mut Evidence), expected: &str| {
+        let fault = first_fault(|evidence| {
+            lost_after(places)(evidence);
+            change(evidence);
+        });
+        assert!(fault.ends_with(expected), "{fault}");
+    };
+
+    assert_ends(0, |e| task_route(near(e)).error = "no".into(), "has no route to 10.0.9.4: no");
+    assert_ends(1, |e| task_route(near(e)).device = "eth1".into(), "through eth1 instead of eth0");
+    assert_ends(6, |e| task_route(far(e)).via = "10.0.9.7".into(), "via the gateway 10.0.9.7");
+    assert_ends(2, |e| clues(near(e)).task_neighbour = vec![2; 6], "not 02:42:0a:00:09:04");
+    assert_ends(8, |e| clues(far(e)).task_neighbour = vec![2; 6], "not 02:42:0a:00:09:03");
+    assert_ends(2, |e| clues(near(e)).output_rule = "rule".into(), "UDP 4789 to 192.0.2.4 (rule)");
+    assert_ends(8, |e| clues(far(e)).silent_next_hop = "192.0.2.1".into(), "does not answer ARP");
+    assert_ends(3, |e| clues(near(e)).vtep_device = "eth1".into(), "tunnel address is on eth1");
+    assert_ends(4, |e| clues(far(e)).input_rule = "rule".into(), "UDP 4789 from 192.0.2.3 (rule)");
+    assert_ends(10, |e| clues(near(e)).rp_filter_device = "eth1".into(), "its route back uses eth0");
+
+    // The packet has not come as far as these faults.
+    assert_ends(3, |e| clues(far(e)).input_rule = "rule".into(), "is dropped on the way");
+    assert_ends(3, |e| clues(far(e)).task_neighbour = vec![2; 6], "is dropped on the way");
+}
+
+#[test]
+fn a_refusal_is_not_blamed_on_a_program_that_listens() {
+    let fault = first_fault(|e| probe(e).connection.as_mut().unwrap().set_state(Tcp::Refused));
+    assert_eq!(fault, "port: web.1 on h2 listens on TCP port 80, but the connection is refused");
 }
 
 #[test]
