@@ -83,6 +83,7 @@ pub use error::Error;
 pub use liveness::ping::NoPing;
 pub use liveness::ping::{Icmp, Ping};
 pub use swarm_metrics::collect_metrics;
+pub use underlay::conflicts::shared_tunnel_address;
 
 use services::{Services, Tasks};
 

@@ -2,6 +2,7 @@
 
 pub(crate) mod admission;
 mod affected;
+pub(crate) mod conflicts;
 mod peers;
 #[cfg(test)]
 mod tests;

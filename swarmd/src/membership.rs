@@ -246,7 +246,7 @@ impl Actor {
         loop {
             self.follow().await;
             let Some(swarm) = &mut self.swarm else { return Err(self.status.borrow().status().error) };
-            swarm.problem().map_or(Ok(()), Err)?;
+            swarm.problem().or_else(|| swarm.rejection()).map_or(Ok(()), Err)?;
             let Some(reason) = swarm.unready_reason() else { return Ok(()) };
             timeout_at(deadline, swarm.changed()).await.map_err(|_| reason)?;
         }

@@ -228,6 +228,12 @@ impl Swarm {
         self.published.borrow().problem.clone()
     }
 
+    /// The reason why a manager refuses the node as it describes itself. Waiting would not change it.
+    pub fn rejection(&self) -> Option<String> {
+        let session = self.session.borrow();
+        session.error.clone().filter(|_| session.is_rejected)
+    }
+
     /// The step that the node needs to become ready: its first session, or the managers' consent to its address.
     pub fn unready_reason(&self) -> Option<String> {
         if self.is_listed_elsewhere() {
@@ -267,6 +273,7 @@ impl Swarm {
             let cluster = view.as_ref().and_then(|view| view.cluster().cloned());
             let others = others.chain(status::taken_ports(session.node.as_ref(), &networks, view.as_deref()));
             let others = others.chain(view.as_deref().and_then(status::different_mtus));
+            let others = others.chain(view.as_deref().and_then(manager::shared_tunnel_address));
             let mtu_problem = tunnel_address.borrow().mtu_problem.clone();
             Status {
                 is_drained: session

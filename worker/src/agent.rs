@@ -40,6 +40,8 @@ pub struct SessionView {
     pub removed: bool,
     /// The node runs on another machine, of which this one is a copy.
     pub is_copy: bool,
+    /// `error` says that the node's description is invalid, for example its tunnel address.
+    pub is_rejected: bool,
 }
 
 /// The manager on the worker's own node, with its addresses as `host:port`.
@@ -111,6 +113,7 @@ impl Agent {
                         // one.
                         view.removed = dismissals >= 2 * self.managers.all().len().max(1);
                         view.is_copy |= error.is_copy();
+                        view.is_rejected = error.is_rejection();
                     });
                     // Managers are few, and learn of a demotion through their session.
                     if !has_registered && self.context.local_manager.borrow().is_none() {

@@ -40,6 +40,8 @@ pub struct End {
     pub address: IpAddr,
     pub mac: [u8; 6],
     pub vtep: Option<IpAddr>,
+    /// The name of another node that has the same tunnel address.
+    pub shares_vtep_with: Option<String>,
 }
 
 /// The virtual address through which the packet goes.

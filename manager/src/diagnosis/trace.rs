@@ -20,6 +20,7 @@ use super::target::{self, HostAndPort, Target};
 use super::{Diagnosis, route};
 use crate::directory;
 use crate::error::Error;
+use crate::underlay::conflicts;
 
 /// The number of tasks of a service that a trace checks. Each one causes some questions to its node.
 pub(super) const MAX_BACKENDS: usize = 16;
@@ -305,6 +306,7 @@ impl Trace<'_> {
             address: target::address(task, &destination.network.id, destination.ipv6)?,
             mac: directory::mac(attachment)?,
             vtep: node.vtep(),
+            shares_vtep_with: conflicts::other_holder(&self.view, node).map(|other| other.name().to_owned()),
         })
     }
 }

@@ -176,6 +176,7 @@ pub async fn register(
         if let Some(addr) = address_for_others(known, addr) {
             node.status.addr = addr.to_string();
         }
+        underlay::conflicts::check(tx, known, &node)?;
         tx.update(node);
         Ok(())
     });

@@ -129,6 +129,11 @@ impl Error {
         self.refusal() == Some(Code::AlreadyExists)
     }
 
+    /// The manager says that the node's description is invalid.
+    pub fn is_rejection(&self) -> bool {
+        self.refusal() == Some(Code::InvalidArgument)
+    }
+
     /// The code with which the manager has refused to register this node.
     fn refusal(&self) -> Option<Code> {
         match self {

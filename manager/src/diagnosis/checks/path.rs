@@ -8,6 +8,7 @@ use proto::network::{Association, Device, Facts, Table, TraceStep};
 
 use super::step::StepBuilder;
 use super::{AUDIT_REMEDY, End, Evidence, Name, Service, Side};
+use crate::underlay::conflicts;
 
 const BRIDGE: &str = "br0";
 const OUTDATED: &str =
@@ -119,6 +120,15 @@ pub fn nodes(evidence: &Evidence) -> TraceStep {
                 ),
             ),
         };
+
+        if let (Some(other), Some(vtep)) = (&end.shares_vtep_with, end.vtep) {
+            let conflict = conflicts::describe(&end.node, other, vtep);
+            step.saw(&end.node, &conflict);
+            // One of the two nodes still gets its packets.
+            if !evidence.is_local() && !evidence.is_answered() {
+                step.wrong(conflict, conflicts::REMEDY);
+            }
+        }
     }
     step.done()
 }

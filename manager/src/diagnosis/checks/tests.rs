@@ -17,6 +17,7 @@ fn end(number: u8, task: &str, node: &str) -> End {
         address: IpAddr::from([10, 0, 9, number]),
         mac: [2, 0x42, 10, 0, 9, number],
         vtep: Some(IpAddr::from([192, 0, 2, number])),
+        shares_vtep_with: None,
     }
 }
 
@@ -344,6 +345,19 @@ fn a_cause_is_named_if_it_was_observed_where_the_packet_was_lost() {
     // The packet has not come as far as these faults.
     assert_ends(3, |e| clues(far(e)).input_rule = "rule".into(), "is dropped on the way");
     assert_ends(3, |e| clues(far(e)).task_neighbour = vec![2; 6], "is dropped on the way");
+}
+
+#[test]
+fn a_shared_tunnel_address_is_the_fault_if_the_probe_is_lost() {
+    let share = |evidence: &mut Evidence| evidence.destination.shares_vtep_with = Some("h3".into());
+    assert_eq!(first_fault(share), "");
+
+    let fault = first_fault(|evidence| {
+        share(evidence);
+        lost_after(3)(evidence);
+        near(evidence).neighbour.clear();
+    });
+    assert_eq!(fault, "nodes: nodes h2 and h3 have the same tunnel address 192.0.2.4");
 }
 
 #[test]

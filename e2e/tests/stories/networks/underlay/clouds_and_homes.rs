@@ -190,6 +190,10 @@ fn tunnels_stay_on_their_network_when_its_address_changes() {
     });
     wait_joined(&lab, &tasks);
     assert_eq!(h2.warning("no longer has"), None);
+
+    let refused = h2.sh("swarmctl swarm change-addr --data-path-addr 192.168.88.11").refused();
+    assert!(refused.contains("was undone") && refused.contains("node h1 uses it"), "{refused}");
+    wait_joined(&lab, &tasks);
 }
 
 /// Sends 300 kB from the router to a client in the namespace `client`.
