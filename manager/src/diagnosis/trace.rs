@@ -201,7 +201,7 @@ impl Trace<'_> {
 
         let mut steps = checks::path(&evidence);
         if let Some(at) = steps.iter().position(|step| step.name == "underlay") {
-            steps.splice(at..at, self.wireguard_path(backend));
+            steps.splice(at..at, self.wireguard_path(backend, &evidence));
         }
         steps
     }
