@@ -33,7 +33,7 @@ pub(crate) fn check(tables: &Tables, before: &Node, node: &Node) -> Result<(), E
         Some(other) if other.status.addr != node.status.addr => Err(Error::Refused {
             field: format!("tunnel address {vtep}"),
             reason: format!(
-                "node {} uses it; give {} its own with --data-path-addr",
+                "node {} uses it; check the advertised address and --data-path-addr of {}",
                 other.name(),
                 node.name()
             ),
