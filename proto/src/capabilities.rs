@@ -89,6 +89,7 @@ capabilities! {
     ManyTasks = "many-tasks", "more than 1,048,576 tasks";
     DesiredStates = "desired-states", "assignments that contain only a desired state";
     Accounts = "accounts", "access tokens and the dashboard";
+    StackRights = "stack-rights", "finer rights for the tokens of stacks";
     Autoscaling = "autoscaling", "autoscaling";
     Routes = "routes", "HTTPS routes";
     Policy = "policy", "network policy";

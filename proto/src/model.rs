@@ -42,7 +42,7 @@ mod text;
 mod volume;
 mod wireguard;
 
-pub use account::{AccessRole, Dashboard, Grant, Token, TokenKind};
+pub use account::{AccessRole, Dashboard, Grant, PolicyLimit, Token, TokenKind};
 pub use autoscale::{Autoscale, ReplicaRange, ScaleMetric, ScaleTarget, Scaling};
 pub use cluster::{
     CaConfig, Cluster, ClusterSpec, DispatcherConfig, ExternalCa, JoinTokens, OrchestrationConfig,
@@ -64,7 +64,7 @@ pub use host_certificate::{
 pub use hosts::{Family, Hosts, Usage, number};
 pub use id::{
     ClusterId, ContainerId, DashboardId, DataId, DiskId, HostName, ImageDigest, IssuerId, KeyringId,
-    NetworkId, NodeId, RevisionId, ServiceId, StackName, TaskId, TokenId, VolumeName,
+    NetworkId, NodeId, PolicyLimitId, RevisionId, ServiceId, StackName, TaskId, TokenId, VolumeName,
 };
 pub use image::{ImageReference, InvalidReference};
 pub use job::{JobState, JobStatus, Missed, Overlap, Schedule};

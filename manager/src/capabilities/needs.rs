@@ -74,6 +74,7 @@ pub(crate) fn to_manage(tables: &Tables) -> Capabilities {
         (tables.services().any(|service| service.is_stopped()), Capability::StoppedServices),
         (tables.one_offs().next().is_some(), Capability::OneOffTasks),
         (tables.count(Kind::SwarmImage) > 0, Capability::SwarmImages),
+        (uses_stack_rights(tables), Capability::StackRights),
         (tables.has_many_tasks(), Capability::ManyTasks),
         (tables.count(Kind::Token) + tables.count(Kind::Dashboard) > 0, Capability::Accounts),
         (
@@ -92,6 +93,12 @@ pub(crate) fn to_manage(tables: &Tables) -> Capabilities {
     let specs =
         tables.services().flat_map(|service| std::iter::once(&service.spec).chain(&service.previous_spec));
     of_swarm.chain(specs.flat_map(|spec| to_store_service(spec).iter())).collect()
+}
+
+fn uses_stack_rights(tables: &Tables) -> bool {
+    tables.count(Kind::PolicyLimit) > 0
+        || tables.tokens().any(|token| token.grant.needs_stack_rights())
+        || tables.swarm_images().any(|image| !image.stacks.is_empty())
 }
 
 /// Returns whether only its address keeps one of the service's `ports` from conflicting with another port in the mesh.

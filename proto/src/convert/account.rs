@@ -4,19 +4,53 @@ use super::enums::enum_in;
 use super::scalar::{id, meta_in, meta_out, optional_id, parse, required, time_in, time_out};
 use super::{Error, Within};
 use crate::account as wire;
-use crate::model::{Dashboard, Grant, Sensitive, Token};
+use crate::model::{Dashboard, Grant, Policy, PolicyLimit, Sensitive, Token};
 
 impl TryFrom<wire::Grant> for Grant {
     type Error = Error;
 
     fn try_from(grant: wire::Grant) -> Result<Self, Error> {
-        Ok(Self { role: enum_in::<wire::Role, _>("role", grant.role)?, stack: optional_id(grant.stack) })
+        Ok(Self {
+            role: enum_in::<wire::Role, _>("role", grant.role)?,
+            stacks: optional_id(grant.stack).into_iter().chain(grant.more_stacks).collect(),
+            may_exec: grant.may_exec,
+        })
     }
 }
 
 impl From<&Grant> for wire::Grant {
     fn from(grant: &Grant) -> Self {
-        Self { role: wire::Role::from(grant.role).into(), stack: grant.stack.clone().unwrap_or_default() }
+        let mut stacks = grant.stacks.iter().cloned();
+        Self {
+            role: wire::Role::from(grant.role).into(),
+            stack: stacks.next().unwrap_or_default(),
+            more_stacks: stacks.collect(),
+            may_exec: grant.may_exec,
+        }
+    }
+}
+
+impl TryFrom<wire::PolicyLimit> for PolicyLimit {
+    type Error = Error;
+
+    fn try_from(limit: wire::PolicyLimit) -> Result<Self, Error> {
+        Ok(Self {
+            id: id("id", limit.id)?,
+            meta: meta_in(limit.meta)?,
+            inbound: Policy::try_from(limit.inbound).within("inbound")?,
+            egress: Policy::try_from(limit.egress).within("egress")?,
+        })
+    }
+}
+
+impl From<&PolicyLimit> for wire::PolicyLimit {
+    fn from(limit: &PolicyLimit) -> Self {
+        Self {
+            id: limit.id.to_string(),
+            meta: meta_out(&limit.meta),
+            inbound: (&limit.inbound).into(),
+            egress: (&limit.egress).into(),
+        }
     }
 }
 
@@ -81,5 +115,13 @@ impl wire::audit_entry::Outcome {
             Self::Failed => "failed",
             Self::Refused => "refused",
         }
+    }
+}
+
+impl crate::stats::Query {
+    /// Returns whether the query selects an object in `stack`.
+    pub fn covers(&self, stack: Option<&str>) -> bool {
+        let is_named = |stack: &str| self.stack == stack || self.more_stacks.iter().any(|it| it == stack);
+        self.stack.is_empty() || stack.is_some_and(is_named)
     }
 }

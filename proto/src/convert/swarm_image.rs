@@ -18,6 +18,7 @@ impl TryFrom<wire::SwarmImage> for SwarmImage {
             meta: meta_in(image.meta)?,
             repository: image.repository,
             tags: image.tags,
+            stacks: image.stacks.into_iter().collect(),
             platform: image.platform.unwrap_or_default().into(),
             holders: image.holders.into_iter().map(holder).collect::<Result<_, Error>>()?,
         })
@@ -35,6 +36,7 @@ impl From<&SwarmImage> for wire::SwarmImage {
             meta: meta_out(&image.meta),
             repository: image.repository.clone(),
             tags: image.tags.clone(),
+            stacks: image.stacks.iter().cloned().collect(),
             platform: Some((&image.platform).into()),
             holders: image.holders.iter().map(|(node, state)| (node.to_string(), holder(state))).collect(),
         }

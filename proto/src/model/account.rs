@@ -1,9 +1,10 @@
 //! Access tokens and their rights, and the settings of the dashboard. See `docs/internals/access.md`.
 
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::time::SystemTime;
 
-use super::{DashboardId, Meta, Sensitive, TokenId};
+use super::{DashboardId, Meta, Policy, PolicyLimitId, Sensitive, TokenId};
 
 /// Each role includes those before it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -28,18 +29,46 @@ impl AccessRole {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Grant {
     pub role: AccessRole,
-    /// `None`: the whole swarm.
-    pub stack: Option<String>,
+    /// Empty: the whole swarm.
+    pub stacks: BTreeSet<String>,
+    /// An operator may run commands in tasks that have no power over their nodes.
+    pub may_exec: bool,
 }
 
 impl Grant {
     /// The rights of the local socket and of managers.
-    pub const FULL: Self = Self { role: AccessRole::Admin, stack: None };
+    pub const FULL: Self = Self { role: AccessRole::Admin, stacks: BTreeSet::new(), may_exec: false };
+
+    pub fn is_for_whole_swarm(&self) -> bool {
+        self.stacks.is_empty()
+    }
 
     /// Returns whether the grant applies to an object in `stack`.
     pub fn covers(&self, stack: Option<&str>) -> bool {
-        self.stack.is_none() || self.stack.as_deref() == stack
+        self.is_for_whole_swarm() || stack.is_some_and(|stack| self.stacks.contains(stack))
     }
+
+    /// The stacks, separated by commas.
+    pub fn stack_list(&self) -> String {
+        Vec::from_iter(self.stacks.iter().map(String::as_str)).join(",")
+    }
+
+    /// Returns whether managers without [`StackRights`](crate::capabilities::Capability) would drop a part.
+    pub fn needs_stack_rights(&self) -> bool {
+        self.may_exec || self.stacks.len() > 1
+    }
+}
+
+/// The network policy that an admin has given a service or a network, which a stack's token cannot loosen.
+///
+/// It is stored by name and apart from that object, so that removing the object does not lift it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PolicyLimit {
+    pub id: PolicyLimitId,
+    pub meta: Meta,
+    /// For a network: the policy of a service that has none of its own.
+    pub inbound: Policy,
+    pub egress: Policy,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -85,6 +85,8 @@ ids! {
     /// A container that a user runs. Its node chooses the id.
     ContainerId,
     DashboardId,
+    /// The kind and the name of the object that has the limit.
+    PolicyLimitId,
     /// One version of a secret or config.
     DataId,
     /// The identity of a node's directory of volumes.

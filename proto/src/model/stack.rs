@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::SystemTime;
 
 use super::{
-    DataId, DefaultPolicy, Meta, NetworkId, NetworkSpec, NodeId, RevisionId, ServiceId, ServiceSpec,
+    DataId, DefaultPolicy, Grant, Meta, NetworkId, NetworkSpec, NodeId, RevisionId, ServiceId, ServiceSpec,
     StackName, TaskId,
 };
 
@@ -92,6 +92,8 @@ pub struct Rollout {
     pub state: RolloutState,
     pub started_at: SystemTime,
     pub is_rollback: bool,
+    /// The rights with which the leader carries it out. `None`: those of an admin.
+    pub grant: Option<Grant>,
     /// The revision to which the first failure returns. 0 stands for no services at all.
     pub fallback: Option<u64>,
     /// The failure of the rollout before, which has started this one.
@@ -112,6 +114,7 @@ impl Rollout {
             state,
             started_at,
             is_rollback: false,
+            grant: None,
             fallback: None,
             cause: None,
             steps: BTreeMap::new(),

@@ -1,9 +1,9 @@
 //! Images that the swarm holds itself. See `docs/internals/images.md`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::SystemTime;
 
-use super::{ImageDigest, Meta, NodeId, Platform};
+use super::{Grant, ImageDigest, Meta, NodeId, Platform};
 
 /// It leaves room for the registry within the 255 bytes of a repository.
 const MAX_NAME_BYTES: usize = 200;
@@ -18,6 +18,8 @@ pub struct SwarmImage {
     pub tags: BTreeMap<String, String>,
     pub platform: Platform,
     pub holders: BTreeMap<NodeId, Holder>,
+    /// The stacks to which it was given. See [`owners`](Self::owners).
+    pub stacks: BTreeSet<String>,
 }
 
 impl SwarmImage {
@@ -40,6 +42,21 @@ impl SwarmImage {
     pub fn stack_of_name(name: &str) -> Option<&str> {
         let (_, stack) = name.strip_prefix(Self::STACK_REGISTRY)?.strip_prefix('/')?.split_once(':')?;
         Some(stack)
+    }
+
+    /// The stacks to which the image belongs. Release 0.3 has recorded them only in the names of uploads.
+    pub fn owners(&self) -> BTreeSet<&str> {
+        let mut owners = BTreeSet::from_iter(self.stacks.iter().map(String::as_str));
+        if self.is_of_stacks() {
+            owners.extend(self.tags.keys().filter_map(|name| Self::stack_of_name(name)));
+        }
+        owners
+    }
+
+    /// Returns whether a token may list and run the image.
+    pub fn is_open_to(&self, grant: &Grant) -> bool {
+        let owners = self.owners();
+        owners.is_empty() || owners.into_iter().any(|owner| grant.covers(Some(owner)))
     }
 
     /// Returns whether it has only ever had names of stacks.

@@ -74,6 +74,11 @@ proptest! {
     }
 
     #[test]
+    fn policy_limits_come_back(limit in arbitrary::policy_limit()) {
+        comes_back::<proto::account::PolicyLimit, _>(limit);
+    }
+
+    #[test]
     fn images_come_back(image in arbitrary::swarm_image()) {
         comes_back::<proto::image::SwarmImage, _>(image);
     }

@@ -9,8 +9,9 @@ use std::sync::Arc;
 
 use proto::model::{
     Cluster, ClusterId, Dashboard, DashboardId, DataId, DataObject, HostCertificate, HostName, ImageDigest,
-    Issuer, IssuerId, Keyring, KeyringId, Meta, Network, NetworkId, Node, NodeId, Revision, RevisionId,
-    Service, ServiceId, Stack, StackName, SwarmImage, Task, TaskId, Token, TokenId, Volume, VolumeName,
+    Issuer, IssuerId, Keyring, KeyringId, Meta, Network, NetworkId, Node, NodeId, PolicyLimit, PolicyLimitId,
+    Revision, RevisionId, Service, ServiceId, Stack, StackName, SwarmImage, Task, TaskId, Token, TokenId,
+    Volume, VolumeName,
 };
 
 /// Passes the kinds of objects to the macro `$generate`: the type of the objects, the type of their ids, and the name
@@ -33,6 +34,7 @@ macro_rules! for_all_kinds {
             Service, ServiceId, services;
             Task, TaskId, tasks;
             Token, TokenId, tokens;
+            PolicyLimit, PolicyLimitId, policy_limits;
             Dashboard, DashboardId, dashboards;
             Issuer, IssuerId, issuers;
             HostCertificate, HostName, host_certificates;
@@ -187,6 +189,7 @@ impl Object {
 impl fmt::Display for Kind {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
+            Self::PolicyLimit => f.write_str("policy limit"),
             Self::DataObject => f.write_str("secret or config"),
             Self::HostCertificate => f.write_str("certificate"),
             Self::SwarmImage => f.write_str("image"),

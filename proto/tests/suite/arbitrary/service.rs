@@ -250,7 +250,7 @@ fn route() -> impl Strategy<Value = proto::model::Route> {
         .prop_map(|text| text.parse().unwrap())
 }
 
-fn policy() -> impl Strategy<Value = proto::model::Policy> {
+pub fn policy() -> impl Strategy<Value = proto::model::Policy> {
     let rule = "(stack=)?[a-z]{1,3}(:[1-9]{1,4}(/udp)?)?".prop_map(|text| text.parse().unwrap());
     (few(rule), any::<bool>()).prop_map(|(rules, is_audit)| proto::model::Policy { rules, is_audit })
 }

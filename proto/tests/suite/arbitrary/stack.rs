@@ -6,6 +6,7 @@ use proptest::prelude::*;
 use proto::model::*;
 use proto::stack as wire;
 
+use super::account::grant;
 use super::network::network;
 use super::part::{few, id, meta, text, time, value};
 use super::service::spec;
@@ -49,11 +50,12 @@ prop_compose! {
         (number, is_rollback, fallback) in any::<(u64, bool, Option<u64>)>(),
         state in value::<wire::rollout::State, _>(),
         (started_at, cause, warnings) in (time(), option::of(failure()), few(text())),
+        grant in option::of(grant()),
         steps in btree_map(text(), step(), 0..3),
         (displaced, services, networks, data) in (few(id()), few(id()), few(id()), few(id())),
     ) -> Rollout {
         let obsolete = Obsolete { services, networks, data };
-        Rollout { number, state, started_at, is_rollback, fallback, cause, steps, displaced, obsolete, warnings }
+        Rollout { number, state, started_at, is_rollback, grant, fallback, cause, steps, displaced, obsolete, warnings }
     }
 }
 

@@ -10,8 +10,9 @@ prop_compose! {
         holders in btree_map(id(), holder(), 0..3),
         (id, meta, repository, architecture, os) in (id(), meta(), text(), text(), text()),
         tags in btree_map(text(), text(), 0..3),
+        stacks in proptest::collection::btree_set("[a-z]{1,8}", 0..3),
     ) -> SwarmImage {
-        SwarmImage { id, meta, repository, tags, platform: Platform { architecture, os }, holders }
+        SwarmImage { id, meta, repository, tags, platform: Platform { architecture, os }, holders, stacks }
     }
 }
 

@@ -31,10 +31,10 @@ impl Tables {
 
     pub(crate) fn append_audit_entry(&mut self, entry: AuditEntry) {
         let log = Arc::make_mut(&mut self.audit_log);
-        let (entries, limit) = match entry.outcome() {
-            Outcome::Done => (&mut log.done, MAX_DONE),
-            Outcome::Failed | Outcome::Refused => (&mut log.others, MAX_OTHERS),
-        };
+        // The failure of a rollout must stay for as long as the change that has begun it.
+        let is_change = entry.outcome() == Outcome::Done || !entry.rollout.is_empty();
+        let (entries, limit) =
+            if is_change { (&mut log.done, MAX_DONE) } else { (&mut log.others, MAX_OTHERS) };
         if entries.len() == limit {
             entries.pop_front();
         }

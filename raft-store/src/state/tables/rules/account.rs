@@ -1,8 +1,8 @@
-//! Access tokens and the settings of the dashboard.
+//! Access tokens, their limits, and the settings of the dashboard.
 
 use std::sync::Arc;
 
-use proto::model::{Dashboard, Token, TokenId, TokenKind};
+use proto::model::{Dashboard, PolicyLimit, PolicyLimitId, Token, TokenId, TokenKind};
 
 use super::{Check, Rules};
 use crate::state::object::Kind;
@@ -35,7 +35,17 @@ impl Rules for Dashboard {
     }
 }
 
+impl Rules for PolicyLimit {
+    fn limit(&self, _tables: &Tables) -> usize {
+        1 << 20
+    }
+}
+
 impl Tables {
+    pub fn policy_limit(&self, id: &PolicyLimitId) -> Option<&Arc<PolicyLimit>> {
+        self.objects.policy_limits.get(id)
+    }
+
     pub fn token(&self, id: &TokenId) -> Option<&Arc<Token>> {
         self.objects.tokens.get(id)
     }
