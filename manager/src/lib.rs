@@ -56,6 +56,8 @@ mod placement;
 mod published_ports;
 mod rate_limit;
 pub mod reconcile;
+mod rights;
+mod rollout_results;
 mod routes;
 mod services;
 pub mod stacks;
@@ -77,6 +79,7 @@ use tonic::service::Routes;
 use tonic::transport::Channel;
 
 pub use accounts::{DashboardLink, Served};
+pub use audit::{Audit, DockerClient};
 pub use ca::manager_certificate;
 pub use error::Error;
 #[cfg(feature = "fake")]
@@ -128,6 +131,10 @@ impl Manager {
     /// The services for clients on this machine, over the unix socket.
     pub fn routes_local(&self) -> Routes {
         self.services.local.clone()
+    }
+
+    pub fn audit(&self) -> Audit {
+        self.services.audit.clone()
     }
 
     pub fn dashboard(&self) -> DashboardLink {

@@ -9,12 +9,14 @@
 mod begin;
 mod compare;
 mod default_policies;
+mod forecast;
 mod hand_changes;
 mod history;
 mod lifecycle;
 mod members;
 mod name_check;
 mod obsolete;
+mod on_behalf;
 mod one_off;
 mod one_off_reaper;
 mod resources;
@@ -26,6 +28,7 @@ pub mod volumes;
 
 pub use begin::{Options, Outcome, deploy, remove, roll_back};
 pub(crate) use compare::differences;
+pub(crate) use forecast::{begun_rollout, forecast};
 pub use lifecycle::{restart, start, stop};
 pub use name_check::check_name;
 pub use one_off::{create_one_off, create_undeployed_one_off, renew_one_off};

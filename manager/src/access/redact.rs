@@ -3,12 +3,11 @@
 //! An operator gets complete specs, since an update sends the whole spec back.
 
 use prost::bytes::Bytes;
-use proto::model::{AccessRole, Grant, STACK_LABEL};
-use proto::wire::task_spec::Runtime;
-use proto::{Payload, local, stack, wire};
+use proto::model::{AccessRole, Grant, STACK_LABEL, SwarmImage};
+use proto::{Payload, image, local, stack, wire};
 use raft_store::Tables;
 
-const HIDDEN: &str = "[hidden]";
+use super::visibility::Hide as _;
 
 pub(super) type Redactor = fn(Bytes, &Reader<'_>) -> Option<Bytes>;
 
@@ -30,15 +29,17 @@ pub(super) fn encoded<R: Redact>(answer: Bytes, reader: &Reader<'_>) -> Option<B
 /// Each method that takes an object redacts it, and returns whether the reader may see it at all.
 impl Reader<'_> {
     fn service(&self, service: &mut wire::Service) -> bool {
-        let specs = service.spec.iter_mut().chain(service.previous_spec.as_deref_mut());
-        specs.filter(|_| self.is_viewer()).flat_map(|spec| &mut spec.task).for_each(hide_values);
+        if self.is_viewer() {
+            service.spec.hide();
+            service.previous_spec.hide();
+        }
         self.covers(service.spec.as_ref().and_then(|spec| spec.annotations.as_ref()))
     }
 
     fn task(&self, task: &mut wire::Task) -> bool {
         if self.is_viewer() {
-            task.spec.iter_mut().for_each(hide_values);
-            task.log_driver.iter_mut().for_each(hide_options);
+            task.spec.hide();
+            task.log_driver.hide();
         }
         self.covers_service(&task.service_id)
             .unwrap_or_else(|| self.covers(task.service_annotations.as_ref()))
@@ -52,15 +53,25 @@ impl Reader<'_> {
         self.covers(config.spec.as_ref().and_then(|spec| spec.annotations.as_ref()))
     }
 
-    fn stack(&self, stack: &stack::Stack) -> bool {
+    fn stack(&self, stack: &mut stack::Stack) -> bool {
+        // It may name other stacks.
+        stack.rollout.iter_mut().for_each(|rollout| rollout.grant = None);
         self.grant.covers(Some(&stack.name))
     }
 
-    /// A join token would make its holder a manager.
+    fn image(&self, listed: &mut image::Listed) -> bool {
+        let Some(image) = &mut listed.image else { return false };
+        let is_open = SwarmImage::try_from(image.clone()).is_ok_and(|image| image.is_open_to(self.grant));
+
+        image.stacks.retain(|stack| self.grant.covers(Some(stack)));
+        image
+            .tags
+            .retain(|name, _| SwarmImage::stack_of_name(name).is_none_or(|it| self.grant.covers(Some(it))));
+        is_open
+    }
+
     fn cluster(&self, cluster: &mut wire::Cluster) -> bool {
-        cluster.root_ca.iter_mut().for_each(|root| root.join_tokens = None);
-        let defaults = cluster.spec.iter_mut().flat_map(|spec| &mut spec.task_defaults);
-        defaults.flat_map(|defaults| &mut defaults.log_driver).for_each(hide_options);
+        cluster.hide();
         true
     }
 
@@ -72,7 +83,7 @@ impl Reader<'_> {
 
     fn event(&self, event: &local::Event) -> bool {
         let service = event.attributes.get("serviceid").unwrap_or(&event.id);
-        self.covers_service(service).unwrap_or(self.grant.stack.is_none())
+        self.covers_service(service).unwrap_or(self.grant.is_for_whole_swarm())
     }
 
     fn is_viewer(&self) -> bool {
@@ -86,23 +97,6 @@ impl Reader<'_> {
     fn covers_service(&self, id: &str) -> Option<bool> {
         Some(self.grant.covers(self.tables.service(&id.into())?.spec.annotations.stack()))
     }
-}
-
-fn hide_values(task: &mut wire::TaskSpec) {
-    task.log_driver.iter_mut().for_each(hide_options);
-    let Some(Runtime::Container(container)) = &mut task.runtime else { return };
-    container.pull_options = None;
-    for entry in &mut container.env {
-        if let Some((name, _)) = entry.split_once('=') {
-            *entry = format!("{name}={HIDDEN}");
-        }
-    }
-    let volumes = container.mounts.iter_mut().flat_map(|mount| &mut mount.volume_options);
-    volumes.flat_map(|volume| &mut volume.driver_config).for_each(hide_options);
-}
-
-fn hide_options(driver: &mut wire::Driver) {
-    driver.options.values_mut().for_each(|value| *value = HIDDEN.into());
 }
 
 /// Names the field of each answer that has one object or a list, and the method for these objects.
@@ -126,6 +120,7 @@ answers! {
         wire::GetServiceResponse: service;
         wire::GetTaskResponse: task;
         wire::GetClusterResponse: cluster;
+        stack::RolloutResponse: stack;
         // The client chooses the id of a creation, and gets the existing object if that id is taken.
         wire::CreateServiceResponse: service;
         wire::CreateSecretResponse: secret;
@@ -139,6 +134,7 @@ answers! {
         wire::ListConfigsResponse: configs by config;
         wire::SubscribeLogsMessage: messages by log_line;
         stack::ListStacksResponse: stacks by stack;
+        image::ListResponse: images by image;
         local::ListEventsResponse: events by event;
     }
 }

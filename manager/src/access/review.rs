@@ -1,46 +1,116 @@
 //! Reviews each update that a call makes: checks its content, and adds its entry for the audit log.
+//!
+//! The changes of a rollout count as changes of the call that begins it.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use proto::account::AuditEntry;
 use proto::account::audit_entry::Outcome;
-use proto::model::Grant;
-use raft_store::{Reviewer, Transaction};
+use proto::capabilities::Capability;
+use proto::model::{AccessRole, Grant, Stack};
+use raft_store::{Change, Object, Reviewer, Tables, Transaction};
 
-use super::content;
 use crate::audit::{self, Attempt};
+use crate::reconcile::versions;
+use crate::rights::{Check, policy_limits};
+use crate::{capabilities, rollout_results, stacks};
 
 pub(super) struct CallReview {
     pub attempt: Attempt,
-    /// `None` for a caller who may write anything.
-    limited_to: Option<Grant>,
+    grant: Grant,
     needs_entry: AtomicBool,
 }
 
 impl CallReview {
-    pub fn new(attempt: Attempt, limited_to: Option<Grant>, is_audited: bool) -> Self {
-        Self { attempt, limited_to, needs_entry: AtomicBool::new(is_audited) }
+    pub fn new(attempt: Attempt, grant: Grant, is_audited: bool) -> Self {
+        Self { attempt, grant, needs_entry: AtomicBool::new(is_audited) }
     }
-}
 
-impl Reviewer for CallReview {
-    fn review(&self, tx: &mut Transaction) -> Result<(), String> {
-        if let Some(grant) = &self.limited_to {
-            content::check(tx, grant)?;
-        }
-        if self.needs_entry.load(Ordering::Relaxed) {
-            let changes = Vec::from_iter(tx.changes().filter(|change| change.before != change.after));
-            if !changes.is_empty() {
-                tx.audit(self.attempt.entry(tx.now(), Outcome::Done, &audit::describe(&changes)));
+    fn check(&self, tx: &Transaction, written: &[Change], coming: &[Change]) -> Result<(), String> {
+        let check = Check::new(tx, &self.grant);
+        written.iter().try_for_each(|change| check.change(change))?;
+
+        // A rollout removes only members of the stack, which is the call's target.
+        for change in coming {
+            let Some(Object::Service(next)) = &change.after else { continue };
+            let current = tx.base().service_by_name(next.name());
+            check.service(current.map(|service| &*service.spec), &next.spec)?;
+            // An earlier leader would not check the step again.
+            if !has_stack_rights(tx) {
+                check.unprivileged(&next.spec)?;
             }
         }
         Ok(())
     }
 
+    fn entry(&self, tx: &Transaction, changes: &[Change]) -> AuditEntry {
+        let of_stack =
+            changes.iter().find_map(stacks::begun_rollout).map(|it| rollout_results::name_of_stack(it));
+        let of_update = |change| match versions(change, Object::as_service) {
+            (Some(_), Some(new)) if new.name() == self.attempt.target => {
+                Some(rollout_results::name_of_update(new))
+            }
+            _ => None,
+        };
+
+        AuditEntry {
+            rollout: of_stack.or_else(|| changes.iter().find_map(of_update)).unwrap_or_default(),
+            ..self.attempt.entry(tx.now(), Outcome::Done, &audit::describe(changes))
+        }
+    }
+}
+
+impl Reviewer for CallReview {
+    fn review(&self, tx: &mut Transaction) -> Result<(), String> {
+        let mut changes = Vec::from_iter(tx.changes());
+        let begun = changes.iter().find_map(stacks::begun_rollout).map(|stack| Stack::clone(stack));
+        let coming = match &begun {
+            Some(stack) => stacks::forecast(tx, stack).map_err(|error| error.to_string())?,
+            None => Vec::new(),
+        };
+
+        if !self.is_unlimited() {
+            self.check(tx, &changes, &coming)?;
+        }
+        changes.extend(coming);
+        changes.retain(|change| change.before != change.after);
+
+        if let Some(mut stack) = begun {
+            stack.rollout.grant = (!self.is_unlimited()).then(|| self.grant.clone());
+            tx.update(stack);
+        }
+        if self.grant.is_for_whole_swarm() && has_stack_rights(tx.base()) {
+            changes.iter().for_each(|change| record_policy(tx, change));
+        }
+        if self.needs_entry.load(Ordering::Relaxed) && !changes.is_empty() {
+            tx.audit(self.entry(tx, &changes));
+        }
+        Ok(())
+    }
+
     fn is_unlimited(&self) -> bool {
-        self.limited_to.is_none()
+        self.grant.role == AccessRole::Admin
     }
 
     fn committed(&self) {
         self.needs_entry.store(false, Ordering::Relaxed);
+    }
+}
+
+fn has_stack_rights(tables: &Tables) -> bool {
+    capabilities::obstacle(tables, Capability::StackRights).is_none()
+}
+
+fn record_policy(tx: &mut Transaction, change: &Change) {
+    match change.object() {
+        Object::Service(service) if service.one_off.is_none() => {
+            let (old, new) = versions(change, Object::as_service);
+            policy_limits::record_service(tx, old.map(|it| &*it.spec), new.map(|it| &*it.spec));
+        }
+        Object::Network(_) => {
+            let (old, new) = versions(change, Object::as_network);
+            policy_limits::record_network(tx, old.map(|it| &it.spec), new.map(|it| &it.spec));
+        }
+        _ => {}
     }
 }

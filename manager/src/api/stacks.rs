@@ -37,7 +37,12 @@ pub(super) async fn deploy(api: &Control, request: DeployStackRequest) -> Result
 
     let examined = examine(api, request, &|tx, examined| deploy(tx, examined).map(drop)).await?;
     if examined.premises.is_dry_run {
-        return Ok(response(deploy(&mut trial(api), &examined)?));
+        let mut tx = trial(api);
+        let mut outcome = deploy(&mut tx, &examined)?;
+        if let Err(reason) = api.actor.review(&mut tx) {
+            outcome.warnings.push(format!("the deploy would be refused: {reason}"));
+        }
+        return Ok(response(outcome));
     }
     begin(api, &|tx| deploy(tx, &examined)).await
 }

@@ -238,7 +238,8 @@ fn next_rollout(tx: &Transaction, stack: &Stack, state: RolloutState) -> Rollout
     let is_stopping = |id: &&_| Tables::service(tx, id).is_none() && tx.tasks_by_service(id).next().is_some();
     let displaced =
         last.displaced.iter().chain(&last.obsolete.services).filter(is_stopping).cloned().collect();
-    Rollout { displaced, ..Rollout::new(last.number + 1, state, tx.now()) }
+    // An automatic rollback keeps the rights of the deploy. The review of a request sets those of its client.
+    Rollout { displaced, grant: last.grant.clone(), ..Rollout::new(last.number + 1, state, tx.now()) }
 }
 
 fn inherit_images(spec: &mut StackSpec, known: &StackSpec) {

@@ -14,7 +14,7 @@ use super::members::{self, Members};
 use crate::error::Error;
 use crate::loops::orchestrator::has_ended_for_good;
 use crate::published_ports::Attempt;
-use crate::{capabilities, edit};
+use crate::{capabilities, edit, rollout_results};
 
 /// Services by their names.
 type Selection = BTreeMap<String, Arc<Service>>;
@@ -155,5 +155,6 @@ fn interrupt_rollout(tx: &mut Transaction, name: &str, is_stopped: impl Fn(&str)
         let warning = "a failure is not rolled back, because a service was stopped during the deploy";
         stack.rollout.warnings.push(warning.into());
     }
+    rollout_results::record_stack(tx, &stack);
     tx.update(stack);
 }

@@ -14,9 +14,10 @@ use proto::model::{
 use raft_store::{Change, Object, Tables, Transaction};
 
 use super::volumes::{self, Premises};
-use super::{begin, history, obsolete, service};
+use super::{begin, history, obsolete, on_behalf, service};
 use crate::loops::orchestrator::{Convergence, convergence};
 use crate::reconcile::{Plan, Reconciler, WorkItems, versions};
+use crate::rollout_results;
 
 /// An automatic rollback waits this long before it removes services, so that the client can read the output of the failed task.
 const OUTPUT_GRACE: Duration = Duration::from_secs(5);
@@ -112,7 +113,12 @@ impl Reconciler for Rollouts {
                         &Premises::default(),
                     )
                 };
-                let Err(error) = roll_back(&mut tx.trial()).and_then(|_| roll_back(tx)) else { return };
+                let mut trial = tx.trial();
+                let allowed =
+                    roll_back(&mut trial).and_then(|_| on_behalf::check_fallback(&trial, &stack.rollout));
+                let Err(error) = allowed.and_then(|()| roll_back(tx)) else {
+                    return rollout_results::record_fallback(tx, &stack, *revision);
+                };
                 stack.rollout.fallback = None;
                 stack.rollout.warnings.push(format!("the stack cannot be rolled back: {error}"));
             }
@@ -130,6 +136,7 @@ impl Reconciler for Rollouts {
             }
             Work::Forget => return history::forget(tx, &stack),
         }
+        rollout_results::record_stack(tx, &stack);
         tx.update(stack);
     }
 }
@@ -137,10 +144,11 @@ impl Reconciler for Rollouts {
 fn apply_service(tx: &mut Transaction, stack: &mut Stack, index: usize) {
     let Some(revision) = tx.revision(&stack.revision_id(stack.revision())).cloned() else { return };
     let (wanted, is_rollback) = (&revision.spec.services[index], stack.rollout.is_rollback);
+    let allowed = on_behalf::check_step(tx, &stack.rollout, wanted);
     let step = stack.rollout.steps.get_mut(wanted.name());
     let Some(step) = step.filter(|step| step.state == StepState::Waiting) else { return };
     step.since = tx.now();
-    match service::apply(tx, wanted, step, is_rollback) {
+    match allowed.and_then(|()| service::apply(tx, wanted, step, is_rollback)) {
         Ok(_) => (step.state, step.replicas) = (StepState::Applied, service::replicas(&wanted.spec)),
         Err(error) => {
             let failure = Failure { service: wanted.name().into(), reason: error.to_string(), task: None };

@@ -10,31 +10,33 @@ use proto::model::{
 };
 use raft_store::{Change, Object, Tables, Transaction};
 
-use super::host_access::host_access;
+use super::fields::{foreign_resources, power_over_node};
 use super::ownership::Ownership;
-use super::{needs_role, outside_of_stack};
+use super::policy_limits;
+use super::refusal::{needs_role, outside_of_stack};
 
-pub(super) fn check(tx: &Transaction, grant: &Grant) -> Result<(), String> {
-    let check = Check { before: tx.base(), after: tx, ownership: Ownership::of(tx), grant };
-    tx.changes().try_for_each(|change| check.change(&change))
-}
-
-struct Check<'a> {
+pub(crate) struct Check<'a> {
     before: &'a Tables,
     after: &'a Tables,
     ownership: Ownership<'a>,
     grant: &'a Grant,
 }
 
-impl Check<'_> {
-    fn change(&self, change: &Change) -> Result<(), String> {
+impl<'a> Check<'a> {
+    pub fn new(tx: &'a Transaction, grant: &'a Grant) -> Self {
+        Self { before: tx.base(), after: tx, ownership: Ownership::of(tx, grant), grant }
+    }
+
+    pub fn change(&self, change: &Change) -> Result<(), String> {
         let (before, after) = (change.before.as_ref(), change.after.as_ref());
         match change.object() {
             // The first published port creates it.
             Object::Network(network) if network.spec.ingress && before.is_none() => Ok(()),
             Object::Network(network) => {
                 self.member(before.and_then(annotations), &network.spec.annotations)?;
-                self.network(&network.spec)
+                self.network(&network.spec)?;
+                let current = before.and_then(Object::as_network).map(|network| &network.spec);
+                policy_limits::check_network(self.before, self.grant, current, &network.spec)
             }
             Object::DataObject(version) => {
                 let earlier =
@@ -43,17 +45,12 @@ impl Check<'_> {
             }
             Object::Service(service) => {
                 let current = before.and_then(Object::as_service).map(|service| &*service.spec);
-                self.member(current.map(|spec| &spec.annotations), &service.spec.annotations)?;
-                if current.is_some_and(|current| only_scales_or_restarts(current, &service.spec)) {
-                    return Ok(());
+                match (&service.one_off, current) {
+                    (Some(one_off), None) => self.one_off(&one_off.origin, &service.spec),
+                    _ => self.service(current, &service.spec),
                 }
-                // The managers derive a one-off task from a service, so whoever may change that one may run it.
-                let origin = service.one_off.as_ref().and_then(|it| self.before.service_by_name(&it.origin));
-                if let Some(origin) = origin {
-                    return self.service(Some(&origin.spec), &origin.spec);
-                }
-                self.service(current, &service.spec)
             }
+            Object::PolicyLimit(_) => self.refuse("a change to the limits of a policy"),
             Object::Revision(revision) => after.map_or(Ok(()), |_| self.revision(revision)),
             Object::Node(node)
                 if before.and_then(Object::as_node).is_some_and(|old| only_drains(old, node)) =>
@@ -63,7 +60,7 @@ impl Check<'_> {
             Object::Node(_) => self.refuse("a change to a node's role, name or labels"),
             Object::Volume(volume) if after.is_none() && volume.kind.host_path().is_none() => {
                 let owner = volume.owner.as_ref().map(|owner| owner.as_str());
-                if Ownership::of(self.before).is_own_volume(owner, volume.id.as_str()) {
+                if Ownership::of(self.before, self.grant).is_own_volume(owner, volume.id.as_str()) {
                     return Ok(());
                 }
                 self.refuse(&format!("deleting the volume {}", volume.id))
@@ -91,38 +88,81 @@ impl Check<'_> {
     /// An object stays in its stack, and a new one must not take a name that another stack may need.
     fn member(&self, before: Option<&Annotations>, after: &Annotations) -> Result<(), String> {
         let name = &after.name;
-        match (before, self.grant.stack.as_deref()) {
+        match (before, after.stack()) {
             _ if !self.grant.covers(before.unwrap_or(after).stack()) => {
                 Err(outside_of_stack(name, self.grant))
             }
             (Some(before), _) if before.stack() != after.stack() => {
                 self.refuse(&format!("moving {name} to another stack"))
             }
-            (None, Some(stack)) if !self.ownership.is_own_name(Some(stack), name) => {
+            (None, Some(stack))
+                if !self.grant.is_for_whole_swarm() && !self.ownership.is_own_name(Some(stack), name) =>
+            {
                 self.refuse(&format!("the name {name}, which may belong to another stack than {stack},"))
             }
             _ => Ok(()),
         }
     }
 
-    /// A service keeps the foreign resources that an admin has given it.
-    fn service(&self, current: Option<&ServiceSpec>, spec: &ServiceSpec) -> Result<(), String> {
-        let granted = current.map(|current| self.ownership.foreign_resources(current)).unwrap_or_default();
-        let added = || self.ownership.foreign_resources(spec).into_iter().find(|it| !granted.contains(it));
-        let access =
-            [Some(spec), current].into_iter().flatten().find_map(|spec| host_access(self.after, spec));
-        match access.or_else(|| Some(added()?.description)) {
-            Some(what) => self.refuse(&format!("service {} has {what}, which", spec.annotations.name)),
+    /// Checks the change from `current` to `spec`.
+    pub fn service(&self, current: Option<&ServiceSpec>, spec: &ServiceSpec) -> Result<(), String> {
+        self.step(current, spec)?;
+
+        // A service keeps the foreign resources that an admin has given it.
+        let used = foreign_resources(&self.ownership, spec);
+        let granted = current.map(|current| foreign_resources(&self.ownership, current)).unwrap_or_default();
+        match used.into_iter().find(|resource| !granted.contains(resource)) {
+            Some(added) => self.refuse(&format!("service {} has {added}, which", spec.annotations.name)),
             None => Ok(()),
         }
     }
 
+    /// The part of [`service`](Self::service) that holds for each step of a rollout. By then the foreign
+    /// resources may have gone with a displaced service, or with the deploy that is being rolled back.
+    pub fn step(&self, current: Option<&ServiceSpec>, spec: &ServiceSpec) -> Result<(), String> {
+        self.member(current.map(|spec| &spec.annotations), &spec.annotations)?;
+        if current.is_some_and(|current| runs_the_same(current, spec)) {
+            return Ok(());
+        }
+
+        std::iter::once(spec).chain(current).try_for_each(|spec| self.unprivileged(spec))?;
+        policy_limits::check_service(self.after, self.grant, &spec.annotations.name, current, spec)
+    }
+
+    pub fn unprivileged(&self, spec: &ServiceSpec) -> Result<(), String> {
+        match power_over_node(self.after, spec) {
+            Some(power) => self.refuse(&format!("service {} has {power}, which", spec.annotations.name)),
+            None => Ok(()),
+        }
+    }
+
+    /// The managers derive a one-off task from a service, so whoever may change that one may run it.
+    fn one_off(&self, origin: &str, job: &ServiceSpec) -> Result<(), String> {
+        if let Some(deployed) = self.before.service_by_name(origin) {
+            self.member(None, &job.annotations)?;
+            return self.unprivileged(&deployed.spec);
+        }
+        self.service(None, job)?;
+        policy_limits::check_service(self.after, self.grant, origin, None, job)
+    }
+
     fn network(&self, spec: &NetworkSpec) -> Result<(), String> {
-        if spec.ingress {
+        // A new field does not compile until it has a class here.
+        #[rustfmt::skip]
+        let NetworkSpec {
+            // It reaches other stacks.
+            ingress,
+            // These can put a task on the node's own networks.
+            driver, config_from: _,
+            // These are harmless.
+            annotations: _, ipv6: _, internal: _, attachable: _, ipam: _,
+        } = spec;
+
+        if *ingress {
             return self.refuse("the ingress network");
         }
         if spec.is_node_local() {
-            return self.refuse(&format!("a network with the driver {}", spec.driver.name));
+            return self.refuse(&format!("a network with the driver {}", driver.name));
         }
         Ok(())
     }
@@ -143,14 +183,13 @@ impl Check<'_> {
         Ok(())
     }
 
-    /// The leader writes the services of a revision later, with its own rights.
+    /// A rollback may create the networks of a revision later. Its services are checked with the rollout.
     fn revision(&self, revision: &Revision) -> Result<(), String> {
-        for service in &revision.spec.services {
-            let current = self.before.services_by_dns_name(service.name()).next().map(|it| &*it.spec);
-            self.member(current.map(|spec| &spec.annotations), &service.spec.annotations)?;
-            self.service(current, &service.spec)?;
-        }
-        revision.spec.networks.iter().try_for_each(|network| self.network(network))
+        let exists = |spec: &NetworkSpec| {
+            let network = self.before.network_by_name(&spec.annotations.name);
+            network.is_some_and(|it| it.spec.driver == spec.driver && it.spec.ingress == spec.ingress)
+        };
+        revision.spec.networks.iter().filter(|spec| !exists(spec)).try_for_each(|spec| self.network(spec))
     }
 
     fn refuse(&self, what: &str) -> Result<(), String> {
@@ -163,11 +202,15 @@ fn annotations(object: &Object) -> Option<&Annotations> {
     of_network.or_else(|| Some(&object.as_data_object()?.spec.annotations))
 }
 
+/// Returns whether the change at most scales the service, restarts it, or renews its login for the registry.
 /// Even labels must stay, since the source of a mount may have a placeholder for them.
-fn only_scales_or_restarts(current: &ServiceSpec, next: &ServiceSpec) -> bool {
-    let mut next = ServiceSpec { mode: current.mode, autoscale: current.autoscale.clone(), ..next.clone() };
-    Arc::make_mut(&mut next.task).force_update = current.task.force_update;
-    next == *current
+fn runs_the_same(current: &ServiceSpec, next: &ServiceSpec) -> bool {
+    let mut rest = ServiceSpec { mode: current.mode, autoscale: current.autoscale.clone(), ..next.clone() };
+    let task = Arc::make_mut(&mut rest.task);
+    task.force_update = current.task.force_update;
+    task.container.registry_auth.clone_from(&current.task.container.registry_auth);
+
+    rest == *current && std::mem::discriminant(&next.mode) == std::mem::discriminant(&current.mode)
 }
 
 fn only_drains(current: &Node, next: &Node) -> bool {

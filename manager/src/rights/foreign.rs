@@ -1,0 +1,270 @@
+//! Lists what a service uses outside of its stack. Each public function judges one row of `fields`.
+//!
+//! A token may keep a resource that is equal before and after its change, so a value holds everything that
+//! decides how far the use reaches.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use proto::model::{
+    AttachmentConfig, DataKind, Driver, HostName, ImageDigest, MountType, Network, ServiceSpec, SwarmImage,
+    Tls,
+};
+use raft_store::Tables;
+
+use super::ownership::{Ownership, PLACEHOLDER, other_mounts_of, volume_name};
+use crate::validate::LOCAL_VOLUME_DRIVER;
+
+#[derive(PartialEq, Eq)]
+pub(super) enum ForeignResource {
+    Network {
+        name: String,
+        addresses: Vec<String>,
+        options: BTreeMap<String, String>,
+    },
+    /// A name that the tasks of other stacks resolve.
+    DnsName {
+        network: String,
+        name: Template,
+    },
+    NetworkOfService(String),
+    Data {
+        kind: DataKind,
+        name: String,
+    },
+    MountedVolume {
+        source: Template,
+        driver: Option<Driver>,
+        read_only: bool,
+        subpath: String,
+    },
+    PlacedVolume(String),
+    Route {
+        host: HostName,
+        path: String,
+        tls: Tls,
+    },
+    Certificate {
+        secret: String,
+        host: HostName,
+    },
+    LogDestination(Driver),
+    Image(ImageDigest),
+}
+
+/// A text with the labels that its placeholders can read, since a new label would give it another meaning.
+#[derive(PartialEq, Eq)]
+pub(super) struct Template {
+    text: String,
+    labels: Option<BTreeMap<String, String>>,
+}
+
+impl Template {
+    fn new(text: &str, spec: &ServiceSpec) -> Self {
+        let reads_labels = text.contains(PLACEHOLDER) && text.contains("Labels");
+        Self { text: text.into(), labels: reads_labels.then(|| spec.annotations.labels.clone()) }
+    }
+}
+
+impl fmt::Display for ForeignResource {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Network { name, .. } => write!(f, "the external network {name}"),
+            Self::DnsName { network, name } => {
+                write!(f, "the name {} on the shared network {network}", name.text)
+            }
+            Self::NetworkOfService(name) => write!(f, "the network of the external service {name}"),
+            Self::Data { kind, name } => write!(f, "the external {} {name}", kind.name()),
+            Self::MountedVolume { source, .. } => write!(f, "the external volume {}", source.text),
+            Self::PlacedVolume(name) => write!(f, "the external volume {name}"),
+            Self::Route { host, .. } => write!(f, "another stack's host name {host}"),
+            Self::Certificate { secret, .. } => write!(f, "the external certificate {secret}"),
+            Self::LogDestination(_) => f.write_str("a log driver with a destination of its own"),
+            Self::Image(_) => f.write_str("another stack's image"),
+        }
+    }
+}
+
+pub(super) fn networks(ownership: &Ownership<'_>, spec: &ServiceSpec) -> Vec<ForeignResource> {
+    let mut found = Vec::new();
+    for config in &spec.task.networks {
+        let network = find_network(ownership.tables, config);
+        if network.is_none_or(|network| is_external(network, spec)) {
+            found.push(ForeignResource::Network {
+                name: network.map_or(config.network.as_str(), Network::name).into(),
+                addresses: config.addresses.clone(),
+                options: config.options.clone(),
+            });
+        }
+    }
+    found
+}
+
+pub(super) fn aliases(ownership: &Ownership<'_>, spec: &ServiceSpec) -> Vec<ForeignResource> {
+    let configs = spec.task.networks.iter();
+    configs.flat_map(|config| dns_names(ownership.tables, spec, config, &config.aliases)).collect()
+}
+
+/// Other tasks resolve a host name like an alias on each network.
+pub(super) fn hostname(ownership: &Ownership<'_>, spec: &ServiceSpec) -> Vec<ForeignResource> {
+    let names = std::slice::from_ref(&spec.task.container.hostname);
+    spec.task.networks.iter().flat_map(|config| dns_names(ownership.tables, spec, config, names)).collect()
+}
+
+/// On its own network a stack chooses the plain names, but must not answer for outside names to its guests.
+fn dns_names(
+    tables: &Tables,
+    spec: &ServiceSpec,
+    config: &AttachmentConfig,
+    names: &[String],
+) -> Vec<ForeignResource> {
+    let Some(network) = find_network(tables, config) else { return Vec::new() };
+    let mut names = Vec::from_iter(names.iter().filter(|name| !name.is_empty()));
+
+    if !is_external(network, spec) {
+        names.retain(|name| name.contains('.') || name.contains(PLACEHOLDER));
+        if names.is_empty() || !has_guests(tables, network) {
+            return Vec::new();
+        }
+    }
+
+    let claim = |name: &String| ForeignResource::DnsName {
+        network: network.name().into(),
+        name: Template::new(name, spec),
+    };
+    names.into_iter().map(claim).collect()
+}
+
+fn find_network<'t>(tables: &'t Tables, config: &AttachmentConfig) -> Option<&'t Network> {
+    let found = tables.network(&config.network).or_else(|| tables.network_by_name(config.network.as_str()));
+    found.map(|network| &**network)
+}
+
+fn is_external(network: &Network, spec: &ServiceSpec) -> bool {
+    network.spec.annotations.stack() != spec.annotations.stack() || network.spec.is_node_local()
+}
+
+fn has_guests(tables: &Tables, network: &Network) -> bool {
+    let others = tables.services().filter(|service| is_external(network, &service.spec));
+    others.flat_map(|service| &service.spec.task.networks).any(|config| config.network == network.id)
+}
+
+pub(super) fn network_owner(ownership: &Ownership<'_>, spec: &ServiceSpec) -> Vec<ForeignResource> {
+    let stack = spec.annotations.stack();
+    let is_foreign = |name: &&String| match ownership.tables.service_by_name(name) {
+        Some(owner) => owner.spec.annotations.stack() != stack,
+        None => !ownership.is_own_name(stack, name),
+    };
+    spec.task
+        .network_owner
+        .iter()
+        .filter(is_foreign)
+        .cloned()
+        .map(ForeignResource::NetworkOfService)
+        .collect()
+}
+
+pub(super) fn data(ownership: &Ownership<'_>, spec: &ServiceSpec) -> Vec<ForeignResource> {
+    let tables = ownership.tables;
+    let mut found = Vec::new();
+    for reference in &spec.task.container.data_references {
+        let version = tables
+            .data_object(&reference.id)
+            .or_else(|| tables.data_by_name(reference.kind, &reference.name));
+        if version.is_none_or(|version| version.spec.annotations.stack() != spec.annotations.stack()) {
+            let name = version.map_or(&*reference.name, |version| version.name());
+            found.push(ForeignResource::Data { kind: reference.kind, name: name.into() });
+        }
+    }
+    found
+}
+
+/// The daemon would connect to the driver's address, and read the files that its options name.
+pub(super) fn log_destination(_: &Ownership<'_>, spec: &ServiceSpec) -> Vec<ForeignResource> {
+    let is_remote = |driver: &&Driver| match driver.name.as_str() {
+        "json-file" | "local" | "none" => false,
+        "" => !driver.options.keys().all(|option| option.starts_with("max-")),
+        _ => true,
+    };
+    spec.task.log_driver.iter().filter(is_remote).cloned().map(ForeignResource::LogDestination).collect()
+}
+
+/// A longer path, or a name below a wildcard, would take requests and cookies from the other stack.
+pub(super) fn routes(ownership: &Ownership<'_>, spec: &ServiceSpec) -> Vec<ForeignResource> {
+    let tables = ownership.tables;
+    let stack = spec.annotations.stack();
+    let is_own_secret = |name: &str| {
+        tables.data_by_name(DataKind::Secret, name).is_some_and(|it| it.spec.annotations.stack() == stack)
+    };
+
+    let mut found = Vec::new();
+    for route in &spec.routes {
+        let hosts = tables.routed_hosts().filter(|host| host.overlaps(&route.host));
+        let mut sharing = hosts.flat_map(|host| tables.routes_of(host));
+        if sharing.any(|(other, _)| other.spec.annotations.stack() != stack) {
+            found.push(ForeignResource::Route {
+                host: route.host.clone(),
+                path: route.path.clone(),
+                tls: route.tls.clone(),
+            });
+        }
+        if let Some(secret) = route.secret().filter(|name| !is_own_secret(name)) {
+            found.push(ForeignResource::Certificate { secret: secret.into(), host: route.host.clone() });
+        }
+    }
+    found
+}
+
+pub(super) fn mounted_volumes(ownership: &Ownership<'_>, spec: &ServiceSpec) -> Vec<ForeignResource> {
+    let is_plain =
+        |driver: &Driver| ["", LOCAL_VOLUME_DRIVER].contains(&&*driver.name) && driver.options.is_empty();
+
+    let mut found = Vec::new();
+    for mount in spec.task.container.mounts_of(MountType::Volume) {
+        let driver = mount.volume_driver().filter(|driver| !is_plain(driver));
+        if driver.is_some() || !is_private_volume(ownership, spec, &mount.source) {
+            found.push(ForeignResource::MountedVolume {
+                source: Template::new(&mount.source, spec),
+                driver: driver.cloned(),
+                read_only: mount.read_only,
+                subpath: mount.volume.as_ref().map(|volume| volume.subpath.clone()).unwrap_or_default(),
+            });
+        }
+    }
+    found
+}
+
+pub(super) fn placed_volumes(ownership: &Ownership<'_>, spec: &ServiceSpec) -> Vec<ForeignResource> {
+    // Only a deploy that mounts a host path creates its object, and `host_access` judges that mount.
+    let stack = spec.annotations.stack();
+    let is_own_path = |name: &str| stack.is_some_and(|stack| name.starts_with(&format!("{stack}:")));
+
+    let names = spec.volume_group.iter().map(|name| name.as_str());
+    let foreign = names.filter(|name| !is_private_volume(ownership, spec, name) && !is_own_path(name));
+    foreign.map(|name| ForeignResource::PlacedVolume(name.into())).collect()
+}
+
+fn is_private_volume(ownership: &Ownership<'_>, spec: &ServiceSpec, source: &str) -> bool {
+    let stack = spec.annotations.stack();
+    let name = volume_name(spec, source);
+    let is_shared =
+        other_mounts_of(ownership.tables, &name).any(|(user, _)| user.spec.annotations.stack() != stack);
+    name.is_empty() || (ownership.is_own_volume(stack, &name) && !is_shared)
+}
+
+pub(super) fn image(ownership: &Ownership<'_>, spec: &ServiceSpec) -> Vec<ForeignResource> {
+    let held = ownership.tables.find_swarm_image(&spec.task.container.image);
+    Vec::from_iter(held.and_then(|image| foreign_image(ownership, image)))
+}
+
+/// A label of a mount can name an image whose files fill the volume.
+pub(super) fn files_images(ownership: &Ownership<'_>, spec: &ServiceSpec) -> Vec<ForeignResource> {
+    let digests = spec.task.container.files_images();
+    digests
+        .filter_map(|digest| foreign_image(ownership, ownership.tables.swarm_image(&digest.into())?))
+        .collect()
+}
+
+fn foreign_image(ownership: &Ownership<'_>, image: &SwarmImage) -> Option<ForeignResource> {
+    (!image.is_open_to(ownership.grant)).then(|| ForeignResource::Image(image.id.clone()))
+}

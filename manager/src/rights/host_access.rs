@@ -1,0 +1,78 @@
+//! Finds the settings that give a task power over its node.
+//!
+//! Each function judges one row of `fields`, and describes the setting if it gives that power.
+
+use proto::model::{
+    AppArmorMode, DEFAULT_CAPABILITIES, Driver, Mount, MountType, NetworkMode, Privileges, SeccompMode,
+    ServiceSpec, capability,
+};
+use raft_store::Tables;
+
+use super::ownership::{may_be_equal, other_mounts_of, volume_name};
+use crate::validate::LOCAL_VOLUME_DRIVER;
+
+pub(super) fn mounts(tables: &Tables, spec: &ServiceSpec) -> Option<String> {
+    // A volume keeps the options with which it was created, even for a task that mounts it by name alone.
+    let is_bound_by_another = |mount: &&Mount| {
+        let name = volume_name(spec, &mount.source);
+        let mut stored = tables.volumes().filter(|volume| may_be_equal(&name, volume.id.as_str()));
+        other_mounts_of(tables, &name).any(|(_, other)| mounts_host(other))
+            || stored.any(|volume| volume.driver.as_ref().is_some_and(has_host_options))
+    };
+
+    let container = &spec.task.container;
+    let direct = container.mounts.iter().find(|mount| mounts_host(mount));
+    direct.or_else(|| container.mounts_of(MountType::Volume).find(is_bound_by_another)).map(describe)
+}
+
+pub(super) fn privileged(_: &Tables, spec: &ServiceSpec) -> Option<String> {
+    spec.task.container.privileged.then(|| "privileged mode".into())
+}
+
+pub(super) fn devices(_: &Tables, spec: &ServiceSpec) -> Option<String> {
+    (!spec.task.container.devices.is_empty()).then(|| "a device of the host".into())
+}
+
+pub(super) fn network_mode(_: &Tables, spec: &ServiceSpec) -> Option<String> {
+    (spec.task.network_mode == NetworkMode::Host).then(|| "the host's network".into())
+}
+
+pub(super) fn capabilities(_: &Tables, spec: &ServiceSpec) -> Option<String> {
+    let is_added = |name: &String| capability(name).is_none_or(|name| !DEFAULT_CAPABILITIES.contains(&name));
+    spec.task.container.capability_add.iter().any(is_added).then(|| "added capabilities".into())
+}
+
+pub(super) fn security_profile(_: &Tables, spec: &ServiceSpec) -> Option<String> {
+    weakens_confinement(spec.task.container.privileges.as_ref()?).then(|| "another security profile".into())
+}
+
+pub(super) fn oom_score(_: &Tables, spec: &ServiceSpec) -> Option<String> {
+    (spec.task.container.oom_score_adj < 0).then(|| "protection from the OOM killer".into())
+}
+
+pub(super) fn priority(_: &Tables, spec: &ServiceSpec) -> Option<String> {
+    let is_raised =
+        spec.task.container.ulimits.iter().any(|limit| ["rtprio", "nice"].contains(&&*limit.name));
+    is_raised.then(|| "a higher scheduling priority".into())
+}
+
+fn weakens_confinement(Privileges { selinux, seccomp, apparmor, no_new_privileges: _ }: &Privileges) -> bool {
+    selinux.as_ref().is_some_and(|context| *context != Default::default())
+        || seccomp.as_ref().is_some_and(|seccomp| seccomp.mode != SeccompMode::Default)
+        || apparmor.is_some_and(|mode| mode != AppArmorMode::Default)
+}
+
+fn mounts_host(mount: &Mount) -> bool {
+    mount.kind == MountType::Bind || mount.volume_driver().is_some_and(has_host_options)
+}
+
+/// The options of a local volume can mount any path or device.
+fn has_host_options(driver: &Driver) -> bool {
+    let option = |name| driver.options.get(name).map_or("", String::as_str);
+    let is_remote = ["nfs", "nfs4", "cifs"].contains(&option("type")) && !option("o").contains("bind");
+    ["", LOCAL_VOLUME_DRIVER].contains(&&*driver.name) && !driver.options.is_empty() && !is_remote
+}
+
+fn describe(mount: &Mount) -> String {
+    format!("the host mount {}", mount.source)
+}
