@@ -11,19 +11,18 @@ mod call_limits;
 pub(crate) mod caller;
 mod callers;
 mod clients;
-mod content;
+mod complete;
 mod guard;
-mod host_access;
 mod messages;
-mod ownership;
 mod redact;
 pub(crate) mod request_size;
 mod review;
 mod rule;
 mod table;
 mod target;
+mod visibility;
 
-use proto::model::{AccessRole, ClusterId, Grant, NodeId, Role};
+use proto::model::{ClusterId, NodeId, Role};
 use tonic::metadata::MetadataValue;
 use tonic::{Code, Status};
 
@@ -105,17 +104,6 @@ fn permit(path: &str, rule: Rule, caller: Callers) -> Result<Rule, Denied> {
         return Ok(rule);
     }
     Err(Denied::Role { who: caller.name(), path: path.into(), allowed: rule.callers })
-}
-
-pub(crate) fn needs_role(what: &str, role: AccessRole, grant: &Grant) -> String {
-    format!("{what} needs the role {}, and this token has the role {}", role.name(), grant.role.name())
-}
-
-fn outside_of_stack(what: &str, grant: &Grant) -> String {
-    format!(
-        "{what} is outside of stack {}, to which this token is limited",
-        grant.stack.as_deref().unwrap_or_default()
-    )
 }
 
 #[cfg(test)]

@@ -104,8 +104,11 @@ impl Stats {
         ensure!(period <= MAX_HISTORY, "--history {}: the managers keep 24h", proto::units::duration(period));
         let mut lines = Vec::new();
         for row in rows {
-            let request =
-                HistoryRequest { subject: Some(row.subject.clone()), period: Some(period.try_into()?) };
+            let request = HistoryRequest {
+                subject: Some(row.subject.clone()),
+                period: Some(period.try_into()?),
+                ..Default::default()
+            };
             for point in client.summaries().get_history(request).await.answer()?.points {
                 let mut line = Row { usage: point.usage, tasks: rounded(point.tasks), ..row.clone() }.json();
                 line["Time"] =
@@ -121,9 +124,10 @@ impl Stats {
 
 /// Selects these services, or all that the caller may see.
 pub async fn query(client: &Client, services: &[Service]) -> Result<Query> {
-    let stack = client.accounts().who_am_i(WhoAmIRequest {}).await.answer()?.grant.unwrap_or_default().stack;
+    let grant = client.accounts().who_am_i(WhoAmIRequest {}).await.answer()?.grant.unwrap_or_default();
     Ok(Query {
-        stack,
+        stack: grant.stack,
+        more_stacks: grant.more_stacks,
         ids: services.iter().map(|service| service.id.to_string()).collect(),
         ..Query::default()
     })

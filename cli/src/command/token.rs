@@ -2,7 +2,7 @@
 
 use std::time::{Duration, SystemTime};
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, bail};
 use clap::builder::{NonEmptyStringValueParser, PossibleValuesParser, TypedValueParser};
 use clap::{Args, Subcommand};
 use proto::account::{CreateTokenRequest, ListTokensRequest, RevokeTokenRequest};
@@ -36,9 +36,12 @@ pub struct Create {
     /// A viewer reads, an operator runs services, and an admin can do everything
     #[arg(long, ignore_case = true, value_parser = role())]
     role: AccessRole,
-    /// Limit the token to this stack, which need not exist yet
-    #[arg(long, value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
-    stack: Option<String>,
+    /// Limit the token to this stack, which need not exist yet (repeatable)
+    #[arg(long, value_name = "NAME", value_delimiter = ',', value_parser = NonEmptyStringValueParser::new())]
+    stack: Vec<String>,
+    /// Let an operator use "task exec" in its tasks, except those with power over their node
+    #[arg(long)]
+    allow_exec: bool,
     /// Lifetime, such as 30d or 12h [default: unlimited]
     #[arg(long, value_name = "DURATION", value_parser = units::duration)]
     expires: Option<Duration>,
@@ -68,17 +71,23 @@ impl Command {
 
 impl Create {
     async fn run(self, client: &Client) -> Result<()> {
+        let grant =
+            Grant { role: self.role, stacks: self.stack.into_iter().collect(), may_exec: self.allow_exec };
         let request = CreateTokenRequest {
             name: self.name.unwrap_or_default(),
-            grant: Some((&Grant { role: self.role, stack: self.stack }).into()),
+            grant: Some((&grant).into()),
             lifetime: self.expires.map(TryInto::try_into).transpose()?,
         };
         let issued = client.accounts().create_token(request).await.answer()?;
+        let token = issued.token.unwrap_or_default();
+
+        if token.grant != Some((&grant).into()) {
+            client.accounts().revoke_token(RevokeTokenRequest { id: token.id }).await.answer()?;
+            bail!("this manager runs a version without --allow-exec and several --stack: upgrade it first");
+        }
+
         try_println!("{}", issued.secret)?;
-        note(format_args!(
-            "Created token {}. Keep it now: it cannot be shown again.",
-            issued.token.unwrap_or_default().name
-        ));
+        note(format_args!("Created token {}. Keep it now: it cannot be shown again.", token.name));
         Ok(())
     }
 }
@@ -97,12 +106,13 @@ fn print(mut tokens: Vec<Token>, format: &ListFormat) -> Result<()> {
             Some(_) if token.has_expired(now) => "expired".into(),
             Some(end) => humantime::format_rfc3339_seconds(end).to_string(),
         };
+        let role = [token.grant.role.name(), if token.grant.may_exec { "+exec" } else { "" }].concat();
         json!({
             "ID": token.id.as_str(),
             "Name": token.name,
             "Kind": token.kind.name(),
-            "Role": token.grant.role.name(),
-            "Stack": token.grant.stack.as_deref().unwrap_or_default(),
+            "Role": role,
+            "Stack": token.grant.stack_list(),
             "Created": units::ago(token.meta.created_at, now),
             "Expires": expires,
         })

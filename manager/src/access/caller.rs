@@ -4,7 +4,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use identity::{Connection, Peer};
-use proto::model::{NodeId, Role, Token};
+use proto::model::{Grant, NodeId, Role, Token};
 use raft_store::Actor;
 use tonic::{Extensions, Request, Status};
 
@@ -26,11 +26,16 @@ pub fn sender(extensions: &Extensions) -> Option<NodeId> {
     }
 }
 
+/// The rights of a client whom the guard has admitted.
+pub fn grant<T>(request: &Request<T>) -> Grant {
+    request.extensions().get::<Arc<Token>>().map_or(Grant::FULL, |token| token.grant.clone())
+}
+
 /// Refuses a token that is limited to another stack. This is for a stream of requests, whose target the guard cannot see.
 pub fn check_stack(extensions: &Extensions, stack: &str) -> Result<(), Status> {
     match extensions.get::<Arc<Token>>() {
         Some(token) if !token.grant.covers(Some(stack)) => {
-            Err(Status::permission_denied(super::outside_of_stack(stack, &token.grant)))
+            Err(Status::permission_denied(crate::rights::outside_of_stack(stack, &token.grant)))
         }
         _ => Ok(()),
     }

@@ -17,8 +17,9 @@ use super::redact::Reader;
 use super::review::CallReview;
 use super::rule::{Call, Scope};
 use super::target::Target;
-use super::{Denied, caller, messages, needs_role, request_size, table};
+use super::{Denied, caller, messages, request_size, table};
 use crate::audit::{Attempt, Audit};
+use crate::rights::needs_role;
 
 /// Passes a request to its service.
 pub type Serve<'a> = Box<dyn FnOnce(Request) -> BoxFuture<'a, Result<Response, Status>> + Send + 'a>;
@@ -60,22 +61,30 @@ impl Clients {
         serve: Serve<'_>,
     ) -> Result<Response, Status> {
         let mut attempt = self.attempt(&request, call);
-        let (mut request, target) = self.find_target(request_size::check(request).await?, call).await?;
+        let grant = token.map_or(Grant::FULL, |token| token.grant.clone());
+        let (mut request, target) =
+            self.find_target(request_size::check(request).await?, call, &grant).await?;
         attempt.target.clone_from(&target.name);
         if let Some(token) = token
             && let Err(reason) = check_role(call, token).and_then(|()| target.check(&token.grant))
         {
             return Err(self.audit.record_error(&attempt, Status::permission_denied(reason)));
         }
-        let limited_to =
-            token.map(|token| token.grant.clone()).filter(|grant| grant.role < AccessRole::Admin);
-        let review = Arc::new(CallReview::new(attempt, limited_to, call.is_audited));
+
+        let disclosure =
+            call.discloses.filter(|_| grant.role == AccessRole::Admin && !target.declines_secret);
+        let review = Arc::new(CallReview::new(attempt, grant, call.is_audited));
         request.extensions_mut().insert(Actor::Client(review.clone()));
         let response = serve(request).await?;
-        match Status::from_header_map(response.headers()).filter(|_| call.is_audited) {
-            Some(status) => Err(self.audit.record_error(&review.attempt, status)),
-            None => Ok(response),
+
+        match (Status::from_header_map(response.headers()), disclosure) {
+            (Some(status), _) if call.is_audited => {
+                return Err(self.audit.record_error(&review.attempt, status));
+            }
+            (None, Some(action)) => self.audit.record_disclosure(review.attempt.clone(), action),
+            _ => {}
         }
+        Ok(response)
     }
 
     async fn authenticate(&self, request: &mut Request, call: &Call) -> Result<Arc<Token>, Status> {
@@ -106,12 +115,25 @@ impl Clients {
         self.audit.attempt(request.extensions(), call.action)
     }
 
-    async fn find_target(&self, request: Request, call: &Call) -> Result<(Request, Target), Status> {
+    async fn find_target(
+        &self,
+        request: Request,
+        call: &Call,
+        grant: &Grant,
+    ) -> Result<(Request, Target), Status> {
         match call.scope {
             Scope::Swarm => Ok((request, Target::of_swarm(""))),
             Scope::Shared => Ok((request, Target::default())),
             Scope::Target(find) => {
-                let (request, message) = messages::peek(request).await?;
+                let (mut request, mut message) = messages::peek(request).await?;
+                if !grant.is_for_whole_swarm()
+                    && let Some(completed) =
+                        call.completer.and_then(|complete| complete(message.clone(), grant))
+                {
+                    message = completed;
+                    messages::replace(&mut request, message.clone());
+                }
+
                 // The service explains a malformed request.
                 Ok((
                     request,
@@ -131,6 +153,11 @@ fn check_role(call: &Call, token: &Token) -> Result<(), String> {
             "no token allows {}: run the command on that machine, or use --host ssh://…",
             call.name
         )),
+        Some(_) if call.serves_exec && token.grant.may_exec => Ok(()),
+        Some(role) if call.serves_exec && token.grant.role < role => {
+            let refusal = needs_role(call.action, role, &token.grant);
+            Err(format!("{refusal}; for \"task exec\", an operator's token with --allow-exec is enough"))
+        }
         Some(role) if token.grant.role < role => Err(needs_role(call.action, role, &token.grant)),
         Some(_) => Ok(()),
     }

@@ -65,8 +65,10 @@ impl Guard {
         let rule = admitted.inspect_err(|denied| tracing::debug!(%denied, "refused a call"))?;
         // A node renews its certificate with the same call with which it has joined.
         let is_renewal = rule.call.role.is_none() && peer != Peer::Anonymous;
+        // A manager holds all secrets anyway.
+        let is_disclosure = rule.call.discloses.is_some() && peer == Peer::Local;
         let call = async {
-            if rule.call.is_audited && !is_renewal {
+            if (rule.call.is_audited && !is_renewal) || is_disclosure {
                 return self
                     .clients
                     .call(request, rule.call, None, Box::new(|request| serve(request).boxed()))

@@ -35,13 +35,24 @@ pub(super) fn map(body: Body, rewrite: impl Fn(Bytes) -> Option<Bytes> + Send + 
                 let Some(message) = rewrite(unread.split_to(end).freeze().slice(PREFIX_BYTES..)) else {
                     continue;
                 };
-                rewritten.put_u8(0);
-                rewritten.put_u32(message.len() as u32);
-                rewritten.put(message);
+                put_message(&mut rewritten, message);
             }
             rewritten.freeze()
         })
     }))
+}
+
+/// Gives a request another message.
+pub(super) fn replace(request: &mut Request, message: Bytes) {
+    let mut body = BytesMut::new();
+    put_message(&mut body, message);
+    *request.body_mut() = body.freeze().into();
+}
+
+fn put_message(body: &mut BytesMut, message: Bytes) {
+    body.put_u8(0);
+    body.put_u32(message.len() as u32);
+    body.put(message);
 }
 
 /// `None` if the first message is incomplete or compressed.

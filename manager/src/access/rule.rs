@@ -2,6 +2,7 @@
 
 use proto::model::AccessRole;
 
+use super::complete::{self, Complete, Completer};
 use super::redact::{self, Redact, Redactor};
 use super::target::{self, FindTarget, Targeted};
 
@@ -14,6 +15,11 @@ pub struct Call {
     pub action: &'static str,
     /// Set if it changes something, apart from a lease. Other calls are recorded only when they are refused.
     pub is_audited: bool,
+    /// The name under which the audit log records that an admin has read a secret with this call.
+    pub(super) discloses: Option<&'static str>,
+    /// A token that may exec can make the call in spite of its role.
+    pub(super) serves_exec: bool,
+    pub(super) completer: Option<Completer>,
     pub(super) scope: Scope,
     pub(super) redactor: Option<Redactor>,
 }
@@ -31,7 +37,17 @@ pub(super) enum Scope {
 
 /// A call that no token may make.
 pub(super) const fn internal(name: &'static str) -> Call {
-    Call { name, role: None, action: name, is_audited: false, scope: Scope::Swarm, redactor: None }
+    Call {
+        name,
+        role: None,
+        action: name,
+        is_audited: false,
+        discloses: None,
+        serves_exec: false,
+        completer: None,
+        scope: Scope::Swarm,
+        redactor: None,
+    }
 }
 
 pub(super) const fn viewer(name: &'static str) -> Call {
@@ -61,6 +77,19 @@ impl Call {
 
     pub(super) const fn on<Request: Targeted>(self) -> Self {
         Self { scope: Scope::Target(target::find::<Request>), ..self }
+    }
+
+    /// Like [`on`](Self::on), for a request that may leave its stack out.
+    pub(super) const fn in_stack<Request: Targeted + Complete>(self) -> Self {
+        Self { completer: Some(complete::encoded::<Request>), ..self.on::<Request>() }
+    }
+
+    pub(super) const fn discloses(self, action: &'static str) -> Self {
+        Self { discloses: Some(action), ..self }
+    }
+
+    pub(super) const fn or_exec(self) -> Self {
+        Self { serves_exec: true, ..self.shared() }
     }
 
     pub(super) const fn redacts<Response: Redact>(self) -> Self {

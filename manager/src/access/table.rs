@@ -1,7 +1,7 @@
 //! The table of all calls, with the nodes and the roles of tokens that may make them.
 
 use proto::account::{CreateTokenRequest, RevokeTokenRequest, SetDashboardRequest};
-use proto::local::ListEventsResponse;
+use proto::local::{ListEventsResponse, ResolveImageRequest};
 use proto::network::{FlowsRequest, RotateRequest, SetDefaultRequest, TraceRequest};
 use proto::stats::{HistoryRequest, Query};
 use proto::wire::*;
@@ -51,29 +51,29 @@ const TABLE: &[(&str, Peers, &[Call])] = &[
         viewer("GetService").on::<GetServiceRequest>().redacts::<GetServiceResponse>(),
         viewer("ListServices").shared().redacts::<ListServicesResponse>(),
         viewer("ListServiceStatuses").on::<ListServiceStatusesRequest>(),
-        operator("CreateService").on::<CreateServiceRequest>().redacts::<CreateServiceResponse>().audited("service create"),
+        operator("CreateService").in_stack::<CreateServiceRequest>().redacts::<CreateServiceResponse>().audited("service create"),
         operator("UpdateService").on::<UpdateServiceRequest>().audited("service update"),
         operator("RebalanceService").on::<RebalanceServiceRequest>().audited("service rebalance"),
         operator("RemoveService").on::<RemoveServiceRequest>().audited("service rm"),
 
         viewer("GetNetwork").shared(),
         viewer("ListNetworks").shared(),
-        operator("CreateNetwork").on::<CreateNetworkRequest>().audited("network create"),
+        operator("CreateNetwork").in_stack::<CreateNetworkRequest>().audited("network create"),
         operator("RemoveNetwork").on::<RemoveNetworkRequest>().audited("network rm"),
 
-        viewer("GetCluster").shared().redacts::<GetClusterResponse>(),
-        viewer("ListClusters").shared().redacts::<ListClustersResponse>(),
+        viewer("GetCluster").shared().redacts::<GetClusterResponse>().discloses("swarm join-token"),
+        viewer("ListClusters").on::<ListClustersRequest>().redacts::<ListClustersResponse>().discloses("swarm join-token"),
         admin("UpdateCluster").audited("swarm update"),
 
         operator("GetSecret").on::<GetSecretRequest>().named("secret inspect"),
         operator("ListSecrets").shared().redacts::<ListSecretsResponse>().named("secret ls"),
-        operator("CreateSecret").on::<CreateSecretRequest>().redacts::<CreateSecretResponse>().audited("secret create"),
+        operator("CreateSecret").in_stack::<CreateSecretRequest>().redacts::<CreateSecretResponse>().audited("secret create"),
         operator("UpdateSecret").on::<UpdateSecretRequest>().audited("secret update"),
         operator("RemoveSecret").on::<RemoveSecretRequest>().audited("secret rm"),
 
         operator("GetConfig").on::<GetConfigRequest>().named("config inspect"),
         operator("ListConfigs").shared().redacts::<ListConfigsResponse>().named("config ls"),
-        operator("CreateConfig").on::<CreateConfigRequest>().redacts::<CreateConfigResponse>().audited("config create"),
+        operator("CreateConfig").in_stack::<CreateConfigRequest>().redacts::<CreateConfigResponse>().audited("config create"),
         operator("UpdateConfig").on::<UpdateConfigRequest>().audited("config update"),
         operator("RemoveConfig").on::<RemoveConfigRequest>().audited("config rm"),
 
@@ -81,8 +81,8 @@ const TABLE: &[(&str, Peers, &[Call])] = &[
         admin("RemoveVolumePlacement").on::<RemoveVolumePlacementRequest>().audited("volume release"),
 
         viewer("ListStacks").on::<stack::ListStacksRequest>().redacts::<stack::ListStacksResponse>(),
-        operator("DeployStack").on::<stack::DeployStackRequest>().audited("stack deploy"),
-        operator("RollBackStack").on::<stack::RollBackStackRequest>().audited("stack rollback"),
+        operator("DeployStack").on::<stack::DeployStackRequest>().redacts::<stack::RolloutResponse>().audited("stack deploy"),
+        operator("RollBackStack").on::<stack::RollBackStackRequest>().redacts::<stack::RolloutResponse>().audited("stack rollback"),
         operator("RemoveStack").on::<stack::RemoveStackRequest>().audited("stack rm"),
         operator("StopStack").on::<stack::StackServicesRequest>().audited("stack stop"),
         operator("StartStack").on::<stack::StackServicesRequest>().audited("stack start"),
@@ -95,14 +95,14 @@ const TABLE: &[(&str, Peers, &[Call])] = &[
         viewer("SubscribeLogs").on::<SubscribeLogsRequest>().redacts::<SubscribeLogsMessage>(),
     ]),
     ("swarm.stats.v1.Summaries", OPERATORS, &[
-        viewer("GetOverview").on::<Query>(),
+        viewer("GetOverview").in_stack::<Query>(),
         viewer("ListNodes"),
-        viewer("ListStacks").on::<Query>(),
-        viewer("ListServices").on::<Query>(),
-        viewer("ListTasks").on::<Query>(),
-        viewer("ListNetworks").on::<Query>(),
-        viewer("ListRoutes").on::<Query>(),
-        viewer("GetHistory").on::<HistoryRequest>(),
+        viewer("ListStacks").in_stack::<Query>(),
+        viewer("ListServices").in_stack::<Query>(),
+        viewer("ListTasks").in_stack::<Query>(),
+        viewer("ListNetworks").in_stack::<Query>(),
+        viewer("ListRoutes").in_stack::<Query>(),
+        viewer("GetHistory").in_stack::<HistoryRequest>(),
     ]),
     ("swarm.account.v1.Accounts", OPERATORS, &[
         admin("CreateToken").on::<CreateTokenRequest>().audited("token create"),
@@ -124,24 +124,24 @@ const TABLE: &[(&str, Peers, &[Call])] = &[
     ("swarm.network.v1.Policies", OPERATORS, &[
         operator("SetDefault").on::<SetDefaultRequest>().audited("network policy default"),
     ]),
-    // `audit::tunnel` records the requests in a tunnel.
-    ("swarm.requests.v1.NodeRequests", OPERATORS, &[admin("Open").named("access to a task or node")]),
+    // `audit::tunnel` records the requests in a tunnel, and `exec_gate` checks those of operators.
+    ("swarm.requests.v1.NodeRequests", OPERATORS, &[admin("Open").or_exec().named("access to a task or node")]),
     ("swarm.volume.v1.Volumes", OPERATORS, &[
-        viewer("List").on::<volume::ListRequest>().named("volume ls"),
+        viewer("List").in_stack::<volume::ListRequest>().named("volume ls"),
         admin("Place").on::<volume::PlaceRequest>().audited("volume place"),
     ]),
     ("swarm.image.v1.Images", OPERATORS, &[
-        viewer("List").shared(),
+        viewer("List").shared().redacts::<image::ListResponse>(),
         admin("Push").on::<image::PushRequest>().audited("image push"),
         // The first message of the stream names the stack, which `caller::check_stack` checks.
         operator("Upload").shared().audited("image upload"),
         admin("Remove").on::<image::RemoveRequest>().audited("image rm"),
     ]),
-    ("docker.swarmkit.v1.CA", OPERATORS, &[admin("GetUnlockKey").named("swarm unlock-key")]),
+    ("docker.swarmkit.v1.CA", OPERATORS, &[admin("GetUnlockKey").named("swarm unlock-key").discloses("swarm unlock-key")]),
     ("swarm.node.v1.Node", LOCALS, &[
         viewer("Info").shared(),
         viewer("ListEvents").shared().redacts::<ListEventsResponse>(),
-        operator("ResolveImage").shared().named("image lookup"),
+        operator("ResolveImage").on::<ResolveImageRequest>().named("image lookup"),
         internal("Init"), internal("Join"), internal("Unlock"), internal("ChangeAddr"), internal("Leave"),
         internal("AuditNetwork"), internal("LoadImage"), internal("ListImages"), internal("RemoveImage"),
         internal("PruneImages"), internal("SaveSnapshot"), internal("InspectSnapshot"), internal("RestoreSnapshot"),

@@ -1,10 +1,12 @@
 //! Finds the object that a request is about: for the audit log, and to keep a token within its stack.
 
 use prost::bytes::Bytes;
-use proto::model::{AccessRole, Annotations, Grant, STACK_LABEL};
+use proto::model::{AccessRole, Annotations, Grant, ImageReference, STACK_LABEL, SwarmImage};
 use proto::stats::history_request::Subject;
-use proto::{Payload, account, image, network, stack, stats, volume, wire};
+use proto::{Payload, account, image, local, network, stack, stats, volume, wire};
 use raft_store::Tables;
+
+use crate::rights::{needs_role, outside_of_stack};
 
 /// Returns `None` for a malformed request.
 pub(super) type FindTarget = fn(Bytes, &Tables) -> Option<Target>;
@@ -25,35 +27,56 @@ pub(super) struct Target {
     stacks: Vec<Option<String>>,
     /// A higher role than the call usually needs, and the reason.
     needs: Option<(AccessRole, &'static str)>,
+    /// The request creates the object.
+    is_new: bool,
+    /// The client has asked for an answer without the secret that the call usually discloses.
+    pub declines_secret: bool,
 }
 
 impl Target {
     pub fn check(&self, grant: &Grant) -> Result<(), String> {
         if let Some((role, what)) = self.needs.filter(|(role, _)| grant.role < *role) {
-            return Err(super::needs_role(what, role, grant));
+            return Err(needs_role(what, role, grant));
         }
         if self.stacks.iter().all(|stack| grant.covers(stack.as_deref())) {
             return Ok(());
         }
-        Err(super::outside_of_stack(if self.name.is_empty() { "this request" } else { &self.name }, grant))
+
+        let refusal = outside_of_stack(if self.name.is_empty() { "this request" } else { &self.name }, grant);
+        if self.is_new && self.stacks == [None] {
+            let prefixes = Vec::from_iter(grant.stacks.iter().map(|stack| format!("{stack}_")));
+            return Err(format!("{refusal}: choose a name that begins with {}", prefixes.join(" or ")));
+        }
+        Err(refusal)
     }
 
     pub fn of_swarm(name: impl Into<String>) -> Self {
-        Self { name: name.into(), stacks: vec![None], needs: None }
+        Self { name: name.into(), stacks: vec![None], ..Self::default() }
     }
 
     fn of_stack(name: String) -> Self {
-        Self { stacks: vec![Some(name.clone())], name, needs: None }
+        Self { stacks: vec![Some(name.clone())], name, ..Self::default() }
+    }
+
+    fn of_stacks(first: String, more: Vec<String>) -> Self {
+        let mut target = Self::of_stack(first);
+        target.stacks.extend(more.into_iter().map(Some));
+        target
     }
 
     fn stored(id: &str, found: Option<&Annotations>) -> Self {
         let stacks = Vec::from_iter(found.map(|found| found.stack().map(String::from)));
-        Self { name: found.map_or(id, |found| &found.name).into(), stacks, needs: None }
+        Self { name: found.map_or(id, |found| &found.name).into(), stacks, ..Self::default() }
     }
 
     fn created(annotations: Option<wire::Annotations>) -> Self {
         let mut annotations = annotations.unwrap_or_default();
-        Self { stacks: vec![annotations.labels.remove(STACK_LABEL)], name: annotations.name, needs: None }
+        Self {
+            stacks: vec![annotations.labels.remove(STACK_LABEL)],
+            name: annotations.name,
+            is_new: true,
+            ..Self::default()
+        }
     }
 
     fn several(targets: impl IntoIterator<Item = Self>) -> Self {
@@ -113,12 +136,18 @@ fn trace(tables: &Tables, request: &network::TraceRequest) -> Target {
     }
 }
 
-fn history(tables: &Tables, subject: Option<Subject>) -> Target {
-    match subject {
+fn history(tables: &Tables, request: stats::HistoryRequest) -> Target {
+    match request.subject {
         Some(Subject::ServiceId(id)) => service(tables, &id),
-        Some(Subject::Stack(name)) => Target::of_stack(name),
+        Some(Subject::Stack(name)) => Target::of_stacks(name, request.more_stacks),
         Some(Subject::NodeId(_)) | None => Target::of_swarm(""),
     }
+}
+
+/// Only its own stack learns the digest of an upload.
+fn image_name(name: &str) -> Target {
+    let name = name.parse().map(|name: ImageReference| name.with_tag()).unwrap_or_default();
+    SwarmImage::stack_of_name(&name).map_or_else(Target::default, |stack| Target::of_stack(stack.into()))
 }
 
 macro_rules! targets {
@@ -155,9 +184,11 @@ targets! { |request, tables|
     stack::StackServicesRequest, stack::StackProgressRequest, stack::CreateOneOffRequest => Target::of_stack(request.name);
     stack::RenewOneOffRequest => service(tables, &request.service_id);
     stack::ListStacksRequest => if request.name.is_empty() { Target::default() } else { Target::of_stack(request.name) };
-    stats::Query, volume::ListRequest => Target::of_stack(request.stack);
+    stats::Query, volume::ListRequest => Target::of_stacks(request.stack, request.more_stacks);
+    wire::ListClustersRequest => Target { declines_secret: request.without_join_tokens, ..Target::default() };
+    local::ResolveImageRequest => image_name(&request.image);
     volume::PlaceRequest => Target::of_swarm(request.slot.map_or(request.name, |slot| slot.service));
-    stats::HistoryRequest => history(tables, request.subject);
+    stats::HistoryRequest => history(tables, request);
     image::PushRequest, image::RemoveRequest, account::CreateTokenRequest => Target::of_swarm(request.name);
     account::RevokeTokenRequest =>
         Target::of_swarm(tables.token(&request.id.as_str().into()).map_or(&request.id, |token| &token.name));

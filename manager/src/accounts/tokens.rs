@@ -14,7 +14,7 @@ use raft_store::{Actor, Store, Transaction};
 use tonic::Status;
 
 use crate::error::{Error, status};
-use crate::{access, capabilities, validate};
+use crate::{capabilities, rights, validate};
 
 const LOGIN_LIFETIME: Duration = Duration::from_secs(15 * 60);
 const SESSION_LIFETIME: Duration = Duration::from_secs(12 * 3600);
@@ -54,9 +54,9 @@ pub(super) async fn create_login(
     refuse_session(caller)?;
     let role = role.unwrap_or(own.role);
     if role > own.role {
-        return Err(Status::permission_denied(access::needs_role("such a login", role, &own)));
+        return Err(Status::permission_denied(rights::needs_role("such a login", role, &own)));
     }
-    let grant = Grant { role, ..own };
+    let grant = Grant { role, may_exec: own.may_exec && role == own.role, ..own };
     issue(
         store,
         actor,
@@ -114,7 +114,13 @@ fn refuse_session(caller: Option<&Token>) -> Result<(), Error> {
 fn check(request: &CreateTokenRequest) -> Result<Draft<'static>, Error> {
     let grant = request.grant.clone().ok_or_else(|| convert::Error::missing("grant"))?;
     let grant = Grant::try_from(grant).within("grant")?;
-    if let Some(stack) = &grant.stack {
+    validate::limits::count("grant.stack", grant.stacks.len())?;
+    if grant.may_exec && grant.role != AccessRole::Operator {
+        let reason =
+            "it is for the role operator: a viewer never runs commands, and an admin always may".into();
+        return Err(Error::Refused { field: "grant.may_exec".into(), reason });
+    }
+    for stack in &grant.stacks {
         validate::service_name("grant.stack", stack)?;
         if grant.role == AccessRole::Admin {
             let remedy =
@@ -139,6 +145,9 @@ fn check(request: &CreateTokenRequest) -> Result<Draft<'static>, Error> {
 async fn issue(store: &Store, actor: &Actor, draft: Draft<'_>) -> Result<IssuedToken, Status> {
     let issued = store.update(actor, |tx| {
         capabilities::check(tx, Capability::Accounts)?;
+        if draft.grant.needs_stack_rights() {
+            capabilities::check(tx, Capability::StackRights)?;
+        }
         let cluster = tx.cluster().ok_or_else(|| Error::Unavailable("this manager is starting".into()))?;
         let secret = AccessToken::generate(RootDigest::of(&cluster.root_ca.cert));
         let secret = secret.map_err(|error| Error::Internal(error.to_string()))?;

@@ -9,15 +9,20 @@ use proto::stats::{History, HistoryRequest};
 use super::Snapshot;
 use crate::error::Error;
 use crate::stats::{self, RECENT, Subject};
+use crate::validate::limits;
 
 pub(super) fn get(snapshot: &Snapshot, request: &HistoryRequest) -> Result<History, Error> {
+    limits::count("more_stacks", request.more_stacks.len())?;
     let period = proto::convert::duration("period", request.period)?.unwrap_or(RECENT);
     let subjects = match &request.subject {
         Some(Wanted::NodeId(id)) => vec![Subject::Node(id.as_str().into())],
         Some(Wanted::ServiceId(id)) => vec![Subject::Service(id.as_str().into())],
         Some(Wanted::Stack(name)) if !name.is_empty() => {
-            let members =
-                snapshot.tables.services().filter(|service| service.spec.annotations.stack() == Some(name));
+            let is_wanted = |stack: &str| stack == name || request.more_stacks.iter().any(|it| it == stack);
+            let members = snapshot
+                .tables
+                .services()
+                .filter(|service| service.spec.annotations.stack().is_some_and(is_wanted));
             members.map(|service| Subject::Service(service.id.clone())).collect()
         }
         Some(Wanted::Stack(_)) | None => vec![Subject::Swarm],

@@ -31,6 +31,7 @@ pub(super) struct Selection<'a> {
 impl<'a> Selection<'a> {
     pub fn new(query: &'a Query) -> Result<Self, Error> {
         limits::length("search", &query.search)?;
+        limits::count("more_stacks", query.more_stacks.len())?;
         Ok(Self {
             query,
             ids: query.ids.iter().map(String::as_str).collect(),
@@ -47,7 +48,7 @@ impl<'a> Selection<'a> {
     }
 
     pub fn has_stack_of(&self, object: &Annotations) -> bool {
-        self.is_whole_swarm() || object.stack() == Some(&self.query.stack)
+        self.query.covers(object.stack())
     }
 
     /// Returns the requested rows, and the number of all. Only problems come first, so that a row stays in its place while it

@@ -29,11 +29,7 @@ pub(super) fn list(snapshot: &Snapshot, query: &Query) -> Result<StackList, Erro
 }
 
 pub(super) fn deployed<'a>(snapshot: &'a Snapshot, query: &Query) -> impl Iterator<Item = &'a Stack> {
-    snapshot
-        .tables
-        .stacks()
-        .map(|stack| &**stack)
-        .filter(|stack| ["", stack.id.as_str()].contains(&&*query.stack))
+    snapshot.tables.stacks().map(|stack| &**stack).filter(|stack| query.covers(Some(stack.id.as_str())))
 }
 
 /// `None` if the last rollout has succeeded.

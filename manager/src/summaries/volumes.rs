@@ -12,7 +12,8 @@ pub(super) fn judged<'a>(
     query: &'a Query,
 ) -> impl Iterator<Item = (&'a Volume, Condition)> {
     let view = &snapshot.tables;
-    let chosen = view.volumes().filter(|volume| query.stack.is_empty() || volume.is_owned_by(&query.stack));
+    let chosen =
+        view.volumes().filter(|volume| query.covers(volume.owner.as_ref().map(|owner| owner.as_str())));
     chosen.filter_map(|volume| {
         let (reason, remedy) = listing::failover(view, volume)?;
         Some((&**volume, problem(Severity::Warning, "left behind", &reason, &remedy)))

@@ -1,5 +1,7 @@
 //! Serves the operators' calls about volumes.
 
+use std::collections::BTreeSet;
+
 use proto::capabilities::Capability;
 use proto::model::{Node, NodeId, Slot, SlotMount, TaskState, Volume, VolumeKind, clean_path};
 use proto::volume::{
@@ -99,7 +101,10 @@ impl Volumes {
 fn select<'a>(view: &'a Tables, request: &ListRequest) -> (Vec<&'a Volume>, u32) {
     let mut volumes = match request.stack.as_str() {
         "" => Vec::from_iter(view.volumes()),
-        stack => Vec::from_iter(view.volumes_by_owner(stack)),
+        first => {
+            let stacks = BTreeSet::from_iter(request.more_stacks.iter().map(String::as_str).chain([first]));
+            stacks.into_iter().flat_map(|stack| view.volumes_by_owner(stack)).collect()
+        }
     };
     let search = request.search.to_lowercase();
     volumes.retain(|volume| volume.id.as_str().to_lowercase().contains(&search));

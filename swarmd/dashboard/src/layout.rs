@@ -68,7 +68,7 @@ pub fn app(visit: &Visit, page: &Page) -> Markup {
                 }
             }
             div.account {
-                p { strong { (text(&visit.user.name)) } small { (grant.role.name()) @if let Some(stack) = &grant.stack { " of " (stack) } } }
+                p { strong { (text(&visit.user.name)) } small { (grant.role.name()) @if !grant.is_for_whole_swarm() { " of " (grant.stack_list()) } } }
                 button.plain data-command="theme" aria-label="Switch between light and dark" title="Light or dark" {
                     (icon("M16.5 11.5A7 7 0 1 1 8.5 3a6 6 0 0 0 8 8.5z"))
                 }

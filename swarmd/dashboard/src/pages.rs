@@ -74,8 +74,8 @@ impl Visit {
         Ok(Self { user: api.user().await?, api, address })
     }
 
-    pub const fn sees_nodes(&self) -> bool {
-        self.user.grant.stack.is_none()
+    pub fn sees_nodes(&self) -> bool {
+        self.user.grant.is_for_whole_swarm()
     }
 
     /// From 1.
@@ -85,7 +85,8 @@ impl Visit {
 
     /// Selects everything that the user may see.
     pub fn scope(&self) -> Query {
-        Query { stack: self.user.grant.stack.clone().unwrap_or_default(), ..Query::default() }
+        let grant = proto::account::Grant::from(&self.user.grant);
+        Query { stack: grant.stack, more_stacks: grant.more_stacks, ..Query::default() }
     }
 
     /// Selects the rows that the address asks for.

@@ -27,6 +27,7 @@ pub(super) const REQUEST: Setter = Fields(&[
     ("data_path_port", Flag("data-path-port")),
     ("default_addr_pool", Flag("default-addr-pool")),
     ("default_addr_pool_mask_length", Flag("default-addr-pool-mask-length")),
+    ("grant.may_exec", Flag("allow-exec")),
     ("grant.stack", Flag("stack")),
     ("lifetime", Flag("expires")),
     ("listen", Flag("listen")),

@@ -14,8 +14,7 @@ const PROBLEMS: u32 = 10;
 pub async fn page(visit: &Visit) -> Result<Page> {
     let overview = visit.api.summaries().get_overview(visit.query(PROBLEMS)).await?.into_inner();
     let charts =
-        charts::section(visit, Subject::Stack(visit.scope().stack), &[("capacity", overview.capacity)])
-            .await?;
+        charts::section(visit, Subject::Stack(String::new()), &[("capacity", overview.capacity)]).await?;
     let body = html! {
         (verdict(visit, &overview))
         div.tiles {

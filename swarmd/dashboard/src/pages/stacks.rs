@@ -55,7 +55,9 @@ pub async fn one(visit: &Visit, name: &str) -> Result<Page> {
         visit.api.control().list_stacks(ListStacksRequest { name: name.into() }).await?.into_inner();
     let stack: Option<Stack> = stored.stacks.pop().map(model).transpose()?;
     let charts = charts::section(visit, Subject::Stack(name.into()), &[]).await?;
-    let services = services::list(visit, Query { stack: name.into(), ..visit.query(ROWS) }).await?;
+    let services =
+        services::list(visit, Query { stack: name.into(), more_stacks: Vec::new(), ..visit.query(ROWS) })
+            .await?;
     let tools = html! {
         (state(summary.condition.as_ref()))
         @if let Some(stack) = &stack { div.tools { (actions::controls::<Action>(visit, stack)) } }

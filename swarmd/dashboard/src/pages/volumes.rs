@@ -13,6 +13,7 @@ pub async fn page(visit: &Visit, name: Option<&str>) -> Result<Page> {
     let query = visit.query(ROWS);
     let request = ListRequest {
         stack: query.stack,
+        more_stacks: query.more_stacks,
         search: name.map_or(query.search, Into::into),
         offset: query.offset,
         limit: query.limit,

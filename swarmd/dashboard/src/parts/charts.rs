@@ -65,8 +65,11 @@ pub async fn section(
 ) -> Result<Markup> {
     let chosen =
         PERIODS.into_iter().find(|(name, ..)| *name == visit.address.get("period")).unwrap_or(PERIODS[0]);
-    let request =
-        HistoryRequest { subject: Some(subject), period: Duration::from_secs(chosen.2).try_into().ok() };
+    let request = HistoryRequest {
+        subject: Some(subject),
+        period: Duration::from_secs(chosen.2).try_into().ok(),
+        ..Default::default()
+    };
     let history = visit.api.summaries().get_history(request).await?.into_inner();
     Ok(html! {
         section data-key="load" {
