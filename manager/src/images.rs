@@ -8,11 +8,13 @@ mod own_images;
 mod service;
 mod upload;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use proto::capabilities::Capability;
-use proto::model::{Holder, ImageReference, Meta, Node, NodeId, NodeState, Platform, SwarmImage};
+use proto::model::{
+    Holder, ImageDigest, ImageReference, Meta, Node, NodeId, NodeState, Platform, SwarmImage,
+};
 use raft_store::{Tables, Transaction};
 
 use crate::capabilities;
@@ -21,20 +23,6 @@ pub use holders::{Action, Holders};
 pub use own_images::{ByteChunks, Loaded, OwnImages};
 pub(crate) use service::Images;
 
-/// Returns the image that `reference` means, if the swarm holds it. A digest wins over a tag.
-pub fn find<'a>(tables: &'a Tables, reference: &str) -> Option<&'a Arc<SwarmImage>> {
-    // Most swarms have none, and then no task's image needs to be parsed.
-    tables.swarm_images().next()?;
-    let reference: ImageReference = reference.parse().ok()?;
-    match &reference.digest {
-        // An image that a stack has uploaded must not stand in for the image of a registry.
-        Some(digest) => tables
-            .swarm_image(&digest.as_str().into())
-            .filter(|image| !image.is_of_stacks() || reference.registry == SwarmImage::STACK_REGISTRY),
-        None => tables.swarm_images_by_tag(&reference.with_tag()).next(),
-    }
-}
-
 /// An image that one node has.
 pub struct Pushed {
     /// It has a tag and a digest.
@@ -42,12 +30,23 @@ pub struct Pushed {
     pub platform: Platform,
     pub node: NodeId,
     pub build_digest: String,
+    pub owners: Owners,
+}
+
+/// The stacks to which a pushed image belongs.
+pub enum Owners {
+    /// Those of the image that had the name before, and those that it has under other names.
+    Inherited,
+    /// Also this stack, which has built it.
+    Including(String),
+    Exactly(BTreeSet<String>),
 }
 
 pub fn push(tx: &mut Transaction, pushed: &Pushed) -> Result<(), Error> {
     capabilities::check(tx, Capability::SwarmImages)?;
     tx.node(&pushed.node).ok_or_else(|| Error::not_found("node", &pushed.node))?;
     let (tag, id) = (pushed.reference.with_tag(), pushed.reference.digest.clone().unwrap_or_default().into());
+    let stacks = owners(tx, pushed, &id)?;
     untag(tx, &tag);
     let known = tx.swarm_image(&id).map(|image| SwarmImage::clone(image));
     let is_new = known.is_none();
@@ -58,7 +57,9 @@ pub fn push(tx: &mut Transaction, pushed: &Pushed) -> Result<(), Error> {
         tags: BTreeMap::new(),
         platform: pushed.platform.clone(),
         holders: BTreeMap::new(),
+        stacks: BTreeSet::new(),
     });
+    image.stacks = stacks;
     if image.is_of_stacks() && SwarmImage::stack_of_name(&tag).is_none() {
         image.repository = pushed.reference.without_tag();
     }
@@ -70,6 +71,35 @@ pub fn push(tx: &mut Transaction, pushed: &Pushed) -> Result<(), Error> {
         tx.update(image);
     }
     Ok(())
+}
+
+fn owners(tables: &Tables, pushed: &Pushed, id: &ImageDigest) -> Result<BTreeSet<String>, Error> {
+    let is_supported = capabilities::check(tables, Capability::StackRights);
+    let builder = match &pushed.owners {
+        Owners::Exactly(stacks) => return is_supported.map(|()| stacks.clone()),
+        _ if is_supported.is_err() => return Ok(BTreeSet::new()),
+        Owners::Including(stack) => Some(stack.as_str()),
+        Owners::Inherited => None,
+    };
+
+    let tag = pushed.reference.with_tag();
+    let is_upload = SwarmImage::stack_of_name(&tag).is_some();
+    let mut owners = BTreeSet::from_iter(builder);
+
+    if let Some(known) = tables.swarm_image(id) {
+        // A token must not take a shared image away from the other stacks.
+        if is_upload && !known.is_of_stacks() && known.stacks.is_empty() {
+            return Ok(BTreeSet::new());
+        }
+        // An admin shares an image again by removing its names and pushing it.
+        if builder.is_some() || known.tags.keys().any(|name| SwarmImage::stack_of_name(name).is_none()) {
+            owners.extend(known.owners());
+        }
+    }
+    if !is_upload {
+        owners.extend(tables.swarm_images_by_tag(&tag).flat_map(|last| last.owners()));
+    }
+    Ok(owners.into_iter().map(String::from).collect())
 }
 
 /// Returns whether an image had the name.

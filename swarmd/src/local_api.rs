@@ -225,7 +225,7 @@ impl Node for LocalApi {
     ) -> Result<Response<ResolveImageResponse>, Status> {
         let request = request.into_inner();
         if let Ok(store) = self.membership.store()
-            && let Some(image) = manager::images::find(&store.view(), &request.image)
+            && let Some(image) = store.view().find_swarm_image(&request.image)
         {
             let platforms = vec![(&image.platform).into()];
             return Ok(Response::new(ResolveImageResponse { digest: image.id.to_string(), platforms }));

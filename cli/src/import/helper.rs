@@ -166,7 +166,7 @@ pub async fn ensure_image(import: &Import) -> Result<String> {
     }
 
     create_image(client.engine()).await?;
-    Ok(swarm::push(client, IMAGE, "").await?.image)
+    Ok(swarm::push(client, IMAGE, swarm::Origin::default()).await?.image)
 }
 
 /// Returns the id.

@@ -30,7 +30,7 @@ pub async fn copy(import: &Import, reference: &str, task: &mut TaskSpec) -> Resu
     let tagging = import.client.engine().post(&["images", &loaded, "tag"]);
     tagging.query("repo", repository).query("tag", tag).call().await?;
 
-    let held = swarm::push(&import.client, &name, "").await?;
+    let held = swarm::push(&import.client, &name, swarm::Origin::default()).await?;
     task.container_mut().image = held.image;
     task.placement.get_or_insert_default().platforms = vec![held.platform];
     Ok(())

@@ -14,10 +14,11 @@ use rand::seq::SliceRandom as _;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::upload::{Upload, check_word};
-use super::{OwnImages, Pushed, find, holders, sources};
+use super::{OwnImages, Owners, Pushed, holders, sources};
 use crate::access::caller;
 use crate::error::{Error, status};
 use crate::node_requests::{Chunks, Tunnels};
+use crate::validate;
 
 pub struct Images {
     /// The node on which this manager runs.
@@ -67,7 +68,7 @@ impl images_server::Images for Images {
         };
         let images = match name.is_empty() {
             true => view.swarm_images().map(listed).collect(),
-            false => Vec::from_iter(find(&view, name).map(listed)),
+            false => Vec::from_iter(view.find_swarm_image(name).map(listed)),
         };
         Ok(Response::new(ListResponse { images }))
     }
@@ -94,7 +95,8 @@ impl images_server::Images for Images {
     }
 
     async fn find(&self, request: Request<FindRequest>) -> Result<Response<FindResponse>, Status> {
-        let digest = find(&self.store.view(), &request.get_ref().name).map(|image| image.id.to_string());
+        let digest =
+            self.store.view().find_swarm_image(&request.get_ref().name).map(|image| image.id.to_string());
         Ok(Response::new(FindResponse { digest: digest.unwrap_or_default() }))
     }
 
@@ -162,7 +164,7 @@ fn holders_for(view: &Tables, reader: &NodeId, digest: &str) -> Result<Vec<NodeI
 }
 
 fn check(request: PushRequest) -> Result<Pushed, Error> {
-    let PushRequest { name, digest, platform, node_id, build_digest } = request;
+    let PushRequest { name, digest, platform, node_id, build_digest, stacks, built_for } = request;
     let platform = platform.unwrap_or_default();
     check_word("platform.architecture", &platform.architecture)?;
     check_word("platform.os", &platform.os)?;
@@ -171,7 +173,26 @@ fn check(request: PushRequest) -> Result<Pushed, Error> {
     let reference = reference.map_err(|error: proto::model::InvalidReference| {
         Error::invalid("digest", &digest, error.to_string())
     })?;
-    Ok(Pushed { reference, platform: platform.into(), node: node_id.into(), build_digest })
+    Ok(Pushed {
+        reference,
+        platform: platform.into(),
+        node: node_id.into(),
+        build_digest,
+        owners: owners(stacks, built_for)?,
+    })
+}
+
+fn owners(stacks: Vec<String>, built_for: String) -> Result<Owners, Error> {
+    if !stacks.is_empty() {
+        validate::limits::count("stacks", stacks.len())?;
+        stacks.iter().try_for_each(|stack| validate::stack_name(stack))?;
+        return Ok(Owners::Exactly(stacks.into_iter().collect()));
+    }
+    if built_for.is_empty() {
+        return Ok(Owners::Inherited);
+    }
+    validate::stack_name(&built_for)?;
+    Ok(Owners::Including(built_for))
 }
 
 fn parse_tag(name: &str) -> Result<ImageReference, Error> {

@@ -11,7 +11,7 @@ use proto::model::{ImageReference, NodeId, SwarmImage};
 use raft_store::Tables;
 use tonic::{Request, Status, Streaming};
 
-use super::{Loaded, OwnImages, Pushed};
+use super::{Loaded, OwnImages, Owners, Pushed};
 use crate::access::caller;
 use crate::capabilities;
 use crate::error::Error;
@@ -21,6 +21,7 @@ const MAX_WORD_BYTES: usize = 160;
 
 /// An upload that is allowed, and whose archive has not been read yet.
 pub(super) struct Upload {
+    stack: String,
     name: ImageReference,
     build_digest: String,
     archive: Streaming<UploadRequest>,
@@ -39,7 +40,7 @@ impl Upload {
         let name = name
             .filter(|name: &ImageReference| name.tag.as_ref() == Some(&head.stack))
             .ok_or_else(|| Error::invalid("stack", &head.stack, "expected the name of a stack"))?;
-        Ok(Self { name, build_digest: head.build_digest, archive })
+        Ok(Self { stack: head.stack, name, build_digest: head.build_digest, archive })
     }
 
     /// Stores the image on `node`, which is the one with `images`.
@@ -51,7 +52,13 @@ impl Upload {
         check_word("the image's architecture", &platform.architecture)?;
         check_word("the image's os", &platform.os)?;
         let reference = ImageReference { digest: Some(digest), ..self.name };
-        Ok(Pushed { reference, platform, node, build_digest: self.build_digest })
+        Ok(Pushed {
+            reference,
+            platform,
+            node,
+            build_digest: self.build_digest,
+            owners: Owners::Including(self.stack),
+        })
     }
 }
 

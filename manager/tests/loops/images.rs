@@ -22,6 +22,7 @@ impl World {
             platform: Platform { architecture: "amd64".into(), os: "linux".into() },
             node: "n1".into(),
             build_digest: String::new(),
+            owners: images::Owners::Inherited,
         };
         self.write(|tx| images::push(tx, &pushed).unwrap()).await;
     }
@@ -29,7 +30,7 @@ impl World {
     /// The holders of `app` once the loop has run. Those that lack the image have a question mark.
     async fn holders(&self) -> Vec<String> {
         self.settle(&Holders).await;
-        let image = images::find(&self.store.view(), "app").unwrap().clone();
+        let image = self.store.view().find_swarm_image("app").unwrap().clone();
         image
             .holders
             .iter()
@@ -38,7 +39,7 @@ impl World {
     }
 
     async fn confirm(&self, node: &str) {
-        let mut image = SwarmImage::clone(images::find(&self.store.view(), "app").unwrap());
+        let mut image = SwarmImage::clone(self.store.view().find_swarm_image("app").unwrap());
         image.holders.insert(node.into(), Holder::Has);
         self.write(|tx| tx.update(image.clone())).await;
     }
@@ -116,9 +117,10 @@ async fn the_image_of_a_stack_stands_in_for_no_other_and_ends_with_its_services(
         platform: Platform::default(),
         node: "n1".into(),
         build_digest: String::new(),
+        owners: images::Owners::Inherited,
     };
     world.write(|tx| images::push(tx, &pushed).unwrap()).await;
-    let is_held = |name: &str| images::find(&world.store.view(), name).is_some();
+    let is_held = |name: &str| world.store.view().find_swarm_image(name).is_some();
     let wait_long = async || {
         advance(LONG).await;
         world.settle(&Holders).await;

@@ -13,6 +13,9 @@ pub struct Push {
     /// Make the image available to all nodes of the swarm, without a registry
     #[arg(long)]
     swarm: bool,
+    /// Give the image to this stack, so that other stacks' tokens can neither list nor run it (repeatable)
+    #[arg(long, value_name = "NAME", value_delimiter = ',', requires = "swarm")]
+    stack: Vec<String>,
     /// Do not show progress
     #[arg(short, long)]
     quiet: bool,
@@ -31,7 +34,8 @@ impl Push {
             pull::transfer(request, image, (!self.quiet).then(Term::stdout)).await?;
             return Ok(try_println!("{image}")?);
         }
-        let pushed = swarm::push(client, image, "").await?;
+        let origin = swarm::Origin { stacks: &self.stack, ..Default::default() };
+        let pushed = swarm::push(client, image, origin).await?;
         swarm::wait_for_copies(client, &pushed, self.quiet).await?;
         Ok(try_println!("{}", pushed.image)?)
     }

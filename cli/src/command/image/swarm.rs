@@ -29,7 +29,18 @@ pub struct Held {
     pub platform: Platform,
 }
 
-pub async fn push(client: &Client, name: &str, build_digest: &str) -> Result<Held> {
+/// What the swarm records beside the name of an image.
+#[derive(Default)]
+pub struct Origin<'a> {
+    /// The digest of the input from which a deploy has built it.
+    pub build_digest: &'a str,
+    /// The stack of that deploy.
+    pub built_for: &'a str,
+    /// If there are any, they replace the stacks to which it belongs.
+    pub stacks: &'a [String],
+}
+
+pub async fn push(client: &Client, name: &str, origin: Origin<'_>) -> Result<Held> {
     let local = inspect(client, name).await?;
     let digits = name.trim_start_matches("sha256:");
     let has_name = || local.repo_tags.iter().any(|tag| tag.parse::<ImageReference>() == name.parse());
@@ -43,9 +54,20 @@ pub async fn push(client: &Client, name: &str, build_digest: &str) -> Result<Hel
         digest: local.id.clone(),
         platform: Some(platform.clone()),
         node_id: client.node().info(InfoRequest::QUICK).await.answer()?.node_id,
-        build_digest: build_digest.into(),
+        build_digest: origin.build_digest.into(),
+        built_for: origin.built_for.into(),
+        stacks: origin.stacks.into(),
     };
     client.images().push(request).await.answer()?;
+
+    if !origin.stacks.is_empty() {
+        let stored = list(client, name).await?.pop().and_then(|listed| listed.image);
+        ensure!(
+            stored.is_some_and(|image| !image.stacks.is_empty()),
+            "all stacks can use {name}, because this manager runs a version without --stack: upgrade it, and \
+             push again"
+        );
+    }
     Ok(Held { image: image_name::with_digest(name, &local.id), platform })
 }
 
@@ -110,12 +132,18 @@ pub async fn print(client: &Client, format: &ListFormat) -> Result<()> {
                 "Digest": image.id.as_str(),
                 "Name": without_hub(name),
                 "CreatedSince": units::ago(image.meta.created_at, SystemTime::now()),
+                "Stacks": Vec::from_iter(image.owners()).join(","),
                 "HeldBy": available_on.join(","),
             })
         }));
     }
     rows.sort_by_cached_key(|row| row["Name"].to_string());
-    format.print(&COLUMNS, &rows)
+
+    let mut columns = COLUMNS.to_vec();
+    if rows.iter().any(|row| row["Stacks"] != "") {
+        columns.push(("STACKS", "Stacks"));
+    }
+    format.print(&columns, &rows)
 }
 
 pub async fn remove(client: &Client, name: &str) -> Result<()> {

@@ -134,7 +134,12 @@ impl<'a> Builds<'a> {
         }
 
         for Build { image, .. } in outdated.into_iter().rev() {
-            let held = swarm::push(self.client, image, &self.digests[image].whole).await?;
+            let origin = swarm::Origin {
+                build_digest: &self.digests[image].whole,
+                built_for: self.stack,
+                stacks: &[],
+            };
+            let held = swarm::push(self.client, image, origin).await?;
             self.current.insert(image.clone(), held);
         }
         Ok(())
