@@ -12,6 +12,7 @@ use proto::wire::{ContainerSpec, Mount};
 
 use crate::access::request_size::count_values;
 use crate::audit::tunnel::summarize;
+use crate::node_requests::exec_request;
 use crate::placement::constraint::{self, KEYS};
 
 pub const TARGETS: &[Target] = &[
@@ -32,6 +33,7 @@ pub const TARGETS: &[Target] = &[
         check: round_trip::<model::PolicyRule>,
     },
     Target { name: "routes", seeds: || texts(ROUTES), check: round_trip::<model::Route> },
+    Target { name: "exec-requests", seeds: || texts(EXEC_REQUESTS), check: rewritten_exec },
     Target { name: "tunnel-requests", seeds: || texts(REQUESTS), check: tunnel_request },
 ];
 
@@ -81,6 +83,19 @@ const REQUESTS: &[&str] = &[
 fn scale_targets(input: &[u8]) -> Option<()> {
     let targets = ScaleTarget::parse_list(str::from_utf8(input).ok()?).ok()?;
     assert_eq!(ScaleTarget::parse_list(&ScaleTarget::format_list(&targets)), Ok(targets));
+    Some(())
+}
+
+const EXEC_REQUESTS: &[&str] = &[
+    "POST /containers/a/exec HTTP/1.1\r\nContent-Length: 2\r\n\r\n{}",
+    "POST /containers/b/exec?c=d HTTP/1.1\r\nUpgrade: tcp\r\n\r\n",
+];
+
+/// The node gets exactly one request, about the task that was checked.
+fn rewritten_exec(input: &[u8]) -> Option<()> {
+    let first = exec_request::parse(input).ok()??;
+    let second = exec_request::parse(&first.rewritten).ok()?;
+    assert_eq!(second, Some(exec_request::ExecRequest { length: first.rewritten.len(), ..first }));
     Some(())
 }
 

@@ -5,6 +5,8 @@
 //!
 //! Invariant: only the node that got a request can reply to it.
 
+mod exec_gate;
+pub(crate) mod exec_request;
 mod pending;
 mod registry;
 mod tunnels;
@@ -13,6 +15,7 @@ use std::sync::Arc;
 
 use futures_util::stream::BoxStream;
 use futures_util::{StreamExt as _, TryStreamExt as _};
+use proto::model::AccessRole;
 use proto::requests::{Chunk, NodeRequest, WatchRequest, node_requests_server};
 use tonic::{Request, Response, Status, Streaming};
 
@@ -20,6 +23,7 @@ pub use pending::{Pending, Ticket};
 pub use registry::{Registry, Scope};
 pub use tunnels::{Chunks, MAX_MESSAGE_BYTES, Tunnels};
 
+use self::exec_gate::ExecGate;
 use crate::access::caller;
 use crate::audit::Audit;
 use crate::audit::tunnel::Recording;
@@ -64,6 +68,13 @@ impl node_requests_server::NodeRequests for NodeRequests {
         let is_relayed = caller::is_relayed(&request, tunnels::RELAYED);
         let recording = (!is_relayed)
             .then(|| Recording::new(self.audit.clone(), self.audit.attempt(request.extensions(), "")));
-        self.tunnels.open(request.into_inner(), recording).await.map(Response::new)
+
+        let grant = caller::grant(&request);
+        let gate = (grant.role < AccessRole::Admin).then(|| ExecGate {
+            grant,
+            audit: self.audit.clone(),
+            attempt: self.audit.attempt(request.extensions(), "access to a task or node"),
+        });
+        self.tunnels.open(request.into_inner(), recording, gate).await.map(Response::new)
     }
 }

@@ -23,6 +23,7 @@ use tonic::metadata::MetadataValue;
 use tonic::transport::Channel;
 use tonic::{Code, Request, Status, Streaming};
 
+use super::exec_gate::ExecGate;
 use super::{Pending, Registry, Unanswered};
 use crate::audit::tunnel::Recording;
 use crate::error::Error;
@@ -87,6 +88,7 @@ impl Tunnels {
         &self,
         mut from_operator: Streaming<Chunk>,
         recording: Option<Recording>,
+        gate: Option<ExecGate>,
     ) -> Result<Chunks, Status> {
         let Chunk { target, blob, is_survey, .. } = first_chunk(&mut from_operator).await?;
         let destination = match &blob {
@@ -94,6 +96,12 @@ impl Tunnels {
             None if is_survey => Destination::Survey,
             None => Destination::EngineApi,
         };
+        if let Some(gate) = &gate
+            && !matches!(destination, Destination::EngineApi)
+        {
+            return Err(gate.refuse("the images and volumes of a node need the role admin".into()));
+        }
+
         let id = NodeId::from(target);
         let node = self.store.view().node(&id).cloned().ok_or_else(|| Error::not_found("node", &id))?;
         let unable = |reason| Status::unimplemented(format!("cannot reach node {}: {reason}", node.name()));
@@ -101,6 +109,9 @@ impl Tunnels {
         let end = self.connect(&node, destination, recording.is_none()).await?;
         let mut to_node = self.forward(from_operator, "the client".into(), None);
         let mut from_node = self.forward(end.from_node, format!("node {}", node.name()), end.held);
+        if let Some(gate) = gate {
+            (to_node, from_node) = gate.guard(self.store.clone(), id, to_node, from_node);
+        }
         if let Some(recording) = recording {
             (to_node, from_node) = recording.observe(node.name(), to_node, from_node);
         }
