@@ -12,6 +12,8 @@ use std::time::Duration;
 
 use compile_once::async_trait;
 use futures_util::stream::BoxStream;
+use proto::account::ReportExecRequest;
+use proto::account::report_exec_request::Action;
 use proto::requests::Blob;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout, timeout_at};
@@ -29,7 +31,7 @@ pub trait Manager: Send + Sync {
     /// Each of `images` is a digest, or a full name with a tag.
     async fn usage(&self, volumes: Vec<String>, images: Vec<String>) -> Result<Usage, String>;
     async fn report_removed(&self, volumes: Vec<String>) -> Result<(), String>;
-    async fn report_exec(&self, task_id: String, command: String) -> Result<(), String>;
+    async fn report_action(&self, report: ReportExecRequest) -> Result<(), String>;
 
     /// Returns the digest, if the swarm holds an image of this name.
     async fn find_image(&self, name: String) -> Result<Option<String>, String>;
@@ -85,12 +87,13 @@ impl Services {
         Connected(self)
     }
 
-    /// Adds an exec in a task to the audit log. The exec must also work while no manager answers.
-    pub async fn report_exec(&self, task: &str, command: String) {
-        let (id, command) = (task.to_owned(), proto::printable::abridged(&command).into_owned());
-        let report = self.ask(|manager| async move { manager.report_exec(id, command).await });
+    /// Adds an action on a task to the audit log. The action must also work while no manager answers.
+    pub async fn report_action(&self, task: &str, action: Action, detail: &str) {
+        let command = proto::printable::abridged(detail).into_owned();
+        let request = ReportExecRequest { task_id: task.into(), command, action: action.into() };
+        let report = self.ask(|manager| async move { manager.report_action(request).await });
         if !matches!(timeout(REPORT_TIMEOUT, report).await, Ok(Ok(()))) {
-            tracing::warn!(task, "no manager has recorded an exec in a task");
+            tracing::warn!(task, ?action, "no manager has recorded an action on a task");
         }
     }
 
@@ -192,7 +195,7 @@ pub(crate) mod fake {
             Err(format!("{volumes:?} have no placement"))
         }
 
-        async fn report_exec(&self, _: String, _: String) -> Result<(), String> {
+        async fn report_action(&self, _: ReportExecRequest) -> Result<(), String> {
             Ok(())
         }
 

@@ -29,6 +29,13 @@ const MAX_QUEUED: usize = 1024;
 /// The time between two commits, so that entries cannot keep the managers busy.
 const WRITE_PAUSE: Duration = Duration::from_millis(100);
 
+/// The client for which Docker's API makes a call. The daemon adds it to the request's extensions.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum DockerClient {
+    Local { uid: u32 },
+    Remote(IpAddr),
+}
+
 /// An entry without its result.
 #[derive(Clone, Debug)]
 pub struct Attempt {
@@ -51,6 +58,7 @@ impl Attempt {
             target: field(&self.target),
             outcome: outcome.into(),
             detail: field(detail),
+            rollout: String::new(),
         }
     }
 }
@@ -62,6 +70,8 @@ pub struct Audit {
     own: NodeId,
     queue: mpsc::Sender<AuditEntry>,
     errors: Arc<RateLimit<IpAddr>>,
+    /// By client and action. Docker's tools poll for the swarm's settings, which contain the join tokens.
+    disclosures: Arc<RateLimit<(String, &'static str)>>,
 }
 
 impl Audit {
@@ -69,7 +79,8 @@ impl Audit {
     pub fn new(store: Store, own: NodeId) -> (Self, impl Future<Output = ()> + Send + use<>) {
         let (queue, queued) = mpsc::channel(MAX_QUEUED);
         let errors = Arc::new(RateLimit::new(20, Duration::from_secs(1)));
-        (Self { store: store.clone(), own, queue, errors }, write(store, queued))
+        let disclosures = Arc::new(RateLimit::new(20, Duration::from_secs(600)));
+        (Self { store: store.clone(), own, queue, errors, disclosures }, write(store, queued))
     }
 
     /// Describes the sender of a request with these extensions.
@@ -80,12 +91,18 @@ impl Audit {
             match (extensions.get::<Arc<Token>>(), Peer::of(extensions), connection.and_then(|it| it.uid)) {
                 (Some(token), ..) => format!("{} {}", token.kind.name(), token.name),
                 (_, Peer::Node { id, .. }, _) => format!("node {}", name(id)),
-                (_, Peer::Local, Some(0)) => "root".into(),
-                (_, Peer::Local, Some(uid)) => format!("uid {uid}"),
-                (_, Peer::Local, None) => "Docker API".into(),
+                (_, Peer::Local, Some(uid)) => user(uid),
+                (_, Peer::Local, None) => match extensions.get() {
+                    Some(DockerClient::Local { uid }) => format!("{} via Docker API", user(*uid)),
+                    Some(DockerClient::Remote(_)) => "TLS client via Docker API".into(),
+                    None => "Docker API".into(),
+                },
                 (_, Peer::Anonymous, _) => "anonymous".into(),
             };
-        let address = connection.and_then(caller::address);
+        let address = match extensions.get() {
+            Some(DockerClient::Remote(address)) => Some(*address),
+            _ => connection.and_then(caller::address),
+        };
         let from = address
             .filter(|it| !it.is_loopback())
             .map_or_else(|| name(&self.own), |address| address.to_string());
@@ -105,6 +122,13 @@ impl Audit {
         }
         if self.queue.try_send(attempt.entry(self.store.clock().now(), outcome, detail)).is_err() {
             tracing::warn!(attempt.who, attempt.action, "cannot write the audit log: an entry is lost");
+        }
+    }
+
+    /// Records that a client has read a secret of the swarm.
+    pub fn record_disclosure(&self, attempt: Attempt, action: &'static str) {
+        if self.disclosures.admit((format!("{}@{}", attempt.who, attempt.from), action)) {
+            self.record(&Attempt { action, ..attempt }, Outcome::Done, "read");
         }
     }
 
@@ -129,6 +153,10 @@ impl Audit {
     pub fn is_rate_limited(&self, attempt: &Attempt) -> bool {
         attempt.address.is_some_and(|address| self.errors.is_exhausted(&address))
     }
+}
+
+fn user(uid: u32) -> String {
+    if uid == 0 { "root".into() } else { format!("uid {uid}") }
 }
 
 /// The invalid value of a field may be a password.

@@ -64,6 +64,7 @@ pub(crate) struct Services {
     pub tcp: Routes,
     pub local: Routes,
     pub dashboard: DashboardLink,
+    pub audit: Audit,
 }
 
 #[derive(Default)]
@@ -127,7 +128,12 @@ pub(crate) fn start(config: Config, tasks: &Tasks) -> Services {
     let middleware = Arc::new(Middleware { guard, store });
     let local = middleware.wrap(builder.routes.clone().routes());
     builder.routes.add_service(LogBrokerServer::new(logs)).add_service(QuestionsServer::new(diagnosis));
-    Services { local, tcp: middleware.wrap(builder.with_services_for_nodes()), dashboard }
+    Services {
+        local,
+        audit: builder.audit.clone(),
+        tcp: middleware.wrap(builder.with_services_for_nodes()),
+        dashboard,
+    }
 }
 
 impl Builder<'_> {

@@ -11,9 +11,9 @@ use tokio::net::{UnixListener, UnixStream};
 use tokio_util::sync::CancellationToken;
 
 use crate::config::Settings;
-use crate::docker_tcp;
 use crate::local_router::LocalRouter;
 use crate::sockets::{listen, share};
+use crate::{docker_clients, docker_tcp};
 
 /// The directory of Docker's own socket, which `/var/run` leads to.
 const DOCKERS_DIRECTORY: &str = "/run";
@@ -60,7 +60,10 @@ impl DockerApi {
     pub async fn serve(self, router: LocalRouter, engine: Engine, stop: CancellationToken) {
         let Self { listener, path, daemon, tcp } = self;
         let (link, tcp) = (link(&daemon), tcp.map(|tcp| tcp.serve(path.clone(), stop.clone())));
-        let daemon = docker_api::Daemon::new(daemon, router.in_process());
+        let daemon = docker_api::Daemon::new(daemon, router.clone().in_process(None));
+        let daemon = Box::new(move |stream: &UnixStream| {
+            daemon.with_manager(router.clone().in_process(docker_clients::identify(stream)))
+        });
         tokio::join!(docker_api::serve(listener, daemon, engine, stop), OptionFuture::from(tcp));
         for file in [link, path] {
             let _ = std::fs::remove_file(file);

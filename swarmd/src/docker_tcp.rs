@@ -15,11 +15,13 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::server::WebPkiClientVerifier;
 use rustls::{RootCertStore, ServerConfig};
 use socket2::{SockRef, TcpKeepalive};
-use tokio::net::{TcpListener, TcpStream, UnixStream};
+use tokio::net::{TcpListener, TcpStream};
 use tokio::task::{AbortHandle, JoinSet};
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 use tokio_util::sync::CancellationToken;
+
+use crate::docker_clients;
 
 /// Anybody can connect. A further handshake ends the oldest one, so silent connections lock nobody out.
 const MAX_HANDSHAKES: usize = 256;
@@ -97,7 +99,8 @@ async fn handshake(
 }
 
 async fn relay(mut client: TlsStream<TcpStream>, socket: PathBuf) -> io::Result<()> {
-    tokio::io::copy_bidirectional(&mut client, &mut UnixStream::connect(socket).await?).await.map(drop)
+    let mut api = docker_clients::connect_for(client.get_ref().0.peer_addr()?, &socket).await?;
+    tokio::io::copy_bidirectional(&mut client, &mut api).await.map(drop)
 }
 
 fn tls(config: &Config) -> Result<ServerConfig> {

@@ -20,6 +20,7 @@ mod catch_up;
 mod config;
 mod daemon;
 mod dashboard_server;
+mod docker_clients;
 mod docker_listeners;
 mod docker_tcp;
 mod error;

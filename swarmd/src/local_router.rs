@@ -7,6 +7,8 @@ use std::task::{Context, Poll};
 use futures_util::future::BoxFuture;
 use http::{Request, Response};
 use identity::{Connection, Peer};
+use manager::DockerClient;
+use proto::account::audit_entry::Outcome;
 use proto::capabilities;
 use proto::local::node_server::NodeServer;
 use swarm_client::Transport;
@@ -21,6 +23,7 @@ use crate::manager_availability::ManagerAvailability;
 
 /// Clients send archives in parts of less than this size.
 const LARGEST_REQUEST_BYTES: usize = 4 << 20;
+const SAVE_SNAPSHOT: &str = "/swarm.node.v1.Node/SaveSnapshot";
 
 #[derive(Clone)]
 pub struct LocalRouter {
@@ -34,9 +37,12 @@ impl LocalRouter {
     }
 
     /// Returns a channel for callers in this process. They have the rights of a client on the socket.
-    pub fn in_process(self) -> Transport {
-        let local = self.map_request(|mut request: Request<Body>| {
+    pub fn in_process(self, client: Option<DockerClient>) -> Transport {
+        let local = self.map_request(move |mut request: Request<Body>| {
             request.extensions_mut().insert(Connection::new(Peer::Local, None));
+            if let Some(client) = client {
+                request.extensions_mut().insert(client);
+            }
             request
         });
         Transport::new(capabilities::reporting(local.map_err(|never| match never {})))
@@ -53,6 +59,12 @@ impl Service<Request<Body>> for LocalRouter {
     }
 
     fn call(&mut self, request: Request<Body>) -> Self::Future {
+        // A snapshot holds all secrets, so even one that the client breaks off is recorded.
+        if request.uri().path() == SAVE_SNAPSHOT
+            && let ManagerAvailability::Running(_, audit) = &*self.manager.borrow()
+        {
+            audit.record(&audit.attempt(request.extensions(), "swarm snapshot save"), Outcome::Done, "");
+        }
         if service_of(request.uri().path()) == <NodeServer<LocalApi> as NamedService>::NAME {
             return self.node.call(request);
         }

@@ -4,6 +4,7 @@
 
 use std::time::Duration;
 
+use manager::Audit;
 use proto::NOT_A_MANAGER;
 use tokio::sync::watch;
 use tonic::Status;
@@ -19,7 +20,7 @@ const START_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The state of the manager on this node, as clients see it. [`RunningManager`](crate::running_manager::RunningManager)
 /// runs the manager.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Default)]
 pub enum ManagerAvailability {
     /// The node is not a manager.
     #[default]
@@ -29,7 +30,7 @@ pub enum ManagerAvailability {
     Failed(String),
     /// The manager waits for the unlock key.
     Locked,
-    Running(Routes),
+    Running(Routes, Audit),
 }
 
 impl ManagerAvailability {
@@ -38,7 +39,7 @@ impl ManagerAvailability {
         let settled = manager.wait_for(|manager| !matches!(manager, Self::Starting));
         let settled = tokio::time::timeout(START_TIMEOUT, settled).await;
         match settled.map(|manager| manager.map(|manager| manager.clone())) {
-            Ok(Ok(Self::Running(routes))) => Ok(routes),
+            Ok(Ok(Self::Running(routes, _))) => Ok(routes),
             Ok(Ok(Self::Absent)) => {
                 Err(Status::failed_precondition(format!("{NOT_A_MANAGER}: {FIND_A_MANAGER}")))
             }
@@ -65,7 +66,8 @@ mod tests {
         assert!(refused.message().contains("is starting"), "{refused}");
         let starts = async {
             tokio::time::sleep(START_TIMEOUT / 2).await;
-            sender.send_replace(ManagerAvailability::Running(Routes::default()));
+            let (audit, _) = Audit::new(raft_store::Store::in_memory(), "node".into());
+            sender.send_replace(ManagerAvailability::Running(Routes::default(), audit));
         };
         let (answer, ()) = tokio::join!(ManagerAvailability::routes(manager.clone()), starts);
         assert!(answer.is_ok());

@@ -125,7 +125,8 @@ impl RunningManager {
             node: node.node_id.clone(),
         };
         followers.spawn(dashboard.run(stop.clone()));
-        manager_availability.send_replace(ManagerAvailability::Running(manager.routes_local()));
+        manager_availability
+            .send_replace(ManagerAvailability::Running(manager.routes_local(), manager.audit()));
         let leadership = store.leadership();
         Self { store, manager, stop, server: tasks, followers, leadership, manager_availability }
     }

@@ -151,9 +151,18 @@ pub fn without_predecessors(mut nodes: Vec<Node>) -> Vec<Node> {
     nodes
 }
 
-/// Reads the settings and tokens of the swarm, of which there is one object.
+/// Reads the settings of the swarm, of which there is one object.
 pub async fn cluster(client: &Client) -> Result<Cluster> {
-    let answer = client.control().list_clusters(ListClustersRequest::default()).await.answer()?;
+    read_cluster(client, ListClustersRequest { without_join_tokens: true, filters: None }).await
+}
+
+/// The audit log records this.
+pub async fn cluster_with_join_tokens(client: &Client) -> Result<Cluster> {
+    read_cluster(client, ListClustersRequest::default()).await
+}
+
+async fn read_cluster(client: &Client, request: ListClustersRequest) -> Result<Cluster> {
+    let answer = client.control().list_clusters(request).await.answer()?;
     match answer.clusters.into_iter().next() {
         Some(cluster) => Ok(cluster.try_into()?),
         None => bail!("this manager does not have the settings of the swarm yet; try again"),

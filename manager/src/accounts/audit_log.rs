@@ -1,8 +1,9 @@
-//! Searches the audit log, and adds the execs that nodes report.
+//! Searches the audit log, and adds the actions on tasks that nodes report.
 
 use std::cmp::Reverse;
 
 use proto::account::audit_entry::Outcome;
+use proto::account::report_exec_request::Action;
 use proto::account::{AuditEntry, ListAuditRequest, ListAuditResponse, ReportExecRequest};
 use proto::model::NodeId;
 use raft_store::Tables;
@@ -10,6 +11,7 @@ use tonic::{Request, Status};
 
 use super::Accounts;
 use crate::error::Error;
+use crate::rollout_results;
 use crate::summaries::query::{Search, window};
 
 pub(super) fn list(tables: &Tables, request: &ListAuditRequest) -> ListAuditResponse {
@@ -20,7 +22,7 @@ pub(super) fn list(tables: &Tables, request: &ListAuditRequest) -> ListAuditResp
             [&entry.who, &entry.from, &entry.action, &entry.target, entry.outcome().name(), &entry.detail];
         order(entry.time) >= order(request.since) && fields.iter().any(|field| search.matches(field))
     };
-    let mut entries = Vec::from_iter(tables.audit_entries().filter(matches));
+    let mut entries = Vec::from_iter(rollout_results::merged(tables).into_iter().filter(matches));
     entries.reverse();
     entries.sort_by_key(|entry| Reverse(order(entry.time)));
     ListAuditResponse {
@@ -35,13 +37,21 @@ pub(super) fn report_exec(
     node: NodeId,
     request: &Request<ReportExecRequest>,
 ) -> Result<(), Status> {
-    let (view, ReportExecRequest { task_id, command }) = (accounts.store.view(), request.get_ref());
+    let (view, ReportExecRequest { task_id, command, .. }) = (accounts.store.view(), request.get_ref());
     let task = view.task(&task_id.as_str().into()).filter(|task| task.node.as_ref() == Some(&node));
     let task = task.ok_or_else(|| Error::not_found("task", task_id))?;
     if !accounts.execs.admit(node) {
         return Err(Status::resource_exhausted("this node has reported too many execs"));
     }
-    let mut attempt = accounts.audit.attempt(request.extensions(), "task exec");
+
+    let action = match request.get_ref().action() {
+        Action::Exec => "task exec",
+        Action::Attach => "task attach",
+        Action::Copy => "task cp",
+        Action::Kill => "task kill",
+        Action::Stop => "task stop",
+    };
+    let mut attempt = accounts.audit.attempt(request.extensions(), action);
     attempt.target.clone_from(&task.annotations.name);
     accounts.audit.record(&attempt, Outcome::Done, command);
     Ok(())

@@ -45,7 +45,12 @@ pub(super) async fn list(
         let annotations = &cluster.spec.annotations;
         common!(filters).matches(cluster.id.as_str(), &annotations.name, &annotations.labels)
     });
-    Ok(ListClustersResponse { clusters: clusters.map(|cluster| without_secrets(cluster)).collect() })
+
+    let mut clusters = Vec::from_iter(clusters.map(|cluster| without_secrets(cluster)));
+    if request.without_join_tokens {
+        clusters.iter_mut().flat_map(|cluster| &mut cluster.root_ca).for_each(|root| root.join_tokens = None);
+    }
+    Ok(ListClustersResponse { clusters })
 }
 
 pub(super) async fn update(

@@ -29,6 +29,12 @@ impl Daemon {
         Self { channel: socket::connect_lazily(socket.clone()), socket, manager }
     }
 
+    /// Returns the same daemon with another channel to its manager.
+    #[must_use]
+    pub fn with_manager(&self, manager: Transport) -> Self {
+        Self { manager, ..self.clone() }
+    }
+
     pub(crate) fn node(&self) -> NodeClient<Channel> {
         NodeClient::new(self.channel.clone())
     }
@@ -37,8 +43,8 @@ impl Daemon {
         ControlClient::new(self.manager.clone()).max_decoding_message_size(MAX_ANSWER_BYTES)
     }
 
-    pub(crate) fn ca(&self) -> CaClient<Channel> {
-        CaClient::new(self.channel.clone())
+    pub(crate) fn ca(&self) -> CaClient<Transport> {
+        CaClient::new(self.manager.clone())
     }
 
     /// Each reader of logs has a connection of its own. One that stops reading would hold up all calls on a shared one.
@@ -61,8 +67,16 @@ impl Daemon {
     }
 
     pub(crate) async fn cluster(&self) -> Result<Cluster, Error> {
-        let clusters =
-            self.control().list_clusters(wire::ListClustersRequest::default()).await?.into_inner().clusters;
+        self.read_cluster(wire::ListClustersRequest { without_join_tokens: true, filters: None }).await
+    }
+
+    /// The audit log records this.
+    pub(crate) async fn cluster_with_join_tokens(&self) -> Result<Cluster, Error> {
+        self.read_cluster(wire::ListClustersRequest::default()).await
+    }
+
+    async fn read_cluster(&self, request: wire::ListClustersRequest) -> Result<Cluster, Error> {
+        let clusters = self.control().list_clusters(request).await?.into_inner().clusters;
         let missing = || {
             Error::new(
                 StatusCode::SERVICE_UNAVAILABLE,

@@ -34,6 +34,7 @@ mod routes;
 mod services;
 mod swarm;
 mod system;
+mod task_audit;
 mod tasks;
 mod tunnel;
 mod version;
@@ -42,7 +43,7 @@ mod volumes;
 use std::time::Duration;
 
 use engine::Engine;
-use tokio::net::UnixListener;
+use tokio::net::{UnixListener, UnixStream};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
@@ -52,8 +53,11 @@ const MAX_CONNECTIONS: usize = 4096;
 /// The pause after a connection could not be accepted, for lack of file descriptors.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
+/// Returns the daemon as the client of a connection calls it.
+pub type DaemonFor = Box<dyn Fn(&UnixStream) -> Daemon + Send + Sync>;
+
 /// Answers until `stop`.
-pub async fn serve(listener: UnixListener, daemon: Daemon, engine: Engine, stop: CancellationToken) {
+pub async fn serve(listener: UnixListener, daemon: DaemonFor, engine: Engine, stop: CancellationToken) {
     accept(listener, Some(daemon), engine, stop).await;
 }
 
@@ -62,7 +66,7 @@ pub async fn serve_tunnels(listener: UnixListener, engine: Engine, stop: Cancell
     accept(listener, None, engine, stop).await;
 }
 
-async fn accept(listener: UnixListener, daemon: Option<Daemon>, engine: Engine, stop: CancellationToken) {
+async fn accept(listener: UnixListener, daemon: Option<DaemonFor>, engine: Engine, stop: CancellationToken) {
     let mut connections = JoinSet::new();
     loop {
         let accepted = tokio::select! {
@@ -74,6 +78,7 @@ async fn accept(listener: UnixListener, daemon: Option<Daemon>, engine: Engine, 
             tokio::time::sleep(ACCEPT_PAUSE).await;
             continue;
         };
-        connections.spawn(connection::serve(stream, daemon.clone(), engine.clone()));
+        let daemon = daemon.as_ref().map(|daemon_for| daemon_for(&stream));
+        connections.spawn(connection::serve(stream, daemon, engine.clone()));
     }
 }

@@ -10,6 +10,7 @@ use crate::error::Error;
 use crate::request::Request;
 use crate::response::{self, Answer, Response};
 use crate::routes::{self, Handler, Route};
+use crate::task_audit::Report;
 use crate::tunnel::{remote, restricted};
 use crate::{containers, images, version};
 
@@ -53,7 +54,15 @@ async fn handle(daemon: &Daemon, engine: &Engine, route: &Route, name: &str, req
                 Err(missing) if missing.status == StatusCode::NOT_FOUND && route.is_tunneled => {
                     remote::container(daemon, route, name, request, missing).await?
                 }
-                found => handler((engine, &found?, request)).await?,
+                found => {
+                    let container = found?;
+                    let report = Report::of(route, &container, &request);
+                    let response = handler((engine, &container, request)).await?;
+                    if let Some(report) = report {
+                        report.send(engine, &container).await;
+                    }
+                    response
+                }
             };
             if route.action() == "json" {
                 remote::with_task(daemon, name, response).await

@@ -16,7 +16,7 @@ use crate::request::Request;
 use crate::response::{self, Answer};
 
 pub async fn inspect(daemon: &Daemon) -> Answer {
-    let cluster = daemon.cluster().await?;
+    let cluster = daemon.cluster_with_join_tokens().await?;
     let join_tokens = Some(docker_json::cluster::join_tokens(&cluster));
     Ok(response::json(&json::Cluster { join_tokens, ..describe(&cluster) }))
 }

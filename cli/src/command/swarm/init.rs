@@ -122,7 +122,7 @@ impl ExternalCas {
 }
 
 async fn print_join_command(client: &Client) -> Result<()> {
-    let cluster = resolve::cluster(client).await?;
+    let cluster = resolve::cluster_with_join_tokens(client).await?;
     let info = client.node().info(InfoRequest::QUICK).await.answer()?;
     let manager = info.manager_addrs.first().map_or("", String::as_str);
     try_println!("To add a worker to this swarm, run the following command:\n")?;

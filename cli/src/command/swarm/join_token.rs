@@ -42,7 +42,7 @@ impl JoinToken {
             };
             cluster::update(client, rotation, |_| Ok(())).await?
         } else {
-            resolve::cluster(&reader).await?
+            resolve::cluster_with_join_tokens(&reader).await?
         };
         if self.rotate && !self.quiet {
             try_println!("Successfully rotated {role} join token.\n")?;

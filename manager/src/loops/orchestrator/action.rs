@@ -116,11 +116,12 @@ pub(super) fn apply(action: &Action, now: SystemTime, tx: &mut Transaction) -> O
         }
         Action::SetUpdateStatus { service, spec_version, status } => {
             let service = Arc::unwrap_or_clone(find(tx, service, *spec_version)?);
+            crate::rollout_results::record_update(tx, &service, status);
             tx.update(Service { update_status: Some(status.clone()), ..service });
         }
         Action::RollBack { service, spec_version, cause } => {
             let service = Arc::unwrap_or_clone(find(tx, service, *spec_version)?);
-            rollback::apply(tx, service, cause, now);
+            rollback::apply(tx, &service, cause, now);
         }
         Action::SetJobStatus { service, spec_version, before, status } => {
             let service =
@@ -202,7 +203,7 @@ fn new_task(
         job_iteration: 0,
         network_owner: None,
         healthy_dependencies: super::dependencies::to_reach(tables, service),
-        swarm_image: crate::images::find(tables, &service.spec.task.container.image).map(|it| it.id.clone()),
+        swarm_image: tables.find_swarm_image(&service.spec.task.container.image).map(|it| it.id.clone()),
     };
     allocator::skip_if_unattached(&mut task, service, now);
     Some(task)

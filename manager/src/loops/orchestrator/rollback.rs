@@ -10,16 +10,17 @@ use proto::model::{Service, UpdateState, UpdateStatus};
 use raft_store::Transaction;
 
 use crate::published_ports::{self, Attempt};
+use crate::rollout_results;
 use crate::volumes::copies;
 
 /// The beginning of the message of an automatic rollback.
 pub(super) const MESSAGE: &str = "update rolled back";
 
 /// `cause` continues the sentence of the status: "due to …".
-pub(super) fn apply(tx: &mut Transaction, service: Service, cause: &str, now: SystemTime) {
+pub(super) fn apply(tx: &mut Transaction, service: &Service, cause: &str, now: SystemTime) {
     let status =
         |state, started_at, message| Some(UpdateStatus { state, started_at, completed_at: None, message });
-    let service = match with_previous_spec(tx, &service) {
+    let next = match with_previous_spec(tx, service) {
         Ok(previous) => {
             let message = format!("{MESSAGE} {cause}");
             Service { update_status: status(UpdateState::RollbackStarted, Some(now), message), ..previous }
@@ -27,10 +28,13 @@ pub(super) fn apply(tx: &mut Transaction, service: Service, cause: &str, now: Sy
         Err(reason) => {
             let started_at = service.update_status.as_ref().and_then(|status| status.started_at);
             let message = format!("update paused {cause}; it cannot be rolled back: {reason}");
-            Service { update_status: status(UpdateState::Paused, started_at, message), ..service }
+            Service { update_status: status(UpdateState::Paused, started_at, message), ..service.clone() }
         }
     };
-    tx.update(service);
+    if let Some(status) = &next.update_status {
+        rollout_results::record_update(tx, service, status);
+    }
+    tx.update(next);
 }
 
 /// The error is the reason why the service cannot have that spec.

@@ -9,6 +9,7 @@ use engine::exec::{ExecState, Processes};
 use engine::runtime::{ExecConfig, Signal, TerminalSize};
 use engine::{Engine, Owner};
 use http::StatusCode;
+use proto::account::report_exec_request::Action;
 
 use super::attach::terminal_size;
 use super::hijack::Session;
@@ -63,7 +64,7 @@ pub async fn create_locally(engine: &Engine, container: &Container, request: Req
     let command = exec.config.command.join(" ");
     let created = exec.create(engine, container)?;
     if Owner::SwarmTask.has(&container.id) {
-        engine.for_tasks.services.report_exec(&container.id, command).await;
+        engine.for_tasks.services.report_action(&container.id, Action::Exec, &command).await;
     }
     Ok(created)
 }

@@ -48,8 +48,8 @@ impl Manager for Client {
             .map_err(|status| reason(&status))
     }
 
-    async fn report_exec(&self, task_id: String, command: String) -> Result<(), String> {
-        let answer = self.accounts.clone().report_exec(ReportExecRequest { task_id, command }).await;
+    async fn report_action(&self, report: ReportExecRequest) -> Result<(), String> {
+        let answer = self.accounts.clone().report_exec(report).await;
         answer.map(drop).map_err(|status| reason(&status))
     }
 
