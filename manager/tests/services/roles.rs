@@ -1,13 +1,23 @@
 //! Each role of a token against every call, and against what a request contains.
 
+mod audit;
+mod images;
+mod policy_limits;
+mod stacks;
+
 use std::sync::Arc;
 
 use manager::access::paths;
+use manager::reconcile::{Reconciler as _, WorkItems};
+use manager::stacks::Rollouts;
 use proto::account::accounts_client::AccountsClient;
 use proto::account::{CreateTokenRequest, Grant, ListAuditRequest, Role};
 use proto::model::*;
+use proto::network::SetDefaultRequest;
+use proto::network::policies_client::PoliciesClient;
 use proto::wire::control_client::ControlClient;
 use proto::{stack, wire};
+use raft_store::Actor;
 use tonic::client::Grpc;
 use tonic::{Code, Request, Status};
 use tonic_prost::ProstCodec;
@@ -24,7 +34,11 @@ const OPERATOR: &str = "Control/UpdateNode RemoveTask Service Control/CreateNetw
 const ADMIN: &str = "Control/ Token SetDashboard ListAudit NodeRequests/Open Images/Push Images/Remove Volumes/Place GetUnlockKey";
 
 async fn with_token(swarm: &Swarm, role: Role, stack: &str) -> Client {
-    let grant = Some(Grant { role: role.into(), stack: stack.into() });
+    with_grant(swarm, Grant { role: role.into(), stack: stack.into(), ..Grant::default() }).await
+}
+
+pub async fn with_grant(swarm: &Swarm, grant: Grant) -> Client {
+    let grant = Some(grant);
     let issued = AccountsClient::new(swarm.local())
         .create_token(CreateTokenRequest { grant, ..Default::default() })
         .await;
@@ -49,7 +63,7 @@ fn in_stack(stack: &str, name: &str) -> Annotations {
     Annotations { name: format!("{stack}_{name}"), labels: [(STACK_LABEL.into(), stack.into())].into() }
 }
 
-fn spec(stack: &str, change: impl FnOnce(&mut TaskSpec)) -> ServiceSpec {
+pub fn spec(stack: &str, change: impl FnOnce(&mut TaskSpec)) -> ServiceSpec {
     let mut spec =
         ServiceSpec { annotations: in_stack(stack, "web"), ..ServiceSpec::clone(&service(1, &[]).spec) };
     change(Arc::make_mut(&mut spec.task));
@@ -82,13 +96,45 @@ async fn update(client: &Client, service: &Service, spec: Option<ServiceSpec>) -
 }
 
 async fn deploy(client: &Client, spec: &ServiceSpec) -> Result<(), Status> {
-    let services = vec![stack::StackService { spec: Some(spec.into()), ..Default::default() }];
-    let (name, spec) =
-        (spec.annotations.stack().unwrap().into(), Some(stack::StackSpec { services, networks: vec![] }));
-    ControlClient::new(client.clone())
-        .deploy_stack(stack::DeployStackRequest { name, spec, ..Default::default() })
-        .await
-        .map(drop)
+    send(client, project(&[spec])).await.map(drop)
+}
+
+fn project(specs: &[&ServiceSpec]) -> stack::DeployStackRequest {
+    let services =
+        specs.iter().map(|&spec| stack::StackService { spec: Some(spec.into()), ..Default::default() });
+    stack::DeployStackRequest {
+        name: specs[0].annotations.stack().unwrap().into(),
+        spec: Some(stack::StackSpec { services: services.collect(), networks: vec![] }),
+        ..Default::default()
+    }
+}
+
+async fn send(client: &Client, project: stack::DeployStackRequest) -> Result<stack::RolloutResponse, Status> {
+    Ok(ControlClient::new(client.clone()).deploy_stack(project).await?.into_inner())
+}
+
+/// Takes the steps of the leader that need no task to run.
+async fn roll_out(swarm: &Swarm) {
+    let step = |tx: &mut raft_store::Transaction| {
+        let actions = Rollouts.plan(tx, &WorkItems::All, tx.now()).actions;
+        actions.iter().for_each(|action| Rollouts.apply(action, tx.now(), tx));
+        Ok::<_, ()>(actions.len())
+    };
+    while swarm.store.update(&Actor::System, step).await.unwrap() > 0 {}
+}
+
+fn stored(swarm: &Swarm, name: &str) -> Service {
+    Service::clone(swarm.store.view().service_by_name(name).unwrap())
+}
+
+async fn remove(client: &Client, service: &Service) {
+    let request = wire::RemoveServiceRequest { service_id: service.id.to_string() };
+    ControlClient::new(client.clone()).remove_service(request).await.unwrap();
+}
+
+async fn set_default(client: &Client, policy: DefaultPolicy) -> Result<(), Status> {
+    let request = SetDefaultRequest { network_id: network(1).id.to_string(), policy: policy.into() };
+    PoliciesClient::new(client.clone()).set_default(request).await.map(drop)
 }
 
 fn mount(task: &mut TaskSpec, kind: MountType, source: &str, options: &[(&str, &str)]) {

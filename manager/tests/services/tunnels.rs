@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use proto::account::{Grant, Role};
 use proto::model::{NodeState, TaskState};
 use proto::network::TraceRequest;
 use proto::network::diagnosis_client::DiagnosisClient;
@@ -21,6 +22,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Status, Streaming};
 
 use crate::fixtures::{in_state, manager, network, node, node_id, put, service, store, task};
+use crate::roles::{spec, with_grant};
 use crate::swarm::{Client, Swarm, soon};
 
 /// All its calls share one connection.
@@ -303,4 +305,40 @@ async fn the_stream_also_carries_subscriptions_and_questions() {
     }
     drop(lines);
     swarm.stop().await;
+}
+
+#[tokio::test]
+async fn an_operators_tunnel_carries_one_exec_request_for_a_task_of_its_stack() {
+    let swarm = Swarm::start().await;
+    put(&swarm.store, [node(1)]).await;
+    let mut requests = Vec::new();
+    for (number, stack) in [(1, "shop"), (2, "bank")] {
+        let service = proto::model::Service { spec: spec(stack, |_| {}).into(), ..service(number, &[]) };
+        let task = task(number, &service, 1, &[]);
+        requests.push(format!("POST /containers/{}/exec HTTP/1.1\r\n\r\n", task.id));
+        put(&swarm.store, [service]).await;
+        put(&swarm.store, [task]).await;
+    }
+
+    let mut node = Node::join(&swarm, 1).await;
+    let grant =
+        Grant { role: Role::Operator.into(), stack: "shop".into(), may_exec: true, ..Grant::default() };
+    let mut client = NodeRequestsClient::new(with_grant(&swarm, grant).await);
+    let mut begin = async |request: &str| {
+        let opening = soon("a tunnel", Tunnel::open("node1", |chunks| client.open(chunks)));
+        let (operator, accepted) = tokio::join!(Box::pin(opening), Box::pin(node.accept_next()));
+        let mut operator = operator.unwrap();
+        operator.write_all(request.as_bytes()).await.unwrap();
+        (operator, accepted)
+    };
+
+    let (mut operator, _accepted) = begin(&requests[1]).await;
+    let answer = String::from_utf8(read_all(&mut operator).await.unwrap()).unwrap();
+    assert!(answer.contains("403") && answer.contains("outside of stack shop"), "{answer}");
+
+    let (mut operator, mut accepted) = begin(&requests[0]).await;
+    send_all(&mut operator, requests[1].as_bytes()).await;
+    accepted.write_all(b"HTTP/1.1 201 Created\r\n\r\n").await.unwrap();
+    let received = String::from_utf8(read_all(&mut accepted).await.unwrap()).unwrap();
+    assert_eq!(received.matches("POST").count(), 1, "{received}");
 }

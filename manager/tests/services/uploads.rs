@@ -11,7 +11,7 @@ use crate::swarm::Swarm;
 #[tokio::test]
 async fn the_stack_of_an_upload_is_checked_before_its_archive_is_read() {
     let swarm = Swarm::start().await;
-    let grant = Some(Grant { role: Role::Operator.into(), stack: "shop".into() });
+    let grant = Some(Grant { role: Role::Operator.into(), stack: "shop".into(), ..Grant::default() });
     let issued = AccountsClient::new(swarm.local())
         .create_token(CreateTokenRequest { grant, ..Default::default() })
         .await;

@@ -90,6 +90,65 @@ fn a_ci_job_deploys_one_stack_and_touches_nothing_else() {
     assert!(!h1.read_log().contains(&secret));
 }
 
+const PROJECT_WITH_AGENT: &str = "
+services:
+  web:
+    image: $IMG
+    environment: { WORD: $WORD }
+    deploy: { update_config: { monitor: 1s } }
+  agent:
+    image: $IMG
+    volumes: ['/etc:/host:ro']
+    deploy: { update_config: { monitor: 1s } }
+";
+
+#[test]
+fn a_token_works_beside_an_admins_service_and_the_audit_log_has_the_day() {
+    let lab = swarm_and_laptop("beside", 1, 0);
+    let h1 = lab.host(1);
+    let ci = |script: &str| with_token(lab.host(2), "ci.token", script);
+    std::fs::write(lab.folder().join("compose.yaml"), PROJECT_WITH_AGENT).unwrap();
+    h1.sh("WORD=one swarmctl stack deploy shop
+           swarmctl token create --role operator --stack shop --stack blog --allow-exec ci > ci.token")
+        .ok();
+
+    ci("WORD=two swarmctl stack deploy shop").ok();
+    ci("echo 'echo word $WORD' | swarmctl task exec -i shop_web sh").prints("word two");
+    ci("swarmctl task exec shop_agent id").fails("the host mount /etc needs the role admin");
+    ci("swarmctl task cp shop_web:/etc/hostname .").fails("needs the role admin");
+
+    ci("echo x | swarmctl secret create blog_key -
+        swarmctl service create -d --name blog_x --replicas 0 --secret blog_key --route blog.internal:80 $IMG")
+        .ok();
+    ci("swarmctl route ls").prints("blog.internal");
+    wait("the internal CA", TIMEOUT, || {
+        let root = ci("swarmctl route ca 2>&1 || true").ok();
+        if root.contains("BEGIN CERTIFICATE") { Ok(()) } else { Err(root) }
+    });
+
+    h1.sh("swarmctl swarm join-token manager
+           swarmctl swarm snapshot save state.snapshot
+           docker service update -d --label-add a=b blog_x
+           task=$(docker ps -q --filter name=shop_agent)
+           docker cp compose.yaml $task:/
+           docker kill $task")
+        .ok();
+    ci("swarmctl service update -d --entrypoint /missing --update-failure-action rollback shop_web").ok();
+    wait_audit(
+        h1,
+        &[
+            "stack deploy|shop|done|revision 2; shop_web changed: environment.WORD",
+            "token ci|192.168.77.12|task exec|shop_web.1.",
+            "root|h1|swarm join-token||done|read",
+            "root|h1|swarm snapshot save||done",
+            "root via Docker API|h1|service update|blog_x|done|deploy.labels",
+            "|task cp|shop_agent.1.",
+            "|task kill|shop_agent.1.",
+            "token ci|192.168.77.12|service update|shop_web|failed|",
+        ],
+    );
+}
+
 #[test]
 fn a_context_and_the_audit_log_outlive_a_manager_and_revocation_ends_streams() {
     let lab = swarm_and_laptop("contexts", 3, 0);

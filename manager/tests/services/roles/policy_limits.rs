@@ -1,0 +1,60 @@
+//! A stack's token cannot loosen the network policy that an admin has set.
+
+use super::*;
+
+const LIMITED: &str = "an admin has limited";
+
+fn policy(rules: &str) -> Policy {
+    Policy { rules: rules.split_whitespace().map(|rule| rule.parse().unwrap()).collect(), is_audit: false }
+}
+
+fn web(inbound: &str, egress: &str) -> ServiceSpec {
+    ServiceSpec { inbound: policy(inbound), ..spec("shop", |task| task.egress = policy(egress)) }
+}
+
+#[tokio::test]
+async fn an_admins_rules_hold_on_every_path_until_an_admin_lifts_them() {
+    let swarm = swarm().await;
+    let token = with_token(&swarm, Role::Operator, "shop").await;
+    let change = async |client: &Client, spec| update(client, &stored(&swarm, "shop_web"), spec).await;
+
+    create(&token, &web("api", "")).await.unwrap();
+    change(&swarm.local(), Some(web("api", "any:443"))).await.unwrap();
+    assert_refused(change(&token, None).await, LIMITED);
+    for looser in [web("api", "any"), web("api", "")] {
+        assert_refused(deploy(&token, &looser).await, LIMITED);
+        assert_refused(change(&token, Some(looser)).await, LIMITED);
+    }
+
+    // The inbound rules are the token's own.
+    change(&token, Some(web("any", "none"))).await.unwrap();
+    remove(&token, &stored(&swarm, "shop_web")).await;
+    assert_refused(create(&token, &web("", "")).await, LIMITED);
+    create(&token, &web("", "any:443")).await.unwrap();
+
+    deploy(&swarm.local(), &web("api", "")).await.unwrap();
+    roll_out(&swarm).await;
+    change(&token, Some(web("api", "any"))).await.unwrap();
+    assert_refused(change(&token, Some(web("api db", "any"))).await, "to allow-from api");
+    swarm.stop().await;
+}
+
+#[tokio::test]
+async fn an_admins_default_yields_only_to_rules_that_name_services() {
+    let swarm = swarm().await;
+    let token = with_token(&swarm, Role::Operator, "bank").await;
+    set_default(&token, DefaultPolicy::Deny).await.unwrap();
+    set_default(&token, DefaultPolicy::Allow).await.unwrap();
+
+    set_default(&swarm.local(), DefaultPolicy::Deny).await.unwrap();
+    assert_refused(set_default(&token, DefaultPolicy::Allow).await, LIMITED);
+    assert_refused(set_default(&token, DefaultPolicy::Audit).await, LIMITED);
+
+    let service = stored(&swarm, "bank_web");
+    let with = |inbound| Some(ServiceSpec { inbound, ..spec("bank", |task| attach(task, vec![])) });
+    for wide in [policy("any"), policy("0.0.0.0/0"), Policy { is_audit: true, ..policy("none") }] {
+        assert_refused(update(&token, &service, with(wide)).await, LIMITED);
+    }
+    update(&token, &service, with(policy("bank_api:80"))).await.unwrap();
+    swarm.stop().await;
+}
