@@ -46,7 +46,7 @@ pub struct Record {
     pub follows: bool,
     /// The address for VXLAN, if it differs from that of `advertise`.
     pub data_path: Option<IpAddr>,
-    /// The managers through which the node joined, as host:port. The worker keeps the current list.
+    /// The manager through which the node joined, and on a worker also the others, as host:port.
     pub managers: Vec<String>,
     /// The node runs on another machine, of which this one is a copy.
     #[serde(default)]

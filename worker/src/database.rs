@@ -8,6 +8,8 @@
 //! Invariant: no secret, config, registry credential, option of a volume or encryption key is written; managers send them
 //! again after a restart.
 
+mod damage;
+mod error;
 mod unwritten;
 
 use std::collections::BTreeMap;
@@ -27,6 +29,8 @@ use redb::{ReadTransaction, ReadableDatabase, ReadableTable, TableDefinition, Ta
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 
+pub use error::Error;
+use error::FORMAT_VERSION;
 use unwritten::Unwritten;
 
 type Table = TableDefinition<'static, &'static str, &'static [u8]>;
@@ -42,41 +46,11 @@ const UNDERLAY: &str = "underlay";
 const FORMAT: &str = "format";
 
 const FILE: &str = "tasks.db";
-/// It rises with a change that an earlier daemon would misread.
-const FORMAT_VERSION: u32 = 1;
 
 /// Calls of [`Database::write`] that share one transaction at most.
 const MAX_BATCH: usize = 512;
 /// The pauses before a file that could not be written is opened again.
 const RETRY: ExponentialBuilder = backoff::between(Duration::from_secs(1), Duration::from_secs(10));
-
-#[derive(Debug, Clone, thiserror::Error)]
-pub enum Error {
-    #[error("cannot {action} {}", path.display())]
-    Io {
-        action: &'static str,
-        path: PathBuf,
-        #[source]
-        source: Arc<io::Error>,
-    },
-    #[error("cannot read or write the local database tasks.db")]
-    Database(#[source] Arc<redb::Error>),
-    #[error("record {key:?} of the local database tasks.db is damaged: {reason}")]
-    Damaged { key: String, reason: String },
-    #[error(
-        "the local database tasks.db has format {format}, but this swarmd reads only up to format {FORMAT_VERSION}: install \
-         the newer swarmd that has written it"
-    )]
-    NewerFormat { format: u32 },
-    #[error("the local database is closed, since this node is stopping")]
-    Closed,
-}
-
-impl<E: Into<redb::Error>> From<E> for Error {
-    fn from(error: E) -> Self {
-        Self::Database(Arc::new(error.into()))
-    }
-}
 
 /// The contents of the database at the start.
 #[derive(Debug, Default)]
@@ -129,15 +103,25 @@ pub struct Database {
 }
 
 impl Database {
-    /// Opens `<dir>/tasks.db`, which only its owner can read, and creates it if it is absent. The thread that writes it
-    /// ends once all clones of the database are dropped and everything is written.
+    /// Opens `<dir>/tasks.db`, which only its owner can read, and creates it if it is absent or damaged. The
+    /// thread that writes it ends once all clones of the database are dropped and everything is written.
     pub fn open(dir: &Path) -> Result<(Self, SavedState, JoinHandle<()>), Error> {
         let path = dir.join(FILE);
-        let file = open_file(&path)?;
-        let saved = read(&file)?;
+        let (file, saved) = match load(&path) {
+            Err(error) if damage::is_damage(&error) => {
+                damage::move_aside(&path, &error)?;
+                load(&path)?
+            }
+            loaded => loaded?,
+        };
+
         let (writes, received) = mpsc::channel();
-        let writer =
-            Writer { path, file: Some(file), unwritten: Unwritten::default(), pauses: RETRY.build() };
+        let writer = Writer {
+            path,
+            file: FileState::Open(file),
+            unwritten: Unwritten::default(),
+            pauses: RETRY.build(),
+        };
         let thread = tokio::task::spawn_blocking(move || writer.run(&received));
         Ok((Self { writes }, saved, thread))
     }
@@ -155,9 +139,11 @@ impl Database {
 
 /// Fails only if `dir` has a database of a newer format.
 pub fn check_format(dir: &Path) -> Result<(), Error> {
-    let Ok(file) = redb::Database::open(dir.join(FILE)) else { return Ok(()) };
-    let Ok(read) = file.begin_read() else { return Ok(()) };
-    records(&read, NODE).map_or(Ok(()), |node| refuse_newer_format(&node))
+    let node = damage::contain(|| {
+        let file = redb::Database::open(dir.join(FILE))?;
+        records(&file.begin_read()?, NODE)
+    });
+    node.map_or(Ok(()), |node| refuse_newer_format(&node))
 }
 
 fn refuse_newer_format(node: &[(String, Vec<u8>)]) -> Result<(), Error> {
@@ -181,6 +167,15 @@ fn open_file(path: &Path) -> Result<redb::Database, Error> {
     options.create(true).truncate(false).write(true).mode(0o600);
     options.open(path).map_err(io("create", path))?;
     Ok(redb::Database::create(path)?)
+}
+
+fn load(path: &Path) -> Result<(redb::Database, SavedState), Error> {
+    damage::verify(path)?;
+    damage::contain(|| {
+        let file = open_file(path)?;
+        let saved = read(&file)?;
+        Ok((file, saved))
+    })
 }
 
 /// Writes nothing, so that a node starts with a full disk.
@@ -225,10 +220,18 @@ fn decode<M: Payload>(key: &str, bytes: Vec<u8>) -> Result<M, Error> {
 /// Writes the file until all handles of the database are dropped.
 struct Writer {
     path: PathBuf,
-    /// None after an error: the file has to be opened again before it accepts anything.
-    file: Option<redb::Database>,
+    file: FileState,
     unwritten: Unwritten,
     pauses: ExponentialBackoff,
+}
+
+enum FileState {
+    Open(redb::Database),
+    /// After an error, the file has to be opened again before it accepts anything.
+    Closed,
+    /// The file was damaged while in use. Nothing is saved until the next start, which would take a file with only the
+    /// later changes for complete.
+    MovedAside,
 }
 
 impl Writer {
@@ -247,6 +250,12 @@ impl Writer {
             // Whoever has sent the changes knows the error.
             let _ = self.write();
         }
+
+        // Closing the file writes to it. The next start deals with any damage.
+        let _ = damage::contain(|| {
+            drop(self.file);
+            Ok(())
+        });
     }
 
     /// Returns the changes that have arrived. While something is unwritten, it returns after a pause even if there are
@@ -265,18 +274,31 @@ impl Writer {
     }
 
     fn write(&mut self) -> Result<(), Error> {
-        let (file, is_new) = match self.file.take() {
-            Some(file) => (file, false),
-            None => (open_file(&self.path)?, true),
+        let file = std::mem::replace(&mut self.file, FileState::Closed);
+        self.file = match damage::contain(|| self.commit(file)) {
+            Err(error) if damage::is_damage(&error) => {
+                damage::move_aside(&self.path, &error)?;
+                FileState::MovedAside
+            }
+            committed => committed?,
         };
-        self.unwritten.commit(&file)?;
-        if is_new {
-            tracing::info!("the local database can be written again, and all pending changes are saved");
-        }
-        self.file = Some(file);
+
         self.unwritten = Unwritten::default();
         self.pauses = RETRY.build();
         Ok(())
+    }
+
+    fn commit(&self, state: FileState) -> Result<FileState, Error> {
+        match state {
+            FileState::Open(file) => self.unwritten.commit(&file).map(|()| FileState::Open(file)),
+            FileState::Closed => {
+                let file = open_file(&self.path)?;
+                self.unwritten.commit(&file)?;
+                tracing::info!("the local database can be written again, and all pending changes are saved");
+                Ok(FileState::Open(file))
+            }
+            FileState::MovedAside => Ok(FileState::MovedAside),
+        }
     }
 }
 
@@ -346,5 +368,48 @@ mod tests {
         assert_eq!((task.id.as_str(), status.state()), ("t2", wire::TaskState::Starting));
         assert_eq!(saved.underlay.as_deref(), Some("192.0.2.1 4789"));
         assert_eq!(saved.directory, [("b".to_owned(), vec![2])]);
+    }
+
+    /// Returns the number of tasks that the database had before.
+    async fn save_tasks(dir: &Path, count: usize) -> usize {
+        let (database, saved, thread) = Database::open(dir).unwrap();
+        let tasks =
+            (0..count).map(|number| Change::Task(Box::new(with_credentials(&format!("task{number}")))));
+        database.write(tasks.collect()).await.unwrap();
+
+        drop(database);
+        thread.await.unwrap();
+        saved.tasks.len()
+    }
+
+    #[tokio::test]
+    async fn a_damaged_file_yields_all_tasks_or_is_moved_aside() {
+        const PAGE: usize = 4096;
+        const TASKS: usize = 200;
+
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join(FILE);
+        save_tasks(dir.path(), TASKS).await;
+        let intact = fs::read(&path).unwrap();
+
+        let used = (0..intact.len()).step_by(PAGE).filter(|start| intact[*start] != 0);
+        let parts = used.flat_map(|start| [start..start + PAGE, start + 40..start + 80]);
+        let mut files = Vec::from([1, 100, PAGE, intact.len() / 2].map(|length| intact[..length].to_vec()));
+        for part in parts.chain([0..intact.len(), PAGE..intact.len()]) {
+            for byte in [0, 1, 0xff] {
+                let mut file = intact.clone();
+                file[part.clone()].fill(byte);
+                files.push(file);
+            }
+        }
+
+        for (case, file) in files.iter().enumerate() {
+            fs::write(&path, file).unwrap();
+            check_format(dir.path()).unwrap();
+
+            let found = save_tasks(dir.path(), 1).await;
+            let was_moved = fs::remove_file(path.with_added_extension("damaged")).is_ok();
+            assert_eq!(found, if was_moved { 0 } else { TASKS }, "case {case}");
+        }
     }
 }

@@ -66,6 +66,7 @@ impl Swarm {
             return Outcome::Moved;
         }
         let role = self.apply_session();
+        self.record_managers();
         if let Some(role) = role {
             self.renewal.expect(role);
         }
@@ -103,6 +104,25 @@ impl Swarm {
             changed
         });
         session.node.as_ref().map(|node| node.role)
+    }
+
+    /// Lets a worker that has lost its database find a manager, even if the one through which it joined is gone.
+    fn record_managers(&mut self) {
+        if self.role() == Role::Manager || self.session.borrow().node.is_none() {
+            return;
+        }
+
+        let joined = self.record.managers.first();
+        let mut managers = Vec::from_iter(joined.cloned());
+        managers.extend(self.managers.borrow().iter().filter(|addr| Some(*addr) != joined).cloned());
+        if managers == self.record.managers {
+            return;
+        }
+
+        self.record.managers = managers;
+        if let Err(error) = record::save(&self.context.settings.data_root, &self.record) {
+            tracing::warn!(error = with_causes(&error), "cannot save the addresses of the managers");
+        }
     }
 
     /// Keeps this machine out of the swarm after a restart, also while the other machine is down.
