@@ -19,6 +19,16 @@ use super::{LogSource, lines};
 /// The thread that accepts clients needs much less than the default.
 const STACK_BYTES: usize = 128 << 10;
 
+/// The silence after which a sink tries again to report lost lines.
+const RETRY_MS: u16 = 2000;
+
+/// The destination of a container's lines.
+pub(super) trait Sink {
+    fn write(&self, source: LogSource, text: &[u8]);
+    fn has_unreported_loss(&self) -> bool;
+    fn report_loss(&self);
+}
+
 pub(super) struct Pipe {
     source: LogSource,
     file: File,
@@ -33,21 +43,27 @@ impl Pipe {
     }
 }
 
-/// Passes the output to the attached clients, and its lines to `write`, until all pipes have ended.
+/// Passes the output to the attached clients, and its lines to `sink`, until all pipes have ended.
 pub(super) fn copy(
     mut pipes: Vec<Pipe>,
     broadcast: Option<&Arc<Broadcast>>,
-    write: impl Fn(LogSource, &[u8]),
+    sink: &impl Sink,
 ) -> io::Result<()> {
     let read = |Pipe { source, file, lines }: &mut Pipe| {
-        lines.read(Tee { source: *source, file, broadcast }, |text| write(*source, text))
+        lines.read(Tee { source: *source, file, broadcast }, |text| sink.write(*source, text))
     };
     // `poll` does not report the end of a named pipe whose writer had left before it was opened.
     pipes.retain_mut(read);
     let mut unserved = broadcast;
     while !pipes.is_empty() {
         let listener = unserved.map(|broadcast| broadcast.listener());
-        let mut readable = wait(pipes.iter().map(|pipe| pipe.file.as_fd()).chain(listener))?.into_iter();
+        let timeout = if sink.has_unreported_loss() { RETRY_MS.into() } else { PollTimeout::NONE };
+        let readable = wait(pipes.iter().map(|pipe| pipe.file.as_fd()).chain(listener), timeout)?;
+        if !readable.contains(&true) {
+            sink.report_loss();
+        }
+
+        let mut readable = readable.into_iter();
         pipes.retain_mut(|pipe| readable.next() != Some(true) || read(pipe));
         if let Some(broadcast) = unserved.take_if(|_| readable.next() == Some(true)) {
             let served = Arc::clone(broadcast);
@@ -62,9 +78,12 @@ pub(super) fn copy(
 }
 
 /// Returns for each descriptor whether it has input or has ended.
-fn wait<'a>(descriptors: impl Iterator<Item = BorrowedFd<'a>>) -> io::Result<Vec<bool>> {
+fn wait<'a>(
+    descriptors: impl Iterator<Item = BorrowedFd<'a>>,
+    timeout: PollTimeout,
+) -> io::Result<Vec<bool>> {
     let mut polled = Vec::from_iter(descriptors.map(|descriptor| PollFd::new(descriptor, PollFlags::POLLIN)));
-    match poll(&mut polled, PollTimeout::NONE) {
+    match poll(&mut polled, timeout) {
         Ok(_) | Err(Errno::EINTR) => Ok(polled.iter().map(|polled| polled.any().unwrap_or(true)).collect()),
         Err(error) => Err(error.into()),
     }

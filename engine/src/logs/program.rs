@@ -17,7 +17,7 @@ use nix::sys::signal::{SigSet, Signal};
 use parking_lot::Mutex;
 
 use super::live::Broadcast;
-use super::pipes::{self, Pipe};
+use super::pipes::{self, Pipe, Sink};
 use super::remote::{self, Forwarder};
 use super::writer::{Limits, Writer};
 use super::{LogSource, files};
@@ -70,7 +70,7 @@ fn run() -> io::Result<()> {
         None => File::options().write(true).open(READY)?.write_all(b"1")?,
     }
     let pipes = std::iter::once(stdout).chain((!settings.has_terminal).then_some(stderr));
-    pipes::copy(pipes.collect(), broadcast.as_ref(), |source, text| output.write(source, text))?;
+    pipes::copy(pipes.collect(), broadcast.as_ref(), &output)?;
     broadcast.iter().for_each(|broadcast| broadcast.end());
     output.finish();
     Ok(())
@@ -104,6 +104,15 @@ impl Output {
         Ok(Self { writer, forwarder, _lock: lock })
     }
 
+    fn finish(self) {
+        if let Some(forwarder) = self.forwarder {
+            forwarder.finish();
+        }
+        drop(self.writer.lock().take());
+    }
+}
+
+impl Sink for Output {
     fn write(&self, source: LogSource, text: &[u8]) {
         // The time is taken under the lock, so that the lines and the reports of the forwarder are in the order of their times.
         let mut writer = self.writer.lock();
@@ -116,11 +125,15 @@ impl Output {
         }
     }
 
-    fn finish(self) {
-        if let Some(forwarder) = self.forwarder {
-            forwarder.finish();
+    fn has_unreported_loss(&self) -> bool {
+        self.writer.lock().as_ref().is_some_and(Writer::has_unreported_loss)
+    }
+
+    fn report_loss(&self) {
+        if let Some(writer) = self.writer.lock().as_mut() {
+            // The writer keeps the count until the note is written.
+            let _ = writer.note_loss(SystemTime::now());
         }
-        drop(self.writer.lock().take());
     }
 }
 

@@ -1,8 +1,8 @@
 //! Writes the lines of a container to files, and rotates the files.
 //!
 //! This runs in a separate process (`swarm-logger`), so that output is saved while swarmd does not run. If output
-//! cannot be written, it is lost. The container's pipes are read all the same, since the container would block
-//! otherwise.
+//! cannot be written, it is lost, and a note takes its place. The container's pipes are read all the same, since
+//! the container would block otherwise.
 
 use std::fs::File;
 use std::io::{self, Write};
@@ -38,10 +38,18 @@ pub(super) struct Writer {
     compress: bool,
     file: File,
     bytes: u64,
-    /// The last write has failed, perhaps in the middle of a record.
+    /// The file ends in the middle of a record.
     is_cut: bool,
+    loss: Option<Loss>,
     /// The thread that compresses the file which was rotated last.
     compression: Option<JoinHandle<io::Result<()>>>,
+}
+
+/// The lines that could not be written, and that no note has reported yet.
+#[derive(Debug)]
+struct Loss {
+    lines: usize,
+    cause: io::Error,
 }
 
 impl Writer {
@@ -52,15 +60,46 @@ impl Writer {
         // The machine may have failed while an earlier run of the container wrote a record.
         let mut last = [0];
         let is_cut = bytes > 0 && file.read_exact_at(&mut last, bytes - 1).is_ok() && last != *b"\n";
-        Ok(Self { directory: directory.to_owned(), limits, compress, file, bytes, is_cut, compression: None })
+        Ok(Self {
+            directory: directory.to_owned(),
+            limits,
+            compress,
+            file,
+            bytes,
+            is_cut,
+            loss: None,
+            compression: None,
+        })
     }
 
     /// Writes a record for each of the [`lines::split`] of `text`.
     pub(super) fn write(&mut self, source: LogSource, time: SystemTime, text: &[u8]) {
         let (encoder, mut records) = (Encoder::new(source, time), Vec::with_capacity(2 * text.len() + 128));
         lines::split(text).for_each(|line| encoder.encode(line, &mut records));
-        // Output that cannot be written is lost: see the head of the module.
-        let _ = self.append(&records);
+
+        let mut unwritten = &records[..];
+        if let Err(cause) = self.note_loss(time).and_then(|()| self.append(&mut unwritten)) {
+            self.loss.get_or_insert(Loss { lines: 0, cause }).lines += lines::whole(unwritten).count();
+        }
+    }
+
+    pub(super) const fn has_unreported_loss(&self) -> bool {
+        self.loss.is_some()
+    }
+
+    /// Writes the note about lost lines, if there are any.
+    pub(super) fn note_loss(&mut self, time: SystemTime) -> io::Result<()> {
+        let note = match &self.loss {
+            None => return Ok(()),
+            Some(Loss { lines: 1, cause }) => format!("swarm-logger: 1 line was lost: {cause}\n"),
+            Some(Loss { lines, cause }) => format!("swarm-logger: {lines} lines were lost: {cause}\n"),
+        };
+
+        let mut record = Vec::new();
+        Encoder::new(LogSource::Stderr, time).encode(note.as_bytes(), &mut record);
+        self.append(&mut &record[..])?;
+        self.loss = None;
+        Ok(())
     }
 
     #[cfg(test)]
@@ -69,8 +108,13 @@ impl Writer {
         while buffer.read(&mut output, |text| self.write(source, SystemTime::now(), text)) {}
     }
 
-    /// Appends complete records, and rotates the file when no more fit.
-    fn append(&mut self, mut records: &[u8]) -> io::Result<()> {
+    /// Appends complete records, and rotates the file when no more fit. After an error, `records` is the rest.
+    fn append(&mut self, records: &mut &[u8]) -> io::Result<()> {
+        // Otherwise readers could not read the next record either.
+        if self.is_cut {
+            self.write_bytes(&mut &b"\n"[..], 1)?;
+        }
+
         while !records.is_empty() {
             let fit = fitting(records, self.limits.max_bytes.saturating_sub(self.bytes));
             if fit == 0 && self.bytes > 0 {
@@ -78,21 +122,25 @@ impl Writer {
                 continue;
             }
             // A record that is larger than the limit gets its own file.
-            let (now, later) = records.split_at(if fit > 0 { fit } else { first(records) });
-            self.bytes += now.len() as u64;
-            self.write_records(now)?;
-            records = later;
+            let length = if fit > 0 { fit } else { first(records) };
+            self.write_bytes(records, length)?;
         }
         Ok(())
     }
 
-    /// Begins a new line after a failure. Otherwise readers could not read the next record either.
-    fn write_records(&mut self, records: &[u8]) -> io::Result<()> {
-        if std::mem::replace(&mut self.is_cut, true) {
-            self.file.write_all(b"\n")?;
+    /// Moves the first `length` bytes of `records` to the file, or as many as fit on the disk.
+    fn write_bytes(&mut self, records: &mut &[u8], mut length: usize) -> io::Result<()> {
+        while length > 0 {
+            let written = match self.file.write(&records[..length])? {
+                0 => return Err(io::ErrorKind::WriteZero.into()),
+                written => written,
+            };
+
+            self.bytes += written as u64;
+            self.is_cut = records[written - 1] != b'\n';
+            *records = &records[written..];
+            length -= written;
         }
-        self.file.write_all(records)?;
-        self.is_cut = false;
         Ok(())
     }
 
@@ -119,6 +167,8 @@ impl Writer {
 
 impl Drop for Writer {
     fn drop(&mut self) {
+        // This is the last chance, and there is no other place for the note.
+        let _ = self.note_loss(SystemTime::now());
         self.finish_compression();
     }
 }
@@ -226,18 +276,20 @@ mod tests {
     }
 
     #[test]
-    fn output_is_readable_again_after_a_record_was_cut_off() {
+    fn a_note_takes_the_place_of_lost_lines() {
         let directory = tempfile::tempdir().unwrap();
         let mut writer = Writer::open(directory.path(), Limits::default(), false).unwrap();
         writer.copy(LogSource::Stdout, b"before\n");
         let full = File::options().write(true).open("/dev/full").unwrap();
         let file = std::mem::replace(&mut writer.file, full);
+        writer.copy(LogSource::Stdout, b"lost\nlost\n");
         writer.copy(LogSource::Stdout, b"lost\n");
         writer.file = file;
-        append(&files::current(directory.path())).unwrap().write_all(b"{\"log\":\"lo").unwrap();
+        writer.write_bytes(&mut &b"{\"log\":\"lost"[..], 10).unwrap();
         writer.copy(LogSource::Stdout, b"after\n");
         let lines: Vec<_> = lines(directory.path()).into_iter().map(|line| line.data).collect();
-        assert_eq!(lines, [&b"before\n"[..], b"after\n"]);
+        let note = b"swarm-logger: 3 lines were lost: No space left on device (os error 28)\n";
+        assert_eq!(lines, [&b"before\n"[..], note, b"after\n"]);
     }
 
     #[test]
