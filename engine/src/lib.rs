@@ -43,6 +43,7 @@ mod name;
 pub mod network;
 pub mod network_config;
 mod owner;
+mod pidfd;
 pub mod plugin;
 mod program;
 pub mod records;

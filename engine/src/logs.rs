@@ -11,6 +11,7 @@ mod files;
 pub mod fuzzing;
 mod lines;
 pub mod live;
+pub(crate) mod liveness;
 mod origin;
 mod pipes;
 pub mod program;

@@ -2,7 +2,7 @@
 //! and so on. A compressed one has `.gz` behind its number.
 
 use std::fs::{File, TryLockError};
-use std::io::{self, ErrorKind, Read, Seek, SeekFrom};
+use std::io::{self, ErrorKind, Read, Seek, SeekFrom, Write};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -27,7 +27,7 @@ fn lock(directory: &Path) -> PathBuf {
     directory.join("lock")
 }
 
-/// The lock that the logger holds as long as it runs.
+/// The lock that the logger holds as long as it runs. The file contains its process id until it has finished.
 pub(super) struct Lock(File);
 
 impl Lock {
@@ -39,8 +39,16 @@ impl Lock {
         let first_path = if path.exists() { path.clone() } else { directory.join("lock.new") };
         let file = File::options().create(true).append(true).open(&first_path)?;
         file.lock()?;
+        file.set_len(0)?;
+        // On a full disk the container runs all the same, and its logger is not watched.
+        let _ = (&file).write_all(format!("{}\n", std::process::id()).as_bytes());
         std::fs::rename(first_path, path)?;
         Ok(Self(file))
+    }
+
+    /// Records that the logger has read the output to its end.
+    pub(super) fn finish(self) {
+        let _ = self.0.set_len(0);
     }
 }
 
@@ -49,6 +57,11 @@ impl Drop for Lock {
     fn drop(&mut self) {
         let _ = self.0.unlock();
     }
+}
+
+/// The process id of a logger that runs or was killed. Loggers of 0.3 and earlier record none.
+pub(super) fn unfinished_logger(directory: &Path) -> Option<i32> {
+    std::fs::read_to_string(lock(directory)).ok()?.strip_suffix('\n')?.parse().ok()
 }
 
 /// Returns whether the logger has ended, or `None` if there was none yet.
@@ -140,7 +153,7 @@ impl OpenFile {
         }
         self.file.rewind()?;
         let decoder = self.decoder.insert(Box::new(GzDecoder::new(self.file.try_clone()?)));
-        io::copy(&mut decoder.by_ref().take(self.skipped), &mut io::sink())?;
+        io::copy(&mut decoder.as_mut().take(self.skipped), &mut io::sink())?;
         decoder.read(buffer)
     }
 }

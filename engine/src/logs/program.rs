@@ -82,7 +82,7 @@ struct Output {
     writer: Arc<Mutex<Option<Writer>>>,
     forwarder: Option<Forwarder>,
     /// Readers wait for the end of the container, also if it has no files.
-    _lock: files::Lock,
+    lock: files::Lock,
 }
 
 impl Output {
@@ -101,7 +101,7 @@ impl Output {
             // The container would die of its next write if the logger ended.
             started.map_err(|error| report(&format!("swarm-logger: no output is sent: {error}\n"))).ok()
         });
-        Ok(Self { writer, forwarder, _lock: lock })
+        Ok(Self { writer, forwarder, lock })
     }
 
     fn finish(self) {
@@ -109,6 +109,7 @@ impl Output {
             forwarder.finish();
         }
         drop(self.writer.lock().take());
+        self.lock.finish();
     }
 }
 

@@ -18,9 +18,11 @@ use super::cgroup::Cgroups;
 use super::shim_client::PendingWait;
 use super::{Exit, files};
 use crate::Error;
-use crate::logs::timestamp;
+use crate::logs::{Logs, liveness, timestamp};
 
 const FILE: &str = "exit.json";
+/// The exit code of a process that SIGPIPE has ended.
+const BROKEN_PIPE: u32 = 141;
 /// The pauses between the checks whether containerd listens.
 const CHECKS: ExponentialBuilder = backoff::between(Duration::from_millis(50), Duration::from_secs(1));
 
@@ -29,19 +31,21 @@ const CHECKS: ExponentialBuilder = backoff::between(Duration::from_millis(50), D
 pub(super) struct RecordedExit {
     code: u32,
     oom: bool,
+    #[serde(default)]
+    lost_logger: bool,
     at: String,
 }
 
 impl From<&Exit> for RecordedExit {
     fn from(exit: &Exit) -> Self {
-        Self { code: exit.code, oom: exit.oom, at: timestamp::format(exit.at) }
+        Self { code: exit.code, oom: exit.oom, lost_logger: exit.lost_logger, at: timestamp::format(exit.at) }
     }
 }
 
 impl From<RecordedExit> for Exit {
     fn from(exit: RecordedExit) -> Self {
         let at = humantime::parse_rfc3339(&exit.at).unwrap_or(SystemTime::UNIX_EPOCH);
-        Self { code: exit.code, oom: exit.oom, at }
+        Self { code: exit.code, oom: exit.oom, lost_logger: exit.lost_logger, at }
     }
 }
 
@@ -58,7 +62,13 @@ impl Exits {
         let at = at.and_then(|at| SystemTime::try_from(at).ok()).unwrap_or_else(SystemTime::now);
         // With exit code 0 the container has not ended for lack of memory, even if the kernel has killed a child
         // process.
-        Exit { code, oom: code != 0 && self.cgroups.oom_killed(id), at }
+        let oom = code != 0 && self.cgroups.oom_killed(id);
+
+        // A container that obeys its stop signal has not completed its work.
+        let lost_logger =
+            liveness::was_killed(&Logs::new(self.containers.clone(), files::directory).directory(id));
+        let code = if lost_logger && code == 0 { BROKEN_PIPE } else { code };
+        Exit { code, oom, lost_logger, at }
     }
 
     /// Sends the requests to the shims in `bundles`. The returned future saves their answers until containerd listens on

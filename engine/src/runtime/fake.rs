@@ -101,7 +101,8 @@ impl Fake {
     /// Ends a running container.
     pub fn exit(&self, id: &str, code: u32) {
         if let Some(container) = self.lock().containers.get_mut(id) {
-            container.status = Status::Exited(Exit { code, oom: false, at: SystemTime::now() });
+            container.status =
+                Status::Exited(Exit { code, oom: false, lost_logger: false, at: SystemTime::now() });
         }
         self.announce();
     }
@@ -190,7 +191,8 @@ impl Records {
         }
         if !ignored {
             let code = 128 + u32::from(signal.number());
-            container.status = Status::Exited(Exit { code, oom: false, at: SystemTime::now() });
+            container.status =
+                Status::Exited(Exit { code, oom: false, lost_logger: false, at: SystemTime::now() });
         }
         Ok(())
     }

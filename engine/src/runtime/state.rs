@@ -46,5 +46,12 @@ pub struct Exit {
     pub code: u32,
     /// The kernel killed a process of the container for lack of memory.
     pub oom: bool,
+    /// The container's logger was killed. The code is then never 0.
+    pub lost_logger: bool,
     pub at: SystemTime,
+}
+
+impl Exit {
+    /// Explains [`lost_logger`](Self::lost_logger) to users.
+    pub const LOST_LOGGER: &str = "its swarm-logger was killed, so it could no longer write its output";
 }

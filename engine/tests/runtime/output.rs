@@ -8,6 +8,8 @@ use engine::logs::{LogQuery, LogSource};
 use engine::runtime::{ContainerConfig, Runtime};
 use futures_util::StreamExt;
 use futures_util::future::join;
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
 use proto::model::Sensitive;
 use tokio::io::AsyncReadExt;
 
@@ -138,4 +140,21 @@ async fn a_container_has_its_own_limits_or_no_files() {
     let error = runtime.start("wrong").await.unwrap_err().to_string();
     assert!(error.starts_with(r#"invalid log driver: options.env-regex has the value "(""#), "{error}");
     runtime.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_container_fails_if_its_logger_was_killed_but_may_close_its_output() {
+    let node = Node::start().await;
+    let script = "trap 'exit 0' TERM; echo ready; sleep 600 & wait";
+    node.start_container(&node.script("silent", script)).await;
+    node.wait_for_output("silent", "ready").await;
+
+    let logger = std::fs::read_to_string(node.config.data_root.join("containers/silent/log/lock")).unwrap();
+    kill(Pid::from_raw(logger.trim().parse().unwrap()), Signal::SIGKILL).unwrap();
+    let exit = within_limit(node.runtime().wait("silent")).await.unwrap();
+    assert_eq!((exit.code, exit.lost_logger), (141, true));
+
+    let (exit, _) = node.run(&node.script("closes", "exec >&- 2>&-; sleep 1")).await;
+    assert_eq!((exit.code, exit.lost_logger), (0, false));
+    node.runtime().shutdown().await;
 }

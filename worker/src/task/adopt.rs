@@ -142,7 +142,7 @@ mod tests {
 
     #[test]
     fn tasks_are_matched_with_their_containers() {
-        let exit = Exit { code: 3, oom: false, at: SystemTime::UNIX_EPOCH };
+        let exit = Exit { code: 3, oom: false, lost_logger: false, at: SystemTime::UNIX_EPOCH };
         let tasks = vec![
             remembered("running", Some(wire::TaskState::Starting)),
             remembered("healthy", Some(wire::TaskState::Running)),

@@ -261,7 +261,7 @@ mod tests {
     }
 
     fn exit(code: u32) -> Exit {
-        Exit { code, oom: false, at: SystemTime::UNIX_EPOCH }
+        Exit { code, oom: false, lost_logger: false, at: SystemTime::UNIX_EPOCH }
     }
 
     /// The progress after a step that succeeds.

@@ -195,6 +195,9 @@ impl Supervisor {
         let end = |state: &mut State| {
             (state.exit_code, state.oom_killed, state.finished) = (exit.code, exit.oom, Some(exit.at));
             (state.pid, state.exits) = (0, state.exits + 1);
+            if exit.lost_logger {
+                state.error = Exit::LOST_LOGGER.into();
+            }
             state.status =
                 if container.spec.restart.restarts(state) { Status::Restarting } else { Status::Exited };
         };
@@ -266,7 +269,7 @@ pub(super) fn begin_run(state: &mut State, started: Started, time: SystemTime, r
 }
 
 pub(super) fn unknown_exit() -> Exit {
-    Exit { code: UNKNOWN_EXIT, oom: false, at: SystemTime::now() }
+    Exit { code: UNKNOWN_EXIT, oom: false, lost_logger: false, at: SystemTime::now() }
 }
 
 /// The code that a shell has for the same failure, or else Docker's.

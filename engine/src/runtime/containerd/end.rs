@@ -3,6 +3,7 @@
 //! For each running container, one `wait` request stays open in containerd. It costs nothing, and unlike an event its
 //! answer cannot be missed. After a lost connection the request is sent again.
 
+use std::convert::Infallible;
 use std::time::{Duration, SystemTime};
 
 use backon::BackoffBuilder;
@@ -15,13 +16,40 @@ use super::Containerd;
 use super::control::{KILLED, RETRY};
 use crate::Error;
 use crate::containerd::{failed, lost, or_absent};
+use crate::logs::liveness;
 use crate::runtime::{Exit, OnExit, Signal, files, volumes};
 
 /// The exit code after SIGTERM.
 const TERMINATED: u32 = 128 + 15;
+/// The time that a container without a logger has to stop.
+const LOST_LOGGER_GRACE: Duration = Duration::from_secs(10);
 
 impl Containerd {
     pub(super) async fn watch_container(&self, id: &str, on_exit: &OnExit<'_>) -> Result<Exit, Error> {
+        tokio::select! {
+            biased;
+            exit = self.wait_for_exit(id, on_exit) => exit,
+            never = self.stop_without_logger(id) => match never {},
+        }
+    }
+
+    /// Stops the container if its logger is killed, since each of its writes fails from then on.
+    async fn stop_without_logger(&self, id: &str) -> Infallible {
+        liveness::killed(&self.logs.directory(id)).await;
+        tracing::error!(container = id, "stopping a container: {}", Exit::LOST_LOGGER);
+
+        // The boxes keep this rare work out of the future that each container has.
+        let mut signal = Box::pin(self.inventory.stop_signal(id)).await.unwrap_or(Signal::KILL);
+        loop {
+            match Box::pin(self.control.send_signal(id, signal)).await {
+                Ok(_) => signal = Signal::KILL,
+                Err(error) => tracing::warn!(container = id, %error, "cannot stop a container"),
+            }
+            tokio::time::sleep(LOST_LOGGER_GRACE).await;
+        }
+    }
+
+    async fn wait_for_exit(&self, id: &str, on_exit: &OnExit<'_>) -> Result<Exit, Error> {
         let (mut interrupted, mut pauses) = (false, RETRY.build());
         loop {
             let request = WaitRequest { container_id: id.to_owned(), ..WaitRequest::default() };
@@ -57,7 +85,13 @@ impl Containerd {
             Some(exit) => Ok(exit.into()),
             None if !interrupted => Err(Error::NotRunning { id: id.to_owned() }),
             // There was a task a moment ago, so its shim was killed, and the container with it.
-            None => self.finish_container(id, Exit { code: KILLED, oom: false, at: SystemTime::now() }).await,
+            None => {
+                self.finish_container(
+                    id,
+                    Exit { code: KILLED, oom: false, lost_logger: false, at: SystemTime::now() },
+                )
+                .await
+            }
         }
     }
 
@@ -104,7 +138,7 @@ impl Containerd {
     }
 
     async fn ended(&self, id: &str) -> Result<(), Error> {
-        match self.watch_container(id, &|_| {}).await {
+        match self.wait_for_exit(id, &|_| {}).await {
             Err(Error::NotRunning { .. }) => Ok(()),
             outcome => outcome.map(drop),
         }

@@ -8,12 +8,12 @@ use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
-use rustix::process::{Pid, PidfdFlags, Signal, pidfd_open, pidfd_send_signal};
+use rustix::process::{Signal, pidfd_send_signal};
 use tokio::io::unix::AsyncFd;
 
 use super::{Paths, log};
-use crate::Error;
 use crate::program::search_path;
+use crate::{Error, pidfd};
 
 #[derive(Debug)]
 pub(super) struct Process {
@@ -42,8 +42,11 @@ impl Process {
             .spawn()
             .map_err(Error::io("start", &paths.binary))?;
         let pid = child.id();
-        let process =
-            Self { pid, handle: handle(pid).map_err(Error::io("watch", &paths.binary))?, child: Some(child) };
+        let process = Self {
+            pid,
+            handle: pidfd::open(pid).map_err(Error::io("watch", &paths.binary))?,
+            child: Some(child),
+        };
         let started = start_time(pid).unwrap_or_default();
         std::fs::write(&paths.pidfile, format!("{pid} {started}\n"))
             .map_err(Error::io("write", &paths.pidfile))?;
@@ -62,7 +65,7 @@ impl Process {
             return Ok(None);
         };
         // The pidfd is opened first, so that the following checks concern the process that it refers to.
-        let Ok(handle) = handle(pid) else {
+        let Ok(handle) = pidfd::open(pid) else {
             return Ok(None);
         };
         if start_time(pid) != Some(started) || !runs_with(pid, &paths.config) {
@@ -93,15 +96,6 @@ impl Process {
             self.ended().await;
         }
     }
-}
-
-#[expect(
-    deprecated,
-    reason = "its successor is unsafe, for types that change their descriptor; OwnedFd does not"
-)]
-fn handle(pid: u32) -> std::io::Result<AsyncFd<OwnedFd>> {
-    let pid = i32::try_from(pid).ok().and_then(Pid::from_raw).ok_or(std::io::ErrorKind::InvalidInput)?;
-    AsyncFd::new(pidfd_open(pid, PidfdFlags::NONBLOCK)?)
 }
 
 /// The start time of a process, in clock ticks since boot.

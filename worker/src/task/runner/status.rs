@@ -108,6 +108,10 @@ fn exit_code(exit: &Exit) -> i32 {
 }
 
 fn describe(exit: &Exit) -> String {
-    let cause = if exit.oom { ": out of memory" } else { "" };
-    format!("task: non-zero exit ({}){cause}", exit.code)
+    let failure = format!("task: non-zero exit ({})", exit.code);
+    match exit {
+        Exit { oom: true, .. } => format!("{failure}: out of memory"),
+        Exit { lost_logger: true, .. } => format!("{failure}: {}", Exit::LOST_LOGGER),
+        _ => failure,
+    }
 }
