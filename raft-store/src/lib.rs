@@ -258,8 +258,10 @@ impl Store {
     pub fn space_problem(&self) -> Option<String> {
         let replicated = self.replicated()?;
         replicated.log.is_disk_full().then(|| {
-            let dir = replicated.dir.display();
-            format!("No space left on the disk of this manager: free some space in {dir}")
+            format!(
+                "No space left on the disk of this manager: {}",
+                update::full_disk_remedy(&replicated.dir)
+            )
         })
     }
 }

@@ -1,7 +1,7 @@
 //! Runs updates: calls the closure on a view, proposes its change set, and repeats both on a newer view after a
 //! conflict.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use tokio::time::timeout;
@@ -45,7 +45,7 @@ pub enum Error<E> {
     #[error("no answer within {} s: the change may have been made or not; look before trying again", .0.as_secs())]
     Unknown(Duration),
     /// The only manager of the swarm cannot store anything more. Nothing was changed.
-    #[error("no space left on the disk of this manager: free some space in {}; until then nothing can be changed", .0.display())]
+    #[error("no space left on the disk of this manager: {}", full_disk_remedy(.0))]
     NoSpace(PathBuf),
     #[error("the change has {bytes} bytes, and at most {max} are allowed")]
     TooLarge { bytes: usize, max: usize },
@@ -55,6 +55,14 @@ pub enum Error<E> {
     /// The store was stopped. The change may have been applied before.
     #[error("this manager has stopped; the change may have been made or not")]
     Stopped,
+}
+
+pub(crate) fn full_disk_remedy(dir: &Path) -> String {
+    format!(
+        "remove the service that fills it, or run \"swarmctl image prune\"; delete nothing in {}, which holds the \
+         swarm's state",
+        dir.display()
+    )
 }
 
 /// The reason why a proposal has no outcome.

@@ -311,18 +311,39 @@ impl Replicated {
     }
 
     /// Writes a batch to Raft, and answers each proposal as soon as it is applied.
-    async fn write(&self, batch: Vec<PendingProposal>) {
-        let (commands, answers): (Vec<_>, Vec<_>) =
-            batch.into_iter().map(|waiting| (waiting.command, waiting.answer)).unzip();
+    async fn write(&self, mut batch: Vec<PendingProposal>) {
         // One of several managers hands over the leadership instead.
         if self.log.is_disk_full() && self.is_only_voter() {
-            return answers.into_iter().for_each(|answer| drop(answer.send(Attempt::NoSpace)));
+            batch = self.admit_removals(batch);
+            if batch.is_empty() {
+                return;
+            }
         }
+
+        let (commands, answers): (Vec<_>, Vec<_>) =
+            batch.into_iter().map(|waiting| (waiting.command, waiting.answer)).unzip();
         let Ok(mut written) = self.raft.client_write_many(commands).await else { return };
         for answer in answers {
             let Some(written) = written.next().await else { return };
             let _ = answer.send(attempt(written));
         }
+    }
+
+    /// Returns the removals that fit into the reserve, and refuses all other proposals.
+    fn admit_removals(&self, batch: Vec<PendingProposal>) -> Vec<PendingProposal> {
+        let mut spare_bytes = self.log.spare_bytes();
+        let mut admitted = Vec::new();
+
+        for pending in batch {
+            let bytes = pending.command.bytes.len() as u64;
+            if bytes <= spare_bytes && pending.command.proposal().is_ok_and(|it| it.serves_removal()) {
+                spare_bytes -= bytes;
+                admitted.push(pending);
+            } else {
+                let _ = pending.answer.send(Attempt::NoSpace);
+            }
+        }
+        admitted
     }
 
     fn is_only_voter(&self) -> bool {

@@ -3,6 +3,7 @@
 use std::time::SystemTime;
 
 use proto::account::AuditEntry;
+use proto::model::TaskState;
 
 use crate::{Object, ObjectId, Term};
 
@@ -34,6 +35,21 @@ pub(crate) enum Write {
         id: ObjectId,
         version: u64,
     },
+}
+
+impl Proposal {
+    /// Returns whether a removal may depend on this proposal, so that it is accepted on a full disk.
+    pub(crate) fn serves_removal(&self) -> bool {
+        let removes = |write: &Write| match write {
+            Write::Remove { .. } => true,
+            Write::Update(Object::Task(task)) => task.desired == TaskState::Remove,
+            Write::Update(_) | Write::Create(_) => false,
+        };
+        // A task is deleted only after its node has opened a session and reported its end.
+        let is_report = |write: &Write| matches!(write, Write::Update(Object::Task(_) | Object::Node(_)));
+
+        self.writes.iter().any(removes) || (!self.writes.is_empty() && self.writes.iter().all(is_report))
+    }
 }
 
 impl Write {

@@ -22,7 +22,7 @@ use std::io;
 use std::ops::RangeBounds;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use openraft::OptionalSend;
 use openraft::entry::RaftEntry as _;
@@ -31,7 +31,7 @@ use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::oneshot;
 
 use self::index::{EntrySource, Index};
-use self::reserve::Reserve;
+use self::reserve::{Level, Reserve};
 pub(crate) use self::salvage::salvage;
 use self::writer::{Request, Writer};
 use self::writer_thread::WriterThread;
@@ -89,7 +89,7 @@ struct Shared {
     index: Arc<Mutex<Index>>,
     oldest_epoch: Arc<AtomicU64>,
     disk_error: DiskErrorSignal,
-    is_disk_full: Arc<AtomicBool>,
+    reserve_level: Arc<Level>,
     writer_thread: WriterThread,
 }
 
@@ -135,7 +135,7 @@ impl Log {
 
         let disk_error = DiskErrorSignal::default();
         let reserve = Reserve::open(dir, limits.reserve_bytes, disk_error.clone());
-        let is_disk_full = reserve.is_full();
+        let reserve_level = reserve.level();
         let committed = index.committed;
         let index = Arc::new(Mutex::new(index));
         let oldest_epoch = Arc::new(AtomicU64::new(0));
@@ -162,7 +162,7 @@ impl Log {
             index,
             oldest_epoch,
             disk_error,
-            is_disk_full,
+            reserve_level,
             writer_thread,
         })))
     }
@@ -174,7 +174,12 @@ impl Log {
 
     /// Returns whether the disk has no more space than what was kept free. The log can still write a few entries.
     pub(crate) fn is_disk_full(&self) -> bool {
-        self.0.is_disk_full.load(Ordering::Acquire)
+        self.0.reserve_level.is_full.load(Ordering::Acquire)
+    }
+
+    /// The space that removals may still use while the disk is full.
+    pub(crate) fn spare_bytes(&self) -> u64 {
+        self.0.reserve_level.spare_bytes.load(Ordering::Acquire)
     }
 
     /// Lets the log report its failed writes to Raft.

@@ -106,7 +106,7 @@ async fn fill_with_nodes(manager: &Manager, prefix: &str) -> usize {
         match try_to_create(&manager.store, &format!("{prefix}{number}")).await {
             Ok(()) => {}
             Err(refused @ UpdateError::NoSpace(_)) => {
-                assert!(refused.to_string().contains("free some space in"), "{refused}");
+                assert!(refused.to_string().contains("delete nothing in"), "{refused}");
                 return number;
             }
             Err(error) => panic!("{error}"),
@@ -139,6 +139,29 @@ async fn the_only_manager_with_a_full_disk_answers_reads_and_refuses_changes_unt
         }
     };
     bounded("changes are accepted again", again).await;
+    only.kill().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_only_manager_accepts_removals_while_a_program_takes_all_free_space() {
+    let dir = tempfile::tempdir().unwrap();
+    let small = Small::mount(dir.path().join("a"));
+    let only = group(dir.path(), &["a"]).await.remove(0);
+    small.fill_but(0);
+    let accepted = fill_with_nodes(&only, "node").await;
+
+    let mut filler = std::fs::File::options().append(true).open(small.filler()).unwrap();
+    for number in 0..accepted {
+        std::io::copy(&mut std::io::repeat(0), &mut filler).unwrap_err();
+        let remove = |tx: &mut Transaction| {
+            tx.remove(objects::node(&format!("node{number}")).id);
+            Ok::<_, Infallible>(())
+        };
+        bounded("a removal", only.store.update(&Actor::System, remove)).await.unwrap();
+    }
+
+    assert_eq!(nodes(&only), 0);
+    assert!(matches!(try_to_create(&only.store, "new").await, Err(UpdateError::NoSpace(_))));
     only.kill().await;
 }
 

@@ -72,12 +72,20 @@ impl Segment {
         let mut written = self.file.write_all_at(&records, self.bytes);
         // The records may still fit once the extra space is given back.
         let mut has_extra = records.len() > needed;
-        while written.as_ref().is_err_and(|error| error.kind() == ErrorKind::StorageFull)
-            && (std::mem::take(&mut has_extra) || reserve.release())
-        {
-            self.preallocated = end;
+        while written.as_ref().is_err_and(|error| error.kind() == ErrorKind::StorageFull) {
+            if has_extra {
+                self.preallocated = end;
+            } else if reserve.release() {
+                // The program that has filled the disk would take the rest of the part before the next write.
+                self.preallocated = (self.bytes + reserve.part_bytes() / 2).min(most).max(end);
+            } else {
+                break;
+            }
+            records.resize(offset(self.preallocated - self.bytes), 0);
+            has_extra = records.len() > needed;
+
             let freed = self.file.set_len(self.bytes);
-            written = freed.and_then(|()| self.file.write_all_at(&records[..needed], self.bytes));
+            written = freed.and_then(|()| self.file.write_all_at(&records, self.bytes));
         }
         written.and_then(|()| disk::sync(&self.file, &self.path)).map_err(at(&self.path))?;
         self.bytes = end;
