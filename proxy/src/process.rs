@@ -2,6 +2,7 @@
 //!
 //! Its standard input is the listening control socket, and its argument is the directory of the access log.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::net::TcpListener;
 use std::os::fd::AsFd;
@@ -14,7 +15,7 @@ use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use nix::unistd::{chroot, setgid, setgroups, setuid};
 use proto::model::HTTPS_PORT;
 use proto::route::proxy_command::Kind;
-use proto::route::{ProxyCommand, ProxyStatus};
+use proto::route::{ProxyCommand, ProxyStatus, RoutedService};
 use tokio::net::UnixListener;
 
 use crate::control::Control;
@@ -47,7 +48,9 @@ fn run() -> io::Result<()> {
     let (log, writer) = AccessLog::start("/".into());
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(threads).enable_all().build()?;
     runtime.block_on(async {
-        Process { server: Server::new(log), listeners: Vec::new() }.run(UnixListener::from_std(socket)?).await
+        Process { server: Server::new(log), listeners: Vec::new(), services: BTreeMap::new() }
+            .run(UnixListener::from_std(socket)?)
+            .await
     })?;
     drop(runtime);
     writer.join().map_err(|_| io::Error::other("the writer of the access log has panicked"))
@@ -71,6 +74,8 @@ struct Process {
     server: Arc<Server>,
     /// Empty until the first routes have come.
     listeners: Vec<TcpListener>,
+    /// The services by their ids, for the next daemon. Their keys must not be on disk.
+    services: BTreeMap<String, RoutedService>,
 }
 
 impl Process {
@@ -99,7 +104,9 @@ impl Process {
             let mut status = ProxyStatus { pid: std::process::id(), ..ProxyStatus::default() };
             match command.kind() {
                 Kind::Report => self.server.report(&mut status),
+                Kind::Export => status.services = self.services.values().cloned().collect(),
                 Kind::Update | Kind::Replace => {
+                    self.remember(&command);
                     self.server.update(command);
                     offered.drain(..).try_for_each(|listener| self.listen(listener))?;
                 }
@@ -112,6 +119,16 @@ impl Process {
             }
             control.send(&status).await?;
         }
+    }
+
+    fn remember(&mut self, command: &ProxyCommand) {
+        if command.kind() == Kind::Replace {
+            self.services.clear();
+        }
+        for id in &command.removed {
+            self.services.remove(id);
+        }
+        self.services.extend(command.set.iter().map(|service| (service.id.clone(), service.clone())));
     }
 
     fn listen(&mut self, listener: TcpListener) -> io::Result<()> {

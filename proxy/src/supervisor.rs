@@ -1,6 +1,7 @@
 //! Keeps a proxy with the current routes running, exactly while there are routes.
 //!
-//! Invariant: a proxy of an earlier daemon is left alone until the routes are known.
+//! Invariant: a proxy of an earlier daemon is left alone until the routes are known. If it exits before, its
+//! successor gets the routes that it had.
 
 mod instance;
 mod listeners;
@@ -91,11 +92,19 @@ impl Proxy {
         let (instance, listeners) = Instance::adopt(&config).await.unzip();
         let mut supervisor =
             Supervisor { config, instance, listeners: Listeners::new(listeners.unwrap_or_default()) };
+        let mut inherited = supervisor.export().await;
         let mut wanted = self.wanted.subscribe();
+
         loop {
             let services = wanted.borrow_and_update().clone();
             let pause = match services {
-                Some(services) => self.attempt(&mut supervisor, services).await,
+                Some(services) => {
+                    inherited.clear();
+                    self.attempt(&mut supervisor, services).await
+                }
+                None if supervisor.instance.is_none() && !inherited.is_empty() => {
+                    self.attempt(&mut supervisor, inherited.clone()).await
+                }
                 None => None,
             };
             tokio::select! {
@@ -159,6 +168,16 @@ impl Supervisor {
         }
         let successor = Instance::start(&self.config, listeners, services).await?;
         instance::promote_successor(&self.config, self.instance.replace(successor)).await
+    }
+
+    /// The services of the running proxy; none if it does not tell.
+    async fn export(&mut self) -> RoutedServices {
+        let Some(instance) = &mut self.instance else { return RoutedServices::new() };
+        let services = instance.ask(Kind::Export).await.unwrap_or_default().services;
+        services
+            .into_iter()
+            .map(|service| (ServiceId::from(service.id.as_str()), Arc::new(service)))
+            .collect()
     }
 
     async fn report(&mut self) -> Option<ProxyStatus> {
