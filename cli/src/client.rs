@@ -93,7 +93,7 @@ impl Client {
     }
 
     pub fn volumes(&self) -> VolumesClient<Transport> {
-        VolumesClient::new(self.channel.clone()).max_decoding_message_size(MAX_ANSWER_BYTES)
+        VolumesClient::new(Transport::new(self.control.clone())).max_decoding_message_size(MAX_ANSWER_BYTES)
     }
 
     /// With https://, the name or address by which this client reaches its manager.
@@ -113,6 +113,11 @@ impl Client {
     /// Returns the same connection for a command that only reads.
     pub fn for_reads(&self, options: ReadOptions) -> Self {
         Self { control: self.control.for_reads(options), ..self.clone() }
+    }
+
+    /// Like [`for_reads`](Self::for_reads), for a command without `--consistency`.
+    pub fn for_local_reads(&self) -> Self {
+        self.for_reads(ReadOptions::default())
     }
 
     /// Returns the same connection for a command that only reads unless one of its flags makes it change
@@ -144,11 +149,12 @@ impl Client {
     }
 
     pub fn accounts(&self) -> AccountsClient<Transport> {
-        AccountsClient::new(self.channel.clone()).max_decoding_message_size(MAX_ANSWER_BYTES)
+        AccountsClient::new(Transport::new(self.control.clone())).max_decoding_message_size(MAX_ANSWER_BYTES)
     }
 
     pub fn summaries(&self) -> SummariesClient<Transport> {
-        SummariesClient::new(self.channel.clone()).max_decoding_message_size(MAX_ANSWER_BYTES)
+        let reads = self.control.for_reads(ReadOptions::default());
+        SummariesClient::new(Transport::new(reads)).max_decoding_message_size(MAX_ANSWER_BYTES)
     }
 
     pub fn ca(&self) -> CaClient<Transport> {

@@ -134,7 +134,7 @@ impl Diagnosis {
                 Err(status) => tracing::debug!(%node, %status, "another manager does not relay a question"),
             }
         }
-        Err(reason)
+        Err(Managers::of(&self.store).quorum_problem().map_or(reason, Into::into))
     }
 }
 

@@ -34,6 +34,13 @@ impl Managers {
         members.into_iter().find(|member| member.raft_id == leader).map(|member| member.addr)
     }
 
+    /// The reason why even a healthy node may be out of reach, if there is no leader.
+    pub fn quorum_problem(&self) -> Option<&'static str> {
+        self.store.leadership().borrow().leader.is_none().then_some(
+            "this manager reaches no quorum, so nodes cannot connect to it; most managers must be up and reach each other",
+        )
+    }
+
     pub fn addrs(&self) -> Vec<String> {
         self.voters().map(|member| member.addr).collect()
     }

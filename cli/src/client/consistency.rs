@@ -20,7 +20,7 @@ use tower::Service;
 use crate::output::warning::warn;
 
 // Options of every command that reads the state of the swarm.
-#[derive(Clone, Copy, Debug, Args)]
+#[derive(Clone, Copy, Debug, Default, Args)]
 pub struct ReadOptions {
     /// Consistency of the output
     #[arg(long, value_enum, ignore_case = true, default_value_t, value_name = "CONSISTENCY")]
@@ -42,7 +42,7 @@ enum Consistency {
     Linearizable,
 }
 
-/// The connection for the managers' `Control` API.
+/// The connection for the managers' APIs.
 ///
 /// For a command that reads, it adds the wanted consistency to each request and warns if an answer may be
 /// stale.
@@ -50,6 +50,7 @@ enum Consistency {
 pub struct ControlChannel {
     channel: Transport,
     reads: Option<ReadPolicy>,
+    warned: Arc<AtomicBool>,
 }
 
 #[derive(Clone)]
@@ -61,12 +62,12 @@ struct ReadPolicy {
 
 impl ControlChannel {
     pub fn new(channel: Transport) -> Self {
-        Self { channel, reads: None }
+        Self { channel, reads: None, warned: Arc::default() }
     }
 
     pub fn for_reads(&self, options: ReadOptions) -> Self {
-        let policy = ReadPolicy { consistency: options.consistency, warned: Arc::default() };
-        Self { channel: self.channel.clone(), reads: Some(policy) }
+        let policy = ReadPolicy { consistency: options.consistency, warned: self.warned.clone() };
+        Self { reads: Some(policy), ..self.clone() }
     }
 }
 

@@ -34,7 +34,7 @@ impl Audit {
             offset: 0,
             limit: self.tail.unwrap_or_default(),
         };
-        let entries = client.accounts().list_audit(request).await.answer()?.entries;
+        let entries = client.for_local_reads().accounts().list_audit(request).await.answer()?.entries;
         let columns = [
             ("TIME", "Time"),
             ("WHO", "Who"),

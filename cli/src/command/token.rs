@@ -93,7 +93,10 @@ impl Create {
 }
 
 async fn list(client: &Client) -> Result<Vec<Token>> {
-    Ok(resolve::readable("token", client.accounts().list_tokens(ListTokensRequest {}).await.answer()?.tokens))
+    Ok(resolve::readable(
+        "token",
+        client.for_local_reads().accounts().list_tokens(ListTokensRequest {}).await.answer()?.tokens,
+    ))
 }
 
 fn print(mut tokens: Vec<Token>, format: &ListFormat) -> Result<()> {

@@ -3,7 +3,7 @@
 //!
 //! This step runs after the access table, so only permitted calls cause a round of messages between the managers.
 //!
-//! Invariant: if an answer of `Control` has no mark, its manager was in contact with a leader, or led a majority.
+//! Invariant: if an answer has no mark, its manager was in contact with a leader, or led a majority.
 
 use axum::extract::Request;
 use axum::middleware::Next;
@@ -15,14 +15,10 @@ use tonic::Status;
 
 use crate::error::Error;
 
-/// The service whose answers are shown to users. Only they are marked.
-const CONTROL: &str = "/docker.swarmkit.v1.Control/";
-
 pub async fn serve(store: &Store, request: Request, next: Next) -> Result<Response, Status> {
     prepare(store, request.headers().get(ASKED)).await?;
-    let is_control = request.uri().path().starts_with(CONTROL);
     let mut response = next.run(request).await;
-    if is_control && store.leadership().borrow().leader.is_none() {
+    if store.leadership().borrow().leader.is_none() {
         response.headers_mut().insert(STALE, HeaderValue::from_static(NO_QUORUM));
     }
     Ok(response)

@@ -95,7 +95,8 @@ pub async fn stream(
             candidates.into_iter().filter_map(|node| subscription.announce(node)).for_each(|lines| merged.push(lines));
         }
         let all = std::iter::from_fn(|| found.try_recv().ok()).collect();
-        if let Some(error) = gaps::explain(&logs.store.view(), all) {
+        let quorum_problem = Managers::of(&logs.store).quorum_problem();
+        if let Some(error) = gaps::explain(&logs.store.view(), all, quorum_problem) {
             yield Err(error);
         }
     }

@@ -15,7 +15,7 @@ use proto::requests::node_request::Kind;
 use proto::requests::node_requests_client::NodeRequestsClient;
 use proto::requests::{Blob, BlobTunnel, Chunk};
 use proto::tunnel::MAX_CHUNK_BYTES;
-use raft_store::{Store, Tables};
+use raft_store::Store;
 use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
@@ -169,7 +169,7 @@ impl Tunnels {
         let reaching =
             async { if is_relayed { self.ask_here(id, to).await } else { self.reach(id, to).await } };
         let end = self.stop.run_until_cancelled(reaching).await.ok_or_else(stopping)?;
-        end.map_err(|why| explain(&self.store.view(), node, why, is_relayed))
+        end.map_err(|why| explain(&self.store, node, why, is_relayed))
     }
 
     /// Waits for a node that may be between two managers, but not for one that is known to be away.
@@ -283,7 +283,7 @@ fn later() -> (oneshot::Sender<Chunks>, Chunks) {
     (sender, source.map(|source| source.unwrap_or_else(|_| stream::empty().boxed())).flatten_stream().boxed())
 }
 
-fn explain(tables: &Tables, node: &Node, why: Unanswered, is_relayed: bool) -> Status {
+fn explain(store: &Store, node: &Node, why: Unanswered, is_relayed: bool) -> Status {
     let name = node.name();
     if why == Unanswered::Busy {
         return Status::resource_exhausted(format!(
@@ -293,6 +293,11 @@ fn explain(tables: &Tables, node: &Node, why: Unanswered, is_relayed: bool) -> S
     if is_relayed {
         return Status::unavailable(format!("node {name} does not answer here"));
     }
+    if let Some(problem) = Managers::of(store).quorum_problem() {
+        return Status::unavailable(format!("cannot reach node {name}: {problem}"));
+    }
+
+    let tables = store.view();
     let has_old_manager = || tables.managers().any(|node| !node.can(Capability::Tunnels));
     let reason = match tables.node(&node.id).map(|node| node.status.state) {
         None => "it was removed",

@@ -41,7 +41,7 @@ impl Place {
 
 /// A manager of an earlier release knows only placements.
 pub async fn list(client: &Client, request: ListRequest) -> Result<KnownVolumes> {
-    let listed = match client.volumes().list(request.clone()).await {
+    let listed = match client.for_local_reads().volumes().list(request.clone()).await {
         Err(status)
             if request.stack.is_empty()
                 && matches!(status.code(), Code::Unimplemented | Code::PermissionDenied) =>

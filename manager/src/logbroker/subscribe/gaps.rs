@@ -25,7 +25,7 @@ pub enum Gap {
 }
 
 /// The status with which the stream ends; none if it is complete.
-pub fn explain(tables: &Tables, gaps: Vec<Gap>) -> Option<Status> {
+pub fn explain(tables: &Tables, gaps: Vec<Gap>, quorum_problem: Option<&str>) -> Option<Status> {
     let (mut nodes, mut reasons) = (BTreeSet::new(), Vec::new());
     for gap in gaps {
         match gap {
@@ -39,7 +39,12 @@ pub fn explain(tables: &Tables, gaps: Vec<Gap>) -> Option<Status> {
             Some(hostname) => hostname.to_owned(),
         };
         let names: Vec<String> = nodes.iter().take(MAX_NODES).map(name).collect();
-        reasons.insert(0, format!("these nodes do not answer, or not completely: {}", names.join(", ")));
+        let names = names.join(", ");
+        let reason = match quorum_problem {
+            Some(problem) => format!("cannot reach {names}: {problem}"),
+            None => format!("these nodes do not answer, or not completely: {names}"),
+        };
+        reasons.insert(0, reason);
     }
     if reasons.is_empty() {
         return None;
@@ -69,11 +74,11 @@ mod tests {
         let store = store().await;
         put(&store, [node(1), node(2)]).await;
         let view = store.view();
-        assert!(explain(&view, vec![]).is_none());
-        let there = explain(&view, vec![Gap::Node("node2".into())]).unwrap();
+        assert!(explain(&view, vec![], None).is_none());
+        let there = explain(&view, vec![Gap::Node("node2".into())], None).unwrap();
         let gaps =
             [vec![Gap::Node("node1".into()), Gap::Node("gone".into())], read("h3:2377", &there)].concat();
-        let message = explain(&view, gaps).unwrap().message().to_owned();
+        let message = explain(&view, gaps, None).unwrap().message().to_owned();
         let expected =
             "some output is missing: these nodes do not answer, or not completely: gone, host1, host2";
         assert_eq!(message, expected);
