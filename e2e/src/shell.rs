@@ -7,7 +7,7 @@ use crate::command::{self, Output};
 use crate::engine_api::clients;
 use crate::host::Host;
 use crate::paths::program;
-use crate::registry;
+use crate::{TIMEOUT, registry, wait};
 
 /// Begins the line with which the shell reports the command that has ended a script.
 const FAILED: &str = "\nfailed command: ";
@@ -27,6 +27,15 @@ impl Host {
     /// Like [`sh`](Self::sh), where `docker` is this one of the [`clients`].
     pub fn sh_with(&self, client: &str, script: &str) -> Output {
         self.run_script(command::TIMEOUT, Some(client), &self.docker_socket(), script)
+    }
+
+    /// Repeats a script until one of its outputs contains `part`, whatever its exit code is.
+    #[track_caller]
+    pub fn wait_output(&self, script: &str, part: &str) {
+        wait(&format!("{part:?}"), TIMEOUT, || {
+            let output = self.sh(script);
+            if output.stdout.contains(part) || output.stderr.contains(part) { Ok(()) } else { Err(output) }
+        });
     }
 
     /// `swarmctl` for this host, for scripts that other programs run.

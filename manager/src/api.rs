@@ -133,6 +133,7 @@ control! {
         list_nodes(ListNodesRequest) -> ListNodesResponse = nodes::list;
         update_node(UpdateNodeRequest) -> UpdateNodeResponse = nodes::update;
         remove_node(RemoveNodeRequest) -> RemoveNodeResponse = nodes::remove;
+        readmit_node(ReadmitNodeRequest) -> ReadmitNodeResponse = nodes::readmit;
         remove_task(RemoveTaskRequest) -> RemoveTaskResponse = tasks::remove;
         remove_service(RemoveServiceRequest) -> RemoveServiceResponse = services::remove;
         list_service_statuses(ListServiceStatusesRequest) -> ListServiceStatusesResponse = services::statuses;

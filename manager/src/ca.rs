@@ -18,10 +18,10 @@ mod tests;
 
 use std::sync::Arc;
 
-use identity::{Peer, Signers, Subject};
+use identity::{NodeCertificate, Peer, Signers, Subject};
 use proto::Clock;
 use proto::convert::{Error as Malformed, Within};
-use proto::model::{Availability, Certificate, Cluster, Membership, NodeId, Role, Sensitive};
+use proto::model::{Availability, Certificate, Cluster, Membership, NodeId, NodeState, Role, Sensitive};
 use proto::wire::{
     self, GetRootCaCertificateRequest, GetRootCaCertificateResponse, GetUnlockKeyRequest,
     GetUnlockKeyResponse, IssueNodeCertificateRequest, IssueNodeCertificateResponse,
@@ -104,7 +104,7 @@ impl Ca {
         let csr = String::from_utf8(request.csr)
             .map_err(|_| Error::from(Malformed::invalid("csr", "(binary)", "a PEM block")))?;
         match peer {
-            Peer::Node { id, .. } => self.renewals.run(self.renew(id, &csr)).await,
+            Peer::Node { id, .. } => self.renewals.run(self.renew(&Actor::System, id, &csr)).await,
             Peer::Local | Peer::Anonymous => {
                 self.admissions.run(self.admit(actor, &csr, &request.token, request.availability)).await
             }
@@ -148,17 +148,38 @@ impl Ca {
     }
 
     /// Issues the next certificate of a node, in the role that it has now.
-    async fn renew(&self, id: &NodeId, csr: &str) -> Result<NodeId, Status> {
+    async fn renew(&self, actor: &Actor, id: &NodeId, csr: &str) -> Result<NodeId, Status> {
         for _ in 0..ATTEMPTS {
             let role = issue::node(&self.store.view(), id)?.role;
             let cluster = self.cluster()?;
             let signed = self.sign(&cluster, id, role, csr).await?;
-            let updated = self.store.update(&Actor::System, |tx| issue::renew(tx, &signed));
+            let updated = self.store.update(actor, |tx| issue::renew(tx, &signed));
             if updated.await.map_err(status)? {
                 return Ok(id.clone());
             }
         }
         Err(superseded())
+    }
+
+    /// Signs the last request of a node that can no longer ask for itself. Only that node has the key.
+    pub(crate) async fn readmit(&self, actor: &Actor, id: &NodeId) -> Result<(), Status> {
+        self.store.linearize().await.map_err(|error| status(error.into()))?;
+        let node = issue::node(&self.store.view(), id)?;
+        let refuse = |reason| Err(Error::Precondition(format!("node {} {reason}", node.name())).into());
+
+        let last = NodeCertificate::from_pem(&String::from_utf8_lossy(&node.certificate.chain));
+        let is_valid = last.is_ok_and(|last| last.validity().contains(self.clock.now()));
+        if is_valid && node.status.state == NodeState::Ready {
+            return refuse("is ready and has a valid certificate, so it needs no readmission");
+        }
+        if node.has_left() {
+            return refuse("has left the swarm and deleted its key: join it again");
+        }
+        if node.certificate.csr.is_empty() {
+            return refuse("has never requested a certificate: start it, since a manager signs its own");
+        }
+
+        self.renew(actor, id, &String::from_utf8_lossy(&node.certificate.csr)).await.map(drop)
     }
 
     /// Signs a certificate, without writing it to the store.

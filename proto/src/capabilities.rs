@@ -86,6 +86,7 @@ capabilities! {
     VolumeObjects = "volume-objects", "volumes as objects of the swarm";
     SharedPorts = "shared-ports", "mesh ports that differ only in their address";
     CompactDirectory = "compact-directory", "the compact network directory";
+    Readmission = "readmission", "readmission after a certificate has expired";
     ManyTasks = "many-tasks", "more than 1,048,576 tasks";
     DesiredStates = "desired-states", "assignments that contain only a desired state";
     Accounts = "accounts", "access tokens and the dashboard";

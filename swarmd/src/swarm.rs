@@ -18,14 +18,14 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use engine::Engine;
 use futures_util::FutureExt as _;
 use identity::credentials::CurrentCredentials;
 use identity::renewal::Renewal;
 use identity::renewal::Trigger;
-use identity::{CertificateDir, Credentials, Dialer, issuance};
+use identity::{CertificateDir, Credentials, Dialer, issuance, readmission};
 use netdriver::Netdriver;
 use proto::local::info_response::State;
 use proto::model::{Availability, MACHINE_LABEL, METRICS_LABEL, NodeId, Role, TlsInfo};
@@ -284,7 +284,7 @@ impl Swarm {
                 certificate_expiry: Some(credentials.identity().certificate().validity().not_after),
                 root_expiry: credentials.root().expiry(),
                 state: State::Active,
-                error: problem.or_else(|| session.error.clone()).unwrap_or_default(),
+                error: problem.or_else(|| session_problem(&session, &credentials)).unwrap_or_default(),
                 node_id: Some(subject.node),
                 cluster_id: Some(subject.cluster),
                 cluster_created_at: cluster.map(|cluster| cluster.meta.created_at),
@@ -422,6 +422,11 @@ fn local_manager(record: &Record) -> LocalManager {
         advertised: record.advertise.to_string(),
         local: addresses::local_addr(record).to_string(),
     }
+}
+
+fn session_problem(session: &SessionView, credentials: &CurrentCredentials) -> Option<String> {
+    let error = session.error.clone()?;
+    Some(readmission::advice(credentials.identity().certificate(), SystemTime::now()).unwrap_or(error))
 }
 
 /// `own` is this node's address if it is a manager. It comes first.

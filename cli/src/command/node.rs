@@ -5,6 +5,7 @@ mod inspect;
 mod ls;
 mod promote;
 mod ps;
+mod readmit;
 mod rm;
 mod spec;
 mod update;
@@ -32,6 +33,8 @@ pub enum Command {
     Promote(promote::Promote),
     /// Turn managers into workers
     Demote(demote::Demote),
+    /// Let nodes with expired certificates return
+    Readmit(readmit::Readmit),
     /// Remove nodes that have left or are down
     #[command(visible_alias = "remove")]
     Rm(rm::Rm),
@@ -47,6 +50,7 @@ impl Command {
             Self::Update(command) => command.run(client).await,
             Self::Promote(command) => command.run(client).await,
             Self::Demote(command) => command.run(client).await,
+            Self::Readmit(command) => command.run(client).await,
             Self::Rm(command) => command.run(client).await,
         }
     }

@@ -98,6 +98,10 @@ pub struct Validity {
 }
 
 impl Validity {
+    pub fn contains(&self, time: SystemTime) -> bool {
+        (self.not_before..=self.not_after).contains(&time)
+    }
+
     pub fn lifetime(&self) -> Duration {
         self.not_after.duration_since(self.not_before).unwrap_or_default()
     }

@@ -153,6 +153,11 @@ pub async fn unlock_key(channel: Channel) -> Result<(Option<UnlockKey>, u64), Er
 pub trait Certify: Send + Sync {
     /// Returns the chain (PEM) for a signing request (PEM).
     fn issue(&self, request: &str) -> impl Future<Output = Result<String, Error>> + Send;
+
+    /// Returns the chain (PEM) that an admin may have had issued for the node's present key.
+    fn readmission(&self) -> impl Future<Output = Option<String>> + Send {
+        async { None }
+    }
 }
 
 /// The managers of the swarm, tried in turn.
@@ -168,6 +173,10 @@ impl Managers {
         Self { dialer, addresses }
     }
 
+    pub fn addresses(&self) -> Vec<String> {
+        self.addresses.borrow().clone()
+    }
+
     async fn ask(&self, address: &str, request: &str) -> Result<String, Error> {
         request_certificate(self.dialer.channel(address), &CertificateRequest::renewal(request)).await
     }
@@ -175,9 +184,8 @@ impl Managers {
 
 impl Certify for Managers {
     async fn issue(&self, request: &str) -> Result<String, Error> {
-        let addresses = self.addresses.borrow().clone();
         let mut outcome = Err(Error::NoManager);
-        for address in addresses {
+        for address in self.addresses() {
             outcome = self.ask(&address, request).await;
             match &outcome {
                 Ok(_) => break,

@@ -25,6 +25,7 @@ pub mod issuance;
 pub mod listener;
 mod peer;
 pub mod private_key;
+pub mod readmission;
 pub mod renewal;
 pub mod root;
 pub mod root_ca;

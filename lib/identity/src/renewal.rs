@@ -6,7 +6,7 @@
 //! The time of each renewal is random, between 50 % and 80 % of the lifetime, so that nodes that joined together do not
 //! renew together. After a failure the node tries again with growing pauses. It renews at once when the managers want
 //! the certificate replaced, or another role than the one in it. Repeated failures are reported to users, since the
-//! node leaves its swarm once the certificate has expired.
+//! managers refuse the node once the certificate has expired. From then on, it also asks for its `readmission`.
 //!
 //! The node trusts a new root, instead of the old one, once its own certificate is valid under it. Before that, other
 //! nodes would refuse it.
@@ -33,6 +33,8 @@ const EARLIEST_FRACTION: f64 = 0.5;
 const LATEST_FRACTION: f64 = 0.8;
 const FIRST_RETRY: Duration = Duration::from_secs(1);
 const MAX_RETRY: Duration = Duration::from_secs(300);
+/// The longest pause of a node that waits for its readmission.
+const READMISSION_POLL: Duration = Duration::from_secs(10);
 /// The shortest time between two renewals. With a wrong clock, a new certificate may already seem due.
 const MIN_USE: Duration = Duration::from_secs(60);
 /// The number of successive failures after which users are warned. A change of the leader causes one.
@@ -173,7 +175,7 @@ impl<C: Certify> Renewal<C> {
     /// Waits until the next attempt is due, or there is a new instruction.
     async fn wait(&mut self, schedule: &Schedule) {
         loop {
-            let left = schedule.due.duration_since(self.clock.now()).unwrap_or_default();
+            let left = self.time_left(schedule);
             if left.is_zero() || self.has_new_instruction() {
                 return;
             }
@@ -182,6 +184,17 @@ impl<C: Certify> Renewal<C> {
                 Ok(()) = self.instructions.changed() => {}
             }
         }
+    }
+
+    /// A clock that was set back leaves a certificate or a retry in the future. Neither is worth waiting for.
+    fn time_left(&self, schedule: &Schedule) -> Duration {
+        let now = self.clock.now();
+        let left = schedule.due.duration_since(now).unwrap_or_default();
+        let was_set_back = match schedule.failures {
+            0 => now < self.validity().not_before,
+            _ => left > MAX_RETRY,
+        };
+        if was_set_back { Duration::ZERO } else { left }
     }
 
     fn has_new_instruction(&self) -> bool {
@@ -198,7 +211,7 @@ impl<C: Certify> Renewal<C> {
 
     async fn follow(&self, before: &Instructions, schedule: &Schedule) -> Result<Outcome, Error> {
         self.follow_root().await?;
-        let is_due = schedule.due <= self.clock.now();
+        let is_due = self.time_left(schedule).is_zero();
         if !is_due && !self.asks_for_renewal(&self.handled, before) {
             return Ok(Outcome::Nothing);
         }
@@ -226,14 +239,26 @@ impl<C: Certify> Renewal<C> {
     }
 
     async fn renew(&self) -> Result<(), Error> {
-        let key = PrivateKey::generate()?;
-        let chain = self.ca.issue(&key.signing_request()?).await?;
+        let (chain, key) = self.obtain().await?;
         let current = self.credentials.current();
         let (identity, root) = self.check(&chain, key, current.identity(), current.root())?;
         self.adopt(identity, root).await?;
         match self.unmet_role() {
             Some(wanted) => Err(Error::OtherRole { wanted, found: self.role() }),
             None => Ok(()),
+        }
+    }
+
+    /// Returns a new chain, and the key for which it should be.
+    async fn obtain(&self) -> Result<(String, PrivateKey), Error> {
+        let key = PrivateKey::generate()?;
+        match self.ca.issue(&key.signing_request()?).await {
+            Ok(chain) => Ok((chain, key)),
+            Err(refusal) if self.is_out_of_date() => {
+                let chain = self.ca.readmission().await.ok_or(refusal)?;
+                Ok((chain, self.credentials.current().identity().key().clone()))
+            }
+            Err(error) => Err(error.into()),
         }
     }
 
@@ -269,6 +294,14 @@ impl<C: Certify> Renewal<C> {
         Ok(())
     }
 
+    fn validity(&self) -> Validity {
+        self.credentials.current().identity().certificate().validity()
+    }
+
+    fn is_out_of_date(&self) -> bool {
+        !self.validity().contains(self.clock.now())
+    }
+
     fn role(&self) -> Role {
         self.credentials.current().identity().subject().role
     }
@@ -278,7 +311,7 @@ impl<C: Certify> Renewal<C> {
     }
 
     fn fresh(&mut self) -> Schedule {
-        let validity = self.credentials.current().identity().certificate().validity();
+        let validity = self.validity();
         Schedule { due: renewal_time(validity, self.random.random()), failures: 0 }
     }
 
@@ -289,7 +322,8 @@ impl<C: Certify> Renewal<C> {
     }
 
     fn retry(&mut self, schedule: &Schedule, error: &Error) -> Schedule {
-        let pause = retry_pause(schedule.failures, self.random.random());
+        let longest = if self.is_out_of_date() { READMISSION_POLL } else { MAX_RETRY };
+        let pause = retry_pause(schedule.failures, self.random.random()).min(longest);
         let error = with_causes(error);
         tracing::warn!(error, ?pause, "this node could not renew its certificate");
         let failures = schedule.failures.saturating_add(1);
@@ -300,11 +334,10 @@ impl<C: Certify> Renewal<C> {
     }
 
     fn describe(&self, reason: &str) -> String {
-        let validity = self.credentials.current().identity().certificate().validity();
+        let validity = self.validity();
         let end = humantime::format_rfc3339_seconds(validity.not_after);
-        format!(
-            "this node's certificate is valid until {end} and could not be renewed: {reason}; it is tried again"
-        )
+        let state = if validity.not_after < self.clock.now() { "expired at" } else { "is valid until" };
+        format!("this node's certificate {state} {end} and could not be renewed: {reason}; it is tried again")
     }
 }
 

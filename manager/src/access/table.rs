@@ -43,6 +43,7 @@ const TABLE: &[(&str, Peers, &[Call])] = &[
         viewer("ListNodes").shared(),
         operator("UpdateNode").on::<UpdateNodeRequest>().audited("node update"),
         admin("RemoveNode").on::<RemoveNodeRequest>().audited("node rm"),
+        admin("ReadmitNode").on::<ReadmitNodeRequest>().audited("node readmit"),
 
         viewer("GetTask").on::<GetTaskRequest>().redacts::<GetTaskResponse>(),
         viewer("ListTasks").shared().redacts::<ListTasksResponse>(),

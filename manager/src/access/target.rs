@@ -163,7 +163,7 @@ macro_rules! targets {
 }
 
 targets! { |request, tables|
-    wire::UpdateNodeRequest, wire::RemoveNodeRequest => node(tables, &request.node_id);
+    wire::UpdateNodeRequest, wire::RemoveNodeRequest, wire::ReadmitNodeRequest => node(tables, &request.node_id);
     wire::GetTaskRequest, wire::RemoveTaskRequest => task(tables, &request.task_id);
     wire::CreateServiceRequest, wire::CreateSecretRequest, wire::CreateConfigRequest =>
         Target::created(request.spec.and_then(|spec| spec.annotations));

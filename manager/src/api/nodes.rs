@@ -5,14 +5,15 @@ use std::sync::Arc;
 use proto::convert::Within;
 use proto::model::{Membership, Node, NodeId, NodeSpec, NodeState, Reachability, Role};
 use proto::wire::{
-    self, GetNodeRequest, GetNodeResponse, ListNodesRequest, ListNodesResponse, RemoveNodeRequest,
-    RemoveNodeResponse, UpdateNodeRequest, UpdateNodeResponse,
+    self, GetNodeRequest, GetNodeResponse, ListNodesRequest, ListNodesResponse, ReadmitNodeRequest,
+    ReadmitNodeResponse, RemoveNodeRequest, RemoveNodeResponse, UpdateNodeRequest, UpdateNodeResponse,
 };
 use raft_store::{Member, Tables, Transaction, UpdateError};
 use tonic::Status;
 
 use super::filter::{common, has_labels, matches_any};
 use super::{Control, page, quorum};
+use crate::ca::Ca;
 use crate::capabilities;
 use crate::error::{Error, status};
 use crate::orphaned_task::orphan_all;
@@ -108,6 +109,15 @@ fn check_spec(spec: &NodeSpec) -> Result<(), Error> {
         return Ok(());
     }
     Err(Error::invalid("spec.membership", "pending", "a node stays accepted: remove it instead"))
+}
+
+pub(super) async fn readmit(
+    api: &Control,
+    request: ReadmitNodeRequest,
+) -> Result<ReadmitNodeResponse, Status> {
+    let ca = Ca::new(api.store.clone(), api.clock.clone(), Arc::clone(&api.signers));
+    ca.readmit(&api.actor, &request.node_id.into()).await?;
+    Ok(ReadmitNodeResponse {})
 }
 
 pub(super) async fn remove(api: &Control, request: RemoveNodeRequest) -> Result<RemoveNodeResponse, Status> {

@@ -1,14 +1,14 @@
 //! Gets this node's next certificate: from any manager, as long as the current certificate is valid.
 //!
-//! Once it has expired, the other managers refuse this node. A manager then signs for itself, with the root key in its
-//! own replica. So a swarm recovers even if all its managers were off for too long.
+//! Outside of its validity, the other managers refuse this node. A manager then signs for itself, with the root key
+//! in its own replica. So a swarm recovers even if all its managers were off for too long.
 //!
 //! This machine's clock decides whether the certificate has expired, and it may be wrong. So the new certificate is
 //! also valid at all times at which the old one was.
 
 use futures_util::TryFutureExt as _;
 use identity::issuance::{Certify, Error, Managers};
-use identity::{Credentials, Signers};
+use identity::{Credentials, Signers, readmission};
 use proto::Clock;
 use proto::model::Role;
 use raft_store::Store;
@@ -36,7 +36,9 @@ impl Issuer {
         }
         // External CAs refuse an expired certificate, but some accept clients without one.
         let signers = Signers::anonymous(self.clock.clone());
-        let time = certificate.validity().not_before..self.clock.now();
+        let start = certificate.validity().not_before;
+        let now = self.clock.now();
+        let time = start.min(now)..start.max(now);
         let signed = manager::manager_certificate::issue(&view, node, &signers, request, time).await;
         signed.map_err(|error| Error::Refused(error.to_string()))
     }
@@ -44,12 +46,16 @@ impl Issuer {
 
 impl Certify for Issuer {
     async fn issue(&self, request: &str) -> Result<String, Error> {
-        let end = self.credentials.current().identity().certificate().validity().not_after;
+        let validity = self.credentials.current().identity().certificate().validity();
         let store = self.published.borrow().store.clone();
         match store {
-            Some(store) if end < self.clock.now() => self.sign_own(&store, request).await,
+            Some(store) if !validity.contains(self.clock.now()) => self.sign_own(&store, request).await,
             Some(_) => self.others.issue(request).or_else(|_| self.local.issue(request)).await,
             None => self.others.issue(request).await,
         }
+    }
+
+    async fn readmission(&self) -> Option<String> {
+        readmission::fetch(&self.others.addresses(), &self.credentials.current()).await
     }
 }

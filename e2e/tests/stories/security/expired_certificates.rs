@@ -43,3 +43,24 @@ fn a_removed_manager_with_an_expired_certificate_reports_its_removal() {
     });
     assert_eq!(h1.nodes().len(), 2);
 }
+
+#[test]
+fn one_command_readmits_a_worker_whose_certificate_has_expired() {
+    let lab = Lab::swarm("an expired worker", 1, 1);
+    let [h1, h2] = [1, 2].map(|number| lab.host(number));
+    let id = h1.node("h2").id;
+    h1.sh("swarmctl node readmit h2").fails("needs no readmission");
+
+    lab.hosts().iter().for_each(|host| host.kill());
+    lab.hosts().iter().for_each(|host| host.launch_with_clock("+365d"));
+    h1.wait_ready();
+    h2.wait_output("swarmctl info", "certificate expired at");
+    h2.wait_output("swarmctl info", &format!("swarmctl node readmit {id}"));
+
+    h1.sh("swarmctl node readmit h2
+           swarmctl service create --detach --name web --constraint node.hostname==h2 $IMG")
+        .ok();
+    h1.wait_running("web", 1);
+    assert_eq!(h1.node("h2").id, id);
+    h1.sh("swarmctl audit").prints("node readmit");
+}

@@ -200,7 +200,7 @@ fn a_clock_that_is_a_year_off_is_reported_on_both_nodes() {
     h2.launch_with_clock("+365d");
     wait("h2 to name its clock", TIMEOUT, || {
         let said = h2.sh("swarmctl info");
-        if said.stdout.contains("compare the clocks of both") { Ok(()) } else { Err(said) }
+        if said.stdout.contains("unless this machine's clock is wrong") { Ok(()) } else { Err(said) }
     });
     wait("h1 to name it too", TIMEOUT, || {
         let said = h1.read_log();
