@@ -20,6 +20,11 @@ pub enum Error {
 }
 
 impl Error {
+    /// Returns whether the files need another seal than the given one.
+    pub const fn is_sealed(&self) -> bool {
+        matches!(self, Self::Key(key::Error::Sealed { .. }))
+    }
+
     /// Returns whether this member lacks entries that it has acknowledged.
     pub(crate) const fn is_damage(&self) -> bool {
         match self {

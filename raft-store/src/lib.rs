@@ -174,6 +174,20 @@ impl Store {
         raft::force_new_cluster::create_group(options, backup.initial, change)
     }
 
+    /// Reads the state in `dir`, which must not be open, and the node that the member belongs to. Returns `None` if there
+    /// is no member of a group.
+    ///
+    /// # Errors
+    /// The files cannot be read, or `seal` does not open them.
+    pub fn inspect(dir: &Path, seal: Option<Arc<dyn Seal>>) -> Result<Option<(NodeId, View)>, Error> {
+        let state = storage::hard_state::load(&dir.join("raft-state")).map_err(storage::log::Error::from)?;
+        let Some(state) = state else { return Ok(None) };
+
+        let salvaged = raft::force_new_cluster::salvage(dir, seal)?;
+        let own = salvaged.members.as_ref().and_then(|members| members.get_node(&state.raft_id));
+        Ok(own.map(|own| (own.node_id.as_str().into(), salvaged.initial.state.tables.into())))
+    }
+
     /// Removes all files that a member, or an interrupted attempt to make a group, has left in `dir` and beside it. The
     /// directory must not be open.
     ///

@@ -71,6 +71,8 @@ pub enum Error {
     RootCa(#[from] identity::root_ca::Error),
     #[error("cannot use this node's certificate")]
     Certificates(#[source] identity::certificate_dir::Error),
+    #[error("cannot use this node's certificate: {damage}; {remedy}")]
+    DamagedIdentity { damage: String, remedy: String },
     #[error("cannot use this node's certificate")]
     Tls(#[from] identity::tls::Error),
     #[error(transparent)]

@@ -219,10 +219,15 @@ impl Actor {
             return Err(if self.swarm.is_some() { Error::NotLocked } else { Error::NotAMember });
         }
         self.context.certificates.unlock(key)?;
-        tracing::info!("this manager was unlocked");
         self.stop_locked_worker().await;
         self.resume().await;
+
         let source = self.status.borrow();
+        if source.is_locked() {
+            // The node's key file is damaged, so only the store could check the key.
+            return Err(Error::WrongUnlockKey);
+        }
+        tracing::info!("this manager was unlocked");
         if source.has_idle_data() { Err(Error::Unresumed(source.status().error)) } else { Ok(()) }
     }
 

@@ -13,6 +13,7 @@ mod issuer;
 mod locked;
 mod restore;
 mod retry;
+mod stored_identity;
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};

@@ -56,6 +56,17 @@ pub enum Error {
     WrongUnlockKey,
 }
 
+impl Error {
+    /// Returns whether the contents of a file are at fault.
+    pub fn is_damage(&self) -> bool {
+        match self {
+            Self::Root { .. } | Self::Certificate { .. } | Self::Key { .. } | Self::NoKey(_) => true,
+            Self::Io { source, .. } => source.kind() == io::ErrorKind::InvalidData,
+            Self::Locked | Self::WrongUnlockKey => false,
+        }
+    }
+}
+
 #[derive(Clone, Debug)]
 pub struct CertificateDir {
     path: PathBuf,
@@ -92,11 +103,15 @@ impl CertificateDir {
         self.lock.lock()
     }
 
-    /// Opens the sealed key of a manager after its start.
+    /// Opens the sealed key of a manager after its start. A damaged key file accepts any unlock key, which the
+    /// store must then confirm.
     pub fn unlock(&self, key: &UnlockKey) -> Result<(), Error> {
         let mut lock = self.lock();
         let opened = Autolock { key: Some(key.clone()), version: 0 };
-        let file = self.key_file(&opened)?;
+        let file = match self.key_file(&opened) {
+            Err(error) if error.is_damage() => KeyFile::default(),
+            file => file?,
+        };
         if file.sealed.is_some() {
             return Err(Error::WrongUnlockKey);
         }

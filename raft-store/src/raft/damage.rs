@@ -23,7 +23,7 @@ use crate::{Options, RaftId};
 /// No other member is known, or the files cannot be moved. Nothing was changed.
 pub(crate) fn quarantine(options: &Options, damage: &Error) -> Result<(), Error> {
     let damage = with_causes(damage);
-    let salvaged = force_new_cluster::salvage(&options.dir, options)?;
+    let salvaged = force_new_cluster::salvage(&options.dir, options.seal.clone())?;
     if !salvaged.members.as_ref().is_some_and(|members| has_others(members, &options.node_id)) {
         return Err(Error::OnlyCopy { damage, remedy: remedy(&salvaged) });
     }

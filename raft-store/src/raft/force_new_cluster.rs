@@ -24,7 +24,7 @@ use crate::raft_types::{Address, LogId, Members, Payload, SnapshotMeta, StoredMe
 use crate::state::machine::{Outcome, Position, ReplicatedState};
 use crate::storage::disk::{self, at};
 use crate::storage::hard_state::{self, HardState};
-use crate::storage::key::DataKey;
+use crate::storage::key::{DataKey, Envelope};
 use crate::storage::log;
 use crate::storage::snapshot::Snapshots;
 use crate::{Options, RaftId, Term, Transaction, View};
@@ -52,8 +52,8 @@ pub(crate) struct SalvagedState {
 }
 
 /// Reads the state of the member in `dir`, which must not be open. Changes nothing.
-pub(crate) fn salvage(dir: &Path, options: &Options) -> Result<SalvagedState, Error> {
-    let key = DataKey::load(&dir.join("data-key"), options.seal.clone())?;
+pub(crate) fn salvage(dir: &Path, seal: Envelope) -> Result<SalvagedState, Error> {
+    let key = DataKey::load(&dir.join("data-key"), seal)?;
     let (mut last, mut state, mut members) = (None, ReplicatedState::default(), None);
     if let Some(loaded) = Snapshots::new(dir, key.clone())?.load_sound()? {
         (last, state) = (loaded.meta.last_log_id, loaded.state);
@@ -84,9 +84,9 @@ pub(crate) fn salvage(dir: &Path, options: &Options) -> Result<SalvagedState, Er
 /// Reads the state with which a new group can begin. If the member was damaged, and the others were lost before they could
 /// send it their state, that is the state in its files in `damaged`.
 pub(crate) fn read_surviving_state(options: &Options, damaged: &Path) -> Result<InitialState, Error> {
-    let mut salvaged = salvage(&options.dir, options)?;
+    let mut salvaged = salvage(&options.dir, options.seal.clone())?;
     if salvaged.initial.state.tables.cluster().is_none() && damaged.exists() {
-        salvaged = salvage(damaged, options)?;
+        salvaged = salvage(damaged, options.seal.clone())?;
     }
     let SalvagedState { initial, lost, .. } = salvaged;
     if initial.state.tables.cluster().is_none() {

@@ -21,7 +21,7 @@ use zeroize::Zeroizing;
 use super::disk;
 use crate::host::random;
 
-const LOST_KEY_REMEDY: &str = "restore the file. If the swarm has other managers, you can instead remove this manager \
+pub(super) const LOST_KEY_REMEDY: &str = "restore the file data-key. If the swarm has other managers, you can instead remove this manager \
                                from the swarm and join it again; on the only manager, that deletes the state of the swarm";
 
 #[derive(Debug, thiserror::Error)]

@@ -56,7 +56,7 @@ pub enum Error {
     State(#[from] hard_state::Error),
     #[error("{} is damaged at offset {offset}", .path.display())]
     Damaged { path: PathBuf, offset: u64 },
-    #[error("{} was written with another data key (offset {offset}): restore the file data-key beside it", .path.display())]
+    #[error("{} was written with another data key (offset {offset}): {}", .path.display(), super::key::LOST_KEY_REMEDY)]
     Key { path: PathBuf, offset: u64 },
     #[error("{} has format {found}, but this version reads format {}: use the version that wrote it", .path.display(), record::FORMAT)]
     Format { path: PathBuf, found: u32 },

@@ -15,7 +15,7 @@ use proto::wire::node_spec;
 use proto::with_causes;
 use raft_store::Store;
 
-use super::{Context, Swarm, remove_swarm_data};
+use super::{Context, Swarm, remove_swarm_data, stored_identity};
 use crate::addr;
 use crate::error::Error;
 use crate::manager_availability::ManagerAvailability;
@@ -68,7 +68,7 @@ impl Swarm {
 
     /// Resumes this node's part in the swarm to which it belonged before, if there is one.
     pub async fn resume(context: &Arc<Context>) -> Result<Option<Self>, Error> {
-        let Some((identity, root)) = context.certificates.load()? else { return Ok(None) };
+        let Some((identity, root)) = stored_identity::load(context).await? else { return Ok(None) };
         let record = record::load(&context.settings.data_root)?;
         let path = record::path(&context.settings.data_root);
         let record = record.ok_or(Error::NoRecord { path })?;
