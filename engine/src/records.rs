@@ -108,7 +108,13 @@ fn failed(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Error 
 
 /// After a crash, the file has its old content or all of the new one.
 pub(crate) fn write_atomically(path: &Path, content: &[u8]) -> io::Result<()> {
-    replace(path, content, true)
+    replace(path, content, true)?;
+    sync_name(path)
+}
+
+/// Returns once the creation, renaming or removal of `path` is on disk.
+pub(crate) fn sync_name(path: &Path) -> io::Result<()> {
+    path.parent().map_or(Ok(()), |directory| File::open(directory)?.sync_all())
 }
 
 fn replace(path: &Path, content: &[u8], is_synced: bool) -> io::Result<()> {

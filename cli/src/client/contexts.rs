@@ -62,7 +62,8 @@ impl Contexts {
         std::fs::create_dir_all(folder)?;
         let mut file = tempfile::NamedTempFile::new_in(folder)?;
         writeln!(file, "{}", serde_json::to_string_pretty(self)?)?;
-        file.persist(path)?.sync_all()?;
+        file.as_file().sync_all()?;
+        file.persist(path)?;
         Ok(())
     }
 }

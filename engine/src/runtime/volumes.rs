@@ -20,8 +20,8 @@ use nix::mount::{MsFlags, mount};
 use super::host_mounts::remove_mount_point;
 use super::spec::BindMount;
 use super::{Mount, MountKind, VolumeOptions};
-use crate::Error;
 use crate::volume::{Held, VolumeSpec, digest};
+use crate::{Error, records};
 
 /// The way in which a container mounts a volume.
 #[derive(Debug, Default)]
@@ -151,8 +151,10 @@ impl Volume {
         let Some(opened) = opened.filter(|opened| is_directory(opened) && self.needs_image()) else {
             return Ok(());
         };
+
         File::create(&self.mark)?;
-        match copy::copy_directory(&path_of(&opened).join("."), &File::open(&self.directory)?) {
+        records::sync_name(&self.mark)?;
+        match self.copy_durably(&path_of(&opened).join(".")) {
             // Another attempt would fail too. Without the mark, the volume is taken as it is once it contains a file.
             Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
                 std::fs::remove_file(&self.mark)?;
@@ -160,7 +162,18 @@ impl Volume {
             }
             Err(error) if error.kind() != io::ErrorKind::ReadOnlyFilesystem => Err(error),
             // A read-only device is taken as it is.
-            _ => std::fs::remove_file(&self.mark),
+            _ => std::fs::remove_file(&self.mark).and_then(|()| records::sync_name(&self.mark)),
+        }
+    }
+
+    /// Otherwise a power cut could leave empty files in a volume that counts as filled.
+    fn copy_durably(&self, source: &Path) -> io::Result<()> {
+        let target = File::open(&self.directory)?;
+        copy::copy_directory(source, &target)?;
+
+        match std::fs::read_dir(source)?.next() {
+            Some(_) => Ok(nix::unistd::syncfs(&target)?),
+            None => Ok(()),
         }
     }
 

@@ -115,6 +115,7 @@ impl Directory {
             let _ = temporary.delete();
             return Err(Error::io("create", &self.path)(error));
         }
+        records::sync_name(&self.path).map_err(Error::io("create", &self.path))?;
         Ok(self.volume(record))
     }
 
@@ -139,6 +140,7 @@ impl Directory {
 
         if !successor.path.exists() {
             fs::rename(&self.path, &successor.path).map_err(Error::io("rename", &self.path))?;
+            records::sync_name(&self.path).map_err(Error::io("rename", &self.path))?;
         }
         Ok(())
     }
@@ -158,6 +160,7 @@ impl Directory {
     pub(super) fn set_users_only(&self, is_users_only: bool) -> Result<(), Error> {
         let mark = self.path.join(USERS_ONLY);
         let written = if is_users_only { File::create(&mark).map(drop) } else { fs::remove_file(&mark) };
+        let written = written.and_then(|()| records::sync_name(&mark));
         is_done(written, ErrorKind::NotFound).map(drop).map_err(Error::io("write", mark))
     }
 
@@ -275,7 +278,10 @@ impl Record {
         // The error of the library could quote a password.
         match serde_json::from_slice::<Self>(text) {
             Ok(record) if [FORMAT, PLUGIN_FORMAT].contains(&record.format) => Ok(record),
-            _ => Err(io::Error::other("it is damaged, or a newer version of swarmd has written it")),
+            _ => Err(io::Error::other(
+                "it is damaged, or a newer version of swarmd has written it; restore the file, or delete it to use the \
+                 volume's data without its driver, options and labels",
+            )),
         }
     }
 }
