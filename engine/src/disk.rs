@@ -21,6 +21,7 @@ use crate::volume::Volumes;
 
 /// The file among the volumes with the identity of their disk. No name of a volume begins with a dot.
 const IDENTITY: &str = ".disk";
+const IDENTITY_DIGITS: usize = 32;
 
 /// A handle; all clones share the same volumes.
 #[derive(Clone)]
@@ -34,15 +35,20 @@ impl Disk {
     /// The first call chooses the identity. It lies with the volumes, so it outlives the node's membership in a swarm.
     pub fn identity(&self) -> Result<String, Error> {
         let path = self.volumes.root().join(IDENTITY);
-        let known = match std::fs::read_to_string(&path) {
-            Err(error) if error.kind() == std::io::ErrorKind::NotFound => String::new(),
-            known => known.map_err(Error::io("read", &path))?,
-        };
-        if !known.trim().is_empty() {
-            return Ok(known.trim().into());
+        match std::fs::read(&path) {
+            Ok(known) if is_identity(known.trim_ascii()) => {
+                return Ok(String::from_utf8_lossy(known.trim_ascii()).into_owned());
+            }
+            Ok(_) => tracing::warn!(
+                file = %path.display(),
+                "replacing the damaged identity of this disk; the volumes stay with this node, but need \
+                 \"swarmctl volume place\" if the machine ever joins as a new one"
+            ),
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => {}
+            Err(error) => return Err(Error::io("read", &path)(error)),
         }
 
-        let identity = random_id()[..32].to_owned();
+        let identity = random_id()[..IDENTITY_DIGITS].to_owned();
         records::write_atomically(&path, identity.as_bytes()).map_err(Error::io("write", &path))?;
         Ok(identity)
     }
@@ -96,4 +102,8 @@ impl Disk {
         let name = usage.created_volumes.into_iter().next()?;
         Some((missing.remove(&name)?, name.into()))
     }
+}
+
+fn is_identity(text: &[u8]) -> bool {
+    text.len() == IDENTITY_DIGITS && text.iter().all(u8::is_ascii_hexdigit)
 }

@@ -38,6 +38,7 @@ mod go_json;
 pub mod health;
 pub mod image;
 pub mod kernel;
+pub mod local_damage;
 pub mod logs;
 mod name;
 pub mod network;

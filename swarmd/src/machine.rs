@@ -9,10 +9,13 @@ use proto::model::id;
 /// Returns the id of this machine, which stays the same when `swarmd` restarts.
 pub fn id(exec_root: &Path) -> String {
     let path = exec_root.join("machine-id");
-    if let Some(known) = std::fs::read_to_string(&path).ok().filter(|known| !known.is_empty()) {
+    let new = id::encode(rand::random());
+    let is_intact =
+        |known: &String| known.len() == new.len() && known.bytes().all(|byte| byte.is_ascii_alphanumeric());
+    if let Some(known) = std::fs::read_to_string(&path).ok().filter(is_intact) {
         return known;
     }
-    let new = id::encode(rand::random());
+
     if let Err(error) = std::fs::write(&path, &new) {
         tracing::warn!(%error, path = %path.display(), "cannot keep the id of this machine until the next start");
     }

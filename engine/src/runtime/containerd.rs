@@ -38,6 +38,7 @@ use compile_once::async_trait;
 use compile_once::compile_once;
 use containerd_api::introspection::PluginsRequest;
 use containerd_api::namespaces::{CreateNamespaceRequest, Namespace};
+use containerd_api::snapshots::ListSnapshotsRequest;
 use lock_map::KeyedLocks;
 use parking_lot::Mutex;
 use proto::requests::Blob;
@@ -55,7 +56,7 @@ use super::{
     Config, ContainerConfig, ContainerState, Controller, Exit, OnExit, ProcessId, Runtime, Signal, Started,
 };
 use crate::Error;
-use crate::containerd::{Client, NAMESPACE, failed, garbage};
+use crate::containerd::{Client, NAMESPACE, failed, garbage, or_absent};
 use crate::events::Events;
 use crate::health::{HealthCheck, Probed};
 use crate::image::store::{Requester, Store};
@@ -143,6 +144,7 @@ impl Containerd {
         let client = Client::lazy(&socket);
         make_namespace(&client).await?;
         let snapshotter = snapshotter(&client).await?;
+        check_snapshots(&client, &snapshotter).await?;
         create_private_directories(&config.data_root)?;
         let rootfs = Arc::new(RootFs::new(client.clone(), snapshotter.clone(), &config.scratch())?);
         let images =
@@ -360,6 +362,13 @@ async fn make_namespace(client: &Client) -> Result<(), Error> {
         Err(status) if status.code() != Code::AlreadyExists => Err(failed("make a namespace")(status)),
         _ => Ok(()),
     }
+}
+
+/// A snapshotter opens its database only at the first request. Damage would otherwise show as failures of all tasks.
+async fn check_snapshots(client: &Client, snapshotter: &str) -> Result<(), Error> {
+    let request = ListSnapshotsRequest { snapshotter: snapshotter.into() };
+    let first = async { client.snapshots().list(request).await?.into_inner().message().await };
+    or_absent(first.await).map(drop).map_err(failed("read its snapshots"))
 }
 
 async fn snapshotter(client: &Client) -> Result<String, Error> {

@@ -148,14 +148,17 @@ impl Supervisor {
         self.status.ends.load(Ordering::Relaxed)
     }
 
-    /// Adds the path of containerd's log to an error.
-    pub(super) fn explain(&self, error: Error) -> Error {
-        match error {
-            Error::Unavailable { reason } => {
-                Error::Unavailable { reason: format!("{reason}; see {}", self.log.display()) }
-            }
-            error => error,
+    /// Adds the path of containerd's log to an error of the start, and the remedy for the usual cause.
+    pub(super) fn explain(&self, mut error: Error) -> Error {
+        if let Error::Unavailable { reason } | Error::Containerd { reason, .. } = &mut error {
+            *reason = format!(
+                "{reason}; see {}. If that shows a damaged database (bolt), rename {} and reboot: volumes stay, tasks \
+                 pull their images again, and the files of standalone containers remain in the renamed directory",
+                self.log.display(),
+                self.log.with_file_name("containerd").display()
+            );
         }
+        error
     }
 
     /// Stops containerd and waits until it has ended.

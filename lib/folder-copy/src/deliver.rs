@@ -157,15 +157,25 @@ impl Delivery<'_> {
     fn delivered(&self) -> io::Result<Index> {
         match fs::read(self.state.join(DELIVERED)) {
             Err(error) if error.kind() == ErrorKind::NotFound => self.unpacked(),
-            encoded => Index::decode(&encoded?),
+            encoded => self.decode(DELIVERED, &encoded?),
         }
     }
 
     fn adopted(&self) -> io::Result<Index> {
         match fs::read(self.state.join(ADOPTED)) {
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(Index::default()),
-            encoded => Index::decode(&encoded?),
+            encoded => self.decode(ADOPTED, &encoded?),
         }
+    }
+
+    fn decode(&self, file: &str, encoded: &[u8]) -> io::Result<Index> {
+        Index::decode(encoded).map_err(|error| {
+            io::Error::other(format!(
+                "{} is damaged ({error}): delete it and deploy again, which overwrites no file that differs from the \
+                 project's",
+                self.state.join(file).display()
+            ))
+        })
     }
 
     /// The version that 0.3.0 has delivered, which is empty in a new copy.

@@ -56,14 +56,11 @@ impl Process {
 
     /// The process of the pid file, if it still runs.
     pub(super) fn adopt(paths: &Paths) -> Result<Option<Self>, Error> {
-        let text = std::fs::read_to_string(&paths.pidfile).unwrap_or_default();
-        let mut words = text.split_whitespace().map(str::parse::<u64>);
-        let (Some(Ok(pid)), Some(Ok(started))) = (words.next(), words.next()) else {
+        let Ok(text) = std::fs::read(&paths.pidfile) else { return Ok(None) };
+        let Some((pid, started)) = parse_pidfile(&text).or_else(|| search(paths)) else {
             return Ok(None);
         };
-        let Some(pid) = u32::try_from(pid).ok().filter(|pid| *pid > 0) else {
-            return Ok(None);
-        };
+
         // The pidfd is opened first, so that the following checks concern the process that it refers to.
         let Ok(handle) = pidfd::open(pid) else {
             return Ok(None);
@@ -96,6 +93,20 @@ impl Process {
             self.ended().await;
         }
     }
+}
+
+/// Returns the process id and the start time.
+fn parse_pidfile(text: &[u8]) -> Option<(u32, u64)> {
+    let (pid, started) = str::from_utf8(text).ok()?.strip_suffix('\n')?.split_once(' ')?;
+    Some((pid.parse().ok()?, started.parse().ok()?))
+}
+
+/// Stands in for a damaged pid file. A second containerd would wait forever for the database of the first.
+fn search(paths: &Paths) -> Option<(u32, u64)> {
+    let processes = procfs::process::all_processes().ok()?.flatten().flat_map(|process| process.stat());
+    let mut daemons = processes.filter(|stat| stat.comm == "containerd");
+    let own = daemons.find(|stat| runs_with(stat.pid.cast_unsigned(), &paths.config))?;
+    Some((own.pid.cast_unsigned(), own.starttime))
 }
 
 /// The start time of a process, in clock ticks since boot.

@@ -33,7 +33,12 @@ impl Switch {
     fn read(&self) -> io::Result<SwitchedOn> {
         let boot = fs::read_to_string(BOOT_ID)?;
         let read = |family| {
-            let text = fs::read_to_string(self.record(family)).ok()?;
+            let text = String::from_utf8(fs::read(self.record(family)).ok()?).unwrap_or_default();
+            // A damaged record still counts. Without it, the host would begin to forward foreign traffic.
+            if text.find('\n') != boot.find('\n') {
+                return Some((family, Default::default()));
+            }
+
             let devices = text.strip_prefix(&boot)?.lines().filter(|device| name::is_device(device));
             Some((family, devices.map(str::to_owned).collect()))
         };
