@@ -260,8 +260,10 @@ fn control_loops(parts: &Builder<'_>) -> Vec<ControlLoop> {
     let autoscaler = ControlLoop::new("autoscaler", move |context| {
         reconcile::run(context, Autoscaler(Arc::clone(&stats)))
     });
-    let certificates =
-        ControlLoop::new("route certificates", |context| reconcile::run(context, routes::Certificates));
+    let certificates = ControlLoop::new("route certificates", |context| {
+        let wall_clock = context.store.wall_clock();
+        reconcile::run(context, routes::Certificates { wall_clock })
+    });
     let orders = ControlLoop::new("ACME orders", move |context| {
         routes::orders::run(context, Arc::clone(&confirmations))
     });

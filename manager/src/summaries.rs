@@ -44,6 +44,8 @@ struct Snapshot {
     members: Vec<Member>,
     stats: Arc<Stats>,
     now: SystemTime,
+    /// This machine's time, by which certificates are judged. The swarm's time may be far ahead of it.
+    wall_time: SystemTime,
 }
 
 impl Snapshot {
@@ -94,6 +96,7 @@ impl Summaries {
             members,
             stats: Arc::clone(&self.stats),
             now: self.store.clock().now(),
+            wall_time: self.store.wall_clock().now(),
         };
         let answer = tokio::task::spawn_blocking(move || {
             let _permit = permit;

@@ -56,7 +56,7 @@ mod watch;
 
 use std::path::Path;
 use std::sync::Arc;
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use compile_once::compile_once;
 use proto::Clock;
@@ -375,6 +375,16 @@ impl Store {
     /// Returns the clock with which changes are stamped. All managers have the same time, whatever their machines show.
     pub fn clock(&self) -> Clock {
         self.0.clock.clone()
+    }
+
+    /// Returns the clock of this machine, for times that count outside the swarm, such as the end of a certificate.
+    pub fn wall_clock(&self) -> Clock {
+        self.replicated().map_or_else(|| self.clock(), |replicated| replicated.clock.wall())
+    }
+
+    /// Returns how far [`clock`](Self::clock) is ahead of this machine's, if that is more than clocks usually differ.
+    pub fn clock_lead(&self) -> Option<Duration> {
+        self.replicated()?.clock.lead()
     }
 
     /// Sets the clock forward to the newest change. A manager that leads without having followed another one since its

@@ -27,6 +27,9 @@ const EARLIEST: Duration = Duration::from_secs(1_767_225_600);
 /// A message that shows an earlier time, by no more than this, was only late.
 const MAX_TRANSIT: Duration = Duration::from_secs(1);
 
+/// The time makes up for a lead of this size within ten minutes.
+const TOLERATED_LEAD: Duration = Duration::from_secs(60);
+
 /// Cheap to clone; all clones are the same clock.
 #[derive(Clone)]
 pub(crate) struct SharedClock(Arc<Inner>);
@@ -59,6 +62,15 @@ impl SharedClock {
     pub(crate) fn reader(&self) -> Clock {
         let clock = self.clone();
         Clock::new(move || clock.now())
+    }
+
+    pub(crate) fn wall(&self) -> Clock {
+        self.0.wall.clone()
+    }
+
+    /// Returns how far the time is ahead of the wall clock, unless that is tolerated.
+    pub(crate) fn lead(&self) -> Option<Duration> {
+        self.now().duration_since(self.0.wall.now()).ok().filter(|lead| *lead > TOLERATED_LEAD)
     }
 
     /// Sets the time forward if it is earlier than `time`.
@@ -183,7 +195,9 @@ mod tests {
         let clock = SharedClock::new(wall);
         *shown.lock() = START;
         assert_eq!(clock.now(), UNIX_EPOCH + START);
+        assert_eq!(clock.lead(), None);
         clock.advance_to(UNIX_EPOCH + START + HOUR);
+        assert_eq!(clock.lead(), Some(HOUR));
         clock.advance_to(UNIX_EPOCH);
         assert_eq!(clock.now(), UNIX_EPOCH + START + HOUR);
     }

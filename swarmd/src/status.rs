@@ -81,6 +81,18 @@ pub fn different_mtus(view: &Tables) -> Option<String> {
     ))
 }
 
+/// A warning if the swarm's time is ahead of this manager's clock.
+pub fn time_gap(store: &Store) -> Option<String> {
+    let minutes = store.clock_lead()?.as_secs() / 60;
+    Some(format!(
+        "the swarm's time is {}h{}m ahead of this machine's clock: check the clocks of all managers; if they are right, \
+         one was ahead earlier, and timestamps lie in the future until the gap has closed, while certificates, tokens \
+         and job schedules follow the clock",
+        minutes / 60,
+        minutes % 60
+    ))
+}
+
 /// The source of the status.
 #[derive(Default)]
 pub enum StatusSource {

@@ -270,6 +270,7 @@ impl Swarm {
             let stats = stats();
             let others = networks.checksum_warning().into_iter().chain(renewal_problem.borrow().clone());
             let problem = problem.or_else(|| store.as_ref()?.space_problem());
+            let others = others.chain(store.as_ref().and_then(status::time_gap));
             let view = store.map(|store| store.view());
             let cluster = view.as_ref().and_then(|view| view.cluster().cloned());
             let others = others.chain(status::taken_ports(session.node.as_ref(), &networks, view.as_deref()));

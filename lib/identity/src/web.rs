@@ -89,6 +89,13 @@ pub fn new_root(key: &PrivateKey, name: &str, now: SystemTime) -> Result<String,
     Ok(params.self_signed(&key.pair())?.pem())
 }
 
+/// Returns the time from which a root certificate in PEM is valid.
+pub fn valid_from(root: &str) -> Result<SystemTime, Error> {
+    let der = CertificateDer::from_pem_slice(root.as_bytes())?;
+    let (_, root) = x509_parser::parse_x509_certificate(&der)?;
+    Ok(root.validity.not_before.to_datetime().into())
+}
+
 /// Returns a certificate and its new key, in PEM.
 pub fn sign(
     root: &str,

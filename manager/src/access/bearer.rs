@@ -51,7 +51,7 @@ impl Tokens {
 
     pub(super) fn find(&self, id: &TokenId) -> Option<Arc<Token>> {
         let view = self.store.view();
-        let token = view.token(id).filter(|token| !token.has_expired(self.store.clock().now()))?;
+        let token = view.token(id).filter(|token| !token.has_expired(self.store.wall_clock().now()))?;
         // A session may have been made on another manager just while its token was revoked.
         token.parent.iter().all(|parent| view.token(parent).is_some()).then(|| Arc::clone(token))
     }
@@ -78,7 +78,7 @@ impl Tokens {
 
     async fn until_invalid(mut self, id: TokenId) {
         while let Some(token) = self.find(&id) {
-            let now = self.store.clock().now();
+            let now = self.store.wall_clock().now();
             let left =
                 token.expires_at.map_or(Duration::MAX, |end| end.duration_since(now).unwrap_or_default());
             if let Ok(Err(_stopped)) = tokio::time::timeout(left, self.revocations.changed()).await {

@@ -151,9 +151,10 @@ async fn issue(store: &Store, actor: &Actor, draft: Draft<'_>) -> Result<IssuedT
         let cluster = tx.cluster().ok_or_else(|| Error::Unavailable("this manager is starting".into()))?;
         let secret = AccessToken::generate(RootDigest::of(&cluster.root_ca.cert));
         let secret = secret.map_err(|error| Error::Internal(error.to_string()))?;
-        let token = draft.complete(secret.id(), tx)?;
+        let now = store.wall_clock().now();
+        let token = draft.complete(secret.id(), now, tx)?;
         let issued = IssuedToken { token: Some((&token).into()), secret: secret.to_string() };
-        remove_old_sessions(tx, token.parent.as_ref());
+        remove_old_sessions(tx, token.parent.as_ref(), now);
         tx.create(token);
         Ok(issued)
     });
@@ -162,7 +163,7 @@ async fn issue(store: &Store, actor: &Actor, draft: Draft<'_>) -> Result<IssuedT
 
 impl Draft<'_> {
     /// Uses up the source, if that is a login.
-    fn complete(&self, id: TokenId, tx: &mut Transaction) -> Result<Token, Error> {
+    fn complete(&self, id: TokenId, now: SystemTime, tx: &mut Transaction) -> Result<Token, Error> {
         if self.kind != TokenKind::Api && tx.dashboard().is_none() {
             return Err(Error::Precondition(
                 "the dashboard is off: an admin can switch it on with \"swarmctl dashboard\"".into(),
@@ -180,7 +181,7 @@ impl Draft<'_> {
         };
         let parent_end = parent.as_ref().and_then(|parent| tx.base().token(parent)?.expires_at);
         let expires_at: Option<SystemTime> =
-            self.lifetime.map(|time| tx.now() + time).into_iter().chain(parent_end).min();
+            self.lifetime.map(|time| now + time).into_iter().chain(parent_end).min();
         let name = match &*self.name {
             "" => format!("{}-{}", self.grant.role.name(), &id.as_str()[..ID_DIGITS_IN_NAME]),
             name => name.to_owned(),
@@ -198,12 +199,12 @@ impl Draft<'_> {
 }
 
 /// Expired API tokens stay, so that their owners can see why they no longer work.
-fn remove_old_sessions(tx: &mut Transaction, parent: Option<&TokenId>) {
+fn remove_old_sessions(tx: &mut Transaction, parent: Option<&TokenId>, now: SystemTime) {
     let is_sibling = |token: &Token| token.kind != TokenKind::Api && token.parent.as_ref() == parent;
     let mut versions =
         Vec::from_iter(tx.base().tokens().filter(|it| is_sibling(it)).map(|it| it.meta.version));
     versions.sort_unstable_by_key(|version| Reverse(*version));
-    let (newest_surplus, now) = (versions.get(MAX_SESSIONS - 1).copied(), tx.now());
+    let newest_surplus = versions.get(MAX_SESSIONS - 1).copied();
     remove_where(tx, |token| {
         (token.kind != TokenKind::Api && token.has_expired(now))
             || (is_sibling(token) && Some(token.meta.version) <= newest_surplus)

@@ -72,7 +72,7 @@ pub async fn run(diagnosis: &Diagnosis, request: TraceRequest) -> Result<TraceRe
     let trace = Trace { diagnosis, view, host_and_port, source: task, source_name, source_node };
     let from = format!("{} on {}", trace.source_name, trace.source_node);
     if let Some(url) = url {
-        steps.extend(trace.trace_route(&url, diagnosis.store.clock().now()).await?);
+        steps.extend(trace.trace_route(&url, diagnosis.store.wall_clock().now()).await?);
         return shown(steps, &from, &request.destination);
     }
     match trace.resolve_destination(target, &mut steps).await? {

@@ -93,6 +93,13 @@ async fn run_term(
     stop: &CancellationToken,
 ) -> Duration {
     store.advance_clock();
+    if let Some(lead) = store.clock_lead() {
+        tracing::warn!(
+            seconds = lead.as_secs(),
+            "the swarm's time is ahead of this machine's clock; see swarmctl info"
+        );
+    }
+
     let term_ended = stop.child_token();
     let mut running = JoinSet::new();
     for ControlLoop { name, start } in loops {

@@ -17,7 +17,7 @@ const MAX_RESPONSE_BYTES: usize = 1 << 20;
 const REFUSAL_PAUSES_MINUTES: [u64; 6] = [1, 5, 15, 45, 180, 360];
 const MAX_OUTAGE_PAUSE: Duration = Duration::from_secs(10 * 60);
 const DEFAULT_RETRY_AFTER: Duration = Duration::from_secs(3600);
-const MAX_RETRY_AFTER: Duration = Duration::from_secs(7 * 24 * 3600);
+pub(super) const MAX_RETRY_AFTER: Duration = Duration::from_secs(7 * 24 * 3600);
 
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Error {

@@ -3,19 +3,37 @@
 //! Invariant: a certificate is served until its successor is issued.
 
 use std::collections::BTreeSet;
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use identity::{PrivateKey, web};
+use proto::Clock;
 use proto::model::{
     CertificateFailure, CertificateOrder, CertificateSource as Source, DataKind, HostCertificate, HostName,
     Issuer, Sensitive, Tls,
 };
 use raft_store::{Change, Object, Tables, Transaction};
 
+use super::acme::MAX_RETRY_AFTER;
 use super::{acme_directory, read_certificate};
 use crate::reconcile::{Plan, Reconciler, WorkItems, versions};
 
-pub struct Certificates;
+/// The swarm itself may have been created on a clock that was set to local time.
+const MAX_ZONE_ERROR: Duration = Duration::from_secs(24 * 3600);
+
+pub struct Certificates {
+    /// Clients judge a certificate by their own clocks, whatever the swarm's time is.
+    pub wall_clock: Clock,
+}
+
+impl Certificates {
+    /// A clock from before the swarm was created is wrong, as on a machine without a battery that has just started.
+    fn wall_time(&self, tables: &Tables, swarm_time: SystemTime) -> SystemTime {
+        let time = self.wall_clock.now();
+        let is_wrong =
+            tables.cluster().is_some_and(|cluster| time + MAX_ZONE_ERROR < cluster.meta.created_at);
+        if is_wrong { swarm_time } else { time }
+    }
+}
 
 #[derive(Debug, PartialEq, Eq)]
 enum Step {
@@ -55,10 +73,15 @@ impl Reconciler for Certificates {
             WorkItems::All => view.routed_hosts().chain(view.host_certificates().map(|it| &it.id)).collect(),
             WorkItems::Only(hosts) => hosts.iter().collect(),
         };
+        let wall_time = self.wall_time(view, now);
+        let to_swarm_time = |time: SystemTime| now + time.duration_since(wall_time).unwrap_or_default();
+
         let mut plan = Plan::default();
         for host in hosts {
-            match step_of(view, host, now) {
-                Step::Wait(until) => plan.wake_ups.extend(until.map(|time| (time, host.clone()))),
+            match step_of(view, host, wall_time) {
+                Step::Wait(until) => {
+                    plan.wake_ups.extend(until.map(|time| (to_swarm_time(time), host.clone())))
+                }
                 _ => plan.actions.push(host.clone()),
             }
         }
@@ -66,6 +89,7 @@ impl Reconciler for Certificates {
     }
 
     fn apply(&self, host: &HostName, now: SystemTime, tx: &mut Transaction) {
+        let now = self.wall_time(tx, now);
         let stored = tx.host_certificate(host).cloned();
         let mut certificate =
             stored.as_deref().cloned().unwrap_or_else(|| HostCertificate::new(host.clone()));
@@ -121,8 +145,11 @@ fn next_step(certificate: &HostCertificate, source: Source, cluster_version: u64
     }
     let due = match (failure, issued.as_ref().filter(|issued| issued.source == source)) {
         _ if certificate.active_order().is_some() => None,
+        // Only a clock that was ahead can have set such a time.
+        (Some(failure), _) if failure.retry_at > Some(now + 2 * MAX_RETRY_AFTER) => Some(now),
         (Some(failure), _) if failure.cluster_version == cluster_version => failure.retry_at,
         (None, Some(_)) if matches!(source, Source::Secret(_)) => None,
+        (None, Some(issued)) if source == Source::Internal && now < issued.not_before => Some(now),
         (None, Some(issued)) => Some(issued.renew_at()),
         _ => Some(now),
     };
@@ -174,16 +201,24 @@ fn activate_order(certificate: &mut HostCertificate, directory: &str) -> Result<
     Ok(())
 }
 
-/// The first internal name creates the CA.
+/// The first internal name creates the CA. A root that is not valid yet is signed again, with the same name and key.
 fn internal_ca(tx: &mut Transaction, now: SystemTime) -> Result<Issuer, web::Error> {
-    if let Some(ca) = tx.issuer(Issuer::INTERNAL) {
-        return Ok(Issuer::clone(ca));
+    let name = format!("Routes of swarm {}", tx.cluster().map_or("", |cluster| cluster.id.as_str()));
+
+    if let Some(stored) = tx.issuer(Issuer::INTERNAL) {
+        let mut ca = Issuer::clone(stored);
+        if now < web::valid_from(&ca.identity)? {
+            ca.identity = web::new_root(&PrivateKey::from_pem(ca.key_pem.expose())?, &name, now)?;
+            tx.update(ca.clone());
+        }
+        return Ok(ca);
     }
-    let (key, swarm) = (PrivateKey::generate()?, tx.cluster().map_or("", |cluster| cluster.id.as_str()));
+
+    let key = PrivateKey::generate()?;
     let ca = Issuer {
         id: Issuer::INTERNAL.into(),
         meta: Default::default(),
-        identity: web::new_root(&key, &format!("Routes of swarm {swarm}"), now)?,
+        identity: web::new_root(&key, &name, now)?,
         key_pem: Sensitive::new(key.expose_pem().into()),
     };
     tx.create(ca.clone());
@@ -192,8 +227,6 @@ fn internal_ca(tx: &mut Transaction, now: SystemTime) -> Result<Issuer, web::Err
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use proto::model::IssuedCertificate;
 
     use super::*;
@@ -237,5 +270,22 @@ mod tests {
         assert_eq!(retire(&issued_by(acme()), day(1)), Step::Wait(Some(day(90))));
         assert_eq!(retire(&issued_by(acme()), day(90)), Step::Remove);
         assert_eq!(retire(&issued_by(Source::Internal), day(1)), Step::Remove);
+    }
+
+    #[test]
+    fn a_backoff_from_a_clock_that_was_ahead_is_dropped() {
+        let failure = CertificateFailure { source: acme(), retry_at: Some(day(400)), ..Default::default() };
+        let certificate = HostCertificate { failure: Some(failure), ..issued_by(acme()) };
+        assert!(matches!(next_step(&certificate, acme(), 0, day(61)), Step::Obtain(_)));
+    }
+
+    #[test]
+    fn a_root_from_the_future_is_signed_again_with_its_key() {
+        let mut tx = Transaction::trial_on(Default::default(), day(400));
+        let early = internal_ca(&mut tx, day(400)).unwrap();
+        let corrected = internal_ca(&mut tx, day(35)).unwrap();
+
+        assert!(web::valid_from(&corrected.identity).unwrap() < day(35));
+        assert_eq!(corrected.key_pem.expose(), early.key_pem.expose());
     }
 }

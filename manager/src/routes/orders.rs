@@ -147,8 +147,8 @@ impl Job<'_> {
             Err(error) => {
                 certificate.order.take_if(|_| matches!(error, Error::Refused(_)));
                 let failure = certificate.failure.get_or_insert_default();
-                failure.retry_at = Some(self.orders.context.clock.now() + error.count(failure));
                 failure.source = self.stored.source();
+                failure.retry_at = Some(self.orders.context.store.wall_clock().now() + error.count(failure));
                 failure.reason = abridged_to(&error.to_string(), 500).into();
                 failure.cluster_version = self.cluster.meta.version;
             }
@@ -180,7 +180,7 @@ impl Job<'_> {
         let pem = Sensitive::new(order.poll_certificate(&POLLING).await? + key.expose_pem());
         let issued = read_certificate(&self.host, self.stored.source(), pem.expose().as_bytes())
             .map_err(Error::Refused)?;
-        if issued.renew_at() <= self.orders.context.clock.now() {
+        if issued.renew_at() <= self.orders.context.store.wall_clock().now() {
             return Err(Error::refused(
                 "the new certificate is already due for renewal: check the leader's clock",
             ));

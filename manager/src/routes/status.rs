@@ -77,6 +77,12 @@ impl<'a> RouteJudge<'a> {
             return Some(problem(severity, state, &describe(failure), &remedy));
         }
         let Some(end) = expiry else { return Some(condition(Severity::Changing, "ordering")) };
+        let start = self.tables.host_certificate(&route.host)?.issued.as_ref()?.not_before;
+        if self.now < start {
+            let reason = format!("the certificate is valid only from {} on", format_rfc3339_seconds(start));
+            return Some(problem(Severity::Critical, "not yet valid", &reason, "Check the managers' clocks"));
+        }
+
         let notice = if matches!(tls, Tls::Secret(_)) { EXPIRY_WARNING } else { Duration::ZERO };
         (end <= self.now + notice).then(|| {
             problem(

@@ -12,7 +12,7 @@ pub(super) fn judged<'a>(
     snapshot: &'a Snapshot,
     selection: &Selection<'_>,
 ) -> impl Iterator<Item = (&'a Service, &'a Route, Condition)> {
-    let judge = RouteJudge::new(&snapshot.tables, snapshot.now);
+    let judge = RouteJudge::new(&snapshot.tables, snapshot.wall_time);
     let routes =
         snapshot.tables.routes().filter(|(service, _)| selection.has_stack_of(&service.spec.annotations));
     routes.map(move |(service, route)| (service, route, judge.judge(service, route)))
@@ -24,7 +24,7 @@ pub(super) fn list(snapshot: &Snapshot, query: &Query) -> Result<RouteList, Erro
         .filter(|(service, route, _)| selection.has(service.id.as_str(), route.host.as_str()));
     let (page, total) =
         selection.page(selected.collect(), |(_, route, condition)| (condition.severity(), route.location()));
-    let judge = RouteJudge::new(tables, snapshot.now);
+    let judge = RouteJudge::new(tables, snapshot.wall_time);
     let routes = page.into_iter().map(|(service, route, condition)| {
         let (tls, expiry) = judge.certificate(route);
         RouteSummary {

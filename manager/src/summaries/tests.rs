@@ -27,7 +27,7 @@ async fn condition_after(seconds: u64, history: &[TaskState]) -> String {
 
 fn snapshot(store: &Store, seconds_later: u64) -> Snapshot {
     let now = store.clock().now() + Duration::from_secs(seconds_later);
-    Snapshot { tables: store.view(), members: Vec::new(), stats: Arc::default(), now }
+    Snapshot { tables: store.view(), members: Vec::new(), stats: Arc::default(), now, wall_time: now }
 }
 
 #[tokio::test]
