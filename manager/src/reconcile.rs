@@ -69,6 +69,17 @@ pub trait Reconciler: Send + Sync + 'static {
         now: SystemTime,
     ) -> Plan<Self::Item, Self::Action>;
 
+    /// Like `plan`, while the swarm's time is ahead of the wall clock by `lead`. That matters only for times of day.
+    fn plan_with_lead(
+        &self,
+        view: &Tables,
+        items: &WorkItems<Self::Item>,
+        now: SystemTime,
+        _lead: Duration,
+    ) -> Plan<Self::Item, Self::Action> {
+        self.plan(view, items, now)
+    }
+
     /// Writes the action. `tx` may be newer than the view that was planned from: writes nothing if the action no longer
     /// applies to it.
     fn apply(&self, action: &Self::Action, now: SystemTime, tx: &mut Transaction);
@@ -244,7 +255,10 @@ impl<R: Reconciler> Driver<R> {
     /// Plans the work items. A slow plan delays their next one.
     fn plan(&mut self, items: &WorkItems<R::Item>, now: SystemTime) -> Plan<R::Item, R::Action> {
         let (view, start) = (self.context.store.view(), Instant::now());
-        let plan = without_blocking_others(&view, || self.reconciler.plan(&view, items, now));
+        let plan = without_blocking_others(&view, || match self.context.store.clock_lead() {
+            Some(lead) => self.reconciler.plan_with_lead(&view, items, now, lead),
+            None => self.reconciler.plan(&view, items, now),
+        });
         let took = start.elapsed();
         loop_metrics::record_plan(R::NAME, took, plan.actions.len());
         match items {

@@ -39,7 +39,7 @@ mod wait_phrase;
 mod wait_reason;
 
 use std::collections::BTreeSet;
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use proto::model::{Mode, Node, Service, ServiceId, TaskState};
 use raft_store::{Change, Object, Tables, Transaction};
@@ -80,7 +80,17 @@ impl Reconciler for Orchestrator {
     }
 
     fn plan(&self, view: &Tables, items: &WorkItems<ServiceId>, now: SystemTime) -> Plan<ServiceId, Action> {
-        plan_services(view, items, |id| plan::service(view, id, now))
+        self.plan_with_lead(view, items, now, Duration::ZERO)
+    }
+
+    fn plan_with_lead(
+        &self,
+        view: &Tables,
+        items: &WorkItems<ServiceId>,
+        now: SystemTime,
+        lead: Duration,
+    ) -> Plan<ServiceId, Action> {
+        plan_services(view, items, |id| plan::service(view, id, now, lead))
     }
 
     fn apply(&self, action: &Action, now: SystemTime, tx: &mut Transaction) {

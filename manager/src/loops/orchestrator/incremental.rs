@@ -3,7 +3,7 @@
 //! Its indexes are caches. They follow from the view alone, so a new leader starts without them.
 
 use std::collections::HashMap;
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use parking_lot::Mutex;
 use proto::model::{Mode, ServiceId};
@@ -65,11 +65,21 @@ impl Reconciler for IncrementalOrchestrator {
     }
 
     fn plan(&self, view: &Tables, items: &WorkItems<ServiceId>, now: SystemTime) -> Plan<ServiceId, Action> {
+        self.plan_with_lead(view, items, now, Duration::ZERO)
+    }
+
+    fn plan_with_lead(
+        &self,
+        view: &Tables,
+        items: &WorkItems<ServiceId>,
+        now: SystemTime,
+        lead: Duration,
+    ) -> Plan<ServiceId, Action> {
         if *items == WorkItems::All {
             self.indexes.lock().retain(|id, _| view.service(id).is_some());
         }
         plan_services(view, items, |id| {
-            self.plan_with_index(view, id, now).unwrap_or_else(|| plan::service(view, id, now))
+            self.plan_with_index(view, id, now).unwrap_or_else(|| plan::service(view, id, now, lead))
         })
     }
 

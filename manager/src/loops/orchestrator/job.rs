@@ -6,7 +6,7 @@
 mod run;
 mod schedule;
 
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use proto::model::{JobState, Service, Task, TaskId, TaskState};
 use raft_store::Tables;
@@ -18,13 +18,13 @@ use super::service_plan::ServicePlan;
 use super::slot::SlotId;
 use super::status::job_status;
 
-pub(super) fn plan(view: &Tables, service: &Service, now: SystemTime) -> ServicePlan {
+pub(super) fn plan(view: &Tables, service: &Service, now: SystemTime, lead: Duration) -> ServicePlan {
     let before = job_status(service);
     let (mut plan, mut status) = Run::of(view, service, &before).plan(now);
     if let Some(schedule) = &service.spec.schedule {
         let until = before.scheduled_until.unwrap_or(service.meta.updated_at);
         let was_running = before.state == JobState::Running;
-        let next = schedule::plan(schedule, status, until, was_running, now);
+        let next = schedule::plan(schedule, status, until, was_running, now, lead);
         if next.status.iteration == before.iteration {
             status = next.status;
         } else {

@@ -1,7 +1,7 @@
 //! Plans one service: brings each of its slots to its goal.
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use proto::model::{Mode, Service, ServiceId, Task, TaskId, TaskState, UpdateOrder};
 use raft_store::Tables;
@@ -15,7 +15,8 @@ use super::{
     restart, stopped,
 };
 
-pub(super) fn service(view: &Tables, id: &ServiceId, now: SystemTime) -> ServicePlan {
+/// `now` is ahead of the wall clock by `lead`.
+pub(super) fn service(view: &Tables, id: &ServiceId, now: SystemTime, lead: Duration) -> ServicePlan {
     let Some(service) = view.service(id) else {
         let mut plan = ServicePlan::default();
         view.tasks_by_service(id).for_each(|task| plan.raise_desired_state(task, TaskState::Remove));
@@ -28,7 +29,7 @@ pub(super) fn service(view: &Tables, id: &ServiceId, now: SystemTime) -> Service
     let replicas = match service.spec.mode {
         Mode::Replicated { replicas } => Some(replicas),
         Mode::Global => None,
-        Mode::ReplicatedJob { .. } | Mode::GlobalJob => return job::plan(view, service, now),
+        Mode::ReplicatedJob { .. } | Mode::GlobalJob => return job::plan(view, service, now, lead),
     };
     let slots = slots(view, service);
     let goals = match replicas {

@@ -10,6 +10,9 @@ use proto::model::{JobState, JobStatus, Missed, Overlap, Schedule};
 /// A time that was longer ago is missed. A new leader is elected much sooner.
 const MISSED_AFTER: Duration = Duration::from_secs(60);
 
+/// Two readings of the lead differ by less than this, which must not bring a time back that was dealt with.
+const LEAD_PRECISION: Duration = Duration::from_millis(200);
+
 pub(super) struct NextStep {
     pub(super) status: JobStatus,
     pub(super) wake_up: Option<SystemTime>,
@@ -22,8 +25,11 @@ pub(super) fn plan(
     until: SystemTime,
     was_running: bool,
     now: SystemTime,
+    lead: Duration,
 ) -> NextStep {
-    match schedule.next_after(until) {
+    let next_after = |time| next_after(schedule, time, lead);
+
+    match next_after(until) {
         Ok(due) if due > now => return NextStep { status, wake_up: Some(due) },
         Ok(_) => {}
         // The reason why the last run has failed is worth more.
@@ -35,7 +41,7 @@ pub(super) fn plan(
     }
     let is_running = status.state == JobState::Running;
     let is_queued = was_running && schedule.overlap == Overlap::Queue;
-    let is_missed = || schedule.next_after(until.max(now - MISSED_AFTER)).is_ok_and(|due| due > now);
+    let is_missed = || next_after(until.max(now - MISSED_AFTER)).is_ok_and(|due| due > now);
     let status = if is_queued && is_running {
         return NextStep { status, wake_up: None };
     } else if !is_queued && schedule.missed == Missed::Skip && is_missed() {
@@ -45,10 +51,17 @@ pub(super) fn plan(
     } else {
         status.next_run(now)
     };
-    NextStep {
-        status: JobStatus { scheduled_until: Some(now), ..status },
-        wake_up: schedule.next_after(now).ok(),
-    }
+    NextStep { status: JobStatus { scheduled_until: Some(now), ..status }, wake_up: next_after(now).ok() }
+}
+
+/// A schedule names times of the wall clock. `time` and the result are in the swarm's time, which is ahead by `lead`.
+fn next_after(
+    schedule: &Schedule,
+    time: SystemTime,
+    lead: Duration,
+) -> Result<SystemTime, proto::convert::Error> {
+    let margin = lead.min(LEAD_PRECISION);
+    Ok(schedule.next_after(time - lead + margin)? + lead)
 }
 
 fn skip(status: JobStatus, reason: &str) -> JobStatus {
@@ -56,4 +69,25 @@ fn skip(status: JobStatus, reason: &str) -> JobStatus {
         return status;
     }
     JobStatus { message: format!("a scheduled run was skipped, since {reason}"), ..status }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_nightly_job_runs_once_at_night_while_the_time_of_the_swarm_is_ahead() {
+        let hour = |number: u64| SystemTime::UNIX_EPOCH + Duration::from_hours(500_016 + number);
+        let nightly = Schedule { cron: "0 3 * * *".into(), ..Schedule::default() };
+        let lead = Duration::from_hours(8);
+
+        let waiting = plan(&nightly, JobStatus::default(), hour(9), false, hour(10), lead);
+        assert_eq!(waiting.wake_up, Some(hour(11)));
+
+        let begun = plan(&nightly, waiting.status, hour(9), false, hour(11), lead);
+        assert_eq!((begun.status.state, begun.wake_up), (JobState::Running, Some(hour(35))));
+
+        let again = plan(&nightly, begun.status, hour(11), true, hour(12), lead + Duration::from_millis(1));
+        assert_eq!(again.status.scheduled_until, Some(hour(11)));
+    }
 }
