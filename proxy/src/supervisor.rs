@@ -174,6 +174,7 @@ impl Supervisor {
     async fn export(&mut self) -> RoutedServices {
         let Some(instance) = &mut self.instance else { return RoutedServices::new() };
         let services = instance.ask(Kind::Export).await.unwrap_or_default().services;
+        tracing::info!(services = services.len(), "adopted the proxy for routes");
         services
             .into_iter()
             .map(|service| (ServiceId::from(service.id.as_str()), Arc::new(service)))
