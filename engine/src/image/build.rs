@@ -8,6 +8,7 @@ mod buildkit;
 mod dockerfile;
 mod job;
 mod options;
+mod unsynced;
 mod workspace;
 
 use std::path::{Path, PathBuf};

@@ -14,6 +14,7 @@ use tokio::sync::RwLock;
 
 use super::bases::{self, Pulls};
 use super::job::{Context, IMAGE_FILE, Job};
+use super::unsynced::{self, Mark};
 use super::workspace::SECRET_LINKS;
 use super::{BuildError, BuildOptions, NamedContext};
 use crate::Error;
@@ -29,6 +30,8 @@ const TEMPORARY: &str = "tmp";
 const CACHE_MOUNTS: &str = "buildah-cache";
 /// The folder in the workspace on which a build finds its secrets.
 const SECRETS: &str = "secrets";
+/// The file in the workspace with the id of the finished image.
+const ID_FILE: &str = "id";
 
 /// Runs a command in a mount namespace in which secrets stay in memory. buildah reads them from files, and copies them
 /// into the folder of its container.
@@ -36,7 +39,7 @@ const WITH_SECRETS: &str = r#"
     set -e
     links=$1 secrets=$2 storage=$3
     shift 3
-    mkdir "$secrets"
+    mkdir -p "$secrets"
     for folder in "$secrets" "$storage"/*-containers; do mount -t tmpfs -o mode=700 tmpfs "$folder"; done
     cp -L "$links"/* "$secrets"
     exec "$@"
@@ -55,7 +58,9 @@ impl Buildah {
     /// Removes the temporary files that cancelled builds have left.
     pub async fn open(cache: PathBuf) -> Self {
         let temporary = cache.join(TEMPORARY);
+        let root = cache.clone();
         blocking(move || {
+            unsynced::discard_if_marked(&root);
             for entry in std::fs::read_dir(temporary).into_iter().flatten().flatten() {
                 if !entry.file_name().to_string_lossy().starts_with(CACHE_MOUNTS) {
                     let _ =
@@ -71,14 +76,41 @@ impl Buildah {
         find_program(PROGRAM).is_some()
     }
 
+    /// Repeats a build with an empty cache if the cache has made it fail.
     pub async fn build(&self, job: &Job<'_>) -> Result<(), BuildError> {
+        let built = Box::pin(self.build_once(job)).await;
+        if !matches!(built, Err(BuildError::Failed(_))) || !self.is_cache_at_fault(job).await {
+            return built;
+        }
+
+        job.say("[Warning] the build cache is unusable: emptying it, and building again".into()).await;
+        self.prune().await?;
+        // buildah does not overwrite what a failed export has left.
+        let _ = tokio::fs::remove_file(job.workspace.path(IMAGE_FILE)).await;
+        Box::pin(self.build_once(job)).await
+    }
+
+    async fn is_cache_at_fault(&self, job: &Job<'_>) -> bool {
+        // All steps have succeeded, so the export has failed, which verifies the files of each layer.
+        if job.workspace.path(ID_FILE).exists() {
+            return true;
+        }
+
         let _shared = self.in_use.read().await;
+        self.command("images").output().await.is_ok_and(|listed| !listed.status.success())
+    }
+
+    async fn build_once(&self, job: &Job<'_>) -> Result<(), BuildError> {
+        let _shared = self.in_use.read().await;
+        let cache = self.cache.clone();
+        let _mark = blocking(move || Mark::set(&cache)).await.map_err(Error::io("write to", &self.cache))?;
+
         self.is_measured.store(false, Ordering::Relaxed);
         let temporary = self.cache.join(TEMPORARY);
         let created = tokio::fs::DirBuilder::new().recursive(true).mode(0o700).create(&temporary).await;
         created.map_err(Error::io("create", &temporary))?;
 
-        let id_file = job.workspace.path("id");
+        let id_file = job.workspace.path(ID_FILE);
         let mut command = self.build_command(job).await?;
         // Since buildah 1.35, `--pull=false` means never.
         command.args([
