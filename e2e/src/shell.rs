@@ -38,6 +38,12 @@ impl Host {
         });
     }
 
+    /// Waits until the log of `swarmd` contains `part`.
+    #[track_caller]
+    pub fn wait_log(&self, part: &str) {
+        wait(part, TIMEOUT, || self.read_log().contains(part).then_some(()).ok_or("it is not in the log"));
+    }
+
     /// `swarmctl` for this host, for scripts that other programs run.
     pub fn ctl_line(&self) -> String {
         format!("{} -H {}", program("swarmctl"), self.socket())

@@ -16,3 +16,4 @@ mod services;
 mod side_by_side;
 mod stacks;
 mod swarm;
+mod wear;

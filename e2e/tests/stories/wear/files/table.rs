@@ -1,0 +1,242 @@
+//! What must happen when each documented file is damaged. The scripts run in `Node::sh`.
+
+pub struct Case {
+    /// The entries of `files.md` that this case covers.
+    pub names: &'static [&'static str],
+    /// Creates those of the files that a furnished node lacks.
+    pub setup: &'static str,
+    /// The arguments of `find` that select the files.
+    pub files: &'static str,
+    /// Makes the node write the files. It is repeated until the power fails.
+    pub writer: Option<&'static str>,
+    pub recovery: Recovery,
+    /// Succeeds once all that depends on the files works.
+    pub check: &'static str,
+}
+
+pub enum Recovery {
+    Automatic,
+    /// The `symptom` prints the `advice`, and the `remedy` follows it.
+    Command {
+        symptom: &'static str,
+        advice: &'static str,
+        remedy: &'static str,
+    },
+    /// `swarmctl info` prints the `advice`, and only a copy brings everything back.
+    Restore {
+        advice: &'static str,
+    },
+    /// The daemon exits with the `advice`.
+    Reboot {
+        advice: &'static str,
+        remedy: &'static str,
+    },
+}
+
+pub const CASES: [&[Case]; 3] = [SWARM, ENGINE, VOLUMES];
+
+#[rustfmt::skip]
+pub const EXEMPT: &[&str] = &[
+    // The kernel's objects, and the sockets of running processes, have no contents.
+    "netns/", "proxy.sock", "/run/containerd/s/",
+    // Only tasks, runc or systemd read these.
+    "_data/", "mounts/<id>/secrets/", "runc/", "/etc/default/swarmd",
+    // Users write these, and swarmd checks them like any other input.
+    "certs.d/<registry>/", "--config",
+];
+
+const REPLACE_TASK: &str = "swarmctl service update --force web";
+const RESTART_BOX: &str = "docker restart box; docker exec box ping -c 1 box; docker logs box | grep started";
+const DEPLOY: &str = "page=page$(date +%s%N); echo new >shop/site/$page
+                      swarmctl stack deploy -c shop/compose.yaml shop; swarmctl task exec shop_app.1 cat /site/$page";
+const BUILD: &str = "docker build -t built context; docker run --rm --pull never built grep COPY /built";
+
+const REBUILT: Case =
+    Case { names: &[], setup: "", files: "", writer: None, recovery: Recovery::Automatic, check: "" };
+
+pub const SWARM: &[Case] = &[
+    Case {
+        names: &["certificates/"],
+        files: "$DATA/certificates",
+        writer: Some("swarmctl swarm ca --rotate"),
+        ..REBUILT
+    },
+    Case {
+        names: &["worker/tasks.db", "worker/tasks.db.damaged"],
+        files: "$DATA/worker",
+        writer: Some(REPLACE_TASK),
+        check: REPLACE_TASK,
+        ..REBUILT
+    },
+    Case {
+        names: &["node.json"],
+        files: "$DATA/node.json",
+        recovery: Recovery::Command {
+            symptom: "swarmctl info",
+            advice: "swarm change-addr",
+            remedy: "swarmctl swarm change-addr --advertise-addr $ADDR",
+        },
+        ..REBUILT
+    },
+    Case {
+        names: &["data-key"],
+        files: "$DATA/raft/data-key",
+        recovery: Recovery::Restore { advice: "restore" },
+        ..REBUILT
+    },
+    Case {
+        names: &["raft/", "log-<first index>"],
+        files: "$DATA/raft/log-*",
+        writer: Some("swarmctl node update --label-add time=$(date +%N) h1"),
+        recovery: Recovery::Restore { advice: "swarm snapshot restore" },
+        ..REBUILT
+    },
+    Case {
+        names: &["raft-state"],
+        files: "$DATA/raft/raft-state",
+        recovery: Recovery::Command {
+            symptom: "swarmctl info",
+            advice: "--force-new-cluster",
+            remedy: "swarmctl swarm init --force-new-cluster",
+        },
+        ..REBUILT
+    },
+    Case {
+        names: &["snapshot-<index>"],
+        files: "$DATA/raft/snapshot-*",
+        recovery: Recovery::Restore { advice: "swarm snapshot restore" },
+        ..REBUILT
+    },
+    Case {
+        names: &["reserve", "snapshot-<index>.damaged", "raft.damaged/", "snapshot/", "tmp/", "builds/"],
+        setup: "cd $DATA; mkdir -p raft.damaged snapshot tmp builds/old
+                echo rest | tee raft/snapshot-1.damaged raft.damaged/rest snapshot/rest tmp/rest builds/old/rest",
+        files: "$DATA/raft/reserve $DATA/raft/*.damaged $DATA/*/rest $DATA/builds",
+        check: "swarmctl swarm snapshot save backup$(date +%s%N)",
+        ..REBUILT
+    },
+];
+
+pub const ENGINE: &[Case] = &[
+    Case {
+        names: &["containers/<id>/log/", "containers/<id>/etc/", "proxy/", "disk-probe", "containerd.log"],
+        files: "$DATA/containers $DATA/proxy $DATA/disk-probe $DATA/containerd.log",
+        writer: Some("docker restart box"),
+        check: RESTART_BOX,
+        ..REBUILT
+    },
+    Case { names: &["leases/"], files: "$DATA/local/leases", check: RESTART_BOX, ..REBUILT },
+    Case {
+        names: &["swarm-endpoints/"],
+        files: "$DATA/local/swarm-endpoints",
+        check: REPLACE_TASK,
+        ..REBUILT
+    },
+    Case { names: &["local/", "containers/"], files: "$DATA/local/containers", ..LOCAL_RECORD },
+    Case { names: &["networks/"], files: "$DATA/local/networks", ..LOCAL_RECORD },
+    Case { names: &["endpoints/"], files: "$DATA/local/endpoints", ..LOCAL_RECORD },
+    Case {
+        names: &[
+            "swarmd.lock",
+            "swarmd.lock",
+            "machine-id",
+            "forwarding.ip",
+            "forwarding.ip6",
+            "containerd/",
+        ],
+        files: "$DATA/swarmd.lock $RUN $RUN/containerd -maxdepth 1",
+        check: REPLACE_TASK,
+        ..REBUILT
+    },
+    Case {
+        names: &["swarmd.sock", "docker.sock", "swarmd.sock.docker", "tunnel.sock", "bin/"],
+        // A daemon that stops removes its sockets, so plain files take their place only afterwards.
+        files: "$(for file in $RUN/../swarmd.sock $RUN/../docker.sock $RUN/../swarmd.sock.docker $RUN/tunnel.sock \
+                $RUN/bin/*; do rm -f $file; echo plain >$file; echo $file; done)",
+        check: "docker ps; swarmctl task exec web.1 true",
+        ..REBUILT
+    },
+];
+
+const LOCAL_RECORD: Case = Case {
+    writer: Some(
+        "docker network create brief; docker run --rm --network brief $IMG true; docker network rm brief",
+    ),
+    recovery: Recovery::Restore { advice: "is damaged: restore it" },
+    check: RESTART_BOX,
+    ..REBUILT
+};
+
+pub const VOLUMES: &[Case] = &[
+    Case {
+        names: &[
+            "volumes/.disk",
+            "holders/",
+            "archive-digest",
+            "previous-digest",
+            "removed/",
+            "users-only",
+            "lock",
+            "filling*",
+        ],
+        setup: "cd $DATA/volumes/kept; mkdir -p removed; touch removed/old filling previous-digest",
+        files: "$DATA/volumes ! -path '*/_data/*' ! -name volume.json ! -name delivered ! -name adopted",
+        writer: Some(DEPLOY),
+        check: DEPLOY,
+        ..REBUILT
+    },
+    Case {
+        names: &["volumes/<name>/", "volume.json"],
+        setup: "docker volume rm -f spare; docker run --rm -v spare:/spare $IMG touch /spare/data",
+        files: "$DATA/volumes/spare/volume.json",
+        writer: Some("docker volume create"),
+        recovery: Recovery::Command {
+            symptom: "docker volume inspect spare",
+            advice: "or delete it",
+            remedy: "rm $DATA/volumes/spare/volume.json; docker run --rm -v spare:/spare $IMG cat /spare/data",
+        },
+        check: "docker volume inspect $(ls $DATA/volumes)",
+    },
+    Case {
+        names: &["delivered", "adopted"],
+        files: "$DATA/volumes/*/delivered $DATA/volumes/*/adopted",
+        recovery: Recovery::Command {
+            symptom: DEPLOY,
+            advice: "delete it and deploy again",
+            remedy: "xargs rm <files",
+        },
+        check: DEPLOY,
+        ..REBUILT
+    },
+    Case {
+        names: &["build-cache/"],
+        setup: BUILD,
+        files: "$DATA/build-cache",
+        writer: Some(BUILD),
+        check: BUILD,
+        ..REBUILT
+    },
+    Case { setup: BUILD, files: "$DATA/build-cache -name built", check: BUILD, ..REBUILT },
+    Case {
+        names: &["~/.config/swarmctl/contexts.json"],
+        setup: "swarmctl context use default",
+        files: "$XDG_CONFIG_HOME/swarmctl",
+        recovery: Recovery::Command {
+            symptom: "swarmctl context ls",
+            advice: "correct or remove the file",
+            remedy: "xargs rm <files",
+        },
+        check: "swarmctl context ls",
+        ..REBUILT
+    },
+    Case { names: &["containerd/"], files: "$DATA/containerd/*/meta.db", ..CONTAINERD_DATABASE },
+    Case { files: "$DATA/containerd/*/metadata.db", ..CONTAINERD_DATABASE },
+];
+
+const CONTAINERD_DATABASE: Case = Case {
+    recovery: Recovery::Reboot {
+        advice: "and reboot",
+        remedy: "mv $DATA/containerd $DATA/containerd.$(date +%s%N)",
+    },
+    ..REBUILT
+};
