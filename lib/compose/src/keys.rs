@@ -54,10 +54,10 @@ pub fn extensions(project: &Project) -> Vec<Extension<'_>> {
     fn walk<'a>(node: &'a Node, kind: Type, path: &str, found: &mut Vec<Extension<'a>>) {
         match (kind.long(), &node.value) {
             (Type::Named(kind, _), Value::Map(map)) => {
-                map.values().for_each(|it| walk(it, *kind, path, found))
+                map.values().for_each(|it| walk(it, *kind, path, found));
             }
             (Type::List(kind, _), Value::List(items)) => {
-                items.iter().for_each(|it| walk(it, *kind, path, found))
+                items.iter().for_each(|it| walk(it, *kind, path, found));
             }
             (Type::Object(keys), Value::Map(map)) => {
                 for (name, node) in map {

@@ -155,8 +155,7 @@ fn begin(tx: &mut Transaction, name: &str, mut target: Target<'_>) -> Result<Out
 
     let mut wanted = Names::default();
     wanted.add(&target.spec, target.data.iter().map(|(spec, _)| spec));
-    let left = members.services.iter().map(|service| service.name()).filter(|it| !wanted.has("service", it));
-    let left = Vec::from_iter(left.filter(|it| !(target.is_pruned)("service", it)).map(String::from));
+    let leftovers = leftover_warning(&members, &wanted, &target);
     let obsolete = obsolete::choose(tx, members, &wanted, target.is_pruned);
     let mut rollout = Rollout {
         is_rollback: target.is_rollback,
@@ -185,9 +184,8 @@ fn begin(tx: &mut Transaction, name: &str, mut target: Target<'_>) -> Result<Out
     }
     let mut warnings = [about_data.warnings, trial.warnings, lost_protections].concat();
     warnings.extend(resources::opened_networks(tx, &target.spec.networks));
-    if !left.is_empty() && !target.is_rollback {
-        warnings.push(format!("the project no longer has {}: --prune removes it", enumerate(&left)));
-    }
+    warnings.extend(leftovers);
+
     let is_done = stack.rollout.state == RolloutState::Deployed
         && changes.is_empty()
         && !has_stuck_task(tx, &target.spec);
@@ -200,14 +198,31 @@ fn begin(tx: &mut Transaction, name: &str, mut target: Target<'_>) -> Result<Out
             Some(same) => tx.update(Revision { spec: target.spec, ..Revision::clone(&same) }),
             None => history::add(tx, &mut stack, target.spec, data, target.description),
         }
-        rollout.fallback.take_if(|fallback| *fallback == stack.revision());
-        stack.rollout = Rollout { steps: trial.steps, ..rollout };
-        history::set_state(&mut stack, RolloutState::Deploying);
-        history::save(tx, stack.clone());
+        start(tx, &mut stack, Rollout { steps: trial.steps, ..rollout });
     } else if !target.premises.is_dry_run {
         warnings.extend(listing::failover_warnings(tx, tx.volumes_by_owner(name)));
     }
     Ok(Outcome { changes, warnings, stack, is_first, volumes: planned, decisions: about_data.decisions })
+}
+
+/// Stores the rollout of the current revision, which the leader then carries out.
+fn start(tx: &mut Transaction, stack: &mut Stack, mut rollout: Rollout) {
+    rollout.fallback.take_if(|fallback| *fallback == stack.revision());
+    stack.rollout = rollout;
+    history::set_state(stack, RolloutState::Deploying);
+    history::save(tx, stack.clone());
+}
+
+/// Names the services that have left the project, but keep running.
+fn leftover_warning(members: &Members, wanted: &Names, target: &Target<'_>) -> Option<String> {
+    let is_left = |name: &&str| !wanted.has("service", name) && !(target.is_pruned)("service", name);
+    let names = members.services.iter().map(|service| service.name());
+    let left = Vec::from_iter(names.filter(is_left).map(String::from));
+
+    if left.is_empty() || target.is_rollback {
+        return None;
+    }
+    Some(format!("the project no longer has {}: --prune removes it", enumerate(&left)))
 }
 
 /// Returns whether a task finds no node, such as because that of its volume has gone. The stack is then not what the project
