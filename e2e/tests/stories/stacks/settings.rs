@@ -167,17 +167,36 @@ impl Case {
 
     fn check_audit(&self, entries: &[Value]) -> Result<(), String> {
         let Some((action, target)) = self.way.audited_as(self.row) else { return Ok(()) };
-        let own =
-            Vec::from_iter(entries.iter().filter(|it| it["Action"] == action && it["Target"] == target));
-        let is_done = own.last().is_some_and(|entry| entry["Result"] == "done");
-        let is_named = own.iter().any(|entry| entry["Detail"].to_string().contains(self.row.change));
+        let own = entries.iter().rfind(|it| it["Action"] == action && it["Target"] == target);
+        let entry = own.unwrap_or(&Value::Null);
+        let is_done = entry["Result"] == "done";
+        let is_named = self.is_named_in(entry["Detail"].as_str().unwrap_or_default());
 
         let is_true = match self.verdict {
             _ if self.row.kind == Kind::Port && matches!(self.way, Way::DockerDeploy(_)) => !is_named,
             Changed | Overwritten => is_done && is_named,
-            Kept => !is_named,
-            Refused | TakenBack => !is_done,
+            Kept => is_done && !is_named,
+            // The log limits the rate of errors, so it has only some of them.
+            Refused => !is_done,
+            TakenBack => entry["Result"] == "failed",
         };
-        if is_true { Ok(()) } else { Err(format!("the audit log has {}", serde_json::json!(own))) }
+        if is_true {
+            Ok(())
+        } else {
+            Err(format!("the audit log has {} {}", entry["Result"], entry["Detail"]))
+        }
+    }
+
+    /// The detail of a rollout has a part for each service, as far as it has room.
+    fn is_named_in(&self, detail: &str) -> bool {
+        if !detail.starts_with("revision") {
+            return detail.contains(self.row.change);
+        }
+
+        let heading = format!("{} changed: ", self.row.service());
+        match detail.split("; ").find_map(|part| part.strip_prefix(&heading)) {
+            Some(part) => part.contains(self.row.change) || part.contains('…'),
+            None => detail.contains('…'),
+        }
     }
 }

@@ -48,7 +48,7 @@ pub const ROWS: &[Row] = &[
     row("rebalance", Idle, "on-join", "rebalance"),
     row("at-most-one", Idle, "true", "at-most-one").protects(),
     row("replicas", Autoscaled, "1..4", "autoscaling"),
-    row("scale-on", Autoscaled, "connections=900", "autoscaling"),
+    row("scale-on", Autoscaled, "connections=900/s", "autoscaling"),
     row("scale-down-delay", Autoscaled, "9m", "autoscaling"),
     row("routes", Idle, "shop.internal:80,sticky", "routes").flags("--route shop.internal:80,sticky"),
     row("allow-from", Idle, "shop_routes:80", "allow-from").protects(),
@@ -75,7 +75,7 @@ impl Kind {
     const fn basics(self) -> &'static [(&'static str, &'static str)] {
         match self {
             Job => &[("schedule", "0 3 29 2 *")],
-            Autoscaled => &[("replicas", "1..3"), ("scale-on", "connections=500")],
+            Autoscaled => &[("replicas", "1..3"), ("scale-on", "connections=500/s")],
             Idle | Port => &[],
         }
     }
