@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt::Debug;
 
 use metrics::Scrape;
-use proto::model::{Reachability, Task, TaskState};
+use proto::model::{JobState, Reachability, Task, TaskState};
 use raft_store::{Store, Tables};
 
 use crate::api::service_status;
@@ -13,6 +13,7 @@ use crate::api::service_status;
 pub fn collect_metrics(scrape: &Scrape, store: &Store) {
     let view = store.view();
     services(scrape, &view);
+    jobs(scrape, &view);
     tasks(scrape, &view);
     nodes(scrape, &view);
     networks(scrape, &view);
@@ -32,6 +33,22 @@ fn services(scrape: &Scrape, view: &Tables) {
         let status = service_status(view, service.id.to_string());
         desired.add(labels, status.desired_tasks as f64);
         running.add(labels, status.running_tasks as f64);
+    }
+}
+
+fn jobs(scrape: &Scrape, view: &Tables) {
+    let last_success = scrape.gauge(
+        "swarm_job_last_success_timestamp_seconds",
+        "When a run of the job last completed, or 0.",
+        ["service", "stack"],
+    );
+    for service in view.services().filter(|service| service.one_off.is_none()) {
+        let Some(job) = &service.job_status else { continue };
+        // Managers up to 0.3 have recorded only the start of a run.
+        let time = job.completed_at.or(job.started_at.filter(|_| job.state == JobState::Complete));
+
+        let labels = [service.name(), service.spec.annotations.stack().unwrap_or_default()];
+        last_success.add(labels, time.map_or(0.0, metrics::timestamp));
     }
 }
 

@@ -16,6 +16,8 @@ impl TryFrom<wire::JobStatus> for JobStatus {
             state: enum_in::<wire::job_status::State, _>("state", status.state)?,
             message: status.message,
             scheduled_until: time_in("scheduled_until", status.scheduled_until)?,
+            completed_at: time_in("completed_at", status.completed_at)?,
+            last_failure: status.last_failure,
             has_completed: status.has_completed,
         })
     }
@@ -29,6 +31,8 @@ impl From<&JobStatus> for wire::JobStatus {
             state: wire::job_status::State::from(status.state).into(),
             message: status.message.clone(),
             scheduled_until: status.scheduled_until.and_then(time_out),
+            completed_at: status.completed_at.and_then(time_out),
+            last_failure: status.last_failure.clone(),
             has_completed: status.has_completed,
         }
     }

@@ -23,6 +23,10 @@ pub struct JobStatus {
     pub scheduled_until: Option<SystemTime>,
     /// This run or an earlier one has completed.
     pub has_completed: bool,
+    /// When a run last completed. Managers up to 0.3 keep neither this nor `last_failure`.
+    pub completed_at: Option<SystemTime>,
+    /// The reason why a run has failed, until a later one completes.
+    pub last_failure: String,
 }
 
 impl JobStatus {
@@ -35,7 +39,17 @@ impl JobStatus {
             message: String::new(),
             scheduled_until: self.scheduled_until,
             has_completed: self.has_completed,
+            completed_at: self.completed_at,
+            last_failure: self.failure().unwrap_or_default().into(),
         }
+    }
+
+    /// The reason why the last run that has ended has failed, if it has.
+    pub fn failure(&self) -> Option<&str> {
+        if self.last_failure.is_empty() {
+            return (self.state == JobState::Failed).then_some(&self.message);
+        }
+        Some(&self.last_failure)
     }
 }
 

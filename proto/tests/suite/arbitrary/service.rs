@@ -104,8 +104,9 @@ prop_compose! {
         (started_at, scheduled_until) in (option::of(time()), option::of(time())),
         state in value::<wire::job_status::State, _>(),
         message in text(),
+        (completed_at, last_failure) in (option::of(time()), text()),
     ) -> JobStatus {
-        JobStatus { iteration, started_at, state, message, scheduled_until, has_completed }
+        JobStatus { iteration, started_at, state, message, scheduled_until, has_completed, completed_at, last_failure }
     }
 }
 

@@ -93,7 +93,7 @@ impl<'a> Run<'a> {
             over.for_each(|task| end(task, &mut plan));
         }
         next_slots.iter().for_each(|id| self.create(id, None, &mut plan));
-        let status = if has_ended { self.final_status() } else { self.status };
+        let status = if has_ended { self.final_status(now) } else { self.status };
         (plan, status)
     }
 
@@ -233,7 +233,7 @@ impl<'a> Run<'a> {
         due.take(limit.saturating_sub(self.open_slots()).min(room)).collect()
     }
 
-    fn final_status(self) -> JobStatus {
+    fn final_status(self, now: SystemTime) -> JobStatus {
         let find = |progress| self.begun.values().find(|slot| slot.progress == progress);
         let message = match find(Progress::GivenUp) {
             Some(BegunSlot { last, .. }) if last.status.state == TaskState::Orphaned => {
@@ -249,9 +249,17 @@ impl<'a> Run<'a> {
             None if self.service.spec.mode.is_global() && find(Progress::Complete).is_none() => {
                 "job failed since no available node meets its constraints and has its platform".into()
             }
-            None => return JobStatus { state: JobState::Complete, has_completed: true, ..self.status },
+            None => {
+                return JobStatus {
+                    state: JobState::Complete,
+                    has_completed: true,
+                    completed_at: Some(now),
+                    last_failure: String::new(),
+                    ..self.status
+                };
+            }
         };
-        JobStatus { state: JobState::Failed, message, ..self.status }
+        JobStatus { state: JobState::Failed, last_failure: message.clone(), message, ..self.status }
     }
 
     fn node_of(&self, task: &Task) -> Option<&'a Node> {
