@@ -27,6 +27,7 @@ const FILES: &[&str] = &[
     "swarm/route.proto",
     "swarm/underlay.proto",
     "swarm/stats.proto",
+    "swarm/notify.proto",
     "swarm/store.proto",
     "swarm/raft.proto",
     "swarm/node.proto",

@@ -92,6 +92,7 @@ capabilities! {
     Accounts = "accounts", "access tokens and the dashboard";
     StackRights = "stack-rights", "finer rights for the tokens of stacks";
     Autoscaling = "autoscaling", "autoscaling";
+    Notifications = "notifications", "notifications";
     Routes = "routes", "HTTPS routes";
     Policy = "policy", "network policy";
     RuleMessages = "rule-messages", "routes and rules as messages";

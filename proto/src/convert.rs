@@ -19,6 +19,7 @@ mod job;
 mod keyring;
 mod network;
 mod node;
+mod notify_target;
 mod policy;
 mod port;
 mod route;

@@ -1,7 +1,7 @@
 //! The wire protocol, the typed model of the objects, and the conversion between them.
 //!
 //! [`wire`], [`health`], [`network`], [`requests`], [`image`], [`stack`], [`account`], [`route`], [`underlay`],
-//! [`stats`], [`raft`] and [`local`] are generated from
+//! [`stats`], [`notify`], [`raft`] and [`local`] are generated from
 //! `proto/*.proto`, and travel between processes. [`store`] is the format of the managers' files. In these messages, any
 //! field may be missing or wrong. So decisions are made on [`model`], in which required fields are not optional.
 //! [`convert`] checks a message once, where it enters a process:
@@ -36,6 +36,8 @@ pub use generated::swarm::image::v1 as image;
 pub use generated::swarm::network::v1 as network;
 /// The node's own API on its unix socket.
 pub use generated::swarm::node::v1 as local;
+/// The targets of notifications.
+pub use generated::swarm::notify::v1 as notify;
 /// Replication between managers.
 pub use generated::swarm::raft::v1 as raft;
 /// Requests of managers to nodes.
@@ -69,6 +71,7 @@ pub mod long_lines;
 pub mod model;
 mod payload;
 pub mod printable;
+mod problem;
 mod redacted;
 pub mod tunnel;
 pub mod units;

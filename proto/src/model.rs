@@ -25,6 +25,7 @@ mod name_rule;
 mod network;
 mod node;
 mod node_condition;
+mod notify_target;
 mod one_off;
 mod policy;
 mod port;
@@ -64,7 +65,8 @@ pub use host_certificate::{
 pub use hosts::{Family, Hosts, Usage, number};
 pub use id::{
     ClusterId, ContainerId, DashboardId, DataId, DiskId, HostName, ImageDigest, IssuerId, KeyringId,
-    NetworkId, NodeId, PolicyLimitId, RevisionId, ServiceId, StackName, TaskId, TokenId, VolumeName,
+    NetworkId, NodeId, NotifyTargetId, PolicyLimitId, RevisionId, ServiceId, StackName, TaskId, TokenId,
+    VolumeName,
 };
 pub use image::{ImageReference, InvalidReference};
 pub use job::{JobState, JobStatus, Missed, Overlap, Schedule};
@@ -87,6 +89,7 @@ pub use node::{
     SHUTDOWN_LABEL, TlsInfo, VTEP_LABEL,
 };
 pub use node_condition::{CONDITIONS_LABEL, NodeCondition, NodeConditions};
+pub use notify_target::NotifyTarget;
 pub use one_off::{ONE_OFF_LABEL, OneOff};
 pub use policy::{DefaultPolicy, POLICY_OPTION, Party, Policy, PolicyRule, PortRange, Selector};
 pub use port::{

@@ -5,7 +5,7 @@
 
 use std::fmt::{Debug, Formatter, Result};
 
-use crate::{account, local, network, raft, requests, route, store, volume, wire};
+use crate::{account, local, network, notify, raft, requests, route, store, volume, wire};
 
 /// Replaces a secret. Its length shows whether there is one, and helps to debug the replication.
 struct Redacted(usize);
@@ -48,6 +48,8 @@ redacted! {
     account::IssuedToken { token; secret }
     account::Dashboard { id, meta, listen_addr; tls_pem }
     account::SetDashboardRequest { listen_addr; tls_pem }
+    notify::Target { id, meta, name, kind, period, delivery; url }
+    notify::AddRequest { name, kind, delay, interval; url }
     local::JoinRequest { remote_addrs, listen_addr, advertise_addr, data_path_addr, availability; token }
     local::UnlockRequest { ; unlock_key }
     local::ResolveImageRequest { image; registry_auth }

@@ -77,6 +77,7 @@ pub(crate) fn to_manage(tables: &Tables) -> Capabilities {
         (uses_stack_rights(tables), Capability::StackRights),
         (tables.has_many_tasks(), Capability::ManyTasks),
         (tables.count(Kind::Token) + tables.count(Kind::Dashboard) > 0, Capability::Accounts),
+        (tables.count(Kind::NotifyTarget) > 0, Capability::Notifications),
         (
             has_acme || tables.count(Kind::Issuer) + tables.count(Kind::HostCertificate) > 0,
             Capability::Routes,

@@ -100,6 +100,7 @@ ids! {
     KeyringId,
     NetworkId,
     NodeId,
+    NotifyTargetId,
     /// `<stack>/<number>`
     RevisionId,
     ServiceId,

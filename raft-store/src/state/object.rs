@@ -9,9 +9,9 @@ use std::sync::Arc;
 
 use proto::model::{
     Cluster, ClusterId, Dashboard, DashboardId, DataId, DataObject, HostCertificate, HostName, ImageDigest,
-    Issuer, IssuerId, Keyring, KeyringId, Meta, Network, NetworkId, Node, NodeId, PolicyLimit, PolicyLimitId,
-    Revision, RevisionId, Service, ServiceId, Stack, StackName, SwarmImage, Task, TaskId, Token, TokenId,
-    Volume, VolumeName,
+    Issuer, IssuerId, Keyring, KeyringId, Meta, Network, NetworkId, Node, NodeId, NotifyTarget,
+    NotifyTargetId, PolicyLimit, PolicyLimitId, Revision, RevisionId, Service, ServiceId, Stack, StackName,
+    SwarmImage, Task, TaskId, Token, TokenId, Volume, VolumeName,
 };
 
 /// Passes the kinds of objects to the macro `$generate`: the type of the objects, the type of their ids, and the name
@@ -38,6 +38,7 @@ macro_rules! for_all_kinds {
             Dashboard, DashboardId, dashboards;
             Issuer, IssuerId, issuers;
             HostCertificate, HostName, host_certificates;
+            NotifyTarget, NotifyTargetId, notify_targets;
         }
     };
 }
@@ -192,6 +193,7 @@ impl fmt::Display for Kind {
             Self::PolicyLimit => f.write_str("policy limit"),
             Self::DataObject => f.write_str("secret or config"),
             Self::HostCertificate => f.write_str("certificate"),
+            Self::NotifyTarget => f.write_str("notification target"),
             Self::SwarmImage => f.write_str("image"),
             _ => f.write_str(&format!("{self:?}").to_lowercase()),
         }

@@ -6,9 +6,9 @@ use imbl::OrdMap;
 use imbl::ordmap::DiffItem;
 use proto::model::{
     Cluster, ClusterId, Dashboard, DashboardId, DataId, DataObject, HostCertificate, HostName, ImageDigest,
-    Issuer, IssuerId, Keyring, KeyringId, Network, NetworkId, Node, NodeId, PolicyLimit, PolicyLimitId,
-    Revision, RevisionId, Service, ServiceId, Stack, StackName, SwarmImage, Task, TaskId, Token, TokenId,
-    Volume, VolumeName,
+    Issuer, IssuerId, Keyring, KeyringId, Network, NetworkId, Node, NodeId, NotifyTarget, NotifyTargetId,
+    PolicyLimit, PolicyLimitId, Revision, RevisionId, Service, ServiceId, Stack, StackName, SwarmImage, Task,
+    TaskId, Token, TokenId, Volume, VolumeName,
 };
 
 use crate::state::change::Change;

@@ -6,6 +6,7 @@ mod account;
 mod data;
 mod network;
 mod node;
+mod notify_target;
 mod route;
 mod service;
 mod stack;
