@@ -1,7 +1,8 @@
 //! Keeps the resources that nodes and services use, in memory. See `docs/internals/metrics.md`.
 //!
-//! Invariant: a node's report counts only for itself, and for the tasks that were assigned to it.
+//! Invariant: a node's report counts only for itself, its own tasks, and the routes that it serves.
 
+mod responses;
 mod series;
 mod service;
 
@@ -12,9 +13,10 @@ use std::time::{Duration, SystemTime};
 use parking_lot::Mutex;
 use proto::model::{NodeId, ServiceId};
 use proto::stats::history::Point;
-use proto::stats::{NodeReport, Usage};
+use proto::stats::{NodeReport, RouteReport, Usage};
 use raft_store::{Store, Tables};
 
+pub use self::responses::{Responses, RouteResponses};
 pub use self::series::{RECENT, Sample, Series};
 pub use self::service::Receiver;
 use crate::heartbeat;
@@ -57,6 +59,7 @@ pub enum Subject {
 pub struct Stats {
     reports: Mutex<HashMap<NodeId, Arc<Report>>>,
     history: Mutex<HashMap<Subject, Series>>,
+    pub routes: RouteResponses,
 }
 
 struct Report {
@@ -97,6 +100,8 @@ impl Stats {
     /// Returns the time until the next report is due.
     fn record(&self, tables: &Tables, report: &NodeReport, now: SystemTime) -> Duration {
         let node = NodeId::from(report.node_id.as_str());
+        self.record_routes(tables, &node, &report.routes, now);
+
         let plausible = |usage: Option<Usage>| {
             usage.unwrap_or_default().map(|it| if it > 0.0 { it.min(MAX_FIGURE) } else { 0.0 })
         };
@@ -118,7 +123,21 @@ impl Stats {
         interval
     }
 
+    fn record_routes(&self, tables: &Tables, node: &NodeId, reports: &[RouteReport], now: SystemTime) {
+        if reports.is_empty() || tables.node(node).is_none_or(|node| node.stays_out_of_mesh()) {
+            return;
+        }
+        for report in reports {
+            let service = tables.service_by_name(&report.service_name);
+            if let Some(service) = service.filter(|service| !service.spec.routes.is_empty()) {
+                self.routes.record(service, report, now);
+            }
+        }
+    }
+
     fn sample(&self, tables: &Tables, now: SystemTime) {
+        self.routes.expire(now);
+
         let mut samples = HashMap::new();
         let mut add = |subject, tasks, usage| {
             samples.entry(subject).or_insert_with(|| Sample::empty(now)).add(tasks, usage);
@@ -181,6 +200,7 @@ mod tests {
                         node_id: node_id(*number).into(),
                         machine: usage,
                         services: services.clone(),
+                        routes: Vec::new(),
                     },
                     now,
                 );

@@ -14,7 +14,7 @@ use std::time::Duration;
 use imbl::OrdMap;
 use proto::model::ServiceId;
 use proto::route::proxy_command::Kind;
-use proto::route::{ProxyStatus, RoutedService};
+use proto::route::{ProxyStatus, RoutedService, ServiceTraffic};
 use tokio::sync::{Notify, watch};
 use tokio::time::{sleep, timeout};
 
@@ -74,10 +74,22 @@ impl Proxy {
             && !self.taken_ports.borrow().contains(&port)
     }
 
-    pub async fn collect_metrics(&self, scrape: &metrics::Scrape) {
+    /// The counters of the routed services. Returns `None` if they are not known.
+    pub async fn traffic(&self) -> Option<Vec<ServiceTraffic>> {
+        if self.wanted.borrow().as_ref()?.is_empty() {
+            return Some(Vec::new());
+        }
+        Some(self.status().await?.traffic)
+    }
+
+    async fn status(&self) -> Option<ProxyStatus> {
         let mut report = self.report.subscribe();
         self.report_requested.notify_one();
-        let status = timeout(PATIENCE, report.changed()).await.ok().and_then(|_| report.borrow().clone());
+        timeout(PATIENCE, report.changed()).await.ok().and_then(|_| report.borrow().clone())
+    }
+
+    pub async fn collect_metrics(&self, scrape: &metrics::Scrape) {
+        let status = self.status().await;
         if status.is_some() || !self.handled.borrow().is_empty() {
             scrape
                 .gauge("swarm_proxy_up", "1 if the proxy of this entry node has answered.", [])

@@ -1,29 +1,35 @@
 //! Reports the resources that this node and its tasks use. See `docs/internals/metrics.md`.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap};
 use std::convert::Infallible;
 use std::time::{Duration, Instant, SystemTime};
 
 use engine::Containers;
 use engine::container::RunningTask;
+use engine::network::Networks;
 use engine::runtime::Counters;
+use proto::route::ServiceTraffic;
 use proto::stats::stats_client::StatsClient;
-use proto::stats::{NodeReport, ServiceReport, Usage};
+use proto::stats::{NodeReport, RouteReport, ServiceReport, Usage};
 use tonic::Code;
 use tonic::transport::Channel;
 
 /// Until the manager sets it.
 const DEFAULT_INTERVAL: Duration = Duration::from_secs(10);
+/// Keeps a report within the size that managers accept.
+const MAX_ROUTE_REPORTS: usize = 500;
 
 struct Reading {
     time: Instant,
     wall_time: SystemTime,
     machine: Counters,
     tasks: Vec<(RunningTask, Counters)>,
+    traffic: Option<Vec<ServiceTraffic>>,
 }
 
 /// A lost report is only a gap in a graph, so no failure ends the session.
-pub(super) async fn report(containers: &Containers, channel: Channel) -> Infallible {
+pub(super) async fn report(containers: &Containers, networks: &Networks, channel: Channel) -> Infallible {
     let (mut client, mut interval, mut last) = (StatsClient::new(channel), DEFAULT_INTERVAL, None);
     loop {
         let reading = Reading {
@@ -31,6 +37,7 @@ pub(super) async fn report(containers: &Containers, channel: Channel) -> Infalli
             wall_time: SystemTime::now(),
             machine: Counters::of_machine(),
             tasks: containers.measure_tasks().await,
+            traffic: networks.proxy().traffic().await,
         };
         let report = last.as_ref().map(|last| rates(last, &reading)).unwrap_or_default();
         last = Some(reading);
@@ -62,7 +69,34 @@ fn rates(before: &Reading, now: &Reading) -> NodeReport {
     }
     let services =
         services.into_iter().map(|(id, report)| ServiceReport { service_id: id.clone(), ..report });
-    NodeReport { node_id: String::new(), machine: Some(machine), services: services.collect() }
+    let routes = match (&before.traffic, &now.traffic) {
+        (Some(before), Some(now)) => responses(before, now),
+        _ => Vec::new(),
+    };
+    NodeReport { node_id: String::new(), machine: Some(machine), services: services.collect(), routes }
+}
+
+/// The responses between two readings, of the services that have had some.
+fn responses(before: &[ServiceTraffic], now: &[ServiceTraffic]) -> Vec<RouteReport> {
+    let all = |traffic: &ServiceTraffic| traffic.responses.iter().sum::<u64>();
+    let errors = |traffic: &ServiceTraffic| traffic.responses.get(4).copied().unwrap_or_default();
+    let earlier: HashMap<_, _> = before.iter().map(|traffic| (&traffic.service_name, traffic)).collect();
+
+    let reports = now.iter().map(|traffic| {
+        // A new proxy counts from zero.
+        let earlier =
+            earlier.get(&traffic.service_name).copied().filter(|earlier| all(earlier) <= all(traffic));
+        RouteReport {
+            service_name: traffic.service_name.clone(),
+            responses: all(traffic) - earlier.map_or(0, all),
+            errors: errors(traffic).saturating_sub(earlier.map_or(0, errors)),
+        }
+    });
+
+    let mut reports = Vec::from_iter(reports.filter(|report| report.responses > 0));
+    reports.sort_by_key(|report| Reverse(report.errors));
+    reports.truncate(MAX_ROUTE_REPORTS);
+    reports
 }
 
 fn usage(before: &Counters, now: &Counters, seconds: f32) -> Usage {
