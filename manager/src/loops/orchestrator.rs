@@ -45,10 +45,11 @@ use proto::model::{Mode, Node, Service, ServiceId, TaskState};
 use raft_store::{Change, Object, Tables, Transaction};
 
 pub use self::action::Action;
-pub use self::convergence::{Convergence, convergence};
+pub use self::convergence::{Convergence, convergence, settled_convergence};
 pub use self::incremental::IncrementalOrchestrator;
 pub use self::reaper::Reaper;
 pub(crate) use self::restart::has_ended_for_good;
+pub(crate) use self::rollback::is_automatic as is_automatic_rollback;
 use self::service_plan::ServicePlan;
 pub use self::slot::SlotId;
 pub(crate) use self::slot::may_still_run;

@@ -7,6 +7,7 @@ mod allocator;
 mod at_most_one;
 mod chain;
 mod conditions;
+mod convergence;
 mod dependencies;
 mod driver;
 mod eviction;

@@ -1,9 +1,13 @@
 //! Judges a change of a service: whether the service now runs as its spec says, or will not do so soon.
 
+use std::cell::LazyCell;
 use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};
 
-use proto::model::{Health, HealthState, JobState, JobStatus, Service, Task, TaskState, UpdateState};
+use proto::model::{
+    Availability, FailureAction, Health, HealthState, JobState, JobStatus, NodeState, Service, Task,
+    TaskState, UpdateState,
+};
 use raft_store::Tables;
 
 use super::slot::{SlotId, SlotTasks, cause, is_up_to_date, may_still_run, slots};
@@ -13,6 +17,10 @@ use super::{at_most_one, desired_tasks, restart, rollback, update, wait_reasons}
 const MAX_FAILURES: u64 = 3;
 /// The time for which a task may wait for a node or an address.
 const PENDING_TIMEOUT: Duration = Duration::from_secs(20);
+/// The time in which the orchestrator pauses or rolls back an update after a failure, even across an election.
+const DECISION_TIME: Duration = Duration::from_secs(60);
+/// The time for which all tasks must run before a command about one service returns.
+const STABLE_TIME: Duration = Duration::from_secs(5);
 
 #[derive(Debug)]
 pub enum Convergence<'a> {
@@ -36,6 +44,48 @@ pub fn convergence<'a>(
     since: SystemTime,
     now: SystemTime,
 ) -> Convergence<'a> {
+    judge(view, service, service.spec.update.monitor, since, now)
+}
+
+/// Like [`convergence`], for a command about one service. Outside of an update it monitors tasks for a fixed
+/// time, and it also waits until old tasks have stopped.
+pub fn settled_convergence<'a>(
+    view: &'a Tables,
+    service: &Service,
+    since: SystemTime,
+    now: SystemTime,
+) -> Convergence<'a> {
+    let verdict = judge(view, service, Duration::ZERO, since, now);
+    if !matches!(verdict, Convergence::Converged) || service.spec.mode.is_job() {
+        return verdict;
+    }
+
+    let total = desired_tasks(view, service);
+    let tasks = Vec::from_iter(view.tasks_by_service(&service.id).filter(|task| is_reported(view, task)));
+    let has_surplus =
+        tasks.len() as u64 > total || tasks.iter().any(|task| task.desired > TaskState::Running);
+    let stable_at = tasks.iter().map(|task| task.status.since().max(since) + STABLE_TIME).max();
+
+    let wake_up = stable_at.filter(|at| *at > now);
+    if has_surplus || wake_up.is_some() {
+        return Convergence::Progressing { done: total, total, wake_up };
+    }
+    Convergence::Converged
+}
+
+/// Returns whether the task may run on a node that would report its end.
+fn is_reported(view: &Tables, task: &Task) -> bool {
+    let node = task.node.as_ref().and_then(|id| view.node(id));
+    may_still_run(view, task) && node.is_some_and(|node| node.status.state == NodeState::Ready)
+}
+
+fn judge<'a>(
+    view: &'a Tables,
+    service: &Service,
+    monitor: Duration,
+    since: SystemTime,
+    now: SystemTime,
+) -> Convergence<'a> {
     let mut slots = slots(view, service);
     if let Some(job) = &service.job_status {
         slots.values_mut().for_each(|slot| slot.tasks.retain(|task| task.job_iteration == job.iteration));
@@ -43,12 +93,19 @@ pub fn convergence<'a>(
     if let Some(verdict) = recorded_verdict(service, &slots, since) {
         return verdict;
     }
-    let (mut done, mut wake_ups) = (0, Vec::new());
+
+    let decision_deadline = LazyCell::new(|| decision_deadline(view, service, &slots, now));
+    let mut done = 0;
+    let mut wake_ups = Vec::new();
     for slot in slots.values() {
         if let Some(task) = ready_task(view, service, slot) {
             done += 1;
-            wake_ups.extend(monitored_until(service, task, since).filter(|at| *at > now));
+            wake_ups.extend(monitored_until(task, monitor, since).filter(|at| *at > now));
         } else if let Some(task) = failed_task(view, service, slot, since) {
+            if let Some(deadline) = decision_deadline.filter(|_| !task.status.is_registry_fault()) {
+                wake_ups.push(deadline);
+                continue;
+            }
             let reason = format!("task {} {}: {}", task.annotations.name, task.status.state, cause(task));
             return Convergence::Failed { reason, task: Some(task) };
         } else if let Some(phrase) = at_most_one::wait_phrase(view, service, slot).filter(|_| slot.exists()) {
@@ -62,11 +119,15 @@ pub fn convergence<'a>(
             wake_ups.push(deadline);
         }
     }
+
     let total = if service.spec.mode.is_job() { slots.len() as u64 } else { desired_tasks(view, service) };
     let is_updating = || update::is_updating(view, service) && !service.spec.mode.is_global();
-    let has_status =
-        service.update_status.as_ref().is_some_and(|status| status.state == UpdateState::Updating);
-    if done < total || !wake_ups.is_empty() || service.spec.mode.is_job() || has_status || is_updating() {
+    if done < total
+        || !wake_ups.is_empty()
+        || service.spec.mode.is_job()
+        || is_under_way(service)
+        || is_updating()
+    {
         return Convergence::Progressing {
             done: done.min(total),
             total,
@@ -108,9 +169,7 @@ fn recorded_verdict<'a>(
         (None, Some(update)) if matches!(update.state, UpdateState::Paused | UpdateState::RollbackPaused) => {
             &update.message
         }
-        (None, Some(update))
-            if update.message.starts_with(rollback::MESSAGE) && update.started_at >= Some(since) =>
-        {
+        (None, Some(update)) if rollback::is_automatic(update) && update.started_at >= Some(since) => {
             &update.message
         }
         _ => return None,
@@ -135,13 +194,58 @@ fn ready_task<'a>(view: &Tables, service: &Service, slot: &SlotTasks<'a>) -> Opt
         let last = slot.not_removed().next_back().filter(|last| last.status.state == TaskState::Complete);
         last.filter(|_| service.spec.mode.is_job() || !restart::is_allowed(slot, &service.spec.task.restart))
     };
-    running.or_else(completed).filter(|task| is_up_to_date(service, task))
+    running
+        .or_else(completed)
+        .filter(|task| is_up_to_date(service, task) || is_left_alone(view, service, task))
+}
+
+/// An update of a global service skips the nodes that take no new tasks.
+fn is_left_alone(view: &Tables, service: &Service, task: &Task) -> bool {
+    let Some(node) = task.node.as_ref().and_then(|id| view.node(id)) else { return false };
+    let is_skipped =
+        node.availability() == Availability::Pause || node.status.state == NodeState::Disconnected;
+    service.spec.mode.is_global() && is_skipped
+}
+
+fn is_under_way(service: &Service) -> bool {
+    let state = service.update_status.as_ref().map(|status| status.state);
+    matches!(state, Some(UpdateState::Updating | UpdateState::RollbackStarted))
+}
+
+/// Returns a time to look again if failed tasks may yet make the update pause or roll back. That result tells
+/// the user more than the failure of one task.
+fn decision_deadline(
+    view: &Tables,
+    service: &Service,
+    slots: &BTreeMap<SlotId, SlotTasks<'_>>,
+    now: SystemTime,
+) -> Option<SystemTime> {
+    let config = update::config(service);
+    if !is_under_way(service) || config.failure_action == FailureAction::Continue {
+        return None;
+    }
+
+    let failed = Vec::from_iter(slots.values().filter_map(|slot| update::failed_task(service, slot)));
+    let last_failure = failed.iter().map(|task| task.status.since()).max()?;
+    let ratio = failed.len() as f64 / desired_tasks(view, service).max(1) as f64;
+    if ratio > f64::from(config.max_failure_ratio) {
+        return Some(last_failure + DECISION_TIME).filter(|deadline| *deadline > now);
+    }
+
+    // These failures are tolerated, but those of the remaining slots may not be.
+    let is_untried = |slot: &SlotTasks<'_>| {
+        slot.live().next().is_some()
+            && ready_task(view, service, slot).is_none()
+            && update::failed_task(service, slot).is_none()
+    };
+    let may_roll_back = config.failure_action == FailureAction::Rollback && slots.values().any(is_untried);
+    may_roll_back.then_some(now + DECISION_TIME)
 }
 
 /// A broken program often fails soon after its start. A health check tells that sooner than waiting does.
-fn monitored_until(service: &Service, task: &Task, since: SystemTime) -> Option<SystemTime> {
+fn monitored_until(task: &Task, monitor: Duration, since: SystemTime) -> Option<SystemTime> {
     let is_unproven = task.status.state == TaskState::Running && task.status.health().is_none();
-    (is_unproven && task.meta.created_at >= since).then(|| task.status.since() + service.spec.update.monitor)
+    (is_unproven && task.meta.created_at >= since).then(|| task.status.since() + monitor)
 }
 
 fn failed_task<'a>(

@@ -16,6 +16,11 @@ use crate::volumes::copies;
 /// The beginning of the message of an automatic rollback.
 pub(super) const MESSAGE: &str = "update rolled back";
 
+/// Returns whether the status is that of a rollback that a failed update has started.
+pub(crate) fn is_automatic(status: &UpdateStatus) -> bool {
+    status.message.starts_with(MESSAGE)
+}
+
 /// `cause` continues the sentence of the status: "due to …".
 pub(super) fn apply(tx: &mut Transaction, service: &Service, cause: &str, now: SystemTime) {
     let status =

@@ -1,0 +1,78 @@
+//! The verdict for which commands about one service wait.
+
+use std::time::SystemTime;
+
+use manager::loops::orchestrator::{Convergence, settled_convergence};
+use proto::model::*;
+use tokio::time::advance;
+
+use crate::support::*;
+
+fn verdict(world: &World, since: SystemTime) -> String {
+    match settled_convergence(&world.store.view(), &world.service("web"), since, world.now()) {
+        Convergence::Progressing { done, total, .. } => format!("{done}/{total}"),
+        Convergence::Converged => "converged".into(),
+        Convergence::Failed { reason, .. } => reason,
+    }
+}
+
+/// Two tasks on two nodes have just started.
+async fn started(change: impl Fn(&mut Service)) -> (World, SystemTime) {
+    let world = World::with_nodes(2).await;
+    let mut web = service("web", 2);
+    change(&mut web);
+    world.put(web).await;
+    world.work().await;
+
+    let since = world.now();
+    (world, since)
+}
+
+#[tokio::test(start_paused = true)]
+async fn new_tasks_must_run_for_five_seconds_and_old_ones_must_stop() {
+    let (world, since) = started(|web| spec_of(web).update.monitor = 3600 * SECOND).await;
+    assert_eq!(verdict(&world, since), "2/2");
+    advance(6 * SECOND).await;
+    assert_eq!(verdict(&world, since), "converged");
+
+    world.scale("web", 1).await;
+    assert_eq!(verdict(&world, since), "1/1");
+    world.plan_all().await;
+    assert_eq!(verdict(&world, since), "1/1");
+    world.work().await;
+    assert_eq!(verdict(&world, since), "converged");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_failure_during_an_update_waits_for_the_pause() {
+    let (world, _) = started(|web| task_spec_of(web).restart.condition = RestartCondition::None).await;
+    advance(6 * SECOND).await;
+    let since = world.now();
+    world.force("web").await;
+    world.work().await;
+
+    world.observe(&world.live("web")[0].id, TaskState::Failed).await;
+    assert_eq!(verdict(&world, since), "1/2");
+    world.work().await;
+    assert!(verdict(&world, since).starts_with("update paused"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_paused_node_does_not_keep_a_global_service_from_converging() {
+    let (world, since) = started(|web| spec_of(web).mode = Mode::Global).await;
+    world.change_node("n2", |node| node.spec.availability = Availability::Pause).await;
+    world.force("web").await;
+    assert_eq!(verdict(&world, since), "1/2");
+
+    world.work_for(10, |_| None).await;
+    assert_eq!(verdict(&world, since), "converged");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_task_without_a_node_fails_after_twenty_seconds() {
+    let (world, since) = started(|web| task_spec_of(web).reservations.memory_bytes = 1 << 60).await;
+    advance(19 * SECOND).await;
+    assert_eq!(verdict(&world, since), "0/2");
+    advance(2 * SECOND).await;
+    assert!(verdict(&world, since).contains("is pending: no suitable node"));
+}
