@@ -31,6 +31,7 @@ mod audit;
 mod ca;
 mod capabilities;
 pub mod cluster;
+mod condition;
 mod diagnosis;
 mod directory;
 mod dispatcher;
@@ -51,8 +52,10 @@ mod membership;
 mod middleware;
 mod node_requests;
 mod node_streams;
+mod notify;
 mod orphaned_task;
 mod placement;
+mod problems;
 mod published_ports;
 mod rate_limit;
 pub mod reconcile;
@@ -85,6 +88,7 @@ pub use error::Error;
 #[cfg(feature = "fake")]
 pub use liveness::ping::NoPing;
 pub use liveness::ping::{Icmp, Ping};
+pub use problems::Problems;
 pub use swarm_metrics::collect_metrics;
 pub use underlay::conflicts::shared_tunnel_address;
 
@@ -139,6 +143,10 @@ impl Manager {
 
     pub fn dashboard(&self) -> DashboardLink {
         self.services.dashboard.clone()
+    }
+
+    pub fn problems(&self) -> Problems {
+        self.services.problems.clone()
     }
 
     /// Ends sessions and loops and waits for them. Nodes move to other managers.

@@ -10,6 +10,7 @@ use proto::network::directory_server::DirectoryServer;
 use proto::network::keys_server::KeysServer;
 use proto::network::policies_server::PoliciesServer;
 use proto::network::questions_server::QuestionsServer;
+use proto::notify::notifications_server::NotificationsServer;
 use proto::raft::liveness_server::LivenessServer;
 use proto::requests::node_requests_server::NodeRequestsServer;
 use proto::stats::stats_server::StatsServer;
@@ -48,6 +49,8 @@ use crate::managers::Connections;
 use crate::membership::Membership;
 use crate::middleware::Middleware;
 use crate::node_requests::{NodeRequests, Registry, Tunnels};
+use crate::notify::{self, Notifications};
+use crate::problems::Problems;
 use crate::stats::{self, Stats};
 use crate::summaries::Summaries;
 use crate::underlay::Underlay;
@@ -65,6 +68,7 @@ pub(crate) struct Services {
     pub local: Routes,
     pub dashboard: DashboardLink,
     pub audit: Audit,
+    pub problems: Problems,
 }
 
 #[derive(Default)]
@@ -92,6 +96,7 @@ struct Builder<'a> {
     tunnels: Arc<Tunnels>,
     sessions: Arc<Sessions>,
     stats: Arc<Stats>,
+    problems: Problems,
     confirmations: Arc<Confirmations>,
     audit: Audit,
     ca: Ca,
@@ -106,6 +111,8 @@ pub(crate) fn start(config: Config, tasks: &Tasks) -> Services {
     let registry = Arc::<Registry>::default();
     let tunnels =
         Tunnels::new(config.node.clone(), store.clone(), registry.clone(), bulk.clone(), tasks.stop.clone());
+    let stats = Arc::<Stats>::default();
+    let problems = Problems::new(store.clone(), Arc::clone(&stats));
     let mut builder = Builder {
         tasks,
         routes: RoutesBuilder::default(),
@@ -114,7 +121,8 @@ pub(crate) fn start(config: Config, tasks: &Tasks) -> Services {
         registry,
         tunnels: Arc::new(tunnels),
         sessions: Arc::default(),
-        stats: Arc::default(),
+        stats,
+        problems: problems.clone(),
         confirmations: Arc::default(),
         audit,
         ca: Ca::new(store.clone(), config.clock.clone(), Arc::clone(&config.signers)),
@@ -133,6 +141,7 @@ pub(crate) fn start(config: Config, tasks: &Tasks) -> Services {
         audit: builder.audit.clone(),
         tcp: middleware.wrap(builder.with_services_for_nodes()),
         dashboard,
+        problems,
     }
 }
 
@@ -174,7 +183,11 @@ impl Builder<'_> {
             .add_service(KeysServer::new(control.clone()))
             .add_service(PoliciesServer::new(control.clone()))
             .add_service(ControlServer::new(control).max_decoding_message_size(MAX_REQUEST_BYTES))
-            .add_service(SummariesServer::new(Summaries::new(store.clone(), Arc::clone(&self.stats))))
+            .add_service(SummariesServer::new(Summaries::new(store.clone(), self.problems.clone())))
+            .add_service(
+                NotificationsServer::new(Notifications::new(store.clone()))
+                    .max_decoding_message_size(Notifications::MAX_MESSAGE_BYTES),
+            )
             .add_service(LogsServer::new(logs.clone()))
             .add_service(DiagnosisServer::new(diagnosis.clone()))
             .add_service(VolumesServer::new(Volumes { store: store.clone(), surveyor }))
@@ -245,6 +258,7 @@ fn with_node_api(routes: Routes, daemon: Channel) -> Routes {
 fn control_loops(parts: &Builder<'_>) -> Vec<ControlLoop> {
     let store = parts.config.store.clone();
     let stats = Arc::clone(&parts.stats);
+    let problems = parts.problems.clone();
     let confirmations = Arc::clone(&parts.confirmations);
     let surveyor = Surveyor::new(Arc::clone(&parts.tunnels));
 
@@ -269,9 +283,10 @@ fn control_loops(parts: &Builder<'_>) -> Vec<ControlLoop> {
     });
     let inventories =
         ControlLoop::new("inventories", move |context| restored::run(context, surveyor.clone()));
+    let notifier = ControlLoop::new("notifier", move |context| notify::run(context, problems.clone()));
 
     loops::leader::control_loops()
         .into_iter()
-        .chain([roles, rollouts, one_offs, holders, autoscaler, certificates, orders, inventories])
+        .chain([roles, rollouts, one_offs, holders, autoscaler, certificates, orders, inventories, notifier])
         .collect()
 }

@@ -90,6 +90,11 @@ impl Membership {
         self.status.borrow().status()
     }
 
+    /// Returns `None` unless a manager runs on this node.
+    pub fn swarm_problems(&self) -> Option<manager::Problems> {
+        self.status.borrow().swarm_problems()
+    }
+
     /// The replica of the manager on this node.
     pub fn store(&self) -> Result<Store, Error> {
         self.status.borrow().store()

@@ -51,6 +51,10 @@ async fn metrics_page(engine: &Engine, membership: &Membership) -> Page {
     engine.for_tasks.networks.proxy().collect_metrics(&scrape).await;
     engine.for_tasks.conditions.collect_metrics(&scrape);
     let conditions = engine.for_tasks.conditions.current();
+    if let Some(problems) = membership.swarm_problems() {
+        problems.collect_metrics(&scrape).await;
+    }
+
     let membership = membership.clone();
     let encoded = tokio::task::spawn_blocking(move || {
         collect_node(&scrape, &membership, conditions);

@@ -135,6 +135,10 @@ impl RunningManager {
         &self.store
     }
 
+    pub fn problems(&self) -> manager::Problems {
+        self.manager.problems()
+    }
+
     /// Returns whether this manager has a vote, as far as its replica knows. A manager that was removed may not learn
     /// that.
     pub fn is_voter(&self) -> bool {

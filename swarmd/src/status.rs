@@ -107,6 +107,7 @@ pub enum StatusSource {
         read: Box<dyn Fn() -> Status + Send + Sync>,
         /// The replica of a manager.
         store: Box<dyn Fn() -> Option<Store> + Send + Sync>,
+        swarm_problems: Box<dyn Fn() -> Option<manager::Problems> + Send + Sync>,
         networks: Box<Networks>,
     },
 }
@@ -134,6 +135,13 @@ impl StatusSource {
         match self {
             Self::Active { store, .. } => store().ok_or(Error::NoManager),
             _ => Err(Error::NotAMember),
+        }
+    }
+
+    pub fn swarm_problems(&self) -> Option<manager::Problems> {
+        match self {
+            Self::Active { swarm_problems, .. } => swarm_problems(),
+            _ => None,
         }
     }
 

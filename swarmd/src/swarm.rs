@@ -117,6 +117,7 @@ pub struct Swarm {
 struct Published {
     advertise: Option<SocketAddr>,
     store: Option<raft_store::Store>,
+    swarm_problems: Option<manager::Problems>,
     /// The reason why the manager does not run or has no vote.
     problem: Option<String>,
     /// A warning for each address of the node that its machine has lost.
@@ -174,6 +175,7 @@ impl Swarm {
         let published = watch::Sender::new(Published {
             advertise: Some(record.advertise),
             store: manager.as_ref().map(|manager| manager.store().clone()),
+            swarm_problems: manager.as_ref().map(RunningManager::problems),
             problem: problem.map(|error| with_causes(&error)),
             lost_addresses: Vec::new(),
         });
@@ -266,7 +268,7 @@ impl Swarm {
             let credentials = credentials.current();
             let subject = credentials.identity().subject().clone();
             let session = session.borrow();
-            let Published { advertise, store, problem, lost_addresses } = published.borrow().clone();
+            let Published { advertise, store, problem, lost_addresses, .. } = published.borrow().clone();
             let stats = stats();
             let others = networks.checksum_warning().into_iter().chain(renewal_problem.borrow().clone());
             let problem = problem.or_else(|| store.as_ref()?.space_problem());
@@ -306,7 +308,9 @@ impl Swarm {
         });
         let published = self.published.subscribe();
         let store = Box::new(move || published.borrow().store.clone());
-        StatusSource::Active { read, store, networks: Box::new(self.worker.networks()) }
+        let published = self.published.subscribe();
+        let swarm_problems = Box::new(move || published.borrow().swarm_problems.clone());
+        StatusSource::Active { read, store, swarm_problems, networks: Box::new(self.worker.networks()) }
     }
 
     /// Stops worker and manager, and leaves the tasks running for the next start. Clients on this node see `then` in

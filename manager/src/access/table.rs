@@ -3,9 +3,9 @@
 use proto::account::{CreateTokenRequest, RevokeTokenRequest, SetDashboardRequest};
 use proto::local::{ListEventsResponse, ResolveImageRequest};
 use proto::network::{FlowsRequest, RotateRequest, SetDefaultRequest, TraceRequest};
-use proto::stats::{HistoryRequest, Query};
+use proto::stats::{ConvergenceRequest, HistoryRequest, Query};
 use proto::wire::*;
-use proto::{image, stack, volume};
+use proto::{image, notify, stack, volume};
 
 use super::callers::Callers;
 use super::rule::{Call, admin, internal, operator, viewer};
@@ -104,6 +104,13 @@ const TABLE: &[(&str, Peers, &[Call])] = &[
         viewer("ListNetworks").in_stack::<Query>(),
         viewer("ListRoutes").in_stack::<Query>(),
         viewer("GetHistory").in_stack::<HistoryRequest>(),
+        viewer("GetConvergence").on::<ConvergenceRequest>(),
+    ]),
+    ("swarm.notify.v1.Notifications", OPERATORS, &[
+        admin("Add").on::<notify::AddRequest>().audited("notify add"),
+        admin("List").named("notify ls"),
+        admin("Test").on::<notify::TargetRequest>().audited("notify test"),
+        admin("Remove").on::<notify::TargetRequest>().audited("notify rm"),
     ]),
     ("swarm.account.v1.Accounts", OPERATORS, &[
         admin("CreateToken").on::<CreateTokenRequest>().audited("token create"),

@@ -1,9 +1,9 @@
 //! Finds the object that a request is about: for the audit log, and to keep a token within its stack.
 
 use prost::bytes::Bytes;
-use proto::model::{AccessRole, Annotations, Grant, ImageReference, STACK_LABEL, SwarmImage};
+use proto::model::{AccessRole, Annotations, Grant, ImageReference, NameRule, STACK_LABEL, SwarmImage};
 use proto::stats::history_request::Subject;
-use proto::{Payload, account, image, local, network, stack, stats, volume, wire};
+use proto::{Payload, account, image, local, network, notify, stack, stats, volume, wire};
 use raft_store::Tables;
 
 use crate::rights::{needs_role, outside_of_stack};
@@ -136,6 +136,11 @@ fn trace(tables: &Tables, request: &network::TraceRequest) -> Target {
     }
 }
 
+/// A caller who mixes up the arguments must not get a URL into the audit log.
+fn notify_target(name: String) -> Target {
+    Target::of_swarm(if NameRule::SERVICE.check(&name).is_ok() { name } else { String::new() })
+}
+
 fn history(tables: &Tables, request: stats::HistoryRequest) -> Target {
     match request.subject {
         Some(Subject::ServiceId(id)) => service(tables, &id),
@@ -189,6 +194,8 @@ targets! { |request, tables|
     local::ResolveImageRequest => image_name(&request.image);
     volume::PlaceRequest => Target::of_swarm(request.slot.map_or(request.name, |slot| slot.service));
     stats::HistoryRequest => history(tables, request);
+    stats::ConvergenceRequest => service(tables, &request.service_id);
+    notify::AddRequest, notify::TargetRequest => notify_target(request.name);
     image::PushRequest, image::RemoveRequest, account::CreateTokenRequest => Target::of_swarm(request.name);
     account::RevokeTokenRequest =>
         Target::of_swarm(tables.token(&request.id.as_str().into()).map_or(&request.id, |token| &token.name));

@@ -79,9 +79,11 @@ impl<'a> Check<'a> {
             // These follow from a call whose target was checked.
             Object::Task(_) | Object::Stack(_) | Object::Keyring(_) | Object::Token(_) => Ok(()),
             Object::SwarmImage(_) => self.image_names(before, after),
-            Object::Cluster(_) | Object::Dashboard(_) | Object::Issuer(_) | Object::HostCertificate(_) => {
-                self.refuse("a change to the swarm's settings")
-            }
+            Object::Cluster(_)
+            | Object::Dashboard(_)
+            | Object::NotifyTarget(_)
+            | Object::Issuer(_)
+            | Object::HostCertificate(_) => self.refuse("a change to the swarm's settings"),
         }
     }
 

@@ -5,12 +5,12 @@ use std::time::{Duration, SystemTime};
 use humantime::format_rfc3339_seconds;
 use proto::capabilities::Capability;
 use proto::model::{CertificateFailure, Node, NodeState, Route, Service, Tls};
-use proto::stats::{Condition, Severity};
+use proto::stats::{Condition, ProblemCode, Severity};
 use raft_store::Tables;
 
 use super::{PORTS, acme_directory};
+use crate::condition::{condition, critical, problem, warning, worst};
 use crate::directory::is_ready;
-use crate::summaries::{condition, problem};
 
 /// Nobody renews a secret automatically.
 const EXPIRY_WARNING: Duration = Duration::from_secs(14 * 24 * 3600);
@@ -28,16 +28,16 @@ impl<'a> RouteJudge<'a> {
     }
 
     pub fn judge(&self, service: &Service, route: &Route) -> Condition {
+        worst(self.problems(service, route)).unwrap_or_else(|| condition(Severity::Healthy, "ready"))
+    }
+
+    /// Everything that keeps the route from being ready.
+    pub fn problems(&self, service: &Service, route: &Route) -> Vec<Condition> {
         let no_task = (ready_tasks(self.tables, service) == 0).then(|| {
             let remedy = format!("See `swarmctl service ps {}`", service.name());
-            problem(Severity::Warning, "no ready task", "requests get the status 503", &remedy)
+            warning(ProblemCode::RouteWithoutTasks, "no ready task", "requests get the status 503", &remedy)
         });
-        let problems = [no_task, self.certificate_problem(route), self.entry_problem.clone()];
-        problems
-            .into_iter()
-            .flatten()
-            .max_by_key(Condition::severity)
-            .unwrap_or_else(|| condition(Severity::Healthy, "ready"))
+        [self.entry_problem.clone(), self.certificate_problem(route), no_task].into_iter().flatten().collect()
     }
 
     /// The source of the certificate that the route's clients see, and its end.
@@ -60,13 +60,14 @@ impl<'a> RouteJudge<'a> {
             Tls::Internal => "See the leader's log".into(),
             Tls::Secret(name) => format!("Replace the certificate: `swarmctl secret update {name} FILE`"),
         };
-        let (severity, state) = match expiry {
-            None => (Severity::Critical, "no certificate"),
-            Some(end) if end <= self.now => (Severity::Critical, "expired"),
-            Some(_) => (Severity::Warning, "not renewed"),
+        let (code, severity, state) = match expiry {
+            None => (ProblemCode::CertificateInvalid, Severity::Critical, "no certificate"),
+            Some(end) if end <= self.now => (ProblemCode::CertificateInvalid, Severity::Critical, "expired"),
+            Some(_) => (ProblemCode::CertificateExpiring, Severity::Warning, "not renewed"),
         };
         if *tls == Tls::Acme && acme_directory(self.tables).is_none() {
             return Some(problem(
+                code,
                 severity,
                 state,
                 "ACME is switched off",
@@ -74,18 +75,24 @@ impl<'a> RouteJudge<'a> {
             ));
         }
         if let Some(failure) = self.tables.host_certificate(&route.host).and_then(|it| it.failure.as_ref()) {
-            return Some(problem(severity, state, &describe(failure), &remedy));
+            return Some(problem(code, severity, state, &describe(failure), &remedy));
         }
         let Some(end) = expiry else { return Some(condition(Severity::Changing, "ordering")) };
         let start = self.tables.host_certificate(&route.host)?.issued.as_ref()?.not_before;
         if self.now < start {
             let reason = format!("the certificate is valid only from {} on", format_rfc3339_seconds(start));
-            return Some(problem(Severity::Critical, "not yet valid", &reason, "Check the managers' clocks"));
+            return Some(critical(
+                ProblemCode::CertificateInvalid,
+                "not yet valid",
+                &reason,
+                "Check the managers' clocks",
+            ));
         }
 
         let notice = if matches!(tls, Tls::Secret(_)) { EXPIRY_WARNING } else { Duration::ZERO };
         (end <= self.now + notice).then(|| {
             problem(
+                code,
                 severity,
                 state,
                 &format!("the certificate is valid until {}", format_rfc3339_seconds(end)),
@@ -121,11 +128,16 @@ fn entry_problem(tables: &Tables) -> Option<Condition> {
         })
         .peekable();
     if nodes.peek().is_none() {
-        return Some(problem(Severity::Critical, "no entry node", "no node is in the mesh", remedy));
+        return Some(critical(
+            ProblemCode::RouteNotServed,
+            "no entry node",
+            "no node is in the mesh",
+            remedy,
+        ));
     }
     nodes
         .find_map(|node| obstacle(node))
-        .map(|reason| problem(Severity::Warning, "not on all nodes", &reason, remedy))
+        .map(|reason| warning(ProblemCode::RouteNotServed, "not on all nodes", &reason, remedy))
 }
 
 fn obstacle(node: &Node) -> Option<String> {

@@ -6,8 +6,8 @@ use proto::stats::history::Point;
 use proto::stats::history_request::Subject as Wanted;
 use proto::stats::{History, HistoryRequest};
 
-use super::Snapshot;
 use crate::error::Error;
+use crate::problems::Snapshot;
 use crate::stats::{self, RECENT, Subject};
 use crate::validate::limits;
 

@@ -1,21 +1,20 @@
 //! The overlay networks, each with its services and the nodes that it reaches.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use proto::model::{DefaultPolicy, Network, Node, Service};
-use proto::stats::network_summary::{Link, Member, Subnet};
+use proto::stats::network_summary::{Link, Member};
 use proto::stats::{Condition, NetworkList, NetworkSummary, Query, Severity};
 
+use super::nodes::address;
 use super::query::Selection;
-use super::{Snapshot, condition, nodes, problem, services};
 use crate::error::Error;
+use crate::problems::networks::{judge, keys, subnets};
+use crate::problems::{Snapshot, nodes, services};
 
 /// The number of services, and of nodes, that a map can show.
 const MAX_MEMBERS: usize = 12;
 const MAX_PORTS: usize = 8;
-/// A step of a key rotation normally takes a moment.
-const SLOW_ROTATION: Duration = Duration::from_secs(60);
 
 pub(super) fn list(snapshot: &Snapshot, query: &Query) -> Result<NetworkList, Error> {
     let selection = Selection::new(query)?;
@@ -30,63 +29,9 @@ pub(super) fn list(snapshot: &Snapshot, query: &Query) -> Result<NetworkList, Er
     Ok(NetworkList { networks: networks.collect(), total })
 }
 
-pub(super) fn overlays<'a>(
-    snapshot: &'a Snapshot,
-    selection: &Selection<'_>,
-) -> impl Iterator<Item = &'a Network> {
+fn overlays<'a>(snapshot: &'a Snapshot, selection: &Selection<'_>) -> impl Iterator<Item = &'a Network> {
     let overlays = snapshot.tables.networks().map(Arc::as_ref).filter(|network| network.vni().is_some());
     overlays.filter(|network| selection.has_stack_of(&network.spec.annotations))
-}
-
-pub(super) fn judge(snapshot: &Snapshot, network: &Network) -> Condition {
-    if let Some(Subnet { cidr, free, .. }) =
-        subnets(snapshot, network).into_iter().find(|it| it.free < it.used / 9)
-    {
-        let reason = format!("{cidr} has {free} addresses left");
-        return problem(
-            Severity::Warning,
-            "nearly full",
-            &reason,
-            "Move services to a network with a larger subnet.",
-        );
-    }
-    match keys(snapshot, network).filter(|keys| keys.severity() == Severity::Warning) {
-        Some(keys) => keys,
-        None if snapshot.tables.nodes_by_network(&network.id).next().is_none() => {
-            condition(Severity::Idle, "unused")
-        }
-        None => condition(Severity::Healthy, "in use"),
-    }
-}
-
-fn subnets(snapshot: &Snapshot, network: &Network) -> Vec<Subnet> {
-    let subnets = network.state.iter().flat_map(|state| &state.subnets).map(|subnet| {
-        let usage = subnet.usage(snapshot.tables.addresses_in_use(&network.id).map(|(address, _)| *address));
-        let [used, free] =
-            [usage.in_use, usage.available].map(|count| u64::try_from(count).unwrap_or(u64::MAX));
-        Subnet { cidr: subnet.net.to_string(), used, free }
-    });
-    subnets.collect()
-}
-
-fn keys(snapshot: &Snapshot, network: &Network) -> Option<Condition> {
-    let Some(keyring) = snapshot.tables.keyring(&network.id) else {
-        return network.is_encrypted().then(|| problem(Severity::Idle, "encrypted", "no key yet", ""));
-    };
-    let installed = keyring.members.values().filter(|member| member.confirmed >= keyring.epoch).count();
-    let reason = format!("key {} on {installed} of {} nodes", keyring.newest(), keyring.members.len());
-    Some(match keyring.is_rotating() {
-        false => problem(Severity::Healthy, "encrypted", &reason, ""),
-        true if keyring.since + SLOW_ROTATION > snapshot.now => {
-            problem(Severity::Changing, "rotating key", &reason, "")
-        }
-        true => problem(
-            Severity::Warning,
-            "key rotation waits",
-            &reason,
-            "Check that the network's nodes are up.",
-        ),
-    })
 }
 
 fn summary(
@@ -161,7 +106,7 @@ fn node_member(snapshot: &Snapshot, node: &Node) -> Member {
         id: node.id.to_string(),
         name: node.name().into(),
         severity: nodes::judge(snapshot, node).severity,
-        addr: nodes::address(node).into(),
+        addr: address(node).into(),
         ports: Vec::new(),
     }
 }

@@ -2,16 +2,15 @@
 
 use std::sync::Arc;
 
-use proto::model::{self, Availability, Node, NodeState, Reachability, Role, TunnelNames};
-use proto::stats::{Condition, NodeList, NodeSummary, Query, Resources, Severity};
+use proto::model::{self, Node, Role, TunnelNames};
+use proto::stats::{NodeList, NodeSummary, Query, Resources};
 
 use super::query::Selection;
-use super::{Snapshot, condition, problem, resources, sum};
+use super::{resources, sum};
 use crate::error::Error;
+use crate::problems::Snapshot;
+use crate::problems::nodes::judge;
 use crate::stats::Subject;
-
-/// Beyond this share of a machine's memory, the kernel may soon kill tasks.
-const MEMORY_WARNING: f32 = 0.95;
 
 pub(super) fn list(snapshot: &Snapshot, query: &Query) -> Result<NodeList, Error> {
     let selection = Selection::new(query)?;
@@ -28,60 +27,6 @@ pub(super) fn capacity(node: &Node) -> Resources {
         .as_ref()
         .map(|it| model::Resources { nano_cpus: it.nano_cpus, memory_bytes: it.memory_bytes });
     resources(size.unwrap_or_default(), 1)
-}
-
-pub(super) fn judge(snapshot: &Snapshot, node: &Node) -> Condition {
-    let is_unreachable = snapshot
-        .members
-        .iter()
-        .any(|it| it.node_id == node.id && it.reachability == Reachability::Unreachable);
-    let memory = snapshot.usage(&Subject::Node(node.id.clone())).unwrap_or_default().memory_bytes;
-    match (node.status.state, node.availability()) {
-        (NodeState::Down, Availability::Drain) if node.role == Role::Worker => {
-            condition(Severity::Idle, "off")
-        }
-        (NodeState::Down, _) => {
-            let remedy = format!(
-                "Start swarmd on it. If the machine is gone for good: `swarmctl node rm --force {}`",
-                node.id
-            );
-            problem(Severity::Critical, "down", &node.status.message, &remedy)
-        }
-        _ if is_unreachable => problem(
-            Severity::Critical,
-            "unreachable",
-            "the leader does not reach this manager",
-            "Check its daemon and its network. Changes need a majority of the managers.",
-        ),
-        (NodeState::Disconnected, _) => problem(
-            Severity::Warning,
-            "disconnected",
-            &node.status.message,
-            "Check its daemon: `systemctl status swarmd`",
-        ),
-        (NodeState::Unknown, _) => condition(Severity::Changing, "connecting"),
-        _ if node.wireguard.as_ref().is_some_and(|own| own.report.is_cut_off()) => problem(
-            Severity::Warning,
-            "tunnel down",
-            "it does not reach all of its WireGuard peers",
-            "See `swarmctl node ls`. The managers must accept 2377/udp.",
-        ),
-        _ if let Some(taken) = node.taken_ports.first() => problem(
-            Severity::Warning,
-            "port taken",
-            &taken.describe(node.name()),
-            "Free the port, or publish another one.",
-        ),
-        _ if memory > capacity(node).memory_bytes * MEMORY_WARNING => problem(
-            Severity::Warning,
-            "low on memory",
-            "more than 95% of its memory is in use",
-            "Give its services memory reservations, or add a node.",
-        ),
-        (_, Availability::Drain) => condition(Severity::Idle, "drained"),
-        (_, Availability::Pause) => condition(Severity::Idle, "paused"),
-        (_, Availability::Active) => condition(Severity::Healthy, "ready"),
-    }
 }
 
 fn summary(snapshot: &Snapshot, node: &Node, names: &TunnelNames<'_>) -> NodeSummary {

@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::collections::HashSet;
 
 use proto::model::Annotations;
-use proto::stats::{Query, Severity};
+use proto::stats::{Problem, ProblemCode, Query, Severity};
 
 use crate::error::Error;
 use crate::validate::limits;
@@ -49,6 +49,12 @@ impl<'a> Selection<'a> {
 
     pub fn has_stack_of(&self, object: &Annotations) -> bool {
         self.query.covers(object.stack())
+    }
+
+    /// Without a leader, the answer about any stack may be outdated.
+    pub fn has_problem(&self, problem: &Problem) -> bool {
+        let is_in_scope = self.query.covers(Some(problem.stack.as_str()).filter(|stack| !stack.is_empty()));
+        (is_in_scope || problem.code() == ProblemCode::NoLeader) && self.has(&problem.id, &problem.name)
     }
 
     /// Returns the requested rows, and the number of all. Only problems come first, so that a row stays in its place while it

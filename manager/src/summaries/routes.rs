@@ -3,19 +3,21 @@
 use proto::model::{Issuer, Route, Service};
 use proto::stats::{Condition, Query, RouteList, RouteSummary};
 
-use super::Snapshot;
 use super::query::Selection;
 use crate::error::Error;
+use crate::problems::{self, Snapshot};
 use crate::routes::status::{RouteJudge, ready_tasks};
 
-pub(super) fn judged<'a>(
+fn judged<'a>(
     snapshot: &'a Snapshot,
     selection: &Selection<'_>,
 ) -> impl Iterator<Item = (&'a Service, &'a Route, Condition)> {
     let judge = RouteJudge::new(&snapshot.tables, snapshot.wall_time);
     let routes =
         snapshot.tables.routes().filter(|(service, _)| selection.has_stack_of(&service.spec.annotations));
-    routes.map(move |(service, route)| (service, route, judge.judge(service, route)))
+    routes.map(move |(service, route)| {
+        (service, route, problems::routes::judge(snapshot, &judge, service, route))
+    })
 }
 
 pub(super) fn list(snapshot: &Snapshot, query: &Query) -> Result<RouteList, Error> {

@@ -1,31 +1,17 @@
 //! The condition and the load of services.
-//!
-//! Invariant: a service whose replicas all run is healthy, unless its tasks keep failing right now.
 
 use std::sync::Arc;
-use std::time::Duration;
 
-use proto::model::{JobState, JobStatus, RestartCondition, Service, Task, TaskState, UpdateState};
-use proto::stats::{Condition, Count, Query, ServiceList, ServiceSummary, Severity};
+use proto::model::Service;
+use proto::stats::{Count, Query, ServiceList, ServiceSummary, Severity};
 
 use super::query::Selection;
-use super::{Snapshot, condition, problem, resources};
-use crate::api::service_status;
+use super::resources;
 use crate::error::Error;
-use crate::loops::{autoscaler, orchestrator};
+use crate::loops::autoscaler;
+use crate::problems::Snapshot;
+use crate::problems::services::{Judged, judge};
 use crate::stats::Subject;
-
-/// So many failures within the window mean that a service keeps failing, even if its tasks run at the moment.
-const CRASH_LOOP_FAILURES: usize = 3;
-const CRASH_LOOP_WINDOW: Duration = Duration::from_secs(60);
-/// Starting is no problem until it takes longer than this.
-const SLOW_START: Duration = Duration::from_secs(5 * 60);
-
-pub(super) struct Judged<'a> {
-    pub service: &'a Service,
-    pub tasks: Count,
-    pub condition: Condition,
-}
 
 pub(super) fn list(snapshot: &Snapshot, query: &Query) -> Result<ServiceList, Error> {
     let selection = Selection::new(query)?;
@@ -55,151 +41,6 @@ pub(super) fn count(all: &[Judged<'_>]) -> (Count, Count) {
     let tasks =
         Count { healthy: tasks().map(|it| it.healthy).sum(), total: tasks().map(|it| it.total).sum() };
     (Count { healthy: healthy as u64, total: all.len() as u64 }, tasks)
-}
-
-pub(super) fn judge<'a>(snapshot: &Snapshot, service: &'a Service) -> Judged<'a> {
-    let status = service_status(&snapshot.tables, service.id.to_string());
-    let tasks = Count { healthy: status.running_tasks, total: status.desired_tasks };
-    let condition = match &service.job_status {
-        Some(job) => of_job(snapshot, service, job),
-        None => of_replicas(snapshot, service, tasks),
-    };
-    Judged { service, tasks, condition }
-}
-
-fn of_job(snapshot: &Snapshot, service: &Service, job: &JobStatus) -> Condition {
-    match job.state {
-        JobState::Waiting => condition(Severity::Idle, "scheduled"),
-        JobState::Running => match unplaced(snapshot, service) {
-            Some((reason, remedy)) => problem(Severity::Warning, "waiting", reason, remedy),
-            None => condition(Severity::Changing, "running"),
-        },
-        JobState::Complete => condition(Severity::Healthy, "completed"),
-        JobState::Failed => problem(Severity::Warning, "failed", &job.message, &read_logs(service)),
-    }
-}
-
-fn of_replicas(
-    snapshot: &Snapshot,
-    service: &Service,
-    Count { healthy: running, total }: Count,
-) -> Condition {
-    let (severity, state) =
-        if running == 0 { (Severity::Critical, "down") } else { (Severity::Warning, "degraded") };
-    let update = service.update_status.as_ref().map(|status| (status.state, &*status.message));
-    if total == 0 {
-        return condition(Severity::Idle, "stopped");
-    }
-    if let Some((UpdateState::Paused | UpdateState::RollbackPaused, message)) = update {
-        let remedy = format!(
-            "Fix the cause and update it again, or go back: `swarmctl service rollback {}`",
-            service.name()
-        );
-        return problem(severity, "update paused", message, &remedy);
-    }
-    if let Some((reason, remedy)) = unplaced(snapshot, service) {
-        return problem(severity, state, reason, remedy);
-    }
-    if let Some(task) = current_failure(snapshot, service, running < total) {
-        let remedy = match task.status.state {
-            TaskState::Rejected => "Check the image and the mounts, then update the service.".into(),
-            _ => read_logs(service),
-        };
-        return problem(severity, "failing", &task.status.err, &remedy);
-    }
-    match update {
-        Some((UpdateState::Updating, _)) => condition(Severity::Changing, "updating"),
-        Some((UpdateState::RollbackStarted, message)) => {
-            problem(Severity::Changing, "rolling back", message, "")
-        }
-        _ if running >= total => condition(Severity::Healthy, "healthy"),
-        _ => of_missing_replicas(snapshot, service, severity, state),
-    }
-}
-
-/// Nothing has failed, and still not all replicas run.
-fn of_missing_replicas(snapshot: &Snapshot, service: &Service, severity: Severity, state: &str) -> Condition {
-    let tasks = || snapshot.tables.tasks_by_service(&service.id);
-    let is_late = |since| since + SLOW_START < snapshot.now;
-    let has_just_ended =
-        |task: &Arc<Task>| task.status.state == TaskState::Complete && !is_late(task.status.since());
-    if service.spec.task.restart.condition == RestartCondition::Any
-        && tasks().filter(|it| has_just_ended(it)).nth(1).is_some()
-    {
-        return problem(
-            severity,
-            "exiting",
-            "its program ends by itself, and is restarted",
-            &read_logs(service),
-        );
-    }
-    let remedy = format!("See its tasks: `swarmctl service ps --no-trunc {}`", service.name());
-    match tasks().find(|task| task.desired <= TaskState::Running && task.status.state < TaskState::Running) {
-        Some(task) => {
-            let reason =
-                orchestrator::wait_reasons_of(&snapshot.tables, &[task], snapshot.now).remove(&task.id);
-            let reason = reason.as_ref().unwrap_or(&task.status.message);
-            if is_late(task.meta.created_at) {
-                return problem(severity, state, reason, &remedy);
-            }
-            problem(Severity::Changing, "starting", reason, "")
-        }
-        None if tasks().any(|task| task.status.state == TaskState::Complete) => {
-            condition(Severity::Idle, "completed")
-        }
-        None if is_late(service.meta.updated_at) => {
-            problem(severity, state, "some tasks have ended, and are not replaced", &remedy)
-        }
-        None => condition(Severity::Changing, "starting"),
-    }
-}
-
-/// The reason why a task gets no address or no node, and the remedy.
-fn unplaced<'a>(snapshot: &'a Snapshot, service: &Service) -> Option<(&'a str, &'static str)> {
-    let remedies = [
-        (TaskState::New, "Scale services on this network down, or move them to a larger one."),
-        (TaskState::Pending, "Add a node that fits, or relax the service's constraints and reservations."),
-    ];
-    remedies.into_iter().find_map(|(state, remedy)| {
-        let mut waiting = snapshot.tables.waiting_tasks_of(&service.id, state);
-        let task =
-            waiting.find(|task| task.desired == TaskState::Running || task.desired == TaskState::Complete)?;
-        (!task.status.err.is_empty()).then_some((&*task.status.err, remedy))
-    })
-}
-
-fn current_failure<'a>(
-    snapshot: &'a Snapshot,
-    service: &Service,
-    lacks_replicas: bool,
-) -> Option<&'a Arc<Task>> {
-    let tables = &snapshot.tables;
-    let failed = || {
-        tables
-            .failed_tasks(&service.id)
-            .filter(|task| task.desired != TaskState::Remove && task.is_current_for(service))
-    };
-    let recent =
-        Vec::from_iter(failed().filter(|task| task.status.since() + CRASH_LOOP_WINDOW > snapshot.now));
-    if recent.len() >= CRASH_LOOP_FAILURES {
-        return recent.into_iter().max_by_key(|task| task.status.since());
-    }
-    let has_recovered = |failed: &Task| {
-        let is_successor = |task: &Arc<Task>| {
-            task.service == failed.service
-                && task.meta.created_at > failed.meta.created_at
-                && (TaskState::Running..=TaskState::Shutdown).contains(&task.status.state)
-        };
-        match failed.node.as_ref().filter(|_| service.spec.mode.is_global()) {
-            Some(node) => tables.tasks_by_node(node).any(is_successor),
-            None => tables.tasks_by_slot(&service.id, failed.slot).any(is_successor),
-        }
-    };
-    failed().filter(|task| lacks_replicas && !has_recovered(task)).max_by_key(|task| task.status.since())
-}
-
-fn read_logs(service: &Service) -> String {
-    format!("Read its output: `swarmctl service logs {}`", service.name())
 }
 
 fn summary(snapshot: &Snapshot, Judged { service, tasks, condition }: Judged<'_>) -> ServiceSummary {

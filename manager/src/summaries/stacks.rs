@@ -2,13 +2,16 @@
 
 use std::collections::BTreeMap;
 
-use proto::model::{RolloutState, Stack};
+use proto::model::Stack;
 use proto::stats::{Condition, Query, Severity, StackList, StackSummary, Usage};
 
 use super::query::Selection;
-use super::services::{self, Judged};
-use super::{Snapshot, condition, problem};
+use super::services;
+use crate::condition::{condition, problem};
 use crate::error::Error;
+use crate::problems::Snapshot;
+use crate::problems::services::{Judged, judge};
+use crate::problems::stacks::judge_rollout;
 use crate::stats::Subject;
 
 pub(super) fn list(snapshot: &Snapshot, query: &Query) -> Result<StackList, Error> {
@@ -17,7 +20,7 @@ pub(super) fn list(snapshot: &Snapshot, query: &Query) -> Result<StackList, Erro
         BTreeMap::from_iter(deployed(snapshot, query).map(|stack| (stack.id.as_str(), Vec::new())));
     for service in services::of_stack(snapshot, &selection) {
         if let Some(stack) = service.member_of() {
-            members.entry(stack).or_default().push(services::judge(snapshot, service));
+            members.entry(stack).or_default().push(judge(snapshot, service));
         }
     }
     let selected = members.into_iter().filter(|(name, _)| selection.has(name, name));
@@ -28,30 +31,14 @@ pub(super) fn list(snapshot: &Snapshot, query: &Query) -> Result<StackList, Erro
     Ok(StackList { stacks, total })
 }
 
-pub(super) fn deployed<'a>(snapshot: &'a Snapshot, query: &Query) -> impl Iterator<Item = &'a Stack> {
+fn deployed<'a>(snapshot: &'a Snapshot, query: &Query) -> impl Iterator<Item = &'a Stack> {
     snapshot.tables.stacks().map(|stack| &**stack).filter(|stack| query.covers(Some(stack.id.as_str())))
-}
-
-/// `None` if the last rollout has succeeded.
-pub(super) fn judge_rollout(stack: &Stack) -> Option<Condition> {
-    match stack.rollout.state {
-        RolloutState::Deployed => None,
-        RolloutState::Deploying => Some(condition(Severity::Changing, "deploying")),
-        RolloutState::Removing => Some(condition(Severity::Changing, "removing")),
-        RolloutState::Failed => {
-            let reason = stack.rollout.failures().next().map(|it| format!("{}: {}", it.service, it.reason));
-            let remedy = format!(
-                "Fix the cause and deploy it again, or go back: `swarmctl stack rollback {}`",
-                stack.id
-            );
-            Some(problem(Severity::Warning, "deploy failed", &reason.unwrap_or_default(), &remedy))
-        }
-    }
 }
 
 fn summary(snapshot: &Snapshot, name: &str, members: &[Judged<'_>]) -> StackSummary {
     let of_services = match members.iter().max_by_key(|it| it.condition.severity()) {
         Some(Judged { service, condition: worst, .. }) if worst.severity() >= Severity::Warning => problem(
+            worst.code(),
             worst.severity(),
             "degraded",
             &format!("{}: {}", service.name(), worst.reason),
@@ -68,7 +55,11 @@ fn summary(snapshot: &Snapshot, name: &str, members: &[Judged<'_>]) -> StackSumm
     StackSummary {
         name: name.into(),
         condition: Some(
-            snapshot.tables.stack(name).and_then(|stack| judge_rollout(stack)).unwrap_or(of_services),
+            snapshot
+                .tables
+                .stack(name)
+                .and_then(|stack| judge_rollout(stack, snapshot.now))
+                .unwrap_or(of_services),
         ),
         services: Some(services),
         tasks: Some(tasks),

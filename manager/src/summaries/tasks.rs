@@ -7,9 +7,10 @@ use proto::model::{Slot, Task, TaskState};
 use proto::stats::{Query, Severity, TaskList, TaskSummary};
 
 use super::query::{Selection, window};
-use super::{Snapshot, problem};
+use crate::condition::explained;
 use crate::error::Error;
 use crate::loops::orchestrator::wait_reasons_of;
+use crate::problems::Snapshot;
 
 pub(super) fn list(snapshot: &Snapshot, query: &Query) -> Result<TaskList, Error> {
     let (tables, selection) = (&snapshot.tables, Selection::new(query)?);
@@ -75,11 +76,10 @@ fn summary(snapshot: &Snapshot, task: &Arc<Task>, wait_reason: Option<String>) -
             (Slot(0), Some(node)) => format!("{service}.{}", node.name()),
             (Slot(slot), _) => format!("{service}.{slot}"),
         },
-        condition: Some(problem(
+        condition: Some(explained(
             severity(task),
             state,
             wait_reason.as_ref().or(progress).unwrap_or(&status.err),
-            "",
         )),
         service: service.clone(),
         node_id: node.map(|node| node.id.to_string()).unwrap_or_default(),

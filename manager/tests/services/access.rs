@@ -33,6 +33,7 @@ fn all_calls() -> BTreeSet<String> {
         "swarm/node.proto",
         "swarm/account.proto",
         "swarm/stats.proto",
+        "swarm/notify.proto",
         "swarm/underlay.proto",
     ];
     let mut calls = BTreeSet::new();

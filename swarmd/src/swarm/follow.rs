@@ -278,6 +278,7 @@ impl Swarm {
         let advertise = Some(self.record.advertise);
         self.published.send_modify(|published| {
             (published.advertise, published.store, published.problem) = (advertise, store, problem);
+            published.swarm_problems = self.manager.as_ref().map(RunningManager::problems);
         });
     }
 }

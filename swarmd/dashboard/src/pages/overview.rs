@@ -7,7 +7,9 @@ use proto::stats::{Count, Overview, Problem, Severity};
 use super::{Page, Visit};
 use crate::api::Result;
 use crate::parts::list::paged;
-use crate::parts::{charts, count, empty, icon, link, meter, number, sentence, state, tone, with_commands};
+use crate::parts::{
+    charts, count, empty, icon, link, meter, number, sentence, state, text, tone, with_commands,
+};
 
 const PROBLEMS: u32 = 10;
 
@@ -54,10 +56,17 @@ fn verdict(visit: &Visit, overview: &Overview) -> Markup {
     }
 }
 
-fn problem(Problem { kind, id, name, condition }: &Problem) -> Markup {
+fn problem(problem: &Problem) -> Markup {
+    let Problem { kind, id, name, condition, .. } = problem;
+    let object = match kind.as_str() {
+        "swarm" | "notification" => html! { strong { (text(name)) } },
+        "node" => link("nodes", id, name),
+        _ => link(&format!("{kind}s"), name, name),
+    };
+
     html! {
-        li data-key=(id) {
-            div { small { (kind) } (link(&format!("{kind}s"), if kind == "node" { id } else { name }, name)) }
+        li data-key={ (id) "/" (problem.code().name()) } {
+            div { small { (kind) } (object) }
             div { (state(condition.as_ref())) }
             @if let Some(condition) = condition {
                 div { p { (sentence(&condition.reason)) } p.muted { (with_commands(&condition.remedy)) } }

@@ -63,7 +63,7 @@ pub async fn result(api: &Api, address: &Address) -> Result<Markup> {
             @for one in &trace.steps { (step(one)) }
             li.end title=(text(&trace.destination)) { (icon("M6 16V4h9l-2 3 2 3H6")) span { (text(to)) } }
         }
-        (callout(Some(&Condition { severity: severity.into(), state: String::new(), reason, remedy })))
+        (callout(Some(&Condition { severity: severity.into(), reason, remedy, ..Condition::default() })))
         details {
             summary { "Details of " code { "swarmctl network trace " (text(&shell_word(from))) " " (text(&shell_word(to))) } }
             (table(["Step", "Node", "Observation"], observations))

@@ -1,0 +1,121 @@
+//! Writes a notification as text or JSON.
+//!
+//! Invariant: names and causes, which users choose, add no line and no markup to a message.
+
+use proto::model::id;
+use proto::notify::Notification;
+use proto::printable::{abridged_to, line};
+use proto::stats::{Problem, Severity};
+use serde_json::{Value, json};
+
+const MAX_TITLE_BYTES: usize = 240;
+/// Discord's Slack-compatible webhooks take 2,000 characters, and Slack splits a text at 4,000.
+const MAX_CHAT_BYTES: usize = 1900;
+/// Room for the lines that follow the problems.
+const FOOTER_BYTES: usize = 250;
+
+pub fn new_id() -> String {
+    id::encode(rand::random())
+}
+
+#[derive(Clone, Copy)]
+pub struct Message<'a> {
+    /// The name of the target, by which people tell their swarms apart.
+    pub target: &'a str,
+    pub notification: &'a Notification,
+}
+
+impl Message<'_> {
+    pub fn is_critical(self) -> bool {
+        self.notification.begun.iter().any(|problem| problem.severity() == Severity::Critical)
+    }
+
+    pub fn title(self) -> String {
+        let Notification { begun, ended, total_begun, total_ended, .. } = self.notification;
+        let (first, total) = match (begun.first(), ended.first()) {
+            (Some(problem), _) => (problem.headline(), *total_begun),
+            (None, Some(problem)) => (format!("Resolved: {}", problem.headline()), *total_ended),
+            (None, None) => ("Test message".into(), 1),
+        };
+
+        let more = if total > 1 { format!(", and {} more", total - 1) } else { String::new() };
+        abridged_to(&line(&format!("[{}] {first}{more}", self.target)), MAX_TITLE_BYTES).into()
+    }
+
+    /// Describes as many problems as fit.
+    pub fn text(self, max_bytes: usize) -> String {
+        self.escaped_text(max_bytes, str::to_owned)
+    }
+
+    /// A code block is the only form that Slack, Mattermost and Discord all leave as it is.
+    pub fn for_chat(self) -> Value {
+        let title = escape_for_chat(&self.title());
+        let text = self.escaped_text(MAX_CHAT_BYTES.saturating_sub(title.len()), escape_for_chat);
+        json!({ "text": format!("```\n{title}\n\n{text}```"), "unfurl_links": false, "unfurl_media": false })
+    }
+
+    pub fn for_programs(self) -> Value {
+        let notification = self.notification;
+        let list =
+            |problems: &[Problem]| Value::from_iter(problems.iter().map(|it| Value::from_iter(it.fields())));
+        json!({
+            "ID": notification.id,
+            "Time": self.time(),
+            "Target": self.target,
+            "Title": self.title(),
+            "Test": notification.is_test,
+            "Problems": list(&notification.begun),
+            "Resolved": list(&notification.ended),
+            "TotalProblems": notification.total_begun,
+            "TotalResolved": notification.total_ended,
+            "TotalOpen": notification.total_open,
+            "Dropped": notification.dropped,
+        })
+    }
+
+    fn escaped_text(self, max_bytes: usize, escape: fn(&str) -> String) -> String {
+        let Notification { begun, ended, total_begun, total_ended, total_open, dropped, .. } =
+            self.notification;
+        if self.notification.is_test {
+            return "This is a test. The swarm's problems will arrive here.\n".into();
+        }
+
+        let ends = ended.iter().map(|problem| format!("RESOLVED {}\n\n", line(&problem.headline())));
+        let mut text = String::new();
+        let mut omitted = total_begun + total_ended;
+        for paragraph in begun.iter().map(describe).chain(ends).map(|paragraph| escape(&paragraph)) {
+            if text.len() + paragraph.len() + FOOTER_BYTES <= max_bytes {
+                text += &paragraph;
+                omitted = omitted.saturating_sub(1);
+            }
+        }
+
+        if omitted > 0 {
+            text += &format!("Further changes: {omitted}.\n");
+        }
+        if *dropped > 0 {
+            text += &format!("Earlier messages that could not be delivered: {dropped}.\n");
+        }
+        text + &format!("Open problems at {}: {total_open}. See \"swarmctl status\".\n", self.time())
+    }
+
+    fn time(self) -> String {
+        prost_types::Timestamp { nanos: 0, ..self.notification.time.unwrap_or_default() }.to_string()
+    }
+}
+
+fn describe(problem: &Problem) -> String {
+    format!(
+        "{} {}\nCause: {}\nRemedy: {}\n\n",
+        problem.severity().name().to_uppercase(),
+        line(&problem.headline()),
+        line(problem.cause()),
+        line(&problem.remedy())
+    )
+}
+
+/// Keeps a text from ending its code block, and from making labelled links or mentions.
+fn escape_for_chat(text: &str) -> String {
+    let entities = text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;");
+    entities.replace('`', "'").replace('@', "@\u{200b}")
+}

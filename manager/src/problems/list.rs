@@ -1,0 +1,106 @@
+//! Collects the problems of all kinds of objects, the most urgent first.
+
+use std::cmp::Reverse;
+
+use proto::model::Annotations;
+use proto::stats::{Condition, Problem, Severity};
+
+use super::services::{self, Judged};
+use super::snapshot::Snapshot;
+use super::{networks, nodes, routes, stacks, swarm, volumes};
+use crate::routes::status::RouteJudge;
+
+pub fn all(snapshot: &Snapshot) -> Vec<Problem> {
+    let judged = snapshot.tables.services().map(|service| services::judge(snapshot, service));
+    with_services(snapshot, judged.collect())
+}
+
+/// Like [`all`], for a caller that has already judged the services that it is interested in.
+pub fn with_services(snapshot: &Snapshot, judged: Vec<Judged<'_>>) -> Vec<Problem> {
+    let tables = &snapshot.tables;
+    let mut list = Vec::new();
+
+    if let Some(cluster) = tables.cluster() {
+        let object = Object::new("swarm", cluster.id.as_str(), &cluster.spec.annotations.name);
+        list.extend(object.with(swarm::problems(snapshot, cluster)));
+    }
+    for target in tables.notify_targets() {
+        let object = Object::new("notification", target.id.as_str(), &target.name);
+        list.extend(object.with(swarm::failed_delivery(target)));
+    }
+    for node in tables.nodes() {
+        list.extend(Object::new("node", node.id.as_str(), node.name()).with(nodes::problems(snapshot, node)));
+    }
+
+    for Judged { service, condition, .. } in judged {
+        let object = Object::annotated("service", service.id.as_str(), &service.spec.annotations);
+        list.extend(object.with([condition]));
+        list.extend(object.with(services::recent_rollback(service, snapshot.now)));
+    }
+    for stack in tables.stacks() {
+        let name = stack.id.as_str();
+        let object = Object::new("stack", name, name).in_stack(Some(name));
+        list.extend(object.with(stacks::judge_rollout(stack, snapshot.now)));
+    }
+
+    let judge = RouteJudge::new(tables, snapshot.wall_time);
+    for (service, route) in tables.routes() {
+        let host = route.host.as_str();
+        let object = Object::new("route", host, host).in_stack(service.spec.annotations.stack());
+        list.extend(object.with(routes::problems(snapshot, &judge, service, route)));
+    }
+    for network in tables.networks().filter(|network| network.vni().is_some()) {
+        let object = Object::annotated("network", network.id.as_str(), &network.spec.annotations);
+        list.extend(object.with([networks::judge(snapshot, network)]));
+    }
+    for volume in tables.volumes() {
+        let name = volume.id.as_str();
+        let object = Object::new("volume", name, name).in_stack(volume.owner.as_ref().map(|it| it.as_str()));
+        list.extend(object.with(volumes::left_behind(tables, volume)));
+    }
+
+    list.sort_by(|a, b| rank(a).cmp(&rank(b)));
+    // The routes of one host share its certificate and its entry nodes.
+    list.dedup();
+    list
+}
+
+/// The swarm and its nodes come first, since their problems often cause the others.
+fn rank(problem: &Problem) -> impl Ord {
+    let level = (problem.kind != "swarm", problem.kind != "node");
+    (Reverse(problem.severity()), level, &problem.kind, &problem.name, problem.code())
+}
+
+#[derive(Clone, Copy)]
+struct Object<'a> {
+    kind: &'static str,
+    id: &'a str,
+    name: &'a str,
+    stack: Option<&'a str>,
+}
+
+impl<'a> Object<'a> {
+    const fn new(kind: &'static str, id: &'a str, name: &'a str) -> Self {
+        Self { kind, id, name, stack: None }
+    }
+
+    fn annotated(kind: &'static str, id: &'a str, annotations: &'a Annotations) -> Self {
+        Self::new(kind, id, &annotations.name).in_stack(annotations.stack())
+    }
+
+    const fn in_stack(self, stack: Option<&'a str>) -> Self {
+        Self { stack, ..self }
+    }
+
+    /// Returns a problem for each condition that needs attention.
+    fn with(self, conditions: impl IntoIterator<Item = Condition>) -> impl Iterator<Item = Problem> {
+        let urgent = conditions.into_iter().filter(|condition| condition.severity() >= Severity::Warning);
+        urgent.map(move |condition| Problem {
+            kind: self.kind.into(),
+            id: self.id.into(),
+            name: self.name.into(),
+            stack: self.stack.unwrap_or_default().into(),
+            condition: Some(condition),
+        })
+    }
+}

@@ -1,0 +1,104 @@
+//! Judges nodes: whether the managers reach them, and what they report about their machines.
+
+use proto::model::{Availability, Node, NodeCondition, NodeState, Reachability, Role};
+use proto::stats::{Condition, ProblemCode, Severity};
+
+use super::snapshot::Snapshot;
+use crate::condition::{condition, critical, problem, warning, worst};
+use crate::stats::Subject;
+
+/// Beyond this share of a machine's memory, the kernel may soon kill tasks.
+const MEMORY_WARNING: f32 = 0.95;
+
+/// The node's most urgent problem, or else its state.
+pub fn judge(snapshot: &Snapshot, node: &Node) -> Condition {
+    worst(problems(snapshot, node)).unwrap_or_else(|| match (node.status.state, node.availability()) {
+        (NodeState::Down, _) => condition(Severity::Idle, "off"),
+        (NodeState::Unknown, _) => condition(Severity::Changing, "connecting"),
+        (_, Availability::Drain) => condition(Severity::Idle, "drained"),
+        (_, Availability::Pause) => condition(Severity::Idle, "paused"),
+        (_, Availability::Active) => condition(Severity::Healthy, "ready"),
+    })
+}
+
+pub(super) fn problems(snapshot: &Snapshot, node: &Node) -> Vec<Condition> {
+    let mut problems = Vec::from_iter(outage(snapshot, node));
+
+    // The reports of any other node are outdated.
+    if node.status.state == NodeState::Ready {
+        problems.extend(node.conditions().iter().map(reported));
+        problems.extend(lost_tunnel(node));
+        problems.extend(taken_port(node));
+        problems.extend(low_memory(snapshot, node));
+    }
+
+    problems.extend(snapshot.certificates.problem(&snapshot.tables, node, snapshot.wall_time));
+    problems
+}
+
+fn outage(snapshot: &Snapshot, node: &Node) -> Option<Condition> {
+    let member = snapshot.members.iter().find(|member| member.node_id == node.id);
+    let is_unreachable = member.is_some_and(|member| member.reachability == Reachability::Unreachable);
+    let message = &node.status.message;
+
+    match node.status.state {
+        NodeState::Down if node.role == Role::Worker && node.availability() == Availability::Drain => None,
+        NodeState::Down => {
+            let id = &node.id;
+            let remedy = format!(
+                "Start swarmd on it. If the machine is gone for good: `swarmctl node rm --force {id}`"
+            );
+            Some(critical(ProblemCode::NodeDown, "down", message, &remedy))
+        }
+        _ if is_unreachable => Some(critical(
+            ProblemCode::ManagerUnreachable,
+            "unreachable",
+            "the leader does not reach this manager",
+            "Check its daemon and its network. Changes need a majority of the managers.",
+        )),
+        NodeState::Disconnected => {
+            let remedy = "Check its daemon: `systemctl status swarmd`";
+            Some(warning(ProblemCode::NodeDisconnected, "disconnected", message, remedy))
+        }
+        NodeState::Ready | NodeState::Unknown => None,
+    }
+}
+
+fn reported(condition: NodeCondition) -> Condition {
+    let (code, state) = match condition {
+        NodeCondition::DiskStalled => (ProblemCode::DiskStalled, "disk stalled"),
+        NodeCondition::DiskErrors => (ProblemCode::DiskErrors, "disk errors"),
+        NodeCondition::LowDiskSpace => (ProblemCode::LowDiskSpace, "low on disk space"),
+        NodeCondition::LowInodes => (ProblemCode::LowInodes, "low on inodes"),
+        NodeCondition::MemoryPressure => (ProblemCode::MemoryPressure, "memory pressure"),
+        NodeCondition::ClockSkew => (ProblemCode::ClockSkew, "wrong clock"),
+        NodeCondition::ConntrackFull => (ProblemCode::ConntrackFull, "conntrack full"),
+    };
+    let severity = if condition.blocks_tasks() { Severity::Critical } else { Severity::Warning };
+
+    let reason = format!("it {}", condition.cause());
+    let (initial, rest) = condition.remedy().split_at(1);
+    let remedy = format!("{}{}.", initial.to_uppercase(), rest.replace('"', "`"));
+    problem(code, severity, state, &reason, &remedy)
+}
+
+fn lost_tunnel(node: &Node) -> Option<Condition> {
+    let reason = "it does not reach all of its WireGuard peers";
+    let remedy = "See `swarmctl node ls`. The managers must accept 2377/udp.";
+    let is_cut_off = node.wireguard.as_ref()?.report.is_cut_off();
+    is_cut_off.then(|| warning(ProblemCode::TunnelDown, "tunnel down", reason, remedy))
+}
+
+fn taken_port(node: &Node) -> Option<Condition> {
+    let reason = node.taken_ports.first()?.describe(node.name());
+    Some(warning(ProblemCode::PortTaken, "port taken", &reason, "Free the port, or publish another one."))
+}
+
+fn low_memory(snapshot: &Snapshot, node: &Node) -> Option<Condition> {
+    let used = snapshot.usage(&Subject::Node(node.id.clone()))?.memory_bytes;
+    let size = node.description.as_ref()?.memory_bytes as f32;
+
+    let reason = "more than 95% of its memory is in use";
+    let remedy = "Give its services memory reservations, or add a node.";
+    (used > size * MEMORY_WARNING).then(|| warning(ProblemCode::LowMemory, "low on memory", reason, remedy))
+}

@@ -1,0 +1,202 @@
+//! Judges services and jobs.
+//!
+//! Invariant: a service whose replicas all run is healthy, unless its tasks keep failing right now.
+
+use std::sync::Arc;
+use std::time::{Duration, SystemTime};
+
+use proto::model::{JobState, JobStatus, RestartCondition, Service, Task, TaskState, UpdateState};
+use proto::stats::{Condition, Count, ProblemCode, Severity};
+
+use super::snapshot::Snapshot;
+use crate::api::service_status;
+use crate::condition::{condition, explained, problem, warning};
+use crate::loops::orchestrator;
+
+/// So many failures within the window mean that a service keeps failing, even if its tasks run at the moment.
+const CRASH_LOOP_FAILURES: usize = 3;
+const CRASH_LOOP_WINDOW: Duration = Duration::from_secs(60);
+/// Starting is no problem until it takes longer than this.
+const SLOW_START: Duration = Duration::from_secs(5 * 60);
+/// An automatic rollback leaves nothing to repair, so it is listed only for this time.
+pub(super) const ROLLBACK_NOTICE: Duration = Duration::from_secs(3600);
+
+pub struct Judged<'a> {
+    pub service: &'a Service,
+    pub tasks: Count,
+    pub condition: Condition,
+}
+
+pub fn judge<'a>(snapshot: &Snapshot, service: &'a Service) -> Judged<'a> {
+    let status = service_status(&snapshot.tables, service.id.to_string());
+    let tasks = Count { healthy: status.running_tasks, total: status.desired_tasks };
+    let condition = match &service.job_status {
+        Some(job) => of_job(snapshot, service, job),
+        None => of_replicas(snapshot, service, tasks),
+    };
+    Judged { service, tasks, condition }
+}
+
+pub(super) fn recent_rollback(service: &Service, now: SystemTime) -> Option<Condition> {
+    let status =
+        service.update_status.as_ref().filter(|status| orchestrator::is_automatic_rollback(status))?;
+    let is_recent = status.completed_at? + ROLLBACK_NOTICE > now;
+
+    let remedy = "The previous version runs. Fix the cause and update the service again.";
+    is_recent.then(|| warning(ProblemCode::UpdateRolledBack, "rolled back", &status.message, remedy))
+}
+
+/// A failure counts until a run completes, so that a schedule does not end the problem with each attempt.
+fn of_job(snapshot: &Snapshot, service: &Service, job: &JobStatus) -> Condition {
+    // The client of a one-off task reports its exit code.
+    if let Some(reason) = job.failure().filter(|_| service.one_off.is_none()) {
+        return warning(ProblemCode::JobFailed, "failed", reason, &read_logs(service));
+    }
+
+    match job.state {
+        JobState::Waiting => condition(Severity::Idle, "scheduled"),
+        JobState::Running => of_run(snapshot, service, job),
+        JobState::Complete => condition(Severity::Healthy, "completed"),
+        JobState::Failed => explained(Severity::Idle, "failed", &job.message),
+    }
+}
+
+/// A run whose restarts have no limit never fails, however often its tasks do.
+fn of_run(snapshot: &Snapshot, service: &Service, job: &JobStatus) -> Condition {
+    if let Some((reason, remedy)) = unplaced(snapshot, service) {
+        return warning(ProblemCode::TasksUnplaced, "waiting", reason, remedy);
+    }
+
+    match current_failure(snapshot, service, true).filter(|task| task.job_iteration == job.iteration) {
+        Some(task) => warning(ProblemCode::JobFailed, "failing", &task.status.err, &read_logs(service)),
+        None => condition(Severity::Changing, "running"),
+    }
+}
+
+fn of_replicas(
+    snapshot: &Snapshot,
+    service: &Service,
+    Count { healthy: running, total }: Count,
+) -> Condition {
+    let (severity, state) =
+        if running == 0 { (Severity::Critical, "down") } else { (Severity::Warning, "degraded") };
+    let update = service.update_status.as_ref().map(|status| (status.state, &*status.message));
+    if total == 0 {
+        return condition(Severity::Idle, "stopped");
+    }
+    if let Some((UpdateState::Paused | UpdateState::RollbackPaused, message)) = update {
+        let remedy = format!(
+            "Fix the cause and update it again, or go back: `swarmctl service rollback {}`",
+            service.name()
+        );
+        return problem(ProblemCode::UpdatePaused, severity, "update paused", message, &remedy);
+    }
+    if let Some((reason, remedy)) = unplaced(snapshot, service) {
+        return problem(ProblemCode::TasksUnplaced, severity, state, reason, remedy);
+    }
+    if let Some(task) = current_failure(snapshot, service, running < total) {
+        let remedy = match task.status.state {
+            TaskState::Rejected => "Check the image and the mounts, then update the service.".into(),
+            _ => read_logs(service),
+        };
+        return problem(ProblemCode::TasksFailing, severity, "failing", &task.status.err, &remedy);
+    }
+    match update {
+        Some((UpdateState::Updating, _)) => condition(Severity::Changing, "updating"),
+        Some((UpdateState::RollbackStarted, message)) => {
+            explained(Severity::Changing, "rolling back", message)
+        }
+        _ if running >= total => condition(Severity::Healthy, "healthy"),
+        _ => of_missing_replicas(snapshot, service, severity, state),
+    }
+}
+
+/// Nothing has failed, and still not all replicas run.
+fn of_missing_replicas(snapshot: &Snapshot, service: &Service, severity: Severity, state: &str) -> Condition {
+    let tasks = || snapshot.tables.tasks_by_service(&service.id);
+    let is_late = |since| since + SLOW_START < snapshot.now;
+    let has_just_ended =
+        |task: &Arc<Task>| task.status.state == TaskState::Complete && !is_late(task.status.since());
+    if service.spec.task.restart.condition == RestartCondition::Any
+        && tasks().filter(|it| has_just_ended(it)).nth(1).is_some()
+    {
+        return problem(
+            ProblemCode::TasksFailing,
+            severity,
+            "exiting",
+            "its program ends by itself, and is restarted",
+            &read_logs(service),
+        );
+    }
+    let remedy = format!("See its tasks: `swarmctl service ps --no-trunc {}`", service.name());
+    match tasks().find(|task| task.desired <= TaskState::Running && task.status.state < TaskState::Running) {
+        Some(task) => {
+            let reason =
+                orchestrator::wait_reasons_of(&snapshot.tables, &[task], snapshot.now).remove(&task.id);
+            let reason = reason.as_ref().unwrap_or(&task.status.message);
+            if is_late(task.meta.created_at) {
+                return problem(ProblemCode::ReplicasMissing, severity, state, reason, &remedy);
+            }
+            explained(Severity::Changing, "starting", reason)
+        }
+        None if tasks().any(|task| task.status.state == TaskState::Complete) => {
+            condition(Severity::Idle, "completed")
+        }
+        None if is_late(service.meta.updated_at) => problem(
+            ProblemCode::ReplicasMissing,
+            severity,
+            state,
+            "some tasks have ended, and are not replaced",
+            &remedy,
+        ),
+        None => condition(Severity::Changing, "starting"),
+    }
+}
+
+/// The reason why a task gets no address or no node, and the remedy.
+fn unplaced<'a>(snapshot: &'a Snapshot, service: &Service) -> Option<(&'a str, &'static str)> {
+    let remedies = [
+        (TaskState::New, "Scale services on this network down, or move them to a larger one."),
+        (TaskState::Pending, "Add a node that fits, or relax the service's constraints and reservations."),
+    ];
+    remedies.into_iter().find_map(|(state, remedy)| {
+        let mut waiting = snapshot.tables.waiting_tasks_of(&service.id, state);
+        let task =
+            waiting.find(|task| task.desired == TaskState::Running || task.desired == TaskState::Complete)?;
+        (!task.status.err.is_empty()).then_some((&*task.status.err, remedy))
+    })
+}
+
+fn current_failure<'a>(
+    snapshot: &'a Snapshot,
+    service: &Service,
+    lacks_replicas: bool,
+) -> Option<&'a Arc<Task>> {
+    let tables = &snapshot.tables;
+    let failed = || {
+        tables
+            .failed_tasks(&service.id)
+            .filter(|task| task.desired != TaskState::Remove && task.is_current_for(service))
+    };
+    let recent =
+        Vec::from_iter(failed().filter(|task| task.status.since() + CRASH_LOOP_WINDOW > snapshot.now));
+    if recent.len() >= CRASH_LOOP_FAILURES {
+        return recent.into_iter().max_by_key(|task| task.status.since());
+    }
+    let has_recovered = |failed: &Task| {
+        let is_successor = |task: &Arc<Task>| {
+            task.service == failed.service
+                && task.meta.created_at > failed.meta.created_at
+                && (TaskState::Running..=TaskState::Shutdown).contains(&task.status.state)
+        };
+        match failed.node.as_ref().filter(|_| service.spec.mode.is_global()) {
+            Some(node) => tables.tasks_by_node(node).any(is_successor),
+            None => tables.tasks_by_slot(&service.id, failed.slot).any(is_successor),
+        }
+    };
+    failed().filter(|task| lacks_replicas && !has_recovered(task)).max_by_key(|task| task.status.since())
+}
+
+fn read_logs(service: &Service) -> String {
+    format!("Read its output: `swarmctl service logs {}`", service.name())
+}

@@ -1,0 +1,28 @@
+//! The facts from which objects are judged.
+
+use std::sync::Arc;
+use std::time::SystemTime;
+
+use proto::stats::Usage;
+use raft_store::{Member, View};
+
+use super::certificates::NodeCertificates;
+use crate::stats::{Stats, Subject};
+
+pub struct Snapshot {
+    pub tables: View,
+    /// Only for the answers that describe managers.
+    pub members: Vec<Member>,
+    pub has_leader: bool,
+    pub stats: Arc<Stats>,
+    pub(super) certificates: Arc<NodeCertificates>,
+    pub now: SystemTime,
+    /// This machine's time, by which certificates are judged. The swarm's time may be far ahead of it.
+    pub wall_time: SystemTime,
+}
+
+impl Snapshot {
+    pub fn usage(&self, subject: &Subject) -> Option<Usage> {
+        self.stats.current(subject, &self.tables, self.now)
+    }
+}

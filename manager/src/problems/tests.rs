@@ -1,0 +1,156 @@
+use std::time::{Duration, SystemTime};
+
+use proto::model::*;
+use proto::stats::ProblemCode;
+
+use super::*;
+use crate::fixtures::{cluster, in_state, node, put, service, store, task};
+
+const DAY: u64 = 24 * 3600;
+
+/// Two replicas, with these tasks in the first slot. The second slot runs.
+async fn condition_after(seconds: u64, history: &[TaskState]) -> String {
+    let (store, web) = (store().await, service(1, &[]));
+    put(&store, [node(1)]).await;
+    put(&store, [web.clone()]).await;
+    put(&store, [in_state(task(2, &web, 1, &[]), TaskState::Running)]).await;
+    for (number, state) in (10..).zip(history) {
+        let mut task = Task { slot: Slot(1), ..in_state(task(number, &web, 1, &[]), *state) };
+        task.status.timestamp = store.clock().now();
+        task.status.err = if matches!(state, TaskState::Failed | TaskState::Pending) {
+            "why".into()
+        } else {
+            String::new()
+        };
+        put(&store, [task]).await;
+    }
+    let condition = services::judge(&snapshot(&store, seconds), &web).condition;
+    format!("{:?} {} {}", condition.severity(), condition.state, condition.reason)
+}
+
+fn snapshot(store: &Store, seconds_later: u64) -> Snapshot {
+    let now = store.clock().now() + Duration::from_secs(seconds_later);
+    Snapshot {
+        now,
+        wall_time: now,
+        has_leader: true,
+        ..Problems::new(store.clone(), Arc::default()).snapshot(Vec::new())
+    }
+}
+
+#[tokio::test]
+async fn only_present_trouble_counts_against_a_service() {
+    use TaskState::{Assigned, Failed, Pending, Running};
+    assert_eq!(condition_after(0, &[Failed, Running]).await, "Healthy healthy ");
+    assert_eq!(condition_after(0, &[Failed, Failed, Failed, Running]).await, "Warning failing why");
+    assert_eq!(condition_after(61, &[Failed, Failed, Failed, Running]).await, "Healthy healthy ");
+    assert_eq!(condition_after(3600, &[Failed]).await, "Warning failing why");
+    assert_eq!(condition_after(0, &[Pending]).await, "Warning degraded why");
+    assert_eq!(condition_after(0, &[Assigned]).await, "Changing starting assigned");
+    assert_eq!(condition_after(3600, &[Assigned]).await, "Warning degraded assigned");
+}
+
+/// Each problem must come with a remedy.
+fn listed(snapshot: &Snapshot) -> Vec<String> {
+    let describe = |problem: Problem| {
+        assert!(!problem.remedy().is_empty(), "{problem:?}");
+        format!("{} {}", problem.severity().name(), problem.code().name())
+    };
+    list::all(snapshot).into_iter().map(describe).collect()
+}
+
+#[test]
+fn the_manual_lists_every_code() {
+    let manual = include_str!("../../../docs/operate/problems.md");
+    for code in (1..).map_while(|number| ProblemCode::try_from(number).ok()) {
+        assert!(manual.contains(&format!("`{}`", code.name())), "{code:?}");
+    }
+}
+
+#[tokio::test]
+async fn each_condition_of_a_node_is_listed_until_the_node_is_down() {
+    let store = store().await;
+    let mut worn = node(1);
+    worn.status.state = NodeState::Ready;
+    worn.description.get_or_insert_default().set_conditions(NodeCondition::ALL.into_iter().collect());
+    put(&store, [worn.clone()]).await;
+
+    let codes = Vec::from_iter(list::all(&snapshot(&store, 0)).iter().map(|problem| problem.code().name()));
+    assert_eq!(codes, NodeCondition::ALL.map(NodeCondition::name));
+
+    worn.status.state = NodeState::Down;
+    put(&store, [worn]).await;
+    assert_eq!(listed(&snapshot(&store, 0)), ["critical node_down"]);
+}
+
+#[tokio::test]
+async fn a_manager_without_a_leader_says_so() {
+    assert_eq!(
+        listed(&Snapshot { has_leader: false, ..snapshot(&store().await, 0) }),
+        ["critical no_leader"]
+    );
+}
+
+#[tokio::test]
+async fn a_failed_job_stays_listed_during_its_next_run() {
+    let store = store().await;
+    let failed = JobStatus { state: JobState::Failed, message: "exit 3".into(), ..JobStatus::default() };
+    let mut job = service(1, &[]);
+    Arc::make_mut(&mut job.spec).mode = Mode::GlobalJob;
+
+    for status in [failed.next_run(store.clock().now()), failed] {
+        put(&store, [Service { job_status: Some(status), ..job.clone() }]).await;
+        assert_eq!(listed(&snapshot(&store, 0)), ["warning job_failed"]);
+    }
+}
+
+#[test]
+fn an_automatic_rollback_is_listed_for_an_hour() {
+    let start = SystemTime::UNIX_EPOCH;
+    let is_listed = |message: &str, seconds| {
+        let state = UpdateState::RollbackCompleted;
+        let status =
+            UpdateStatus { state, started_at: None, completed_at: Some(start), message: message.into() };
+        let web = Service { update_status: Some(status), ..service(1, &[]) };
+        services::recent_rollback(&web, start + Duration::from_secs(seconds)).is_some()
+    };
+
+    assert!(is_listed("update rolled back due to a failure", 3599));
+    assert!(!is_listed("update rolled back due to a failure", 3600));
+    assert!(!is_listed("rollback completed", 0));
+}
+
+#[tokio::test]
+async fn another_copy_of_a_named_volume_is_left_behind() {
+    let store = store().await;
+    let mut volume = Volume::new("shop_data".into(), VolumeKind::Named);
+    volume.find_on(&node(1));
+    put(&store, [node(1), node(2)]).await;
+    put(&store, [volume.clone()]).await;
+    assert_eq!(listed(&snapshot(&store, 0)), [""; 0]);
+
+    volume.former.push(VolumeCopy { has_data: true, ..VolumeCopy::on(&node(2)) });
+    put(&store, [volume]).await;
+    assert_eq!(listed(&snapshot(&store, 0)), ["warning data_left_behind"]);
+}
+
+#[tokio::test]
+async fn certificates_are_listed_before_they_expire() {
+    let store = store().await;
+    let now = store.clock().now();
+    let signers = identity::Signers::anonymous(proto::Clock::system());
+    let mut worker = node(1);
+    let issued =
+        crate::manager_certificate::new_identity(&store.view(), worker.id.clone(), &signers, now).await;
+    let (identity, root) = issued.unwrap();
+    worker.certificate.chain = identity.certificate().pem().into();
+    put(&store, [worker]).await;
+
+    assert_eq!(listed(&snapshot(&store, 80 * DAY)), [""; 0]);
+    assert_eq!(listed(&snapshot(&store, 82 * DAY)), ["warning node_certificate_expiring"]);
+    assert_eq!(listed(&snapshot(&store, 91 * DAY)), ["critical node_certificate_expiring"]);
+
+    let days_before_end = |days| root.expiry().unwrap() - Duration::from_secs(days * DAY);
+    assert_eq!(certificates::of_root(&cluster(), days_before_end(31)), None);
+    assert!(certificates::of_root(&cluster(), days_before_end(29)).is_some());
+}
