@@ -4,18 +4,19 @@
 //! This only reads. If the user interrupts it, the managers go on with the change.
 
 mod change;
-mod convergence;
 mod display;
 mod failure;
 #[cfg(test)]
 pub mod fixtures;
 pub(crate) mod interrupt;
 mod job;
+mod legacy;
 mod rebalance;
 pub(crate) mod rollout;
 mod services;
 mod slots;
 mod update;
+mod verdict;
 
 use std::time::{Duration, Instant};
 

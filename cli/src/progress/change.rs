@@ -2,7 +2,7 @@
 
 use proto::model::{JobState, Service, UpdateState};
 
-use super::convergence::update_state;
+use super::verdict::update_state;
 
 #[derive(Debug)]
 pub struct Change {

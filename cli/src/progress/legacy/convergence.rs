@@ -3,11 +3,11 @@
 
 use std::time::Duration;
 
-use proto::model::{Mode, RestartCondition, Service, Task, TaskState, UpdateState};
+use proto::model::{Mode, RestartCondition, Service, Task, TaskState};
 
-use super::PENDING_TIMEOUT;
-use super::display::MAX_LINES;
-use super::slots::{Slots, current_task, exit_code, has_failed, pending_task};
+use crate::progress::PENDING_TIMEOUT;
+use crate::progress::slots::{Slots, current_task, has_failed, pending_task};
+use crate::progress::verdict::{describe_ends, describe_repeated_end, is_updating};
 
 /// Time for which all tasks must run before the service counts as converged. Broken programs often fail soon
 /// after their start.
@@ -71,14 +71,6 @@ impl<'a> Convergence<'a> {
     }
 }
 
-pub fn update_state(service: &Service) -> UpdateState {
-    service.update_status.as_ref().map_or(UpdateState::Unknown, |status| status.state)
-}
-
-pub fn is_updating(service: &Service) -> bool {
-    matches!(update_state(service), UpdateState::Updating | UpdateState::RollbackStarted)
-}
-
 pub fn running_task(tasks: &[Task]) -> Option<&Task> {
     current_task(tasks).filter(|task| task.status.state == TaskState::Running && !task.status.has_died())
 }
@@ -103,16 +95,6 @@ fn last_task<'a>(service: &Service, tasks: &'a [Task]) -> Option<&'a Task> {
     (last.spec_version >= service.spec_version || last.is_current_for(service)).then_some(last)
 }
 
-fn describe_ends(tasks: &[&Task]) -> String {
-    let line =
-        |task: &&Task| format!("task {} has ended with exit code {}", task.annotations.name, exit_code(task));
-    let mut lines: Vec<String> = tasks.iter().take(MAX_LINES).map(line).collect();
-    if tasks.len() > MAX_LINES {
-        lines.push(format!("and {} more tasks", tasks.len() - MAX_LINES));
-    }
-    lines.join("\n")
-}
-
 /// The reason why a slot will not have a running task soon, if there is one.
 fn failure<'a>(service: &Service, tasks: &'a [Task], waited: Duration) -> Option<(String, &'a Task)> {
     if running_task(tasks).is_some() {
@@ -129,11 +111,7 @@ fn failure<'a>(service: &Service, tasks: &'a [Task], waited: Duration) -> Option
     if let Some(last) = finally_failed_task(service, tasks).or(repeated) {
         let name = &last.annotations.name;
         let reason = match last.status.state {
-            TaskState::Complete if !last.status.is_given_up() => format!(
-                "task {name} has ended with exit code {}, as the one before; if it shall run only once, use \
-                 --restart-condition none",
-                exit_code(last)
-            ),
+            TaskState::Complete if !last.status.is_given_up() => describe_repeated_end(last),
             state => format!("task {name} {state}: {}", last.status.err),
         };
         return Some((reason, last));
@@ -151,11 +129,11 @@ fn is_short(task: &Task) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use proto::model::{ContainerStatus, TaskStatus};
+    use proto::model::{ContainerStatus, TaskStatus, UpdateState};
 
-    use super::super::fixtures::{service, task, updated, with_status};
-    use super::super::slots::group_by_slot;
     use super::*;
+    use crate::progress::fixtures::{service, task, updated, with_status};
+    use crate::progress::slots::group_by_slot;
 
     /// Describes the convergence in a few words, or by its text.
     fn converge(service: &Service, tasks: Vec<Task>) -> String {
