@@ -29,6 +29,7 @@ use proto::model::NodeId;
 use proto::network::diagnosis_client::DiagnosisClient;
 use proto::network::keys_client::KeysClient;
 use proto::network::policies_client::PoliciesClient;
+use proto::notify::notifications_client::NotificationsClient;
 use proto::stats::summaries_client::SummariesClient;
 use proto::volume::volumes_client::VolumesClient;
 use proto::wire::ca_client::CaClient;
@@ -155,6 +156,10 @@ impl Client {
     pub fn summaries(&self) -> SummariesClient<Transport> {
         let reads = self.control.for_reads(ReadOptions::default());
         SummariesClient::new(Transport::new(reads)).max_decoding_message_size(MAX_ANSWER_BYTES)
+    }
+
+    pub fn notifications(&self) -> NotificationsClient<Transport> {
+        NotificationsClient::new(self.channel.clone())
     }
 
     pub fn ca(&self) -> CaClient<Transport> {

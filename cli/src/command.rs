@@ -15,11 +15,13 @@ mod inspect;
 mod man;
 mod network;
 mod node;
+mod notify;
 mod prune;
 mod route;
 pub(crate) mod service;
 pub mod stack;
 mod stats;
+mod status;
 mod swarm;
 mod task;
 mod token;
@@ -81,6 +83,11 @@ pub enum Command {
     /// Manage the swarms that this client knows
     #[command(subcommand)]
     Context(context::Command),
+    /// List the swarm's problems, and exit with 1 if there are any
+    Status(status::Status),
+    /// Send the swarm's problems to a chat, a phone or a mailbox
+    #[command(subcommand)]
+    Notify(notify::Command),
     /// List who has changed what, and each exec
     Audit(audit::Audit),
     /// Switch the dashboard on, and print a link with a one-time login
@@ -122,6 +129,8 @@ impl Command {
             Self::Context(command) => command.run(host).await,
             Self::Route(command) => command.run(&Client::connect(host).await?).await,
             Self::Token(command) => command.run(&Client::connect(host).await?).await,
+            Self::Status(command) => command.run(&Client::connect(host).await?).await,
+            Self::Notify(command) => command.run(&Client::connect(host).await?).await,
             Self::Audit(command) => command.run(&Client::connect(host).await?).await,
             Self::Dashboard(command) => command.run(&Client::connect(host).await?).await,
             Self::Version(command) => command.run(host).await,

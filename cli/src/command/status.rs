@@ -1,0 +1,79 @@
+//! `status`: shows the managers' list of problems, and fails unless it is empty.
+
+use anyhow::{Result, ensure};
+use clap::Args;
+use clap::builder::NonEmptyStringValueParser;
+use proto::stats::{Count, Overview, Query};
+use serde_json::{Value, json};
+
+use crate::client::{Answer as _, Client};
+use crate::exit;
+use crate::output::format::TextFormat;
+
+#[derive(Debug, Args)]
+pub struct Status {
+    /// Show only the problems of this stack
+    #[arg(long, value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
+    stack: Option<String>,
+    #[command(flatten)]
+    format: TextFormat,
+}
+
+impl Status {
+    pub async fn run(self, client: &Client) -> Result<()> {
+        let query = Query { stack: self.stack.clone().unwrap_or_default(), ..Query::default() };
+        let overview = client.summaries().get_overview(query).await.answer()?;
+
+        // A mistyped name must not look like a healthy stack.
+        if let Some(stack) = &self.stack {
+            let exists = overview.services.unwrap_or_default().total > 0 || !overview.problems.is_empty();
+            ensure!(exists, "stack {stack} has no services; see \"swarmctl stack ls\"");
+        }
+
+        self.format.print(&lines(&overview), &object(&overview))?;
+        exit::with_code(i64::from(!overview.problems.is_empty()))
+    }
+}
+
+/// Each count that the answer has, with its title and the word for the healthy ones.
+fn counts(overview: &Overview) -> impl Iterator<Item = (&'static str, &'static str, Count)> {
+    let all = [
+        ("Managers", "reachable", overview.managers),
+        ("Nodes", "ready", overview.nodes),
+        ("Services", "healthy", overview.services),
+        ("Tasks", "running", overview.tasks),
+    ];
+    all.into_iter().filter_map(|(title, word, count)| Some((title, word, count?)))
+}
+
+fn lines(overview: &Overview) -> Vec<String> {
+    let mut lines = Vec::new();
+    for (title, word, Count { healthy, total }) in counts(overview) {
+        lines.push(format!("{title:<9} {healthy}/{total} {word}"));
+    }
+    lines.push(String::new());
+
+    for problem in &overview.problems {
+        lines.push(format!("{:<9} {}", problem.severity().name().to_uppercase(), problem.headline()));
+        lines.push(format!("  Cause:  {}", problem.cause()));
+        lines.push(format!("  Remedy: {}", problem.remedy()));
+        lines.push(String::new());
+    }
+
+    lines.push(match overview.problems.len() {
+        0 => "All is well.".into(),
+        1 => "1 problem needs attention.".into(),
+        count => format!("{count} problems need attention."),
+    });
+    lines
+}
+
+fn object(overview: &Overview) -> Value {
+    let problems =
+        Value::from_iter(overview.problems.iter().map(|problem| Value::from_iter(problem.fields())));
+    let mut object = json!({ "Healthy": overview.problems.is_empty(), "Problems": problems });
+    for (title, _, Count { healthy, total }) in counts(overview) {
+        object[title] = json!({ "Healthy": healthy, "Total": total });
+    }
+    object
+}
