@@ -20,6 +20,14 @@ groups:
           summary: Tasks of {{ $labels.service }} keep failing
           description: Run "swarmctl service logs {{ $labels.service }}".
 
+      - alert: SwarmJobFailed
+        expr: max by (job, name) (swarm_problem{code="job_failed"})
+        labels:
+          severity: warning
+        annotations:
+          summary: Job {{ $labels.name }} has failed
+          description: Run "swarmctl service logs {{ $labels.name }}".
+
       - alert: SwarmTaskNearMemoryLimit
         expr: swarm_task_memory_bytes > 0.9 * swarm_task_memory_limit_bytes
         for: 15m
@@ -46,6 +54,56 @@ groups:
         annotations:
           summary: Node {{ $labels.node }} is not ready, or its containerd does not answer
           description: Run "swarmctl info" on that node, and read its log.
+
+      # A job is a swarm if it has that name, or if a manager has answered in it.
+      - alert: SwarmDaemonDown
+        expr: up == 0 and on (job) (up{job="swarm"} or last_over_time(swarm_raft_has_leader[7d]))
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: Prometheus cannot scrape {{ $labels.instance }}
+          description: Run "systemctl status swarmd" on that node.
+
+      - alert: SwarmNodeDiskAlmostFull
+        expr: swarm_node_condition{condition=~"low_disk_space|low_inodes"} == 1
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: The disk of {{ $labels.node }} is almost full ({{ $labels.condition }})
+          description: Run "swarmctl info" on that node, and free space or enlarge the disk.
+
+      - alert: SwarmNodeDiskFillsUp
+        expr: >-
+          predict_linear(swarm_node_disk_free_bytes[6h], 86400) < 0
+          and swarm_node_disk_free_bytes < 0.3 * swarm_node_disk_size_bytes
+          and swarm_node_disk_free_bytes offset 1h
+        for: 1h
+        labels:
+          severity: warning
+        annotations:
+          summary: The disk of {{ $labels.node }} will be full within a day
+          description: Find the volume or log that grows, or enlarge the disk.
+
+      - alert: SwarmNodeDiskFails
+        expr: swarm_node_condition{condition=~"disk_stalled|disk_errors"} == 1
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: Node {{ $labels.node }} cannot write to its disk ({{ $labels.condition }})
+          description: Run "swarmctl status" for the remedy.
+
+      # Prometheus drops the series of a dead target, so the next rule needs a live manager.
+      - alert: SwarmHasNoManager
+        expr: count by (job) (last_over_time(swarm_raft_has_leader[7d])) unless on (job) swarm_raft_has_leader
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: No manager answers, so failed tasks are not replaced
+          description: Start swarmd on the managers.
 
       - alert: SwarmHasNoLeader
         expr: max by (job) (swarm_raft_has_leader) == 0
@@ -100,3 +158,34 @@ groups:
         annotations:
           summary: The swarm cannot get a certificate for {{ $labels.host }}
           description: Run "swarmctl route ls" to see why.
+
+      - alert: SwarmRouteCertificateExpiresSoon
+        expr: (max by (job, host) (swarm_route_certificate_expiry_timestamp_seconds) - time()) / 86400 < 7 > 0
+        for: 1h
+        labels:
+          severity: warning
+        annotations:
+          summary: The certificate of {{ $labels.host }} expires in {{ humanize $value }} days
+          description: Run "swarmctl status" for the remedy.
+
+      - alert: SwarmRouteCertificateExpired
+        expr: max by (job, host) (swarm_route_certificate_expiry_timestamp_seconds) <= time()
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: The certificate of {{ $labels.host }} has expired
+          description: Run "swarmctl status" for the remedy.
+
+      # The problems that no other rule covers.
+      - alert: SwarmHasProblem
+        expr: >-
+          max by (job, kind, name, code) (swarm_problem{
+            code!~"no_leader|node_down|node_disconnected|manager_unreachable|.*certificate.*|.*disk.*|low_inodes",
+            code!~"replicas_missing|tasks_failing|job_failed|network_nearly_full"})
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: The {{ $labels.kind }} {{ $labels.name }} has the problem {{ $labels.code }}
+          description: Run "swarmctl status" for its cause and remedy.

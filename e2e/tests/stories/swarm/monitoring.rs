@@ -82,6 +82,7 @@ fn prometheus_finds_all_nodes_and_an_alert_fires_and_clears() {
     wait_query(h1, "sum(up) == 2");
     wait_query(h1, r#"ALERTS{alertname="SwarmServiceLacksReplicas", alertstate="firing", service="web"}"#);
     wait_query(h1, r#"swarm_tasks{state="pending", reason="no_suitable_node"} == 2"#);
+    wait_query(h1, r#"swarm_problem{code="tasks_unplaced", kind="service", name="web"} == 1"#);
 
     h1.sh("swarmctl node update --label-add web=yes h2").ok();
     let tasks = h1.wait_running("web", 2);
@@ -124,7 +125,9 @@ fn the_metrics_are_valid_and_documented(lab: &Lab) {
     // These depend on the kernel.
     served.extend(["swarm_encryption_key_epoch".into(), "swarm_encryption_errors_total".into()]);
     // These exist only while their feature is in use, and its stories read them.
-    served.extend(names(r"\| `(swarm_(?:route|proxy|policy|wireguard|network_multicast)_\w+)`", REFERENCE));
+    served
+        .extend(names(r"\| `(swarm_(?:job|route|proxy|policy|wireguard|network_multicast)_\w+)`", REFERENCE));
+    served.insert("swarm_problem".into());
     assert_eq!(served, names(r"\| `(swarm_\w+)`", REFERENCE));
     assert!(names(r"(swarm_\w+)", ALERTS).is_subset(&served));
 }
