@@ -73,7 +73,7 @@ struct Fleet {
     runtime: Runtime,
     /// Runs the probe alone, so that its heartbeats do not wait for the other workers.
     probe_runtime: Runtime,
-    /// The clients that the step `monitoring` has started.
+    /// The programs that the steps `monitoring` and `problems` have started.
     monitors: Vec<e2e::Background>,
     lab: Lab,
     size: Size,

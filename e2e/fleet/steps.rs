@@ -25,9 +25,10 @@ const fn step(name: &'static str, run: fn(&mut Fleet) -> usize) -> Step {
     Step { name, run, kills_managers: false, min_managers: 1 }
 }
 
-pub const STEPS: [Step; 17] = [
+pub const STEPS: [Step; 18] = [
     step("join", join),
     step("monitoring", monitoring),
+    step("problems", problems),
     step("idle", idle),
     step("large-service", large_service),
     step("small-services", small_services),
@@ -58,8 +59,33 @@ fn monitoring(fleet: &mut Fleet) -> usize {
     let poll =
         r#"exec curl -ks --noproxy '*' -H "Authorization: Bearer $0" --rate $1 "$2?n=[1-99999]" > /dev/null"#;
     let clients = [("4/m", "http://127.0.0.1:9323/metrics"), ("30/m", "https://127.0.0.1:2378/view/")];
-    fleet.monitors =
-        clients.map(|(rate, url)| manager.start_program("sh", &["-c", poll, &token, rate, url])).into();
+    let clients = clients.map(|(rate, url)| manager.start_program("sh", &["-c", poll, &token, rate, url]));
+    fleet.monitors.extend(clients);
+    0
+}
+
+/// Puts the list of problems to use: a webhook, a heartbeat, and a script that asks for the status.
+fn problems(fleet: &mut Fleet) -> usize {
+    let accept = r"printf 'HTTP/1.1 204 No Content\r\n\r\n'";
+    let answer = format!("read -r request; {accept}; cat >/dev/null");
+    let receiver =
+        fleet.host().start_program("busybox", &["nc", "-ll", "-p", "8099", "-e", "sh", "-c", &answer]);
+
+    let url = format!("http://{}:8099", fleet.host().addr());
+    command(
+        fleet,
+        &format!("swarmctl notify add hook {url} && swarmctl notify add --type heartbeat beat {url}"),
+    );
+    let manager = &fleet.managers()[0];
+    fleet.wait("the receiver", || {
+        let tested = manager.sh("swarmctl notify test hook");
+        if tested.succeeded() { Ok(()) } else { Err(tested.stderr) }
+    });
+
+    let swarmctl = manager.sh("command -v swarmctl").ok();
+    let poll = r#"while :; do "$0" --host "$1" status; sleep 15; done"#;
+    let script = manager.start_program("sh", &["-c", poll, &swarmctl, &manager.socket()]);
+    fleet.monitors.extend([receiver, script]);
     0
 }
 
