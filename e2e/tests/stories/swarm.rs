@@ -1,5 +1,6 @@
 //! Nodes join, fail, restart and are upgraded, and the managers keep their state.
 
+mod alert_rules;
 mod conditions;
 mod cut_off;
 mod histories;
@@ -8,7 +9,9 @@ mod idle;
 mod managers;
 mod membership;
 mod monitoring;
+mod notifications;
 mod power_cut;
+mod problems;
 mod quorum;
 mod reads;
 mod restart;
