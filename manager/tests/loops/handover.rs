@@ -80,7 +80,8 @@ async fn the_old_task_gives_up_what_its_successor_needs() {
                 published: Some(80),
                 mode: PublishMode::Host,
                 ..PortConfig::default()
-            }]
+            }];
+            web.endpoint.ports.clone_from(&web.spec.ports);
         },
         |web| mount(web, MountType::Volume, "data-{{.Task.Slot}}"),
         |web| spec_of(web).at_most_one = true,
