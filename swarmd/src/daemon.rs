@@ -93,12 +93,7 @@ async fn run_until(terminated: CancellationToken, settings: Settings, purpose: P
     let mut tasks = JoinSet::new();
     let (images, events) = (engine.images.clone(), engine.events.clone());
     tasks.spawn(actor.run(stop.clone()));
-    tasks.spawn(monitor(conditions.clone(), settings.data_root.clone(), stop.clone()));
-    if settings.auto_prune == Switch::On {
-        tasks.spawn(auto_prune(engine.clone(), settings.data_root.clone(), stop.clone()));
-    }
-    let threshold = settings.image_gc_threshold;
-    tasks.extend(threshold.map(|it| collect_images(&settings, it, images.clone(), stop.clone())));
+    spawn_maintenance(&mut tasks, &settings, &engine, &stop);
     let serves = serves_port(netdriver.clone(), networks.proxy().clone(), membership.clone());
     tasks.extend(port_status.map(|it| port_status::serve(it, serves, stop.clone())));
     tasks.extend(
@@ -251,6 +246,22 @@ async fn start_containerd(
         Some(socket) => format!("cannot start the container runtime with --containerd {}", socket.display()),
         None => "cannot start the container runtime".to_owned(),
     })
+}
+
+/// Starts the work that watches the machine and keeps its disk from filling up.
+fn spawn_maintenance(
+    tasks: &mut JoinSet<()>,
+    settings: &Settings,
+    engine: &Engine,
+    stop: &CancellationToken,
+) {
+    tasks.spawn(monitor(engine.for_tasks.conditions.clone(), settings.data_root.clone(), stop.clone()));
+    if settings.auto_prune == Switch::On {
+        tasks.spawn(auto_prune(engine.clone(), settings.data_root.clone(), stop.clone()));
+    }
+    if let Some(threshold) = settings.image_gc_threshold {
+        tasks.spawn(collect_images(settings, threshold, engine.images.clone(), stop.clone()));
+    }
 }
 
 async fn monitor(conditions: Conditions, data_root: PathBuf, stop: CancellationToken) {

@@ -268,7 +268,7 @@ impl<'a> Session<'a> {
             context,
             manager,
             dialed,
-            mut tls,
+            tls,
             conditions,
             routes,
             tunnel_end,
@@ -304,26 +304,12 @@ impl<'a> Session<'a> {
         let claims = async { Ok(networks.claims().serve(manager_of_claims, containers.subscribe()).await) };
         let requests = Box::pin(requests::serve(context, transfers, channel.clone(), &id)).err_into();
         let address_change = context.tunnel_address.until_changed(&manager, tunnel_end).err_into();
-        let renewal = async {
-            if tls.changed().await.is_err() {
-                // The node stops, and with it this session.
-                std::future::pending::<()>().await;
-            }
-            Err::<Infallible, _>(Error::CertificateRenewed)
-        };
+        let renewal = until_renewed(tls);
+        let new_route = routes.until_new(&context.route_reports);
         let network = async {
             tokio::try_join!(directory, confirmations, keys, ports, peers, drains, claims, address_change)
         };
-        let others = async {
-            tokio::try_join!(
-                requests,
-                images,
-                stats,
-                conditions,
-                renewal,
-                routes.until_new(&context.route_reports)
-            )
-        };
+        let others = async { tokio::try_join!(requests, images, stats, conditions, renewal, new_route) };
         tokio::try_join!(messages, heartbeats, assignments, statuses, network, others)
             .map(|(never, ..)| never)
     }
@@ -370,6 +356,14 @@ impl SessionContext {
 pub(super) fn node(message: &SessionMessage) -> Result<Node, Error> {
     let node = message.node.clone().ok_or(Error::Missing("node"))?;
     Ok(node.try_into()?)
+}
+
+async fn until_renewed(mut tls: watch::Receiver<TlsInfo>) -> Result<Infallible, Error> {
+    if tls.changed().await.is_err() {
+        // The node stops, and with it this session.
+        std::future::pending::<()>().await;
+    }
+    Err(Error::CertificateRenewed)
 }
 
 async fn follow_session(
