@@ -1,4 +1,5 @@
-//! Gives a host's data root a file system of its own, which can stall, fill up, or lose its page cache in a power cut.
+//! Gives a host's data root a file system of its own, which can stall, fill up, or lose its page cache in a
+//! power cut.
 
 use std::path::PathBuf;
 
@@ -50,7 +51,8 @@ impl<'a> DataDisk<'a> {
         Stall(&self.mount_point)
     }
 
-    /// Leaves only `free_bytes` of the disk, until the result is dropped. The machine's own disk loses no space.
+    /// Leaves only `free_bytes` of the disk, until the result is dropped. The machine's own disk loses no
+    /// space.
     #[must_use]
     pub fn fill(&self, free_bytes: u64) -> Filling {
         self.assert_mounted();

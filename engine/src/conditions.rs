@@ -1,6 +1,7 @@
 //! Watches this machine's disk, memory, clock and conntrack table. See `docs/operate/node-conditions.md`.
 //!
-//! `disk` probes the data root, and `state` decides when a condition begins and ends. The worker reports the result.
+//! `disk` probes the data root, and `state` decides when a condition begins and ends. The worker reports the
+//! result.
 //!
 //! Invariant: nothing but the probe itself waits for the disk.
 

@@ -82,7 +82,8 @@ impl Liveness {
         self.reaches_leader.subscribe()
     }
 
-    /// The leader's wall clock, with which all nodes compare their own. `None` under a leader of version 0.3 or earlier.
+    /// The leader's wall clock, with which all nodes compare their own. `None` under a leader of version 0.3
+    /// or earlier.
     pub fn leader_time(&self) -> Option<SystemTime> {
         let heartbeats = self.heartbeats.lock();
         if heartbeats.leading.is_some() {

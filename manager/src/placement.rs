@@ -23,7 +23,8 @@ use raft_store::Tables;
 
 use self::constraint::Constraint;
 
-/// Returns whether the node is ready, active and accepted and its disk works, so that it may be given new tasks.
+/// Returns whether the node is ready, active and accepted and its disk works, so that it may be given new
+/// tasks.
 pub fn accepts_tasks(view: &Tables, node: &Node) -> bool {
     node.status.state == NodeState::Ready
         && view.availability(node) == Availability::Active

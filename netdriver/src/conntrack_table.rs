@@ -1,6 +1,8 @@
-//! The size of the kernel's connection tracking table. When the table is full, the kernel drops new connections.
+//! The size of the kernel's connection tracking table. When the table is full, the kernel drops new
+//! connections.
 //!
-//! Entries are counted for the network namespace of the calling thread. The limit is the same in all namespaces.
+//! Entries are counted for the network namespace of the calling thread. The limit is the same in all
+//! namespaces.
 
 use std::fs;
 use std::io;
@@ -12,7 +14,8 @@ const BUCKETS: &str = "netfilter/nf_conntrack_buckets";
 /// Only the machine's first network namespace has this parameter.
 const OF_FIRST_NAMESPACE: &str = "ipv4/neigh/default/gc_thresh3";
 
-/// Room for the proxy's 20,000 clients and their upstream connections, and for the closed ones of two minutes.
+/// Room for the proxy's 20,000 clients and their upstream connections, and for the closed ones of two
+/// minutes.
 const MIN_LIMIT: u64 = 131_072;
 
 #[derive(Clone, Copy, Debug)]

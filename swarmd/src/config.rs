@@ -125,7 +125,8 @@ pub struct Options {
     #[arg(long, value_name = "on|off", ignore_case = true)]
     auto_prune: Option<Switch>,
 
-    /// Disk usage, in percent, above which the unused images that users have pulled are removed too [default: they stay]
+    /// Disk usage, in percent, above which the unused images that users have pulled are removed too [default:
+    /// they stay]
     #[arg(long, value_name = "PERCENT")]
     image_gc_threshold: Option<u8>,
 

@@ -37,7 +37,8 @@ pub(super) fn open_probe(data_root: &Path) -> io::Result<File> {
         .truncate(false)
         .mode(0o600)
         .open(data_root.join(PROBE_FILE))?;
-    // Recent kernels open an existing file without waiting for the thaw. An empty write waits, and changes nothing.
+    // Recent kernels open an existing file without waiting for the thaw. An empty write waits, and changes
+    // nothing.
     file.write_at(&[], 0)?;
     Ok(file)
 }

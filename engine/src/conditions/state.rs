@@ -1,6 +1,7 @@
 //! Decides from a series of readings when a condition begins and ends.
 //!
-//! Each change is a write to the managers' store, so a value that hovers around its threshold changes nothing.
+//! Each change is a write to the managers' store, so a value that hovers around its threshold changes
+//! nothing.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -88,7 +89,8 @@ impl State {
     }
 }
 
-/// The amount that must stay free. It has an upper limit, since a large machine works well with a small share.
+/// The amount that must stay free. It has an upper limit, since a large machine works well with a small
+/// share.
 fn reserve(condition: NodeCondition, total: u64) -> u64 {
     match condition {
         NodeCondition::LowDiskSpace => (total / 10).min(5 << 30),

@@ -1,6 +1,8 @@
-//! Removes what deploys leave behind: the images that the swarm has fetched or built, and an oversized build cache.
+//! Removes what deploys leave behind: the images that the swarm has fetched or built, and an oversized build
+//! cache.
 //!
-//! Invariant: an image stays if a user has given it a name, a container has it, or the managers need it or do not answer.
+//! Invariant: an image stays if a user has given it a name, a container has it, or the managers need it or do
+//! not answer.
 
 use std::collections::HashMap;
 use std::convert::Infallible;
@@ -49,7 +51,8 @@ impl AutoPrune {
         let root = data_root.to_owned();
         let (percent, max_cache_bytes) = blocking(move || (disk_use(&root), max_cache_bytes(&root))).await;
 
-        // A machine that has left its swarm may have the only copies for a swarm that is about to be restored.
+        // A machine that has left its swarm may have the only copies for a swarm that is about to be
+        // restored.
         if self.images.services.is_node() {
             self.prune_images(percent?, Instant::now()).await?;
         } else {

@@ -214,7 +214,8 @@ impl Shared {
         Ok(Some(digest))
     }
 
-    /// `None` if the image is not complete. If only its snapshots are missing or damaged, it is unpacked again.
+    /// `None` if the image is not complete. If only its snapshots are missing or damaged, it is unpacked
+    /// again.
     async fn info(&self, name: &Name, digest: &str) -> Result<Option<Arc<ImageInfo>>, Error> {
         let _verifying = self.verifying.lock(digest).await;
         if let Some(info) = self.lock().get(digest) {

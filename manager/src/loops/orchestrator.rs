@@ -143,8 +143,8 @@ fn service_matters(change: &Change) -> bool {
         || before.one_off != after.one_off
 }
 
-/// The states on the way to `Running` change no decision, except `Ready` for a task that is held there. That a
-/// task has to wait does, but most changes of the reason do not.
+/// The states on the way to `Running` change no decision, except `Ready` for a task that is held there. That
+/// a task has to wait does, but most changes of the reason do not.
 fn task_matters(change: &Change) -> bool {
     let (Some(before), Some(after)) = versions(change, Object::as_task) else { return true };
     let is_held = after.job_iteration > 0 || after.desired == TaskState::Ready;

@@ -105,7 +105,8 @@ impl<'a> NodeSet<'a> {
         Some(&mut self.nodes[index])
     }
 
-    /// Ranks the nodes as if the task that `successor` replaces had stopped, so that an update keeps the service's spread.
+    /// Ranks the nodes as if the task that `successor` replaces had stopped, so that an update keeps the
+    /// service's spread.
     pub fn discount_predecessor(&mut self, successor: &Task) {
         if successor.desired != TaskState::Ready || successor.slot == Slot(0) {
             return;

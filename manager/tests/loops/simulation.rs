@@ -82,7 +82,8 @@ impl World {
         has_reported
     }
 
-    /// Places and prepares the successors that an update has created, upon which their predecessors are told to stop.
+    /// Places and prepares the successors that an update has created, upon which their predecessors are told
+    /// to stop.
     pub async fn prepare_successors(&self, service: &str) {
         self.settle(&Allocator).await;
         self.settle(&Scheduler).await;

@@ -81,7 +81,8 @@ impl NodeCondition {
         }
     }
 
-    /// Returns whether the node can start no task at all. With another condition it is the scheduler's last choice.
+    /// Returns whether the node can start no task at all. With another condition it is the scheduler's last
+    /// choice.
     pub const fn blocks_tasks(self) -> bool {
         matches!(self, Self::DiskStalled | Self::DiskErrors)
     }

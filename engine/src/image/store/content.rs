@@ -149,8 +149,8 @@ async fn is_large_and_whole(client: &Client, digest: &str, size: u64) -> bool {
     size > CHUNK_BYTES as u64 && matches!(read(client, request).await, Ok(Some(last)) if last.len() == 1)
 }
 
-/// Returns true if the blob is missing now, so that it can be stored again. Only the blob's own digest decides: a manifest
-/// that lies about a size must not remove the layer of another image.
+/// Returns true if the blob is missing now, so that it can be stored again. Only the blob's own digest
+/// decides: a manifest that lies about a size must not remove the layer of another image.
 pub(super) async fn discard_if_damaged(client: &Client, digest: &str) -> Result<bool, Error> {
     if !digest.starts_with("sha256:") || Box::pin(actual_digest(client, digest)).await? == digest {
         return Ok(false);

@@ -37,8 +37,8 @@ pub(super) fn fingerprint(layer: &Path) -> io::Result<String> {
     Ok(digest_text(&hash.finalize()))
 }
 
-/// Moves each entry of `fresh` into `layer`, unless it is the same there, and returns their number. The other files stay
-/// untouched, since containers may be using them.
+/// Moves each entry of `fresh` into `layer`, unless it is the same there, and returns their number. The other
+/// files stay untouched, since containers may be using them.
 pub(super) fn restore(layer: &Path, fresh: &Path) -> io::Result<usize> {
     let mut restored = 0;
     let mut pending = vec![PathBuf::new()];

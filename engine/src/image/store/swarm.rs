@@ -34,7 +34,8 @@ impl Store {
         self.pulls.join(key, progress, |handle| shared.pull_from_swarm(name, handle)).await
     }
 
-    /// Like [`pull_from_swarm`](Self::pull_from_swarm), but other nodes also need the blobs, which a container does not.
+    /// Like [`pull_from_swarm`](Self::pull_from_swarm), but other nodes also need the blobs, which a
+    /// container does not.
     pub(crate) async fn hold_for_swarm(&self, image: &str) -> Result<(), Error> {
         let progress = watch::Sender::default();
         let digest = self.pull_from_swarm(image, &progress).await?.digest;

@@ -1,7 +1,8 @@
 //! Unpacks the layers of an image into a chain of snapshots, and repairs the snapshots that are damaged.
 //!
-//! A snapshot has the fingerprint of its files as a label. If that differs, or an earlier version has not written it, the layer
-//! is unpacked again and compared. It is repaired in place, since other images and containers may build on it.
+//! A snapshot has the fingerprint of its files as a label. If that differs, or an earlier version has not
+//! written it, the layer is unpacked again and compared. It is repaired in place, since other images and
+//! containers may build on it.
 //!
 //! Invariant: a snapshot is committed only when its files are on the disk. containerd syncs its own record, but not the files.
 
@@ -32,8 +33,8 @@ const ACTION: &str = "unpack the image";
 const DIRECTORY_LABEL: &str = "swarm.directory";
 const FINGERPRINT_LABEL: &str = "swarm.fingerprint";
 
-/// Creates or verifies each snapshot, and calls `layer_done` after it. Returns the name of the topmost one, which is
-/// empty for an image without layers.
+/// Creates or verifies each snapshot, and calls `layer_done` after it. Returns the name of the topmost one,
+/// which is empty for an image without layers.
 pub(crate) async fn unpack(
     client: &Client,
     snapshotter: &str,
@@ -84,7 +85,8 @@ impl Snapshot<'_> {
         let repaired = Box::pin(Snapshot { client: &lease.client(), ..*self }.repair()).await;
         lease.release().await;
         match repaired {
-            // Nothing speaks against this layer, and a disk without room for its copy must not stop its containers.
+            // Nothing speaks against this layer, and a disk without room for its copy must not stop its
+            // containers.
             Err(error @ (Error::Containerd { .. } | Error::Io { .. }))
                 if !stored.contains_key(FINGERPRINT_LABEL) =>
             {
@@ -99,7 +101,8 @@ impl Snapshot<'_> {
         }
     }
 
-    /// Two images with the same layer may be unpacked at the same time. Both use the snapshot that is committed first.
+    /// Two images with the same layer may be unpacked at the same time. Both use the snapshot that is
+    /// committed first.
     async fn extract(&self) -> Result<(), Error> {
         let key = self.temporary_key();
         let committed = match self.apply(&key).await {

@@ -169,7 +169,8 @@ pub(super) fn cause(task: &Task) -> &str {
     if task.status.err.is_empty() { &task.status.message } else { &task.status.err }
 }
 
-/// A node whose daemon or disk is silent keeps the tasks that it has started, but will not start the others soon.
+/// A node whose daemon or disk is silent keeps the tasks that it has started, but will not start the others
+/// soon.
 fn is_lost(node: &Node, task: &Task) -> bool {
     match node.status.state {
         NodeState::Down => true,

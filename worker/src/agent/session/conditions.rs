@@ -11,7 +11,8 @@ use tonic::transport::Channel;
 /// The manager may run on this node, and wait for the very disk that is reported.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Returns when the manager has not taken a report. The next registration carries it, which managers of all versions accept.
+/// Returns when the manager has not taken a report. The next registration carries it, which managers of all
+/// versions accept.
 pub(super) async fn report(
     mut conditions: watch::Receiver<NodeConditions>,
     channel: Channel,
