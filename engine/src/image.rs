@@ -123,6 +123,22 @@ impl Images {
         Ok(names.into_iter().filter_map(with_id).collect())
     }
 
+    /// Looks up many names at once, and returns the ports that each readable image exposes, such as `80/tcp`.
+    pub async fn exposed_ports<'a>(
+        &self,
+        names: BTreeSet<&'a str>,
+    ) -> Result<HashMap<&'a str, Vec<String>>, Error> {
+        let mut exposed = HashMap::new();
+        for (name, id) in self.ids(names).await? {
+            if let Ok(Some(description)) = self.store.describe(&id).await
+                && let Some(ports) = description.file["config"]["ExposedPorts"].as_object()
+            {
+                exposed.insert(name, ports.keys().cloned().collect());
+            }
+        }
+        Ok(exposed)
+    }
+
     /// Users are not saved: the owner of the containers adds them again after a restart.
     pub fn add_user(&self, image_id: &str, container_id: &str) {
         self.store.add_user(image_id, container_id);

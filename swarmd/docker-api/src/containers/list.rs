@@ -35,8 +35,13 @@ struct Selection {
     is_task: Option<bool>,
 }
 
-/// The ids to which the image names of users' containers lead now.
-struct ImageNames<'a>(HashMap<&'a str, String>);
+/// The images of the listed containers, by name.
+struct ListedImages<'a> {
+    /// The ids to which the image names of users' containers lead now.
+    ids: HashMap<&'a str, String>,
+    /// A task's spec lacks the ports that its image exposes.
+    ports_of_tasks: HashMap<&'a str, Vec<String>>,
+}
 
 /// The containers of users and the swarm's tasks.
 pub async fn all(engine: &Engine) -> Result<Vec<Container>, Error> {
@@ -59,7 +64,7 @@ pub async fn list(engine: &Engine, request: Request) -> Answer {
     let mut containers = all(engine).await?;
     containers
         .retain(|container| (with_ended || container.state.status.is_active()) && selection.has(container));
-    let (images, mut listed) = (ImageNames::read(engine, &containers).await?, Vec::new());
+    let (images, mut listed) = (ListedImages::read(engine, &containers).await?, Vec::new());
     for container in &containers {
         if limit == Some(listed.len()) {
             break;
@@ -77,7 +82,7 @@ pub async fn list(engine: &Engine, request: Request) -> Answer {
 
 pub async fn disk_usage(engine: &Engine) -> Result<Vec<json::Summary>, Error> {
     let containers = all(engine).await?;
-    let (images, mut listed) = (ImageNames::read(engine, &containers).await?, Vec::new());
+    let (images, mut listed) = (ListedImages::read(engine, &containers).await?, Vec::new());
     for container in &containers {
         let mut shown = summary(engine, container, &images).await;
         shown.sizes = inspect::sizes(engine, container).await?;
@@ -86,16 +91,30 @@ pub async fn disk_usage(engine: &Engine) -> Result<Vec<json::Summary>, Error> {
     Ok(listed)
 }
 
-impl<'a> ImageNames<'a> {
+impl<'a> ListedImages<'a> {
     async fn read(engine: &Engine, containers: &'a [Container]) -> Result<Self, Error> {
-        let of_users = containers.iter().filter(|container| !is_task(container));
-        Ok(Self(engine.images.ids(of_users.map(|container| container.spec.image.as_str()).collect()).await?))
+        let (tasks, of_users): (Vec<_>, Vec<_>) = containers.iter().partition(|container| is_task(container));
+        let names = of_users.iter().map(|container| container.spec.image.as_str()).collect();
+        let references = tasks.iter().map(|task| task.spec.config.image.as_str()).collect();
+
+        Ok(Self {
+            ids: engine.images.ids(names).await?,
+            ports_of_tasks: engine.images.exposed_ports(references).await?,
+        })
+    }
+
+    fn exposed_ports(&self, container: &Container) -> Vec<String> {
+        if !is_task(container) {
+            return container.spec.exposed_ports.clone();
+        }
+        let ports = self.ports_of_tasks.get(container.spec.config.image.as_str());
+        ports.into_iter().flatten().map(|port| with_protocol(port)).collect()
     }
 
     /// The image's id replaces a name that has been moved or removed. A task keeps the name from its service.
     fn shown(&self, container: &Container) -> String {
         let spec = &container.spec;
-        let is_current = is_task(container) || self.0.get(spec.image.as_str()) == Some(&spec.image_id);
+        let is_current = is_task(container) || self.ids.get(spec.image.as_str()) == Some(&spec.image_id);
         if is_current { &spec.image } else { &spec.image_id }.clone()
     }
 }
@@ -178,10 +197,11 @@ fn is_port(number: u16, protocol: &str, wanted: &str) -> bool {
     }
 }
 
-async fn summary(engine: &Engine, container: &Container, images: &ImageNames<'_>) -> json::Summary {
+async fn summary(engine: &Engine, container: &Container, images: &ListedImages<'_>) -> json::Summary {
     let (spec, network) = (&container.spec, super::networks_of(engine, container).await);
     let quoted = |word: &str| if word.contains(' ') { format!("'{word}'") } else { word.to_owned() };
-    let exposed = if container.state.status.has_process() { &spec.exposed_ports[..] } else { &[] };
+    let exposed =
+        if container.state.status.has_process() { images.exposed_ports(container) } else { Vec::new() };
     let mode = spec.description["HostConfig"]["NetworkMode"].as_str().unwrap_or("default");
     json::Summary {
         id: container.id.clone(),
@@ -190,7 +210,7 @@ async fn summary(engine: &Engine, container: &Container, images: &ImageNames<'_>
         image_id: spec.image_id.clone(),
         command: Vec::from_iter(inspect::program(container).into_iter().map(quoted)).join(" "),
         created: container.created.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs(),
-        ports: listed_ports(&network, exposed),
+        ports: listed_ports(&network, &exposed),
         labels: spec.config.labels.clone(),
         state: inspect::status_word(container.state.status).into(),
         status: status(&container.state),

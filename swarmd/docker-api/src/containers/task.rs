@@ -75,7 +75,10 @@ pub fn complete(shown: &mut json::Container, image: Option<ImageDetails>) {
         }
     }
     let exposed = of_image["ExposedPorts"].as_object().into_iter().flat_map(|ports| ports.keys());
-    for port in shown.network_settings.ports.keys().chain(exposed) {
+    for port in exposed {
+        shown.network_settings.ports.entry(with_protocol(port)).or_default();
+    }
+    for port in shown.network_settings.ports.keys() {
         config.exposed_ports.get_or_insert_default().insert(with_protocol(port), Empty {});
     }
 }
