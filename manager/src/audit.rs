@@ -25,6 +25,8 @@ use self::rate_limit::RateLimit;
 use crate::access::caller;
 
 const MAX_FIELD_BYTES: usize = 512;
+/// A deploy names the changes of all its services.
+const MAX_CHANGES_BYTES: usize = 2048;
 const MAX_QUEUED: usize = 1024;
 /// The time between two commits, so that entries cannot keep the managers busy.
 const WRITE_PAUSE: Duration = Duration::from_millis(100);
@@ -49,7 +51,10 @@ pub struct Attempt {
 
 impl Attempt {
     pub fn entry(&self, time: SystemTime, outcome: Outcome, detail: &str) -> AuditEntry {
-        let field = |text: &str| printable::abridged_to(&printable::cell(text), MAX_FIELD_BYTES).into_owned();
+        let cut = |text: &str, bytes| printable::abridged_to(&printable::cell(text), bytes).into_owned();
+        let field = |text: &str| cut(text, MAX_FIELD_BYTES);
+        let detail_bytes = if outcome == Outcome::Done { MAX_CHANGES_BYTES } else { MAX_FIELD_BYTES };
+
         AuditEntry {
             time: Some(time.into()),
             who: field(&self.who),
@@ -57,7 +62,7 @@ impl Attempt {
             action: self.action.into(),
             target: field(&self.target),
             outcome: outcome.into(),
-            detail: field(detail),
+            detail: cut(detail, detail_bytes),
             rollout: String::new(),
         }
     }
