@@ -45,8 +45,8 @@ const STEPS: &[(Way, Verdict, State)] = &[
     (Way::DashboardImage, Kept, Set),
     (Way::DashboardRestart, Kept, Set),
     (Way::DashboardScale, Kept, Set),
-    (Way::Scale(DOCKER), Kept, Set),
     (Way::Scale(SWARMCTL), Kept, Set),
+    (Way::Scale(DOCKER), Kept, Set),
     (Way::DockerDeploy(Basic), Changed, Basic),
     (Way::DockerDeploy(Set), Changed, Set),
     (Way::Restore, Kept, Set),
@@ -132,7 +132,7 @@ impl Case {
 
         let replicas = &spec["Mode"]["Replicated"]["Replicas"];
         let is_scaled = matches!(self.way, Way::Scale(_) | Way::DockerDeploy(_));
-        if self.row.kind == Kind::Autoscaled && is_scaled && replicas != 2 {
+        if self.row.kind == Kind::Autoscaled && is_scaled && replicas != self.way.replicas(self.row) {
             return Err(format!("it has {replicas} replicas"));
         }
         Ok(())
@@ -173,7 +173,6 @@ impl Case {
         let is_named = self.is_named_in(entry["Detail"].as_str().unwrap_or_default());
 
         let is_true = match self.verdict {
-            _ if self.row.kind == Kind::Port && matches!(self.way, Way::DockerDeploy(_)) => !is_named,
             Changed | Overwritten => is_done && is_named,
             Kept => is_done && !is_named,
             // The log limits the rate of errors, so it has only some of them.

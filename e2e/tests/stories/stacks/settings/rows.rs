@@ -105,7 +105,11 @@ impl Row {
         service["deploy"] = match self.kind {
             Job => json!({ "mode": "replicated-job" }),
             Autoscaled => json!({ "replicas": 1, "update_config": { "monitor": "100ms", "parallelism": 0 } }),
-            Idle | Port => json!({ "replicas": 0, "update_config": { "monitor": "100ms" } }),
+            Idle | Port => json!({
+                "replicas": 0,
+                "update_config": { "monitor": "100ms" },
+                "placement": { "constraints": ["node.role==worker"] },
+            }),
         };
         if self.kind == Job {
             service["entrypoint"] = json!(["sh", "-c", "exit"]);

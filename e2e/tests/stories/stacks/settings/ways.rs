@@ -48,11 +48,23 @@ impl Way {
         }
     }
 
+    /// The number of replicas after scaling. Idle services end with none, so that later deploys converge.
+    pub fn replicas(self, row: &Row) -> u64 {
+        match (self, row.kind) {
+            (Self::Scale(SWARMCTL), _) => 3,
+            (_, Kind::Job | Kind::Autoscaled) => 2,
+            (_, Kind::Idle | Kind::Port) => 0,
+        }
+    }
+
     /// The action and the target of the entry in the audit log.
     pub fn audited_as(self, row: &Row) -> Option<(&'static str, String)> {
         match self {
             Self::Deploy(..) | Self::FailedAtomicDeploy(_) => Some(("stack deploy", "shop".into())),
             Self::StackRollback | Self::DashboardStackRollback => Some(("stack rollback", "shop".into())),
+            // These change nothing.
+            Self::DashboardScale if row.kind == Kind::Autoscaled => None,
+            Self::DockerDeploy(_) if row.kind == Kind::Port => None,
             Self::Restore => None,
             _ => Some(("service update", row.service())),
         }
@@ -109,7 +121,6 @@ impl Way {
         let name = row.service();
         let update = |client: &str, flags: String| format!("{client} service update -d {flags} {name}");
         let act = |action: &str, value: &str| format!("act services/{}/{action} {value}", service["ID"]);
-        let replicas = if matches!(row.kind, Kind::Job | Kind::Autoscaled) { 2 } else { 0 };
 
         match self {
             _ if !self.applies_to(row) => String::new(),
@@ -121,10 +132,10 @@ impl Way {
                 update(DOCKER, format!("--label-add 'swarmd.{}_={}'", row.name, row.value))
             }
             Self::OtherUpdate(client) => update(client, format!("--env-add BY={client}")),
-            Self::Scale(client) => format!("{client} service scale -d {name}={replicas}"),
+            Self::Scale(client) => format!("{client} service scale -d {name}={}", self.replicas(row)),
             Self::Rollback(client) => format!("{client} service rollback -d {name}"),
             Self::DashboardScale => {
-                act("scale", service["Spec"]["Labels"]["swarmd.replicas"].as_str().unwrap_or("0"))
+                act("scale", service["Spec"]["Labels"]["swarmd.replicas"].as_str().unwrap_or("1"))
             }
             Self::DashboardImage => act("image", "${IMG%/*}/second:latest"),
             Self::DashboardRestart => act("restart", ""),
