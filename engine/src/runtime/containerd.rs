@@ -20,6 +20,7 @@ mod pins;
 mod probe;
 mod readiness;
 mod record;
+mod reserve;
 mod shared_memory;
 mod shims;
 mod specs;
@@ -146,6 +147,7 @@ impl Containerd {
         let snapshotter = snapshotter(&client).await?;
         check_snapshots(&client, &snapshotter).await?;
         create_private_directories(&config.data_root)?;
+        reserve::fill(&config.data_root).await;
         let rootfs = Arc::new(RootFs::new(client.clone(), snapshotter.clone(), &config.scratch())?);
         let images =
             Store::open(client.clone(), snapshotter.clone(), config.registries()?, config.scratch()).await?;
@@ -288,6 +290,7 @@ impl Runtime for Containerd {
     }
 
     async fn start(&self, id: &str) -> Result<Started, Error> {
+        reserve::fill(&self.config.data_root).await;
         self.start_container(id).await
     }
 

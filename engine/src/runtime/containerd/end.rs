@@ -12,8 +12,8 @@ use containerd_api::snapshots::RemoveSnapshotRequest;
 use containerd_api::tasks::WaitRequest;
 use tonic::Code;
 
-use super::Containerd;
 use super::control::{KILLED, RETRY};
+use super::{Containerd, reserve};
 use crate::Error;
 use crate::containerd::{failed, lost, or_absent};
 use crate::logs::liveness;
@@ -105,7 +105,10 @@ impl Containerd {
         }
         let exit = match &record.exit {
             Some(exit) => exit.clone().into(),
-            None => self.inventory.save_exit(id, record, exit).await?,
+            None => {
+                reserve::make_room(&self.config.data_root).await;
+                self.inventory.save_exit(id, record, exit).await?
+            }
         };
         failpoint::reached("container: remove task");
         if !self.control.delete_task(id).await? && first {
@@ -151,6 +154,10 @@ impl Containerd {
             && self.inventory.record(id).await?.is_some_and(|record| record.exit.is_none())
         {
             self.shims.kill_lost(id).await;
+        }
+        // Tasks that a full disk has kept from starting must not use up the reserve.
+        if self.logs.directory(id).exists() {
+            reserve::make_room(&self.config.data_root).await;
         }
         self.pins.unpin_shim(id).await?;
         let container = async {

@@ -119,8 +119,15 @@ pub const SWARM: &[Case] = &[
 
 pub const ENGINE: &[Case] = &[
     Case {
-        names: &["containers/<id>/log/", "containers/<id>/etc/", "proxy/", "disk-probe", "containerd.log"],
-        files: "$DATA/containers $DATA/proxy $DATA/disk-probe $DATA/containerd.log",
+        names: &[
+            "containers/<id>/log/",
+            "containers/<id>/etc/",
+            "proxy/",
+            "disk-probe",
+            "containerd.reserve",
+            "containerd.log",
+        ],
+        files: "$DATA/containers $DATA/proxy $DATA/disk-probe $DATA/containerd.log $DATA/containerd.reserve",
         writer: Some("docker restart box"),
         check: RESTART_BOX,
         ..REBUILT
