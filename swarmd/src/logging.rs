@@ -26,6 +26,7 @@ pub fn start(level: LogLevel, format: LogFormat) {
         "manager",
         "netdriver",
         "engine",
+        "proxy",
         "docker_api",
         "worker",
     ];
