@@ -145,7 +145,7 @@ async fn a_container_has_its_own_limits_or_no_files() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_container_fails_if_its_logger_was_killed_but_may_close_its_output() {
     let node = Node::start().await;
-    let script = "trap 'exit 0' TERM; echo ready; sleep 600 & wait";
+    let script = "trap 'exit 0' USR1; echo ready; sleep 600 & wait";
     node.start_container(&node.script("silent", script)).await;
     node.wait_for_output("silent", "ready").await;
 

@@ -40,7 +40,7 @@ pub async fn fetch(managers: &[String], current: &CurrentCredentials) -> Option<
             Ok(chain) if chain != current.identity().certificate().pem() => return Some(chain),
             Ok(_) => {}
             Err(error) => {
-                tracing::debug!(%address, error = with_causes(&error), "cannot ask about readmission")
+                tracing::debug!(%address, error = with_causes(&error), "cannot ask about readmission");
             }
         }
     }

@@ -80,7 +80,7 @@ impl Reconciler for Certificates {
         for host in hosts {
             match step_of(view, host, wall_time) {
                 Step::Wait(until) => {
-                    plan.wake_ups.extend(until.map(|time| (to_swarm_time(time), host.clone())))
+                    plan.wake_ups.extend(until.map(|time| (to_swarm_time(time), host.clone())));
                 }
                 _ => plan.actions.push(host.clone()),
             }

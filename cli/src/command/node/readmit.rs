@@ -26,7 +26,7 @@ impl Readmit {
 
             // The node cannot report an upgrade while it is locked out, so this is no refusal.
             if !node.can(Capability::Readmission) {
-                warn(&format!(
+                warn(format_args!(
                     "{name} last ran a version that does not fetch the new certificate: upgrade it, or join it again"
                 ));
             }

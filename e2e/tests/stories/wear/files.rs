@@ -4,6 +4,7 @@ mod node;
 mod table;
 
 use std::collections::BTreeSet;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use e2e::disk::DataDisk;
 use e2e::{Lab, TIMEOUT, wait};
@@ -35,7 +36,22 @@ fn the_table_has_every_documented_file() {
     assert_eq!(missing, [""; 0], "add these to wear/files/table.rs");
 }
 
+/// After a case has failed, a new node takes the remaining ones.
 fn damage_each(story: &str, cases: &[Case]) {
+    let mut remaining = cases.iter();
+    let mut failures = 0;
+
+    while let left @ 1.. = remaining.len() {
+        let name = format!("{story} {failures}");
+        if catch_unwind(AssertUnwindSafe(|| damage_one_node(&name, &mut remaining))).is_err() {
+            failures += 1;
+        }
+        assert!(remaining.len() < left, "the node cannot be furnished");
+    }
+    assert_eq!(failures, 0);
+}
+
+fn damage_one_node<'a>(story: &str, cases: impl Iterator<Item = &'a Case>) {
     let lab = Lab::new(story, 1);
     let node = Node::furnish(&lab);
 

@@ -26,9 +26,11 @@ docker volume create kept
 docker run -d --name box --stop-signal KILL --network near -v kept:/kept $IMG sh -c 'echo started; exec sleep 9999'
 docker exec box sh -c 'echo precious >/kept/data'
 sync $DATA/volumes/kept/_data/data
-docker network create --driver bridge --scope swarm wide
+docker network create --config-only --subnet 10.98.0.0/24 -o parent=eth0 lan-conf
+docker network create --driver macvlan --scope swarm --config-from lan-conf lan
+swarmctl service create --detach --name lan --stop-signal KILL --update-monitor 100ms --network lan $IMG
 swarmctl service create --detach --name web --stop-signal KILL --restart-delay 100ms --update-monitor 100ms \
-    --network wide --route web.internal:80,log $IMG
+    --route web.internal:80,log $IMG
 swarmctl stack deploy -c shop/compose.yaml shop
 "#;
 
@@ -49,6 +51,7 @@ impl<'a> Node<'a> {
         node.host.init("");
 
         node.sh(FURNISH).ok();
+        node.host.wait_running("lan", 1);
         node.wait_success("swarmctl route ca >root.pem");
         node.assert_unharmed();
         node
@@ -92,7 +95,7 @@ impl<'a> Node<'a> {
             match damage {
                 // Databases and the Raft log end in zeros, which they can do without.
                 Damage::Truncate => {
-                    file.set_len(content.iter().filter(|byte| **byte != 0).count() as u64 / 2).unwrap()
+                    file.set_len(content.iter().filter(|byte| **byte != 0).count() as u64 / 2).unwrap();
                 }
                 Damage::Overwrite => file.write_all(&vec![0xa5; content.len().max(16)]).unwrap(),
             }

@@ -136,7 +136,7 @@ pub const ENGINE: &[Case] = &[
     Case {
         names: &["swarm-endpoints/"],
         files: "$DATA/local/swarm-endpoints",
-        check: REPLACE_TASK,
+        check: "swarmctl service update --force lan",
         ..REBUILT
     },
     Case { names: &["local/", "containers/"], files: "$DATA/local/containers", ..LOCAL_RECORD },
@@ -159,7 +159,7 @@ pub const ENGINE: &[Case] = &[
         names: &["swarmd.sock", "docker.sock", "swarmd.sock.docker", "tunnel.sock", "bin/"],
         // A daemon that stops removes its sockets, so plain files take their place only afterwards.
         files: "$(for file in $RUN/../swarmd.sock $RUN/../docker.sock $RUN/../swarmd.sock.docker $RUN/tunnel.sock \
-                $RUN/bin/*; do rm -f $file; echo plain >$file; echo $file; done)",
+                $RUN/bin/*; do rm -f $file && echo plain >$file && echo $file; done)",
         check: "docker ps; swarmctl task exec web.1 true",
         ..REBUILT
     },
