@@ -41,11 +41,17 @@ fn grow(data_root: &Path) -> io::Result<()> {
 }
 
 fn shrink(data_root: &Path) -> io::Result<()> {
-    if free_bytes(data_root)? < PART_BYTES {
-        let file = File::options().write(true).open(data_root.join(FILE))?;
-        file.set_len(file.metadata()?.len().saturating_sub(PART_BYTES))?;
+    if free_bytes(data_root)? >= PART_BYTES {
+        return Ok(());
     }
-    Ok(())
+
+    // A file system may keep further blocks for root, and only an attempt shows whether any are left.
+    let file = File::options().write(true).open(data_root.join(FILE))?;
+    let held_bytes = file.metadata()?.len();
+    match fallocate(&file, FallocateFlags::empty(), held_bytes, PART_BYTES) {
+        Ok(()) => file.set_len(held_bytes),
+        Err(_) => file.set_len(held_bytes.saturating_sub(PART_BYTES)),
+    }
 }
 
 fn free_bytes(path: &Path) -> io::Result<u64> {
