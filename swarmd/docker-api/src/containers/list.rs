@@ -15,7 +15,7 @@ use swarm_client::Filters;
 use super::config::with_protocol;
 use super::{find, inspect, is_task, mounts};
 use crate::error::Error;
-use crate::networks::endpoints::{endpoints, listed_ports};
+use crate::networks::endpoints::{endpoints, has_address, listed_ports};
 use crate::request::Request;
 use crate::response::{self, Answer};
 
@@ -200,8 +200,13 @@ fn is_port(number: u16, protocol: &str, wanted: &str) -> bool {
 async fn summary(engine: &Engine, container: &Container, images: &ListedImages<'_>) -> json::Summary {
     let (spec, network) = (&container.spec, super::networks_of(engine, container).await);
     let quoted = |word: &str| if word.contains(' ') { format!("'{word}'") } else { word.to_owned() };
-    let exposed =
-        if container.state.status.has_process() { images.exposed_ports(container) } else { Vec::new() };
+    // A task's address on the swarm's NAT bridge is not among its endpoints.
+    let is_reachable = has_address(&network) || (is_task(container) && !spec.config.host_network);
+    let exposed = if is_reachable && container.state.status.has_process() {
+        images.exposed_ports(container)
+    } else {
+        Vec::new()
+    };
     let mode = spec.description["HostConfig"]["NetworkMode"].as_str().unwrap_or("default");
     json::Summary {
         id: container.id.clone(),

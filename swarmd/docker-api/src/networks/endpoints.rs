@@ -149,6 +149,7 @@ pub fn network_settings(state: &ContainerState, exposed: &[String]) -> json::Net
         host_ip: forward.host_address.to_string(),
         host_port: forward.host_port.to_string(),
     };
+    let exposed = if has_address(state) { exposed } else { &[] };
     let ports = ports(state, exposed).into_iter().map(|((number, protocol), forwards)| {
         (format!("{number}/{}", protocol.name()), non_empty(forwards.into_iter().map(binding).collect()))
     });
@@ -180,14 +181,17 @@ pub fn listed_ports(state: &ContainerState, exposed: &[String]) -> Vec<json::Por
     listed
 }
 
-/// The ports of a container that runs on a network, each with the ports of the host that lead to it.
+/// Docker shows the exposed ports of a container only while it has an address.
+pub fn has_address(state: &ContainerState) -> bool {
+    state.endpoints.iter().flat_map(|endpoint| &endpoint.lease).any(|lease| !lease.addresses.is_empty())
+}
+
+/// The ports of a container, each with the ports of the host that lead to it.
 fn ports<'a>(
     state: &'a ContainerState,
     exposed: &[String],
 ) -> BTreeMap<(u16, Transport), Vec<&'a PortForward>> {
-    let is_reachable =
-        state.endpoints.iter().flat_map(|endpoint| &endpoint.lease).any(|lease| !lease.addresses.is_empty());
-    let exposed = exposed.iter().filter(|_| is_reachable).filter_map(|port| parse_port(port).ok());
+    let exposed = exposed.iter().filter_map(|port| parse_port(port).ok());
     let mut ports =
         BTreeMap::from_iter(exposed.map(|port| ((port.container_port, port.protocol), Vec::new())));
     for forward in &state.ports {
