@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
-use std::process::Stdio;
+use std::process::{ExitStatus, Stdio};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -96,8 +96,17 @@ impl Buildah {
             return true;
         }
 
+        self.build_trivial_image(job).await.is_ok_and(|status| !status.success())
+    }
+
+    /// Tests the cache. buildah's commands that only read succeed even if all its files are damaged.
+    async fn build_trivial_image(&self, job: &Job<'_>) -> std::io::Result<ExitStatus> {
+        let context = job.workspace.path("trivial");
+        tokio::fs::create_dir(&context).await?;
+        tokio::fs::write(context.join("Dockerfile"), "FROM scratch\nCOPY Dockerfile /\n").await?;
+
         let _shared = self.in_use.read().await;
-        self.command("images").output().await.is_ok_and(|listed| !listed.status.success())
+        Ok(self.command("build").args(["--layers", "--force-rm"]).arg(context).output().await?.status)
     }
 
     async fn build_once(&self, job: &Job<'_>) -> Result<(), BuildError> {
