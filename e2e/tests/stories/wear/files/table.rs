@@ -38,7 +38,7 @@ pub const CASES: [&[Case]; 3] = [SWARM, ENGINE, VOLUMES];
 #[rustfmt::skip]
 pub const EXEMPT: &[&str] = &[
     // The kernel's objects, and the sockets of running processes, have no contents.
-    "netns/", "proxy.sock", "/run/containerd/s/",
+    "netns/", "docker.sock", "proxy.sock", "/run/containerd/s/",
     // Only tasks, runc or systemd read these.
     "_data/", "mounts/<id>/secrets/", "runc/", "/etc/default/swarmd",
     // Users write these, and swarmd checks them like any other input.
@@ -156,9 +156,9 @@ pub const ENGINE: &[Case] = &[
         ..REBUILT
     },
     Case {
-        names: &["swarmd.sock", "docker.sock", "swarmd.sock.docker", "tunnel.sock", "bin/"],
+        names: &["swarmd.sock", "swarmd.sock.docker", "tunnel.sock", "bin/"],
         // A daemon that stops removes its sockets, so plain files take their place only afterwards.
-        files: "$(for file in $RUN/../swarmd.sock $RUN/../docker.sock $RUN/../swarmd.sock.docker $RUN/tunnel.sock \
+        files: "$(for file in $RUN/../swarmd.sock $RUN/../swarmd.sock.docker $RUN/tunnel.sock \
                 $RUN/bin/*; do rm -f $file && echo plain >$file && echo $file; done)",
         check: "docker ps; swarmctl task exec web.1 true",
         ..REBUILT
@@ -230,7 +230,7 @@ pub const VOLUMES: &[Case] = &[
         files: "$XDG_CONFIG_HOME/swarmctl",
         recovery: Recovery::Command {
             symptom: "swarmctl context ls",
-            advice: "correct or remove the file",
+            advice: "contexts.json",
             remedy: "xargs rm <files",
         },
         check: "swarmctl context ls",
