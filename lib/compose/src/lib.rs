@@ -54,6 +54,7 @@ mod yaml;
 pub use diagnostic::{Diagnostic, suggestion};
 pub use discover::{Options, STANDARD_INPUT};
 pub use keys::{Extension, all_keys, extensions, used_keys};
+pub use merge::SECTION;
 pub use node::Node;
 pub use output::Project;
 pub use reader::{Files, MAX_FILE_BYTES};

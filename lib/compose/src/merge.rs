@@ -2,12 +2,29 @@
 //!
 //! Tags stay on the result. A service that `extends` another merges twice, with its base and with the earlier files, and its
 //! `!reset` applies to both.
+//!
+//! Only [`SECTION`] has rules that Compose lacks, so that a later file removes no restriction by accident.
 
 use std::collections::hash_map::{Entry, HashMap};
 use std::mem;
 
-use crate::node::{Map, Node, Value};
+use crate::node::{Map, Node, Tag, Value};
 use crate::schema::{Key, Merge, Type, Unique};
+
+/// The extension that has swarmd's own settings.
+pub const SECTION: &str = "x-swarmd";
+
+/// The keys of [`SECTION`] under which a single value stands for a list.
+const SECTION_LISTS: [&str; 8] = [
+    "allow",
+    "allow-egress",
+    "allow-from",
+    "devices",
+    "pinned-configs",
+    "pinned-secrets",
+    "routes",
+    "scale-on",
+];
 
 pub(crate) fn merge(earlier: &mut Node, later: Node, kind: Type) {
     if later.tag.is_some() {
@@ -18,6 +35,7 @@ pub(crate) fn merge(earlier: &mut Node, later: Node, kind: Type) {
         (Type::Object(keys), Value::Map(map), Value::Map(later)) => {
             merge_maps(map, later, &|name, earlier, later| match Key::find(keys, name) {
                 Some(key) => merge_key(earlier, later, key),
+                None if name == SECTION => merge_sections(earlier, later),
                 None => merge(earlier, later, Type::Any),
             });
         }
@@ -79,7 +97,7 @@ pub(crate) fn deduplicate(items: Vec<Node>, unique: Unique) -> Vec<Node> {
     let (mut kept, mut positions) = (Vec::new(), HashMap::new());
     for item in items {
         match positions.entry(identity(&item)) {
-            Entry::Occupied(position) => kept[*position.get()] = item,
+            Entry::Occupied(position) => replace_item(&mut kept[*position.get()], item),
             Entry::Vacant(position) => {
                 position.insert(kept.len());
                 kept.push(item);
@@ -87,4 +105,43 @@ pub(crate) fn deduplicate(items: Vec<Node>, unique: Unique) -> Vec<Node> {
         }
     }
     kept
+}
+
+/// The section of the earlier item stays, unless the later item has a tag.
+fn replace_item(earlier: &mut Node, mut later: Node) {
+    if later.tag.is_none()
+        && let Some(mut section) = earlier.remove(SECTION)
+    {
+        if let Some(changes) = later.remove(SECTION) {
+            merge_sections(&mut section, changes);
+        }
+        later.map_mut().insert(SECTION.into(), section);
+    }
+    *earlier = later;
+}
+
+fn merge_sections(earlier: &mut Node, mut later: Node) {
+    // What the earlier section has reset must not take the later settings with it.
+    if earlier.tag == Some(Tag::Reset) {
+        *earlier = later;
+        return;
+    }
+
+    for key in SECTION_LISTS {
+        if let (Some(old), Some(new)) = (earlier.get_mut(key), later.get_mut(key)) {
+            if old.tag == Some(Tag::Reset) {
+                old.value = Value::Null;
+            }
+            wrap_in_list(old);
+            wrap_in_list(new);
+        }
+    }
+    merge(earlier, later, Type::Any);
+}
+
+fn wrap_in_list(node: &mut Node) {
+    if !node.is_list() && !node.is_null() {
+        let item = Node::new(mem::replace(&mut node.value, Value::Null), &node.place);
+        node.value = Value::List(vec![item]);
+    }
 }

@@ -9,13 +9,13 @@ mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+pub use compose::SECTION;
 use compose::{Diagnostic, Extension, Node, Project};
 use ipnet::IpNet;
 use proto::model::{AFFINITY_LABEL, MULTICAST, POLICY_OPTION, Route, parse_address_or_subnet};
 use settings::service::{Draft, SETTINGS};
 use settings::{SWITCH, ServiceSettings, Setting, Words};
 
-pub use self::section::SECTION;
 use self::section::Section;
 use super::{Result, is_set};
 

@@ -2,12 +2,10 @@
 
 use std::collections::HashSet;
 
-use compose::Node;
+use compose::{Node, SECTION};
 use settings::{Setting, Shape};
 
 use crate::Result;
-
-pub const SECTION: &str = "x-swarmd";
 
 pub(super) struct Section<'a> {
     /// The mapping that may have the section.

@@ -167,3 +167,55 @@ fn a_mistake_is_reported_with_its_place() {
         assert!(error.starts_with("compose.yaml:1: ") && error.contains(expected), "{error}");
     }
 }
+
+/// The service that results from a later document, and the one that results from `extends`.
+fn merged(earlier: &str, later: &str) -> [Node; 2] {
+    let projects = [
+        format!("services: {{a: {{image: a, {earlier}}}}}\n---\nservices: {{a: {{{later}}}}}"),
+        format!("services: {{base: {{image: a, {earlier}}}, a: {{extends: base, {later}}}}}"),
+    ];
+    projects.map(|text| load(&text).root().at(&["services", "a"]).unwrap().clone())
+}
+
+#[test]
+fn a_repeated_port_keeps_its_section_but_no_other_extension() {
+    let with = |section: &str| format!("[{{target: 80, published: 9000, x-swarmd: {section}}}]");
+    let earlier = "ports: [{target: 80, published: 9000, x-other: 1, x-swarmd: {allow: 192.0.2.0/24}}]";
+
+    for (later, expected) in [
+        ("['9000:80']".into(), "[192.0.2.0/24]"),
+        ("['9000-9001:80-81/tcp']".into(), "[192.0.2.0/24]"),
+        (with("{}"), "[192.0.2.0/24]"),
+        (with("{allow: 10.0.0.0/8}"), "[192.0.2.0/24, 10.0.0.0/8]"),
+        (with("{allow: !override [10.0.0.0/8]}"), "[10.0.0.0/8]"),
+        (with("!reset {}"), "[]"),
+        ("!override ['9000:80']".into(), "[]"),
+    ] {
+        for service in merged(earlier, &format!("ports: {later}")) {
+            let port = &service.items("ports")[0];
+            assert_eq!(format!("{:?}", allowed_clients(port).unwrap()), expected, "{later}");
+            assert!(port.get("x-other").is_none());
+        }
+    }
+}
+
+#[test]
+fn a_later_value_adds_to_a_list_and_replaces_any_other_setting() {
+    for Setting { name, shape, .. } in SETTINGS {
+        let section = |value: &str| format!("x-swarmd: {{{name}: {value}}}");
+        let cases: &[_] = match shape {
+            Shape::Single => &[("a", "b", "b")],
+            Shape::List => {
+                &[("a", "b", "a b"), ("[a]", "b", "a b"), ("a", "[b]", "a b"), ("a", "!override b", "b")]
+            }
+        };
+
+        for &(earlier, later, expected) in cases {
+            for service in merged(&section(earlier), &section(later)) {
+                let section = service.get(SECTION).unwrap();
+                let items = section.texts_of(name).join(" ");
+                assert_eq!(section.text_of(name).unwrap_or(&items), expected, "{name}: {earlier}, {later}");
+            }
+        }
+    }
+}
