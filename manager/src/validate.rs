@@ -29,5 +29,7 @@ pub use network::{check as network, subnet};
 pub use ports::refusal as port_refusal;
 pub use runnable::check as runnable;
 pub use service::check as service;
-pub use setting_labels::{check as setting_labels, check_network as network_labels};
+pub use setting_labels::{
+    check as setting_labels, check_network as network_labels, near_misses as label_near_misses,
+};
 pub use stack::{data as stack_data, folders as stack_folders, name as stack_name, spec as stack_spec};

@@ -85,9 +85,11 @@ pub(super) fn check_places(project: &Project, warn: &mut dyn FnMut(Diagnostic)) 
             );
         }
 
-        let suggestion = compose::suggestion(name, [SECTION]);
-        if name != SECTION && !parent.is_empty() && !suggestion.is_empty() {
-            warn(node.says(format!("it has no effect{suggestion}")));
+        if name != SECTION
+            && !parent.is_empty()
+            && let Some(hint) = near_miss(&parent, name)
+        {
+            warn(node.says(format!("it has no effect{hint}")));
         }
     }
 
@@ -100,6 +102,30 @@ pub(super) fn check_places(project: &Project, warn: &mut dyn FnMut(Diagnostic)) 
         }
     }
     Ok(())
+}
+
+/// Returns a hint if the extension `name` looks like the section, or like a key of the section of `parent`.
+fn near_miss(parent: &str, name: &str) -> Option<String> {
+    fn has<T>(table: &[Setting<T>], key: &str) -> bool {
+        table.iter().any(|setting| setting.name == key)
+    }
+
+    let suggestion = compose::suggestion(name, [SECTION]);
+    if !suggestion.is_empty() {
+        return Some(suggestion);
+    }
+
+    let name = name.to_ascii_lowercase().replace('_', "-");
+    let key = name.strip_prefix("x-")?;
+    let is_setting = match parent {
+        "services" | "services.deploy" => has(SETTINGS, key) || has(OF_SERVICE, key),
+        "services.ports" => has(OF_PORT, key),
+        "networks" => has(OF_NETWORK, key),
+        "volumes" => has(OF_VOLUME, key),
+        _ => false,
+    };
+    (is_setting || name.starts_with(SECTION))
+        .then(|| format!(": swarmd's settings are keys under {SECTION:?}"))
 }
 
 /// Returns the settings of a service with the project's names in them, and its remaining labels.

@@ -35,7 +35,7 @@ fn spec(context: &mut Context<'_>, key: &str, node: &Node) -> Result<NetworkSpec
         for (name, option) in
             node.entries("driver_opts").filter(|(name, _)| !KEPT_OPTIONS.contains(&name.as_str()))
         {
-            (context.warn)(option.says("it has no effect: the network becomes an overlay"));
+            (context.warn)(option.says(why_dropped(name)));
             driver.options.remove(name);
         }
         context.decide(
@@ -63,6 +63,14 @@ fn spec(context: &mut Context<'_>, key: &str, node: &Node) -> Result<NetworkSpec
         spec.annotations.labels.insert(CLOSED_LABEL.into(), String::new());
     }
     Ok(spec)
+}
+
+fn why_dropped(option: &str) -> String {
+    let last_word = option.rsplit(['.', '/', '-', '_']).next().unwrap_or(option);
+    match compose::suggestion(last_word, [ENCRYPTED, MULTICAST, POLICY_OPTION]).as_str() {
+        "" => "it has no effect: the network becomes an overlay".into(),
+        suggestion => format!("it has no effect: no option has this name{suggestion}"),
+    }
 }
 
 /// Any container can join a network of Compose. But any node can ask for the keys of an attachable network, so an

@@ -92,6 +92,24 @@ fn objection(owner: Owner, key: &str, value: &str) -> Option<String> {
     })
 }
 
+/// Returns warnings about labels that would be settings with the right prefix. They may be another tool's.
+pub fn near_misses(spec: &ServiceSpec) -> impl Iterator<Item = String> {
+    let keys = spec.annotations.labels.keys().chain(spec.task.container.labels.keys());
+    keys.filter(|key| !key.starts_with(PREFIX)).filter_map(|key| {
+        let setting = intended_setting(key)?;
+        Some(format!(
+            "the label {key:?} means nothing to swarmd; did you mean the service label {setting:?}?"
+        ))
+    })
+}
+
+fn intended_setting(key: &str) -> Option<&'static str> {
+    let key = key.to_ascii_lowercase();
+    let mut words = key.split(|letter: char| !letter.is_ascii_alphanumeric());
+    words.find(|word| strsim::osa_distance(word, PREFIX.trim_end_matches('.')) <= 1)?;
+    nearest_setting(&format!("{PREFIX}{}", Vec::from_iter(words).join("-")))
+}
+
 fn nearest_setting(key: &str) -> Option<&'static str> {
     let settings = OF_SERVICE.into_iter().chain([AFFINITY_LABEL]);
     let candidates = settings.filter(|setting| setting.len().abs_diff(key.len()) <= MAX_TYPOS);
@@ -157,6 +175,21 @@ mod tests {
         for key in ["swarmd.affinity", "swarmd.one-off", "swarmd.imported", "swarm.routes"] {
             check(&labelled(key, "team"), None).unwrap();
             check(&with_volume(key), None).unwrap();
+        }
+    }
+
+    #[test]
+    fn a_setting_with_a_similar_prefix_gets_a_warning() {
+        for prefix in ["x-swarmd.", "swarm.", "swamrd.", "swarmd-", "swarmd/", "io.swarmd."] {
+            let key = format!("{prefix}allow-from");
+            for spec in [labelled(&key, "team"), labelled("team", &key)] {
+                check(&spec, None).unwrap();
+                assert!(String::from_iter(near_misses(&spec)).ends_with("\"swarmd.allow-from\"?"), "{key}");
+            }
+        }
+
+        for key in ["swarmd.affinity", "swarm.cronjob.schedule", "traefik.swarm.network", "backup.schedule"] {
+            assert_eq!(near_misses(&labelled(key, key)).next(), None);
         }
     }
 }

@@ -158,6 +158,9 @@ fn a_mistake_is_reported_with_its_place() {
         ("x-swarmd: [routes]", "x-swarmd: expected a mapping"),
         ("x-swarmd: {routes: []}, deploy: {labels: [swarmd.routes=a:1]}", "keep only one"),
         ("x-swarm: {routes: []}", "did you mean \"x-swarmd\"?"),
+        ("x-swarmd.allow-from: a", "keys under \"x-swarmd\""),
+        ("x-swarmd-policy: a", "keys under \"x-swarmd\""),
+        ("x-allow-from: a", "keys under \"x-swarmd\""),
         ("deploy: {x-swarmd: {}}", "deploy.x-swarmd: it has no effect here"),
         ("ports: [{target: 80, x-swarmd: {allow: []}}]", "allow: expected an IP address"),
         ("networks: [shared]", "networks.shared.x-swarmd: only an overlay"),
@@ -217,5 +220,19 @@ fn a_later_value_adds_to_a_list_and_replaces_any_other_setting() {
                 assert_eq!(section.text_of(name).unwrap_or(&items), expected, "{name}: {earlier}, {later}");
             }
         }
+    }
+}
+
+#[test]
+fn a_misspelled_option_of_a_network_gets_a_suggestion() {
+    for (option, expected) in [
+        ("polcy", "did you mean \"policy\"?"),
+        ("swarmd.policy", "did you mean \"policy\"?"),
+        ("com.docker.network.bridge.name", "becomes an overlay"),
+    ] {
+        let network = json!({ "driver_opts": { option: "deny" } });
+        let project = json!({ "services": { "a": { "image": "a" } }, "networks": { "default": network } });
+        let warning = request(&project).unwrap_err();
+        assert!(warning.ends_with(expected), "{warning}");
     }
 }

@@ -12,7 +12,7 @@ use raft_store::Tables;
 use crate::edit::policy;
 use crate::error::enumerate;
 use crate::placement::constraint::Key;
-use crate::routes;
+use crate::{routes, validate};
 
 /// Warnings beyond this number are left out.
 const MAX_WARNINGS: usize = 20;
@@ -32,6 +32,7 @@ pub(crate) fn among(tables: &Tables, service: &ServiceId, neighbours: &mut Neigh
     let names = networks.flat_map(|config| ambiguous_names(tables, service, config, neighbours));
     full_mesh(tables.nodes(), service)
         .into_iter()
+        .chain(validate::label_near_misses(&service.spec))
         .chain(names)
         .chain(policy::warnings(tables, &service.spec))
         .chain(routes::warnings(tables, &service.spec))
