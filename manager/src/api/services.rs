@@ -113,20 +113,22 @@ pub(super) async fn update(
     let service = api.store.view().service(&id).and_then(|service| client.service(service).ok());
     let mut warnings = warnings::of(&api.store.view(), &id);
     warnings.extend(spec.as_ref().and_then(warnings::of_replicas));
-    warnings.extend(lost_protections(&api.store.view(), &id, version, rollback));
+    warnings.extend(lost_settings(&api.store.view(), &id, version, rollback));
     Ok(UpdateServiceResponse { service, warnings })
 }
 
 /// Compares the service with the `version` that a request has replaced. An update of a stack's service may be a
 /// deploy by Docker's client. Any other update changes only what its user has named.
-fn lost_protections(view: &Tables, id: &ServiceId, version: u64, rollback: Rollback) -> Vec<String> {
+fn lost_settings(view: &Tables, id: &ServiceId, version: u64, rollback: Rollback) -> Vec<String> {
     if let Some(service) = view.service(id)
         && let Some(before) = &service.previous_spec
         && service.spec_written_after >= version
         && (rollback == Rollback::Previous || service.member_of().is_some())
     {
         let losses = edit::service::protections::lost(before, &service.spec);
-        return losses.into_iter().map(|loss| loss.warning).collect();
+        let dropped =
+            warnings::of_dropped_settings(before, &service.spec).filter(|_| rollback == Rollback::None);
+        return losses.into_iter().map(|loss| loss.warning).chain(dropped).collect();
     }
     Vec::new()
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use proto::model::{
     AttachmentConfig, DataTarget, FailureAction, INGRESS_LABEL, MAX_MESH_NODES, MountType, NetworkId, Node,
-    Preference, Service, ServiceId,
+    Preference, Service, ServiceId, ServiceSpec,
 };
 use raft_store::Tables;
 
@@ -134,15 +134,44 @@ fn unknown_preferences(service: &Service) -> impl Iterator<Item = String> {
 }
 
 /// `spec` is the one that the client has sent.
-pub(crate) fn of_replicas(spec: &proto::model::ServiceSpec) -> Option<String> {
+pub(crate) fn of_replicas(spec: &ServiceSpec) -> Option<String> {
     let (range, replicas) = (spec.autoscale.as_ref()?.replicas, spec.mode.replicas()?);
     (!range.contains(replicas))
         .then(|| format!("the service scales itself within {range}, so it does not get {replicas} replicas"))
 }
 
+/// Names the settings that are gone as a whole, as they are after Docker's client has ignored `x-swarmd`.
+pub(crate) fn of_dropped_settings(before: &ServiceSpec, after: &ServiceSpec) -> Option<String> {
+    let kept = own_settings(after);
+    let mut dropped = own_settings(before);
+    dropped.retain(|setting| !kept.contains(setting));
+
+    (!dropped.is_empty()).then(|| {
+        format!(
+            "service {} loses settings ({}): if its stack file has them under x-swarmd, \
+             \"swarmctl stack deploy\" restores them",
+            after.annotations.name,
+            dropped.join(", ")
+        )
+    })
+}
+
+/// Leaves out the protections, which have their own warnings.
+fn own_settings(spec: &ServiceSpec) -> Vec<&'static str> {
+    let settings = [
+        spec.autoscale.is_some().then_some("autoscaling"),
+        (!spec.routes.is_empty()).then_some("routes"),
+        spec.schedule.is_some().then_some("schedule"),
+        spec.rebalance_on_join.then_some("rebalance"),
+        spec.task.container.privileged.then_some("privileged"),
+        (!spec.task.container.devices.is_empty()).then_some("devices"),
+    ];
+    settings.into_iter().flatten().collect()
+}
+
 #[cfg(test)]
 mod tests {
-    use proto::model::UpdateConfig;
+    use proto::model::{Autoscale, Schedule, UpdateConfig};
 
     use super::*;
     use crate::fixtures::{network, node, put, service, store};
@@ -197,5 +226,25 @@ mod tests {
         service.endpoint.ingress = Some("ingress".into());
         assert_eq!(warning(MAX_MESH_NODES, &service), None);
         assert!(warning(20_000, &service).unwrap().starts_with("only 16380 of the 20000 nodes"));
+    }
+
+    #[test]
+    fn dropped_settings_are_named() {
+        let plain = service(1, &[]).spec;
+        let autoscale = Autoscale {
+            replicas: "1..3".parse().unwrap(),
+            targets: Vec::new(),
+            down_delay: Autoscale::DEFAULT_DOWN_DELAY,
+        };
+        let full = ServiceSpec {
+            autoscale: Some(autoscale),
+            routes: vec!["shop.test:80".parse().unwrap()],
+            schedule: Some(Schedule::default()),
+            ..ServiceSpec::clone(&plain)
+        };
+
+        assert!(of_dropped_settings(&full, &plain).unwrap().contains("(autoscaling, routes, schedule)"));
+        assert_eq!(of_dropped_settings(&full, &full), None);
+        assert_eq!(of_dropped_settings(&plain, &full), None);
     }
 }
