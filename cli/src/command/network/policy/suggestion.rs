@@ -39,6 +39,9 @@ pub fn of(services: &[&Annotations], flows: &[Flow]) -> Suggestion {
         suggestion.lines.push(format!("# Add to the file of stack {stack}:"));
         suggestion.lines.push("# services:".into());
         suggestion.lines.extend(lines.iter().map(|line| format!("#   {line}")));
+        suggestion
+            .lines
+            .push("# If a service has allow-from under x-swarmd, put its rules there instead.".into());
         suggestion.warnings.push(format!(
             "no command sets the rules of stack {stack}, since a deploy would remove them: add the labels to its \
              file, and deploy it"
@@ -123,6 +126,7 @@ mod tests {
             "#     deploy:",
             "#       labels:",
             "#         swarmd.allow-from: \"shop_api:80 web:80\"",
+            "# If a service has allow-from under x-swarmd, put its rules there instead.",
         ];
         assert_eq!(suggestion.lines, expected);
         assert!(suggestion.warnings.concat().contains("add the labels to its file"));
