@@ -51,9 +51,11 @@ pub const SETTINGS: &[Setting<Draft>] = &[
     Setting::list("scale-on", |it, text| add(&mut it.targets, targets(text)?)),
     Setting::single("scale-down-delay", |it, text| set(&mut it.down_delay, optional(text, duration)?)),
     Setting::list("routes", |it, text| add(&mut it.settings.routes, routes(text)?)),
-    Setting::list("allow-from", |it, text| add(&mut it.settings.inbound.rules, rules(text)?)),
+    Setting::list("allow-from", |it, text| {
+        add(&mut it.settings.inbound.rules, rules(text, PolicyRule::from_str)?)
+    }),
     Setting::single("policy-mode", |it, text| set(&mut it.settings.inbound.is_audit, AUDITING.parse(text)?)),
-    Setting::list("allow-egress", |it, text| add(&mut it.settings.egress.rules, rules(text)?)),
+    Setting::list("allow-egress", |it, text| add(&mut it.settings.egress.rules, rules(text, egress_rule)?)),
     Setting::single("egress-mode", |it, text| set(&mut it.settings.egress.is_audit, AUDITING.parse(text)?)),
     Setting::list("pinned-secrets", |it, text| add(&mut it.settings.pinned_secrets, names(text))),
     Setting::list("pinned-configs", |it, text| add(&mut it.settings.pinned_configs, names(text))),
@@ -112,25 +114,37 @@ fn targets(list: &str) -> Result<Vec<ScaleTarget>, String> {
 
 /// White space separates routes, except next to the comma before an option.
 fn routes(list: &str) -> Result<Vec<Route>, String> {
-    each_word(&Vec::from_iter(list.split(',').map(str::trim)).join(","))
+    each_word(&Vec::from_iter(list.split(',').map(str::trim)).join(","), str::parse)
 }
 
 /// An empty list, such as an unset variable leaves, allows nothing.
-fn rules(list: &str) -> Result<Vec<PolicyRule>, String> {
-    let rules = each_word(&list.replace(',', " "))?;
+fn rules<E: Display>(
+    list: &str,
+    parse: fn(&str) -> Result<PolicyRule, E>,
+) -> Result<Vec<PolicyRule>, String> {
+    let rules = each_word(&list.replace(',', " "), parse)?;
     Ok(if rules.is_empty() { vec![PolicyRule { peer: Selector::None, ports: None }] } else { rules })
 }
 
+/// Its error offers no services or stacks, which only an inbound rule can name.
+pub fn egress_rule(text: &str) -> Result<PolicyRule, &'static str> {
+    text.parse().ok().ok_or(
+        "expected an address, a subnet or any, with an optional :PORT[-PORT][/udp], or none; host names are \
+         not supported",
+    )
+}
+
 fn devices(list: &str) -> Result<Vec<Spelled<Device>>, String> {
-    each_word(list).map_err(|reason| format!("{reason}; expected PATH[:PATH][:rwm] or a CDI name"))
+    each_word(list, str::parse)
+        .map_err(|reason| format!("{reason}; expected PATH[:PATH][:rwm] or a CDI name"))
 }
 
 fn names(list: &str) -> Vec<String> {
     list.split(',').map(str::trim).filter(|name| !name.is_empty()).map(String::from).collect()
 }
 
-fn each_word<T: FromStr<Err: Display>>(list: &str) -> Result<Vec<T>, String> {
-    list.split_whitespace().map(|word| word.parse().map_err(|error| format!("{word:?}: {error}"))).collect()
+fn each_word<T, E: Display>(list: &str, parse: fn(&str) -> Result<T, E>) -> Result<Vec<T>, String> {
+    list.split_whitespace().map(|word| parse(word).map_err(|error| format!("{word:?}: {error}"))).collect()
 }
 
 #[cfg(test)]

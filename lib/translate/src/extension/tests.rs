@@ -152,6 +152,7 @@ fn a_mistake_is_reported_with_its_place() {
         ("x-swarmd: {allow-from: [a, 'a:0']}", "x-swarmd.allow-from[1]: \"a:0\": expected one port"),
         ("x-swarmd: {allow-from: [{a: 80}]}", "x-swarmd.allow-from[0]: expected"),
         ("x-swarmd: {allow-from: null}", "x-swarmd.allow-from: expected"),
+        ("x-swarmd: {allow-egress: [example.com:443]}", "expected an address, a subnet or any,"),
         ("x-swarmd: {rebalance: [never]}", "x-swarmd.rebalance: expected"),
         ("x-swarmd: {replicas: 1..3}", "x-swarmd: scale-on: it is missing"),
         ("x-swarmd: {pinned-secrets: a}", "pinning \"a\" has no effect"),

@@ -4,6 +4,7 @@ use anyhow::{Result, ensure};
 use clap::{Args, ValueEnum};
 use proto::model::{Policy, PolicyRule, Route};
 use proto::wire;
+use settings::service::egress_rule;
 
 use crate::input::list_changes::{change_by_key, change_list};
 use crate::output::warning::warn;
@@ -23,7 +24,7 @@ pub struct Traffic {
     policy_mode: Option<Mode>,
     /// Let the service reach only these addresses outside: SUBNET, any or none, with an optional :PORT[-PORT][/udp]; an
     /// update replaces all rules
-    #[arg(long, value_name = "RULE")]
+    #[arg(long, value_name = "RULE", value_parser = egress_rule)]
     allow_egress: Vec<PolicyRule>,
     /// Drop what --allow-egress does not allow, or only count it [default: enforce]
     #[arg(long, value_name = "MODE", value_enum, ignore_case = true)]
@@ -61,10 +62,10 @@ pub struct TrafficChanges {
     #[arg(long, value_name = "RULE", conflicts_with = "allow_from")]
     allow_from_rm: Vec<PolicyRule>,
     /// Add an egress rule
-    #[arg(long, value_name = "RULE", conflicts_with = "allow_egress")]
+    #[arg(long, value_name = "RULE", conflicts_with = "allow_egress", value_parser = egress_rule)]
     allow_egress_add: Vec<PolicyRule>,
     /// Remove an egress rule
-    #[arg(long, value_name = "RULE", conflicts_with = "allow_egress")]
+    #[arg(long, value_name = "RULE", conflicts_with = "allow_egress", value_parser = egress_rule)]
     allow_egress_rm: Vec<PolicyRule>,
 }
 
