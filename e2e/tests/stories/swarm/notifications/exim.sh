@@ -22,6 +22,8 @@ log_file_path = /mnt/spool/%slog
 pid_file_path = /mnt/spool/pid
 queue_only
 disable_ipv6
+# A client that greets with our own name would otherwise be looked up in DNS.
+helo_lookup_domains =
 daemon_smtp_ports = 25 : 465 : 587
 tls_on_connect_ports = 465
 tls_advertise_hosts = ${if ={$received_port}{25}{}{*}}
