@@ -45,6 +45,8 @@ pub struct Attempt {
     pub from: String,
     pub action: &'static str,
     pub target: String,
+    /// What the request asks for, where its action and its changes do not tell. It begins the detail.
+    pub arguments: String,
     /// `None` on a node's own socket.
     address: Option<IpAddr>,
 }
@@ -54,6 +56,7 @@ impl Attempt {
         let cut = |text: &str, bytes| printable::abridged_to(&printable::cell(text), bytes).into_owned();
         let field = |text: &str| cut(text, MAX_FIELD_BYTES);
         let detail_bytes = if outcome == Outcome::Done { MAX_CHANGES_BYTES } else { MAX_FIELD_BYTES };
+        let parts = [field(&self.arguments), cut(detail, detail_bytes)];
 
         AuditEntry {
             time: Some(time.into()),
@@ -62,7 +65,7 @@ impl Attempt {
             action: self.action.into(),
             target: field(&self.target),
             outcome: outcome.into(),
-            detail: cut(detail, detail_bytes),
+            detail: Vec::from_iter(parts.into_iter().filter(|part| !part.is_empty())).join("; "),
             rollout: String::new(),
         }
     }
@@ -116,6 +119,7 @@ impl Audit {
             from,
             action,
             target: String::new(),
+            arguments: String::new(),
             address: address.map(identity::listener::address_group),
         }
     }

@@ -23,18 +23,33 @@ pub(crate) fn name_of_update(service: &Service) -> String {
     format!("service/{}/{}", service.id, service.spec_version)
 }
 
-/// Records the first failure of the rollout. `stack` is about to be written.
+/// Records the first failure of the rollout, or the success of an automatic rollback. `stack` is about to be
+/// written.
 pub(crate) fn record_stack(tx: &mut Transaction, stack: &Stack) {
-    let Some(failure) = stack.rollout.failures().next() else { return };
-    if tx.stack(stack.id.as_str()).is_some_and(|stored| stored.rollout.failures().next().is_none()) {
-        let reason = format!("{} failed: {}", failure.service, failure.reason);
-        record(tx, name_of_stack(stack), "stack deploy", stack.id.as_str(), &reason);
+    let Some(stored) = tx.stack(stack.id.as_str()) else { return };
+    if stored.rollout.failures().next().is_some() {
+        return;
     }
+
+    let rollout = &stack.rollout;
+    let has_succeeded = stored.rollout.is_in_progress() && rollout.state == RolloutState::Deployed;
+    let result = match (rollout.failures().next(), &rollout.cause) {
+        (Some(failure), None) => format!("{} failed: {}", failure.service, failure.reason),
+        (Some(failure), Some(_)) => format!("rollback of {} failed: {}", failure.service, failure.reason),
+        (None, Some(_)) if has_succeeded => "rollback completed".into(),
+        (None, _) => return,
+    };
+    record_deploy(tx, stack, &result);
 }
 
 pub(crate) fn record_fallback(tx: &mut Transaction, stack: &Stack, revision: u64) {
     let goal = if revision == 0 { "nothing".into() } else { format!("revision {revision}") };
-    record(tx, name_of_stack(stack), "stack deploy", stack.id.as_str(), &format!("rolled back to {goal}"));
+    record_deploy(tx, stack, &format!("rollback to {goal} started"));
+}
+
+/// Marks the entry of the deploy as failed, and adds a remark to it.
+pub(crate) fn record_deploy(tx: &mut Transaction, stack: &Stack, remark: &str) {
+    record(tx, name_of_stack(stack), "stack deploy", stack.id.as_str(), remark);
 }
 
 /// Records a failure if the orchestrator's `next` status is one.

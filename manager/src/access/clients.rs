@@ -65,6 +65,7 @@ impl Clients {
         let (mut request, target) =
             self.find_target(request_size::check(request).await?, call, &grant).await?;
         attempt.target.clone_from(&target.name);
+        attempt.arguments.clone_from(&target.arguments);
         if let Some(token) = token
             && let Err(reason) = check_role(call, token).and_then(|()| target.check(&token.grant))
         {

@@ -3,6 +3,7 @@
 use prost::bytes::Bytes;
 use proto::model::{AccessRole, Annotations, Grant, ImageReference, NameRule, STACK_LABEL, SwarmImage};
 use proto::stats::history_request::Subject;
+use proto::wire::update_service_request::Rollback;
 use proto::{Payload, account, image, local, network, notify, stack, stats, volume, wire};
 use raft_store::Tables;
 
@@ -22,6 +23,8 @@ pub(super) fn find<R: Targeted>(request: Bytes, tables: &Tables) -> Option<Targe
 #[derive(Debug, Default)]
 pub(super) struct Target {
     pub name: String,
+    /// The part of the request that the audit log shows beside the name.
+    pub arguments: String,
     /// The stack of each named object, or `None` for one outside of all stacks. An object that does not exist has no entry,
     /// so that its handler can say so.
     stacks: Vec<Option<String>>,
@@ -90,6 +93,20 @@ fn node(tables: &Tables, id: &str) -> Target {
 
 fn service(tables: &Tables, id: &str) -> Target {
     Target::stored(id, tables.service(&id.into()).map(|service| &service.spec.annotations))
+}
+
+fn service_update(tables: &Tables, request: &wire::UpdateServiceRequest) -> Target {
+    let arguments = match request.rollback() {
+        Rollback::Previous => "rollback",
+        Rollback::None => "",
+    };
+    Target { arguments: arguments.into(), ..service(tables, &request.service_id) }
+}
+
+/// The service's own command is left out, since the project may have put a password into it.
+fn one_off(request: stack::CreateOneOffRequest) -> Target {
+    let command = [request.entrypoint, request.command].concat().join(" ");
+    Target { arguments: command.trim().into(), ..Target::of_stack(request.name) }
 }
 
 fn task(tables: &Tables, id: &str) -> Target {
@@ -172,8 +189,9 @@ targets! { |request, tables|
     wire::GetTaskRequest, wire::RemoveTaskRequest => task(tables, &request.task_id);
     wire::CreateServiceRequest, wire::CreateSecretRequest, wire::CreateConfigRequest =>
         Target::created(request.spec.and_then(|spec| spec.annotations));
-    wire::GetServiceRequest, wire::UpdateServiceRequest, wire::RebalanceServiceRequest, wire::RemoveServiceRequest =>
+    wire::GetServiceRequest, wire::RebalanceServiceRequest, wire::RemoveServiceRequest =>
         service(tables, &request.service_id);
+    wire::UpdateServiceRequest => service_update(tables, &request);
     wire::ListServiceStatusesRequest => Target::several(request.services.iter().map(|id| service(tables, id)));
     wire::GetSecretRequest, wire::UpdateSecretRequest, wire::RemoveSecretRequest => data(tables, &request.secret_id);
     wire::GetConfigRequest, wire::UpdateConfigRequest, wire::RemoveConfigRequest => data(tables, &request.config_id);
@@ -186,7 +204,9 @@ targets! { |request, tables|
     wire::RemoveVolumePlacementRequest => Target::of_swarm(request.volume);
     wire::SubscribeLogsRequest => logs(tables, &request.selector.unwrap_or_default());
     stack::DeployStackRequest, stack::RollBackStackRequest, stack::RemoveStackRequest => Target::of_stack(request.name);
-    stack::StackServicesRequest, stack::StackProgressRequest, stack::CreateOneOffRequest => Target::of_stack(request.name);
+    stack::StackProgressRequest => Target::of_stack(request.name);
+    stack::StackServicesRequest => Target { arguments: request.services.join(", "), ..Target::of_stack(request.name) };
+    stack::CreateOneOffRequest => one_off(request);
     stack::RenewOneOffRequest => service(tables, &request.service_id);
     stack::ListStacksRequest => if request.name.is_empty() { Target::default() } else { Target::of_stack(request.name) };
     stats::Query, volume::ListRequest => Target::of_stacks(request.stack, request.more_stacks);

@@ -3,7 +3,10 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use proto::account::AuditEntry;
+use proto::account::audit_entry::Outcome;
 use proto::model::{Node, NodeId, Role};
+use proto::printable;
 use raft_store::Transaction;
 
 use super::{FirstNode, first_node};
@@ -12,6 +15,12 @@ use crate::volumes;
 
 /// Demotes all managers but `survivor`. They are lost; one that comes back becomes a worker.
 pub fn demote_other_managers(tx: &mut Transaction, survivor: &NodeId) {
+    let name = tx.node(survivor).map_or(survivor.as_str(), |node| node.name()).to_owned();
+    record(tx, &name, "swarm init", "forced a new cluster with this node as its only manager");
+    demote_all_but(tx, survivor);
+}
+
+fn demote_all_but(tx: &mut Transaction, survivor: &NodeId) {
     let is_lost = |node: &&Arc<Node>| {
         let manages = node.spec.desired_role == Role::Manager || node.role == Role::Manager;
         node.id != *survivor && manages
@@ -29,7 +38,7 @@ pub fn demote_other_managers(tx: &mut Transaction, survivor: &NodeId) {
 /// is left behind whose tasks would count as running. `hostname` names its machine.
 pub fn replace_managers(tx: &mut Transaction, first: FirstNode, hostname: &str) {
     let former = predecessors(tx, &first.addr, hostname);
-    demote_other_managers(tx, &first.id);
+    demote_all_but(tx, &first.id);
     let mut node = first_node(first);
     if let Some(former) = former.first() {
         node.spec.annotations.clone_from(&former.spec.annotations);
@@ -41,6 +50,20 @@ pub fn replace_managers(tx: &mut Transaction, first: FirstNode, hostname: &str) 
     }
     tx.create(node);
     volumes::restored::demand_inventories(tx);
+    record(tx, hostname, "swarm snapshot restore", "changes and entries since the snapshot are lost");
+}
+
+/// No manager runs that could record the request, or tell who has sent it.
+fn record(tx: &mut Transaction, node: &str, action: &str, detail: &str) {
+    tx.audit(AuditEntry {
+        time: Some(tx.now().into()),
+        who: "swarm".into(),
+        from: printable::cell(node).to_string(),
+        action: action.into(),
+        outcome: Outcome::Done.into(),
+        detail: detail.into(),
+        ..AuditEntry::default()
+    });
 }
 
 /// The manager that had the address, and the node that this machine was. A host name identifies that node only if no
@@ -96,6 +119,8 @@ mod tests {
         assert_eq!(view.node(&node_id(2)).unwrap().role, Role::Worker);
         let state = |number| view.task(&task_id(number)).unwrap().status.state;
         assert_eq!([state(1), state(2)], [TaskState::Orphaned, TaskState::Running]);
+        let entries = Vec::from_iter(view.audit_entries().map(|it| format!("{}|{}", it.from, it.action)));
+        assert_eq!(entries, ["elsewhere|swarm snapshot restore"]);
     }
 
     #[tokio::test]

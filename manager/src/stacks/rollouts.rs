@@ -120,7 +120,9 @@ impl Reconciler for Rollouts {
                     return rollout_results::record_fallback(tx, &stack, *revision);
                 };
                 stack.rollout.fallback = None;
-                stack.rollout.warnings.push(format!("the stack cannot be rolled back: {error}"));
+                let warning = format!("the stack cannot be rolled back: {error}");
+                rollout_results::record_deploy(tx, &stack, &warning);
+                stack.rollout.warnings.push(warning);
             }
             Work::RemoveServices => stack.rollout.obsolete.services.iter().for_each(|id| tx.remove(id)),
             Work::Finish(RolloutState::Failed) => history::set_state(&mut stack, RolloutState::Failed),

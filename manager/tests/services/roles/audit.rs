@@ -32,7 +32,15 @@ async fn a_deploy_names_its_changes_and_fails_with_its_rollout() {
 
     let entry = newest(&swarm).await;
     assert!(entry.starts_with("stack deploy|failed|revision 2;"), "{entry}");
-    assert!(entry.contains("shop_web failed: somebody has removed it; rolled back to revision 1"), "{entry}");
+    assert!(
+        entry.contains("shop_web failed: somebody has removed it; rollback to revision 1 started"),
+        "{entry}"
+    );
+
+    remove(&swarm.local(), &stored(&swarm, "shop_web")).await;
+    roll_out(&swarm).await;
+    let result = swarm.store.view().audit_entries().last().unwrap();
+    assert_eq!(result.detail, "rollback of shop_web failed: somebody has removed it");
     swarm.stop().await;
 }
 
@@ -62,5 +70,32 @@ async fn a_read_that_avoids_the_log_gets_no_join_tokens() {
     let request = wire::ListClustersRequest { without_join_tokens: true, filters: None };
     let answer = ControlClient::new(swarm.local()).list_clusters(request).await.unwrap();
     assert_eq!(answer.get_ref().clusters[0].root_ca.as_ref().unwrap().join_tokens, None);
+    swarm.stop().await;
+}
+
+#[tokio::test]
+async fn rollbacks_restarts_and_one_off_tasks_say_what_was_asked() {
+    let swarm = swarm().await;
+    let admin = swarm.local();
+    let web = create(&admin, &spec("shop", |_| {})).await.unwrap();
+    let web =
+        update(&admin, &web, Some(spec("shop", |task| task.container.user = "app".into()))).await.unwrap();
+    update(&admin, &web, None).await.unwrap();
+    assert_eq!(newest(&swarm).await, "service update|done|rollback; user");
+
+    let mut control = ControlClient::new(admin);
+    let restart = stack::StackServicesRequest { name: "shop".into(), services: vec!["shop_web".into()] };
+    control.restart_stack(restart).await.unwrap();
+    assert_eq!(newest(&swarm).await, "stack restart|done|shop_web; restart");
+
+    let run = stack::CreateOneOffRequest {
+        name: "shop".into(),
+        service: "shop_web".into(),
+        command: vec!["migrate".into(), "up".into()],
+        ..Default::default()
+    };
+    control.create_one_off(run).await.unwrap();
+    let entry = newest(&swarm).await;
+    assert!(entry.starts_with("stack run|done|migrate up; shop_web-run-"), "{entry}");
     swarm.stop().await;
 }
