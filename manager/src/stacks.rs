@@ -9,6 +9,7 @@
 mod begin;
 mod compare;
 mod default_policies;
+mod fallback;
 mod forecast;
 mod hand_changes;
 mod history;

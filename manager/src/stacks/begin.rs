@@ -12,6 +12,7 @@ use proto::stack::Change;
 use proto::volume::Planned;
 use raft_store::{Tables, Transaction};
 
+use super::fallback::{self, Snapshot};
 use super::members::Members;
 use super::obsolete::{self, Names};
 use super::trial::{Trial, change};
@@ -141,6 +142,7 @@ fn begin(tx: &mut Transaction, name: &str, mut target: Target<'_>) -> Result<Out
     let members = Members::of(tx, name);
     let policies = default_policies::plan(tx, name, &target.spec.networks);
     let mut stack = open(tx, name, &members)?;
+    let snapshot = target.is_atomic.then(|| Snapshot::take(tx, &stack, &target.spec)).flatten();
     let members = obsolete::without_inactive(tx, members, target.premises);
     let current = tx.revision(&stack.revision_id(stack.revision())).cloned();
     current.iter().for_each(|current| inherit_images(&mut target.spec, &current.spec));
@@ -159,7 +161,7 @@ fn begin(tx: &mut Transaction, name: &str, mut target: Target<'_>) -> Result<Out
     let obsolete = obsolete::choose(tx, members, &wanted, target.is_pruned);
     let mut rollout = Rollout {
         is_rollback: target.is_rollback,
-        fallback: target.is_atomic.then(|| stack.deployed_revisions().next().unwrap_or(stack.revision())),
+        fallback: target.is_atomic.then(|| fallback::last_good(&stack)),
         cause: target.cause.take(),
         obsolete: obsolete::ids(&obsolete),
         ..next_rollout(tx, &stack, RolloutState::Deploying)
@@ -193,7 +195,9 @@ fn begin(tx: &mut Transaction, name: &str, mut target: Target<'_>) -> Result<Out
         if target.is_rollback && stack.rollout.failures().next().is_some() {
             history::set_state(&mut stack, RolloutState::Failed);
         }
-        match current.filter(|_| !is_new) {
+        let same = current.filter(|_| !is_new && snapshot.is_none());
+        rollout.fallback = snapshot.map(|snapshot| snapshot.save(tx, &mut stack)).or(rollout.fallback);
+        match same {
             // The logins for registries may have changed.
             Some(same) => tx.update(Revision { spec: target.spec, ..Revision::clone(&same) }),
             None => history::add(tx, &mut stack, target.spec, data, target.description),

@@ -37,10 +37,15 @@ pub(super) fn overwritten(
     let actual = history::by_names(tables, service).spec;
     let mut overwritten = changed.to_vec();
     for declared in candidates {
-        let differences = compare::differences(&as_applied(declared, &actual), &actual);
+        let differences = deviations(declared, &actual);
         overwritten.retain(|setting| differences.binary_search(setting).is_ok());
     }
     overwritten
+}
+
+/// Names the settings in which a service differs from its spec in a revision.
+pub(super) fn deviations(declared: &StackService, actual: &ServiceSpec) -> Vec<String> {
+    compare::differences(&as_applied(declared, actual), actual)
 }
 
 /// Returns one warning for each protection that is lost or overwritten.

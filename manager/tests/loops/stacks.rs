@@ -129,6 +129,43 @@ async fn the_last_good_revision_outlasts_any_number_of_failed_ones() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_failed_atomic_deploy_returns_to_the_changes_made_by_hand() {
+    let world = World::for_stacks().await;
+    world.deploy("db=1 web=1", PRUNE).await;
+    world.change_spec("db", |spec| spec.inbound.rules = vec!["web".parse().unwrap()]).await;
+    world.scale("db", 3).await;
+    let autoscale = Autoscale { replicas: "3..6".parse().unwrap(), targets: Vec::new(), down_delay: SECOND };
+    world.change_spec("web", |spec| spec.autoscale = Some(autoscale.clone())).await;
+    world.scale("web", 3).await;
+    let specs = || ["db", "web"].map(|name| world.service(name).spec.clone());
+    let before = specs();
+
+    for revisions in [4, 6] {
+        world.deploy("db=1 web=1 new=broken", ATOMIC).await;
+        world.roll_out_for(50).await;
+
+        assert_eq!(specs(), before);
+        assert_eq!(world.history().last(), Some(&(revisions, RolloutState::Deployed)));
+        assert_eq!(world.store.view().audit_entries().last().unwrap().detail, "rollback completed");
+    }
+
+    world.deploy("db=1 web=1", PRUNE).await;
+    assert_eq!(world.service("db").spec.mode.replicas(), Some(3));
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_atomic_deploy_of_the_same_spec_returns_to_a_repair_made_by_hand() {
+    let world = World::for_stacks().await;
+    world.deploy("db=broken", PRUNE).await;
+    world.change_spec("db", |spec| set_image(spec, "repaired")).await;
+    world.roll_out_for(50).await;
+
+    world.deploy("db=broken", ATOMIC).await;
+
+    assert_eq!(world.service("db").spec.task.container.image, "repaired");
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_stack_that_dockers_client_has_emptied_is_forgotten() {
     let world = World::for_stacks().await;
     world.deploy("db=1", PRUNE).await;

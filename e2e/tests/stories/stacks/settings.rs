@@ -37,7 +37,7 @@ const STEPS: &[(Way, Verdict, State)] = &[
     (Way::Deploy(Set, Section), Changed, Set),
     (Way::DashboardStackRollback, Changed, Basic),
     (Way::FailedAtomicDeploy(Set), TakenBack, Basic),
-    (Way::Deploy(Set, Section), Changed, Set),
+    (Way::Flag, Changed, Set),
     (Way::FailedAtomicDeploy(Basic), TakenBack, Set),
     (Way::MisspelledLabel, Refused, Set),
     (Way::OtherUpdate(SWARMCTL), Kept, Set),

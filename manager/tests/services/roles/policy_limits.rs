@@ -58,3 +58,24 @@ async fn an_admins_default_yields_only_to_rules_that_name_services() {
     update(&token, &service, with(policy("bank_api:80"))).await.unwrap();
     swarm.stop().await;
 }
+
+#[tokio::test]
+async fn a_tokens_failed_atomic_deploy_returns_to_the_admins_rules() {
+    let swarm = swarm().await;
+    let token = with_token(&swarm, Role::Operator, "shop").await;
+    deploy(&token, &web("", "")).await.unwrap();
+    roll_out(&swarm).await;
+    let before = update(&swarm.local(), &stored(&swarm, "shop_web"), Some(web("", "none"))).await.unwrap();
+
+    let mut next = web("", "none");
+    Arc::make_mut(&mut next.task).container.args = vec!["false".into()];
+    let failing = ServiceSpec { annotations: in_stack("shop", "new"), ..web("", "") };
+    send(&token, stack::DeployStackRequest { atomic: true, ..project(&[&next, &failing]) }).await.unwrap();
+    roll_out(&swarm).await;
+    remove(&token, &stored(&swarm, "shop_new")).await;
+    roll_out(&swarm).await;
+
+    assert_eq!(stored(&swarm, "shop_web").spec, before.spec);
+    assert_eq!(swarm.store.view().stack("shop").unwrap().rollout.warnings, [""; 0]);
+    swarm.stop().await;
+}
