@@ -6,11 +6,13 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use proto::model::{
-    AccessRole, Annotations, Grant, NetworkSpec, Node, NodeSpec, Revision, ServiceSpec, SwarmImage,
+    AccessRole, Annotations, Grant, ImageDigest, NetworkSpec, Node, NodeSpec, Revision, ServiceSpec,
+    SwarmImage,
 };
 use raft_store::{Change, Object, Tables, Transaction};
 
 use super::fields::{foreign_resources, power_over_node};
+use super::foreign::ForeignResource;
 use super::ownership::Ownership;
 use super::policy_limits;
 use super::refusal::{needs_role, outside_of_stack};
@@ -114,9 +116,24 @@ impl<'a> Check<'a> {
         let used = foreign_resources(&self.ownership, spec);
         let granted = current.map(|current| foreign_resources(&self.ownership, current)).unwrap_or_default();
         match used.into_iter().find(|resource| !granted.contains(resource)) {
+            Some(ForeignResource::Image(digest)) => Err(self.image_refusal(spec, &digest)),
             Some(added) => self.refuse(&format!("service {} has {added}, which", spec.annotations.name)),
             None => Ok(()),
         }
+    }
+
+    /// Names the image as the request does, since its other names and its owners are private.
+    fn image_refusal(&self, spec: &ServiceSpec, digest: &ImageDigest) -> String {
+        let reference = spec.task.container.image.as_str();
+        let is_run = self.after.find_swarm_image(reference).is_some_and(|image| image.id == *digest);
+        let image = if is_run { reference } else { digest.as_str() };
+
+        let what = format!("service {} has another stack's image {image}, which", spec.annotations.name);
+        format!(
+            "{}; an image belongs to its stacks under every name: an admin can share it by running \
+             \"swarmctl image push --swarm\" again, with --stack for each stack that needs it",
+            needs_role(&what, AccessRole::Admin, self.grant)
+        )
     }
 
     /// The part of [`service`](Self::service) that holds for each step of a rollout. By then the foreign

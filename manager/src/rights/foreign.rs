@@ -80,7 +80,7 @@ impl fmt::Display for ForeignResource {
             Self::Route { host, .. } => write!(f, "another stack's host name {host}"),
             Self::Certificate { secret, .. } => write!(f, "the external certificate {secret}"),
             Self::LogDestination(_) => f.write_str("a log driver with a destination of its own"),
-            Self::Image(_) => f.write_str("another stack's image"),
+            Self::Image(digest) => write!(f, "another stack's image {digest}"),
         }
     }
 }

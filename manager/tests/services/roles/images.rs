@@ -49,6 +49,13 @@ async fn only_its_stack_lists_and_runs_an_image_in_any_version() {
     create(&bank, &running("bank", &by_digest)).await.unwrap();
 
     ImagesClient::new(swarm.local()).remove(RemoveRequest { name: "ledger".into() }).await.unwrap();
+    let pinned = running("shop", &by_digest);
+    assert_refused(create(&shop, &pinned).await, &by_digest);
+    assert_refused(create(&shop, &pinned).await, "with --stack for each stack");
+    push(&swarm, 1, vec!["bank".into(), "shop".into()]).await;
+    remove(&shop, &create(&shop, &pinned).await.unwrap()).await;
+
+    ImagesClient::new(swarm.local()).remove(RemoveRequest { name: "ledger".into() }).await.unwrap();
     push(&swarm, 2, vec![]).await;
     create(&shop, &running("shop", "ledger")).await.unwrap();
     swarm.stop().await;
