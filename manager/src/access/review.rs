@@ -12,7 +12,7 @@ use raft_store::{Change, Object, Reviewer, Tables, Transaction};
 
 use crate::audit::{self, Attempt};
 use crate::reconcile::versions;
-use crate::rights::{Check, policy_limits};
+use crate::rights::{Check, policy_limits, power_over_node};
 use crate::{capabilities, rollout_results, stacks};
 
 pub(super) struct CallReview {
@@ -28,13 +28,17 @@ impl CallReview {
 
     fn check(&self, tx: &Transaction, written: &[Change], coming: &[Change]) -> Result<(), String> {
         let check = Check::new(tx, &self.grant);
-        written.iter().try_for_each(|change| check.change(change))?;
+        for change in written {
+            check.change(change).map_err(|refusal| with_differences(tx, change, refusal))?;
+        }
 
         // A rollout removes only members of the stack, which is the call's target.
         for change in coming {
             let Some(Object::Service(next)) = &change.after else { continue };
             let current = tx.base().service_by_name(next.name());
-            check.service(current.map(|service| &*service.spec), &next.spec)?;
+            check
+                .service(current.map(|service| &*service.spec), &next.spec)
+                .map_err(|refusal| with_differences(tx, change, refusal))?;
             // An earlier leader would not check the step again.
             if !has_stack_rights(tx) {
                 check.unprivileged(&next.spec)?;
@@ -95,6 +99,19 @@ impl Reviewer for CallReview {
     fn committed(&self) {
         self.needs_entry.store(false, Ordering::Relaxed);
     }
+}
+
+/// A token may deploy a service with power over its node only as it is, so it needs to know what differs.
+fn with_differences(tables: &Tables, change: &Change, refusal: String) -> String {
+    let (Some(old), Some(new)) = versions(change, Object::as_service) else { return refusal };
+    let settings = stacks::differences(&old.spec, &new.spec);
+    if settings.is_empty() || power_over_node(tables, &old.spec).is_none() {
+        return refusal;
+    }
+    format!(
+        "{refusal}; the request changes {}: leave the service as it is, or ask an admin",
+        settings.join(", ")
+    )
 }
 
 fn has_stack_rights(tables: &Tables) -> bool {

@@ -130,3 +130,16 @@ async fn a_request_without_a_stack_means_those_of_the_token() {
     assert_refused(summaries.list_services(wider).await, "outside of stacks shop,shop_eu");
     swarm.stop().await;
 }
+
+#[tokio::test]
+async fn a_refused_change_of_an_admins_service_names_the_settings() {
+    let swarm = swarm().await;
+    let token = with_token(&swarm, Role::Operator, "shop").await;
+    let mut agent = spec("shop", |task| mount(task, MountType::Bind, "/etc", &[]));
+    let service = create(&swarm.local(), &agent).await.unwrap();
+
+    Arc::make_mut(&mut agent.task).container.env = vec!["KEY=hunter2".into()];
+    assert_refused(deploy(&token, &agent).await, "the request changes environment.KEY");
+    assert_refused(update(&token, &service, Some(agent)).await, "the request changes environment.KEY:");
+    swarm.stop().await;
+}
