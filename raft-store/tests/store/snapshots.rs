@@ -31,14 +31,26 @@ async fn snapshot_settings_apply_at_once_on_every_manager() {
     have(0).await;
     set_snapshots(&managers[1].store, 10, 2, 0).await;
     have(1).await;
-    for number in 30..90 {
-        create_node(&managers[1].store, &format!("node{number}")).await;
-    }
+    write_three_snapshots(dir.path(), &managers, 30).await;
     have(3).await;
     set_snapshots(&managers[2].store, 1_000_000, 1, 0).await;
     have(2).await;
     set_snapshots(&managers[2].store, 1_000_000, 0, 0).await;
     have(1).await;
+}
+
+/// Creates 60 nodes, numbered from `first`. Without the pauses, one slow snapshot could cover them all.
+async fn write_three_snapshots(dir: &Path, managers: &[Manager], first: usize) {
+    let newest = |manager: &Manager| snapshots(dir, &manager.name).pop();
+    for start in (first..first + 60).step_by(20) {
+        let before = Vec::from_iter(managers.iter().map(newest));
+        for number in start..start + 20 {
+            create_node(&managers[0].store, &format!("node{number}")).await;
+        }
+        for (manager, before) in managers.iter().zip(before) {
+            eventually("another snapshot", || (newest(manager) > before).then_some(())).await;
+        }
+    }
 }
 
 async fn open(dir: &Path) -> Result<Store, String> {
@@ -58,9 +70,7 @@ async fn written(dir: &Path, older: u64) {
     let manager = Manager::start(dir, "a").await;
     let cluster = objects::cluster_with_snapshots(10, older, 0);
     manager.store.bootstrap(vec![cluster.into()]).await.unwrap();
-    for number in 0..60 {
-        create_node(&manager.store, &format!("node{number}")).await;
-    }
+    write_three_snapshots(dir, std::slice::from_ref(&manager), 0).await;
     let kept = older as usize + 1;
     eventually("all snapshots", || (snapshots(dir, "a").len() == kept).then_some(())).await;
     manager.stop().await;
