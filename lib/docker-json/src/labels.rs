@@ -22,9 +22,9 @@ pub(crate) fn of_swarm(spec: &ClusterSpec) -> Labels {
     ])
 }
 
-/// Gives a service the labels of a request, and the settings that are among them.
+/// Turns those of a service's labels that are settings into its fields. `json` is the request.
 pub(crate) fn apply_to_service(json: &Object<'_>, spec: &mut wire::ServiceSpec) -> Result<(), Error> {
-    let mut labels = json.get("Labels")?;
+    let labels = &mut spec.annotations.get_or_insert_default().labels;
     let ServiceSettings {
         schedule,
         autoscale,
@@ -37,9 +37,8 @@ pub(crate) fn apply_to_service(json: &Object<'_>, spec: &mut wire::ServiceSpec) 
         pinned_configs,
         privileged,
         devices,
-    } = settings::labels::take(&mut labels).map_err(|error| invalid(json, &error.label(), error.reason))?;
+    } = settings::labels::take(labels).map_err(|error| invalid(json, &error.label(), error.reason))?;
 
-    spec.annotations.get_or_insert_default().labels = labels;
     spec.schedule = schedule.as_ref().map(Into::into);
     spec.autoscale = autoscale.as_ref().map(Into::into);
     spec.rebalance_on_join = rebalance_on_join;

@@ -36,6 +36,7 @@ const ENDPOINT_MODES: [(&str, ResolutionMode); 2] =
 /// `current` is the spec that this one replaces, or an empty one. Fields that Docker lacks keep its values if they are
 /// missing, since Docker's clients drop them: a port must not lose its list of allowed clients that way.
 pub fn service_spec(json: &Object<'_>, current: &wire::ServiceSpec) -> Result<wire::ServiceSpec, Error> {
+    let annotations = wire::Annotations { name: json.get("Name")?, labels: json.get("Labels")? };
     let template = json.object("TaskTemplate")?;
     let attached = current.task.as_ref().map_or(&[][..], |task| &task.networks);
     let networks = networks(json, &template, attached)?;
@@ -51,7 +52,7 @@ pub fn service_spec(json: &Object<'_>, current: &wire::ServiceSpec) -> Result<wi
         task: Some(task),
         dependencies: current.dependencies.clone(),
         volume_group: current.volume_group.clone(),
-        annotations: Some(wire::Annotations { name: json.get("Name")?, labels: BTreeMap::new() }),
+        annotations: Some(annotations),
         mode: Some(mode(&json.object("Mode")?, current.mode)?),
         update: json.nested("UpdateConfig", update_config)?,
         rollback: json.nested("RollbackConfig", update_config)?,
