@@ -93,6 +93,7 @@ fn first_node(first: FirstNode) -> Node {
         id: first.id,
         attachments: Vec::new(),
         taken_ports: Vec::new(),
+        owes_inventory: false,
         wireguard: None,
         containers: Vec::new(),
     }

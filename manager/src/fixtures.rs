@@ -92,6 +92,7 @@ pub fn node(number: u8) -> Node {
         role: Role::Worker,
         attachments: Vec::new(),
         taken_ports: Vec::new(),
+        owes_inventory: false,
         containers: Vec::new(),
         wireguard: None,
     }

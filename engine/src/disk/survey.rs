@@ -42,7 +42,8 @@ impl Disk {
                 }
             }
         }
-        for item in &report.inventory {
+        // Only a stack's plan needs the sizes.
+        for item in report.inventory.iter().filter(|_| !survey.project.is_empty()) {
             survey.volumes.entry(item.name.clone()).or_default();
         }
 
@@ -89,11 +90,14 @@ impl Disk {
 
     async fn inventory(&self, stack: &str) -> Result<Vec<InventoryItem>, volume::Error> {
         let (mut volumes, _unreadable) = self.volumes.recorded().await?;
-        volumes.retain(|volume| volume.labels.get(STACK_LABEL).is_some_and(|own| own == stack));
+        if !stack.is_empty() {
+            volumes.retain(|volume| volume.labels.get(STACK_LABEL).is_some_and(|own| own == stack));
+        }
         volumes.retain(|volume| volume.options.is_empty() && !volume.has_plugin());
 
         let item = |volume: Volume| InventoryItem {
             unnamed_at: volume.unnamed_at().unwrap_or_default().into(),
+            stack: volume.labels.get(STACK_LABEL).cloned().unwrap_or_default(),
             name: volume.name,
         };
         let filled = volumes.into_iter().filter(|volume| !paths::is_empty(&volume.mountpoint));

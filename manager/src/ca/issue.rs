@@ -82,6 +82,7 @@ pub fn admit(
         role,
         attachments: Vec::new(),
         taken_ports: Vec::new(),
+        owes_inventory: false,
         wireguard: None,
         containers: Vec::new(),
     });

@@ -40,7 +40,6 @@ impl Reconciler for Scheduler {
             Object::Node(_) if node_matters(change) => vec![()],
             Object::Task(_) if task_matters(change) || network_owner::has_started(change, view) => vec![()],
             Object::Volume(_) if change.before.is_some() => vec![()],
-            Object::Stack(_) if has_got_inventory(change) => vec![()],
             _ => Vec::new(),
         }
     }
@@ -87,19 +86,13 @@ fn is_waiting(task: &Task) -> bool {
     pending_task::is_waiting(task, INPUT_STATE)
 }
 
-fn has_got_inventory(change: &Change) -> bool {
-    let (Some(Object::Stack(before)), Some(Object::Stack(after))) = (&change.before, &change.after) else {
-        return false;
-    };
-    before.inventories_due != after.inventories_due
-}
-
 /// Returns whether the node may now take tasks that it could not take before, or refuses them for another reason.
 fn node_matters(change: &Change) -> bool {
     let (Some(before), Some(after)) = versions(change, Object::as_node) else { return true };
     before.status.state != after.status.state
         || before.spec != after.spec
         || before.role != after.role
+        || before.owes_inventory != after.owes_inventory
         || before.description != after.description
         || before.status.addr != after.status.addr
 }

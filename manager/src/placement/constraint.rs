@@ -188,6 +188,7 @@ mod tests {
             role: Role::Manager,
             attachments: Vec::new(),
             taken_ports: Vec::new(),
+            owes_inventory: false,
             wireguard: None,
             containers: Vec::new(),
         }

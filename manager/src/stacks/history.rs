@@ -21,7 +21,6 @@ pub(super) fn new_stack(name: &str, now: SystemTime) -> Stack {
         meta: Meta::default(),
         history: Vec::new(),
         rollout,
-        inventories_due: Vec::new(),
         replaced_policies: BTreeMap::new(),
     }
 }

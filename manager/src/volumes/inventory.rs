@@ -1,4 +1,4 @@
-//! Records the copies that nodes hold for a stack, and that the store lacks, such as after a restore from a backup.
+//! Records the copies that nodes hold, and that the store lacks, such as after a restore from a backup.
 //!
 //! Invariant: an inventory never takes a volume from its current copy, and touches no other stack's.
 
@@ -23,7 +23,7 @@ pub fn is_due(view: &Tables, stack: &str) -> bool {
 
 /// Returns the volumes that have got a former copy. One without a current copy is on several nodes, and none of them is known
 /// to be the right one. A named volume without a copy in the store counts only if its name is one of the `patterns`, or
-/// matches one in some slot.
+/// matches one in some slot. An empty `stack` stands for the volumes without an owner.
 pub fn record(tx: &mut Transaction, stack: &str, survey: &Survey, patterns: &[String]) -> Vec<Volume> {
     let mut doubtful = Vec::new();
     for mut volume in with_new_copies(tx, stack, survey, patterns) {
@@ -41,8 +41,9 @@ pub fn record(tx: &mut Transaction, stack: &str, survey: &Survey, patterns: &[St
 fn with_new_copies(view: &Tables, stack: &str, survey: &Survey, patterns: &[String]) -> Vec<Volume> {
     let mut volumes = BTreeMap::new();
     for (node, report) in survey.reports.iter().filter_map(|(id, report)| Some((view.node(id)?, report))) {
-        for item in report.inventory.iter().take(MAX_ITEMS) {
-            let Some(known) = volume_of(view, stack, item, patterns) else { continue };
+        let of_stack = report.inventory.iter().filter(|item| item.stack == stack);
+        let relevant = of_stack.filter_map(|item| Some((item, volume_of(view, stack, item, patterns)?)));
+        for (item, known) in relevant.take(MAX_ITEMS) {
             let volume = volumes.entry(&item.name).or_insert(known);
             if !has_copy_on(view, volume, node) {
                 volume.former.push(VolumeCopy { has_data: true, ..VolumeCopy::on(node) });
@@ -59,8 +60,9 @@ fn has_copy_on(view: &Tables, volume: &Volume, node: &Node) -> bool {
 /// Returns `None` for a volume that is not the stack's, that the user has released, or that a deploy looks up by its name.
 fn volume_of(view: &Tables, stack: &str, item: &InventoryItem, patterns: &[String]) -> Option<Volume> {
     let name = item.name.as_str().into();
+    let owner = (!stack.is_empty()).then(|| stack.into());
     let unowned = match view.volume(&name).map(|stored| Volume::clone(stored)) {
-        Some(stored) if stored.is_owned_by(stack) => {
+        Some(stored) if stored.owner == owner => {
             let is_sought = stored.epoch == 0 && patterns.contains(&item.name);
             return (is_sought || disks::node_of(view, &stored).is_some()).then_some(stored);
         }
@@ -69,12 +71,15 @@ fn volume_of(view: &Tables, stack: &str, item: &InventoryItem, patterns: &[Strin
         Some(_) => return None,
         None => Volume::new(name, VolumeKind::Named),
     };
-    let kind = if patterns.iter().any(|pattern| slot_names::may_become(pattern, &item.name)) {
+    let kind = if patterns
+        .iter()
+        .any(|pattern| *pattern == item.name || slot_names::may_become(pattern, &item.name))
+    {
         VolumeKind::Named
     } else {
         VolumeKind::Unnamed(slot_of(stack, item)?)
     };
-    Some(Volume { owner: Some(stack.into()), kind, ..unowned })
+    Some(Volume { owner, kind, ..unowned })
 }
 
 /// Each node has its own volume of a global service, whose slot is 0.

@@ -197,6 +197,7 @@ pub fn node(id: &str) -> Node {
         role: Role::Worker,
         attachments: Vec::new(),
         taken_ports: Vec::new(),
+        owes_inventory: false,
         wireguard: None,
         containers: Vec::new(),
     }

@@ -29,6 +29,7 @@ impl TryFrom<wire::Node> for Node {
             role: enum_in::<wire::NodeRole, _>("role", node.role)?,
             attachments: each("attachments", node.attachments, Attachment::try_from)?,
             taken_ports: each("taken_ports", node.taken_ports, TakenPort::try_from)?,
+            owes_inventory: node.owes_inventory,
             containers: each("containers", node.containers, |wire| wire.try_into().map(Arc::new))?,
             wireguard: node
                 .wireguard
@@ -52,6 +53,7 @@ impl From<&Node> for wire::Node {
             role: wire::NodeRole::from(node.role).into(),
             attachments: node.attachments.iter().map(Into::into).collect(),
             taken_ports: node.taken_ports.iter().map(Into::into).collect(),
+            owes_inventory: node.owes_inventory,
             containers: node.containers.iter().map(|container| (&**container).into()).collect(),
             wireguard: node.wireguard.as_deref().map(Into::into),
             ..Default::default()

@@ -88,7 +88,6 @@ impl TryFrom<wire::Stack> for Stack {
             meta: meta_in(stack.meta)?,
             history: each("history", stack.history, status)?,
             rollout: required("rollout", stack.rollout)?.try_into().within("rollout")?,
-            inventories_due: stack.inventories_due.into_iter().map(Into::into).collect(),
             replaced_policies: stack
                 .replaced_policies
                 .into_iter()
@@ -111,7 +110,6 @@ impl From<&Stack> for wire::Stack {
             meta: meta_out(&stack.meta),
             history: stack.history.iter().map(status).collect(),
             rollout: Some((&stack.rollout).into()),
-            inventories_due: stack.inventories_due.iter().map(ToString::to_string).collect(),
             replaced_policies: stack
                 .replaced_policies
                 .iter()

@@ -60,6 +60,8 @@ pub struct Node {
     pub attachments: Vec<Attachment>,
     /// The published ports that programs of the node have, as it has reported them.
     pub taken_ports: Vec<TakenPort>,
+    /// The node has not listed its volumes since the swarm was restored.
+    pub owes_inventory: bool,
     /// The containers of the node's users on attachable networks, the oldest first.
     pub containers: Vec<Arc<ContainerAttachment>>,
     /// Present if the node has registered with the WireGuard underlay.

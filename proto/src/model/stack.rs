@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::SystemTime;
 
 use super::{
-    DataId, DefaultPolicy, Grant, Meta, NetworkId, NetworkSpec, NodeId, RevisionId, ServiceId, ServiceSpec,
+    DataId, DefaultPolicy, Grant, Meta, NetworkId, NetworkSpec, RevisionId, ServiceId, ServiceSpec,
     StackName, TaskId,
 };
 
@@ -53,8 +53,6 @@ pub struct Stack {
     /// The oldest first. The last one is the current revision.
     pub history: Vec<RevisionStatus>,
     pub rollout: Rollout,
-    /// The nodes that have not listed the stack's volumes since the swarm was restored.
-    pub inventories_due: Vec<NodeId>,
     /// By the name of the network: the defaults that were set by hand, and that a revision has replaced.
     pub replaced_policies: BTreeMap<String, DefaultPolicy>,
 }

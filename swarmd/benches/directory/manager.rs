@@ -173,6 +173,7 @@ fn node(number: usize) -> Node {
         role: Role::Worker,
         attachments: Vec::new(),
         taken_ports: Vec::new(),
+        owes_inventory: false,
         wireguard: None,
         containers: Vec::new(),
     }

@@ -210,7 +210,7 @@ impl Restore {
         };
         let node_id = self.passphrase.unseal(restore).await?.node_id;
         try_println!("Swarm restored: current node ({node_id}) is now its only manager.")?;
-        note("If volumes have moved since the snapshot, \"swarmctl stack diff\" names their newer copies.");
+        note("If volumes have moved since the snapshot, \"swarmctl status\" names their newer copies.");
         Ok(())
     }
 }

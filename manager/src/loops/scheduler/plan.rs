@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, HashSet};
 use std::time::SystemTime;
 
-use proto::model::{GenericResource, NodeId, ServiceId, ServiceSpec, Slot, Task, TaskId, VolumeName};
+use proto::model::{GenericResource, Node, NodeId, ServiceId, ServiceSpec, Slot, Task, TaskId, VolumeName};
 use raft_store::Tables;
 
 use super::volumes::{self, Placements};
@@ -42,7 +42,13 @@ pub fn plan(view: &Tables, now: SystemTime) -> Plan<(), Action> {
     let services: HashSet<&ServiceId> = groups.iter().map(|tasks| &tasks[0].service).collect();
     let mut nodes = NodeSet::new(view, &services, now);
     groups.iter().flatten().for_each(|task| nodes.discount_predecessor(task));
-    let mut planner = Planner { view, nodes, placements: Placements::new(view), actions: Vec::new() };
+    let mut planner = Planner {
+        view,
+        nodes,
+        placements: Placements::new(view),
+        awaited_node: restored::awaited_node(view),
+        actions: Vec::new(),
+    };
     let mut groups: Vec<_> =
         groups.into_iter().map(|tasks| (Requirements::of(tasks[0], view, now), tasks)).collect();
     // Tasks that can run on one node only come first, so that no other task takes their room.
@@ -90,6 +96,8 @@ struct Planner<'a> {
     view: &'a Tables,
     nodes: NodeSet<'a>,
     placements: Placements<'a>,
+    /// A node that has not listed its volumes since a restore.
+    awaited_node: Option<&'a Node>,
     actions: Vec<Action>,
 }
 
@@ -154,10 +162,11 @@ impl<'a> Planner<'a> {
 
     /// After a restore, a node may have data of the task that the store lacks. Returns false if the task need not wait.
     fn wait_for_inventory(&mut self, task: &Task) -> bool {
-        let stack = task.service_annotations.stack();
-        let Some(node) = stack.and_then(|stack| restored::awaited_node(self.view, stack)) else {
+        let Some(node) = self.awaited_node else { return false };
+        if task.service_annotations.stack().is_none() && affinity::of(self.view, task).is_empty() {
             return false;
-        };
+        }
+
         let reason = format!(
             "the swarm was restored, and node {} has not listed its volumes yet: the task starts once it has, or is down \
              or drained",

@@ -8,7 +8,7 @@ use proto::model::*;
 use proto::volume::{Holding, InventoryItem, Report};
 use raft_store::Tables;
 
-use super::project::UNNAMED;
+use super::project::{STACK, UNNAMED};
 use crate::support::*;
 
 pub const MACHINES: usize = 3;
@@ -127,7 +127,11 @@ impl Machines {
         world.write(replace).await;
         world.plan_all().await;
 
-        world.change_node(new.id.as_str(), |node| *node = Node { meta: node.meta, ..new.clone() }).await;
+        world
+            .change_node(new.id.as_str(), |node| {
+                *node = Node { meta: node.meta, owes_inventory: true, ..new.clone() }
+            })
+            .await;
     }
 
     pub async fn crash(&mut self, world: &World) {
@@ -159,8 +163,13 @@ impl Machines {
             let volumes = request.volumes.into_keys().map(holding).collect();
             let listed =
                 machine.written.iter().filter(|place| request.take_inventory && !place.starts_with('/'));
-            let inventory =
-                listed.map(|name| InventoryItem { name: name.clone(), unnamed_at: UNNAMED.into() }).collect();
+            let inventory = listed
+                .map(|name| InventoryItem {
+                    name: name.clone(),
+                    unnamed_at: UNNAMED.into(),
+                    stack: STACK.into(),
+                })
+                .collect();
             survey.reports.insert(
                 node.id.clone(),
                 Report { volumes, paths: request.paths.into_iter().map(holding).collect(), inventory },
@@ -180,9 +189,10 @@ impl Machines {
             }
         }
 
-        for questions in restored::questions(&view) {
+        let questions = restored::questions(&view);
+        if !questions.is_empty() {
             let survey = self.answer(&view, &questions);
-            world.write(|tx| restored::record(tx, &questions.project, &survey)).await;
+            world.write(|tx| restored::record(tx, &survey)).await;
             has_worked = true;
         }
 

@@ -19,11 +19,14 @@ prop_compose! {
         status in status(),
         manager in option::of(manager()),
         certificate in certificate(),
-        role in value::<wire::NodeRole, _>(),
+        (role, owes_inventory) in (value::<wire::NodeRole, _>(), any::<bool>()),
         (wireguard, attachments, taken_ports, containers) in
             (proptest::option::of(wireguard()), few(attachment()), few(taken_port()), few(container())),
     ) -> Node {
-        Node { id, meta, spec, description, status, manager, certificate, role, attachments, taken_ports, containers, wireguard }
+        Node {
+            id, meta, spec, description, status, manager, certificate, role, attachments, taken_ports, containers,
+            wireguard, owes_inventory,
+        }
     }
 }
 

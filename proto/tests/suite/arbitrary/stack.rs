@@ -29,10 +29,10 @@ prop_compose! {
 
 prop_compose! {
     pub fn stack()(
-        id in id(), meta in meta(), history in few(status()), rollout in rollout(), inventories_due in few(id()),
+        id in id(), meta in meta(), history in few(status()), rollout in rollout(),
         replaced_policies in btree_map(text(), Just(DefaultPolicy::Audit), 0..2),
     ) -> Stack {
-        Stack { id, meta, history, rollout, inventories_due, replaced_policies }
+        Stack { id, meta, history, rollout, replaced_policies }
     }
 }
 

@@ -91,7 +91,10 @@ fn a_restored_swarm_learns_of_the_data_that_came_after_its_snapshot() {
     let queue = "queue: {<<: *quick, volumes: [/queue], deploy: {replicas: 0}}";
     shop.set(&[queue]);
     shop.deploy("");
+    shop.sh("swarmctl service create -d --name plain --replicas 0 --mount 'src=plain-{{.Task.Slot}},dst=/data' $IMG").ok();
     shop.sh("swarmctl swarm snapshot save /srv/snapshot").ok();
+    shop.sh("swarmctl service update --replicas 1 --constraint-add node.role==worker plain").ok();
+    shop.sh("swarmctl task exec plain -- touch /data/file").ok();
     shop.set(&[queue, db]);
     shop.deploy("");
     shop.sh("swarmctl service update --replicas 1 --constraint-add node.role==worker shop_queue").ok();
@@ -102,7 +105,8 @@ fn a_restored_swarm_learns_of_the_data_that_came_after_its_snapshot() {
     shop.sh("swarmctl swarm leave --force").ok();
     shop.sh(&format!("swarmctl swarm snapshot restore --advertise-addr {} /srv/snapshot", manager.addr()))
         .ok();
-    shop.sh("swarmctl service scale shop_queue=1").ok();
+    shop.sh("swarmctl service scale shop_queue=1 plain=1").ok();
+    shop.sh("swarmctl task exec plain -- ls /data").prints("file");
     assert_eq!(shop.exec("queue", "cat /queue/jobs"), "job");
 
     assert_has(&shop.deploy(""), &[&format!("(unnamed, at /db): found on {home}, 4 B")]);
