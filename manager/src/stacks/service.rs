@@ -2,6 +2,7 @@
 //!
 //! Invariant: if the tasks' settings mean the same as before, the stored ones stay, so that no task restarts.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 
 use proto::model::{
@@ -48,6 +49,26 @@ pub(super) fn replicas(spec: &ServiceSpec) -> Option<u64> {
     spec.mode.replicas().filter(|_| spec.autoscale.is_none())
 }
 
+/// Returns the spec with the number of replicas that the service will have, which may have been set by hand.
+pub(super) fn as_scaled<'a>(tables: &Tables, wanted: &'a ServiceSpec) -> Cow<'a, ServiceSpec> {
+    let name = &wanted.annotations.name;
+    let stack = wanted.annotations.stack().and_then(|stack| tables.stack(stack));
+    let last_asked = stack.and_then(|stack| stack.rollout.steps.get(name)?.replicas);
+
+    match tables.service_by_name(name).map(|service| &service.spec) {
+        Some(stored) if stored.mode != wanted.mode && keeps_replicas(stored, wanted, last_asked) => {
+            Cow::Owned(ServiceSpec { mode: stored.mode, ..wanted.clone() })
+        }
+        _ => Cow::Borrowed(wanted),
+    }
+}
+
+/// `last_asked` is the number in the revision that was last applied to the service.
+fn keeps_replicas(stored: &ServiceSpec, wanted: &ServiceSpec, last_asked: Option<u64>) -> bool {
+    let is_unchanged = replicas(stored).is_some() && replicas(wanted) == last_asked.or(Some(1));
+    is_unchanged || (wanted.autoscale.is_some() && stored.mode.replicas().is_some())
+}
+
 /// Completes the wanted spec with what the project leaves to the swarm.
 fn merge(
     tables: &Tables,
@@ -59,8 +80,7 @@ fn merge(
     let mut spec = wanted.spec.clone();
     keep_pinned_versions(Arc::make_mut(&mut spec.task), &stored.task);
     let mut spec = edit::service::resolve(tables, &current.id, &spec, Some(current))?;
-    let is_unchanged = replicas(stored).is_some() && replicas(&spec) == step.replicas.or(Some(1));
-    if is_unchanged || (spec.autoscale.is_some() && stored.mode.replicas().is_some()) {
+    if keeps_replicas(stored, &spec, step.replicas) {
         spec.mode = stored.mode;
     }
     if spec.ports != stored.ports && compare::canonical(&spec).ports == compare::canonical(stored).ports {

@@ -41,6 +41,7 @@ pub(super) use report::{after_rollout, report};
 pub use rollback::keep_in_rollback;
 pub(super) use writers::predecessors;
 
+use super::service::as_scaled;
 use crate::error::Error;
 use crate::volumes::{edit, reach};
 
@@ -72,7 +73,8 @@ pub(super) fn place(
     }
     placing::release_unwanted(tx, context, spec);
     for service in spec.services.iter().filter(|_| !context.is_unattended) {
-        reach::check(tx, &service.spec).map_err(|error| error.about("service", service.name()))?;
+        reach::check(tx, &as_scaled(tx, &service.spec))
+            .map_err(|error| error.about("service", service.name()))?;
     }
     context.warn_of_silent_nodes(tx);
     Ok(())

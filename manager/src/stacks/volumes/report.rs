@@ -12,13 +12,15 @@ use raft_store::Tables;
 use super::context::Context;
 use super::{folders, host_paths, switches};
 use crate::error::enumerate;
+use crate::stacks::service::as_scaled;
 use crate::volumes::affinity::{self, Affinity};
 use crate::volumes::{disks, listing, slot_names};
 
 pub(in crate::stacks) fn report(view: &Tables, context: &Context<'_>, spec: &StackSpec) -> Vec<Planned> {
     let mut lines = Vec::new();
     let mut seen = BTreeSet::new();
-    for service in spec.services.iter().map(|service| &service.spec) {
+    for wanted in &spec.services {
+        let service = &*as_scaled(view, &wanted.spec);
         for volume in volumes_of(view, service).into_iter().filter(|volume| seen.insert(volume.id.clone())) {
             lines.extend(in_use(view, context, service, &volume));
         }

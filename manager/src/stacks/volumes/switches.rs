@@ -14,6 +14,7 @@ use super::context::{Context, Premises};
 use super::folders::mounted_volumes;
 use crate::error::{Error, enumerate};
 use crate::placement;
+use crate::stacks::service::as_scaled;
 use crate::volumes::copies::{how_to_leave, mount_at, name_at};
 use crate::volumes::{affinity, disks, listing};
 
@@ -60,7 +61,7 @@ fn is_still_in_slot(view: &Tables, volume: &Volume, spec: &StackSpec) -> bool {
     let Some(wanted) = spec.services.iter().find(|it| it.name() == slot.service) else { return false };
     let node = disks::node_of(view, volume).filter(|node| !disks::is_lost(view, Some(node)));
 
-    affinity::is_file_of_replica(volume, &wanted.spec)
+    affinity::is_file_of_replica(volume, &as_scaled(view, &wanted.spec))
         && node.is_none_or(|node| placement::may_stay(&wanted.spec.task, node))
 }
 
@@ -76,7 +77,7 @@ pub(super) fn replaced<'a>(
     let mut replaced = Vec::new();
     for volume in view.volumes_by_owner(stack).filter(|volume| !mounted.contains(volume.id.as_str())) {
         let successor = match &volume.kind {
-            VolumeKind::Unnamed(mount) if loses_slot(mount, spec) => None,
+            VolumeKind::Unnamed(mount) if loses_slot(view, mount, spec) => None,
             VolumeKind::Unnamed(mount) => match view.service_by_name(&mount.service) {
                 Some(service) => successor_of_file(view, volume, service, spec),
                 None if is_still_in_slot(view, volume, spec) => None,
@@ -119,9 +120,9 @@ fn new_folder_after_removal(
 }
 
 /// A replica that is scaled away finds its copy again when it returns.
-fn loses_slot(mount: &SlotMount, spec: &StackSpec) -> bool {
+fn loses_slot(view: &Tables, mount: &SlotMount, spec: &StackSpec) -> bool {
     let wanted = spec.services.iter().find(|wanted| wanted.name() == mount.service);
-    wanted.is_some_and(|wanted| !affinity::has_slot(&wanted.spec, mount.slot))
+    wanted.is_some_and(|wanted| !affinity::has_slot(&as_scaled(view, &wanted.spec), mount.slot))
 }
 
 /// A replica's copy of a file is found by service and path on one node, so it is lost to a change of any of them.

@@ -97,6 +97,7 @@ async fn after_a_restore_a_new_replica_goes_to_the_data_that_the_backup_lacks() 
         life.come_to_rest().await;
 
         assert_eq!(life.machines.home_of(name.as_str()), home);
+        assert_eq!(life.states(|_| {}), [State::Found; 2], "a deploy keeps the replica");
     }
 }
 
