@@ -18,6 +18,8 @@ const CRASH_LOOP_FAILURES: usize = 3;
 const CRASH_LOOP_WINDOW: Duration = Duration::from_secs(60);
 /// Starting is no problem until it takes longer than this.
 const SLOW_START: Duration = Duration::from_secs(5 * 60);
+/// A new task may have to wait for the room of the one that it replaces.
+const SLOW_PLACEMENT: Duration = Duration::from_secs(20);
 /// An automatic rollback leaves nothing to repair, so it is listed only for this time.
 pub(super) const ROLLBACK_NOTICE: Duration = Duration::from_secs(3600);
 
@@ -102,6 +104,11 @@ fn of_replicas(
         return problem(ProblemCode::TasksFailing, severity, "failing", &task.status.err, &remedy);
     }
     match update {
+        Some((UpdateState::Updating | UpdateState::RollbackStarted, _))
+            if let Some(stuck) = stuck_successor(snapshot, service) =>
+        {
+            stuck
+        }
         Some((UpdateState::Updating, _)) => condition(Severity::Changing, "updating"),
         Some((UpdateState::RollbackStarted, message)) => {
             explained(Severity::Changing, "rolling back", message)
@@ -109,6 +116,21 @@ fn of_replicas(
         _ if running >= total => condition(Severity::Healthy, "healthy"),
         _ => of_missing_replicas(snapshot, service, severity, state),
     }
+}
+
+/// The old task keeps running while its successor is prepared, so no replica is missing.
+fn stuck_successor(snapshot: &Snapshot, service: &Service) -> Option<Condition> {
+    let task = snapshot.tables.tasks_by_service(&service.id).find(|task| {
+        let patience = if task.node.is_none() { SLOW_PLACEMENT } else { SLOW_START };
+        task.desired <= TaskState::Running
+            && task.status.state < TaskState::Ready
+            && task.meta.created_at + patience < snapshot.now
+    })?;
+
+    let code = if task.node.is_none() { ProblemCode::TasksUnplaced } else { ProblemCode::ReplicasMissing };
+    let reason = if task.status.err.is_empty() { &task.status.message } else { &task.status.err };
+    let remedy = format!("Fix the cause, or go back: `swarmctl service rollback {}`", service.name());
+    Some(warning(code, "update waits", reason, &remedy))
 }
 
 /// Nothing has failed, and still not all replicas run.

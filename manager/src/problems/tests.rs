@@ -50,6 +50,24 @@ async fn only_present_trouble_counts_against_a_service() {
     assert_eq!(condition_after(3600, &[Assigned]).await, "Warning degraded assigned");
 }
 
+#[tokio::test]
+async fn an_update_whose_new_task_finds_no_node_is_a_problem() {
+    let store = store().await;
+    let status = UpdateStatus {
+        state: UpdateState::Updating,
+        started_at: None,
+        completed_at: None,
+        message: String::new(),
+    };
+    let web = Service { update_status: Some(status), ..service(1, &[]) };
+    put(&store, [web.clone()]).await;
+    let pending = in_state(task(1, &web, 1, &[]), TaskState::Pending);
+    put(&store, [Task { node: None, desired: TaskState::Ready, ..pending }]).await;
+
+    let state_after = |seconds| services::judge(&snapshot(&store, seconds), &web).condition.state;
+    assert_eq!([0, 3600].map(state_after), ["updating", "update waits"]);
+}
+
 /// Each problem must come with a remedy.
 fn listed(snapshot: &Snapshot) -> Vec<String> {
     let describe = |problem: Problem| {
