@@ -44,7 +44,11 @@ pub fn with_services(snapshot: &Snapshot, judged: Vec<Judged<'_>>) -> Vec<Proble
     }
 
     let judge = RouteJudge::new(tables, snapshot.wall_time);
-    for (service, route) in tables.routes() {
+    // A service that was stopped on purpose is expected not to answer.
+    for (service, route) in tables
+        .routes()
+        .filter(|(service, _)| !service.is_stopped() && service.spec.mode.replicas() != Some(0))
+    {
         let host = route.host.as_str();
         let object = Object::new("route", host, host).in_stack(service.spec.annotations.stack());
         list.extend(object.with(routes::problems(snapshot, &judge, service, route)));

@@ -46,7 +46,7 @@ fn outage(snapshot: &Snapshot, node: &Node) -> Option<Condition> {
         NodeState::Down => {
             let id = &node.id;
             let remedy = format!(
-                "Start swarmd on it. If the machine is gone for good: `swarmctl node rm --force {id}`"
+                "Check its power, network and daemon. If it is gone for good: `swarmctl node rm --force {id}`"
             );
             Some(critical(ProblemCode::NodeDown, "down", message, &remedy))
         }

@@ -7,11 +7,14 @@ use std::time::{Duration, SystemTime};
 
 use proto::model::{JobState, JobStatus, RestartCondition, Service, Task, TaskState, UpdateState};
 use proto::stats::{Condition, Count, ProblemCode, Severity};
+use raft_store::Tables;
 
 use super::snapshot::Snapshot;
 use crate::api::service_status;
 use crate::condition::{condition, explained, problem, warning};
 use crate::loops::orchestrator;
+use crate::volumes::affinity::{self, Affinity};
+use crate::volumes::disks;
 
 /// So many failures within the window mean that a service keeps failing, even if its tasks run at the moment.
 const CRASH_LOOP_FAILURES: usize = 3;
@@ -185,8 +188,19 @@ fn unplaced<'a>(snapshot: &'a Snapshot, service: &Service) -> Option<(&'a str, &
         let mut waiting = snapshot.tables.waiting_tasks_of(&service.id, state);
         let task =
             waiting.find(|task| task.desired == TaskState::Running || task.desired == TaskState::Complete)?;
+        let remedy = if is_volume_away(&snapshot.tables, task) {
+            "Bring back the node that has its data."
+        } else {
+            remedy
+        };
         (!task.status.err.is_empty()).then_some((&*task.status.err, remedy))
     })
+}
+
+fn is_volume_away(view: &Tables, task: &Task) -> bool {
+    let required = affinity::of(view, task).into_iter().filter(|claim| claim.affinity == Affinity::Required);
+    let mut volumes = required.filter_map(|claim| view.volume(&claim.name));
+    volumes.any(|volume| volume.has_data() && disks::is_lost(view, disks::node_of(view, volume)))
 }
 
 fn current_failure<'a>(

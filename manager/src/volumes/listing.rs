@@ -53,10 +53,11 @@ pub fn left_behind(view: &Tables, volume: &Volume) -> Option<(String, String)> {
     let nodes = Vec::from_iter(volume.former.iter().map(|copy| disks::hostname(view, copy).to_owned()));
     let name = &volume.id;
 
-    let mut remedy =
-        format!("after `swarmctl stack stop`, `swarmctl volume place {name} {latest}` switches to them");
+    let mut remedy = format!("to use them, stop their tasks and run `swarmctl volume place {name} {latest}`");
     if volume.kind.host_path().is_none() {
-        remedy.push_str(&format!(", and `swarmctl volume rm --discard --node {latest} {name}` deletes them"));
+        remedy.push_str(&format!(
+            "; to delete them instead, run `swarmctl volume rm --discard --node {latest} {name}`"
+        ));
     }
     Some((format!("other data have stayed on {}", enumerate(&nodes)), remedy))
 }
