@@ -188,9 +188,7 @@ fn begin(tx: &mut Transaction, name: &str, mut target: Target<'_>) -> Result<Out
     warnings.extend(resources::opened_networks(tx, &target.spec.networks));
     warnings.extend(leftovers);
 
-    let is_done = stack.rollout.state == RolloutState::Deployed
-        && changes.is_empty()
-        && !has_stuck_task(tx, &target.spec);
+    let is_done = changes.is_empty() && is_settled(tx, &stack, &target.spec);
     if is_new || is_first || !(is_done || is_under_way) {
         if target.is_rollback && stack.rollout.failures().next().is_some() {
             history::set_state(&mut stack, RolloutState::Failed);
@@ -227,6 +225,10 @@ fn leftover_warning(members: &Members, wanted: &Names, target: &Target<'_>) -> O
         return None;
     }
     Some(format!("the project no longer has {}: --prune removes it", enumerate(&left)))
+}
+
+fn is_settled(view: &Tables, stack: &Stack, spec: &StackSpec) -> bool {
+    stack.rollout.state == RolloutState::Deployed && !has_stuck_task(view, spec)
 }
 
 /// Returns whether a task finds no node, such as because that of its volume has gone. The stack is then not what the project
