@@ -15,7 +15,7 @@ const MAX_TYPOS: usize = 2;
 
 /// The beginnings of the labels with which swarmd marks objects for itself.
 const MARKS: [&str; 5] =
-    [FILES_DIGEST_LABEL, FILES_IMAGE_LABEL, "swarmd.imported", "swarmd.one-off", "swarmd.unnamed"];
+    [FILES_DIGEST_LABEL, FILES_IMAGE_LABEL, "swarmd.import", "swarmd.one-off", "swarmd.unnamed"];
 
 type Labels = BTreeMap<String, String>;
 
@@ -172,7 +172,9 @@ mod tests {
 
     #[test]
     fn other_labels_are_accepted() {
-        for key in ["swarmd.affinity", "swarmd.one-off", "swarmd.imported", "swarm.routes"] {
+        for key in
+            ["swarmd.affinity", "swarmd.one-off", "swarmd.imported", "swarmd.import-helper", "swarm.routes"]
+        {
             check(&labelled(key, "team"), None).unwrap();
             check(&with_volume(key), None).unwrap();
         }
