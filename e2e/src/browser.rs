@@ -27,6 +27,12 @@ pub struct Browser<'a> {
 impl<'a> Browser<'a> {
     /// The host should run no tasks: Chromium aborts its requests whenever a network device appears.
     pub fn start(host: &'a Host) -> Self {
+        // It does the same when a new host's link-local address passes duplicate address detection.
+        wait("the host's addresses to settle", TIMEOUT, || {
+            let link = host.sh("ip address show eth0").ok();
+            if link.contains("state UP") && !link.contains("tentative") { Ok(()) } else { Err(link) }
+        });
+
         let mut browser = Self {
             host,
             session: "/session".into(),
