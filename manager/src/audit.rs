@@ -45,7 +45,7 @@ pub struct Attempt {
     pub from: String,
     pub action: &'static str,
     pub target: String,
-    /// What the request asks for, where its action and its changes do not tell. It begins the detail.
+    /// The request's arguments that its action and its changes do not show. They begin the detail.
     pub arguments: String,
     /// `None` on a node's own socket.
     address: Option<IpAddr>,

@@ -35,7 +35,7 @@ pub struct Pushed {
 
 /// The stacks to which a pushed image belongs.
 pub enum Owners {
-    /// Those of the image that had the name before, and those that it has under other names.
+    /// The owners of the name's previous image, and this image's owners under other names.
     Inherited,
     /// Also this stack, which has built it.
     Including(String),

@@ -81,7 +81,8 @@ impl logs_server::Logs for Logs {
             SystemTime::try_from(until)
                 .map_err(|_| Error::invalid("options.until", until.seconds, "a time is needed"))
         };
-        let (until, clock) = (options.until.map(time).transpose()?, self.store.wall_clock());
+        let until = options.until.map(time).transpose()?;
+        let clock = self.store.wall_clock();
         options.follow &= until.is_none_or(|until| until > clock.now());
         let follow = options.follow;
         let stream = subscribe::stream(self.clone(), selector, options, relayed).await;

@@ -57,7 +57,8 @@ impl Judge {
             return Some(paused);
         }
 
-        let (stable_since, failing_since) = (self.stable_since.take(), self.failing_since.take());
+        let stable_since = self.stable_since.take();
+        let failing_since = self.failing_since.take();
         match Convergence::of(service, slots, stopping, now - self.start) {
             Convergence::Progressing => None,
             Convergence::Ended(message) => Some(Verdict::Converged(message)),

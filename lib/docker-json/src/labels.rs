@@ -22,7 +22,7 @@ pub(crate) fn of_swarm(spec: &ClusterSpec) -> Labels {
     ])
 }
 
-/// Turns those of a service's labels that are settings into its fields. `json` is the request.
+/// Moves the settings among a service's labels into its fields. `json` is the request.
 pub(crate) fn apply_to_service(json: &Object<'_>, spec: &mut wire::ServiceSpec) -> Result<(), Error> {
     let labels = &mut spec.annotations.get_or_insert_default().labels;
     let ServiceSettings {

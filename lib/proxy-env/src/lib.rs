@@ -52,7 +52,8 @@ mod tests {
     async fn requests_to_exceptions_and_to_this_machine_use_no_proxy() {
         let _ = rustls::crypto::ring::default_provider().install_default();
         let listen = async || TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let (proxy, registry) = (listen().await, listen().await);
+        let proxy = listen().await;
+        let registry = listen().await;
         let variable = |name: &str| match name {
             "http_proxy" => Some(proxy.local_addr().unwrap().to_string()),
             "NO_PROXY" => Some("*.corp.test".to_owned()),

@@ -132,7 +132,7 @@ const TABLE: &[(&str, Peers, &[Call])] = &[
     ("swarm.network.v1.Policies", OPERATORS, &[
         operator("SetDefault").on::<SetDefaultRequest>().audited("network policy default"),
     ]),
-    // `audit::tunnel` records the requests in a tunnel, and `exec_gate` checks those of operators.
+    // `audit::tunnel` records the requests in a tunnel, and `exec_gate` checks operators' requests.
     ("swarm.requests.v1.NodeRequests", OPERATORS, &[admin("Open").or_exec().named("access to a task or node")]),
     ("swarm.volume.v1.Volumes", OPERATORS, &[
         viewer("List").in_stack::<volume::ListRequest>().named("volume ls"),

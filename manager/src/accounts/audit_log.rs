@@ -37,7 +37,8 @@ pub(super) fn report_exec(
     node: NodeId,
     request: &Request<ReportExecRequest>,
 ) -> Result<(), Status> {
-    let (view, ReportExecRequest { task_id, command, .. }) = (accounts.store.view(), request.get_ref());
+    let view = accounts.store.view();
+    let ReportExecRequest { task_id, command, .. } = request.get_ref();
     let task = view.task(&task_id.as_str().into()).filter(|task| task.node.as_ref() == Some(&node));
     let task = task.ok_or_else(|| Error::not_found("task", task_id))?;
     if !accounts.execs.admit(node) {

@@ -10,7 +10,8 @@ const DAY: u64 = 24 * 3600;
 
 /// Two replicas, with these tasks in the first slot. The second slot runs.
 async fn condition_after(seconds: u64, history: &[TaskState]) -> String {
-    let (store, web) = (store().await, service(1, &[]));
+    let store = store().await;
+    let web = service(1, &[]);
     put(&store, [node(1)]).await;
     put(&store, [web.clone()]).await;
     put(&store, [in_state(task(2, &web, 1, &[]), TaskState::Running)]).await;

@@ -18,7 +18,7 @@ use crate::kernel::neigh::{self, Resolution};
 use crate::kernel::{address, netns, route, sysctl};
 use crate::namespaces::handle::NetnsHandle;
 
-/// What this node has captured of a probe that was lost.
+/// This node's observations of a lost probe.
 #[derive(Debug, Clone, Copy)]
 pub struct Loss {
     /// The index of the device on which the packets of the other node arrived.

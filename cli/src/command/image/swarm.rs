@@ -29,7 +29,7 @@ pub struct Held {
     pub platform: Platform,
 }
 
-/// What the swarm records beside the name of an image.
+/// The build and the owners that the swarm records for a pushed image.
 #[derive(Default)]
 pub struct Origin<'a> {
     /// The digest of the input from which a deploy has built it.

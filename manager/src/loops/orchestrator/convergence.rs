@@ -232,7 +232,7 @@ fn decision_deadline(
         return Some(last_failure + DECISION_TIME).filter(|deadline| *deadline > now);
     }
 
-    // These failures are tolerated, but those of the remaining slots may not be.
+    // These failures are tolerated, but failures in the remaining slots may not be.
     let is_untried = |slot: &SlotTasks<'_>| {
         slot.live().next().is_some()
             && ready_task(view, service, slot).is_none()

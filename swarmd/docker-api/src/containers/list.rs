@@ -64,7 +64,8 @@ pub async fn list(engine: &Engine, request: Request) -> Answer {
     let mut containers = all(engine).await?;
     containers
         .retain(|container| (with_ended || container.state.status.is_active()) && selection.has(container));
-    let (images, mut listed) = (ListedImages::read(engine, &containers).await?, Vec::new());
+    let images = ListedImages::read(engine, &containers).await?;
+    let mut listed = Vec::new();
     for container in &containers {
         if limit == Some(listed.len()) {
             break;
@@ -82,7 +83,8 @@ pub async fn list(engine: &Engine, request: Request) -> Answer {
 
 pub async fn disk_usage(engine: &Engine) -> Result<Vec<json::Summary>, Error> {
     let containers = all(engine).await?;
-    let (images, mut listed) = (ListedImages::read(engine, &containers).await?, Vec::new());
+    let images = ListedImages::read(engine, &containers).await?;
+    let mut listed = Vec::new();
     for container in &containers {
         let mut shown = summary(engine, container, &images).await;
         shown.sizes = inspect::sizes(engine, container).await?;

@@ -3,7 +3,7 @@
 pub struct Case {
     /// The entries of `files.md` that this case covers.
     pub names: &'static [&'static str],
-    /// Creates those of the files that a furnished node lacks.
+    /// Creates the files that a furnished node lacks.
     pub setup: &'static str,
     /// The arguments of `find` that select the files.
     pub files: &'static str,
