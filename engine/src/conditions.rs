@@ -54,7 +54,7 @@ impl Conditions {
     /// One line for each condition, with its measurement and its remedy.
     pub fn warnings(&self) -> Vec<String> {
         let state = self.state.lock();
-        state.conditions().iter().map(|condition| state.warning(condition)).collect()
+        state.conditions().to_show().map(|condition| state.warning(condition)).collect()
     }
 
     /// Takes the time that the leader's clock shows now, or `None` if the node has no leader to compare with.
@@ -96,6 +96,7 @@ impl Conditions {
                 let (space, probe) = self.wait_for_disk(OPEN_TIMEOUT, opening).await;
                 if let Ok(space) = space {
                     self.observe(NodeCondition::LowDiskSpace, space.bytes);
+                    self.observe(NodeCondition::DiskFull, space.bytes);
                     self.observe(NodeCondition::LowInodes, space.inodes);
                 }
 

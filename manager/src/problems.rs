@@ -75,10 +75,15 @@ impl Problems {
     }
 
     pub(crate) fn snapshot(&self, members: Vec<Member>) -> Snapshot {
+        let raft_id = self.store.raft_id();
+        let own_node = members.iter().find(|it| it.raft_id == raft_id).map(|it| it.node_id.clone());
+
         Snapshot {
             tables: self.store.view(),
             members,
             has_leader: self.store.leadership().borrow().leader.is_some(),
+            own_node,
+            is_store_full: self.store.space_problem().is_some(),
             stats: Arc::clone(&self.stats),
             certificates: Arc::clone(&self.certificates),
             now: self.store.clock().now(),

@@ -96,7 +96,8 @@ fn collect_node(scrape: &Scrape, membership: &Membership, conditions: NodeCondit
 }
 
 fn readiness_page(membership: &Membership, conditions: NodeConditions) -> Page {
-    let causes = Vec::from_iter(conditions.iter().map(|it| format!("this node {}", it.cause()))).join("; ");
+    let causes =
+        Vec::from_iter(conditions.to_show().map(|it| format!("this node {}", it.cause()))).join("; ");
     let blocked = conditions.blocking().map(|_| causes.as_str());
 
     match blocked.or_else(|| obstacle(&membership.status(), membership)) {

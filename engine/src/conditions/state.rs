@@ -72,7 +72,9 @@ impl State {
 
     pub fn warning(&self, condition: NodeCondition) -> String {
         let amount = |amount: u64| match condition {
-            NodeCondition::LowDiskSpace | NodeCondition::MemoryPressure => rounded_bytes(amount as f32),
+            NodeCondition::DiskFull | NodeCondition::LowDiskSpace | NodeCondition::MemoryPressure => {
+                rounded_bytes(amount as f32)
+            }
             _ => amount.to_string(),
         };
         let measurement = match self.reading(condition) {
@@ -93,6 +95,7 @@ impl State {
 /// share.
 fn reserve(condition: NodeCondition, total: u64) -> u64 {
     match condition {
+        NodeCondition::DiskFull => (total / 100).min(16 << 20),
         NodeCondition::LowDiskSpace => (total / 10).min(5 << 30),
         NodeCondition::LowInodes => (total / 20).min(100_000),
         NodeCondition::MemoryPressure => (total / 20).min(256 << 20),
@@ -128,6 +131,7 @@ mod tests {
         for (condition, total, free, expected) in [
             (LowDiskSpace, 1000, &[100, 99, 101, 124, 130, 99, 130, 130, 101][..], ".######.."),
             (LowDiskSpace, 500 << 30, &[6 << 30, 4 << 30], ".#"),
+            (DiskFull, 500 << 30, &[17 << 20, 0], ".#"),
             (LowInodes, 1000, &[50, 49], ".#"),
             (LowInodes, 0, &[0], "."),
             (MemoryPressure, 1000, &[9, 9, 90, 9, 9, 9], ".....#"),

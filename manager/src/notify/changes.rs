@@ -32,6 +32,7 @@ impl Key {
         let code = match problem.code() {
             NodeDisconnected | ManagerUnreachable => NodeDown,
             TasksUnplaced | TasksFailing | UpdatePaused | JobFailed => ReplicasMissing,
+            DiskFull => LowDiskSpace,
             RouteWithoutTasks => RouteErrors,
             CertificateExpiring => CertificateInvalid,
             other => other,

@@ -14,7 +14,7 @@ use crate::condition;
 use crate::fixtures::{node, put, store};
 
 fn problem(name: &str, code: ProblemCode) -> Problem {
-    let severity = if code == NodeDown { Severity::Critical } else { Severity::Warning };
+    let severity = if matches!(code, NodeDown | DiskFull) { Severity::Critical } else { Severity::Warning };
     let condition = Some(condition::problem(code, severity, "bad", name, name));
     Problem { kind: "node".into(), id: name.into(), name: name.into(), condition, stack: String::new() }
 }
@@ -77,6 +77,12 @@ fn a_problem_that_gets_worse_is_sent_again_and_nothing_ends_while_its_node_is_aw
         (problem("n1", NodeDown), 400..600),
     ];
     assert_eq!(messages(&problems), ["60s +1 -0", "260s +1 -0", "460s +1 -0", "660s +0 -2"]);
+}
+
+#[test]
+fn a_disk_that_fills_up_has_not_recovered() {
+    let problems = [(problem("n1", LowDiskSpace), 0..200), (problem("n1", DiskFull), 200..400)];
+    assert_eq!(messages(&problems), ["60s +1 -0", "260s +1 -0", "460s +0 -1"]);
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! Judges nodes: whether the managers reach them, and what they report about their machines.
 
-use proto::model::{Availability, Node, NodeCondition, NodeState, Reachability, Role};
+use proto::model::{Availability, Node, NodeCondition, NodeConditions, NodeState, Reachability, Role};
 use proto::stats::{Condition, ProblemCode, Severity};
 
 use super::snapshot::Snapshot;
@@ -26,7 +26,7 @@ pub(super) fn problems(snapshot: &Snapshot, node: &Node) -> Vec<Condition> {
 
     // The reports of any other node are outdated.
     if node.status.state == NodeState::Ready {
-        problems.extend(node.conditions().iter().map(reported));
+        problems.extend(conditions(snapshot, node).to_show().map(|it| of_condition(node, it)));
         problems.extend(lost_tunnel(node));
         problems.extend(taken_port(node));
         problems.extend(low_memory(snapshot, node));
@@ -64,22 +64,56 @@ fn outage(snapshot: &Snapshot, node: &Node) -> Option<Condition> {
     }
 }
 
-fn reported(condition: NodeCondition) -> Condition {
-    let (code, state) = match condition {
-        NodeCondition::DiskStalled => (ProblemCode::DiskStalled, "disk stalled"),
-        NodeCondition::DiskErrors => (ProblemCode::DiskErrors, "disk errors"),
-        NodeCondition::LowDiskSpace => (ProblemCode::LowDiskSpace, "low on disk space"),
-        NodeCondition::LowInodes => (ProblemCode::LowInodes, "low on inodes"),
-        NodeCondition::MemoryPressure => (ProblemCode::MemoryPressure, "memory pressure"),
-        NodeCondition::ClockSkew => (ProblemCode::ClockSkew, "wrong clock"),
-        NodeCondition::ConntrackFull => (ProblemCode::ConntrackFull, "conntrack full"),
-    };
-    let severity = if condition.blocks_tasks() { Severity::Critical } else { Severity::Warning };
+/// A store that is full cannot record its own node's report about that.
+fn conditions(snapshot: &Snapshot, node: &Node) -> NodeConditions {
+    let is_full = snapshot.is_store_full && snapshot.own_node.as_ref() == Some(&node.id);
+    node.conditions().iter().chain(is_full.then_some(NodeCondition::DiskFull)).collect()
+}
 
-    let reason = format!("it {}", condition.cause());
+fn of_condition(node: &Node, condition: NodeCondition) -> Condition {
+    let (code, state, reason) = match condition {
+        NodeCondition::DiskStalled => {
+            (ProblemCode::DiskStalled, "disk stalled", "writes to its data root hang, so it starts no tasks")
+        }
+        NodeCondition::DiskErrors => {
+            (ProblemCode::DiskErrors, "disk errors", "writes to its data root fail, so it starts no tasks")
+        }
+        NodeCondition::DiskFull if node.role == Role::Manager => (
+            ProblemCode::DiskFull,
+            "disk full",
+            "its data root has no space left for tasks, or for changes to the swarm",
+        ),
+        NodeCondition::DiskFull => {
+            (ProblemCode::DiskFull, "disk full", "its data root has no space left for tasks")
+        }
+        NodeCondition::LowDiskSpace => (
+            ProblemCode::LowDiskSpace,
+            "low on disk space",
+            "images, volumes and logs may soon fill its data root",
+        ),
+        NodeCondition::LowInodes => {
+            (ProblemCode::LowInodes, "low on inodes", "its data root has room for few more files, or none")
+        }
+        NodeCondition::MemoryPressure => (
+            ProblemCode::MemoryPressure,
+            "memory pressure",
+            "so little is available that the kernel may kill tasks",
+        ),
+        NodeCondition::ClockSkew => {
+            (ProblemCode::ClockSkew, "wrong clock", "its time differs from the leader's")
+        }
+        NodeCondition::ConntrackFull => (
+            ProblemCode::ConntrackFull,
+            "conntrack full",
+            "its kernel can track few more connections, or none",
+        ),
+    };
+    let is_critical = condition.blocks_tasks() || condition == NodeCondition::DiskFull;
+    let severity = if is_critical { Severity::Critical } else { Severity::Warning };
+
     let (initial, rest) = condition.remedy().split_at(1);
     let remedy = format!("{}{}.", initial.to_uppercase(), rest.replace('"', "`"));
-    problem(code, severity, state, &reason, &remedy)
+    problem(code, severity, state, reason, &remedy)
 }
 
 fn lost_tunnel(node: &Node) -> Option<Condition> {

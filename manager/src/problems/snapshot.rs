@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::SystemTime;
 
+use proto::model::NodeId;
 use proto::stats::Usage;
 use raft_store::{Member, View};
 
@@ -14,6 +15,10 @@ pub struct Snapshot {
     /// Only for the answers that describe managers.
     pub members: Vec<Member>,
     pub has_leader: bool,
+    /// The node of the manager that answers.
+    pub(super) own_node: Option<NodeId>,
+    /// This manager's Raft log has run out of space.
+    pub(super) is_store_full: bool,
     pub stats: Arc<Stats>,
     pub(super) certificates: Arc<NodeCertificates>,
     pub now: SystemTime,

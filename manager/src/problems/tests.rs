@@ -86,20 +86,44 @@ fn the_manual_lists_every_code() {
     }
 }
 
+fn node_with(conditions: &[NodeCondition]) -> Node {
+    let mut worn = node(1);
+    worn.description.get_or_insert_default().set_conditions(conditions.iter().copied().collect());
+    worn
+}
+
+fn down(mut node: Node) -> Node {
+    node.status.state = NodeState::Down;
+    node
+}
+
+fn find(snapshot: &Snapshot, code: ProblemCode) -> Problem {
+    list::all(snapshot).into_iter().find(|problem| problem.code() == code).unwrap()
+}
+
 #[tokio::test]
 async fn each_condition_of_a_node_is_listed_until_the_node_is_down() {
     let store = store().await;
-    let mut worn = node(1);
-    worn.status.state = NodeState::Ready;
-    worn.description.get_or_insert_default().set_conditions(NodeCondition::ALL.into_iter().collect());
-    put(&store, [worn.clone()]).await;
+    for condition in NodeCondition::ALL {
+        let name = condition.name();
+        let is_critical = matches!(name, "disk_stalled" | "disk_errors" | "disk_full");
+        let severity = if is_critical { "critical" } else { "warning" };
 
-    let codes = Vec::from_iter(list::all(&snapshot(&store, 0)).iter().map(|problem| problem.code().name()));
-    assert_eq!(codes, NodeCondition::ALL.map(NodeCondition::name));
+        put(&store, [node_with(&[condition])]).await;
+        assert_eq!(listed(&snapshot(&store, 0)), [format!("{severity} {name}")]);
+    }
 
-    worn.status.state = NodeState::Down;
-    put(&store, [worn]).await;
+    put(&store, [down(node_with(&NodeCondition::ALL))]).await;
     assert_eq!(listed(&snapshot(&store, 0)), ["critical node_down"]);
+}
+
+#[tokio::test]
+async fn a_manager_lists_its_full_disk_without_a_report() {
+    let store = store().await;
+    put(&store, [node_with(&[NodeCondition::LowDiskSpace]), node(2)]).await;
+
+    let full = Snapshot { own_node: Some(node(1).id), is_store_full: true, ..snapshot(&store, 0) };
+    assert_eq!(listed(&full), ["critical disk_full"]);
 }
 
 #[tokio::test]

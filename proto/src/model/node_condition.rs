@@ -11,6 +11,7 @@ pub const CONDITIONS_LABEL: &str = "swarm.conditions";
 pub enum NodeCondition {
     DiskStalled,
     DiskErrors,
+    DiskFull,
     LowDiskSpace,
     LowInodes,
     MemoryPressure,
@@ -19,9 +20,10 @@ pub enum NodeCondition {
 }
 
 impl NodeCondition {
-    pub const ALL: [Self; 7] = [
+    pub const ALL: [Self; 8] = [
         Self::DiskStalled,
         Self::DiskErrors,
+        Self::DiskFull,
         Self::LowDiskSpace,
         Self::LowInodes,
         Self::MemoryPressure,
@@ -34,6 +36,7 @@ impl NodeCondition {
         match self {
             Self::DiskStalled => "disk_stalled",
             Self::DiskErrors => "disk_errors",
+            Self::DiskFull => "disk_full",
             Self::LowDiskSpace => "low_disk_space",
             Self::LowInodes => "low_inodes",
             Self::MemoryPressure => "memory_pressure",
@@ -47,6 +50,7 @@ impl NodeCondition {
         match self {
             Self::DiskStalled => "has a disk that does not answer",
             Self::DiskErrors => "cannot write to its disk",
+            Self::DiskFull => "has a full disk",
             Self::LowDiskSpace => "is low on disk space",
             Self::LowInodes => "is low on inodes",
             Self::MemoryPressure => "is low on memory",
@@ -63,7 +67,7 @@ impl NodeCondition {
             Self::DiskErrors => {
                 "look for disk errors in the node's \"dmesg\", and check whether its file system is read-only"
             }
-            Self::LowDiskSpace => {
+            Self::DiskFull | Self::LowDiskSpace => {
                 "free space or enlarge the disk; \"swarmctl image prune\" on the node removes unused images"
             }
             Self::LowInodes => {
@@ -113,6 +117,12 @@ impl NodeConditions {
 
     pub fn iter(self) -> impl Iterator<Item = NodeCondition> {
         NodeCondition::ALL.into_iter().filter(move |condition| self.has(*condition))
+    }
+
+    /// The conditions for people, who need not be told that a full disk is also low on space.
+    pub fn to_show(self) -> impl Iterator<Item = NodeCondition> {
+        let implied = self.has(NodeCondition::DiskFull).then_some(NodeCondition::LowDiskSpace);
+        self.iter().filter(move |condition| Some(*condition) != implied)
     }
 
     /// The first condition with which the node can start no task.

@@ -50,7 +50,7 @@ fn page(node: &Node) -> Page {
         page.field(" Address", &node.status.addr);
     });
     page.section("Conditions", |page| {
-        for condition in node.conditions().iter() {
+        for condition in node.conditions().to_show() {
             let advice = format!("The node {}: {}", condition.cause(), condition.remedy());
             page.field(&format!(" {}", condition.name()), advice);
         }

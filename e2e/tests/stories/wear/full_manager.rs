@@ -19,6 +19,7 @@ fn removing_the_service_that_fills_the_disk_frees_it() {
     lab.enter(&task).sh("touch /go").ok();
     let write = "head -c 100000 /dev/urandom | swarmctl config create c$(date +%s%N) -";
     host.wait_output(write, "remove the service that fills it");
+    host.wait_output("swarmctl status", "node h1: disk full");
 
     host.sh("swarmctl service rm hog").ok();
     host.wait_output(&format!("{write} && echo stored"), "stored");
