@@ -2,10 +2,11 @@
 //!
 //! Invariant: a service whose replicas all run is healthy, unless its tasks keep failing right now.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use proto::model::{JobState, JobStatus, RestartCondition, Service, Task, TaskState, UpdateState};
+use proto::model::{JobState, JobStatus, RestartCondition, Service, Slot, Task, TaskState, UpdateState};
 use proto::stats::{Condition, Count, ProblemCode, Severity};
 use raft_store::Tables;
 
@@ -16,9 +17,11 @@ use crate::loops::orchestrator;
 use crate::volumes::affinity::{self, Affinity};
 use crate::volumes::disks;
 
-/// So many failures within the window mean that a service keeps failing, even if its tasks run at the moment.
+/// So many failures of one replica within the window are a crash loop, even if it runs at the moment.
 const CRASH_LOOP_FAILURES: usize = 3;
-const CRASH_LOOP_WINDOW: Duration = Duration::from_secs(60);
+const CRASH_LOOP_WINDOW: Duration = Duration::from_secs(5 * 60);
+/// A crash loop has ended after this time without a failure.
+const CRASH_LOOP_RECOVERY: Duration = Duration::from_secs(60);
 /// Starting is no problem until it takes longer than this.
 const SLOW_START: Duration = Duration::from_secs(5 * 60);
 /// A new task may have to wait for the room of the one that it replaces.
@@ -143,7 +146,7 @@ fn of_missing_replicas(snapshot: &Snapshot, service: &Service, severity: Severit
     let has_just_ended =
         |task: &Arc<Task>| task.status.state == TaskState::Complete && !is_late(task.status.since());
     if service.spec.task.restart.condition == RestartCondition::Any
-        && tasks().filter(|it| has_just_ended(it)).nth(1).is_some()
+        && by_replica(tasks().filter(|it| has_just_ended(it))).any(|ended| ended.len() > 1)
     {
         return problem(
             ProblemCode::TasksFailing,
@@ -214,11 +217,10 @@ fn current_failure<'a>(
             .failed_tasks(&service.id)
             .filter(|task| task.desired != TaskState::Remove && task.is_current_for(service))
     };
-    let recent =
-        Vec::from_iter(failed().filter(|task| task.status.since() + CRASH_LOOP_WINDOW > snapshot.now));
-    if recent.len() >= CRASH_LOOP_FAILURES {
-        return recent.into_iter().max_by_key(|task| task.status.since());
+    if let Some(latest) = crash_loop(failed(), snapshot.now) {
+        return Some(latest);
     }
+
     let has_recovered = |failed: &Task| {
         let is_successor = |task: &Arc<Task>| {
             task.service == failed.service
@@ -231,6 +233,25 @@ fn current_failure<'a>(
         }
     };
     failed().filter(|task| lacks_replicas && !has_recovered(task)).max_by_key(|task| task.status.since())
+}
+
+/// The latest failure of a replica that keeps failing. A power cut fails many replicas, but each only once.
+fn crash_loop<'a>(failed: impl Iterator<Item = &'a Arc<Task>>, now: SystemTime) -> Option<&'a Arc<Task>> {
+    let recent = failed.filter(|task| task.status.since() + CRASH_LOOP_WINDOW > now);
+    let repeated = by_replica(recent).filter(|failures| failures.len() >= CRASH_LOOP_FAILURES);
+
+    let latest = repeated.flatten().max_by_key(|task| task.status.since())?;
+    (latest.status.since() + CRASH_LOOP_RECOVERY > now).then_some(latest)
+}
+
+/// Groups tasks by their slot, or by their node if the service is global.
+fn by_replica<'a>(tasks: impl Iterator<Item = &'a Arc<Task>>) -> impl Iterator<Item = Vec<&'a Arc<Task>>> {
+    let mut replicas = BTreeMap::<_, Vec<_>>::new();
+    for task in tasks {
+        let node = task.node.as_ref().filter(|_| task.slot == Slot(0));
+        replicas.entry((task.slot, node)).or_default().push(task);
+    }
+    replicas.into_values()
 }
 
 fn read_logs(service: &Service) -> String {

@@ -52,6 +52,31 @@ async fn only_present_trouble_counts_against_a_service() {
 }
 
 #[tokio::test]
+async fn replicas_that_have_each_ended_once_are_in_no_loop() {
+    use TaskState::{Assigned, Complete, Failed, Running};
+    for (end, successor) in [(Failed, Running), (Complete, Assigned)] {
+        let store = store().await;
+        let mut web = service(1, &[]);
+        Arc::make_mut(&mut web.spec).mode = Mode::Replicated { replicas: 3 };
+        put(&store, [node(1)]).await;
+        put(&store, [web.clone()]).await;
+
+        for slot in 1..=3 {
+            let ended = Task {
+                status: TaskStatus::new(end, "", store.clock().now()),
+                desired: TaskState::Shutdown,
+                ..task(slot, &web, 1, &[])
+            };
+            let next = Task { slot: ended.slot, ..task(10 + slot, &web, 1, &[]) };
+            put(&store, [ended, in_state(next, successor)]).await;
+        }
+        assert_eq!(listed(&snapshot(&store, 0)), [""; 0], "{end:?}");
+    }
+
+    assert!(condition_after(0, &[Complete, Complete, Assigned]).await.starts_with("Warning exiting"));
+}
+
+#[tokio::test]
 async fn an_update_whose_new_task_finds_no_node_is_a_problem() {
     let store = store().await;
     let status = UpdateStatus {
