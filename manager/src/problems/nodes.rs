@@ -53,7 +53,7 @@ fn outage(snapshot: &Snapshot, node: &Node) -> Option<Condition> {
         _ if is_unreachable => Some(critical(
             ProblemCode::ManagerUnreachable,
             "unreachable",
-            "the leader does not reach this manager",
+            "it does not answer the other managers",
             "Check its daemon and its network. Changes need a majority of the managers.",
         )),
         NodeState::Disconnected => {
