@@ -10,6 +10,8 @@ use std::time::{Duration, Instant, SystemTime};
 use proto::notify::{Delivery, Notification};
 use proto::stats::{Condition, Problem, ProblemCode, Severity};
 
+use crate::problems::stacks::included_service;
+
 /// A change that is due waits for later ones until it is so many delays old.
 const MAX_DELAYS: u32 = 3;
 /// Further warnings wait until others have ended. Critical problems have twice the room.
@@ -122,6 +124,7 @@ impl Changes {
 
     fn ends<'a>(&mut self, list: &[&Problem], announced: &'a [Problem], now: Instant) -> Vec<Change<'a>> {
         let listed: HashSet<_> = list.iter().map(|problem| Key::of(problem)).collect();
+        let in_deploys: HashSet<_> = list.iter().copied().filter_map(included_service).collect();
         let before = std::mem::take(&mut self.absent_since);
         let mut changes = Vec::new();
 
@@ -129,7 +132,8 @@ impl Changes {
             let key = Key::of(problem);
             // A node that is away reports nothing, which does not mean that its disk has recovered.
             let is_unknown = listed.contains(&Key { code: ProblemCode::NodeDown, ..key.clone() });
-            if is_unknown || listed.contains(&key) {
+            let is_in_deploy = problem.kind == "service" && in_deploys.contains(problem.name.as_str());
+            if is_unknown || is_in_deploy || listed.contains(&key) {
                 continue;
             }
 

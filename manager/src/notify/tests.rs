@@ -86,6 +86,15 @@ fn a_disk_that_fills_up_has_not_recovered() {
 }
 
 #[test]
+fn a_service_has_not_recovered_when_a_failed_deploy_includes_its_problem() {
+    let failing = Problem { kind: "service".into(), ..problem("shop_web", TasksFailing) };
+    let condition = Some(condition::warning(DeployFailed, "deploy failed", "shop_web: exit 1", ""));
+    let deploy = Problem { condition, ..problem("shop", DeployFailed) };
+
+    assert_eq!(messages(&[(failing, 0..200), (deploy, 200..400)]), ["60s +1 -0", "260s +1 -0", "460s +0 -2"]);
+}
+
+#[test]
 fn a_new_leader_sends_only_the_end_of_an_announced_problem() {
     let stored = Delivery { announced: vec![problem("n1", NodeDown)], ..Delivery::default() };
     assert_eq!(describe(&simulate(&[(problem("n1", NodeDown), 0..200)], stored)), ["260s +0 -1"]);

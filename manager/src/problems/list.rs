@@ -1,6 +1,7 @@
 //! Collects the problems of all kinds of objects, the most urgent first.
 
 use std::cmp::Reverse;
+use std::collections::HashMap;
 
 use proto::model::Annotations;
 use proto::stats::{Condition, Problem, Severity};
@@ -31,17 +32,7 @@ pub fn with_services(snapshot: &Snapshot, judged: Vec<Judged<'_>>) -> Vec<Proble
     for node in tables.nodes() {
         list.extend(Object::new("node", node.id.as_str(), node.name()).with(nodes::problems(snapshot, node)));
     }
-
-    for Judged { service, condition, .. } in judged {
-        let object = Object::annotated("service", service.id.as_str(), &service.spec.annotations);
-        list.extend(object.with([condition]));
-        list.extend(object.with(services::recent_rollback(service, snapshot.now)));
-    }
-    for stack in tables.stacks() {
-        let name = stack.id.as_str();
-        let object = Object::new("stack", name, name).in_stack(Some(name));
-        list.extend(object.with(stacks::judge_rollout(stack, snapshot.now)));
-    }
+    list.extend(of_services_and_stacks(snapshot, judged));
 
     let judge = RouteJudge::new(tables, snapshot.wall_time);
     // A service that was stopped on purpose is expected not to answer.
@@ -66,6 +57,33 @@ pub fn with_services(snapshot: &Snapshot, judged: Vec<Judged<'_>>) -> Vec<Proble
     list.sort_by(|a, b| rank(a).cmp(&rank(b)));
     // The routes of one host share its certificate and its entry nodes.
     list.dedup();
+    list
+}
+
+fn of_services_and_stacks(snapshot: &Snapshot, judged: Vec<Judged<'_>>) -> Vec<Problem> {
+    let mut list = Vec::new();
+    let mut deploys: HashMap<_, _> = snapshot
+        .tables
+        .stacks()
+        .filter_map(|stack| Some((stack.id.as_str(), stacks::judge_rollout(stack, snapshot.now)?)))
+        .collect();
+
+    for Judged { service, condition, .. } in judged {
+        let object = Object::annotated("service", service.id.as_str(), &service.spec.annotations);
+        for condition in [condition].into_iter().chain(services::recent_rollback(service, snapshot.now)) {
+            if let Some(deploy) = object.stack.and_then(|stack| deploys.get_mut(stack))
+                && let Some(merged) = stacks::merge(deploy, service.name(), &condition)
+            {
+                *deploy = merged;
+            } else {
+                list.extend(object.with([condition]));
+            }
+        }
+    }
+
+    for (name, deploy) in deploys {
+        list.extend(Object::new("stack", name, name).in_stack(Some(name)).with([deploy]));
+    }
     list
 }
 

@@ -58,7 +58,7 @@ pub(super) fn recent_rollback(service: &Service, now: SystemTime) -> Option<Cond
 fn of_job(snapshot: &Snapshot, service: &Service, job: &JobStatus) -> Condition {
     // The client of a one-off task reports its exit code.
     if let Some(reason) = job.failure().filter(|_| service.one_off.is_none()) {
-        return warning(ProblemCode::JobFailed, "failed", reason, &read_logs(service));
+        return warning(ProblemCode::JobFailed, "failed", reason, &read_logs(service.name()));
     }
 
     match job.state {
@@ -76,7 +76,9 @@ fn of_run(snapshot: &Snapshot, service: &Service, job: &JobStatus) -> Condition 
     }
 
     match current_failure(snapshot, service, true).filter(|task| task.job_iteration == job.iteration) {
-        Some(task) => warning(ProblemCode::JobFailed, "failing", &task.status.err, &read_logs(service)),
+        Some(task) => {
+            warning(ProblemCode::JobFailed, "failing", &task.status.err, &read_logs(service.name()))
+        }
         None => condition(Severity::Changing, "running"),
     }
 }
@@ -105,7 +107,7 @@ fn of_replicas(
     if let Some(task) = current_failure(snapshot, service, running < total) {
         let remedy = match task.status.state {
             TaskState::Rejected => "Check the image and the mounts, then update the service.".into(),
-            _ => read_logs(service),
+            _ => read_logs(service.name()),
         };
         return problem(ProblemCode::TasksFailing, severity, "failing", &task.status.err, &remedy);
     }
@@ -153,7 +155,7 @@ fn of_missing_replicas(snapshot: &Snapshot, service: &Service, severity: Severit
             severity,
             "exiting",
             "its program ends by itself, and is restarted",
-            &read_logs(service),
+            &read_logs(service.name()),
         );
     }
     let remedy = format!("See its tasks: `swarmctl service ps --no-trunc {}`", service.name());
@@ -254,6 +256,6 @@ fn by_replica<'a>(tasks: impl Iterator<Item = &'a Arc<Task>>) -> impl Iterator<I
     replicas.into_values()
 }
 
-fn read_logs(service: &Service) -> String {
-    format!("Read its output: `swarmctl service logs {}`", service.name())
+pub(super) fn read_logs(service: &str) -> String {
+    format!("Read its output: `swarmctl service logs {service}`")
 }

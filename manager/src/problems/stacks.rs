@@ -1,12 +1,14 @@
-//! Judges the last deploy of a stack. Its services have problems of their own.
+//! Judges the last deploy of a stack. A failed one includes the problem of the service that it blames.
 
 use std::time::SystemTime;
 
 use proto::model::{Failure, RolloutState, Stack};
-use proto::stats::{Condition, ProblemCode, Severity};
+use proto::stats::{Condition, Problem, ProblemCode, Severity};
 
-use super::services::ROLLBACK_NOTICE;
-use crate::condition::{condition, warning};
+use super::services::{ROLLBACK_NOTICE, read_logs};
+use crate::condition::{condition, problem, warning};
+
+const FAILED: &str = "deploy failed";
 
 /// Returns `None` if the last deploy has succeeded.
 pub fn judge_rollout(stack: &Stack, now: SystemTime) -> Option<Condition> {
@@ -21,7 +23,7 @@ pub fn judge_rollout(stack: &Stack, now: SystemTime) -> Option<Condition> {
             let reason = rollout.failures().next().map(describe).unwrap_or_default();
             let remedy =
                 format!("Fix the cause and deploy it again, or go back: `swarmctl stack rollback {name}`");
-            Some(warning(ProblemCode::DeployFailed, "deploy failed", &reason, &remedy))
+            Some(warning(ProblemCode::DeployFailed, FAILED, &reason, &remedy))
         }
         RolloutState::Deployed if rollout.started_at + ROLLBACK_NOTICE > now => {
             let reason = describe(rollout.cause.as_ref()?);
@@ -30,4 +32,42 @@ pub fn judge_rollout(stack: &Stack, now: SystemTime) -> Option<Condition> {
         }
         RolloutState::Deployed => None,
     }
+}
+
+/// The name of the service whose trouble is listed as this failed deploy.
+pub fn included_service(problem: &Problem) -> Option<&str> {
+    let deploy = problem.condition.as_ref().filter(|it| it.state == FAILED)?;
+    blamed_service(deploy)
+}
+
+/// Returns one condition for a failed deploy and the trouble of a service, if they are the same fault.
+pub(super) fn merge(deploy: &Condition, service: &str, trouble: &Condition) -> Option<Condition> {
+    if trouble.severity() < Severity::Warning || blamed_service(deploy)? != service {
+        return None;
+    }
+    if trouble.code() == ProblemCode::UpdateRolledBack {
+        return Some(deploy.clone());
+    }
+    // Once a deploy has been taken back, any other trouble belongs to the previous version.
+    if deploy.state != FAILED {
+        return None;
+    }
+
+    let reason = if deploy.reason.contains(&trouble.reason) {
+        deploy.reason.clone()
+    } else {
+        format!("{}; now: {}", deploy.reason, trouble.reason)
+    };
+    let remedy = match trouble.code() {
+        // The stack's remedy already says how to try again.
+        ProblemCode::UpdatePaused | ProblemCode::JobFailed => read_logs(service),
+        _ => trouble.remedy.trim_end_matches('.').into(),
+    };
+    let remedy = format!("{remedy}. {}", deploy.remedy);
+    Some(problem(ProblemCode::DeployFailed, trouble.severity(), FAILED, &reason, &remedy))
+}
+
+/// The reason of a failed deploy begins with the service's name, which cannot contain a colon.
+fn blamed_service(deploy: &Condition) -> Option<&str> {
+    deploy.reason.split_once(':').map(|(service, _)| service)
 }

@@ -4,6 +4,7 @@ use proto::model::*;
 use proto::stats::ProblemCode;
 
 use super::*;
+use crate::condition::{critical, warning};
 use crate::fixtures::{cluster, in_state, node, put, service, store, task};
 
 const DAY: u64 = 24 * 3600;
@@ -221,4 +222,20 @@ async fn certificates_are_listed_before_they_expire() {
     let days_before_end = |days| root.expiry().unwrap() - Duration::from_secs(days * DAY);
     assert_eq!(certificates::of_root(&cluster(), days_before_end(31)), None);
     assert!(certificates::of_root(&cluster(), days_before_end(29)).is_some());
+}
+
+#[test]
+fn a_failed_deploy_includes_only_the_trouble_of_the_service_that_it_blames() {
+    let failed = warning(ProblemCode::DeployFailed, "deploy failed", "web: exit 1", "Go back.");
+    let taken_back = warning(ProblemCode::DeployFailed, "rolled back", "web: exit 1", "");
+    let failing = |reason| critical(ProblemCode::TasksFailing, "failing", reason, "Look.");
+    let rolled_back = warning(ProblemCode::UpdateRolledBack, "rolled back", "exit 1", "");
+
+    for (trouble, reason) in [("exit 1", "web: exit 1"), ("exit 2", "web: exit 1; now: exit 2")] {
+        let merged = critical(ProblemCode::DeployFailed, "deploy failed", reason, "Look. Go back.");
+        assert_eq!(stacks::merge(&failed, "web", &failing(trouble)), Some(merged));
+    }
+    assert_eq!(stacks::merge(&failed, "db", &failing("exit 1")), None);
+    assert_eq!(stacks::merge(&taken_back, "web", &failing("exit 1")), None);
+    assert_eq!(stacks::merge(&taken_back, "web", &rolled_back), Some(taken_back));
 }

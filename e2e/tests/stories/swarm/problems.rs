@@ -30,7 +30,7 @@ END
     let request =
         "curl -s -m 5 --noproxy '*' -H 'Host: wiki.internal' 'http://127.0.0.1/[1-3]' >/dev/null || true";
     h1.wait_running("wiki", 1);
-    wait_problems(h1, request, "deploy_failed job_failed route_errors tasks_failing");
+    wait_problems(h1, request, "deploy_failed job_failed route_errors");
 
     let status = h1.sh("swarmctl status");
     assert!(status.code == 1 && status.stdout.contains("Check that it listens on port 81"), "{status}");
