@@ -28,6 +28,13 @@ pub fn critical(code: ProblemCode, state: &str, reason: &str, remedy: &str) -> C
     problem(code, Severity::Critical, state, reason, remedy)
 }
 
+/// Turns the advice at the end of a warning into a remedy.
+pub fn sentence(advice: &str) -> String {
+    let mut letters = advice.chars();
+    let initial = String::from_iter(letters.next()).to_uppercase();
+    format!("{initial}{}.", letters.as_str().replace('"', "`"))
+}
+
 /// The first of the most urgent conditions.
 pub fn worst(conditions: Vec<Condition>) -> Option<Condition> {
     conditions.into_iter().rev().max_by_key(Condition::severity)

@@ -16,9 +16,11 @@ pub(crate) mod stacks;
 mod swarm;
 #[cfg(test)]
 mod tests;
+mod time_gap;
 mod volumes;
 
 use std::sync::Arc;
+use std::time::Instant;
 
 use metrics::Scrape;
 use proto::stats::Problem;
@@ -27,6 +29,7 @@ use tokio::sync::Semaphore;
 
 use self::certificates::NodeCertificates;
 pub(crate) use self::snapshot::Snapshot;
+use self::time_gap::TimeGap;
 use crate::error::Error;
 use crate::managers::Managers;
 use crate::stats::Stats;
@@ -37,13 +40,20 @@ pub struct Problems {
     store: Store,
     stats: Arc<Stats>,
     certificates: Arc<NodeCertificates>,
+    time_gap: Arc<TimeGap>,
     /// However many clients ask, they take at most one CPU from the manager.
     permit: Arc<Semaphore>,
 }
 
 impl Problems {
     pub(crate) fn new(store: Store, stats: Arc<Stats>) -> Self {
-        Self { store, stats, certificates: Arc::default(), permit: Arc::new(Semaphore::new(1)) }
+        Self {
+            store,
+            stats,
+            certificates: Arc::default(),
+            time_gap: Arc::default(),
+            permit: Arc::new(Semaphore::new(1)),
+        }
     }
 
     pub async fn collect_metrics(&self, scrape: &Scrape) {
@@ -88,6 +98,7 @@ impl Problems {
             certificates: Arc::clone(&self.certificates),
             now: self.store.clock().now(),
             wall_time: self.store.wall_clock().now(),
+            time_gap: self.time_gap.observe(self.store.clock_lead(), Instant::now()),
         }
     }
 }

@@ -4,7 +4,7 @@ use proto::model::{Availability, Node, NodeCondition, NodeConditions, NodeState,
 use proto::stats::{Condition, ProblemCode, Severity};
 
 use super::snapshot::Snapshot;
-use crate::condition::{condition, critical, problem, warning, worst};
+use crate::condition::{condition, critical, problem, sentence, warning, worst};
 use crate::stats::Subject;
 
 /// Beyond this share of a machine's memory, the kernel may soon kill tasks.
@@ -111,9 +111,7 @@ fn of_condition(node: &Node, condition: NodeCondition) -> Condition {
     let is_critical = condition.blocks_tasks() || condition == NodeCondition::DiskFull;
     let severity = if is_critical { Severity::Critical } else { Severity::Warning };
 
-    let (initial, rest) = condition.remedy().split_at(1);
-    let remedy = format!("{}{}.", initial.to_uppercase(), rest.replace('"', "`"));
-    problem(code, severity, state, reason, &remedy)
+    problem(code, severity, state, reason, &sentence(condition.remedy()))
 }
 
 fn lost_tunnel(node: &Node) -> Option<Condition> {

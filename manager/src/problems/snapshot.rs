@@ -1,7 +1,7 @@
 //! The facts from which objects are judged.
 
 use std::sync::Arc;
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use proto::model::NodeId;
 use proto::stats::Usage;
@@ -24,6 +24,8 @@ pub struct Snapshot {
     pub now: SystemTime,
     /// This machine's time, by which certificates are judged. The swarm's time may be far ahead of it.
     pub wall_time: SystemTime,
+    /// How far the swarm's time is ahead, while that is news.
+    pub(super) time_gap: Option<Duration>,
 }
 
 impl Snapshot {

@@ -1,14 +1,18 @@
-//! Judges the swarm as a whole: its quorum, its CA, and its notifications.
+//! Judges the swarm as a whole: its quorum, its CA, its time, its tunnels, and its notifications.
 
 use proto::model::{Cluster, NotifyTarget};
 use proto::stats::{Condition, ProblemCode};
 
-use super::certificates;
 use super::snapshot::Snapshot;
-use crate::condition::{critical, warning};
+use super::{certificates, time_gap};
+use crate::condition::{critical, sentence, warning};
+use crate::underlay::conflicts;
 
 pub(super) fn problems(snapshot: &Snapshot, cluster: &Cluster) -> Vec<Condition> {
     let mut problems = Vec::from_iter(certificates::of_root(cluster, snapshot.wall_time));
+    problems.extend(time_gap::problem(snapshot));
+    problems.extend(shared_tunnel_address(snapshot));
+
     if !snapshot.has_leader {
         problems.push(critical(
             ProblemCode::NoLeader,
@@ -18,6 +22,11 @@ pub(super) fn problems(snapshot: &Snapshot, cluster: &Cluster) -> Vec<Condition>
         ));
     }
     problems
+}
+
+fn shared_tunnel_address(snapshot: &Snapshot) -> Option<Condition> {
+    let reason = conflicts::first(&snapshot.tables)?;
+    Some(warning(ProblemCode::TunnelAddressShared, "address conflict", &reason, &sentence(conflicts::REMEDY)))
 }
 
 /// Every viewer can read the list, and the error may name the receiver. So only `notify ls` shows it.

@@ -239,3 +239,23 @@ fn a_failed_deploy_includes_only_the_trouble_of_the_service_that_it_blames() {
     assert_eq!(stacks::merge(&taken_back, "web", &failing("exit 1")), None);
     assert_eq!(stacks::merge(&taken_back, "web", &rolled_back), Some(taken_back));
 }
+
+#[tokio::test]
+async fn the_swarms_time_is_listed_unless_the_managers_own_clock_is_wrong() {
+    let store = store().await;
+    let time_gap = Some(Duration::from_secs(DAY + 1));
+    let ahead = || Snapshot { own_node: Some(node(1).id), time_gap, ..snapshot(&store, 0) };
+
+    put(&store, [node(1)]).await;
+    assert!(find(&ahead(), ProblemCode::TimeAhead).cause().contains("24h ahead of the clock of host1"));
+
+    put(&store, [node_with(&[NodeCondition::ClockSkew])]).await;
+    assert_eq!(listed(&ahead()), ["warning clock_skew"]);
+}
+
+#[tokio::test]
+async fn two_nodes_with_one_tunnel_address_are_one_problem() {
+    let store = store().await;
+    put(&store, [node(1), Node { status: node(1).status, ..node(2) }]).await;
+    assert_eq!(listed(&snapshot(&store, 0)), ["warning tunnel_address_shared"]);
+}

@@ -44,11 +44,16 @@ pub(crate) fn check(tables: &Tables, before: &Node, node: &Node) -> Result<(), E
 
 /// A warning that names two nodes with the same tunnel address, if there are any.
 pub fn shared_tunnel_address(tables: &Tables) -> Option<String> {
+    first(tables).map(|conflict| format!("{conflict}; {REMEDY}"))
+}
+
+/// Describes the first conflict, without the remedy.
+pub(crate) fn first(tables: &Tables) -> Option<String> {
     let mut holders = HashMap::new();
     ready_nodes(tables).find_map(|node| {
         let vtep = node.vtep()?;
         let first = holders.insert(vtep, node)?;
-        Some(format!("{}, so overlay traffic is lost; {REMEDY}", describe(first.name(), node.name(), vtep)))
+        Some(format!("{}, so overlay traffic is lost", describe(first.name(), node.name(), vtep)))
     })
 }
 
