@@ -204,6 +204,28 @@ async fn another_copy_of_a_named_volume_is_left_behind() {
 }
 
 #[tokio::test]
+async fn an_unnamed_volume_is_left_behind_unless_it_is_a_cache() {
+    for (path, problems) in [
+        ("/var/cache/nginx", 0),
+        ("/root/.cache", 0),
+        ("/var/lib/postgresql/data", 1),
+        ("/runner", 1),
+        ("/srv/geocache", 1),
+    ] {
+        let mount = SlotMount { service: "svc1".into(), slot: Slot(1), path: path.into() };
+        let mut volume = Volume::new(mount.volume_name(), VolumeKind::Unnamed(mount));
+        volume.find_on(&node(1));
+        volume.find_on(&node(2));
+
+        let store = store().await;
+        put(&store, [node(1), node(2)]).await;
+        put(&store, [service(1, &[])]).await;
+        put(&store, [volume]).await;
+        assert_eq!(listed(&snapshot(&store, 0)), vec!["warning data_left_behind"; problems], "{path}");
+    }
+}
+
+#[tokio::test]
 async fn certificates_are_listed_before_they_expire() {
     let store = store().await;
     let now = store.clock().now();
