@@ -33,7 +33,7 @@ impl Key {
         use ProblemCode::*;
         let code = match problem.code() {
             NodeDisconnected | ManagerUnreachable => NodeDown,
-            TasksUnplaced | TasksFailing | UpdatePaused | JobFailed => ReplicasMissing,
+            TasksUnplaced | TasksFailing | UpdateBlocked | UpdatePaused | JobFailed => ReplicasMissing,
             DiskFull => LowDiskSpace,
             RouteWithoutTasks => RouteErrors,
             CertificateExpiring => CertificateInvalid,

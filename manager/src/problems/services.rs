@@ -6,13 +6,15 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use proto::model::{JobState, JobStatus, RestartCondition, Service, Slot, Task, TaskState, UpdateState};
+use proto::model::{
+    JobState, JobStatus, Node, NodeCondition, RestartCondition, Service, Slot, Task, TaskState, UpdateState,
+};
 use proto::stats::{Condition, Count, ProblemCode, Severity};
 use raft_store::Tables;
 
 use super::snapshot::Snapshot;
 use crate::api::service_status;
-use crate::condition::{condition, explained, problem, warning};
+use crate::condition::{condition, explained, problem, sentence, warning};
 use crate::loops::orchestrator;
 use crate::volumes::affinity::{self, Affinity};
 use crate::volumes::disks;
@@ -101,6 +103,13 @@ fn of_replicas(
         );
         return problem(ProblemCode::UpdatePaused, severity, "update paused", message, &remedy);
     }
+    if let Some((UpdateState::Updating | UpdateState::RollbackStarted, _)) = update
+        && let Some((node, fault)) = blocking_node(&snapshot.tables, service)
+    {
+        let reason = format!("it waits for node {}, which {}", node.name(), fault.cause());
+        let remedy = sentence(fault.remedy());
+        return problem(ProblemCode::UpdateBlocked, severity, "update blocked", &reason, &remedy);
+    }
     if let Some((reason, remedy)) = unplaced(snapshot, service) {
         return problem(ProblemCode::TasksUnplaced, severity, state, reason, remedy);
     }
@@ -124,6 +133,26 @@ fn of_replicas(
         _ if running >= total => condition(Severity::Healthy, "healthy"),
         _ => of_missing_replicas(snapshot, service, severity, state),
     }
+}
+
+/// A node whose disk keeps a task from starting or stopping, or holds the volume that a successor needs.
+fn blocking_node<'a>(view: &'a Tables, service: &Service) -> Option<(&'a Node, NodeCondition)> {
+    let waits_for_volume = |task: &Arc<Task>| {
+        task.desired <= TaskState::Running
+            && task.node.is_none()
+            && affinity::of(view, task).iter().any(|claim| claim.affinity != Affinity::Preferred)
+    };
+    let holds_up = |task: &Task| {
+        let is_settled = task.desired == TaskState::Running && task.status.state == TaskState::Running;
+        !is_settled
+            || (task.slot != Slot(0) && view.tasks_by_slot(&service.id, task.slot).any(waits_for_volume))
+    };
+
+    view.tasks_by_service(&service.id).find_map(|task| {
+        let node = view.node(task.node.as_ref()?)?;
+        let fault = node.conditions().blocking()?;
+        (orchestrator::may_still_run(view, task) && holds_up(task)).then_some((&**node, fault))
+    })
 }
 
 /// The old task keeps running while its successor is prepared, so no replica is missing.

@@ -77,16 +77,56 @@ async fn replicas_that_have_each_ended_once_are_in_no_loop() {
     assert!(condition_after(0, &[Complete, Complete, Assigned]).await.starts_with("Warning exiting"));
 }
 
-#[tokio::test]
-async fn an_update_whose_new_task_finds_no_node_is_a_problem() {
-    let store = store().await;
+fn updating(service: Service) -> Service {
     let status = UpdateStatus {
         state: UpdateState::Updating,
         started_at: None,
         completed_at: None,
         message: String::new(),
     };
-    let web = Service { update_status: Some(status), ..service(1, &[]) };
+    Service { update_status: Some(status), ..service }
+}
+
+/// Stores a volume with data on node 1, and returns a service that needs it.
+async fn service_with_volume(store: &Store) -> Service {
+    let mut volume = Volume::new("data".into(), VolumeKind::Named);
+    volume.find_on(&node(1));
+    put(store, [volume.clone()]).await;
+
+    let mut db = service(1, &[]);
+    Arc::make_mut(&mut db.spec).volume_group = vec![volume.id];
+    db
+}
+
+fn unplaced_task(service: &Service) -> Task {
+    let mut pending = in_state(task(10, service, 1, &[]), TaskState::Pending);
+    pending.status.err = "no suitable node".into();
+    Task { node: None, slot: Slot(1), ..pending }
+}
+
+#[tokio::test]
+async fn an_update_names_the_stalled_disk_that_it_waits_for() {
+    let store = store().await;
+    put(&store, [node_with(&[NodeCondition::DiskStalled])]).await;
+    let db = updating(service_with_volume(&store).await);
+    let old = in_state(task(1, &db, 1, &[]), TaskState::Running);
+    put(&store, [db.clone()]).await;
+    put(&store, [old.clone()]).await;
+    assert_eq!(listed(&snapshot(&store, 0)), ["critical disk_stalled"]);
+
+    let successor = Task { desired: TaskState::Ready, ..unplaced_task(&db) };
+    put(&store, [successor.clone()]).await;
+    let blocked = find(&snapshot(&store, 0), ProblemCode::UpdateBlocked);
+    assert_eq!(blocked.cause(), "it waits for node host1, which has a disk that does not answer");
+
+    put(&store, [old, successor].map(|task| Task { desired: TaskState::Shutdown, ..task })).await;
+    assert_eq!(listed(&snapshot(&store, 0)), ["critical disk_stalled", "critical update_blocked"]);
+}
+
+#[tokio::test]
+async fn an_update_whose_new_task_finds_no_node_is_a_problem() {
+    let store = store().await;
+    let web = updating(service(1, &[]));
     put(&store, [web.clone()]).await;
     let pending = in_state(task(1, &web, 1, &[]), TaskState::Pending);
     put(&store, [Task { node: None, desired: TaskState::Ready, ..pending }]).await;
