@@ -60,7 +60,9 @@ pub(super) fn recent_rollback(service: &Service, now: SystemTime) -> Option<Cond
 fn of_job(snapshot: &Snapshot, service: &Service, job: &JobStatus) -> Condition {
     // The client of a one-off task reports its exit code.
     if let Some(reason) = job.failure().filter(|_| service.one_off.is_none()) {
-        return warning(ProblemCode::JobFailed, "failed", reason, &read_logs(service.name()));
+        let name = service.name();
+        let remedy = format!("{}. Run it again: `swarmctl service update --force {name}`", read_logs(name));
+        return warning(ProblemCode::JobFailed, "failed", reason, &remedy);
     }
 
     match job.state {

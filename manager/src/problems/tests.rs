@@ -211,6 +211,7 @@ async fn a_failed_job_stays_listed_during_its_next_run() {
         put(&store, [Service { job_status: Some(status), ..job.clone() }]).await;
         assert_eq!(listed(&snapshot(&store, 0)), ["warning job_failed"]);
     }
+    assert!(find(&snapshot(&store, 0), ProblemCode::JobFailed).remedy().contains("update --force svc1"));
 }
 
 #[test]
