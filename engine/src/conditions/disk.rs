@@ -56,3 +56,16 @@ pub(super) fn reading_of(probed: &io::Result<()>) -> Reading {
         _ => Reading::Passed,
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_broken_or_read_only_file_system_has_disk_errors() {
+        let is_broken = |errno: Errno| matches!(reading_of(&Err(errno.into())), Reading::Failed);
+
+        assert_eq!([Errno::EIO, Errno::EROFS, Errno::EUCLEAN].map(is_broken), [true; 3]);
+        assert_eq!([Errno::ENOSPC, Errno::EDQUOT, Errno::EMFILE].map(is_broken), [false; 3]);
+    }
+}

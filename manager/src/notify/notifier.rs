@@ -86,3 +86,6 @@ pub(super) fn pause(view: &Tables) -> Option<Duration> {
     let objects = view.count(Kind::Node) + view.count(Kind::Service);
     Some((delay / READINGS_PER_DELAY).max(PAUSE_PER_OBJECT * objects as u32).min(MAX_PAUSE))
 }
+
+#[cfg(test)]
+mod tests;

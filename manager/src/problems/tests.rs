@@ -322,3 +322,33 @@ async fn two_nodes_with_one_tunnel_address_are_one_problem() {
     put(&store, [node(1), Node { status: node(1).status, ..node(2) }]).await;
     assert_eq!(listed(&snapshot(&store, 0)), ["warning tunnel_address_shared"]);
 }
+
+#[tokio::test]
+async fn another_node_is_no_remedy_for_a_task_whose_volume_is_away() {
+    let store = store().await;
+    put(&store, [node(1)]).await;
+    let db = service_with_volume(&store).await;
+    put(&store, [db.clone()]).await;
+    put(&store, [unplaced_task(&db)]).await;
+    let remedy = || find(&snapshot(&store, 0), ProblemCode::TasksUnplaced).remedy();
+    assert!(remedy().starts_with("Add a node"));
+
+    put(&store, [down(node(1))]).await;
+    assert_eq!(remedy(), "Bring back the node that has its data.");
+}
+
+#[tokio::test]
+async fn the_route_of_a_service_that_was_stopped_on_purpose_is_no_problem() {
+    let store = store().await;
+    let mut wiki = service(1, &[]);
+    Arc::make_mut(&mut wiki.spec).routes = vec!["wiki.internal:80".parse().unwrap()];
+    put(&store, [wiki.clone()]).await;
+    assert_eq!(find(&snapshot(&store, 0), ProblemCode::RouteWithoutTasks).name, "wiki.internal");
+
+    put(&store, [Service { stopped_at: Some(store.clock().now()), ..wiki.clone() }]).await;
+    assert_eq!(listed(&snapshot(&store, 0)), [""; 0]);
+
+    Arc::make_mut(&mut wiki.spec).mode = Mode::Replicated { replicas: 0 };
+    put(&store, [wiki]).await;
+    assert_eq!(listed(&snapshot(&store, 0)), [""; 0]);
+}
