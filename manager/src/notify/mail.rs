@@ -4,6 +4,7 @@
 
 use std::time::Duration;
 
+use lettre::address::AddressError;
 use lettre::message::SinglePart;
 use lettre::transport::smtp::authentication::Credentials;
 use lettre::transport::smtp::extension::ClientId;
@@ -13,6 +14,7 @@ use percent_encoding::percent_decode_str;
 use proto::model::NotifyTarget;
 use reqwest::Url;
 use tokio::sync::{Semaphore, oneshot};
+use tokio::time::error::Elapsed;
 
 use super::message::Message;
 
@@ -30,8 +32,8 @@ pub enum InvalidUrl {
     Host,
     #[error("it needs one sender and at least one recipient, as in ?from=ADDRESS&to=ADDRESS,ADDRESS")]
     Addresses,
-    #[error("its parameter \"{0}\" is not a mail address such as ops@example.com")]
-    Address(&'static str),
+    #[error("its parameter \"{0}\" is not a mail address such as ops@example.com: {1}")]
+    Address(&'static str, AddressError),
     #[error("its only parameters are from, to and, with smtp://, tls=none")]
     Parameter,
     #[error("a login needs both a user and a password, as in smtp://USER:PASSWORD@HOST")]
@@ -49,7 +51,9 @@ pub enum Error {
     #[error("cannot start a thread for the mail: {0}")]
     Thread(std::io::Error),
     #[error("the session with the mail server has not ended within {} s", SESSION_TIMEOUT.as_secs())]
-    Unfinished,
+    TimedOut(#[from] Elapsed),
+    #[error("the thread for the mail has panicked: see the manager's log")]
+    Panicked(#[from] oneshot::error::RecvError),
 }
 
 fn hint(error: &smtp::Error) -> &'static str {
@@ -107,9 +111,7 @@ impl MailServer {
 
     pub async fn send(self, message: Message<'_>) -> Result<(), Error> {
         let mail = self.compose(message).map_err(Error::Compose)?;
-        tokio::time::timeout(SESSION_TIMEOUT, self.submit_on_thread(mail))
-            .await
-            .map_err(|_| Error::Unfinished)?
+        tokio::time::timeout(SESSION_TIMEOUT, self.submit_on_thread(mail)).await?
     }
 
     fn compose(&self, message: Message<'_>) -> Result<lettre::Message, lettre::error::Error> {
@@ -134,7 +136,7 @@ impl MailServer {
         };
 
         std::thread::Builder::new().name("mail".into()).spawn(session).map_err(Error::Thread)?;
-        result.await.map_err(|_| Error::Unfinished)?.map_err(Error::Session)
+        result.await?.map_err(Error::Session)
     }
 
     fn submit(self, mail: &lettre::Message) -> Result<(), smtp::Error> {
@@ -158,7 +160,7 @@ impl MailServer {
 fn addresses(parameter: &'static str, list: &str) -> Result<Vec<Address>, InvalidUrl> {
     decode(list)
         .split(',')
-        .map(|address| address.parse().map_err(|_| InvalidUrl::Address(parameter)))
+        .map(|address| address.parse().map_err(|cause| InvalidUrl::Address(parameter, cause)))
         .collect()
 }
 

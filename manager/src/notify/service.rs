@@ -95,8 +95,7 @@ pub(super) fn new_target(request: AddRequest) -> Result<NotifyTarget, Error> {
 
 /// The error leaves out the value, which is the URL if the user has mixed up the arguments.
 fn check_name(name: &str) -> Result<(), Error> {
-    let expected = "a target's name has up to 63 letters and digits, with - or _ between them";
-    NameRule::SERVICE.check(name).map_err(|_| refused("name", expected))
+    NameRule::SERVICE.check(name).map_err(|reason| refused("name", reason))
 }
 
 fn period(request: &AddRequest, kind: TargetKind) -> Result<Duration, Error> {
