@@ -20,6 +20,8 @@ fn removing_the_service_that_fills_the_disk_frees_it() {
     let write = "head -c 100000 /dev/urandom | swarmctl config create c$(date +%s%N) -";
     host.wait_output(write, "remove the service that fills it");
     host.wait_output("swarmctl status", "node h1: disk full");
+    // The store refuses the node's report about this, which must not end its session.
+    host.wait_log("has a full disk");
 
     host.sh("swarmctl service rm hog").ok();
     host.wait_output(&format!("{write} && echo stored"), "stored");

@@ -6,10 +6,12 @@ use proto::model::NodeConditions;
 use proto::wire::ReportConditionsRequest;
 use proto::wire::dispatcher_client::DispatcherClient;
 use tokio::sync::watch;
+use tonic::Code;
 use tonic::transport::Channel;
 
 /// The manager may run on this node, and wait for the very disk that is reported.
 const TIMEOUT: Duration = Duration::from_secs(5);
+const RETRY_PAUSE: Duration = Duration::from_secs(5);
 
 /// Returns when the manager has not taken a report. The next registration carries it, which managers of all
 /// versions accept.
@@ -20,13 +22,21 @@ pub(super) async fn report(
 ) {
     let mut dispatcher = DispatcherClient::new(channel);
     while conditions.changed().await.is_ok() {
-        let conditions = conditions.borrow_and_update().to_string();
-        let request = ReportConditionsRequest { session_id: session_id.to_owned(), conditions };
+        let current = conditions.borrow_and_update().to_string();
+        let request = ReportConditionsRequest { session_id: session_id.to_owned(), conditions: current };
 
-        let answer = tokio::time::timeout(TIMEOUT, dispatcher.report_conditions(request)).await;
-        if !matches!(answer, Ok(Ok(_))) {
-            tracing::debug!(?answer, "cannot report the conditions of this node");
-            return;
+        match tokio::time::timeout(TIMEOUT, dispatcher.report_conditions(request)).await {
+            Ok(Ok(_)) => {}
+            // A manager with a full disk would refuse a registration too, and needs this session to remove
+            // the task that fills it.
+            Ok(Err(status)) if status.code() == Code::ResourceExhausted => {
+                tokio::time::sleep(RETRY_PAUSE).await;
+                conditions.mark_changed();
+            }
+            answer => {
+                tracing::debug!(?answer, "cannot report the conditions of this node");
+                return;
+            }
         }
     }
 }
