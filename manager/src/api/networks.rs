@@ -61,6 +61,7 @@ pub(super) async fn create(
     request: CreateNetworkRequest,
 ) -> Result<CreateNetworkResponse, Status> {
     let spec = validate::network(request.spec)?;
+    validate::network_labels(&spec, None)?;
     let id = NetworkId::from_random(once);
     if let Some(old) = api.store.view().ingress_network().filter(|old| spec.ingress && old.id != id) {
         let old = RemoveNetworkRequest { network_id: old.id.to_string(), name: String::new() };

@@ -64,6 +64,7 @@ pub(super) async fn create(
     request: CreateServiceRequest,
 ) -> Result<CreateServiceResponse, Status> {
     let spec = validate::service(request.spec)?;
+    validate::setting_labels(&spec, None)?;
     edit::service::check_new(&spec, api.clock.now())?;
     let id = ServiceId::from_random(once);
     let twin = |tables: &Tables| {
@@ -107,6 +108,7 @@ pub(super) async fn update(
         }
         let Some(spec) = &spec else { return edit::service::roll_back(tx, current, attempt) };
         client.check_update(&current.spec)?;
+        validate::setting_labels(spec, Some(&current.spec))?;
         edit::service::update(tx, current, spec, attempt)
     });
     updated.await.map_err(status)?;

@@ -9,13 +9,12 @@ use proto::model::{
 use raft_store::{Tables, Transaction};
 
 use crate::addresses::describe_attached;
+use crate::capabilities;
 use crate::error::{Error, enumerate};
 use crate::orphaned_task::orphan;
 use crate::published_ports::ingress;
-use crate::{capabilities, validate};
 
 pub(crate) fn create(tx: &mut Transaction, id: NetworkId, mut spec: NetworkSpec) -> Result<(), Error> {
-    validate::network_labels(&spec, None)?;
     if let Some(name) = spec.config_from_swarm().map(str::to_owned) {
         copy_settings(tx, &mut spec, &name)?;
     }

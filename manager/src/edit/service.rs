@@ -23,7 +23,6 @@ use crate::{capabilities, validate};
 /// Makes the checks for a new service that need no store.
 pub(crate) fn check_new(spec: &ServiceSpec, now: SystemTime) -> Result<(), Error> {
     validate::runnable(spec, None)?;
-    validate::setting_labels(spec, None)?;
     job::check_schedule(spec, None, now)
 }
 
@@ -116,7 +115,6 @@ fn with_spec(tx: &Transaction, current: &Service, spec: &ServiceSpec) -> Result<
         return Err(Error::invalid("spec.mode", spec.mode.name(), remedy));
     }
     validate::runnable(spec, Some(&current.spec))?;
-    validate::setting_labels(spec, Some(&current.spec))?;
     job::check_schedule(spec, Some(&current.spec), tx.now())?;
     let spec = resolve(tx, &current.id, spec, Some(current))?;
     if spec == *current.spec {

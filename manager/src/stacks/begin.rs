@@ -18,9 +18,9 @@ use super::obsolete::{self, Names};
 use super::trial::{Trial, change};
 use super::volumes::{self, Premises};
 use super::{compare, default_policies, history, resources};
-use crate::capabilities;
 use crate::error::{Error, enumerate};
 use crate::volumes::listing;
+use crate::{capabilities, validate};
 
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Options {
@@ -64,6 +64,8 @@ pub fn deploy(
     Options { prune, atomic }: Options,
     premises: &Premises,
 ) -> Result<Outcome, Error> {
+    check_labels(tx, spec)?;
+
     let target = Target {
         spec: spec.clone(),
         data: data.iter().map(|spec| (spec.clone(), None)).collect(),
@@ -75,6 +77,23 @@ pub fn deploy(
         premises,
     };
     begin(tx, name, target)
+}
+
+/// A rollback skips this check, since nobody can correct the labels that an earlier release has stored.
+fn check_labels(tables: &Tables, spec: &StackSpec) -> Result<(), Error> {
+    for mut network in spec.networks.iter().cloned() {
+        network.annotations.labels.remove(resources::CLOSED_LABEL);
+        let name = &network.annotations.name;
+        let current = tables.network_by_name(name).map(|it| &it.spec);
+        validate::network_labels(&network, current).map_err(|error| error.about("network", name))?;
+    }
+
+    for service in &spec.services {
+        let name = service.name();
+        let current = tables.service_by_name(name).map(|it| &*it.spec);
+        validate::setting_labels(&service.spec, current).map_err(|error| error.about("service", name))?;
+    }
+    Ok(())
 }
 
 /// Makes a new revision that equals an earlier one, and removes what was added since. With a `cause`, the number may be 0

@@ -6,8 +6,8 @@ use proto::model::{
 use raft_store::{Tables, Transaction};
 
 use super::members::check_owner;
+use crate::edit;
 use crate::error::Error;
-use crate::{edit, validate};
 
 /// Marks a network in a stack's spec whose project says `attachable: false`. Release 0.3 also sent `false` for a project
 /// that says nothing. The network itself does not get this label.
@@ -25,7 +25,6 @@ pub(super) fn ensure_network(tx: &mut Transaction, spec: &NetworkSpec) -> Result
     if network.spec.annotations.stack() != spec.annotations.stack() {
         return Ok(Effect::Keep);
     }
-    validate::network_labels(&spec, Some(&network.spec))?;
 
     // A project that names no subnet accepts any, such as the one that an import has kept.
     if spec.ipam.is_empty() {

@@ -179,3 +179,30 @@ async fn a_rollback_keeps_a_default_policy_that_was_set_after_the_deploy() {
     roll_back(&world, None).await;
     assert_eq!(default_policy(&world), DefaultPolicy::Deny);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_rollback_brings_back_the_labels_of_an_earlier_release_as_mere_labels() {
+    let labels = ["swarmd.team", "swarmd.privileged"].map(|key| (key.to_owned(), "true".to_owned()));
+    let mut old = with_default(None);
+    old.services[0].spec.annotations.labels.extend(labels.clone());
+    old.networks[0].annotations.labels.extend(labels);
+
+    let world = World::with_nodes(0).await;
+    deploy(&world, &with_default(None)).await;
+    deploy(&world, &shop(SET_VARIABLE)).await;
+    let store_as_first = |tx: &mut Transaction| {
+        stacks::deploy(&mut tx.trial(), "shop", &old, &[], Options::default(), &Default::default())
+            .unwrap_err();
+        let first = Revision::clone(tx.revision(&tx.stack("shop").unwrap().revision_id(1)).unwrap());
+        tx.update(Revision { spec: old.clone(), ..first });
+    };
+    world.write(store_as_first).await;
+
+    roll_back(&world, None).await;
+    world.step(&Rollouts).await;
+
+    let view = world.store.view();
+    let spec = &view.service_by_name("shop_db").unwrap().spec;
+    assert_eq!(spec.annotations, old.services[0].spec.annotations);
+    assert!(!spec.task.container.privileged);
+}
