@@ -135,7 +135,7 @@ fn dns_names(
     names.into_iter().map(claim).collect()
 }
 
-fn find_network<'t>(tables: &'t Tables, config: &AttachmentConfig) -> Option<&'t Network> {
+pub(super) fn find_network<'t>(tables: &'t Tables, config: &AttachmentConfig) -> Option<&'t Network> {
     let found = tables.network(&config.network).or_else(|| tables.network_by_name(config.network.as_str()));
     found.map(|network| &**network)
 }

@@ -3,12 +3,15 @@
 //! Each policy that a caller with rights over the whole swarm changes becomes the limit for the name of its
 //! service or network. A policy that the token has set itself has no limit.
 
+use std::sync::Arc;
+
 use proto::model::{
     AccessRole, Grant, Meta, NetworkSpec, Policy, PolicyLimit, PolicyLimitId, PolicyRule, Selector,
     ServiceSpec,
 };
 use raft_store::{Tables, Transaction};
 
+use super::foreign::find_network;
 use super::refusal::needs_role;
 
 /// The policy of an object that does not exist.
@@ -82,6 +85,30 @@ pub(super) fn check_service(
     if is_enforced(inbound) { Ok(()) } else { check_exceptions(tables, grant, current, spec) }
 }
 
+/// Replaces the rules in `spec` that would loosen a limit, and returns whether there were any.
+pub(crate) fn confine_service(tables: &Tables, grant: &Grant, spec: &mut ServiceSpec) -> bool {
+    let name = &spec.annotations.name;
+    let current = tables.service_by_name(name).map(|service| &*service.spec);
+    if check_service(tables, grant, name, current, spec).is_ok() {
+        return false;
+    }
+
+    let limit = tables.policy_limit(&service_id(name));
+    let inbound = limit.map_or(&OPEN, |limit| &limit.inbound);
+    let egress = limit.map_or(&OPEN, |limit| &limit.egress);
+
+    if loosens(egress, current.map(|it| &it.task.egress), &spec.task.egress) {
+        Arc::make_mut(&mut spec.task).egress.clone_from(egress);
+    }
+    if loosens(inbound, current.map(|it| &it.inbound), &spec.inbound) {
+        spec.inbound.clone_from(inbound);
+    }
+    if !is_enforced(inbound) && check_exceptions(tables, grant, current, spec).is_err() {
+        spec.inbound = current.map(|it| it.inbound.clone()).unwrap_or_default();
+    }
+    true
+}
+
 /// A service's own rules replace the default of its networks. Where an admin denies by default, a token must
 /// name each service that it lets in.
 fn check_exceptions(
@@ -96,7 +123,7 @@ fn check_exceptions(
         return Ok(());
     }
 
-    for network in spec.task.networks.iter().filter_map(|config| tables.network(&config.network)) {
+    for network in spec.task.networks.iter().filter_map(|config| find_network(tables, config)) {
         let is_denied =
             tables.policy_limit(&network_id(&network.spec)).is_some_and(|it| is_enforced(&it.inbound));
         let attached =
@@ -116,7 +143,7 @@ fn check_exceptions(
     Ok(())
 }
 
-pub(super) fn check_network(
+pub(crate) fn check_network(
     tables: &Tables,
     grant: &Grant,
     current: Option<&NetworkSpec>,

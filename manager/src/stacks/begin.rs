@@ -17,7 +17,7 @@ use super::members::Members;
 use super::obsolete::{self, Names};
 use super::trial::{Trial, change};
 use super::volumes::{self, Premises};
-use super::{compare, default_policies, history, resources};
+use super::{compare, default_policies, history, on_behalf, resources};
 use crate::error::{Error, enumerate};
 use crate::volumes::listing;
 use crate::{capabilities, validate};
@@ -52,6 +52,8 @@ struct Target<'a> {
     is_rollback: bool,
     is_atomic: bool,
     cause: Option<Failure>,
+    /// For the client that waits for the rollout.
+    warnings: Vec<String>,
     premises: &'a Premises,
 }
 
@@ -74,6 +76,7 @@ pub fn deploy(
         is_rollback: false,
         is_atomic: atomic,
         cause: None,
+        warnings: Vec::new(),
         premises,
     };
     begin(tx, name, target)
@@ -118,6 +121,8 @@ pub fn roll_back(
         }
     };
     volumes::keep_in_rollback(tx, name, &mut spec);
+    let warnings =
+        if cause.is_some() { on_behalf::confine_fallback(tx, stack, &mut spec) } else { Vec::new() };
 
     let mut added = Names::default();
     for later in stack.history.iter().filter(|it| it.number > number).filter_map(|it| revision(it.number)) {
@@ -131,6 +136,7 @@ pub fn roll_back(
         is_rollback: true,
         is_atomic: false,
         cause,
+        warnings,
         premises,
     };
     begin(tx, name, target)
@@ -171,8 +177,11 @@ fn begin(tx: &mut Transaction, name: &str, mut target: Target<'_>) -> Result<Out
     let mut about_data = volumes::Context::new(name, target.premises, target.is_rollback);
     about_data.is_unattended = target.cause.is_some();
     volumes::place(tx, &mut about_data, &mut target.spec)?;
-    let is_new =
-        !current.as_ref().is_some_and(|it| it.data == data && compare::is_same_stack(&it.spec, &target.spec));
+    // An automatic rollback must replace the failed rollout, even if their specs are equal.
+    let is_new = target.cause.is_some()
+        || !current
+            .as_ref()
+            .is_some_and(|it| it.data == data && compare::is_same_stack(&it.spec, &target.spec));
 
     let mut wanted = Names::default();
     wanted.add(&target.spec, target.data.iter().map(|(spec, _)| spec));
@@ -201,7 +210,7 @@ fn begin(tx: &mut Transaction, name: &str, mut target: Target<'_>) -> Result<Out
     let lost_protections = [policies.warnings, trial.lost_protections].concat();
     // Nobody reads the outcome of an automatic rollback.
     if rollout.cause.is_some() {
-        rollout.warnings.clone_from(&lost_protections);
+        rollout.warnings = [target.warnings, lost_protections.clone()].concat();
     }
     let mut warnings = [about_data.warnings, trial.warnings, lost_protections].concat();
     warnings.extend(resources::opened_networks(tx, &target.spec.networks));

@@ -3,12 +3,12 @@
 //! The request was checked against the state of its time. Since then the token may have removed an admin's
 //! service, which the rollout would create anew with the token's configs.
 
-use proto::model::{Rollout, StackService};
-use raft_store::{Object, Transaction};
+use proto::model::{POLICY_OPTION, Rollout, Stack, StackService, StackSpec};
+use raft_store::{Object, Tables, Transaction};
 
-use super::service;
+use super::{default_policies, service};
 use crate::error::Error;
-use crate::rights::Check;
+use crate::rights::{Check, policy_limits};
 
 pub(super) fn check_step(tx: &Transaction, rollout: &Rollout, wanted: &StackService) -> Result<(), Error> {
     let Some((grant, step)) = rollout.grant.as_ref().zip(rollout.steps.get(wanted.name())) else {
@@ -22,6 +22,34 @@ pub(super) fn check_step(tx: &Transaction, rollout: &Rollout, wanted: &StackServ
         trial.service_by_name(wanted.name()).ok_or_else(|| Error::not_found("service", wanted.name()))?;
 
     Check::new(&trial, grant).step(current, &after.spec).map_err(Error::Denied)
+}
+
+/// Fits the target of an automatic rollback into the token's policy limits, since a refusal would leave the
+/// failed deploy in place. Returns a warning for each object that differs from its revision.
+pub(super) fn confine_fallback(tables: &Tables, stack: &Stack, target: &mut StackSpec) -> Vec<String> {
+    let Some(grant) = &stack.rollout.grant else { return Vec::new() };
+    let warning = |kind: &str, name: &str| {
+        format!("the policy of {kind} {name} is not rolled back, because an admin has limited it")
+    };
+
+    let mut warnings = Vec::new();
+    for service in &mut target.services {
+        if policy_limits::confine_service(tables, grant, &mut service.spec) {
+            warnings.push(warning("service", service.name()));
+        }
+    }
+
+    let planned = default_policies::plan(tables, stack.id.as_str(), &target.networks).networks;
+    for (declared, planned) in target.networks.iter_mut().zip(&planned) {
+        if let Some(network) = tables.network_by_name(&planned.annotations.name)
+            && planned.driver.options.contains_key(POLICY_OPTION)
+            && policy_limits::check_network(tables, grant, Some(&network.spec), planned).is_err()
+        {
+            declared.driver.options.insert(POLICY_OPTION.into(), network.spec.default_policy().name().into());
+            warnings.push(warning("network", network.name()));
+        }
+    }
+    warnings
 }
 
 /// `trial` begins the automatic rollback of `failed`, which writes the networks at once.

@@ -79,3 +79,56 @@ async fn a_tokens_failed_atomic_deploy_returns_to_the_admins_rules() {
     assert_eq!(swarm.store.view().stack("shop").unwrap().rollout.warnings, [""; 0]);
     swarm.stop().await;
 }
+
+#[tokio::test]
+async fn an_automatic_rollback_keeps_the_limits_that_its_revision_lacks() {
+    let shop = |rules: &str, default: &str, argument: &str| {
+        let mut service = web(rules, rules);
+        Arc::make_mut(&mut service.task).container.args = vec![argument.into()];
+        let mut net = NetworkSpec { annotations: in_stack("shop", "net"), ..NetworkSpec::default() };
+        net.driver =
+            Driver { name: OVERLAY_DRIVER.into(), options: [(POLICY_OPTION.into(), default.into())].into() };
+
+        let mut request = project(&[&service]);
+        request.spec.as_mut().unwrap().networks.push((&net).into());
+        request
+    };
+
+    // With "good", the rollback has nothing to change, and must still replace the failed rollout.
+    for argument in ["bad", "good"] {
+        let swarm = swarm().await;
+        let token = with_token(&swarm, Role::Operator, "shop").await;
+        send(&token, shop("", "allow", "good")).await.unwrap();
+        end_steps(&swarm, StepState::Done).await;
+        send(&swarm.local(), shop("none", "deny", "broken")).await.unwrap();
+        end_steps(&swarm, StepState::Failed).await;
+
+        let atomic = stack::DeployStackRequest { atomic: true, ..shop("none", "deny", argument) };
+        send(&token, atomic).await.unwrap();
+        end_steps(&swarm, StepState::Failed).await;
+
+        let spec = stored(&swarm, "shop_web").spec;
+        assert_eq!(spec.task.container.args, ["good"]);
+        assert_eq!([&spec.inbound, &spec.task.egress], [&policy("none"); 2]);
+
+        let view = swarm.store.view();
+        assert_eq!(view.network_by_name("shop_net").unwrap().spec.default_policy(), DefaultPolicy::Deny);
+        let warnings = view.stack("shop").unwrap().rollout.warnings.concat();
+        assert_eq!(warnings.matches("is not rolled back").count(), 2, "{warnings}");
+        swarm.stop().await;
+    }
+}
+
+/// Applies the rollout of `shop`, and ends its steps as its tasks would.
+async fn end_steps(swarm: &Swarm, state: StepState) {
+    roll_out(swarm).await;
+
+    let mut stack = Stack::clone(swarm.store.view().stack("shop").unwrap());
+    for (service, step) in &mut stack.rollout.steps {
+        let failure = Failure { service: service.clone(), reason: "it has failed".into(), task: None };
+        step.state = state;
+        step.failure = (state == StepState::Failed).then_some(failure);
+    }
+    put(&swarm.store, [stack]).await;
+    roll_out(swarm).await;
+}
