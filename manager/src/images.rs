@@ -4,6 +4,7 @@
 //! nothing needs.
 
 mod holders;
+mod lookup;
 mod own_images;
 mod service;
 mod upload;
@@ -13,13 +14,14 @@ use std::sync::Arc;
 
 use proto::capabilities::Capability;
 use proto::model::{
-    Holder, ImageDigest, ImageReference, Meta, Node, NodeId, NodeState, Platform, SwarmImage,
+    Holder, ImageDigest, ImageReference, Meta, Node, NodeId, NodeState, Platform, Service, SwarmImage,
 };
 use raft_store::{Tables, Transaction};
 
 use crate::capabilities;
 use crate::error::Error;
 pub use holders::{Action, Holders};
+pub use lookup::Lookup;
 pub use own_images::{ByteChunks, Loaded, OwnImages};
 pub(crate) use service::Images;
 
@@ -47,6 +49,10 @@ pub fn push(tx: &mut Transaction, pushed: &Pushed) -> Result<(), Error> {
     tx.node(&pushed.node).ok_or_else(|| Error::not_found("node", &pushed.node))?;
     let (tag, id) = (pushed.reference.with_tag(), pushed.reference.digest.clone().unwrap_or_default().into());
     let stacks = owners(tx, pushed, &id)?;
+    if !stacks.is_empty() && !matches!(pushed.owners, Owners::Including(_)) {
+        check_outsiders(tx, &tag, &stacks)?;
+    }
+
     untag(tx, &tag);
     let known = tx.swarm_image(&id).map(|image| SwarmImage::clone(image));
     let is_new = known.is_none();
@@ -58,6 +64,7 @@ pub fn push(tx: &mut Transaction, pushed: &Pushed) -> Result<(), Error> {
         platform: pushed.platform.clone(),
         holders: BTreeMap::new(),
         stacks: BTreeSet::new(),
+        readers: BTreeSet::new(),
     });
     image.stacks = stacks;
     if image.is_of_stacks() && SwarmImage::stack_of_name(&tag).is_none() {
@@ -100,6 +107,28 @@ fn owners(tables: &Tables, pushed: &Pushed, id: &ImageDigest) -> Result<BTreeSet
         owners.extend(tables.swarm_images_by_tag(&tag).flat_map(|last| last.owners()));
     }
     Ok(owners.into_iter().map(String::from).collect())
+}
+
+/// The next task of another stack must not get a private image in place of the registry's.
+fn check_outsiders(tables: &Tables, tag: &str, owners: &BTreeSet<String>) -> Result<(), Error> {
+    for service in users_of_tag(tables, tag) {
+        if let Some(stack) = service.spec.annotations.stack().filter(|stack| !owners.contains(*stack)) {
+            return Err(Error::Precondition(format!(
+                "service {} finds its image by the name {tag}, so it would run this one: choose another \
+                 name, or give the image to stack {stack} too",
+                service.name()
+            )));
+        }
+    }
+    Ok(())
+}
+
+/// The services that name their image without a digest, and so follow the tag.
+fn users_of_tag<'a>(tables: &'a Tables, tag: &'a str) -> impl Iterator<Item = &'a Arc<Service>> {
+    tables.services().filter(move |service| {
+        let image = service.spec.task.container.image.parse::<ImageReference>();
+        image.is_ok_and(|image| image.digest.is_none() && image.with_tag() == tag)
+    })
 }
 
 /// Returns whether an image had the name.

@@ -12,6 +12,7 @@ use engine::image::{ImageSummary, Images, RegistryAuth};
 use futures_util::TryStreamExt;
 use futures_util::future::try_join;
 use identity::UnlockKey;
+use manager::images::Lookup;
 use netdriver::Netdriver;
 use proto::local::node_server::Node;
 use proto::local::{
@@ -223,23 +224,26 @@ impl Node for LocalApi {
         &self,
         request: Request<ResolveImageRequest>,
     ) -> Result<Response<ResolveImageResponse>, Status> {
-        let request = request.into_inner();
-        if let Ok(store) = self.membership.store()
-            && let Some(image) = store.view().find_swarm_image(&request.image)
-        {
-            let platforms = vec![(&image.platform).into()];
-            return Ok(Response::new(ResolveImageResponse { digest: image.id.to_string(), platforms }));
-        }
-        let auth = RegistryAuth::parse(&request.registry_auth).map_err(refused)?;
-        let image = self.images.resolve(&request.image, auth.as_ref()).await.map_err(failed_lookup)?;
-        // The managers know no variants.
-        let platforms = BTreeSet::from_iter(
-            image.platforms.into_iter().map(|platform| (platform.architecture, platform.os)),
-        );
-        let platforms =
-            platforms.into_iter().map(|(architecture, os)| Platform { architecture, os }).collect();
-        Ok(Response::new(ResolveImageResponse { digest: image.digest, platforms }))
+        let registry = Box::pin(ask_registry(&self.images, request.get_ref()));
+        let answer = match self.membership.store().ok() {
+            Some(store) => Lookup::of(&request).resolve(&store, registry).await,
+            None => registry.await,
+        };
+        answer.map(Response::new)
     }
+}
+
+async fn ask_registry(
+    images: &Images,
+    request: &ResolveImageRequest,
+) -> Result<ResolveImageResponse, Status> {
+    let auth = RegistryAuth::parse(&request.registry_auth).map_err(refused)?;
+    let image = images.resolve(&request.image, auth.as_ref()).await.map_err(failed_lookup)?;
+    // The managers know no variants.
+    let platforms =
+        BTreeSet::from_iter(image.platforms.into_iter().map(|platform| (platform.architecture, platform.os)));
+    let platforms = platforms.into_iter().map(|(architecture, os)| Platform { architecture, os }).collect();
+    Ok(ResolveImageResponse { digest: image.digest, platforms })
 }
 
 fn to_wire(image: ImageSummary) -> Image {

@@ -63,6 +63,7 @@ impl Reader<'_> {
         let Some(image) = &mut listed.image else { return false };
         let is_open = SwarmImage::try_from(image.clone()).is_ok_and(|image| image.is_open_to(self.grant));
 
+        image.readers.clear();
         image.stacks.retain(|stack| self.grant.covers(Some(stack)));
         image
             .tags

@@ -79,10 +79,7 @@ impl images_server::Images for Images {
         let tag = parse_tag(name)?.with_tag();
         self.linearize().await?;
         let removed = self.store.update(&actor, |tx| {
-            let is_user = |image: &str| {
-                image.parse().is_ok_and(|it: ImageReference| it.digest.is_none() && it.with_tag() == tag)
-            };
-            if let Some(user) = tx.services().find(|service| is_user(&service.spec.task.container.image)) {
+            if let Some(user) = super::users_of_tag(tx, &tag).next() {
                 return Err(Error::Precondition(format!(
                     "service {} finds its image by the name {name}",
                     user.name()

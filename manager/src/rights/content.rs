@@ -130,8 +130,9 @@ impl<'a> Check<'a> {
 
         let what = format!("service {} has another stack's image {image}, which", spec.annotations.name);
         format!(
-            "{}; an image belongs to its stacks under every name: an admin can share it by running \
-             \"swarmctl image push --swarm\" again, with --stack for each stack that needs it",
+            "{}; for a registry's image of this name, the registry must answer, and --no-resolve-image must \
+             be off; an admin can share the swarm's image by running \"swarmctl image push --swarm\" again, \
+             with --stack for each stack that needs it",
             needs_role(&what, AccessRole::Admin, self.grant)
         )
     }

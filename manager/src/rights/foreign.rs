@@ -253,7 +253,12 @@ fn is_private_volume(ownership: &Ownership<'_>, spec: &ServiceSpec, source: &str
 }
 
 pub(super) fn image(ownership: &Ownership<'_>, spec: &ServiceSpec) -> Vec<ForeignResource> {
-    let held = ownership.tables.find_swarm_image(&spec.task.container.image);
+    let reference = &spec.task.container.image;
+    // Without a digest, the service would follow the name to the owner's next image.
+    let is_readable =
+        |image: &SwarmImage| reference.contains('@') && !image.readers.is_disjoint(&ownership.grant.stacks);
+
+    let held = ownership.tables.find_swarm_image(reference).filter(|image| !is_readable(image));
     Vec::from_iter(held.and_then(|image| foreign_image(ownership, image)))
 }
 

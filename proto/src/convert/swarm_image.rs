@@ -19,6 +19,7 @@ impl TryFrom<wire::SwarmImage> for SwarmImage {
             repository: image.repository,
             tags: image.tags,
             stacks: image.stacks.into_iter().collect(),
+            readers: image.readers.into_iter().collect(),
             platform: image.platform.unwrap_or_default().into(),
             holders: image.holders.into_iter().map(holder).collect::<Result<_, Error>>()?,
         })
@@ -37,6 +38,7 @@ impl From<&SwarmImage> for wire::SwarmImage {
             repository: image.repository.clone(),
             tags: image.tags.clone(),
             stacks: image.stacks.iter().cloned().collect(),
+            readers: image.readers.iter().cloned().collect(),
             platform: Some((&image.platform).into()),
             holders: image.holders.iter().map(|(node, state)| (node.to_string(), holder(state))).collect(),
         }

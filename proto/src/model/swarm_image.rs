@@ -20,6 +20,8 @@ pub struct SwarmImage {
     pub holders: BTreeMap<NodeId, Holder>,
     /// The stacks to which it was given. See [`owners`](Self::owners).
     pub stacks: BTreeSet<String>,
+    /// Other stacks that may run it by its digest, because its registry has served it to them.
+    pub readers: BTreeSet<String>,
 }
 
 impl SwarmImage {

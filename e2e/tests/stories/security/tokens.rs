@@ -90,6 +90,41 @@ fn a_ci_job_deploys_one_stack_and_touches_nothing_else() {
     assert!(!h1.read_log().contains(&secret));
 }
 
+#[test]
+fn an_image_of_one_stack_leaves_the_registrys_image_to_the_others() {
+    let lab = swarm_and_laptop("own-image", 1, 0);
+    let h1 = lab.host(1);
+    let private = lab.publish_web("private", "2");
+    let as_stack = |stack: &str, script: &str| with_token(lab.host(2), &format!("{stack}.token"), script);
+    let image_of = |stack: &str, name: &str| {
+        let script = format!(
+            "swarmctl service create -d --replicas 0 --name {stack}_{name} $IMG >&2
+             swarmctl service inspect {stack}_{name} | jq -r '.[0].Spec.TaskTemplate.ContainerSpec.Image'"
+        );
+        as_stack(stack, &script).ok()
+    };
+    let push = || h1.sh("swarmctl image push --quiet --swarm --stack bank $IMG").ok();
+    h1.sh(
+        "for stack in bank shop; do swarmctl token create --role operator --stack $stack >$stack.token; done
+           swarmctl image pull $IMG",
+    )
+    .ok();
+
+    let public = push();
+    assert_eq!(image_of("shop", "first"), public);
+
+    h1.sh(&format!("swarmctl image pull {private}; docker tag {private} $IMG")).ok();
+    let own = push();
+    assert_ne!(own, public);
+    assert_eq!(image_of("bank", "web"), own);
+    assert_eq!(image_of("shop", "second"), public);
+
+    for image in [&own, "--no-resolve-image $IMG"] {
+        as_stack("shop", &format!("swarmctl service create -d --name shop_third {image}"))
+            .fails("another stack's image");
+    }
+}
+
 const PROJECT_WITH_AGENT: &str = "
 services:
   web:

@@ -1,7 +1,9 @@
 //! An image that belongs to a stack is closed to the tokens of other stacks.
 
+use manager::images::Lookup;
 use proto::image::images_client::ImagesClient;
 use proto::image::{ListRequest, PushRequest, RemoveRequest};
+use proto::local::ResolveImageResponse;
 
 use super::*;
 use crate::fixtures::{node, node_id};
@@ -11,6 +13,10 @@ fn digest(version: u8) -> String {
 }
 
 async fn push(swarm: &Swarm, version: u8, stacks: Vec<String>) {
+    try_push(swarm, version, stacks).await.unwrap();
+}
+
+async fn try_push(swarm: &Swarm, version: u8, stacks: Vec<String>) -> Result<(), Status> {
     let request = PushRequest {
         name: "ledger".into(),
         digest: digest(version),
@@ -18,7 +24,7 @@ async fn push(swarm: &Swarm, version: u8, stacks: Vec<String>) {
         stacks,
         ..Default::default()
     };
-    ImagesClient::new(swarm.local()).push(request).await.unwrap();
+    ImagesClient::new(swarm.local()).push(request).await.map(drop)
 }
 
 async fn count(client: &Client) -> usize {
@@ -58,5 +64,48 @@ async fn only_its_stack_lists_and_runs_an_image_in_any_version() {
     ImagesClient::new(swarm.local()).remove(RemoveRequest { name: "ledger".into() }).await.unwrap();
     push(&swarm, 2, vec![]).await;
     create(&shop, &running("shop", "ledger")).await.unwrap();
+    swarm.stop().await;
+}
+
+/// Looks a name up for the stack `shop`, while the registry has the version `served`.
+async fn resolve(swarm: &Swarm, name: &str, served: Option<u8>) -> Option<String> {
+    let grant =
+        proto::model::Grant { role: AccessRole::Operator, stacks: ["shop".into()].into(), may_exec: false };
+    let answer = served.map(|version| ResolveImageResponse { digest: digest(version), platforms: vec![] });
+    let registry = async { answer.ok_or_else(|| Status::not_found(name)) };
+
+    let lookup = Lookup { name: name.into(), grant };
+    lookup.resolve(&swarm.store, registry).await.ok().map(|answer| answer.digest)
+}
+
+#[tokio::test]
+async fn other_stacks_get_only_what_the_images_registry_serves() {
+    let swarm = Swarm::start().await;
+    put(&swarm.store, [node(1)]).await;
+    let shop = with_token(&swarm, Role::Operator, "shop").await;
+    let unpinned = spec("shop", |task| task.container.image = "ledger".into());
+    let pinned = |version| spec("shop", |task| task.container.image = format!("ledger@{}", digest(version)));
+
+    let follower = create(&shop, &unpinned).await.unwrap();
+    let refusal = try_push(&swarm, 1, vec!["bank".into()]).await.unwrap_err();
+    assert!(refusal.message().contains("shop_web finds its image by the name"), "{refusal}");
+    remove(&shop, &follower).await;
+    push(&swarm, 1, vec!["bank".into()]).await;
+
+    assert_eq!(resolve(&swarm, "ledger", None).await, None);
+    assert_eq!(resolve(&swarm, "ledger", Some(9)).await, Some(digest(9)));
+    resolve(&swarm, "other.test/ledger", Some(1)).await.unwrap();
+    assert_refused(create(&shop, &pinned(1)).await, "another stack's image");
+
+    resolve(&swarm, "ledger", Some(1)).await.unwrap();
+    remove(&shop, &create(&shop, &pinned(1)).await.unwrap()).await;
+    assert_refused(create(&shop, &unpinned).await, "another stack's image");
+
+    push(&swarm, 2, vec![]).await;
+    assert_refused(create(&shop, &pinned(2)).await, "another stack's image");
+    assert_eq!(count(&shop).await, 0);
+
+    create(&swarm.local(), &pinned(2)).await.unwrap();
+    assert_eq!(resolve(&swarm, "ledger", None).await, Some(digest(2)));
     swarm.stop().await;
 }

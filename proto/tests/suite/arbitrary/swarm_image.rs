@@ -11,8 +11,10 @@ prop_compose! {
         (id, meta, repository, architecture, os) in (id(), meta(), text(), text(), text()),
         tags in btree_map(text(), text(), 0..3),
         stacks in proptest::collection::btree_set("[a-z]{1,8}", 0..3),
+        readers in proptest::collection::btree_set("[a-z]{1,8}", 0..3),
     ) -> SwarmImage {
-        SwarmImage { id, meta, repository, tags, platform: Platform { architecture, os }, holders, stacks }
+        let platform = Platform { architecture, os };
+        SwarmImage { id, meta, repository, tags, platform, holders, stacks, readers }
     }
 }
 

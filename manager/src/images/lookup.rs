@@ -1,0 +1,83 @@
+//! Decides whether the name of an image leads a client to the swarm or to a registry.
+//!
+//! Invariant: another stack's image neither hides a registry's image from a token, nor opens to the token
+//! unless the image's own registry serves it the same digest.
+
+use std::collections::BTreeSet;
+
+use proto::local::{ResolveImageRequest, ResolveImageResponse};
+use proto::model::{Grant, ImageReference, SwarmImage};
+use raft_store::{Actor, Store, Tables};
+use tonic::{Request, Status};
+
+use crate::access::caller;
+use crate::error::{Error, status};
+
+pub struct Lookup {
+    pub name: String,
+    pub grant: Grant,
+}
+
+impl Lookup {
+    pub fn of(request: &Request<ResolveImageRequest>) -> Self {
+        Self { name: request.get_ref().image.clone(), grant: caller::grant(request) }
+    }
+
+    /// Awaits the answer of the `registry` only if the swarm has no image of this name for the client.
+    pub async fn resolve(
+        &self,
+        store: &Store,
+        registry: impl Future<Output = Result<ResolveImageResponse, Status>>,
+    ) -> Result<ResolveImageResponse, Status> {
+        let held = store.view().find_swarm_image(&self.name).cloned();
+        if let Some(image) = held.as_ref().filter(|image| image.is_open_to(&self.grant)) {
+            return Ok(describe(image));
+        }
+
+        match (registry.await, held) {
+            (Ok(answer), _) => self.admit_readers(store, answer).await,
+            // A service keeps the image that an admin has given it.
+            (Err(_), Some(image)) if self.already_runs(&store.view(), &image) => Ok(describe(&image)),
+            (Err(failure), _) => Err(failure),
+        }
+    }
+
+    /// Lets the client's stacks run the swarm's copy of what the registry has served.
+    async fn admit_readers(
+        &self,
+        store: &Store,
+        answer: ResolveImageResponse,
+    ) -> Result<ResolveImageResponse, Status> {
+        let copy = store.view().swarm_image(&answer.digest.as_str().into()).cloned();
+        let Some(copy) = copy.filter(|it| !it.is_open_to(&self.grant) && self.has_registry_of(it)) else {
+            return Ok(answer);
+        };
+
+        let admitted = store.update(&Actor::System, |tx| {
+            if let Some(image) = tx.swarm_image(&copy.id).cloned()
+                && !image.readers.is_superset(&self.grant.stacks)
+            {
+                let readers = BTreeSet::from_iter(image.readers.union(&self.grant.stacks).cloned());
+                tx.update(SwarmImage { readers, ..SwarmImage::clone(&image) });
+            }
+            Ok::<_, Error>(())
+        });
+        admitted.await.map_err(status)?;
+        Ok(describe(&copy))
+    }
+
+    fn has_registry_of(&self, image: &SwarmImage) -> bool {
+        let registry = image.repository.split('/').next();
+        self.name.parse().is_ok_and(|name: ImageReference| registry == Some(name.registry.as_str()))
+    }
+
+    fn already_runs(&self, tables: &Tables, image: &SwarmImage) -> bool {
+        let own = tables.services().filter(|service| self.grant.covers(service.spec.annotations.stack()));
+        own.filter_map(|service| tables.find_swarm_image(&service.spec.task.container.image))
+            .any(|used| used.id == image.id)
+    }
+}
+
+fn describe(image: &SwarmImage) -> ResolveImageResponse {
+    ResolveImageResponse { digest: image.id.to_string(), platforms: vec![(&image.platform).into()] }
+}
