@@ -40,7 +40,7 @@ pub(super) async fn deploy(api: &Control, request: DeployStackRequest) -> Result
         let mut tx = trial(api);
         let mut outcome = deploy(&mut tx, &examined)?;
         if let Err(reason) = api.actor.review(&mut tx) {
-            outcome.warnings.push(format!("the deploy would be refused: {reason}"));
+            outcome.refusals.push(reason);
         }
         return Ok(response(outcome));
     }
@@ -211,6 +211,18 @@ async fn begin(api: &Control, rollout: &Change<'_, Outcome>) -> Result<RolloutRe
     Ok(answer)
 }
 
-fn response(Outcome { changes, warnings, stack, is_first, volumes, decisions }: Outcome) -> RolloutResponse {
-    RolloutResponse { changes, warnings, stack: Some((&stack).into()), is_first, volumes, decisions }
+fn response(outcome: Outcome) -> RolloutResponse {
+    let Outcome { changes, mut warnings, refusals, stack, is_first, volumes, decisions } = outcome;
+    let would_be_refused = !refusals.is_empty();
+    warnings.extend(refusals.iter().map(|reason| format!("the deploy would be refused: {reason}")));
+
+    RolloutResponse {
+        changes,
+        warnings,
+        stack: Some((&stack).into()),
+        is_first,
+        volumes,
+        decisions,
+        would_be_refused,
+    }
 }

@@ -34,6 +34,8 @@ pub struct Options {
 pub struct Outcome {
     pub changes: Vec<Change>,
     pub warnings: Vec<String>,
+    /// The reasons for which a dry run would have been refused.
+    pub refusals: Vec<String>,
     pub stack: Stack,
     pub is_first: bool,
     pub volumes: Vec<Planned>,
@@ -232,7 +234,9 @@ fn begin(tx: &mut Transaction, name: &str, mut target: Target<'_>) -> Result<Out
     } else if !target.premises.is_dry_run {
         warnings.extend(listing::failover_warnings(tx, tx.volumes_by_owner(name)));
     }
-    Ok(Outcome { changes, warnings, stack, is_first, volumes: planned, decisions: about_data.decisions })
+
+    let volumes::Context { refusals, decisions, .. } = about_data;
+    Ok(Outcome { changes, warnings, refusals, stack, is_first, volumes: planned, decisions })
 }
 
 /// Stores the rollout of the current revision, which the leader then carries out.

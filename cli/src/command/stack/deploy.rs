@@ -90,10 +90,12 @@ impl Diff {
         let answer = send(&client, &project, request).await?;
         decisions.iter().chain(&answer.decisions).try_for_each(|line| try_println!("{line}"))?;
         changes::print_volumes(&answer.volumes)?;
+        changes::print(&answer.changes)?;
+
+        ensure!(!answer.would_be_refused, "the deploy would be refused: see the warnings above");
         if answer.changes.is_empty() {
             return Ok(try_println!("no changes")?);
         }
-        changes::print(&answer.changes)?;
         exit::with_code(if self.exit_code { 2 } else { 0 })
     }
 }

@@ -68,6 +68,7 @@ fn a_ci_job_deploys_one_stack_and_touches_nothing_else() {
         .fails("another stack's host name");
     ci("sed 's/environment: IMG/external: true, name: vault/' compose.yaml > thief.yaml; swarmctl stack deploy -c thief.yaml shop")
         .fails("has the external secret vault");
+    ci("swarmctl stack diff -c thief.yaml shop").fails("has the external secret vault");
 
     let seen = with_token(
         laptop,

@@ -37,6 +37,8 @@ pub struct Context<'a> {
     /// One line for each decision, with the way to override it.
     pub decisions: Vec<String>,
     pub warnings: Vec<String>,
+    /// The reasons for which a dry run would have been refused.
+    pub refusals: Vec<String>,
 }
 
 impl<'a> Context<'a> {
@@ -49,6 +51,7 @@ impl<'a> Context<'a> {
             is_one_off: false,
             decisions: Vec::new(),
             warnings: Vec::new(),
+            refusals: Vec::new(),
         }
     }
 
@@ -66,12 +69,12 @@ impl<'a> Context<'a> {
         self.decisions.push(format!("{subject}: {decision} ({alternative})"));
     }
 
-    /// Refuses because of something on a node that the user can change at any time, so a dry run only warns.
+    /// Refuses because of something on a node that the user can change at any time, so a dry run continues.
     pub fn refuse_for_now(&mut self, reason: String) -> Result<(), Error> {
         if !self.premises.is_dry_run {
             return Err(Error::Precondition(reason));
         }
-        self.warnings.push(format!("a deploy would be refused: {reason}"));
+        self.refusals.push(reason);
         Ok(())
     }
 

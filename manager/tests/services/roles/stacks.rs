@@ -58,7 +58,7 @@ async fn a_token_deploys_beside_an_admins_service_as_long_as_that_stays_the_same
     for changed in [shop("v2", "v2", "v1"), shop("v2", "v1", "v2")] {
         assert_refused(send(&token, changed.clone()).await, "shop_agent has privileged mode");
         let diff = send(&token, stack::DeployStackRequest { dry_run: true, ..changed }).await.unwrap();
-        assert!(diff.warnings.concat().contains("would be refused"), "{diff:?}");
+        assert!(diff.would_be_refused && diff.warnings.concat().contains("would be refused"), "{diff:?}");
     }
     swarm.stop().await;
 }
