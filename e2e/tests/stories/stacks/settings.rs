@@ -94,6 +94,10 @@ fn every_way_keeps_changes_or_refuses_every_setting() {
         }
     }
     assert!(faults.is_empty(), "{faults:?}");
+
+    for client in [SWARMCTL, DOCKER] {
+        shop.sh(&format!("{client} service scale -d shop_replicas=9")).fails("scales itself within 1..4");
+    }
 }
 
 fn inspect(shop: &Project<'_>) -> Vec<Value> {

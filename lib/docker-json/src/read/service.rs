@@ -70,6 +70,7 @@ pub fn service_spec(json: &Object<'_>, current: &wire::ServiceSpec) -> Result<wi
     {
         spec.mode = current.mode;
     }
+    check_scale(json, &spec, current)?;
     if let Some(Runtime::Container(old)) = current.task.as_ref().and_then(|task| task.runtime.as_ref()) {
         keep_pinned_versions(spec.task.get_or_insert_default().container_mut(), old);
     }
@@ -85,6 +86,31 @@ fn asks_for_replicas(json: &Object<'_>) -> Result<bool, Error> {
 
     let is_deploy = stack.is_some() && runtime.is_empty();
     Ok(replicas.is_some() && !is_deploy)
+}
+
+/// Refuses `docker service scale` beyond the range of autoscaling. A client that names no runtime has built its
+/// own spec, whose number may be a mere default, so the managers only warn about that.
+fn check_scale(
+    json: &Object<'_>,
+    spec: &wire::ServiceSpec,
+    current: &wire::ServiceSpec,
+) -> Result<(), Error> {
+    let runtime: String = json.object("TaskTemplate")?.get("Runtime")?;
+    let range =
+        |spec: &wire::ServiceSpec| spec.autoscale.as_ref().map(|it| (it.min_replicas, it.max_replicas));
+    let is_scale = !runtime.is_empty() && spec.mode != current.mode && range(spec) == range(current);
+
+    if is_scale
+        && let Some((min, max)) = range(spec)
+        && let Some(Mode::Replicated(wanted)) = spec.mode
+        && !(min..=max).contains(&wanted.replicas)
+    {
+        let reason = format!(
+            "the service scales itself within {min}..{max}: the label swarmd.replicas sets another range"
+        );
+        return Err(json.error("Mode.Replicated.Replicas", reason));
+    }
+    Ok(())
 }
 
 /// Clients before version 1.44 may name the networks beside the task, or in both places.
@@ -291,6 +317,28 @@ mod tests {
                 "TaskTemplate": { "ContainerSpec": {}, "Runtime": runtime },
             });
             assert_eq!(read(&sent, &current).unwrap().mode, mode(expected), "{sent}");
+        }
+    }
+
+    #[test]
+    fn scaling_beyond_the_range_is_refused() {
+        let request = |range: &str, replicas: u64, runtime: &str| {
+            json!({
+                "Labels": { "swarmd.replicas": range, "swarmd.scale-on": "cpu=70%" },
+                "Mode": { "Replicated": { "Replicas": replicas } },
+                "TaskTemplate": { "ContainerSpec": {}, "Runtime": runtime },
+            })
+        };
+        let current = read(&request("2..4", 3, ""), &wire::ServiceSpec::default()).unwrap();
+
+        for replicas in [0, 1, 5] {
+            let refusal = read(&request("2..4", replicas, "container"), &current).unwrap_err();
+            assert!(refusal.contains("scales itself within 2..4"), "{refusal}");
+        }
+        for accepted in
+            [request("2..4", 4, "container"), request("5..9", 3, "container"), request("2..4", 1, "")]
+        {
+            read(&accepted, &current).unwrap();
         }
     }
 
