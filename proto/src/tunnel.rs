@@ -18,6 +18,9 @@ use crate::requests::Chunk;
 use crate::requests::node_requests_client::NodeRequestsClient;
 
 pub const MAX_CHUNK_BYTES: usize = 64 << 10;
+/// Names, in the metadata of `Open`, the id of the task or node that the client wants to reach. It grants
+/// nothing: the audit log shows it if the call is refused before its request is read.
+pub const SUBJECT: &str = "swarm-tunnel-subject";
 const QUEUED_CHUNKS: usize = 4;
 
 /// Dropping a tunnel breaks it, and the other end may miss what was written last. The end that writes last therefore keeps it until

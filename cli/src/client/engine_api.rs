@@ -208,7 +208,7 @@ impl Request<'_> {
         ensure!(!self.path.iter().any(String::is_empty), "a name is empty");
         let uri = format!("/{}?{}", self.path.join("/"), self.query.join("&"));
         let request = self.head.uri(uri.trim_end_matches('?')).body(self.body)?;
-        let connection = Box::pin(self.api.route.connect()).await?;
+        let connection = Box::pin(self.api.route.connect(&self.path)).await?;
         let http = match http_once::send(connection, request).await.map_err(|_| self.api.broken())? {
             Reply::Plain(http) if http.status().is_client_error() || http.status().is_server_error() => http,
             reply => return Ok(reply),

@@ -124,6 +124,10 @@ impl Clients {
     ) -> Result<(Request, Target), Status> {
         match call.scope {
             Scope::Swarm => Ok((request, Target::of_swarm(""))),
+            Scope::Tunnel => {
+                let target = Target::of_tunnel(request.headers(), &self.tokens.store.view());
+                Ok((request, target))
+            }
             Scope::Shared => Ok((request, Target::default())),
             Scope::Target(find) => {
                 let (mut request, mut message) = messages::peek(request).await?;

@@ -33,6 +33,8 @@ pub(super) enum Scope {
     Shared,
     /// It may if the target of the request is in its stack.
     Target(FindTarget),
+    /// It may, and the handler checks the request that follows in the tunnel.
+    Tunnel,
 }
 
 /// A call that no token may make.
@@ -89,7 +91,7 @@ impl Call {
     }
 
     pub(super) const fn or_exec(self) -> Self {
-        Self { serves_exec: true, ..self.shared() }
+        Self { serves_exec: true, scope: Scope::Tunnel, ..self }
     }
 
     pub(super) const fn redacts<Response: Redact>(self) -> Self {

@@ -1,10 +1,11 @@
 //! Finds the object that a request is about: for the audit log, and to keep a token within its stack.
 
+use http::HeaderMap;
 use prost::bytes::Bytes;
 use proto::model::{AccessRole, Annotations, Grant, ImageReference, NameRule, STACK_LABEL, SwarmImage};
 use proto::stats::history_request::Subject;
 use proto::wire::update_service_request::Rollback;
-use proto::{Payload, account, image, local, network, notify, stack, stats, volume, wire};
+use proto::{Payload, account, image, local, network, notify, stack, stats, tunnel, volume, wire};
 use raft_store::Tables;
 
 use crate::rights::{needs_role, outside_of_stack};
@@ -55,6 +56,14 @@ impl Target {
 
     pub fn of_swarm(name: impl Into<String>) -> Self {
         Self { name: name.into(), stacks: vec![None], ..Self::default() }
+    }
+
+    /// It has only a name, since the client merely claims it.
+    pub fn of_tunnel(headers: &HeaderMap, tables: &Tables) -> Self {
+        let id = headers.get(tunnel::SUBJECT).and_then(|id| id.to_str().ok()).unwrap_or_default();
+        let of_task = tables.task(&id.into()).map(|task| task.annotations.name.as_str());
+        let name = of_task.or_else(|| Some(tables.node(&id.into())?.name()));
+        Self { name: name.unwrap_or_default().into(), ..Self::default() }
     }
 
     fn of_stack(name: String) -> Self {

@@ -85,6 +85,8 @@ impl ExecGate {
         node: &NodeId,
         from_client: &mut Chunks,
     ) -> Result<Vec<u8>, String> {
+        self.attempt.target = store.view().node(node).map(|node| node.name().into()).unwrap_or_default();
+
         let reading = tokio::time::timeout(REQUEST_TIMEOUT, read(from_client));
         let request = reading.await.map_err(|_| "the request has not arrived in time")??;
 

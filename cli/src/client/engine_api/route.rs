@@ -7,10 +7,10 @@ use anyhow::{Result, anyhow, bail};
 use proto::ByteStream;
 use proto::model::NodeId;
 use proto::requests::node_requests_client::NodeRequestsClient;
-use proto::tunnel::Tunnel;
+use proto::tunnel::{SUBJECT, Tunnel};
 use swarm_client::Transport;
 use tokio::net::UnixStream;
-use tonic::Code;
+use tonic::{Code, Request};
 
 use crate::client::host::SshHost;
 use crate::client::{self, ssh};
@@ -60,7 +60,8 @@ impl Route {
         }
     }
 
-    pub async fn connect(&self) -> Result<Box<dyn ByteStream>> {
+    /// `path` has the segments of the request that will follow.
+    pub async fn connect(&self, path: &[String]) -> Result<Box<dyn ByteStream>> {
         match self {
             Self::Socket { daemon_socket, socket } => Ok(Box::new(open_socket(daemon_socket, socket).await?)),
             Self::Docker(socket) => match UnixStream::connect(socket).await {
@@ -71,7 +72,7 @@ impl Route {
             Self::None => {
                 bail!("this needs the engine of a machine, which https:// does not reach: use --host ssh://…")
             }
-            Self::Tunnel { channel, node } => Ok(Box::new(open_tunnel(channel, node).await?)),
+            Self::Tunnel { channel, node } => Ok(Box::new(open_tunnel(channel, node, path).await?)),
         }
     }
 }
@@ -92,10 +93,20 @@ async fn open_socket(daemon_socket: &Path, socket: &Path) -> Result<UnixStream> 
     }
 }
 
-async fn open_tunnel(channel: &Transport, node: &NodeId) -> Result<Tunnel> {
+async fn open_tunnel(channel: &Transport, node: &NodeId, path: &[String]) -> Result<Tunnel> {
+    let subject = match path {
+        [kind, task, _] if kind == "containers" => task.as_str(),
+        _ => node.as_str(),
+    };
+    let subject = subject.parse()?;
+
     let mut client = NodeRequestsClient::new(channel.clone());
-    let opened =
-        tokio::time::timeout(TUNNEL_TIMEOUT, Tunnel::open(node.as_str(), |chunks| client.open(chunks))).await;
+    let open = |chunks| {
+        let mut request = Request::new(chunks);
+        request.metadata_mut().insert(SUBJECT, subject);
+        client.open(request)
+    };
+    let opened = tokio::time::timeout(TUNNEL_TIMEOUT, Tunnel::open(node.as_str(), open)).await;
     let opened =
         opened.map_err(|_| anyhow!("no answer within {TUNNEL_TIMEOUT:?}; see \"swarmctl node ls\""))?;
     opened.map_err(|status| match (status.code(), status.message()) {

@@ -84,6 +84,7 @@ fn a_ci_job_deploys_one_stack_and_touches_nothing_else() {
         &[
             "root|h1|secret create|vault|done|",
             "token ci|192.168.77.12|stack deploy|shop|done|revision 2",
+            "token ci|192.168.77.12|access to a task or node|shop_web.1.",
             "token ada|192.168.77.12|service update|bank|refused|",
         ],
     );
