@@ -19,6 +19,7 @@ use super::prune::Prune;
 use crate::client::chunks::{self, chunks};
 use crate::client::{Answer as _, Client, resolve};
 use crate::node_choice::NodeChoice;
+use crate::output::warning::note;
 
 #[derive(Debug, Subcommand)]
 #[command(defer = true)]
@@ -128,6 +129,10 @@ impl PruneImages {
         self.prune.confirm("images", &format!("{which} that no container uses on {place}"))?;
         if self.nodes.is_local() && !self.prune.has_filter() {
             let answer = client.node().prune_images(PruneImagesRequest { all: self.all }).await.answer()?;
+            if answer.removed.is_empty() {
+                let hint = if self.all { "" } else { "; --all also removes unused images with a tag" };
+                note(format_args!("no images to remove{hint}"));
+            }
             return Ok(answer.removed.iter().try_for_each(|image| try_println!("{}", image.name))?);
         }
         if self.all {

@@ -112,6 +112,10 @@ fn an_image_of_one_stack_leaves_the_registrys_image_to_the_others() {
     )
     .ok();
 
+    let pruned = h1.sh("swarmctl image prune --force");
+    assert!(pruned.stderr.contains("no images to remove"), "{}", pruned.stderr);
+    assert_eq!(pruned.ok(), "");
+
     let public = push();
     assert_eq!(image_of("shop", "first"), public);
 
