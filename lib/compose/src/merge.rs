@@ -129,14 +129,21 @@ fn merge_sections(earlier: &mut Node, mut later: Node) {
 
     for key in SECTION_LISTS {
         if let (Some(old), Some(new)) = (earlier.get_mut(key), later.get_mut(key)) {
-            if old.tag == Some(Tag::Reset) {
+            wrap_in_list(new);
+            if old.tag == Some(Tag::Reset) || allows_nothing(key, new) {
                 old.value = Value::Null;
             }
             wrap_in_list(old);
-            wrap_in_list(new);
         }
     }
     merge(earlier, later, Type::Any);
+}
+
+/// Added to the earlier rules, such a list would leave them all in force.
+fn allows_nothing(key: &str, list: &Node) -> bool {
+    let Value::List(rules) = &list.value else { return false };
+    let is_none = |rule: &Node| rule.text().is_some_and(|text| text.eq_ignore_ascii_case("none"));
+    matches!(key, "allow-from" | "allow-egress") && rules.iter().all(is_none)
 }
 
 fn wrap_in_list(node: &mut Node) {

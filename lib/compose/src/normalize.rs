@@ -10,6 +10,7 @@ use serde_json::json;
 
 use crate::diagnostic::{Diagnostic, Place, Result, suggestion};
 use crate::interpolate::Variables;
+use crate::merge::SECTION;
 use crate::node::{Map, NODE_BYTES, Node, Tag, Value};
 use crate::reader::Reader;
 use crate::schema::{Key, Type, Unique};
@@ -269,5 +270,7 @@ fn unknown_key(name: &str, node: &Node, keys: &'static [Key]) -> Diagnostic {
     if is_service && Key::find(keys, "services").is_some() {
         return node.place.says("unknown key; if this is a service, put it under \"services\"");
     }
-    node.place.says(format!("unknown key{}", suggestion(name, keys.iter().map(|key| key.name))))
+
+    let known = keys.iter().map(|key| key.name).chain([SECTION]);
+    node.place.says(format!("unknown key{}", suggestion(name, known)))
 }

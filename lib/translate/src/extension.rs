@@ -85,6 +85,10 @@ pub(super) fn check_places(project: &Project, warn: &mut dyn FnMut(Diagnostic)) 
             );
         }
 
+        if name != SECTION && name.eq_ignore_ascii_case(SECTION) {
+            return Err(node.says(format!("write {SECTION:?} in lower case")));
+        }
+
         if name != SECTION
             && !parent.is_empty()
             && let Some(hint) = near_miss(&parent, name)

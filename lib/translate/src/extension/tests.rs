@@ -158,6 +158,7 @@ fn a_mistake_is_reported_with_its_place() {
         ("x-swarmd: {pinned-secrets: a}", "pinning \"a\" has no effect"),
         ("x-swarmd: [routes]", "x-swarmd: expected a mapping"),
         ("x-swarmd: {routes: []}, deploy: {labels: [swarmd.routes=a:1]}", "keep only one"),
+        ("x-Swarmd: {routes: []}", "in lower case"),
         ("x-swarm: {routes: []}", "did you mean \"x-swarmd\"?"),
         ("x-swarmd.allow-from: a", "keys under \"x-swarmd\""),
         ("x-swarmd-policy: a", "keys under \"x-swarmd\""),
@@ -235,5 +236,28 @@ fn a_misspelled_option_of_a_network_gets_a_suggestion() {
         let project = json!({ "services": { "a": { "image": "a" } }, "networks": { "default": network } });
         let warning = request(&project).unwrap_err();
         assert!(warning.ends_with(expected), "{warning}");
+    }
+}
+
+#[test]
+fn a_later_list_that_allows_nothing_replaces_the_rules() {
+    let section = |rules: &str| format!("x-swarmd: {{allow-from: {rules}, allow-egress: {rules}}}");
+
+    for later in ["[]", "none", "[None]"] {
+        for service in merged(&section("any"), &section(later)) {
+            let (settings, _) = of_service(&service).unwrap();
+            assert_eq!(Vec::from_iter(settings.inbound.words().chain(settings.egress.words())), ["none"; 2]);
+        }
+    }
+}
+
+#[test]
+fn a_section_that_is_no_extension_gets_a_suggestion() {
+    let options = compose::Options { working_directory: "/shop".into(), ..Default::default() };
+
+    for key in ["swarmd", "x_swarmd", "X-Swarmd"] {
+        let text = format!("services: {{a: {{image: a, {key}: {{}}}}}}");
+        let error = compose::load(&options, &files(&text), &mut |_| {}).err().unwrap().to_string();
+        assert!(error.ends_with("did you mean \"x-swarmd\"?"), "{error}");
     }
 }
