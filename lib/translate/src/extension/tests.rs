@@ -1,3 +1,5 @@
+use std::process::Command;
+
 use proto::model::StackSpec;
 use proto::stack::DeployStackRequest;
 use serde_json::{Map, Value, json};
@@ -97,6 +99,60 @@ fn each_key_of_the_schema_has_an_effect_and_takes_exactly_its_words() {
             let described = BTreeSet::from_iter(words.iter().filter_map(Value::as_str));
             assert_eq!(described, offered.split(", ").collect());
         }
+    }
+}
+
+/// Asks Python's `jsonschema` whether each project is valid.
+fn validate(projects: &[Value]) -> Vec<bool> {
+    const SCRIPT: &str = "
+import json, sys
+from jsonschema import Draft7Validator
+schema = json.loads(sys.argv[1])
+Draft7Validator.check_schema(schema)
+print(json.dumps([Draft7Validator(schema).is_valid(it) for it in json.load(open(sys.argv[2]))]))";
+
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, json!(projects).to_string()).unwrap();
+    let output =
+        Command::new("/usr/bin/python3").args(["-c", SCRIPT, SCHEMA]).arg(file.path()).output().unwrap();
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    serde_json::from_slice(&output.stdout).unwrap()
+}
+
+#[test]
+fn a_validator_with_the_schema_agrees_with_the_parser() {
+    let mut edits = vec![
+        ("", SECTION.to_owned(), json!({})),
+        ("/services/api", "deploy".into(), json!({ SECTION: {} })),
+        ("/services/api", SECTION.into(), json!({})),
+        ("/services/api", SECTION.into(), json!([])),
+        ("/services/api", SECTION.into(), json!({ "allow-from": [], "at-most-one": "${UNSET:-true}" })),
+        ("/services/api", SECTION.into(), json!({ "replicas": 3 })),
+        (PLACES[1].1, "allow".into(), json!([])),
+    ];
+    for (definition, place) in PLACES {
+        edits.push((place, "unknown".into(), json!("a")));
+
+        for (key, property) in properties(definition) {
+            let example = &property["examples"][0];
+            let item = example.get(0).unwrap_or(example);
+            let mut values =
+                vec![json!(item), json!([item]), json!([[item]]), json!({ "a": item }), Value::Null];
+            if let Some(words) = property["anyOf"][0]["enum"].as_array() {
+                values.extend(words.iter().cloned().chain([json!("other"), json!(7)]));
+            }
+            edits.extend(values.into_iter().map(|value| (place, key.clone(), value)));
+        }
+    }
+
+    let projects = Vec::from_iter(edits.iter().map(|(place, key, value)| {
+        let mut project = example();
+        project.pointer_mut(place).unwrap()[key] = value.clone();
+        project
+    }));
+    for ((edit, project), is_valid) in edits.iter().zip(&projects).zip(validate(&projects)) {
+        let refusal = request(project).err();
+        assert_eq!(refusal.is_none(), is_valid, "{edit:?}: {refusal:?}");
     }
 }
 
