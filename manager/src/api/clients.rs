@@ -112,3 +112,31 @@ fn must_upgrade(spec: &ServiceSpec, missing: Capability) -> Error {
     let name = &spec.annotations.name;
     Error::Precondition(format!("service {name:?} needs a client that knows {missing}: upgrade swarmctl"))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::fixtures::service;
+
+    #[test]
+    fn an_earlier_client_gets_routes_and_rules_only_as_texts() {
+        let mut stored = service(1, &[]);
+        let spec = Arc::make_mut(&mut stored.spec);
+        spec.routes.push("shop.test:80".parse().unwrap());
+        spec.inbound.rules.push("api:80".parse().unwrap());
+        Arc::make_mut(&mut spec.task).egress.rules.push("any:443".parse().unwrap());
+        stored.previous_spec = Some(Arc::clone(&stored.spec));
+
+        let earlier = Capabilities::OWN.iter().filter(|it| *it != Capability::RuleMessages).collect();
+        for (capabilities, messages) in [(Capabilities::OWN, 1), (earlier, 0)] {
+            let shown = Client(capabilities).service(&stored).unwrap();
+
+            for spec in [shown.spec.unwrap(), *shown.previous_spec.unwrap()] {
+                assert_eq!(ServiceSpec::try_from(spec.clone()).unwrap(), *stored.spec);
+                assert_eq!(spec.route_specs.len(), messages);
+                assert_eq!(spec.inbound.unwrap().rule_specs.len(), messages);
+                assert_eq!(spec.task.unwrap().egress.unwrap().rule_specs.len(), messages);
+            }
+        }
+    }
+}
