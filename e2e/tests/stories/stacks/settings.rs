@@ -1,6 +1,7 @@
 //! Crosses each of swarmd's own settings with each way to change a service. The setting is kept, changed as
 //! asked, or refused, and the exit code, the warnings and the audit log say so.
 
+mod networks;
 mod rows;
 mod ways;
 
@@ -73,14 +74,24 @@ fn every_way_keeps_changes_or_refuses_every_setting() {
              swarmctl token create --role admin >token")
         .ok();
     Way::Deploy(Basic, Section).take(&shop, &[]).remove(0).ok();
+    shop.sh("swarmctl network policy default shop_manual deny").ok();
 
     let mut services = inspect(&shop);
+    let mut of_networks = Basic;
     let mut faults = Vec::new();
     for &(way, verdict, state) in STEPS {
         let known_entries = audit(&shop).len();
         let outputs = way.take(&shop, &services);
         let entries = new_entries(&shop, known_entries, verdict);
         services = inspect(&shop);
+
+        let states = way.network_states(of_networks);
+        [.., of_networks] = states;
+        let warned = networks::check_warning(&outputs[0].stdout, &states);
+        if let Err(fault) = networks::check(&shop, of_networks).and(warned) {
+            eprintln!("{way:?}, networks: {fault}");
+            faults.push((way, "networks"));
+        }
 
         let cases = ROWS.iter().zip(&services).zip(&outputs);
         for ((row, service), output) in cases.filter(|((row, _), _)| way.applies_to(row)) {
@@ -95,6 +106,7 @@ fn every_way_keeps_changes_or_refuses_every_setting() {
     }
     assert!(faults.is_empty(), "{faults:?}");
 
+    networks::assert_multicast_cannot_change(&shop);
     for client in [SWARMCTL, DOCKER] {
         shop.sh(&format!("{client} service scale -d shop_replicas=9")).fails("scales itself within 1..4");
     }
@@ -150,7 +162,7 @@ impl Case {
         if output.code != i32::from(matches!(self.verdict, Refused | TakenBack)) {
             return Err(format!("exit code {}: {text:?}", output.code));
         }
-        if self.verdict == Refused && !text.contains(&format!("{PREFIX}{}", self.row.name)) {
+        if self.verdict == Refused && !text.contains(&self.row.label()) {
             return Err(format!("the refusal does not name the label: {text:?}"));
         }
 

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use self::Kind::{Autoscaled, Idle, Job, Port};
+use self::Kind::{Autoscaled, Idle, Job, Port, Volume};
 
 pub struct Row {
     /// The name of the setting, and of its service.
@@ -25,6 +25,8 @@ pub enum Kind {
     Autoscaled,
     /// The setting belongs to a port, so it has no label.
     Port,
+    /// The setting is the affinity of the volume `data`, and reaches the swarm as a label of its mount.
+    Volume,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -62,6 +64,10 @@ pub const ROWS: &[Row] = &[
     row("privileged", Idle, "true", "privileged"),
     row("devices", Idle, "/dev/null", "devices").flags("--device-add /dev/null"),
     row("affinity", Idle, "none", "deploy.labels").flags("--label-add swarmd.affinity=none"),
+    row("volume", Volume, "preferred", "volumes").flags(
+        "--mount-add type=volume,src=shop_data,dst=/data,volume-label=com.docker.stack.namespace=shop,\
+         volume-label=swarmd.affinity=preferred",
+    ),
     row("allow", Port, "192.168.77.0/24", "ports")
         .flags("--publish-add published=8080,target=80,allow=192.168.77.0/24")
         .protects(),
@@ -71,12 +77,21 @@ const fn row(name: &'static str, kind: Kind, value: &'static str, change: &'stat
     Row { name, kind, value, change, is_protection: false, flags: None }
 }
 
+/// The volume `data` in a stack file.
+pub fn volume(state: State, spelling: Spelling) -> Value {
+    match (state, spelling) {
+        (State::Basic, _) => json!({}),
+        (State::Set, Spelling::Section) => json!({ "x-swarmd": { "affinity": "preferred" } }),
+        (State::Set, Spelling::Labels) => json!({ "labels": { "swarmd.affinity": "preferred" } }),
+    }
+}
+
 impl Kind {
     const fn basics(self) -> &'static [(&'static str, &'static str)] {
         match self {
             Job => &[("schedule", "0 3 29 2 *")],
             Autoscaled => &[("replicas", "1..3"), ("scale-on", "connections=500/s")],
-            Idle | Port => &[],
+            Idle | Port | Volume => &[],
         }
     }
 }
@@ -94,6 +109,10 @@ impl Row {
         format!("shop_{}", self.name)
     }
 
+    pub fn label(&self) -> String {
+        format!("swarmd.{}", if self.kind == Volume { "affinity" } else { self.name })
+    }
+
     pub fn as_flags(&self) -> String {
         self.flags.map_or_else(|| format!("--{}='{}'", self.name, self.value), String::from)
     }
@@ -105,7 +124,7 @@ impl Row {
         service["deploy"] = match self.kind {
             Job => json!({ "mode": "replicated-job" }),
             Autoscaled => json!({ "replicas": 1, "update_config": { "monitor": "100ms", "parallelism": 0 } }),
-            Idle | Port => json!({
+            Idle | Port | Volume => json!({
                 "replicas": 0,
                 "update_config": { "monitor": "100ms" },
                 "placement": { "constraints": ["node.role==worker"] },
@@ -116,6 +135,10 @@ impl Row {
         }
         if self.kind == Port {
             service["ports"] = json!([{ "published": 8080, "target": 80 }]);
+        }
+        if self.kind == Volume {
+            service["volumes"] = json!(["data:/data"]);
+            return service;
         }
 
         let own = (state == State::Set).then_some((self.name, self.value));
@@ -144,7 +167,10 @@ impl Row {
     pub fn observed<'a>(&self, spec: &'a Value) -> Option<&'a str> {
         match self.kind {
             Port => spec["EndpointSpec"]["Ports"][0]["Allow"][0].as_str(),
-            _ => spec["Labels"][format!("swarmd.{}", self.name)].as_str(),
+            Volume => spec["TaskTemplate"]["ContainerSpec"]["Mounts"][0]["VolumeOptions"]["Labels"]
+                [self.label()]
+            .as_str(),
+            _ => spec["Labels"][self.label()].as_str(),
         }
     }
 }

@@ -3,7 +3,8 @@
 use e2e::Output;
 use serde_json::{Map, Value, json};
 
-use super::rows::{Kind, ROWS, Row, Spelling, State};
+use super::networks;
+use super::rows::{self, Kind, ROWS, Row, Spelling, State};
 use crate::stacks::Project;
 
 pub const SWARMCTL: &str = "swarmctl";
@@ -40,7 +41,7 @@ impl Way {
     /// Returns whether the way exists for the row. Otherwise, its service is not checked.
     pub fn applies_to(self, row: &Row) -> bool {
         match self {
-            Self::Label(SWARMCTL) => row.name != "affinity",
+            Self::Label(SWARMCTL) => row.label() != "swarmd.affinity",
             Self::DashboardScale => row.kind != Kind::Job,
             // Docker's client cannot change the clients of a port, only keep them.
             Self::Deploy(_, Spelling::Labels) | Self::DockerDeploy(State::Basic) => row.kind != Kind::Port,
@@ -53,7 +54,17 @@ impl Way {
         match (self, row.kind) {
             (Self::Scale(SWARMCTL), _) => 3,
             (_, Kind::Job | Kind::Autoscaled) => 2,
-            (_, Kind::Idle | Kind::Port) => 0,
+            (_, Kind::Idle | Kind::Port | Kind::Volume) => 0,
+        }
+    }
+
+    /// The state of the networks before, during and after the way. Docker's client never updates a network.
+    pub const fn network_states(self, before: State) -> [State; 3] {
+        match self {
+            Self::Deploy(state, _) => [before, state, state],
+            Self::FailedAtomicDeploy(state) => [before, state, before],
+            Self::StackRollback | Self::DashboardStackRollback => [before, State::Basic, State::Basic],
+            _ => [before; 3],
         }
     }
 
@@ -127,6 +138,10 @@ impl Way {
             Self::Flag => update(SWARMCTL, row.as_flags()),
             // Docker's rollback then has something to take back.
             Self::Label(DOCKER) if row.kind == Kind::Port => update(SWARMCTL, row.as_flags()),
+            Self::Label(client) if row.kind == Kind::Volume => update(client, row.as_flags()),
+            Self::MisspelledLabel if row.kind == Kind::Volume => {
+                update(DOCKER, row.as_flags().replace("affinity", "affinity_"))
+            }
             Self::Label(client) => update(client, format!("--label-add 'swarmd.{}={}'", row.name, row.value)),
             Self::MisspelledLabel => {
                 update(DOCKER, format!("--label-add 'swarmd.{}_={}'", row.name, row.value))
@@ -146,9 +161,12 @@ impl Way {
 }
 
 fn project(state: State, spelling: Spelling) -> Value {
-    json!({
+    let mut project = json!({
         "services": Map::from_iter(ROWS.iter().map(|row| (row.name.into(), row.as_compose(state, spelling)))),
         "secrets": { "key": { "external": true } },
         "configs": { "site": { "external": true } },
-    })
+        "volumes": { "data": rows::volume(state, spelling) },
+    });
+    networks::add_to(&mut project, state, spelling);
+    project
 }
