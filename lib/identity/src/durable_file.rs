@@ -15,6 +15,7 @@ pub fn replace(path: &Path, new: &Path, mode: u32, contents: &[u8]) -> io::Resul
     file.write_all(contents)?;
     file.sync_all()?;
     fs::rename(new, path)?;
+    failpoint::reached(format_args!("replaced {}", path.display()));
     path.parent().map_or(Ok(()), sync_directory)
 }
 
