@@ -15,6 +15,7 @@
 
 mod kernel_key;
 mod key_file;
+mod spare;
 
 use std::fs::{self, DirBuilder, Permissions};
 use std::io;
@@ -30,6 +31,7 @@ use crate::root::{self, RootCertificate};
 use crate::{PrivateKey, UnlockKey, durable_file, private_key};
 use kernel_key::KernelKey;
 use key_file::{Autolock, KeyFile, Sealed};
+use spare::Spare;
 
 const ROOT: &str = "swarm-root-ca.crt";
 const CERTIFICATE: &str = "swarm-node.crt";
@@ -142,7 +144,8 @@ impl CertificateDir {
     pub fn load(&self) -> Result<Option<(NodeIdentity, RootCertificate)>, Error> {
         let mut lock = self.lock();
         let loaded = self.load_with(&lock)?;
-        if let Some((identity, _)) = &loaded {
+        if let Some((identity, root)) = &loaded {
+            Spare::beside(&self.path).ensure(identity, root);
             self.update_keyring(Some(identity), &lock);
             lock.version = self.key_file(&lock)?.version;
         }
@@ -191,14 +194,26 @@ impl CertificateDir {
         self.ensure()?;
         let old = self.key_file(&lock).map(|file| file.keys).unwrap_or_default();
         plan(identity, root, &old, &lock).iter().try_for_each(|step| self.apply(step))?;
+        Spare::beside(&self.path).ensure(identity, root);
         self.update_keyring(Some(identity), &lock);
         Ok(())
+    }
+
+    /// Replaces a worker's damaged files with their spare copy. Returns `None` if there is no intact copy.
+    pub fn restore(&self) -> Result<Option<(NodeIdentity, RootCertificate)>, Error> {
+        let Some((identity, root)) = Spare::beside(&self.path).load() else { return Ok(None) };
+        self.save(&identity, &root)?;
+        Ok(Some((identity, root)))
     }
 
     /// Removes the identity after the node has left its swarm.
     pub fn clear(&self) -> Result<(), Error> {
         *self.lock() = Autolock::default();
         self.update_keyring(None, &Autolock::default());
+
+        let spare = Spare::beside(&self.path);
+        spare.remove().map_err(|source| Error::Io { verb: "remove", path: spare.path, source })?;
+
         // The certificate is removed first: without it the other files are ignored.
         for name in [CERTIFICATE, KEY, ROOT] {
             for path in [self.path.join(name), self.unfinished(name)] {

@@ -1,4 +1,5 @@
-//! Loads this node's certificate and key. If their files are damaged, a manager replaces them from its replica.
+//! Loads this node's certificate and key. If their files are damaged, a manager replaces them from its
+//! replica, and a worker from its spare copy.
 
 use std::time::SystemTime;
 
@@ -29,7 +30,13 @@ pub(super) async fn load(context: &Context) -> Result<Option<StoredIdentity>, Er
             tracing::warn!(damage, "this manager has replaced its damaged certificate files");
             return Ok(Some(identity));
         }
-        Ok(None) => WORKER_REMEDY.into(),
+        Ok(None) => match context.certificates.restore()? {
+            Some(identity) => {
+                tracing::warn!(damage, "this worker has restored its damaged certificate files");
+                return Ok(Some(identity));
+            }
+            None => WORKER_REMEDY.into(),
+        },
         Err(Error::Store(error)) if error.is_sealed() => return Err(Error::Locked),
         Err(error) => {
             format!("restore the file, since this manager cannot replace it: {}", with_causes(&error))

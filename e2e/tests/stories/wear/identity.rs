@@ -9,7 +9,7 @@ fn restart_with_cut_key(host: &Host) {
 }
 
 #[test]
-fn a_locked_manager_replaces_its_key_and_a_worker_names_the_remedy() {
+fn a_locked_manager_and_a_worker_repair_their_keys() {
     let lab = Lab::swarm_with("damaged keys", 1, 1, "--autolock");
     let [h1, h2] = [1, 2].map(|number| lab.host(number));
     let id = h1.node("h1").id;
@@ -21,6 +21,12 @@ fn a_locked_manager_replaces_its_key_and_a_worker_names_the_remedy() {
     assert_eq!(h1.node("h1").id, id);
     h1.sh(&format!("grep -q SEALED {}/certificates/swarm-node.key", h1.data_root().display())).ok();
 
+    h1.sh("swarmctl node update --label-add disk=ssd h2").ok();
+    restart_with_cut_key(h2);
+    h1.sh("swarmctl service create -d --name web --constraint node.labels.disk==ssd $IMG").ok();
+    h1.wait_running("web", 1);
+
+    h2.sh(&format!("truncate -s 100 {}/certificates.spare", h2.data_root().display())).ok();
     restart_with_cut_key(h2);
     h2.wait_output("swarmctl info", "and join again");
     h2.sh("swarmctl swarm leave").ok();

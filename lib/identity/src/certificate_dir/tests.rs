@@ -196,3 +196,36 @@ fn the_keyring_has_the_key_exactly_while_it_is_sealed() {
     dir.seal(None, 2).unwrap();
     assert_eq!(kept(), None);
 }
+
+#[test]
+fn a_workers_files_and_their_spare_copy_repair_each_other() {
+    let fixture = Fixture::new();
+    let identity = fixture.identity();
+    fixture.save(&identity);
+    assert_eq!(fixture.mode("../certificates.spare"), 0o600);
+
+    fs::write(Spare::beside(&fixture.dir.path).path, "rubbish").unwrap();
+    assert!(fixture.dir.restore().unwrap().is_none());
+    fixture.dir.load().unwrap();
+
+    for name in [ROOT, CERTIFICATE, KEY] {
+        fs::write(fixture.dir.path.join(name), [0xa5; 16]).unwrap();
+        assert!(fixture.dir.load().unwrap_err().is_damage());
+        fixture.dir.restore().unwrap();
+        assert_eq!(fixture.dir.load().unwrap().unwrap().0, identity);
+    }
+}
+
+#[test]
+fn promotion_and_leaving_remove_the_spare_copy() {
+    let fixture = Fixture::new();
+    let spare = Spare::beside(&fixture.dir.path).path;
+
+    fixture.save(&fixture.identity());
+    fixture.save(&fixture.identity_as(Role::Manager));
+    assert!(!spare.exists());
+
+    fixture.save(&fixture.identity());
+    fixture.dir.clear().unwrap();
+    assert!(!spare.exists());
+}
