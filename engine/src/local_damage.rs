@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use serde::de::IgnoredAny;
+use crate::records::is_damaged;
 
 /// The directories whose records cannot be rebuilt, and what to do without a copy.
 const REMEDIES: [(&str, &str); 3] = [
@@ -17,7 +17,7 @@ const REMEDIES: [(&str, &str); 3] = [
     ),
 ];
 
-/// One warning for each damaged record. It blocks, and is meant for the start.
+/// One warning for each record that the engine could not restore when it was opened. It blocks.
 pub fn warnings(data_root: &Path) -> Vec<String> {
     let mut warnings = Vec::new();
     for (directory, remedy) in REMEDIES {
@@ -28,9 +28,4 @@ pub fn warnings(data_root: &Path) -> Vec<String> {
         }
     }
     warnings
-}
-
-fn is_damaged(path: &Path) -> bool {
-    path.extension().is_some_and(|extension| extension == "json")
-        && std::fs::read(path).is_ok_and(|text| serde_json::from_slice::<IgnoredAny>(&text).is_err())
 }

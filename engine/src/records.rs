@@ -1,12 +1,18 @@
 //! Keeps objects as JSON files, one for each, that survive a crash and a loss of power. Only root can read them.
 
-use std::fs::{self, DirBuilder, File};
-use std::io::{self, Write};
-use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
+mod file;
+mod spare;
+
+use std::fs::{self, DirBuilder};
+use std::io;
+use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
 use serde::de::{DeserializeOwned, IgnoredAny};
 use serde::{Deserialize, Serialize};
+
+pub(crate) use file::{is_damaged, sync_name, write_atomically};
+use spare::Spare;
 
 const FORMAT: u32 = 1;
 
@@ -29,13 +35,25 @@ pub struct Error {
 pub struct Records {
     directory: PathBuf,
     is_synced: bool,
+    spare: Option<Spare>,
 }
 
 impl Records {
     pub fn open(directory: PathBuf) -> Result<Self, Error> {
-        let created = DirBuilder::new().recursive(true).mode(0o700).create(&directory);
-        created.map_err(failed("create", &directory))?;
-        Ok(Self { directory, is_synced: true })
+        if !directory.exists() {
+            let created = DirBuilder::new().recursive(true).mode(0o700).create(&directory);
+            // Its parent may be new too.
+            let synced = created.and_then(|()| directory.ancestors().take(2).try_for_each(sync_name));
+            synced.map_err(failed("create", &directory))?;
+        }
+        Ok(Self { directory, is_synced: true, spare: None })
+    }
+
+    /// For records that cannot be rebuilt. It restores the damaged ones, and blocks meanwhile.
+    pub fn with_spare(self) -> Self {
+        let spare = Spare::of(&self.directory);
+        spare.reconcile(&self.directory);
+        Self { spare: Some(spare), ..self }
     }
 
     /// For records that mean nothing after a reboot. They are written faster, and a loss of power may damage them.
@@ -61,16 +79,12 @@ impl Records {
     pub async fn save<T: Serialize>(&self, key: &str, record: &T) -> Result<(), Error> {
         let text = serde_json::to_vec(&Versioned { format: FORMAT, record }).map_err(io::Error::from);
         let is_synced = self.is_synced;
-        self.change("write", key, move |path| replace(path, &text?, is_synced)).await
+        self.change("write", key, move |path| file::replace(path, &text?, is_synced)).await
     }
 
     /// Succeeds if there is no such record.
     pub async fn remove(&self, key: &str) -> Result<(), Error> {
-        self.change("remove", key, |path| match fs::remove_file(path) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-            removed => removed,
-        })
-        .await
+        self.change("remove", key, file::remove).await
     }
 
     async fn change(
@@ -80,10 +94,19 @@ impl Records {
         change: impl FnOnce(&Path) -> io::Result<()> + Send + 'static,
     ) -> Result<(), Error> {
         let path = self.directory.join(format!("{key}.json"));
-        let (directory, error) = (self.is_synced.then(|| self.directory.clone()), failed(action, &path));
+        let error = failed(action, &path);
+        let is_synced = self.is_synced;
+        let spare = self.spare.clone();
+
         let changed = tokio::task::spawn_blocking(move || {
             change(&path)?;
-            directory.map_or(Ok(()), |directory| File::open(directory)?.sync_all())
+            if is_synced {
+                sync_name(&path)?;
+            }
+            if let Some(spare) = spare {
+                spare.follow(&path);
+            }
+            Ok(())
         });
         changed.await.unwrap_or_else(|panic| Err(panic.into())).map_err(error)
     }
@@ -104,27 +127,6 @@ fn read<T: DeserializeOwned>(path: &Path) -> io::Result<T> {
 fn failed(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Error + use<> {
     let path = path.to_owned();
     move |source| Error { action, path, source }
-}
-
-/// After a crash, the file has its old content or all of the new one.
-pub(crate) fn write_atomically(path: &Path, content: &[u8]) -> io::Result<()> {
-    replace(path, content, true)?;
-    sync_name(path)
-}
-
-/// Returns once the creation, renaming or removal of `path` is on disk.
-pub(crate) fn sync_name(path: &Path) -> io::Result<()> {
-    path.parent().map_or(Ok(()), |directory| File::open(directory)?.sync_all())
-}
-
-fn replace(path: &Path, content: &[u8], is_synced: bool) -> io::Result<()> {
-    let new = path.with_extension("new");
-    let mut file = File::options().write(true).create(true).truncate(true).mode(0o600).open(&new)?;
-    file.write_all(content)?;
-    if is_synced {
-        file.sync_data()?;
-    }
-    fs::rename(new, path)
 }
 
 #[cfg(test)]
@@ -148,5 +150,23 @@ mod tests {
         assert!(
             proto::with_causes(error).ends_with("later.json: it has format 2, which needs a newer swarmd")
         );
+    }
+
+    #[tokio::test]
+    async fn a_record_and_its_spare_copy_repair_each_other_and_go_together() {
+        let folder = tempfile::tempdir().unwrap();
+        let open = || Records::open(folder.path().join("kind")).unwrap().with_spare();
+        let record = folder.path().join("kind/a.json");
+        let copy = folder.path().join("spare/kind/a.json");
+        open().save("a", &1).await.unwrap();
+        open().save("a", &2).await.unwrap();
+
+        for damaged in [&record, &copy, &record] {
+            fs::write(damaged, "{").unwrap();
+            assert!(matches!(open().load::<u32>().unwrap()[..], [(_, Ok(2))]));
+        }
+
+        open().remove("a").await.unwrap();
+        assert!(!copy.exists());
     }
 }

@@ -73,12 +73,13 @@ async fn run_until(terminated: CancellationToken, settings: Settings, purpose: P
     let Some(containerd) = terminated.run_until_cancelled(starting).await else { return Ok(()) };
     let containerd = Arc::new(containerd?);
     let netdriver = Arc::new(open_network(&settings).await?);
-    let warnings = examine(&netdriver, &containerd, &settings).await?;
+    let mut warnings = examine(&netdriver, &containerd).await?;
     // The engine ends after its clients.
     let stop_engine = CancellationToken::new();
     let (networks, engine_work) = start_networks(&netdriver, &proxy, &stop_engine);
     let engine =
         Engine::open(containerd.clone(), &networks, &settings.data_root, &settings.buildkit_host).await?;
+    warnings.extend(engine::local_damage::warnings(&settings.data_root));
     let conditions = &engine.for_tasks.conditions;
     let machine = Arc::new(machine(&settings, containerd.version(), warnings, conditions.clone()));
     let (manager_availability, manager) = watch::channel(ManagerAvailability::Starting);
@@ -299,14 +300,13 @@ async fn open_network(settings: &Settings) -> Result<Netdriver> {
 }
 
 /// Returns what does not work on this machine, or not well. Fails if it lacks something that every task needs.
-async fn examine(netdriver: &Netdriver, containerd: &Containerd, settings: &Settings) -> Result<Vec<String>> {
+async fn examine(netdriver: &Netdriver, containerd: &Containerd) -> Result<Vec<String>> {
     let lacks = netdriver.check().await;
     if let Some(lack) = lacks.iter().find(|lack| lack.fatal) {
         bail!("this machine cannot be a node: {lack}");
     }
     let mut warnings: Vec<String> = lacks.iter().map(ToString::to_string).collect();
     warnings.extend(containerd.missing_controllers().into_iter().map(Controller::warning));
-    warnings.extend(engine::local_damage::warnings(&settings.data_root));
     if !containerd.shares_layers() {
         warnings.push(
             "overlayfs is not available to containerd: each container has a copy of its whole image"

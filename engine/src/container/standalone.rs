@@ -68,7 +68,7 @@ impl UserContainers {
     /// Reads what an earlier process has saved, and adopts its containers.
     pub(crate) async fn open(parts: Parts, data_root: &Path) -> Result<Self, Error> {
         let Parts { runtime, events, images, networks, processes, tasks, volumes } = parts;
-        let records = Records::open(data_root.join("local/containers"))?;
+        let records = Records::open(data_root.join("local/containers"))?.with_spare();
         let store = Arc::new(Store { records, registry: RwLock::default(), events, tasks });
         let sandboxes = Arc::new(Sandboxes { store: store.clone(), networks, runtime: runtime.clone() });
         let mounts = Arc::new(VolumeMounts { volumes, runtime: runtime.clone() });

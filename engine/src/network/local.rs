@@ -85,8 +85,8 @@ impl LocalNetworks {
         let shared = Shared {
             state: Mutex::default(),
             network_turn: tokio::sync::Mutex::default(),
-            network_records: records("networks")?,
-            container_records: records("endpoints")?,
+            network_records: records("networks")?.with_spare(),
+            container_records: records("endpoints")?.with_spare(),
             lease_records: records("leases")?,
             member_records: records("swarm-endpoints")?,
             turns: KeyedLocks::default(),
