@@ -27,6 +27,7 @@ mod specs;
 mod start;
 mod stdio;
 mod task_error;
+mod writable_layer;
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -181,11 +182,13 @@ impl Containerd {
         daemon_paths::renew_sockets(&config, &inventory).await?;
         Ok(Self {
             control: Control {
+                runc_root: config.runc_root(),
                 client: client.clone(),
                 inventory: inventory.clone(),
                 cgroups: cgroups.clone(),
             },
             file_systems: FileSystems {
+                config: config.clone(),
                 client: client.clone(),
                 inventory: inventory.clone(),
                 snapshotter: snapshotter.clone(),

@@ -152,8 +152,9 @@ impl Supervisor {
     pub(super) fn explain(&self, mut error: Error) -> Error {
         if let Error::Unavailable { reason } | Error::Containerd { reason, .. } = &mut error {
             *reason = format!(
-                "{reason}; see {}. If that shows a damaged database (bolt), rename {} and reboot: volumes stay, tasks \
-                 pull their images again, and the files of standalone containers remain in the renamed directory",
+                "{reason}; see {}. If that shows a damaged database (bolt), rename {} and reboot: volumes \
+                 stay, and tasks pull their images again. Keep the renamed directory in the data root until you \
+                 have pulled the images of standalone containers and started them: they take their files from it",
                 self.log.display(),
                 self.log.with_file_name("containerd").display()
             );

@@ -118,7 +118,15 @@ impl Supervisor {
         if is_unchanged && !container.spec.changes_with_each_start() {
             runtime.write_files(&config)?;
         } else {
-            runtime.reset(&config).await?;
+            match runtime.reset(&config).await {
+                // containerd has started with new databases.
+                Err(crate::Error::NoSuchContainer { .. }) => {
+                    // The image's name may stand for another image by now.
+                    config.image = self.images.inspect(&container.spec.image_id).await?.reference;
+                    runtime.create(&config).await?;
+                }
+                reset => reset?,
+            }
         }
         Ok(self.start_process(&entry.id).await?)
     }

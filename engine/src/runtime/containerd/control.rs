@@ -1,5 +1,6 @@
 //! Controls the processes of a container: signals, pauses and limits. Also reports their exits and their usage.
 
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,11 +12,11 @@ use containerd_api::tasks::{
 use tonic::{Response, Status};
 
 use super::inventory::Inventory;
-use crate::Error;
 use crate::containerd::{Client, failed, is_shim_gone, lost, or_absent};
 use crate::runtime::cgroup::Cgroups;
 use crate::runtime::counters::{self, Counters, Details};
 use crate::runtime::{ProcessId, Resources, Signal, Usage, spec, usage};
+use crate::{Error, records};
 
 /// The pauses between attempts while containerd does not run.
 pub(super) const RETRY: ExponentialBuilder =
@@ -29,6 +30,7 @@ const RESOURCES_TYPE: &str = "types.containerd.io/opencontainers/runtime-spec/1/
 const EXIT_DELAY: Duration = Duration::from_secs(1);
 
 pub struct Control {
+    pub(super) runc_root: PathBuf,
     pub(super) client: Client,
     pub(super) inventory: Arc<Inventory>,
     pub(super) cgroups: Cgroups,
@@ -55,13 +57,26 @@ impl Control {
             tokio::time::sleep(pause).await;
             sent = self.client.tasks().kill(request.clone()).await;
         }
-        match or_absent(sent).map_err(failed("signal the container"))? {
+        match or_absent(sent).map_err(|status| self.explain_failed_signal(id, status))? {
             Some(_) => Ok(()),
             None if self.inventory.record(id).await?.is_some() => {
                 Err(Error::NotRunning { id: id.to_owned() })
             }
             None => Err(Error::NoSuchContainer { id: id.to_owned() }),
         }
+    }
+
+    /// If runc cannot read its state, its error names no file.
+    fn explain_failed_signal(&self, id: &str, mut status: Status) -> Error {
+        let namespaces = std::fs::read_dir(&self.runc_root).into_iter().flatten().flatten();
+        let mut states = namespaces.map(|namespace| namespace.path().join(id).join("state.json"));
+
+        if let Some(state) = states.find(|state| records::is_damaged(state)) {
+            let message =
+                format!("{} is damaged: reboot the machine ({})", state.display(), status.message());
+            status = Status::new(status.code(), message);
+        }
+        failed("signal the container")(status)
     }
 
     /// Sends a signal. Returns false if the container did not run.

@@ -12,10 +12,13 @@ use tonic::Code;
 
 use super::inventory::Inventory;
 use super::record::{Record, SavedSpec};
-use crate::Error;
+use super::writable_layer;
+use crate::blocking::blocking;
 use crate::containerd::{Client, failed, new_snapshot, or_absent};
 use crate::runtime::rootfs::RootFs;
 use crate::runtime::rootfs::view::{Root, View};
+use crate::runtime::{Config, files};
+use crate::{Error, Owner};
 
 /// The settings of a container that work on its files depends on.
 pub struct FileSettings {
@@ -25,6 +28,7 @@ pub struct FileSettings {
 }
 
 pub struct FileSystems {
+    pub(super) config: Arc<Config>,
     pub(super) client: Client,
     pub(super) inventory: Arc<Inventory>,
     pub(super) snapshotter: String,
@@ -36,6 +40,22 @@ pub struct FileSystems {
 impl FileSystems {
     /// The mounts of the container's writable file system, which is created if it is missing.
     pub(super) async fn snapshot(&self, id: &str, parent: &str) -> Result<Vec<Mount>, Error> {
+        let mounts = self.prepare(id, parent).await?;
+        let mut options = mounts.iter().flat_map(|mount| &mount.options);
+        let layer = options.find_map(|option| option.strip_prefix("upperdir=")).map(PathBuf::from);
+
+        if Owner::User.has(id)
+            && let Some(layer) = layer
+        {
+            let data_root = self.config.data_root.clone();
+            let note = files::directory(&self.config.container_dir(id)).join(writable_layer::NOTE);
+            let explain = Error::io("restore the container's files in", layer.clone());
+            blocking(move || writable_layer::reclaim(&data_root, &note, &layer)).await.map_err(explain)?;
+        }
+        Ok(mounts)
+    }
+
+    async fn prepare(&self, id: &str, parent: &str) -> Result<Vec<Mount>, Error> {
         const ACTION: &str = "make the container's file system";
         let snapshotter = self.snapshotter.clone();
         let request = PrepareSnapshotRequest {
