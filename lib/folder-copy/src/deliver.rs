@@ -194,7 +194,8 @@ impl Delivery<'_> {
         let partial = |name| self.state.join(name).with_extension("new");
         fs::write(partial(ADOPTED), adopted.encode())?;
         fs::write(partial(DELIVERED), new.encode())?;
-        // After a power cut, incomplete files would count as changed by a container.
+        failpoint::reached("folder: sync index");
+        // The index must not reach the disk before the entries that it lists.
         nix::unistd::syncfs(on_same_disk)?;
         fs::rename(partial(ADOPTED), self.state.join(ADOPTED))?;
         fs::rename(partial(DELIVERED), self.state.join(DELIVERED))?;
@@ -237,6 +238,7 @@ fn write_entries(
     reader: (u32, u32),
 ) -> io::Result<()> {
     let mut adjusted = plan.adjust.clone();
+    let mut staging = target.stage()?;
     for entry in index::open(archive).entries()? {
         let mut entry = entry?;
         let Some(&path) = plan.write.get(&*index::path_of(&entry)?) else { continue };
@@ -250,7 +252,7 @@ fn write_entries(
                 let modified = modified.filter(|_| !new.is_coarse()).unwrap_or_else(SystemTime::now);
                 let kept = if plan.rewrite.contains(path) { target.access_of(path)? } else { None };
                 let (owner, mode) = kept.unwrap_or((owner, wanted.mode));
-                target.write_file(path, &mut entry, owner, mode, modified)?;
+                staging.write_file(path, &mut entry, owner, mode, modified)?;
             }
             Content::Symlink(to) => target.write_symlink(path, to, owner)?,
             Content::Folder | Content::Special => {
@@ -260,6 +262,7 @@ fn write_entries(
         }
     }
 
+    staging.commit()?;
     adjusted.into_iter().try_for_each(|path| {
         let wanted = &new.0[path];
         target.adjust(path, wanted.owner.unwrap_or(reader), wanted.mode)

@@ -7,7 +7,7 @@ use std::ffi::OsStr;
 use std::fs::{self, File, Metadata, Permissions};
 use std::io::{self, Read};
 use std::os::fd::AsRawFd as _;
-use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, lchown, symlink};
+use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, PermissionsExt as _, lchown, symlink};
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
@@ -17,8 +17,10 @@ use nix::sys::stat::Mode;
 
 use crate::index::Content;
 
-/// The name of a file until it is complete.
+/// The name of a symlink until it is complete.
 const PARTIAL: &str = ".swarmd-incoming";
+/// The folder with the new files until they are durable.
+const STAGING: &str = ".swarmd-staging";
 
 pub(crate) struct Target(File);
 
@@ -117,38 +119,22 @@ impl Target {
         Ok(())
     }
 
-    /// The file gets its name when it has its content, owner and mode.
-    pub fn write_file(
-        &self,
-        path: &Path,
-        content: &mut impl Read,
-        owner: (u32, u32),
-        mode: u32,
-        modified: SystemTime,
-    ) -> io::Result<()> {
-        self.replace(path, |partial| {
-            let mut file = File::create_new(partial)?;
-            set_access(&file, owner, 0o600)?;
-            io::copy(content, &mut file)?;
-            file.set_modified(modified)?;
-            set_access(&file, owner, mode)
-        })
+    /// Discards the files that an interrupted delivery has staged.
+    pub fn stage(&self) -> io::Result<Staging<'_>> {
+        let place = self.place(Path::new(STAGING))?;
+        let _ = fs::remove_dir_all(place.path());
+        fs::DirBuilder::new().mode(0o700).create(place.path())?;
+        Ok(Staging { target: self, folder: place.open()?, paths: Vec::new() })
     }
 
     pub fn write_symlink(&self, path: &Path, target: &Path, (user, group): (u32, u32)) -> io::Result<()> {
-        self.replace(path, |partial| {
-            symlink(target, partial)?;
-            lchown(partial, Some(user), Some(group))
-        })
-    }
-
-    fn replace(&self, path: &Path, create: impl FnOnce(&Path) -> io::Result<()>) -> io::Result<()> {
         self.create_folder(path.parent().unwrap_or(path))?;
         let place = self.place(path)?;
         let partial = place.path().with_file_name(PARTIAL);
         // It is there only after a crash.
         let _ = fs::remove_file(&partial);
-        create(&partial)?;
+        symlink(target, &partial)?;
+        lchown(&partial, Some(user), Some(group))?;
         fs::rename(&partial, place.path())
     }
 
@@ -201,6 +187,56 @@ impl Target {
             };
         }
         Ok(Ok(Place { folder, name: path.file_name().unwrap_or(".".as_ref()) }))
+    }
+}
+
+/// New files, which get their names once one sync has made them all durable. Otherwise a power cut would
+/// leave empty files, which count as changed by a container.
+pub(crate) struct Staging<'a> {
+    target: &'a Target,
+    folder: File,
+    /// Each staged file is named after its position in this list.
+    paths: Vec<&'a Path>,
+}
+
+impl<'a> Staging<'a> {
+    pub fn write_file(
+        &mut self,
+        path: &'a Path,
+        content: &mut impl Read,
+        owner: (u32, u32),
+        mode: u32,
+        modified: SystemTime,
+    ) -> io::Result<()> {
+        let mut file = File::create_new(self.staged(self.paths.len()))?;
+        self.paths.push(path);
+
+        set_access(&file, owner, 0o600)?;
+        io::copy(content, &mut file)?;
+        file.set_modified(modified)?;
+        set_access(&file, owner, mode)
+    }
+
+    pub fn commit(self) -> io::Result<()> {
+        failpoint::reached("folder: sync files");
+        nix::unistd::syncfs(&self.target.0)?;
+
+        for (position, path) in self.paths.iter().enumerate() {
+            self.target.create_folder(path.parent().unwrap_or(path))?;
+            fs::rename(self.staged(position), self.target.place(path)?.path())?;
+        }
+        Ok(())
+    }
+
+    fn staged(&self, position: usize) -> PathBuf {
+        path_of(&self.folder).join(position.to_string())
+    }
+}
+
+impl Drop for Staging<'_> {
+    fn drop(&mut self) {
+        // The next delivery tries again.
+        let _ = fs::remove_dir_all(path_of(&self.target.0).join(STAGING));
     }
 }
 
