@@ -171,6 +171,7 @@ impl Volume {
         let target = File::open(&self.directory)?;
         copy::copy_directory(source, &target)?;
 
+        failpoint::reached("volume: sync files");
         match std::fs::read_dir(source)?.next() {
             Some(_) => Ok(nix::unistd::syncfs(&target)?),
             None => Ok(()),

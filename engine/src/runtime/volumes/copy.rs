@@ -5,7 +5,7 @@
 
 use std::ffi::OsStr;
 use std::fs::{File, Metadata, Permissions};
-use std::io;
+use std::io::{self, BufReader, Read};
 use std::os::unix::fs::{MetadataExt, PermissionsExt, fchown};
 use std::path::Path;
 
@@ -15,9 +15,11 @@ use nix::sys::stat::{Mode, SFlag, UtimensatFlags, fstatat, mkdirat, utimensat};
 use nix::sys::time::TimeSpec;
 use nix::unistd::{UnlinkatFlags, fchownat, symlinkat, unlinkat};
 
+use super::path_of;
 use crate::volume::digest;
 
-/// A file that exists stays as it is, since a container may have written it after an earlier attempt, also from another node.
+/// A file that exists stays unless it is torn, since a container may have written it after an earlier
+/// attempt, even from another node.
 /// An entry that cannot be completed is removed, so a volume that refuses all owners stays empty.
 pub(super) fn copy_directory(from: &Path, to: &File) -> io::Result<()> {
     for entry in std::fs::read_dir(from)? {
@@ -50,11 +52,31 @@ pub(super) fn copy_directory(from: &Path, to: &File) -> io::Result<()> {
                 let _ = unlinkat(to, &*name, UnlinkatFlags::NoRemoveDir);
             }
             copied?;
-        } else if metadata.is_file() && there.is_none() {
+        } else if metadata.is_file() && (there.is_none() || is_torn(&source, &metadata, to, &name)?) {
             copy_file(&source, &metadata, to, &name)?;
         }
     }
     copy_metadata(&from.metadata()?, to)
+}
+
+/// Returns whether a power cut has left an earlier copy short, or with zeros in the place of its content.
+/// A container that writes to the file changes its modification time.
+fn is_torn(source: &Path, metadata: &Metadata, to: &File, name: &OsStr) -> io::Result<bool> {
+    let entry = open(to, name, OFlag::O_PATH)?;
+    let found = entry.metadata()?;
+    if !found.is_file() || found.modified()? != metadata.modified()? {
+        return Ok(false);
+    }
+
+    let original = BufReader::new(File::open(source)?).bytes();
+    let copy = BufReader::new(File::open(path_of(&entry))?).bytes();
+    for (original, copied) in original.zip(copy) {
+        let copied = copied?;
+        if copied != original? {
+            return Ok(copied == 0);
+        }
+    }
+    Ok(found.len() < metadata.len())
 }
 
 /// The file gets its name when it is complete.
@@ -91,6 +113,7 @@ fn copy_link_metadata(metadata: &Metadata, directory: &File, name: &OsStr) -> io
 #[cfg(test)]
 mod tests {
     use std::sync::atomic::{AtomicBool, Ordering};
+    use std::time::{SystemTime, UNIX_EPOCH};
 
     use nix::fcntl::{RenameFlags, renameat2};
 
@@ -106,6 +129,24 @@ mod tests {
         let read = |name| std::fs::read_to_string(volume.path().join(name)).unwrap();
         assert_eq!(["a", "b"].map(read), ["data", "image"]);
         assert_eq!(std::fs::read_dir(volume.path()).unwrap().count(), 2);
+    }
+
+    #[test]
+    fn a_repeated_copy_replaces_torn_files_but_none_that_a_container_has_emptied() {
+        let [image, volume] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+        let write = |folder: &Path, text, modified| {
+            std::fs::write(folder.join("a"), text).unwrap();
+            File::open(folder.join("a")).unwrap().set_modified(modified).unwrap();
+        };
+        write(image.path(), "image", UNIX_EPOCH);
+
+        for (found, modified, expected) in
+            [("", UNIX_EPOCH, "image"), ("im\0\0\0", UNIX_EPOCH, "image"), ("", SystemTime::now(), "")]
+        {
+            write(volume.path(), found, modified);
+            copy_directory(image.path(), &File::open(volume.path()).unwrap()).unwrap();
+            assert_eq!(std::fs::read_to_string(volume.path().join("a")).unwrap(), expected);
+        }
     }
 
     #[test]
