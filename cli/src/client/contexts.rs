@@ -64,6 +64,8 @@ impl Contexts {
         writeln!(file, "{}", serde_json::to_string_pretty(self)?)?;
         file.as_file().sync_all()?;
         file.persist(path)?;
+        // Some file systems cannot sync a folder, and the contexts are saved by now.
+        let _ = std::fs::File::open(folder).and_then(|folder| folder.sync_all());
         Ok(())
     }
 }

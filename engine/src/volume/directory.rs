@@ -115,6 +115,7 @@ impl Directory {
             let _ = temporary.delete();
             return Err(Error::io("create", &self.path)(error));
         }
+        failpoint::reached("volume: sync name");
         records::sync_name(&self.path).map_err(Error::io("create", &self.path))?;
         Ok(self.volume(record))
     }
@@ -127,7 +128,8 @@ impl Directory {
         let mut file =
             File::options().write(true).create_new(true).mode(0o600).open(self.path.join(RECORD))?;
         file.write_all(&serde_json::to_vec(record)?)?;
-        file.sync_all()
+        file.sync_all()?;
+        records::sync_name(&self.path.join(RECORD))
     }
 
     /// Turns a task's volume into one with these labels and no owner, and renames it unless `successor` exists.
@@ -171,6 +173,8 @@ impl Directory {
         self.refuse_mounts()?;
         let temporary = self.temporary();
         fs::rename(&self.path, &temporary.path).map_err(Error::io("remove", &self.path))?;
+        // Otherwise a power cut could bring the volume back with only some of its files.
+        records::sync_name(&self.path).map_err(Error::io("remove", &self.path))?;
         temporary.delete()
     }
 
