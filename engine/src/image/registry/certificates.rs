@@ -26,10 +26,7 @@ impl Certificates {
         let files: BTreeSet<PathBuf> = entries.flatten().map(|entry| entry.path()).collect();
         for path in &files {
             match path.extension().and_then(|extension| extension.to_str()) {
-                Some("crt") => {
-                    let authority = Certificate::from_pem(&read(path)?);
-                    certificates.authorities.push(authority.map_err(unreadable("CA", path))?);
-                }
+                Some("crt") => certificates.authorities.extend(authorities(path)?),
                 Some("cert") => {
                     let pem = [read(path)?, read(&partner(&files, path, "key")?)?].join(&b'\n');
                     let identity =
@@ -42,6 +39,15 @@ impl Certificates {
         }
         Ok(certificates)
     }
+}
+
+fn authorities(path: &Path) -> Result<Vec<Certificate>, Error> {
+    let authorities = Certificate::from_pem_bundle(&read(path)?).map_err(unreadable("CA", path))?;
+    if authorities.is_empty() {
+        let reason = format!("{} holds no certificate in PEM: replace or delete it", path.display());
+        return Err(Error::config("CA", reason));
+    }
+    Ok(authorities)
 }
 
 fn partner(files: &BTreeSet<PathBuf>, path: &Path, extension: &str) -> Result<PathBuf, Error> {
