@@ -133,7 +133,7 @@ pub fn status(error: UpdateError<Error>) -> Status {
         UpdateError::Conflict => Code::Aborted,
         UpdateError::LostLeadership | UpdateError::NoQuorum(_) => Code::Unavailable,
         // The update may have been committed.
-        UpdateError::Unknown(_) | UpdateError::Stopped => Code::DeadlineExceeded,
+        UpdateError::Unknown(_) | UpdateError::DiskStalled | UpdateError::Stopped => Code::DeadlineExceeded,
         UpdateError::NoSpace(_) => Code::ResourceExhausted,
         UpdateError::TooLarge { .. } | UpdateError::Unstorable(_) => Code::InvalidArgument,
     };

@@ -91,6 +91,7 @@ impl Problems {
         Snapshot {
             tables: self.store.view(),
             members,
+            stalled_node: self.store.stalled_node(),
             has_leader: self.store.leadership().borrow().leader.is_some(),
             own_node,
             is_store_full: self.store.space_problem().is_some(),

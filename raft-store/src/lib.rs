@@ -424,6 +424,17 @@ impl Store {
         }
     }
 
+    /// Returns this manager's node while a write of its log does not return.
+    pub fn stalled_node(&self) -> Option<NodeId> {
+        match &self.0.backend {
+            #[cfg(any(test, feature = "memory"))]
+            Backend::Memory(_) => None,
+            Backend::Replicated(member) => {
+                member.log.is_disk_stalled().then(|| member.address.node_id.as_str().into())
+            }
+        }
+    }
+
     /// Returns the id of this member.
     pub fn raft_id(&self) -> RaftId {
         match &self.0.backend {

@@ -4,6 +4,7 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use proto::model::NodeCondition::DiskStalled;
 use tokio::time::timeout;
 
 use crate::state::change_set::{Proposal, ProposalId};
@@ -44,6 +45,9 @@ pub enum Error<E> {
     /// The update was sent, and no answer came. It may have been applied, or may be applied later.
     #[error("no answer within {} s: the change may have been made or not; look before trying again", .0.as_secs())]
     Unknown(Duration),
+    /// Like `Unknown`, where the cause is known.
+    #[error("this manager {}, and may still make the change later: {}", DiskStalled.cause(), DiskStalled.remedy())]
+    DiskStalled,
     /// The only manager of the swarm cannot store anything more. Nothing was changed.
     #[error("no space left on the disk of this manager: {}", full_disk_remedy(.0))]
     NoSpace(PathBuf),
@@ -70,6 +74,7 @@ pub(crate) fn full_disk_remedy(dir: &Path) -> String {
 pub(crate) enum Failure {
     NoQuorum(Duration),
     Unknown(Duration),
+    DiskStalled,
     NoSpace(PathBuf),
     TooLarge { bytes: usize, max: usize },
     Unstorable(String),
@@ -95,6 +100,7 @@ impl<E> From<Failure> for Error<E> {
         match failure {
             Failure::NoQuorum(after) => Self::NoQuorum(after),
             Failure::Unknown(after) => Self::Unknown(after),
+            Failure::DiskStalled => Self::DiskStalled,
             Failure::NoSpace(dir) => Self::NoSpace(dir),
             Failure::TooLarge { bytes, max } => Self::TooLarge { bytes, max },
             Failure::Unstorable(reason) => Self::Unstorable(reason),

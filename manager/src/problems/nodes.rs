@@ -32,6 +32,11 @@ pub(super) fn problems(snapshot: &Snapshot, node: &Node) -> Vec<Condition> {
         problems.extend(low_memory(snapshot, node));
     }
 
+    if snapshot.stalled_node.as_ref() == Some(&node.id) && !node.conditions().has(NodeCondition::DiskStalled)
+    {
+        problems.push(reported(NodeCondition::DiskStalled));
+    }
+
     problems.extend(snapshot.certificates.problem(&snapshot.tables, node, snapshot.wall_time));
     problems
 }

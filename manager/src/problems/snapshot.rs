@@ -14,6 +14,8 @@ pub struct Snapshot {
     pub tables: View,
     /// Only for the answers that describe managers.
     pub members: Vec<Member>,
+    /// This manager, if its disk stalls. The only manager cannot store its own report of that.
+    pub stalled_node: Option<NodeId>,
     pub has_leader: bool,
     /// The node of the manager that answers.
     pub(super) own_node: Option<NodeId>,

@@ -35,6 +35,7 @@ fn snapshot(store: &Store, seconds_later: u64) -> Snapshot {
     Snapshot {
         now,
         wall_time: now,
+        stalled_node: None,
         has_leader: true,
         ..Problems::new(store.clone(), Arc::default()).snapshot(Vec::new())
     }

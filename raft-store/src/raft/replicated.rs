@@ -280,6 +280,10 @@ impl Replicated {
                 () = sleep(RETRY_INTERVAL) => {}
             }
         }
+
+        if self.log.is_disk_stalled() {
+            return Err(Failure::DiskStalled);
+        }
         let waited = if Instant::now() < deadline { NO_LEADER_TIMEOUT } else { PROPOSAL_TIMEOUT };
         Err(if sent { Failure::Unknown(waited) } else { Failure::NoQuorum(waited) })
     }

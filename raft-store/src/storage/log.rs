@@ -12,6 +12,7 @@ mod record;
 mod reserve;
 mod salvage;
 mod segment;
+mod stall;
 #[cfg(test)]
 mod tests;
 mod writer;
@@ -33,6 +34,7 @@ use tokio::sync::oneshot;
 use self::index::{EntrySource, Index};
 use self::reserve::{Level, Reserve};
 pub(crate) use self::salvage::salvage;
+use self::stall::StallDetector;
 use self::writer::{Request, Writer};
 use self::writer_thread::WriterThread;
 use super::disk;
@@ -89,6 +91,7 @@ struct Shared {
     index: Arc<Mutex<Index>>,
     oldest_epoch: Arc<AtomicU64>,
     disk_error: DiskErrorSignal,
+    stall: StallDetector,
     reserve_level: Arc<Level>,
     writer_thread: WriterThread,
 }
@@ -139,6 +142,7 @@ impl Log {
         let committed = index.committed;
         let index = Arc::new(Mutex::new(index));
         let oldest_epoch = Arc::new(AtomicU64::new(0));
+        let stall = StallDetector::default();
         let writer = Writer {
             dir: dir.into(),
             state_path,
@@ -150,6 +154,7 @@ impl Log {
             committed,
             failed: None,
             disk_error: disk_error.clone(),
+            stall: stall.clone(),
             reserve,
             unreported: Vec::new(),
             is_reporting_errors: false,
@@ -162,6 +167,7 @@ impl Log {
             index,
             oldest_epoch,
             disk_error,
+            stall,
             reserve_level,
             writer_thread,
         })))
@@ -175,6 +181,10 @@ impl Log {
     /// Returns whether the disk has no more space than what was kept free. The log can still write a few entries.
     pub(crate) fn is_disk_full(&self) -> bool {
         self.0.reserve_level.is_full.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn is_disk_stalled(&self) -> bool {
+        self.0.stall.is_stalled()
     }
 
     /// The space that removals may still use while the disk is full.

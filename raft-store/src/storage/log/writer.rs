@@ -24,6 +24,7 @@ use super::index::{Index, Location};
 use super::record::{self, Kind};
 use super::reserve::Reserve;
 use super::segment::Segment;
+use super::stall::StallDetector;
 use crate::raft_types::{Entry, Group, LogId, codec};
 use crate::storage::disk;
 use crate::storage::disk_error_signal::DiskErrorSignal;
@@ -69,6 +70,7 @@ pub(super) struct Writer {
     pub(super) committed: Option<LogId>,
     pub(super) failed: Option<String>,
     pub(super) disk_error: DiskErrorSignal,
+    pub(super) stall: StallDetector,
     pub(super) reserve: Reserve,
     /// The callbacks of failed writes that were not yet reported to Raft.
     pub(super) unreported: Vec<IOFlushed<Group>>,
@@ -202,7 +204,7 @@ impl Writer {
         if let Some(failed) = &self.failed {
             return Err(io::Error::other(failed.clone()));
         }
-        work(self).map_err(|error| {
+        self.stall.clone().watch(|| work(self)).map_err(|error| {
             let text = format!("cannot write the log: {error}: {}", error.source);
             tracing::error!("{text}");
             self.failed = Some(text.clone());
