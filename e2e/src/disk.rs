@@ -30,7 +30,9 @@ impl<'a> DataDisk<'a> {
     /// Cuts the host's power, and boots it with `swarmd` not yet started.
     pub fn cut_power(&self) {
         // The daemon must not report the errors of a disk that has failed before it.
-        self.host.freeze();
+        if self.host.is_started() {
+            self.host.freeze();
+        }
         // From here on the file system writes nothing, not even its journal. This also works for ext4.
         run("xfs_io", &["-x", "-c", "shutdown", &self.mount_point]).ok();
         self.host.power_off();
@@ -41,6 +43,13 @@ impl<'a> DataDisk<'a> {
         run("mv", &[&copy, &self.image]).ok();
         self.mount();
         self.host.power_on();
+    }
+
+    /// Puts the names of all files on the disk, but not their unsynced contents, as any program's sync does.
+    pub fn commit_journal(&self) {
+        let file = format!("{}/unrelated", self.mount_point);
+        run("touch", &[&file]).ok();
+        run("sync", &[&file]).ok();
     }
 
     /// Makes every write to the disk wait, until the result is dropped.

@@ -481,6 +481,17 @@ mod tests {
     }
 
     #[test]
+    fn the_error_names_a_truncated_or_overwritten_file() {
+        let dir = tempfile::tempdir().unwrap();
+        let file = dir.path().join("swarmd.toml");
+        for content in [&b"data-root = '/va"[..], b"data-r", &[0; 16], &[0xa5; 16]] {
+            std::fs::write(&file, content).unwrap();
+            let error = read(&file).unwrap_err().to_string();
+            assert!(error.contains("swarmd.toml"), "{error}");
+        }
+    }
+
+    #[test]
     fn only_unix_sockets_and_absolute_paths_are_accepted() {
         assert!(matches!(settle(&["-H", "tcp://0.0.0.0:2375"]), Err(Error::Host { .. })));
         assert!(matches!(settle(&["--data-root", "relative"]), Err(Error::Relative { .. })));

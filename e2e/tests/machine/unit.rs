@@ -37,7 +37,8 @@ pub fn a_restart_or_a_stop_interrupts_nothing(server: &Server) {
 }
 
 pub fn a_start_reports_the_truth(server: &Server) {
-    for wrong in ["--no-such-flag", "--group no-such-group"] {
+    // The first is what remains of a truncated file.
+    for wrong in ["--docker-ho", "--no-such-flag", "--group no-such-group"] {
         let script = format!(
             r#"cp /etc/default/swarmd /root/options
             trap 'mv /root/options /etc/default/swarmd' EXIT

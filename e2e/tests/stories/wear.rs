@@ -5,6 +5,8 @@ mod files;
 mod full_manager;
 mod helpers;
 mod identity;
+mod stalled_manager;
+mod torn_writes;
 
 /// Prints the status with which the host's own proxy answers for the route `web.internal`.
 const GET_ROUTE: &str = "curl -sS -m 5 -o /dev/null -w 'status %{http_code}' --noproxy '*' --cacert root.pem \

@@ -10,7 +10,7 @@ use e2e::disk::DataDisk;
 use e2e::{Lab, TIMEOUT, wait};
 
 use node::{Damage, Node};
-use table::{CASES, Case, ENGINE, EXEMPT, SWARM, VOLUMES};
+use table::{CASES, Case, ENGINE, EXEMPT, INPUTS, SWARM, TESTED_ELSEWHERE, VOLUMES};
 
 const PAGE: &str = include_str!("../../../../docs/reference/files.md");
 
@@ -29,7 +29,7 @@ fn cases() -> impl Iterator<Item = &'static Case> {
 #[test]
 fn the_table_has_every_documented_file() {
     let mut missing = documented();
-    for name in cases().flat_map(|case| case.names).chain(EXEMPT) {
+    for name in cases().flat_map(|case| case.names).chain(EXEMPT).chain(TESTED_ELSEWHERE) {
         let position = missing.iter().position(|documented| documented == name);
         missing.remove(position.unwrap_or_else(|| panic!("{name} is no longer in files.md")));
     }
@@ -82,6 +82,11 @@ fn a_node_survives_damaged_files_of_volumes_and_builds() {
 }
 
 #[test]
+fn a_node_survives_damaged_files_of_tasks_and_users() {
+    damage_each("damaged files of tasks and users", INPUTS);
+}
+
+#[test]
 fn a_node_survives_a_power_cut_while_its_files_are_written() {
     let lab = Lab::new("a power cut during writes", 1);
     let disk = DataDisk::attach(lab.host(1));
@@ -102,8 +107,8 @@ fn a_node_survives_a_power_cut_while_its_files_are_written() {
             assert!(has_written(), "{}", thread.join().unwrap());
         }
 
-        // The sync of another file commits the names of the volume's files, but not their contents.
-        node.sh("docker run --rm -v filled:/bin $IMG true; touch $DATA/other; sync $DATA/other").ok();
+        node.sh("docker run --rm -v filled:/bin $IMG true").ok();
+        disk.commit_journal();
         disk.cut_power();
     });
 

@@ -31,6 +31,7 @@ impl Drop for Mark {
         let path = std::mem::take(&mut self.0);
         // The runtime waits for this before it ends. After an error the mark stays, unless a prune has removed it.
         tokio::task::spawn_blocking(move || {
+            failpoint::reached("build: sync cache");
             nix::unistd::syncfs(File::open(&path)?)?;
             fs::remove_file(path)
         });

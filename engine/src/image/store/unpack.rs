@@ -243,6 +243,7 @@ fn top_directory(mount: &Mount, overlay_option: &str) -> Option<PathBuf> {
 
 /// One call for the file system is much faster than one for each of a layer's files.
 fn sync(directory: &Path) -> io::Result<()> {
+    failpoint::reached("image: sync layer");
     match File::open(directory) {
         Ok(opened) => nix::unistd::syncfs(opened)?,
         // containerd runs in another mount namespace.

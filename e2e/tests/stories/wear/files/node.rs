@@ -24,13 +24,14 @@ swarmctl swarm update --snapshot-interval 20
 docker network create near
 docker volume create kept
 docker run -d --name box --stop-signal KILL --network near -v kept:/kept $IMG sh -c 'echo started; exec sleep 9999'
-docker exec box sh -c 'echo precious >/kept/data'
+docker exec box sh -c 'echo precious | tee /own >/kept/data'
 sync $DATA/volumes/kept/_data/data
 docker network create --config-only --subnet 10.98.0.0/24 -o parent=eth0 lan-conf
 docker network create --driver macvlan --scope swarm --config-from lan-conf lan
 swarmctl service create --detach --name lan --stop-signal KILL --update-monitor 100ms --network lan $IMG
+echo sesame | swarmctl secret create word -
 swarmctl service create --detach --name web --stop-signal KILL --restart-delay 100ms --update-monitor 100ms \
-    --route web.internal:80,log $IMG
+    --route web.internal:80,log --secret word $IMG
 swarmctl stack deploy -c shop/compose.yaml shop
 "#;
 
@@ -124,11 +125,20 @@ impl<'a> Node<'a> {
                 assert!(self.host.read_log().lines().rev().take(5).any(|line| line.contains(advice)));
 
                 self.sh(remedy).ok();
-                self.host.power_off();
-                self.host.power_on();
+                self.reboot();
+            }
+            Recovery::RebootOnly { symptom } => {
                 self.host.start();
+                self.sh(symptom).fails("is damaged: reboot");
+                self.reboot();
             }
         }
+    }
+
+    fn reboot(&self) {
+        self.host.power_off();
+        self.host.power_on();
+        self.host.start();
     }
 
     pub fn assert_unharmed(&self) {

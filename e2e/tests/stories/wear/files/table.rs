@@ -26,6 +26,10 @@ pub enum Recovery {
     Restore {
         advice: &'static str,
     },
+    /// The `symptom` fails with the advice to reboot.
+    RebootOnly {
+        symptom: &'static str,
+    },
     /// The daemon exits with the `advice`.
     Reboot {
         advice: &'static str,
@@ -33,16 +37,18 @@ pub enum Recovery {
     },
 }
 
-pub const CASES: [&[Case]; 3] = [SWARM, ENGINE, VOLUMES];
+pub const CASES: [&[Case]; 4] = [SWARM, ENGINE, VOLUMES, INPUTS];
 
-#[rustfmt::skip]
-pub const EXEMPT: &[&str] = &[
-    // The kernel's objects, and the sockets of running processes, have no contents.
-    "netns/", "docker.sock", "proxy.sock", "/run/containerd/s/",
-    // Only tasks, runc or systemd read these.
-    "_data/", "mounts/<id>/secrets/", "runc/", "/etc/default/swarmd",
-    // Users write these, and swarmd checks them like any other input.
-    "certs.d/<registry>/", "--config",
+/// Mount points and sockets have no contents.
+pub const EXEMPT: &[&str] = &["netns/", "docker.sock", "proxy.sock", "/run/containerd/s/"];
+
+pub const TESTED_ELSEWHERE: &[&str] = &[
+    // `wear::identity`, which has a worker.
+    "certificates.spare",
+    // The tests of `swarmd::config`.
+    "--config",
+    // `a_start_reports_the_truth` in the `machine` test, which has systemd.
+    "/etc/default/swarmd",
 ];
 
 const REPLACE_TASK: &str = "swarmctl service update --force web";
@@ -143,6 +149,12 @@ pub const ENGINE: &[Case] = &[
     Case { names: &["networks/"], files: "$DATA/local/networks", ..LOCAL_RECORD },
     Case { names: &["endpoints/"], files: "$DATA/local/endpoints", ..LOCAL_RECORD },
     Case {
+        names: &["spare/"],
+        files: "$DATA/local/containers $DATA/local/spare",
+        recovery: Recovery::Restore { advice: "is damaged: restore it" },
+        ..LOCAL_RECORD
+    },
+    Case {
         names: &[
             "swarmd.lock",
             "swarmd.lock",
@@ -169,7 +181,6 @@ const LOCAL_RECORD: Case = Case {
     writer: Some(
         "docker network create brief; docker run --rm --network brief $IMG true; docker network rm brief",
     ),
-    recovery: Recovery::Restore { advice: "is damaged: restore it" },
     check: RESTART_BOX,
     ..REBUILT
 };
@@ -245,5 +256,42 @@ const CONTAINERD_DATABASE: Case = Case {
         advice: "and reboot",
         remedy: "mv $DATA/containerd $DATA/containerd.$(date +%s%N)",
     },
+    check: "docker pull $IMG; docker start box; docker exec box grep precious /own",
     ..REBUILT
 };
+
+pub const INPUTS: &[Case] = &[
+    Case {
+        names: &["_data/"],
+        // swarmd cannot tell damage from what a task has written, so a deploy leaves the file alone.
+        files: "$DATA/volumes/*/_data/page",
+        check: DEPLOY,
+        ..REBUILT
+    },
+    Case {
+        names: &["mounts/<id>/secrets/"],
+        setup: "for tmpfs in $RUN/mounts/*/secrets; do mount -o remount,rw $tmpfs; done",
+        files: "$RUN/mounts/*/secrets",
+        check: "swarmctl service update --force web; swarmctl task exec web.1 grep sesame /run/secrets/word",
+        ..REBUILT
+    },
+    Case {
+        names: &["certs.d/<registry>/"],
+        setup: "mkdir -p $DATA/certs.d/${IMG%%/*}; cp root.pem $DATA/certs.d/${IMG%%/*}/ca.crt",
+        files: "$DATA/certs.d",
+        recovery: Recovery::Command {
+            symptom: "docker pull $IMG",
+            advice: "/ca.crt",
+            remedy: "xargs rm <files",
+        },
+        check: "docker pull $IMG",
+        ..REBUILT
+    },
+    Case {
+        names: &["runc/"],
+        files: "$RUN/runc -name state.json",
+        recovery: Recovery::RebootOnly { symptom: "docker stop box" },
+        check: RESTART_BOX,
+        ..REBUILT
+    },
+];
