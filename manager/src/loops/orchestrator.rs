@@ -61,7 +61,21 @@ use crate::reconcile::{Plan, Reconciler, WorkItems, versions};
 /// Reads all slots of each service that it plans. The leader runs an [`IncrementalOrchestrator`] instead.
 pub struct Orchestrator;
 
-impl Reconciler for Orchestrator {
+/// The part in which the two orchestrators differ.
+trait ServicePlanner: Send + Sync + 'static {
+    /// `now` is ahead of the wall clock by `lead`.
+    fn plan_service(&self, view: &Tables, id: &ServiceId, now: SystemTime, lead: Duration) -> ServicePlan;
+
+    fn forget_removed_services(&self, _: &Tables) {}
+}
+
+impl ServicePlanner for Orchestrator {
+    fn plan_service(&self, view: &Tables, id: &ServiceId, now: SystemTime, lead: Duration) -> ServicePlan {
+        plan::service(view, id, now, lead)
+    }
+}
+
+impl<P: ServicePlanner> Reconciler for P {
     const NAME: &'static str = "orchestrator";
     type Item = ServiceId;
     type Action = Action;
@@ -91,33 +105,27 @@ impl Reconciler for Orchestrator {
         now: SystemTime,
         lead: Duration,
     ) -> Plan<ServiceId, Action> {
-        plan_services(view, items, |id| plan::service(view, id, now, lead))
+        let services: BTreeSet<&ServiceId> = match items {
+            WorkItems::All => {
+                self.forget_removed_services(view);
+                // Services that were removed may have left tasks behind.
+                view.services().map(|service| &service.id).chain(view.services_of_tasks()).collect()
+            }
+            WorkItems::Only(services) => services.iter().collect(),
+        };
+
+        let mut plan = Plan::default();
+        for service in services {
+            let of_service = self.plan_service(view, service, now, lead);
+            plan.actions.extend(of_service.actions);
+            plan.wake_ups.extend(of_service.wake_up.map(|at| (at, service.clone())));
+        }
+        plan
     }
 
     fn apply(&self, action: &Action, now: SystemTime, tx: &mut Transaction) {
         action::apply(action, now, tx);
     }
-}
-
-fn plan_services(
-    view: &Tables,
-    items: &WorkItems<ServiceId>,
-    plan_service: impl Fn(&ServiceId) -> ServicePlan,
-) -> Plan<ServiceId, Action> {
-    let services: BTreeSet<&ServiceId> = match items {
-        WorkItems::All => {
-            // Services that were removed may have left tasks behind.
-            view.services().map(|service| &service.id).chain(view.services_of_tasks()).collect()
-        }
-        WorkItems::Only(services) => services.iter().collect(),
-    };
-    let mut plan = Plan::default();
-    for service in services {
-        let of_service = plan_service(service);
-        plan.actions.extend(of_service.actions);
-        plan.wake_ups.extend(of_service.wake_up.map(|at| (at, service.clone())));
-    }
-    plan
 }
 
 /// Returns how many tasks the service should have now.

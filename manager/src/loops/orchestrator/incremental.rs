@@ -1,4 +1,4 @@
-//! Makes the same plans as [`Orchestrator`], but reads only a few slots of a large replicated service.
+//! Makes the same plans as [`super::Orchestrator`], but reads only a few slots of a large replicated service.
 //!
 //! Its indexes are caches. They follow from the view alone, so a new leader starts without them.
 
@@ -7,12 +7,11 @@ use std::time::{Duration, SystemTime};
 
 use parking_lot::Mutex;
 use proto::model::{Mode, ServiceId};
-use raft_store::{Change, Tables, Transaction};
+use raft_store::Tables;
 
 use super::service_plan::ServicePlan;
 use super::slot_index::SlotIndex;
-use super::{Action, Orchestrator, plan, plan_services};
-use crate::reconcile::{Plan, Reconciler, WorkItems};
+use super::{ServicePlanner, plan};
 
 /// Smaller services are cheap to read in full, and may be too many to keep an index for each.
 const MIN_REPLICAS: u64 = 200;
@@ -55,35 +54,12 @@ impl IncrementalOrchestrator {
     }
 }
 
-impl Reconciler for IncrementalOrchestrator {
-    const NAME: &'static str = Orchestrator::NAME;
-    type Item = ServiceId;
-    type Action = Action;
-
-    fn affected(&self, change: &Change, view: &Tables) -> Vec<ServiceId> {
-        Orchestrator.affected(change, view)
+impl ServicePlanner for IncrementalOrchestrator {
+    fn plan_service(&self, view: &Tables, id: &ServiceId, now: SystemTime, lead: Duration) -> ServicePlan {
+        self.plan_with_index(view, id, now).unwrap_or_else(|| plan::service(view, id, now, lead))
     }
 
-    fn plan(&self, view: &Tables, items: &WorkItems<ServiceId>, now: SystemTime) -> Plan<ServiceId, Action> {
-        self.plan_with_lead(view, items, now, Duration::ZERO)
-    }
-
-    fn plan_with_lead(
-        &self,
-        view: &Tables,
-        items: &WorkItems<ServiceId>,
-        now: SystemTime,
-        lead: Duration,
-    ) -> Plan<ServiceId, Action> {
-        if *items == WorkItems::All {
-            self.indexes.lock().retain(|id, _| view.service(id).is_some());
-        }
-        plan_services(view, items, |id| {
-            self.plan_with_index(view, id, now).unwrap_or_else(|| plan::service(view, id, now, lead))
-        })
-    }
-
-    fn apply(&self, action: &Action, now: SystemTime, tx: &mut Transaction) {
-        Orchestrator.apply(action, now, tx);
+    fn forget_removed_services(&self, view: &Tables) {
+        self.indexes.lock().retain(|id, _| view.service(id).is_some());
     }
 }
