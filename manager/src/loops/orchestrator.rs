@@ -49,7 +49,6 @@ pub use self::convergence::{Convergence, convergence, settled_convergence};
 pub use self::incremental::IncrementalOrchestrator;
 pub use self::reaper::Reaper;
 pub(crate) use self::restart::has_ended_for_good;
-pub(crate) use self::rollback::is_automatic as is_automatic_rollback;
 use self::service_plan::ServicePlan;
 pub use self::slot::SlotId;
 pub(crate) use self::slot::may_still_run;

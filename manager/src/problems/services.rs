@@ -48,8 +48,7 @@ pub fn judge<'a>(snapshot: &Snapshot, service: &'a Service) -> Judged<'a> {
 }
 
 pub(super) fn recent_rollback(service: &Service, now: SystemTime) -> Option<Condition> {
-    let status =
-        service.update_status.as_ref().filter(|status| orchestrator::is_automatic_rollback(status))?;
+    let status = service.automatic_rollback()?;
     let is_recent = status.completed_at? + ROLLBACK_NOTICE > now;
 
     let remedy = "The previous version runs. Fix the cause and update the service again.";

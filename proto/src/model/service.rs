@@ -68,6 +68,23 @@ impl Service {
         }
     }
 
+    /// The settings of the update under way, which may be a rollback: an update to the previous spec.
+    pub fn update_config(&self) -> &UpdateConfig {
+        let rollback = self.spec.rollback.as_ref().filter(|_| self.is_rolling_back());
+        rollback.unwrap_or(&self.spec.update)
+    }
+
+    /// Returns whether a rollback is under way or paused.
+    pub fn is_rolling_back(&self) -> bool {
+        let state = self.update_status.as_ref().map(|status| status.state);
+        matches!(state, Some(UpdateState::RollbackStarted | UpdateState::RollbackPaused))
+    }
+
+    /// The status of the rollback, if the last update has failed and has started one.
+    pub fn automatic_rollback(&self) -> Option<&UpdateStatus> {
+        self.update_status.as_ref().filter(|status| status.is_automatic_rollback())
+    }
+
     pub fn has_policy(&self) -> bool {
         self.spec.inbound.is_set() || self.spec.task.egress.is_set()
     }
@@ -338,6 +355,15 @@ pub struct UpdateStatus {
     pub started_at: Option<SystemTime>,
     pub completed_at: Option<SystemTime>,
     pub message: String,
+}
+
+impl UpdateStatus {
+    /// The beginning of the message of an automatic rollback.
+    pub const ROLLED_BACK: &str = "update rolled back";
+
+    pub fn is_automatic_rollback(&self) -> bool {
+        self.message.starts_with(Self::ROLLED_BACK)
+    }
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -11,7 +11,7 @@ use proto::model::{
 use raft_store::Tables;
 
 use super::slot::{SlotId, SlotTasks, cause, is_up_to_date, may_still_run, slots};
-use super::{at_most_one, desired_tasks, restart, rollback, update, wait_reasons};
+use super::{at_most_one, desired_tasks, restart, update, wait_reasons};
 
 /// A slot with so many failed tasks has failed. Many programs fail once or twice while their database starts.
 const MAX_FAILURES: u64 = 3;
@@ -169,7 +169,7 @@ fn recorded_verdict<'a>(
         (None, Some(update)) if matches!(update.state, UpdateState::Paused | UpdateState::RollbackPaused) => {
             &update.message
         }
-        (None, Some(update)) if rollback::is_automatic(update) && update.started_at >= Some(since) => {
+        (None, Some(update)) if update.is_automatic_rollback() && update.started_at >= Some(since) => {
             &update.message
         }
         _ => return None,
@@ -220,7 +220,7 @@ fn decision_deadline(
     slots: &BTreeMap<SlotId, SlotTasks<'_>>,
     now: SystemTime,
 ) -> Option<SystemTime> {
-    let config = update::config(service);
+    let config = service.update_config();
     if !is_under_way(service) || config.failure_action == FailureAction::Continue {
         return None;
     }

@@ -9,7 +9,6 @@ use proto::model::{Service, Task, TaskState};
 use raft_store::Tables;
 
 use super::slot::{SlotTasks, is_up_to_date, may_still_run};
-use super::update;
 
 /// An update with at most this parallelism prepares all its tasks.
 const LARGE_BATCH: u64 = 1000;
@@ -18,7 +17,7 @@ const MAX_WAIT: Duration = Duration::from_secs(30);
 
 /// The last slot whose task is prepared ahead. It is rounded up, so that it rarely changes when nodes join.
 pub(super) fn last_prepared_slot(view: &Tables, service: &Service) -> u64 {
-    match update::config(service).parallelism {
+    match service.update_config().parallelism {
         1..=LARGE_BATCH => u64::MAX,
         _ => LARGE_BATCH.max(view.nodes().len() as u64).next_power_of_two(),
     }

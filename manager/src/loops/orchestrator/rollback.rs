@@ -13,21 +13,13 @@ use crate::published_ports::{self, Attempt};
 use crate::rollout_results;
 use crate::volumes::copies;
 
-/// The beginning of the message of an automatic rollback.
-pub(super) const MESSAGE: &str = "update rolled back";
-
-/// Returns whether the status is that of a rollback that a failed update has started.
-pub(crate) fn is_automatic(status: &UpdateStatus) -> bool {
-    status.message.starts_with(MESSAGE)
-}
-
 /// `cause` continues the sentence of the status: "due to …".
 pub(super) fn apply(tx: &mut Transaction, service: &Service, cause: &str, now: SystemTime) {
     let status =
         |state, started_at, message| Some(UpdateStatus { state, started_at, completed_at: None, message });
     let next = match with_previous_spec(tx, service) {
         Ok(previous) => {
-            let message = format!("{MESSAGE} {cause}");
+            let message = format!("{} {cause}", UpdateStatus::ROLLED_BACK);
             Service { update_status: status(UpdateState::RollbackStarted, Some(now), message), ..previous }
         }
         Err(reason) => {

@@ -104,7 +104,7 @@ impl SlotIndex {
         service.spec_version == own.spec_version
             && large_update::last_prepared_slot(view, service) == self.last_prepared_slot
             && service.endpoint == own.endpoint
-            && update::config(service) == update::config(own)
+            && service.update_config() == own.update_config()
             && (started_at(service) == started_at(own) || started_at(service) > Some(self.last_creation))
     }
 
@@ -167,7 +167,7 @@ impl SlotIndex {
     /// As many slots of each earlier spec as an update may replace now. At least one shows that the update is not over.
     fn next_to_update(&self) -> impl Iterator<Item = Slot> {
         let parallelism =
-            usize::try_from(update::config(&self.service).parallelism).ok().filter(|count| *count > 0);
+            usize::try_from(self.service.update_config().parallelism).ok().filter(|count| *count > 0);
         let next = |key: &Key| self.sorted.range((*key, Slot(u64::MAX))..).next().map(|(key, _)| *key);
         let specs = std::iter::successors(next(&Key::Starting), next)
             .take_while(|key| matches!(key, Key::Outdated(_)));
@@ -178,7 +178,7 @@ impl SlotIndex {
     /// The slots from which delays and time limits count: the last in which a task has stopped, the last in which one has
     /// started, and all whose delay is not over.
     fn latest(&self, now: SystemTime) -> impl Iterator<Item = Slot> {
-        let delay = update::config(&self.service).delay.max(self.service.spec.update.delay);
+        let delay = self.service.update_config().delay.max(self.service.spec.update.delay);
         let is_delayed =
             move |(key, _): &&(Key, Slot)| matches!(key, Key::RunningSince(at) if *at + delay > now);
         let stopped = self.sorted.range(..(Key::RunningSince(SystemTime::UNIX_EPOCH), Slot(0))).next_back();

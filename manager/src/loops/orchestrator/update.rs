@@ -20,13 +20,12 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use proto::model::{
-    FailureAction, RestartCondition, Service, Task, TaskSpec, TaskState, UpdateConfig, UpdateOrder,
-    UpdateState, UpdateStatus,
+    FailureAction, RestartCondition, Service, Task, TaskSpec, TaskState, UpdateOrder, UpdateState,
+    UpdateStatus,
 };
 use raft_store::Tables;
 
 use super::restart::ended_by_itself;
-use super::rollback;
 use super::slot::{SlotId, SlotTasks, cause, is_same_spec, is_up_to_date};
 use crate::placement::filter::waits_for_path;
 
@@ -126,7 +125,7 @@ impl NextSteps<'_> {
 
 pub(super) fn plan<'a>(service: &Service, progress: &UpdateProgress<'a>, now: SystemTime) -> NextSteps<'a> {
     let state = service.update_status.as_ref().map_or(UpdateState::Unknown, |status| status.state);
-    let start_first = config(service).order == UpdateOrder::StartFirst;
+    let start_first = service.update_config().order == UpdateOrder::StartFirst;
     let mut steps = NextSteps { start_first, ..NextSteps::default() };
     match state {
         UpdateState::Paused | UpdateState::RollbackPaused => {}
@@ -163,19 +162,8 @@ pub fn is_updating(view: &Tables, service: &Service) -> bool {
     let state = service.update_status.as_ref().map(|status| status.state);
     let is_outdated = |task: &Arc<Task>| task.desired <= TaskState::Running && !is_up_to_date(service, task);
     matches!(state, Some(UpdateState::Updating | UpdateState::Paused))
-        || is_rollback(service)
+        || service.is_rolling_back()
         || view.tasks_by_service(&service.id).any(is_outdated)
-}
-
-/// The settings of the update under way, which may be a rollback: an update to the previous spec.
-pub(super) fn config(service: &Service) -> &UpdateConfig {
-    let rollback = service.spec.rollback.as_ref().filter(|_| is_rollback(service));
-    rollback.unwrap_or(&service.spec.update)
-}
-
-fn is_rollback(service: &Service) -> bool {
-    let state = service.update_status.as_ref().map(|status| status.state);
-    matches!(state, Some(UpdateState::RollbackStarted | UpdateState::RollbackPaused))
 }
 
 /// Puts slots without a running task first, since nothing is lost with them. But those whose task waits for a node
@@ -202,7 +190,7 @@ fn has_spec_among(specs: &[(u64, Arc<TaskSpec>)], task: &Task) -> bool {
 /// Takes as many candidates as may be in flight, and those where a new task has failed before: see
 /// `UpdateProgress::retrying`.
 fn choose<'a>(service: &Service, progress: &UpdateProgress<'a>, now: SystemTime, steps: &mut NextSteps<'a>) {
-    let config = config(service);
+    let config = service.update_config();
     let delays_end = progress.running_since.iter().map(|since| *since + config.delay);
     let delayed: Vec<SystemTime> = delays_end.filter(|at| *at > now).collect();
     let parallelism = if config.parallelism == 0 { u64::MAX } else { config.parallelism };
@@ -217,7 +205,8 @@ fn choose<'a>(service: &Service, progress: &UpdateProgress<'a>, now: SystemTime,
 
 /// Completes the update once every task has run for the monitored time.
 fn complete(service: &Service, progress: &UpdateProgress<'_>, now: SystemTime, steps: &mut NextSteps<'_>) {
-    let monitored_until = progress.running_since.iter().map(|since| *since + config(service).monitor).max();
+    let monitored_until =
+        progress.running_since.iter().map(|since| *since + service.update_config().monitor).max();
     if progress.in_flight + progress.retrying > 0 {
         return;
     }
@@ -229,7 +218,7 @@ fn complete(service: &Service, progress: &UpdateProgress<'_>, now: SystemTime, s
 
 /// Ends the update as its failure action says. `cause` continues the sentence of the status.
 fn fail(service: &Service, cause: String, now: SystemTime, steps: &mut NextSteps<'_>) {
-    if config(service).failure_action == FailureAction::Rollback && !is_rollback(service) {
+    if service.update_config().failure_action == FailureAction::Rollback && !service.is_rolling_back() {
         steps.roll_back = Some(cause);
     } else {
         steps.status = status(service, UpdateState::Paused, now, format!("{} paused {cause}", kind(service)));
@@ -238,7 +227,7 @@ fn fail(service: &Service, cause: String, now: SystemTime, steps: &mut NextSteps
 
 /// The cause of the update's failure, if more slots have failed than allowed.
 fn too_many_failures(service: &Service, progress: &UpdateProgress<'_>) -> Option<String> {
-    let config = config(service);
+    let config = service.update_config();
     let last = progress.failed.last()?;
     let ratio = progress.failed.len() as f64 / progress.slots.max(1) as f64;
     if config.failure_action == FailureAction::Continue || ratio <= f64::from(config.max_failure_ratio) {
@@ -249,7 +238,7 @@ fn too_many_failures(service: &Service, progress: &UpdateProgress<'_>) -> Option
 
 /// The time by which the new tasks of a start-first update must have a node.
 fn placement_deadline(service: &Service, progress: &UpdateProgress<'_>) -> Option<SystemTime> {
-    if config(service).order != UpdateOrder::StartFirst {
+    if service.update_config().order != UpdateOrder::StartFirst {
         return None;
     }
 
@@ -282,7 +271,7 @@ fn lack_of_room(service: &Service, progress: &UpdateProgress<'_>, now: SystemTim
 }
 
 fn kind(service: &Service) -> &'static str {
-    if is_rollback(service) { "rollback" } else { "update" }
+    if service.is_rolling_back() { "rollback" } else { "update" }
 }
 
 /// The slot's last task of the current spec that has failed during the update.
@@ -298,7 +287,7 @@ fn has_failed(service: &Service, task: &Task, update_started: SystemTime) -> boo
     let may_complete = service.spec.task.restart.condition != RestartCondition::Any;
     let has_completed = may_complete && task.status.state == TaskState::Complete;
     let age = task.status.since().duration_since(task.meta.created_at).unwrap_or_default();
-    let ended_soon = age <= config(service).monitor + START_UP || was_never_healthy(task);
+    let ended_soon = age <= service.update_config().monitor + START_UP || was_never_healthy(task);
     let is_excused = has_completed || waits_for_registry(task);
     let has_ended_badly = ended_by_itself(task) && !is_excused && ended_soon;
     let lacks_path = task.desired <= TaskState::Running && waits_for_path(task);
@@ -321,12 +310,11 @@ fn was_never_healthy(task: &Task) -> bool {
 fn status(service: &Service, state: UpdateState, now: SystemTime, message: String) -> Option<UpdateStatus> {
     let (started_at, state, message) = match (state, service.update_status.as_ref()) {
         (UpdateState::Updating, _) | (_, None) => (Some(now), state, message),
-        (UpdateState::Paused, Some(before)) if is_rollback(service) => {
+        (UpdateState::Paused, Some(before)) if service.is_rolling_back() => {
             (before.started_at, UpdateState::RollbackPaused, message)
         }
-        (UpdateState::Completed, Some(before)) if is_rollback(service) => {
-            let is_automatic = before.message.starts_with(rollback::MESSAGE);
-            let message = if is_automatic { &before.message } else { "rollback completed" };
+        (UpdateState::Completed, Some(before)) if service.is_rolling_back() => {
+            let message = if before.is_automatic_rollback() { &before.message } else { "rollback completed" };
             (before.started_at, UpdateState::RollbackCompleted, message.into())
         }
         (_, Some(before)) => (before.started_at, state, message),
