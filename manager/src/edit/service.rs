@@ -188,6 +188,15 @@ fn rollback_started(now: SystemTime) -> UpdateStatus {
 }
 
 fn with_previous_spec(tx: &Transaction, current: &Service) -> Result<Service, Error> {
+    if let Some(status) = current.automatic_rollback() {
+        return Err(Error::Precondition(format!(
+            "service {:?} was already rolled back, and another rollback would restore the settings that \
+             failed ({}): to try them again, repeat the update",
+            current.name(),
+            status.message
+        )));
+    }
+
     let no_previous =
         || Error::Precondition(format!("service {:?} has no previous spec to go back to", current.name()));
     let previous = current.previous_spec.clone().ok_or_else(no_previous)?;

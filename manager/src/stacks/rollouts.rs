@@ -102,6 +102,11 @@ impl Reconciler for Rollouts {
             Work::EndStep { service, state, failure } => {
                 let Some(step) = stack.rollout.steps.get_mut(service) else { return };
                 (step.state, step.since, step.failure) = (*state, tx.now(), failure.clone());
+
+                let is_restored = stack.rollout.cause.is_some() && step.effect == Effect::Update;
+                if is_restored && *state == StepState::Done {
+                    service::forget_failed_spec(tx, service);
+                }
             }
             Work::RollBack { revision, cause } => {
                 let roll_back = |tx: &mut _| {

@@ -44,6 +44,13 @@ pub(super) fn apply(
     Ok(Some(current))
 }
 
+/// Keeps `service rollback` from returning to the spec of a deploy that has failed and was taken back.
+pub(super) fn forget_failed_spec(tx: &mut Transaction, name: &str) {
+    if let Some(restored) = tx.service_by_name(name).cloned() {
+        tx.update(Service { previous_spec: None, ..Arc::unwrap_or_clone(restored) });
+    }
+}
+
 /// The number of replicas that a project asks for. It is `None` if the service scales itself.
 pub(super) fn replicas(spec: &ServiceSpec) -> Option<u64> {
     spec.mode.replicas().filter(|_| spec.autoscale.is_none())

@@ -154,6 +154,19 @@ async fn a_failed_atomic_deploy_returns_to_the_changes_made_by_hand() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_service_cannot_return_to_the_spec_of_a_failed_atomic_deploy() {
+    let world = World::for_stacks().await;
+    world.deploy("db=1 web=1", PRUNE).await;
+    world.deploy("db=2 web=1", PRUNE).await;
+
+    world.deploy("db=2 web=broken", ATOMIC).await;
+    world.roll_out_for(50).await;
+
+    assert_eq!(world.service("web").previous_spec, None);
+    assert!(world.service("db").previous_spec.is_some());
+}
+
+#[tokio::test(start_paused = true)]
 async fn an_atomic_deploy_of_the_same_spec_returns_to_a_repair_made_by_hand() {
     let world = World::for_stacks().await;
     world.deploy("db=broken", PRUNE).await;

@@ -93,7 +93,9 @@ pub async fn roll_back(client: &Client, name: &str, wait_options: WaitOptions) -
     let answer = save(async || {
         let service: Service = resolve::find(client, name).await?;
         if service.previous_spec.is_none() {
-            bail!("service {name} has not been updated yet: there is nothing to return to");
+            bail!(
+                "service {name} has not been updated yet, or was already rolled back: there is nothing to return to"
+            );
         }
         if undone.get_or_insert_with(|| service.clone()).spec_version != service.spec_version {
             bail!(

@@ -67,6 +67,7 @@ pub fn a_failed_update_goes_back_or_pauses_and_the_command_fails(lab: &Lab) {
         failed.stderr
     };
     assert_has(&update(""), &["rolled back", "bad setting"]);
+    lab.host(1).sh("swarmctl service rollback careful").fails("was already rolled back");
     let service = lab.host(1).inspect("service", "careful");
     assert_eq!(service["UpdateStatus"]["State"], "rollback_completed");
     assert!(service["Spec"]["TaskTemplate"]["ContainerSpec"]["Env"].is_null(), "{service:#}");

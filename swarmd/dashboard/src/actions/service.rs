@@ -58,6 +58,7 @@ impl super::Action for Action {
                 Field::None,
                 words(&["service", "update", "--force", name]),
             ),
+            Self::RollBack if service.automatic_rollback().is_some() => return None,
             Self::RollBack => {
                 let image = without_digest(&service.previous_spec.as_ref()?.task.container.image);
                 let effect =
