@@ -98,6 +98,7 @@ capabilities! {
     RuleMessages = "rule-messages", "routes and rules as messages";
     StoppedServices = "stopped-services", "stopped services";
     OneOffTasks = "one-off-tasks", "one-off tasks";
+    Handover = "handover", "preparing a task while its predecessor holds its ports and volumes";
     AtMostOne = "at-most-one", "at-most-one";
     PolicyEnforcement = "policy-enforcement", "enforcing network policy";
     Multicast = "multicast", "multicast on overlay networks";

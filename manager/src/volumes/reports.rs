@@ -26,7 +26,9 @@ pub fn record(tx: &mut Transaction, task: &Task, status: &TaskStatus) {
 }
 
 pub fn changes(view: &Tables, task: &Task, status: &TaskStatus) -> Vec<Volume> {
-    let has_container = (TaskState::Ready..=TaskState::Complete).contains(&status.state)
+    // A task with a plugin's volume gets its container only when it may start.
+    let first_state = if task.spec.has_volume_of_plugin() { TaskState::Starting } else { TaskState::Ready };
+    let has_container = (first_state..=TaskState::Complete).contains(&status.state)
         || (status.state == TaskState::Failed && status.container.is_some());
     if !has_container || task.status.state.is_terminal() {
         return Vec::new();

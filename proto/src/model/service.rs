@@ -7,8 +7,8 @@ use std::time::{Duration, SystemTime};
 use ipnet::IpNet;
 
 use super::{
-    Annotations, Autoscale, ContainerSpec, Driver, JobStatus, Meta, NetworkId, OneOff, Platform, Policy,
-    PortConfig, PortIndex, Route, Scaling, Schedule, ServiceId, VolumeName,
+    Annotations, Autoscale, ContainerSpec, Driver, JobStatus, Meta, Mount, NetworkId, OneOff, Platform,
+    Policy, PortConfig, PortIndex, Route, Scaling, Schedule, ServiceId, VolumeName,
 };
 
 #[derive(Clone, Debug, PartialEq)]
@@ -243,6 +243,13 @@ pub struct TaskSpec {
     pub force_update: u64,
     /// The rules for the task's connections to the outside.
     pub egress: Policy,
+}
+
+impl TaskSpec {
+    pub fn has_volume_of_plugin(&self) -> bool {
+        let mut drivers = self.container.mounts.iter().filter_map(Mount::volume_driver);
+        drivers.any(|driver| !matches!(driver.name.as_str(), "" | "local"))
+    }
 }
 
 /// 0 means: not limited, nothing reserved.

@@ -6,8 +6,7 @@ use engine::network_config::NetworkConfig;
 use ipnet::Ipv4Net;
 use netdriver::HostPort;
 use proto::convert::{Error, Within};
-use proto::model::{Driver, Mount};
-use proto::model::{NetworkMode, Task, TaskId, TaskState};
+use proto::model::{Mount, NetworkMode, Task, TaskId, TaskState};
 use proto::wire;
 
 #[derive(Debug, Clone)]
@@ -35,17 +34,17 @@ impl AssignedTask {
         Goal::new(self.task.desired, self.task.status.state)
     }
 
-    pub fn has_volume_of_plugin(&self) -> bool {
-        self.volume_drivers().any(|driver| !matches!(driver.name.as_str(), "" | "local"))
+    /// Returns whether the task needs something that its predecessor holds until it has stopped.
+    pub fn has_exclusive_resources(&self) -> bool {
+        !self.network.host_ports.is_empty()
+            || self.task.spec.has_volume_of_plugin()
+            || self.network.attachments.iter().any(|attachment| !attachment.network.is_overlay())
     }
 
     /// Returns whether mounting its volumes depends on another program or machine.
     pub fn has_remote_volume(&self) -> bool {
-        self.has_volume_of_plugin() || self.volume_drivers().any(|driver| !driver.options.is_empty())
-    }
-
-    fn volume_drivers(&self) -> impl Iterator<Item = &Driver> {
-        self.task.spec.container.mounts.iter().filter_map(Mount::volume_driver)
+        let mut drivers = self.task.spec.container.mounts.iter().filter_map(Mount::volume_driver);
+        self.task.spec.has_volume_of_plugin() || drivers.any(|driver| !driver.options.is_empty())
     }
 }
 

@@ -144,13 +144,12 @@ impl Runner {
     }
 
     async fn prepare(&mut self) {
-        // The earlier task of the slot may still have the disk on another node. The task of a job is released only when it is ready.
-        if self.assigned.has_volume_of_plugin()
-            && self.assigned.task.job_iteration == 0
-            && !self.goal.borrow().run
-        {
-            return self.until_goal_changes().await;
+        // The task of a job is released only when it is fully prepared.
+        let is_held = !self.goal.borrow().run && self.assigned.task.job_iteration == 0;
+        if is_held && self.assigned.has_exclusive_resources() {
+            return self.preflight().await;
         }
+
         let (data, is_left_over) = (std::mem::take(&mut self.data), self.progress.has_container);
         (self.progress.has_network, self.progress.has_container) = (true, true);
         let mut goal = self.goal.clone();
@@ -164,6 +163,25 @@ impl Runner {
                 self.progress.container = Container::Created;
                 self.find_kept_data().await;
             }
+            Err(failure) => self.progress.failure = Some(failure),
+        }
+    }
+
+    /// Gets ready without taking anything from the task's predecessor, and then waits for another goal.
+    async fn preflight(&mut self) {
+        if self.progress.state >= TaskState::Ready {
+            return self.until_goal_changes().await;
+        }
+
+        self.progress.has_container = true;
+        let data = std::mem::take(&mut self.data);
+        let mut goal = self.goal.clone();
+        let checked = tokio::select! {
+            checked = Box::pin(prepare::preflight(&self.context, &self.assigned, data)) => checked,
+            () = until_it_must_end(&mut goal) => return,
+        };
+        match checked {
+            Ok(()) => self.report_state(TaskState::Ready),
             Err(failure) => self.progress.failure = Some(failure),
         }
     }

@@ -47,3 +47,21 @@ async fn host_has_no_sandbox_and_none_an_empty_one_also_after_a_restart() {
         worker.stop().await;
     }
 }
+
+#[tokio::test]
+async fn a_task_takes_its_host_port_only_when_it_may_run() {
+    let web = wire::Task { endpoint: in_mode("none").endpoint, ..task("web", 3) };
+    let node = Node::new();
+    let manager = Manager::start("m1").await;
+    let worker = node.start(&[&manager]);
+
+    manager.assign(vec![desired(web.clone(), TaskState::Ready)]);
+    manager.reported("web", TaskState::Ready).await;
+    assert!(node.runtime.config("web").is_some());
+    assert!(node.kernel.state().sandboxes.is_empty());
+
+    manager.assign(vec![web]);
+    manager.reported("web", TaskState::Running).await;
+    assert_eq!(node.kernel.state().sandboxes[&SandboxKey::new("web")].host_ports.len(), 1);
+    worker.stop().await;
+}

@@ -30,7 +30,8 @@ const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 /// Returns the permit to start the container. There is none if the container had to wait for its network, since other
 /// tasks may start meanwhile.
 ///
-/// `data` are those that have arrived so far. `is_left_over`: an earlier process may have created the container.
+/// `data` are those that have arrived so far. `is_left_over`: an earlier process or a [`preflight`] may have
+/// created the container.
 pub(super) async fn prepare(
     context: &RunnerContext,
     assigned: &AssignedTask,
@@ -38,14 +39,12 @@ pub(super) async fn prepare(
     is_left_over: bool,
 ) -> Result<Option<OwnedSemaphorePermit>, Failure> {
     let id = assigned.id().as_str();
-    let config = container::config(assigned, &context.node, netns(context, assigned).await);
-    // The spec is checked before anything is pulled.
-    let config = config.map_err(|error| Failure::rejected(error.to_string()))?;
-    let mut config = Box::pin(data::add(context, assigned, data, config)).await?;
-    Box::pin(files::provide(context, &assigned.task, &mut config)).await?;
-    if is_left_over && !(config.secret_files.is_empty() && config.secret_env.is_empty()) {
+    let config = container_config(context, assigned, data).await?;
+    let has_secrets = !(config.secret_files.is_empty() && config.secret_env.is_empty());
+    if is_left_over && (has_secrets || assigned.has_exclusive_resources()) {
         remove_created(context, id).await?;
     }
+
     let (attached, is_attached) = watch::channel(false);
     let attaching = async {
         if assigned.has_sandbox() {
@@ -76,6 +75,38 @@ pub(super) async fn prepare(
     Ok(permit)
 }
 
+/// Finds the mistakes that [`prepare`] would find, as far as that needs no network and no plugin's volume.
+/// The container that this leaves keeps the image in use, and never starts.
+pub(super) async fn preflight(
+    context: &RunnerContext,
+    assigned: &AssignedTask,
+    data: TaskData,
+) -> Result<(), Failure> {
+    let config = container_config(context, assigned, data).await?;
+    check_ports(context, assigned).await?;
+    let image = pull(context, assigned).await?;
+    if assigned.task.spec.has_volume_of_plugin() {
+        return Ok(());
+    }
+
+    let _permit = if assigned.has_remote_volume() { None } else { acquire_permit(context).await };
+    create(context, &ContainerConfig { image, image_name: config.image.clone(), ..config }).await?;
+    Ok(())
+}
+
+async fn container_config(
+    context: &RunnerContext,
+    assigned: &AssignedTask,
+    data: TaskData,
+) -> Result<ContainerConfig, Failure> {
+    let config = container::config(assigned, &context.node, netns(context, assigned).await);
+    // The spec is checked before anything is pulled.
+    let config = config.map_err(|error| Failure::rejected(error.to_string()))?;
+    let mut config = Box::pin(data::add(context, assigned, data, config)).await?;
+    Box::pin(files::provide(context, &assigned.task, &mut config)).await?;
+    Ok(config)
+}
+
 async fn netns(context: &RunnerContext, assigned: &AssignedTask) -> Netns {
     if let Some(owner) =
         assigned.task.network_owner.as_ref().or(assigned.has_sandbox().then_some(assigned.id()))
@@ -88,7 +119,8 @@ async fn netns(context: &RunnerContext, assigned: &AssignedTask) -> Netns {
     Netns::Node { nameservers, hosts: String::from_utf8_lossy(&hosts).into_owned() }
 }
 
-/// Removes a container that was never started, since its secrets may have ended with the process that created it.
+/// Removes a container that was never started. Its secrets may have ended with the process that created it,
+/// and after a [`preflight`] its `/etc/hosts` is incomplete.
 async fn remove_created(context: &RunnerContext, id: &str) -> Result<(), Failure> {
     let mut pauses = RETRY.build();
     loop {
@@ -131,10 +163,15 @@ pub(super) async fn acquire_permit(context: &RunnerContext) -> Option<OwnedSemap
     context.starts.clone().acquire_owned().await.ok()
 }
 
-async fn attach(context: &RunnerContext, assigned: &AssignedTask) -> Result<(), Failure> {
+async fn check_ports(context: &RunnerContext, assigned: &AssignedTask) -> Result<(), Failure> {
     if let Some(taken) = context.networks.find_taken_port(&assigned.network).await {
         return Err(Failure::rejected(taken.describe(&context.node.description.hostname)));
     }
+    Ok(())
+}
+
+async fn attach(context: &RunnerContext, assigned: &AssignedTask) -> Result<(), Failure> {
+    check_ports(context, assigned).await?;
     failpoint::reached("task: attach");
     let attached = context.networks.attach(sandbox_key(assigned.id()), assigned.network.clone()).await;
     failpoint::reached("task: attached");
