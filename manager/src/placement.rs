@@ -13,6 +13,7 @@ pub mod moves;
 mod node_faults;
 pub mod node_set;
 pub mod platform;
+pub mod predecessor;
 pub mod rank;
 mod spread;
 

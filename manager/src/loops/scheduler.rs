@@ -6,6 +6,7 @@
 //! changes, or when a missing path is tried again.
 //!
 //! Invariant: a task that the plan has placed counts for the rest of the plan, so no node is promised more than it has.
+//! Only a task and its `predecessor`, which never run together, may be promised the same room.
 
 mod network_owner;
 mod plan;

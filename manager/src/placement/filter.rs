@@ -17,7 +17,6 @@ use crate::capabilities::needs;
 use crate::error::enumerate;
 
 const NO_NODE: &str = "no suitable node";
-const TOO_MANY_TASKS: &str = "too many tasks for the memory";
 
 /// The requirements of a group of equal tasks, parsed once.
 pub struct Requirements<'a> {
@@ -148,7 +147,7 @@ const FILTERS: [Filter; 13] = [
     },
     Filter {
         fits: |_, info, _| info.has_memory_for_task(),
-        explain: |_, refused| format!("{TOO_MANY_TASKS} on {}", name_nodes(refused)),
+        explain: |_, refused| format!("too many tasks for the memory on {}", name_nodes(refused)),
     },
 ];
 
@@ -190,11 +189,6 @@ pub fn waits_for_path(task: &Task) -> bool {
     let reasons = task.status.err.strip_prefix(NO_NODE).and_then(|rest| rest.strip_prefix(" ("));
     task.status.state == TaskState::Pending
         && reasons.is_some_and(|text| text.starts_with(missing_paths::ERROR))
-}
-
-/// Returns whether a node has refused the task only for the number of its other tasks.
-pub fn waits_for_fewer_tasks(task: &Task) -> bool {
-    task.status.err.contains(TOO_MANY_TASKS)
 }
 
 /// The index of the first filter that refuses the node.

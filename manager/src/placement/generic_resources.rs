@@ -42,6 +42,21 @@ impl<'a> GenericResources<'a> {
         }
     }
 
+    /// Undoes [`Self::reserve`], except for names that the node no longer offers.
+    pub fn release(&mut self, task: &'a Task, node: &Node) {
+        for resource in &task.generic_resources {
+            let Some(free) = self.0.get_mut(resource.kind()) else { continue };
+            match resource {
+                GenericResource::Named { name, .. } => {
+                    let is_offered =
+                        node.description.iter().any(|it| it.generic_resources.contains(resource));
+                    free.names.extend(is_offered.then_some(name.as_str()));
+                }
+                GenericResource::Discrete { count, .. } => free.count = free.count.saturating_add(*count),
+            }
+        }
+    }
+
     /// The kinds of which the spec reserves more than is free.
     pub fn lacking<'s>(&self, spec: &'s TaskSpec) -> impl Iterator<Item = &'s str> {
         let free = |kind: &str| {

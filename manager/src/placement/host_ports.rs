@@ -17,6 +17,17 @@ impl<'a> HostPorts<'a> {
         }
     }
 
+    /// Undoes [`Self::reserve`]. Another task with the same port keeps it.
+    pub fn release(&mut self, task: &Task) {
+        for config in task.host_ports() {
+            if let Some(holders) = config.port().and_then(|port| self.0.get_mut(&port))
+                && let Some(position) = holders.iter().position(|held| *held == config)
+            {
+                holders.swap_remove(position);
+            }
+        }
+    }
+
     /// Returns whether the task's published ports are free, and there are enough for those that it leaves open.
     pub fn has_room(&self, task: &Task, view: &Tables) -> bool {
         if task.host_ports().next().is_none() {

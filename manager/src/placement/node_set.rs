@@ -4,14 +4,14 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 use std::time::{Duration, SystemTime};
 
 use proto::model::{
-    GenericResource, Node, NodeCondition, NodeConditions, NodeId, Resources, ServiceId, Slot, Task, TaskState,
+    GenericResource, Node, NodeCondition, NodeConditions, NodeId, Resources, ServiceId, Task,
 };
 use raft_store::{ServiceLoad, Tables};
 
-use super::accepts_tasks;
 use super::generic_resources::GenericResources;
 use super::host_ports::HostPorts;
 use super::node_faults::NodeFaults;
+use super::{accepts_tasks, predecessor};
 
 /// The time after which a failed task no longer counts against its node.
 const FAILURES_COUNT_FOR: Duration = Duration::from_secs(5 * 60);
@@ -100,6 +100,10 @@ impl<'a> NodeSet<'a> {
         }
     }
 
+    fn count_mut(&mut self, service: &'a ServiceId, index: usize) -> &mut TaskCount {
+        self.tasks_by_service.entry(service).or_default().entry(index).or_default()
+    }
+
     fn node_of(&mut self, task: &Task) -> Option<&mut NodeInfo<'a>> {
         let index = self.index_of(task.node.as_ref()?)?;
         Some(&mut self.nodes[index])
@@ -108,12 +112,7 @@ impl<'a> NodeSet<'a> {
     /// Ranks the nodes as if the task that `successor` replaces had stopped, so that an update keeps the
     /// service's spread.
     pub fn discount_predecessor(&mut self, successor: &Task) {
-        if successor.desired != TaskState::Ready || successor.slot == Slot(0) {
-            return;
-        }
-
-        let mut of_slot = self.view.tasks_by_slot(&successor.service, successor.slot);
-        let old = of_slot.find(|task| task.desired == TaskState::Running && task.is_placed());
+        let old = predecessor::of(self.view, successor);
         let Some(index) = old.and_then(|old| self.index_of(old.node.as_ref()?)) else { return };
         let counts = self.tasks_by_service.get_mut(&successor.service);
         if let Some(count) = counts.and_then(|counts| counts.get_mut(&index)).filter(|count| count.live > 0) {
@@ -123,13 +122,32 @@ impl<'a> NodeSet<'a> {
         }
     }
 
+    /// Runs `plan` as if `old` had ended. `old` is a discounted predecessor on the node at `index`.
+    pub fn without<T>(&mut self, index: usize, old: &'a Task, plan: impl FnOnce(&mut Self) -> T) -> T {
+        let leaving = self.tasks_of(&old.service, index).leaving;
+        self.count_mut(&old.service, index).leaving = leaving.saturating_sub(1);
+        let info = &mut self.nodes[index];
+        info.ports.release(old);
+        info.generic_resources.release(old, info.node);
+        info.release(&old.spec.reservations);
+
+        let planned = plan(self);
+
+        self.count_mut(&old.service, index).leaving = leaving;
+        let info = &mut self.nodes[index];
+        info.ports.reserve(old);
+        info.generic_resources.reserve(old);
+        info.reserve(&old.spec.reservations);
+        planned
+    }
+
     /// Counts `task`, which the plan has placed on the node.
     pub fn place(&mut self, index: usize, task: &'a Task) {
         let info = &mut self.nodes[index];
         info.ports.reserve(task);
         info.reserve(&task.spec.reservations);
         info.live_tasks += 1;
-        let count = self.tasks_by_service.entry(&task.service).or_default().entry(index).or_default();
+        let count = self.count_mut(&task.service, index);
         count.live += 1;
         count.starting += 1;
     }
@@ -193,6 +211,11 @@ impl<'a> NodeInfo<'a> {
     /// A node that reports no memory has no limit.
     pub fn has_memory_for_task(&self) -> bool {
         self.memory_bytes == 0 || self.live_tasks < self.memory_bytes / MIN_TASK_BYTES
+    }
+
+    fn release(&mut self, reservations: &Resources) {
+        self.free.nano_cpus = self.free.nano_cpus.saturating_add(reservations.nano_cpus);
+        self.free.memory_bytes = self.free.memory_bytes.saturating_add(reservations.memory_bytes);
     }
 
     fn reserve(&mut self, reservations: &Resources) {

@@ -16,6 +16,13 @@ async fn running(nodes: usize, web: Service) -> (World, Vec<Arc<Task>>) {
     (world, tasks)
 }
 
+fn publish_host_port(web: &mut Service) {
+    let port =
+        PortConfig { target: 80, published: Some(80), mode: PublishMode::Host, ..PortConfig::default() };
+    spec_of(web).ports = vec![port];
+    web.endpoint.ports.clone_from(&web.spec.ports);
+}
+
 fn successor(world: &World) -> Arc<Task> {
     world.live("web").into_iter().find(|task| task.desired == TaskState::Ready).unwrap()
 }
@@ -74,15 +81,7 @@ async fn the_old_task_gives_up_what_its_successor_needs() {
     let scarcities: [fn(&mut Service); 6] = [
         |web| task_spec_of(web).reservations.memory_bytes = 5 << 30,
         |web| task_spec_of(web).placement.max_replicas = 1,
-        |web| {
-            spec_of(web).ports = vec![PortConfig {
-                target: 80,
-                published: Some(80),
-                mode: PublishMode::Host,
-                ..PortConfig::default()
-            }];
-            web.endpoint.ports.clone_from(&web.spec.ports);
-        },
+        publish_host_port,
         |web| mount(web, MountType::Volume, "data-{{.Task.Slot}}"),
         |web| spec_of(web).at_most_one = true,
         |web| {
@@ -110,4 +109,70 @@ async fn an_update_keeps_the_spread() {
         world.work().await;
         assert_eq!(world.running_on("web"), ["n1", "n2", "n3", "n4"]);
     }
+}
+
+/// Two nodes of this version, each with one GPU, run the service.
+async fn running_on_capable_nodes(web: Service) -> World {
+    let world = World::with_nodes(0).await;
+    for id in ["n1", "n2"] {
+        let mut node = capable_node(id);
+        let gpu = GenericResource::Named { kind: "gpu".into(), name: "first".into() };
+        node.description.as_mut().unwrap().generic_resources = vec![gpu];
+        world.put(node).await;
+    }
+    world.put(web).await;
+    world.work().await;
+    world
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_successor_gets_ready_in_the_room_of_the_old_task() {
+    let scarcities: [fn(&mut Service); 6] = [
+        publish_host_port,
+        |web| task_spec_of(web).reservations.memory_bytes = 5 << 30,
+        |web| task_spec_of(web).reservations.nano_cpus = 3_000_000_000,
+        |web| task_spec_of(web).placement.max_replicas = 1,
+        |web| task_spec_of(web).generic_resources = [("gpu".into(), 1)].into(),
+        |web| {
+            mount(web, MountType::Volume, "data-{{.Task.Slot}}");
+            publish_host_port(web);
+        },
+    ];
+    for (case, scarcity) in scarcities.into_iter().enumerate() {
+        for mode in [Mode::Replicated { replicas: 2 }, Mode::Global] {
+            let mut web = service("web", 2);
+            spec_of(&mut web).mode = mode;
+            spec_of(&mut web).update.parallelism = 2;
+            scarcity(&mut web);
+            let world = running_on_capable_nodes(web).await;
+            let old = world.live("web");
+
+            world.change_spec("web", |spec| set_image(spec, "misspelled")).await;
+            world.work_with(|_| Some((TaskState::Rejected, "", "No such image"))).await;
+            assert_eq!(world.live("web"), old, "case {case}, {mode:?}");
+            assert_eq!(world.update_status("web").0, UpdateState::Paused, "case {case}, {mode:?}");
+
+            world.change_spec("web", |spec| set_image(spec, "correct")).await;
+            world.work_for(6, |_| None).await;
+            assert_eq!(world.update_status("web").0, UpdateState::Completed, "case {case}, {mode:?}");
+            assert!(world.live("web").iter().map(|new| &new.node).eq(old.iter().map(|old| &old.node)));
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_change_of_the_order_neither_overbooks_the_node_nor_stops_the_old_task() {
+    let mut web = service("web", 1);
+    task_spec_of(&mut web).reservations.memory_bytes = 5 << 30;
+    let (world, old) = running(1, web).await;
+    world.force("web").await;
+    world.plan_all().await;
+
+    world.change_spec("web", |spec| spec.update.order = UpdateOrder::StartFirst).await;
+    world.work().await;
+    assert!(world.live("web").iter().all(|task| task.is_placed() == (*task == old[0])));
+
+    world.change_spec("web", |spec| spec.update.order = UpdateOrder::StopFirst).await;
+    world.plan_all().await;
+    assert!(successor(&world).is_placed() && world.live("web").contains(&old[0]));
 }

@@ -213,6 +213,13 @@ impl<'a> Planner<'a> {
         others.into_iter().for_each(|task| self.stop(task));
         let up_to_date = self.furthest(&viable, |task| is_up_to_date(service, task));
         let outdated = self.furthest(&viable, |task| !is_up_to_date(service, task));
+        if let (Some(new), Some(old)) = (up_to_date, outdated)
+            && handover::has_wrong_order(service, old, new)
+        {
+            self.stop(new);
+            return (None, outdated);
+        }
+
         let start_first = service.update_config().order == UpdateOrder::StartFirst;
         if let (Some(up_to_date), Some(outdated)) = (up_to_date, outdated)
             && (!start_first || outdated.has_unnamed_volume() || update::is_alive(up_to_date))

@@ -9,10 +9,9 @@ use raft_store::Tables;
 use super::volumes::{self, Placements};
 use super::{INPUT_STATE, network_owner, slot_runs};
 use crate::placement::filter::{self, Requirements};
-use crate::placement::is_eligible;
-use crate::placement::missing_paths;
 use crate::placement::node_set::{NodeInfo, NodeSet};
 use crate::placement::rank::Ranking;
+use crate::placement::{is_eligible, missing_paths, predecessor};
 use crate::reconcile::Plan;
 use crate::volumes::{affinity, restored};
 
@@ -48,6 +47,7 @@ pub fn plan(view: &Tables, now: SystemTime) -> Plan<(), Action> {
         placements: Placements::new(view),
         awaited_node: restored::awaited_node(view),
         actions: Vec::new(),
+        handovers: Vec::new(),
     };
     let mut groups: Vec<_> =
         groups.into_iter().map(|tasks| (Requirements::of(tasks[0], view, now), tasks)).collect();
@@ -64,6 +64,8 @@ pub fn plan(view: &Tables, now: SystemTime) -> Plan<(), Action> {
             slot_runs::arrange(&mut planner.actions[first_action..]);
         }
     }
+    planner.actions.append(&mut planner.handovers);
+
     let retries = groups.iter().filter_map(|(requirements, _)| requirements.missing_paths.next_retry(now));
     Plan { actions: planner.actions, wake_ups: retries.map(|at| (at, ())).collect() }
 }
@@ -99,6 +101,8 @@ struct Planner<'a> {
     /// A node that has not listed its volumes since a restore.
     awaited_node: Option<&'a Node>,
     actions: Vec<Action>,
+    /// The assignments to the room of a predecessor, which `slot_runs` must not give to other slots.
+    handovers: Vec<Action>,
 }
 
 impl<'a> Planner<'a> {
@@ -116,7 +120,7 @@ impl<'a> Planner<'a> {
         if filter::fits(requirements, &self.nodes, index) {
             self.nodes.place(index, task);
             self.assign(task, index);
-        } else {
+        } else if !self.place_at_predecessor(task, requirements, Some(index)) {
             let reasons = filter::reasons(requirements, &self.nodes, std::iter::once(index));
             self.set_reason(task, &filter::no_suitable_node(&reasons));
         }
@@ -149,6 +153,7 @@ impl<'a> Planner<'a> {
                 self.nodes.place(index, task);
                 self.assign(task, index);
             }
+            Some(index) if self.place_at_predecessor(task, requirements, Some(index)) => {}
             _ if first.is_required
                 || index.is_some_and(|index| self.gets_room(task, requirements, index)) =>
             {
@@ -158,6 +163,28 @@ impl<'a> Planner<'a> {
             _ => return false,
         }
         true
+    }
+
+    /// Gives a task the room of the task that it replaces. Returns false if that room is not enough, or is
+    /// not on the `required` node.
+    fn place_at_predecessor(
+        &mut self,
+        task: &'a Task,
+        requirements: &Requirements<'_>,
+        required: Option<usize>,
+    ) -> bool {
+        let Some(old) = predecessor::sharing_room_with(self.view, task) else { return false };
+        let index = old.node.as_ref().and_then(|node| self.nodes.index_of(node));
+        let Some(index) = index.filter(|_| required.is_none() || required == index) else { return false };
+
+        self.nodes.without(index, old, |nodes| {
+            let fits = filter::fits(requirements, nodes, index);
+            if fits {
+                nodes.place(index, task);
+                self.handovers.push(assignment(nodes, &mut self.placements, task, index));
+            }
+            fits
+        })
     }
 
     /// After a restore, a node may have data of the task that the store lacks. Returns false if the task need not wait.
@@ -213,7 +240,14 @@ impl<'a> Planner<'a> {
     /// lose a preferred volume with each update.
     fn gets_room(&self, task: &Task, requirements: &Requirements<'_>, index: usize) -> bool {
         let node = Some(&self.nodes.info(index).node.id);
-        let mut of_slot = self.view.tasks_by_slot(&task.service, task.slot);
+        // The predecessor's room was not enough. More may come only from the handover of another replica.
+        let is_settled = self.nodes.tasks_of(&task.service, index).starting == 0;
+        let tried = predecessor::sharing_room_with(self.view, task).filter(|_| is_settled);
+        let mut of_slot = self
+            .view
+            .tasks_by_slot(&task.service, task.slot)
+            .filter(|other| tried.is_none_or(|old| old.id != other.id));
+
         filter::lacks_only_room(requirements, &self.nodes, index)
             && of_slot.any(|other| other.is_placed() && other.node.as_ref() == node)
     }
@@ -229,8 +263,14 @@ impl<'a> Planner<'a> {
             if self.place_at_volumes(task, requirements) || self.place_with_stack(task, requirements) {
                 continue;
             }
+
+            let index = sound.place(requirements, &mut self.nodes, task);
+            if index.is_none() && self.place_at_predecessor(task, requirements, None) {
+                continue;
+            }
+
             let nodes = &mut self.nodes;
-            let index = sound.place(requirements, nodes, task).or_else(|| {
+            let index = index.or_else(|| {
                 let avoided =
                     avoided.get_or_insert_with(|| Ranking::new(requirements, nodes, group.len(), is_avoided));
                 avoided.place(requirements, nodes, task)
@@ -249,19 +289,29 @@ impl<'a> Planner<'a> {
 
     /// Assigns a task that `nodes` counts already.
     fn assign(&mut self, task: &'a Task, index: usize) {
-        let node = &self.nodes.info(index).node.id;
-        self.placements.place(task, node);
-        self.actions.push(Action::Assign {
-            task: task.id.clone(),
-            node: node.clone(),
-            ports: self.nodes.take_ports(index, task),
-            generic_resources: self.nodes.take_generic_resources(index, task),
-        });
+        self.actions.push(assignment(&mut self.nodes, &mut self.placements, task, index));
     }
 
     fn set_reason(&mut self, task: &Task, reason: &str) {
         if task.status.err != reason {
             self.actions.push(Action::SetReason { task: task.id.clone(), reason: reason.into() });
         }
+    }
+}
+
+/// Gives the task its volumes, ports and generic resources on the node.
+fn assignment<'a>(
+    nodes: &mut NodeSet<'a>,
+    placements: &mut Placements<'a>,
+    task: &'a Task,
+    index: usize,
+) -> Action {
+    let node = &nodes.info(index).node.id;
+    placements.place(task, node);
+    Action::Assign {
+        task: task.id.clone(),
+        node: node.clone(),
+        ports: nodes.take_ports(index, task),
+        generic_resources: nodes.take_generic_resources(index, task),
     }
 }

@@ -22,6 +22,11 @@ pub fn a_port_leads_to_the_task_of_the_node(lab: &Lab) {
 
     let refusal = update(lab, "edge", "--update-order start-first --force").refused();
     assert!(refusal.contains("the old task keeps port 9000/tcp"), "{refusal}");
+
+    let misspelled = "--no-resolve-image --image $IMG-misspelled --update-failure-action rollback";
+    h1.sh(&format!("swarmctl service update {misspelled} edge")).fails("rolled back");
+    wait_page(client, at(h2, 9000), &first);
+
     update(lab, "edge", "--force").ok();
     wait_page(client, at(h2, 9000), &h1.wait_running_without(&first, "edge", 1)[0]);
 }
