@@ -1,5 +1,6 @@
 //! The verdict for which commands about one service wait.
 
+use std::sync::Arc;
 use std::time::SystemTime;
 
 use manager::loops::orchestrator::{Convergence, settled_convergence};
@@ -75,4 +76,48 @@ async fn a_task_without_a_node_fails_after_twenty_seconds() {
     assert_eq!(verdict(&world, since), "0/2");
     advance(2 * SECOND).await;
     assert!(verdict(&world, since).contains("is pending: no suitable node"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_update_that_finds_no_node_follows_its_failure_action() {
+    for (action, replicas, state, reason) in [
+        (FailureAction::Pause, 2, UpdateState::Paused, "update paused since task"),
+        (FailureAction::Rollback, 2, UpdateState::RollbackCompleted, "update rolled back since task"),
+        (FailureAction::Rollback, 4, UpdateState::RollbackCompleted, "update rolled back since task"),
+        (FailureAction::Continue, 2, UpdateState::Updating, "is pending"),
+    ] {
+        let (world, since) = started(|web| spec_of(web).update.failure_action = action).await;
+        let old = world.live("web");
+        let mistake = |spec: &mut ServiceSpec| {
+            spec.mode = Mode::Replicated { replicas };
+            Arc::make_mut(&mut spec.task).placement.constraints = vec!["node.hostname==nowhere".into()];
+        };
+        world.change_spec("web", mistake).await;
+        world.work_for(19, |_| None).await;
+        assert_eq!(world.update_status("web").0, UpdateState::Updating);
+
+        advance(2 * SECOND).await;
+        assert_eq!(verdict(&world, since).contains("is pending"), action == FailureAction::Continue);
+
+        world.work().await;
+        let verdict = verdict(&world, since);
+        assert!(verdict.contains(reason) && verdict.contains("constraints not satisfied"), "{verdict}");
+        assert_eq!(world.update_status("web").0, state);
+        assert!(old.iter().all(|task| world.live("web").contains(task)));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_replica_that_never_had_room_does_not_roll_an_update_back() {
+    let (world, since) = started(|web| {
+        spec_of(web).mode = Mode::Replicated { replicas: 3 };
+        spec_of(web).update.failure_action = FailureAction::Rollback;
+        task_spec_of(web).placement.max_replicas = 1;
+    })
+    .await;
+    world.force("web").await;
+    world.work_for(30, |_| None).await;
+
+    assert!(world.live("web").iter().all(|task| task.spec.force_update == 1));
+    assert!(verdict(&world, since).contains("is pending"));
 }

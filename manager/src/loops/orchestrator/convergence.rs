@@ -10,13 +10,12 @@ use proto::model::{
 };
 use raft_store::Tables;
 
-use super::slot::{SlotId, SlotTasks, cause, is_up_to_date, may_still_run, slots};
-use super::{at_most_one, desired_tasks, restart, update, wait_reasons};
+use super::slot::{SlotId, SlotTasks, cause, finds_no_node, is_up_to_date, may_still_run, slots};
+use super::update::{self, PENDING_TIMEOUT, Serving, is_under_way};
+use super::{at_most_one, desired_tasks, restart, wait_reasons};
 
 /// A slot with so many failed tasks has failed. Many programs fail once or twice while their database starts.
 const MAX_FAILURES: u64 = 3;
-/// The time for which a task may wait for a node or an address.
-const PENDING_TIMEOUT: Duration = Duration::from_secs(20);
 /// The time in which the orchestrator pauses or rolls back an update after a failure, even across an election.
 const DECISION_TIME: Duration = Duration::from_secs(60);
 /// The time for which all tasks must run before a command about one service returns.
@@ -95,6 +94,7 @@ fn judge<'a>(
     }
 
     let decision_deadline = LazyCell::new(|| decision_deadline(view, service, &slots, now));
+    let awaits_placement = LazyCell::new(|| awaits_placement(view, service, &slots));
     let mut done = 0;
     let mut wake_ups = Vec::new();
     for slot in slots.values() {
@@ -110,7 +110,7 @@ fn judge<'a>(
             return Convergence::Failed { reason, task: Some(task) };
         } else if let Some(phrase) = at_most_one::wait_phrase(view, service, slot).filter(|_| slot.exists()) {
             return Convergence::Failed { reason: format!("its task waits {phrase}"), task: None };
-        } else if let Some(task) = pending_task(view, slot) {
+        } else if let Some(task) = pending_task(view, slot).filter(|_| !*awaits_placement) {
             let deadline = task.meta.created_at.max(since) + PENDING_TIMEOUT;
             if deadline <= now {
                 let reason = format!("task {} is pending: {}", task.annotations.name, task.status.err);
@@ -207,9 +207,19 @@ fn is_left_alone(view: &Tables, service: &Service, task: &Task) -> bool {
     service.spec.mode.is_global() && is_skipped
 }
 
-fn is_under_way(service: &Service) -> bool {
-    let state = service.update_status.as_ref().map(|status| status.state);
-    matches!(state, Some(UpdateState::Updating | UpdateState::RollbackStarted))
+/// Returns whether the update will pause or roll back unless its waiting tasks get a node.
+fn awaits_placement(view: &Tables, service: &Service, slots: &BTreeMap<SlotId, SlotTasks<'_>>) -> bool {
+    let viable = slots.values().flat_map(|slot| slot.viable(view));
+    let running = Vec::from_iter(viable.filter(|task| update::is_alive(task)));
+    let serving =
+        if running.iter().any(|task| !is_up_to_date(service, task) && !is_left_alone(view, service, task)) {
+            Serving::OldTasks
+        } else if running.is_empty() {
+            Serving::Nothing
+        } else {
+            Serving::OnlyNewTasks
+        };
+    is_under_way(service) && update::fails_without_node(service, serving)
 }
 
 /// Returns a time to look again if failed tasks may yet make the update pause or roll back. That result tells
@@ -272,10 +282,9 @@ fn has_outlasted_slow_start(task: &Task) -> bool {
         && task.status.health().is_some_and(is_unhealthy)
 }
 
-/// A task is not stuck if its predecessor will make room, or if it waits for the owner of its network namespace.
+/// A task is not stuck if its predecessor will make room.
 fn pending_task<'a>(view: &Tables, slot: &SlotTasks<'a>) -> Option<&'a Task> {
     let is_stopping =
         slot.tasks.iter().any(|task| task.desired > TaskState::Running && may_still_run(view, task));
-    let task = slot.live().next_back().filter(|task| task.spec.network_owner.is_none() && !is_stopping)?;
-    (task.status.state <= TaskState::Pending && !task.status.err.is_empty()).then_some(task)
+    slot.live().next_back().filter(|task| finds_no_node(task) && !is_stopping)
 }

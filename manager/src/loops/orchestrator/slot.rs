@@ -164,6 +164,14 @@ pub(super) fn is_refused_move(task: &Task) -> bool {
     waits && task.slot != Slot(0) && task.node.is_some()
 }
 
+/// Returns whether the task was refused a node or an address. Waiting for the owner of its network namespace
+/// does not count.
+pub(super) fn finds_no_node(task: &Task) -> bool {
+    task.status.state <= TaskState::Pending
+        && !task.status.err.is_empty()
+        && task.spec.network_owner.is_none()
+}
+
 /// The reason why the task has ended, or waits.
 pub(super) fn cause(task: &Task) -> &str {
     if task.status.err.is_empty() { &task.status.message } else { &task.status.err }

@@ -136,8 +136,11 @@ impl SlotIndex {
         let missing = usize::try_from(replicas).ok()?.checked_sub(self.slots.len())?;
         let mut selected = BTreeSet::from_iter(self.with(Key::Unsettled));
         let mut unsettled = self.with(Key::Unsettled).flat_map(|slot| view.tasks_by_slot(&service.id, slot));
+        // An update fails if none of its starting slots finds a node.
+        let may_be_stuck =
+            update::is_under_way(service) && view.waiting_task_count(&service.id) >= self.starting;
         // A slot that starts may hold a turn of an eviction.
-        if unsettled.any(|task| node_to_leave(view, service, task).is_some()) {
+        if may_be_stuck || unsettled.any(|task| node_to_leave(view, service, task).is_some()) {
             selected.extend(self.with(Key::Starting));
         }
         selected.extend(self.next_to_update().chain(self.next_to_start(now)).chain(self.latest(now)));

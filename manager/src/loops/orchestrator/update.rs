@@ -13,8 +13,8 @@
 //! A task that could not get a known version of its image, since the registry was away, has not failed. Its slot stays in
 //! flight, and the update continues when the registry is back.
 //!
-//! A start-first update also fails if its new tasks find no node beside the old ones: those stay until the new ones
-//! run, so nothing would ever change.
+//! An update also fails if it stands still because its new tasks find no node. Replicas that are left without
+//! a node after all others were updated do not count: the swarm is too small for them with any spec.
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -26,15 +26,18 @@ use proto::model::{
 use raft_store::Tables;
 
 use super::restart::ended_by_itself;
-use super::slot::{SlotId, SlotTasks, cause, is_same_spec, is_up_to_date};
+use super::slot::{SlotId, SlotTasks, cause, finds_no_node, is_same_spec, is_up_to_date};
 use crate::placement::filter::waits_for_path;
 
 /// The time in which a task gets its image and starts, before its monitored time begins.
 const START_UP: Duration = Duration::from_secs(5 * 60);
 
-/// The time for which a new task may look for a node on which the replicas are limited. Their number depends on this
-/// service alone, so more time would hardly help.
-const PLACEMENT_TIMEOUT: Duration = Duration::from_secs(5);
+/// The time for which a task may wait for a node or an address.
+pub(super) const PENDING_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// The same in a start-first update with a limit of replicas per node. Their number depends on this service
+/// alone, so more time would hardly help.
+const REPLICA_LIMIT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The progress of the slots that shall run a task.
 #[derive(Debug, Default)]
@@ -48,6 +51,8 @@ pub(super) struct UpdateProgress<'a> {
     /// The time since which each of the tasks of the current spec runs.
     running_since: Vec<SystemTime>,
     failed: Vec<&'a Task>,
+    /// The tasks of the current spec that find no node.
+    unplaced: Vec<&'a Task>,
     slots: usize,
     /// The new tasks that do not run yet, and whose predecessors still do.
     pub(super) beside_old: Vec<&'a Task>,
@@ -55,6 +60,15 @@ pub(super) struct UpdateProgress<'a> {
     pub(super) is_stopping: bool,
     /// The last change of a task that was told to stop, such as its end. The scheduler needs time to use the room.
     pub(super) room_since: Option<SystemTime>,
+}
+
+/// The tasks that run during an update.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Serving {
+    /// At least one running task still has to be replaced.
+    OldTasks,
+    OnlyNewTasks,
+    Nothing,
 }
 
 /// A slot that needs an update.
@@ -97,6 +111,7 @@ impl<'a> UpdateProgress<'a> {
             Some(_) => self.count_starting(failed.is_some()),
             None => {}
         }
+        self.unplaced.extend(up_to_date.filter(|task| finds_no_node(task)));
         self.failed.extend(failed);
         failed.is_some()
     }
@@ -106,6 +121,17 @@ impl UpdateProgress<'_> {
     /// The progress of slots that a plan does not read. `starting` of them have a task of the current spec on its way.
     pub(super) fn of_settled_slots(slots: usize, starting: usize) -> Self {
         Self { slots, in_flight: starting, ..Self::default() }
+    }
+
+    fn serving(&self) -> Serving {
+        let mut outdated = self.candidates.iter().filter_map(|candidate| candidate.outdated);
+        if !self.beside_old.is_empty() || outdated.any(is_alive) {
+            Serving::OldTasks
+        } else if self.running_since.is_empty() {
+            Serving::Nothing
+        } else {
+            Serving::OnlyNewTasks
+        }
     }
 
     /// Counts a slot whose task of the current spec is about to run.
@@ -130,16 +156,19 @@ pub(super) fn plan<'a>(service: &Service, progress: &UpdateProgress<'a>, now: Sy
     match state {
         UpdateState::Paused | UpdateState::RollbackPaused => {}
         UpdateState::Updating | UpdateState::RollbackStarted => {
-            let cause = too_many_failures(service, progress).or_else(|| lack_of_room(service, progress, now));
-            if let Some(cause) = cause {
+            if let Some(cause) = too_many_failures(service, progress) {
                 fail(service, cause, now, &mut steps);
-            } else if progress.candidates.is_empty() {
+                return steps;
+            }
+
+            if progress.candidates.is_empty() {
                 complete(service, progress, now, &mut steps);
             } else {
                 choose(service, progress, now, &mut steps);
             }
-            let placed_by = placement_deadline(service, progress).filter(|at| *at > now);
-            steps.wake_up = steps.wake_up.into_iter().chain(placed_by).min();
+            if steps.replace.is_empty() && steps.wake_up.is_none() {
+                fail_if_stuck(service, progress, now, &mut steps);
+            }
         }
         UpdateState::Unknown | UpdateState::Completed | UpdateState::RollbackCompleted => {
             if !progress.candidates.is_empty() || !progress.beside_old.is_empty() {
@@ -164,6 +193,11 @@ pub fn is_updating(view: &Tables, service: &Service) -> bool {
     matches!(state, Some(UpdateState::Updating | UpdateState::Paused))
         || service.is_rolling_back()
         || view.tasks_by_service(&service.id).any(is_outdated)
+}
+
+pub(super) fn is_under_way(service: &Service) -> bool {
+    let state = service.update_status.as_ref().map(|status| status.state);
+    matches!(state, Some(UpdateState::Updating | UpdateState::RollbackStarted))
 }
 
 /// Puts slots without a running task first, since nothing is lost with them. But those whose task waits for a node
@@ -236,38 +270,57 @@ fn too_many_failures(service: &Service, progress: &UpdateProgress<'_>) -> Option
     Some(format!("due to failure or early termination of task {}: {}", last.id, cause(last)))
 }
 
-/// The time by which the new tasks of a start-first update must have a node.
-fn placement_deadline(service: &Service, progress: &UpdateProgress<'_>) -> Option<SystemTime> {
-    if service.update_config().order != UpdateOrder::StartFirst {
-        return None;
+/// Fails the update once all its new tasks have waited too long for a node, and no old task makes room.
+fn fail_if_stuck(
+    service: &Service,
+    progress: &UpdateProgress<'_>,
+    now: SystemTime,
+    steps: &mut NextSteps<'_>,
+) {
+    let Some(task) = progress.unplaced.iter().max_by_key(|task| task.meta.created_at) else { return };
+    let is_moving = progress.is_stopping || progress.in_flight + progress.retrying > progress.unplaced.len();
+    if is_moving || !fails_without_node(service, progress.serving()) {
+        return;
     }
 
-    let created = progress.beside_old.iter().map(|task| task.meta.created_at).max()?;
     let started = service.update_status.as_ref().and_then(|status| status.started_at);
-    let latest = started.into_iter().chain(progress.room_since).fold(created, SystemTime::max);
-    // Resources may become free when tasks of other services end.
-    let is_limited = service.spec.task.placement.max_replicas > 0;
-    Some(latest + if is_limited { PLACEMENT_TIMEOUT } else { START_UP })
+    let since = started.into_iter().chain(progress.room_since).fold(task.meta.created_at, SystemTime::max);
+    let overlaps = steps.start_first && !progress.beside_old.is_empty();
+    let is_limited = overlaps && service.spec.task.placement.max_replicas > 0;
+    let deadline = since + if is_limited { REPLICA_LIMIT_TIMEOUT } else { PENDING_TIMEOUT };
+
+    if deadline > now {
+        steps.wake_up = Some(deadline);
+    } else if overlaps {
+        fail(service, no_room_for_both(task), now, steps);
+    } else {
+        fail(service, format!("since task {} finds no node: {}", task.id, task.status.err), now, steps);
+    }
 }
 
-/// The cause of the update's failure, if no new task finds a node and no old one will make room.
-fn lack_of_room(service: &Service, progress: &UpdateProgress<'_>, now: SystemTime) -> Option<String> {
-    let waits = |task: &&Task| task.status.state <= TaskState::Pending && !task.status.err.is_empty();
-    let waiting: Vec<&Task> = progress.beside_old.iter().copied().filter(waits).collect();
-    let goes_on = progress.is_stopping || progress.in_flight + progress.retrying > waiting.len();
-    if goes_on || placement_deadline(service, progress).is_none_or(|at| at > now) {
-        return None;
+/// Returns whether the update under way pauses or rolls back if its new tasks find no node.
+pub(super) fn fails_without_node(service: &Service, serving: Serving) -> bool {
+    let config = service.update_config();
+    match serving {
+        Serving::OldTasks => {
+            config.failure_action != FailureAction::Continue || config.order == UpdateOrder::StartFirst
+        }
+        Serving::OnlyNewTasks => false,
+        // A pause would protect nothing.
+        Serving::Nothing => config.failure_action == FailureAction::Rollback && !service.is_rolling_back(),
     }
-    let task = waiting.first()?;
-    let room = match service.spec.task.placement.max_replicas {
+}
+
+fn no_room_for_both(task: &Task) -> String {
+    let room = match task.spec.placement.max_replicas {
         0 => "free what the task lacks".to_owned(),
         limit => format!("allow one more replica on a node with --replicas-max-per-node {}", limit + 1),
     };
-    Some(format!(
+    format!(
         "since task {} finds no node while the task that it replaces runs: {}; stop that one first \
          with --update-order stop-first, or {room}",
         task.id, task.status.err
-    ))
+    )
 }
 
 fn kind(service: &Service) -> &'static str {
