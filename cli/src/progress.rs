@@ -37,8 +37,6 @@ const POLL_PERIOD: Duration = Duration::from_millis(200);
 /// A job may run for hours. After `LONG_WAIT`, a second more is not noticed.
 const SLOW_POLL_PERIOD: Duration = Duration::from_secs(1);
 const LONG_WAIT: Duration = Duration::from_secs(120);
-/// Time after which a task that no node can take makes the command fail. Until then a node may become free.
-const PENDING_TIMEOUT: Duration = Duration::from_secs(10);
 
 // The option `--detach`.
 #[derive(Clone, Copy, Debug, Default, Args)]
@@ -96,7 +94,7 @@ impl WaitOptions {
             return self.wait(client, service, update::Update::new(change)).await;
         }
         let Some(iteration) = change.started_run() else { return Ok(()) };
-        self.wait(client, service, job::Run::new(iteration)).await
+        self.wait(client, service, job::Run::new(iteration, service.meta.updated_at)).await
     }
 
     /// Waits for the rebalance that `service` shows, unless `--detach` is set. `tasks` are the ids of those that move.

@@ -1,20 +1,20 @@
-//! Waits for one run of a job.
+//! Waits for one run of a job. The managers decide how it ends, and when to give up on it.
 
-use std::time::{Duration, Instant};
+use std::time::{Instant, SystemTime};
 
 use anyhow::Result;
-use proto::model::{JobState, Mode, RestartCondition, Service, Task, TaskState};
+use proto::model::{JobState, Mode, Service, Task, TaskState};
 
-use super::slots::{self, Slots, exit_code, has_failed, pending_task};
-use super::{Awaited, Display, Failure, Outcome, PENDING_TIMEOUT};
+use super::slots::{self, Slots, exit_code, has_failed};
+use super::verdict::{self, Obstacle};
+use super::{Awaited, Display, Failure, Outcome, legacy};
 use crate::client::Client;
-
-/// Failed tasks in one slot that make the command fail if restarts have no limit. Such a run never fails.
-const MAX_FAILURES: usize = 3;
 
 pub struct Run {
     iteration: u64,
-    /// The last time at which a task of the run had a node.
+    /// The time of the change that has started the run.
+    since: SystemTime,
+    /// The last time at which a task of the run had a node. Only `legacy` needs it.
     active_at: Instant,
 }
 
@@ -32,6 +32,8 @@ impl Awaited for Run {
         service: &Service,
         display: &mut Display,
     ) -> Result<Option<Outcome>> {
+        // The tasks are read after the verdict, so that they include the one that it names.
+        let answer = verdict::ask(client, service, self.since).await?;
         let mut tasks = slots::tasks_of(client, service).await?;
         tasks.retain(|task| task.job_iteration == self.iteration);
         if tasks.iter().any(Task::is_placed) {
@@ -41,8 +43,14 @@ impl Awaited for Run {
         let (completed, total) = count(service, &slots);
         display.summarize("job", completed, total)?;
         display.show_slots(&slots, total);
+
+        let obstacle = match answer {
+            Some(answer) if answer.service_version != service.meta.version => None,
+            Some(answer) => Obstacle::of(answer, &slots),
+            None => legacy::job::obstacle(service, &slots, self.active_at.elapsed()),
+        };
         let name = service.name();
-        Ok(match self.verdict(service, &slots, self.active_at.elapsed()) {
+        Ok(match self.verdict(service, &slots, obstacle) {
             None => None,
             Some(Verdict::Complete) => Some(Ok(format!("job {name} is complete"))),
             Some(Verdict::Failed(text, task)) => {
@@ -56,12 +64,16 @@ impl Awaited for Run {
 }
 
 impl Run {
-    pub fn new(iteration: u64) -> Self {
-        Self { iteration, active_at: Instant::now() }
+    pub fn new(iteration: u64, since: SystemTime) -> Self {
+        Self { iteration, since, active_at: Instant::now() }
     }
 
-    /// `idle`: the time since a task of the run last had a node.
-    fn verdict<'a>(&self, service: &Service, slots: &'a Slots, idle: Duration) -> Option<Verdict<'a>> {
+    fn verdict<'a>(
+        &self,
+        service: &Service,
+        slots: &'a Slots,
+        obstacle: Option<Obstacle<'a>>,
+    ) -> Option<Verdict<'a>> {
         let status = service.job_status.as_ref()?;
         if status.iteration > self.iteration {
             let (completed, total) = count(service, slots);
@@ -84,7 +96,10 @@ impl Run {
                 Some(Verdict::Failed(format!("has failed: {reason}"), task))
             }
             JobState::Waiting | JobState::Running => {
-                let (reason, task) = obstacle(service, slots, idle)?;
+                let (reason, task) = match obstacle? {
+                    Obstacle::Failures(task) => (describe_failures(task), Some(task)),
+                    Obstacle::NoNode(reason) => (reason, None),
+                };
                 let name = service.name();
                 let way_out = format!("the managers keep trying until \"swarmctl service rm {name}\"");
                 Some(Verdict::Failed(format!("has not completed: {reason}; {way_out}"), task))
@@ -103,28 +118,8 @@ fn count(service: &Service, slots: &Slots) -> (usize, usize) {
     (slots.values().filter(is_complete).count(), total)
 }
 
-/// The reason why a run may never end, if there is one.
-fn obstacle<'a>(service: &Service, slots: &'a Slots, idle: Duration) -> Option<(String, Option<&'a Task>)> {
-    let policy = &service.spec.task.restart;
-    let is_endless = policy.condition != RestartCondition::None && policy.max_attempts == 0;
-    let repeated_failure = |tasks: &'a Vec<Task>| {
-        let failed: Vec<&Task> = tasks.iter().filter(|task| has_failed(service, task)).collect();
-        let may_succeed =
-            tasks.iter().any(|task| matches!(task.status.state, TaskState::Running | TaskState::Complete));
-        failed.last().copied().filter(|_| is_endless && !may_succeed && failed.len() >= MAX_FAILURES)
-    };
-    if let Some(task) = slots.values().find_map(repeated_failure) {
-        let reason =
-            format!("{}, like those before, and there is no --restart-max-attempts", describe_end(task));
-        return Some((reason, Some(task)));
-    }
-    if idle < PENDING_TIMEOUT {
-        return None;
-    }
-    match slots.values().find_map(|tasks| pending_task(tasks)) {
-        Some(task) => Some((format!("task {} is pending: {}", task.annotations.name, task.status.err), None)),
-        None => slots.is_empty().then(|| ("no node has a task of it".to_owned(), None)),
-    }
+fn describe_failures(last: &Task) -> String {
+    format!("{}, like those before, and there is no --restart-max-attempts", describe_end(last))
 }
 
 fn describe_end(task: &Task) -> String {
@@ -140,7 +135,9 @@ fn describe_end(task: &Task) -> String {
 
 #[cfg(test)]
 mod tests {
-    use proto::model::JobStatus;
+    use std::time::Duration;
+
+    use proto::model::{JobStatus, RestartCondition};
 
     use super::super::fixtures::{service, task};
     use super::*;
@@ -153,7 +150,8 @@ mod tests {
             Some(JobStatus { iteration, state, message: "given up".into(), ..JobStatus::default() });
         let tasks = tasks.iter().map(|(slot, state, code)| task(&job, *slot, *state, *code)).collect();
         let slots = slots::group_by_slot(&job, tasks);
-        match Run::new(1).verdict(&job, &slots, Duration::from_secs(60)) {
+        let obstacle = legacy::job::obstacle(&job, &slots, Duration::from_secs(60));
+        match Run::new(1, SystemTime::UNIX_EPOCH).verdict(&job, &slots, obstacle) {
             None => "waits".into(),
             Some(Verdict::Complete) => "complete".into(),
             Some(Verdict::Failed(text, _)) => text,
@@ -176,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn a_run_that_may_never_end_ends_the_waiting() {
+    fn with_old_managers_a_run_that_may_never_end_ends_the_waiting() {
         let verdict = |tasks: &[_]| verdict(RestartCondition::OnFailure, (1, JobState::Running), tasks);
         let failed = (1, TaskState::Failed, 3);
         assert_eq!(verdict(&[failed, failed]), "waits");

@@ -3,6 +3,7 @@
 //! New rules belong into the managers' `orchestrator::convergence`, not here.
 
 mod convergence;
+pub mod job;
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};

@@ -6,13 +6,12 @@ use std::time::{Duration, SystemTime};
 
 use anyhow::Result;
 use proto::model::{Service, UpdateState};
-use proto::stats::{Convergence, ConvergenceRequest};
-use tonic::Code;
+use proto::stats::Convergence;
 
 use super::change::{Change, Fate};
-use super::verdict::{Progress, Verdict, is_updating, status_message, update_state};
+use super::verdict::{self, Progress, Verdict, is_updating, status_message, update_state};
 use super::{Awaited, Display, Failure, Outcome, legacy, slots};
-use crate::client::{Answer as _, Client};
+use crate::client::Client;
 
 pub struct Update<'a> {
     change: &'a Change,
@@ -104,12 +103,7 @@ impl<'a> Update<'a> {
             return Ok(None);
         }
 
-        let since = Some(self.since(service, fate).into());
-        let request = ConvergenceRequest { service_id: service.id.to_string(), since };
-        match client.summaries().get_convergence(request).await {
-            Err(status) if status.code() == Code::Unimplemented => Ok(None),
-            answer => answer.answer().map(Some),
-        }
+        verdict::ask(client, service, self.since(service, fate)).await
     }
 
     /// The time of the change to ask about. Once that has failed, the question is how the rollback fares.

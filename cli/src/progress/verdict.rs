@@ -1,11 +1,16 @@
-//! Puts the end of a service's change into words.
+//! Asks the managers for their verdict on a service's change, and puts it into words.
 
+use std::time::SystemTime;
+
+use anyhow::Result;
 use proto::model::{Service, Task, TaskState, UpdateState};
-use proto::stats::Convergence;
 use proto::stats::convergence::State;
+use proto::stats::{Convergence, ConvergenceRequest};
+use tonic::Code;
 
 use super::display::MAX_LINES;
 use super::slots::{self, Slots, exit_code};
+use crate::client::{Answer as _, Client};
 
 pub struct Progress<'a> {
     /// The slots that are as they should be, and all slots. `None` after a failure.
@@ -18,6 +23,30 @@ pub struct Progress<'a> {
 pub enum Verdict<'a> {
     Converged(String),
     NotConverged(String, Option<&'a Task>),
+}
+
+/// The reason why a job's run may never end.
+pub enum Obstacle<'a> {
+    /// The last of several failed tasks in one slot.
+    Failures(&'a Task),
+    NoNode(String),
+}
+
+/// Returns `None` if the manager is of release 0.3 or earlier. `since` is the time of the change.
+pub async fn ask(client: &Client, service: &Service, since: SystemTime) -> Result<Option<Convergence>> {
+    let request = ConvergenceRequest { service_id: service.id.to_string(), since: Some(since.into()) };
+    match client.summaries().get_convergence(request).await {
+        Err(status) if status.code() == Code::Unimplemented => Ok(None),
+        answer => answer.answer().map(Some),
+    }
+}
+
+impl<'a> Obstacle<'a> {
+    /// Reads the managers' answer about a run that has not ended.
+    pub fn of(answer: Convergence, slots: &'a Slots) -> Option<Self> {
+        let task = slots::named_in(slots, &answer.task_id);
+        (answer.state() == State::Failed).then(|| task.map_or(Self::NoNode(answer.reason), Self::Failures))
+    }
 }
 
 impl<'a> Progress<'a> {

@@ -7,6 +7,7 @@ use manager::loops::orchestrator::{Convergence, settled_convergence};
 use proto::model::*;
 use tokio::time::advance;
 
+use crate::simulation::EXITS;
 use crate::support::*;
 
 fn verdict(world: &World, since: SystemTime) -> String {
@@ -120,4 +121,42 @@ async fn a_replica_that_never_had_room_does_not_roll_an_update_back() {
 
     assert!(world.live("web").iter().all(|task| task.spec.force_update == 1));
     assert!(verdict(&world, since).contains("is pending"));
+}
+
+/// A job of two tasks on one node has begun its first run.
+async fn job(change: impl Fn(&mut TaskSpec)) -> (World, SystemTime) {
+    let world = World::with_nodes(1).await;
+    let mut web = service("web", 0);
+    spec_of(&mut web).mode = Mode::ReplicatedJob { max_concurrent: 2, completions: 2 };
+    web.job_status = Some(JobStatus { iteration: 1, state: JobState::Running, ..JobStatus::default() });
+    task_spec_of(&mut web).restart.condition = RestartCondition::OnFailure;
+    change(task_spec_of(&mut web));
+    world.put(web).await;
+
+    let since = world.now();
+    (world, since)
+}
+
+#[tokio::test(start_paused = true)]
+async fn three_failures_end_the_waiting_only_for_a_job_that_would_never_give_up() {
+    for (max_attempts, expected) in [(0, "non-zero exit (3)"), (9, "0/2")] {
+        let (world, since) = job(|spec| spec.restart.max_attempts = max_attempts).await;
+        world.work_with(|_| EXITS).await;
+        assert_eq!(verdict(&world, since), "0/2");
+
+        world.work_for(30, |_| EXITS).await;
+        assert!(verdict(&world, since).ends_with(expected), "{}", verdict(&world, since));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_job_may_wait_for_room_as_long_as_one_of_its_tasks_runs() {
+    for (gibibytes, expected) in [(5, "0/2"), (9, "is pending: no suitable node")] {
+        let (world, since) = job(|spec| spec.reservations.memory_bytes = gibibytes << 30).await;
+        world.work_for(19, |_| None).await;
+        assert_eq!(verdict(&world, since), "0/2");
+
+        world.work_for(2, |_| None).await;
+        assert!(verdict(&world, since).contains(expected), "{}", verdict(&world, since));
+    }
 }

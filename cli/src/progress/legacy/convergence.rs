@@ -5,10 +5,11 @@ use std::time::Duration;
 
 use proto::model::{Mode, RestartCondition, Service, Task, TaskState};
 
-use crate::progress::PENDING_TIMEOUT;
 use crate::progress::slots::{Slots, current_task, has_failed, pending_task};
 use crate::progress::verdict::{describe_ends, describe_repeated_end, is_updating};
 
+/// Time after which a task that no node can take makes the command fail. Until then a node may become free.
+pub const PENDING_TIMEOUT: Duration = Duration::from_secs(10);
 /// Time for which all tasks must run before the service counts as converged. Broken programs often fail soon
 /// after their start.
 pub const STABLE_TIME: Duration = Duration::from_secs(5);

@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};
 
 use proto::model::{
-    Availability, FailureAction, Health, HealthState, JobState, JobStatus, NodeState, Service, Task,
-    TaskState, UpdateState,
+    Availability, FailureAction, Health, HealthState, JobState, JobStatus, NodeState, RestartCondition,
+    Service, Task, TaskState, UpdateState, UpdateStatus,
 };
 use raft_store::Tables;
 
-use super::slot::{SlotId, SlotTasks, cause, finds_no_node, is_up_to_date, may_still_run, slots};
+use super::slot::{SlotId, SlotTasks, cause, finds_no_node, group, is_up_to_date, may_still_run, slots};
 use super::update::{self, PENDING_TIMEOUT, Serving, is_under_way};
 use super::{at_most_one, desired_tasks, restart, wait_reasons};
 
@@ -43,19 +43,27 @@ pub fn convergence<'a>(
     since: SystemTime,
     now: SystemTime,
 ) -> Convergence<'a> {
-    judge(view, service, service.spec.update.monitor, since, now)
+    match &service.job_status {
+        Some(job) if service.spec.schedule.is_some() || is_taken_back(job, since) => Convergence::Converged,
+        Some(job) => judge_run(view, service, job, since, now),
+        None => judge(view, service, service.spec.update.monitor, since, now),
+    }
 }
 
 /// Like [`convergence`], for a command about one service. Outside of an update it monitors tasks for a fixed
-/// time, and it also waits until old tasks have stopped.
+/// time, and it also waits until old tasks have stopped. It judges a job's run even if the job has a schedule.
 pub fn settled_convergence<'a>(
     view: &'a Tables,
     service: &Service,
     since: SystemTime,
     now: SystemTime,
 ) -> Convergence<'a> {
+    if let Some(job) = &service.job_status {
+        return judge_run(view, service, job, since, now);
+    }
+
     let verdict = judge(view, service, Duration::ZERO, since, now);
-    if !matches!(verdict, Convergence::Converged) || service.spec.mode.is_job() {
+    if !matches!(verdict, Convergence::Converged) {
         return verdict;
     }
 
@@ -85,12 +93,9 @@ fn judge<'a>(
     since: SystemTime,
     now: SystemTime,
 ) -> Convergence<'a> {
-    let mut slots = slots(view, service);
-    if let Some(job) = &service.job_status {
-        slots.values_mut().for_each(|slot| slot.tasks.retain(|task| task.job_iteration == job.iteration));
-    }
-    if let Some(verdict) = recorded_verdict(service, &slots, since) {
-        return verdict;
+    let slots = slots(view, service);
+    if let Some(update) = service.update_status.as_ref().filter(|update| has_failed(update, since)) {
+        return Convergence::recorded(&update.message, &slots);
     }
 
     let decision_deadline = LazyCell::new(|| decision_deadline(view, service, &slots, now));
@@ -106,28 +111,21 @@ fn judge<'a>(
                 wake_ups.push(deadline);
                 continue;
             }
-            let reason = format!("task {} {}: {}", task.annotations.name, task.status.state, cause(task));
-            return Convergence::Failed { reason, task: Some(task) };
+            return Convergence::failed(task);
         } else if let Some(phrase) = at_most_one::wait_phrase(view, service, slot).filter(|_| slot.exists()) {
             return Convergence::Failed { reason: format!("its task waits {phrase}"), task: None };
         } else if let Some(task) = pending_task(view, slot).filter(|_| !*awaits_placement) {
             let deadline = task.meta.created_at.max(since) + PENDING_TIMEOUT;
             if deadline <= now {
-                let reason = format!("task {} is pending: {}", task.annotations.name, task.status.err);
-                return Convergence::Failed { reason, task: None };
+                return Convergence::unplaced(task);
             }
             wake_ups.push(deadline);
         }
     }
 
-    let total = if service.spec.mode.is_job() { slots.len() as u64 } else { desired_tasks(view, service) };
+    let total = desired_tasks(view, service);
     let is_updating = || update::is_updating(view, service) && !service.spec.mode.is_global();
-    if done < total
-        || !wake_ups.is_empty()
-        || service.spec.mode.is_job()
-        || is_under_way(service)
-        || is_updating()
-    {
+    if done < total || !wake_ups.is_empty() || is_under_way(service) || is_updating() {
         return Convergence::Progressing {
             done: done.min(total),
             total,
@@ -137,7 +135,65 @@ fn judge<'a>(
     Convergence::Converged
 }
 
-impl Convergence<'_> {
+/// A run that has not ended counts as failed if it may never end.
+fn judge_run<'a>(
+    view: &'a Tables,
+    service: &Service,
+    job: &JobStatus,
+    since: SystemTime,
+    now: SystemTime,
+) -> Convergence<'a> {
+    let tasks = view.tasks_by_service(&service.id).map(|task| &**task);
+    let tasks = Vec::from_iter(tasks.filter(|task| task.job_iteration == job.iteration));
+    let slots = group(service, tasks.iter().copied());
+    match job.state {
+        JobState::Complete => return Convergence::Converged,
+        JobState::Failed => return Convergence::recorded(&job.message, &slots),
+        JobState::Waiting | JobState::Running => {}
+    }
+
+    let policy = &service.spec.task.restart;
+    let is_endless = policy.condition != RestartCondition::None && policy.max_attempts == 0;
+    let has = |slot: &SlotTasks<'_>, state| slot.not_removed().any(|task| task.status.state == state);
+    let open = Vec::from_iter(slots.values().filter(|slot| !has(slot, TaskState::Complete)));
+    let mut between_attempts = open.iter().filter(|slot| is_endless && !has(slot, TaskState::Running));
+    if let Some(task) = between_attempts.find_map(|slot| failed_task(view, service, slot, since)) {
+        return Convergence::failed(task);
+    }
+
+    // A placed task makes room for the others when it ends.
+    let is_idle = !view.tasks_by_service(&service.id).any(|task| may_still_run(view, task));
+    let pending = open.iter().find_map(|slot| pending_task(view, slot));
+    let last_change =
+        tasks.iter().map(|task| task.status.since()).chain(job.started_at).fold(since, SystemTime::max);
+    let deadline =
+        (is_idle && (pending.is_some() || tasks.is_empty())).then(|| last_change + PENDING_TIMEOUT);
+    if deadline.is_some_and(|at| at <= now) {
+        let without_tasks = || Convergence::Failed { reason: "no node has a task of it".into(), task: None };
+        return pending.map_or_else(without_tasks, Convergence::unplaced);
+    }
+
+    let total = slots.len() as u64;
+    Convergence::Progressing { done: total - open.len() as u64, total, wake_up: deadline }
+}
+
+impl<'a> Convergence<'a> {
+    fn failed(task: &'a Task) -> Self {
+        let reason = format!("task {} {}: {}", task.annotations.name, task.status.state, cause(task));
+        Self::Failed { reason, task: Some(task) }
+    }
+
+    fn unplaced(task: &Task) -> Self {
+        let reason = format!("task {} is pending: {}", task.annotations.name, task.status.err);
+        Self::Failed { reason, task: None }
+    }
+
+    /// A failure that the service's status records, with the task that the message names.
+    fn recorded(message: &str, slots: &BTreeMap<SlotId, SlotTasks<'a>>) -> Self {
+        let mut tasks = slots.values().flat_map(|slot| slot.tasks.iter().copied());
+        Self::Failed { reason: message.into(), task: tasks.find(|task| message.contains(task.id.as_str())) }
+    }
+
     /// Describes the progress in a few words.
     pub fn describe(&self, view: &Tables, service: &Service, now: SystemTime) -> String {
         let &Self::Progressing { done, total, .. } = self else { return String::new() };
@@ -155,44 +211,22 @@ impl Convergence<'_> {
     }
 }
 
-/// The end of a job's run, or the failure of an update, as the service's status has it.
-fn recorded_verdict<'a>(
-    service: &Service,
-    slots: &BTreeMap<SlotId, SlotTasks<'a>>,
-    since: SystemTime,
-) -> Option<Convergence<'a>> {
-    let reason = match (&service.job_status, &service.update_status) {
-        (Some(job), _) if service.spec.schedule.is_some() || is_done(job, since) => {
-            return Some(Convergence::Converged);
-        }
-        (Some(job), _) if job.state == JobState::Failed => &job.message,
-        (None, Some(update)) if matches!(update.state, UpdateState::Paused | UpdateState::RollbackPaused) => {
-            &update.message
-        }
-        (None, Some(update)) if update.is_automatic_rollback() && update.started_at >= Some(since) => {
-            &update.message
-        }
-        _ => return None,
-    };
-    let mut tasks = slots.values().flat_map(|slot| slot.tasks.iter().copied());
-    Some(Convergence::Failed {
-        reason: reason.clone(),
-        task: tasks.find(|task| reason.contains(task.id.as_str())),
-    })
+fn has_failed(update: &UpdateStatus, since: SystemTime) -> bool {
+    matches!(update.state, UpdateState::Paused | UpdateState::RollbackPaused)
+        || (update.is_automatic_rollback() && update.started_at >= Some(since))
 }
 
 /// A rollback does not run a job again, so the failure of the run that it takes back does not count.
-fn is_done(job: &JobStatus, since: SystemTime) -> bool {
-    job.state == JobState::Complete
-        || (job.state == JobState::Failed && job.has_completed && job.started_at < Some(since))
+fn is_taken_back(job: &JobStatus, since: SystemTime) -> bool {
+    job.state == JobState::Failed && job.has_completed && job.started_at < Some(since)
 }
 
 /// The task of the current spec that runs, or that has completed and is not restarted.
 fn ready_task<'a>(view: &Tables, service: &Service, slot: &SlotTasks<'a>) -> Option<&'a Task> {
-    let running = slot.viable(view).rfind(|task| update::is_alive(task) && !service.spec.mode.is_job());
+    let running = slot.viable(view).rfind(|task| update::is_alive(task));
     let completed = || {
         let last = slot.not_removed().next_back().filter(|last| last.status.state == TaskState::Complete);
-        last.filter(|_| service.spec.mode.is_job() || !restart::is_allowed(slot, &service.spec.task.restart))
+        last.filter(|_| !restart::is_allowed(slot, &service.spec.task.restart))
     };
     running
         .or_else(completed)
