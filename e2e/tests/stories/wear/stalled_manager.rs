@@ -16,7 +16,7 @@ fn three_managers_keep_working_while_the_leaders_disk_stalls() {
 
     let stall = disk.stall();
     follower.sh("swarmctl service create -d --name web --replicas 3 $IMG").ok();
-    follower.wait_output("swarmctl status", CAUSE);
+    follower.wait_output("swarmctl status", "node h1: disk stalled");
     assert!(follower.wait_running("web", 3).iter().all(|task| task.node != "h1"));
     leader.wait_output("swarmctl info", CAUSE);
 
