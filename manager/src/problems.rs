@@ -23,6 +23,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use metrics::Scrape;
+use proto::model::NodeCondition;
 use proto::stats::Problem;
 use raft_store::{Member, Store};
 use tokio::sync::Semaphore;
@@ -87,14 +88,15 @@ impl Problems {
     pub(crate) fn snapshot(&self, members: Vec<Member>) -> Snapshot {
         let raft_id = self.store.raft_id();
         let own_node = members.iter().find(|it| it.raft_id == raft_id).map(|it| it.node_id.clone());
+        let stalled = self.store.stalled_node().map(|_| NodeCondition::DiskStalled);
+        let full = self.store.space_problem().map(|_| NodeCondition::DiskFull);
 
         Snapshot {
             tables: self.store.view(),
             members,
-            stalled_node: self.store.stalled_node(),
             has_leader: self.store.leadership().borrow().leader.is_some(),
             own_node,
-            is_store_full: self.store.space_problem().is_some(),
+            store_condition: stalled.or(full),
             stats: Arc::clone(&self.stats),
             certificates: Arc::clone(&self.certificates),
             now: self.store.clock().now(),

@@ -23,18 +23,13 @@ pub fn judge(snapshot: &Snapshot, node: &Node) -> Condition {
 
 pub(super) fn problems(snapshot: &Snapshot, node: &Node) -> Vec<Condition> {
     let mut problems = Vec::from_iter(outage(snapshot, node));
+    problems.extend(conditions(snapshot, node).to_show().map(|it| of_condition(node, it)));
 
     // The reports of any other node are outdated.
     if node.status.state == NodeState::Ready {
-        problems.extend(conditions(snapshot, node).to_show().map(|it| of_condition(node, it)));
         problems.extend(lost_tunnel(node));
         problems.extend(taken_port(node));
         problems.extend(low_memory(snapshot, node));
-    }
-
-    if snapshot.stalled_node.as_ref() == Some(&node.id) && !node.conditions().has(NodeCondition::DiskStalled)
-    {
-        problems.push(reported(NodeCondition::DiskStalled));
     }
 
     problems.extend(snapshot.certificates.problem(&snapshot.tables, node, snapshot.wall_time));
@@ -69,10 +64,11 @@ fn outage(snapshot: &Snapshot, node: &Node) -> Option<Condition> {
     }
 }
 
-/// A store that is full cannot record its own node's report about that.
+/// A store whose disk is full or stalls cannot record its own node's report about that.
 fn conditions(snapshot: &Snapshot, node: &Node) -> NodeConditions {
-    let is_full = snapshot.is_store_full && snapshot.own_node.as_ref() == Some(&node.id);
-    node.conditions().iter().chain(is_full.then_some(NodeCondition::DiskFull)).collect()
+    let reported = node.conditions().iter().filter(|_| node.status.state == NodeState::Ready);
+    let of_store = snapshot.store_condition.filter(|_| snapshot.own_node.as_ref() == Some(&node.id));
+    reported.chain(of_store).collect()
 }
 
 fn of_condition(node: &Node, condition: NodeCondition) -> Condition {

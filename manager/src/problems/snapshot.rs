@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use proto::model::NodeId;
+use proto::model::{NodeCondition, NodeId};
 use proto::stats::Usage;
 use raft_store::{Member, View};
 
@@ -14,13 +14,11 @@ pub struct Snapshot {
     pub tables: View,
     /// Only for the answers that describe managers.
     pub members: Vec<Member>,
-    /// This manager, if its disk stalls. The only manager cannot store its own report of that.
-    pub stalled_node: Option<NodeId>,
     pub has_leader: bool,
     /// The node of the manager that answers.
     pub(super) own_node: Option<NodeId>,
-    /// This manager's Raft log has run out of space.
-    pub(super) is_store_full: bool,
+    /// The fault of the disk with this manager's Raft log.
+    pub(super) store_condition: Option<NodeCondition>,
     pub stats: Arc<Stats>,
     pub(super) certificates: Arc<NodeCertificates>,
     pub now: SystemTime,

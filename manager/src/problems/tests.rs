@@ -35,7 +35,6 @@ fn snapshot(store: &Store, seconds_later: u64) -> Snapshot {
     Snapshot {
         now,
         wall_time: now,
-        stalled_node: None,
         has_leader: true,
         ..Problems::new(store.clone(), Arc::default()).snapshot(Vec::new())
     }
@@ -189,7 +188,11 @@ async fn a_manager_lists_its_full_disk_without_a_report() {
     let store = store().await;
     put(&store, [node_with(&[NodeCondition::LowDiskSpace]), node(2)]).await;
 
-    let full = Snapshot { own_node: Some(node(1).id), is_store_full: true, ..snapshot(&store, 0) };
+    let full = Snapshot {
+        own_node: Some(node(1).id),
+        store_condition: Some(NodeCondition::DiskFull),
+        ..snapshot(&store, 0)
+    };
     assert_eq!(listed(&full), ["critical disk_full"]);
 }
 

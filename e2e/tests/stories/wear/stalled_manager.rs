@@ -37,7 +37,7 @@ fn the_only_manager_names_its_stalled_disk_and_loses_no_task() {
 
     let stall = disk.stall();
     manager.sh("swarmctl service create -d --name late $IMG").fails(CAUSE);
-    manager.wait_output("swarmctl status", CAUSE);
+    manager.wait_output("swarmctl status", "node h1: disk stalled");
     manager.wait_output("swarmctl info", CAUSE);
     manager.wait_running("web", 2);
 
