@@ -271,7 +271,7 @@ pub const INPUTS: &[Case] = &[
     Case {
         names: &["mounts/<id>/secrets/"],
         setup: "for tmpfs in $RUN/mounts/*/secrets; do mount -o remount,rw $tmpfs; done",
-        files: "$RUN/mounts/*/secrets",
+        files: "$RUN/mounts/*/secrets ! -empty",
         check: "swarmctl service update --force web; swarmctl task exec web.1 grep sesame /run/secrets/word",
         ..REBUILT
     },
