@@ -248,6 +248,7 @@ impl Builder<'_> {
 /// Passes the calls about this node to its daemon. The access table admits only a few of them.
 fn with_node_api(routes: Routes, daemon: Channel) -> Routes {
     let forward = move |request: axum::extract::Request| async move {
+        let request = images::Lookup::pass_on_stacks(request);
         let answer = daemon.oneshot(request.map(Body::new)).await;
         answer.unwrap_or_else(|_| Status::unavailable("this manager's daemon does not answer").into_http())
     };

@@ -4,14 +4,18 @@
 //! unless the image's own registry serves it the same digest.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
+use http::HeaderValue;
 use proto::local::{ResolveImageRequest, ResolveImageResponse};
-use proto::model::{Grant, ImageReference, SwarmImage};
+use proto::model::{Grant, ImageReference, SwarmImage, Token};
 use raft_store::{Actor, Store, Tables};
 use tonic::{Request, Status};
 
-use crate::access::caller;
 use crate::error::{Error, status};
+
+/// Tells the daemon, which sees only a local client, to which stacks the caller's token is limited.
+const STACKS_HEADER: &str = "swarm-token-stacks";
 
 pub struct Lookup {
     pub name: String,
@@ -19,8 +23,19 @@ pub struct Lookup {
 }
 
 impl Lookup {
+    /// Prepares a request that the manager forwards to its daemon. It replaces what the client may have claimed.
+    pub(crate) fn pass_on_stacks<B>(mut request: http::Request<B>) -> http::Request<B> {
+        let token = request.extensions().get::<Arc<Token>>();
+        let stacks = token.map(|token| token.grant.stack_list()).unwrap_or_default();
+        let stacks = HeaderValue::try_from(stacks).expect("the names of a token's stacks are validated");
+        request.headers_mut().insert(STACKS_HEADER, stacks);
+        request
+    }
+
     pub fn of(request: &Request<ResolveImageRequest>) -> Self {
-        Self { name: request.get_ref().image.clone(), grant: caller::grant(request) }
+        let list = request.metadata().get(STACKS_HEADER).and_then(|list| list.to_str().ok());
+        let stacks = list.unwrap_or_default().split_terminator(',').map(String::from).collect();
+        Self { name: request.get_ref().image.clone(), grant: Grant { stacks, ..Grant::FULL } }
     }
 
     /// Awaits the answer of the `registry` only if the swarm has no image of this name for the client.
