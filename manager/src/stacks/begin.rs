@@ -179,11 +179,7 @@ fn begin(tx: &mut Transaction, name: &str, mut target: Target<'_>) -> Result<Out
     let mut about_data = volumes::Context::new(name, target.premises, target.is_rollback);
     about_data.is_unattended = target.cause.is_some();
     volumes::place(tx, &mut about_data, &mut target.spec)?;
-    // An automatic rollback must replace the failed rollout, even if their specs are equal.
-    let is_new = target.cause.is_some()
-        || !current
-            .as_ref()
-            .is_some_and(|it| it.data == data && compare::is_same_stack(&it.spec, &target.spec));
+    let is_new = current.as_ref().is_none_or(|current| needs_new_revision(current, &target, &data));
 
     let mut wanted = Names::default();
     wanted.add(&target.spec, target.data.iter().map(|(spec, _)| spec));
@@ -237,6 +233,11 @@ fn begin(tx: &mut Transaction, name: &str, mut target: Target<'_>) -> Result<Out
 
     let volumes::Context { refusals, decisions, .. } = about_data;
     Ok(Outcome { changes, warnings, refusals, stack, is_first, volumes: planned, decisions })
+}
+
+/// An automatic rollback must replace the failed rollout, even if their specs are equal.
+fn needs_new_revision(current: &Revision, target: &Target<'_>, data: &[DataId]) -> bool {
+    target.cause.is_some() || current.data != data || !compare::is_same_stack(&current.spec, &target.spec)
 }
 
 /// Stores the rollout of the current revision, which the leader then carries out.
