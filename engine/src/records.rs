@@ -12,7 +12,7 @@ use serde::de::{DeserializeOwned, IgnoredAny};
 use serde::{Deserialize, Serialize};
 
 pub(crate) use file::{is_damaged, sync_name, write_atomically};
-use spare::Spare;
+pub(crate) use spare::Spare;
 
 const FORMAT: u32 = 1;
 

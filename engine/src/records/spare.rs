@@ -12,11 +12,16 @@ use super::file::{is_damaged, remove, replace, write_atomically};
 
 /// The directory with the copies of one directory of records.
 #[derive(Debug, Clone)]
-pub(super) struct Spare(PathBuf);
+pub(crate) struct Spare(PathBuf);
 
 impl Spare {
     pub fn of(records: &Path) -> Self {
         Self(records.with_file_name("spare").join(records.file_name().unwrap_or_default()))
+    }
+
+    /// For a directory that is renamed or removed as a whole.
+    pub fn within(directory: &Path) -> Self {
+        Self(directory.join("spare"))
     }
 
     /// Restores the damaged records, and then brings all copies up to date.
@@ -24,12 +29,16 @@ impl Spare {
         let entries = [self.0.as_path(), records].into_iter().flat_map(fs::read_dir).flatten().flatten();
         let names = BTreeSet::from_iter(entries.map(|entry| entry.file_name()));
 
-        for record in names.iter().map(|name| records.join(name)) {
-            if !is_damaged(&record) {
-                self.follow(&record);
-            } else if let Err(error) = self.restore(&record) {
-                tracing::error!(%error, "cannot restore {} from its spare copy", record.display());
-            }
+        for name in names {
+            self.reconcile_record(&records.join(name));
+        }
+    }
+
+    pub fn reconcile_record(&self, record: &Path) {
+        if !is_damaged(record) {
+            self.follow(record);
+        } else if let Err(error) = self.restore(record) {
+            tracing::error!(%error, "cannot restore {} from its spare copy", record.display());
         }
     }
 

@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{ANONYMOUS, DRIVER, Error, MAX_NAME_BYTES, Volume, VolumeSpec, mount_table};
 use crate::name::{is_name, random_id};
-use crate::records;
+use crate::records::{self, Spare};
 
 const FORMAT: u32 = 1;
 /// A program that knows no plugins must not take their volumes for empty directories.
@@ -48,7 +48,8 @@ pub(super) struct Directory {
     path: PathBuf,
 }
 
-/// Creates the directory of all volumes, and deletes what a crash has left in it. Returns its path as the mount table has it.
+/// Creates the directory of all volumes, deletes what a crash has left in it, and restores damaged records.
+/// Returns its path as the mount table has it.
 pub(super) fn open_root(root: &Path) -> Result<PathBuf, Error> {
     DirBuilder::new().recursive(true).mode(0o700).create(root).map_err(Error::io("create", root))?;
     let root = root.canonicalize().map_err(Error::io("find", root))?;
@@ -56,6 +57,10 @@ pub(super) fn open_root(root: &Path) -> Result<PathBuf, Error> {
         if let Err(error) = (Directory { path: root.join(&name), name }).delete() {
             tracing::warn!(error = with_causes(&error), "cannot delete the rest of a volume");
         }
+    }
+
+    for directory in list(&root)? {
+        directory.reconcile_spare();
     }
     Ok(root)
 }
@@ -117,7 +122,12 @@ impl Directory {
         }
         failpoint::reached("volume: sync name");
         records::sync_name(&self.path).map_err(Error::io("create", &self.path))?;
+        self.reconcile_spare();
         Ok(self.volume(record))
+    }
+
+    fn reconcile_spare(&self) {
+        Spare::within(&self.path).reconcile_record(&self.path.join(RECORD));
     }
 
     fn write(&self, record: &Record) -> io::Result<()> {
@@ -139,6 +149,7 @@ impl Directory {
         let path = self.path.join(RECORD);
         let text = serde_json::to_vec(&record).map_err(io::Error::from);
         text.and_then(|text| records::write_atomically(&path, &text)).map_err(Error::io("write", path))?;
+        self.reconcile_spare();
 
         if !successor.path.exists() {
             fs::rename(&self.path, &successor.path).map_err(Error::io("rename", &self.path))?;
@@ -283,8 +294,9 @@ impl Record {
         match serde_json::from_slice::<Self>(text) {
             Ok(record) if [FORMAT, PLUGIN_FORMAT].contains(&record.format) => Ok(record),
             _ => Err(io::Error::other(
-                "it is damaged, or a newer version of swarmd has written it; restore the file, or delete it to use the \
-                 volume's data without its driver, options and labels",
+                "it is damaged, or a newer version of swarmd has written it; restart swarmd to restore the \
+                 file from its spare copy, or delete it to use the volume's data without its driver, options \
+                 and labels",
             )),
         }
     }

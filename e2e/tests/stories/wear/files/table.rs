@@ -204,9 +204,16 @@ pub const VOLUMES: &[Case] = &[
         ..REBUILT
     },
     Case {
-        names: &["volumes/<name>/", "volume.json"],
+        names: &["volume.json"],
+        setup: "docker volume create --label team=shop labelled",
+        files: "$DATA/volumes/labelled/volume.json",
+        check: "docker volume inspect labelled | grep shop",
+        ..REBUILT
+    },
+    Case {
+        names: &["volumes/<name>/", "spare/volume.json"],
         setup: "docker volume rm -f spare; docker run --rm -v spare:/spare $IMG touch /spare/data",
-        files: "$DATA/volumes/spare/volume.json",
+        files: "$DATA/volumes/spare -name volume.json",
         writer: Some("docker volume create"),
         recovery: Recovery::Command {
             symptom: "docker volume inspect spare",
