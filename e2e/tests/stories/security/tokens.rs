@@ -96,7 +96,6 @@ fn a_ci_job_deploys_one_stack_and_touches_nothing_else() {
 fn an_image_of_one_stack_leaves_the_registrys_image_to_the_others() {
     let lab = swarm_and_laptop("own-image", 1, 0);
     let h1 = lab.host(1);
-    let private = lab.publish_web("private", "2");
     let as_stack = |stack: &str, script: &str| with_token(lab.host(2), &format!("{stack}.token"), script);
     let image_of = |stack: &str, name: &str| {
         let script = format!(
@@ -119,7 +118,7 @@ fn an_image_of_one_stack_leaves_the_registrys_image_to_the_others() {
     let public = push();
     assert_eq!(image_of("shop", "first"), public);
 
-    h1.sh(&format!("swarmctl image pull {private}; docker tag {private} $IMG")).ok();
+    h1.sh("docker create --name draft $IMG; docker commit --change 'ENV OWNER=bank' draft $IMG").ok();
     let own = push();
     assert_ne!(own, public);
     assert_eq!(image_of("bank", "web"), own);
