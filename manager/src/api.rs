@@ -35,8 +35,8 @@ use raft_store::{Actor, Store};
 use tonic::{Request, Response, Status};
 
 pub(crate) use self::services::service_status;
-use crate::access::caller;
 use crate::managers::Managers;
+use crate::security::access::caller;
 use crate::volumes::Surveyor;
 use clients::{Client, Executables};
 use request_id::RequestId;

@@ -10,9 +10,9 @@ use proto::model::{
 };
 use raft_store::{Object, RaftId};
 
-use crate::ca::join_token;
 use crate::error::Error;
 use crate::loops::rolemanager::manager_status;
+use crate::security::ca::join_token;
 
 pub use self::network_defaults::NetworkDefaults;
 

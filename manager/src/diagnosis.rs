@@ -35,10 +35,10 @@ use raft_store::Store;
 use tokio::sync::{Semaphore, oneshot};
 use tonic::{Request, Response, Status};
 
-use crate::access::caller;
 use crate::dispatcher::Sessions;
 use crate::managers::{Connections, Managers};
 use crate::node_requests::{Pending, Registry, Scope, Unanswered};
+use crate::security::access::caller;
 
 /// The number of traces at the same time.
 const MAX_TRACES: usize = 8;

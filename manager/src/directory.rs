@@ -50,11 +50,11 @@ use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status};
 
-use crate::access::caller;
 use crate::dispatcher::Sessions;
 use crate::fanout::{BatchWindow, Fanout, Subscription};
 use crate::managers::Connections;
 use crate::rate_limit::RateLimit;
+use crate::security::access::caller;
 pub use confirmation_relay::{ConfirmationReceiver, ConfirmationSender};
 pub use confirmations::Confirmations;
 use confirmations::Confirmed;

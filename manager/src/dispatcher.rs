@@ -35,12 +35,12 @@ use raft_store::{Actor, Store};
 use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status, Streaming};
 
-use crate::access::caller;
 use crate::error::{Error, status};
 use crate::fanout::{BatchWindow, Fanout};
 use crate::liveness::Liveness;
 use crate::managers::Managers;
 use crate::rate_limit::RateLimit;
+use crate::security::access::caller;
 use assignments::ChangedTasks;
 use session_stream::NodeChanged;
 

@@ -10,10 +10,10 @@ use proto::model::{self, Device, ScaleTarget, Signal, template};
 use proto::network::{Endpoint, EndpointBatch};
 use proto::wire::{ContainerSpec, Mount};
 
-use crate::access::request_size::count_values;
-use crate::audit::tunnel::summarize;
 use crate::node_requests::exec_request;
 use crate::placement::constraint::{self, KEYS};
+use crate::security::access::request_size::count_values;
+use crate::security::audit::tunnel::summarize;
 
 pub const TARGETS: &[Target] = &[
     Target { name: "placeholders", seeds: || texts(PLACEHOLDERS), check: placeholders },

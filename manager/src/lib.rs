@@ -2,7 +2,7 @@
 //!
 //! The parts share nothing but the store. A service reaches a node like this:
 //!
-//! 1. [`access`] checks the caller's role, and [`api`] [validates](validate) the spec and writes it.
+//! 1. [`security::access`] checks the caller's role, and [`api`] [validates](validate) the spec and writes it.
 //! 2. The leader's [`loops`] create tasks, give them addresses, and choose their nodes.
 //! 3. The `dispatcher` sends each node its tasks, and the `directory` sends it the networks of these tasks.
 //!
@@ -23,12 +23,8 @@
 //!
 //! Invariant: nothing runs after `stop` has returned, and each call is checked against the access table.
 
-pub mod access;
-mod accounts;
 mod addresses;
 pub mod api;
-mod audit;
-mod ca;
 mod capabilities;
 pub mod cluster;
 mod condition;
@@ -59,9 +55,8 @@ mod problems;
 mod published_ports;
 mod rate_limit;
 pub mod reconcile;
-mod rights;
-mod rollout_results;
 mod routes;
+pub mod security;
 mod services;
 pub mod stacks;
 mod stats;
@@ -81,14 +76,14 @@ use raft_store::Store;
 use tonic::service::Routes;
 use tonic::transport::Channel;
 
-pub use accounts::{DashboardLink, Served};
-pub use audit::{Audit, DockerClient};
-pub use ca::manager_certificate;
 pub use error::Error;
 #[cfg(feature = "fake")]
 pub use liveness::ping::NoPing;
 pub use liveness::ping::{Icmp, Ping};
 pub use problems::Problems;
+pub use security::accounts::{DashboardLink, Served};
+pub use security::audit::{Audit, DockerClient};
+pub use security::ca::manager_certificate;
 pub use swarm_metrics::collect_metrics;
 pub use underlay::conflicts::shared_tunnel_address;
 

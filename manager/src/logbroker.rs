@@ -27,10 +27,10 @@ use raft_store::Store;
 use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status, Streaming};
 
-use crate::access::caller;
 use crate::error::Error;
 use crate::managers::{Connections, Managers};
 use crate::node_requests::{Pending, Registry, Scope};
+use crate::security::access::caller;
 use publish::Publisher;
 
 /// Marks a subscription that a manager makes for a client of its own: it is not relayed further.

@@ -11,8 +11,8 @@ use raft_store::Store;
 use tonic::Status;
 use tonic::service::Routes;
 
-use crate::access::Guard;
 use crate::api::consistency;
+use crate::security::access::Guard;
 
 pub struct Middleware {
     pub guard: Guard,

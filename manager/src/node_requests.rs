@@ -24,10 +24,10 @@ pub use registry::{Registry, Scope};
 pub use tunnels::{Chunks, MAX_MESSAGE_BYTES, Tunnels};
 
 use self::exec_gate::ExecGate;
-use crate::access::caller;
-use crate::audit::Audit;
-use crate::audit::tunnel::Recording;
 use crate::dispatcher::Sessions;
+use crate::security::access::caller;
+use crate::security::audit::Audit;
+use crate::security::audit::tunnel::Recording;
 
 /// The reason why a node has not replied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -20,11 +20,11 @@ use tonic::{Request, Response, Status};
 
 use self::admission::MAX_NODES;
 use self::affected::PeersChanged;
-use crate::access::caller;
 use crate::dispatcher::Sessions;
 use crate::error::{Error, status};
 use crate::fanout::{BatchWindow, Fanout};
 use crate::rate_limit::RateLimit;
+use crate::security::access::caller;
 use crate::validate::limits;
 
 const BATCH_WINDOW: Duration = Duration::from_millis(25);

@@ -17,10 +17,10 @@ use zeroize::Zeroizing;
 use super::clients::Client;
 use super::filter::common;
 use super::{Control, write};
-use crate::ca::join_token;
-use crate::ca::settings::{self, NextRoot};
 use crate::edit::task_policy;
 use crate::error::{Error, status};
+use crate::security::ca::join_token;
+use crate::security::ca::settings::{self, NextRoot};
 use crate::validate::{self, limits};
 use crate::{capabilities, underlay};
 

@@ -8,8 +8,8 @@ use proto::network::{RotateRequest, RotateResponse};
 use tonic::{Request, Response, Status};
 
 use super::Control;
-use crate::access::caller;
 use crate::error::{Error, status};
+use crate::security::access::caller;
 use crate::store_wait::until_found;
 
 /// A call waits for the rotation twice as long as its three phases take at most.

@@ -6,9 +6,9 @@ use proto::network::{SetDefaultRequest, SetDefaultResponse};
 use tonic::{Request, Response, Status};
 
 use super::Control;
-use crate::access::caller;
 use crate::edit::policy;
 use crate::error::{Error, status};
+use crate::security::access::caller;
 
 #[compile_once::async_trait]
 impl Policies for Control {

@@ -13,10 +13,10 @@ use tonic::Status;
 
 use super::filter::{common, has_labels, matches_any};
 use super::{Control, page, quorum};
-use crate::ca::Ca;
 use crate::capabilities;
 use crate::error::{Error, status};
 use crate::orphaned_task::orphan_all;
+use crate::security::ca::Ca;
 use crate::validate::{self, limits};
 
 pub(super) async fn get(api: &Control, request: GetNodeRequest) -> Result<GetNodeResponse, Status> {

@@ -19,8 +19,8 @@ use raft_store::{Actor, Store};
 use tonic::Status;
 
 use super::sessions::{Session, Sessions};
-use crate::ca::rotation;
 use crate::error::{Error, status};
+use crate::security::ca::rotation;
 use crate::underlay;
 use crate::validate::limits;
 

@@ -15,9 +15,9 @@ use tonic::{Request, Response, Status, Streaming};
 
 use super::upload::{Upload, check_word};
 use super::{OwnImages, Owners, Pushed, holders, sources};
-use crate::access::caller;
 use crate::error::{Error, status};
 use crate::node_requests::{Chunks, Tunnels};
+use crate::security::access::caller;
 use crate::validate;
 
 pub struct Images {

@@ -12,9 +12,9 @@ use raft_store::Tables;
 use tonic::{Request, Status, Streaming};
 
 use super::{Loaded, OwnImages, Owners, Pushed};
-use crate::access::caller;
 use crate::capabilities;
 use crate::error::Error;
+use crate::security::access::caller;
 
 /// The longest digest, and the longest name of an architecture or an operating system.
 const MAX_WORD_BYTES: usize = 160;

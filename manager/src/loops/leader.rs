@@ -17,8 +17,8 @@ use super::keymanager::KeyManager;
 use super::orchestrator::{IncrementalOrchestrator, Reaper};
 use super::scheduler::Scheduler;
 use super::secret_reaper::DataReaper;
-use crate::ca::rotation::Rotation;
 use crate::reconcile::{self, LeaderContext};
+use crate::security::ca::rotation::Rotation;
 use crate::volumes::Records;
 
 /// The pause after a loop has ended by itself. The store may refuse a write of the ended term a little before

@@ -13,8 +13,8 @@ use tokio::sync::oneshot;
 use tonic::Status;
 
 use super::exec_request::{self, ExecRequest};
-use crate::audit::{Attempt, Audit};
-use crate::rights::{needs_role, outside_of_stack, power_over_node};
+use crate::security::audit::{Attempt, Audit};
+use crate::security::rights::{needs_role, outside_of_stack, power_over_node};
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 const SWITCHING_PROTOCOLS: &[u8] = b"HTTP/1.1 101 ";

@@ -12,9 +12,9 @@ use raft_store::{Store, Tables};
 use tonic::{Request, Response, Status};
 
 use super::{message, receiver};
-use crate::access::caller;
 use crate::capabilities;
 use crate::error::{Error, status};
+use crate::security::access::caller;
 
 const DEFAULT_PERIOD: Duration = Duration::from_secs(60);
 const PERIODS: RangeInclusive<Duration> = Duration::from_secs(1)..=Duration::from_secs(24 * 3600);

@@ -14,7 +14,8 @@ use super::members::{self, Members};
 use crate::error::Error;
 use crate::loops::orchestrator::has_ended_for_good;
 use crate::published_ports::Attempt;
-use crate::{capabilities, edit, rollout_results};
+use crate::security::audit::rollout_results;
+use crate::{capabilities, edit};
 
 /// Services by their names.
 type Selection = BTreeMap<String, Arc<Service>>;

@@ -8,7 +8,7 @@ use raft_store::{Object, Tables, Transaction};
 
 use super::{default_policies, service};
 use crate::error::Error;
-use crate::rights::{Check, policy_limits};
+use crate::security::rights::{Check, policy_limits};
 
 pub(super) fn check_step(tx: &Transaction, rollout: &Rollout, wanted: &StackService) -> Result<(), Error> {
     let Some((grant, step)) = rollout.grant.as_ref().zip(rollout.steps.get(wanted.name())) else {

@@ -17,7 +17,7 @@ use super::volumes::{self, Premises};
 use super::{begin, history, obsolete, on_behalf, service};
 use crate::loops::orchestrator::{Convergence, convergence};
 use crate::reconcile::{Plan, Reconciler, WorkItems, versions};
-use crate::rollout_results;
+use crate::security::audit::rollout_results;
 
 /// An automatic rollback waits this long before it removes services, so that the client can read the output of the failed task.
 const OUTPUT_GRACE: Duration = Duration::from_secs(5);

@@ -14,8 +14,8 @@ use tokio::sync::Notify;
 use tonic::{Request, Response, Status};
 
 use super::{Stats, interval};
-use crate::access::caller;
 use crate::managers::{Connections, Managers};
+use crate::security::access::caller;
 
 /// Reports are collected for this part of an interval before they are passed on.
 const RELAYS_PER_INTERVAL: u32 = 4;

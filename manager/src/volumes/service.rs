@@ -12,8 +12,8 @@ use tonic::{Request, Response, Status};
 
 use super::survey::Questions;
 use super::{Surveyor, affinity, disks, edit, listing};
-use crate::access::caller;
 use crate::error::{Error, status};
+use crate::security::access::caller;
 use crate::{capabilities, placement};
 
 pub struct Volumes {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use manager::access::{Callers, paths, rule};
+use manager::security::access::{Callers, paths, rule};
 use proto::model::Role;
 use proto::network::WatchRequest;
 use proto::network::directory_client::DirectoryClient;

@@ -7,8 +7,8 @@ mod stacks;
 
 use std::sync::Arc;
 
-use manager::access::paths;
 use manager::reconcile::{Reconciler as _, WorkItems};
+use manager::security::access::paths;
 use manager::stacks::Rollouts;
 use proto::account::accounts_client::AccountsClient;
 use proto::account::{CreateTokenRequest, Grant, ListAuditRequest, Role};

@@ -116,7 +116,7 @@ pub(super) fn apply(action: &Action, now: SystemTime, tx: &mut Transaction) -> O
         }
         Action::SetUpdateStatus { service, spec_version, status } => {
             let service = Arc::unwrap_or_clone(find(tx, service, *spec_version)?);
-            crate::rollout_results::record_update(tx, &service, status);
+            crate::security::audit::rollout_results::record_update(tx, &service, status);
             tx.update(Service { update_status: Some(status.clone()), ..service });
         }
         Action::RollBack { service, spec_version, cause } => {

@@ -10,7 +10,7 @@ use proto::model::{Service, UpdateState, UpdateStatus};
 use raft_store::Transaction;
 
 use crate::published_ports::{self, Attempt};
-use crate::rollout_results;
+use crate::security::audit::rollout_results;
 use crate::volumes::copies;
 
 /// `cause` continues the sentence of the status: "due to …".

@@ -225,7 +225,7 @@ pub fn external_cas_of(all: &[ExternalCa], root: &[u8]) -> Vec<ExternalCa> {
 
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "tests")]
-#[path = "../../../lib/identity/tests/suite/signer.rs"]
+#[path = "../../../../lib/identity/tests/suite/signer.rs"]
 mod signer_bench;
 #[cfg(test)]
 mod tests;

@@ -4,6 +4,7 @@
 
 mod changes;
 pub(crate) mod rate_limit;
+pub(crate) mod rollout_results;
 pub(crate) mod tunnel;
 
 use std::convert::Infallible;
@@ -22,7 +23,7 @@ use tonic::{Code, Extensions, Status};
 
 pub(crate) use self::changes::describe;
 use self::rate_limit::RateLimit;
-use crate::access::caller;
+use crate::security::access::caller;
 
 const MAX_FIELD_BYTES: usize = 512;
 /// A deploy names the changes of all its services.

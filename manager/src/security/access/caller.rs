@@ -35,7 +35,7 @@ pub fn grant<T>(request: &Request<T>) -> Grant {
 pub fn check_stack(extensions: &Extensions, stack: &str) -> Result<(), Status> {
     match extensions.get::<Arc<Token>>() {
         Some(token) if !token.grant.covers(Some(stack)) => {
-            Err(Status::permission_denied(crate::rights::outside_of_stack(stack, &token.grant)))
+            Err(Status::permission_denied(crate::security::rights::outside_of_stack(stack, &token.grant)))
         }
         _ => Ok(()),
     }

@@ -14,10 +14,10 @@ use tokio::sync::watch;
 use tonic::{Request, Response, Status};
 
 pub use self::dashboard::{DashboardLink, Served};
-use crate::access::caller;
-use crate::audit::Audit;
-use crate::audit::rate_limit::RateLimit;
 use crate::managers::Managers;
+use crate::security::access::caller;
+use crate::security::audit::Audit;
+use crate::security::audit::rate_limit::RateLimit;
 
 pub struct Accounts {
     store: Store,

@@ -7,10 +7,10 @@ use proto::model::{Role, TlsInfo};
 use raft_store::{Actor, Store};
 
 use super::*;
-use crate::ca::issue::{self, SignedCertificate};
-use crate::ca::settings::{NextRoot, prepare};
-use crate::ca::signer::{self, Signer};
 use crate::fixtures::{self, node, node_id, put};
+use crate::security::ca::issue::{self, SignedCertificate};
+use crate::security::ca::settings::{NextRoot, prepare};
+use crate::security::ca::signer::{self, Signer};
 
 const HOUR: Duration = Duration::from_secs(3600);
 

@@ -8,7 +8,7 @@ use proto::wire::update_service_request::Rollback;
 use proto::{Payload, account, image, local, network, notify, stack, stats, tunnel, volume, wire};
 use raft_store::Tables;
 
-use crate::rights::{needs_role, outside_of_stack};
+use crate::security::rights::{needs_role, outside_of_stack};
 
 /// Returns `None` for a malformed request.
 pub(super) type FindTarget = fn(Bytes, &Tables) -> Option<Target>;

@@ -18,8 +18,8 @@ use super::review::CallReview;
 use super::rule::{Call, Scope};
 use super::target::Target;
 use super::{Denied, caller, messages, request_size, table};
-use crate::audit::{Attempt, Audit};
-use crate::rights::needs_role;
+use crate::security::audit::{Attempt, Audit};
+use crate::security::rights::needs_role;
 
 /// Passes a request to its service.
 pub type Serve<'a> = Box<dyn FnOnce(Request) -> BoxFuture<'a, Result<Response, Status>> + Send + 'a>;

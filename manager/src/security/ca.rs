@@ -31,9 +31,9 @@ use raft_store::{Actor, Store};
 use tokio::sync::Semaphore;
 use tonic::{Request, Response, Status};
 
-use crate::access::caller;
 use crate::capabilities::DOCKER_CANNOT_MANAGE;
 use crate::error::{Error, status};
+use crate::security::access::caller;
 use crate::validate::limits;
 use issue::SignedCertificate;
 use signer::Signer;

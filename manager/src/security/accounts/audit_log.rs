@@ -11,7 +11,7 @@ use tonic::{Request, Status};
 
 use super::Accounts;
 use crate::error::Error;
-use crate::rollout_results;
+use crate::security::audit::rollout_results;
 use crate::summaries::query::{Search, window};
 
 pub(super) fn list(tables: &Tables, request: &ListAuditRequest) -> ListAuditResponse {
