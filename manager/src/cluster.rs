@@ -19,7 +19,7 @@ pub use self::network_defaults::NetworkDefaults;
 /// The settings of a new swarm.
 pub struct Init<'a> {
     pub cluster: ClusterId,
-    /// See [`crate::validate::cluster`].
+    /// See [`crate::objects::validate::cluster`].
     pub spec: ClusterSpec,
     pub root_ca: &'a RootCa,
     /// Set if managers must be locked.

@@ -11,7 +11,7 @@ use proto::network::{Endpoint, EndpointBatch};
 use proto::wire::{ContainerSpec, Mount};
 
 use crate::node_requests::exec_request;
-use crate::placement::constraint::{self, KEYS};
+use crate::objects::placement::constraint::{self, KEYS};
 use crate::security::access::request_size::count_values;
 use crate::security::audit::tunnel::summarize;
 

@@ -18,8 +18,8 @@ use proto::model::{
 };
 use raft_store::{Tables, Transaction};
 
-use crate::capabilities;
 use crate::error::Error;
+use crate::objects::capabilities;
 pub use holders::{Action, Holders};
 pub use lookup::Lookup;
 pub use own_images::{ByteChunks, Loaded, OwnImages};

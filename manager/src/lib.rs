@@ -2,7 +2,7 @@
 //!
 //! The parts share nothing but the store. A service reaches a node like this:
 //!
-//! 1. [`security::access`] checks the caller's role, and [`api`] [validates](validate) the spec and writes it.
+//! 1. [`security::access`] checks the caller's role, and [`api`] [validates](objects::validate) the spec and writes it.
 //! 2. The leader's [`loops`] create tasks, give them addresses, and choose their nodes.
 //! 3. The `dispatcher` sends each node its tasks, and the `directory` sends it the networks of these tasks.
 //!
@@ -23,15 +23,12 @@
 //!
 //! Invariant: nothing runs after `stop` has returned, and each call is checked against the access table.
 
-mod addresses;
 pub mod api;
-mod capabilities;
 pub mod cluster;
 mod condition;
 mod diagnosis;
 mod directory;
 mod dispatcher;
-mod edit;
 mod error;
 mod fanout;
 #[cfg(test)]
@@ -49,10 +46,8 @@ mod middleware;
 mod node_requests;
 mod node_streams;
 mod notify;
-mod orphaned_task;
-mod placement;
+pub mod objects;
 mod problems;
-mod published_ports;
 mod rate_limit;
 pub mod reconcile;
 mod routes;
@@ -65,7 +60,6 @@ mod summaries;
 mod swarm_metrics;
 mod throttle;
 mod underlay;
-pub mod validate;
 pub mod volumes;
 
 use std::sync::Arc;

@@ -16,9 +16,9 @@ use raft_store::membership;
 use raft_store::{Actor, Member, Store};
 use tonic::{Request, Response, Status};
 
-use crate::capabilities;
 use crate::error::{Error, status};
 use crate::loops::rolemanager::{manager_status, with_status};
+use crate::objects::capabilities;
 use crate::security::access::caller;
 
 #[derive(Clone)]

@@ -16,7 +16,7 @@ use raft_store::Tables;
 
 pub(crate) use self::certificates::Certificates;
 use crate::error::{Error, enumerate};
-use crate::validate::port_refusal;
+use crate::objects::validate::port_refusal;
 
 /// The ports of the proxy.
 pub(crate) const PORTS: [Port; 2] = [

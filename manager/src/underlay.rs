@@ -23,9 +23,9 @@ use self::affected::PeersChanged;
 use crate::dispatcher::Sessions;
 use crate::error::{Error, status};
 use crate::fanout::{BatchWindow, Fanout};
+use crate::objects::validate::limits;
 use crate::rate_limit::RateLimit;
 use crate::security::access::caller;
-use crate::validate::limits;
 
 const BATCH_WINDOW: Duration = Duration::from_millis(25);
 const MAX_PROBLEM_BYTES: usize = 256;

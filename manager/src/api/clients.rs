@@ -16,8 +16,8 @@ use proto::wire;
 use tonic::Request;
 
 pub(super) use self::executable::Executables;
-use crate::capabilities::needs;
 use crate::error::Error;
+use crate::objects::capabilities::needs;
 
 /// The sender of a request.
 #[derive(Clone, Copy, Debug)]

@@ -6,8 +6,8 @@ use proto::network::{SetDefaultRequest, SetDefaultResponse};
 use tonic::{Request, Response, Status};
 
 use super::Control;
-use crate::edit::policy;
 use crate::error::{Error, status};
+use crate::objects::edit::policy;
 use crate::security::access::caller;
 
 #[compile_once::async_trait]

@@ -16,11 +16,11 @@ use super::clients::Client;
 use super::filter::common;
 use super::request_id::RequestId;
 use super::{Control, write};
-use crate::capabilities;
-use crate::edit::{self, network::is_about_to_be_unused};
 use crate::error::{Error, status};
-use crate::published_ports::ingress;
-use crate::validate;
+use crate::objects::edit::network::is_about_to_be_unused;
+use crate::objects::edit::{self};
+use crate::objects::published_ports::ingress;
+use crate::objects::{capabilities, validate};
 
 /// The most lost tasks that one entry of the log gives up, if they do not all fit into one.
 const MAX_TASKS_PER_ENTRY: usize = 2000;

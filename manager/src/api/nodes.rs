@@ -13,11 +13,11 @@ use tonic::Status;
 
 use super::filter::{common, has_labels, matches_any};
 use super::{Control, page, quorum};
-use crate::capabilities;
 use crate::error::{Error, status};
-use crate::orphaned_task::orphan_all;
+use crate::objects::capabilities;
+use crate::objects::orphaned_task::orphan_all;
+use crate::objects::validate::{self, limits};
 use crate::security::ca::Ca;
-use crate::validate::{self, limits};
 
 pub(super) async fn get(api: &Control, request: GetNodeRequest) -> Result<GetNodeResponse, Status> {
     let members = api.managers.status().await;

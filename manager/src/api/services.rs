@@ -21,10 +21,11 @@ use super::clients::Client;
 use super::filter::{common, matches_any};
 use super::request_id::RequestId;
 use super::{Control, page, write};
-use crate::edit::{self, service::warnings};
 use crate::error::{Error, status};
 use crate::loops::orchestrator;
-use crate::validate::{self, limits};
+use crate::objects::edit::service::warnings;
+use crate::objects::edit::{self};
+use crate::objects::validate::{self, limits};
 
 /// The only runtime of tasks. Filters may ask for it.
 pub(super) const RUNTIME: &str = "container";

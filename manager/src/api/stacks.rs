@@ -13,9 +13,9 @@ use tonic::Status;
 
 use super::{Control, write};
 use crate::error::{Error, status};
+use crate::objects::validate;
 use crate::stacks::volumes::folders;
 use crate::stacks::{self, Options, Outcome, Premises};
-use crate::validate;
 use crate::volumes::removal;
 use crate::volumes::survey::{Questions, Survey};
 

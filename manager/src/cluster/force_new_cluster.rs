@@ -10,7 +10,7 @@ use proto::printable;
 use raft_store::Transaction;
 
 use super::{FirstNode, first_node};
-use crate::orphaned_task::orphan_all;
+use crate::objects::orphaned_task::orphan_all;
 use crate::volumes;
 
 /// Demotes all managers but `survivor`. They are lost; one that comes back becomes a worker.

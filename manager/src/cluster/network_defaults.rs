@@ -4,7 +4,7 @@ use ipnet::{IpNet, Ipv4Net};
 use proto::model::{DEFAULT_VXLAN_PORT, IPV6_SUBNET_SIZE};
 
 use crate::error::Error;
-use crate::validate;
+use crate::objects::validate;
 
 /// The mask length of IPv4 subnets, as in Docker.
 const DEFAULT_SUBNET_SIZE: u8 = 24;

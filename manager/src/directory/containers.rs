@@ -15,8 +15,8 @@ use raft_store::{Actor, Store, Tables, UpdateError};
 use tonic::Status;
 
 use crate::error::{Error, status};
+use crate::objects::validate::limits;
 use crate::store_wait::until_found;
-use crate::validate::limits;
 
 /// The time that a node waits for the subnets of a network that was just created.
 const ALLOCATION_TIMEOUT: Duration = Duration::from_secs(5);

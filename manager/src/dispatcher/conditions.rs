@@ -5,7 +5,7 @@ use raft_store::{Actor, Store};
 use tonic::Status;
 
 use crate::error::{Error, status};
-use crate::validate::limits;
+use crate::objects::validate::limits;
 
 /// A report that changes nothing writes nothing.
 pub(super) async fn write(store: &Store, node: &NodeId, report: &str) -> Result<(), Status> {

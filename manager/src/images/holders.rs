@@ -11,7 +11,7 @@ use proto::model::{Holder, ImageDigest, Node, NodeId, Role, Service, ServiceSpec
 use raft_store::{Change, Object, Tables, Transaction};
 
 use super::{is_up, sources};
-use crate::placement::platform::can_run;
+use crate::objects::placement::platform::can_run;
 use crate::reconcile::{Plan, Reconciler, WorkItems, versions};
 
 const COPIES: usize = 2;

@@ -17,8 +17,8 @@ use super::upload::{Upload, check_word};
 use super::{OwnImages, Owners, Pushed, holders, sources};
 use crate::error::{Error, status};
 use crate::node_requests::{Chunks, Tunnels};
+use crate::objects::validate;
 use crate::security::access::caller;
-use crate::validate;
 
 pub struct Images {
     /// The node on which this manager runs.

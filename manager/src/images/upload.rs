@@ -12,8 +12,8 @@ use raft_store::Tables;
 use tonic::{Request, Status, Streaming};
 
 use super::{Loaded, OwnImages, Owners, Pushed};
-use crate::capabilities;
 use crate::error::Error;
+use crate::objects::capabilities;
 use crate::security::access::caller;
 
 /// The longest digest, and the longest name of an architecture or an operating system.

@@ -8,7 +8,7 @@ use proto::wire::LogSelector;
 use raft_store::Tables;
 
 use crate::error::Error;
-use crate::validate::limits;
+use crate::objects::validate::limits;
 
 /// Refuses a selector that names nothing, or something that does not exist.
 pub fn check(tables: &Tables, selector: &LogSelector) -> Result<(), Error> {

@@ -54,7 +54,7 @@ pub use self::slot::SlotId;
 pub(crate) use self::slot::may_still_run;
 pub use self::update::is_updating;
 pub use self::wait_reason::{wait_reasons, wait_reasons_of};
-use crate::placement::filter::waits_for_path;
+use crate::objects::placement::filter::waits_for_path;
 use crate::reconcile::{Plan, Reconciler, WorkItems, versions};
 
 /// Reads all slots of each service that it plans. The leader runs an [`IncrementalOrchestrator`] instead.

@@ -20,8 +20,8 @@ use raft_store::{Change, Object, Tables, Transaction};
 
 pub use self::plan::Action;
 use super::pending_task;
-use crate::placement;
-use crate::placement::missing_paths::has_bind_mounts;
+use crate::objects::placement;
+use crate::objects::placement::missing_paths::has_bind_mounts;
 use crate::reconcile::{Plan, Reconciler, WorkItems, versions};
 use crate::volumes::edit;
 

@@ -12,8 +12,8 @@ use raft_store::{Store, Tables};
 use tonic::{Request, Response, Status};
 
 use super::{message, receiver};
-use crate::capabilities;
 use crate::error::{Error, status};
+use crate::objects::capabilities;
 use crate::security::access::caller;
 
 const DEFAULT_PERIOD: Duration = Duration::from_secs(60);

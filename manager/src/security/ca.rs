@@ -31,10 +31,10 @@ use raft_store::{Actor, Store};
 use tokio::sync::Semaphore;
 use tonic::{Request, Response, Status};
 
-use crate::capabilities::DOCKER_CANNOT_MANAGE;
 use crate::error::{Error, status};
+use crate::objects::capabilities::DOCKER_CANNOT_MANAGE;
+use crate::objects::validate::limits;
 use crate::security::access::caller;
-use crate::validate::limits;
 use issue::SignedCertificate;
 use signer::Signer;
 

@@ -19,8 +19,8 @@ use super::trial::{Trial, change};
 use super::volumes::{self, Premises};
 use super::{compare, default_policies, history, on_behalf, resources};
 use crate::error::{Error, enumerate};
+use crate::objects::{capabilities, validate};
 use crate::volumes::listing;
-use crate::{capabilities, validate};
 
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Options {
@@ -59,7 +59,7 @@ struct Target<'a> {
     premises: &'a Premises,
 }
 
-/// `spec` and `data` have passed [`validate`](crate::validate).
+/// `spec` and `data` have passed [`validate`](crate::objects::validate).
 pub fn deploy(
     tx: &mut Transaction,
     name: &str,

@@ -11,7 +11,7 @@ use proto::model::{
 
 use super::resources::CLOSED_LABEL;
 use super::volumes::mounts_on_disk;
-use crate::validate::LOCAL_VOLUME_DRIVER;
+use crate::objects::validate::LOCAL_VOLUME_DRIVER;
 
 /// Lists the names of the fields in which two values differ. Those after the semicolon are skipped.
 macro_rules! differing {

@@ -7,7 +7,7 @@ use proto::model::{RestartCondition, RolloutState, Service, ServiceSpec, Stack, 
 use raft_store::Tables;
 
 use super::{compare, history};
-use crate::edit::service::protections;
+use crate::objects::edit::service::protections;
 
 /// The settings that exist to confine a service, as [`compare::differences`] names them.
 const CONFINING: [&str; 9] = [

@@ -18,9 +18,9 @@ use raft_store::Transaction;
 
 use super::{lifecycle, members};
 use crate::error::Error;
-use crate::published_ports::Attempt;
+use crate::objects::published_ports::Attempt;
+use crate::objects::{capabilities, edit, validate};
 use crate::volumes::{copies, slot_names};
-use crate::{capabilities, edit, validate};
 pub use undeployed::create_undeployed_one_off;
 
 /// The part of the job's id that its name ends with.

@@ -6,8 +6,8 @@ use proto::model::{
 use raft_store::{Tables, Transaction};
 
 use super::members::check_owner;
-use crate::edit;
 use crate::error::Error;
+use crate::objects::edit;
 
 /// Marks a network in a stack's spec whose project says `attachable: false`. Release 0.3 also sent `false` for a project
 /// that says nothing. The network itself does not get this label.

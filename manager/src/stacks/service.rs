@@ -12,9 +12,9 @@ use raft_store::{Tables, Transaction};
 
 use super::compare;
 use super::members::check_owner;
-use crate::edit;
 use crate::error::Error;
-use crate::published_ports::Attempt;
+use crate::objects::edit;
+use crate::objects::published_ports::Attempt;
 
 /// Returns the service as it was before.
 pub(super) fn apply(

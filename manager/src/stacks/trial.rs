@@ -10,8 +10,8 @@ use proto::stack::{self, Change};
 use raft_store::Transaction;
 
 use super::{compare, hand_changes, service};
-use crate::edit::service::warnings::{self, Neighbours};
 use crate::error::Error;
+use crate::objects::edit::service::warnings::{self, Neighbours};
 
 pub(super) struct Trial<'a> {
     tx: Transaction,

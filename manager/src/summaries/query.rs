@@ -7,7 +7,7 @@ use proto::model::Annotations;
 use proto::stats::{Problem, ProblemCode, Query, Severity};
 
 use crate::error::Error;
-use crate::validate::limits;
+use crate::objects::validate::limits;
 
 /// Finds a text in any letter case.
 pub struct Search(String);

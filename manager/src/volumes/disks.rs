@@ -5,7 +5,7 @@
 use proto::model::{Availability, Node, NodeState, Volume, VolumeCopy};
 use raft_store::Tables;
 
-use crate::placement;
+use crate::objects::placement;
 
 /// Returns `None` if the copy's node was removed, and no other one has its disk.
 pub fn holder<'a>(view: &'a Tables, copy: &VolumeCopy) -> Option<&'a Node> {

@@ -6,7 +6,7 @@ use raft_store::Tables;
 use super::affinity::{self, Affinity};
 use super::{disks, listing, slot_names};
 use crate::error::Error;
-use crate::placement;
+use crate::objects::placement;
 
 pub fn check(view: &Tables, service: &ServiceSpec) -> Result<(), Error> {
     let holds_replica = |volume: &&Volume| match affinity::slot_affinity(volume, &service.task) {

@@ -14,8 +14,8 @@ use tonic::Status;
 
 use super::survey::{Questions, Survey};
 use super::{Surveyor, edit, inventory};
-use crate::capabilities;
 use crate::error::{Error, enumerate, status};
+use crate::objects::capabilities;
 use crate::store_wait::until_found;
 
 /// The time that the stack's tasks have to stop.

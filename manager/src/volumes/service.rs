@@ -13,8 +13,8 @@ use tonic::{Request, Response, Status};
 use super::survey::Questions;
 use super::{Surveyor, affinity, disks, edit, listing};
 use crate::error::{Error, status};
+use crate::objects::{capabilities, placement};
 use crate::security::access::caller;
-use crate::{capabilities, placement};
 
 pub struct Volumes {
     pub store: Store,

@@ -13,7 +13,7 @@ use tokio::time::timeout;
 
 use super::survey::{self, Questions, Survey};
 use crate::node_requests::Tunnels;
-use crate::placement;
+use crate::objects::placement;
 
 /// The nodes that are asked at the same time.
 const PARALLELISM: usize = 64;

@@ -105,8 +105,9 @@ impl InitSettings {
     fn read(request: InitRequest) -> Result<Self, Error> {
         let too_large = |field, value: u32| Error::Invalid { field, reason: format!("{value} is too large") };
         let mut spec = request.spec.unwrap_or_default();
-        spec.annotations.get_or_insert_default().name = manager::validate::DEFAULT_CLUSTER_NAME.into();
-        let spec = manager::validate::cluster(Some(spec))?;
+        spec.annotations.get_or_insert_default().name =
+            manager::objects::validate::DEFAULT_CLUSTER_NAME.into();
+        let spec = manager::objects::validate::cluster(Some(spec))?;
         if !spec.ca.external.is_empty() {
             let reason = "a new swarm begins with a root of its own, for which no external CA can sign: change to its \
                           root afterwards";

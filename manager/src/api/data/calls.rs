@@ -20,7 +20,7 @@ macro_rules! calls {
             use crate::api::data::{self, shown};
             use crate::api::filter::common;
             use crate::api::{Control, RequestId};
-            use crate::validate;
+            use crate::objects::validate;
 
             pub async fn get(api: &Control, request: $get) -> Result<$got, Status> {
                 let view = api.store.view();

@@ -9,10 +9,10 @@ use raft_store::{Tables, Transaction};
 use tonic::Status;
 
 use crate::api::Control;
-use crate::capabilities;
 use crate::error::{Error, status};
 use crate::loops::orchestrator;
-use crate::placement::moves::{self, Move};
+use crate::objects::capabilities;
+use crate::objects::placement::moves::{self, Move};
 
 pub(in crate::api) async fn rebalance(
     api: &Control,

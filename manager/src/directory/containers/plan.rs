@@ -12,9 +12,9 @@ use proto::model::{Attachment, ContainerAttachment, Network, NetworkId, Node, No
 use proto::network::{ClaimOutcome, ContainerClaim};
 use raft_store::{Tables, Transaction};
 
-use crate::addresses::AddressAllocator;
-use crate::capabilities;
 use crate::error::Error;
+use crate::objects::addresses::AddressAllocator;
+use crate::objects::capabilities;
 
 /// With the limit for names, this keeps a node well within one entry of the log.
 pub(super) const MAX_PER_NODE: usize = 1000;

@@ -6,7 +6,7 @@ use proto::model::{Availability, Membership, Node, NodeState, Service};
 use raft_store::Tables;
 
 use super::slot::{Goal, SlotId, SlotTasks, slots};
-use crate::placement;
+use crate::objects::placement;
 
 pub(super) fn goals(
     view: &Tables,

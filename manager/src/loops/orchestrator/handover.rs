@@ -9,9 +9,9 @@ use proto::model::{NetworkMode, Node, Service, Task, TaskSpec, TaskState, Update
 use raft_store::Tables;
 
 use super::large_update;
-use crate::placement::filter::waits_for_path;
-use crate::placement::predecessor::{blocks_ports, node_lacks_handover};
-use crate::placement::{accepts_tasks, is_eligible};
+use crate::objects::placement::filter::waits_for_path;
+use crate::objects::placement::predecessor::{blocks_ports, node_lacks_handover};
+use crate::objects::placement::{accepts_tasks, is_eligible};
 
 /// Returns whether the successor of `old` is prepared while `old` keeps running.
 pub(super) fn prepares_first(view: &Tables, service: &Service, old: &Task) -> bool {

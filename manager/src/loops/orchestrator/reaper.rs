@@ -18,7 +18,7 @@ use raft_store::{Change, Object, Tables, Transaction};
 use super::at_most_one::needs_proof_of_end;
 use super::job::has_completed;
 use super::restart::history_needed;
-use crate::placement::missing_paths;
+use crate::objects::placement::missing_paths;
 use crate::reconcile::{Plan, Reconciler, WorkItems};
 
 /// The time after which the tasks of a node that is down are given up: long enough for a repair.

@@ -9,7 +9,7 @@ use std::time::SystemTime;
 use proto::model::{Service, UpdateState, UpdateStatus};
 use raft_store::Transaction;
 
-use crate::published_ports::{self, Attempt};
+use crate::objects::published_ports::{self, Attempt};
 use crate::security::audit::rollout_results;
 use crate::volumes::copies;
 

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use proto::model::{Availability, Node, NodeId, NodeState, Service, Slot, Task, TaskSpec, TaskState};
 use raft_store::Tables;
 
-use crate::placement;
+use crate::objects::placement;
 
 /// The most tasks of a small service that are created ahead of the scheduler.
 const MAX_WAITING_TASKS: usize = 1000;

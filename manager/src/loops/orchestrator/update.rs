@@ -27,7 +27,7 @@ use raft_store::Tables;
 
 use super::restart::ended_by_itself;
 use super::slot::{SlotId, SlotTasks, cause, finds_no_node, is_same_spec, is_up_to_date};
-use crate::placement::filter::waits_for_path;
+use crate::objects::placement::filter::waits_for_path;
 
 /// The time in which a task gets its image and starts, before its monitored time begins.
 const START_UP: Duration = Duration::from_secs(5 * 60);

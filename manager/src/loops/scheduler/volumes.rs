@@ -5,8 +5,8 @@ use std::collections::HashMap;
 use proto::model::{Node, NodeId, ServiceSpec, Task, TaskState, Volume, VolumeCopy, VolumeKind, VolumeName};
 use raft_store::{Tables, Transaction};
 
-use crate::placement::accepts_tasks;
-use crate::placement::filter::no_suitable_node;
+use crate::objects::placement::accepts_tasks;
+use crate::objects::placement::filter::no_suitable_node;
 use crate::volumes::affinity::{self, Affinity, Claim};
 use crate::volumes::{disks, edit};
 

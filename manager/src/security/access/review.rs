@@ -10,10 +10,11 @@ use proto::capabilities::Capability;
 use proto::model::{AccessRole, Grant, Stack};
 use raft_store::{Change, Object, Reviewer, Tables, Transaction};
 
+use crate::objects::capabilities;
 use crate::reconcile::versions;
 use crate::security::audit::{self, Attempt, rollout_results};
 use crate::security::rights::{Check, policy_limits, power_over_node};
-use crate::{capabilities, stacks};
+use crate::stacks;
 
 pub(super) struct CallReview {
     pub attempt: Attempt,

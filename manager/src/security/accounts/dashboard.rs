@@ -12,9 +12,9 @@ use tokio::sync::watch;
 use tonic::Status;
 
 use super::{Accounts, tokens};
-use crate::capabilities;
 use crate::error::{self, Error};
-use crate::validate::limits;
+use crate::objects::capabilities;
+use crate::objects::validate::limits;
 
 const ID: &str = "default";
 const MAX_PEM_BYTES: usize = 64 << 10;

@@ -14,8 +14,8 @@ use raft_store::{Actor, Store, Transaction};
 use tonic::Status;
 
 use crate::error::{Error, status};
+use crate::objects::{capabilities, validate};
 use crate::security::rights;
-use crate::{capabilities, validate};
 
 const LOGIN_LIFETIME: Duration = Duration::from_secs(15 * 60);
 const SESSION_LIFETIME: Duration = Duration::from_secs(12 * 3600);

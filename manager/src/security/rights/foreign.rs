@@ -13,7 +13,7 @@ use proto::model::{
 use raft_store::Tables;
 
 use super::ownership::{Ownership, PLACEHOLDER, other_mounts_of, volume_name};
-use crate::validate::LOCAL_VOLUME_DRIVER;
+use crate::objects::validate::LOCAL_VOLUME_DRIVER;
 
 #[derive(PartialEq, Eq)]
 pub(super) enum ForeignResource {

@@ -9,7 +9,7 @@ use proto::model::{
 use raft_store::Tables;
 
 use super::ownership::{may_be_equal, other_mounts_of, volume_name};
-use crate::validate::LOCAL_VOLUME_DRIVER;
+use crate::objects::validate::LOCAL_VOLUME_DRIVER;
 
 pub(super) fn mounts(tables: &Tables, spec: &ServiceSpec) -> Option<String> {
     // A volume keeps the options with which it was created, even for a task that mounts it by name alone.

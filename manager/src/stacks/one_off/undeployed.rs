@@ -9,8 +9,8 @@ use raft_store::{Tables, Transaction};
 
 use super::{create_job, create_one_off, files};
 use crate::error::Error;
+use crate::objects::{capabilities, validate};
 use crate::stacks::{Premises, members, resources, volumes};
-use crate::{capabilities, validate};
 
 /// Creates the job, with the networks, secrets, configs and volumes that it needs. `spec` holds its service alone.
 pub fn create_undeployed_one_off(

@@ -14,7 +14,7 @@ use raft_store::{Tables, Transaction};
 
 use super::context::{Context, has_slots, hostname};
 use crate::error::Error;
-use crate::placement;
+use crate::objects::placement;
 use crate::volumes::affinity::{self, overlap};
 use crate::volumes::{disks, edit};
 

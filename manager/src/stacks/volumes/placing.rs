@@ -13,7 +13,7 @@ use raft_store::{Tables, Transaction};
 use super::context::{Context, has_slots, hostname};
 use super::groups::Group;
 use crate::error::{Error, enumerate};
-use crate::placement;
+use crate::objects::placement;
 use crate::volumes::reach::out_of_reach;
 use crate::volumes::{affinity, disks, edit, listing};
 

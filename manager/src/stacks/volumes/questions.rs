@@ -11,7 +11,7 @@ use raft_store::Tables;
 use super::context::Premises;
 use super::switches::{self, Replaced};
 use super::{host_paths, layout};
-use crate::placement;
+use crate::objects::placement;
 use crate::volumes::survey::Questions;
 use crate::volumes::{affinity, copies, disks, inventory};
 

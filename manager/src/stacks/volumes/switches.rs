@@ -13,7 +13,7 @@ use raft_store::Tables;
 use super::context::{Context, Premises};
 use super::folders::mounted_volumes;
 use crate::error::{Error, enumerate};
-use crate::placement;
+use crate::objects::placement;
 use crate::stacks::service::as_scaled;
 use crate::volumes::copies::{how_to_leave, mount_at, name_at};
 use crate::volumes::{affinity, disks, listing};

@@ -22,7 +22,7 @@ use crate::loops::orchestrator::slot::{
     SlotId, SlotTasks, cause, group, is_viable, may_still_run, room_for_slots,
 };
 use crate::loops::orchestrator::{Action, dependencies, global, restart, wait_phrase};
-use crate::placement::accepts_tasks;
+use crate::objects::placement::accepts_tasks;
 
 pub(super) struct Run<'a> {
     view: &'a Tables,

@@ -34,7 +34,7 @@ impl<'a> AddressAllocator<'a> {
         Self { view, network, name, state, taken, chosen, last: HashMap::new(), full }
     }
 
-    pub(super) fn subnets(&self, family: Family) -> impl Iterator<Item = &Subnet> {
+    pub(crate) fn subnets(&self, family: Family) -> impl Iterator<Item = &Subnet> {
         self.state.subnets.iter().filter(move |subnet| Family::of_net(&subnet.net) == family)
     }
 
@@ -63,7 +63,7 @@ impl<'a> AddressAllocator<'a> {
     }
 
     /// Takes a free address of the family. The result has the mask length of its subnet.
-    pub(super) fn take_any(&mut self, family: Family, holder: &str) -> Result<IpNet, String> {
+    pub(crate) fn take_any(&mut self, family: Family, holder: &str) -> Result<IpNet, String> {
         let subnets: Vec<Subnet> = self.subnets(family).cloned().collect();
         for subnet in &subnets {
             if let Some(address) = self.next_free(subnet) {
@@ -109,7 +109,7 @@ impl<'a> AddressAllocator<'a> {
         Ok(with_mask(address, &subnet))
     }
 
-    pub(super) fn release(&mut self, addresses: &[IpNet]) {
+    pub(crate) fn release(&mut self, addresses: &[IpNet]) {
         for address in addresses {
             self.taken.remove(&address.addr());
         }

@@ -8,7 +8,7 @@ use raft_store::{Tables, Transaction};
 
 use super::service::unproven_since;
 use crate::error::{Error, enumerate};
-use crate::validate;
+use crate::objects::validate;
 
 /// Writes the labels of `spec`, and if it has other data, a version with the id `next`. Returns the id of the present
 /// version, and those of the services that have followed to it.

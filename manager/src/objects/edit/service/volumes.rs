@@ -12,8 +12,8 @@ use proto::model::{Node, ServiceId, ServiceSpec, Task};
 use raft_store::Tables;
 
 use crate::error::Error;
-use crate::placement;
-use crate::validate::LOCAL_VOLUME_DRIVER;
+use crate::objects::placement;
+use crate::objects::validate::LOCAL_VOLUME_DRIVER;
 use crate::volumes::{copies, reach};
 
 /// Only the rollback of a whole stack asks the nodes what tasks have written.

@@ -4,8 +4,8 @@ use proto::capabilities::Capability;
 use proto::model::{Network, NetworkId, NetworkSpec, POLICY_OPTION, Selector, ServiceSpec};
 use raft_store::{Tables, Transaction};
 
-use crate::capabilities;
 use crate::error::Error;
+use crate::objects::capabilities;
 
 /// The networks of `spec` are resolved.
 pub(crate) fn check_service(tables: &Tables, spec: &ServiceSpec) -> Result<(), Error> {
@@ -75,8 +75,8 @@ mod tests {
     use proto::capabilities::{Capabilities, LABEL};
 
     use super::*;
-    use crate::capabilities::needs;
     use crate::fixtures::{network, node, put, service, store, task};
+    use crate::objects::capabilities::needs;
 
     #[tokio::test]
     async fn a_policy_and_a_node_that_cannot_enforce_it_never_meet() {

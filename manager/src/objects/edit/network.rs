@@ -8,11 +8,11 @@ use proto::model::{
 };
 use raft_store::{Tables, Transaction};
 
-use crate::addresses::describe_attached;
-use crate::capabilities;
 use crate::error::{Error, enumerate};
-use crate::orphaned_task::orphan;
-use crate::published_ports::ingress;
+use crate::objects::addresses::describe_attached;
+use crate::objects::capabilities;
+use crate::objects::orphaned_task::orphan;
+use crate::objects::published_ports::ingress;
 
 pub(crate) fn create(tx: &mut Transaction, id: NetworkId, mut spec: NetworkSpec) -> Result<(), Error> {
     if let Some(name) = spec.config_from_swarm().map(str::to_owned) {

@@ -13,8 +13,8 @@ use super::constraint::{self, Constraint};
 use super::missing_paths::{self, MissingPaths};
 use super::node_set::{NodeInfo, NodeSet, TaskCount};
 use super::{condition, has_platform, stable_hash};
-use crate::capabilities::needs;
 use crate::error::enumerate;
+use crate::objects::capabilities::needs;
 
 const NO_NODE: &str = "no suitable node";
 

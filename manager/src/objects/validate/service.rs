@@ -14,7 +14,7 @@ use proto::{units, wire};
 
 use super::{container, data, labels, limits, network_mode, ports, service_name};
 use crate::error::Error;
-use crate::placement::constraint;
+use crate::objects::placement::constraint;
 
 /// No swarm can run more tasks: a larger number is probably a mistake.
 pub(super) const MAX_REPLICAS: u64 = 1_000_000;

@@ -8,7 +8,7 @@ use proto::model::{ContainerSpec, DataObject, DataReference, DataTarget, Service
 use raft_store::Tables;
 
 use crate::error::Error;
-use crate::validate;
+use crate::objects::validate;
 
 /// Returns whether the specs are the same apart from the versions of their secrets and configs.
 pub(super) fn differ_in_versions_only(first: &ServiceSpec, second: &ServiceSpec) -> bool {

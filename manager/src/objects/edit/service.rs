@@ -17,8 +17,8 @@ use raft_store::{Tables, Transaction};
 use super::{policy, task_policy};
 use crate::error::Error;
 use crate::loops::orchestrator;
-use crate::published_ports::{self, Attempt};
-use crate::{capabilities, validate};
+use crate::objects::published_ports::{self, Attempt};
+use crate::objects::{capabilities, validate};
 
 /// Makes the checks for a new service that need no store.
 pub(crate) fn check_new(spec: &ServiceSpec, now: SystemTime) -> Result<(), Error> {

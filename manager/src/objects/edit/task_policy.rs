@@ -6,8 +6,8 @@ use proto::capabilities::Capability;
 use proto::model::{FailureAction, Service, TaskPolicy, TaskSpec, TaskState, UpdateState};
 use raft_store::{Tables, Transaction};
 
-use crate::capabilities;
 use crate::error::{Error, enumerate};
+use crate::objects::capabilities;
 
 /// A setting that the policy has to allow.
 struct Permission {
