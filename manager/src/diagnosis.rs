@@ -35,9 +35,9 @@ use raft_store::Store;
 use tokio::sync::{Semaphore, oneshot};
 use tonic::{Request, Response, Status};
 
-use crate::dispatcher::Sessions;
 use crate::managers::{Connections, Managers};
-use crate::node_requests::{Pending, Registry, Scope, Unanswered};
+use crate::nodes::dispatcher::Sessions;
+use crate::nodes::requests::{Pending, Registry, Scope, Unanswered};
 use crate::security::access::caller;
 
 /// The number of traces at the same time.

@@ -50,10 +50,10 @@ use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status};
 
-use crate::dispatcher::Sessions;
-use crate::fanout::{BatchWindow, Fanout, Subscription};
 use crate::managers::Connections;
-use crate::rate_limit::RateLimit;
+use crate::nodes::dispatcher::Sessions;
+use crate::nodes::fanout::{BatchWindow, Fanout, Subscription};
+use crate::nodes::rate_limit::RateLimit;
 use crate::security::access::caller;
 pub use confirmation_relay::{ConfirmationReceiver, ConfirmationSender};
 pub use confirmations::Confirmations;

@@ -10,7 +10,7 @@ use proto::model::{self, Device, ScaleTarget, Signal, template};
 use proto::network::{Endpoint, EndpointBatch};
 use proto::wire::{ContainerSpec, Mount};
 
-use crate::node_requests::exec_request;
+use crate::nodes::requests::exec_request;
 use crate::objects::placement::constraint::{self, KEYS};
 use crate::security::access::request_size::count_values;
 use crate::security::audit::tunnel::summarize;

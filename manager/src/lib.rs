@@ -28,27 +28,20 @@ pub mod cluster;
 mod condition;
 mod diagnosis;
 mod directory;
-mod dispatcher;
 mod error;
-mod fanout;
 #[cfg(test)]
 mod fixtures;
 #[cfg(any(test, feature = "fuzzing"))]
 pub mod fuzzing;
-mod heartbeat;
 pub mod images;
-mod liveness;
-mod logbroker;
 pub mod loops;
 mod managers;
 mod membership;
 mod middleware;
-mod node_requests;
-mod node_streams;
+mod nodes;
 mod notify;
 pub mod objects;
 mod problems;
-mod rate_limit;
 pub mod reconcile;
 mod routes;
 pub mod security;
@@ -58,7 +51,6 @@ mod stats;
 mod store_wait;
 mod summaries;
 mod swarm_metrics;
-mod throttle;
 mod underlay;
 pub mod volumes;
 
@@ -72,8 +64,8 @@ use tonic::transport::Channel;
 
 pub use error::Error;
 #[cfg(feature = "fake")]
-pub use liveness::ping::NoPing;
-pub use liveness::ping::{Icmp, Ping};
+pub use nodes::liveness::ping::NoPing;
+pub use nodes::liveness::ping::{Icmp, Ping};
 pub use problems::Problems;
 pub use security::accounts::{DashboardLink, Served};
 pub use security::audit::{Audit, DockerClient};

@@ -36,15 +36,16 @@ use tower::ServiceExt as _;
 use crate::api::Control;
 use crate::diagnosis::Diagnosis;
 use crate::directory::{Confirmations, Directory};
-use crate::dispatcher::{Dispatcher, Sessions};
-use crate::liveness::Liveness;
-use crate::logbroker::Logs;
 use crate::loops::autoscaler::Autoscaler;
 use crate::loops::leader::ControlLoop;
 use crate::managers::Connections;
 use crate::membership::Membership;
 use crate::middleware::Middleware;
-use crate::node_requests::{NodeRequests, Registry, Tunnels};
+use crate::nodes::dispatcher::{Dispatcher, Sessions};
+use crate::nodes::liveness::Liveness;
+use crate::nodes::logbroker::Logs;
+use crate::nodes::requests::{NodeRequests, Registry, Tunnels};
+use crate::nodes::{liveness, requests};
 use crate::notify::{self, Notifications};
 use crate::problems::Problems;
 use crate::security::access::{self, Guard, MAX_REQUEST_BYTES, Tokens};
@@ -55,7 +56,7 @@ use crate::stats::{self, Stats};
 use crate::summaries::Summaries;
 use crate::underlay::Underlay;
 use crate::volumes::{Surveyor, Volumes, restored};
-use crate::{Config, images, liveness, loops, node_requests, reconcile, routes, stacks};
+use crate::{Config, images, loops, reconcile, routes, stacks};
 
 /// A client without a certificate can only request one, which takes some KiB.
 const MAX_ANONYMOUS_REQUEST_BYTES: usize = 64 << 10;
@@ -193,7 +194,7 @@ impl Builder<'_> {
             .add_service(VolumesServer::new(Volumes { store: store.clone(), surveyor }))
             .add_service(ImagesServer::new(images))
             .add_service(
-                NodeRequestsServer::new(requests).max_decoding_message_size(node_requests::MAX_MESSAGE_BYTES),
+                NodeRequestsServer::new(requests).max_decoding_message_size(requests::MAX_MESSAGE_BYTES),
             )
             .add_service(
                 CaServer::new(self.ca.clone()).max_decoding_message_size(MAX_ANONYMOUS_REQUEST_BYTES),

@@ -19,7 +19,7 @@ use raft_store::{Store, Tables};
 pub use self::responses::{Responses, RouteResponses};
 pub use self::series::{RECENT, Sample, Series};
 pub use self::service::Receiver;
-use crate::heartbeat;
+use crate::nodes::heartbeat;
 
 const MIN_INTERVAL: Duration = Duration::from_secs(1);
 const MAX_INTERVAL: Duration = Duration::from_secs(120);

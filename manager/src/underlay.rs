@@ -20,11 +20,11 @@ use tonic::{Request, Response, Status};
 
 use self::admission::MAX_NODES;
 use self::affected::PeersChanged;
-use crate::dispatcher::Sessions;
 use crate::error::{Error, status};
-use crate::fanout::{BatchWindow, Fanout};
+use crate::nodes::dispatcher::Sessions;
+use crate::nodes::fanout::{BatchWindow, Fanout};
+use crate::nodes::rate_limit::RateLimit;
 use crate::objects::validate::limits;
-use crate::rate_limit::RateLimit;
 use crate::security::access::caller;
 
 const BATCH_WINDOW: Duration = Duration::from_millis(25);

@@ -15,7 +15,7 @@ use raft_store::{Commit, Tables};
 
 use super::affected::{AffectedEntries, Entries};
 use super::handover::Recipients;
-use crate::fanout::History;
+use crate::nodes::fanout::History;
 
 /// With the limit for entries, this bounds the memory to some MiB.
 const MAX_COMMITS: usize = 16_384;

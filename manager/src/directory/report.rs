@@ -10,7 +10,7 @@ use tonic::Status;
 use super::handover::{Report, apply_report};
 use super::members;
 use crate::error::{Error, status};
-use crate::rate_limit::RateLimit;
+use crate::nodes::rate_limit::RateLimit;
 
 /// Ignores reports about networks that have no keys, or on which the node has no task any more: they are out of date.
 pub async fn write(

@@ -8,7 +8,7 @@ use raft_store::{Commit, Tables};
 use super::affected::AffectedEntries;
 use super::feed::Feed;
 use super::recent_changes::RecentChanges;
-use crate::fanout::History;
+use crate::nodes::fanout::History;
 
 #[derive(Debug, Default)]
 pub struct Shared {

@@ -13,7 +13,7 @@ use super::feed::{Feed, Position};
 use super::members;
 use super::shared::Shared;
 use super::update::{Content, PendingUpdate};
-use crate::fanout::PendingChanges;
+use crate::nodes::fanout::PendingChanges;
 
 /// An update costs a node much more than an endpoint in it: it visits each of its tasks on the network. At more than 200
 /// changes a second, each pause is longer than the one before, until the node gets four updates a second.

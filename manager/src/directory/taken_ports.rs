@@ -7,8 +7,8 @@ use raft_store::{Actor, Store, Tables};
 use tonic::Status;
 
 use crate::error::{Error, status};
+use crate::nodes::rate_limit::RateLimit;
 use crate::objects::validate::limits;
-use crate::rate_limit::RateLimit;
 
 /// The kernel keeps 15 bytes of the name of a program, and its process id follows.
 const MAX_PROGRAM_BYTES: usize = 64;

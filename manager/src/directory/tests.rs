@@ -20,11 +20,11 @@ use super::entry::Scope;
 use super::shared::Shared;
 use super::stream::SentNetworks;
 use super::{entry, members, report};
-use crate::fanout::{History, PendingChanges};
 use crate::fixtures::{
     in_state, network, network_id, node, node_id, put, remove, service, store, task, task_id,
 };
-use crate::rate_limit::RateLimit;
+use crate::nodes::fanout::{History, PendingChanges};
+use crate::nodes::rate_limit::RateLimit;
 
 /// The directory as a node has it after the updates: the entries of each network, and the nodes attached to each.
 #[derive(Clone, Debug, Default, PartialEq)]

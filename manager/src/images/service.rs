@@ -16,7 +16,7 @@ use tonic::{Request, Response, Status, Streaming};
 use super::upload::{Upload, check_word};
 use super::{OwnImages, Owners, Pushed, holders, sources};
 use crate::error::{Error, status};
-use crate::node_requests::{Chunks, Tunnels};
+use crate::nodes::requests::{Chunks, Tunnels};
 use crate::objects::validate;
 use crate::security::access::caller;
 

@@ -6,7 +6,7 @@ use proto::model::{Node, NodeId, NodeState};
 use raft_store::{Commit, Object};
 
 use super::admission;
-use crate::fanout::{NoHistory, PendingChanges};
+use crate::nodes::fanout::{NoHistory, PendingChanges};
 use crate::reconcile::versions;
 
 /// The peers are read from the store each time, so there is nothing to note.

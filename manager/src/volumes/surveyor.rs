@@ -12,7 +12,7 @@ use raft_store::Tables;
 use tokio::time::timeout;
 
 use super::survey::{self, Questions, Survey};
-use crate::node_requests::Tunnels;
+use crate::nodes::requests::Tunnels;
 use crate::objects::placement;
 
 /// The nodes that are asked at the same time.

@@ -9,7 +9,7 @@ use std::time::SystemTime;
 use proto::model::{Condition, Dependency, JobState, NodeState, Service, ServiceId, Task, TaskState};
 use raft_store::{Change, Object, Tables};
 
-use crate::heartbeat;
+use crate::nodes::heartbeat;
 use crate::reconcile::versions;
 
 /// The leader notices a silent node within this many heartbeat periods.

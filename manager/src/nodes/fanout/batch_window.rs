@@ -5,7 +5,7 @@ use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-use crate::throttle::Throttle;
+use crate::nodes::throttle::Throttle;
 
 /// With the directory's wait for a turn, this is less than the 10 s for which a new task waits to reach its dependencies.
 const MAX_BACKOFF: Duration = Duration::from_secs(6);

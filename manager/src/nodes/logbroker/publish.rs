@@ -12,7 +12,7 @@ use tokio::sync::mpsc;
 use tonic::Status;
 
 use super::selection;
-use crate::node_requests::Pending;
+use crate::nodes::requests::Pending;
 
 pub enum Published {
     Lines(Vec<LogMessage>),

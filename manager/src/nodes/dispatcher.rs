@@ -36,10 +36,10 @@ use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status, Streaming};
 
 use crate::error::{Error, status};
-use crate::fanout::{BatchWindow, Fanout};
-use crate::liveness::Liveness;
 use crate::managers::Managers;
-use crate::rate_limit::RateLimit;
+use crate::nodes::fanout::{BatchWindow, Fanout};
+use crate::nodes::liveness::Liveness;
+use crate::nodes::rate_limit::RateLimit;
 use crate::security::access::caller;
 use assignments::ChangedTasks;
 use session_stream::NodeChanged;

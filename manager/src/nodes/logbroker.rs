@@ -29,7 +29,7 @@ use tonic::{Request, Response, Status, Streaming};
 
 use crate::error::Error;
 use crate::managers::{Connections, Managers};
-use crate::node_requests::{Pending, Registry, Scope};
+use crate::nodes::requests::{Pending, Registry, Scope};
 use crate::security::access::caller;
 use publish::Publisher;
 

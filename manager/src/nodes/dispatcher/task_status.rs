@@ -15,8 +15,8 @@ use tokio::sync::{mpsc, oneshot};
 use tonic::Status;
 
 use crate::error::{Error, status};
+use crate::nodes::throttle::Throttle;
 use crate::objects::validate::limits;
-use crate::throttle::Throttle;
 use crate::volumes::reports;
 
 /// The number of reports that may wait. Further callers wait for room.

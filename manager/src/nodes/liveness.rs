@@ -29,8 +29,8 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tonic::{Code, Request, Response, Status};
 
-use crate::heartbeat;
 use crate::managers::{Connections, Managers};
+use crate::nodes::heartbeat;
 use last_heartbeats::{LastHeartbeats, Silence, SilenceLimit};
 use machines::Machines;
 use ping::Ping;

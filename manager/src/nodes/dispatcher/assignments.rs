@@ -21,7 +21,7 @@ use tonic::Status;
 
 use super::needed_data::{NeededData, needs_data};
 use super::outbox::{Change, Outbox};
-use crate::fanout::{BatchWindow, NoHistory, PendingChanges, Subscription};
+use crate::nodes::fanout::{BatchWindow, NoHistory, PendingChanges, Subscription};
 use crate::reconcile::versions;
 
 pub fn messages(

@@ -19,8 +19,8 @@ use super::assignments::{Assigned, ChangedTasks};
 use super::outbox::MAX_MESSAGE_BYTES;
 use super::task_status;
 use crate::error::Error;
-use crate::fanout::PendingChanges as _;
 use crate::fixtures::{in_state, network, node, node_id, put, remove, service, store, task, task_id};
+use crate::nodes::fanout::PendingChanges as _;
 
 /// The assignments of node 1, as its stream sends them.
 struct Assignments {

@@ -15,9 +15,9 @@ use tokio_util::sync::CancellationToken;
 
 use super::gaps::Gap;
 use super::{Gaps, Lines};
-use crate::logbroker::Logs;
-use crate::logbroker::publish::{Published, Publisher};
-use crate::node_requests::Ticket;
+use crate::nodes::logbroker::Logs;
+use crate::nodes::logbroker::publish::{Published, Publisher};
+use crate::nodes::requests::Ticket;
 
 /// Messages of a node that wait for a client. When there are more, the node waits.
 const OUTPUT_BUFFER: usize = 4;

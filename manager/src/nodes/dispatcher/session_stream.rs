@@ -10,8 +10,8 @@ use raft_store::{Commit, Object, Tables};
 use tonic::Status;
 
 use super::sessions::Session;
-use crate::fanout::{NoHistory, PendingChanges, Subscription};
 use crate::managers::Managers;
+use crate::nodes::fanout::{NoHistory, PendingChanges, Subscription};
 use crate::underlay;
 
 /// Sends a message at once and whenever its content has changed. Ends with an error that says why.

@@ -10,8 +10,8 @@ use tonic::{Status, Streaming};
 
 use super::registration;
 use super::sessions::Sessions;
-use crate::heartbeat;
-use crate::liveness::Liveness;
+use crate::nodes::heartbeat;
+use crate::nodes::liveness::Liveness;
 
 pub(super) struct Responder {
     pub(super) store: Store,

@@ -23,8 +23,8 @@ use tokio_util::sync::CancellationToken;
 use tonic::Status;
 
 pub use self::batch_window::BatchWindow;
-use crate::node_streams::{NodeStreams, StreamHandle};
-use crate::throttle::Throttle;
+use crate::nodes::streams::{NodeStreams, StreamHandle};
+use crate::nodes::throttle::Throttle;
 
 /// The time between two messages of all streams under load. A burst lets a single change reach 250 nodes without delay.
 const MESSAGE_INTERVAL: Duration = Duration::from_millis(2);

@@ -14,7 +14,7 @@ use tokio_util::sync::CancellationToken;
 use tonic::Status;
 
 use super::Unanswered;
-use crate::node_streams::{NodeStreams, StreamHandle};
+use crate::nodes::streams::{NodeStreams, StreamHandle};
 
 /// The requests that may wait for a node. With more, its stream ends, and it has to open another one.
 const MAX_QUEUED: usize = 1024;

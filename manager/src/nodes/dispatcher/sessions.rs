@@ -13,7 +13,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
 
-use crate::node_streams::{NodeStreams, StreamHandle};
+use crate::nodes::streams::{NodeStreams, StreamHandle};
 
 /// The number of sessions that a node may open within `RATE_WINDOW`. A node that works needs one.
 const MAX_OPENED: u32 = 20;

@@ -1,0 +1,14 @@
+//! The manager's side of its connections with nodes. Nodes open all of them.
+//!
+//! The `dispatcher` sends a node its tasks and receives their states, and `liveness` notices when a node falls
+//! silent. Questions, tunnels and the subscriptions of the `logbroker` reach a node as `requests`.
+
+pub(crate) mod dispatcher;
+pub(crate) mod fanout;
+pub(crate) mod heartbeat;
+pub(crate) mod liveness;
+pub(crate) mod logbroker;
+pub(crate) mod rate_limit;
+pub(crate) mod requests;
+pub(crate) mod streams;
+pub(crate) mod throttle;
