@@ -26,8 +26,6 @@
 pub mod api;
 pub mod cluster;
 mod condition;
-mod diagnosis;
-mod directory;
 mod error;
 #[cfg(test)]
 mod fixtures;
@@ -38,12 +36,12 @@ pub mod loops;
 mod managers;
 mod membership;
 mod middleware;
+mod network;
 mod nodes;
 mod notify;
 pub mod objects;
 mod problems;
 pub mod reconcile;
-mod routes;
 pub mod security;
 mod services;
 pub mod stacks;
@@ -51,7 +49,6 @@ mod stats;
 mod store_wait;
 mod summaries;
 mod swarm_metrics;
-mod underlay;
 pub mod volumes;
 
 use std::sync::Arc;
@@ -63,6 +60,7 @@ use tonic::service::Routes;
 use tonic::transport::Channel;
 
 pub use error::Error;
+pub use network::underlay::conflicts::shared_tunnel_address;
 #[cfg(feature = "fake")]
 pub use nodes::liveness::ping::NoPing;
 pub use nodes::liveness::ping::{Icmp, Ping};
@@ -71,7 +69,6 @@ pub use security::accounts::{DashboardLink, Served};
 pub use security::audit::{Audit, DockerClient};
 pub use security::ca::manager_certificate;
 pub use swarm_metrics::collect_metrics;
-pub use underlay::conflicts::shared_tunnel_address;
 
 use services::{Services, Tasks};
 

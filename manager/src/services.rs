@@ -34,13 +34,15 @@ use tonic::transport::Channel;
 use tower::ServiceExt as _;
 
 use crate::api::Control;
-use crate::diagnosis::Diagnosis;
-use crate::directory::{Confirmations, Directory};
 use crate::loops::autoscaler::Autoscaler;
 use crate::loops::leader::ControlLoop;
 use crate::managers::Connections;
 use crate::membership::Membership;
 use crate::middleware::Middleware;
+use crate::network::diagnosis::Diagnosis;
+use crate::network::directory::{Confirmations, Directory};
+use crate::network::routes;
+use crate::network::underlay::Underlay;
 use crate::nodes::dispatcher::{Dispatcher, Sessions};
 use crate::nodes::liveness::Liveness;
 use crate::nodes::logbroker::Logs;
@@ -54,9 +56,8 @@ use crate::security::audit::Audit;
 use crate::security::ca::Ca;
 use crate::stats::{self, Stats};
 use crate::summaries::Summaries;
-use crate::underlay::Underlay;
 use crate::volumes::{Surveyor, Volumes, restored};
-use crate::{Config, images, loops, reconcile, routes, stacks};
+use crate::{Config, images, loops, reconcile, stacks};
 
 /// A client without a certificate can only request one, which takes some KiB.
 const MAX_ANONYMOUS_REQUEST_BYTES: usize = 64 << 10;

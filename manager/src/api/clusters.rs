@@ -18,12 +18,12 @@ use super::clients::Client;
 use super::filter::common;
 use super::{Control, write};
 use crate::error::{Error, status};
+use crate::network::underlay;
 use crate::objects::capabilities;
 use crate::objects::edit::task_policy;
 use crate::objects::validate::{self, limits};
 use crate::security::ca::join_token;
 use crate::security::ca::settings::{self, NextRoot};
-use crate::underlay;
 
 /// A root certificate that an operator gives must still be valid for a year, as in Docker.
 const MIN_ROOT_LIFETIME: Duration = Duration::from_secs(365 * 24 * 3600);

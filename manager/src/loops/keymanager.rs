@@ -20,7 +20,7 @@ use proto::model::{
 use raft_store::{Change, Object, Tables, Transaction};
 
 use self::plan::Action;
-use crate::directory;
+use crate::network::directory;
 use crate::reconcile::{Plan, Reconciler, WorkItems, versions};
 
 /// The age at which a key is replaced, as in Docker.

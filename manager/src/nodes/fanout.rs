@@ -277,8 +277,8 @@ mod tests {
     use futures_util::FutureExt as _;
 
     use super::*;
-    use crate::directory::SentNetworks;
     use crate::fixtures::{node_id, store};
+    use crate::network::directory::SentNetworks;
 
     #[tokio::test(start_paused = true)]
     async fn stalled_streams_do_not_hold_up_the_others() {

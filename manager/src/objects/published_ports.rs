@@ -14,9 +14,9 @@ use proto::model::{
 use raft_store::{Tables, Transaction};
 
 use crate::error::Error;
+use crate::network::routes;
 use crate::objects::validate::port_refusal as refusal;
 use crate::objects::{capabilities, placement};
-use crate::routes;
 
 /// The choices of one attempt to write a service. They are the same on each manager that repeats the request.
 #[derive(Clone, Copy, Debug)]

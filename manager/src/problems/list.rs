@@ -9,7 +9,7 @@ use proto::stats::{Condition, Problem, Severity};
 use super::services::{self, Judged};
 use super::snapshot::Snapshot;
 use super::{networks, nodes, routes, stacks, swarm, volumes};
-use crate::routes::status::RouteJudge;
+use crate::network::routes::status::RouteJudge;
 
 pub fn all(snapshot: &Snapshot) -> Vec<Problem> {
     let judged = snapshot.tables.services().map(|service| services::judge(snapshot, service));

@@ -5,7 +5,7 @@ use proto::stats::{Condition, ProblemCode, Severity};
 
 use super::snapshot::Snapshot;
 use crate::condition::{condition, warning, worst};
-use crate::routes::status::RouteJudge;
+use crate::network::routes::status::RouteJudge;
 use crate::stats::Responses;
 
 /// Fewer errors may be an accident.

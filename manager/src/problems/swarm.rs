@@ -6,7 +6,7 @@ use proto::stats::{Condition, ProblemCode};
 use super::snapshot::Snapshot;
 use super::{certificates, time_gap};
 use crate::condition::{critical, sentence, warning};
-use crate::underlay::conflicts;
+use crate::network::underlay::conflicts;
 
 pub(super) fn problems(snapshot: &Snapshot, cluster: &Cluster) -> Vec<Condition> {
     let mut problems = Vec::from_iter(certificates::of_root(cluster, snapshot.wall_time));

@@ -14,8 +14,8 @@ use super::members::Members;
 use super::trial::change;
 use super::volumes::Premises;
 use crate::loops::orchestrator::may_still_run;
+use crate::network::routes;
 use crate::objects::edit;
-use crate::routes;
 
 /// The names of objects, each with its kind.
 #[derive(Default)]

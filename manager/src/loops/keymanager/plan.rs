@@ -7,7 +7,7 @@ use proto::model::{Keyring, NetworkId, NodeId, NodeState};
 use raft_store::Tables;
 
 use super::{CONFIRMATION_TIMEOUT, KEY_LIFETIME};
-use crate::directory;
+use crate::network::directory;
 use crate::reconcile::Plan;
 
 /// `epoch` is the one that the action ends.

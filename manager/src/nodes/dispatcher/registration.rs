@@ -20,9 +20,9 @@ use tonic::Status;
 
 use super::sessions::{Session, Sessions};
 use crate::error::{Error, status};
+use crate::network::underlay;
 use crate::objects::validate::limits;
 use crate::security::ca::rotation;
-use crate::underlay;
 
 /// Checks the description that a node gives of itself.
 pub fn description(request: SessionRequest) -> Result<NodeDescription, Error> {

@@ -11,8 +11,8 @@ use tonic::Status;
 
 use super::sessions::Session;
 use crate::managers::Managers;
+use crate::network::underlay;
 use crate::nodes::fanout::{NoHistory, PendingChanges, Subscription};
-use crate::underlay;
 
 /// Sends a message at once and whenever its content has changed. Ends with an error that says why.
 ///

@@ -8,9 +8,9 @@ use proto::model::{
 use raft_store::{Tables, Transaction};
 
 use crate::error::Error;
+use crate::network::routes;
 use crate::objects::capabilities;
 use crate::objects::validate::port_refusal;
-use crate::routes;
 
 const DEFAULT_NAME: &str = "ingress";
 

@@ -6,7 +6,7 @@ use proto::model::{AcmeConfig, NetworkMode, ServiceSpec};
 
 use super::limits;
 use crate::error::Error;
-use crate::routes::refusal;
+use crate::network::routes::refusal;
 
 pub(super) fn check(spec: &ServiceSpec) -> Result<(), Error> {
     limits::count("spec.routes", spec.routes.len())?;

@@ -10,10 +10,10 @@ use proto::model::{
 use raft_store::Tables;
 
 use crate::error::enumerate;
+use crate::network::routes;
 use crate::objects::edit::policy;
 use crate::objects::placement::constraint::Key;
 use crate::objects::validate;
-use crate::routes;
 
 /// Warnings beyond this number are left out.
 const MAX_WARNINGS: usize = 20;

@@ -10,7 +10,7 @@ use proto::model::{Node, NodeId, NodeState, VTEP_LABEL};
 use proto::underlay::{Peer, Peers};
 use raft_store::Tables;
 
-use crate::directory;
+use crate::network::directory;
 
 /// The headers of WireGuard over IPv6. Over IPv4, 20 of these bytes are left for links such as PPPoE.
 const OVERHEAD: u32 = 80;

@@ -23,7 +23,7 @@ use tokio::sync::Semaphore;
 
 use super::acme::{self, Error};
 use super::read_certificate;
-use crate::directory::Confirmations;
+use crate::network::directory::Confirmations;
 use crate::reconcile::LeaderContext;
 
 const MAX_CONCURRENT: usize = 4;

@@ -114,7 +114,7 @@ pub fn node_of(tables: &Tables, task: &Task) -> String {
 
 /// Returns whether the task runs and gets connections.
 pub fn is_ready(task: &Task) -> bool {
-    crate::directory::is_ready(task)
+    crate::network::directory::is_ready(task)
 }
 
 pub fn is_node_down(tables: &Tables, task: &Task) -> bool {

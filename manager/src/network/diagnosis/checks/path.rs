@@ -8,7 +8,7 @@ use proto::network::{Association, Device, Facts, Table, TraceStep};
 
 use super::step::StepBuilder;
 use super::{AUDIT_REMEDY, End, Evidence, Name, Service, Side};
-use crate::underlay::conflicts;
+use crate::network::underlay::conflicts;
 
 const BRIDGE: &str = "br0";
 const OUTDATED: &str =

@@ -18,9 +18,9 @@ use tonic::Status;
 use super::checks::{self, End, Evidence, StepBuilder, first_wrong};
 use super::target::{self, HostAndPort, Target};
 use super::{Diagnosis, route};
-use crate::directory;
 use crate::error::Error;
-use crate::underlay::conflicts;
+use crate::network::directory;
+use crate::network::underlay::conflicts;
 
 /// The number of tasks of a service that a trace checks. Each one causes some questions to its node.
 pub(super) const MAX_BACKENDS: usize = 16;

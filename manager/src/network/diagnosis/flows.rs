@@ -9,8 +9,8 @@ use proto::network::{Flow, Flows, FlowsRequest, answer, question};
 
 use super::Diagnosis;
 use super::trace::UNEXPECTED_ANSWER;
-use crate::directory::members;
 use crate::error::Error;
+use crate::network::directory::members;
 
 const CONCURRENCY: usize = 64;
 const MAX_FLOWS: usize = 20_000;

@@ -10,7 +10,7 @@ use raft_store::Tables;
 
 use super::{PORTS, acme_directory};
 use crate::condition::{condition, critical, problem, warning, worst};
-use crate::directory::is_ready;
+use crate::network::directory::is_ready;
 
 /// Nobody renews a secret automatically.
 const EXPIRY_WARNING: Duration = Duration::from_secs(14 * 24 * 3600);

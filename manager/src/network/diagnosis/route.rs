@@ -13,7 +13,7 @@ use super::checks::{StepBuilder, first_wrong};
 use super::target::{self, HostAndPort};
 use super::trace::Trace;
 use crate::error::Error;
-use crate::routes::status::RouteJudge;
+use crate::network::routes::status::RouteJudge;
 
 pub(super) struct Url(Uri);
 
