@@ -20,7 +20,7 @@ pub const TARGETS: &[Target] = &[
     Target { name: "constraints", seeds: constraint_seeds, check: constraint },
     Target { name: "signals", seeds: || texts(&["SIGTERM", "9", "RTMIN+3", "rtmax-1"]), check: signal },
     Target { name: "devices", seeds: || texts(DEVICES), check: device },
-    crate::notify::fuzzing::URLS,
+    crate::monitoring::notify::fuzzing::URLS,
     Target { name: "request-values", seeds: container_seeds, check: request_values },
     Target { name: "endpoint-batches", seeds: batch_seeds, check: batch },
     Target {

@@ -25,7 +25,6 @@
 
 pub mod api;
 pub mod cluster;
-mod condition;
 mod error;
 #[cfg(test)]
 mod fixtures;
@@ -36,19 +35,15 @@ pub mod loops;
 mod managers;
 mod membership;
 mod middleware;
+mod monitoring;
 mod network;
 mod nodes;
-mod notify;
 pub mod objects;
-mod problems;
 pub mod reconcile;
 pub mod security;
 mod services;
 pub mod stacks;
-mod stats;
 mod store_wait;
-mod summaries;
-mod swarm_metrics;
 pub mod volumes;
 
 use std::sync::Arc;
@@ -60,15 +55,15 @@ use tonic::service::Routes;
 use tonic::transport::Channel;
 
 pub use error::Error;
+pub use monitoring::problems::Problems;
+pub use monitoring::swarm_metrics::collect_metrics;
 pub use network::underlay::conflicts::shared_tunnel_address;
 #[cfg(feature = "fake")]
 pub use nodes::liveness::ping::NoPing;
 pub use nodes::liveness::ping::{Icmp, Ping};
-pub use problems::Problems;
 pub use security::accounts::{DashboardLink, Served};
 pub use security::audit::{Audit, DockerClient};
 pub use security::ca::manager_certificate;
-pub use swarm_metrics::collect_metrics;
 
 use services::{Services, Tasks};
 

@@ -11,7 +11,7 @@ use std::time::{Duration, SystemTime};
 use proto::model::{Autoscale, ScaleMetric, ScaleTarget, Scaling, TaskSpec};
 use proto::units;
 
-use crate::stats::{Sample, is_fresh};
+use crate::monitoring::stats::{Sample, is_fresh};
 
 /// The load may exceed the target by this factor before the service grows.
 const TOLERANCE: f32 = 1.1;

@@ -6,7 +6,7 @@ use proto::stats::Usage;
 
 use super::*;
 use crate::fixtures;
-use crate::stats::Sample;
+use crate::monitoring::stats::Sample;
 
 const INTERVAL: Duration = Duration::from_secs(10);
 

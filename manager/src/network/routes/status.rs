@@ -9,7 +9,7 @@ use proto::stats::{Condition, ProblemCode, Severity};
 use raft_store::Tables;
 
 use super::{PORTS, acme_directory};
-use crate::condition::{condition, critical, problem, warning, worst};
+use crate::monitoring::condition::{condition, critical, problem, warning, worst};
 use crate::network::directory::is_ready;
 
 /// Nobody renews a secret automatically.

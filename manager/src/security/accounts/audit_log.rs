@@ -11,8 +11,8 @@ use tonic::{Request, Status};
 
 use super::Accounts;
 use crate::error::Error;
+use crate::monitoring::summaries::query::{Search, window};
 use crate::security::audit::rollout_results;
-use crate::summaries::query::{Search, window};
 
 pub(super) fn list(tables: &Tables, request: &ListAuditRequest) -> ListAuditResponse {
     let order = |time: Option<prost_types::Timestamp>| time.map(|time| (time.seconds, time.nanos));

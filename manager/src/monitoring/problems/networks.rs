@@ -7,7 +7,7 @@ use proto::stats::network_summary::Subnet;
 use proto::stats::{Condition, ProblemCode, Severity};
 
 use super::snapshot::Snapshot;
-use crate::condition::{condition, explained, warning};
+use crate::monitoring::condition::{condition, explained, warning};
 
 /// A step of a key rotation normally takes a moment.
 const SLOW_ROTATION: Duration = Duration::from_secs(60);

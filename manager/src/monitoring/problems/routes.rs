@@ -4,9 +4,9 @@ use proto::model::{Route, Service};
 use proto::stats::{Condition, ProblemCode, Severity};
 
 use super::snapshot::Snapshot;
-use crate::condition::{condition, warning, worst};
+use crate::monitoring::condition::{condition, warning, worst};
+use crate::monitoring::stats::Responses;
 use crate::network::routes::status::RouteJudge;
-use crate::stats::Responses;
 
 /// Fewer errors may be an accident.
 const MIN_ERRORS: u64 = 3;

@@ -4,8 +4,8 @@ use proto::model::{Availability, Node, NodeCondition, NodeConditions, NodeState,
 use proto::stats::{Condition, ProblemCode, Severity};
 
 use super::snapshot::Snapshot;
-use crate::condition::{condition, critical, problem, sentence, warning, worst};
-use crate::stats::Subject;
+use crate::monitoring::condition::{condition, critical, problem, sentence, warning, worst};
+use crate::monitoring::stats::Subject;
 
 /// Beyond this share of a machine's memory, the kernel may soon kill tasks.
 const MEMORY_WARNING: f32 = 0.95;

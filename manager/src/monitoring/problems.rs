@@ -33,7 +33,7 @@ pub(crate) use self::snapshot::Snapshot;
 use self::time_gap::TimeGap;
 use crate::error::Error;
 use crate::managers::Managers;
-use crate::stats::Stats;
+use crate::monitoring::stats::Stats;
 
 /// A handle for reading the list on this manager.
 #[derive(Clone)]

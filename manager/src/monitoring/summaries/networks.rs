@@ -9,8 +9,8 @@ use proto::stats::{Condition, NetworkList, NetworkSummary, Query, Severity};
 use super::nodes::address;
 use super::query::Selection;
 use crate::error::Error;
-use crate::problems::networks::{judge, keys, subnets};
-use crate::problems::{Snapshot, nodes, services};
+use crate::monitoring::problems::networks::{judge, keys, subnets};
+use crate::monitoring::problems::{Snapshot, nodes, services};
 
 /// The number of services, and of nodes, that a map can show.
 const MAX_MEMBERS: usize = 12;

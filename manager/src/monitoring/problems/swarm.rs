@@ -5,7 +5,7 @@ use proto::stats::{Condition, ProblemCode};
 
 use super::snapshot::Snapshot;
 use super::{certificates, time_gap};
-use crate::condition::{critical, sentence, warning};
+use crate::monitoring::condition::{critical, sentence, warning};
 use crate::network::underlay::conflicts;
 
 pub(super) fn problems(snapshot: &Snapshot, cluster: &Cluster) -> Vec<Condition> {

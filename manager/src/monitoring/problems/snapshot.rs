@@ -8,7 +8,7 @@ use proto::stats::Usage;
 use raft_store::{Member, View};
 
 use super::certificates::NodeCertificates;
-use crate::stats::{Stats, Subject};
+use crate::monitoring::stats::{Stats, Subject};
 
 pub struct Snapshot {
     pub tables: View,

@@ -7,12 +7,12 @@ use proto::stats::{Condition, Query, Severity, StackList, StackSummary, Usage};
 
 use super::query::Selection;
 use super::services;
-use crate::condition::{condition, problem};
 use crate::error::Error;
-use crate::problems::Snapshot;
-use crate::problems::services::{Judged, judge};
-use crate::problems::stacks::judge_rollout;
-use crate::stats::Subject;
+use crate::monitoring::condition::{condition, problem};
+use crate::monitoring::problems::Snapshot;
+use crate::monitoring::problems::services::{Judged, judge};
+use crate::monitoring::problems::stacks::judge_rollout;
+use crate::monitoring::stats::Subject;
 
 pub(super) fn list(snapshot: &Snapshot, query: &Query) -> Result<StackList, Error> {
     let selection = Selection::new(query)?;

@@ -6,7 +6,7 @@ use proto::model::{Failure, RolloutState, Stack};
 use proto::stats::{Condition, Problem, ProblemCode, Severity};
 
 use super::services::{ROLLBACK_NOTICE, read_logs};
-use crate::condition::{condition, problem, warning};
+use crate::monitoring::condition::{condition, problem, warning};
 
 const FAILED: &str = "deploy failed";
 

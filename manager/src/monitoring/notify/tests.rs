@@ -10,8 +10,8 @@ use super::changes::Changes;
 use super::message::Message;
 use super::service::new_target;
 use super::{notifier, receiver};
-use crate::condition;
 use crate::fixtures::{node, put, store};
+use crate::monitoring::condition;
 
 fn problem(name: &str, code: ProblemCode) -> Problem {
     let severity = if matches!(code, NodeDown | DiskFull) { Severity::Critical } else { Severity::Warning };

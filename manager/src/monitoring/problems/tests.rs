@@ -4,8 +4,8 @@ use proto::model::*;
 use proto::stats::ProblemCode;
 
 use super::*;
-use crate::condition::{critical, warning};
 use crate::fixtures::{cluster, in_state, node, put, service, store, task};
+use crate::monitoring::condition::{critical, warning};
 
 const DAY: u64 = 24 * 3600;
 
@@ -146,7 +146,7 @@ fn listed(snapshot: &Snapshot) -> Vec<String> {
 
 #[test]
 fn the_manual_lists_every_code() {
-    let manual = include_str!("../../../docs/operate/problems.md");
+    let manual = include_str!("../../../../docs/operate/problems.md");
     for code in (1..).map_while(|number| ProblemCode::try_from(number).ok()) {
         assert!(manual.contains(&format!("`{}`", code.name())), "{code:?}");
     }

@@ -9,9 +9,9 @@ use super::query::Selection;
 use super::resources;
 use crate::error::Error;
 use crate::loops::autoscaler;
-use crate::problems::Snapshot;
-use crate::problems::services::{Judged, judge};
-use crate::stats::Subject;
+use crate::monitoring::problems::Snapshot;
+use crate::monitoring::problems::services::{Judged, judge};
+use crate::monitoring::stats::Subject;
 
 pub(super) fn list(snapshot: &Snapshot, query: &Query) -> Result<ServiceList, Error> {
     let selection = Selection::new(query)?;

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant, SystemTime};
 use proto::notify::{Delivery, Notification};
 use proto::stats::{Condition, Problem, ProblemCode, Severity};
 
-use crate::problems::stacks::included_service;
+use crate::monitoring::problems::stacks::included_service;
 
 /// A change that is due waits for later ones until it is so many delays old.
 const MAX_DELAYS: u32 = 3;

@@ -7,9 +7,9 @@ use proto::stats::history_request::Subject as Wanted;
 use proto::stats::{History, HistoryRequest};
 
 use crate::error::Error;
+use crate::monitoring::problems::Snapshot;
+use crate::monitoring::stats::{self, RECENT, Subject};
 use crate::objects::validate::limits;
-use crate::problems::Snapshot;
-use crate::stats::{self, RECENT, Subject};
 
 pub(super) fn get(snapshot: &Snapshot, request: &HistoryRequest) -> Result<History, Error> {
     limits::count("more_stacks", request.more_stacks.len())?;

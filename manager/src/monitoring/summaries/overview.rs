@@ -6,8 +6,8 @@ use proto::stats::{Count, Overview, Query};
 use super::query::{Selection, window};
 use super::{nodes, services, sum};
 use crate::error::Error;
-use crate::problems::services::judge;
-use crate::problems::{Snapshot, list};
+use crate::monitoring::problems::services::judge;
+use crate::monitoring::problems::{Snapshot, list};
 
 pub(super) fn get(snapshot: &Snapshot, query: &Query) -> Result<Overview, Error> {
     let selection = Selection::new(query)?;

@@ -12,7 +12,7 @@ use tokio::sync::watch;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::worker::{List, Worker};
-use crate::problems::Problems;
+use crate::monitoring::problems::Problems;
 use crate::reconcile::LeaderContext;
 
 const READINGS_PER_DELAY: u32 = 6;

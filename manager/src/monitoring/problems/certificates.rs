@@ -10,7 +10,7 @@ use proto::model::{Cluster, Node, NodeId, Role};
 use proto::stats::{Condition, ProblemCode};
 use raft_store::Tables;
 
-use crate::condition::{critical, warning};
+use crate::monitoring::condition::{critical, warning};
 
 const ROOT_NOTICE: Duration = Duration::from_secs(30 * 24 * 3600);
 

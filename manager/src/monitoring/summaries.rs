@@ -24,7 +24,7 @@ use tonic::{Request, Response, Status};
 
 use crate::error::Error;
 use crate::managers::Managers;
-use crate::problems::{Problems, Snapshot};
+use crate::monitoring::problems::{Problems, Snapshot};
 
 pub struct Summaries {
     store: Store,

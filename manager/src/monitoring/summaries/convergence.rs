@@ -5,7 +5,7 @@ use proto::stats::{self as wire, ConvergenceRequest, Count};
 
 use crate::error::Error;
 use crate::loops::orchestrator::{Convergence, desired_tasks, settled_convergence};
-use crate::problems::Snapshot;
+use crate::monitoring::problems::Snapshot;
 
 pub(super) fn get(snapshot: &Snapshot, request: &ConvergenceRequest) -> Result<wire::Convergence, Error> {
     let Snapshot { tables, now, .. } = snapshot;

@@ -11,7 +11,7 @@ use proto::stats::{Condition, ProblemCode};
 use proto::units::duration;
 
 use super::snapshot::Snapshot;
-use crate::condition::warning;
+use crate::monitoring::condition::warning;
 
 const NOTICE: Duration = Duration::from_secs(24 * 3600);
 

@@ -8,9 +8,9 @@ use proto::stats::{NodeList, NodeSummary, Query, Resources};
 use super::query::Selection;
 use super::{resources, sum};
 use crate::error::Error;
-use crate::problems::Snapshot;
-use crate::problems::nodes::judge;
-use crate::stats::Subject;
+use crate::monitoring::problems::Snapshot;
+use crate::monitoring::problems::nodes::judge;
+use crate::monitoring::stats::Subject;
 
 pub(super) fn list(snapshot: &Snapshot, query: &Query) -> Result<NodeList, Error> {
     let selection = Selection::new(query)?;

@@ -14,8 +14,8 @@ use raft_store::Tables;
 
 use super::snapshot::Snapshot;
 use crate::api::service_status;
-use crate::condition::{condition, explained, problem, sentence, warning};
 use crate::loops::orchestrator;
+use crate::monitoring::condition::{condition, explained, problem, sentence, warning};
 use crate::volumes::affinity::{self, Affinity};
 use crate::volumes::disks;
 

@@ -8,7 +8,7 @@ use proto::model::{Volume, VolumeKind};
 use proto::stats::{Condition, ProblemCode};
 use raft_store::Tables;
 
-use crate::condition::{sentence, warning};
+use crate::monitoring::condition::{sentence, warning};
 use crate::volumes::{disks, listing};
 
 /// By the Filesystem Hierarchy Standard, programs must cope with the loss of what they keep here.

@@ -5,8 +5,8 @@ use proto::stats::{Condition, Query, RouteList, RouteSummary};
 
 use super::query::Selection;
 use crate::error::Error;
+use crate::monitoring::problems::{self, Snapshot};
 use crate::network::routes::status::{RouteJudge, ready_tasks};
-use crate::problems::{self, Snapshot};
 
 fn judged<'a>(
     snapshot: &'a Snapshot,

@@ -10,8 +10,8 @@ use tokio::time::sleep;
 
 use super::*;
 use crate::fixtures::{in_state, node, put, service, store, task};
-use crate::notify::message::Message;
-use crate::notify::service::new_target;
+use crate::monitoring::notify::message::Message;
+use crate::monitoring::notify::service::new_target;
 
 const SECOND: Duration = Duration::from_secs(1);
 

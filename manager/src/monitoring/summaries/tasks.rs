@@ -7,10 +7,10 @@ use proto::model::{Slot, Task, TaskState};
 use proto::stats::{Query, Severity, TaskList, TaskSummary};
 
 use super::query::{Selection, window};
-use crate::condition::explained;
 use crate::error::Error;
 use crate::loops::orchestrator::wait_reasons_of;
-use crate::problems::Snapshot;
+use crate::monitoring::condition::explained;
+use crate::monitoring::problems::Snapshot;
 
 pub(super) fn list(snapshot: &Snapshot, query: &Query) -> Result<TaskList, Error> {
     let (tables, selection) = (&snapshot.tables, Selection::new(query)?);
