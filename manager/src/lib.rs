@@ -6,13 +6,13 @@
 //! 2. The leader's [`loops`] create tasks, give them addresses, and choose their nodes.
 //! 3. The `dispatcher` sends each node its tasks, and the `directory` sends it the networks of these tasks.
 //!
-//! A control loop is a pure function from a view of the store to actions, which [`reconcile`] commits. So you can ask a loop what it
+//! A control loop is a pure function from a view of the store to actions, which [`loops::reconcile`] commits. So you can ask a loop what it
 //! would do:
 //!
 //! ```no_run
 //! # fn example(store: raft_store::Store) {
 //! use manager::loops::orchestrator::Orchestrator;
-//! use manager::reconcile::{Reconciler as _, WorkItems};
+//! use manager::loops::reconcile::{Reconciler as _, WorkItems};
 //!
 //! let plan = Orchestrator.plan(&store.view(), &WorkItems::All, store.clock().now());
 //! assert!(plan.actions.is_empty(), "every service has the tasks that it needs");
@@ -39,7 +39,6 @@ mod monitoring;
 mod network;
 mod nodes;
 pub mod objects;
-pub mod reconcile;
 pub mod security;
 mod services;
 pub mod stacks;

@@ -1,4 +1,4 @@
-//! The leader's control loops. Each plans actions from a view of the store, and [`reconcile`](crate::reconcile) commits them.
+//! The leader's control loops. Each plans actions from a view of the store, and [`reconcile`](crate::loops::reconcile) commits them.
 //!
 //! A task passes three loops in this order: the [`orchestrator`] creates it, the [`allocator`] gives it addresses, and the
 //! [`scheduler`] chooses its node. The loops never import each other: they meet in the store.
@@ -9,6 +9,7 @@ pub mod keymanager;
 pub mod leader;
 pub mod orchestrator;
 mod pending_task;
+pub mod reconcile;
 pub mod rolemanager;
 pub mod scheduler;
 mod secret_reaper;

@@ -36,6 +36,7 @@ use tower::ServiceExt as _;
 use crate::api::Control;
 use crate::loops::autoscaler::Autoscaler;
 use crate::loops::leader::ControlLoop;
+use crate::loops::reconcile;
 use crate::managers::Connections;
 use crate::membership::Membership;
 use crate::middleware::Middleware;
@@ -57,7 +58,7 @@ use crate::security::accounts::{self, Accounts, DashboardLink};
 use crate::security::audit::Audit;
 use crate::security::ca::Ca;
 use crate::volumes::{Surveyor, Volumes, restored};
-use crate::{Config, images, loops, reconcile, stacks};
+use crate::{Config, images, loops, stacks};
 
 /// A client without a certificate can only request one, which takes some KiB.
 const MAX_ANONYMOUS_REQUEST_BYTES: usize = 64 << 10;

@@ -11,8 +11,8 @@ use proto::model::{Holder, ImageDigest, Node, NodeId, Role, Service, ServiceSpec
 use raft_store::{Change, Object, Tables, Transaction};
 
 use super::{is_up, sources};
+use crate::loops::reconcile::{Plan, Reconciler, WorkItems, versions};
 use crate::objects::placement::platform::can_run;
-use crate::reconcile::{Plan, Reconciler, WorkItems, versions};
 
 const COPIES: usize = 2;
 /// A holder that has not got its copy after this time does not count any more.

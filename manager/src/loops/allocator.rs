@@ -25,7 +25,7 @@ use proto::model::{
 use raft_store::{Change, Object, Tables, Transaction};
 
 use super::pending_task;
-use crate::reconcile::{Plan, Reconciler, WorkItems, versions};
+use crate::loops::reconcile::{Plan, Reconciler, WorkItems, versions};
 
 /// The state in which the allocator takes tasks on.
 const INPUT_STATE: TaskState = TaskState::New;

@@ -15,8 +15,8 @@ use raft_store::{Change, Tables, Transaction};
 pub use self::plan::Decision;
 use self::plan::Situation;
 use super::orchestrator;
+use crate::loops::reconcile::{Plan, Reconciler, WorkItems};
 use crate::monitoring::stats::{self, Stats, Subject};
-use crate::reconcile::{Plan, Reconciler, WorkItems};
 
 const KEPT_SCALINGS: usize = 10;
 

@@ -20,8 +20,8 @@ use proto::model::{
 use raft_store::{Change, Object, Tables, Transaction};
 
 use self::plan::Action;
+use crate::loops::reconcile::{Plan, Reconciler, WorkItems, versions};
 use crate::network::directory;
-use crate::reconcile::{Plan, Reconciler, WorkItems, versions};
 
 /// The age at which a key is replaced, as in Docker.
 pub const KEY_LIFETIME: Duration = Duration::from_secs(12 * 3600);

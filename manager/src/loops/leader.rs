@@ -17,7 +17,7 @@ use super::keymanager::KeyManager;
 use super::orchestrator::{IncrementalOrchestrator, Reaper};
 use super::scheduler::Scheduler;
 use super::secret_reaper::DataReaper;
-use crate::reconcile::{self, LeaderContext};
+use crate::loops::reconcile::{self, LeaderContext};
 use crate::security::ca::rotation::Rotation;
 use crate::volumes::Records;
 

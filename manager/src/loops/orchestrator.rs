@@ -54,8 +54,8 @@ pub use self::slot::SlotId;
 pub(crate) use self::slot::may_still_run;
 pub use self::update::is_updating;
 pub use self::wait_reason::{wait_reasons, wait_reasons_of};
+use crate::loops::reconcile::{Plan, Reconciler, WorkItems, versions};
 use crate::objects::placement::filter::waits_for_path;
-use crate::reconcile::{Plan, Reconciler, WorkItems, versions};
 
 /// Reads all slots of each service that it plans. The leader runs an [`IncrementalOrchestrator`] instead.
 pub struct Orchestrator;

@@ -16,7 +16,7 @@ use std::time::Duration;
 use proto::model::{ManagerStatus, Node, NodeId, Reachability, Role};
 use raft_store::{Actor, Change, Member, Membership, Object, RaftId, Tables, UpdateError};
 
-use crate::reconcile::{LeaderContext, loop_metrics};
+use crate::loops::reconcile::{LeaderContext, loop_metrics};
 
 pub const NAME: &str = "role manager";
 

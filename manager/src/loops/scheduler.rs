@@ -20,9 +20,9 @@ use raft_store::{Change, Object, Tables, Transaction};
 
 pub use self::plan::Action;
 use super::pending_task;
+use crate::loops::reconcile::{Plan, Reconciler, WorkItems, versions};
 use crate::objects::placement;
 use crate::objects::placement::missing_paths::has_bind_mounts;
-use crate::reconcile::{Plan, Reconciler, WorkItems, versions};
 use crate::volumes::edit;
 
 /// The state in which the scheduler takes tasks on.

@@ -8,7 +8,7 @@ use std::time::SystemTime;
 use proto::model::{DataId, TaskSpec};
 use raft_store::{Change, Object, Tables, Transaction};
 
-use crate::reconcile::{Plan, Reconciler, WorkItems, versions};
+use crate::loops::reconcile::{Plan, Reconciler, WorkItems, versions};
 
 pub struct DataReaper;
 

@@ -5,7 +5,7 @@ use std::time::SystemTime;
 use proto::model::{OneOff, Service, ServiceId};
 use raft_store::{Change, Tables, Transaction};
 
-use crate::reconcile::{Plan, Reconciler, WorkItems};
+use crate::loops::reconcile::{Plan, Reconciler, WorkItems};
 
 pub struct OneOffReaper {
     /// The start of this leader's term. No client could renew its lease while there was no leader.

@@ -16,7 +16,7 @@ use raft_store::{Change, Object, Tables, Transaction};
 use super::volumes::{self, Premises};
 use super::{begin, history, obsolete, on_behalf, service};
 use crate::loops::orchestrator::{Convergence, convergence};
-use crate::reconcile::{Plan, Reconciler, WorkItems, versions};
+use crate::loops::reconcile::{Plan, Reconciler, WorkItems, versions};
 use crate::security::audit::rollout_results;
 
 /// An automatic rollback waits this long before it removes services, so that the client can read the output of the failed task.

@@ -11,7 +11,7 @@ use proto::model::{
 use raft_store::{Change, Object, Tables, Transaction};
 
 use super::{disks, edit, reports};
-use crate::reconcile::{Plan, Reconciler, WorkItems, versions};
+use crate::loops::reconcile::{Plan, Reconciler, WorkItems, versions};
 
 pub struct Records;
 

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use manager::loops::orchestrator::{Orchestrator, desired_tasks, wait_reasons};
-use manager::reconcile::Reconciler;
+use manager::loops::reconcile::Reconciler;
 use proptest::prelude::*;
 use proto::model::*;
 

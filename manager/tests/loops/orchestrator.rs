@@ -173,7 +173,7 @@ async fn tasks_of_a_removed_node_are_orphaned_and_removed() {
     let orphan = world.actions(&Reaper);
     world
         .write(|tx| {
-            use manager::reconcile::Reconciler;
+            use manager::loops::reconcile::Reconciler;
             orphan.iter().for_each(|action| Reaper.apply(action, now, tx));
         })
         .await;

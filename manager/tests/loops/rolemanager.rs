@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
+use manager::loops::reconcile::LeaderContext;
 use manager::loops::rolemanager::{self, Action, RaftGroup, manager_status, plan};
-use manager::reconcile::LeaderContext;
 use parking_lot::Mutex;
 use proto::model::*;
 use raft_store::{Member, RaftId, Term};

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use manager::loops::allocator::Allocator;
 use manager::loops::orchestrator::Orchestrator;
+use manager::loops::reconcile::Reconciler as _;
 use manager::loops::scheduler::Scheduler;
-use manager::reconcile::Reconciler as _;
 use proto::model::*;
 
 use crate::support::*;

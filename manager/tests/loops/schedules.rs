@@ -1,7 +1,7 @@
 //! Jobs that run at the times of their schedules.
 
 use manager::loops::orchestrator::Orchestrator;
-use manager::reconcile::{Reconciler, WorkItems};
+use manager::loops::reconcile::{Reconciler, WorkItems};
 use proto::model::*;
 use tokio::time::advance;
 

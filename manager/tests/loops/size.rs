@@ -7,8 +7,8 @@ use std::time::Instant;
 
 use manager::loops::allocator::{self, Allocator};
 use manager::loops::orchestrator::{Orchestrator, Reaper};
+use manager::loops::reconcile::{Reconciler, WorkItems};
 use manager::loops::scheduler::Scheduler;
-use manager::reconcile::{Reconciler, WorkItems};
 use proto::model::*;
 
 use crate::support::*;

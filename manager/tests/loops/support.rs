@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use manager::loops::orchestrator::{IncrementalOrchestrator, Orchestrator};
-use manager::reconcile::{Reconciler, WorkItems};
+use manager::loops::reconcile::{Reconciler, WorkItems};
 use proto::Clock;
 use proto::capabilities::{self, Capabilities};
 use proto::model::*;

@@ -7,7 +7,7 @@ mod stacks;
 
 use std::sync::Arc;
 
-use manager::reconcile::{Reconciler as _, WorkItems};
+use manager::loops::reconcile::{Reconciler as _, WorkItems};
 use manager::security::access::paths;
 use manager::stacks::Rollouts;
 use proto::account::accounts_client::AccountsClient;

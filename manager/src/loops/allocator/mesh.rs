@@ -8,7 +8,7 @@ use proto::model::{Attachment, Hosts, MESH_NODE_ADDRESSES, Network, NetworkId, N
 use raft_store::{Change, Object, Tables};
 
 use super::Action;
-use crate::reconcile::versions;
+use crate::loops::reconcile::versions;
 
 /// Returns whether the change may attach or detach a node.
 pub(super) fn is_affected(change: &Change, view: &Tables) -> bool {

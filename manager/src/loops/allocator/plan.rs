@@ -11,8 +11,8 @@ use raft_store::Tables;
 
 use super::networks::NetworkAllocator;
 use super::{Action, INPUT_STATE, Item, is_waiting, mesh};
+use crate::loops::reconcile::WorkItems;
 use crate::objects::addresses::AddressAllocator;
-use crate::reconcile::WorkItems;
 
 pub(super) fn plan(view: &Tables, items: &WorkItems<Item>) -> Vec<Action> {
     let worklist = match items {

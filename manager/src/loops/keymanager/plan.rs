@@ -7,8 +7,8 @@ use proto::model::{Keyring, NetworkId, NodeId, NodeState};
 use raft_store::Tables;
 
 use super::{CONFIRMATION_TIMEOUT, KEY_LIFETIME};
+use crate::loops::reconcile::Plan;
 use crate::network::directory;
-use crate::reconcile::Plan;
 
 /// `epoch` is the one that the action ends.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -121,7 +121,7 @@ mod tests {
     use super::super::KeyManager;
     use super::*;
     use crate::fixtures::{in_state, network, network_id, node, node_id, put, remove, service, store, task};
-    use crate::reconcile::{Reconciler as _, WorkItems};
+    use crate::loops::reconcile::{Reconciler as _, WorkItems};
 
     const START: SystemTime = SystemTime::UNIX_EPOCH;
 

@@ -9,8 +9,8 @@ use std::time::SystemTime;
 use proto::model::{Condition, Dependency, JobState, NodeState, Service, ServiceId, Task, TaskState};
 use raft_store::{Change, Object, Tables};
 
+use crate::loops::reconcile::versions;
 use crate::nodes::heartbeat;
-use crate::reconcile::versions;
 
 /// The leader notices a silent node within this many heartbeat periods.
 const PERIODS_OF_DOUBT: u32 = 4;

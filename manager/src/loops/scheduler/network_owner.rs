@@ -3,7 +3,7 @@
 use proto::model::{Task, TaskState};
 use raft_store::{Change, Object, Tables};
 
-use crate::reconcile::versions;
+use crate::loops::reconcile::versions;
 
 /// Returns the newest task that runs in the first slot of the service that `task` names.
 pub(super) fn of<'a>(view: &'a Tables, task: &Task) -> Option<&'a Task> {

@@ -8,11 +8,11 @@ use raft_store::Tables;
 
 use super::volumes::{self, Placements};
 use super::{INPUT_STATE, network_owner, slot_runs};
+use crate::loops::reconcile::Plan;
 use crate::objects::placement::filter::{self, Requirements};
 use crate::objects::placement::node_set::{NodeInfo, NodeSet};
 use crate::objects::placement::rank::Ranking;
 use crate::objects::placement::{is_eligible, missing_paths, predecessor};
-use crate::reconcile::Plan;
 use crate::volumes::{affinity, restored};
 
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -12,8 +12,8 @@ use tokio::sync::watch;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::worker::{List, Worker};
+use crate::loops::reconcile::LeaderContext;
 use crate::monitoring::problems::Problems;
-use crate::reconcile::LeaderContext;
 
 const READINGS_PER_DELAY: u32 = 6;
 /// Judging an object takes microseconds, so this keeps the readings below a thousandth of a CPU.

@@ -15,7 +15,7 @@ use tokio::time::{Instant, sleep_until, timeout};
 
 use super::changes::Changes;
 use super::{message, receiver};
-use crate::reconcile::LeaderContext;
+use crate::loops::reconcile::LeaderContext;
 
 const FIRST_RETRY_PAUSE: Duration = Duration::from_secs(1);
 const MAX_RETRY_PAUSE: Duration = Duration::from_secs(60);

@@ -11,7 +11,7 @@ use raft_store::{Change, Commit, Object, Tables};
 use super::entry::{Scope, is_leaving, is_ready, is_starting};
 use super::handover::Recipients;
 use super::routing;
-use crate::reconcile::versions;
+use crate::loops::reconcile::versions;
 
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct AffectedEntries {

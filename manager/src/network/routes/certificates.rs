@@ -15,7 +15,7 @@ use raft_store::{Change, Object, Tables, Transaction};
 
 use super::acme::MAX_RETRY_AFTER;
 use super::{acme_directory, read_certificate};
-use crate::reconcile::{Plan, Reconciler, WorkItems, versions};
+use crate::loops::reconcile::{Plan, Reconciler, WorkItems, versions};
 
 /// The swarm itself may have been created on a clock that was set to local time.
 const MAX_ZONE_ERROR: Duration = Duration::from_secs(24 * 3600);

@@ -23,8 +23,8 @@ use tokio::sync::Semaphore;
 
 use super::acme::{self, Error};
 use super::read_certificate;
+use crate::loops::reconcile::LeaderContext;
 use crate::network::directory::Confirmations;
-use crate::reconcile::LeaderContext;
 
 const MAX_CONCURRENT: usize = 4;
 const POLLING: RetryPolicy = RetryPolicy::new().timeout(Duration::from_secs(120));

@@ -6,8 +6,8 @@ use proto::model::{Node, NodeId, NodeState};
 use raft_store::{Commit, Object};
 
 use super::admission;
+use crate::loops::reconcile::versions;
 use crate::nodes::fanout::{NoHistory, PendingChanges};
-use crate::reconcile::versions;
 
 /// The peers are read from the store each time, so there is nothing to note.
 pub struct PeersChanged;

@@ -21,8 +21,8 @@ use tonic::Status;
 
 use super::needed_data::{NeededData, needs_data};
 use super::outbox::{Change, Outbox};
+use crate::loops::reconcile::versions;
 use crate::nodes::fanout::{BatchWindow, NoHistory, PendingChanges, Subscription};
-use crate::reconcile::versions;
 
 pub fn messages(
     node: NodeId,

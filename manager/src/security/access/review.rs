@@ -10,8 +10,8 @@ use proto::capabilities::Capability;
 use proto::model::{AccessRole, Grant, Stack};
 use raft_store::{Change, Object, Reviewer, Tables, Transaction};
 
+use crate::loops::reconcile::versions;
 use crate::objects::capabilities;
-use crate::reconcile::versions;
 use crate::security::audit::{self, Attempt, rollout_results};
 use crate::security::rights::{Check, policy_limits, power_over_node};
 use crate::stacks;

@@ -25,7 +25,7 @@ use proto::model::{
 use raft_store::{Change, Object, Tables, Transaction};
 
 use super::{join_token, settings};
-use crate::reconcile::{Plan, Reconciler, WorkItems};
+use crate::loops::reconcile::{Plan, Reconciler, WorkItems};
 
 /// The number of nodes whose renewal one entry of the log requests, so that they do not all renew at once.
 const NODES_PER_ENTRY: usize = 200;
