@@ -35,7 +35,7 @@ use raft_store::{Actor, Store};
 use tonic::{Request, Response, Status};
 
 pub(crate) use self::services::service_status;
-use crate::managers::Managers;
+use crate::cluster::managers::Managers;
 use crate::security::access::caller;
 use crate::volumes::Surveyor;
 use clients::{Client, Executables};

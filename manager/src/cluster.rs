@@ -1,7 +1,10 @@
 //! Creates the first objects of a swarm: the cluster and its first node.
 
 pub mod force_new_cluster;
+pub(crate) mod managers;
+pub(crate) mod membership;
 mod network_defaults;
+pub(crate) mod store_wait;
 
 use identity::{RootCa, UnlockKey};
 use proto::model::{

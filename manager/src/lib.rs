@@ -32,8 +32,6 @@ mod fixtures;
 pub mod fuzzing;
 pub mod images;
 pub mod loops;
-mod managers;
-mod membership;
 mod middleware;
 mod monitoring;
 mod network;
@@ -42,7 +40,6 @@ pub mod objects;
 pub mod security;
 mod services;
 pub mod stacks;
-mod store_wait;
 pub mod volumes;
 
 use std::sync::Arc;

@@ -34,11 +34,11 @@ use tonic::transport::Channel;
 use tower::ServiceExt as _;
 
 use crate::api::Control;
+use crate::cluster::managers::Connections;
+use crate::cluster::membership::Membership;
 use crate::loops::autoscaler::Autoscaler;
 use crate::loops::leader::ControlLoop;
 use crate::loops::reconcile;
-use crate::managers::Connections;
-use crate::membership::Membership;
 use crate::middleware::Middleware;
 use crate::monitoring::notify::{self, Notifications};
 use crate::monitoring::problems::Problems;

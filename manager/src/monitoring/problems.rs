@@ -31,8 +31,8 @@ use tokio::sync::Semaphore;
 use self::certificates::NodeCertificates;
 pub(crate) use self::snapshot::Snapshot;
 use self::time_gap::TimeGap;
+use crate::cluster::managers::Managers;
 use crate::error::Error;
-use crate::managers::Managers;
 use crate::monitoring::stats::Stats;
 
 /// A handle for reading the list on this manager.

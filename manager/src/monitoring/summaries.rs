@@ -22,8 +22,8 @@ use proto::stats::*;
 use raft_store::{Member, Store};
 use tonic::{Request, Response, Status};
 
+use crate::cluster::managers::Managers;
 use crate::error::Error;
-use crate::managers::Managers;
 use crate::monitoring::problems::{Problems, Snapshot};
 
 pub struct Summaries {

@@ -35,7 +35,7 @@ use raft_store::Store;
 use tokio::sync::{Semaphore, oneshot};
 use tonic::{Request, Response, Status};
 
-use crate::managers::{Connections, Managers};
+use crate::cluster::managers::{Connections, Managers};
 use crate::nodes::dispatcher::Sessions;
 use crate::nodes::requests::{Pending, Registry, Scope, Unanswered};
 use crate::security::access::caller;

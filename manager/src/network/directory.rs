@@ -50,7 +50,7 @@ use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status};
 
-use crate::managers::Connections;
+use crate::cluster::managers::Connections;
 use crate::nodes::dispatcher::Sessions;
 use crate::nodes::fanout::{BatchWindow, Fanout, Subscription};
 use crate::nodes::rate_limit::RateLimit;

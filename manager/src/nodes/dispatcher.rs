@@ -35,8 +35,8 @@ use raft_store::{Actor, Store};
 use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status, Streaming};
 
+use crate::cluster::managers::Managers;
 use crate::error::{Error, status};
-use crate::managers::Managers;
 use crate::nodes::fanout::{BatchWindow, Fanout};
 use crate::nodes::liveness::Liveness;
 use crate::nodes::rate_limit::RateLimit;

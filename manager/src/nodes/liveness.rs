@@ -29,7 +29,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tonic::{Code, Request, Response, Status};
 
-use crate::managers::{Connections, Managers};
+use crate::cluster::managers::{Connections, Managers};
 use crate::nodes::heartbeat;
 use last_heartbeats::{LastHeartbeats, Silence, SilenceLimit};
 use machines::Machines;

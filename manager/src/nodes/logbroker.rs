@@ -27,8 +27,8 @@ use raft_store::Store;
 use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status, Streaming};
 
+use crate::cluster::managers::{Connections, Managers};
 use crate::error::Error;
-use crate::managers::{Connections, Managers};
 use crate::nodes::requests::{Pending, Registry, Scope};
 use crate::security::access::caller;
 use publish::Publisher;

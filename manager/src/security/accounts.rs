@@ -14,7 +14,7 @@ use tokio::sync::watch;
 use tonic::{Request, Response, Status};
 
 pub use self::dashboard::{DashboardLink, Served};
-use crate::managers::Managers;
+use crate::cluster::managers::Managers;
 use crate::security::access::caller;
 use crate::security::audit::Audit;
 use crate::security::audit::rate_limit::RateLimit;

@@ -14,9 +14,9 @@ use tonic::Status;
 
 use super::survey::{Questions, Survey};
 use super::{Surveyor, edit, inventory};
+use crate::cluster::store_wait::until_found;
 use crate::error::{Error, enumerate, status};
 use crate::objects::capabilities;
-use crate::store_wait::until_found;
 
 /// The time that the stack's tasks have to stop.
 const STOP_TIMEOUT: Duration = Duration::from_secs(600);

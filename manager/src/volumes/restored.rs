@@ -14,8 +14,8 @@ use raft_store::{Actor, Tables, Transaction};
 use super::survey::{Questions, Survey};
 use super::surveyor::Surveyor;
 use super::{affinity, disks, edit, inventory, slot_names};
+use crate::cluster::store_wait::until_found;
 use crate::loops::reconcile::LeaderContext;
-use crate::store_wait::until_found;
 
 /// A node that was ready in the backup cannot answer until it has connected again.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);

@@ -14,7 +14,7 @@ use tokio::sync::Notify;
 use tonic::{Request, Response, Status};
 
 use super::{Stats, interval};
-use crate::managers::{Connections, Managers};
+use crate::cluster::managers::{Connections, Managers};
 use crate::security::access::caller;
 
 /// Reports are collected for this part of an interval before they are passed on.

@@ -18,7 +18,7 @@ use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status};
 
 use super::confirmations::{Confirmations, Confirmed};
-use crate::managers::{Connections, Managers};
+use crate::cluster::managers::{Connections, Managers};
 
 /// A manager in the same swarm answers within milliseconds. Confirmations that are older than this are of little use.
 const CALL_TIMEOUT: Duration = Duration::from_secs(2);

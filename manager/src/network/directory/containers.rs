@@ -14,9 +14,9 @@ use proto::network::{ClaimOutcome, ContainerClaim};
 use raft_store::{Actor, Store, Tables, UpdateError};
 use tonic::Status;
 
+use crate::cluster::store_wait::until_found;
 use crate::error::{Error, status};
 use crate::objects::validate::limits;
-use crate::store_wait::until_found;
 
 /// The time that a node waits for the subnets of a network that was just created.
 const ALLOCATION_TIMEOUT: Duration = Duration::from_secs(5);

@@ -10,7 +10,7 @@ use raft_store::{Commit, Object, Tables};
 use tonic::Status;
 
 use super::sessions::Session;
-use crate::managers::Managers;
+use crate::cluster::managers::Managers;
 use crate::network::underlay;
 use crate::nodes::fanout::{NoHistory, PendingChanges, Subscription};
 

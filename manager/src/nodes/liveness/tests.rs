@@ -47,7 +47,7 @@ async fn is_down(store: &Store, number: u8) {
     let down = |view: &raft_store::View| {
         (view.node(&node_id(number))?.status.state == NodeState::Down).then_some(())
     };
-    tokio::time::timeout(Duration::from_secs(60), crate::store_wait::until_found(store, down))
+    tokio::time::timeout(Duration::from_secs(60), crate::cluster::store_wait::until_found(store, down))
         .await
         .expect("goes down");
 }

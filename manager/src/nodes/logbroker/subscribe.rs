@@ -28,7 +28,7 @@ use tonic::metadata::MetadataValue;
 use tonic::{Request, Status, Streaming};
 
 use super::{Logs, RELAYED, selection};
-use crate::managers::Managers;
+use crate::cluster::managers::Managers;
 use gaps::Gap;
 use subscription::Subscription;
 

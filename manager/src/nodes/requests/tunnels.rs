@@ -25,8 +25,8 @@ use tonic::{Code, Request, Status, Streaming};
 
 use super::exec_gate::ExecGate;
 use super::{Pending, Registry, Unanswered};
+use crate::cluster::managers::{Connections, Managers};
 use crate::error::Error;
-use crate::managers::{Connections, Managers};
 use crate::security::audit::tunnel::Recording;
 
 /// Marks a call that a manager makes for an operator: it is not passed on again.

@@ -15,8 +15,8 @@ use tonic::Status;
 use super::call_limits::{ANONYMOUS_CALL_TIMEOUT, CallLimits};
 use super::clients::Clients;
 use super::{Denied, Rule, Tokens, caller, check, check_member, request_size};
+use crate::cluster::store_wait::until_found;
 use crate::security::audit::Audit;
-use crate::store_wait::until_found;
 
 /// A node that is not in the replica may have just been admitted by another manager. Its call waits this long for the
 /// replica to catch up.
