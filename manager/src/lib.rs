@@ -32,7 +32,6 @@ mod fixtures;
 pub mod fuzzing;
 pub mod images;
 pub mod loops;
-mod middleware;
 mod monitoring;
 mod network;
 mod nodes;

@@ -1,5 +1,7 @@
 //! Puts the services of a manager together, and starts the work that runs beside them.
 
+mod middleware;
+
 use std::sync::Arc;
 
 use proto::account::accounts_server::AccountsServer;
@@ -33,13 +35,13 @@ use tonic::service::{Routes, RoutesBuilder};
 use tonic::transport::Channel;
 use tower::ServiceExt as _;
 
+use self::middleware::Middleware;
 use crate::api::Control;
 use crate::cluster::managers::Connections;
 use crate::cluster::membership::Membership;
 use crate::loops::autoscaler::Autoscaler;
 use crate::loops::leader::ControlLoop;
 use crate::loops::reconcile;
-use crate::middleware::Middleware;
 use crate::monitoring::notify::{self, Notifications};
 use crate::monitoring::problems::Problems;
 use crate::monitoring::stats::{self, Stats};
