@@ -7,7 +7,6 @@ mod survey;
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use compile_once::compile_once;
 use proto::model::{KeptData, SlotMount, Task, Volume, VolumeName, clean_path};
 use proto::volume::holding::Storage;
 
@@ -54,7 +53,6 @@ impl Disk {
     }
 
     /// The unnamed volumes and writable local paths of a stack's task that has a container.
-    #[compile_once]
     pub async fn kept_data(&self, task: &Task) -> Vec<KeptData> {
         let service = &task.service_annotations;
         if service.stack().is_none() {
@@ -77,7 +75,6 @@ impl Disk {
 
     /// Returns a host path that the task would create empty, although the managers know that it has held data here, and their
     /// name for it. It may be a folder above the mount, such as a project's.
-    #[compile_once]
     pub async fn lost_path(&self, task: &Task) -> Option<(String, VolumeName)> {
         let service = &task.service_annotations;
         let stack = service.stack()?;

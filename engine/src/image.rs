@@ -27,7 +27,6 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use compile_once::async_trait;
-use compile_once::compile_once;
 use proto::with_causes;
 use serde_json::Value;
 
@@ -99,7 +98,6 @@ impl Images {
     }
 
     /// The newest image first.
-    #[compile_once]
     pub async fn list(&self) -> Result<Vec<ImageDetails>, Error> {
         let mut images = Vec::new();
         for entry in self.store.catalog().await? {
@@ -110,7 +108,6 @@ impl Images {
     }
 
     /// Finds an image by a name with a tag or digest, by its id, or by the beginning of that.
-    #[compile_once]
     pub async fn inspect(&self, name_or_id: &str) -> Result<ImageDetails, Error> {
         let catalog = self.store.catalog().await?;
         self.details(lookup::find(&catalog, name_or_id)?.image).await
@@ -150,7 +147,6 @@ impl Images {
 
     /// The number of containers of all owners, by the id of their image. An image that a prune keeps for the services has one
     /// at least.
-    #[compile_once]
     pub async fn count_users(&self) -> Result<HashMap<String, usize>, Error> {
         let catalog = self.store.catalog().await?;
         let (containers, usage) = (self.containers(&catalog).await?, self.usage(&catalog).await);
@@ -162,7 +158,6 @@ impl Images {
     }
 
     /// Gives an image another name. The image that had this name stays without it.
-    #[compile_once]
     pub async fn tag(&self, name_or_id: &str, new_name: &str) -> Result<(), Error> {
         let name = parse_tag(new_name)?;
         let _naming = self.store.naming.lock().await;

@@ -36,7 +36,6 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
-use compile_once::compile_once;
 use netdriver::{SandboxKey, wireguard};
 use proto::model::{NetworkId, TakenPort};
 use proto::network::{WatchRequest, WatchResponse};
@@ -245,7 +244,6 @@ impl Networks {
     ///
     /// A sandbox that exists is changed in place. After [`Error::PortInUse`] nothing has changed. After another error, the
     /// caller has to attach or detach it again.
-    #[compile_once]
     pub async fn attach(&self, sandbox: SandboxKey, mut network: NetworkConfig) -> Result<(), Error> {
         self.owner.check(sandbox.as_str())?;
         if self.owner == Owner::SwarmTask && network.has_node_local_driver() {
@@ -266,7 +264,6 @@ impl Networks {
 
     /// Removes the sandbox, and the networks that no other task of this node uses. Succeeds if the owner has no such sandbox.
     /// After an error something may be left, so the caller has to try again.
-    #[compile_once]
     pub async fn detach(&self, sandbox: SandboxKey, network: NetworkConfig) -> Result<(), Error> {
         if !self.owner.has(sandbox.as_str()) {
             return Ok(());

@@ -19,7 +19,6 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 use std::time::SystemTime;
 
-use compile_once::compile_once;
 use futures_util::future::join_all;
 use lock_map::KeyedLocks;
 use parking_lot::Mutex;
@@ -174,7 +173,6 @@ impl Volumes {
     ///
     /// # Errors
     /// A name, driver or option that is not valid, or that differs from that of the existing volume.
-    #[compile_once]
     pub async fn create(&self, mut spec: VolumeSpec, user: Option<&str>) -> Result<Volume, Error> {
         let name = spec.name.take().unwrap_or_else(|| {
             spec.labels.insert(ANONYMOUS.to_owned(), String::new());
@@ -251,7 +249,6 @@ impl Volumes {
     }
 
     /// A volume whose plugin does not answer is shown as this machine has recorded it.
-    #[compile_once]
     pub async fn inspect(&self, name: &str) -> Result<Volume, Error> {
         let directory = Directory::new(&self.root, name)?;
         match blocking(move || directory.read()).await {
@@ -288,7 +285,6 @@ impl Volumes {
     }
 
     /// All volumes by name, with those that only a plugin knows, and a warning for each that cannot be read.
-    #[compile_once]
     pub async fn list(&self) -> Result<(Vec<Volume>, Vec<String>), Error> {
         let (recorded, mut warnings) = self.recorded().await?;
         let mut volumes =

@@ -8,7 +8,6 @@ mod restore;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use compile_once::compile_once;
 use futures_util::stream::{self, BoxStream, StreamExt};
 use ipnet::IpNet;
 use tokio::sync::Semaphore;
@@ -60,7 +59,6 @@ pub struct Netdriver {
 impl Netdriver {
     /// Prepares the directory of namespaces, and reads which addresses of the gateway are in use. Changes no network, but
     /// keeps encrypted ones closed as this release does: it can be long until a caller knows their desired state.
-    #[compile_once]
     pub async fn open(config: Config) -> Result<Self, Error> {
         gateway::validate(&config.gateway_bridge)?;
         let prepared = netns::prepare_dir(&config.netns_dir);
@@ -179,7 +177,6 @@ impl Netdriver {
 
     /// The subnets that networks should not be given: the destinations of the host's own routes, without default
     /// routes and the subnets of bridges, and the subnet of the NAT bridge, whether that exists or not.
-    #[compile_once]
     pub async fn routes(&self) -> Result<BTreeSet<IpNet>, Error> {
         let current = self.gateway.cache.lock().await.subnet;
         let routes = self.host.routes_beside_gateway().await?;

@@ -99,7 +99,6 @@ impl Proxy {
     }
 
     /// Runs until it is dropped, which leaves the proxy running.
-    #[compile_once::compile_once]
     pub async fn supervise(self, config: Config) {
         let (instance, listeners) = Instance::adopt(&config).await.unzip();
         let mut supervisor =

@@ -132,7 +132,6 @@ impl Store {
     ///
     /// # Errors
     /// The store cannot be written, or the objects violate an invariant.
-    #[compile_once]
     pub async fn bootstrap(&self, objects: Vec<Object>) -> Result<(), Error> {
         if let Some(replicated) = self.replicated() {
             replicated.initialize().await?;
@@ -201,7 +200,6 @@ impl Store {
 
     /// Hands the leadership over if this manager leads, and ends the store. Updates that are still waiting return
     /// `Stopped`.
-    #[compile_once]
     pub async fn shutdown(&self) {
         self.membership().step_down().await;
         if let Some(replicated) = self.replicated() {
@@ -213,7 +211,6 @@ impl Store {
     ///
     /// # Errors
     /// The file cannot be written, and is unchanged.
-    #[compile_once]
     pub async fn seal_also(&self, seal: Option<Arc<dyn Seal>>) -> Result<(), Error> {
         self.with_key(move |key| key.add_envelope(seal)).await
     }
@@ -223,7 +220,6 @@ impl Store {
     ///
     /// # Errors
     /// The file cannot be written, and is unchanged.
-    #[compile_once]
     pub async fn seal_only(&self, seal: Option<Arc<dyn Seal>>) -> Result<(), Error> {
         self.with_key(move |key| key.replace_envelopes(seal)).await?;
         if let Some(replicated) = self.replicated() {

@@ -5,7 +5,6 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use compile_once::compile_once;
 use folder_copy::{Delivery, Index};
 use proto::model::STACK_LABEL;
 use proto::volume::holding::Storage;
@@ -31,7 +30,6 @@ struct Writers {
 }
 
 impl Disk {
-    #[compile_once]
     pub async fn survey(&self, mut survey: Survey) -> Report {
         let mut report = Report::default();
         if survey.take_inventory {

@@ -4,7 +4,6 @@ use std::future::pending;
 use std::pin::pin;
 use std::time::Duration;
 
-use compile_once::compile_once;
 use futures_util::FutureExt;
 use tokio::sync::oneshot;
 
@@ -28,7 +27,6 @@ pub struct AttachOptions {
 
 impl Processes {
     /// Once this has returned, the client misses no output.
-    #[compile_once]
     pub async fn attach(&self, target: &Target, options: AttachOptions) -> Result<Streams, Error> {
         target.check_not_paused()?;
         let (streams, input, client) = Streams::new(options.stream && options.stdin && target.open_stdin);

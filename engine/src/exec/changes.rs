@@ -7,7 +7,6 @@ use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-use compile_once::compile_once;
 use proto::with_causes;
 use tokio::sync::oneshot;
 
@@ -29,7 +28,6 @@ type Changes = BTreeMap<PathBuf, Change>;
 type Listing = HashMap<PathBuf, u64>;
 
 impl Processes {
-    #[compile_once]
     pub async fn changes(&self, target: &Target) -> Result<Changes, Error> {
         self.with_changes(target, Ok).await
     }

@@ -6,7 +6,6 @@ use std::fs::Metadata;
 use std::io::{self, BufWriter, ErrorKind, Read, Write};
 use std::path::{Path, PathBuf};
 
-use compile_once::compile_once;
 use tokio::runtime::Handle;
 use tokio::sync::{mpsc, oneshot};
 
@@ -31,7 +30,6 @@ pub struct PathStat {
 }
 
 impl Processes {
-    #[compile_once]
     pub async fn stat(&self, target: &Target, path: &str) -> Result<PathStat, Error> {
         let owned = path.to_owned();
         let found =
@@ -39,7 +37,6 @@ impl Processes {
         found.map_err(target.file_error("read", path))
     }
 
-    #[compile_once]
     pub async fn download(&self, target: &Target, path: &str) -> Result<(PathStat, Download), Error> {
         let download = self.pack(target, View::WithMounts, path, None).await?;
         target.events.publish(&self.events, "archive-path", &[]);
@@ -47,7 +44,6 @@ impl Processes {
     }
 
     /// All files of the container, without those of its volumes.
-    #[compile_once]
     pub async fn export(&self, target: &Target) -> Result<Download, Error> {
         let (_, download) = self.pack(target, View::RootOnly, "/", Some("")).await?;
         target.events.publish(&self.events, "export", &[]);
@@ -55,7 +51,6 @@ impl Processes {
     }
 
     /// Extracts the tar archive that comes from `parts` into the directory `path`.
-    #[compile_once]
     pub async fn upload(
         &self,
         target: &Target,

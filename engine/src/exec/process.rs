@@ -5,7 +5,6 @@
 use std::future::pending;
 use std::sync::Arc;
 
-use compile_once::compile_once;
 use futures_util::{FutureExt, StreamExt};
 use parking_lot::Mutex;
 use proto::with_causes;
@@ -52,7 +51,6 @@ impl Processes {
     }
 
     /// Returns before the process runs. If it cannot be started, the reason is its output, as in Docker.
-    #[compile_once]
     pub async fn start_exec(&self, exec: Arc<Exec>, size: Option<TerminalSize>) -> Result<Streams, Error> {
         let config = ExecConfig { size: size.or(exec.config.size), ..exec.config.clone() };
         match self.begin(exec, config).await {
@@ -67,7 +65,6 @@ impl Processes {
     }
 
     /// Returns when the process runs. It has no input, and its output is discarded.
-    #[compile_once]
     pub async fn start_detached_exec(
         &self,
         exec: Arc<Exec>,

@@ -9,7 +9,6 @@ use std::convert::Infallible;
 use std::path::Path;
 use std::time::Duration;
 
-use compile_once::compile_once;
 use nix::sys::statvfs::statvfs;
 use proto::with_causes;
 use tokio::time::{Instant, sleep};
@@ -37,7 +36,6 @@ impl AutoPrune {
         Self { images, unused_since: HashMap::new() }
     }
 
-    #[compile_once]
     pub async fn run(&mut self, builder: &Builder, data_root: &Path) -> Infallible {
         loop {
             sleep(CHECK_INTERVAL).await;

@@ -13,7 +13,6 @@ mod workspace;
 
 use std::path::{Path, PathBuf};
 
-use compile_once::compile_once;
 use tokio::io::AsyncRead;
 use tokio::sync::mpsc;
 
@@ -84,7 +83,6 @@ impl Builder {
         Self { images, buildkit: BuildKit { host: host.to_owned() }, buildah, folder }
     }
 
-    #[compile_once]
     pub async fn prepare(
         &self,
         mut options: BuildOptions,
@@ -124,7 +122,6 @@ impl Builder {
 
 impl Build {
     /// Sends the lines of the tool's progress to `output`. Dropping the future ends the build.
-    #[compile_once]
     pub async fn run(self, output: mpsc::Sender<String>) -> Result<Built, BuildError> {
         let Self { builder, tool, options, context, workspace } = self;
         let job = Job { images: &builder.images, options: &options, context, workspace, output };

@@ -1,6 +1,5 @@
 //! Makes an image from the files of a container.
 
-use compile_once::compile_once;
 use serde_json::Value;
 
 use super::store::{LayerWriter, NewLayer};
@@ -15,7 +14,6 @@ impl Images {
     }
 
     /// `parent` is the id of the container's image, and `config` the new configuration without `rootfs`. Returns the new id.
-    #[compile_once]
     pub async fn commit(
         &self,
         parent: &str,

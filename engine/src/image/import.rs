@@ -3,7 +3,6 @@
 use std::fs::File;
 use std::io::{self, Cursor, Read, Seek};
 
-use compile_once::compile_once;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 use tokio::io::{AsyncRead, AsyncReadExt};
@@ -17,7 +16,6 @@ const BLOCK_BYTES: u64 = 512;
 
 impl Images {
     /// `config` is the image's configuration without `rootfs`. Returns the id.
-    #[compile_once]
     pub async fn import(
         &self,
         archive: Box<dyn AsyncRead + Send + Unpin>,

@@ -5,7 +5,6 @@
 
 use std::collections::BTreeSet;
 
-use compile_once::compile_once;
 use tokio::io::AsyncRead;
 
 use super::name::Name;
@@ -17,14 +16,12 @@ use crate::services::{Services, Usage};
 const MIN_DIGITS: usize = 12;
 
 impl Images {
-    #[compile_once]
     pub async fn names(&self) -> Result<Vec<ImageSummary>, Error> {
         let used = self.users.list().await?.into_iter().map(|container| container.image);
         self.store.list(&used.collect()).await
     }
 
     /// Imports an OCI or Docker archive, and returns the full names of its images. Those without a name are left out.
-    #[compile_once]
     pub async fn load_named(&self, archive: Box<dyn AsyncRead + Send + Unpin>) -> Result<Vec<String>, Error> {
         let mut names = Vec::new();
         for image in self.store.load(archive).await? {
@@ -35,7 +32,6 @@ impl Images {
     }
 
     /// Asks the registry for the digest to which the name leads now, and for its platforms. Downloads nothing.
-    #[compile_once]
     pub async fn resolve(&self, image: &str, auth: Option<&RegistryAuth>) -> Result<RemoteImage, Error> {
         self.store.resolve(image, auth).await
     }
@@ -44,7 +40,6 @@ impl Images {
     ///
     /// # Errors
     /// There is no such image, or a container or a service needs it and `force` is not set.
-    #[compile_once]
     pub async fn remove_names(&self, given: &str, force: bool) -> Result<(), Error> {
         let meant = meant(self.names().await?, given)?;
         if !force {
@@ -60,7 +55,6 @@ impl Images {
     ///
     /// # Errors
     /// The managers cannot say what the services need.
-    #[compile_once]
     pub async fn prune_names(&self, all: bool) -> Result<Vec<ImageSummary>, Error> {
         let mut names = self.names().await?;
         let pruned = self.prune(|image| all || image.tags.is_empty()).await?;

@@ -5,7 +5,6 @@
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
-use compile_once::compile_once;
 
 use super::lookup::{self, Found};
 use super::name::{Name, repository_of, short_name};
@@ -60,7 +59,6 @@ enum Plan<'a> {
 
 impl Images {
     /// Removes a name, and the image with its last one. An id means all names.
-    #[compile_once]
     pub async fn remove(&self, name_or_id: &str, force: bool) -> Result<Vec<Removal>, RemoveError> {
         let _naming = self.store.naming.lock().await;
         let catalog = self.store.catalog().await?;

@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 
-use compile_once::compile_once;
 use proto::requests::Blob;
 use tokio::io::AsyncRead;
 use tokio::sync::watch;
@@ -26,7 +25,6 @@ pub struct Pulled {
 
 impl Images {
     /// Asks the registry in any case, and fails if it does not answer. An image that the swarm holds comes from there.
-    #[compile_once]
     pub async fn pull(
         &self,
         name: &str,
@@ -59,7 +57,6 @@ impl Images {
     }
 
     /// Pushes the image with this tag. A name without a tag means all tags in its repository.
-    #[compile_once]
     pub async fn push(
         &self,
         name: &str,
@@ -83,13 +80,11 @@ impl Images {
     }
 
     /// Asks the registry that the login names whether it accepts it. Nothing is saved.
-    #[compile_once]
     pub async fn check_login(&self, auth: &RegistryAuth) -> Result<(), RegistryError> {
         self.store.check_login(auth).await
     }
 
     /// Imports an OCI or Docker archive. Returns the short names of its images, and the ids of those without a name.
-    #[compile_once]
     pub async fn load(&self, archive: Box<dyn AsyncRead + Send + Unpin>) -> Result<Vec<String>, Error> {
         let (mut loaded, mut ids) = (Vec::new(), HashSet::new());
         for Loaded { id, names } in self.store.load_for_user(archive).await? {
@@ -105,7 +100,6 @@ impl Images {
 
     /// Imports the only image of an archive from an untrusted client. The image is stored as if it had been pulled as
     /// `name`, and the names in the archive are ignored.
-    #[compile_once]
     pub async fn load_as(
         &self,
         name: &str,
@@ -117,7 +111,6 @@ impl Images {
     }
 
     /// Reads a blob only if it is a part of the image that the request names.
-    #[compile_once]
     pub async fn read_blob(&self, blob: &Blob) -> Result<Bytes, Error> {
         self.store.read_blob(blob).await
     }
@@ -129,7 +122,6 @@ impl Images {
     }
 
     /// A name without a tag means all tags in its repository. An image that is named by its id or digest has no name in the archive.
-    #[compile_once]
     pub async fn save(&self, names: &[&str]) -> Result<SavedArchive, Error> {
         let catalog = self.store.catalog().await?;
         let mut images = BTreeMap::<&str, (&CatalogEntry, BTreeSet<&str>)>::new();

@@ -37,7 +37,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use compile_once::async_trait;
-use compile_once::compile_once;
 use containerd_api::introspection::PluginsRequest;
 use containerd_api::namespaces::{CreateNamespaceRequest, Namespace};
 use containerd_api::snapshots::ListSnapshotsRequest;
@@ -113,7 +112,6 @@ impl Containerd {
     ///
     /// # Errors
     /// A program that is missing, or a containerd that does not answer in time.
-    #[compile_once]
     pub async fn start(mut config: Config) -> Result<Self, Error> {
         config.complete().await?;
         let cgroups = Cgroups::detect(&config.cgroup_parent);

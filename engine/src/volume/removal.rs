@@ -4,7 +4,6 @@
 
 use std::collections::BTreeSet;
 
-use compile_once::compile_once;
 use proto::with_causes;
 
 use super::directory::Directory;
@@ -26,7 +25,6 @@ impl Volumes {
     ///
     /// # Errors
     /// The volume has users, or a service may need it, or somebody else has mounted a file system in it, or its plugin fails.
-    #[compile_once]
     pub async fn remove(&self, name: &str) -> Result<(), Error> {
         self.check_unused(name)?;
         let usage = self.services().of_volumes(vec![name.to_owned()]).await;

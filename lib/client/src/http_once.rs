@@ -4,7 +4,6 @@ use std::future::pending;
 use std::io;
 
 use bytes::Bytes;
-use compile_once::compile_once;
 use futures_util::FutureExt as _;
 use futures_util::future::maybe_done;
 use http::{HeaderMap, StatusCode, header};
@@ -28,7 +27,6 @@ pub enum Reply {
     },
 }
 
-#[compile_once]
 pub async fn send(
     connection: Box<dyn ByteStream>,
     request: http::Request<Body>,

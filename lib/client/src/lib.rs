@@ -3,8 +3,6 @@
 //! They find objects by name, evaluate filters, read points in time, and send HTTP requests through tunnels. They do it here,
 //! so that the same input selects the same objects in all. Each words the errors for its own users.
 //!
-//! Requests with long answers are boxed futures, so that they are compiled once, here, and optimised for speed (ADR 0017).
-//!
 //! ```no_run
 //! # async fn example() -> Result<(), Box<dyn std::error::Error>> {
 //! use proto::model::Service;

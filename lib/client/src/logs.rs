@@ -1,6 +1,5 @@
 //! Subscribes to the output of tasks.
 
-use compile_once::compile_once;
 use proto::wire::logs_client::LogsClient;
 use proto::wire::{SubscribeLogsMessage, SubscribeLogsRequest};
 use tonic::{Status, Streaming};
@@ -8,7 +7,6 @@ use tonic::{Status, Streaming};
 use crate::{MAX_ANSWER_BYTES, Transport};
 
 /// Returns the batches of lines, in the order of time.
-#[compile_once]
 pub async fn subscribe(
     channel: Transport,
     request: SubscribeLogsRequest,

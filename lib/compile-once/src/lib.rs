@@ -1,7 +1,7 @@
 //! Keeps the code of an `async fn` in the crate that defines it (ADR 0017).
 //!
-//! The compiler generates an `async fn`, and all that it awaits, again in each crate that awaits it, with that crate's
-//! optimisation level. A boxed future is compiled once, where the box is made. The methods of a trait object need the same box.
+//! The compiler generates an `async fn`, and all that it awaits, again in each crate that awaits it.
+//! A boxed future is compiled once, where the box is made. The methods of a trait object need the same box.
 
 use proc_macro::TokenStream;
 use quote::quote;

@@ -7,7 +7,6 @@ use std::future::Future;
 use std::time::Duration;
 
 use backon::{BackoffBuilder, ExponentialBuilder};
-use compile_once::compile_once;
 use proto::model::Availability;
 use proto::wire;
 use proto::wire::ca_client::CaClient;
@@ -79,7 +78,6 @@ impl<'a> CertificateRequest<'a> {
 }
 
 /// Requests a certificate from the manager behind `channel`, and returns the chain in PEM.
-#[compile_once]
 pub async fn request_certificate(
     channel: Channel,
     certificate_request: &CertificateRequest<'_>,

@@ -6,7 +6,6 @@
 
 use std::net::{IpAddr, SocketAddr};
 
-use compile_once::compile_once;
 use ethernet::Mac;
 use netlink_packet_route::RouteNetlinkMessage;
 use ring::digest;
@@ -124,7 +123,6 @@ pub struct AssociationFingerprint {
 
 impl Diagnosis {
     /// Reads everything on this node that a packet of the task would meet.
-    #[compile_once]
     pub async fn read_path(&self, query: &PathQuery) -> Result<PathState, Error> {
         let mut handles = self.namespaces.handles().await;
         let interface = name::interface(query.interface);

@@ -8,7 +8,6 @@ use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use compile_once::compile_once;
 use tokio::sync::{Mutex, watch};
 
 use super::ip_forwarding::Forwarding;
@@ -325,7 +324,6 @@ impl Ports {
         found.flatten().map_err(|cause| Error::file("read", "the host's addresses", cause))
     }
 
-    #[compile_once]
     async fn search_programs(&self) -> Result<(), Error> {
         let mut cache = self.cache.lock().await;
         let mut wanted = self.served.borrow().clone();

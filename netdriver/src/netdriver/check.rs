@@ -9,7 +9,6 @@ use std::net::IpAddr;
 use std::os::fd::AsFd;
 use std::sync::Arc;
 
-use compile_once::compile_once;
 use ipnet::Ipv4Net;
 use netlink_packet_route::RouteNetlinkMessage;
 
@@ -49,7 +48,6 @@ type FeatureCheck = (&'static str, Result<(), String>, &'static str, bool);
 
 impl Netdriver {
     /// The features that are missing, the fatal ones first.
-    #[compile_once]
     pub async fn check(&self) -> Vec<MissingFeature> {
         let mut trials = match netns::create_unnamed().await {
             Err(error) => vec![("network namespaces are", Err(error.to_string()), NO_TASK, true)],

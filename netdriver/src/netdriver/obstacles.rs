@@ -4,7 +4,6 @@ use std::fs;
 use std::net::{IpAddr, SocketAddr};
 use std::process::Command;
 
-use compile_once::compile_once;
 
 use super::Netdriver;
 use crate::desired::{Frontend, Port, Transport};
@@ -24,7 +23,6 @@ const MAX_CLOSED_PORTS: usize = 5;
 impl Netdriver {
     /// The rules that keep other nodes out, with the commands that let them in; in one line each. `control` is the
     /// node's TCP address, `tunnel` that for VXLAN. ESP counts while the node has an encrypted network.
-    #[compile_once]
     pub async fn inbound_obstacles(
         &self,
         control: Option<SocketAddr>,
@@ -94,7 +92,6 @@ impl Netdriver {
 
     /// Returns one line for each packet filter that blocks the outbound traffic of tasks, with the commands that allow
     /// the traffic.
-    #[compile_once]
     pub async fn forwarding_obstacles(&self) -> Result<Vec<String>, Error> {
         let bridge = &self.config.gateway_bridge;
         // The bridge has a zone only while it exists, and may be about to get it while the lock is held.

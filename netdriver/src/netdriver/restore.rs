@@ -2,7 +2,6 @@
 
 use std::sync::atomic::Ordering;
 
-use compile_once::compile_once;
 
 use super::Netdriver;
 use crate::report::{Report, Subject};
@@ -10,7 +9,6 @@ use crate::report::{Report, Subject};
 impl Netdriver {
     /// Restores what [`host_changes`](Self::host_changes) has reported: the nftables tables, the filters on devices,
     /// forwarding, and the exceptions in the packet filters of other programs. It may run at the same time as other calls.
-    #[compile_once]
     pub async fn restore_rules(&self) -> Report {
         let mut report = Report::new(&Subject::Host, self.encryption.restore_encryption_filter().await);
         report.append(self.restore_wireguard().await);
@@ -28,7 +26,6 @@ impl Netdriver {
 
     /// Restores the tables of published ports and of bridges, and their exceptions. It may run at the same time as other
     /// calls.
-    #[compile_once]
     pub async fn restore_ports(&self) -> Report {
         let mut report = Report::new(&Subject::Host, self.ports.rewrite_ports().await);
         report.append(Report::new(&Subject::Host, self.local.restore_bridge_rules().await));

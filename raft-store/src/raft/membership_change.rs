@@ -8,7 +8,6 @@ pub(crate) mod leader;
 
 use std::sync::Arc;
 
-use compile_once::compile_once;
 use proto::model::{NodeId, Reachability};
 use proto::raft as wire;
 use tokio::sync::watch;
@@ -85,7 +84,6 @@ impl Membership {
 
     /// Returns the members as the leader knows them, with the reachability and the lag of each. If the leader cannot be
     /// reached, returns them as this manager knows them.
-    #[compile_once]
     pub async fn status(&self) -> Vec<Member> {
         match &self.0.0.backend {
             #[cfg(any(test, feature = "memory"))]
@@ -120,7 +118,6 @@ impl Membership {
 
     /// Hands the leadership over before this manager stops, if it leads and is not the only one. Returns once another
     /// manager leads, or none has taken over for a few seconds.
-    #[compile_once]
     pub async fn step_down(&self) {
         let Some(replicated) = self.0.replicated() else { return };
         let voters = replicated.members_now().iter().filter(|member| member.voter).count();
@@ -136,7 +133,6 @@ impl Membership {
         }
     }
 
-    #[compile_once]
     async fn change(&self, wanted: MembershipChange) -> Result<RaftId, Error> {
         match &self.0.0.backend {
             #[cfg(any(test, feature = "memory"))]

@@ -6,7 +6,6 @@ use std::net::SocketAddr;
 use std::pin::pin;
 use std::time::Duration;
 
-use compile_once::compile_once;
 use futures_util::FutureExt as _;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
@@ -70,7 +69,6 @@ impl Server {
     }
 
     /// Serves until the future is dropped, which closes all connections.
-    #[compile_once]
     pub async fn serve(self, site: Site) {
         let (mut connections, mut order) = (JoinSet::new(), FairQueue::new(MAX_CONNECTIONS));
         loop {

@@ -2,7 +2,6 @@
 //!
 //! None of this holds the container's lock while it waits for the end, so a `kill` can cut a `stop` short.
 
-use compile_once::compile_once;
 use futures_util::future::join_all;
 
 use super::registry::Entry;
@@ -13,13 +12,11 @@ use crate::runtime::Signal;
 
 impl UserContainers {
     /// Returns false if the container runs already.
-    #[compile_once]
     pub async fn start(&self, id: &str) -> Result<bool, Error> {
         self.operate(id, |this, entry| async move { this.supervisor.start_entry(&entry).await }).await
     }
 
     /// Returns when the container has ended; false if it did not run.
-    #[compile_once]
     pub async fn stop(&self, id: &str, options: StopOptions) -> Result<bool, Error> {
         self.operate(id, |this, entry| async move {
             let was_running = this.supervisor.stop_entry(&entry, options).await?;
@@ -33,7 +30,6 @@ impl UserContainers {
 
     /// Ends all containers because the machine shuts down. Unlike after a stop, their restart policies apply at the next
     /// start of the daemon.
-    #[compile_once]
     pub async fn end_all(&self) {
         self.supervisor.shutdown.cancel();
         let entries = Vec::from_iter(self.store.registry.read().entries().cloned());
@@ -66,7 +62,6 @@ impl UserContainers {
         .await
     }
 
-    #[compile_once]
     pub async fn restart(&self, id: &str, options: StopOptions) -> Result<(), Error> {
         self.operate(id, |this, entry| async move {
             entry.lock().await?.restarts_in_progress += 1;
@@ -107,7 +102,6 @@ impl UserContainers {
     }
 
     /// `force` kills a container that runs.
-    #[compile_once]
     pub async fn remove(&self, id: &str, force: bool, with_volumes: bool) -> Result<(), Error> {
         self.operate(id, |this, entry| async move {
             loop {

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::time::SystemTime;
 
-use compile_once::compile_once;
 
 use super::registry::Progress;
 use super::{UserContainers, VolumeMount, names, warn_if_failed};
@@ -23,7 +22,6 @@ pub struct NewContainer {
 
 impl UserContainers {
     /// Returns the id.
-    #[compile_once]
     pub async fn create(&self, new: NewContainer) -> Result<String, Error> {
         if new.spec.auto_remove && new.spec.restart != RestartPolicy::No {
             return Err(Error::RestartAndRemove);

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use compile_once::compile_once;
 
 use super::registry::Entry;
 use super::{UserContainers, names};
@@ -10,7 +9,6 @@ use crate::container::{Error, RestartPolicy, Spec, Status};
 use crate::network::local::EndpointConfig;
 
 impl UserContainers {
-    #[compile_once]
     pub async fn connect(&self, id: &str, endpoint: EndpointConfig) -> Result<(), Error> {
         self.operate(id, |this, entry| async move {
             let _lock = entry.lock().await?;
@@ -22,7 +20,6 @@ impl UserContainers {
         .await
     }
 
-    #[compile_once]
     pub async fn disconnect(&self, id: &str, network: String) -> Result<(), Error> {
         self.operate(id, |this, entry| async move {
             let _lock = entry.lock().await?;
@@ -48,7 +45,6 @@ impl UserContainers {
         .await
     }
 
-    #[compile_once]
     pub async fn rename(&self, id: &str, name: &str) -> Result<(), Error> {
         let name = names::checked(name)?.to_owned();
         self.operate(id, |this, entry| async move {

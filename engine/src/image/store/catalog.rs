@@ -7,7 +7,6 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::SystemTime;
 
-use compile_once::compile_once;
 use containerd_api::Descriptor;
 use containerd_api::images::{
     CreateImageRequest, DeleteImageRequest, GetImageRequest, Image, ListImagesRequest, UpdateImageRequest,
@@ -59,7 +58,6 @@ impl CatalogEntry {
 }
 
 impl Store {
-    #[compile_once]
     pub(crate) async fn catalog(&self) -> Result<Vec<CatalogEntry>, Error> {
         let images = self.shared.list(Vec::new()).await?;
         let (mut tags, mut entries) = (labels::tags(&images), BTreeMap::<String, CatalogEntry>::new());

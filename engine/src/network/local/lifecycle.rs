@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::time::SystemTime;
 
-use compile_once::compile_once;
 use ipnet::IpNet;
 use proto::with_causes;
 
@@ -16,13 +15,11 @@ use crate::network_config::LocalDriver;
 const MAX_NAMED: usize = 5;
 
 impl LocalNetworks {
-    #[compile_once]
     pub async fn create(&self, spec: NetworkSpec) -> Result<Arc<Network>, Error> {
         self.complete("", |shared, _| async move { shared.create(spec).await }).await
     }
 
     /// Refused while containers run on the network. Stopped ones can start again once a network of that name exists.
-    #[compile_once]
     pub async fn remove(&self, network: &str) -> Result<(), Error> {
         self.complete(network, |shared, network| async move { shared.remove(&network).await }).await
     }

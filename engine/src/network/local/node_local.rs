@@ -10,7 +10,6 @@ mod tasks;
 
 use std::collections::BTreeMap;
 
-use compile_once::compile_once;
 use ethernet::interface_mac;
 use ipnet::IpNet;
 use netdriver::SandboxKey;
@@ -31,7 +30,6 @@ struct Record {
 }
 
 impl LocalNetworks {
-    #[compile_once]
     pub async fn scope_of(&self, driver: &str) -> Result<Scope, Error> {
         if options::is_plugin(driver) { self.shared.plugins.scope(driver).await } else { Ok(Scope::Local) }
     }
@@ -43,14 +41,12 @@ impl LocalNetworks {
     }
 
     /// Tells a plugin whose scope is global about a new network of the swarm that has its subnets.
-    #[compile_once]
     pub async fn allocate(&self, network: &model::Network) -> Result<(), Error> {
         let entry = instance::of(network, &self.shared.state.lock())?;
         self.shared.plugins.allocate_network(&entry.network).await
     }
 
     /// Call this when a network of the swarm is removed. Does nothing unless it has a plugin whose scope is global.
-    #[compile_once]
     pub async fn free(&self, network: &model::Network) {
         let driver = &network.spec.driver.name;
         if network.spec.is_node_local() && matches!(self.scope_of(driver).await, Ok(Scope::Global)) {

@@ -4,7 +4,6 @@ use std::collections::HashMap;
 use std::time::UNIX_EPOCH;
 
 use compile_once::async_trait;
-use compile_once::compile_once;
 use containerd_api::containers::{
     Container, GetContainerRequest, ListContainersRequest, UpdateContainerRequest,
 };
@@ -144,13 +143,11 @@ impl Inventory {
         self.list_as(Self::state).await
     }
 
-    #[compile_once]
     pub async fn list_details(&self) -> Result<Vec<ContainerDetails>, Error> {
         self.list_as(Self::details_of).await
     }
 
     /// The containers whose ids begin with `prefix`.
-    #[compile_once]
     pub async fn find_details(&self, prefix: &str) -> Result<Vec<ContainerDetails>, Error> {
         // Other characters have a meaning in the filter.
         if !prefix.chars().all(|c| c.is_ascii_alphanumeric()) {

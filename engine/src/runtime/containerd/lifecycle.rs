@@ -5,7 +5,6 @@
 
 use std::collections::HashMap;
 
-use compile_once::compile_once;
 use containerd_api::containers::{Container, CreateContainerRequest, Shim, UpdateContainerRequest};
 use prost_types::FieldMask;
 use serde::Deserialize;
@@ -64,7 +63,6 @@ impl Containerd {
     ///
     /// # Errors
     /// [`Error::Exists`] if the container runs.
-    #[compile_once]
     pub async fn reset(&self, config: &ContainerConfig) -> Result<(), Error> {
         let id = &config.id;
         let old = self.inventory.existing(id).await?;

@@ -6,7 +6,6 @@ use std::error::Error as StdError;
 use std::io;
 use std::sync::Arc;
 
-use compile_once::compile_once;
 use http::header::{CONTENT_TYPE, HOST};
 use http::{Request, StatusCode};
 use http_body_util::{BodyExt as _, LengthLimitError, Limited};
@@ -55,7 +54,6 @@ impl Error {
 }
 
 /// Posts the request, and returns the certificate (PEM) of the answer.
-#[compile_once]
 pub(super) async fn post(
     endpoint: &Endpoint,
     tls: Arc<ClientConfig>,

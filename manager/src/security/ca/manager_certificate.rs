@@ -7,7 +7,6 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::SystemTime;
 
-use compile_once::compile_once;
 use identity::{NodeCertificate, NodeIdentity, PrivateKey, RootCertificate, Signers, Subject};
 use proto::model::{Cluster, NodeId, Role};
 use raft_store::Tables;
@@ -40,7 +39,6 @@ pub async fn new_identity(
 ///
 /// # Errors
 /// The same as of [`new_identity`].
-#[compile_once]
 pub async fn issue(
     view: &Tables,
     node: NodeId,

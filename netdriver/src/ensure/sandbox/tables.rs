@@ -5,7 +5,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use compile_once::compile_once;
 use futures_util::StreamExt;
 use futures_util::stream::{self, BoxStream};
 use parking_lot::Mutex;
@@ -73,7 +72,6 @@ impl WatchedSandboxes {
 impl Sandboxes {
     /// Restores the tables of the sandboxes that [`host_changes`](crate::Netdriver::host_changes) has reported, and of those for which the last
     /// call has failed. It may run at the same time as other calls.
-    #[compile_once]
     pub async fn restore_sandboxes(&self) -> Report {
         let (mut report, mut damaged) = (Report::default(), BTreeSet::new());
         self.watched.change_damaged(|reported| damaged.append(reported));
