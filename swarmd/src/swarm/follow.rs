@@ -65,7 +65,12 @@ impl Swarm {
         if self.follow_machine() {
             return Outcome::Moved;
         }
-        let role = self.apply_session();
+        let role = match self.apply_session() {
+            // A replica that catches up passes through the node's earlier demotions. Discarding it now could
+            // cost the group a vote that it has just granted, so the answer to the join comes first.
+            Some(Role::Worker) if !self.joining.is_empty() => None,
+            role => role,
+        };
         self.record_managers();
         if let Some(role) = role {
             self.renewal.expect(role);
