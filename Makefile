@@ -19,15 +19,6 @@ SLOW_TESTS := binary(churn) | test(/(^|::)in_a_guest$$/) | test(/^(kill_points|s
 	| package(e2e) & test(/^(wear|stacks::settings|swarm::(conditions|notifications))::/) \
 	| package(e2e) & test(/^(services::(endurance|real_software)|stacks::(data::second_day|example|import|lives|postgres)|swarm::(histories|role_changes))::/)
 
-# Without nextest, `make test` includes the slow tests, and a single test has no time limit.
-ifneq ($(shell cargo nextest --version 2>/dev/null),)
-RUN_TESTS := cargo nextest run --locked --workspace -E 'not ($(SLOW_TESTS))'
-RUN_SLOW_TESTS := cargo nextest run --locked --workspace -E '$(SLOW_TESTS)'
-else
-RUN_TESTS := cargo test --locked --workspace --bins --tests
-RUN_SLOW_TESTS := $(RUN_TESTS)
-endif
-
 .PHONY: help
 help: ## List these targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  %-12s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -50,17 +41,17 @@ build: ## Build programs and tests for development
 .PHONY: test
 test: build ## Run the tests (root: they make namespaces, devices and containers)
 	@scripts/setup run demo test
-	$(RUN_TESTS)
+	cargo nextest run --locked --workspace -E 'not ($(SLOW_TESTS))'
 	cargo test --locked --workspace --doc
 
 .PHONY: test-slow
 test-slow: build ## Run the slow tests: guests, simulations, crashes at every step, real databases
-	@scripts/setup run demo test
-	$(RUN_SLOW_TESTS)
+	@scripts/setup run demo test slow
+	cargo nextest run --locked --workspace -E '$(SLOW_TESTS)'
 
 .PHONY: story
 story: build ## Run the stories whose name contains NAME, each in a lab of its own, and show their output
-	@scripts/setup run demo test
+	@scripts/setup run demo test slow
 	cargo test --locked --workspace --test stories -- --include-ignored --nocapture $(or $(NAME),$(error give NAME=<part of a story's name>))
 
 .PHONY: golden
@@ -94,12 +85,12 @@ seccomp: ## Compare the seccomp profile of containers with Docker's newest (PROF
 
 .PHONY: firewalls
 firewalls: build ## Run a swarm beside the real Docker, ufw and firewalld, in emulated guests (takes minutes)
-	@scripts/setup run demo test firewalls
+	@scripts/setup run demo test slow firewalls
 	cargo test --locked --workspace --bins --tests --quiet -- --ignored --test-threads=1 firewalls::
 
 .PHONY: relays
 relays: build ## Let a WireGuard swarm on IPv6 lose its relay, in an emulated guest (takes minutes)
-	@scripts/setup run demo test
+	@scripts/setup run demo test slow
 	cargo test --locked --workspace --bins --tests --quiet -- --ignored --nocapture networks::relays::
 
 .PHONY: buildkit
@@ -118,14 +109,14 @@ upgrade: build ## Upgrade a swarm node by node from each release, with tasks run
 
 .PHONY: machine
 machine: build ## Use the Debian package on an emulated Debian 13 server: systemd, reboots, upgrade, removal (slow; CHAPTERS=<words>)
-	@scripts/setup run demo test package machine
+	@scripts/setup run demo test slow package machine
 	scripts/machine/run $(lastword $(FROM))
 
 # The engine's tests with a real containerd, and the stories about containers, mounts, exec and restarts.
 RUNTIME_TESTS := binary(runtime) | package(e2e) & test(/^(services::(endurance|health)|local::(containers|processes)|swarm::restart)::|^side_by_side::(on_one_host|with_secrets)/)
 
 .PHONY: runtimes
-runtimes: build ## Test containers with containerd 1.7 and 2, the newest runc, and crun (needs nextest and micromamba)
+runtimes: build ## Test containers with containerd 1.7 and 2, the newest runc, and crun (needs micromamba)
 	@scripts/setup run demo test
 	scripts/try-runtimes cargo nextest run --locked --workspace -E '$(RUNTIME_TESTS)'
 
@@ -168,7 +159,7 @@ fix: ## Format, and apply the linters' automatic fixes
 
 .PHONY: bench
 bench: release ## Measure against Docker's swarm mode, etcd and a VXLAN made by hand (release build; takes a while)
-	@scripts/setup run demo test bench
+	@scripts/setup run demo test slow bench
 	cargo build --locked --release -p e2e --bins
 	cargo bench --locked -p e2e
 	cargo bench --locked -p swarmd
