@@ -39,6 +39,7 @@ pub mod objects;
 pub mod security;
 mod services;
 pub mod stacks;
+pub mod tasks;
 pub mod volumes;
 
 use std::sync::Arc;

@@ -13,11 +13,8 @@
 //! from the tasks of a slot, so a new leader continues where the old one stopped.
 
 mod action;
-mod at_most_one;
 mod convergence;
-mod dependencies;
 mod eviction;
-mod global;
 mod handover;
 mod incremental;
 mod job;
@@ -26,36 +23,32 @@ mod plan;
 mod reaper;
 mod rebalance;
 mod replicated;
-mod restart;
 mod rollback;
 mod service_plan;
-mod slot;
 mod slot_index;
-mod status;
 mod stopped;
 mod task_id;
 mod update;
-mod wait_phrase;
 mod wait_reason;
 
 use std::collections::BTreeSet;
 use std::time::{Duration, SystemTime};
 
-use proto::model::{Mode, Node, Service, ServiceId, TaskState};
+use proto::model::{Mode, Node, NodeState, Service, ServiceId, Task, TaskState};
 use raft_store::{Change, Object, Tables, Transaction};
 
 pub use self::action::Action;
 pub use self::convergence::{Convergence, convergence, settled_convergence};
 pub use self::incremental::IncrementalOrchestrator;
 pub use self::reaper::Reaper;
-pub(crate) use self::restart::has_ended_for_good;
 use self::service_plan::ServicePlan;
-pub use self::slot::SlotId;
-pub(crate) use self::slot::may_still_run;
 pub use self::update::is_updating;
 pub use self::wait_reason::{wait_reasons, wait_reasons_of};
 use crate::loops::reconcile::{Plan, Reconciler, WorkItems, versions};
 use crate::objects::placement::filter::waits_for_path;
+pub(crate) use crate::tasks::restart::has_ended_for_good;
+pub(crate) use crate::tasks::slot::may_still_run;
+use crate::tasks::{global, slot};
 
 /// Reads all slots of each service that it plans. The leader runs an [`IncrementalOrchestrator`] instead.
 pub struct Orchestrator;
@@ -88,7 +81,7 @@ impl<P: ServicePlanner> Reconciler for P {
             Object::Node(node) if node_matters(change) => services_on(node, view),
             _ => Vec::new(),
         };
-        services.extend(dependencies::affected(change, view));
+        services.extend(affected_dependents(change, view));
         services.extend(stopped::affected(change, view));
         services
     }
@@ -185,4 +178,22 @@ fn services_on(node: &Node, view: &Tables) -> Vec<ServiceId> {
     let with_task = view.tasks_by_node(&node.id).map(|task| &task.service);
     let services: BTreeSet<&ServiceId> = view.services_that_follow_nodes().chain(with_task).collect();
     services.into_iter().cloned().collect()
+}
+
+/// The services whose dependencies the change may meet, or whose tasks it may leave without a network namespace.
+fn affected_dependents(change: &Change, view: &Tables) -> Vec<ServiceId> {
+    if !view.has_dependents() {
+        return Vec::new();
+    }
+    let progress = |task: &Task| (task.desired, task.status.state, task.has_process());
+    let names = match (change.object(), versions(change, Object::as_task)) {
+        (_, (Some(before), Some(after))) if progress(before) == progress(after) => Vec::new(),
+        (Object::Task(task), _) => vec![task.service_annotations.name.as_str()],
+        (Object::Service(service), _) => vec![service.name()],
+        (Object::Node(node), _) if node.status.state == NodeState::Ready => {
+            view.tasks_by_node(&node.id).map(|task| task.service_annotations.name.as_str()).collect()
+        }
+        _ => Vec::new(),
+    };
+    names.into_iter().flat_map(|name| view.dependents(name)).cloned().collect()
 }

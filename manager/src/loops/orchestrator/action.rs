@@ -9,10 +9,11 @@ use proto::model::{
 };
 use raft_store::{Tables, Transaction};
 
-use super::slot::SlotId;
-use super::status::{job_status, rebalance_started_at};
 use super::{rollback, task_id};
 use crate::loops::allocator;
+use crate::tasks::dependencies;
+use crate::tasks::slot::SlotId;
+use crate::tasks::status::{job_status, rebalance_started_at};
 
 #[derive(Clone, Debug, PartialEq)]
 pub enum Action {
@@ -202,7 +203,7 @@ fn new_task(
         generic_resources: Vec::new(),
         job_iteration: 0,
         network_owner: None,
-        healthy_dependencies: super::dependencies::to_reach(tables, service),
+        healthy_dependencies: dependencies::to_reach(tables, service),
         swarm_image: tables.find_swarm_image(&service.spec.task.container.image).map(|it| it.id.clone()),
     };
     allocator::skip_if_unattached(&mut task, service, now);

@@ -10,9 +10,12 @@ use proto::model::{
 };
 use raft_store::Tables;
 
-use super::slot::{SlotId, SlotTasks, cause, finds_no_node, group, is_up_to_date, may_still_run, slots};
 use super::update::{self, PENDING_TIMEOUT, Serving, is_under_way};
-use super::{at_most_one, desired_tasks, restart, wait_reasons};
+use super::{desired_tasks, wait_reasons};
+use crate::tasks::slot::{
+    SlotId, SlotTasks, cause, finds_no_node, group, is_alive, is_up_to_date, may_still_run, slots,
+};
+use crate::tasks::{at_most_one, restart};
 
 /// A slot with so many failed tasks has failed. Many programs fail once or twice while their database starts.
 const MAX_FAILURES: u64 = 3;
@@ -223,7 +226,7 @@ fn is_taken_back(job: &JobStatus, since: SystemTime) -> bool {
 
 /// The task of the current spec that runs, or that has completed and is not restarted.
 fn ready_task<'a>(view: &Tables, service: &Service, slot: &SlotTasks<'a>) -> Option<&'a Task> {
-    let running = slot.viable(view).rfind(|task| update::is_alive(task));
+    let running = slot.viable(view).rfind(|task| is_alive(task));
     let completed = || {
         let last = slot.not_removed().next_back().filter(|last| last.status.state == TaskState::Complete);
         last.filter(|_| !restart::is_allowed(slot, &service.spec.task.restart))
@@ -244,7 +247,7 @@ fn is_left_alone(view: &Tables, service: &Service, task: &Task) -> bool {
 /// Returns whether the update will pause or roll back unless its waiting tasks get a node.
 fn awaits_placement(view: &Tables, service: &Service, slots: &BTreeMap<SlotId, SlotTasks<'_>>) -> bool {
     let viable = slots.values().flat_map(|slot| slot.viable(view));
-    let running = Vec::from_iter(viable.filter(|task| update::is_alive(task)));
+    let running = Vec::from_iter(viable.filter(|task| is_alive(task)));
     let serving =
         if running.iter().any(|task| !is_up_to_date(service, task) && !is_left_alone(view, service, task)) {
             Serving::OldTasks

@@ -8,26 +8,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, SystemTime};
 
-use proto::model::{Mode, Node, NodeState, Service, Task, TaskState, UpdateOrder};
+use proto::model::{Service, Task, TaskState, UpdateOrder};
 use raft_store::Tables;
 
 use super::Action;
-use super::restart::ended_by_itself;
 use super::service_plan::ServicePlan;
-use super::slot::{Goal, SlotId, SlotTasks, is_viable, may_still_run};
-use super::update::is_alive;
+use crate::tasks::restart::ended_by_itself;
+use crate::tasks::slot::{Goal, SlotId, SlotTasks, is_alive, is_viable, may_still_run, node_to_leave};
 
 /// The time in which a new task gets its image and starts, with a few attempts.
 const MOVE_TIMEOUT: Duration = Duration::from_secs(5 * 60);
-
-/// Returns the node that the task has to leave, if the task can keep running there until its turn.
-pub(super) fn node_to_leave<'a>(view: &'a Tables, service: &Service, task: &Task) -> Option<&'a Node> {
-    let runs = task.desired == TaskState::Running && task.status.state == TaskState::Running;
-    let is_replicated = matches!(service.spec.mode, Mode::Replicated { .. });
-    let node = view.node(task.node.as_ref().filter(|_| runs && is_replicated)?)?;
-    let can_wait = || node.status.state != NodeState::Down && !node.is_shutting_down();
-    (!is_viable(view, task) && can_wait()).then_some(node)
-}
 
 /// Returns the slots whose task keeps running for now. The others are planned as usual, which replaces such a task.
 pub(super) fn plan<'a>(

@@ -15,8 +15,8 @@ use ring::digest::{SHA256, digest};
 use self::run::Run;
 use super::Action;
 use super::service_plan::ServicePlan;
-use super::slot::SlotId;
-use super::status::job_status;
+use crate::tasks::slot::SlotId;
+use crate::tasks::status::job_status;
 
 pub(super) fn plan(view: &Tables, service: &Service, now: SystemTime, lead: Duration) -> ServicePlan {
     let before = job_status(service);

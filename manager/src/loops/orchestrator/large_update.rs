@@ -8,7 +8,7 @@ use std::time::{Duration, SystemTime};
 use proto::model::{Service, Task, TaskState};
 use raft_store::Tables;
 
-use super::slot::{SlotTasks, is_up_to_date, may_still_run};
+use crate::tasks::slot::{SlotTasks, is_up_to_date, may_still_run};
 
 /// An update with at most this parallelism prepares all its tasks.
 const LARGE_BATCH: u64 = 1000;

@@ -7,13 +7,11 @@ use proto::model::{Mode, Service, ServiceId, Task, TaskId, TaskState, UpdateOrde
 use raft_store::Tables;
 
 use super::service_plan::ServicePlan;
-use super::slot::{Goal, SlotId, SlotTasks, is_up_to_date, is_viable, may_still_run, slots};
 use super::slot_index::Selection;
 use super::update::{self, Candidate, UpdateProgress};
-use super::{
-    Action, at_most_one, dependencies, eviction, global, handover, job, large_update, rebalance, replicated,
-    restart, stopped,
-};
+use super::{Action, eviction, handover, job, large_update, rebalance, replicated, stopped};
+use crate::tasks::slot::{Goal, SlotId, SlotTasks, is_alive, is_up_to_date, is_viable, may_still_run, slots};
+use crate::tasks::{at_most_one, dependencies, global, restart};
 
 /// `now` is ahead of the wall clock by `lead`.
 pub(super) fn service(view: &Tables, id: &ServiceId, now: SystemTime, lead: Duration) -> ServicePlan {
@@ -222,7 +220,7 @@ impl<'a> Planner<'a> {
 
         let start_first = service.update_config().order == UpdateOrder::StartFirst;
         if let (Some(up_to_date), Some(outdated)) = (up_to_date, outdated)
-            && (!start_first || outdated.has_unnamed_volume() || update::is_alive(up_to_date))
+            && (!start_first || outdated.has_unnamed_volume() || is_alive(up_to_date))
         {
             if handover::waits_for(view, service, outdated, up_to_date) {
                 return (Some(up_to_date), Some(outdated));

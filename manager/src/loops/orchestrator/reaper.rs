@@ -15,11 +15,11 @@ use std::time::{Duration, SystemTime};
 use proto::model::{NodeId, NodeState, ServiceId, Slot, Task, TaskId, TaskState};
 use raft_store::{Change, Object, Tables, Transaction};
 
-use super::at_most_one::needs_proof_of_end;
 use super::job::has_completed;
-use super::restart::history_needed;
 use crate::loops::reconcile::{Plan, Reconciler, WorkItems};
 use crate::objects::placement::missing_paths;
+use crate::tasks::at_most_one::needs_proof_of_end;
+use crate::tasks::restart::history_needed;
 
 /// The time after which the tasks of a node that is down are given up: long enough for a repair.
 const ORPHANED_AFTER: Duration = Duration::from_secs(24 * 3600);

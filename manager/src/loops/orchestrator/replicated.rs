@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, HashMap};
 use proto::model::{NodeId, Service, Slot, TaskState};
 use raft_store::Tables;
 
-use super::slot::{Goal, SlotId, SlotTasks, room_for_slots};
+use crate::tasks::slot::{Goal, SlotId, SlotTasks, room_for_slots};
 use crate::volumes::affinity;
 
 pub(super) fn goals(

@@ -4,8 +4,9 @@ use std::time::SystemTime;
 
 use proto::model::{RestartPolicy, Task, TaskState};
 
-use super::slot::SlotTasks;
-use super::{Action, restart};
+use super::Action;
+use crate::tasks::restart;
+use crate::tasks::slot::SlotTasks;
 
 #[derive(Debug, Default)]
 pub(super) struct ServicePlan {

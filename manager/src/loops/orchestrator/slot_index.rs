@@ -13,10 +13,12 @@ use std::time::SystemTime;
 use proto::model::{Service, Slot, Task, TaskState};
 use raft_store::{ServiceSnapshot, Tables};
 
-use super::eviction::node_to_leave;
-use super::slot::{SlotId, SlotTasks, is_up_to_date, is_viable, may_still_run, room_for_slots};
+use super::large_update;
 use super::update::{self, UpdateProgress};
-use super::{large_update, restart};
+use crate::tasks::restart;
+use crate::tasks::slot::{
+    SlotId, SlotTasks, is_alive, is_up_to_date, is_viable, may_still_run, node_to_leave, room_for_slots,
+};
 
 /// Finding the slots on a changed node costs about as much as reading so many slots.
 const SLOTS_PER_NODE: usize = 100;
@@ -224,7 +226,7 @@ fn task_keys(view: &Tables, service: &Service, slot: &SlotTasks<'_>, task: &Task
     let may_run = task.desired == TaskState::Running && !is_stopping;
     let waits = task.desired < TaskState::Running && is_stopping;
     let running = Key::RunningSince(task.status.since());
-    Some(match (is_up_to_date(service, task), update::is_alive(task)) {
+    Some(match (is_up_to_date(service, task), is_alive(task)) {
         (true, true) if may_run => vec![running],
         (true, false) if may_run => vec![Key::Starting],
         (true, false) if waits => {

@@ -8,9 +8,10 @@ use std::time::SystemTime;
 use proto::model::{Service, ServiceId, TaskState};
 use raft_store::{Change, Tables};
 
+use super::job;
 use super::service_plan::ServicePlan;
-use super::slot::may_still_run;
-use super::{job, restart};
+use crate::tasks::restart;
+use crate::tasks::slot::may_still_run;
 
 pub(super) fn plan(view: &Tables, service: &Service, now: SystemTime) -> ServicePlan {
     let mut plan = ServicePlan::default();

@@ -6,8 +6,8 @@
 
 use proto::model::{ServiceId, Slot, TaskId};
 
-use super::slot::SlotId;
 use crate::objects::placement::stable_hash;
+use crate::tasks::slot::SlotId;
 
 /// The number of slots with the same first bits. The first group has none, so short prefixes tell a small service's tasks apart.
 const GROUP_SLOTS: u64 = 256;

@@ -25,9 +25,9 @@ use proto::model::{
 };
 use raft_store::Tables;
 
-use super::restart::ended_by_itself;
-use super::slot::{SlotId, SlotTasks, cause, finds_no_node, is_same_spec, is_up_to_date};
 use crate::objects::placement::filter::waits_for_path;
+use crate::tasks::restart::ended_by_itself;
+use crate::tasks::slot::{SlotId, SlotTasks, cause, finds_no_node, is_alive, is_same_spec, is_up_to_date};
 
 /// The time in which a task gets its image and starts, before its monitored time begins.
 const START_UP: Duration = Duration::from_secs(5 * 60);
@@ -178,12 +178,6 @@ pub(super) fn plan<'a>(service: &Service, progress: &UpdateProgress<'a>, now: Sy
         }
     }
     steps
-}
-
-/// Returns whether the task's process runs. A busy node reports the end of the task well after that of its process, and the
-/// update must not continue in between.
-pub(super) fn is_alive(task: &Task) -> bool {
-    task.status.state == TaskState::Running && !task.status.has_died()
 }
 
 /// Returns whether an update or a rollback is under way, paused, or about to begin.

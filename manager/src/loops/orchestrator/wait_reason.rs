@@ -9,9 +9,10 @@ use std::time::SystemTime;
 use proto::model::{Node, Service, ServiceId, Slot, Task, TaskId, TaskState, TaskStatus};
 use raft_store::Tables;
 
-use super::slot::{SlotTasks, group, may_still_run};
-use super::wait_phrase::{for_node, for_restart, for_stop};
-use super::{at_most_one, dependencies, eviction, job, restart};
+use super::job;
+use crate::tasks::slot::{SlotTasks, group, may_still_run, node_to_leave};
+use crate::tasks::wait_phrase::{for_node, for_restart, for_stop};
+use crate::tasks::{at_most_one, dependencies, restart};
 
 /// Returns a message for the newest task of each slot that waits.
 pub fn wait_reasons<'a>(
@@ -80,7 +81,7 @@ fn of_slot<'a>(
             .or_else(|| for_restart(restart::start_of(view, slot, task), now))
     } else {
         let for_turn = |node: &Node| format!("for its turn to leave {}", node.name());
-        for_node(view, task).or_else(|| eviction::node_to_leave(view, service, task).map(for_turn))
+        for_node(view, task).or_else(|| node_to_leave(view, service, task).map(for_turn))
     };
     Some((task, reason?))
 }

@@ -17,12 +17,11 @@ use proto::model::{
 use raft_store::Tables;
 
 use super::{end, has_completed, task_id};
+use crate::loops::orchestrator::Action;
 use crate::loops::orchestrator::service_plan::ServicePlan;
-use crate::loops::orchestrator::slot::{
-    SlotId, SlotTasks, cause, group, is_viable, may_still_run, room_for_slots,
-};
-use crate::loops::orchestrator::{Action, dependencies, global, restart, wait_phrase};
 use crate::objects::placement::accepts_tasks;
+use crate::tasks::slot::{SlotId, SlotTasks, cause, group, is_viable, may_still_run, room_for_slots};
+use crate::tasks::{dependencies, global, restart, wait_phrase};
 
 pub(super) struct Run<'a> {
     view: &'a Tables,

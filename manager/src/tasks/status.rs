@@ -4,11 +4,11 @@ use std::time::SystemTime;
 
 use proto::model::{JobStatus, Service};
 
-pub(super) fn job_status(service: &Service) -> JobStatus {
+pub(crate) fn job_status(service: &Service) -> JobStatus {
     service.job_status.clone().unwrap_or_default()
 }
 
 /// The start of the rebalance that is in progress.
-pub(super) fn rebalance_started_at(service: &Service) -> Option<SystemTime> {
+pub(crate) fn rebalance_started_at(service: &Service) -> Option<SystemTime> {
     service.rebalance_status.as_ref().filter(|status| status.completed_at.is_none()).map(|s| s.started_at)
 }

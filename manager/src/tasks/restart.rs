@@ -16,7 +16,7 @@ use proto::model::ContainerSpec;
 use proto::model::{RestartCondition, RestartPolicy, Service, Task, TaskState, TaskStatus};
 use raft_store::Tables;
 
-use super::slot::{SlotTasks, is_same_spec, is_up_to_date, may_still_run, slots};
+use crate::tasks::slot::{SlotTasks, is_same_spec, is_up_to_date, may_still_run, slots};
 
 /// The delay that is doubled if the policy's is shorter: doubling none would never slow a failing task down.
 const MIN_DOUBLED_DELAY: Duration = Duration::from_secs(1);
@@ -36,7 +36,7 @@ const SOON: Duration = Duration::from_secs(10);
 const STOP_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Returns whether the policy allows another task in the slot, which has no viable one.
-pub(super) fn is_allowed(slot: &SlotTasks<'_>, policy: &RestartPolicy) -> bool {
+pub(crate) fn is_allowed(slot: &SlotTasks<'_>, policy: &RestartPolicy) -> bool {
     let Some(last) = last_ended(slot) else { return true };
     meets_condition(last, policy) && !has_used_up_attempts(slot, last, policy)
 }
@@ -49,7 +49,7 @@ pub(crate) fn has_ended_for_good(view: &Tables, service: &Service) -> bool {
 }
 
 /// Returns the last task of a slot whose attempts are used up, and what its status shall say about that.
-pub(super) fn given_up<'a>(slot: &SlotTasks<'a>, policy: &RestartPolicy) -> Option<(&'a Task, String)> {
+pub(crate) fn given_up<'a>(slot: &SlotTasks<'a>, policy: &RestartPolicy) -> Option<(&'a Task, String)> {
     let last = last_ended(slot).filter(|last| meets_condition(last, policy))?;
     let attempts = policy.max_attempts;
     let mut note =
@@ -112,7 +112,7 @@ fn prolonged_delays(tasks: &[&Task]) -> Vec<Duration> {
 /// The number of ended tasks of a slot from which decisions are derived. The reaper keeps at least so many: the last
 /// one, the attempts before it, and those that have doubled the delay before these. After a fault of a node it takes two
 /// to know whether it was the first.
-pub(super) fn history_needed(last_ended: &Task, policy: &RestartPolicy) -> u64 {
+pub(crate) fn history_needed(last_ended: &Task, policy: &RestartPolicy) -> u64 {
     match (policy.condition, policy.max_attempts) {
         (RestartCondition::None, _) | (_, 0) => 1 + u64::from(last_ended.status.is_node_fault()),
         (_, attempts) => attempts.saturating_add(1 + FAILURES_UNTIL_MAX_DELAY),
@@ -120,14 +120,14 @@ pub(super) fn history_needed(last_ended: &Task, policy: &RestartPolicy) -> u64 {
 }
 
 /// The time until which the slot stays without another task. None if that one is created at once.
-pub(super) fn creation_delayed_until(service: &Service, slot: &SlotTasks<'_>) -> Option<SystemTime> {
+pub(crate) fn creation_delayed_until(service: &Service, slot: &SlotTasks<'_>) -> Option<SystemTime> {
     let earlier = slot.attempts();
     let last = earlier.last().filter(|last| is_up_to_date(service, last) && was_rejected(last))?;
     Some(last.status.since() + delay_after(&earlier))
 }
 
 /// The time until which a slot of a job stays without another task.
-pub(super) fn end_of_delay(slot: &SlotTasks<'_>) -> Option<SystemTime> {
+pub(crate) fn end_of_delay(slot: &SlotTasks<'_>) -> Option<SystemTime> {
     let earlier = slot.attempts();
     let last = earlier.last().filter(|last| ended_by_itself(last))?;
     Some(last.status.since() + delay_after(&earlier))
@@ -135,7 +135,7 @@ pub(super) fn end_of_delay(slot: &SlotTasks<'_>) -> Option<SystemTime> {
 
 /// The time at which a task that is created now may start. `stopping` are the tasks of the slot that the same plan
 /// stops.
-pub(super) fn start_of_new_task(
+pub(crate) fn start_of_new_task(
     view: &Tables,
     service: &Service,
     slot: &SlotTasks<'_>,
@@ -150,7 +150,7 @@ pub(super) fn start_of_new_task(
 }
 
 /// The time at which `task`, whose desired state is `Ready`, may start.
-pub(super) fn start_of(view: &Tables, slot: &SlotTasks<'_>, task: &Task) -> SystemTime {
+pub(crate) fn start_of(view: &Tables, slot: &SlotTasks<'_>, task: &Task) -> SystemTime {
     // In a start-first update the old task continues to run beside the new one, which is not a restart.
     let goes_on = |other: &&Task| other.desired <= TaskState::Running && !other.status.state.is_terminal();
     let earlier =
@@ -182,7 +182,7 @@ fn stop_timeout(view: &Tables, tasks: &[&Task], stopping: &[&Task]) -> Duration 
 }
 
 /// The longest time for which others wait until the task has stopped.
-pub(super) fn time_to_stop(task: &Task) -> Duration {
+pub(crate) fn time_to_stop(task: &Task) -> Duration {
     task.spec.container.stop_grace_period.unwrap_or(ContainerSpec::DEFAULT_STOP_GRACE_PERIOD) + STOP_TIMEOUT
 }
 
@@ -213,7 +213,7 @@ fn was_rejected(task: &Task) -> bool {
     task.status.state == TaskState::Rejected
 }
 
-pub(super) fn ended_by_itself(task: &Task) -> bool {
+pub(crate) fn ended_by_itself(task: &Task) -> bool {
     matches!(task.status.state, TaskState::Complete | TaskState::Failed | TaskState::Rejected)
 }
 

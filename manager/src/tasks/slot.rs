@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
-use proto::model::{Availability, Node, NodeId, NodeState, Service, Slot, Task, TaskSpec, TaskState};
+use proto::model::{Availability, Mode, Node, NodeId, NodeState, Service, Slot, Task, TaskSpec, TaskState};
 use raft_store::Tables;
 
 use crate::objects::placement;
@@ -38,7 +38,7 @@ impl fmt::Display for SlotId {
 
 /// The state to which the orchestrator brings a slot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Goal {
+pub(crate) enum Goal {
     /// A task runs there; it is restarted and updated.
     Run,
     /// The slot keeps the task that it has and gets no other.
@@ -51,24 +51,24 @@ pub(super) enum Goal {
 
 /// The tasks of one slot, the oldest first.
 #[derive(Debug, Default)]
-pub(super) struct SlotTasks<'a> {
-    pub(super) tasks: Vec<&'a Task>,
+pub(crate) struct SlotTasks<'a> {
+    pub(crate) tasks: Vec<&'a Task>,
 }
 
-pub(super) fn slots<'a>(view: &'a Tables, service: &Service) -> BTreeMap<SlotId, SlotTasks<'a>> {
+pub(crate) fn slots<'a>(view: &'a Tables, service: &Service) -> BTreeMap<SlotId, SlotTasks<'a>> {
     group(service, view.tasks_by_service(&service.id).map(|task| &**task))
 }
 
 /// The number of slots that the service may add now. A service gets further slots only as its tasks find nodes, so that
 /// an order beyond the swarm's room does not fill the store.
-pub(super) fn room_for_slots(view: &Tables, service: &Service) -> usize {
+pub(crate) fn room_for_slots(view: &Tables, service: &Service) -> usize {
     let placed = view.service_load(&service.id).live as usize;
     let limit = MAX_WAITING_TASKS.max(placed / PLACED_PER_WAITING_TASK);
     limit.saturating_sub(view.waiting_task_count(&service.id))
 }
 
 /// Sorts tasks of the service into their slots.
-pub(super) fn group<'a>(
+pub(crate) fn group<'a>(
     service: &Service,
     tasks: impl IntoIterator<Item = &'a Task>,
 ) -> BTreeMap<SlotId, SlotTasks<'a>> {
@@ -94,31 +94,31 @@ fn age(task: &Task) -> impl Ord {
 }
 
 impl<'a> SlotTasks<'a> {
-    pub(super) fn read(view: &'a Tables, service: &Service, slot: Slot) -> Self {
+    pub(crate) fn read(view: &'a Tables, service: &Service, slot: Slot) -> Self {
         let mut tasks = Vec::from_iter(view.tasks_by_slot(&service.id, slot).map(|task| &**task));
         tasks.sort_by(|a, b| age(a).cmp(&age(b)));
         Self { tasks }
     }
 
-    pub(super) fn without(&self, task: &Task) -> Self {
+    pub(crate) fn without(&self, task: &Task) -> Self {
         Self { tasks: self.tasks.iter().copied().filter(|other| other.id != task.id).collect() }
     }
 
     /// Returns whether the service still has the slot. In a slot that was given up, the desired state of all tasks is
     /// Remove.
-    pub(super) fn exists(&self) -> bool {
+    pub(crate) fn exists(&self) -> bool {
         self.not_removed().next().is_some()
     }
 
     /// The tasks whose desired state is not Remove: the live ones and the history.
-    pub(super) fn not_removed(&self) -> impl DoubleEndedIterator<Item = &'a Task> {
+    pub(crate) fn not_removed(&self) -> impl DoubleEndedIterator<Item = &'a Task> {
         self.tasks.iter().copied().filter(|task| task.desired < TaskState::Remove)
     }
 
     /// The tasks by which restarts and updates are judged. A task that its node could not start says nothing about the
     /// service and is left out, so that another node is tried at once. If the next one fares no better, it counts.
     /// A missing path never counts: the scheduler holds the next task back when no node is left.
-    pub(super) fn attempts(&self) -> Vec<&'a Task> {
+    pub(crate) fn attempts(&self) -> Vec<&'a Task> {
         let mut follows_fault = false;
         let counts = |task: &&Task| {
             let is_fault = task.status.is_node_fault();
@@ -128,19 +128,19 @@ impl<'a> SlotTasks<'a> {
     }
 
     /// The tasks that are desired to run, or to get ready for it.
-    pub(super) fn live(&self) -> impl DoubleEndedIterator<Item = &'a Task> {
+    pub(crate) fn live(&self) -> impl DoubleEndedIterator<Item = &'a Task> {
         self.tasks.iter().copied().filter(|task| task.desired <= TaskState::Running)
     }
 
     /// The live tasks that can continue to run.
-    pub(super) fn viable(&self, view: &Tables) -> impl DoubleEndedIterator<Item = &'a Task> {
+    pub(crate) fn viable(&self, view: &Tables) -> impl DoubleEndedIterator<Item = &'a Task> {
         self.live().filter(|task| is_viable(view, task))
     }
 }
 
 /// Returns whether the task can continue to run: it has not ended, and its node is neither removed, down nor drained,
 /// and still meets the task's constraints.
-pub(super) fn is_viable(view: &Tables, task: &Task) -> bool {
+pub(crate) fn is_viable(view: &Tables, task: &Task) -> bool {
     if task.status.state.is_terminal() || is_refused_move(task) || has_lost_network(view, task) {
         return false;
     }
@@ -159,21 +159,21 @@ fn has_lost_network(view: &Tables, task: &Task) -> bool {
 }
 
 /// Returns whether a rebalance has created the task for a node, and it gets no address or no room there.
-pub(super) fn is_refused_move(task: &Task) -> bool {
+pub(crate) fn is_refused_move(task: &Task) -> bool {
     let waits = task.status.state <= TaskState::Pending && !task.status.err.is_empty();
     waits && task.slot != Slot(0) && task.node.is_some()
 }
 
 /// Returns whether the task was refused a node or an address. Waiting for the owner of its network namespace
 /// does not count.
-pub(super) fn finds_no_node(task: &Task) -> bool {
+pub(crate) fn finds_no_node(task: &Task) -> bool {
     task.status.state <= TaskState::Pending
         && !task.status.err.is_empty()
         && task.spec.network_owner.is_none()
 }
 
 /// The reason why the task has ended, or waits.
-pub(super) fn cause(task: &Task) -> &str {
+pub(crate) fn cause(task: &Task) -> &str {
     if task.status.err.is_empty() { &task.status.message } else { &task.status.err }
 }
 
@@ -216,11 +216,26 @@ pub(crate) fn may_still_run(view: &Tables, task: &Task) -> bool {
 
 /// Compares two task specs, each with the version of the service's spec that it is from. The same version means the
 /// same task spec, but not the other way round: scaling a service makes a new version, too.
-pub(super) fn is_same_spec(a: (u64, &Arc<TaskSpec>), b: (u64, &Arc<TaskSpec>)) -> bool {
+pub(crate) fn is_same_spec(a: (u64, &Arc<TaskSpec>), b: (u64, &Arc<TaskSpec>)) -> bool {
     a.0 == b.0 || Arc::ptr_eq(a.1, b.1) || a.1 == b.1
 }
 
 /// Returns whether the task runs as the service's current spec says.
-pub(super) fn is_up_to_date(service: &Service, task: &Task) -> bool {
+pub(crate) fn is_up_to_date(service: &Service, task: &Task) -> bool {
     task.is_current_for(service)
+}
+
+/// Returns whether the task's process runs. A busy node reports the end of the task well after that of its process, and the
+/// update must not continue in between.
+pub(crate) fn is_alive(task: &Task) -> bool {
+    task.status.state == TaskState::Running && !task.status.has_died()
+}
+
+/// Returns the node that the task has to leave, if the task can keep running there until its turn.
+pub(crate) fn node_to_leave<'a>(view: &'a Tables, service: &Service, task: &Task) -> Option<&'a Node> {
+    let runs = task.desired == TaskState::Running && task.status.state == TaskState::Running;
+    let is_replicated = matches!(service.spec.mode, Mode::Replicated { .. });
+    let node = view.node(task.node.as_ref().filter(|_| runs && is_replicated)?)?;
+    let can_wait = || node.status.state != NodeState::Down && !node.is_shutting_down();
+    (!is_viable(view, task) && can_wait()).then_some(node)
 }

@@ -7,15 +7,14 @@
 use std::time::SystemTime;
 
 use proto::model::{Condition, Dependency, JobState, NodeState, Service, ServiceId, Task, TaskState};
-use raft_store::{Change, Object, Tables};
+use raft_store::Tables;
 
-use crate::loops::reconcile::versions;
 use crate::nodes::heartbeat;
 
 /// The leader notices a silent node within this many heartbeat periods.
 const PERIODS_OF_DOUBT: u32 = 4;
 
-pub(super) struct Unmet {
+pub(crate) struct Unmet {
     /// It completes "waits …".
     pub phrase: String,
     /// The time at which the dependency may be met although nothing has changed.
@@ -23,7 +22,7 @@ pub(super) struct Unmet {
 }
 
 /// Returns the first dependency that is not met.
-pub(super) fn unmet(view: &Tables, service: &Service, now: SystemTime) -> Option<Unmet> {
+pub(crate) fn unmet(view: &Tables, service: &Service, now: SystemTime) -> Option<Unmet> {
     if service.spec.dependencies.is_empty() {
         return None;
     }
@@ -43,7 +42,7 @@ pub(super) fn unmet(view: &Tables, service: &Service, now: SystemTime) -> Option
 }
 
 /// The dependencies that must be healthy, and that the service's tasks reach through an overlay network.
-pub(super) fn to_reach(view: &Tables, service: &Service) -> Vec<ServiceId> {
+pub(crate) fn to_reach(view: &Tables, service: &Service) -> Vec<ServiceId> {
     let is_overlay = |network| view.network(network).is_some_and(|it| !it.spec.is_node_local());
     let shares_overlay = |other: &Service| {
         let mut own = service.spec.task.networks.iter().map(|config| &config.network);
@@ -55,24 +54,6 @@ pub(super) fn to_reach(view: &Tables, service: &Service) -> Vec<ServiceId> {
     let others = healthy.filter_map(|dependency| view.service_by_name(&dependency.service));
     let has_tasks = |other: &Service| !other.spec.mode.is_job() && !is_switched_off(other);
     others.filter(|other| has_tasks(other) && shares_overlay(other)).map(|other| other.id.clone()).collect()
-}
-
-/// The services whose dependencies the change may meet, or whose tasks it may leave without a network namespace.
-pub(super) fn affected(change: &Change, view: &Tables) -> Vec<ServiceId> {
-    if !view.has_dependents() {
-        return Vec::new();
-    }
-    let progress = |task: &Task| (task.desired, task.status.state, task.has_process());
-    let names = match (change.object(), versions(change, Object::as_task)) {
-        (_, (Some(before), Some(after))) if progress(before) == progress(after) => Vec::new(),
-        (Object::Task(task), _) => vec![task.service_annotations.name.as_str()],
-        (Object::Service(service), _) => vec![service.name()],
-        (Object::Node(node), _) if node.status.state == NodeState::Ready => {
-            view.tasks_by_node(&node.id).map(|task| task.service_annotations.name.as_str()).collect()
-        }
-        _ => Vec::new(),
-    };
-    names.into_iter().flat_map(|name| view.dependents(name)).cloned().collect()
 }
 
 fn last_reboot(view: &Tables, service: &Service) -> Option<SystemTime> {

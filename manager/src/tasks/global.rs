@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 use proto::model::{Availability, Membership, Node, NodeState, Service};
 use raft_store::Tables;
 
-use super::slot::{Goal, SlotId, SlotTasks, slots};
 use crate::objects::placement;
+use crate::tasks::slot::{Goal, SlotId, SlotTasks, slots};
 
-pub(super) fn goals(
+pub(crate) fn goals(
     view: &Tables,
     service: &Service,
     slots: &BTreeMap<SlotId, SlotTasks<'_>>,
@@ -22,7 +22,7 @@ pub(super) fn goals(
 }
 
 /// Returns the number of nodes on which the service has a task, or would have one if it did not wait for its restart.
-pub(super) fn desired_tasks(view: &Tables, service: &Service) -> usize {
+pub(crate) fn desired_tasks(view: &Tables, service: &Service) -> usize {
     let slots = slots(view, service);
     let desired = goals(view, service, &slots).into_iter().filter(|(id, goal)| match goal {
         Goal::Run => true,
@@ -34,7 +34,7 @@ pub(super) fn desired_tasks(view: &Tables, service: &Service) -> usize {
 
 /// Returns whether a global job needs a task on the node. The job waits for a daemon that is silent, since that is back
 /// or down within a minute.
-pub(super) fn fits_job(node: &Node, service: &Service) -> bool {
+pub(crate) fn fits_job(node: &Node, service: &Service) -> bool {
     matches!(node.status.state, NodeState::Ready | NodeState::Disconnected)
         && node.availability() == Availability::Active
         && node.spec.membership == Membership::Accepted

@@ -8,15 +8,15 @@
 use proto::model::{Node, NodeState, Service, Task, TaskState};
 use raft_store::Tables;
 
-use super::slot::SlotTasks;
+use crate::tasks::slot::SlotTasks;
 
 /// Returns whether the next task of the slot must not start yet.
-pub(super) fn holds_back(view: &Tables, service: &Service, slot: &SlotTasks<'_>) -> bool {
+pub(crate) fn holds_back(view: &Tables, service: &Service, slot: &SlotTasks<'_>) -> bool {
     service.spec.at_most_one && slot.tasks.iter().any(|task| may_run(view, task))
 }
 
 /// Says why the slot waits for a node that does not answer, and what to do. The phrase completes "waits …".
-pub(super) fn wait_phrase(view: &Tables, service: &Service, slot: &SlotTasks<'_>) -> Option<String> {
+pub(crate) fn wait_phrase(view: &Tables, service: &Service, slot: &SlotTasks<'_>) -> Option<String> {
     let node = lost_node(view, service, slot)?.hostname();
     Some(format!(
         "for node {node}, which is down and may still run the previous task (at-most-one): bring the node back, or make \
@@ -25,7 +25,7 @@ pub(super) fn wait_phrase(view: &Tables, service: &Service, slot: &SlotTasks<'_>
 }
 
 /// Returns whether the task must stay unfinished while its node is down, because a replacement would start otherwise.
-pub(super) fn needs_proof_of_end(view: &Tables, task: &Task) -> bool {
+pub(crate) fn needs_proof_of_end(view: &Tables, task: &Task) -> bool {
     view.service(&task.service).is_some_and(|service| service.spec.at_most_one) && may_run(view, task)
 }
 

@@ -5,17 +5,17 @@ use std::time::SystemTime;
 use proto::model::{NodeState, Task};
 use raft_store::Tables;
 
-pub(super) fn for_restart(at: SystemTime, now: SystemTime) -> Option<String> {
+pub(crate) fn for_restart(at: SystemTime, now: SystemTime) -> Option<String> {
     let seconds = at.duration_since(now).ok()?.as_millis().div_ceil(1000);
     Some(format!("for its restart in {seconds} s"))
 }
 
-pub(super) fn for_stop(view: &Tables, stopping: &Task) -> Option<String> {
+pub(crate) fn for_stop(view: &Tables, stopping: &Task) -> Option<String> {
     let node = view.node(stopping.node.as_ref()?)?.hostname();
     for_node(view, stopping).or_else(|| Some(format!("for the previous task to stop on {node}")))
 }
 
-pub(super) fn for_node(view: &Tables, task: &Task) -> Option<String> {
+pub(crate) fn for_node(view: &Tables, task: &Task) -> Option<String> {
     let node = view.node(task.node.as_ref()?).filter(|node| node.status.state == NodeState::Disconnected)?;
     let may_be_locked =
         node.manager.is_some() && view.cluster().is_some_and(|cluster| cluster.spec.auto_lock_managers);
