@@ -12,4 +12,5 @@ pub(crate) mod global;
 pub(crate) mod restart;
 pub mod slot;
 pub(crate) mod status;
+pub(crate) mod update_state;
 pub(crate) mod wait_phrase;

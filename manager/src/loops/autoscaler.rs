@@ -14,9 +14,9 @@ use raft_store::{Change, Tables, Transaction};
 
 pub use self::plan::Decision;
 use self::plan::Situation;
-use super::orchestrator;
 use crate::loops::reconcile::{Plan, Reconciler, WorkItems};
 use crate::monitoring::stats::{self, Stats, Subject};
+use crate::tasks::update_state::is_updating;
 
 const KEPT_SCALINGS: usize = 10;
 
@@ -41,7 +41,7 @@ pub(crate) fn decide(stats: &Stats, view: &Tables, service: &Service, now: Syste
         task: &service.spec.task,
         replicas: service.spec.mode.replicas()?,
         running: load.live - load.starting,
-        is_updating: orchestrator::is_updating(view, service),
+        is_updating: is_updating(view, service),
         changed_at: service.meta.updated_at,
         samples: &stats.recent(&Subject::Service(service.id.clone())),
         interval: stats::interval(view),

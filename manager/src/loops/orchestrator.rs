@@ -42,7 +42,6 @@ pub use self::convergence::{Convergence, convergence, settled_convergence};
 pub use self::incremental::IncrementalOrchestrator;
 pub use self::reaper::Reaper;
 use self::service_plan::ServicePlan;
-pub use self::update::is_updating;
 pub use self::wait_reason::{wait_reasons, wait_reasons_of};
 use crate::loops::reconcile::{Plan, Reconciler, WorkItems, versions};
 use crate::objects::placement::filter::waits_for_path;

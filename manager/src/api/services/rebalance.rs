@@ -10,9 +10,9 @@ use tonic::Status;
 
 use crate::api::Control;
 use crate::error::{Error, status};
-use crate::loops::orchestrator;
 use crate::objects::capabilities;
 use crate::objects::placement::moves::{self, Move};
+use crate::tasks::update_state::is_updating;
 
 pub(in crate::api) async fn rebalance(
     api: &Control,
@@ -52,7 +52,7 @@ fn check(tables: &Tables, service: &Service) -> Result<(), Error> {
         )
     } else if service.spec.at_most_one {
         "it runs at most one task in a slot, and a move starts the new task first".into()
-    } else if orchestrator::is_updating(tables, service) {
+    } else if is_updating(tables, service) {
         "an update of it is under way or paused: wait for its end, or roll it back".into()
     } else if let Some(reason) = capabilities::obstacle(tables, Capability::Rebalancing) {
         reason

@@ -10,11 +10,11 @@ use proto::model::{
 };
 use raft_store::Tables;
 
-use super::update::{self, PENDING_TIMEOUT, Serving, is_under_way};
 use super::{desired_tasks, wait_reasons};
 use crate::tasks::slot::{
     SlotId, SlotTasks, cause, finds_no_node, group, is_alive, is_up_to_date, may_still_run, slots,
 };
+use crate::tasks::update_state::{self, PENDING_TIMEOUT, Serving, is_under_way};
 use crate::tasks::{at_most_one, restart};
 
 /// A slot with so many failed tasks has failed. Many programs fail once or twice while their database starts.
@@ -127,7 +127,7 @@ fn judge<'a>(
     }
 
     let total = desired_tasks(view, service);
-    let is_updating = || update::is_updating(view, service) && !service.spec.mode.is_global();
+    let is_updating = || update_state::is_updating(view, service) && !service.spec.mode.is_global();
     if done < total || !wake_ups.is_empty() || is_under_way(service) || is_updating() {
         return Convergence::Progressing {
             done: done.min(total),
@@ -256,7 +256,7 @@ fn awaits_placement(view: &Tables, service: &Service, slots: &BTreeMap<SlotId, S
         } else {
             Serving::OnlyNewTasks
         };
-    is_under_way(service) && update::fails_without_node(service, serving)
+    is_under_way(service) && update_state::fails_without_node(service, serving)
 }
 
 /// Returns a time to look again if failed tasks may yet make the update pause or roll back. That result tells
@@ -272,7 +272,7 @@ fn decision_deadline(
         return None;
     }
 
-    let failed = Vec::from_iter(slots.values().filter_map(|slot| update::failed_task(service, slot)));
+    let failed = Vec::from_iter(slots.values().filter_map(|slot| update_state::failed_task(service, slot)));
     let last_failure = failed.iter().map(|task| task.status.since()).max()?;
     let ratio = failed.len() as f64 / desired_tasks(view, service).max(1) as f64;
     if ratio > f64::from(config.max_failure_ratio) {
@@ -283,7 +283,7 @@ fn decision_deadline(
     let is_untried = |slot: &SlotTasks<'_>| {
         slot.live().next().is_some()
             && ready_task(view, service, slot).is_none()
-            && update::failed_task(service, slot).is_none()
+            && update_state::failed_task(service, slot).is_none()
     };
     let may_roll_back = config.failure_action == FailureAction::Rollback && slots.values().any(is_untried);
     may_roll_back.then_some(now + DECISION_TIME)

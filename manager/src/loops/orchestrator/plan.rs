@@ -11,7 +11,7 @@ use super::slot_index::Selection;
 use super::update::{self, Candidate, UpdateProgress};
 use super::{Action, eviction, handover, job, large_update, rebalance, replicated, stopped};
 use crate::tasks::slot::{Goal, SlotId, SlotTasks, is_alive, is_up_to_date, is_viable, may_still_run, slots};
-use crate::tasks::{at_most_one, dependencies, global, restart};
+use crate::tasks::{at_most_one, dependencies, global, restart, update_state};
 
 /// `now` is ahead of the wall clock by `lead`.
 pub(super) fn service(view: &Tables, id: &ServiceId, now: SystemTime, lead: Duration) -> ServicePlan {
@@ -133,7 +133,7 @@ impl<'a> Planner<'a> {
         self.stopping.clear();
         let waits_for_registry = |outdated| {
             let last = candidate.slot.without(outdated).not_removed().next_back();
-            last.is_some_and(update::waits_for_registry)
+            last.is_some_and(update_state::waits_for_registry)
         };
         match candidate.outdated {
             // The delay of the restart policy holds here as after any task that has failed.

@@ -12,10 +12,10 @@ use raft_store::Tables;
 
 use super::Action;
 use super::service_plan::ServicePlan;
-use super::update::is_updating;
 use crate::objects::placement::{accepts_tasks, moves};
 use crate::tasks::slot::{SlotId, SlotTasks, cause, is_viable};
 use crate::tasks::status::rebalance_started_at;
+use crate::tasks::update_state::is_updating;
 
 /// Ends the moves that have succeeded, and the rebalance if one has failed. Returns one task of each slot that moves:
 /// the slot is planned without it.

@@ -14,11 +14,11 @@ use proto::model::{Service, Slot, Task, TaskState};
 use raft_store::{ServiceSnapshot, Tables};
 
 use super::large_update;
-use super::update::{self, UpdateProgress};
-use crate::tasks::restart;
+use super::update::UpdateProgress;
 use crate::tasks::slot::{
     SlotId, SlotTasks, is_alive, is_up_to_date, is_viable, may_still_run, node_to_leave, room_for_slots,
 };
+use crate::tasks::{restart, update_state};
 
 /// Finding the slots on a changed node costs about as much as reading so many slots.
 const SLOTS_PER_NODE: usize = 100;
@@ -140,7 +140,7 @@ impl SlotIndex {
         let mut unsettled = self.with(Key::Unsettled).flat_map(|slot| view.tasks_by_slot(&service.id, slot));
         // An update fails if none of its starting slots finds a node.
         let may_be_stuck =
-            update::is_under_way(service) && view.waiting_task_count(&service.id) >= self.starting;
+            update_state::is_under_way(service) && view.waiting_task_count(&service.id) >= self.starting;
         // A slot that starts may hold a turn of an eviction.
         if may_be_stuck || unsettled.any(|task| node_to_leave(view, service, task).is_some()) {
             selected.extend(self.with(Key::Starting));
@@ -204,7 +204,7 @@ fn keys(view: &Tables, service: &Service, slot: &SlotTasks<'_>) -> Vec<Key> {
     }
     let stopped = slot.tasks.iter().filter(|task| task.desired > TaskState::Running);
     let settled = match Vec::from_iter(slot.live())[..] {
-        _ if update::failed_task(service, slot).is_some() => None,
+        _ if update_state::failed_task(service, slot).is_some() => None,
         [] => {
             large_update::vacant_until(view, service, slot).map(|at| vec![Key::Starting, Key::WaitsUntil(at)])
         }

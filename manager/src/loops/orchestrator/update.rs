@@ -20,20 +20,11 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use proto::model::{
-    FailureAction, RestartCondition, Service, Task, TaskSpec, TaskState, UpdateOrder, UpdateState,
-    UpdateStatus,
+    FailureAction, Service, Task, TaskSpec, TaskState, UpdateOrder, UpdateState, UpdateStatus,
 };
-use raft_store::Tables;
 
-use crate::objects::placement::filter::waits_for_path;
-use crate::tasks::restart::ended_by_itself;
-use crate::tasks::slot::{SlotId, SlotTasks, cause, finds_no_node, is_alive, is_same_spec, is_up_to_date};
-
-/// The time in which a task gets its image and starts, before its monitored time begins.
-const START_UP: Duration = Duration::from_secs(5 * 60);
-
-/// The time for which a task may wait for a node or an address.
-pub(super) const PENDING_TIMEOUT: Duration = Duration::from_secs(20);
+use crate::tasks::slot::{SlotId, SlotTasks, cause, finds_no_node, is_alive, is_same_spec};
+use crate::tasks::update_state::{PENDING_TIMEOUT, Serving, failed_task, fails_without_node};
 
 /// The same in a start-first update with a limit of replicas per node. Their number depends on this service
 /// alone, so more time would hardly help.
@@ -60,15 +51,6 @@ pub(super) struct UpdateProgress<'a> {
     pub(super) is_stopping: bool,
     /// The last change of a task that was told to stop, such as its end. The scheduler needs time to use the room.
     pub(super) room_since: Option<SystemTime>,
-}
-
-/// The tasks that run during an update.
-#[derive(Clone, Copy, Debug)]
-pub(super) enum Serving {
-    /// At least one running task still has to be replaced.
-    OldTasks,
-    OnlyNewTasks,
-    Nothing,
 }
 
 /// A slot that needs an update.
@@ -180,20 +162,6 @@ pub(super) fn plan<'a>(service: &Service, progress: &UpdateProgress<'a>, now: Sy
     steps
 }
 
-/// Returns whether an update or a rollback is under way, paused, or about to begin.
-pub fn is_updating(view: &Tables, service: &Service) -> bool {
-    let state = service.update_status.as_ref().map(|status| status.state);
-    let is_outdated = |task: &Arc<Task>| task.desired <= TaskState::Running && !is_up_to_date(service, task);
-    matches!(state, Some(UpdateState::Updating | UpdateState::Paused))
-        || service.is_rolling_back()
-        || view.tasks_by_service(&service.id).any(is_outdated)
-}
-
-pub(super) fn is_under_way(service: &Service) -> bool {
-    let state = service.update_status.as_ref().map(|status| status.state);
-    matches!(state, Some(UpdateState::Updating | UpdateState::RollbackStarted))
-}
-
 /// Puts slots without a running task first, since nothing is lost with them. But those whose task waits for a node
 /// while others of the same spec run come last: there is no room, perhaps not for the new task either, and it must not
 /// keep the others from the update.
@@ -292,19 +260,6 @@ fn fail_if_stuck(
     }
 }
 
-/// Returns whether the update under way pauses or rolls back if its new tasks find no node.
-pub(super) fn fails_without_node(service: &Service, serving: Serving) -> bool {
-    let config = service.update_config();
-    match serving {
-        Serving::OldTasks => {
-            config.failure_action != FailureAction::Continue || config.order == UpdateOrder::StartFirst
-        }
-        Serving::OnlyNewTasks => false,
-        // A pause would protect nothing.
-        Serving::Nothing => config.failure_action == FailureAction::Rollback && !service.is_rolling_back(),
-    }
-}
-
 fn no_room_for_both(task: &Task) -> String {
     let room = match task.spec.placement.max_replicas {
         0 => "free what the task lacks".to_owned(),
@@ -319,39 +274,6 @@ fn no_room_for_both(task: &Task) -> String {
 
 fn kind(service: &Service) -> &'static str {
     if service.is_rolling_back() { "rollback" } else { "update" }
-}
-
-/// The slot's last task of the current spec that has failed during the update.
-pub(super) fn failed_task<'a>(service: &Service, slot: &SlotTasks<'a>) -> Option<&'a Task> {
-    let started = service.update_status.as_ref()?.started_at?;
-    slot.attempts()
-        .into_iter()
-        .rfind(|task| has_failed(service, task, started) && is_up_to_date(service, task))
-}
-
-/// Returns whether the task has failed during the update, so that it counts as a failure of the new spec.
-fn has_failed(service: &Service, task: &Task, update_started: SystemTime) -> bool {
-    let may_complete = service.spec.task.restart.condition != RestartCondition::Any;
-    let has_completed = may_complete && task.status.state == TaskState::Complete;
-    let age = task.status.since().duration_since(task.meta.created_at).unwrap_or_default();
-    let ended_soon = age <= service.update_config().monitor + START_UP || was_never_healthy(task);
-    let is_excused = has_completed || waits_for_registry(task);
-    let has_ended_badly = ended_by_itself(task) && !is_excused && ended_soon;
-    let lacks_path = task.desired <= TaskState::Running && waits_for_path(task);
-    (has_ended_badly || lacks_path) && task.meta.created_at >= update_started
-}
-
-/// Returns whether the task's slot tries again until the registry is back. Without a digest, the registry has never
-/// answered and may not exist.
-pub(super) fn waits_for_registry(task: &Task) -> bool {
-    let policy = &task.spec.restart;
-    let is_always_replaced = policy.condition != RestartCondition::None && policy.max_attempts == 0;
-    task.status.is_registry_fault() && task.spec.container.image.contains('@') && is_always_replaced
-}
-
-/// A task that never became healthy has failed the update, however long its health check has given it to start.
-fn was_never_healthy(task: &Task) -> bool {
-    task.status.health().is_some_and(|health| !health.succeeded)
 }
 
 fn status(service: &Service, state: UpdateState, now: SystemTime, message: String) -> Option<UpdateStatus> {

@@ -16,9 +16,9 @@ use raft_store::{Tables, Transaction};
 
 use super::{policy, task_policy};
 use crate::error::Error;
-use crate::loops::orchestrator;
 use crate::objects::published_ports::{self, Attempt};
 use crate::objects::{capabilities, validate};
+use crate::tasks::update_state::is_updating;
 
 /// Makes the checks for a new service that need no store.
 pub(crate) fn check_new(spec: &ServiceSpec, now: SystemTime) -> Result<(), Error> {
@@ -138,7 +138,7 @@ fn with_spec(tx: &Transaction, current: &Service, spec: &ServiceSpec) -> Result<
 pub(super) fn unproven_since<'a>(tables: &Tables, service: &'a Service) -> Option<&'a Arc<ServiceSpec>> {
     let is_unproven = match service.update_status.as_ref().map(|status| status.state) {
         Some(state) => matches!(state, UpdateState::Updating | UpdateState::Paused),
-        None => !service.spec.mode.is_job() && orchestrator::is_updating(tables, service),
+        None => !service.spec.mode.is_job() && is_updating(tables, service),
     };
     service.previous_spec.as_ref().filter(|_| is_unproven)
 }
