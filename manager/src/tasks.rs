@@ -4,13 +4,20 @@
 //! A service has [`slot`]s, and each slot is filled by one task after another. `global` says which nodes have
 //! a slot. `restart`, `dependencies` and `at_most_one` say when a slot's next task may start.
 //!
+//! `update_state` and `job` read how far an update or a run has come. From all this, [`convergence`] judges
+//! whether a change has succeeded, and [`wait_reason`] explains what a task waits for.
+//!
 //! Nothing here does I/O or keeps state. The control loops turn the answers into actions.
 
 pub(crate) mod at_most_one;
+pub mod convergence;
+pub mod count;
 pub(crate) mod dependencies;
 pub(crate) mod global;
+pub(crate) mod job;
 pub(crate) mod restart;
 pub mod slot;
 pub(crate) mod status;
 pub(crate) mod update_state;
 pub(crate) mod wait_phrase;
+pub mod wait_reason;

@@ -22,10 +22,10 @@ use super::filter::{common, matches_any};
 use super::request_id::RequestId;
 use super::{Control, page, write};
 use crate::error::{Error, status};
-use crate::loops::orchestrator;
 use crate::objects::edit::service::warnings;
 use crate::objects::edit::{self};
 use crate::objects::validate::{self, limits};
+use crate::tasks::count;
 
 /// The only runtime of tasks. Filters may ask for it.
 pub(super) const RUNTIME: &str = "container";
@@ -170,7 +170,7 @@ fn surplus_ids(tables: &Tables, ids: &[String]) -> usize {
 pub(crate) fn service_status(tables: &Tables, service_id: String) -> ServiceStatus {
     let id = ServiceId::from(service_id.as_str());
     let service = tables.service(&id);
-    let desired_tasks = service.map_or(0, |service| orchestrator::desired_tasks(tables, service));
+    let desired_tasks = service.map_or(0, |service| count::desired_tasks(tables, service));
     let present_run = service.and_then(|service| service.job_status.as_ref()).map(|job| job.iteration);
     let mut status = ServiceStatus { service_id, desired_tasks, running_tasks: 0, completed_tasks: 0 };
     if service.is_some_and(|service| !service.spec.mode.is_job()) {

@@ -13,7 +13,6 @@
 //! from the tasks of a slot, so a new leader continues where the old one stopped.
 
 mod action;
-mod convergence;
 mod eviction;
 mod handover;
 mod incremental;
@@ -29,25 +28,23 @@ mod slot_index;
 mod stopped;
 mod task_id;
 mod update;
-mod wait_reason;
 
 use std::collections::BTreeSet;
 use std::time::{Duration, SystemTime};
 
-use proto::model::{Mode, Node, NodeState, Service, ServiceId, Task, TaskState};
+use proto::model::{Node, NodeState, ServiceId, Task, TaskState};
 use raft_store::{Change, Object, Tables, Transaction};
 
 pub use self::action::Action;
-pub use self::convergence::{Convergence, convergence, settled_convergence};
 pub use self::incremental::IncrementalOrchestrator;
 pub use self::reaper::Reaper;
 use self::service_plan::ServicePlan;
-pub use self::wait_reason::{wait_reasons, wait_reasons_of};
 use crate::loops::reconcile::{Plan, Reconciler, WorkItems, versions};
 use crate::objects::placement::filter::waits_for_path;
+pub use crate::tasks::convergence::{Convergence, convergence};
 pub(crate) use crate::tasks::restart::has_ended_for_good;
+use crate::tasks::slot;
 pub(crate) use crate::tasks::slot::may_still_run;
-use crate::tasks::{global, slot};
 
 /// Reads all slots of each service that it plans. The leader runs an [`IncrementalOrchestrator`] instead.
 pub struct Orchestrator;
@@ -116,19 +113,6 @@ impl<P: ServicePlanner> Reconciler for P {
 
     fn apply(&self, action: &Action, now: SystemTime, tx: &mut Transaction) {
         action::apply(action, now, tx);
-    }
-}
-
-/// Returns how many tasks the service should have now.
-pub fn desired_tasks(view: &Tables, service: &Service) -> u64 {
-    if service.is_stopped() {
-        return 0;
-    }
-
-    match service.spec.mode {
-        Mode::Replicated { replicas } => replicas,
-        Mode::Global => global::desired_tasks(view, service) as u64,
-        Mode::ReplicatedJob { .. } | Mode::GlobalJob => job::desired_tasks(view, service) as u64,
     }
 }
 

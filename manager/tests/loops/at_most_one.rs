@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use manager::loops::orchestrator::{Convergence, convergence, wait_reasons};
+use manager::tasks::convergence::{Convergence, convergence};
+use manager::tasks::wait_reason::wait_reasons;
 use proto::model::*;
 use tokio::time::advance;
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::SystemTime;
 
-use manager::loops::orchestrator::{Convergence, settled_convergence};
+use manager::tasks::convergence::{Convergence, settled_convergence};
 use proto::model::*;
 use tokio::time::advance;
 

@@ -3,8 +3,10 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use manager::loops::orchestrator::{Orchestrator, desired_tasks, wait_reasons};
+use manager::loops::orchestrator::Orchestrator;
 use manager::loops::reconcile::Reconciler;
+use manager::tasks::count::desired_tasks;
+use manager::tasks::wait_reason::wait_reasons;
 use proptest::prelude::*;
 use proto::model::*;
 

@@ -12,15 +12,15 @@ use proto::model::{JobState, Service, Task, TaskId, TaskState};
 use raft_store::Tables;
 use ring::digest::{SHA256, digest};
 
-use self::run::Run;
 use super::Action;
 use super::service_plan::ServicePlan;
+use crate::tasks::job::{Run, has_completed};
 use crate::tasks::slot::SlotId;
 use crate::tasks::status::job_status;
 
 pub(super) fn plan(view: &Tables, service: &Service, now: SystemTime, lead: Duration) -> ServicePlan {
     let before = job_status(service);
-    let (mut plan, mut status) = Run::of(view, service, &before).plan(now);
+    let (mut plan, mut status) = run::plan(&Run::of(view, service, &before), now);
     if let Some(schedule) = &service.spec.schedule {
         let until = before.scheduled_until.unwrap_or(service.meta.updated_at);
         let was_running = before.state == JobState::Running;
@@ -28,7 +28,7 @@ pub(super) fn plan(view: &Tables, service: &Service, now: SystemTime, lead: Dura
         if next.status.iteration == before.iteration {
             status = next.status;
         } else {
-            (plan, status) = Run::of(view, service, &next.status).plan(now);
+            (plan, status) = run::plan(&Run::of(view, service, &next.status), now);
         }
         next.wake_up.into_iter().for_each(|at| plan.wake_up_at(at));
     }
@@ -37,27 +37,6 @@ pub(super) fn plan(view: &Tables, service: &Service, now: SystemTime, lead: Dura
         plan.actions.insert(0, Action::SetJobStatus { service, spec_version, before, status });
     }
     plan
-}
-
-/// Returns the number of tasks that should run now.
-pub(super) fn desired_tasks(view: &Tables, service: &Service) -> usize {
-    Run::of(view, service, &job_status(service)).desired_tasks()
-}
-
-/// Returns what the tasks of the present run wait for.
-pub(super) fn wait_reasons<'a>(
-    view: &'a Tables,
-    service: &'a Service,
-    now: SystemTime,
-) -> Vec<(&'a Task, String)> {
-    Run::of(view, service, &job_status(service)).wait_reasons(now)
-}
-
-/// Returns whether the task of a job has ended with exit code 0. The desired state keeps that even if a node which has
-/// lost its files reports the task as shut down later.
-pub(super) fn has_completed(task: &Task) -> bool {
-    task.job_iteration > 0
-        && (task.status.state == TaskState::Complete || task.desired == TaskState::Complete)
 }
 
 /// Stops a task, and keeps the record that it has completed.

@@ -15,10 +15,10 @@ use std::time::{Duration, SystemTime};
 use proto::model::{NodeId, NodeState, ServiceId, Slot, Task, TaskId, TaskState};
 use raft_store::{Change, Object, Tables, Transaction};
 
-use super::job::has_completed;
 use crate::loops::reconcile::{Plan, Reconciler, WorkItems};
 use crate::objects::placement::missing_paths;
 use crate::tasks::at_most_one::needs_proof_of_end;
+use crate::tasks::job::has_completed;
 use crate::tasks::restart::history_needed;
 
 /// The time after which the tasks of a node that is down are given up: long enough for a repair.

@@ -14,8 +14,9 @@ use raft_store::Tables;
 
 use super::snapshot::Snapshot;
 use crate::api::service_status;
-use crate::loops::orchestrator;
 use crate::monitoring::condition::{condition, explained, problem, sentence, warning};
+use crate::tasks::slot::may_still_run;
+use crate::tasks::wait_reason::wait_reasons_of;
 use crate::volumes::affinity::{self, Affinity};
 use crate::volumes::disks;
 
@@ -152,7 +153,7 @@ fn blocking_node<'a>(view: &'a Tables, service: &Service) -> Option<(&'a Node, N
     view.tasks_by_service(&service.id).find_map(|task| {
         let node = view.node(task.node.as_ref()?)?;
         let fault = node.conditions().blocking()?;
-        (orchestrator::may_still_run(view, task) && holds_up(task)).then_some((&**node, fault))
+        (may_still_run(view, task) && holds_up(task)).then_some((&**node, fault))
     })
 }
 
@@ -191,8 +192,7 @@ fn of_missing_replicas(snapshot: &Snapshot, service: &Service, severity: Severit
     let remedy = format!("See its tasks: `swarmctl service ps --no-trunc {}`", service.name());
     match tasks().find(|task| task.desired <= TaskState::Running && task.status.state < TaskState::Running) {
         Some(task) => {
-            let reason =
-                orchestrator::wait_reasons_of(&snapshot.tables, &[task], snapshot.now).remove(&task.id);
+            let reason = wait_reasons_of(&snapshot.tables, &[task], snapshot.now).remove(&task.id);
             let reason = reason.as_ref().unwrap_or(&task.status.message);
             if is_late(task.meta.created_at) {
                 return problem(ProblemCode::ReplicasMissing, severity, state, reason, &remedy);

@@ -4,8 +4,9 @@ use proto::stats::convergence::State;
 use proto::stats::{self as wire, ConvergenceRequest, Count};
 
 use crate::error::Error;
-use crate::loops::orchestrator::{Convergence, desired_tasks, settled_convergence};
 use crate::monitoring::problems::Snapshot;
+use crate::tasks::convergence::{Convergence, settled_convergence};
+use crate::tasks::count::desired_tasks;
 
 pub(super) fn get(snapshot: &Snapshot, request: &ConvergenceRequest) -> Result<wire::Convergence, Error> {
     let Snapshot { tables, now, .. } = snapshot;

@@ -8,9 +8,9 @@ use proto::stats::{Query, Severity, TaskList, TaskSummary};
 
 use super::query::{Selection, window};
 use crate::error::Error;
-use crate::loops::orchestrator::wait_reasons_of;
 use crate::monitoring::condition::explained;
 use crate::monitoring::problems::Snapshot;
+use crate::tasks::wait_reason::wait_reasons_of;
 
 pub(super) fn list(snapshot: &Snapshot, query: &Query) -> Result<TaskList, Error> {
     let (tables, selection) = (&snapshot.tables, Selection::new(query)?);

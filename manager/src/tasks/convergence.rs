@@ -10,12 +10,13 @@ use proto::model::{
 };
 use raft_store::Tables;
 
-use super::{desired_tasks, wait_reasons};
-use crate::tasks::slot::{
+use super::count::desired_tasks;
+use super::slot::{
     SlotId, SlotTasks, cause, finds_no_node, group, is_alive, is_up_to_date, may_still_run, slots,
 };
-use crate::tasks::update_state::{self, PENDING_TIMEOUT, Serving, is_under_way};
-use crate::tasks::{at_most_one, restart};
+use super::update_state::{self, PENDING_TIMEOUT, Serving, is_under_way};
+use super::wait_reason::wait_reasons;
+use super::{at_most_one, restart};
 
 /// A slot with so many failed tasks has failed. Many programs fail once or twice while their database starts.
 const MAX_FAILURES: u64 = 3;

@@ -9,10 +9,9 @@ use std::time::SystemTime;
 use proto::model::{Node, Service, ServiceId, Slot, Task, TaskId, TaskState, TaskStatus};
 use raft_store::Tables;
 
-use super::job;
-use crate::tasks::slot::{SlotTasks, group, may_still_run, node_to_leave};
-use crate::tasks::wait_phrase::{for_node, for_restart, for_stop};
-use crate::tasks::{at_most_one, dependencies, restart};
+use super::slot::{SlotTasks, group, may_still_run, node_to_leave};
+use super::wait_phrase::{for_node, for_restart, for_stop};
+use super::{at_most_one, dependencies, job, restart};
 
 /// Returns a message for the newest task of each slot that waits.
 pub fn wait_reasons<'a>(
