@@ -9,6 +9,7 @@ pub mod keymanager;
 pub mod leader;
 pub mod orchestrator;
 mod pending_task;
+pub mod reaper;
 pub mod reconcile;
 pub mod rolemanager;
 pub mod scheduler;

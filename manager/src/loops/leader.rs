@@ -14,7 +14,8 @@ use tokio_util::sync::CancellationToken;
 
 use super::allocator::Allocator;
 use super::keymanager::KeyManager;
-use super::orchestrator::{IncrementalOrchestrator, Reaper};
+use super::orchestrator::IncrementalOrchestrator;
+use super::reaper::Reaper;
 use super::scheduler::Scheduler;
 use super::secret_reaper::DataReaper;
 use crate::loops::reconcile::{self, LeaderContext};

@@ -1,13 +1,15 @@
 //! Decides which tasks a service has, and their desired states.
 //!
-//! One plan covers all of a service, so that scaling, restarts and updates never disagree about a slot. `replicated`
-//! and `global` decide which slots a service has, `restart` when a task that has ended is followed by another one, and
-//! `update` in which order tasks of an earlier spec are replaced, with `handover` for the
-//! moment at which each one stops. `rollback` takes a failed update back,
-//! `rebalance` moves tasks to other nodes, `eviction` empties a drained node, and `job` plans the services that run to an
-//! end. `dependencies` holds tasks back until other services are ready, and `at_most_one` until their predecessors have
-//! surely ended. `stopped` empties a service that the user has stopped. The `reaper`, a separate loop, removes tasks that
-//! have ended. Addresses and nodes are left to the allocator and the scheduler.
+//! One plan covers all of a service, so that scaling, restarts and updates never disagree about a slot.
+//!
+//! - `replicated` chooses the slots to add or give up, and `stopped` empties a service that was stopped.
+//! - `update` orders the replacement of outdated tasks, and `handover` picks the moment when each one stops.
+//! - `rollback` takes a failed update back.
+//! - `rebalance` moves tasks to other nodes, and `eviction` empties a drained node.
+//! - `job` plans the services that run to an end.
+//!
+//! The rules in [`crate::tasks`] say when a slot's next task may start. Addresses are left to the allocator,
+//! nodes to the scheduler, and ended tasks to the reaper.
 //!
 //! A desired state is only ever raised. Nothing is kept but the objects themselves: delays and counts are derived
 //! from the tasks of a slot, so a new leader continues where the old one stopped.
@@ -19,7 +21,6 @@ mod incremental;
 mod job;
 mod large_update;
 mod plan;
-mod reaper;
 mod rebalance;
 mod replicated;
 mod rollback;
@@ -37,7 +38,6 @@ use raft_store::{Change, Object, Tables, Transaction};
 
 pub use self::action::Action;
 pub use self::incremental::IncrementalOrchestrator;
-pub use self::reaper::Reaper;
 use self::service_plan::ServicePlan;
 use crate::loops::reconcile::{Plan, Reconciler, WorkItems, versions};
 use crate::objects::placement::filter::waits_for_path;

@@ -2,7 +2,8 @@
 //! identifier is in use twice or leaked.
 
 use manager::loops::allocator::Allocator;
-use manager::loops::orchestrator::{Orchestrator, Reaper};
+use manager::loops::orchestrator::Orchestrator;
+use manager::loops::reaper::Reaper;
 use proptest::prelude::*;
 use proto::model::*;
 

@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use manager::loops::allocator::Allocator;
-use manager::loops::orchestrator::{Orchestrator, Reaper};
+use manager::loops::orchestrator::Orchestrator;
+use manager::loops::reaper::Reaper;
 use manager::loops::scheduler::Scheduler;
 use proptest::prelude::*;
 use proptest::sample::{Index, select};

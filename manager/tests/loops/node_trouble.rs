@@ -4,7 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use manager::loops::allocator::Allocator;
-use manager::loops::orchestrator::{Orchestrator, Reaper};
+use manager::loops::orchestrator::Orchestrator;
+use manager::loops::reaper::Reaper;
 use manager::loops::scheduler::Scheduler;
 use proto::model::*;
 use tokio::time::advance;

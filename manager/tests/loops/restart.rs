@@ -1,6 +1,7 @@
 //! The restart policy: whether and when an ended task is replaced.
 
-use manager::loops::orchestrator::{Orchestrator, Reaper};
+use manager::loops::orchestrator::Orchestrator;
+use manager::loops::reaper::Reaper;
 use manager::tasks::wait_reason::wait_reasons;
 use proto::model::*;
 use tokio::time::advance;

@@ -6,7 +6,8 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use manager::loops::allocator::{self, Allocator};
-use manager::loops::orchestrator::{Orchestrator, Reaper};
+use manager::loops::orchestrator::Orchestrator;
+use manager::loops::reaper::Reaper;
 use manager::loops::reconcile::{Reconciler, WorkItems};
 use manager::loops::scheduler::Scheduler;
 use proto::model::*;
