@@ -8,7 +8,6 @@ pub(crate) mod autoscaler;
 pub mod keymanager;
 pub mod leader;
 pub mod orchestrator;
-mod pending_task;
 pub mod reaper;
 pub mod reconcile;
 pub mod rolemanager;

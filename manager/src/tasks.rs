@@ -9,12 +9,14 @@
 //!
 //! Nothing here does I/O or keeps state. The control loops turn the answers into actions.
 
+pub(crate) mod allocation;
 pub(crate) mod at_most_one;
 pub mod convergence;
 pub mod count;
 pub(crate) mod dependencies;
 pub(crate) mod global;
 pub(crate) mod job;
+pub(crate) mod pending_task;
 pub(crate) mod restart;
 pub mod slot;
 pub(crate) mod status;

@@ -24,8 +24,9 @@ use proto::model::{
 };
 use raft_store::{Change, Object, Tables, Transaction};
 
-use super::pending_task;
 use crate::loops::reconcile::{Plan, Reconciler, WorkItems, versions};
+use crate::tasks::allocation::set_allocated;
+use crate::tasks::pending_task;
 
 /// The state in which the allocator takes tasks on.
 const INPUT_STATE: TaskState = TaskState::New;
@@ -123,25 +124,6 @@ impl Reconciler for Allocator {
             Action::SetReason { task, reason } => pending_task::set_reason(tx, task, INPUT_STATE, reason),
         }
     }
-}
-
-/// Makes a new task PENDING at once if it needs no address, which saves a write.
-pub(super) fn skip_if_unattached(task: &mut Task, service: &Service, now: SystemTime) {
-    if task.spec.networks.is_empty() && service.endpoint.ingress.is_none() {
-        set_allocated(task, without_virtual_ips(service), now);
-    }
-}
-
-fn without_virtual_ips(service: &Service) -> Endpoint {
-    Endpoint { mode: service.spec.endpoint, virtual_ips: Vec::new(), ..service.endpoint.clone() }
-}
-
-fn set_allocated(task: &mut Task, endpoint: Endpoint, now: SystemTime) {
-    task.endpoint = Some(endpoint);
-    task.status.state = TaskState::Pending;
-    task.status.message = "pending task scheduling".into();
-    task.status.err.clear();
-    task.status.timestamp = now;
 }
 
 fn is_waiting(task: &Task) -> bool {

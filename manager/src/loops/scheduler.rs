@@ -19,10 +19,10 @@ use proto::model::{Task, TaskState};
 use raft_store::{Change, Object, Tables, Transaction};
 
 pub use self::plan::Action;
-use super::pending_task;
 use crate::loops::reconcile::{Plan, Reconciler, WorkItems, versions};
 use crate::objects::placement;
 use crate::objects::placement::missing_paths::has_bind_mounts;
+use crate::tasks::pending_task;
 use crate::volumes::edit;
 
 /// The state in which the scheduler takes tasks on.

@@ -13,6 +13,7 @@ use super::networks::NetworkAllocator;
 use super::{Action, INPUT_STATE, Item, is_waiting, mesh};
 use crate::loops::reconcile::WorkItems;
 use crate::objects::addresses::AddressAllocator;
+use crate::tasks::allocation::without_virtual_ips;
 
 pub(super) fn plan(view: &Tables, items: &WorkItems<Item>) -> Vec<Action> {
     let worklist = match items {
@@ -141,7 +142,7 @@ impl<'a> Planner<'a> {
         if let Some(endpoint) = self.endpoints.get(&service.id) {
             return endpoint.clone();
         }
-        let mut endpoint = super::without_virtual_ips(service);
+        let mut endpoint = without_virtual_ips(service);
         let mut first_failure = None;
         if service.spec.endpoint == EndpointMode::Vip {
             for config in &service.spec.task.networks {

@@ -10,10 +10,9 @@ use proto::model::{
 use raft_store::{Tables, Transaction};
 
 use super::{rollback, task_id};
-use crate::loops::allocator;
-use crate::tasks::dependencies;
 use crate::tasks::slot::SlotId;
 use crate::tasks::status::{job_status, rebalance_started_at};
+use crate::tasks::{allocation, dependencies};
 
 #[derive(Clone, Debug, PartialEq)]
 pub enum Action {
@@ -206,6 +205,6 @@ fn new_task(
         healthy_dependencies: dependencies::to_reach(tables, service),
         swarm_image: tables.find_swarm_image(&service.spec.task.container.image).map(|it| it.id.clone()),
     };
-    allocator::skip_if_unattached(&mut task, service, now);
+    allocation::skip_if_unattached(&mut task, service, now);
     Some(task)
 }
