@@ -4,6 +4,7 @@ pub mod force_new_cluster;
 pub(crate) mod managers;
 pub(crate) mod membership;
 mod network_defaults;
+pub mod node_status;
 pub(crate) mod store_wait;
 
 use identity::{RootCa, UnlockKey};
@@ -13,8 +14,8 @@ use proto::model::{
 };
 use raft_store::{Object, RaftId};
 
+use self::node_status::manager_status;
 use crate::error::Error;
-use crate::loops::rolemanager::manager_status;
 use crate::security::ca::join_token;
 
 pub use self::network_defaults::NetworkDefaults;

@@ -16,8 +16,8 @@ use raft_store::membership;
 use raft_store::{Actor, Member, Store};
 use tonic::{Request, Response, Status};
 
+use super::node_status::{manager_status, with_status};
 use crate::error::{Error, status};
-use crate::loops::rolemanager::{manager_status, with_status};
 use crate::objects::capabilities;
 use crate::security::access::caller;
 

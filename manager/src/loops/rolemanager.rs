@@ -10,12 +10,12 @@
 //! so.
 
 use std::fmt;
-use std::net::IpAddr;
 use std::time::Duration;
 
-use proto::model::{ManagerStatus, Node, NodeId, Reachability, Role};
+use proto::model::{ManagerStatus, Node, NodeId, Role};
 use raft_store::{Actor, Change, Member, Membership, Object, RaftId, Tables, UpdateError};
 
+use crate::cluster::node_status::{manager_status, with_status};
 use crate::loops::reconcile::{LeaderContext, loop_metrics};
 
 pub const NAME: &str = "role manager";
@@ -97,26 +97,6 @@ fn missing_status(node: &Node, members: &[Member]) -> Option<Action> {
         .is_some_and(|status| status.raft_id == member.raft_id && status.addr == member.addr);
     (!is_current)
         .then(|| Action::SetStatus(node.id.clone(), manager_status(member.raft_id, member.addr.clone())))
-}
-
-/// The status that is stored in a manager's node. The leader and the reachability are not stored: the API gets them
-/// from the group.
-pub fn manager_status(raft_id: RaftId, addr: String) -> ManagerStatus {
-    ManagerStatus { raft_id, addr, leader: false, reachability: Reachability::Unknown, lag: None }
-}
-
-/// The node with another manager status. If its session is with its own manager, the node's address was taken from the
-/// earlier status, and follows the new one.
-pub fn with_status(node: &Node, manager: Option<ManagerStatus>) -> Node {
-    let mut changed = Node { manager, ..node.clone() };
-    let is_from_status = match &node.manager {
-        Some(earlier) => earlier.host() == node.status.addr,
-        None => node.status.addr.parse().is_ok_and(|addr: IpAddr| addr.is_loopback()),
-    };
-    if let Some(manager) = changed.manager.as_ref().filter(|_| is_from_status) {
-        changed.status.addr = manager.host().to_owned();
-    }
-    changed
 }
 
 /// Runs until the term has ended.

@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 
+use manager::cluster::node_status::manager_status;
 use manager::loops::reconcile::LeaderContext;
-use manager::loops::rolemanager::{self, Action, RaftGroup, manager_status, plan};
+use manager::loops::rolemanager::{self, Action, RaftGroup, plan};
 use parking_lot::Mutex;
 use proto::model::*;
 use raft_store::{Member, RaftId, Term};
