@@ -9,7 +9,7 @@ use proto::model::{Node, NodeId, Role};
 use proto::printable;
 use raft_store::Transaction;
 
-use super::{FirstNode, first_node};
+use super::init::{FirstNode, first_node};
 use crate::objects::orphaned_task::orphan_all;
 use crate::volumes;
 
