@@ -1,10 +1,7 @@
-//! Changes the number of replicas of services that scale themselves. `plan` decides, and the orchestrator does the rest.
+//! Changes the number of replicas of services that scale themselves. `monitoring::scaling` decides, and
+//! the orchestrator does the rest.
 //!
 //! Invariant: scaling leaves the previous spec in place, so a rollback still undoes the user's last change.
-
-mod plan;
-#[cfg(test)]
-mod tests;
 
 use std::sync::Arc;
 use std::time::SystemTime;
@@ -12,11 +9,9 @@ use std::time::SystemTime;
 use proto::model::{Mode, Scaling, Service, ServiceId, ServiceSpec};
 use raft_store::{Change, Tables, Transaction};
 
-pub use self::plan::Decision;
-use self::plan::Situation;
 use crate::loops::reconcile::{Plan, Reconciler, WorkItems};
-use crate::monitoring::stats::{self, Stats, Subject};
-use crate::tasks::update_state::is_updating;
+use crate::monitoring::scaling::{Decision, decide};
+use crate::monitoring::stats::{self, Stats};
 
 const KEPT_SCALINGS: usize = 10;
 
@@ -27,26 +22,6 @@ pub struct Scale {
     service: ServiceId,
     spec_version: u64,
     scaling: Scaling,
-}
-
-/// Returns `None` for a service that is stopped, or has a fixed number of replicas.
-pub(crate) fn decide(stats: &Stats, view: &Tables, service: &Service, now: SystemTime) -> Option<Decision> {
-    if service.is_stopped() {
-        return None;
-    }
-
-    let (settings, load) = (service.spec.autoscale.as_ref()?, view.service_load(&service.id));
-    Some(plan::decide(&Situation {
-        settings,
-        task: &service.spec.task,
-        replicas: service.spec.mode.replicas()?,
-        running: load.live - load.starting,
-        is_updating: is_updating(view, service),
-        changed_at: service.meta.updated_at,
-        samples: &stats.recent(&Subject::Service(service.id.clone())),
-        interval: stats::interval(view),
-        now,
-    }))
 }
 
 impl Reconciler for Autoscaler {
@@ -100,4 +75,38 @@ fn scaled(spec: &Arc<ServiceSpec>, replicas: u64) -> Arc<ServiceSpec> {
     let Some(autoscale) = &spec.autoscale else { return Arc::clone(spec) };
     let mode = Mode::Replicated { replicas: autoscale.replicas.nearest(replicas) };
     Arc::new(ServiceSpec { mode, ..ServiceSpec::clone(spec) })
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::UNIX_EPOCH;
+
+    use proto::model::{Autoscale, ScaleTarget};
+
+    use super::*;
+    use crate::fixtures;
+
+    #[tokio::test]
+    async fn a_rollback_after_scaling_undoes_the_update_and_keeps_the_capacity() {
+        let (store, first) = (fixtures::store().await, fixtures::service(1, &[]));
+        let spec = ServiceSpec {
+            autoscale: Some(Autoscale {
+                replicas: "2..40".parse().unwrap(),
+                targets: ScaleTarget::parse_list("cpu=1%").unwrap(),
+                down_delay: Autoscale::DEFAULT_DOWN_DELAY,
+            }),
+            ..ServiceSpec::clone(&first.spec)
+        };
+        let updated = ServiceSpec { rebalance_on_join: true, ..spec.clone() };
+        fixtures::put(&store, [first.with_spec(Arc::new(spec.clone())).with_spec(Arc::new(updated))]).await;
+        let mut tx = Transaction::trial_on(store.view(), UNIX_EPOCH);
+        let scaling = Scaling { at: UNIX_EPOCH, from: 2, to: 7, reason: String::new() };
+        Autoscaler(Arc::default()).apply(
+            &Scale { service: first.id.clone(), spec_version: 3, scaling },
+            UNIX_EPOCH,
+            &mut tx,
+        );
+        let expected = ServiceSpec { mode: Mode::Replicated { replicas: 7 }, ..spec };
+        assert_eq!(tx.service(&first.id).unwrap().previous_spec.as_deref(), Some(&expected));
+    }
 }

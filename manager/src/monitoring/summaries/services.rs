@@ -8,9 +8,9 @@ use proto::stats::{Count, Query, ServiceList, ServiceSummary, Severity};
 use super::query::Selection;
 use super::resources;
 use crate::error::Error;
-use crate::loops::autoscaler;
 use crate::monitoring::problems::Snapshot;
 use crate::monitoring::problems::services::{Judged, judge};
+use crate::monitoring::scaling;
 use crate::monitoring::stats::Subject;
 
 pub(super) fn list(snapshot: &Snapshot, query: &Query) -> Result<ServiceList, Error> {
@@ -45,7 +45,7 @@ pub(super) fn count(all: &[Judged<'_>]) -> (Count, Count) {
 
 fn summary(snapshot: &Snapshot, Judged { service, tasks, condition }: Judged<'_>) -> ServiceSummary {
     let task = &service.spec.task;
-    let decision = autoscaler::decide(&snapshot.stats, &snapshot.tables, service, snapshot.now);
+    let decision = scaling::decide(&snapshot.stats, &snapshot.tables, service, snapshot.now);
     ServiceSummary {
         id: service.id.to_string(),
         name: service.name().into(),

@@ -1,17 +1,23 @@
-//! Decides how many replicas a service needs for its recent load.
+//! Decides how many replicas a service needs for its recent load. The autoscaler applies the decision, and
+//! the summaries show it.
 //!
 //! Pure: it has no clock and no memory. It grows for the *lowest* of the last few samples, and shrinks for the *highest* of a
 //! longer time, so neither a spike nor a dip changes anything. Only samples after the service's last change count.
 //!
 //! Invariant: it makes no change on incomplete samples or during an update, and none that the same load would reverse.
 
+#[cfg(test)]
+mod tests;
+
 use std::fmt;
 use std::time::{Duration, SystemTime};
 
-use proto::model::{Autoscale, ScaleMetric, ScaleTarget, Scaling, TaskSpec};
+use proto::model::{Autoscale, ScaleMetric, ScaleTarget, Scaling, Service, TaskSpec};
 use proto::units;
+use raft_store::Tables;
 
-use crate::monitoring::stats::{Sample, is_fresh};
+use super::stats::{self, Sample, Stats, Subject, is_fresh};
+use crate::tasks::update_state::is_updating;
 
 /// The load may exceed the target by this factor before the service grows.
 const TOLERANCE: f32 = 1.1;
@@ -21,17 +27,17 @@ const MIN_SAMPLES: usize = 3;
 const MIN_STEP: u64 = 4;
 const NANOS: f32 = 1e9;
 
-pub(super) struct Situation<'a> {
-    pub settings: &'a Autoscale,
-    pub task: &'a TaskSpec,
-    pub replicas: u64,
-    pub running: u64,
-    pub is_updating: bool,
-    pub changed_at: SystemTime,
+struct Situation<'a> {
+    settings: &'a Autoscale,
+    task: &'a TaskSpec,
+    replicas: u64,
+    running: u64,
+    is_updating: bool,
+    changed_at: SystemTime,
     /// The oldest first.
-    pub samples: &'a [Sample],
-    pub interval: Duration,
-    pub now: SystemTime,
+    samples: &'a [Sample],
+    interval: Duration,
+    now: SystemTime,
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -57,7 +63,28 @@ struct Demand {
     tasks: u32,
 }
 
-pub(super) fn decide(situation: &Situation<'_>) -> Decision {
+/// Returns `None` for a service that is stopped, or has a fixed number of replicas.
+pub(crate) fn decide(stats: &Stats, view: &Tables, service: &Service, now: SystemTime) -> Option<Decision> {
+    if service.is_stopped() {
+        return None;
+    }
+
+    let settings = service.spec.autoscale.as_ref()?;
+    let load = view.service_load(&service.id);
+    Some(plan(&Situation {
+        settings,
+        task: &service.spec.task,
+        replicas: service.spec.mode.replicas()?,
+        running: load.live - load.starting,
+        is_updating: is_updating(view, service),
+        changed_at: service.meta.updated_at,
+        samples: &stats.recent(&Subject::Service(service.id.clone())),
+        interval: stats::interval(view),
+        now,
+    }))
+}
+
+fn plan(situation: &Situation<'_>) -> Decision {
     let &Situation { settings, replicas, running, now, .. } = situation;
     let keep = |reason: String| Decision::Keep { replicas, reason };
     let scale = |to, reason| Decision::Scale(Scaling { at: now, from: replicas, to, reason });

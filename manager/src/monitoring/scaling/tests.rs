@@ -5,7 +5,6 @@ use proto::model::{Autoscale, ScaleTarget, TaskSpec};
 use proto::stats::Usage;
 
 use super::*;
-use crate::fixtures;
 use crate::monitoring::stats::Sample;
 
 const INTERVAL: Duration = Duration::from_secs(10);
@@ -48,7 +47,7 @@ impl Simulation {
             sample.is_complete = self.is_complete;
             sample
         }));
-        let decision = plan::decide(&Situation {
+        let decision = plan(&Situation {
             settings: &self.settings,
             task: &self.task,
             replicas: self.replicas,
@@ -175,26 +174,6 @@ fn it_waits_for_data_for_updates_and_for_pending_tasks() {
     (0..50).for_each(|_| drop(silent.step(None)));
     silent.hold(0.0, 20);
     assert_eq!(silent.scalings, [], "a gap does not count as a time of low load");
-}
-
-#[tokio::test]
-async fn a_rollback_after_scaling_undoes_the_update_and_keeps_the_capacity() {
-    let (store, first) = (fixtures::store().await, fixtures::service(1, &[]));
-    let spec = ServiceSpec {
-        autoscale: Some(Simulation::new("cpu=1%").settings),
-        ..ServiceSpec::clone(&first.spec)
-    };
-    let updated = ServiceSpec { rebalance_on_join: true, ..spec.clone() };
-    fixtures::put(&store, [first.with_spec(Arc::new(spec.clone())).with_spec(Arc::new(updated))]).await;
-    let mut tx = Transaction::trial_on(store.view(), UNIX_EPOCH);
-    let scaling = Scaling { at: UNIX_EPOCH, from: 2, to: 7, reason: String::new() };
-    Autoscaler(Arc::default()).apply(
-        &Scale { service: first.id.clone(), spec_version: 3, scaling },
-        UNIX_EPOCH,
-        &mut tx,
-    );
-    let expected = ServiceSpec { mode: Mode::Replicated { replicas: 7 }, ..spec };
-    assert_eq!(tx.service(&first.id).unwrap().previous_spec.as_deref(), Some(&expected));
 }
 
 proptest! {
