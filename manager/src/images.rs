@@ -1,8 +1,9 @@
 //! The images that the swarm holds itself: their names, and the nodes that have them. See `docs/internals/images.md`.
 //!
-//! `service` answers operators and nodes, and `upload` receives images from clients. The leader's loop [`Holders`] keeps two copies of each image, and forgets those that
-//! nothing needs.
+//! `service` answers operators and nodes, and `upload` receives images from clients. The leader's loop
+//! [`Holders`] keeps two `copies` of each image, and forgets the images that nothing needs.
 
+mod copies;
 mod holders;
 mod lookup;
 mod own_images;

@@ -14,7 +14,7 @@ use rand::seq::SliceRandom as _;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::upload::{Upload, check_word};
-use super::{OwnImages, Owners, Pushed, holders, sources};
+use super::{OwnImages, Owners, Pushed, copies, sources};
 use crate::error::{Error, status};
 use crate::nodes::requests::{Chunks, Tunnels};
 use crate::objects::validate;
@@ -64,7 +64,7 @@ impl images_server::Images for Images {
         let listed = |image: &Arc<SwarmImage>| Listed {
             image: Some((&**image).into()),
             available_on: sources(&view, image).map(|node| node.name().into()).collect(),
-            is_spreading: holders::is_spreading(&view, image, self.store.clock().now()),
+            is_spreading: copies::is_spreading(&view, image, self.store.clock().now()),
         };
         let images = match name.is_empty() {
             true => view.swarm_images().map(listed).collect(),
