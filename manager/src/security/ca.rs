@@ -8,6 +8,7 @@
 //! its token, an existing one that of the store.
 
 mod issue;
+pub(crate) mod issuer;
 pub(crate) mod join_token;
 pub mod manager_certificate;
 pub(crate) mod rotation;

@@ -22,7 +22,7 @@ use super::sessions::{Session, Sessions};
 use crate::error::{Error, status};
 use crate::network::underlay;
 use crate::objects::validate::limits;
-use crate::security::ca::rotation;
+use crate::security::ca::issuer;
 
 /// Checks the description that a node gives of itself.
 pub fn description(request: SessionRequest) -> Result<NodeDescription, Error> {
@@ -167,7 +167,7 @@ pub async fn register(
         }
         node.description = Some(description.clone());
         node.wireguard = underlay::admission::admit(tx, &node)?;
-        if rotation::must_renew(tx, &node) {
+        if issuer::must_renew(tx, &node) {
             // The node may have lost the certificate that it was given.
             node.certificate.state = IssuanceState::Rotate;
         }

@@ -24,6 +24,7 @@ use proto::model::{
 };
 use raft_store::{Change, Object, Tables, Transaction};
 
+use super::issuer::{is_issued_by, next_issuer};
 use super::{join_token, settings};
 use crate::loops::reconcile::{Plan, Reconciler, WorkItems};
 
@@ -34,26 +35,9 @@ const NODES_PER_ENTRY: usize = 200;
 /// needs one.
 const MAX_BRIDGES: usize = 5;
 
-/// The issuer that the certificates of all nodes must have. None outside of a rotation.
-fn next_issuer(cluster: &Cluster) -> Option<Issuer> {
-    let rotation = cluster.root_ca.rotation.as_ref()?;
-    Issuer::of_root(&String::from_utf8_lossy(&rotation.cert))
-}
-
-fn is_issued_by(node: &Node, issuer: &Issuer) -> bool {
-    let tls = node.description.as_ref().and_then(|description| description.tls.as_ref());
-    tls.is_some_and(|tls| tls.issuer_subject == issuer.subject && tls.issuer_public_key == issuer.public_key)
-}
-
 fn trusts(node: &Node, root: &[u8]) -> bool {
     let tls = node.description.as_ref().and_then(|description| description.tls.as_ref());
     tls.is_some_and(|tls| tls.trust_root == root)
-}
-
-/// Returns whether the node, which has just reported its certificate, must renew it because of a rotation.
-pub fn must_renew(tables: &Tables, node: &Node) -> bool {
-    let issuer = tables.cluster().and_then(|cluster| next_issuer(cluster));
-    issuer.is_some_and(|issuer| !is_issued_by(node, &issuer))
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -9,6 +9,7 @@ use raft_store::{Actor, Store};
 use super::*;
 use crate::fixtures::{self, node, node_id, put};
 use crate::security::ca::issue::{self, SignedCertificate};
+use crate::security::ca::issuer::must_renew;
 use crate::security::ca::settings::{NextRoot, prepare};
 use crate::security::ca::signer::{self, Signer};
 
