@@ -5,7 +5,7 @@
 //! copies     the project's files that a service mounts
 //! disks      the node that has a copy now
 //! reach      whether a service's constraints allow that node
-//! reports    what a task's status says about its data
+//! reports    what a task's status says about its data; `declarations` reads a service's spec
 //! records    the leader's loop, which keeps the objects up to date
 //! survey     the questions to nodes, and their answers; `surveyor` sends them
 //! inventory  the copies that nodes have and the store lacks; `restored` asks for them after a restore
@@ -16,6 +16,7 @@
 
 pub mod affinity;
 pub(crate) mod copies;
+pub(crate) mod declarations;
 pub(crate) mod disks;
 pub mod edit;
 pub(crate) mod inventory;
@@ -31,6 +32,5 @@ pub mod survey;
 mod surveyor;
 
 pub use records::Records;
-pub(crate) use records::declared;
 pub(crate) use service::Volumes;
 pub(crate) use surveyor::Surveyor;

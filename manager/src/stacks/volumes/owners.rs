@@ -8,7 +8,7 @@ use raft_store::{Tables, Transaction};
 use super::context::Context;
 use super::placing::is_external;
 use crate::error::{Error, enumerate};
-use crate::volumes::{self, disks, edit, inventory, listing, slot_names};
+use crate::volumes::{declarations, disks, edit, inventory, listing, slot_names};
 
 /// Gives the stack the volumes that nodes hold for it, and those that `spec` declares.
 pub(super) fn record(tx: &mut Transaction, context: &mut Context<'_>, spec: &StackSpec) -> Result<(), Error> {
@@ -18,7 +18,7 @@ pub(super) fn record(tx: &mut Transaction, context: &mut Context<'_>, spec: &Sta
         report_other_copies(tx, context, &volume)?;
     }
     for service in &spec.services {
-        for volume in volumes::declared(tx, &service.spec) {
+        for volume in declarations::declared(tx, &service.spec) {
             edit::save(tx, volume);
         }
     }
