@@ -1,4 +1,5 @@
-//! The manager's side of its connections with nodes. Nodes open all of them.
+//! The manager's side of its connections with nodes. Nodes open all of them, and `sessions` knows which
+//! nodes are connected here.
 //!
 //! The `dispatcher` sends a node its tasks and receives their states, and `liveness` notices when a node falls
 //! silent. Questions, tunnels and the subscriptions of the `logbroker` reach a node as `requests`.
@@ -10,5 +11,6 @@ pub(crate) mod liveness;
 pub(crate) mod logbroker;
 pub(crate) mod rate_limit;
 pub(crate) mod requests;
+pub(crate) mod sessions;
 pub(crate) mod streams;
 pub(crate) mod throttle;

@@ -36,8 +36,8 @@ use tokio::sync::{Semaphore, oneshot};
 use tonic::{Request, Response, Status};
 
 use crate::cluster::managers::{Connections, Managers};
-use crate::nodes::dispatcher::Sessions;
 use crate::nodes::requests::{Pending, Registry, Scope, Unanswered};
+use crate::nodes::sessions::Sessions;
 use crate::security::access::caller;
 
 /// The number of traces at the same time.

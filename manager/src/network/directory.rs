@@ -51,9 +51,9 @@ use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status};
 
 use crate::cluster::managers::Connections;
-use crate::nodes::dispatcher::Sessions;
 use crate::nodes::fanout::{BatchWindow, Fanout, Subscription};
 use crate::nodes::rate_limit::RateLimit;
+use crate::nodes::sessions::Sessions;
 use crate::security::access::caller;
 pub use confirmation_relay::{ConfirmationReceiver, ConfirmationSender};
 pub use confirmations::Confirmations;

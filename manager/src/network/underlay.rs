@@ -21,9 +21,9 @@ use tonic::{Request, Response, Status};
 use self::admission::MAX_NODES;
 use self::affected::PeersChanged;
 use crate::error::{Error, status};
-use crate::nodes::dispatcher::Sessions;
 use crate::nodes::fanout::{BatchWindow, Fanout};
 use crate::nodes::rate_limit::RateLimit;
+use crate::nodes::sessions::Sessions;
 use crate::objects::validate::limits;
 use crate::security::access::caller;
 

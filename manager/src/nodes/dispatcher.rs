@@ -14,7 +14,6 @@ mod needed_data;
 mod outbox;
 mod registration;
 mod session_stream;
-mod sessions;
 mod task_status;
 #[cfg(test)]
 mod tests;
@@ -44,7 +43,7 @@ use crate::security::access::caller;
 use assignments::ChangedTasks;
 use session_stream::NodeChanged;
 
-pub use sessions::Sessions;
+use crate::nodes::sessions::Sessions;
 
 /// Changes that follow each other within this time are sent together. The delay is too short to be noticed, and a
 /// service of many tasks costs a node a few messages instead of one for each task.

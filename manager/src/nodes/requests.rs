@@ -24,7 +24,7 @@ pub use registry::{Registry, Scope};
 pub use tunnels::{Chunks, MAX_MESSAGE_BYTES, Tunnels};
 
 use self::exec_gate::ExecGate;
-use crate::nodes::dispatcher::Sessions;
+use crate::nodes::sessions::Sessions;
 use crate::security::access::caller;
 use crate::security::audit::Audit;
 use crate::security::audit::tunnel::Recording;

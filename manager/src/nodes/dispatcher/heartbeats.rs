@@ -9,9 +9,9 @@ use raft_store::Store;
 use tonic::{Status, Streaming};
 
 use super::registration;
-use super::sessions::Sessions;
 use crate::nodes::heartbeat;
 use crate::nodes::liveness::Liveness;
+use crate::nodes::sessions::Sessions;
 
 pub(super) struct Responder {
     pub(super) store: Store,

@@ -18,9 +18,9 @@ use proto::wire::SessionRequest;
 use raft_store::{Actor, Store};
 use tonic::Status;
 
-use super::sessions::{Session, Sessions};
 use crate::error::{Error, status};
 use crate::network::underlay;
+use crate::nodes::sessions::{Session, Sessions};
 use crate::objects::validate::limits;
 use crate::security::ca::issuer;
 

@@ -9,10 +9,10 @@ use proto::wire::{self, SessionMessage};
 use raft_store::{Commit, Object, Tables};
 use tonic::Status;
 
-use super::sessions::Session;
 use crate::cluster::managers::Managers;
 use crate::network::underlay;
 use crate::nodes::fanout::{NoHistory, PendingChanges, Subscription};
+use crate::nodes::sessions::Session;
 
 /// Sends a message at once and whenever its content has changed. Ends with an error that says why.
 ///
