@@ -16,7 +16,8 @@ use tonic::{Request, Response, Status, Streaming};
 use super::upload::{Upload, check_word};
 use super::{OwnImages, Owners, Pushed, copies, sources};
 use crate::error::{Error, status};
-use crate::nodes::requests::{Chunks, Tunnels};
+use crate::nodes::requests::Tunnels;
+use crate::nodes::requests::chunks::Chunks;
 use crate::objects::validate;
 use crate::security::access::caller;
 

@@ -5,6 +5,7 @@
 //!
 //! Invariant: only the node that got a request can reply to it.
 
+pub(crate) mod chunks;
 mod exec_gate;
 pub(crate) mod exec_request;
 mod pending;
@@ -21,8 +22,9 @@ use tonic::{Request, Response, Status, Streaming};
 
 pub use pending::{Pending, Ticket};
 pub use registry::{Registry, Scope};
-pub use tunnels::{Chunks, MAX_MESSAGE_BYTES, Tunnels};
+pub use tunnels::{MAX_MESSAGE_BYTES, Tunnels};
 
+use self::chunks::Chunks;
 use self::exec_gate::ExecGate;
 use crate::nodes::sessions::Sessions;
 use crate::security::access::caller;

@@ -5,21 +5,20 @@
 
 use std::time::Duration;
 
-use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use futures_util::{StreamExt as _, TryStreamExt as _};
 use proto::model::{AccessRole, Grant, NodeId, ServiceSpec, Task};
 use proto::requests::Chunk;
 use raft_store::{Store, Tables};
 use tokio::sync::oneshot;
 use tonic::Status;
 
+use super::chunks::Chunks;
 use super::exec_request::{self, ExecRequest};
 use crate::security::audit::{Attempt, Audit};
 use crate::security::rights::{needs_role, outside_of_stack, power_over_node};
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 const SWITCHING_PROTOCOLS: &[u8] = b"HTTP/1.1 101 ";
-
-type Chunks = stream::BoxStream<'static, Result<Chunk, Status>>;
 
 pub struct ExecGate {
     pub grant: Grant,

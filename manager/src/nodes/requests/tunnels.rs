@@ -23,6 +23,7 @@ use tonic::metadata::MetadataValue;
 use tonic::transport::Channel;
 use tonic::{Code, Request, Status, Streaming};
 
+use super::chunks::Chunks;
 use super::exec_gate::ExecGate;
 use super::{Pending, Registry, Unanswered};
 use crate::cluster::managers::{Connections, Managers};
@@ -43,8 +44,6 @@ const RELAY_TIMEOUT: Duration = Duration::from_secs(4);
 /// This is enough for a node to find another manager.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(8);
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
-
-pub type Chunks = BoxStream<'static, Result<Chunk, Status>>;
 
 pub struct Tunnels {
     own: NodeId,

@@ -8,7 +8,7 @@ use proto::account::audit_entry::Outcome;
 use serde_json::Value;
 
 use super::{Attempt, Audit};
-use crate::nodes::requests::Chunks;
+use crate::nodes::requests::chunks::Chunks;
 
 /// An exec with a longer request is recorded without its command.
 const MAX_REQUEST_BYTES: usize = 64 << 10;
