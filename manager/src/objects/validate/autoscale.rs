@@ -5,7 +5,7 @@ use std::time::Duration;
 use proto::model::{NetworkMode, ScaleMetric, ScaleTarget, ServiceSpec, TaskSpec};
 use proto::units;
 
-use super::service::MAX_REPLICAS;
+use super::limits::MAX_REPLICAS;
 use crate::error::Error;
 
 /// The managers keep each sample for 15 minutes.

@@ -17,6 +17,8 @@ const MAX_DESCRIPTION_BYTES: usize = 64 << 10;
 const MAX_ENTRIES: usize = 1000;
 /// The longest label, path or name, in bytes.
 const MAX_TEXT_BYTES: usize = 4096;
+/// No swarm can run more tasks: a larger number is probably a mistake.
+pub(super) const MAX_REPLICAS: u64 = 1_000_000;
 
 pub fn spec_size(field: &str, spec: &impl Message) -> Result<(), Error> {
     size(field, spec.encoded_len(), MAX_SPEC_BYTES)

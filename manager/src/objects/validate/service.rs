@@ -12,12 +12,11 @@ use proto::model::{
 };
 use proto::{units, wire};
 
+use super::limits::MAX_REPLICAS;
 use super::{container, data, labels, limits, network_mode, ports, service_name};
 use crate::error::Error;
 use crate::objects::placement::constraint;
 
-/// No swarm can run more tasks: a larger number is probably a mistake.
-pub(super) const MAX_REPLICAS: u64 = 1_000_000;
 /// Docker's limit: a thousandth of a CPU.
 const MIN_NANO_CPUS: u64 = 1_000_000;
 /// Docker's limit.
