@@ -15,6 +15,7 @@ mod published_port;
 mod route;
 mod target;
 mod trace;
+mod url;
 mod wireguard;
 
 use std::future::ready;

@@ -15,9 +15,10 @@ use proto::network::{
 use raft_store::View;
 use tonic::Status;
 
+use super::Diagnosis;
 use super::checks::{self, End, Evidence, StepBuilder, first_wrong};
 use super::target::{self, HostAndPort, Target};
-use super::{Diagnosis, route};
+use super::url::Url;
 use crate::error::Error;
 use crate::network::directory;
 use crate::network::underlay::conflicts;
@@ -52,7 +53,7 @@ pub(super) struct Destination {
 
 pub async fn run(diagnosis: &Diagnosis, request: TraceRequest) -> Result<TraceResponse, Status> {
     let view = diagnosis.store.view();
-    let url = route::Url::parse(&request.destination)?;
+    let url = Url::parse(&request.destination)?;
     let host_and_port = match &url {
         Some(url) => url.host_and_port(),
         None => target::split(&request.destination)?,
