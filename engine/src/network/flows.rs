@@ -1,6 +1,6 @@
 //! Collects the kernel's counters of flows and drops. The kernel counts by address, and the `ledger` by service.
 
-mod ledger;
+pub(super) mod ledger;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,7 +13,6 @@ use tokio::sync::{Semaphore, mpsc, oneshot};
 use tokio::time::Instant;
 
 use self::ledger::Ledger;
-pub(super) use self::ledger::Names;
 use super::reconciler::Request;
 use crate::kernel::Kernel;
 

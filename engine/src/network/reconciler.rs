@@ -35,7 +35,7 @@ use super::directory;
 use super::directory_cache::writer::CacheWriter;
 use super::encryption::KeysReport;
 use super::error::Error;
-use super::flows::Names;
+use super::flows::ledger::Names;
 use crate::dns::{Zones, resolvable};
 use crate::endpoints::NetworkEndpoints;
 use crate::kernel::{Kernel, Outcome};

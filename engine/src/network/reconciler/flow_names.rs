@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use netdriver::{FlowSource, Netns, SandboxKey};
 
 use super::Reconciler;
-use crate::network::flows::Names;
+use crate::network::flows::ledger::Names;
 use crate::network_config::{NetworkConfig, network_key};
 
 impl Reconciler {
