@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use compose::Node;
 use serde_json::json;
 
-use super::{Context, FileTree, Result, amount, container, is_set};
+use super::{Context, FileTree, Result, amount, container, is_set, names};
 pub use inputs::{BuildSecret, NamedContext};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -41,11 +41,6 @@ pub enum BuildSource {
     },
 }
 
-/// As in Compose, a service without `image` gets its name from the project.
-pub(super) fn image_name(stack: &str, key: &str, service: &Node) -> String {
-    service.text_of("image").map_or_else(|| format!("{stack}-{key}").to_ascii_lowercase(), Into::into)
-}
-
 /// Returns whether the service's image is built. If its context is missing, a service with `image` can do without.
 pub fn is_built(tree: &dyn FileTree, service: &Node) -> bool {
     let Some(build) = service.get("build") else { return false };
@@ -62,7 +57,7 @@ pub(super) fn all(context: &mut Context<'_>) -> Result<Vec<Build>> {
 
     for (key, service) in context.root().entries("services") {
         let Some(node) = service.get("build") else { continue };
-        let image = image_name(context.stack, key, service);
+        let image = names::image(context.stack, key, service);
         if !built.contains_key(key.as_str()) {
             let alternative = "it is built if its Dockerfile exists, unless pull_policy is \"always\"";
             context.decide(key, &format!("{image} is pulled, not built"), alternative);
@@ -91,7 +86,7 @@ pub(super) fn all(context: &mut Context<'_>) -> Result<Vec<Build>> {
 /// Returns the image of each service that is built, by the service's key.
 fn built_images<'a>(context: &Context<'a>) -> BTreeMap<&'a str, String> {
     let built = context.root().entries("services").filter(|(_, service)| is_built(context.tree, service));
-    built.map(|(key, service)| (key.as_str(), image_name(context.stack, key, service))).collect()
+    built.map(|(key, service)| (key.as_str(), names::image(context.stack, key, service))).collect()
 }
 
 fn translate(

@@ -7,7 +7,7 @@ use proto::model::{
     SeLinuxContext, Seccomp, SeccompMode, Spelled, Ulimit,
 };
 
-use super::{Context, Result, amount, is_set, parse, parsed};
+use super::{Context, Result, amount, is_set, names, parse, parsed};
 
 pub(super) fn spec(context: &mut Context<'_>, key: &str, service: &Node) -> Result<ContainerSpec> {
     let text = |key| service.text_of(key).unwrap_or_default().to_owned();
@@ -18,7 +18,7 @@ pub(super) fn spec(context: &mut Context<'_>, key: &str, service: &Node) -> Resu
     });
     let pids = service.at(&["deploy", "resources", "limits", "pids"]).or(service.get("pids_limit"));
     Ok(ContainerSpec {
-        image: super::builds::image_name(context.stack, key, service),
+        image: names::image(context.stack, key, service),
         labels: context.labels(Some(service)),
         command: entrypoint(service),
         args: service.texts_of("command"),

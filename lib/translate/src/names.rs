@@ -16,6 +16,11 @@ pub fn service(stack: &str, key: &str) -> String {
     valid(NameRule::SERVICE, &format!("{stack}_{key}"))
 }
 
+/// As in Compose, a service without `image` gets its name from the project.
+pub(super) fn image(stack: &str, key: &str, service: &Node) -> String {
+    service.text_of("image").map_or_else(|| format!("{stack}-{key}").to_ascii_lowercase(), Into::into)
+}
+
 /// The name of a network, volume, secret or config.
 pub(super) fn object(section: &str, node: &Node) -> String {
     let name = node.text_of("name").unwrap_or_default();

@@ -7,8 +7,8 @@ use compose::Node;
 use dockerfile::Dockerfile;
 use proto::model::{ImageReference, Sensitive};
 
-use super::{BuildSource, image_name};
-use crate::{Context, Result};
+use super::BuildSource;
+use crate::{Context, Result, names};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum NamedContext {
@@ -46,7 +46,7 @@ fn named_context(context: &Context<'_>, node: &Node) -> Result<NamedContext> {
         let missing =
             || node.says(format!("the project has no service {key}; if it has a profile, add --profile"));
         let service = context.root().at(&["services", key]).ok_or_else(missing)?;
-        return Ok(NamedContext::Image(image_name(context.stack, key, service)));
+        return Ok(NamedContext::Image(names::image(context.stack, key, service)));
     }
 
     match text.split_once("://") {
