@@ -4,10 +4,8 @@
 //! benchmark `fleet` and a story share this module. See `docs/internals/scale.md`.
 
 mod control;
-mod directory;
 mod meter;
 mod steps;
-mod tasks;
 mod worker;
 
 use std::collections::HashMap;

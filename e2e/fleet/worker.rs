@@ -1,5 +1,8 @@
 //! A simulated worker: joins the swarm and keeps a session, with the streams and time limits of a real one.
 
+mod directory;
+mod tasks;
+
 use std::convert::Infallible;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
@@ -25,8 +28,8 @@ use tokio_rustls::TlsConnector;
 use tonic::Streaming;
 use tonic::transport::Channel;
 
-use super::directory::{self, Directory};
-use super::tasks::{self, Tasks};
+use self::directory::Directory;
+use self::tasks::Tasks;
 
 /// The fleet's host answers at all these addresses, to pings too.
 pub const ADDRESSES: Ipv4Net = Ipv4Net::new_assert(Ipv4Addr::new(100, 64, 0, 0), 14);

@@ -15,7 +15,7 @@ use tonic::client::Grpc;
 use tonic::codegen::http::uri::PathAndQuery;
 use tonic_prost::ProstCodec;
 
-use super::worker::{Counts, Error, MESSAGE_BYTES, Session, State, next};
+use super::{Counts, Error, MESSAGE_BYTES, Session, State, next};
 
 const WATCH: &str = "/swarm.network.v1.Directory/Watch";
 

@@ -15,7 +15,7 @@ use proto::wire::assignment_change::AssignmentAction;
 use proto::wire::update_task_status_request::TaskStatusUpdate;
 use proto::wire::{self, AssignmentsMessage, AssignmentsRequest, UpdateTaskStatusRequest};
 
-use super::worker::{Counts, Error, Session, State, next};
+use super::{Counts, Error, Session, State, next};
 
 /// A real worker batches its reports in the same way.
 const BATCH_DELAY: Duration = Duration::from_millis(10);
