@@ -60,7 +60,7 @@ use crate::security::access::{self, Guard, MAX_REQUEST_BYTES, Tokens};
 use crate::security::accounts::{self, Accounts, DashboardLink};
 use crate::security::audit::Audit;
 use crate::security::ca::Ca;
-use crate::volumes::{Surveyor, Volumes, restored};
+use crate::volumes::{Surveyor, Volumes, inventory_rounds};
 use crate::{Config, images, loops, stacks};
 
 /// A client without a certificate can only request one, which takes some KiB.
@@ -289,7 +289,7 @@ fn control_loops(parts: &Builder<'_>) -> Vec<ControlLoop> {
         routes::orders::run(context, Arc::clone(&confirmations))
     });
     let inventories =
-        ControlLoop::new("inventories", move |context| restored::run(context, surveyor.clone()));
+        ControlLoop::new("inventories", move |context| inventory_rounds::run(context, surveyor.clone()));
     let notifier = ControlLoop::new("notifier", move |context| notify::run(context, problems.clone()));
 
     loops::leader::control_loops()

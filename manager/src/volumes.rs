@@ -8,7 +8,8 @@
 //! reports    what a task's status says about its data; `declarations` reads a service's spec
 //! records    the leader's loop, which keeps the objects up to date
 //! survey     the questions to nodes, and their answers; `surveyor` sends them
-//! inventory  the copies that nodes have and the store lacks; `restored` asks for them after a restore
+//! inventory  the copies that nodes have and the store lacks
+//! restored   the nodes that owe an inventory after a restore; the loop `inventory_rounds` asks them
 //! edit       the changes that operators make; `service` serves them, and `listing` describes the result
 //! ```
 //!
@@ -20,6 +21,7 @@ pub(crate) mod declarations;
 pub(crate) mod disks;
 pub mod edit;
 pub(crate) mod inventory;
+pub(crate) mod inventory_rounds;
 pub(crate) mod listing;
 pub(crate) mod reach;
 mod records;

@@ -1,24 +1,17 @@
-//! Takes the nodes' inventories after the swarm was restored from a backup, on the leader.
+//! Decides which nodes owe an inventory after a restore from a backup, and records their answers.
 //!
 //! Invariant: a node's copies are recorded in the same transaction that ends the wait for that node.
 
 use std::collections::BTreeMap;
-use std::convert::Infallible;
-use std::time::Duration;
 
 use proto::capabilities::Capability;
 use proto::model::{Mount, MountType, Node, NodeState, STACK_LABEL};
 use proto::volume as wire;
-use raft_store::{Actor, Tables, Transaction};
+use raft_store::{Tables, Transaction};
 
 use super::survey::{Questions, Survey};
-use super::surveyor::Surveyor;
 use super::{affinity, disks, edit, inventory, slot_names};
-use crate::cluster::store_wait::until_found;
-use crate::loops::reconcile::LeaderContext;
 
-/// A node that was ready in the backup cannot answer until it has connected again.
-const RETRY_PAUSE: Duration = Duration::from_secs(1);
 /// The nodes of a round are written in one entry of the log.
 const NODES_PER_ROUND: usize = 256;
 
@@ -34,7 +27,7 @@ pub(crate) fn awaited_node(view: &Tables) -> Option<&Node> {
 }
 
 /// The first manager has no description until it registers.
-fn due_nodes(view: &Tables) -> impl Iterator<Item = &Node> {
+pub(super) fn due_nodes(view: &Tables) -> impl Iterator<Item = &Node> {
     let nodes = view.nodes().map(|node| &**node).filter(|node| node.owes_inventory);
     nodes.filter(|node| node.description.is_none() || node.can(Capability::VolumeObjects))
 }
@@ -88,41 +81,4 @@ fn placed_names(view: &Tables) -> BTreeMap<String, Vec<String>> {
         }
     }
     names
-}
-
-pub(crate) async fn run(context: LeaderContext, surveyor: Surveyor) {
-    context.term_ended.run_until_cancelled(take_inventories(&context, &surveyor)).await;
-    // Only a restore demands inventories, and it begins a new term.
-    context.term_ended.cancelled().await;
-}
-
-async fn take_inventories(context: &LeaderContext, surveyor: &Surveyor) {
-    let store = &context.store;
-    while let Round::Ask(questions) = until_found(store, |view| next_round(view)).await {
-        let survey = surveyor.ask(&store.view(), &questions).await;
-        let written = store.update_as_leader(&Actor::System, context.term, |tx| {
-            record(tx, &survey);
-            Ok::<_, Infallible>(())
-        });
-        if let Err(error) = written.await {
-            tracing::warn!(%error, "cannot record the volumes that nodes hold");
-        }
-        tokio::time::sleep(RETRY_PAUSE).await;
-    }
-}
-
-enum Round {
-    Ask(Questions),
-    AllAnswered,
-}
-
-/// Returns `None` while no node that is due can be asked.
-fn next_round(view: &Tables) -> Option<Round> {
-    if due_nodes(view).next().is_none() {
-        return Some(Round::AllAnswered);
-    }
-    // Nothing can be recorded until the first manager has said what it can store.
-    let is_registered = view.managers().all(|manager| manager.description.is_some());
-    let questions = questions(view);
-    (is_registered && !questions.is_empty()).then_some(Round::Ask(questions))
 }

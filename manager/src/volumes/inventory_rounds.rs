@@ -1,0 +1,52 @@
+//! The control loop that asks the nodes of a `restored` swarm for their inventories, until all have answered.
+
+use std::convert::Infallible;
+use std::time::Duration;
+
+use raft_store::{Actor, Tables};
+
+use super::restored::{due_nodes, questions, record};
+use super::survey::Questions;
+use super::surveyor::Surveyor;
+use crate::cluster::store_wait::until_found;
+use crate::loops::reconcile::LeaderContext;
+
+/// A node that was ready in the backup cannot answer until it has connected again.
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
+
+pub(crate) async fn run(context: LeaderContext, surveyor: Surveyor) {
+    context.term_ended.run_until_cancelled(take_inventories(&context, &surveyor)).await;
+    // Only a restore demands inventories, and it begins a new term.
+    context.term_ended.cancelled().await;
+}
+
+async fn take_inventories(context: &LeaderContext, surveyor: &Surveyor) {
+    let store = &context.store;
+    while let Round::Ask(questions) = until_found(store, |view| next_round(view)).await {
+        let survey = surveyor.ask(&store.view(), &questions).await;
+        let written = store.update_as_leader(&Actor::System, context.term, |tx| {
+            record(tx, &survey);
+            Ok::<_, Infallible>(())
+        });
+        if let Err(error) = written.await {
+            tracing::warn!(%error, "cannot record the volumes that nodes hold");
+        }
+        tokio::time::sleep(RETRY_PAUSE).await;
+    }
+}
+
+enum Round {
+    Ask(Questions),
+    AllAnswered,
+}
+
+/// Returns `None` while no node that is due can be asked.
+fn next_round(view: &Tables) -> Option<Round> {
+    if due_nodes(view).next().is_none() {
+        return Some(Round::AllAnswered);
+    }
+    // Nothing can be recorded until the first manager has said what it can store.
+    let is_registered = view.managers().all(|manager| manager.description.is_some());
+    let questions = questions(view);
+    (is_registered && !questions.is_empty()).then_some(Round::Ask(questions))
+}
