@@ -3,21 +3,21 @@
 //! Invariant: a proxy of an earlier daemon is left alone until the routes are known. If it exits before, its
 //! successor gets the routes that it had.
 
+mod config;
 mod instance;
 mod listeners;
 
 use std::io;
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use imbl::OrdMap;
 use proto::model::ServiceId;
 use proto::route::proxy_command::Kind;
-use proto::route::{ProxyStatus, RoutedService, ServiceTraffic};
+use proto::route::{ProxyStatus, ServiceTraffic};
 use tokio::sync::{Notify, watch};
 use tokio::time::{sleep, timeout};
 
+pub use self::config::{Config, RoutedServices};
 use self::instance::Instance;
 use self::listeners::Listeners;
 
@@ -27,18 +27,6 @@ const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 /// The kernel does not announce that a port has become free.
 const BIND_PERIOD: Duration = Duration::from_secs(3);
-
-/// A persistent map, so that comparing two versions costs as much as their difference.
-pub type RoutedServices = OrdMap<ServiceId, Arc<RoutedService>>;
-
-#[derive(Clone, Debug)]
-pub struct Config {
-    pub socket: PathBuf,
-    /// The directory of the logs.
-    pub directory: PathBuf,
-    /// The directory of a cgroup that outlives the daemon's own.
-    pub cgroup: Option<PathBuf>,
-}
 
 /// A handle; all clones refer to the same proxy.
 #[derive(Clone, Default)]

@@ -15,7 +15,7 @@ use http::{Request, StatusCode};
 use proto::printable::abridged_to;
 use serde_json::{Value, json};
 
-use super::connection::Connection;
+use super::client::Client;
 use super::table::Target;
 
 const FILE: &str = "access.log";
@@ -66,7 +66,8 @@ pub struct Entry {
 impl Entry {
     /// The query is left out, because it often contains tokens.
     pub fn begin<B>(
-        connection: &Connection,
+        log: &AccessLog,
+        client: &Client,
         target: &Target,
         authority: &Authority,
         request: &Request<B>,
@@ -74,7 +75,7 @@ impl Entry {
         let short = |text: &str| abridged_to(text, 500).into_owned();
         let fields = json!({
             "time": humantime::format_rfc3339_millis(SystemTime::now()).to_string(),
-            "client": connection.address(),
+            "client": client.address,
             "method": short(request.method().as_str()),
             "host": short(authority.host()),
             "path": short(request.uri().path()),
@@ -82,7 +83,7 @@ impl Entry {
             "service": target.service.name,
             "status": CLIENT_CLOSED,
         });
-        Box::new(Self { log: connection.server.log.clone(), fields, start: Instant::now(), bytes: 0 })
+        Box::new(Self { log: log.clone(), fields, start: Instant::now(), bytes: 0 })
     }
 
     pub fn answered(&mut self, status: StatusCode, task: Option<&str>) {

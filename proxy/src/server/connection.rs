@@ -1,45 +1,30 @@
-//! Serves one client's connection, and closes it if the client stalls or floods it.
+//! Tracks the requests on a client's connection, and decides when the client has stalled or flooded it.
+//!
+//! Each request is an `Exchange`, which moves the connection's deadline as it progresses. The watchdog
+//! sleeps until that deadline, and leaves closing the connection to `protocol`.
 
-use std::convert::Infallible;
-use std::net::IpAddr;
-use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use http::HeaderValue;
-use hyper::service::service_fn;
-use hyper_util::rt::{TokioExecutor, TokioIo};
-use hyper_util::server::conn::auto::Builder;
 use parking_lot::Mutex;
-use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::TcpStream;
 use tokio::sync::Notify;
-use tokio::time::{Instant, sleep, timeout, timeout_at};
+use tokio::time::{Instant, timeout_at};
 
 use super::admission::Ticket;
-use super::{Server, request};
+use super::client::Client;
+use super::shared::Shared;
 
-/// The time for the TLS handshake and the head of the first request.
-const FIRST_REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
-/// The time from a response until the head of the next request is complete. It outlasts the 60 s of most load balancers.
+/// The time from a response until the head of the next request is complete. It outlasts the 60 s of most
+/// load balancers.
 const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(75);
-
-/// Closing an idle connection races with its next request. So a busy client first gets the time to see `Connection: close`.
-const RETIREMENT_DELAY: Duration = Duration::from_secs(5);
-const GOODBYE_TIMEOUT: Duration = Duration::from_secs(1);
-
-pub const MAX_HEAD_BYTES: u32 = 64 << 10;
-const MAX_STREAMS: u32 = 128;
 
 /// A client may cancel so many more requests than it has completed since (CVE-2023-44487).
 const MAX_CANCELLATIONS: u32 = 500;
 
 pub struct Connection {
-    pub server: Arc<Server>,
-    pub has_tls: bool,
-    /// The client's address, ready for the forwarding headers.
-    pub address_header: HeaderValue,
-    ticket: Ticket,
+    pub shared: Arc<Shared>,
+    pub client: Client,
+    _ticket: Ticket,
     activity: Mutex<Activity>,
     /// Wakes the watchdog before its alarm.
     attention: Notify,
@@ -55,73 +40,31 @@ struct Activity {
     alarm: Instant,
 }
 
-pub async fn serve(server: Arc<Server>, stream: TcpStream, ticket: Ticket, has_tls: bool) {
-    let deadline = Instant::now() + FIRST_REQUEST_TIMEOUT;
-    let connection = Arc::new(Connection {
-        server,
-        has_tls,
-        address_header: ticket.address.to_string().try_into().expect("an IP address is printable"),
-        ticket,
-        activity: Mutex::new(Activity {
-            open_requests: 0,
-            waiting_requests: 0,
-            cancellations: 0,
-            deadline,
-            alarm: deadline,
-        }),
-        attention: Notify::new(),
-    });
-    if !has_tls {
-        connection.serve_http(stream).await;
-    } else if let Ok(Ok(stream)) = timeout_at(deadline, connection.server.tls.accept(stream)).await {
-        connection.serve_http(Box::new(stream)).await;
-    }
-}
-
 impl Connection {
-    pub const fn address(&self) -> IpAddr {
-        self.ticket.address
-    }
-
-    async fn serve_http(self: &Arc<Self>, stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static) {
-        let mut builder = Builder::new(TokioExecutor::new());
-        builder
-            .http1()
-            .max_buf_size(MAX_HEAD_BYTES as usize)
-            .header_read_timeout(None)
-            .title_case_headers(true);
-        builder.http2().max_header_list_size(MAX_HEAD_BYTES).max_concurrent_streams(MAX_STREAMS);
-        let service = service_fn(|request| {
-            let exchange = Exchange::begin(self.clone());
-            async move { Ok::<_, Infallible>(request::handle(exchange, request).await) }
-        });
-        let mut http = pin!(builder.serve_connection_with_upgrades(TokioIo::new(stream), service));
-        let retired = async {
-            self.server.retiring.child_token().cancelled().await;
-            sleep(RETIREMENT_DELAY).await;
-        };
-        tokio::select! {
-            biased;
-            _ = &mut http => return,
-            () = self.watchdog() => {}
-            () = retired => {}
-        }
-        http.as_mut().graceful_shutdown();
-        tokio::select! {
-            _ = &mut http => {}
-            () = self.watchdog() => drop(timeout(GOODBYE_TIMEOUT, http).await),
-        }
+    /// The head of the first request must arrive by `deadline`.
+    pub fn new(shared: Arc<Shared>, ticket: Ticket, has_tls: bool, deadline: Instant) -> Arc<Self> {
+        let activity =
+            Activity { open_requests: 0, waiting_requests: 0, cancellations: 0, deadline, alarm: deadline };
+        Arc::new(Self {
+            shared,
+            client: Client::new(ticket.address, has_tls),
+            _ticket: ticket,
+            activity: Mutex::new(activity),
+            attention: Notify::new(),
+        })
     }
 
     /// Returns when the connection must be closed.
-    async fn watchdog(&self) {
+    pub async fn watchdog(&self) {
         while let Some(alarm) = self.next_alarm() {
             let _ = timeout_at(alarm, self.attention.notified()).await;
         }
     }
 
     fn next_alarm(&self) -> Option<Instant> {
-        let (mut activity, now) = (self.activity.lock(), Instant::now());
+        let mut activity = self.activity.lock();
+        let now = Instant::now();
+
         activity.alarm =
             if activity.waiting_requests > 0 { now + KEEP_ALIVE_TIMEOUT } else { activity.deadline };
         (activity.alarm > now && activity.cancellations <= MAX_CANCELLATIONS).then_some(activity.alarm)
@@ -144,7 +87,7 @@ pub struct Exchange {
 }
 
 impl Exchange {
-    fn begin(connection: Arc<Connection>) -> Self {
+    pub fn begin(connection: Arc<Connection>) -> Self {
         let mut activity = connection.activity.lock();
         activity.open_requests += 1;
         activity.waiting_requests += 1;

@@ -41,7 +41,7 @@ pub async fn forward(
     let is_small = body.size_hint().upper().is_some_and(|bytes| bytes <= MAX_BUFFERED_BYTES);
     let is_http2 = websocket.is_none() && (route.is_h2c || headers::is_grpc(&head.headers));
     let version = if is_http2 { Version::HTTP_2 } else { Version::HTTP_11 };
-    headers::rewrite(&mut head, connection, route, authority, version).map_err(|_| Refusal::Path)?;
+    headers::rewrite(&mut head, &connection.client, route, authority, version).map_err(|_| Refusal::Path)?;
     if websocket.is_some() {
         headers::add_websocket(&mut head.headers);
     }
@@ -58,12 +58,14 @@ pub async fn forward(
     *response.version_mut() = Version::HTTP_11;
     headers::remove_hop_by_hop(response.headers_mut());
     if route.is_sticky && session != Some(lease.backend.session.as_bytes()) {
-        response.headers_mut().append(SET_COOKIE, service.session_cookie(&lease.backend, connection.has_tls));
+        response
+            .headers_mut()
+            .append(SET_COOKIE, service.session_cookie(&lease.backend, connection.client.has_tls));
     }
     if response.status() == StatusCode::SWITCHING_PROTOCOLS {
         let client = websocket.ok_or(Refusal::TaskFailed)?;
         headers::add_websocket(response.headers_mut());
-        connection.server.connections.spawn(tunnel(connection.clone(), client, upgrade::on(&mut response)));
+        connection.shared.connections.spawn(tunnel(connection.clone(), client, upgrade::on(&mut response)));
     }
     Ok(response.map(|body| Content::of_task(body, lease, delivery.progress)))
 }

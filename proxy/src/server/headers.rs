@@ -12,8 +12,10 @@ use http::uri::{Authority, PathAndQuery, Scheme};
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Uri, Version};
 use proto::model::Route;
 
-use super::connection::{Connection, MAX_HEAD_BYTES};
+use super::client::Client;
 use super::refusal::Refusal;
+
+pub const MAX_HEAD_BYTES: u32 = 64 << 10;
 
 static FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
 static FORWARDED_HOST: HeaderName = HeaderName::from_static("x-forwarded-host");
@@ -64,12 +66,12 @@ pub fn is_grpc(headers: &HeaderMap) -> bool {
 }
 
 /// Returns whether a trusted load balancer has received the request over TLS.
-pub fn was_https(connection: &Connection, route: &Route, headers: &HeaderMap) -> bool {
-    is_trusted(connection, route) && has_token(headers, &FORWARDED_PROTO, "https")
+pub fn was_https(client: &Client, route: &Route, headers: &HeaderMap) -> bool {
+    is_trusted(client, route) && has_token(headers, &FORWARDED_PROTO, "https")
 }
 
-fn is_trusted(connection: &Connection, route: &Route) -> bool {
-    route.trusted.iter().any(|net| net.contains(&connection.address()))
+fn is_trusted(client: &Client, route: &Route) -> bool {
+    route.trusted.iter().any(|net| net.contains(&client.address))
 }
 
 pub fn cookie<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a [u8]> {
@@ -79,7 +81,7 @@ pub fn cookie<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a [u8]> {
 /// Rewrites the head of a client's request for a task that speaks `version`.
 pub fn rewrite(
     head: &mut Parts,
-    connection: &Connection,
+    client: &Client,
     route: &Route,
     authority: Authority,
     version: Version,
@@ -91,7 +93,7 @@ pub fn rewrite(
     if accepts_trailers {
         headers.insert(TE, HeaderValue::from_static("trailers"));
     }
-    add_forwarding(headers, connection, route, &host)?;
+    add_forwarding(headers, client, route, &host)?;
 
     let mut path = head.uri.path_and_query().cloned().unwrap_or_else(|| PathAndQuery::from_static("/"));
     if let Some(rest) = path.as_str().strip_prefix(&route.path).filter(|_| route.strips_prefix) {
@@ -112,20 +114,20 @@ pub fn rewrite(
 
 fn add_forwarding(
     headers: &mut HeaderMap,
-    connection: &Connection,
+    client: &Client,
     route: &Route,
     host: &HeaderValue,
 ) -> http::Result<()> {
-    let is_https = connection.has_tls || was_https(connection, route, headers);
-    let earlier_hops = items(headers, &FORWARDED_FOR, b',').filter(|_| is_trusted(connection, route));
+    let is_https = client.has_tls || was_https(client, route, headers);
+    let earlier_hops = items(headers, &FORWARDED_FOR, b',').filter(|_| is_trusted(client, route));
     let earlier_hops: Vec<HeaderValue> =
         earlier_hops.map(HeaderValue::from_bytes).collect::<Result<_, _>>()?;
     remove_if(headers, is_forwarding);
 
-    headers.insert(&REAL_IP, earlier_hops.last().unwrap_or(&connection.address_header).clone());
+    headers.insert(&REAL_IP, earlier_hops.last().unwrap_or(&client.address_header).clone());
     headers.insert(&FORWARDED_HOST, host.clone());
     headers.insert(&FORWARDED_PROTO, HeaderValue::from_static(if is_https { "https" } else { "http" }));
-    let hops = earlier_hops.iter().chain([&connection.address_header]).map(HeaderValue::as_bytes);
+    let hops = earlier_hops.iter().chain([&client.address_header]).map(HeaderValue::as_bytes);
     headers.insert(&FORWARDED_FOR, Vec::from_iter(hops).join(&b", "[..]).try_into()?);
     Ok(())
 }

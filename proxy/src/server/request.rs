@@ -32,7 +32,9 @@ pub async fn handle(mut exchange: Exchange, request: Request<Incoming>) -> Respo
         Ok(Decision::Forward(target, authority)) => {
             let start = Instant::now();
             idle_timeout = Some(target.route.idle_timeout);
-            log = target.route.is_logged.then(|| Entry::begin(connection, &target, &authority, &request));
+            log = target.route.is_logged.then(|| {
+                Entry::begin(&connection.shared.access_log, &connection.client, &target, &authority, &request)
+            });
             let response = forward(connection, &target, authority, request).await.unwrap_or_else(refuse);
             target.service.count(response.status(), start.elapsed());
             response
@@ -40,7 +42,7 @@ pub async fn handle(mut exchange: Exchange, request: Request<Incoming>) -> Respo
         Ok(Decision::Answer(response)) => response,
         Err(refusal) => refuse(refusal),
     };
-    if version <= Version::HTTP_11 && connection.server.retiring.is_cancelled() {
+    if version <= Version::HTTP_11 && connection.shared.retiring.is_cancelled() {
         response.headers_mut().entry(CONNECTION).or_insert(HeaderValue::from_static("close"));
     }
     log.iter_mut().for_each(|entry| entry.answered(response.status(), response.body().task()));
@@ -50,7 +52,7 @@ pub async fn handle(mut exchange: Exchange, request: Request<Incoming>) -> Respo
 
 fn decide(connection: &Connection, request: &Request<Incoming>) -> Result<Decision, Refusal> {
     let authority = headers::check(request)?;
-    let (table, path) = (&connection.server.table, request.uri().path());
+    let (table, path) = (&connection.shared.table, request.uri().path());
     let host = authority.host().trim_end_matches('.').to_ascii_lowercase();
     if let Some(answer) =
         path.strip_prefix(CHALLENGE_PATH).and_then(|token| table.key_authorization(&host, token))
@@ -58,9 +60,9 @@ fn decide(connection: &Connection, request: &Request<Incoming>) -> Result<Decisi
         return Ok(Decision::Answer(text(StatusCode::OK, answer)));
     }
     let target = table.find(&host, path).ok_or(Refusal::NoRoute)?;
-    if connection.has_tls
+    if connection.client.has_tls
         || target.route.tls == Tls::None
-        || headers::was_https(connection, &target.route, request.headers())
+        || headers::was_https(&connection.client, &target.route, request.headers())
     {
         return Ok(Decision::Forward(target, authority));
     }

@@ -140,7 +140,7 @@ async fn the_most_specific_route_wins() {
         ("a.test", "/", None),
     ] {
         assert_eq!(
-            setup.server.table.find(host, path).map(|it| it.route.location()).as_deref(),
+            setup.server.shared.table.find(host, path).map(|it| it.route.location()).as_deref(),
             expected,
             "{host}{path}"
         );

@@ -20,7 +20,7 @@ use tokio::net::UnixStream;
 use tokio::process::Command;
 use tokio::time::timeout;
 
-use super::{Config, RoutedServices};
+use super::config::{Config, RoutedServices};
 use crate::control::Control;
 use crate::process::NAME;
 

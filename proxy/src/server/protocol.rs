@@ -1,0 +1,89 @@
+//! Speaks TLS and HTTP with one client, until it leaves, its watchdog fires or the server retires.
+
+use std::convert::Infallible;
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use hyper::service::service_fn;
+use hyper_util::rt::{TokioExecutor, TokioIo};
+use hyper_util::server::conn::auto::Builder;
+use rustls::ServerConfig;
+use rustls::crypto::ring;
+use rustls::server::ResolvesServerCert;
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::TcpStream;
+use tokio::time::{Instant, sleep, timeout, timeout_at};
+use tokio_rustls::TlsAcceptor;
+
+use super::admission::Ticket;
+use super::connection::{Connection, Exchange};
+use super::headers::MAX_HEAD_BYTES;
+use super::request;
+use super::shared::Shared;
+
+/// The time for the TLS handshake and the head of the first request.
+const FIRST_REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Closing an idle connection races with its next request. So a busy client first gets the time to see
+/// `Connection: close`.
+const RETIREMENT_DELAY: Duration = Duration::from_secs(5);
+const GOODBYE_TIMEOUT: Duration = Duration::from_secs(1);
+
+const MAX_STREAMS: u32 = 128;
+
+pub fn tls_acceptor(certificates: Arc<dyn ResolvesServerCert>) -> TlsAcceptor {
+    let mut tls = ServerConfig::builder_with_provider(ring::default_provider().into())
+        .with_safe_default_protocol_versions()
+        .expect("ring supports the default versions")
+        .with_no_client_auth()
+        .with_cert_resolver(certificates);
+    tls.alpn_protocols = vec![b"h2".into(), b"http/1.1".into(), b"http/1.0".into()];
+    tls.ticketer = ring::Ticketer::new().unwrap_or(tls.ticketer);
+    Arc::new(tls).into()
+}
+
+pub async fn serve(shared: Arc<Shared>, stream: TcpStream, ticket: Ticket, has_tls: bool) {
+    let deadline = Instant::now() + FIRST_REQUEST_TIMEOUT;
+    let connection = Connection::new(shared, ticket, has_tls, deadline);
+    if !has_tls {
+        return serve_http(&connection, stream).await;
+    }
+
+    if let Ok(Ok(stream)) = timeout_at(deadline, connection.shared.tls.accept(stream)).await {
+        serve_http(&connection, Box::new(stream)).await;
+    }
+}
+
+async fn serve_http(
+    connection: &Arc<Connection>,
+    stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
+) {
+    let mut builder = Builder::new(TokioExecutor::new());
+    builder.http1().max_buf_size(MAX_HEAD_BYTES as usize).header_read_timeout(None).title_case_headers(true);
+    builder.http2().max_header_list_size(MAX_HEAD_BYTES).max_concurrent_streams(MAX_STREAMS);
+
+    let service = service_fn(|request| {
+        let exchange = Exchange::begin(connection.clone());
+        async move { Ok::<_, Infallible>(request::handle(exchange, request).await) }
+    });
+    let mut http = pin!(builder.serve_connection_with_upgrades(TokioIo::new(stream), service));
+
+    let retired = async {
+        connection.shared.retiring.child_token().cancelled().await;
+        sleep(RETIREMENT_DELAY).await;
+    };
+    tokio::select! {
+        biased;
+        _ = &mut http => return,
+        () = connection.watchdog() => {}
+        () = retired => {}
+    }
+
+    // Open requests may finish, as long as they make progress.
+    http.as_mut().graceful_shutdown();
+    tokio::select! {
+        _ = &mut http => {}
+        () = connection.watchdog() => drop(timeout(GOODBYE_TIMEOUT, http).await),
+    }
+}

@@ -1,0 +1,20 @@
+//! What the daemon gives the supervisor: the proxy's paths, and the services to route.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use imbl::OrdMap;
+use proto::model::ServiceId;
+use proto::route::RoutedService;
+
+/// A persistent map, so that comparing two versions costs as much as their difference.
+pub type RoutedServices = OrdMap<ServiceId, Arc<RoutedService>>;
+
+#[derive(Clone, Debug)]
+pub struct Config {
+    pub socket: PathBuf,
+    /// The directory of the logs.
+    pub directory: PathBuf,
+    /// The directory of a cgroup that outlives the daemon's own.
+    pub cgroup: Option<PathBuf>,
+}
