@@ -1,7 +1,8 @@
 //! Accepts clients, and forwards their requests to tasks.
 //!
 //! A request passes these modules: `protocol` reads it, `request` finds its route in the `table`, and
-//! `forward` rewrites its `headers` and sends it to a `backend` of the `service`.
+//! `forward` rewrites its `headers`. Then `delivery` sends it to a `backend` of the `service`, and to
+//! another one if `retry` allows that.
 
 mod access_log;
 mod admission;
@@ -9,11 +10,14 @@ mod backend;
 mod body;
 mod client;
 mod connection;
+mod delivery;
+mod error;
 mod forward;
 mod headers;
 mod protocol;
 mod refusal;
 mod request;
+mod retry;
 mod service;
 mod shared;
 mod table;

@@ -13,8 +13,10 @@ use http::header::USER_AGENT;
 use http::uri::Authority;
 use http::{Request, StatusCode};
 use proto::printable::abridged_to;
+use proto::with_causes;
 use serde_json::{Value, json};
 
+use super::backend::TaskFailure;
 use super::client::Client;
 use super::table::Target;
 
@@ -84,6 +86,11 @@ impl Entry {
             "status": CLIENT_CLOSED,
         });
         Box::new(Self { log: log.clone(), fields, start: Instant::now(), bytes: 0 })
+    }
+
+    pub fn failed(&mut self, failure: &TaskFailure) {
+        self.fields["failed_task"] = failure.backend.task.as_str().into();
+        self.fields["error"] = with_causes(&failure.error).into();
     }
 
     pub fn answered(&mut self, status: StatusCode, task: Option<&str>) {

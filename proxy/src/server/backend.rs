@@ -1,6 +1,7 @@
 //! One ready task, with the idle connections to it.
 //!
-//! A connection carries one request at a time, even with HTTP/2, so that no request waits for a task's limit of streams.
+//! A connection carries one request at a time, even with HTTP/2, so that no request waits for a task's limit of
+//! streams. A backend reports how far a failed request got, and leaves the consequences to `retry`.
 
 use std::collections::VecDeque;
 use std::io;
@@ -9,6 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use http::request::Parts;
 use http::{Request, Response};
 use hyper::body::Incoming;
 use hyper::client::conn::{http1, http2};
@@ -18,6 +20,7 @@ use socket2::{SockRef, TcpKeepalive};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout};
 
+use super::error::Error;
 use super::upload::RequestBody;
 
 /// It allows for two lost SYNs.
@@ -31,6 +34,9 @@ const KEEPALIVE: TcpKeepalive =
 const SUSPENSION: Duration = Duration::from_secs(5);
 const MAX_IDLE_CONNECTIONS: usize = 256;
 const MAX_IDLE_TIME: Duration = Duration::from_secs(60);
+
+/// No common server closes a connection that has been idle only this long.
+const SURELY_OPEN: Duration = Duration::from_millis(900);
 
 /// The kind of connection that a request needs.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -47,7 +53,7 @@ pub struct Backend {
     pub session: String,
     address: IpAddr,
     /// The most recently used one is last.
-    idle: Mutex<VecDeque<(Instant, Transport, Sender)>>,
+    idle: Mutex<VecDeque<IdleConnection>>,
     suspended_until: Mutex<Option<Instant>>,
     has_answered: AtomicBool,
 }
@@ -57,18 +63,72 @@ enum Sender {
     Http2(http2::SendRequest<RequestBody>),
 }
 
-/// A connection in use. It is closed unless it is released.
-pub struct Lease {
-    pub backend: Arc<Backend>,
-    pub is_reused: bool,
+struct IdleConnection {
+    since: Instant,
     transport: Transport,
     sender: Sender,
 }
 
-impl Backend {
-    /// No common server closes a connection that has been idle only this long.
-    pub const SURELY_OPEN: Duration = Duration::from_millis(900);
+/// A connection in use. It is closed unless it is released.
+pub struct Lease {
+    pub backend: Arc<Backend>,
+    transport: Transport,
+    sender: Sender,
+}
 
+/// A response, and the connection on which its body arrives.
+pub struct Answer {
+    pub response: Response<Incoming>,
+    pub lease: Lease,
+}
+
+/// Which idle connections a request may use. A task may close one just as the request is sent.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Reuse {
+    Any,
+    /// Only those that the task is very unlikely to close.
+    Recent,
+    Never,
+}
+
+/// Where a request's connection came from.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Origin {
+    New,
+    Pooled,
+}
+
+/// How far a failed request got.
+pub enum Outcome {
+    /// Nothing was written, so the body is still whole.
+    NotSent(RequestBody),
+    /// The task may have acted on the request.
+    MaybeDelivered,
+}
+
+/// An error, and the task at which it occurred.
+pub struct TaskFailure {
+    pub backend: Arc<Backend>,
+    pub error: Error,
+}
+
+pub struct SendError {
+    pub failure: TaskFailure,
+    pub origin: Origin,
+    pub outcome: Outcome,
+}
+
+impl Reuse {
+    fn allows(self, idle_time: Duration) -> bool {
+        match self {
+            Self::Any => true,
+            Self::Recent => idle_time < SURELY_OPEN,
+            Self::Never => false,
+        }
+    }
+}
+
+impl Backend {
     pub fn new(task: String, session: String, address: IpAddr) -> Self {
         Self {
             task,
@@ -93,34 +153,83 @@ impl Backend {
         self.has_answered.load(Ordering::Relaxed)
     }
 
-    /// Returns a connection that has been idle for less than `max_idle`, or a new one.
-    pub async fn lease(self: &Arc<Self>, transport: Transport, max_idle: Duration) -> io::Result<Lease> {
-        while let Some(mut sender) = self.take_idle(transport, max_idle) {
-            if sender.ready().await.is_ok() {
-                return Ok(Lease { backend: self.clone(), is_reused: true, transport, sender });
+    /// Sends a request once, and waits for the head of the response.
+    pub async fn send(
+        self: Arc<Self>,
+        head: &Parts,
+        body: RequestBody,
+        transport: Transport,
+        reuse: Reuse,
+    ) -> Result<Answer, SendError> {
+        let (mut sender, origin) = match self.reuse_or_connect(transport, reuse).await {
+            Ok(connection) => connection,
+            Err(error) => {
+                let failure = TaskFailure { backend: self, error: Error::Connect(error) };
+                return Err(SendError { failure, origin: Origin::New, outcome: Outcome::NotSent(body) });
+            }
+        };
+
+        let request = Request::from_parts(head.clone(), body);
+        let result = match &mut sender {
+            Sender::Http1(sender) => sender.try_send_request(request).await,
+            Sender::Http2(sender) => sender.try_send_request(request).await,
+        };
+
+        match result {
+            Ok(response) => {
+                // A write for every request would make the CPUs contend for this cache line.
+                if origin == Origin::New {
+                    self.has_answered.store(true, Ordering::Relaxed);
+                }
+                Ok(Answer { response, lease: Lease { backend: self, transport, sender } })
+            }
+            Err(mut error) => {
+                let outcome = match error.take_message() {
+                    Some(request) => Outcome::NotSent(request.into_body()),
+                    None => Outcome::MaybeDelivered,
+                };
+                let failure = TaskFailure { backend: self, error: Error::Send(error.into_error()) };
+                Err(SendError { failure, origin, outcome })
             }
         }
-        let sender = Box::pin(self.connect(transport)).await?;
-        Ok(Lease { backend: self.clone(), is_reused: false, transport, sender })
     }
 
-    fn take_idle(&self, transport: Transport, max_idle: Duration) -> Option<Sender> {
-        let (mut idle, now) = (self.idle.lock(), Instant::now());
-        while idle.pop_front_if(|(since, ..)| now - *since > MAX_IDLE_TIME).is_some() {}
-        let position =
-            idle.iter().rposition(|(since, kind, _)| *kind == transport && now - *since < max_idle)?;
-        idle.remove(position).map(|(.., sender)| sender)
+    async fn reuse_or_connect(&self, transport: Transport, reuse: Reuse) -> io::Result<(Sender, Origin)> {
+        while let Some(mut sender) = self.take_idle(transport, reuse) {
+            // Tasks close idle connections as a matter of course, so that is not an error.
+            if sender.ready().await.is_ok() {
+                return Ok((sender, Origin::Pooled));
+            }
+        }
+
+        // Few requests connect, and the box keeps the future of all others small.
+        let sender = Box::pin(self.connect(transport)).await?;
+        Ok((sender, Origin::New))
+    }
+
+    fn take_idle(&self, transport: Transport, reuse: Reuse) -> Option<Sender> {
+        let mut idle = self.idle.lock();
+        let now = Instant::now();
+
+        while idle.front().is_some_and(|oldest| now - oldest.since > MAX_IDLE_TIME) {
+            idle.pop_front();
+        }
+
+        let newest = idle.iter().rposition(|it| it.transport == transport && reuse.allows(now - it.since))?;
+        idle.remove(newest).map(|connection| connection.sender)
     }
 
     async fn connect(&self, transport: Transport) -> io::Result<Sender> {
         let stream = timeout(CONNECT_TIMEOUT, TcpStream::connect((self.address, transport.port))).await??;
+
         let socket = SockRef::from(&stream);
         socket.set_tcp_nodelay(true)?;
         socket.set_tcp_keepalive(&KEEPALIVE)?;
         // HTTP/2 has its own flow control, so its tasks always read.
-        socket.set_tcp_user_timeout(
-            (transport.is_http2 || !transport.is_streaming).then_some(DEAD_NODE_TIMEOUT),
-        )?;
+        if transport.is_http2 || !transport.is_streaming {
+            socket.set_tcp_user_timeout(Some(DEAD_NODE_TIMEOUT))?;
+        }
+
         Sender::new(TokioIo::new(stream), transport).await.map_err(io::Error::other)
     }
 }
@@ -150,26 +259,15 @@ impl Sender {
 }
 
 impl Lease {
-    /// The error contains the body if nothing was sent.
-    pub async fn send(
-        &mut self,
-        request: Request<RequestBody>,
-    ) -> Result<Response<Incoming>, Option<RequestBody>> {
-        let sent = match &mut self.sender {
-            Sender::Http1(sender) => sender.try_send_request(request).await,
-            Sender::Http2(sender) => sender.try_send_request(request).await,
-        };
-        if sent.is_ok() && !self.is_reused {
-            self.backend.has_answered.store(true, Ordering::Relaxed);
-        }
-        sent.map_err(|mut error| error.take_message().map(Request::into_body))
-    }
-
     pub fn release(self) {
         let mut idle = self.backend.idle.lock();
         if idle.len() == MAX_IDLE_CONNECTIONS {
             idle.pop_front();
         }
-        idle.push_back((Instant::now(), self.transport, self.sender));
+        idle.push_back(IdleConnection {
+            since: Instant::now(),
+            transport: self.transport,
+            sender: self.sender,
+        });
     }
 }

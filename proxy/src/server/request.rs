@@ -11,11 +11,13 @@ use tokio::time::Instant;
 
 use super::access_log::Entry;
 use super::body::{Content, ResponseBody};
+use super::client::Client;
 use super::connection::{Connection, Exchange};
+use super::delivery::Unanswered;
 use super::forward::forward;
 use super::headers;
 use super::refusal::Refusal;
-use super::table::Target;
+use super::table::{Table, Target};
 
 const CHALLENGE_PATH: &str = "/.well-known/acme-challenge/";
 
@@ -25,47 +27,68 @@ enum Decision {
 }
 
 pub async fn handle(mut exchange: Exchange, request: Request<Incoming>) -> Response<ResponseBody> {
-    let (connection, version) = (&exchange.connection, request.version());
-    let decision = if exchange.is_flood() { Err(Refusal::Flood) } else { decide(connection, &request) };
-    let (mut log, mut idle_timeout) = (None, None);
+    let connection = &exchange.connection;
+    let Connection { shared, client, .. } = &**connection;
+    let version = request.version();
+    let mut log = None;
+    let mut idle_timeout = None;
+
+    let decision =
+        if exchange.is_flood() { Err(Refusal::Flood) } else { decide(&shared.table, client, &request) };
     let mut response = match decision {
         Ok(Decision::Forward(target, authority)) => {
             let start = Instant::now();
             idle_timeout = Some(target.route.idle_timeout);
-            log = target.route.is_logged.then(|| {
-                Entry::begin(&connection.shared.access_log, &connection.client, &target, &authority, &request)
-            });
-            let response = forward(connection, &target, authority, request).await.unwrap_or_else(refuse);
+            if target.route.is_logged {
+                log = Some(Entry::begin(&shared.access_log, client, &target, &authority, &request));
+            }
+
+            let result = forward(connection, &target, authority, request).await;
+            if let Some(entry) = &mut log
+                && let Err(Unanswered::Failed(failure)) = &result
+            {
+                entry.failed(failure);
+            }
+
+            let response = result.unwrap_or_else(|unanswered| refuse(unanswered.refusal()));
             target.service.count(response.status(), start.elapsed());
             response
         }
         Ok(Decision::Answer(response)) => response,
         Err(refusal) => refuse(refusal),
     };
-    if version <= Version::HTTP_11 && connection.shared.retiring.is_cancelled() {
+
+    if version <= Version::HTTP_11 && shared.retiring.is_cancelled() {
         response.headers_mut().entry(CONNECTION).or_insert(HeaderValue::from_static("close"));
     }
-    log.iter_mut().for_each(|entry| entry.answered(response.status(), response.body().task()));
+    if let Some(entry) = &mut log {
+        entry.answered(response.status(), response.body().task());
+    }
+
     exchange.begin_response(idle_timeout);
     response.map(|content| ResponseBody { content, exchange, log })
 }
 
-fn decide(connection: &Connection, request: &Request<Incoming>) -> Result<Decision, Refusal> {
+fn decide<B>(table: &Table, client: &Client, request: &Request<B>) -> Result<Decision, Refusal> {
     let authority = headers::check(request)?;
-    let (table, path) = (&connection.shared.table, request.uri().path());
+    let path = request.uri().path();
     let host = authority.host().trim_end_matches('.').to_ascii_lowercase();
+
     if let Some(answer) =
         path.strip_prefix(CHALLENGE_PATH).and_then(|token| table.key_authorization(&host, token))
     {
         return Ok(Decision::Answer(text(StatusCode::OK, answer)));
     }
+
     let target = table.find(&host, path).ok_or(Refusal::NoRoute)?;
-    if connection.client.has_tls
+    if client.has_tls
         || target.route.tls == Tls::None
-        || headers::was_https(&connection.client, &target.route, request.headers())
+        || headers::was_https(client, &target.route, request.headers())
     {
         return Ok(Decision::Forward(target, authority));
     }
+
+    // Without a certificate, the redirect would end in a failed handshake.
     table.certificate(&host).ok_or(Refusal::NoCertificate)?;
     let location =
         format!("https://{host}{}", request.uri().path_and_query().map_or("/", PathAndQuery::as_str));

@@ -12,8 +12,7 @@ use proto::route::{RoutedService, ServiceTraffic};
 use ring::digest::{SHA256, digest};
 use tokio::time::{Instant, sleep};
 
-use super::backend::Backend;
-use super::refusal::Refusal;
+use super::backend::{Backend, TaskFailure};
 
 /// After a ready task has gone, requests wait so long for a replacement.
 const REPLACEMENT_TIMEOUT: Duration = Duration::from_secs(20);
@@ -61,33 +60,38 @@ impl Service {
         tasks.is_wanted = service.routing.as_ref().is_some_and(|routing| routing.wants_tasks);
     }
 
-    /// Returns a task that is not among the `failed` ones. While tasks are replaced, it waits, and gives those another chance.
+    /// Returns a task that has not `failed`. While tasks are being replaced, it waits for one, and gives the
+    /// failed ones another chance.
     pub async fn choose(
         &self,
         session: Option<&[u8]>,
-        failed: &mut Vec<Arc<Backend>>,
-    ) -> Result<Arc<Backend>, Refusal> {
+        failed: &mut Vec<TaskFailure>,
+    ) -> Option<Arc<Backend>> {
         loop {
-            match self.try_choose(session, failed) {
-                Some(backend) => return Ok(backend),
-                None if self.is_replacing() => sleep(RETRY_PAUSE).await,
-                None if failed.is_empty() => return Err(Refusal::NoTask),
-                None => return Err(Refusal::TaskFailed),
+            if let Some(backend) = self.try_choose(session, failed) {
+                return Some(backend);
             }
+            if !self.is_replacing() {
+                return None;
+            }
+
+            sleep(RETRY_PAUSE).await;
             failed.clear();
         }
     }
 
-    fn try_choose(&self, session: Option<&[u8]>, failed: &[Arc<Backend>]) -> Option<Arc<Backend>> {
-        let tasks = self.tasks.read();
-        let (passed, ahead) =
-            tasks.ready.split_at(self.turn.fetch_add(1, Relaxed).checked_rem(tasks.ready.len())?);
-        let sticky = session
-            .and_then(|session| tasks.ready.iter().find(|backend| backend.session.as_bytes() == session));
-        let candidates = sticky.into_iter().chain(ahead).chain(passed);
-        let mut candidates =
-            candidates.filter(|backend| !failed.iter().any(|failed| Arc::ptr_eq(failed, backend)));
-        candidates.clone().find(|backend| !backend.is_suspended()).or_else(|| candidates.next()).cloned()
+    /// Prefers the session's task, and otherwise goes round robin. A suspended task is the last resort.
+    fn try_choose(&self, session: Option<&[u8]>, failed: &[TaskFailure]) -> Option<Arc<Backend>> {
+        let ready = &self.tasks.read().ready;
+        let turn = self.turn.fetch_add(1, Relaxed).checked_rem(ready.len())?;
+        let (passed, ahead) = ready.split_at(turn);
+        let sticky = session.and_then(|session| ready.iter().find(|it| it.session.as_bytes() == session));
+
+        let has_failed = |backend: &Arc<Backend>| failed.iter().any(|it| Arc::ptr_eq(&it.backend, backend));
+        let mut candidates = sticky.into_iter().chain(ahead).chain(passed).filter(|it| !has_failed(it));
+
+        let healthy = candidates.clone().find(|backend| !backend.is_suspended());
+        healthy.or_else(|| candidates.next()).cloned()
     }
 
     fn is_replacing(&self) -> bool {

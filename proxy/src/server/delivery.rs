@@ -1,0 +1,107 @@
+//! Sends a request to one task after another, until one answers, `retry` gives up or the time is over.
+
+use std::pin::pin;
+use std::sync::Arc;
+
+use http::request::Parts;
+use http_body_util::{BodyExt, Either};
+use hyper::body::{Body, Incoming};
+use tokio::time::{Instant, timeout_at};
+
+use super::backend::{Answer, TaskFailure, Transport};
+use super::refusal::Refusal;
+use super::retry::{Attempts, Verdict};
+use super::table::Target;
+use super::upload::{Progress, RequestBody, Upload};
+
+/// A body up to this size is kept in memory, so that it can be sent again.
+const MAX_BUFFERED_BYTES: u64 = 32 << 10;
+
+pub struct Delivery<'a> {
+    pub target: &'a Target,
+    pub head: &'a Parts,
+    pub transport: Transport,
+    /// The value of the client's sticky cookie.
+    pub session: Option<&'a [u8]>,
+    pub progress: Arc<Progress>,
+}
+
+/// Why the client gets no response from a task.
+pub enum Unanswered {
+    Refused(Refusal),
+    /// If several tasks have failed, this is the last one.
+    Failed(TaskFailure),
+}
+
+impl Unanswered {
+    /// What the client is told.
+    pub const fn refusal(&self) -> Refusal {
+        match self {
+            Self::Refused(refusal) => *refusal,
+            Self::Failed(_) => Refusal::TaskFailed,
+        }
+    }
+}
+
+impl From<Refusal> for Unanswered {
+    fn from(refusal: Refusal) -> Self {
+        Self::Refused(refusal)
+    }
+}
+
+pub fn fits_buffer(body: &impl Body) -> bool {
+    body.size_hint().upper().is_some_and(|bytes| bytes <= MAX_BUFFERED_BYTES)
+}
+
+impl Delivery<'_> {
+    /// All attempts share the route's timeout, which starts again with each part of the body.
+    pub async fn run(&self, body: Incoming) -> Result<Answer, Unanswered> {
+        let deadline = || self.progress.last() + self.target.route.timeout;
+        let mut sending = pin!(self.send_with_retries(body));
+
+        loop {
+            match timeout_at(deadline(), &mut sending).await {
+                Ok(result) => return result,
+                // More of the body has arrived in the meantime.
+                Err(_) if deadline() > Instant::now() => {}
+                Err(_) if self.progress.is_complete() => return Err(Refusal::SlowTask.into()),
+                Err(_) => return Err(Refusal::SlowBody.into()),
+            }
+        }
+    }
+
+    async fn send_with_retries(&self, body: Incoming) -> Result<Answer, Unanswered> {
+        let service = &self.target.service;
+        let mut body = self.buffer_if_small(body).await?;
+        let mut attempts = Attempts::new(&self.head.method, &body);
+
+        while let Some(backend) = service.choose(self.session, &mut attempts.failed).await {
+            let error = match backend.send(self.head, body, self.transport, attempts.reuse).await {
+                Ok(answer) => return Ok(answer),
+                Err(error) => error,
+            };
+
+            body = match attempts.judge(error) {
+                Verdict::Retry(body) => body,
+                Verdict::GiveUp(failure) => return Err(Unanswered::Failed(failure)),
+            };
+            service.count_retry();
+        }
+
+        match attempts.failed.pop() {
+            Some(failure) => Err(Unanswered::Failed(failure)),
+            None => Err(Refusal::NoTask.into()),
+        }
+    }
+
+    async fn buffer_if_small(&self, body: Incoming) -> Result<RequestBody, Refusal> {
+        let upload = Upload::new(body, self.progress.clone());
+        if !fits_buffer(&upload) {
+            return Ok(Either::Right(upload));
+        }
+
+        // The length was declared, so an error means that the client has not sent that much.
+        let buffered = upload.collect().await.map_err(|_| Refusal::Framing)?;
+        Ok(Either::Left(buffered.to_bytes().into()))
+    }
+}
