@@ -19,7 +19,7 @@ use proto::route::{ProxyCommand, ProxyStatus, RoutedService};
 use tokio::net::UnixListener;
 
 use crate::control::Control;
-use crate::server::{AccessLog, Server};
+use crate::server::{AccessLog, ErrorLog, Server};
 
 pub const NAME: &str = "swarm-proxy";
 
@@ -45,15 +45,22 @@ fn run() -> io::Result<()> {
     let threads = std::thread::available_parallelism()?.get();
     std::env::set_current_dir(std::env::args_os().nth(1).unwrap_or_default())?;
     confine()?;
-    let (log, writer) = AccessLog::start("/".into());
+
+    let (access_log, access_writer) = AccessLog::start("/".into());
+    let (errors, error_writer) = ErrorLog::start(io::stderr().as_fd().try_clone_to_owned()?.into());
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(threads).enable_all().build()?;
     runtime.block_on(async {
-        Process { server: Server::new(log), listeners: Vec::new(), services: BTreeMap::new() }
+        Process { server: Server::new(access_log, errors), listeners: Vec::new(), services: BTreeMap::new() }
             .run(UnixListener::from_std(socket)?)
             .await
     })?;
+
+    // This drops the logs, which lets their writers finish.
     drop(runtime);
-    writer.join().map_err(|_| io::Error::other("the writer of the access log has panicked"))
+    for writer in [access_writer, error_writer] {
+        writer.join().map_err(|_| io::Error::other("the writer of a log has panicked"))?;
+    }
+    Ok(())
 }
 
 fn confine() -> io::Result<()> {

@@ -12,6 +12,7 @@ mod client;
 mod connection;
 mod delivery;
 mod error;
+mod error_log;
 mod forward;
 mod headers;
 mod protocol;
@@ -35,6 +36,8 @@ use tokio_util::task::TaskTracker;
 
 pub use self::access_log::AccessLog;
 use self::admission::Admission;
+use self::error::Error;
+pub use self::error_log::ErrorLog;
 use self::shared::Shared;
 use self::table::Table;
 
@@ -48,12 +51,13 @@ pub struct Server {
 }
 
 impl Server {
-    pub fn new(access_log: AccessLog) -> Arc<Self> {
+    pub fn new(access_log: AccessLog, errors: ErrorLog) -> Arc<Self> {
         let table = Arc::<Table>::default();
         let shared = Arc::new(Shared {
             tls: protocol::tls_acceptor(table.clone()),
             table,
             access_log,
+            errors,
             retiring: CancellationToken::new(),
             connections: TaskTracker::new(),
         });
@@ -61,7 +65,7 @@ impl Server {
     }
 
     pub fn update(&self, command: ProxyCommand) {
-        self.shared.table.update(command);
+        self.shared.table.update(command, &self.shared.errors);
     }
 
     pub fn report(&self, status: &mut ProxyStatus) {
@@ -87,10 +91,16 @@ impl Server {
 
     async fn accept(self: Arc<Self>, listener: TcpListener, has_tls: bool) {
         while let Some(accepted) = self.shared.retiring.run_until_cancelled(listener.accept()).await {
-            let Ok((stream, peer)) = accepted else {
-                tokio::time::sleep(ACCEPT_PAUSE).await;
-                continue;
+            let (stream, peer) = match accepted {
+                Ok(accepted) => accepted,
+                Err(error) => {
+                    let subject = if has_tls { "HTTPS port" } else { "HTTP port" };
+                    self.shared.errors.record(subject, &Error::Accept(error));
+                    tokio::time::sleep(ACCEPT_PAUSE).await;
+                    continue;
+                }
             };
+
             if let Some(ticket) = self.admission.admit(peer.ip().to_canonical()) {
                 let serving = protocol::serve(self.shared.clone(), stream, ticket, has_tls);
                 self.shared.connections.spawn(serving);

@@ -90,6 +90,7 @@ impl Entry {
 
     pub fn failed(&mut self, failure: &TaskFailure) {
         self.fields["failed_task"] = failure.backend.task.as_str().into();
+        self.fields["cause"] = failure.error.cause().label().into();
         self.fields["error"] = with_causes(&failure.error).into();
     }
 

@@ -51,7 +51,7 @@ pub struct Backend {
     pub task: String,
     /// The value of the sticky cookie, which is the same on all entry nodes.
     pub session: String,
-    address: IpAddr,
+    pub address: IpAddr,
     /// The most recently used one is last.
     idle: Mutex<VecDeque<IdleConnection>>,
     suspended_until: Mutex<Option<Instant>>,

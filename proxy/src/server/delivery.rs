@@ -1,5 +1,6 @@
 //! Sends a request to one task after another, until one answers, `retry` gives up or the time is over.
 
+use std::net::SocketAddr;
 use std::pin::pin;
 use std::sync::Arc;
 
@@ -9,6 +10,7 @@ use hyper::body::{Body, Incoming};
 use tokio::time::{Instant, timeout_at};
 
 use super::backend::{Answer, TaskFailure, Transport};
+use super::error_log::ErrorLog;
 use super::refusal::Refusal;
 use super::retry::{Attempts, Verdict};
 use super::table::Target;
@@ -24,6 +26,7 @@ pub struct Delivery<'a> {
     /// The value of the client's sticky cookie.
     pub session: Option<&'a [u8]>,
     pub progress: Arc<Progress>,
+    pub errors: &'a ErrorLog,
 }
 
 /// Why the client gets no response from a task.
@@ -70,6 +73,13 @@ impl Delivery<'_> {
         }
     }
 
+    pub fn report(&self, failure: &TaskFailure) {
+        let task = &failure.backend.task;
+        let service = &self.target.service.name;
+        let address = SocketAddr::new(failure.backend.address, self.transport.port);
+        self.errors.record(format_args!("task {task} of {service} at {address}"), &failure.error);
+    }
+
     async fn send_with_retries(&self, body: Incoming) -> Result<Answer, Unanswered> {
         let service = &self.target.service;
         let mut body = self.buffer_if_small(body).await?;
@@ -80,6 +90,7 @@ impl Delivery<'_> {
                 Ok(answer) => return Ok(answer),
                 Err(error) => error,
             };
+            self.report(&error.failure);
 
             body = match attempts.judge(error) {
                 Verdict::Retry(body) => body,

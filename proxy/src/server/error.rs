@@ -1,13 +1,84 @@
 //! What can go wrong while the proxy serves. These errors are for the operator: a client gets a `refusal`.
 
-use std::io;
+use std::io::{self, ErrorKind};
 
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
+    #[error("cannot accept a connection")]
+    Accept(#[source] io::Error),
+    #[error("cannot load the certificate")]
+    Certificate(#[source] identity::web::Error),
+    #[error("the TLS handshake failed")]
+    Handshake(#[source] io::Error),
     #[error("cannot connect")]
     Connect(#[source] io::Error),
     #[error("the request got no valid response")]
     Send(#[source] hyper::Error),
     #[error("the response switches protocols, but the request was not for a WebSocket")]
     UnexpectedUpgrade,
+}
+
+/// The classes by which errors are counted and rate-limited.
+#[derive(Clone, Copy)]
+pub enum Cause {
+    Accept,
+    Certificate,
+    Tls,
+    TlsAbandoned,
+    ConnectRefused,
+    ConnectTimeout,
+    Connect,
+    Send,
+    BadResponse,
+}
+
+impl Error {
+    pub fn cause(&self) -> Cause {
+        match self {
+            Self::Accept(_) => Cause::Accept,
+            Self::Certificate(_) => Cause::Certificate,
+            Self::Handshake(error) => match error.kind() {
+                // The errors of rustls have this kind. The others come from the socket or the timeout.
+                ErrorKind::InvalidData => Cause::Tls,
+                _ => Cause::TlsAbandoned,
+            },
+            Self::Connect(error) => match error.kind() {
+                ErrorKind::ConnectionRefused => Cause::ConnectRefused,
+                ErrorKind::TimedOut => Cause::ConnectTimeout,
+                _ => Cause::Connect,
+            },
+            Self::Send(error) if error.is_parse() => Cause::BadResponse,
+            Self::Send(_) => Cause::Send,
+            Self::UnexpectedUpgrade => Cause::BadResponse,
+        }
+    }
+}
+
+impl Cause {
+    pub const ALL: [Self; 9] = [
+        Self::Accept,
+        Self::Certificate,
+        Self::Tls,
+        Self::TlsAbandoned,
+        Self::ConnectRefused,
+        Self::ConnectTimeout,
+        Self::Connect,
+        Self::Send,
+        Self::BadResponse,
+    ];
+
+    /// The name in metrics and logs, on which users rely.
+    pub const fn label(self) -> &'static str {
+        match self {
+            Self::Accept => "accept",
+            Self::Certificate => "certificate",
+            Self::Tls => "tls",
+            Self::TlsAbandoned => "tls_abandoned",
+            Self::ConnectRefused => "connect_refused",
+            Self::ConnectTimeout => "connect_timeout",
+            Self::Connect => "connect",
+            Self::Send => "send",
+            Self::BadResponse => "bad_response",
+        }
+    }
 }

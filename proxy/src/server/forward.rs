@@ -51,7 +51,7 @@ pub async fn forward(
 
     let session = if route.is_sticky { headers::cookie(&head.headers, &service.cookie) } else { None };
     let progress = Progress::new(&body);
-    let delivery = Delivery { target, head: &head, transport, session, progress };
+    let delivery = Delivery { target, head: &head, transport, session, progress, errors: &shared.errors };
     let Answer { mut response, lease } = delivery.run(body).await?;
 
     *response.version_mut() = Version::HTTP_11;
@@ -63,6 +63,7 @@ pub async fn forward(
     if response.status() == StatusCode::SWITCHING_PROTOCOLS {
         let Some(websocket) = websocket else {
             let failure = TaskFailure { backend: lease.backend, error: Error::UnexpectedUpgrade };
+            delivery.report(&failure);
             return Err(Unanswered::Failed(failure));
         };
         headers::add_websocket(response.headers_mut());

@@ -18,6 +18,7 @@ use tokio_rustls::TlsAcceptor;
 
 use super::admission::Ticket;
 use super::connection::{Connection, Exchange};
+use super::error::Error;
 use super::headers::MAX_HEAD_BYTES;
 use super::request;
 use super::shared::Shared;
@@ -50,9 +51,16 @@ pub async fn serve(shared: Arc<Shared>, stream: TcpStream, ticket: Ticket, has_t
         return serve_http(&connection, stream).await;
     }
 
-    if let Ok(Ok(stream)) = timeout_at(deadline, connection.shared.tls.accept(stream)).await {
-        serve_http(&connection, Box::new(stream)).await;
-    }
+    let Connection { shared, client, .. } = &*connection;
+    let handshake = timeout_at(deadline, shared.tls.accept(stream));
+    let stream = match handshake.await.unwrap_or_else(|elapsed| Err(elapsed.into())) {
+        Ok(stream) => Box::new(stream),
+        Err(error) => {
+            shared.errors.record(format_args!("client {}", client.address), &Error::Handshake(error));
+            return;
+        }
+    };
+    serve_http(&connection, stream).await;
 }
 
 async fn serve_http(

@@ -12,6 +12,8 @@ use proto::route::{HostKeys, ProxyCommand, Routing, ServiceTraffic};
 use rustls::server::{ClientHello, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
 
+use super::error::Error;
+use super::error_log::ErrorLog;
 use super::service::Service;
 
 #[derive(Default)]
@@ -70,7 +72,7 @@ impl Table {
         self.0.read().services.values().map(|(service, _)| service.traffic()).collect()
     }
 
-    pub fn update(&self, command: ProxyCommand) {
+    pub fn update(&self, command: ProxyCommand, errors: &ErrorLog) {
         let maps = &mut *self.0.write();
         let outdated = match command.kind() {
             Kind::Replace => Vec::from_iter(maps.services.keys().cloned()),
@@ -90,7 +92,7 @@ impl Table {
             let new = || Arc::new(Service::new(routing.service_name.clone()));
             let service = earlier.get(&routed.id).map_or_else(new, |(service, _)| service.clone());
             service.update(routed);
-            maps.insert(&routed.id, service, routing);
+            maps.insert(&routed.id, service, routing, errors);
         }
         for host in touched {
             if maps.hosts.get(host).is_some_and(|host| host.by_path.is_empty()) {
@@ -101,7 +103,7 @@ impl Table {
 }
 
 impl Maps {
-    fn insert(&mut self, id: &str, service: Arc<Service>, routing: &Routing) {
+    fn insert(&mut self, id: &str, service: Arc<Service>, routing: &Routing, errors: &ErrorLog) {
         let report = |error: &proto::field::Error| {
             eprintln!("skipped a route of {}: {}", routing.service_name, error.clone().within("route"));
         };
@@ -114,19 +116,30 @@ impl Maps {
             host.by_path.insert(target.route.path.clone(), target.clone());
         }
         for keys in &routing.hosts {
-            self.hosts.entry(keys.host.clone()).and_modify(|host| host.set_keys(keys));
+            if let Some(host) = self.hosts.get_mut(&keys.host)
+                && let Err(error) = host.set_keys(keys)
+            {
+                errors.record(&keys.host, &error);
+            }
         }
         self.services.insert(id.into(), (service, targets));
     }
 }
 
 impl Host {
-    fn set_keys(&mut self, keys: &HostKeys) {
+    fn set_keys(&mut self, keys: &HostKeys) -> Result<(), Error> {
         self.key_authorization.clone_from(&keys.key_authorization);
-        if *self.pem.expose() != keys.pem {
-            self.pem = Sensitive::new(keys.pem.clone());
-            self.key = Bundle::from_pem(&keys.pem).ok().map(|bundle| bundle.key);
+        if *self.pem.expose() == keys.pem {
+            return Ok(());
         }
+
+        self.pem = Sensitive::new(keys.pem.clone());
+        self.key = None;
+        // It is empty until the certificate is issued.
+        if !keys.pem.is_empty() {
+            self.key = Some(Bundle::from_pem(&keys.pem).map_err(Error::Certificate)?.key);
+        }
+        Ok(())
     }
 }
 

@@ -36,7 +36,7 @@ impl Setup {
         let (tasks, listener) =
             (TcpListener::bind("0.0.0.0:0").await.unwrap(), TcpListener::bind("127.0.0.1:0").await.unwrap());
         let logs = tempfile::tempdir().unwrap();
-        let server = Server::new(AccessLog::start(logs.path().into()).0);
+        let server = Server::new(AccessLog::start(logs.path().into()).0, ErrorLog::new().0);
         let setup = Self {
             server,
             address: listener.local_addr().unwrap(),
