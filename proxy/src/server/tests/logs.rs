@@ -1,0 +1,65 @@
+//! What the operator learns about requests and errors.
+
+use std::net::Shutdown;
+
+use socket2::SockRef;
+use tokio::net::TcpListener;
+
+use super::setup::{Setup, assert_has, status};
+use super::tasks::{CRASHING, NOT_HTTP, REFUSING, WORKING};
+
+#[tokio::test]
+async fn a_request_is_logged_without_its_query() {
+    let setup = Setup::new(",log").await;
+    setup.ask("GET /page?token=hush", "").await;
+
+    let entry = setup.access_entry().await;
+    assert_eq!(entry["service"], "web");
+    assert_eq!(entry["path"], "/page");
+    assert_eq!(entry["status"], 200);
+    assert_eq!(entry["task"], "0@127.0.0.1");
+    assert!(!entry.to_string().contains("hush"), "{entry}");
+}
+
+#[tokio::test]
+async fn the_task_and_cause_of_a_502_are_logged_but_hidden_from_the_client() {
+    for (task, line, cause, error) in [
+        (REFUSING, "GET /", "connect_refused", "Connection refused"),
+        (CRASHING, "POST /", "send", "connection closed"),
+        (NOT_HTTP, "GET /", "bad_response", "invalid HTTP"),
+        (WORKING[0], "GET /switch", "bad_response", "switches protocols"),
+    ] {
+        let setup = Setup::with_tasks(",log", &[task]).await;
+        let answer = setup.ask(line, "").await;
+        assert_eq!(status(&answer), "502");
+        assert!(!answer.contains(task) && !answer.contains(error), "{answer}");
+
+        let entry = setup.access_entry().await;
+        assert_eq!(entry["failed_task"], format!("0@{task}"));
+        assert_eq!(entry["cause"], cause);
+        assert_has(&entry["error"].to_string(), error);
+
+        let logged = setup.next_error_line().await;
+        assert_has(&logged, &format!("{cause} (1 so far): task 0@{task} of web at {task}:"));
+        assert_has(&logged, error);
+    }
+}
+
+#[tokio::test]
+async fn an_error_is_counted_even_if_a_retry_succeeds() {
+    let setup = Setup::with_tasks(",log", &[REFUSING, WORKING[0]]).await;
+
+    assert_eq!(status(&setup.ask("GET /", "").await), "200");
+    assert_eq!(setup.errors("connect_refused"), 1);
+    assert_eq!(setup.access_entry().await.get("cause"), None);
+}
+
+#[tokio::test]
+async fn a_failed_accept_is_logged() {
+    let setup = Setup::new("").await;
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    SockRef::from(&listener).shutdown(Shutdown::Both).unwrap();
+    setup.server.listen(listener, false);
+
+    assert_has(&setup.next_error_line().await, "HTTP port: cannot accept a connection: Invalid argument");
+}

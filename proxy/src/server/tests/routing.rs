@@ -1,0 +1,69 @@
+//! Which task gets a request, and with which headers.
+
+use super::setup::{Setup, assert_has};
+use super::tasks::WORKING;
+
+#[tokio::test]
+async fn the_most_specific_route_wins() {
+    let setup = Setup::new("").await;
+    for location in ["*.a.test", "x.a.test/api", "x.a.test/api/v2"] {
+        setup.route(location, "", &[]);
+    }
+    for (host, path, expected) in [
+        ("x.a.test", "/api", Some("x.a.test/api")),
+        ("x.a.test", "/api/v2/long/path", Some("x.a.test/api/v2")),
+        ("x.a.test", "/api/v2é", Some("x.a.test/api")),
+        ("x.a.test", "/apiary", Some("*.a.test")),
+        ("y.x.a.test", "/", None),
+        ("a.test", "/", None),
+    ] {
+        assert_eq!(
+            setup.server.shared.table.find(host, path).map(|it| it.route.location()).as_deref(),
+            expected,
+            "{host}{path}"
+        );
+    }
+    assert_has(
+        &setup.raw("GET / HTTP/1.0\nHost: Y.A.Test.:80\n\n").await,
+        "503 Service Unavailable\nThe service has no ready task",
+    );
+    setup.route("web/api", ",strip-prefix", &WORKING);
+    assert_has(&setup.ask("GET /api?q=1", "").await, " /?q=1 ");
+}
+
+#[tokio::test]
+async fn only_a_trusted_client_sets_forwarding_headers() {
+    let setup = Setup::new("").await;
+    let forged = "X-Forwarded-For: forged\nX_Real_IP: forged\nForwarded: forged\n\
+                  X-Forwarded-Proto: https\nHop: forged\nConnection: hop, x-real-ip\n";
+    let answer = setup.ask("GET /", &format!("{forged}Cookie: a=1\nCookie: b=2\n")).await;
+    assert!(!answer.contains("forged") && !answer.contains("https"), "{answer}");
+    for header in
+        ["x-forwarded-for: 127.0.0.1", "x-real-ip: 127.0.0.1", "x-forwarded-host: web", "cookie: a=1; b=2"]
+    {
+        assert_has(&answer, header);
+    }
+    setup.route("web", ",trust=127.0.0.0/8", &WORKING);
+    let answer = setup.ask("GET /", forged).await;
+    assert_has(&answer, "x-forwarded-for: forged, 127.0.0.1");
+    assert_has(&answer, "x-forwarded-proto: https");
+}
+
+#[tokio::test]
+async fn a_session_stays_with_its_task_until_that_is_replaced() {
+    let setup = Setup::new("").await;
+    setup.route("web", ",sticky", &WORKING);
+    let first = setup.ask("GET /", "").await;
+    let cookie = format!("{}\n", first.split("Set-").nth(1).unwrap().split(';').next().unwrap());
+    for _ in 0..3 {
+        assert_has(&setup.ask("GET /", &cookie).await, "Seen: 127.0.0.1");
+    }
+    setup.route("web", ",sticky", &WORKING[1..]);
+    assert_has(&setup.ask("GET /", &cookie).await, "Set-Cookie");
+}
+
+#[tokio::test]
+async fn an_unknown_host_is_not_found() {
+    let setup = Setup::new("").await;
+    assert_has(&setup.raw("GET / HTTP/1.0\nHost: other\n\n").await, "404 Not Found");
+}
