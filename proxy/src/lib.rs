@@ -11,4 +11,6 @@ mod server;
 mod supervisor;
 
 pub use process::run_if_invoked;
+#[cfg(any(test, feature = "fuzzing"))]
+pub use server::fuzzing;
 pub use supervisor::{Config, Proxy, RoutedServices, stop};

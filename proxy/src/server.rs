@@ -14,6 +14,8 @@ mod delivery;
 mod error;
 mod error_log;
 mod forward;
+#[cfg(any(test, feature = "fuzzing"))]
+pub mod fuzzing;
 mod headers;
 mod protocol;
 mod refusal;

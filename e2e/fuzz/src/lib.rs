@@ -17,6 +17,7 @@ const TARGETS: &[&[Target]] = &[
     docker_json::fuzzing::TARGETS,
     identity::fuzzing::TARGETS,
     manager::fuzzing::TARGETS,
+    proxy::fuzzing::TARGETS,
     proxy_env::fuzzing::TARGETS,
     raft_store::fuzzing::TARGETS,
     netdriver::fuzzing::TARGETS,

@@ -21,7 +21,7 @@ use super::table::{Table, Target};
 
 const CHALLENGE_PATH: &str = "/.well-known/acme-challenge/";
 
-enum Decision {
+pub enum Decision {
     Forward(Arc<Target>, Authority),
     Answer(Response<Content>),
 }
@@ -69,7 +69,7 @@ pub async fn handle(mut exchange: Exchange, request: Request<Incoming>) -> Respo
     response.map(|content| ResponseBody { content, exchange, log })
 }
 
-fn decide<B>(table: &Table, client: &Client, request: &Request<B>) -> Result<Decision, Refusal> {
+pub fn decide<B>(table: &Table, client: &Client, request: &Request<B>) -> Result<Decision, Refusal> {
     let authority = headers::check(request)?;
     let path = request.uri().path();
     let host = authority.host().trim_end_matches('.').to_ascii_lowercase();
