@@ -8,6 +8,7 @@ mod networks;
 mod nodes;
 mod pages;
 mod ports;
+mod routes;
 mod services;
 mod settings;
 

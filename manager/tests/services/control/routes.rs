@@ -1,0 +1,56 @@
+//! Routes, and the names, ports and secrets that they claim.
+
+use std::time::SystemTime;
+
+use identity::{PrivateKey, web};
+
+use super::*;
+
+fn routed(name: &str, route: &str) -> wire::ServiceSpec {
+    wire::ServiceSpec { routes: vec![route.into()], ..service_spec(name, &[]) }
+}
+
+async fn create_certificate(control: &mut Control, name: &str, host: &str) -> wire::Secret {
+    let key = PrivateKey::generate().unwrap();
+    let root = web::new_root(&key, "root", SystemTime::now()).unwrap();
+    let pem = web::sign(&root, &key, host, SystemTime::now()).unwrap();
+
+    let spec =
+        wire::SecretSpec { annotations: named(name), data: pem.as_bytes().into(), ..Default::default() };
+    let created = control.create_secret(wire::CreateSecretRequest { spec: Some(spec) }).await.unwrap();
+    created.into_inner().secret.unwrap()
+}
+
+#[tokio::test]
+async fn a_route_claims_its_location_and_the_ports_of_the_proxy() {
+    let swarm = Swarm::start().await;
+    let mut control = control(&swarm);
+    create_service(&mut control, routed("wiki", "wiki.internal:80")).await.unwrap();
+
+    let refusal = create_service(&mut control, routed("other", "wiki.internal/:81")).await.unwrap_err();
+    assert!(refusal.message().contains("service \"wiki\" has this route"), "{refusal}");
+
+    let port = wire::PortConfig { target_port: 80, published_port: 443, ..Default::default() };
+    let endpoint = Some(wire::EndpointSpec { ports: vec![port], ..Default::default() });
+    let publishing = wire::ServiceSpec { endpoint, ..service_spec("other", &[]) };
+    let refusal = create_service(&mut control, publishing).await.unwrap_err();
+    assert!(refusal.message().contains("the route wiki.internal needs this port"), "{refusal}");
+    swarm.stop().await;
+}
+
+#[tokio::test]
+async fn a_certificate_must_match_its_route_and_cannot_be_removed_while_in_use() {
+    let swarm = Swarm::start().await;
+    let mut control = control(&swarm);
+    let secret = create_certificate(&mut control, "star", "*.shop.test").await;
+
+    let mismatch = routed("shop", "other.test:80,tls=secret:star");
+    let refusal = create_service(&mut control, mismatch).await.unwrap_err();
+    assert!(refusal.message().contains("alternative names (*.shop.test)"), "{refusal}");
+
+    create_service(&mut control, routed("shop", "*.shop.test:80,tls=secret:star")).await.unwrap();
+    let removal = wire::RemoveSecretRequest { secret_id: secret.id };
+    let refusal = control.remove_secret(removal).await.unwrap_err();
+    assert!(refusal.message().contains("is the certificate of *.shop.test"), "{refusal}");
+    swarm.stop().await;
+}
