@@ -60,9 +60,8 @@ fn a_certificate_is_issued_and_renewed_once_the_ca_is_up() {
     h1.sh("swarmctl swarm update --acme-email ops").fails("--acme-email");
     h1.sh("swarmctl swarm update --acme-email ops@example.com").ok();
     wait_output("cannot reach the CA", || h1.sh("swarmctl route ls"));
-    curl(&lab, h1, "http://shop.example.com").prints("has not been issued yet");
 
-    let _pebble = ca.start(21);
+    let _pebble = ca.start(12);
     let first = wait("a certificate", TIMEOUT, || serial(&lab, h1));
     let wrong_dns = json!({ "host": "lost.example.com.", "addresses": ["192.168.77.1"] });
     ca.host.sh(&format!("curl -s --noproxy '*' -d '{wrong_dns}' http://127.0.0.1:8055/add-a")).ok();

@@ -44,4 +44,7 @@ fn no_request_is_lost() {
     h2.sh(&format!("kill -KILL {}", wait_proxies(h2, 1)[0])).ok();
     curl(&lab, h2, "http://service").prints("version=2");
     h1.wait_nodes(3);
+
+    h2.sh("swarmctl swarm leave").ok();
+    wait_proxies(h2, 0);
 }
