@@ -73,6 +73,7 @@ impl Server {
     pub fn report(&self, status: &mut ProxyStatus) {
         status.connections = self.shared.connections.len() as u64;
         status.traffic = self.shared.table.traffic();
+        status.errors = self.shared.errors.counts();
     }
 
     pub fn listen(self: &Arc<Self>, listener: TcpListener, has_tls: bool) {

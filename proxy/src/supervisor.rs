@@ -196,6 +196,12 @@ fn add_metrics(scrape: &metrics::Scrape, status: &ProxyStatus) {
     scrape
         .gauge("swarm_proxy_connections", "Open connections of clients.", [])
         .add([], status.connections as f64);
+
+    let errors = scrape.counter("swarm_proxy_errors_total", "Errors of the proxy, by cause.", ["cause"]);
+    for (cause, count) in &status.errors {
+        errors.add([cause.as_str()], *count as f64);
+    }
+
     let responses = scrape.counter(
         "swarm_route_responses_total",
         "Responses, by the class of their status.",

@@ -80,6 +80,7 @@ fn a_wrong_port_is_diagnosed(lab: &Lab) {
 
     wait_output("502 Bad Gateway", || curl(lab, h1, "https://x.wiki.internal/a/b"));
     wait_output("cannot connect: Connection refused", || proxy_log(h1, "error.log"));
+    metrics(h1).prints(r#"swarm_proxy_errors_total{cause="connect_refused"}"#);
     wait_output("nobody listens on TCP port 81", || {
         h1.sh("swarmctl network trace wiki https://x.wiki.internal/a/b 2>&1")
     });
