@@ -13,6 +13,7 @@ mod fallback;
 mod forecast;
 mod hand_changes;
 mod history;
+mod kind;
 mod lifecycle;
 mod members;
 mod name_check;
@@ -27,7 +28,7 @@ mod service_progress;
 mod trial;
 pub mod volumes;
 
-pub use begin::{Options, Outcome, deploy, remove, roll_back};
+pub use begin::{Options, Outcome, deploy, remove, roll_back, roll_back_automatically};
 pub(crate) use compare::differences;
 pub(crate) use forecast::{begun_rollout, forecast};
 pub use lifecycle::{restart, start, stop};

@@ -90,7 +90,7 @@ pub(super) async fn roll_back(
 ) -> Result<RolloutResponse, Status> {
     let RollBackStackRequest { name, revision: number } = request;
     let roll_back =
-        |tx: &mut Transaction, premises: &Premises| stacks::roll_back(tx, &name, number, None, premises);
+        |tx: &mut Transaction, premises: &Premises| stacks::roll_back(tx, &name, number, premises);
     let mut premises = Premises::default();
 
     let view = current_view(api).await?;

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use proto::model::{RolloutState, Stack};
 use raft_store::{Change, Object, ObjectId, Transaction};
 
+use super::kind::Kind;
 use super::service;
 use crate::error::Error;
 
@@ -33,7 +34,7 @@ pub(crate) fn forecast(tx: &Transaction, stack: &Stack) -> Result<Vec<Change>, E
         for wanted in &revision.spec.services {
             let name = wanted.name();
             let step = rollout.steps.get(name).ok_or_else(|| Error::not_found("service", name))?;
-            let before = service::apply(&mut trial, wanted, step, rollout.is_rollback)?;
+            let before = service::apply(&mut trial, wanted, step, Kind::of(rollout))?;
             let after = trial.service_by_name(name).ok_or_else(|| Error::not_found("service", name))?;
             changes.push(Change {
                 before: before.map(Object::Service),

@@ -52,6 +52,24 @@ pub(super) fn by_names(tables: &Tables, service: &Service) -> StackService {
     StackService { spec, has_default_restart: false, restarts_with: Vec::new() }
 }
 
+pub(super) fn current<'a>(tables: &'a Tables, stack: &Stack) -> Option<&'a Arc<Revision>> {
+    tables.revision(&stack.revision_id(stack.revision()))
+}
+
+/// The new rollout still waits for the services that the last one has removed.
+pub(super) fn next_rollout(tx: &Transaction, stack: &Stack, state: RolloutState) -> Rollout {
+    let last = &stack.rollout;
+    let removed = last.displaced.iter().chain(&last.obsolete.services);
+    let is_stopping = |id: &&_| Tables::service(tx, id).is_none() && tx.tasks_by_service(id).next().is_some();
+
+    Rollout {
+        displaced: removed.filter(is_stopping).cloned().collect(),
+        // An automatic rollback keeps the deploy's rights. For a request, the review sets the client's.
+        grant: last.grant.clone(),
+        ..Rollout::new(last.number + 1, state, tx.now())
+    }
+}
+
 /// The revisions of a stack with the states of their last rollouts, the newest first.
 pub(super) fn revisions<'a>(
     tables: &'a Tables,
@@ -69,9 +87,11 @@ pub(super) fn add(
     data: Vec<DataId>,
     description: String,
 ) {
-    let (number, state) = (stack.revision() + 1, RolloutState::Deploying);
+    let number = stack.revision() + 1;
+    let state = RolloutState::Deploying;
     tx.create(Revision { id: stack.revision_id(number), meta: Meta::default(), spec, data });
     stack.history.push(RevisionStatus { number, created_at: tx.now(), state, description });
+
     if stack.history.len() > MAX_REVISIONS {
         let is_needed = stack.deployed_revisions().next() == Some(stack.history[0].number);
         let dropped = stack.history.remove(usize::from(is_needed));

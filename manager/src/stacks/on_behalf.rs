@@ -6,6 +6,7 @@
 use proto::model::{POLICY_OPTION, Rollout, Stack, StackService, StackSpec};
 use raft_store::{Object, Tables, Transaction};
 
+use super::kind::Kind;
 use super::{default_policies, service};
 use crate::error::Error;
 use crate::security::rights::{Check, policy_limits};
@@ -16,7 +17,7 @@ pub(super) fn check_step(tx: &Transaction, rollout: &Rollout, wanted: &StackServ
     };
 
     let mut trial = tx.trial();
-    let before = service::apply(&mut trial, wanted, step, rollout.is_rollback)?;
+    let before = service::apply(&mut trial, wanted, step, Kind::of(rollout))?;
     let current = before.as_ref().map(|service| &*service.spec);
     let after =
         trial.service_by_name(wanted.name()).ok_or_else(|| Error::not_found("service", wanted.name()))?;

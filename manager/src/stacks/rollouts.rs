@@ -13,7 +13,7 @@ use proto::model::{
 };
 use raft_store::{Change, Object, Tables, Transaction};
 
-use super::volumes::{self, Premises};
+use super::volumes;
 use super::{begin, history, obsolete, on_behalf, service};
 use crate::loops::orchestrator::{Convergence, convergence};
 use crate::loops::reconcile::{Plan, Reconciler, WorkItems, versions};
@@ -109,15 +109,8 @@ impl Reconciler for Rollouts {
                 }
             }
             Work::RollBack { revision, cause } => {
-                let roll_back = |tx: &mut _| {
-                    begin::roll_back(
-                        tx,
-                        stack.id.as_str(),
-                        *revision,
-                        Some(cause.clone()),
-                        &Premises::default(),
-                    )
-                };
+                let roll_back =
+                    |tx: &mut _| begin::roll_back_automatically(tx, stack.id.as_str(), *revision, cause);
                 let mut trial = tx.trial();
                 let allowed =
                     roll_back(&mut trial).and_then(|_| on_behalf::check_fallback(&trial, &stack.rollout));
@@ -150,12 +143,12 @@ impl Reconciler for Rollouts {
 
 fn apply_service(tx: &mut Transaction, stack: &mut Stack, index: usize) {
     let Some(revision) = tx.revision(&stack.revision_id(stack.revision())).cloned() else { return };
-    let (wanted, is_rollback) = (&revision.spec.services[index], stack.rollout.is_rollback);
+    let (wanted, kind) = (&revision.spec.services[index], super::kind::Kind::of(&stack.rollout));
     let allowed = on_behalf::check_step(tx, &stack.rollout, wanted);
     let step = stack.rollout.steps.get_mut(wanted.name());
     let Some(step) = step.filter(|step| step.state == StepState::Waiting) else { return };
     step.since = tx.now();
-    match allowed.and_then(|()| service::apply(tx, wanted, step, is_rollback)) {
+    match allowed.and_then(|()| service::apply(tx, wanted, step, kind)) {
         Ok(_) => (step.state, step.replicas) = (StepState::Applied, service::replicas(&wanted.spec)),
         Err(error) => {
             let failure = Failure { service: wanted.name().into(), reason: error.to_string(), task: None };

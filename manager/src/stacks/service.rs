@@ -11,6 +11,7 @@ use proto::model::{
 use raft_store::{Tables, Transaction};
 
 use super::compare;
+use super::kind::Kind;
 use super::members::check_owner;
 use crate::error::Error;
 use crate::objects::edit;
@@ -21,7 +22,7 @@ pub(super) fn apply(
     tx: &mut Transaction,
     wanted: &StackService,
     step: &Step,
-    is_rollback: bool,
+    kind: Kind,
 ) -> Result<Option<Arc<Service>>, Error> {
     let attempt = Attempt { id: rand::random(), is_first: true };
     let current = tx.services_by_dns_name(wanted.name()).next().cloned();
@@ -35,7 +36,7 @@ pub(super) fn apply(
 
     let mut next = edit::service::updated(tx, &current, &spec, attempt)?;
     // As with `service rollback`, a job does not run again.
-    if is_rollback && !step.is_forced {
+    if kind.is_rollback() && !step.is_forced {
         next.job_status.clone_from(&current.job_status);
     }
     if next != *current {

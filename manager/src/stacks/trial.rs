@@ -9,6 +9,7 @@ use proto::model::{
 use proto::stack::{self, Change};
 use raft_store::Transaction;
 
+use super::kind::{Kind, TargetRevision};
 use super::{compare, hand_changes, service};
 use crate::error::Error;
 use crate::objects::edit::service::warnings::{self, Neighbours};
@@ -16,8 +17,10 @@ use crate::objects::edit::service::warnings::{self, Neighbours};
 pub(super) struct Trial<'a> {
     tx: Transaction,
     stack: &'a Stack,
-    is_new_revision: bool,
-    is_rollback: bool,
+    kind: Kind,
+    revision: TargetRevision,
+    /// The jobs for whose completion another service waits.
+    migrations: BTreeSet<&'a str>,
     /// The services whose tasks are replaced.
     restarted: BTreeSet<String>,
     neighbours: Neighbours,
@@ -39,107 +42,138 @@ pub(super) fn change(kind: &str, name: &str, effect: Effect) -> Change {
 }
 
 impl<'a> Trial<'a> {
-    pub fn new(tx: Transaction, stack: &'a Stack, is_new_revision: bool, is_rollback: bool) -> Self {
+    pub fn new(tx: Transaction, stack: &'a Stack, kind: Kind, revision: TargetRevision) -> Self {
         Self {
             tx,
             stack,
-            is_new_revision,
-            is_rollback,
+            kind,
+            revision,
+            migrations: BTreeSet::new(),
             restarted: BTreeSet::new(),
             neighbours: Neighbours::default(),
             findings: Findings::default(),
         }
     }
 
-    pub fn run(mut self, spec: &StackSpec) -> Result<Findings, Error> {
+    pub fn run(mut self, spec: &'a StackSpec) -> Result<Findings, Error> {
         let dependencies = spec.services.iter().flat_map(|service| &service.spec.dependencies);
         let awaited = dependencies.filter(|dependency| dependency.condition == Condition::Completed);
-        let migrations = BTreeSet::from_iter(awaited.map(|dependency| dependency.service.as_str()));
+        self.migrations = awaited.map(|dependency| dependency.service.as_str()).collect();
+
         for wanted in &spec.services {
-            let name = wanted.name();
-            self.apply(wanted, migrations.contains(name)).map_err(|error| error.about("service", name))?;
+            self.apply(wanted).map_err(|error| error.about("service", wanted.name()))?;
         }
         Ok(self.findings)
     }
 
-    fn apply(&mut self, wanted: &StackService, is_migration: bool) -> Result<(), Error> {
+    fn apply(&mut self, wanted: &StackService) -> Result<(), Error> {
         let name = wanted.name();
         let last = self.stack.rollout.steps.get(name);
-        let forcing =
-            self.tx.service_by_name(name).and_then(|it| self.reason_to_force(it, wanted, is_migration));
+        let reason_to_force = self.reason_to_force(wanted);
         let mut step = Step {
             state: StepState::Waiting,
             effect: Effect::Create,
-            is_forced: forcing.is_some(),
+            is_forced: reason_to_force.is_some(),
             since: self.tx.now(),
             replicas: last.and_then(|last| last.replicas),
             failure: None,
         };
-        let before = service::apply(&mut self.tx, wanted, &step, self.is_rollback)?;
-        let after = self.tx.service_by_name(name).ok_or_else(|| Error::not_found("service", name))?;
 
-        let mut reasons = Vec::new();
-        let mut restarted_tasks = Vec::new();
-        let mut overwritten = Vec::new();
-        if let Some(before) = before {
-            if before.spec != after.spec {
-                reasons = compare::differences(&before.spec, &after.spec);
-                overwritten = hand_changes::overwritten(&self.tx, self.stack, &before, &reasons);
-                let losses = hand_changes::warnings(&before.spec, &after.spec, &overwritten);
-                self.findings.lost_protections.extend(losses);
-            }
-            if reasons.is_empty() {
-                reasons.extend(forcing);
-            }
-            if reasons.is_empty() && before.spec.task != after.spec.task {
-                reasons.push("login for the registry".into());
-            }
-            restarted_tasks = self.restarted_tasks(&before, after);
-            if before.is_stopped() {
-                reasons.push("it is stopped".into());
-                if !after.spec.mode.is_job() {
-                    restarted_tasks = vec![name.into()];
-                }
-            }
-            step.effect = if reasons.is_empty() { Effect::Keep } else { Effect::Update };
-        }
-        self.findings.warnings.extend(scaled_to_nothing(after, wanted));
+        let before = service::apply(&mut self.tx, wanted, &step, self.kind)?;
+        let after =
+            self.tx.service_by_name(name).cloned().ok_or_else(|| Error::not_found("service", name))?;
+        let change = match before {
+            Some(before) => self.describe_update(name, &before, &after, reason_to_force),
+            None => change("service", name, Effect::Create),
+        };
+        step.effect = change.effect().into();
+
+        self.findings.warnings.extend(scaled_to_nothing(&after, wanted));
         if step.effect != Effect::Keep {
-            self.restarted.extend((!restarted_tasks.is_empty()).then(|| name.into()));
+            if !change.restarted_tasks.is_empty() {
+                self.restarted.insert(name.into());
+            }
             self.findings.warnings.extend(warnings::among(&self.tx, &after.id, &mut self.neighbours));
-            self.findings.changes.push(Change {
-                reasons,
-                restarted_tasks,
-                overwritten,
-                ..change("service", name, step.effect)
-            });
+            self.findings.changes.push(change);
         }
         self.findings.steps.insert(name.into(), step);
         Ok(())
     }
 
-    /// The reason to replace the service's tasks, or to run the job, even if its spec stays the same.
-    fn reason_to_force(
-        &self,
-        current: &Service,
-        wanted: &StackService,
-        is_migration: bool,
-    ) -> Option<String> {
-        if let Some(job) = current.job_status.as_ref().filter(|_| is_migration) {
-            let is_overdue = !job.has_completed && job.state == JobState::Failed;
-            if is_overdue || (self.is_new_revision && !self.is_rollback) {
-                return Some("it runs once for each revision".into());
+    /// Says why an existing service is updated, and notes the protections that it loses. A service without
+    /// any reason is kept.
+    fn describe_update(
+        &mut self,
+        name: &str,
+        before: &Service,
+        after: &Service,
+        reason_to_force: Option<String>,
+    ) -> Change {
+        let mut reasons = Vec::new();
+        let mut overwritten = Vec::new();
+        if before.spec != after.spec {
+            reasons = compare::differences(&before.spec, &after.spec);
+            overwritten = hand_changes::overwritten(&self.tx, self.stack, before, &reasons);
+            let losses = hand_changes::warnings(&before.spec, &after.spec, &overwritten);
+            self.findings.lost_protections.extend(losses);
+        }
+
+        if reasons.is_empty() {
+            if let Some(reason) = reason_to_force {
+                reasons.push(reason);
+            } else if before.spec.task != after.spec.task {
+                reasons.push("login for the registry".into());
             }
+        }
+
+        let mut restarted_tasks = self.restarted_tasks(before, after);
+        if before.is_stopped() {
+            reasons.push("it is stopped".into());
+            if !after.spec.mode.is_job() {
+                restarted_tasks = vec![name.into()];
+            }
+        }
+
+        let effect = if reasons.is_empty() { Effect::Keep } else { Effect::Update };
+        Change { reasons, restarted_tasks, overwritten, ..change("service", name, effect) }
+    }
+
+    /// The reason to replace the service's tasks, or to run the job, even if its spec stays the same.
+    fn reason_to_force(&self, wanted: &StackService) -> Option<String> {
+        let name = wanted.name();
+        let current = self.tx.service_by_name(name)?;
+
+        if self.migrations.contains(name) && self.is_migration_due(current) {
+            return Some("it runs once for each revision".into());
         }
         if let Some(dependency) = wanted.restarts_with.iter().find(|name| self.restarted.contains(*name)) {
             return Some(format!("it restarts with {dependency}"));
         }
-        let last = self.stack.rollout.steps.get(wanted.name()).filter(|_| !self.is_rollback)?;
-        let is_owed = last.is_forced && matches!(last.state, StepState::Waiting | StepState::Skipped);
-        // A new spec has its own reason, and may be the one that the old tasks still have.
-        let is_retried =
-            last.state == StepState::Failed && !self.is_new_revision && !self.has_recovered(current, last);
-        (is_owed || is_retried).then(|| "its last deploy has not succeeded".into())
+        if self.kind == Kind::Deploy
+            && let Some(last) = self.stack.rollout.steps.get(name)
+            && self.needs_retry(current, last)
+        {
+            return Some("its last deploy has not succeeded".into());
+        }
+        None
+    }
+
+    fn is_migration_due(&self, migration: &Service) -> bool {
+        let Some(job) = &migration.job_status else { return false };
+        let has_failed = !job.has_completed && job.state == JobState::Failed;
+        has_failed || (self.kind == Kind::Deploy && self.revision == TargetRevision::New)
+    }
+
+    /// `last` is the service's step in the last rollout.
+    fn needs_retry(&self, service: &Service, last: &Step) -> bool {
+        match last.state {
+            StepState::Waiting | StepState::Skipped => last.is_forced,
+            // A new spec has its own reason, and may be the one that the old tasks still have.
+            StepState::Failed => {
+                self.revision == TargetRevision::Current && !self.has_recovered(service, last)
+            }
+            StepState::Applied | StepState::Done => false,
+        }
     }
 
     /// Returns whether the step has only waited for the service, which runs by now.
@@ -157,8 +191,9 @@ impl<'a> Trial<'a> {
     /// A job that runs again is named as a whole, because its tasks have ended.
     fn restarted_tasks(&self, before: &Service, after: &Service) -> Vec<String> {
         if let Some((old, new)) = before.job_status.as_ref().zip(after.job_status.as_ref()) {
-            return Vec::from_iter((old.iteration != new.iteration).then(|| after.name().into()));
+            return if old.iteration == new.iteration { Vec::new() } else { vec![after.name().into()] };
         }
+
         let is_replaced = |task: &Task| task.desired <= TaskState::Running && !task.is_current_for(after);
         let outdated = self.tx.tasks_by_service(&after.id).filter(|task| is_replaced(task));
         outdated.filter_map(|task| Some(task.annotations.name.rsplit_once('.')?.0.to_owned())).collect()

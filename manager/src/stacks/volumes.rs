@@ -58,7 +58,7 @@ pub(super) fn place(
         host_paths::record(tx, context, spec)?;
     }
     folders::check_conflicts(tx, context)?;
-    if context.is_rollback {
+    if context.kind.is_rollback() {
         rollback::check(tx, context, spec)?;
     } else {
         layout::check(tx, context, spec)?;
@@ -72,9 +72,12 @@ pub(super) fn place(
         placing::place(tx, context, spec, &group)?;
     }
     placing::release_unwanted(tx, context, spec);
-    for service in spec.services.iter().filter(|_| !context.is_unattended) {
-        reach::check(tx, &as_scaled(tx, &service.spec))
-            .map_err(|error| error.about("service", service.name()))?;
+
+    if !context.is_unattended() {
+        for service in &spec.services {
+            reach::check(tx, &as_scaled(tx, &service.spec))
+                .map_err(|error| error.about("service", service.name()))?;
+        }
     }
     context.warn_of_silent_nodes(tx);
     Ok(())

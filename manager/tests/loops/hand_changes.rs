@@ -53,7 +53,11 @@ async fn deploy(world: &World, spec: &StackSpec) -> Outcome {
 }
 
 async fn roll_back(world: &World, cause: Option<Failure>) -> Outcome {
-    outcome(world, |tx| stacks::roll_back(tx, "shop", 1, cause.clone(), &Default::default()).unwrap()).await
+    outcome(world, |tx| match &cause {
+        Some(cause) => stacks::roll_back_automatically(tx, "shop", 1, cause).unwrap(),
+        None => stacks::roll_back(tx, "shop", 1, &Default::default()).unwrap(),
+    })
+    .await
 }
 
 async fn by_hand(world: &World, edit: Edit) {

@@ -145,7 +145,7 @@ impl Life {
         let earlier =
             view.stack(STACK).and_then(|stack| stack.deployed_revisions().find(|it| *it < stack.revision()));
         if let Some(number) = earlier {
-            self.begin(|tx| stacks::roll_back(tx, STACK, number, None, &Premises::default()).ok()).await;
+            self.begin(|tx| stacks::roll_back(tx, STACK, number, &Premises::default()).ok()).await;
         }
     }
 

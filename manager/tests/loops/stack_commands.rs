@@ -251,7 +251,7 @@ async fn a_one_off_task_starts_when_released_and_only_a_removal_of_the_stack_end
     let mut smaller = shop();
     smaller.services.pop();
     deploy(&world, &smaller).await;
-    world.write(|tx| drop(stacks::roll_back(tx, "shop", 1, None, &Default::default()).unwrap())).await;
+    world.write(|tx| drop(stacks::roll_back(tx, "shop", 1, &Default::default()).unwrap())).await;
     run_for(&world, 30).await;
     assert_eq!(running(&world), "agent db web web web-run-boj");
 

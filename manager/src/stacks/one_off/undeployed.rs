@@ -10,6 +10,7 @@ use raft_store::{Tables, Transaction};
 use super::{create_job, create_one_off, files};
 use crate::error::Error;
 use crate::objects::{capabilities, validate};
+use crate::stacks::kind::Kind;
 use crate::stacks::{Premises, members, resources, volumes};
 
 /// Creates the job, with the networks, secrets, configs and volumes that it needs. `spec` holds its service alone.
@@ -45,7 +46,7 @@ pub fn create_undeployed_one_off(
     let mut spec = spec.clone();
     files::choose_volumes(tx, &mut spec.services[0].spec);
     let mut about_data =
-        volumes::Context { is_one_off: true, ..volumes::Context::new(&request.name, premises, false) };
+        volumes::Context { is_one_off: true, ..volumes::Context::new(&request.name, premises, Kind::Deploy) };
     volumes::place(tx, &mut about_data, &mut spec)?;
     warnings.append(&mut about_data.warnings);
     warnings.extend(unseen_writes(tx, &spec.services[0].spec));

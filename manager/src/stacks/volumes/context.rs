@@ -8,6 +8,7 @@ use proto::volume::ProjectFolder;
 use raft_store::Tables;
 
 use crate::error::{Error, enumerate};
+use crate::stacks::kind::Kind;
 use crate::volumes::survey::Survey;
 
 /// The facts of a rollout that are neither in the store nor in the specs.
@@ -29,9 +30,7 @@ pub struct Premises {
 pub struct Context<'a> {
     pub stack: &'a str,
     pub premises: &'a Premises,
-    pub is_rollback: bool,
-    /// The rollback follows a failed deploy, and nobody may be there to resolve a refusal.
-    pub is_unattended: bool,
+    pub kind: Kind,
     /// The spec describes a one-off task, so the deployed services keep their mounts.
     pub is_one_off: bool,
     /// One line for each decision, with the way to override it.
@@ -42,17 +41,21 @@ pub struct Context<'a> {
 }
 
 impl<'a> Context<'a> {
-    pub const fn new(stack: &'a str, premises: &'a Premises, is_rollback: bool) -> Self {
+    pub const fn new(stack: &'a str, premises: &'a Premises, kind: Kind) -> Self {
         Self {
             stack,
             premises,
-            is_rollback,
-            is_unattended: false,
+            kind,
             is_one_off: false,
             decisions: Vec::new(),
             warnings: Vec::new(),
             refusals: Vec::new(),
         }
+    }
+
+    /// Returns whether nobody may be there to resolve a refusal.
+    pub fn is_unattended(&self) -> bool {
+        self.kind == Kind::AutomaticRollback
     }
 
     pub const fn survey(&self) -> &'a Survey {

@@ -242,7 +242,7 @@ pub(super) fn check_conflicts(view: &Tables, context: &mut Context<'_>) -> Resul
     }
 
     let files = enumerate(&conflicts);
-    context.refuse_for_now(if context.is_rollback {
+    context.refuse_for_now(if context.kind.is_rollback() {
         format!(
             "the rollback would replace what a task has written to {files}: copy that into the project with \"swarmctl \
              task cp -a\" and deploy; a rollback to the same revision then sets it aside"

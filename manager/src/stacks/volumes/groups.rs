@@ -58,7 +58,7 @@ pub(super) fn assign(view: &Tables, context: &mut Context<'_>, spec: &mut StackS
 /// The volumes on a node's disk that the client wants placed. A rollback keeps the placements of the volumes that it still
 /// mounts, since a revision from Docker's client has none.
 fn named_volumes(view: &Tables, context: &Context<'_>, service: &ServiceSpec) -> BTreeSet<VolumeName> {
-    let current = view.service_by_name(&service.annotations.name).filter(|_| context.is_rollback);
+    let current = view.service_by_name(&service.annotations.name).filter(|_| context.kind.is_rollback());
     let wanted = service.volume_group.iter().chain(current.into_iter().flat_map(|it| &it.spec.volume_group));
     wanted.filter(|name| mounts_on_disk(service, name)).cloned().collect()
 }

@@ -221,7 +221,7 @@ fn needs_several_nodes(service: &ServiceSpec) -> bool {
 /// Lets a node create the path of a mount in the short form, as Compose does. A path that only some nodes have is not created
 /// on the others, unless the service is bound to its node anyway.
 pub(super) fn allow_creation(view: &Tables, context: &Context<'_>, spec: &mut StackSpec) {
-    if context.is_rollback {
+    if context.kind.is_rollback() {
         return;
     }
     for service in spec.services.iter_mut().map(|service| &mut service.spec) {

@@ -50,7 +50,7 @@ pub(super) fn place(
     };
     let chosen = match choose(tx, &members, &volumes) {
         // The other services must go back all the same. The scheduler lets these tasks wait for their recorded nodes.
-        Err(_) if context.is_unattended && volumes.iter().all(is_recorded) => None,
+        Err(_) if context.is_unattended() && volumes.iter().all(is_recorded) => None,
         chosen => chosen.map_err(about_group)?,
     };
     let Some(node) = chosen.and_then(|id| tx.node(&id).cloned()) else { return Ok(()) };
@@ -215,7 +215,7 @@ fn check_may_start_empty(
     if is_external
         && survey.volume(name).next().is_some()
         && survey.failures.is_empty()
-        && !context.is_rollback
+        && !context.kind.is_rollback()
     {
         return context.refuse_for_now(format!(
             "no node has the external volume {name}: create it with \"swarmctl volume create {name}\" on the node that \
@@ -304,7 +304,7 @@ pub(super) fn release_unwanted(tx: &mut Transaction, context: &Context<'_>, spec
             let node = disks::holder(tx, copy);
             !copy.has_data && node.is_none_or(|node| placing.any(|it| !placement::may_stay(&it.task, node)))
         } else {
-            !context.is_rollback && is_freed(tx, spec, &volume.id)
+            !context.kind.is_rollback() && is_freed(tx, spec, &volume.id)
         };
         if is_unwanted && edit::is_supported(tx) {
             volume.current = None;

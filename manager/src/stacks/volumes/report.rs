@@ -269,7 +269,7 @@ fn is_of_tool(view: &Tables, context: &Context<'_>, volume: &Volume) -> bool {
 
     let source = volume.kind.host_path().unwrap_or(volume.id.as_str());
     let is_in_project = |path| host_paths::node_of_project(view, context.stack, path).is_some();
-    let may_have_tools = context.is_rollback || !context.premises.inactive_services.is_empty();
+    let may_have_tools = context.kind.is_rollback() || !context.premises.inactive_services.is_empty();
     may_have_tools
         && volume.kind.slot_mount().is_none()
         && volume.kind.host_path().is_none_or(is_in_project)

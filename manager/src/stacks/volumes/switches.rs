@@ -44,7 +44,7 @@ pub(super) fn check(view: &Tables, context: &mut Context<'_>, spec: &StackSpec) 
         return Ok(());
     }
 
-    let remedy = if context.is_rollback {
+    let remedy = if context.kind.is_rollback() {
         "deploy the earlier Compose file with the present mounts and constraints instead".into()
     } else {
         how_to_leave(view, &hidden)

@@ -106,7 +106,7 @@ fn of_new_writer(
             old.name()
         )));
     }
-    if own.is_empty() && sharing == Sharing::Exclusive && !context.is_rollback {
+    if own.is_empty() && sharing == Sharing::Exclusive && !context.kind.is_rollback() {
         check_other_stacks(view, context, place, &foreign)?;
         check_containers(view, context, place)?;
     }

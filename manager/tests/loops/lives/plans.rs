@@ -234,7 +234,7 @@ async fn a_rollback_to_constraints_that_rule_out_the_data_is_refused() {
     life.finish(Step::Constrain(None)).await;
 
     let mut tx = Transaction::trial_on(life.world.store.view(), life.world.now());
-    let refusal = stacks::roll_back(&mut tx, STACK, 1, None, &Default::default()).unwrap_err();
+    let refusal = stacks::roll_back(&mut tx, STACK, 1, &Default::default()).unwrap_err();
 
     assert!(refusal.to_string().contains("which the constraints or the platform rule out"), "{refusal}");
 }

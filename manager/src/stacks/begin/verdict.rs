@@ -1,0 +1,58 @@
+//! Decides whether a request needs a rollout.
+//!
+//! Invariant: repeating a request writes nothing, both while its rollout runs and after it has succeeded.
+
+use proto::model::{Rollout, RolloutState, Task, TaskState};
+use raft_store::Tables;
+
+use super::draft::Draft;
+use crate::stacks::kind::TargetRevision;
+
+pub(super) enum Verdict {
+    RollOut,
+    /// The running rollout leads to the same result.
+    UnderWay,
+    /// The swarm already runs the target.
+    UpToDate,
+}
+
+impl Verdict {
+    pub fn of(tables: &Tables, draft: &Draft) -> Self {
+        // A stack that is taken over from Docker's client has to be stored, even if no service changes.
+        if draft.revision == TargetRevision::New || draft.outcome.is_first {
+            return Self::RollOut;
+        }
+
+        let last = &draft.outcome.stack.rollout;
+        match last.state {
+            RolloutState::Deploying if adds_nothing_to(last, draft) => Self::UnderWay,
+            RolloutState::Deployed if is_up_to_date(tables, draft) => Self::UpToDate,
+            _ => Self::RollOut,
+        }
+    }
+}
+
+/// Updates of services do not count, since the running rollout may not have reached them yet.
+fn adds_nothing_to(running: &Rollout, draft: &Draft) -> bool {
+    let prunes_more = draft.rollout.obsolete.services.len() > running.obsolete.services.len();
+    draft.resources.changes.is_empty() && !prunes_more
+}
+
+/// A stack with a stuck task is not what the project says, so it gets a rollout, which fails with the reason.
+fn is_up_to_date(tables: &Tables, draft: &Draft) -> bool {
+    let declared = &draft.target.spec.services;
+    let mut tasks = declared
+        .iter()
+        .filter_map(|wanted| tables.service_by_name(wanted.name()))
+        .filter(|service| !service.spec.mode.is_global())
+        .flat_map(|service| tables.tasks_by_service(&service.id));
+
+    draft.outcome.changes.is_empty() && !tasks.any(|task| is_stuck(task))
+}
+
+/// Returns whether no node fits the task, for example because the node with its volume is down.
+fn is_stuck(task: &Task) -> bool {
+    task.desired <= TaskState::Running
+        && task.status.state == TaskState::Pending
+        && !task.status.err.is_empty()
+}
