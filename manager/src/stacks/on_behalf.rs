@@ -12,9 +12,8 @@ use crate::error::Error;
 use crate::security::rights::{Check, policy_limits};
 
 pub(super) fn check_step(tx: &Transaction, rollout: &Rollout, wanted: &StackService) -> Result<(), Error> {
-    let Some((grant, step)) = rollout.grant.as_ref().zip(rollout.steps.get(wanted.name())) else {
-        return Ok(());
-    };
+    let Some(grant) = &rollout.grant else { return Ok(()) };
+    let Some(step) = rollout.steps.get(wanted.name()) else { return Ok(()) };
 
     let mut trial = tx.trial();
     let before = service::apply(&mut trial, wanted, step, Kind::of(rollout))?;

@@ -1,0 +1,162 @@
+//! The changes that advance a rollout, and how each is written to the store.
+
+use proto::model::{Effect, Failure, RolloutState, Stack, StepState};
+use raft_store::Transaction;
+
+use crate::error::Error;
+use crate::security::audit::rollout_results;
+use crate::stacks::kind::Kind;
+use crate::stacks::{begin, history, obsolete, on_behalf, service, volumes};
+
+#[derive(Debug)]
+pub(super) enum Work {
+    /// Creates or updates the service at this position of the current revision.
+    ApplyService { index: usize },
+    /// Records the result of a service's step.
+    EndStep { service: String, end: StepEnd },
+    /// Replaces the rollout with an automatic rollback.
+    RollBack { revision: u64, cause: Failure },
+    /// Ends the rollout as failed.
+    Fail,
+    /// Removes the obsolete services.
+    RemoveServices,
+    /// Removes the other obsolete objects, and ends the rollout as deployed.
+    FinishDeploy,
+    /// Removes the other obsolete objects, and the stack itself.
+    FinishRemoval,
+    /// Removes a stack that has no objects left.
+    Forget,
+}
+
+#[derive(Debug)]
+pub(super) enum StepEnd {
+    Done,
+    Failed(Failure),
+    Skipped,
+}
+
+impl StepEnd {
+    pub const fn state(&self) -> StepState {
+        match self {
+            Self::Done => StepState::Done,
+            Self::Failed(_) => StepState::Failed,
+            Self::Skipped => StepState::Skipped,
+        }
+    }
+}
+
+impl Work {
+    pub fn apply(&self, tx: &mut Transaction, mut stack: Stack) {
+        match self {
+            Self::ApplyService { index } => {
+                apply_service(tx, &mut stack, *index);
+                save(tx, stack);
+            }
+            Self::EndStep { service, end } => end_step(tx, stack, service, end),
+            Self::RollBack { revision, cause } => match roll_back(tx, &stack, *revision, cause) {
+                Ok(()) => rollout_results::record_fallback(tx, &stack, *revision),
+                Err(error) => abandon_fallback(tx, stack, &error),
+            },
+            Self::Fail => {
+                history::set_state(&mut stack, RolloutState::Failed);
+                save(tx, stack);
+            }
+            Self::RemoveServices => {
+                for service in &stack.rollout.obsolete.services {
+                    tx.remove(service);
+                }
+                save(tx, stack);
+            }
+            Self::FinishDeploy => finish_deploy(tx, stack),
+            Self::FinishRemoval => finish_removal(tx, &stack),
+            Self::Forget => history::forget(tx, &stack),
+        }
+    }
+}
+
+fn apply_service(tx: &mut Transaction, stack: &mut Stack, index: usize) {
+    let Some(revision) = history::current(tx, stack).cloned() else { return };
+    let wanted = &revision.spec.services[index];
+    let kind = Kind::of(&stack.rollout);
+    let allowed = on_behalf::check_step(tx, &stack.rollout, wanted);
+
+    let Some(step) = stack.rollout.steps.get_mut(wanted.name()) else { return };
+    if step.state != StepState::Waiting {
+        return;
+    }
+
+    step.since = tx.now();
+    match allowed.and_then(|()| service::apply(tx, wanted, step, kind)) {
+        Ok(_) => {
+            step.state = StepState::Applied;
+            step.replicas = service::replicas(&wanted.spec);
+        }
+        Err(error) => {
+            step.state = StepState::Failed;
+            step.failure =
+                Some(Failure { service: wanted.name().into(), reason: error.to_string(), task: None });
+        }
+    }
+}
+
+fn end_step(tx: &mut Transaction, mut stack: Stack, name: &str, end: &StepEnd) {
+    let kind = Kind::of(&stack.rollout);
+    let Some(step) = stack.rollout.steps.get_mut(name) else { return };
+
+    step.state = end.state();
+    step.since = tx.now();
+    step.failure = match end {
+        StepEnd::Failed(failure) => Some(failure.clone()),
+        StepEnd::Done | StepEnd::Skipped => None,
+    };
+
+    if kind == Kind::AutomaticRollback && step.effect == Effect::Update && step.state == StepState::Done {
+        service::forget_failed_spec(tx, name);
+    }
+    save(tx, stack);
+}
+
+/// Tries the rollback on a copy first, because the loop commits `tx` even after an error.
+fn roll_back(tx: &mut Transaction, stack: &Stack, revision: u64, cause: &Failure) -> Result<(), Error> {
+    let name = stack.id.as_str();
+
+    let mut trial = tx.trial();
+    begin::roll_back_automatically(&mut trial, name, revision, cause)?;
+    on_behalf::check_fallback(&trial, &stack.rollout)?;
+
+    begin::roll_back_automatically(tx, name, revision, cause)?;
+    Ok(())
+}
+
+/// Lets the deploy continue as if it were not atomic.
+fn abandon_fallback(tx: &mut Transaction, mut stack: Stack, error: &Error) {
+    stack.rollout.fallback = None;
+
+    let warning = format!("the stack cannot be rolled back: {error}");
+    rollout_results::record_deploy(tx, &stack, &warning);
+    stack.rollout.warnings.push(warning);
+    save(tx, stack);
+}
+
+fn finish_deploy(tx: &mut Transaction, mut stack: Stack) {
+    let still_in_use = obsolete::remove_resources(tx, &stack.rollout.obsolete);
+    stack.rollout.warnings.extend(still_in_use);
+    stack.rollout.warnings.extend(volumes::after_rollout(tx, &stack));
+
+    history::set_state(&mut stack, RolloutState::Deployed);
+    save(tx, stack);
+}
+
+fn finish_removal(tx: &mut Transaction, stack: &Stack) {
+    for reason in obsolete::remove_resources(tx, &stack.rollout.obsolete) {
+        tracing::debug!(stack = %stack.id, %reason, "an object outlives its stack");
+    }
+
+    volumes::forget_unused(tx, stack);
+    history::forget(tx, stack);
+}
+
+fn save(tx: &mut Transaction, stack: Stack) {
+    rollout_results::record_stack(tx, &stack);
+    tx.update(stack);
+}
