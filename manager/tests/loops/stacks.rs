@@ -106,11 +106,22 @@ async fn a_service_is_updated_only_after_its_dependency() {
 
     world.begin("db=2 web=2", PRUNE).await;
 
+    // The running tasks alone could look the same if both specs changed at once.
+    let image = |name| world.service(name).spec.task.container.image.clone();
+    let mut stages = Vec::new();
     for _ in 0..40 {
         world.roll_out_for(1).await;
-        let images = world.running_images();
-        assert!(!(images.contains("db=1") && images.contains("web=2")), "{images}");
+
+        let db_step = world.store.view().stack("shop").unwrap().rollout.steps["db"].state;
+        stages.push((db_step, format!("db={} web={}", image("db"), image("web"))));
+        if image("web") == "2" {
+            let running = world.running_images();
+            assert!(running.contains("db=2") && !running.contains("db=1"), "{running}");
+        }
     }
+
+    stages.dedup();
+    assert_eq!(stages, [(StepState::Applied, "db=2 web=1".into()), (StepState::Done, "db=2 web=2".into())]);
     assert_eq!(world.running_images(), "db=2 web=2");
 }
 
