@@ -2,8 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use manager::security::access::{Callers, paths, rule};
-use proto::model::Role;
+use manager::security::access::{Callers, Membership, paths, rule};
 use proto::network::WatchRequest;
 use proto::network::directory_client::DirectoryClient;
 use proto::wire::ca_client::CaClient;
@@ -82,7 +81,7 @@ fn workers_may_call_only_the_services_for_nodes() {
         ".Accounts/ReportExec",
     ];
     for path in paths() {
-        let open = rule(&path).unwrap().callers.contains(Callers::of(Role::Worker));
+        let open = rule(&path).unwrap().callers.contains(Callers::WORKER);
         assert_eq!(open, allowed.iter().any(|service| path.contains(service)), "{path}");
     }
 }
@@ -145,11 +144,12 @@ async fn a_removed_node_is_refused_every_call() {
     put(&swarm.store, [node(1)]).await;
     remove(&swarm.store, node_id(1)).await;
     swarm.store.set_leadership(Leadership { leading: None, leader: Some(9) });
-    let nodes = Callers::of(Role::Worker).and(Callers::of(Role::Manager));
+    let nodes = Callers::WORKER.and(Callers::MANAGER);
     // Replication calls are checked against the Raft group instead: see raft-store/tests.
     let checked = paths().filter(|path| {
         let rule = rule(path).unwrap();
-        rule.known && (nodes.contains(rule.callers) || rule.callers.contains(Callers::of(Role::Manager)))
+        rule.membership == Membership::Required
+            && (nodes.contains(rule.callers) || rule.callers.contains(Callers::MANAGER))
     });
     let calls = checked.map(async |path| {
         let mut client = Grpc::new(swarm.manager(&node_id(1)));

@@ -13,11 +13,12 @@ use tonic::Status;
 
 use super::bearer::{self, Tokens};
 use super::call_limits::CallLimits;
+use super::denied::Denied;
 use super::redact::Reader;
 use super::review::CallReview;
 use super::rule::{Call, Scope};
 use super::target::Target;
-use super::{Denied, caller, messages, request_size, table};
+use super::{caller, messages, request_size, table};
 use crate::security::audit::{Attempt, Audit};
 use crate::security::rights::needs_role;
 

@@ -1,6 +1,7 @@
 //! Checks every call before it gets to its service.
+//!
+//! Invariant: a handler can write to the store for a client only with the [`Actor`] that it gets here.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use axum::extract::Request;
@@ -8,36 +9,38 @@ use axum::response::Response;
 use futures_util::FutureExt as _;
 use http::header::AUTHORIZATION;
 use identity::{Connection, Peer};
-use proto::model::{ClusterId, NodeId, Role};
+use proto::model::{ClusterId, NodeId};
 use raft_store::{Actor, Store};
 use tonic::Status;
 
+use super::bearer::Tokens;
 use super::call_limits::{ANONYMOUS_CALL_TIMEOUT, CallLimits};
-use super::clients::Clients;
-use super::{Denied, Rule, Tokens, caller, check, check_member, request_size};
+use super::clients::{Clients, Serve};
+use super::denied::Denied;
+use super::peers::{self, Standing};
+use super::rule::Call;
+use super::table::Membership;
+use super::{caller, request_size};
 use crate::cluster::store_wait::until_found;
 use crate::security::audit::Audit;
 
-/// A node that is not in the replica may have just been admitted by another manager. Its call waits this long for the
-/// replica to catch up.
+/// A node that is not in the replica may have just been admitted by another manager. Its call waits this
+/// long for the replica to catch up.
 const REPLICA_LAG: Duration = Duration::from_secs(2);
 
 pub struct Guard {
     store: Store,
-    cluster: Arc<ClusterId>,
+    cluster: ClusterId,
     limits: CallLimits,
     clients: Clients,
 }
 
 impl Guard {
     pub fn new(cluster: ClusterId, tokens: Tokens, audit: Audit) -> Self {
-        let (store, limits) = (tokens.store.clone(), CallLimits::default());
-        Self {
-            store,
-            cluster: Arc::new(cluster),
-            limits: limits.clone(),
-            clients: Clients { tokens, audit, limits },
-        }
+        let store = tokens.store.clone();
+        let limits = CallLimits::default();
+        let clients = Clients { tokens, audit, limits: limits.clone() };
+        Self { store, cluster, limits, clients }
     }
 
     /// Passes the request to `serve` if its sender may make the call.
@@ -52,66 +55,98 @@ impl Guard {
         F: Future<Output = Result<Response, Status>> + Send,
     {
         if request.headers().contains_key(AUTHORIZATION) {
-            return self
-                .clients
-                .call_with_token(request, Box::new(|request| serve(request).boxed()))
-                .boxed()
-                .await;
+            return self.clients.call_with_token(request, boxed(serve)).boxed().await;
         }
+
         let peer = Peer::of(request.extensions()).clone();
-        let _call =
-            self.limits.begin(&peer, Connection::of(request.extensions()).and_then(caller::address))?;
+        let address = Connection::of(request.extensions()).and_then(caller::address);
+        let _permit = self.limits.begin(&peer, address)?;
+
         let admitted = self.admit(request.uri().path(), &peer).await;
-        let rule = admitted.inspect_err(|denied| tracing::debug!(%denied, "refused a call"))?;
-        // A node renews its certificate with the same call with which it has joined.
-        let is_renewal = rule.call.role.is_none() && peer != Peer::Anonymous;
-        // A manager holds all secrets anyway.
-        let is_disclosure = rule.call.discloses.is_some() && peer == Peer::Local;
-        let call = async {
-            if (rule.call.is_audited && !is_renewal) || is_disclosure {
-                return self
-                    .clients
-                    .call(request, rule.call, None, Box::new(|request| serve(request).boxed()))
-                    .boxed()
-                    .await;
-            }
-            if rule.call.role.is_some() {
-                // A local client or a manager may write anything, and this call needs no entry.
-                request.extensions_mut().insert(Actor::System);
+        let call = admitted.inspect_err(|denied| tracing::debug!(%denied, "refused a call"))?;
+
+        let response = async {
+            match Handling::of(call, &peer) {
+                Handling::Audited => {
+                    return self.clients.call(request, call, None, boxed(serve)).boxed().await;
+                }
+                Handling::Trusted => {
+                    request.extensions_mut().insert(Actor::System);
+                }
+                Handling::Internal => {}
             }
             serve(request_size::check(request).await?).await
         };
+
         if peer != Peer::Anonymous {
-            return call.await;
+            return response.await;
         }
-        let late = |_| Status::deadline_exceeded("the call took too long");
-        tokio::time::timeout(ANONYMOUS_CALL_TIMEOUT, call).await.map_err(late)?
+        match tokio::time::timeout(ANONYMOUS_CALL_TIMEOUT, response).await {
+            Ok(response) => response,
+            Err(_elapsed) => Err(Status::deadline_exceeded("the call took too long")),
+        }
     }
 
-    async fn admit(&self, path: &str, peer: &Peer) -> Result<Rule, Denied> {
-        let rule = check(path, peer, &self.cluster)?;
-        let Peer::Node { id, .. } = peer else { return Ok(rule) };
-        if !rule.known {
-            return Ok(rule);
+    async fn admit(&self, path: &str, peer: &Peer) -> Result<&'static Call, Denied> {
+        let rule = peers::check(path, peer, &self.cluster)?;
+
+        if let Peer::Node { id, .. } = peer
+            && rule.membership == Membership::Required
+        {
+            let standing = self.standing(id).await;
+            peers::check_member(path, rule, id, standing)?;
         }
-        let role = self.role_in_store(id).await;
-        if role.is_none() && !self.is_current() {
-            return Err(Denied::Unknown(id.clone()));
-        }
-        check_member(path, rule, id, role).map(|()| rule)
+        Ok(rule.call)
     }
 
-    /// Returns whether a node that is not in the replica was certainly removed from the swarm. A manager without a
-    /// leader or without data does not know that, and a node stops all its tasks when it gets this answer.
-    fn is_current(&self) -> bool {
-        self.store.view().cluster().is_some() && self.store.leadership().borrow().leader.is_some()
-    }
-
-    async fn role_in_store(&self, node: &NodeId) -> Option<Role> {
+    async fn standing(&self, node: &NodeId) -> Standing {
         if let Some(node) = self.store.view().node(node) {
-            return Some(node.role);
+            return Standing::Member(node.role);
         }
+
         let appearance = until_found(&self.store, |view| view.node(node).map(|node| node.role));
-        tokio::time::timeout(REPLICA_LAG, appearance).await.ok()
+        if let Ok(role) = tokio::time::timeout(REPLICA_LAG, appearance).await {
+            return Standing::Member(role);
+        }
+
+        // A node stops all its tasks when it hears that it was removed, so the manager must be sure.
+        let has_data = self.store.view().cluster().is_some();
+        let has_leader = self.store.leadership().borrow().leader.is_some();
+        if has_data && has_leader { Standing::Removed } else { Standing::Unknown }
     }
+}
+
+/// How the call of an admitted peer is served.
+enum Handling {
+    /// With an admin's rights, and with an entry in the audit log.
+    Audited,
+    /// A local client or a manager may write anything, and this call needs no entry.
+    Trusted,
+    /// The handler writes nothing on a client's behalf, so it gets no actor.
+    Internal,
+}
+
+impl Handling {
+    fn of(call: &Call, peer: &Peer) -> Self {
+        let is_internal = call.role.is_none();
+        // A node renews its certificate with the call with which it has joined. Only the join is recorded.
+        let is_renewal = is_internal && *peer != Peer::Anonymous;
+        // A manager holds all secrets anyway.
+        let is_disclosure = call.discloses.is_some() && *peer == Peer::Local;
+
+        if (call.is_audited && !is_renewal) || is_disclosure {
+            Self::Audited
+        } else if is_internal {
+            Self::Internal
+        } else {
+            Self::Trusted
+        }
+    }
+}
+
+fn boxed<'a, F>(serve: impl FnOnce(Request) -> F + Send + 'a) -> Serve<'a>
+where
+    F: Future<Output = Result<Response, Status>> + Send + 'a,
+{
+    Box::new(|request| serve(request).boxed())
 }

@@ -14,24 +14,29 @@ use super::rule::{Call, admin, internal, operator, viewer};
 pub struct Rule {
     /// Those that may make the call without a token.
     pub callers: Callers,
-    /// Set if the caller must be a node that is in this manager's replica.
-    pub known: bool,
+    pub membership: Membership,
     pub call: &'static Call,
 }
 
-/// The fields `callers` and `known` of a rule.
-type Peers = (Callers, bool);
+/// Says whether a node that makes the call must be in this manager's replica.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Membership {
+    Required,
+    Unchecked,
+}
 
-const OPERATORS: Peers = (Callers::LOCAL.and(Callers::MANAGER), true);
-const NODES: Peers = (Callers::WORKER.and(Callers::MANAGER), true);
-const MANAGERS: Peers = (Callers::MANAGER, true);
+type Peers = (Callers, Membership);
+
+const OPERATORS: Peers = (Callers::LOCAL.and(Callers::MANAGER), Membership::Required);
+const NODES: Peers = (Callers::WORKER.and(Callers::MANAGER), Membership::Required);
+const MANAGERS: Peers = (Callers::MANAGER, Membership::Required);
 const EVERYONE: Peers =
-    (Callers::LOCAL.and(Callers::MANAGER).and(Callers::WORKER).and(Callers::ANONYMOUS), true);
-const LOCALS: Peers = (Callers::LOCAL, true);
+    (Callers::LOCAL.and(Callers::MANAGER).and(Callers::WORKER).and(Callers::ANONYMOUS), Membership::Required);
+const LOCALS: Peers = (Callers::LOCAL, Membership::Required);
 /// Replication fills the replica. A manager that is new, or was away while another joined, must accept calls of the
 /// leader before the leader is in its replica. Raft's own membership decides whom it follows. Other calls between
 /// managers go to the leader, which has every manager in its replica.
-const REPLICATION: Peers = (Callers::MANAGER, false);
+const REPLICATION: Peers = (Callers::MANAGER, Membership::Unchecked);
 
 /// The only call that a one-time login may make.
 pub(super) const LOG_IN: &str = "LogIn";
@@ -193,8 +198,8 @@ const TABLE: &[(&str, Peers, &[Call])] = &[
 /// Returns the rule for a path `/<package>.<service>/<call>`. A call without a rule is refused.
 pub fn rule(path: &str) -> Option<Rule> {
     let (service, name) = path.strip_prefix('/')?.split_once('/')?;
-    TABLE.iter().filter(|(known, ..)| *known == service).find_map(|&(_, (callers, known), calls)| {
-        Some(Rule { callers, known, call: calls.iter().find(|call| call.name == name)? })
+    TABLE.iter().filter(|(known, ..)| *known == service).find_map(|&(_, (callers, membership), calls)| {
+        Some(Rule { callers, membership, call: calls.iter().find(|call| call.name == name)? })
     })
 }
 
