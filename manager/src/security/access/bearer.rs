@@ -15,6 +15,8 @@ use raft_store::Store;
 use tokio::sync::watch;
 use tonic::Status;
 
+use super::call_limits::Permit;
+
 /// An election takes less.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(4);
 
@@ -27,14 +29,20 @@ pub struct Tokens {
 
 /// The id of the token that a request presents, whether it exists or not.
 pub(super) fn presented(headers: &HeaderMap) -> Option<TokenId> {
-    let (scheme, token) = headers.get(AUTHORIZATION)?.to_str().ok()?.split_once(' ')?;
-    let token: AccessToken = token.trim().parse().ok().filter(|_| scheme.eq_ignore_ascii_case(BEARER))?;
+    let header = headers.get(AUTHORIZATION)?.to_str().ok()?;
+    let (scheme, token) = header.split_once(' ')?;
+    if !scheme.eq_ignore_ascii_case(BEARER) {
+        return None;
+    }
+
+    let token: AccessToken = token.trim().parse().ok()?;
     Some(token.id())
 }
 
 pub(super) fn invalid() -> Status {
     Status::unauthenticated(
-        "the access token is unknown, revoked or expired: an admin can make another with \"swarmctl token create\"",
+        "the access token is unknown, revoked or expired: an admin can make another with \
+         \"swarmctl token create\"",
     )
 }
 
@@ -42,25 +50,40 @@ impl Tokens {
     /// Waits until this manager knows every token and revocation so far.
     pub(super) async fn catch_up(&self) -> Result<(), Status> {
         match tokio::time::timeout(LEADER_TIMEOUT, self.store.linearize()).await {
-            Ok(Ok(())) => Ok(()),
-            _ => Err(Status::unavailable(
-                "this manager has no leader, so it cannot check the token: most managers must be up and reach each other",
-            )),
+            Ok(Ok(())) => return Ok(()),
+            Ok(Err(error)) => tracing::debug!(%error, "cannot catch up with the leader to check a token"),
+            Err(_elapsed) => tracing::debug!("no leader has answered in time to check a token"),
         }
+
+        Err(Status::unavailable(
+            "this manager has no leader, so it cannot check the token: most managers must be up and reach \
+             each other",
+        ))
     }
 
+    /// Returns the token if it is valid now.
     pub(super) fn find(&self, id: &TokenId) -> Option<Arc<Token>> {
         let view = self.store.view();
-        let token = view.token(id).filter(|token| !token.has_expired(self.store.wall_clock().now()))?;
+        let token = view.token(id)?;
+        if token.has_expired(self.store.wall_clock().now()) {
+            return None;
+        }
+
         // A session may have been made on another manager just while its token was revoked.
-        token.parent.iter().all(|parent| view.token(parent).is_some()).then(|| Arc::clone(token))
+        if token.parent.as_ref().is_some_and(|parent| view.token(parent).is_none()) {
+            return None;
+        }
+        Some(Arc::clone(token))
     }
 
-    /// Ends `body` with an error as soon as the token is no longer valid. `held` is dropped with the body.
-    pub(super) fn limit(&self, mut body: Body, id: TokenId, held: impl Send + 'static) -> Body {
+    /// Ends `body` with an error as soon as the token is no longer valid. `permit` is dropped with the body.
+    pub(super) fn while_valid(&self, mut body: Body, id: TokenId, permit: Option<Permit>) -> Body {
         let ended = self.clone().until_invalid(id);
+
         Body::new(StreamBody::new(async_stream::stream! {
-            let (mut ended, _held) = (std::pin::pin!(ended), held);
+            let mut ended = std::pin::pin!(ended);
+            let _permit = permit;
+
             let status = loop {
                 tokio::select! {
                     biased;
@@ -72,15 +95,20 @@ impl Tokens {
                     },
                 }
             };
-            yield Ok(Frame::trailers(status.into_http::<()>().into_parts().0.headers));
+
+            let (head, ()) = status.into_http::<()>().into_parts();
+            yield Ok(Frame::trailers(head.headers));
         }))
     }
 
     async fn until_invalid(mut self, id: TokenId) {
         while let Some(token) = self.find(&id) {
             let now = self.store.wall_clock().now();
-            let left =
-                token.expires_at.map_or(Duration::MAX, |end| end.duration_since(now).unwrap_or_default());
+            let left = match token.expires_at {
+                Some(end) => end.duration_since(now).unwrap_or_default(),
+                None => Duration::MAX,
+            };
+
             if let Ok(Err(_stopped)) = tokio::time::timeout(left, self.revocations.changed()).await {
                 // The manager stops, and ends its streams with a status that makes clients try another one.
                 std::future::pending::<()>().await;

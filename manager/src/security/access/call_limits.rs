@@ -39,8 +39,8 @@ enum Account {
 #[derive(Clone, Default)]
 pub struct CallLimits(Arc<Mutex<HashMap<Account, usize>>>);
 
-/// A call that is under way.
-pub struct Call {
+/// Counts as one call until it is dropped.
+pub struct Permit {
     limits: CallLimits,
     accounts: Vec<Account>,
 }
@@ -48,7 +48,7 @@ pub struct Call {
 impl CallLimits {
     /// Counts a call until the result is dropped. Returns none for clients on this machine and for managers, which call
     /// on behalf of many others: they have no limit.
-    pub fn begin(&self, peer: &Peer, from: Option<IpAddr>) -> Result<Option<Call>, Status> {
+    pub fn begin(&self, peer: &Peer, from: Option<IpAddr>) -> Result<Option<Permit>, Status> {
         let accounts = match peer {
             Peer::Local | Peer::Node { role: Role::Manager, .. } => return Ok(None),
             Peer::Node { id, role: Role::Worker, .. } => vec![(Account::Worker(id.clone()), MAX_OF_WORKER)],
@@ -60,11 +60,11 @@ impl CallLimits {
         self.count(accounts).map(Some)
     }
 
-    pub fn begin_with_token(&self, token: &Token) -> Result<Call, Status> {
+    pub fn begin_with_token(&self, token: &Token) -> Result<Permit, Status> {
         self.count(vec![(Account::Token(token.parent.as_ref().unwrap_or(&token.id).clone()), MAX_OF_TOKEN)])
     }
 
-    fn count(&self, accounts: Vec<(Account, usize)>) -> Result<Call, Status> {
+    fn count(&self, accounts: Vec<(Account, usize)>) -> Result<Permit, Status> {
         let mut calls = self.0.lock();
         if accounts
             .iter()
@@ -74,11 +74,11 @@ impl CallLimits {
         }
         let accounts: Vec<Account> = accounts.into_iter().map(|(account, _)| account).collect();
         accounts.iter().for_each(|account| *calls.entry(account.clone()).or_default() += 1);
-        Ok(Call { limits: self.clone(), accounts })
+        Ok(Permit { limits: self.clone(), accounts })
     }
 }
 
-impl Drop for Call {
+impl Drop for Permit {
     fn drop(&mut self) {
         let mut calls = self.limits.0.lock();
         for account in &self.accounts {

@@ -1,4 +1,7 @@
-//! The checks for the calls of people and their tools: tokens, roles, and the audit log. See `docs/internals/access.md`.
+//! Serves the calls of people and their tools, and records them in the audit log.
+//!
+//! The token, its role and the request's target are checked before the handler runs. The handler's writes
+//! are checked as it makes them, and its answer is redacted on the way back.
 
 use std::sync::Arc;
 
@@ -7,20 +10,19 @@ use axum::response::Response;
 use futures_util::future::BoxFuture;
 use http::header::ORIGIN;
 use identity::{Connection, Peer};
-use proto::model::{AccessRole, Grant, Token, TokenKind};
+use proto::model::{AccessRole, Grant, Token};
 use raft_store::Actor;
 use tonic::Status;
 
 use super::bearer::{self, Tokens};
 use super::call_limits::CallLimits;
 use super::denied::Denied;
-use super::redact::Reader;
+use super::redact::{Reader, Redactor};
 use super::review::CallReview;
 use super::rule::{Call, Scope};
 use super::target::Target;
 use super::{caller, messages, request_size, table};
 use crate::security::audit::{Attempt, Audit};
-use crate::security::rights::needs_role;
 
 /// Passes a request to its service.
 pub type Serve<'a> = Box<dyn FnOnce(Request) -> BoxFuture<'a, Result<Response, Status>> + Send + 'a>;
@@ -36,24 +38,28 @@ impl Clients {
     pub async fn call_with_token(&self, mut request: Request, serve: Serve<'_>) -> Result<Response, Status> {
         let path = request.uri().path();
         let call = table::rule(path).ok_or_else(|| Denied::UnknownCall { path: path.into() })?.call;
+
         let token = self.authenticate(&mut request, call).await?;
         let permit = self.limits.begin_with_token(&token)?;
         request.extensions_mut().insert(Arc::clone(&token));
-        let request = request.map(|body| self.tokens.limit(body, token.id.clone(), ()));
+        let request = request.map(|body| self.tokens.while_valid(body, token.id.clone(), None));
+
         let mut response = self.call(request, call, Some(&token), serve).await?;
-        if let Some(redact) = call.redactor.filter(|_| token.grant != Grant::FULL) {
-            let (store, grant) = (self.tokens.store.clone(), token.grant.clone());
-            let rewrite = move |message| redact(message, &Reader { grant: &grant, tables: &store.view() });
-            response = response.map(|body| messages::map(body, rewrite));
+        if let Some(redactor) = call.redactor
+            && token.grant != Grant::FULL
+        {
+            response = self.redact(response, redactor, token.grant.clone());
         }
+
         // A change may revoke its own token, and must still be answered. An error has no body.
         if call.is_audited || response.headers().contains_key(Status::GRPC_STATUS) {
             return Ok(response);
         }
-        Ok(response.map(|body| self.tokens.limit(body, token.id.clone(), permit)))
+        Ok(response.map(|body| self.tokens.while_valid(body, token.id.clone(), Some(permit))))
     }
 
-    /// Serves a call, and records it if it changes something or is refused. Without a token, the caller has been admitted.
+    /// Serves a call, and records it if it changes something, discloses a secret or is refused. A caller
+    /// without a token must have been admitted by the guard, and has all rights.
     pub async fn call(
         &self,
         request: Request,
@@ -61,62 +67,69 @@ impl Clients {
         token: Option<&Token>,
         serve: Serve<'_>,
     ) -> Result<Response, Status> {
-        let mut attempt = self.attempt(&request, call);
         let grant = token.map_or(Grant::FULL, |token| token.grant.clone());
-        let (mut request, target) =
-            self.find_target(request_size::check(request).await?, call, &grant).await?;
+        let mut attempt = self.audit.attempt(request.extensions(), call.action);
+
+        // The target comes first, so that the entry of a refusal names it.
+        let request = request_size::check(request).await?;
+        let (mut request, target) = self.find_target(request, call, &grant).await?;
         attempt.target.clone_from(&target.name);
         attempt.arguments.clone_from(&target.arguments);
-        if let Some(token) = token
-            && let Err(reason) = check_role(call, token).and_then(|()| target.check(&token.grant))
-        {
-            return Err(self.audit.record_error(&attempt, Status::permission_denied(reason)));
+
+        if let Some(token) = token {
+            call.check_role(token).map_err(|reason| self.refuse(&attempt, reason))?;
+            target.check(&grant).map_err(|reason| self.refuse(&attempt, reason))?;
         }
 
-        let disclosure =
-            call.discloses.filter(|_| grant.role == AccessRole::Admin && !target.declines_secret);
+        // The review records a successful change, in the change's own transaction.
+        let sees_secret = grant.role == AccessRole::Admin && !target.declines_secret;
         let review = Arc::new(CallReview::new(attempt, grant, call.is_audited));
         request.extensions_mut().insert(Actor::Client(review.clone()));
         let response = serve(request).await?;
 
-        match (Status::from_header_map(response.headers()), disclosure) {
-            (Some(status), _) if call.is_audited => {
-                return Err(self.audit.record_error(&review.attempt, status));
+        if let Some(failure) = Status::from_header_map(response.headers()) {
+            if call.is_audited {
+                return Err(self.audit.record_error(&review.attempt, failure));
             }
-            (None, Some(action)) => self.audit.record_disclosure(review.attempt.clone(), action),
-            _ => {}
+        } else if sees_secret && let Some(action) = call.discloses {
+            self.audit.record_disclosure(review.attempt.clone(), action);
         }
         Ok(response)
     }
 
+    /// `request` is borrowed mutably only because its body is not `Sync`.
     async fn authenticate(&self, request: &mut Request, call: &Call) -> Result<Arc<Token>, Status> {
-        let attempt = self.attempt(request, call);
+        let attempt = self.audit.attempt(request.extensions(), call.action);
+
         // The dashboard passes this header on only if it is not its own origin.
         if let Some(origin) = request.headers().get(ORIGIN) {
-            let reason = format!(
-                "the request comes from another origin: {}",
-                String::from_utf8_lossy(origin.as_bytes())
-            );
-            return Err(self.audit.record_error(&attempt, Status::permission_denied(reason)));
+            let origin = String::from_utf8_lossy(origin.as_bytes());
+            return Err(self.refuse(&attempt, format!("the request comes from another origin: {origin}")));
         }
-        let (id, connection) =
-            (bearer::presented(request.headers()), Connection::of(request.extensions()).cloned());
-        let find = || self.tokens.find(id.as_ref()?);
-        // Guessing must not cause messages between the managers.
-        if find().is_some() || !self.audit.is_rate_limited(&attempt) {
-            let _waiting =
-                self.limits.begin(&Peer::Anonymous, connection.as_ref().and_then(caller::address))?;
+
+        let connection = Connection::of(request.extensions()).cloned();
+        let id = bearer::presented(request.headers());
+        let find_token = || self.tokens.find(id.as_ref()?);
+
+        // Another manager may just have created or revoked the token. But guessing must not cause messages
+        // between the managers.
+        let is_guessing = find_token().is_none() && self.audit.is_rate_limited(&attempt);
+        if !is_guessing {
+            let address = connection.as_ref().and_then(caller::address);
+            let _permit = self.limits.begin(&Peer::Anonymous, address)?;
             self.tokens.catch_up().await?;
         }
-        let token = find().ok_or_else(|| self.audit.record_error(&attempt, bearer::invalid()))?;
-        connection.iter().for_each(Connection::keep_open);
+
+        let Some(token) = find_token() else {
+            return Err(self.audit.record_error(&attempt, bearer::invalid()));
+        };
+        if let Some(connection) = &connection {
+            connection.keep_open();
+        }
         Ok(token)
     }
 
-    fn attempt(&self, request: &Request, call: &Call) -> Attempt {
-        self.audit.attempt(request.extensions(), call.action)
-    }
-
+    /// Also returns the request, completed with the token's stack if it names none.
     async fn find_target(
         &self,
         request: Request,
@@ -124,47 +137,35 @@ impl Clients {
         grant: &Grant,
     ) -> Result<(Request, Target), Status> {
         match call.scope {
-            Scope::Swarm => Ok((request, Target::of_swarm(""))),
+            Scope::Swarm => Ok((request, Target::whole_swarm())),
+            Scope::Shared => Ok((request, Target::shared())),
             Scope::Tunnel => {
                 let target = Target::of_tunnel(request.headers(), &self.tokens.store.view());
                 Ok((request, target))
             }
-            Scope::Shared => Ok((request, Target::default())),
             Scope::Target(find) => {
                 let (mut request, mut message) = messages::peek(request).await?;
                 if !grant.is_for_whole_swarm()
-                    && let Some(completed) =
-                        call.completer.and_then(|complete| complete(message.clone(), grant))
+                    && let Some(complete) = call.completer
+                    && let Some(completed) = complete(message.clone(), grant)
                 {
                     message = completed;
                     messages::replace(&mut request, message.clone());
                 }
 
-                // The service explains a malformed request.
-                Ok((
-                    request,
-                    find(message, &self.tokens.store.view()).unwrap_or_else(|| Target::of_swarm("")),
-                ))
+                let target = find(message, &self.tokens.store.view());
+                Ok((request, target))
             }
         }
     }
-}
 
-fn check_role(call: &Call, token: &Token) -> Result<(), String> {
-    match call.role {
-        _ if token.kind == TokenKind::Login && call.name != table::LOG_IN => {
-            Err("a one-time login only opens the dashboard".into())
-        }
-        None => Err(format!(
-            "no token allows {}: run the command on that machine, or use --host ssh://…",
-            call.name
-        )),
-        Some(_) if call.serves_exec && token.grant.may_exec => Ok(()),
-        Some(role) if call.serves_exec && token.grant.role < role => {
-            let refusal = needs_role(call.action, role, &token.grant);
-            Err(format!("{refusal}; for \"task exec\", an operator's token with --allow-exec is enough"))
-        }
-        Some(role) if token.grant.role < role => Err(needs_role(call.action, role, &token.grant)),
-        Some(_) => Ok(()),
+    fn redact(&self, response: Response, redactor: Redactor, grant: Grant) -> Response {
+        let store = self.tokens.store.clone();
+        let rewrite = move |message| redactor(message, &Reader { grant: &grant, tables: &store.view() });
+        response.map(|body| messages::map(body, rewrite))
+    }
+
+    fn refuse(&self, attempt: &Attempt, reason: String) -> Status {
+        self.audit.record_error(attempt, Status::permission_denied(reason))
     }
 }

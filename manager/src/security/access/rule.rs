@@ -1,10 +1,17 @@
-//! One row of the access table.
+//! One row of the access table, and the check of a token's role against it.
+//!
+//! A row begins with the least role, such as `operator("RemoveService")`. It is closed to the tokens of
+//! stacks until a method such as [`Call::on`] gives it a [`Scope`].
 
-use proto::model::AccessRole;
+use proto::model::{AccessRole, Token, TokenKind};
 
 use super::complete::{self, Complete, Completer};
 use super::redact::{self, Redact, Redactor};
 use super::target::{self, FindTarget, Targeted};
+use crate::security::rights::needs_role;
+
+/// The only call that a one-time login may make.
+pub(super) const LOG_IN: &str = "LogIn";
 
 #[derive(Clone, Copy, Debug)]
 pub struct Call {
@@ -17,8 +24,6 @@ pub struct Call {
     pub is_audited: bool,
     /// The name under which the audit log records that an admin has read a secret with this call.
     pub(super) discloses: Option<&'static str>,
-    /// A token that may exec can make the call in spite of its role.
-    pub(super) serves_exec: bool,
     pub(super) completer: Option<Completer>,
     pub(super) scope: Scope,
     pub(super) redactor: Option<Redactor>,
@@ -33,7 +38,8 @@ pub(super) enum Scope {
     Shared,
     /// It may if the target of the request is in its stack.
     Target(FindTarget),
-    /// It may, and the handler checks the request that follows in the tunnel.
+    /// It may, and the handler checks the request that follows in the tunnel. A token that may exec can make
+    /// such a call whatever its role.
     Tunnel,
 }
 
@@ -45,7 +51,6 @@ pub(super) const fn internal(name: &'static str) -> Call {
         action: name,
         is_audited: false,
         discloses: None,
-        serves_exec: false,
         completer: None,
         scope: Scope::Swarm,
         redactor: None,
@@ -65,6 +70,31 @@ pub(super) const fn admin(name: &'static str) -> Call {
 }
 
 impl Call {
+    pub(super) fn check_role(&self, token: &Token) -> Result<(), String> {
+        if token.kind == TokenKind::Login && self.name != LOG_IN {
+            return Err("a one-time login only opens the dashboard".into());
+        }
+        let Some(role) = self.role else {
+            let name = self.name;
+            return Err(format!(
+                "no token allows {name}: run the command on that machine, or use --host ssh://…"
+            ));
+        };
+
+        if token.grant.role >= role {
+            return Ok(());
+        }
+
+        let refusal = needs_role(self.action, role, &token.grant);
+        match self.scope {
+            Scope::Tunnel if token.grant.may_exec => Ok(()),
+            Scope::Tunnel => {
+                Err(format!("{refusal}; for \"task exec\", an operator's token with --allow-exec is enough"))
+            }
+            Scope::Swarm | Scope::Shared | Scope::Target(_) => Err(refusal),
+        }
+    }
+
     pub(super) const fn audited(self, action: &'static str) -> Self {
         Self { action, is_audited: true, ..self }
     }
@@ -91,7 +121,7 @@ impl Call {
     }
 
     pub(super) const fn or_exec(self) -> Self {
-        Self { serves_exec: true, scope: Scope::Tunnel, ..self }
+        Self { scope: Scope::Tunnel, ..self }
     }
 
     pub(super) const fn redacts<Response: Redact>(self) -> Self {

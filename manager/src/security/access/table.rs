@@ -8,7 +8,7 @@ use proto::wire::*;
 use proto::{image, notify, stack, volume};
 
 use super::callers::Callers;
-use super::rule::{Call, admin, internal, operator, viewer};
+use super::rule::{Call, LOG_IN, admin, internal, operator, viewer};
 
 #[derive(Clone, Copy, Debug)]
 pub struct Rule {
@@ -37,9 +37,6 @@ const LOCALS: Peers = (Callers::LOCAL, Membership::Required);
 /// leader before the leader is in its replica. Raft's own membership decides whom it follows. Other calls between
 /// managers go to the leader, which has every manager in its replica.
 const REPLICATION: Peers = (Callers::MANAGER, Membership::Unchecked);
-
-/// The only call that a one-time login may make.
-pub(super) const LOG_IN: &str = "LogIn";
 
 #[rustfmt::skip]
 const TABLE: &[(&str, Peers, &[Call])] = &[

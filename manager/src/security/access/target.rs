@@ -1,233 +1,155 @@
-//! Finds the object that a request is about: for the audit log, and to keep a token within its stack.
+//! Finds the object that a request is about: for the audit log, and to keep a token within its stacks.
+//!
+//! A token passes if it covers the owner of every object that the request names. `requests` finds these
+//! objects for each kind of request.
+
+mod requests;
 
 use http::HeaderMap;
 use prost::bytes::Bytes;
-use proto::model::{AccessRole, Annotations, Grant, ImageReference, NameRule, STACK_LABEL, SwarmImage};
-use proto::stats::history_request::Subject;
-use proto::wire::update_service_request::Rollback;
-use proto::{Payload, account, image, local, network, notify, stack, stats, tunnel, volume, wire};
+use proto::model::{AccessRole, Annotations, Grant, STACK_LABEL};
+use proto::{Payload, tunnel, wire};
 use raft_store::Tables;
 
 use crate::security::rights::{needs_role, outside_of_stack};
 
-/// Returns `None` for a malformed request.
-pub(super) type FindTarget = fn(Bytes, &Tables) -> Option<Target>;
+pub(super) type FindTarget = fn(Bytes, &Tables) -> Target;
 
 pub(super) trait Targeted: Payload {
     fn target(self, tables: &Tables) -> Target;
 }
 
-pub(super) fn find<R: Targeted>(request: Bytes, tables: &Tables) -> Option<Target> {
-    Some(R::from_bytes(request).ok()?.target(tables))
+pub(super) fn find<R: Targeted>(request: Bytes, tables: &Tables) -> Target {
+    match R::from_bytes(request) {
+        Ok(request) => request.target(tables),
+        // A stack's token is refused. To other callers, the service explains what is malformed.
+        Err(_) => Target::whole_swarm(),
+    }
 }
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct Target {
     pub name: String,
     /// The part of the request that the audit log shows beside the name.
     pub arguments: String,
-    /// The stack of each named object, or `None` for one outside of all stacks. An object that does not exist has no entry,
-    /// so that its handler can say so.
-    stacks: Vec<Option<String>>,
-    /// A higher role than the call usually needs, and the reason.
-    needs: Option<(AccessRole, &'static str)>,
-    /// The request creates the object.
-    is_new: bool,
+    /// An object that does not exist has no entry, so that its handler can say so.
+    owners: Vec<Owner>,
+    higher_role: Option<HigherRole>,
     /// The client has asked for an answer without the secret that the call usually discloses.
     pub declines_secret: bool,
 }
 
+#[derive(Debug, PartialEq, Eq)]
+enum Owner {
+    Stack(String),
+    /// The object is outside of all stacks.
+    Swarm,
+    /// The request creates the object, and names no stack for it.
+    Unspecified,
+}
+
+/// This request needs more than its call usually does.
+#[derive(Debug)]
+struct HigherRole {
+    role: AccessRole,
+    what: &'static str,
+}
+
+impl Owner {
+    fn stack(&self) -> Option<&str> {
+        match self {
+            Self::Stack(name) => Some(name),
+            Self::Swarm | Self::Unspecified => None,
+        }
+    }
+}
+
 impl Target {
     pub fn check(&self, grant: &Grant) -> Result<(), String> {
-        if let Some((role, what)) = self.needs.filter(|(role, _)| grant.role < *role) {
+        if let Some(HigherRole { role, what }) = self.higher_role
+            && grant.role < role
+        {
             return Err(needs_role(what, role, grant));
         }
-        if self.stacks.iter().all(|stack| grant.covers(stack.as_deref())) {
-            return Ok(());
-        }
 
-        let refusal = outside_of_stack(if self.name.is_empty() { "this request" } else { &self.name }, grant);
-        if self.is_new && self.stacks == [None] {
-            let prefixes = Vec::from_iter(grant.stacks.iter().map(|stack| format!("{stack}_")));
-            return Err(format!("{refusal}: choose a name that begins with {}", prefixes.join(" or ")));
+        match self.owners.iter().find(|owner| !grant.covers(owner.stack())) {
+            Some(owner) => Err(self.refusal(owner, grant)),
+            None => Ok(()),
         }
-        Err(refusal)
     }
 
-    pub fn of_swarm(name: impl Into<String>) -> Self {
-        Self { name: name.into(), stacks: vec![None], ..Self::default() }
+    fn refusal(&self, owner: &Owner, grant: &Grant) -> String {
+        let what = if self.name.is_empty() { "this request" } else { &self.name };
+        let refusal = outside_of_stack(what, grant);
+        if *owner != Owner::Unspecified {
+            return refusal;
+        }
+
+        let prefixes = Vec::from_iter(grant.stacks.iter().map(|stack| format!("{stack}_")));
+        format!("{refusal}: choose a name that begins with {}", prefixes.join(" or "))
+    }
+
+    fn new(name: impl Into<String>, owners: Vec<Owner>) -> Self {
+        Self {
+            name: name.into(),
+            arguments: String::new(),
+            owners,
+            higher_role: None,
+            declines_secret: false,
+        }
+    }
+
+    /// Every token passes.
+    pub fn shared() -> Self {
+        Self::new("", Vec::new())
+    }
+
+    /// No token that is limited to stacks passes.
+    pub fn whole_swarm() -> Self {
+        Self::of_swarm("")
     }
 
     /// It has only a name, since the client merely claims it.
     pub fn of_tunnel(headers: &HeaderMap, tables: &Tables) -> Self {
         let id = headers.get(tunnel::SUBJECT).and_then(|id| id.to_str().ok()).unwrap_or_default();
-        let of_task = tables.task(&id.into()).map(|task| task.annotations.name.as_str());
-        let name = of_task.or_else(|| Some(tables.node(&id.into())?.name()));
-        Self { name: name.unwrap_or_default().into(), ..Self::default() }
+        let name = match tables.task(&id.into()) {
+            Some(task) => task.annotations.name.as_str(),
+            None => tables.node(&id.into()).map_or("", |node| node.name()),
+        };
+        Self::new(name, Vec::new())
+    }
+
+    fn of_swarm(name: impl Into<String>) -> Self {
+        Self::new(name, vec![Owner::Swarm])
     }
 
     fn of_stack(name: String) -> Self {
-        Self { stacks: vec![Some(name.clone())], name, ..Self::default() }
+        Self::new(name.clone(), vec![Owner::Stack(name)])
     }
 
     fn of_stacks(first: String, more: Vec<String>) -> Self {
         let mut target = Self::of_stack(first);
-        target.stacks.extend(more.into_iter().map(Some));
+        target.owners.extend(more.into_iter().map(Owner::Stack));
         target
     }
 
     fn stored(id: &str, found: Option<&Annotations>) -> Self {
-        let stacks = Vec::from_iter(found.map(|found| found.stack().map(String::from)));
-        Self { name: found.map_or(id, |found| &found.name).into(), stacks, ..Self::default() }
+        let Some(found) = found else { return Self::new(id, Vec::new()) };
+        let owner = found.stack().map_or(Owner::Swarm, |stack| Owner::Stack(stack.into()));
+        Self::new(&found.name, vec![owner])
     }
 
     fn created(annotations: Option<wire::Annotations>) -> Self {
         let mut annotations = annotations.unwrap_or_default();
-        Self {
-            stacks: vec![annotations.labels.remove(STACK_LABEL)],
-            name: annotations.name,
-            is_new: true,
-            ..Self::default()
-        }
+        let owner = annotations.labels.remove(STACK_LABEL).map_or(Owner::Unspecified, Owner::Stack);
+        Self::new(annotations.name, vec![owner])
     }
 
     fn several(targets: impl IntoIterator<Item = Self>) -> Self {
-        Self { stacks: targets.into_iter().flat_map(|target| target.stacks).collect(), ..Self::default() }
+        Self::new("", targets.into_iter().flat_map(|target| target.owners).collect())
     }
-}
 
-fn node(tables: &Tables, id: &str) -> Target {
-    Target::of_swarm(tables.node(&id.into()).map_or(id, |node| node.name()))
-}
-
-fn service(tables: &Tables, id: &str) -> Target {
-    Target::stored(id, tables.service(&id.into()).map(|service| &service.spec.annotations))
-}
-
-fn service_update(tables: &Tables, request: &wire::UpdateServiceRequest) -> Target {
-    let arguments = match request.rollback() {
-        Rollback::Previous => "rollback",
-        Rollback::None => "",
-    };
-    Target { arguments: arguments.into(), ..service(tables, &request.service_id) }
-}
-
-/// The service's own command is left out, since the project may have put a password into it.
-fn one_off(request: stack::CreateOneOffRequest) -> Target {
-    let command = [request.entrypoint, request.command].concat().join(" ");
-    Target { arguments: command.trim().into(), ..Target::of_stack(request.name) }
-}
-
-fn task(tables: &Tables, id: &str) -> Target {
-    let Some(task) = tables.task(&id.into()) else { return Target::stored(id, None) };
-    let owner =
-        tables.service(&task.service).map_or(&task.service_annotations, |service| &service.spec.annotations);
-    Target { name: task.annotations.name.clone(), ..Target::stored(id, Some(owner)) }
-}
-
-fn data(tables: &Tables, id: &str) -> Target {
-    Target::stored(id, tables.data_object(&id.into()).map(|version| &version.spec.annotations))
-}
-
-fn network(tables: &Tables, id: &str, name: &str) -> Target {
-    let found = if id.is_empty() { tables.network_by_name(name) } else { tables.network(&id.into()) };
-    Target::stored(if id.is_empty() { name } else { id }, found.map(|network| &network.spec.annotations))
-}
-
-fn new_network(spec: wire::NetworkSpec) -> Target {
-    Target {
-        needs: spec.ingress.then_some((AccessRole::Admin, "the ingress network")),
-        ..Target::created(spec.annotations)
+    fn needing(self, role: AccessRole, what: &'static str) -> Self {
+        Self { higher_role: Some(HigherRole { role, what }), ..self }
     }
-}
-
-fn logs(tables: &Tables, selector: &wire::LogSelector) -> Target {
-    let services = selector.service_ids.iter().map(|id| service(tables, id));
-    let tasks = selector.task_ids.iter().map(|id| task(tables, id));
-    Target::several(services.chain(tasks).chain(selector.node_ids.iter().map(|id| node(tables, id))))
-}
-
-/// A trace sends packets from inside a task, which must not let a viewer scan other machines.
-fn trace(tables: &Tables, request: &network::TraceRequest) -> Target {
-    let find = |name: &str| tables.service(&name.into()).or_else(|| tables.service_by_name(name));
-    let with_port = request.destination.rsplit_once(':').filter(|(_, port)| port.parse::<u16>().is_ok());
-    match find(&request.source).zip(find(with_port.map_or(&request.destination, |(name, _)| name))) {
-        Some((source, destination)) => {
-            Target::several([source, destination].map(|end| service(tables, end.id.as_str())))
-        }
-        None => Target {
-            needs: Some((AccessRole::Operator, "a trace that is not between two services")),
-            ..Target::of_swarm("")
-        },
-    }
-}
-
-/// A caller who mixes up the arguments must not get a URL into the audit log.
-fn notify_target(name: String) -> Target {
-    Target::of_swarm(if NameRule::SERVICE.check(&name).is_ok() { name } else { String::new() })
-}
-
-fn history(tables: &Tables, request: stats::HistoryRequest) -> Target {
-    match request.subject {
-        Some(Subject::ServiceId(id)) => service(tables, &id),
-        Some(Subject::Stack(name)) => Target::of_stacks(name, request.more_stacks),
-        Some(Subject::NodeId(_)) | None => Target::of_swarm(""),
-    }
-}
-
-/// Only its own stack learns the digest of an upload.
-fn image_name(name: &str) -> Target {
-    let name = name.parse().map(|name: ImageReference| name.with_tag()).unwrap_or_default();
-    SwarmImage::stack_of_name(&name).map_or_else(Target::default, |stack| Target::of_stack(stack.into()))
-}
-
-macro_rules! targets {
-    (|$request:ident, $tables:ident| $($($message:ty),+ => $target:expr;)+) => {$($(
-        impl Targeted for $message {
-            #[allow(unused_variables, reason = "a new object needs no lookup")]
-            fn target(self, $tables: &Tables) -> Target {
-                let $request = self;
-                $target
-            }
-        }
-    )+)+};
-}
-
-targets! { |request, tables|
-    wire::UpdateNodeRequest, wire::RemoveNodeRequest, wire::ReadmitNodeRequest => node(tables, &request.node_id);
-    wire::GetTaskRequest, wire::RemoveTaskRequest => task(tables, &request.task_id);
-    wire::CreateServiceRequest, wire::CreateSecretRequest, wire::CreateConfigRequest =>
-        Target::created(request.spec.and_then(|spec| spec.annotations));
-    wire::GetServiceRequest, wire::RebalanceServiceRequest, wire::RemoveServiceRequest =>
-        service(tables, &request.service_id);
-    wire::UpdateServiceRequest => service_update(tables, &request);
-    wire::ListServiceStatusesRequest => Target::several(request.services.iter().map(|id| service(tables, id)));
-    wire::GetSecretRequest, wire::UpdateSecretRequest, wire::RemoveSecretRequest => data(tables, &request.secret_id);
-    wire::GetConfigRequest, wire::UpdateConfigRequest, wire::RemoveConfigRequest => data(tables, &request.config_id);
-    wire::CreateNetworkRequest => new_network(request.spec.unwrap_or_default());
-    wire::RemoveNetworkRequest => network(tables, &request.network_id, &request.name);
-    network::RotateRequest => network(tables, &request.network_id, "");
-    network::SetDefaultRequest => network(tables, &request.network_id, "");
-    network::FlowsRequest => match request.network_id.as_str() { "" => Target::of_swarm(""), id => network(tables, id, "") };
-    network::TraceRequest => trace(tables, &request);
-    wire::RemoveVolumePlacementRequest => Target::of_swarm(request.volume);
-    wire::SubscribeLogsRequest => logs(tables, &request.selector.unwrap_or_default());
-    stack::DeployStackRequest, stack::RollBackStackRequest, stack::RemoveStackRequest => Target::of_stack(request.name);
-    stack::StackProgressRequest => Target::of_stack(request.name);
-    stack::StackServicesRequest => Target { arguments: request.services.join(", "), ..Target::of_stack(request.name) };
-    stack::CreateOneOffRequest => one_off(request);
-    stack::RenewOneOffRequest => service(tables, &request.service_id);
-    stack::ListStacksRequest => if request.name.is_empty() { Target::default() } else { Target::of_stack(request.name) };
-    stats::Query, volume::ListRequest => Target::of_stacks(request.stack, request.more_stacks);
-    wire::ListClustersRequest => Target { declines_secret: request.without_join_tokens, ..Target::default() };
-    local::ResolveImageRequest => image_name(&request.image);
-    volume::PlaceRequest => Target::of_swarm(request.slot.map_or(request.name, |slot| slot.service));
-    stats::HistoryRequest => history(tables, request);
-    stats::ConvergenceRequest => service(tables, &request.service_id);
-    notify::AddRequest, notify::TargetRequest => notify_target(request.name);
-    image::PushRequest, image::RemoveRequest, account::CreateTokenRequest => Target::of_swarm(request.name);
-    account::RevokeTokenRequest =>
-        Target::of_swarm(tables.token(&request.id.as_str().into()).map_or(&request.id, |token| &token.name));
-    account::SetDashboardRequest =>
-        Target::of_swarm(if request.listen_addr.is_empty() { "off" } else { &request.listen_addr });
 }

@@ -1,0 +1,163 @@
+//! Says for each kind of request which objects it names.
+
+use proto::model::{AccessRole, ImageReference, NameRule, SwarmImage};
+use proto::stats::history_request::Subject;
+use proto::wire::update_service_request::Rollback;
+use proto::{account, image, local, network, notify, stack, stats, volume, wire};
+use raft_store::Tables;
+
+use super::{Target, Targeted};
+
+fn node(tables: &Tables, id: &str) -> Target {
+    Target::of_swarm(tables.node(&id.into()).map_or(id, |node| node.name()))
+}
+
+fn service(tables: &Tables, id: &str) -> Target {
+    Target::stored(id, tables.service(&id.into()).map(|service| &service.spec.annotations))
+}
+
+fn service_update(tables: &Tables, request: &wire::UpdateServiceRequest) -> Target {
+    let arguments = match request.rollback() {
+        Rollback::Previous => "rollback",
+        Rollback::None => "",
+    };
+    Target { arguments: arguments.into(), ..service(tables, &request.service_id) }
+}
+
+/// The service's own command is left out, since the project may have put a password into it.
+fn one_off(request: stack::CreateOneOffRequest) -> Target {
+    let command = [request.entrypoint, request.command].concat().join(" ");
+    Target { arguments: command.trim().into(), ..Target::of_stack(request.name) }
+}
+
+fn task(tables: &Tables, id: &str) -> Target {
+    let Some(task) = tables.task(&id.into()) else { return Target::stored(id, None) };
+    let owner =
+        tables.service(&task.service).map_or(&task.service_annotations, |service| &service.spec.annotations);
+    Target { name: task.annotations.name.clone(), ..Target::stored(id, Some(owner)) }
+}
+
+fn data(tables: &Tables, id: &str) -> Target {
+    Target::stored(id, tables.data_object(&id.into()).map(|version| &version.spec.annotations))
+}
+
+fn network(tables: &Tables, id: &str, name: &str) -> Target {
+    if id.is_empty() {
+        Target::stored(name, tables.network_by_name(name).map(|network| &network.spec.annotations))
+    } else {
+        Target::stored(id, tables.network(&id.into()).map(|network| &network.spec.annotations))
+    }
+}
+
+fn new_network(spec: wire::NetworkSpec) -> Target {
+    let target = Target::created(spec.annotations);
+    if spec.ingress { target.needing(AccessRole::Admin, "the ingress network") } else { target }
+}
+
+fn logs(tables: &Tables, selector: &wire::LogSelector) -> Target {
+    let services = selector.service_ids.iter().map(|id| service(tables, id));
+    let tasks = selector.task_ids.iter().map(|id| task(tables, id));
+    let nodes = selector.node_ids.iter().map(|id| node(tables, id));
+    Target::several(services.chain(tasks).chain(nodes))
+}
+
+/// A trace sends packets from inside a task, which must not let a viewer scan other machines.
+fn trace(tables: &Tables, request: &network::TraceRequest) -> Target {
+    let find = |name: &str| tables.service(&name.into()).or_else(|| tables.service_by_name(name));
+    let destination = match request.destination.rsplit_once(':') {
+        Some((name, port)) if port.parse::<u16>().is_ok() => name,
+        _ => &request.destination,
+    };
+
+    if let Some(source) = find(&request.source)
+        && let Some(destination) = find(destination)
+    {
+        return Target::several([source, destination].map(|end| service(tables, end.id.as_str())));
+    }
+    Target::whole_swarm().needing(AccessRole::Operator, "a trace that is not between two services")
+}
+
+/// A caller who mixes up the arguments must not get a URL into the audit log.
+fn notify_target(name: String) -> Target {
+    Target::of_swarm(if NameRule::SERVICE.check(&name).is_ok() { name } else { String::new() })
+}
+
+fn history(tables: &Tables, request: stats::HistoryRequest) -> Target {
+    match request.subject {
+        Some(Subject::ServiceId(id)) => service(tables, &id),
+        Some(Subject::Stack(name)) => Target::of_stacks(name, request.more_stacks),
+        Some(Subject::NodeId(_)) | None => Target::whole_swarm(),
+    }
+}
+
+/// Only its own stack learns the digest of an upload.
+fn image_name(name: &str) -> Target {
+    let name = name.parse().map(|name: ImageReference| name.with_tag()).unwrap_or_default();
+    SwarmImage::stack_of_name(&name).map_or_else(Target::shared, |stack| Target::of_stack(stack.into()))
+}
+
+macro_rules! targets {
+    (|$request:ident, $tables:ident| $($($message:ty),+ => $target:expr;)+) => {$($(
+        impl Targeted for $message {
+            #[allow(unused_variables, reason = "a new object needs no lookup")]
+            fn target(self, $tables: &Tables) -> Target {
+                let $request = self;
+                $target
+            }
+        }
+    )+)+};
+}
+
+targets! { |request, tables|
+    wire::UpdateNodeRequest, wire::RemoveNodeRequest, wire::ReadmitNodeRequest =>
+        node(tables, &request.node_id);
+    wire::GetTaskRequest, wire::RemoveTaskRequest => task(tables, &request.task_id);
+    wire::CreateServiceRequest, wire::CreateSecretRequest, wire::CreateConfigRequest =>
+        Target::created(request.spec.and_then(|spec| spec.annotations));
+    wire::GetServiceRequest, wire::RebalanceServiceRequest, wire::RemoveServiceRequest =>
+        service(tables, &request.service_id);
+    wire::UpdateServiceRequest => service_update(tables, &request);
+    wire::ListServiceStatusesRequest =>
+        Target::several(request.services.iter().map(|id| service(tables, id)));
+    wire::GetSecretRequest, wire::UpdateSecretRequest, wire::RemoveSecretRequest =>
+        data(tables, &request.secret_id);
+    wire::GetConfigRequest, wire::UpdateConfigRequest, wire::RemoveConfigRequest =>
+        data(tables, &request.config_id);
+
+    wire::CreateNetworkRequest => new_network(request.spec.unwrap_or_default());
+    wire::RemoveNetworkRequest => network(tables, &request.network_id, &request.name);
+    network::RotateRequest => network(tables, &request.network_id, "");
+    network::SetDefaultRequest => network(tables, &request.network_id, "");
+    network::FlowsRequest => match request.network_id.as_str() {
+        "" => Target::whole_swarm(),
+        id => network(tables, id, ""),
+    };
+    network::TraceRequest => trace(tables, &request);
+
+    wire::RemoveVolumePlacementRequest => Target::of_swarm(request.volume);
+    wire::SubscribeLogsRequest => logs(tables, &request.selector.unwrap_or_default());
+
+    stack::DeployStackRequest, stack::RollBackStackRequest, stack::RemoveStackRequest =>
+        Target::of_stack(request.name);
+    stack::StackProgressRequest => Target::of_stack(request.name);
+    stack::StackServicesRequest =>
+        Target { arguments: request.services.join(", "), ..Target::of_stack(request.name) };
+    stack::CreateOneOffRequest => one_off(request);
+    stack::RenewOneOffRequest => service(tables, &request.service_id);
+    stack::ListStacksRequest =>
+        if request.name.is_empty() { Target::shared() } else { Target::of_stack(request.name) };
+
+    stats::Query, volume::ListRequest => Target::of_stacks(request.stack, request.more_stacks);
+    wire::ListClustersRequest => Target { declines_secret: request.without_join_tokens, ..Target::shared() };
+    local::ResolveImageRequest => image_name(&request.image);
+    volume::PlaceRequest => Target::of_swarm(request.slot.map_or(request.name, |slot| slot.service));
+    stats::HistoryRequest => history(tables, request);
+    stats::ConvergenceRequest => service(tables, &request.service_id);
+
+    notify::AddRequest, notify::TargetRequest => notify_target(request.name);
+    image::PushRequest, image::RemoveRequest, account::CreateTokenRequest => Target::of_swarm(request.name);
+    account::RevokeTokenRequest =>
+        Target::of_swarm(tables.token(&request.id.as_str().into()).map_or(&request.id, |token| &token.name));
+    account::SetDashboardRequest =>
+        Target::of_swarm(if request.listen_addr.is_empty() { "off" } else { &request.listen_addr });
+}
