@@ -1,13 +1,14 @@
 //! Checks the objects that a call writes against the rights of a token below admin.
 //!
-//! Invariant: such a token can neither give a task power over its node, nor change what a task with that power runs.
+//! Invariant: such a token can neither give a task power over its node, nor change what a task with that power
+//! runs.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use proto::model::{
-    AccessRole, Annotations, Grant, ImageDigest, NetworkSpec, Node, NodeSpec, Revision, ServiceSpec,
-    SwarmImage,
+    AccessRole, Annotations, DataObject, Grant, ImageDigest, NetworkSpec, Node, NodeSpec, Revision, Service,
+    ServiceSpec, SwarmImage, Volume,
 };
 use raft_store::{Change, Object, Tables, Transaction};
 
@@ -29,58 +30,30 @@ impl<'a> Check<'a> {
         Self { before: tx.base(), after: tx, ownership: Ownership::of(tx, grant), grant }
     }
 
+    /// A removed object is judged as it was last stored. A new kind of object does not compile until it has
+    /// a rule here.
     pub fn change(&self, change: &Change) -> Result<(), String> {
-        let (before, after) = (change.before.as_ref(), change.after.as_ref());
+        let before = change.before.as_ref();
+        let after = change.after.as_ref();
+        let is_removal = after.is_none();
+
         match change.object() {
-            // The first published port creates it.
-            Object::Network(network) if network.spec.ingress && before.is_none() => Ok(()),
-            Object::Network(network) => {
-                self.member(before.and_then(annotations), &network.spec.annotations)?;
-                self.network(&network.spec)?;
-                let current = before.and_then(Object::as_network).map(|network| &network.spec);
-                policy_limits::check_network(self.before, self.grant, current, &network.spec)
-            }
-            Object::DataObject(version) => {
-                let earlier =
-                    || Some(&self.before.data_by_name(version.spec.kind, version.name())?.spec.annotations);
-                self.member(before.and_then(annotations).or_else(earlier), &version.spec.annotations)
-            }
-            Object::Service(service) => {
-                let current = before.and_then(Object::as_service).map(|service| &*service.spec);
-                match (&service.one_off, current) {
-                    (Some(one_off), None) => self.one_off(&one_off.origin, &service.spec),
-                    _ => self.service(current, &service.spec),
-                }
-            }
-            Object::PolicyLimit(_) => self.refuse("a change to the limits of a policy"),
-            Object::Revision(revision) => after.map_or(Ok(()), |_| self.revision(revision)),
-            Object::Node(node)
-                if before.and_then(Object::as_node).is_some_and(|old| only_drains(old, node)) =>
-            {
-                Ok(())
-            }
-            Object::Node(_) => self.refuse("a change to a node's role, name or labels"),
-            Object::Volume(volume) if after.is_none() && volume.kind.host_path().is_none() => {
-                let owner = volume.owner.as_ref().map(|owner| owner.as_str());
-                if Ownership::of(self.before, self.grant).is_own_volume(owner, volume.id.as_str()) {
-                    return Ok(());
-                }
-                self.refuse(&format!("deleting the volume {}", volume.id))
-            }
-            Object::Volume(volume) => {
-                match before.and_then(Object::as_volume).and_then(|old| old.owner.as_ref()) {
-                    Some(owner)
-                        if !volume.is_owned_by(owner.as_str())
-                            && !self.grant.covers(Some(owner.as_str())) =>
-                    {
-                        self.refuse(&format!("taking over the volume {}", volume.id))
-                    }
-                    _ => Ok(()),
-                }
-            }
+            Object::Service(service) => self.service_or_one_off(before, service),
+            Object::Network(network) => self.network(before, &network.spec),
+            Object::DataObject(version) => self.data(before, version),
+            Object::Node(node) => self.node(before, node),
+            Object::SwarmImage(_) => self.image_names(before, after),
+
+            Object::Volume(volume) if is_removal => self.volume_removal(volume),
+            Object::Volume(volume) => self.volume_owner(before, volume),
+
+            Object::Revision(_) if is_removal => Ok(()),
+            Object::Revision(revision) => self.revision(revision),
+
             // These follow from a call whose target was checked.
             Object::Task(_) | Object::Stack(_) | Object::Keyring(_) | Object::Token(_) => Ok(()),
-            Object::SwarmImage(_) => self.image_names(before, after),
+
+            Object::PolicyLimit(_) => self.refuse("a change to the limits of a policy"),
             Object::Cluster(_)
             | Object::Dashboard(_)
             | Object::NotifyTarget(_)
@@ -92,19 +65,30 @@ impl<'a> Check<'a> {
     /// An object stays in its stack, and a new one must not take a name that another stack may need.
     fn member(&self, before: Option<&Annotations>, after: &Annotations) -> Result<(), String> {
         let name = &after.name;
-        match (before, after.stack()) {
-            _ if !self.grant.covers(before.unwrap_or(after).stack()) => {
-                Err(outside_of_stack(name, self.grant))
-            }
-            (Some(before), _) if before.stack() != after.stack() => {
-                self.refuse(&format!("moving {name} to another stack"))
-            }
-            (None, Some(stack))
-                if !self.grant.is_for_whole_swarm() && !self.ownership.is_own_name(Some(stack), name) =>
-            {
-                self.refuse(&format!("the name {name}, which may belong to another stack than {stack},"))
-            }
-            _ => Ok(()),
+        let owner = before.unwrap_or(after).stack();
+
+        if !self.grant.covers(owner) {
+            return Err(outside_of_stack(name, self.grant));
+        }
+        if after.stack() != owner {
+            return self.refuse(&format!("moving {name} to another stack"));
+        }
+
+        if before.is_none()
+            && !self.grant.is_for_whole_swarm()
+            && let Some(stack) = owner
+            && !self.ownership.is_own_name(owner, name)
+        {
+            return self.refuse(&format!("the name {name}, which may belong to another stack than {stack},"));
+        }
+        Ok(())
+    }
+
+    fn service_or_one_off(&self, before: Option<&Object>, service: &Service) -> Result<(), String> {
+        let current = before.and_then(Object::as_service).map(|service| &*service.spec);
+        match &service.one_off {
+            Some(one_off) if current.is_none() => self.one_off(&one_off.origin, &service.spec),
+            _ => self.service(current, &service.spec),
         }
     }
 
@@ -145,7 +129,10 @@ impl<'a> Check<'a> {
             return Ok(());
         }
 
-        std::iter::once(spec).chain(current).try_for_each(|spec| self.unprivileged(spec))?;
+        self.unprivileged(spec)?;
+        if let Some(current) = current {
+            self.unprivileged(current)?;
+        }
         policy_limits::check_service(self.after, self.grant, &spec.annotations.name, current, spec)
     }
 
@@ -166,7 +153,20 @@ impl<'a> Check<'a> {
         policy_limits::check_service(self.after, self.grant, origin, None, job)
     }
 
-    fn network(&self, spec: &NetworkSpec) -> Result<(), String> {
+    fn network(&self, before: Option<&Object>, spec: &NetworkSpec) -> Result<(), String> {
+        let current = before.and_then(Object::as_network).map(|network| &network.spec);
+
+        // The first published port creates the ingress network.
+        if spec.ingress && current.is_none() {
+            return Ok(());
+        }
+
+        self.member(current.map(|current| &current.annotations), &spec.annotations)?;
+        self.network_settings(spec)?;
+        policy_limits::check_network(self.before, self.grant, current, spec)
+    }
+
+    fn network_settings(&self, spec: &NetworkSpec) -> Result<(), String> {
         // A new field does not compile until it has a class here.
         #[rustfmt::skip]
         let NetworkSpec {
@@ -185,6 +185,46 @@ impl<'a> Check<'a> {
             return self.refuse(&format!("a network with the driver {}", driver.name));
         }
         Ok(())
+    }
+
+    /// A new version of a secret or config is a new object, but belongs to the owner of its name.
+    fn data(&self, before: Option<&Object>, version: &DataObject) -> Result<(), String> {
+        let earlier = match before.and_then(Object::as_data_object) {
+            Some(stored) => Some(&stored.spec),
+            None => self.before.data_by_name(version.spec.kind, version.name()).map(|last| &last.spec),
+        };
+        self.member(earlier.map(|spec| &spec.annotations), &version.spec.annotations)
+    }
+
+    fn node(&self, before: Option<&Object>, node: &Node) -> Result<(), String> {
+        match before.and_then(Object::as_node) {
+            Some(current) if only_drains(current, node) => Ok(()),
+            _ => self.refuse("a change to a node's role, name or labels"),
+        }
+    }
+
+    fn volume_removal(&self, volume: &Volume) -> Result<(), String> {
+        // Forgetting a host path deletes no data.
+        if volume.kind.host_path().is_some() {
+            return Ok(());
+        }
+
+        let owner = volume.owner.as_ref().map(|owner| owner.as_str());
+        if Ownership::of(self.before, self.grant).is_own_volume(owner, volume.id.as_str()) {
+            return Ok(());
+        }
+        self.refuse(&format!("deleting the volume {}", volume.id))
+    }
+
+    /// A token may take a volume away only from one of its own stacks.
+    fn volume_owner(&self, before: Option<&Object>, volume: &Volume) -> Result<(), String> {
+        let current = before.and_then(Object::as_volume);
+        let Some(owner) = current.and_then(|current| current.owner.as_ref()) else { return Ok(()) };
+
+        if volume.is_owned_by(owner.as_str()) || self.grant.covers(Some(owner.as_str())) {
+            return Ok(());
+        }
+        self.refuse(&format!("taking over the volume {}", volume.id))
     }
 
     /// Only the names of the token's stack may lead to another image.
@@ -209,17 +249,17 @@ impl<'a> Check<'a> {
             let network = self.before.network_by_name(&spec.annotations.name);
             network.is_some_and(|it| it.spec.driver == spec.driver && it.spec.ingress == spec.ingress)
         };
-        revision.spec.networks.iter().filter(|spec| !exists(spec)).try_for_each(|spec| self.network(spec))
+        revision
+            .spec
+            .networks
+            .iter()
+            .filter(|spec| !exists(spec))
+            .try_for_each(|spec| self.network_settings(spec))
     }
 
     fn refuse(&self, what: &str) -> Result<(), String> {
         Err(needs_role(what, AccessRole::Admin, self.grant))
     }
-}
-
-fn annotations(object: &Object) -> Option<&Annotations> {
-    let of_network = object.as_network().map(|network| &network.spec.annotations);
-    of_network.or_else(|| Some(&object.as_data_object()?.spec.annotations))
 }
 
 /// Returns whether the change at most scales the service, restarts it, or renews its login for the registry.

@@ -150,18 +150,14 @@ fn has_guests(tables: &Tables, network: &Network) -> bool {
 }
 
 pub(super) fn network_owner(ownership: &Ownership<'_>, spec: &ServiceSpec) -> Vec<ForeignResource> {
+    let Some(name) = &spec.task.network_owner else { return Vec::new() };
     let stack = spec.annotations.stack();
-    let is_foreign = |name: &&String| match ownership.tables.service_by_name(name) {
-        Some(owner) => owner.spec.annotations.stack() != stack,
-        None => !ownership.is_own_name(stack, name),
+
+    let is_own = match ownership.tables.service_by_name(name) {
+        Some(owner) => owner.spec.annotations.stack() == stack,
+        None => ownership.is_own_name(stack, name),
     };
-    spec.task
-        .network_owner
-        .iter()
-        .filter(is_foreign)
-        .cloned()
-        .map(ForeignResource::NetworkOfService)
-        .collect()
+    if is_own { Vec::new() } else { vec![ForeignResource::NetworkOfService(name.clone())] }
 }
 
 pub(super) fn data(ownership: &Ownership<'_>, spec: &ServiceSpec) -> Vec<ForeignResource> {
@@ -181,12 +177,14 @@ pub(super) fn data(ownership: &Ownership<'_>, spec: &ServiceSpec) -> Vec<Foreign
 
 /// The daemon would connect to the driver's address, and read the files that its options name.
 pub(super) fn log_destination(_: &Ownership<'_>, spec: &ServiceSpec) -> Vec<ForeignResource> {
-    let is_remote = |driver: &&Driver| match driver.name.as_str() {
-        "json-file" | "local" | "none" => false,
-        "" => !driver.options.keys().all(|option| option.starts_with("max-")),
-        _ => true,
+    let Some(driver) = &spec.task.log_driver else { return Vec::new() };
+
+    let is_local = match driver.name.as_str() {
+        "json-file" | "local" | "none" => true,
+        "" => driver.options.keys().all(|option| option.starts_with("max-")),
+        _ => false,
     };
-    spec.task.log_driver.iter().filter(is_remote).cloned().map(ForeignResource::LogDestination).collect()
+    if is_local { Vec::new() } else { vec![ForeignResource::LogDestination(driver.clone())] }
 }
 
 /// A longer path, or a name below a wildcard, would take requests and cookies from the other stack.

@@ -1,7 +1,8 @@
 //! Decides to which stack a name or a volume belongs.
 //!
-//! Networks, secrets and configs have the label of their stack, and a volume has an owner. A volume that the store does not know
-//! is the stack's if its name begins with `<stack>_`. The services outside of all stacks count as one more stack.
+//! Networks, secrets and configs have the label of their stack, and a volume has an owner. A volume that the
+//! store does not know is the stack's if its name begins with `<stack>_`. The services outside of all stacks
+//! count as one more stack.
 
 use std::collections::BTreeSet;
 
@@ -24,13 +25,19 @@ impl<'a> Ownership<'a> {
 
     /// The longest prefix counts: `shop_eu_data` belongs to `shop` only while there is no stack `shop_eu`.
     pub fn is_own_name(&self, stack: Option<&str>, name: &str) -> bool {
-        let mut longer = self.stacks.iter().filter(|other| other.len() > stack.map_or(0, str::len));
-        stack.is_none_or(|stack| name.starts_with(&format!("{stack}_")))
-            && !longer.any(|other| may_be_equal(name, &format!("{other}_{PLACEHOLDER}")))
+        if let Some(stack) = stack
+            && !name.starts_with(&format!("{stack}_"))
+        {
+            return false;
+        }
+
+        let own_length = stack.map_or(0, str::len);
+        let mut longer = self.stacks.iter().filter(|other| other.len() > own_length);
+        !longer.any(|other| may_be_equal(name, &format!("{other}_{PLACEHOLDER}")))
     }
 
-    /// An owner follows from a label of the mount, which a token could put on a volume that an admin has only lent it. So the
-    /// name must begin with that of the stack too.
+    /// An owner follows from a label of the mount, which a token could put on a volume that an admin has only
+    /// lent it. So the volume's name must begin with the stack's name too.
     pub fn is_own_volume(&self, stack: Option<&str>, name: &str) -> bool {
         match self.tables.volume(&name.into()).and_then(|volume| volume.owner.as_ref()) {
             Some(owner) => stack == Some(owner.as_str()) && name.starts_with(&format!("{owner}_")),

@@ -45,11 +45,12 @@ fn edit(tx: &mut Transaction, id: PolicyLimitId, change: impl FnOnce(&mut Policy
     let mut limit = stored.as_deref().map_or_else(unlimited, Clone::clone);
     change(&mut limit);
 
-    match stored {
-        _ if !limit.inbound.is_set() && !limit.egress.is_set() => tx.remove(limit.id),
-        Some(stored) if *stored == limit => {}
-        Some(_) => tx.update(limit),
-        None => tx.create(limit),
+    if !limit.inbound.is_set() && !limit.egress.is_set() {
+        tx.remove(limit.id);
+    } else if stored.is_none() {
+        tx.create(limit);
+    } else if stored.as_deref() != Some(&limit) {
+        tx.update(limit);
     }
 }
 
@@ -64,11 +65,12 @@ pub(super) fn check_service(
     if grant.is_for_whole_swarm() {
         return Ok(());
     }
+
     let limit = tables.policy_limit(&service_id(name));
     let inbound = limit.map_or(&OPEN, |limit| &limit.inbound);
     let egress = limit.map_or(&OPEN, |limit| &limit.egress);
 
-    // In the network namespace of another service, the rules of that one apply.
+    // In the network namespace of another service, that service's rules apply.
     let owner = spec.task.network_owner.as_ref();
     let escapes = owner.is_some() && owner != current.and_then(|it| it.task.network_owner.as_ref());
 
@@ -176,11 +178,16 @@ const fn is_enforced(policy: &Policy) -> bool {
 
 /// Returns whether `policy` allows nothing that `limit` would drop or count.
 fn is_within(policy: &Policy, limit: &Policy) -> bool {
-    let is_allowed = |rule: &PolicyRule| {
-        rule.peer == Selector::None || limit.rules.iter().any(|wider| includes(wider, rule))
-    };
-    let keeps_mode = policy.is_set() && (limit.is_audit || !policy.is_audit);
-    !limit.is_set() || (keeps_mode && policy.rules.iter().all(is_allowed))
+    if !limit.is_set() {
+        return true;
+    }
+    // An unset policy allows everything, and one that only audits drops nothing.
+    if !policy.is_set() || (policy.is_audit && !limit.is_audit) {
+        return false;
+    }
+
+    let mut allowing = policy.rules.iter().filter(|rule| rule.peer != Selector::None);
+    allowing.all(|rule| limit.rules.iter().any(|wider| includes(wider, rule)))
 }
 
 fn includes(wider: &PolicyRule, rule: &PolicyRule) -> bool {
