@@ -15,12 +15,13 @@ use std::sync::Arc;
 
 use proto::capabilities::Capability;
 use proto::model::{
-    Holder, ImageDigest, ImageReference, Meta, Node, NodeId, NodeState, Platform, Service, SwarmImage,
+    Holder, ImageDigest, ImageReference, Meta, Node, NodeId, NodeState, Platform, SwarmImage,
 };
 use raft_store::{Tables, Transaction};
 
 use crate::error::Error;
 use crate::objects::capabilities;
+use crate::security::rights::uploads;
 pub use holders::{Action, Holders};
 pub use lookup::Lookup;
 pub use own_images::{ByteChunks, Loaded, OwnImages};
@@ -50,6 +51,8 @@ pub fn push(tx: &mut Transaction, pushed: &Pushed) -> Result<(), Error> {
     tx.node(&pushed.node).ok_or_else(|| Error::not_found("node", &pushed.node))?;
     let (tag, id) = (pushed.reference.with_tag(), pushed.reference.digest.clone().unwrap_or_default().into());
     let stacks = owners(tx, pushed, &id)?;
+
+    // An admin's deploy may build an image that other stacks follow. For a token, `uploads` refuses that.
     if !stacks.is_empty() && !matches!(pushed.owners, Owners::Including(_)) {
         check_outsiders(tx, &tag, &stacks)?;
     }
@@ -112,7 +115,7 @@ fn owners(tables: &Tables, pushed: &Pushed, id: &ImageDigest) -> Result<BTreeSet
 
 /// The next task of another stack must not get a private image in place of the registry's.
 fn check_outsiders(tables: &Tables, tag: &str, owners: &BTreeSet<String>) -> Result<(), Error> {
-    for service in users_of_tag(tables, tag) {
+    for service in uploads::followers(tables, tag) {
         if let Some(stack) = service.spec.annotations.stack().filter(|stack| !owners.contains(*stack)) {
             return Err(Error::Precondition(format!(
                 "service {} finds its image by the name {tag}, so it would run this one: choose another \
@@ -122,14 +125,6 @@ fn check_outsiders(tables: &Tables, tag: &str, owners: &BTreeSet<String>) -> Res
         }
     }
     Ok(())
-}
-
-/// The services that name their image without a digest, and so follow the tag.
-fn users_of_tag<'a>(tables: &'a Tables, tag: &'a str) -> impl Iterator<Item = &'a Arc<Service>> {
-    tables.services().filter(move |service| {
-        let image = service.spec.task.container.image.parse::<ImageReference>();
-        image.is_ok_and(|image| image.digest.is_none() && image.with_tag() == tag)
-    })
 }
 
 /// Returns whether an image had the name.

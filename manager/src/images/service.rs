@@ -20,6 +20,7 @@ use crate::nodes::requests::Tunnels;
 use crate::nodes::requests::chunks::Chunks;
 use crate::objects::validate;
 use crate::security::access::caller;
+use crate::security::rights::uploads;
 
 pub struct Images {
     /// The node on which this manager runs.
@@ -80,7 +81,7 @@ impl images_server::Images for Images {
         let tag = parse_tag(name)?.with_tag();
         self.linearize().await?;
         let removed = self.store.update(&actor, |tx| {
-            if let Some(user) = super::users_of_tag(tx, &tag).next() {
+            if let Some(user) = uploads::followers(tx, &tag).next() {
                 return Err(Error::Precondition(format!(
                     "service {} finds its image by the name {name}",
                     user.name()

@@ -15,6 +15,7 @@ use super::{Loaded, OwnImages, Owners, Pushed};
 use crate::error::Error;
 use crate::objects::capabilities;
 use crate::security::access::caller;
+use crate::security::rights::uploads;
 
 /// The longest digest, and the longest name of an architecture or an operating system.
 const MAX_WORD_BYTES: usize = 160;
@@ -29,6 +30,7 @@ pub(super) struct Upload {
 
 impl Upload {
     pub async fn begin(request: Request<Streaming<UploadRequest>>, view: &Tables) -> Result<Self, Status> {
+        let grant = caller::grant(&request);
         let (_, extensions, mut archive) = request.into_parts();
         let head = archive.message().await?.unwrap_or_default();
 
@@ -40,6 +42,9 @@ impl Upload {
         let name = name
             .filter(|name: &ImageReference| name.tag.as_ref() == Some(&head.stack))
             .ok_or_else(|| Error::invalid("stack", &head.stack, "expected the name of a stack"))?;
+
+        // The transaction is checked too, but by then the name has moved in this node's own image store.
+        uploads::check(view, &grant, &name.with_tag()).map_err(Error::Denied)?;
         Ok(Self { stack: head.stack, name, build_digest: head.build_digest, archive })
     }
 

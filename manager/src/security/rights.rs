@@ -10,6 +10,7 @@ mod host_access;
 mod ownership;
 pub(crate) mod policy_limits;
 mod refusal;
+pub(crate) mod uploads;
 
 pub(crate) use content::Check;
 pub(crate) use fields::power_over_node;

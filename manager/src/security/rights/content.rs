@@ -15,8 +15,8 @@ use raft_store::{Change, Object, Tables, Transaction};
 use super::fields::{foreign_resources, power_over_node};
 use super::foreign::ForeignResource;
 use super::ownership::Ownership;
-use super::policy_limits;
 use super::refusal::{needs_role, outside_of_stack};
+use super::{policy_limits, uploads};
 
 pub(crate) struct Check<'a> {
     before: &'a Tables,
@@ -239,6 +239,7 @@ impl<'a> Check<'a> {
             if stack.is_none() || !self.grant.covers(stack) {
                 return self.refuse(&format!("the image name {name}"));
             }
+            uploads::check(self.after, self.grant, name)?;
         }
         Ok(())
     }

@@ -76,7 +76,7 @@ classes! {
         capability_add => PowerOverNode(host_access::capabilities);
         oom_score_adj => PowerOverNode(host_access::oom_score);
         ulimits => PowerOverNode(host_access::priority);
-        image => OtherStacks(foreign::image);
+        image => OtherStacks(foreign::image), OtherStacks(foreign::upload_name);
         hostname => OtherStacks(foreign::hostname);
         // Only those of the task's own namespaces can be set.
         sysctls => Harmless;

@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use proto::model::{
-    AttachmentConfig, DataKind, Driver, HostName, ImageDigest, MountType, Network, ServiceSpec, SwarmImage,
-    Tls,
+    AttachmentConfig, DataKind, Driver, HostName, ImageDigest, ImageReference, MountType, Network,
+    ServiceSpec, SwarmImage, Tls,
 };
 use raft_store::Tables;
 
@@ -50,6 +50,8 @@ pub(super) enum ForeignResource {
     },
     LogDestination(Driver),
     Image(ImageDigest),
+    /// The name under which another stack uploads its builds.
+    UploadName(String),
 }
 
 /// A text with the labels that its placeholders can read, since a new label would give it another meaning.
@@ -81,6 +83,7 @@ impl fmt::Display for ForeignResource {
             Self::Certificate { secret, .. } => write!(f, "the external certificate {secret}"),
             Self::LogDestination(_) => f.write_str("a log driver with a destination of its own"),
             Self::Image(digest) => write!(f, "another stack's image {digest}"),
+            Self::UploadName(name) => write!(f, "another stack's image name {name}"),
         }
     }
 }
@@ -258,6 +261,23 @@ pub(super) fn image(ownership: &Ownership<'_>, spec: &ServiceSpec) -> Vec<Foreig
 
     let held = ownership.tables.find_swarm_image(reference).filter(|image| !is_readable(image));
     Vec::from_iter(held.and_then(|image| foreign_image(ownership, image)))
+}
+
+/// The name counts even while no image has it, since a follower blocks the other stack's uploads.
+pub(super) fn upload_name(ownership: &Ownership<'_>, spec: &ServiceSpec) -> Vec<ForeignResource> {
+    if let Some(name) = followed_name(spec)
+        && let Some(stack) = SwarmImage::stack_of_name(&name)
+        && !ownership.grant.covers(Some(stack))
+    {
+        return vec![ForeignResource::UploadName(name)];
+    }
+    Vec::new()
+}
+
+/// The full name of the service's image, unless a digest pins the image.
+pub(super) fn followed_name(spec: &ServiceSpec) -> Option<String> {
+    let image: ImageReference = spec.task.container.image.parse().ok()?;
+    if image.digest.is_some() { None } else { Some(image.with_tag()) }
 }
 
 /// A label of a mount can name an image whose files fill the volume.

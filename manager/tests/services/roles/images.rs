@@ -2,7 +2,7 @@
 
 use manager::images::Lookup;
 use proto::image::images_client::ImagesClient;
-use proto::image::{ListRequest, PushRequest, RemoveRequest};
+use proto::image::{ListRequest, PushRequest, RemoveRequest, UploadRequest};
 use proto::local::ResolveImageResponse;
 
 use super::*;
@@ -107,5 +107,71 @@ async fn other_stacks_get_only_what_the_images_registry_serves() {
 
     create(&swarm.local(), &pinned(2)).await.unwrap();
     assert_eq!(resolve(&swarm, "ledger", None).await, Some(digest(2)));
+    swarm.stop().await;
+}
+
+const UPLOAD_NAME: &str = "stack.invalid/app:shop";
+
+/// Succeeds if the manager would load the archive. It has no image store to do so.
+async fn begin_upload(client: &Client) -> Result<(), Status> {
+    let head = UploadRequest { stack: "shop".into(), name: "app".into(), ..Default::default() };
+    let status = ImagesClient::new(client.clone()).upload(tokio_stream::iter([head])).await.unwrap_err();
+    if status.message().contains("has no image store") { Ok(()) } else { Err(status) }
+}
+
+#[tokio::test]
+async fn a_token_cannot_replace_the_image_of_a_service_that_it_may_not_change() {
+    let swarm = Swarm::start().await;
+    let admin = swarm.local();
+    let shop = with_token(&swarm, Role::Operator, "shop").await;
+    let following = |stack| spec(stack, |task| task.container.image = UPLOAD_NAME.into());
+
+    let mut without_stack = following("plain");
+    without_stack.annotations.labels.clear();
+    let mut privileged = following("shop");
+    mount(Arc::make_mut(&mut privileged.task), MountType::Bind, "/srv", &[]);
+
+    for (follower, reason) in [
+        (following("bank"), "a service outside of the stack finds its image"),
+        (without_stack, "a service outside of the stack finds its image"),
+        (privileged, "the privileged service shop_web finds its image"),
+    ] {
+        let follower = create(&admin, &follower).await.unwrap();
+        assert_refused(begin_upload(&shop).await, reason);
+        begin_upload(&admin).await.unwrap();
+        remove(&admin, &follower).await;
+    }
+
+    let pinned = spec("bank", |task| task.container.image = format!("{UPLOAD_NAME}@{}", digest(1)));
+    create(&admin, &pinned).await.unwrap();
+    create(&shop, &following("shop")).await.unwrap();
+    begin_upload(&shop).await.unwrap();
+    swarm.stop().await;
+}
+
+#[tokio::test]
+async fn a_token_cannot_follow_the_name_of_another_stacks_next_upload() {
+    let swarm = Swarm::start().await;
+    let bank = with_token(&swarm, Role::Operator, "bank").await;
+    let follower = spec("bank", |task| task.container.image = UPLOAD_NAME.into());
+
+    assert_refused(create(&bank, &follower).await, "another stack's image name");
+    swarm.stop().await;
+}
+
+#[tokio::test]
+async fn an_admins_deploy_may_build_an_image_that_another_stack_follows() {
+    let swarm = Swarm::start().await;
+    put(&swarm.store, [node(1)]).await;
+    create(&swarm.local(), &spec("bank", |task| task.container.image = "ledger".into())).await.unwrap();
+
+    let built = PushRequest {
+        name: "ledger".into(),
+        digest: digest(1),
+        node_id: node_id(1).to_string(),
+        built_for: "shop".into(),
+        ..Default::default()
+    };
+    ImagesClient::new(swarm.local()).push(built).await.unwrap();
     swarm.stop().await;
 }
