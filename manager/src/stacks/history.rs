@@ -99,8 +99,8 @@ pub(super) fn add(
     }
 }
 
-/// Sets the state of the rollout, and of the current revision. A revision that has succeeded stays a target for rollbacks, even
-/// if it is deployed again during an outage.
+/// Sets the state of the rollout, and of the current revision. A revision that has succeeded stays a target
+/// for rollbacks, even if it is deployed again during an outage.
 pub(super) fn set_state(stack: &mut Stack, state: RolloutState) {
     stack.rollout.state = state;
     if let Some(current) = stack.history.last_mut().filter(|it| it.state != RolloutState::Deployed) {

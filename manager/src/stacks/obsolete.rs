@@ -39,7 +39,8 @@ impl Names {
     }
 }
 
-/// Leaves out the services whose profiles are off, and the objects that they use, whether deployed or as one-off tasks.
+/// Leaves out the services whose profiles are off, and the objects that they use, whether deployed or as
+/// one-off tasks.
 pub(super) fn without_inactive(tables: &Tables, mut members: Members, premises: &Premises) -> Members {
     let inactive = &premises.inactive_services;
     if inactive.is_empty() {
@@ -69,8 +70,9 @@ fn was_deployed(tables: &Tables, version: &DataObject) -> bool {
     tables.revisions().any(|revision| revision.data.contains(&version.id))
 }
 
-/// Keeps the members that `wanted` lacks and `is_pruned` accepts. Configs with files of the project go as soon as no
-/// service needs them, since the user never named them. Those that only a one-off task has had are no change of a deploy.
+/// Keeps the members that `wanted` lacks and `is_pruned` accepts. Configs with files of the project go as
+/// soon as no service needs them, since the user never named them. Those that only a one-off task has had are
+/// no change of a deploy.
 pub(super) fn choose(
     tables: &Tables,
     mut members: Members,
@@ -104,8 +106,8 @@ pub(super) fn changes(members: &Members) -> impl Iterator<Item = Change> {
     services.chain(networks).chain(data).map(|(kind, name)| change(kind, name, Effect::Remove))
 }
 
-/// Returns the services that must go before `spec` is applied: obsolete ones that hold a port, a route, an address or a volume of it, as
-/// after a change of name, and those whose mode changes.
+/// Returns the services that must go before `spec` is applied: obsolete ones that hold a port, a route, an
+/// address or a volume of it, as after a change of name, and those whose mode changes.
 pub(super) fn displaced(
     tables: &Tables,
     stack: &str,

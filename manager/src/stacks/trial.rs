@@ -1,5 +1,5 @@
-//! Applies the services of a revision to a copy of the store. That finds their errors before anything changes, and tells what
-//! the rollout will do.
+//! Applies the services of a revision to a copy of the store. That finds their errors before anything
+//! changes, and tells what the rollout will do.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -200,7 +200,8 @@ impl<'a> Trial<'a> {
     }
 }
 
-/// A number of replicas that was set by hand outlasts a deploy, which so succeeds although the service does not run.
+/// A number of replicas that was set by hand outlasts a deploy, so the deploy succeeds although the service
+/// does not run.
 fn scaled_to_nothing(service: &Service, wanted: &StackService) -> Option<String> {
     let count = service::replicas(&wanted.spec).filter(|count| *count > 0)?;
     let name = service.name();

@@ -1,7 +1,8 @@
 //! Limits the number of concurrent calls of workers, of tokens, and of clients without a certificate.
 //!
-//! Calls are counted before their request is read, which bounds the memory that a caller can use. Streams to nodes are
-//! bounded by their services: each service has one stream for a node, and a limited number of tunnels.
+//! Calls are counted before their request is read, which bounds the memory that a caller can use. Streams to
+//! nodes are bounded by their services: each service has one stream for a node, and a limited number of
+//! tunnels.
 
 use std::collections::HashMap;
 use std::net::IpAddr;
@@ -46,8 +47,8 @@ pub struct Permit {
 }
 
 impl CallLimits {
-    /// Counts a call until the result is dropped. Returns none for clients on this machine and for managers, which call
-    /// on behalf of many others: they have no limit.
+    /// Counts a call until the result is dropped. Returns none for clients on this machine and for managers,
+    /// which call on behalf of many others: they have no limit.
     pub fn begin(&self, peer: &Peer, from: Option<IpAddr>) -> Result<Option<Permit>, Status> {
         let accounts = match peer {
             Peer::Local | Peer::Node { role: Role::Manager, .. } => return Ok(None),

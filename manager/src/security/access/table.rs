@@ -33,9 +33,9 @@ const MANAGERS: Peers = (Callers::MANAGER, Membership::Required);
 const EVERYONE: Peers =
     (Callers::LOCAL.and(Callers::MANAGER).and(Callers::WORKER).and(Callers::ANONYMOUS), Membership::Required);
 const LOCALS: Peers = (Callers::LOCAL, Membership::Required);
-/// Replication fills the replica. A manager that is new, or was away while another joined, must accept calls of the
-/// leader before the leader is in its replica. Raft's own membership decides whom it follows. Other calls between
-/// managers go to the leader, which has every manager in its replica.
+/// Replication fills the replica. A manager that is new, or was away while another joined, must accept calls
+/// of the leader before the leader is in its replica. Raft's own membership decides whom it follows. Other
+/// calls between managers go to the leader, which has every manager in its replica.
 const REPLICATION: Peers = (Callers::MANAGER, Membership::Unchecked);
 
 #[rustfmt::skip]

@@ -1,7 +1,7 @@
 //! Checks the objects that a call writes against the rights of a token below admin.
 //!
-//! Invariant: such a token can neither give a task power over its node, nor change what a task with that power
-//! runs.
+//! Invariant: such a token can neither give a task power over its node, nor change what a task with that
+//! power runs.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
