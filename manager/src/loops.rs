@@ -7,6 +7,7 @@ pub mod allocator;
 pub(crate) mod autoscaler;
 pub mod keymanager;
 pub mod leader;
+pub(crate) mod operation;
 pub mod orchestrator;
 pub mod reaper;
 pub mod reconcile;
