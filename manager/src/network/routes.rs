@@ -1,21 +1,26 @@
-//! HTTPS routes: checks them against the rest of the swarm, and gets their certificates. See `docs/internals/routes.md`.
+//! HTTPS routes: checks them against the rest of the swarm, and gets their certificates.
 //!
 //! `certificates` decides what each host name needs, and `orders` talks to the CA. They meet in the store.
+//! `status` explains the result to users. See `docs/internals/routes.md`.
 
-mod acme;
+mod bundle;
 mod certificates;
+#[cfg(test)]
+mod fixtures;
 pub(crate) mod orders;
+mod retry;
+mod settings;
 pub(crate) mod status;
 
-use identity::web::Bundle;
 use proto::model::{
-    CertificateSource, DataKind, HTTP_PORT, HTTPS_PORT, HostName, IssuedCertificate, Port, Protocol, Route,
-    Sensitive, ServiceId, ServiceSpec, Tls,
+    CertificateSource, DataKind, HTTP_PORT, HTTPS_PORT, Port, Protocol, Route, ServiceId, ServiceSpec, Tls,
 };
 use raft_store::Tables;
 
+use self::bundle::read_certificate;
 pub(crate) use self::certificates::Certificates;
-use crate::error::{Error, enumerate};
+use self::settings::acme_directory;
+use crate::error::Error;
 use crate::objects::validate::port_refusal;
 
 /// The ports of the proxy.
@@ -78,46 +83,27 @@ fn check_ports(tables: &Tables, id: &ServiceId, spec: &ServiceSpec) -> Result<()
 
 /// Warns about routes that are accepted, but do not get the certificate that they ask for.
 pub(crate) fn warnings(tables: &Tables, spec: &ServiceSpec) -> impl Iterator<Item = String> {
-    spec.routes.iter().filter(|route| route.tls != Tls::None).filter_map(|route| {
-        let (chosen, location) = (tables.certifying_route(&route.host)?, route.location());
-        if chosen.tls != route.tls {
-            return Some(format!(
-                "a host name has one certificate, so {location} shares it with {} (tls={})",
-                chosen.location(),
-                chosen.tls
-            ));
-        }
-        (route.tls == Tls::Acme && acme_directory(tables).is_none()).then(|| {
-            format!(
-                "{location} gets no certificate until you run \"swarmctl swarm update --acme-email ADDRESS\""
-            )
-        })
-    })
+    spec.routes.iter().filter_map(|route| warning(tables, route))
 }
 
-/// `None` while ACME is switched off.
-fn acme_directory(tables: &Tables) -> Option<&str> {
-    tables.cluster()?.spec.acme.directory_url()
-}
-
-/// Reads a chain and its key, which must be for `host`. The error is for users.
-fn read_certificate(
-    host: &HostName,
-    source: CertificateSource,
-    pem: &[u8],
-) -> Result<IssuedCertificate, String> {
-    const MAX_PEM_BYTES: usize = 32 << 10;
-    if pem.len() > MAX_PEM_BYTES {
-        return Err("a certificate chain and its key may have at most 32 KiB".into());
+fn warning(tables: &Tables, route: &Route) -> Option<String> {
+    if route.tls == Tls::None {
+        return None;
     }
-    let Bundle { names, not_before, not_after, .. } =
-        Bundle::from_pem(pem).map_err(|error| error.to_string())?;
-    let mut accepted = HostName::wildcard_for(host.as_str()).into_iter().chain([host.clone()]);
-    if !accepted.any(|name| names.contains(&name.into())) {
-        return Err(format!(
-            "{host} is not among the certificate's alternative names ({})",
-            enumerate(&names)
+    let chosen = tables.certifying_route(&route.host)?;
+    let location = route.location();
+
+    if chosen.tls != route.tls {
+        return Some(format!(
+            "a host name has one certificate, so {location} shares it with {} (tls={})",
+            chosen.location(),
+            chosen.tls
         ));
     }
-    Ok(IssuedCertificate { source, pem: Sensitive::new(pem.into()), not_before, not_after })
+    if route.tls == Tls::Acme && acme_directory(tables).is_none() {
+        return Some(format!(
+            "{location} gets no certificate until you run \"swarmctl swarm update --acme-email ADDRESS\""
+        ));
+    }
+    None
 }

@@ -13,7 +13,7 @@ use proto::model::{
 };
 use raft_store::{Change, Object, Tables, Transaction};
 
-use super::acme::MAX_RETRY_AFTER;
+use super::retry::MAX_RETRY_AFTER;
 use super::{acme_directory, read_certificate};
 use crate::loops::reconcile::{Plan, Reconciler, WorkItems, versions};
 

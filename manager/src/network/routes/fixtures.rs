@@ -1,0 +1,34 @@
+//! The parts of a host name's certificate, for tests. Times are counted in days.
+
+use std::time::{Duration, SystemTime};
+
+use proto::model::{CertificateFailure, CertificateOrder, CertificateSource, IssuedCertificate, Sensitive};
+
+pub const HOST: &str = "shop.test";
+pub const CA: &str = "https://ca.test";
+
+pub fn day(number: u64) -> SystemTime {
+    SystemTime::UNIX_EPOCH + Duration::from_secs(number * 24 * 3600)
+}
+
+pub fn acme() -> CertificateSource {
+    CertificateSource::Acme(CA.into())
+}
+
+/// Valid from day 10 to day 100, so its renewal is due on day 70.
+pub fn issued(source: CertificateSource) -> IssuedCertificate {
+    IssuedCertificate { source, pem: Sensitive::default(), not_before: day(10), not_after: day(100) }
+}
+
+pub fn order() -> CertificateOrder {
+    CertificateOrder { directory: CA.into(), ..CertificateOrder::default() }
+}
+
+pub fn failure(source: CertificateSource, retry_day: Option<u64>) -> CertificateFailure {
+    CertificateFailure {
+        source,
+        reason: "refused".into(),
+        retry_at: retry_day.map(day),
+        ..Default::default()
+    }
+}
