@@ -107,7 +107,7 @@ impl Executor for Orders {
     }
 
     fn fail(&self, stored: &StoredOrder, error: &Error, tx: &mut Transaction) {
-        let now = self.wall_clock.now();
+        let now = self.now(tx);
         stored.edit_certificate(tx, |certificate| {
             if error.kind() == FailureKind::Refusal {
                 certificate.order = None;

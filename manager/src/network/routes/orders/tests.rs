@@ -118,3 +118,12 @@ async fn a_new_order_for_the_same_name_cancels_the_old_one() {
     place(&swarm.store, CertificateOrder { key_pem: Sensitive::new("new".into()), ..order() }).await;
     assert!(swarm.is_cancelled());
 }
+
+#[tokio::test]
+async fn the_backoff_holds_on_a_leader_whose_clock_is_far_behind() {
+    let mut swarm = Swarm::new().await;
+    swarm.orders.wall_clock = Clock::new(|| day(1));
+
+    swarm.fail(Error::Unfinished).await;
+    assert_eq!(swarm.due(), Some(Due::In(Duration::from_secs(2))));
+}
