@@ -7,7 +7,7 @@ use proto::model::CertificateFailure;
 /// Let's Encrypt allows five failed validations of a name in an hour.
 const REFUSAL_PAUSES_MINUTES: [u64; 6] = [1, 5, 15, 45, 180, 360];
 const MAX_OUTAGE_PAUSE: Duration = Duration::from_secs(10 * 60);
-pub(super) const MAX_RETRY_AFTER: Duration = Duration::from_secs(7 * 24 * 3600);
+const MAX_RETRY_AFTER: Duration = Duration::from_secs(7 * 24 * 3600);
 
 /// What a failed attempt means for its order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,0 +1,123 @@
+//! Chooses the next step for the certificate of one host name, without side effects.
+//!
+//! The routes say what is [`Wanted`]. The stored certificate is in some [`State`] on the way there, and each
+//! state has one [`Step`].
+
+use std::time::SystemTime;
+
+use proto::model::{
+    CertificateFailure, CertificateSource as Source, DataKind, HostCertificate, HostName, IssuedCertificate,
+    Tls,
+};
+use raft_store::Tables;
+
+use crate::network::routes::retry::{self, Retry};
+use crate::network::routes::settings::{acme_directory, cluster_version};
+
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Step {
+    WaitForChange,
+    WaitUntil(SystemTime),
+    Obtain(Source),
+    /// Drops the order and the failure of a source that is no longer wanted.
+    Cancel,
+    Remove,
+}
+
+/// What the routes of a host name ask for.
+enum Wanted {
+    From(Source),
+    /// A route needs a certificate, but ACME is switched off or the secret is missing.
+    SourceUnavailable,
+    Nothing,
+}
+
+/// How far a host name has come with the source that is wanted.
+enum State<'a> {
+    /// An order or a failure is left over from another source.
+    SourceChanged,
+    /// `orders` is in charge, including the retries.
+    Ordering,
+    Failed(&'a CertificateFailure),
+    Issued(&'a IssuedCertificate),
+    /// A certificate from another source may still be served.
+    Missing,
+}
+
+pub(super) fn next_step(tables: &Tables, host: &HostName, now: SystemTime) -> Step {
+    match (tables.host_certificate(host), wanted(tables, host)) {
+        (Some(stored), wanted) => advance(stored, wanted, cluster_version(tables), now),
+        (None, Wanted::From(source)) => Step::Obtain(source),
+        (None, Wanted::SourceUnavailable | Wanted::Nothing) => Step::WaitForChange,
+    }
+}
+
+fn wanted(tables: &Tables, host: &HostName) -> Wanted {
+    let source = match tables.certifying_route(host).map(|route| &route.tls) {
+        None | Some(Tls::None) => return Wanted::Nothing,
+        Some(Tls::Internal) => Some(Source::Internal),
+        Some(Tls::Acme) => acme_directory(tables).map(|url| Source::Acme(url.into())),
+        Some(Tls::Secret(name)) => {
+            tables.data_by_name(DataKind::Secret, name).map(|secret| Source::Secret(secret.id.clone()))
+        }
+    };
+    source.map_or(Wanted::SourceUnavailable, Wanted::From)
+}
+
+fn advance(stored: &HostCertificate, wanted: Wanted, cluster_version: u64, now: SystemTime) -> Step {
+    let source = match wanted {
+        Wanted::From(source) => source,
+        Wanted::SourceUnavailable | Wanted::Nothing if stored.order.is_some() => return Step::Cancel,
+        Wanted::SourceUnavailable => return Step::WaitForChange,
+        Wanted::Nothing => return retire(stored, now),
+    };
+
+    match state(stored, &source) {
+        State::SourceChanged => Step::Cancel,
+        State::Ordering => Step::WaitForChange,
+        State::Failed(failure) => match retry::when(failure, cluster_version, now) {
+            Retry::Now => Step::Obtain(source),
+            Retry::At(time) => Step::WaitUntil(time),
+            Retry::Unscheduled => Step::WaitForChange,
+        },
+        State::Issued(issued) => renew(issued, now),
+        State::Missing => Step::Obtain(source),
+    }
+}
+
+fn state<'a>(stored: &'a HostCertificate, source: &Source) -> State<'a> {
+    match stored {
+        HostCertificate { order: Some(order), .. } if order.source() != *source => State::SourceChanged,
+        HostCertificate { failure: Some(failure), .. } if failure.source != *source => State::SourceChanged,
+        HostCertificate { order: Some(_), .. } => State::Ordering,
+        HostCertificate { failure: Some(failure), .. } => State::Failed(failure),
+        HostCertificate { issued: Some(issued), .. } if issued.source == *source => State::Issued(issued),
+        _ => State::Missing,
+    }
+}
+
+fn renew(issued: &IssuedCertificate, now: SystemTime) -> Step {
+    match &issued.source {
+        // A new version of the secret is another source.
+        Source::Secret(_) => Step::WaitForChange,
+        // It was signed on a clock that was ahead, and signing again costs nothing.
+        Source::Internal if now < issued.not_before => Step::Obtain(Source::Internal),
+        source if issued.renew_at() <= now => Step::Obtain(source.clone()),
+        _ => Step::WaitUntil(issued.renew_at()),
+    }
+}
+
+/// A route that is removed and added again must neither cost another order nor escape its backoff.
+fn retire(stored: &HostCertificate, now: SystemTime) -> Step {
+    let ordered = stored.issued.as_ref().filter(|issued| matches!(issued.source, Source::Acme(_)));
+    let expiry = ordered.map(|issued| issued.not_after);
+    let retry_at = stored.failure.as_ref().and_then(|failure| failure.retry_at);
+
+    match expiry.max(retry_at) {
+        Some(time) if now < time => Step::WaitUntil(time),
+        _ => Step::Remove,
+    }
+}
+
+#[cfg(test)]
+mod tests;
