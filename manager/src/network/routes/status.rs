@@ -1,19 +1,21 @@
-//! Says whether a route works, and if not, what to do. `route ls`, the dashboard and `network trace` all show this.
+//! Says whether a route works, and if not, what to do.
+//!
+//! A route needs entry nodes, a certificate and a ready task. `route ls`, the dashboard and `network trace`
+//! all show this one verdict.
 
-use std::time::{Duration, SystemTime};
+mod certificate;
 
-use humantime::format_rfc3339_seconds;
+use std::time::SystemTime;
+
 use proto::capabilities::Capability;
-use proto::model::{CertificateFailure, Node, NodeState, Route, Service, Tls};
+use proto::model::{Node, NodeState, Route, Service, Tls};
 use proto::stats::{Condition, ProblemCode, Severity};
 use raft_store::Tables;
 
-use super::{PORTS, acme_directory};
-use crate::monitoring::condition::{condition, critical, problem, warning, worst};
+use self::certificate::Served;
+use super::PORTS;
+use crate::monitoring::condition::{condition, critical, warning, worst};
 use crate::network::directory::is_ready;
-
-/// Nobody renews a secret automatically.
-const EXPIRY_WARNING: Duration = Duration::from_secs(14 * 24 * 3600);
 
 pub(crate) struct RouteJudge<'a> {
     tables: &'a Tables,
@@ -24,7 +26,10 @@ pub(crate) struct RouteJudge<'a> {
 
 impl<'a> RouteJudge<'a> {
     pub fn new(tables: &'a Tables, now: SystemTime) -> Self {
-        Self { tables, now, entry_problem: tables.routed_hosts().next().and_then(|_| entry_problem(tables)) }
+        // A swarm without routes is spared the pass over its nodes.
+        let has_routes = tables.routed_hosts().next().is_some();
+        let entry_problem = if has_routes { entry_problem(tables) } else { None };
+        Self { tables, now, entry_problem }
     }
 
     pub fn judge(&self, service: &Service, route: &Route) -> Condition {
@@ -33,80 +38,27 @@ impl<'a> RouteJudge<'a> {
 
     /// Everything that keeps the route from being ready.
     pub fn problems(&self, service: &Service, route: &Route) -> Vec<Condition> {
-        let no_task = (ready_tasks(self.tables, service) == 0).then(|| {
-            let remedy = format!("See `swarmctl service ps {}`", service.name());
-            warning(ProblemCode::RouteWithoutTasks, "no ready task", "requests get the status 503", &remedy)
-        });
-        [self.entry_problem.clone(), self.certificate_problem(route), no_task].into_iter().flatten().collect()
+        let entry = self.entry_problem.clone();
+        let certificate = Served::find(self.tables, route).and_then(|served| served.problem(self.now));
+        let tasks = task_problem(self.tables, service);
+        [entry, certificate, tasks].into_iter().flatten().collect()
     }
 
-    /// The source of the certificate that the route's clients see, and its end.
+    /// The source and the expiry of the certificate that the route's clients see.
     pub fn certificate(&self, route: &'a Route) -> (&'a Tls, Option<SystemTime>) {
-        let Some(chosen) = self.tables.certifying_route(&route.host).filter(|_| route.tls != Tls::None)
-        else {
-            return (&route.tls, None);
-        };
-        (
-            &chosen.tls,
-            self.tables.host_certificate(&route.host).and_then(|it| Some(it.issued.as_ref()?.not_after)),
-        )
-    }
-
-    fn certificate_problem(&self, route: &'a Route) -> Option<Condition> {
-        let (tls, expiry) = self.certificate(route);
-        let remedy = match tls {
-            Tls::None => return None,
-            Tls::Acme => format!("The CA must reach port 80 of a node at {}", route.host),
-            Tls::Internal => "See the leader's log".into(),
-            Tls::Secret(name) => format!("Replace the certificate: `swarmctl secret update {name} FILE`"),
-        };
-        let (code, severity, state) = match expiry {
-            None => (ProblemCode::CertificateInvalid, Severity::Critical, "no certificate"),
-            Some(end) if end <= self.now => (ProblemCode::CertificateInvalid, Severity::Critical, "expired"),
-            Some(_) => (ProblemCode::CertificateExpiring, Severity::Warning, "not renewed"),
-        };
-        if *tls == Tls::Acme && acme_directory(self.tables).is_none() {
-            return Some(problem(
-                code,
-                severity,
-                state,
-                "ACME is switched off",
-                "Run `swarmctl swarm update --acme-email ADDRESS`",
-            ));
+        match Served::find(self.tables, route) {
+            Some(served) => (served.tls, served.issued.map(|issued| issued.not_after)),
+            None => (&route.tls, None),
         }
-        if let Some(failure) = self.tables.host_certificate(&route.host).and_then(|it| it.failure.as_ref()) {
-            return Some(problem(code, severity, state, &describe(failure), &remedy));
-        }
-        let Some(end) = expiry else { return Some(condition(Severity::Changing, "ordering")) };
-        let start = self.tables.host_certificate(&route.host)?.issued.as_ref()?.not_before;
-        if self.now < start {
-            let reason = format!("the certificate is valid only from {} on", format_rfc3339_seconds(start));
-            return Some(critical(
-                ProblemCode::CertificateInvalid,
-                "not yet valid",
-                &reason,
-                "Check the managers' clocks",
-            ));
-        }
-
-        let notice = if matches!(tls, Tls::Secret(_)) { EXPIRY_WARNING } else { Duration::ZERO };
-        (end <= self.now + notice).then(|| {
-            problem(
-                code,
-                severity,
-                state,
-                &format!("the certificate is valid until {}", format_rfc3339_seconds(end)),
-                &remedy,
-            )
-        })
     }
 }
 
-fn describe(CertificateFailure { reason, retry_at, .. }: &CertificateFailure) -> String {
-    retry_at.map_or_else(
-        || reason.clone(),
-        |at| format!("{reason}; next attempt at {}", format_rfc3339_seconds(at)),
-    )
+fn task_problem(tables: &Tables, service: &Service) -> Option<Condition> {
+    if ready_tasks(tables, service) > 0 {
+        return None;
+    }
+    let remedy = format!("See `swarmctl service ps {}`", service.name());
+    Some(warning(ProblemCode::RouteWithoutTasks, "no ready task", "requests get the status 503", &remedy))
 }
 
 pub(crate) fn ready_tasks(tables: &Tables, service: &Service) -> usize {
@@ -119,27 +71,22 @@ pub(crate) fn ready_tasks(tables: &Tables, service: &Service) -> usize {
 
 fn entry_problem(tables: &Tables) -> Option<Condition> {
     let remedy = "Choose the entry nodes: `swarmctl node update --label-add swarm.ingress=true|false NODE`";
-    let mut nodes = tables
-        .nodes()
-        .filter(|node| {
-            node.status.state != NodeState::Down
-                && node.can(Capability::RoutingMesh)
-                && !node.stays_out_of_mesh()
-        })
-        .peekable();
+
+    let mut nodes = tables.nodes().filter(|node| is_entry_node(node)).peekable();
     if nodes.peek().is_none() {
-        return Some(critical(
-            ProblemCode::RouteNotServed,
-            "no entry node",
-            "no node is in the mesh",
-            remedy,
-        ));
+        let reason = "no node is in the mesh";
+        return Some(critical(ProblemCode::RouteNotServed, "no entry node", reason, remedy));
     }
-    nodes
-        .find_map(|node| obstacle(node))
-        .map(|reason| warning(ProblemCode::RouteNotServed, "not on all nodes", &reason, remedy))
+
+    let reason = nodes.find_map(|node| obstacle(node))?;
+    Some(warning(ProblemCode::RouteNotServed, "not on all nodes", &reason, remedy))
 }
 
+fn is_entry_node(node: &Node) -> bool {
+    node.status.state != NodeState::Down && node.can(Capability::RoutingMesh) && !node.stays_out_of_mesh()
+}
+
+/// Says why an entry node cannot run the proxy.
 fn obstacle(node: &Node) -> Option<String> {
     if let Err(reason) = node.require(Capability::Routes) {
         return Some(format!("node {}: {reason}", node.name()));
