@@ -7,6 +7,8 @@ pub mod barriers;
 pub mod contents;
 pub mod egress;
 pub mod flows;
+#[cfg(test)]
+mod golden;
 pub mod inbound;
 pub mod recorder;
 pub mod transaction;
