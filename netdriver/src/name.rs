@@ -21,6 +21,8 @@ pub const BRIDGE: &str = "br0";
 pub const VXLAN: &str = "vx0";
 pub const LOOPBACK: &str = "lo";
 pub const WIREGUARD: &str = "swarm_wg";
+/// The nftables tables that filter and relay the packets of [`WIREGUARD`].
+pub const WIREGUARD_TABLE: &str = "swarmd_wireguard";
 
 /// The ends of the host's link to the ingress network: the host's, and the port of the network's bridge.
 pub const MESH_LINK: &str = "swarm_in_mesh";

@@ -2,7 +2,7 @@
 //!
 //! The kernel keeps the key, the peers and their paths while no process runs. A new one changes no peer until it is told all of them.
 
-pub(crate) mod device;
+mod device;
 mod paths;
 mod probes;
 mod rounds;

@@ -23,11 +23,12 @@ use crate::kernel::netlink::{Netlink, attributes};
 use crate::kernel::nf_tables::{chain, message, rule, table};
 use crate::kernel::{link, netns, tc};
 use crate::key::Netns;
+use crate::name::WIREGUARD_TABLE;
 use crate::namespaces::Namespaces;
 use crate::policy::barriers;
 use crate::policy::egress::Restricted;
 use crate::policy::transaction::PolicyTable;
-use crate::{local, ports, wireguard};
+use crate::{local, ports};
 use host_devices::Suspects;
 pub(crate) use sandbox_tables::watch as watch_sandbox;
 
@@ -148,7 +149,7 @@ impl Source {
                     return_path::TABLE.name,
                     Restricted::TABLE.name,
                     barriers::TABLE,
-                    wireguard::device::FILTER.name,
+                    WIREGUARD_TABLE,
                 ];
                 is_about_gateway || table.is_some_and(|table| others.contains(&table))
             }

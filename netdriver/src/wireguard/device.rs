@@ -19,12 +19,12 @@ use crate::kernel::state::{self, KernelState, Link, LinkKind, NetnsState};
 use crate::kernel::wireguard::DeviceSocket;
 use crate::kernel::{link, netns};
 use crate::key::Netns;
-use crate::name::WIREGUARD;
+use crate::name::{WIREGUARD, WIREGUARD_TABLE};
 use crate::namespaces::handle::NetnsHandles;
 use crate::observe::{Extent, observe_host};
 use crate::report::Outcome;
 
-pub const FILTER: OwnedTable = OwnedTable { family: "inet", name: "swarmd_wireguard" };
+const FILTER: OwnedTable = OwnedTable { family: "inet", name: WIREGUARD_TABLE };
 const RELAY: OwnedTable = OwnedTable { family: "netdev", ..FILTER };
 
 pub async fn is_supported() -> bool {
