@@ -31,7 +31,7 @@ use std::net::IpAddr;
 
 use crate::error::Error;
 use crate::kernel::netlink::NetlinkError;
-use crate::kernel::nf_tables::{self, Generation, Plan, reconcile};
+use crate::kernel::nf_tables::{self, Generation, Prepared, reconcile};
 use crate::kernel::nfnetlink::BlockingSocket;
 use merged_services::MergedServices;
 use operation::Operation;
@@ -140,11 +140,11 @@ impl nf_tables::Table for WantedTable {
         read::table(socket)
     }
 
-    fn plan(&self, found: Found) -> Result<Plan<Planned>, NetlinkError> {
+    fn prepare(&self, found: Found) -> Result<Prepared<Planned>, NetlinkError> {
         let (operations, table) = plan::plan(&found, self);
         let messages = operations.iter().flat_map(Operation::messages).collect();
         let planned = Planned { table, operations: operations.len(), existed: found != Found::Nothing };
-        Ok(Plan { scripts: 0, messages, planned })
+        Ok(Prepared { scripts: 0, messages, planned })
     }
 }
 

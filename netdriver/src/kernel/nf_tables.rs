@@ -9,7 +9,7 @@ mod reconcile;
 
 pub use builder::{Rule, comment_for};
 pub use messages::{Chain, ChainSummary, Hook, TableName, Value, has_foreign_filter, read_generation};
-pub use reconcile::{Elements, Generation, Plan, Table, reconcile};
+pub use reconcile::{Elements, Generation, Prepared, Table, reconcile};
 
 use std::fs::File;
 

@@ -8,7 +8,7 @@ use super::table::{CHAINS, SETS, StaleFlows, TABLE};
 use crate::error::Error;
 use crate::kernel::conntrack;
 use crate::kernel::netlink::NetlinkError;
-use crate::kernel::nf_tables::{self, Elements, Generation, Plan, reconcile};
+use crate::kernel::nf_tables::{self, Elements, Generation, Prepared, reconcile};
 use crate::kernel::nfnetlink::BlockingSocket;
 use crate::kernel::nft::{self, TableError};
 use crate::plan::Change;
@@ -97,7 +97,7 @@ impl nf_tables::Table for WantedTable {
         Ok(Found { elements: Some(elements), is_cached: false })
     }
 
-    fn plan(&self, found: Found) -> Result<Plan<Planned>, TableError> {
+    fn prepare(&self, found: Found) -> Result<Prepared<Planned>, TableError> {
         let exists = found.elements.is_some();
         let before = found.elements.unwrap_or_default();
         let mut changes = Vec::new();
@@ -125,6 +125,6 @@ impl nf_tables::Table for WantedTable {
             stale = StaleFlows::after_change(&before, &elements);
         }
         let planned = Planned { elements, changes, stale, was_read: !found.is_cached };
-        Ok(Plan { scripts: needs_chains.into(), messages, planned })
+        Ok(Prepared { scripts: needs_chains.into(), messages, planned })
     }
 }

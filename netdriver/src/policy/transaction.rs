@@ -7,7 +7,7 @@ use std::fs::File;
 use super::contents::Contents;
 use crate::error::Error;
 use crate::kernel::netlink::NetlinkError;
-use crate::kernel::nf_tables::{self, Elements, Generation, Plan, reconcile};
+use crate::kernel::nf_tables::{self, Elements, Generation, Prepared, reconcile};
 use crate::kernel::nfnetlink::{BlockingSocket, Message};
 use crate::kernel::nft::{self, ChainComments, OwnedTable, TableError};
 
@@ -109,10 +109,10 @@ impl<T: PolicyTable> nf_tables::Table for Wanted<'_, T> {
         Ok(Found { chains, elements, replacement: None })
     }
 
-    fn plan(
+    fn prepare(
         &self,
         Found { mut chains, mut elements, replacement }: Found,
-    ) -> Result<Plan<Planned>, TableError> {
+    ) -> Result<Prepared<Planned>, TableError> {
         let (table, is_whole) = (T::TABLE.for_netlink(), replacement.is_none() && self.0.is_complete());
         let wanted = replacement.unwrap_or_else(|| self.0.contents());
         elements.retain(|key, _| self.0.is_complete() || wanted.elements.contains_key(key));
@@ -132,7 +132,7 @@ impl<T: PolicyTable> nf_tables::Table for Wanted<'_, T> {
             Vec::from_iter(chains.extract_if(.., |name, _| is_whole && !wanted.chains.contains_key(name)));
         messages.extend(unused.iter().map(|(name, _)| table.flush_chain(name)));
         messages.extend(unused.iter().map(|(name, _)| table.delete_chain(name)));
-        Ok(Plan {
+        Ok(Prepared {
             scripts: (first_count > 0).into(),
             messages,
             planned: Planned { chains, last_script, changes },

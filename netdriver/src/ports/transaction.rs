@@ -84,12 +84,12 @@ impl nf_tables::Table for Tables {
         Ok(FoundTables { tables: read(socket)?, only: None })
     }
 
-    fn plan(&self, found: FoundTables) -> Result<nf_tables::Plan<Self::Planned>, TableError> {
+    fn prepare(&self, found: FoundTables) -> Result<nf_tables::Prepared<Self::Planned>, TableError> {
         let planned = plan(&self.0, found.tables, found.only.as_ref());
         let scripts = u32::from(!planned.script.is_empty());
         let Plan { messages, changes, chains, .. } =
             if scripts == 0 { planned } else { write_chains(&self.0, planned)? };
-        Ok(nf_tables::Plan { scripts, messages, planned: (chains, changes) })
+        Ok(nf_tables::Prepared { scripts, messages, planned: (chains, changes) })
     }
 }
 

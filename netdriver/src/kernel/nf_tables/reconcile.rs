@@ -32,12 +32,13 @@ pub trait Table {
 
     fn read(&self, socket: &mut BlockingSocket) -> Result<Self::Found, NetlinkError>;
 
-    /// Returns the messages that lead to the wanted table. Chains that are written as text are created here, with `nft`.
-    fn plan(&self, found: Self::Found) -> Result<Plan<Self::Planned>, Self::Error>;
+    /// Plans the change, and runs `nft` for the chains that must exist before the messages are committed.
+    fn prepare(&self, found: Self::Found) -> Result<Prepared<Self::Planned>, Self::Error>;
 }
 
-pub struct Plan<T> {
-    /// The number of transactions that planning has already made.
+/// A transaction that is ready to be committed.
+pub struct Prepared<T> {
+    /// The number of scripts that have already run. Each has advanced the generation.
     pub scripts: u32,
     pub messages: Vec<Message>,
     pub planned: T,
@@ -61,7 +62,7 @@ pub fn reconcile<T: Table>(
             _ if generation == FIRST_GENERATION => T::Found::default(),
             _ => table.read(socket)?,
         };
-        let Plan { scripts, messages, planned } = table.plan(found)?;
+        let Prepared { scripts, messages, planned } = table.prepare(found)?;
         let expected = (0..scripts).fold(generation, |generation, _| next(generation));
         if messages.is_empty() {
             return Ok((Generation(Some(expected)), planned));
