@@ -1,5 +1,6 @@
 //! The two address families, with the numbers and names that netfilter has for them.
 
+use std::fmt;
 use std::net::IpAddr;
 use std::path::Path;
 
@@ -27,6 +28,14 @@ impl Family {
         }
     }
 
+    /// The type of the family's addresses in an nftables set.
+    pub fn address_type(self) -> &'static str {
+        match self {
+            Self::V4 => "ipv4_addr",
+            Self::V6 => "ipv6_addr",
+        }
+    }
+
     /// `NFPROTO_IPV4` or `NFPROTO_IPV6`.
     pub fn number(self) -> u8 {
         match self {
@@ -45,6 +54,12 @@ impl Family {
     /// Returns false if the kernel was built or booted without the family.
     pub fn is_supported(self) -> bool {
         self == Self::V4 || Path::new("/proc/sys/net/ipv6").exists()
+    }
+}
+
+impl fmt::Display for Family {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.name())
     }
 }
 

@@ -88,7 +88,8 @@ pub use namespaces::sockets::ResolverSockets;
 pub use netdriver::Netdriver;
 pub use netdriver::check::MissingFeature;
 pub use plan::{Action, Change, LinkChange};
-pub use policy::flows::{Flow, FlowKind, FlowSource};
+pub use policy::flows::{Flow, FlowSource};
+pub use policy::recorder::FlowKind;
 pub use report::{Report, Subject};
 
 #[cfg(test)]

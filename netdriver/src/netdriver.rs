@@ -20,8 +20,8 @@ use crate::ensure::gateway::NatGateway;
 use crate::ensure::ip_forwarding::IpForwarding;
 use crate::ensure::local_networks::LocalDevices;
 use crate::ensure::network::Overlays;
-use crate::ensure::policy;
 use crate::ensure::policy::host::HostPolicy;
+use crate::ensure::policy::network::OverlayPolicy;
 use crate::ensure::ports::Ports;
 use crate::ensure::sandbox::Sandboxes;
 use crate::error::Error;
@@ -119,8 +119,7 @@ impl Netdriver {
             caches: Default::default(),
             used_associations: Default::default(),
             marks_frames: encryption_support::can_mark_frames().await,
-            policy_support: policy::try_support().await.map_err(|error| error.to_string()),
-            flushed: Default::default(),
+            policy: OverlayPolicy::new(namespaces.clone()).await,
         });
         let ports = Arc::new(Ports {
             namespaces: namespaces.clone(),
@@ -153,7 +152,7 @@ impl Netdriver {
         let policy = HostPolicy {
             namespaces: namespaces.clone(),
             ports: ports.clone(),
-            is_supported: overlays.policy_support.is_ok(),
+            is_supported: overlays.policy.support.is_ok(),
             cache: Default::default(),
         };
         let diagnosis = Diagnosis { namespaces: namespaces.clone(), firewall: firewall.clone() };
@@ -194,7 +193,7 @@ impl Netdriver {
             &self.namespaces,
             &self.gateway.has_changed,
             can_encrypt,
-            stream::select(self.sandboxes.watched.changes(), self.overlays.flushes()).boxed(),
+            stream::select(self.sandboxes.watched.changes(), self.overlays.policy.flushes()).boxed(),
         )
         .await
     }
@@ -212,7 +211,7 @@ impl Netdriver {
     }
 
     pub fn can_enforce_policy(&self) -> bool {
-        self.overlays.policy_support.is_ok()
+        self.overlays.policy.support.is_ok()
     }
 
     /// The features for encrypted networks that this kernel lacks; empty if it has all of them.

@@ -6,9 +6,9 @@ use std::sync::Arc;
 
 use lock_map::{LockMap, LockMapValue};
 use nix::errno::Errno;
-use tokio::sync::{Mutex, RwLock, watch};
+use tokio::sync::{Mutex, RwLock};
 
-use super::policy::network::PolicyCache;
+use super::policy::network::{OverlayPolicy, PolicyCache};
 use super::{ipsec, plan_and_apply, validate_key};
 use crate::config::Config;
 use crate::desired::{Network, Overlay};
@@ -22,7 +22,7 @@ use crate::kernel::nft::{self, OwnedTable, Rules};
 use crate::kernel::sockets::program_on_udp_port;
 use crate::kernel::state::{KernelState, Link, NetnsState};
 use crate::kernel::xfrm::AssociationId;
-use crate::key::{Netns, NetworkKey, PeerKey};
+use crate::key::{Netns, NetworkKey, PeerKey, SandboxKey};
 use crate::namespaces::Namespaces;
 use crate::namespaces::handle::NetnsHandles;
 use crate::observe::{Extent, observe};
@@ -60,10 +60,7 @@ pub struct Overlays {
     pub(crate) used_associations: parking_lot::Mutex<BTreeSet<AssociationId>>,
     /// The kernel can mark the frames of encrypted networks in their own namespaces.
     pub(crate) marks_frames: bool,
-    /// The error says why the kernel cannot record flows or enforce a policy.
-    pub(crate) policy_support: Result<(), String>,
-    /// Changes when a network with barriers loses its tables.
-    pub(crate) flushed: watch::Sender<()>,
+    pub(crate) policy: OverlayPolicy,
 }
 
 impl Overlays {
@@ -99,6 +96,18 @@ impl Overlays {
         let mut report = Report::new(&subject, result);
         report.append(Report::new(&subject, self.ensure_policy(key, overlay).await));
         report
+    }
+
+    async fn ensure_policy(&self, key: &NetworkKey, overlay: &Overlay) -> Result<Outcome, Error> {
+        let network = self.caches.get(key);
+        let mut cache = network.policy.lock().await;
+        self.policy.ensure(&mut cache, key, overlay).await
+    }
+
+    pub(crate) async fn ensure_barrier(&self, key: &NetworkKey, sandbox: &SandboxKey) -> Result<(), Error> {
+        let network = self.caches.get(key);
+        let cache = network.policy.lock().await;
+        self.policy.ensure_barrier(&cache, key, sandbox).await
     }
 
     /// Updates the entries for remote endpoints, while sandboxes may be attached to the network. `None` if the bridge

@@ -1,9 +1,11 @@
-//! Enforces network policy: `network` in the namespace of each overlay, and `host` on the paths that lead around overlays.
+//! Enforces network policy: `network` in the namespace of each overlay, and `host` on the paths that lead
+//! around overlays.
 //!
 //! Invariant: a barrier is added after the table that opens it, and removed before that table.
 
 pub(crate) mod host;
 mod host_devices;
+mod host_needs;
 pub(crate) mod network;
 
 use nix::errno::Errno;
@@ -22,12 +24,14 @@ use crate::policy::transaction;
 use crate::report::Outcome;
 
 /// Tries the kernel's features in a namespace that is removed afterwards.
-pub(crate) async fn try_support() -> Result<(), Error> {
+async fn try_support() -> Result<(), Error> {
     const LOOPBACK: u32 = 1;
     let namespace = netns::create_unnamed().await.map_err(Error::policy)?;
     transaction::apply(Some(&namespace), Inbound::Enforcing(NetworkPolicy::new()), None).await?;
+
     let links = [(LOOPBACK, name::LOOPBACK.into())].into();
     transaction::apply(Some(&namespace), FromTasks { links }, None).await?;
+
     let netlink = Netlink::open(Some(&namespace)).await.map_err(Error::policy)?;
     add_barrier(&netlink, LOOPBACK, Barrier::OverlayPort).await
 }
@@ -49,6 +53,9 @@ async fn remove_barrier(netlink: &Netlink, device: u32, barrier: Barrier) -> Res
 }
 
 fn outcome(netns: &Netns, changes: usize) -> Outcome {
-    let action = (changes > 0).then(|| Action::new(netns, Change::UpdatePolicy(changes)));
-    Outcome { changes: Vec::from_iter(action), errors: Vec::new() }
+    let mut outcome = Outcome::default();
+    if changes > 0 {
+        outcome.changes.push(Action::new(netns, Change::UpdatePolicy(changes)));
+    }
+    outcome
 }

@@ -27,7 +27,7 @@ use crate::name::WIREGUARD_TABLE;
 use crate::namespaces::Namespaces;
 use crate::policy::barriers;
 use crate::policy::egress::Restricted;
-use crate::policy::transaction::PolicyTable;
+use crate::policy::table::PolicyTable;
 use crate::{local, ports};
 use host_devices::Suspects;
 pub(crate) use sandbox_tables::watch as watch_sandbox;

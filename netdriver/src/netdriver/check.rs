@@ -65,7 +65,7 @@ impl Netdriver {
         let encryption = if missing.is_empty() { Ok(()) } else { Err(missing.to_owned()) };
         trials.push(("encryption is", encryption, "no task of an encrypted network runs here", false));
 
-        let policy = self.overlays.policy_support.clone();
+        let policy = self.overlays.policy.support.clone();
         trials.push((
             "nftables for bridges, or cls_bpf, is",
             policy,

@@ -1,13 +1,17 @@
-//! The filters that close a path while its nftables table is missing, and the host's tables that open them. Pure.
+//! The filters that close a path while its nftables table is missing, and the host's tables that open them.
 //!
-//! The host's tables repeat a few rules of the gateway and of published ports, so that they can be restored before those.
+//! Any program can flush nftables, but a flush leaves `tc` filters in place. A *barrier* is such a filter: it
+//! drops the frames that no table has marked as checked.
+//!
+//! The host's tables repeat a few rules of the gateway and of published ports, so that they are safe to
+//! restore first.
 
 use std::collections::BTreeMap;
 
 use ethernet::Mac;
 
-use super::contents::{Contents, NEIGHBOUR_DISCOVERY};
-use super::transaction::PolicyTable;
+use super::rules::{NEIGHBOUR_DISCOVERY, RuleList};
+use super::table::{Contents, PolicyTable};
 use crate::driver::device_filter::conditions::{Condition, refusing, requiring};
 use crate::kernel::nft::OwnedTable;
 use crate::kernel::tc::Place;
@@ -15,7 +19,7 @@ use crate::name;
 
 pub const TABLE: &str = "swarmd_barriers";
 
-/// The mark bit of a frame that a table has checked. Kubernetes, Calico, Cilium and Tailscale use other bits.
+/// The mark bit of a checked frame. Kubernetes, Calico, Cilium and Tailscale use other bits.
 pub const CHECKED: u32 = 0x2000;
 
 /// No device has this address, so the host ignores frames to it unless [`FromTasks`] accepts them.
@@ -51,6 +55,7 @@ impl Barrier {
             Self::OverlayPort | Self::MeshPort => requiring(&[IS_CHECKED]),
             Self::NatBridge | Self::MeshLink | Self::HostLink => requiring(&[IS_CHECKED, Condition::IS_ARP]),
         };
+
         let arriving = arriving.map(|program| (Place::ingress(device), program));
         arriving.into_iter().chain([(Place::egress(device), leaving)])
     }
@@ -67,29 +72,33 @@ impl PolicyTable for ToTasks {
     const SETS: &[&str] = &[];
 
     fn contents(&self) -> Contents {
-        let (bridge, links) = (&self.nat_bridge, name::inbound_links());
+        let bridge = &self.nat_bridge;
+        let links = name::inbound_links();
         let mut contents = Contents::default();
-        let rules = format!(
-            r#"iifname != "{links}" accept
-               ct state established,related accept
-               {NEIGHBOUR_DISCOVERY} accept
-               drop"#
-        );
-        contents.base_chain("input", "type filter hook input priority 10", &rules);
-        let rules = format!(
-            r#"ct state established,related accept
-               iifname "{links}" drop
-               oifname "{bridge}" drop
-               ct status dnat accept
-               oifname "{links}" drop"#
-        );
-        contents.base_chain("forward", "type filter hook forward priority 10", &rules);
-        let rules = format!(
-            r#"oifname "{links}" meta mark set meta mark | {CHECKED}
-               oifname "{bridge}" meta mark set meta mark | {CHECKED}"#
-        );
-        // The priority is after the chains in which other programs overwrite marks.
-        contents.base_chain("postrouting", "type filter hook postrouting priority 1000", &rules);
+
+        // Over the links for published ports, tasks may only answer.
+        let input = RuleList::new()
+            .rule(format!(r#"iifname != "{links}" accept"#))
+            .rule("ct state established,related accept")
+            .rule(format!("{NEIGHBOUR_DISCOVERY} accept"))
+            .rule("drop");
+        contents.base_chain("input", "type filter hook input priority 10", input);
+
+        // The host forwards a new connection to a task only through a published port.
+        let forward = RuleList::new()
+            .rule("ct state established,related accept")
+            .rule(format!(r#"iifname "{links}" drop"#))
+            .rule(format!(r#"oifname "{bridge}" drop"#))
+            .rule("ct status dnat accept")
+            .rule(format!(r#"oifname "{links}" drop"#));
+        contents.base_chain("forward", "type filter hook forward priority 10", forward);
+
+        // This chain runs after those in which other programs overwrite marks.
+        let postrouting = RuleList::new()
+            .rule(format!(r#"oifname "{links}" meta mark set meta mark | {CHECKED}"#))
+            .rule(format!(r#"oifname "{bridge}" meta mark set meta mark | {CHECKED}"#));
+        contents.base_chain("postrouting", "type filter hook postrouting priority 1000", postrouting);
+
         contents
     }
 }
@@ -109,11 +118,8 @@ impl PolicyTable for FromTasks {
         let mut contents = Contents::default();
         for (index, link) in &self.links {
             let hook = format!(r#"type filter hook ingress device "{link}" priority 0"#);
-            contents.base_chain(
-                &format!("link_{index}"),
-                &hook,
-                &format!("ether daddr {VIRTUAL_MAC} meta pkttype set host"),
-            );
+            let rules = RuleList::new().rule(format!("ether daddr {VIRTUAL_MAC} meta pkttype set host"));
+            contents.base_chain(&format!("link_{index}"), &hook, rules);
         }
         contents
     }

@@ -1,11 +1,12 @@
-//! Reads and deletes what the policy tables have counted.
+//! Reads and deletes what the policy tables have counted. A flow is the key of an element in one of the
+//! sets that `recorder` declares.
 
 use std::net::IpAddr;
 
-use super::contents::device_key;
 use super::egress::Restricted;
 use super::inbound::Inbound;
-use super::transaction::PolicyTable;
+use super::recorder::{FlowKind, SourceKey};
+use super::table::{DEVICE_KEY_BYTES, PolicyTable, device_key};
 use crate::error::Error;
 use crate::family::Family;
 use crate::kernel::address::{from_octets, octets};
@@ -13,36 +14,8 @@ use crate::kernel::netlink::NetlinkError;
 use crate::kernel::nf_tables::{self, TableName};
 use crate::kernel::nfnetlink::BlockingSocket;
 use crate::key::{Netns, SandboxKey};
-use crate::name::{self, DEVICE_NAME_MAX};
+use crate::name;
 use crate::namespaces::Namespaces;
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum FlowKind {
-    /// Counts TCP connections. A protected client needs the entry to get their replies.
-    Connections,
-    /// Counts the client sockets of UDP and SCTP.
-    Datagrams,
-    /// These two count packets.
-    Dropped,
-    Audited,
-}
-
-impl FlowKind {
-    const ALL: [Self; 4] = [Self::Connections, Self::Datagrams, Self::Dropped, Self::Audited];
-
-    pub(super) const fn name(self) -> &'static str {
-        match self {
-            Self::Connections => "connections",
-            Self::Datagrams => "datagram_flows",
-            Self::Dropped => "dropped",
-            Self::Audited => "audited",
-        }
-    }
-
-    fn set(self, family: Family) -> String {
-        format!("{}_{}", family.name(), self.name())
-    }
-}
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum FlowSource {
@@ -71,13 +44,19 @@ pub struct Flow {
 
 impl Flow {
     /// Each part of a key is padded to four bytes.
-    fn from_key(kind: FlowKind, key: &[u8], is_egress: bool) -> Option<Self> {
+    fn from_key(kind: FlowKind, source_key: SourceKey, key: &[u8]) -> Option<Self> {
         let (ends, &[protocol, _, _, _, high, low, _, _]) = key.split_last_chunk()?;
-        let (source, destination) =
-            ends.split_at_checked(if is_egress { DEVICE_NAME_MAX + 1 } else { ends.len() / 2 })?;
-        let source = match is_egress {
-            true => FlowSource::Port(str::from_utf8(source).ok()?.trim_end_matches('\0').into()),
-            false => FlowSource::Address(from_octets(source)?),
+        let source_bytes = match source_key {
+            SourceKey::Address => ends.len() / 2,
+            SourceKey::BridgePort => DEVICE_KEY_BYTES,
+        };
+        let (source, destination) = ends.split_at_checked(source_bytes)?;
+
+        let source = match source_key {
+            SourceKey::Address => FlowSource::Address(from_octets(source)?),
+            SourceKey::BridgePort => {
+                FlowSource::Port(str::from_utf8(source).ok()?.trim_end_matches('\0').into())
+            }
         };
         Some(Self {
             kind,
@@ -101,22 +80,8 @@ impl Flow {
 impl Namespaces {
     /// The flows of a network with their counts. The host's namespace has the egress flows.
     pub async fn read_flows(&self, netns: &Netns) -> Result<Vec<(Flow, u64)>, Error> {
-        let is_egress = *netns == Netns::Host;
-        let read = move |socket: &mut BlockingSocket, table: TableName| {
-            let (sets, mut flows) = (table.sets(socket)?, Vec::new());
-            for kind in FlowKind::ALL {
-                for set in Family::ALL.map(|family| kind.set(family)).iter().filter(|set| sets.contains(*set))
-                {
-                    let counters = table.counters(socket, set)?.into_iter();
-                    flows
-                        .extend(counters.filter_map(|(key, count)| {
-                            Some((Flow::from_key(kind, &key, is_egress)?, count))
-                        }));
-                }
-            }
-            Ok(flows)
-        };
-        self.with_policy_table(netns, read).await
+        let source_key = if *netns == Netns::Host { SourceKey::BridgePort } else { SourceKey::Address };
+        self.with_policy_table(netns, move |socket, table| read(socket, table, source_key)).await
     }
 
     pub async fn delete_flows(&self, netns: &Netns, flows: Vec<Flow>) -> Result<(), Error> {
@@ -138,9 +103,31 @@ impl Namespaces {
         let table = if *netns == Netns::Host { Restricted::TABLE } else { Inbound::TABLE }.for_netlink();
         let mut handles = self.handles().await;
         let Some(handle) = handles.open(netns).await? else { return Ok(T::default()) };
+
         let done = nf_tables::with_socket(handle.file.as_ref(), move |socket| {
             if table.exists(socket)? { work(socket, table) } else { Ok(T::default()) }
         });
         done.await.map_err(Error::read("the recorded flows"))
     }
+}
+
+fn read(
+    socket: &mut BlockingSocket,
+    table: TableName,
+    source_key: SourceKey,
+) -> Result<Vec<(Flow, u64)>, NetlinkError> {
+    let existing_sets = table.sets(socket)?;
+    let mut flows = Vec::new();
+
+    for kind in FlowKind::ALL {
+        let sets = Family::ALL.map(|family| kind.set(family));
+        for set in sets.iter().filter(|set| existing_sets.contains(*set)) {
+            for (key, count) in table.counters(socket, set)? {
+                if let Some(flow) = Flow::from_key(kind, source_key, &key) {
+                    flows.push((flow, count));
+                }
+            }
+        }
+    }
+    Ok(flows)
 }

@@ -11,7 +11,7 @@ use ipnet::IpNet;
 use super::barriers::{FromTasks, ToTasks};
 use super::egress::Restricted;
 use super::inbound::Inbound;
-use super::transaction::PolicyTable;
+use super::table::PolicyTable;
 use crate::desired::{AllowedPorts, Egress, Guard, Member, NetworkPolicy, Tag, Transport};
 
 fn text<T: PolicyTable>(table: &T) -> String {
@@ -61,8 +61,8 @@ fn a_network_with_a_policy() {
 
 #[test]
 fn the_ingress_network() {
-    expect_file!["golden/mesh.nft"].assert_eq(&text(&Inbound::Mesh { has_barriers: true }));
-    assert!(Inbound::Mesh { has_barriers: false }.contents().chains.is_empty());
+    expect_file!["golden/mesh.nft"].assert_eq(&text(&Inbound::GuardedMesh));
+    assert!(Inbound::OpenMesh.contents().chains.is_empty());
 }
 
 #[test]

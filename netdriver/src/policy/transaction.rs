@@ -1,141 +1,100 @@
-//! Brings a policy table to its wanted contents, and leaves alone the sets that the kernel fills.
+//! Reads a policy table from the kernel, and carries out its `plan`.
 //!
-//! Invariant: a base chain is written after the elements, so a new policy never drops what it allows.
+//! A table is never replaced as a whole: the sets that the kernel has filled keep open connections alive.
 
 use std::fs::File;
 
-use super::contents::Contents;
+use super::plan::{Found, Plan, plan};
+use super::table::PolicyTable;
 use crate::error::Error;
 use crate::kernel::netlink::NetlinkError;
-use crate::kernel::nf_tables::{self, Elements, Generation, Prepared, reconcile};
-use crate::kernel::nfnetlink::{BlockingSocket, Message};
+use crate::kernel::nf_tables::{self, Generation, Prepared, reconcile};
+use crate::kernel::nfnetlink::BlockingSocket;
 use crate::kernel::nft::{self, ChainComments, OwnedTable, TableError};
-
-pub trait PolicyTable: Send + 'static {
-    const TABLE: OwnedTable;
-    /// The sets whose elements the driver writes.
-    const SETS: &[&str];
-
-    fn contents(&self) -> Contents;
-
-    /// The elements that may have to go, and what replaces them. `None` if the whole table must be compared.
-    fn changes_since(&self, _before: &Self) -> Option<(Elements, Contents)> {
-        None
-    }
-
-    /// Returns false if chains and elements that are not in the contents have to stay.
-    fn is_complete(&self) -> bool {
-        true
-    }
-}
 
 /// The table as this driver left it.
 #[derive(Debug)]
 pub struct Applied<T> {
     pub table: T,
+    /// The number of chains and elements that had to change.
+    pub changes: usize,
     generation: Generation,
     chains: ChainComments,
 }
 
-/// Returns the number of changes too.
+/// Given the `previous` result, the table is read only if another program may have changed it.
 pub async fn apply<T: PolicyTable>(
     namespace: Option<&File>,
     table: T,
-    known: Option<Applied<T>>,
-) -> Result<(Applied<T>, usize), Error> {
-    let update = move |socket: &mut BlockingSocket| {
-        let known = known.and_then(|Applied { table: before, generation, chains }| {
-            let (elements, replacement) = table.changes_since(&before)?;
-            Some((generation, Found { chains, elements, replacement: Some(replacement) }))
-        });
-        let (generation, Planned { chains, last_script, changes }) =
-            reconcile(socket, &Wanted(&table), known)?;
-        if !last_script.is_empty() {
-            nft::run_here(&last_script)?;
-        }
-        Ok::<_, TableError>((Applied { table, generation, chains }, changes))
-    };
-    nf_tables::with_socket(namespace, |socket| Ok(update(socket)))
-        .await
-        .map_err(Error::policy)?
-        .map_err(Error::policy)
+    previous: Option<Applied<T>>,
+) -> Result<Applied<T>, Error> {
+    let applied = nf_tables::with_socket(namespace, move |socket| Ok(apply_here(socket, table, previous)));
+    applied.await.map_err(Error::policy)?.map_err(Error::policy)
 }
 
 pub async fn exists(namespace: Option<&File>, table: OwnedTable) -> Result<bool, Error> {
-    nf_tables::with_socket(namespace, move |socket| table.for_netlink().exists(socket))
-        .await
-        .map_err(Error::policy)
+    let exists = nf_tables::with_socket(namespace, move |socket| table.for_netlink().exists(socket));
+    exists.await.map_err(Error::policy)
 }
 
 /// Returns whether there was a table.
 pub async fn remove(namespace: Option<&File>, table: OwnedTable) -> Result<bool, Error> {
     let table = table.for_netlink();
     let removed = nf_tables::with_socket(namespace, move |socket| {
-        if table.exists(socket)? { socket.commit(None, &[table.delete()]).map(|()| true) } else { Ok(false) }
+        let exists = table.exists(socket)?;
+        if exists {
+            socket.commit(None, &[table.delete()])?;
+        }
+        Ok(exists)
     });
     removed.await.map_err(Error::policy)
 }
 
+/// Works in the namespace of the calling thread, which it blocks.
+fn apply_here<T: PolicyTable>(
+    socket: &mut BlockingSocket,
+    table: T,
+    previous: Option<Applied<T>>,
+) -> Result<Applied<T>, TableError> {
+    let cached = previous.and_then(|previous| {
+        let delta = table.changes_since(&previous.table)?;
+        Some((previous.generation, Found::Cached { chains: previous.chains, delta }))
+    });
+
+    let (generation, plan) = reconcile(socket, &Wanted(&table), cached)?;
+    if let Some(script) = &plan.after_elements {
+        nft::run_here(script)?;
+    }
+    Ok(Applied { table, changes: plan.changes, generation, chains: plan.chains })
+}
+
 struct Wanted<'a, T>(&'a T);
-
-#[derive(Default)]
-struct Found {
-    chains: ChainComments,
-    elements: Elements,
-    /// If it is set, only `elements` change, to this.
-    replacement: Option<Contents>,
-}
-
-struct Planned {
-    chains: ChainComments,
-    last_script: String,
-    changes: usize,
-}
 
 impl<T: PolicyTable> nf_tables::Table for Wanted<'_, T> {
     type Found = Found;
-    type Planned = Planned;
+    type Planned = Plan;
     type Error = TableError;
 
     fn read(&self, socket: &mut BlockingSocket) -> Result<Found, NetlinkError> {
         let table = T::TABLE.for_netlink();
         if !table.exists(socket)? {
-            return Ok(Found::default());
+            return Ok(Found::Missing);
         }
+
         let chains = table.chains(socket)?.into_iter().map(|(name, chain)| (name, chain.comments)).collect();
-        let sets = table.sets(socket)?;
-        let elements =
-            table.read_elements(socket, T::SETS.iter().copied().filter(|set| sets.contains(*set)))?;
-        Ok(Found { chains, elements, replacement: None })
+        let existing_sets = table.sets(socket)?;
+        let own_sets = T::SETS.iter().copied().filter(|set| existing_sets.contains(*set));
+        Ok(Found::Read { chains, elements: table.read_elements(socket, own_sets)? })
     }
 
-    fn prepare(
-        &self,
-        Found { mut chains, mut elements, replacement }: Found,
-    ) -> Result<Prepared<Planned>, TableError> {
-        let (table, is_whole) = (T::TABLE.for_netlink(), replacement.is_none() && self.0.is_complete());
-        let wanted = replacement.unwrap_or_else(|| self.0.contents());
-        elements.retain(|key, _| self.0.is_complete() || wanted.elements.contains_key(key));
-        let mut messages: Vec<Message> = table.change_elements(&elements, &wanted.elements);
-
-        // A hook must not filter before its elements are there, nor after they are gone.
-        let hooks_wait = !messages.is_empty() && !wanted.elements.is_empty();
-        let first = wanted.chains.iter().filter(|(_, chain)| chain.hook.is_none() || !hooks_wait);
-        let (script, first_count) = T::TABLE.change_chains(&wanted.sets, first, &mut chains);
-        let (last_script, last_count) = T::TABLE.change_chains("", &wanted.chains, &mut chains);
-        if first_count > 0 {
-            nft::run_here(&script)?;
+    fn prepare(&self, found: Found) -> Result<Prepared<Plan>, TableError> {
+        let mut plan = plan(self.0, found);
+        if let Some(script) = &plan.before_elements {
+            nft::run_here(script)?;
         }
-        // Removing unused chains is no repair, so it does not count.
-        let changes = first_count + messages.len() + last_count;
-        let unused =
-            Vec::from_iter(chains.extract_if(.., |name, _| is_whole && !wanted.chains.contains_key(name)));
-        messages.extend(unused.iter().map(|(name, _)| table.flush_chain(name)));
-        messages.extend(unused.iter().map(|(name, _)| table.delete_chain(name)));
-        Ok(Prepared {
-            scripts: (first_count > 0).into(),
-            messages,
-            planned: Planned { chains, last_script, changes },
-        })
+
+        let scripts = u32::from(plan.before_elements.is_some());
+        let messages = std::mem::take(&mut plan.messages);
+        Ok(Prepared { scripts, messages, planned: plan })
     }
 }

@@ -23,17 +23,30 @@ pub struct Device {
     sandbox: Option<SandboxKey>,
 }
 
+/// The MAC address at which a sandbox reaches the host over its link for published ports.
+#[derive(Clone, Copy)]
+enum RouterMac {
+    /// [`VIRTUAL_MAC`], from a permanent neighbour entry.
+    Virtual,
+    /// The link's own address, which the sandbox resolves as usual.
+    Real,
+}
+
 /// Returns the devices that exist. `host_links` has the numbers of the links in host mode.
 pub async fn find(host: &NetnsHandle, nat_bridge: &str, host_links: Vec<u16>) -> Result<Vec<Device>, Error> {
     let mut names =
         vec![(nat_bridge.into(), Barrier::NatBridge), (name::MESH_LINK.into(), Barrier::MeshLink)];
     names.extend(host_links.into_iter().map(|number| (name::host_link(number), Barrier::HostLink)));
+
     let mut devices = Vec::new();
     for (name, barrier) in names {
         let Some(found) = host.link(&name).await.map_err(Error::policy)?.filter(|it| it.is_ours) else {
             continue;
         };
-        let sandbox = found.link.alias.filter(|_| barrier == Barrier::HostLink).map(SandboxKey::new);
+        let sandbox = match barrier {
+            Barrier::HostLink => found.link.alias.map(SandboxKey::new),
+            _ => None,
+        };
         devices.push(Device { index: found.index, name, barrier, sandbox });
     }
     Ok(devices)
@@ -46,7 +59,7 @@ impl Device {
     }
 
     pub async fn add_barrier(&self, handles: &mut NetnsHandles<'_>) -> Result<(), Error> {
-        self.set_neighbours(handles, true).await?;
+        self.set_router_mac(handles, RouterMac::Virtual).await?;
         let Some(host) = handles.open(&Netns::Host).await? else { return Ok(()) };
         add_barrier(&host.netlink, self.index, self.barrier).await
     }
@@ -54,18 +67,20 @@ impl Device {
     pub async fn remove_barrier(&self, handles: &mut NetnsHandles<'_>) -> Result<(), Error> {
         let Some(host) = handles.open(&Netns::Host).await? else { return Ok(()) };
         remove_barrier(&host.netlink, self.index, self.barrier).await?;
-        self.set_neighbours(handles, false).await
+        self.set_router_mac(handles, RouterMac::Real).await
     }
 
-    /// Makes the sandbox send to [`VIRTUAL_MAC`], or resolve the host's real address again.
-    async fn set_neighbours(&self, handles: &mut NetnsHandles<'_>, is_virtual: bool) -> Result<(), Error> {
+    async fn set_router_mac(&self, handles: &mut NetnsHandles<'_>, mac: RouterMac) -> Result<(), Error> {
         let Some(netns) = self.sandbox.clone().map(Netns::Sandbox) else { return Ok(()) };
         let Some(sandbox) = handles.open(&netns).await? else { return Ok(()) };
+
         if let Some(index) = sandbox.index(name::HOST_INTERFACE).await.map_err(Error::policy)? {
             for router in Family::ALL.map(links::host_link_router) {
-                let (message, mode) = match is_virtual {
-                    true => (neigh::replace_neighbour(index, router, VIRTUAL_MAC), Mode::Replace),
-                    false => (neigh::delete_neighbour(index, router), Mode::Change),
+                let (message, mode) = match mac {
+                    RouterMac::Virtual => {
+                        (neigh::replace_neighbour(index, router, VIRTUAL_MAC), Mode::Replace)
+                    }
+                    RouterMac::Real => (neigh::delete_neighbour(index, router), Mode::Change),
                 };
                 // The task can remove its interface, or turn off IPv6 on it.
                 let harmless = [Errno::ENOENT, Errno::ENODEV, Errno::EINVAL, Errno::EAFNOSUPPORT];

@@ -14,7 +14,7 @@ use crate::kernel::netlink::blocking::Reply;
 use crate::kernel::netns;
 use crate::kernel::nf_tables::{message, rule, table};
 use crate::policy::inbound::{Inbound, OUTPUT_CHAIN};
-use crate::policy::transaction::PolicyTable;
+use crate::policy::table::PolicyTable;
 use crate::{load_balancer, ports};
 
 /// The messages that the driver causes with each change of a service.
