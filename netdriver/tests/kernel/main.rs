@@ -17,6 +17,7 @@ mod local_ports;
 mod machine;
 mod overlay;
 mod pings;
+mod policy;
 mod recovery;
 mod refusals;
 mod sctp;
