@@ -1,11 +1,11 @@
-//! Runs the tests that need a kernel with ESP or SCTP in a virtual machine with such a kernel.
+//! Runs the tests that need a kernel with ESP, SCTP or WireGuard in a virtual machine with such a kernel.
 
 use std::io::{BufRead, BufReader};
 use std::path::Path;
 use std::process::{Command, Stdio};
 
 /// The modules whose ignored tests run in the virtual machine.
-const MODULES: [&str; 3] = ["encryption::", "sctp::", "stacked::"];
+const MODULES: [&str; 4] = ["encryption::", "sctp::", "stacked::", "wireguard::"];
 
 #[test]
 fn in_a_guest() {

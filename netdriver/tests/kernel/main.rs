@@ -24,3 +24,4 @@ mod sctp;
 mod services;
 mod stacked;
 mod task_ports;
+mod wireguard;
