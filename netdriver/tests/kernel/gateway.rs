@@ -236,6 +236,7 @@ async fn a_foreign_device_is_kept_and_named_in_the_error() {
     let (hosts, _switch) = hosts(1).await;
     let host = &hosts[0];
     succeeded(&host.inside("ip link add swarm_gwbridge type bridge"));
+    succeeded(&host.inside("ip address add 10.77.0.1/24 dev swarm_gwbridge"));
     let report = host.driver.ensure(&Desired::default(), Scope::All).await;
     assert!(report.errors.is_empty(), "it is not in the way: {:?}", report.errors);
     let mut desired = joined(&hosts, "red", 9).remove(0);
@@ -247,7 +248,7 @@ async fn a_foreign_device_is_kept_and_named_in_the_error() {
                         rename or delete it";
         assert_eq!(error, expected);
     }
-    assert!(succeeded(&host.inside("ip -d link show swarm_gwbridge")).contains("bridge"));
+    assert!(succeeded(&host.inside("ip address show swarm_gwbridge")).contains("10.77.0.1"));
     succeeded(&host.inside("ip link del swarm_gwbridge"));
     ensure_all(host, &desired).await;
     assert!(host.ping("t0", "192.168.77.254"));

@@ -25,6 +25,10 @@ async fn the_error_names_a_vni_in_use() {
              \"ip -d link show type vxlan\" lists them"
         ]
     );
+
+    succeeded(&hosts[0].inside("ip link delete other"));
+    ensure_all(&hosts[0], &joined(&hosts, "red", 9)[0]).await;
+    assert!(hosts[0].ping("t0", "10.9.0.1"));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

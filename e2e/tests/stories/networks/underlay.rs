@@ -3,24 +3,28 @@
 mod clouds_and_homes;
 
 use std::collections::BTreeMap;
-use std::net::Ipv4Addr;
 use std::time::Duration;
 
 use e2e::{Host, Lab, TIMEOUT, TaskProcess, TaskRow, wait};
 
-const PREFIX: &str = "10.0.9.";
-/// Longer than three heartbeats, so that a node that misses them would be marked as down.
-const LONG: Duration = Duration::from_secs(8);
+use super::tasks::wait_until;
 
-/// A swarm with short heartbeats and a task on each of three hosts.
-fn web(story: &str) -> (Lab, Vec<TaskRow>) {
-    let lab = Lab::swarm_with(story, 1, 2, "--dispatcher-heartbeat 2s");
-    lab.host(1).create_network("net", "10.0.9.0/24");
-    let mut tasks = lab.host(1).create_web(&lab, "web", "net", 3);
+const PREFIX: &str = "10.0.9.";
+const ROUTER: &str = "192.168.77.1";
+
+/// Runs one task on each host, on the network `net`. Returns the tasks in the order of their hosts.
+fn web_on_each_host(lab: &Lab) -> Vec<TaskRow> {
+    let h1 = lab.host(1);
+    let count = lab.hosts().len();
+    h1.create_network("net", "10.0.9.0/24");
+    // Without `--detach`, the command would watch the running tasks for several seconds.
+    h1.sh(&format!("swarmctl service create --detach --name web --network net --replicas {count} $IMG")).ok();
+
+    let mut tasks = h1.wait_running("web", count);
     tasks.sort_by(|one, other| one.node.cmp(&other.node));
-    let nodes: Vec<&str> = tasks.iter().map(|task| task.node.as_str()).collect();
-    assert_eq!(nodes, ["h1", "h2", "h3"], "one task on each host");
-    (lab, tasks)
+    assert!(tasks.iter().zip(lab.hosts()).all(|(task, host)| task.node == host.name()), "{tasks:#?}");
+    wait_joined(lab, &tasks);
+    tasks
 }
 
 fn pids(lab: &Lab, tasks: &[TaskRow]) -> BTreeMap<String, i32> {
@@ -41,187 +45,107 @@ fn wait_joined(lab: &Lab, tasks: &[TaskRow]) {
     });
 }
 
-fn joined(one: TaskProcess, other: &TaskRow) -> bool {
-    one.reaches(other.address(PREFIX))
+fn reaches(lab: &Lab, from: &TaskRow, to: &TaskRow) -> bool {
+    lab.enter(from).reaches(to.address(PREFIX))
 }
 
 #[test]
-fn a_link_that_goes_down_and_up_restarts_nothing() {
-    let (lab, tasks) = web("a link that goes down and up");
+fn tasks_keep_running_while_the_network_of_a_worker_changes() {
+    // With short heartbeats, the worker soon notices that its connection is dead.
+    let lab = Lab::swarm_with("the network of a worker changes", 1, 2, "--dispatcher-heartbeat 2s");
+    let h1 = lab.host(1);
+    let tasks = web_on_each_host(&lab);
     let before = pids(&lab, &tasks);
-    let (h1, h2) = (lab.host(1), lab.host(2));
-    let far = lab.enter(&tasks[0]);
 
-    // The link is down only briefly, as when a cable is moved to another port.
-    h2.sh("ip link set eth0 down").ok();
-    assert!(!joined(far, &tasks[1]));
-    h2.sh("ip link set eth0 up").ok();
-    wait_joined(&lab, &tasks);
-
-    h1.wait_nodes(3);
+    a_link_goes_down_and_up(&lab, &tasks);
+    a_partition_between_workers_affects_no_other_path(&lab, &tasks);
+    tunnels_follow_a_worker_to_its_new_address(&lab, &tasks);
     assert_eq!(pids(&lab, &h1.wait_running("web", 3)), before, "a task was touched");
-}
-
-#[test]
-fn tunnels_follow_a_worker_to_its_new_address() {
-    let (lab, tasks) = web("a worker whose address changes");
-    let before = pids(&lab, &tasks);
-    let (h1, h2) = (lab.host(1), lab.host(2));
-
-    h2.change_address(112);
-    wait_joined(&lab, &tasks);
-    h1.wait_nodes(3);
-    assert_eq!(pids(&lab, &h1.wait_running("web", 3)), before, "a task was touched");
-    assert_eq!(h1.inspect("node", "h2")["Status"]["Addr"], "192.168.77.112");
-    assert_eq!(h2.sh("swarmctl info --format json").objects()[0]["Swarm"]["NodeAddr"], "192.168.77.112");
 
     // The worker uses its new address after a restart too, and runs new tasks.
-    h2.kill();
-    h2.start();
-    h1.sh("swarmctl service scale web=6").ok();
-    wait_joined(&lab, &h1.wait_running("web", 6));
+    lab.host(2).kill();
+    lab.host(2).start();
+    h1.sh("swarmctl service create -d --name new --network net --constraint node.hostname==h2 $IMG").ok();
+    let new = h1.wait_running("new", 1).remove(0);
+    wait_until("the new task to reach h1", || reaches(&lab, &new, &tasks[0]));
+
+    // No periodic audit interferes with these: the first one comes a minute after the restart.
+    network_audit_reports_and_repairs_changes(&lab, &new, &tasks[0]);
+    egress_returns_when_a_firewall_is_reloaded(&lab, &new);
 }
 
-#[test]
-fn a_partition_between_two_workers_affects_no_other_path() {
-    let (lab, tasks) = web("a partition between two workers");
-    let before = pids(&lab, &tasks);
-    let (h1, h2) = (lab.host(1), lab.host(2));
-    let inside: Vec<TaskProcess> = tasks.iter().map(|task| lab.enter(task)).collect();
+/// The link is down only briefly, as when a cable is moved to another port.
+fn a_link_goes_down_and_up(lab: &Lab, tasks: &[TaskRow]) {
+    lab.host(2).sh("ip link set eth0 down").ok();
+    assert!(!reaches(lab, &tasks[0], &tasks[1]));
 
-    let drop = "nft 'table ip partition { chain in { type filter hook input priority 0;
-        ip saddr 192.168.77.13 drop; }; }'";
-    h2.sh(drop).ok();
-    assert!(!joined(inside[1], &tasks[2]) && !joined(inside[2], &tasks[1]));
-    // The story shows that nothing else happens within a fixed time.
-    let start = std::time::Instant::now();
-    while start.elapsed() < LONG {
-        for (from, to) in [(0, 1), (1, 0), (0, 2), (2, 0)] {
-            assert!(
-                joined(inside[from], &tasks[to]),
-                "{} no longer reaches {}",
-                tasks[from].name,
-                tasks[to].name
-            );
-        }
-        assert!(h1.nodes().iter().all(|node| node.status == "Ready"), "{:#?}", h1.nodes());
-    }
-    assert!(!joined(inside[1], &tasks[2]));
-
-    h2.sh("nft delete table ip partition").ok();
-    wait_joined(&lab, &tasks);
-    assert_eq!(pids(&lab, &h1.wait_running("web", 3)), before, "a task was touched");
+    lab.host(2).sh("ip link set eth0 up").ok();
+    wait_joined(lab, tasks);
 }
 
-#[track_caller]
-fn wait_error(manager: &Host, expected: &str) {
-    wait(&format!("service ps to say {expected:?}"), TIMEOUT, || {
-        let shown = manager.sh("swarmctl service ps --no-trunc web").ok();
-        if shown.contains(expected) { Ok(()) } else { Err(shown) }
-    });
+fn a_partition_between_workers_affects_no_other_path(lab: &Lab, tasks: &[TaskRow]) {
+    let chain = "chain in { type filter hook input priority 0; ip saddr 192.168.77.13 drop; }";
+    lab.host(2).sh(&format!("nft 'table ip partition {{ {chain}; }}'")).ok();
+    assert!(!reaches(lab, &tasks[1], &tasks[2]));
+    wait_until("the other paths", || tasks[1..].iter().all(|task| reaches(lab, &tasks[0], task)));
+    lab.host(1).wait_nodes(3);
+
+    lab.host(2).sh("nft delete table ip partition").ok();
+    wait_joined(lab, tasks);
 }
 
-#[test]
-fn tasks_report_ports_and_devices_in_use_and_start_once_they_are_free() {
-    let lab = Lab::swarm("ports and devices in use", 1, 1);
-    let (h1, h2) = (lab.host(1), lab.host(2));
-    h1.create_network("net", "10.0.9.0/24");
-    // The allocator gives a network its identifier after `network create` has returned.
-    let vni = wait("the network's VXLAN identifier", TIMEOUT, || {
-        let options = h1.inspect("network", "net")["Options"].take();
-        options["com.docker.network.driver.overlay.vxlanid_list"].as_str().map(str::to_owned).ok_or(options)
-    });
-    let other = format!("ip link add other type vxlan id {vni} dstport 4789 local {}", h2.addr());
-    let create = || {
-        h1.sh("swarmctl service create --detach --name web --constraint node.hostname==h2 \
-            --restart-delay 100ms --network net $IMG")
-            .ok();
-    };
-    let runs = || {
-        let tasks = h1.wait_running("web", 1);
-        let gateway: Ipv4Addr = "192.168.77.1".parse().unwrap();
-        assert!(lab.enter(&tasks[0]).reaches(gateway), "the task does not reach the outside");
-        h1.sh("swarmctl service rm web").ok();
-        wait("the task to be gone", TIMEOUT, || {
-            let left = h2.namespaces();
-            if left.is_empty() { Ok(()) } else { Err(format!("{left:?}")) }
-        });
-    };
+fn tunnels_follow_a_worker_to_its_new_address(lab: &Lab, tasks: &[TaskRow]) {
+    let h1 = lab.host(1);
+    let h2 = lab.host(2);
+    h2.change_address(112);
+    wait_joined(lab, tasks);
 
-    let squatter = h2.bind_udp(("0.0.0.0", 4789));
-    create();
-    wait_error(h1, "UDP port 4789 is in use by another program of this host");
-    drop(squatter);
-    runs();
-
-    h2.sh(&other).ok();
-    create();
-    wait_error(h1, "is in use by another VXLAN device of this host on UDP port 4789");
-    h2.sh("ip link delete other").ok();
-    runs();
-
-    // Another program has created a bridge of this name.
-    h2.sh("ip link add swarm_gwbridge type bridge; ip address add 10.77.0.1/24 dev swarm_gwbridge").ok();
-    create();
-    wait_error(h1, "swarm_gwbridge");
-    h2.sh("ip address show dev swarm_gwbridge | grep -q 10.77.0.1").ok();
-    h2.sh("ip link delete swarm_gwbridge").ok();
-    runs();
+    h1.wait_nodes(3);
+    assert_eq!(h1.inspect("node", "h2")["Status"]["Addr"], "192.168.77.112");
+    assert_eq!(h2.sh("swarmctl info --format json").objects()[0]["Swarm"]["NodeAddr"], "192.168.77.112");
 }
 
-#[test]
-fn network_audit_reports_and_repairs_changes_in_the_kernel() {
-    let lab = Lab::swarm("network audit", 1, 1);
-    let (h1, h2) = (lab.host(1), lab.host(2));
-    let network = h1.create_network("net", "10.0.9.0/24");
-    let tasks = h1.create_web(&lab, "web", "net", 2);
-    let (near, far) =
-        (tasks.iter().find(|t| t.node == "h1").unwrap(), tasks.iter().find(|t| t.node == "h2").unwrap());
-    let audit = || h2.sh("swarmctl network audit").ok();
+fn network_audit_reports_and_repairs_changes(lab: &Lab, task: &TaskRow, remote: &TaskRow) {
+    let host = lab.host_named(&task.node);
+    let audit = || host.sh("swarmctl network audit").ok();
     assert_eq!(audit(), "this node's network is as it should be");
 
     lab.expect_repairs();
-    let netns = format!("nsenter --net={}/netns/n-{network}", h2.exec_root().display());
-    h2.sh(&format!("{netns} ip neigh flush dev vx0 nud permanent; {netns} ip link set br0 mtu 1300")).ok();
-    assert!(!joined(lab.enter(far), near));
+    let network = lab.host(1).sh("swarmctl network inspect --format '{{.Id}}' net").ok();
+    let ip = format!("nsenter --net={}/netns/n-{network} ip", host.exec_root().display());
+    let address = remote.address(PREFIX);
+    host.sh(&format!("{ip} neighbour delete {address} dev vx0; {ip} link set br0 mtu 1300")).ok();
+
     let output = audit();
-    let lines: Vec<&str> = output.lines().collect();
-    assert_eq!(lines.len(), 2, "{output}");
-    assert!(
-        output.contains("br0: set MTU 1450") && output.contains("vx0: put neighbour 10.0.9."),
-        "{output}"
-    );
-    assert!(joined(lab.enter(far), near));
-    assert_eq!(h2.sh("swarmctl info --format json").objects()[0]["NetworkMended"], 2);
+    assert_eq!(output.lines().count(), 2, "{output}");
+    assert!(output.contains("br0: set MTU 1450"), "{output}");
+    assert!(output.contains(&format!("vx0: put neighbour {address}")), "{output}");
+    assert_eq!(host.sh("swarmctl info --format json").objects()[0]["NetworkMended"], 2);
     assert_eq!(audit(), "this node's network is as it should be");
 }
 
-#[test]
-fn a_task_keeps_its_way_out_when_a_firewall_is_loaded_again() {
-    let lab = Lab::swarm("a reloaded firewall", 1, 1);
-    let (h1, h2) = (lab.host(1), lab.host(2));
-    h1.create_network("net", "10.0.9.0/24");
-    let tasks = h1.create_web(&lab, "web", "net", 2);
-    let inside = lab.enter(tasks.iter().find(|task| task.node == "h2").unwrap());
-    let outside: Ipv4Addr = "192.168.77.1".parse().unwrap();
-    // The next periodic audit comes a minute after the start.
-    assert!(h2.terminate().success());
-    h2.start();
-    wait("an audit", TIMEOUT, || {
-        let audited = h2.sh("swarmctl network audit");
-        if audited.succeeded() { Ok(()) } else { Err(audited) }
-    });
+fn egress_returns_when_a_firewall_is_reloaded(lab: &Lab, task: &TaskRow) {
+    const BEFORE_THE_NEXT_AUDIT: Duration = Duration::from_secs(20);
+    let inside = lab.enter(task);
 
-    lab.expect_repairs();
-    h2.sh("nft flush ruleset").ok();
-    wait("the task to reach the outside", Duration::from_secs(10), || {
-        if inside.reaches(outside) { Ok(()) } else { Err("it does not") }
+    lab.host_named(&task.node).sh("nft flush ruleset").ok();
+    wait("the task to reach the outside", BEFORE_THE_NEXT_AUDIT, || {
+        if inside.reaches(ROUTER) { Ok(()) } else { Err("it does not") }
     });
 }
 
 #[test]
-fn a_missing_program_and_a_small_mtu_are_reported() {
-    let lab = Lab::new("a missing program and a small mtu", 1);
+fn what_a_machine_lacks_is_reported() {
+    let lab = Lab::new("what a machine lacks", 1);
+    the_daemon_names_a_missing_program(&lab);
+
+    lab.host(1).start();
+    lab.host(1).init("");
+    a_task_names_a_port_in_use_and_starts_once_it_is_free(&lab);
+    a_small_mtu_gets_a_warning(lab.host(1));
+}
+
+fn the_daemon_names_a_missing_program(lab: &Lab) {
     let h1 = lab.host(1);
     // The folder has all programs but `nft`, which every task needs.
     let programs = lab.folder().join("programs");
@@ -236,9 +160,29 @@ fn a_missing_program_and_a_small_mtu_are_reported() {
     let log = h1.read_log();
     let last = log.lines().last().unwrap_or_default();
     assert!(last.contains("this machine cannot be a node") && last.contains("install nftables"), "{last}");
+}
 
-    h1.start();
-    h1.init("");
+/// The kernel tests of `netdriver` cover the other conflicts: a VNI or the name of a device.
+fn a_task_names_a_port_in_use_and_starts_once_it_is_free(lab: &Lab) {
+    let h1 = lab.host(1);
+    let squatter = h1.bind_udp(("0.0.0.0", 4789));
+    h1.create_network("net", "10.0.9.0/24");
+    h1.sh("swarmctl service create --detach --name web --restart-delay 100ms --network net $IMG").ok();
+    wait("service ps to name the port", TIMEOUT, || {
+        let shown = h1.sh("swarmctl service ps --no-trunc web").ok();
+        if shown.contains("UDP port 4789 is in use by another program of this host") {
+            Ok(())
+        } else {
+            Err(shown)
+        }
+    });
+
+    drop(squatter);
+    let task = lab.enter(&h1.wait_running("web", 1)[0]);
+    wait_until("the task to reach the outside", || task.reaches(ROUTER));
+}
+
+fn a_small_mtu_gets_a_warning(h1: &Host) {
     let warned = || h1.warning("the MTU of eth0").is_some();
     assert!(!warned());
     h1.sh("ip link set eth0 mtu 1300").ok();

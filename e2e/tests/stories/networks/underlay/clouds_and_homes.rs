@@ -6,7 +6,7 @@ use std::thread;
 
 use e2e::{Host, Lab, LoopBack, TIMEOUT, netns, wait};
 
-use super::{pids, wait_joined};
+use super::{pids, wait_joined, web_on_each_host};
 
 fn started(story: &str, hosts: u8) -> Lab {
     let lab = Lab::new(story, hosts);
@@ -43,13 +43,12 @@ fn a_swarm_works_between_machines_behind_nat() {
     wait_manager_at(h2, "h1", "198.51.100.1");
     wait_manager_at(h1, "h2", "198.51.100.2");
 
-    h1.create_network("net", "10.0.9.0/24");
-    let tasks = h1.create_web(&lab, "web", "net", 3);
-    wait_joined(&lab, &tasks);
+    let tasks = web_on_each_host(&lab);
     let traced = h1.sh(&format!("swarmctl network trace {} web", tasks[0].id)).ok();
     assert!(traced.contains("behind NAT") && traced.ends_with("All is well."), "{traced}");
 
-    h1.sh("swarmctl service create --name far --constraint node.hostname==h2 --publish 8080:80 $IMG").ok();
+    h1.sh("swarmctl service create -d --name far --constraint node.hostname==h2 -p 8080:80 $IMG").ok();
+    h1.wait_running("far", 1);
     wait("the mesh to lead from h1 to h2", TIMEOUT, || {
         let fetched = h3.sh(&format!("curl -sSf -m 5 --noproxy '*' http://{first}:8080/"));
         if fetched.succeeded() { Ok(()) } else { Err(fetched) }
@@ -99,8 +98,7 @@ fn init_and_join_return_when_the_node_is_ready() {
 fn the_only_manager_carries_on_at_a_new_address() {
     let lab = Lab::swarm("the only manager moves", 1, 1);
     let (h1, h2) = (lab.host(1), lab.host(2));
-    h1.create_network("net", "10.0.9.0/24");
-    let before = pids(&lab, &h1.create_web(&lab, "web", "net", 2));
+    let before = pids(&lab, &web_on_each_host(&lab));
 
     h1.change_address(111);
     wait_manager_at(h1, "h1", "192.168.77.111");
@@ -116,7 +114,7 @@ fn the_only_manager_carries_on_at_a_new_address() {
     h1.kill();
     h1.change_address(121);
     h1.start();
-    h1.sh("swarmctl service scale web=3").ok();
+    h1.sh("swarmctl service scale --detach web=3").ok();
     wait_manager_at(h1, "h1", "192.168.77.121");
     h1.sh("swarmctl swarm init --force-new-cluster --advertise-addr eth0").ok();
 
@@ -170,8 +168,7 @@ fn tunnels_stay_on_their_network_when_its_address_changes() {
         h1.addr()
     ))
     .ok();
-    h1.create_network("net", "10.0.9.0/24");
-    let tasks = h1.create_web(&lab, "web", "net", 2);
+    let tasks = web_on_each_host(&lab);
 
     h2.sh("ip address flush dev eth1 scope global").ok();
     let warning = wait("a warning", TIMEOUT, || {
@@ -216,7 +213,7 @@ fn interfaces_follow_the_mtu_of_a_link_that_drops_large_packets() {
     let lab = Lab::swarm("a link with a small mtu", 1, 1);
     let (h1, h2) = (lab.host(1), lab.host(2));
     h1.create_network("net", "10.0.9.0/24");
-    h1.sh("swarmctl service create --name web --network net --constraint node.hostname==h2 \
+    h1.sh("swarmctl service create -d --name web --network net --constraint node.hostname==h2 \
         --publish mode=host,published=8080,target=80 $IMG")
         .ok();
     let task = lab.enter(&h1.wait_running("web", 1)[0]);
