@@ -9,7 +9,7 @@ use std::time::Duration;
 use nix::sys::statfs::{CGROUP2_SUPER_MAGIC, FsType, TMPFS_MAGIC, statfs};
 use tokio::process::Command;
 
-use super::{Config, runc_wrapper};
+use super::runc_wrapper;
 use crate::Error;
 use crate::containerd::NAMESPACE;
 use crate::program::find_program;
@@ -22,12 +22,13 @@ const CRUN_FEATURES: [&str; 3] = ["+CAP", "+SECCOMP", "+EBPF"];
 /// The mount point of cgroup v2 on a machine that also has v1.
 const HYBRID_CGROUPS: &str = "/sys/fs/cgroup/unified";
 
-pub(super) async fn choose(config: &Config) -> Result<PathBuf, Error> {
-    let preferred = if has_containers(config) {
+/// `state_root` is the directory in which the runtime keeps the state of containers.
+pub(super) async fn choose(exec_root: &Path, state_root: &Path) -> Result<PathBuf, Error> {
+    let preferred = if has_containers(state_root) {
         // Version 0.1 has left no link, and used runc.
-        runc_wrapper::installed_runtime(&config.exec_root)
+        runc_wrapper::installed_runtime(exec_root)
     } else {
-        usable_crun(&config.exec_root).await
+        usable_crun(exec_root).await
     };
     preferred.or_else(|| find_program("runc")).ok_or(Error::NotInstalled { program: "runc", package: "runc" })
 }
@@ -40,8 +41,8 @@ pub(super) async fn version_text(binary: &Path) -> String {
 }
 
 /// Names with a dot belong to crun itself.
-fn has_containers(config: &Config) -> bool {
-    let mut states = std::fs::read_dir(config.runc_root().join(NAMESPACE)).into_iter().flatten().flatten();
+fn has_containers(state_root: &Path) -> bool {
+    let mut states = std::fs::read_dir(state_root.join(NAMESPACE)).into_iter().flatten().flatten();
     states.any(|state| !state.file_name().as_encoded_bytes().starts_with(b"."))
 }
 
@@ -81,6 +82,7 @@ fn is_on(kind: FsType, path: &Path) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::runtime::Config;
 
     #[test]
     fn crun_must_be_recent_and_able_to_confine_containers() {
@@ -101,11 +103,13 @@ mod tests {
     async fn running_containers_keep_their_runtime() {
         let dir = tempfile::tempdir().unwrap();
         let config = Config::new(dir.path(), dir.path(), "logger");
-        let (states, earlier) = (config.runc_root().join(NAMESPACE), Path::new("/bin/true"));
+        let state_root = config.runc_root();
+        let states = state_root.join(NAMESPACE);
+        let earlier = Path::new("/bin/true");
         runc_wrapper::install(dir.path(), &config.logger, earlier).unwrap();
         std::fs::create_dir_all(states.join(".cache")).unwrap();
-        assert_ne!(choose(&config).await.unwrap(), earlier);
+        assert_ne!(choose(&config.exec_root, &state_root).await.unwrap(), earlier);
         std::fs::create_dir(states.join("task1")).unwrap();
-        assert_eq!(choose(&config).await.unwrap(), earlier);
+        assert_eq!(choose(&config.exec_root, &state_root).await.unwrap(), earlier);
     }
 }

@@ -113,7 +113,7 @@ impl Config {
             ));
         }
         if self.runtime_binary.is_none() {
-            self.runtime_binary = Some(oci_runtime::choose(self).await?);
+            self.runtime_binary = Some(oci_runtime::choose(&self.exec_root, &self.runc_root()).await?);
         }
         Ok(())
     }
