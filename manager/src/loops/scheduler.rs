@@ -15,10 +15,9 @@ mod volumes;
 
 use std::time::SystemTime;
 
-use proto::model::{Task, TaskState};
+use proto::model::{GenericResource, NodeId, Task, TaskId, TaskState, VolumeName};
 use raft_store::{Change, Object, Tables, Transaction};
 
-pub use self::plan::Action;
 use crate::loops::reconcile::{Plan, Reconciler, WorkItems, versions};
 use crate::objects::placement;
 use crate::objects::placement::missing_paths::has_bind_mounts;
@@ -29,6 +28,22 @@ use crate::volumes::edit;
 const INPUT_STATE: TaskState = TaskState::Pending;
 
 pub struct Scheduler;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Action {
+    /// Also makes the node the placement of the task's volumes.
+    Assign {
+        task: TaskId,
+        node: NodeId,
+        /// The published ports in host mode that the task has left open.
+        ports: Vec<u16>,
+        generic_resources: Vec<GenericResource>,
+    },
+    /// The task still waits, for another reason than its status says.
+    SetReason { task: TaskId, reason: String },
+    /// Removes a placement that no task has used.
+    Release { volume: VolumeName },
+}
 
 impl Reconciler for Scheduler {
     const NAME: &'static str = "scheduler";

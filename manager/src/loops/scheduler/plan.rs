@@ -3,33 +3,17 @@
 use std::collections::{BTreeMap, HashSet};
 use std::time::SystemTime;
 
-use proto::model::{GenericResource, Node, NodeId, ServiceId, ServiceSpec, Slot, Task, TaskId, VolumeName};
+use proto::model::{Node, ServiceId, ServiceSpec, Slot, Task};
 use raft_store::Tables;
 
 use super::volumes::{self, Placements};
-use super::{INPUT_STATE, network_owner, slot_runs};
+use super::{Action, INPUT_STATE, network_owner, slot_runs};
 use crate::loops::reconcile::Plan;
 use crate::objects::placement::filter::{self, Requirements};
 use crate::objects::placement::node_set::{NodeInfo, NodeSet};
 use crate::objects::placement::rank::Ranking;
 use crate::objects::placement::{is_eligible, missing_paths, predecessor};
 use crate::volumes::{affinity, restored};
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Action {
-    /// Also makes the node the placement of the task's volumes.
-    Assign {
-        task: TaskId,
-        node: NodeId,
-        /// The published ports in host mode that the task has left open.
-        ports: Vec<u16>,
-        generic_resources: Vec<GenericResource>,
-    },
-    /// The task still waits, for another reason than its status says.
-    SetReason { task: TaskId, reason: String },
-    /// Removes a placement that no task has used.
-    Release { volume: VolumeName },
-}
 
 /// Places all waiting tasks. Takes O(groups × nodes + waiting tasks × log nodes) steps.
 pub fn plan(view: &Tables, now: SystemTime) -> Plan<(), Action> {
