@@ -1,13 +1,26 @@
 //! Runs a manager: the services for operators and nodes and, while it leads, the control loops.
 //!
-//! The parts share nothing but the store. A service reaches a node like this:
+//! | module | job |
+//! |---|---|
+//! | [`api`] | answers operators |
+//! | [`security`] | decides who may do what, and records it |
+//! | [`objects`], [`tasks`] | hold the rules that the API and the loops share |
+//! | [`loops`] | brings the swarm to its desired state, on the leader |
+//! | [`stacks`], [`volumes`], [`images`] | hold one feature each, with its own loops |
+//! | `nodes`, `network` | send each node its tasks and networks |
+//! | [`cluster`] | creates the swarm, and keeps track of its managers |
+//! | `monitoring` | shows how the swarm is doing |
+//! | `services` | puts the parts together |
 //!
-//! 1. [`security::access`] checks the caller's role, and [`api`] [validates](objects::validate) the spec and writes it.
-//! 2. The leader's [`loops`] create tasks, give them addresses, and choose their nodes.
-//! 3. The `dispatcher` sends each node its tasks, and the `directory` sends it the networks of these tasks.
+//! The parts meet in the store. A service reaches a node like this:
 //!
-//! A control loop is a pure function from a view of the store to actions, which [`loops::reconcile`] commits. So you can ask a loop what it
-//! would do:
+//! 1. [`security::access`] checks the caller's role.
+//! 2. [`api`] [validates](objects::validate) the spec and writes it.
+//! 3. The leader's [`loops`] create tasks, give them addresses, and choose their nodes.
+//! 4. `nodes::dispatcher` sends each node its tasks, and `network::directory` sends their networks.
+//!
+//! A control loop is a pure function from a view of the store to actions, which [`loops::reconcile`] commits.
+//! So you can ask a loop what it would do:
 //!
 //! ```no_run
 //! # fn example(store: raft_store::Store) {
