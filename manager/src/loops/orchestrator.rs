@@ -41,10 +41,7 @@ pub use self::incremental::IncrementalOrchestrator;
 use self::service_plan::ServicePlan;
 use crate::loops::reconcile::{Plan, Reconciler, WorkItems, versions};
 use crate::objects::placement::filter::waits_for_path;
-pub use crate::tasks::convergence::{Convergence, convergence};
-pub(crate) use crate::tasks::restart::has_ended_for_good;
 use crate::tasks::slot;
-pub(crate) use crate::tasks::slot::may_still_run;
 
 /// Reads all slots of each service that it plans. The leader runs an [`IncrementalOrchestrator`] instead.
 pub struct Orchestrator;

@@ -12,10 +12,10 @@ use raft_store::{Tables, Transaction};
 
 use super::members::{self, Members};
 use crate::error::Error;
-use crate::loops::orchestrator::has_ended_for_good;
 use crate::objects::published_ports::Attempt;
 use crate::objects::{capabilities, edit};
 use crate::security::audit::rollout_results;
+use crate::tasks::restart::has_ended_for_good;
 
 /// Services by their names.
 type Selection = BTreeMap<String, Arc<Service>>;

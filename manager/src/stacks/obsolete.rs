@@ -13,9 +13,9 @@ use raft_store::{Tables, Transaction};
 use super::members::Members;
 use super::trial::change;
 use super::volumes::Premises;
-use crate::loops::orchestrator::may_still_run;
 use crate::network::routes;
 use crate::objects::edit;
+use crate::tasks::slot::may_still_run;
 
 /// The names of objects, each with its kind.
 #[derive(Default)]

@@ -7,7 +7,8 @@ use proto::stack::{Failure, StackProgressRequest, StackProgressResponse};
 use raft_store::Tables;
 
 use super::members;
-use crate::loops::orchestrator::{Convergence, convergence, may_still_run};
+use crate::tasks::convergence::{Convergence, convergence};
+use crate::tasks::slot::may_still_run;
 use crate::volumes::listing;
 
 pub fn service_progress(

@@ -9,9 +9,9 @@ use raft_store::Tables;
 
 use super::steps::{Entry, Steps};
 use super::work::{StepEnd, Work};
-use crate::loops::orchestrator::{Convergence, convergence};
 use crate::stacks::kind::Kind;
 use crate::stacks::{history, obsolete};
+use crate::tasks::convergence::{Convergence, convergence};
 
 /// An automatic rollback waits this long before it removes services, so that the client can read the output
 /// of the failed task.

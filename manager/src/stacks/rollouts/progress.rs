@@ -7,8 +7,8 @@ use proto::model::{Stack, StepState};
 use raft_store::Tables;
 
 use super::steps::Steps;
-use crate::loops::orchestrator::convergence;
 use crate::stacks::obsolete;
+use crate::tasks::convergence::convergence;
 
 /// Returns a phrase about each service whose step has not ended.
 pub fn progress(view: &Tables, stack: &Stack, now: SystemTime) -> BTreeMap<String, String> {
