@@ -9,12 +9,9 @@
 //!    └───────────┴──────▶ Skipped   a dependency has failed
 //! ```
 //!
-//! `steps` knows which step waits for which, `planner` decides the next work, `work` writes it, and
-//! `progress` describes the steps to a client.
+//! `stacks::steps` knows which step waits for which, `planner` decides the next work, and `work` writes it.
 
 mod planner;
-mod progress;
-mod steps;
 mod work;
 
 use std::time::SystemTime;
@@ -22,7 +19,6 @@ use std::time::SystemTime;
 use proto::model::{Stack, StackName};
 use raft_store::{Change, Object, Tables, Transaction};
 
-pub use self::progress::progress;
 use self::work::Work;
 use crate::loops::reconcile::{Plan, Reconciler, WorkItems, versions};
 

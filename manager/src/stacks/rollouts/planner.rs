@@ -7,9 +7,9 @@ use std::time::{Duration, SystemTime};
 use proto::model::{Effect, Failure, Revision, Rollout, RolloutState, Stack, StepState};
 use raft_store::Tables;
 
-use super::steps::{Entry, Steps};
 use super::work::{StepEnd, Work};
 use crate::stacks::kind::Kind;
+use crate::stacks::steps::{Entry, Steps};
 use crate::stacks::{history, obsolete};
 use crate::tasks::convergence::{Convergence, convergence};
 

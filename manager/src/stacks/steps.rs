@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use proto::model::{Dependency, Effect, Rollout, Stack, StackService, Step, StepState};
 use raft_store::Tables;
 
-use crate::stacks::history;
+use super::history;
 
 pub(super) struct Steps<'a> {
     rollout: &'a Rollout,

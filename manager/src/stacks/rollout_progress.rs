@@ -6,8 +6,8 @@ use std::time::SystemTime;
 use proto::model::{Stack, StepState};
 use raft_store::Tables;
 
+use super::obsolete;
 use super::steps::Steps;
-use crate::stacks::obsolete;
 use crate::tasks::convergence::convergence;
 
 /// Returns a phrase about each service whose step has not ended.
