@@ -10,7 +10,7 @@ use proto::model::{
 };
 
 use super::resources::CLOSED_LABEL;
-use super::volumes::mounts_on_disk;
+use super::volumes::groups::mounts_on_disk;
 use crate::objects::validate::LOCAL_VOLUME_DRIVER;
 
 /// Lists the names of the fields in which two values differ. Those after the semicolon are skipped.

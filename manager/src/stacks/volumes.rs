@@ -18,7 +18,7 @@
 
 mod context;
 pub mod folders;
-mod groups;
+pub(super) mod groups;
 mod host_paths;
 mod layout;
 mod owners;
@@ -34,7 +34,6 @@ use raft_store::Transaction;
 
 pub(super) use context::Context;
 pub use context::Premises;
-pub(super) use groups::mounts_on_disk;
 pub(super) use owners::{disown_external, forget_unused};
 pub use questions::questions;
 pub(super) use report::{after_rollout, report};
