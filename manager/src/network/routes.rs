@@ -21,17 +21,13 @@ use self::bundle::read_certificate;
 pub(crate) use self::certificates::Certificates;
 use self::settings::acme_directory;
 use crate::error::Error;
-use crate::objects::validate::port_refusal;
+use crate::objects::validate::{port_refusal, route_refusal};
 
 /// The ports of the proxy.
 pub(crate) const PORTS: [Port; 2] = [
     Port { protocol: Protocol::Tcp, number: HTTP_PORT },
     Port { protocol: Protocol::Tcp, number: HTTPS_PORT },
 ];
-
-pub(crate) fn refusal(route: &Route, remedy: impl Into<String>) -> Error {
-    Error::invalid("spec.routes", route, remedy)
-}
 
 /// Refuses routes that are taken or lack their secret, and any competition for the proxy's ports.
 pub(crate) fn check(tables: &Tables, id: &ServiceId, spec: &ServiceSpec) -> Result<(), Error> {
@@ -40,7 +36,7 @@ pub(crate) fn check(tables: &Tables, id: &ServiceId, spec: &ServiceSpec) -> Resu
         if let Some((other, _)) = tables.route_conflict(id, route) {
             let remedy =
                 format!("service {:?} has this route: choose another host name or path", other.name());
-            return Err(refusal(route, remedy));
+            return Err(route_refusal(route, remedy));
         }
         let Some(name) = route.secret() else { continue };
         let secret =
@@ -50,7 +46,7 @@ pub(crate) fn check(tables: &Tables, id: &ServiceId, spec: &ServiceSpec) -> Resu
             CertificateSource::Secret(secret.id.clone()),
             secret.spec.data.expose(),
         )
-        .map_err(|reason| refusal(route, format!("secret {name:?} cannot be used: {reason}")))?;
+        .map_err(|reason| route_refusal(route, format!("secret {name:?} cannot be used: {reason}")))?;
     }
     Ok(())
 }
@@ -75,7 +71,7 @@ fn check_ports(tables: &Tables, id: &ServiceId, spec: &ServiceSpec) -> Result<()
                 "routes need port {port}, which service {:?} publishes: remove that port first",
                 other.name()
             );
-            return Err(refusal(route, remedy));
+            return Err(route_refusal(route, remedy));
         }
     }
     Ok(())

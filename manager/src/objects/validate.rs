@@ -27,6 +27,7 @@ pub use data::{
 pub use mount::LOCAL_VOLUME_DRIVER;
 pub use network::{check as network, subnet};
 pub use ports::refusal as port_refusal;
+pub use routes::refusal as route_refusal;
 pub use runnable::check as runnable;
 pub use service::check as service;
 pub use setting_labels::{

@@ -8,9 +8,8 @@ use proto::model::{
 use raft_store::{Tables, Transaction};
 
 use crate::error::Error;
-use crate::network::routes;
 use crate::objects::capabilities;
-use crate::objects::validate::port_refusal;
+use crate::objects::validate::{port_refusal, route_refusal};
 
 const DEFAULT_NAME: &str = "ingress";
 
@@ -23,7 +22,7 @@ pub(crate) fn find_or_create(
     const REMOVED: &str = "the swarm's ingress network was removed: create one with \"swarmctl network create --ingress ingress\"";
     let refusal = match (spec.ports.iter().find(|config| config.is_in_mesh()), spec.routes.first()) {
         (Some(config), _) => port_refusal(config, format!("{REMOVED}, or publish the port with mode=host")),
-        (None, Some(route)) => routes::refusal(route, REMOVED),
+        (None, Some(route)) => route_refusal(route, REMOVED),
         (None, None) => return Ok(None),
     };
     if let Some(network) = tx.ingress_network() {

@@ -2,11 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use proto::model::{AcmeConfig, NetworkMode, ServiceSpec};
+use proto::model::{AcmeConfig, NetworkMode, Route, ServiceSpec};
 
 use super::limits;
 use crate::error::Error;
-use crate::network::routes::refusal;
 
 pub(super) fn check(spec: &ServiceSpec) -> Result<(), Error> {
     limits::count("spec.routes", spec.routes.len())?;
@@ -23,6 +22,11 @@ pub(super) fn check(spec: &ServiceSpec) -> Result<(), Error> {
         }
     }
     Ok(())
+}
+
+/// The error about one route.
+pub fn refusal(route: &Route, remedy: impl Into<String>) -> Error {
+    Error::invalid("spec.routes", route, remedy)
 }
 
 pub(super) fn check_acme(AcmeConfig { email, directory, directory_roots }: &AcmeConfig) -> Result<(), Error> {
