@@ -9,6 +9,7 @@ mod audit;
 mod audit_log;
 mod cursors;
 mod data;
+mod delegates;
 mod index;
 mod objects;
 mod ranges;
@@ -17,13 +18,14 @@ mod scheduling;
 mod service_snapshot;
 mod service_tasks;
 mod subnets;
+pub(crate) mod table;
 mod task_memory;
 #[cfg(test)]
 mod tests;
+mod unindexed;
 mod volumes;
 mod write;
 
-use std::borrow::Borrow;
 use std::fmt;
 use std::net::IpAddr;
 use std::ops::Bound;
@@ -32,9 +34,10 @@ use std::sync::Arc;
 use imbl::{OrdMap, OrdSet};
 use ipnet::IpNet;
 use proto::model::{
-    Availability, Cluster, ContainerAttachment, ContainerId, HostName, ImageDigest, Keyring, KeyringId,
-    Network, NetworkId, Node, NodeId, Port, PortConfig, PublishMode, Revision, RevisionId, Service,
-    ServiceId, Slot, Stack, StackName, SwarmImage, Task, TaskId, Text, VolumeName,
+    Availability, Cluster, ContainerAttachment, ContainerId, Dashboard, DataObject, HostCertificate,
+    HostName, ImageDigest, Issuer, Keyring, Network, NetworkId, Node, NodeId, NotifyTarget, PolicyLimit,
+    Port, PortConfig, PublishMode, Revision, Service, ServiceId, Slot, Stack, StackName, SwarmImage, Task,
+    TaskId, Text, Token, Volume, VolumeName,
 };
 
 use self::addresses::Addresses;
@@ -43,15 +46,13 @@ use self::audit_log::AuditLog;
 use self::cursors::Cursors;
 use self::data::DataIndexes;
 use self::index::Index;
-use self::objects::Objects;
 use self::scheduling::SchedulingIndexes;
 pub use self::scheduling::{NodeLoad, ServiceLoad};
 pub use self::service_snapshot::ServiceSnapshot;
 use self::service_tasks::ServiceTasks;
 use self::subnets::Subnets;
+use self::table::Table;
 pub use self::task_memory::TaskMemory;
-use super::change::Change;
-use super::object::{Kind, Object, ObjectId};
 use super::violation::AddressOwner;
 
 /// One state in the history of a swarm.
@@ -74,7 +75,23 @@ fn dns_name(name: &str) -> Text {
 pub struct Tables {
     index: u64,
     mark: u64,
-    objects: Objects,
+    pub(super) clusters: Table<Cluster>,
+    pub(super) nodes: Table<Node>,
+    pub(super) networks: Table<Network>,
+    pub(super) keyrings: Table<Keyring>,
+    pub(super) data_objects: Table<DataObject>,
+    pub(super) volumes: Table<Volume>,
+    pub(super) swarm_images: Table<SwarmImage>,
+    pub(super) revisions: Table<Revision>,
+    pub(super) stacks: Table<Stack>,
+    pub(super) services: Table<Service>,
+    pub(super) tasks: Table<Task>,
+    pub(super) tokens: Table<Token>,
+    pub(super) policy_limits: Table<PolicyLimit>,
+    pub(super) dashboards: Table<Dashboard>,
+    pub(super) issuers: Table<Issuer>,
+    pub(super) host_certificates: Table<HostCertificate>,
+    pub(super) notify_targets: Table<NotifyTarget>,
     /// The names are in lower case. Earlier versions allowed names that differ only in case, so one can occur twice.
     service_names: OrdSet<(Text, ServiceId)>,
     network_names: OrdMap<Text, NetworkId>,
@@ -132,35 +149,18 @@ impl Tables {
         Moment { index: self.index, mark: self.mark }
     }
 
-    pub fn get(&self, id: &ObjectId) -> Option<Object> {
-        self.objects.get(id)
-    }
-
-    pub fn count(&self, kind: Kind) -> usize {
-        self.objects.count(kind)
-    }
-
-    /// Objects come after those that they refer to.
-    pub fn objects(&self) -> impl Iterator<Item = Object> {
-        self.objects.iter()
-    }
-
-    /// The changes that make `newer` of these tables. Parts that both share cost nothing.
-    pub fn diff(&self, newer: &Self) -> Vec<Change> {
-        self.objects.diff(&newer.objects)
-    }
-
     /// The one cluster object; none before the swarm is initialised.
     pub fn cluster(&self) -> Option<&Arc<Cluster>> {
-        self.objects.clusters.values().next()
+        self.clusters.iter().next()
+    }
+
+    /// `None` while the dashboard is switched off.
+    pub fn dashboard(&self) -> Option<&Arc<Dashboard>> {
+        self.dashboards.iter().next()
     }
 
     pub fn node(&self, id: &NodeId) -> Option<&Arc<Node>> {
-        self.objects.nodes.get(id)
-    }
-
-    pub fn nodes(&self) -> impl DoubleEndedIterator<Item = &Arc<Node>> + ExactSizeIterator {
-        self.objects.nodes.values()
+        self.nodes.get(id)
     }
 
     /// The nodes that are members of the Raft group.
@@ -176,30 +176,6 @@ impl Tables {
     /// The destinations of all nodes' own routes.
     pub fn node_routes(&self) -> impl Iterator<Item = &IpNet> {
         self.nodes_by_route.keys()
-    }
-
-    pub fn stack(&self, name: &str) -> Option<&Arc<Stack>> {
-        self.objects.stacks.get(&StackName::from(name))
-    }
-
-    pub fn stacks(&self) -> impl Iterator<Item = &Arc<Stack>> {
-        self.objects.stacks.values()
-    }
-
-    pub fn revision(&self, id: &RevisionId) -> Option<&Arc<Revision>> {
-        self.objects.revisions.get(id)
-    }
-
-    pub fn revisions(&self) -> impl Iterator<Item = &Arc<Revision>> {
-        self.objects.revisions.values()
-    }
-
-    pub fn swarm_image(&self, id: &ImageDigest) -> Option<&Arc<SwarmImage>> {
-        self.objects.swarm_images.get(id)
-    }
-
-    pub fn swarm_images(&self) -> impl Iterator<Item = &Arc<SwarmImage>> {
-        self.objects.swarm_images.values()
     }
 
     /// `tag` is a full name. There are several images only if two managers have added the name at the same time.
@@ -233,11 +209,7 @@ impl Tables {
     }
 
     pub fn service(&self, id: &ServiceId) -> Option<&Arc<Service>> {
-        self.objects.services.get(id)
-    }
-
-    pub fn services(&self) -> impl DoubleEndedIterator<Item = &Arc<Service>> + ExactSizeIterator {
-        self.objects.services.values()
+        self.services.get(id)
     }
 
     /// The memory for the tasks of all services.
@@ -259,17 +231,13 @@ impl Tables {
         names.take_while(move |(found, _)| *found == name).filter_map(|(_, id)| self.service(id))
     }
 
-    pub fn services_by_prefix<'a>(&'a self, prefix: &'a str) -> impl Iterator<Item = &'a Arc<Service>> {
-        with_prefix(&self.objects.services, prefix)
-    }
-
     /// Services with the network in their spec, that still have a virtual address on it, or whose ports it carries.
     pub fn services_by_network<'a>(
         &'a self,
         network: &NetworkId,
     ) -> impl Iterator<Item = &'a Arc<Service>> + use<'a> {
         let ids = self.services_by_network.get(network).into_iter().flatten();
-        ids.filter_map(|id| self.objects.services.get(id))
+        ids.filter_map(|id| self.services.get(id))
     }
 
     /// The services that publish the port, once for each of their addresses.
@@ -289,15 +257,7 @@ impl Tables {
     }
 
     pub fn task(&self, id: &TaskId) -> Option<&Arc<Task>> {
-        self.objects.tasks.get(id)
-    }
-
-    pub fn tasks(&self) -> impl DoubleEndedIterator<Item = &Arc<Task>> + ExactSizeIterator {
-        self.objects.tasks.values()
-    }
-
-    pub fn tasks_by_prefix<'a>(&'a self, prefix: &'a str) -> impl Iterator<Item = &'a Arc<Task>> {
-        with_prefix(&self.objects.tasks, prefix)
+        self.tasks.get(id)
     }
 
     /// The services that tasks refer to, including removed ones.
@@ -330,14 +290,14 @@ impl Tables {
 
     pub fn tasks_by_node<'a>(&'a self, node: &NodeId) -> impl Iterator<Item = &'a Arc<Task>> + use<'a> {
         let ids = self.tasks_by_node.get(node).into_iter().flatten();
-        ids.filter_map(|id| self.objects.tasks.get(id))
+        ids.filter_map(|id| self.tasks.get(id))
     }
 
     /// Tasks that have been prepared and have not ended, and that mount a volume with this source. Its placeholders are
     /// compared as they are written.
     pub fn tasks_by_volume<'a>(&'a self, source: &str) -> impl Iterator<Item = &'a Arc<Task>> + use<'a> {
         let ids = self.tasks_by_volume.get(&source.into()).into_iter().flatten();
-        ids.filter_map(|id| self.objects.tasks.get(id))
+        ids.filter_map(|id| self.tasks.get(id))
     }
 
     /// Tasks that are attached to the network or have it in their spec, ended ones too.
@@ -346,7 +306,7 @@ impl Tables {
         network: &NetworkId,
     ) -> impl Iterator<Item = &'a Arc<Task>> + use<'a> {
         let ids = self.tasks_by_network.get(network).into_iter().flatten();
-        ids.filter_map(|id| self.objects.tasks.get(id))
+        ids.filter_map(|id| self.tasks.get(id))
     }
 
     /// The container of a user on the network, with its node.
@@ -375,7 +335,7 @@ impl Tables {
         network: &NetworkId,
     ) -> impl Iterator<Item = &'a Arc<Node>> + use<'a> {
         let ids = self.attached_nodes.get(network).into_iter().flatten();
-        ids.filter_map(|id| self.objects.nodes.get(id))
+        ids.filter_map(|id| self.nodes.get(id))
     }
 
     /// Nodes on which the network exists, each once: they are attached to it, or have a task on it.
@@ -417,34 +377,17 @@ impl Tables {
         self.placed_tasks.get(network).map_or(0, OrdSet::len)
     }
 
-    /// The keys of an encrypted network.
-    pub fn keyring(&self, network: &NetworkId) -> Option<&Arc<Keyring>> {
-        self.objects.keyrings.get(&KeyringId::of(network))
-    }
-
-    pub fn keyrings(&self) -> impl DoubleEndedIterator<Item = &Arc<Keyring>> + ExactSizeIterator {
-        self.objects.keyrings.values()
-    }
-
-    pub fn network(&self, id: &NetworkId) -> Option<&Arc<Network>> {
-        self.objects.networks.get(id)
-    }
-
-    pub fn networks(&self) -> impl DoubleEndedIterator<Item = &Arc<Network>> + ExactSizeIterator {
-        self.objects.networks.values()
-    }
-
     pub fn ingress_network(&self) -> Option<&Arc<Network>> {
-        self.objects.networks.get(self.ingress.as_ref()?)
+        self.networks.get(self.ingress.as_ref()?)
     }
 
     pub fn network_by_name(&self, name: &str) -> Option<&Arc<Network>> {
-        self.objects.networks.get(self.network_names.get(name)?)
+        self.networks.get(self.network_names.get(name)?)
     }
 
     /// Networks that were made with the settings of the one of this name.
     pub fn networks_configured_from<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a Arc<Network>> {
-        self.objects.networks.values().filter(move |network| network.spec.config_from_swarm() == Some(name))
+        self.networks.iter().filter(move |network| network.spec.config_from_swarm() == Some(name))
     }
 
     pub fn address_owner(&self, network: &NetworkId, address: IpAddr) -> Option<&AddressOwner> {
@@ -480,14 +423,6 @@ impl Tables {
     pub fn subnets_in_use(&self) -> impl Iterator<Item = (&IpNet, &NetworkId)> {
         self.subnets.iter()
     }
-}
-
-fn with_prefix<'a, K: Ord + Borrow<str>, V>(
-    map: &'a OrdMap<K, V>,
-    prefix: &'a str,
-) -> impl Iterator<Item = &'a V> {
-    let entries = map.range::<_, str>((Bound::Included(prefix), Bound::Unbounded));
-    entries.take_while(move |(key, _)| (*key).borrow().starts_with(prefix)).map(|(_, value)| value)
 }
 
 // The objects are left out: there may be many, and some hold keys.

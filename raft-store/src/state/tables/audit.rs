@@ -209,7 +209,7 @@ mod tests {
         let mut leaky = tables(sound());
         // As if the index had not followed the task's end.
         let (net, address) = ("net".into(), "10.0.9.3".parse().unwrap());
-        leaky.objects.tasks.remove(&TaskId::from("a"));
+        leaky.tasks.remove(&TaskId::from("a"));
         assert_eq!(
             leaky.allocation_errors(),
             [AllocationError::LeakedAddress { network: net, address, owner: AddressOwner::Task("a".into()) }]

@@ -28,11 +28,6 @@ pub(super) struct DataIndexes {
 }
 
 impl Tables {
-    /// Returns a version of a secret or config, which may be retired.
-    pub fn data_object(&self, id: &DataId) -> Option<&Arc<DataObject>> {
-        self.objects.data_objects.get(id)
-    }
-
     /// Returns the present version.
     pub fn data_by_name(&self, kind: DataKind, name: &str) -> Option<&Arc<DataObject>> {
         self.data_object(self.data.names.get(&(kind, Text::from(name)))?)

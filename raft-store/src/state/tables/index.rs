@@ -56,6 +56,10 @@ impl<K: Ord + Clone, V: Ord + Clone> Index<K, V> {
         self.0.get(key)
     }
 
+    pub(super) fn values<'a>(&'a self, key: &K) -> impl Iterator<Item = &'a V> + use<'a, K, V> {
+        self.get(key).into_iter().flatten()
+    }
+
     pub(super) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }

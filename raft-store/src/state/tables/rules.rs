@@ -8,7 +8,7 @@ mod network;
 mod node;
 mod notify_target;
 mod route;
-mod service;
+pub(super) mod service;
 mod stack;
 mod swarm_image;
 mod task;
@@ -16,14 +16,11 @@ mod volume;
 
 use proto::model::{Cluster, Keyring};
 
+pub(crate) use self::network::allocated_vni;
 use super::Tables;
 use super::addresses::HeldAddress;
 use crate::state::object::{Object, ObjectId, for_all_kinds};
 use crate::state::violation::Violation;
-
-pub(crate) use self::network::allocated_vni;
-#[cfg(test)]
-pub(super) use self::service::networks as networks_of_service;
 
 pub(crate) type Check = Result<(), Violation>;
 

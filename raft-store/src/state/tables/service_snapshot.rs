@@ -21,7 +21,7 @@ impl ServiceSnapshot {
     pub fn new(tables: &Tables, service: &ServiceId) -> Self {
         Self {
             tasks: tables.tasks_by_service.get(service).cloned().unwrap_or_default(),
-            nodes: tables.objects.nodes.clone(),
+            nodes: tables.nodes.as_map().clone(),
         }
     }
 

@@ -1,15 +1,18 @@
 //! The indexes against a naive recomputation, over random histories.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use ipnet::IpNet;
 use proptest::prelude::*;
-use proto::model::{NetworkId, TaskSpec, TaskState};
+use proto::model::{NetworkId, Slot, Task, TaskSpec, TaskState};
 
-use super::rules::networks_of_service;
-use super::*;
+use super::rules::service::networks as networks_of_service;
+use super::{Tables, subnets};
 use crate::state::change_set::{Proposal, Write};
 use crate::state::machine::{Outcome, Position, ReplicatedState};
+use crate::state::object::{Object, ObjectId};
 use crate::{Term, fixtures as make};
 
 /// An attempted change. Most are refused.
@@ -150,7 +153,7 @@ fn assert_invariants(tables: &Tables) {
     let vnis: Vec<_> = tables.networks().filter_map(|n| n.vni()).collect();
     assert_eq!(vnis.len(), tables.vnis.len());
     assert!(tables.services().all(|service| tables.service_by_name(service.name()) == Some(service)));
-    assert_eq!(tables.network_names.len(), tables.objects.networks.len());
+    assert_eq!(tables.network_names.len(), tables.networks.len());
     for service in tables.services() {
         for network in networks_of_service(service) {
             assert!(tables.network(network).is_some(), "{network} of {} is gone", service.id);

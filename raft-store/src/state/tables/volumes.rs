@@ -7,14 +7,6 @@ use proto::model::{NodeId, Slot, Volume, VolumeName};
 use super::Tables;
 
 impl Tables {
-    pub fn volume(&self, name: &VolumeName) -> Option<&Arc<Volume>> {
-        self.objects.volumes.get(name)
-    }
-
-    pub fn volumes(&self) -> impl Iterator<Item = &Arc<Volume>> {
-        self.objects.volumes.values()
-    }
-
     pub fn volumes_by_owner<'a>(&'a self, stack: &str) -> impl Iterator<Item = &'a Arc<Volume>> + use<'a> {
         self.volumes_by_owner.get(&stack.into()).into_iter().flatten().filter_map(|name| self.volume(name))
     }
@@ -22,8 +14,8 @@ impl Tables {
     /// The host paths that the services of a stack share.
     pub fn host_paths_of<'a>(&'a self, stack: &str) -> impl Iterator<Item = &'a Arc<Volume>> + use<'a> {
         let prefix = format!("{stack}:");
-        let from_prefix = self.objects.volumes.range(VolumeName::from(prefix.as_str())..);
-        from_prefix.take_while(move |(name, _)| name.as_str().starts_with(&prefix)).map(|(_, volume)| volume)
+        let from_prefix = self.volumes.iter_from(prefix.as_str().into());
+        from_prefix.take_while(move |volume| volume.id.as_str().starts_with(&prefix))
     }
 
     /// The unnamed volumes and host paths of all slots of the service with this name.

@@ -80,15 +80,16 @@ impl Tables {
             self.data.created_bytes += created.spec.data.expose().len();
         }
         after.rules().add_to_indexes(self);
-        let replaced = self.objects.insert(after.clone());
         if let Some(task) = after.as_task() {
-            self.reindex_task(replaced.as_ref().and_then(Object::as_task), Some(task));
+            let replaced = self.tasks.get(&task.id).cloned();
+            self.reindex_task(replaced.as_ref(), Some(task));
         }
+        self.insert_row(after);
     }
 
     /// Takes an object out, to be replaced or for good.
     pub(crate) fn remove(&mut self, id: &ObjectId) -> Option<Object> {
-        let object = self.objects.remove(id)?;
+        let object = self.remove_row(id)?;
         self.release_addresses(&object);
         if let Some(task) = object.as_task() {
             self.reindex_task(Some(task), None);

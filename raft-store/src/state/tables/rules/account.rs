@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use proto::model::{Dashboard, PolicyLimit, PolicyLimitId, Token, TokenId, TokenKind};
+use proto::model::{Dashboard, PolicyLimit, Token, TokenKind};
 
 use super::{Check, Rules};
 use crate::state::object::Kind;
@@ -38,24 +38,5 @@ impl Rules for Dashboard {
 impl Rules for PolicyLimit {
     fn limit(&self, _tables: &Tables) -> usize {
         1 << 20
-    }
-}
-
-impl Tables {
-    pub fn policy_limit(&self, id: &PolicyLimitId) -> Option<&Arc<PolicyLimit>> {
-        self.objects.policy_limits.get(id)
-    }
-
-    pub fn token(&self, id: &TokenId) -> Option<&Arc<Token>> {
-        self.objects.tokens.get(id)
-    }
-
-    pub fn tokens(&self) -> impl Iterator<Item = &Arc<Token>> {
-        self.objects.tokens.values()
-    }
-
-    /// `None` while the dashboard is switched off.
-    pub fn dashboard(&self) -> Option<&Arc<Dashboard>> {
-        self.objects.dashboards.values().next()
     }
 }

@@ -1,8 +1,6 @@
 //! The targets of notifications.
 
-use std::sync::Arc;
-
-use proto::model::{NotifyTarget, NotifyTargetId};
+use proto::model::NotifyTarget;
 
 use super::{Check, Rules};
 use crate::state::object::Kind;
@@ -23,19 +21,5 @@ impl Rules for NotifyTarget {
             }),
             None => Ok(()),
         }
-    }
-}
-
-impl Tables {
-    pub fn notify_target(&self, id: &NotifyTargetId) -> Option<&Arc<NotifyTarget>> {
-        self.objects.notify_targets.get(id)
-    }
-
-    pub fn notify_target_by_name(&self, name: &str) -> Option<&Arc<NotifyTarget>> {
-        self.notify_targets().find(|target| target.name.eq_ignore_ascii_case(name))
-    }
-
-    pub fn notify_targets(&self) -> impl Iterator<Item = &Arc<NotifyTarget>> {
-        self.objects.notify_targets.values()
     }
 }

@@ -1,7 +1,5 @@
 //! Routes, certificates and issuers.
 
-use std::sync::Arc;
-
 use proto::model::{HostCertificate, HostName, Issuer, Route, Service, ServiceId, Tls};
 
 use super::Rules;
@@ -39,17 +37,5 @@ impl Tables {
     pub fn certifying_route(&self, host: &HostName) -> Option<&Route> {
         let routes = self.routes_of(host).map(|(_, route)| route);
         routes.filter(|route| route.tls != Tls::None).min_by_key(|route| (route.path.len(), &route.path))
-    }
-
-    pub fn host_certificate(&self, host: &HostName) -> Option<&Arc<HostCertificate>> {
-        self.objects.host_certificates.get(host)
-    }
-
-    pub fn host_certificates(&self) -> impl Iterator<Item = &Arc<HostCertificate>> {
-        self.objects.host_certificates.values()
-    }
-
-    pub fn issuer(&self, id: &str) -> Option<&Arc<Issuer>> {
-        self.objects.issuers.get(id)
     }
 }

@@ -12,7 +12,8 @@ use proto::model::{
 use super::{Check, Rules, data};
 use crate::state::object::{Kind, Object, ObjectId};
 use crate::state::tables::addresses::HeldAddress;
-use crate::state::tables::{Tables, TaskMemory, dns_name};
+use crate::state::tables::task_memory::TaskMemory;
+use crate::state::tables::{Tables, dns_name};
 use crate::state::violation::{AddressOwner, Violation};
 
 /// The networks in the spec of the service, those on which it has a virtual address, and that of its ports.

@@ -6,8 +6,7 @@ use std::sync::Arc;
 
 use ipnet::IpNet;
 use proto::capabilities::Capability;
-use proto::model::MountType;
-use proto::model::{DataId, NetworkId, Task, TaskId, TaskState, Text};
+use proto::model::{DataId, MountType, NetworkId, Task, TaskId, TaskState, Text};
 
 use super::{Check, Rules, data};
 use crate::state::object::{Object, ObjectId};

@@ -1,0 +1,133 @@
+//! The queries of each table under their earlier names, until all callers ask the tables.
+
+use std::sync::Arc;
+
+use proto::model::{
+    DataId, DataObject, HostCertificate, HostName, ImageDigest, Issuer, Keyring, Network, NetworkId, Node,
+    NodeId, NotifyTarget, NotifyTargetId, PolicyLimit, PolicyLimitId, Revision, RevisionId, Service,
+    ServiceId, Stack, SwarmImage, Task, TaskId, Token, TokenId, Volume, VolumeName,
+};
+
+use super::Tables;
+
+impl Tables {
+    pub fn nodes(&self) -> impl DoubleEndedIterator<Item = &Arc<Node>> + ExactSizeIterator {
+        self.nodes.iter()
+    }
+
+    pub fn nodes_from(&self, start: NodeId) -> impl Iterator<Item = &Arc<Node>> {
+        self.nodes.iter_from(start)
+    }
+
+    pub fn services(&self) -> impl DoubleEndedIterator<Item = &Arc<Service>> + ExactSizeIterator {
+        self.services.iter()
+    }
+
+    pub fn services_from(&self, start: ServiceId) -> impl Iterator<Item = &Arc<Service>> {
+        self.services.iter_from(start)
+    }
+
+    pub fn services_by_prefix<'a>(&'a self, prefix: &'a str) -> impl Iterator<Item = &'a Arc<Service>> {
+        self.services.by_id_prefix(prefix)
+    }
+
+    pub fn tasks(&self) -> impl DoubleEndedIterator<Item = &Arc<Task>> + ExactSizeIterator {
+        self.tasks.iter()
+    }
+
+    pub fn tasks_from(&self, start: TaskId) -> impl Iterator<Item = &Arc<Task>> {
+        self.tasks.iter_from(start)
+    }
+
+    pub fn tasks_by_prefix<'a>(&'a self, prefix: &'a str) -> impl Iterator<Item = &'a Arc<Task>> {
+        self.tasks.by_id_prefix(prefix)
+    }
+
+    pub fn stacks(&self) -> impl Iterator<Item = &Arc<Stack>> {
+        self.stacks.iter()
+    }
+
+    pub fn keyrings(&self) -> impl DoubleEndedIterator<Item = &Arc<Keyring>> + ExactSizeIterator {
+        self.keyrings.iter()
+    }
+
+    pub fn data_object(&self, id: &DataId) -> Option<&Arc<DataObject>> {
+        self.data_objects.get(id)
+    }
+
+    pub fn policy_limit(&self, id: &PolicyLimitId) -> Option<&Arc<PolicyLimit>> {
+        self.policy_limits.get(id)
+    }
+
+    pub fn revision(&self, id: &RevisionId) -> Option<&Arc<Revision>> {
+        self.revisions.get(id)
+    }
+
+    pub fn revisions(&self) -> impl Iterator<Item = &Arc<Revision>> {
+        self.revisions.iter()
+    }
+
+    pub fn swarm_image(&self, id: &ImageDigest) -> Option<&Arc<SwarmImage>> {
+        self.swarm_images.get(id)
+    }
+
+    pub fn swarm_images(&self) -> impl Iterator<Item = &Arc<SwarmImage>> {
+        self.swarm_images.iter()
+    }
+
+    pub fn network(&self, id: &NetworkId) -> Option<&Arc<Network>> {
+        self.networks.get(id)
+    }
+
+    pub fn networks(&self) -> impl DoubleEndedIterator<Item = &Arc<Network>> + ExactSizeIterator {
+        self.networks.iter()
+    }
+
+    pub fn volume(&self, name: &VolumeName) -> Option<&Arc<Volume>> {
+        self.volumes.get(name)
+    }
+
+    pub fn volumes(&self) -> impl Iterator<Item = &Arc<Volume>> {
+        self.volumes.iter()
+    }
+
+    pub fn token(&self, id: &TokenId) -> Option<&Arc<Token>> {
+        self.tokens.get(id)
+    }
+
+    pub fn tokens(&self) -> impl Iterator<Item = &Arc<Token>> {
+        self.tokens.iter()
+    }
+
+    pub fn notify_target(&self, id: &NotifyTargetId) -> Option<&Arc<NotifyTarget>> {
+        self.notify_targets.get(id)
+    }
+
+    pub fn notify_targets(&self) -> impl Iterator<Item = &Arc<NotifyTarget>> {
+        self.notify_targets.iter()
+    }
+
+    pub fn host_certificate(&self, host: &HostName) -> Option<&Arc<HostCertificate>> {
+        self.host_certificates.get(host)
+    }
+
+    pub fn host_certificates(&self) -> impl Iterator<Item = &Arc<HostCertificate>> {
+        self.host_certificates.iter()
+    }
+
+    pub fn stack(&self, name: &str) -> Option<&Arc<Stack>> {
+        self.stacks.by_name(name)
+    }
+
+    pub fn keyring(&self, network: &NetworkId) -> Option<&Arc<Keyring>> {
+        self.keyrings.by_network(network)
+    }
+
+    pub fn issuer(&self, id: &str) -> Option<&Arc<Issuer>> {
+        self.issuers.by_name(id)
+    }
+
+    pub fn notify_target_by_name(&self, name: &str) -> Option<&Arc<NotifyTarget>> {
+        self.notify_targets.by_name(name)
+    }
+}

@@ -1,0 +1,32 @@
+//! The queries of the kinds that need no index: their id is derived from the key, or they are few.
+
+use std::sync::Arc;
+
+use proto::model::{Issuer, Keyring, KeyringId, NetworkId, NotifyTarget, Stack, StackName};
+
+use super::table::Table;
+
+impl Table<Stack> {
+    pub fn by_name(&self, name: &str) -> Option<&Arc<Stack>> {
+        self.get(&StackName::from(name))
+    }
+}
+
+impl Table<Keyring> {
+    /// The keys of an encrypted network.
+    pub fn by_network(&self, network: &NetworkId) -> Option<&Arc<Keyring>> {
+        self.get(&KeyringId::of(network))
+    }
+}
+
+impl Table<Issuer> {
+    pub fn by_name(&self, name: &str) -> Option<&Arc<Issuer>> {
+        self.as_map().get(name)
+    }
+}
+
+impl Table<NotifyTarget> {
+    pub fn by_name(&self, name: &str) -> Option<&Arc<NotifyTarget>> {
+        self.iter().find(|target| target.name.eq_ignore_ascii_case(name))
+    }
+}
