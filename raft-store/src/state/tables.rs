@@ -18,12 +18,13 @@ mod scheduling;
 mod service_snapshot;
 mod service_tasks;
 mod subnets;
+pub(crate) mod swarm_images;
 pub(crate) mod table;
 mod task_memory;
 #[cfg(test)]
 mod tests;
 mod unindexed;
-mod volumes;
+pub(crate) mod volumes;
 mod write;
 
 use std::fmt;
@@ -35,9 +36,8 @@ use imbl::{OrdMap, OrdSet};
 use ipnet::IpNet;
 use proto::model::{
     Availability, Cluster, ContainerAttachment, ContainerId, Dashboard, DataObject, HostCertificate,
-    HostName, ImageDigest, Issuer, Keyring, Network, NetworkId, Node, NodeId, NotifyTarget, PolicyLimit,
-    Port, PortConfig, PublishMode, Revision, Service, ServiceId, Slot, Stack, StackName, SwarmImage, Task,
-    TaskId, Text, Token, Volume, VolumeName,
+    HostName, Issuer, Keyring, Network, NetworkId, Node, NodeId, NotifyTarget, PolicyLimit, Port, PortConfig,
+    PublishMode, Revision, Service, ServiceId, Slot, Stack, Task, TaskId, Text, Token,
 };
 
 use self::addresses::Addresses;
@@ -51,8 +51,10 @@ pub use self::scheduling::{NodeLoad, ServiceLoad};
 pub use self::service_snapshot::ServiceSnapshot;
 use self::service_tasks::ServiceTasks;
 use self::subnets::Subnets;
+use self::swarm_images::SwarmImages;
 use self::table::Table;
 pub use self::task_memory::TaskMemory;
+use self::volumes::Volumes;
 use super::violation::AddressOwner;
 
 /// One state in the history of a swarm.
@@ -80,8 +82,8 @@ pub struct Tables {
     pub(super) networks: Table<Network>,
     pub(super) keyrings: Table<Keyring>,
     pub(super) data_objects: Table<DataObject>,
-    pub(super) volumes: Table<Volume>,
-    pub(super) swarm_images: Table<SwarmImage>,
+    pub(super) volumes: Volumes,
+    pub(super) swarm_images: SwarmImages,
     pub(super) revisions: Table<Revision>,
     pub(super) stacks: Table<Stack>,
     pub(super) services: Table<Service>,
@@ -100,8 +102,6 @@ pub struct Tables {
     dependents: Index<Text, ServiceId>,
     services_that_follow_nodes: OrdSet<ServiceId>,
     one_offs: OrdSet<ServiceId>,
-    images_by_tag: Index<Text, ImageDigest>,
-    images_by_holder: Index<NodeId, ImageDigest>,
     tasks_by_service: ServiceTasks,
     tasks_by_node: Index<NodeId, TaskId>,
     tasks_by_network: Index<NetworkId, TaskId>,
@@ -127,11 +127,6 @@ pub struct Tables {
     scheduling: SchedulingIndexes,
     /// Tasks whose container exists, by the sources of their volumes as their specs have them.
     tasks_by_volume: Index<Text, TaskId>,
-    volumes_by_owner: Index<StackName, VolumeName>,
-    /// Unnamed volumes and the host paths of slots, by the name of their service.
-    volumes_by_service: Index<Text, (Slot, VolumeName)>,
-    /// By the nodes of all their copies.
-    volumes_by_node: Index<NodeId, VolumeName>,
     managers: OrdSet<NodeId>,
     shutting_down: OrdSet<NodeId>,
     nodes_by_route: Index<IpNet, NodeId>,
@@ -176,21 +171,6 @@ impl Tables {
     /// The destinations of all nodes' own routes.
     pub fn node_routes(&self) -> impl Iterator<Item = &IpNet> {
         self.nodes_by_route.keys()
-    }
-
-    /// `tag` is a full name. There are several images only if two managers have added the name at the same time.
-    pub fn swarm_images_by_tag<'a>(
-        &'a self,
-        tag: &str,
-    ) -> impl Iterator<Item = &'a Arc<SwarmImage>> + use<'a> {
-        self.images_by_tag.get(&tag.into()).into_iter().flatten().filter_map(|id| self.swarm_image(id))
-    }
-
-    pub fn swarm_images_by_holder<'a>(
-        &'a self,
-        node: &NodeId,
-    ) -> impl Iterator<Item = &'a Arc<SwarmImage>> + use<'a> {
-        self.images_by_holder.get(node).into_iter().flatten().filter_map(|id| self.swarm_image(id))
     }
 
     /// The services that depend on the service with this name, or join its network namespace.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use proto::model::{
     DataId, DataObject, HostCertificate, HostName, ImageDigest, Issuer, Keyring, Network, NetworkId, Node,
     NodeId, NotifyTarget, NotifyTargetId, PolicyLimit, PolicyLimitId, Revision, RevisionId, Service,
-    ServiceId, Stack, SwarmImage, Task, TaskId, Token, TokenId, Volume, VolumeName,
+    ServiceId, Slot, Stack, SwarmImage, Task, TaskId, Token, TokenId, Volume, VolumeName,
 };
 
 use super::Tables;
@@ -129,5 +129,54 @@ impl Tables {
 
     pub fn notify_target_by_name(&self, name: &str) -> Option<&Arc<NotifyTarget>> {
         self.notify_targets.by_name(name)
+    }
+
+    pub fn volumes_by_owner<'a>(&'a self, stack: &str) -> impl Iterator<Item = &'a Arc<Volume>> + use<'a> {
+        self.volumes.by_owner(stack)
+    }
+
+    pub fn host_paths_of<'a>(&'a self, stack: &str) -> impl Iterator<Item = &'a Arc<Volume>> + use<'a> {
+        self.volumes.host_paths_of(stack)
+    }
+
+    pub fn volumes_by_service<'a>(
+        &'a self,
+        service: &str,
+    ) -> impl Iterator<Item = &'a Arc<Volume>> + use<'a> {
+        self.volumes.by_service(service)
+    }
+
+    pub fn volumes_by_slot<'a>(
+        &'a self,
+        service: &str,
+        slot: Slot,
+    ) -> impl Iterator<Item = &'a Arc<Volume>> + use<'a> {
+        self.volumes.by_slot(service, slot)
+    }
+
+    pub fn volumes_by_node<'a>(&'a self, node: &NodeId) -> impl Iterator<Item = &'a Arc<Volume>> + use<'a> {
+        self.volumes.by_node(node)
+    }
+
+    pub fn nodes_of_volumes(&self) -> impl Iterator<Item = &NodeId> {
+        self.volumes.node_ids()
+    }
+
+    pub fn swarm_images_by_tag<'a>(
+        &'a self,
+        tag: &str,
+    ) -> impl Iterator<Item = &'a Arc<SwarmImage>> + use<'a> {
+        self.swarm_images.by_tag(tag)
+    }
+
+    pub fn swarm_images_by_holder<'a>(
+        &'a self,
+        node: &NodeId,
+    ) -> impl Iterator<Item = &'a Arc<SwarmImage>> + use<'a> {
+        self.swarm_images.by_holder(node)
+    }
+
+    pub fn find_swarm_image(&self, reference: &str) -> Option<&Arc<SwarmImage>> {
+        self.swarm_images.resolve(reference)
     }
 }

@@ -10,11 +10,9 @@ mod notify_target;
 mod route;
 pub(super) mod service;
 mod stack;
-mod swarm_image;
 mod task;
-mod volume;
 
-use proto::model::{Cluster, Keyring};
+use proto::model::{Cluster, Keyring, SwarmImage, Volume};
 
 pub(crate) use self::network::allocated_vni;
 use super::Tables;
@@ -80,6 +78,14 @@ macro_rules! generate_dispatch {
 for_all_kinds!(generate_dispatch);
 
 impl Rules for Keyring {}
+
+impl Rules for Volume {}
+
+impl Rules for SwarmImage {
+    fn limit(&self, _tables: &Tables) -> usize {
+        1 << 14
+    }
+}
 
 impl Rules for Cluster {
     fn limit(&self, _tables: &Tables) -> usize {
