@@ -11,6 +11,7 @@ mod cursors;
 mod data;
 mod delegates;
 mod index;
+pub(crate) mod nodes;
 mod objects;
 mod ranges;
 pub(crate) mod rules;
@@ -35,9 +36,9 @@ use std::sync::Arc;
 use imbl::{OrdMap, OrdSet};
 use ipnet::IpNet;
 use proto::model::{
-    Availability, Cluster, ContainerAttachment, ContainerId, Dashboard, DataObject, HostCertificate,
-    HostName, Issuer, Keyring, Network, NetworkId, Node, NodeId, NotifyTarget, PolicyLimit, Port, PortConfig,
-    PublishMode, Revision, Service, ServiceId, Slot, Stack, Task, TaskId, Text, Token,
+    Cluster, Dashboard, DataObject, HostCertificate, HostName, Issuer, Keyring, Network, NetworkId, Node,
+    NodeId, NotifyTarget, PolicyLimit, Port, PortConfig, PublishMode, Revision, Service, ServiceId, Slot,
+    Stack, Task, TaskId, Text, Token,
 };
 
 use self::addresses::Addresses;
@@ -46,6 +47,7 @@ use self::audit_log::AuditLog;
 use self::cursors::Cursors;
 use self::data::DataIndexes;
 use self::index::Index;
+use self::nodes::Nodes;
 use self::scheduling::SchedulingIndexes;
 pub use self::scheduling::{NodeLoad, ServiceLoad};
 pub use self::service_snapshot::ServiceSnapshot;
@@ -78,7 +80,7 @@ pub struct Tables {
     index: u64,
     mark: u64,
     pub(super) clusters: Table<Cluster>,
-    pub(super) nodes: Table<Node>,
+    pub(super) nodes: Nodes,
     pub(super) networks: Table<Network>,
     pub(super) keyrings: Table<Keyring>,
     pub(super) data_objects: Table<DataObject>,
@@ -109,8 +111,6 @@ pub struct Tables {
     placed_tasks: Index<NetworkId, (NodeId, TaskId)>,
     /// The same tasks, by their node.
     networks_by_node: Index<NodeId, (NetworkId, TaskId)>,
-    attached_nodes: Index<NetworkId, NodeId>,
-    containers: OrdMap<(NetworkId, ContainerId), (NodeId, Arc<ContainerAttachment>)>,
     /// The services that publish each port, with the mode and the `host_ip`. Mesh ports come first.
     ports: Index<Port, (PublishMode, ServiceId, Option<IpNet>)>,
     /// The routes of each host name, as a service and a position in its spec.
@@ -127,9 +127,6 @@ pub struct Tables {
     scheduling: SchedulingIndexes,
     /// Tasks whose container exists, by the sources of their volumes as their specs have them.
     tasks_by_volume: Index<Text, TaskId>,
-    managers: OrdSet<NodeId>,
-    shutting_down: OrdSet<NodeId>,
-    nodes_by_route: Index<IpNet, NodeId>,
     task_memory: TaskMemory,
     audit_log: Arc<AuditLog>,
 }
@@ -156,21 +153,6 @@ impl Tables {
 
     pub fn node(&self, id: &NodeId) -> Option<&Arc<Node>> {
         self.nodes.get(id)
-    }
-
-    /// The nodes that are members of the Raft group.
-    pub fn managers(&self) -> impl Iterator<Item = &Arc<Node>> {
-        self.managers.iter().filter_map(|id| self.node(id))
-    }
-
-    /// The same as [`Node::availability`], without reading the node's labels. For callers that ask once for each task.
-    pub fn availability(&self, node: &Node) -> Availability {
-        if self.shutting_down.contains(&node.id) { Availability::Drain } else { node.spec.availability }
-    }
-
-    /// The destinations of all nodes' own routes.
-    pub fn node_routes(&self) -> impl Iterator<Item = &IpNet> {
-        self.nodes_by_route.keys()
     }
 
     /// The services that depend on the service with this name, or join its network namespace.
@@ -289,38 +271,9 @@ impl Tables {
         ids.filter_map(|id| self.tasks.get(id))
     }
 
-    /// The container of a user on the network, with its node.
-    pub fn container(
-        &self,
-        network: &NetworkId,
-        id: &ContainerId,
-    ) -> Option<(&Arc<Node>, &ContainerAttachment)> {
-        let (node, container) = self.containers.get(&(network.clone(), id.clone()))?;
-        Some((self.node(node)?, container))
-    }
-
-    /// The containers of users on the network, each with its node.
-    pub fn containers_by_network<'a>(
-        &'a self,
-        network: &'a NetworkId,
-    ) -> impl Iterator<Item = (&'a Arc<Node>, &'a ContainerAttachment)> {
-        let containers = self.containers.range((network.clone(), ContainerId::from(""))..);
-        let containers = containers.take_while(move |((of, _), _)| of == network);
-        containers.filter_map(|(_, (node, container))| Some((self.node(node)?, &**container)))
-    }
-
-    /// Nodes that are attached to the network, themselves or with a container.
-    pub fn attached_nodes<'a>(
-        &'a self,
-        network: &NetworkId,
-    ) -> impl Iterator<Item = &'a Arc<Node>> + use<'a> {
-        let ids = self.attached_nodes.get(network).into_iter().flatten();
-        ids.filter_map(|id| self.nodes.get(id))
-    }
-
     /// Nodes on which the network exists, each once: they are attached to it, or have a task on it.
     pub fn nodes_by_network<'a>(&'a self, network: &NetworkId) -> impl Iterator<Item = &'a NodeId> + use<'a> {
-        let attached = self.attached_nodes.get(network);
+        let attached = self.nodes.ids_attached_to(network);
         let is_other = move |node: &&NodeId| attached.is_none_or(|attached| !attached.contains(*node));
         attached.into_iter().flatten().chain(self.nodes_with_tasks(network).filter(is_other))
     }

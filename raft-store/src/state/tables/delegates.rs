@@ -2,10 +2,12 @@
 
 use std::sync::Arc;
 
+use ipnet::IpNet;
 use proto::model::{
-    DataId, DataObject, HostCertificate, HostName, ImageDigest, Issuer, Keyring, Network, NetworkId, Node,
-    NodeId, NotifyTarget, NotifyTargetId, PolicyLimit, PolicyLimitId, Revision, RevisionId, Service,
-    ServiceId, Slot, Stack, SwarmImage, Task, TaskId, Token, TokenId, Volume, VolumeName,
+    Availability, ContainerAttachment, ContainerId, DataId, DataObject, HostCertificate, HostName,
+    ImageDigest, Issuer, Keyring, Network, NetworkId, Node, NodeId, NotifyTarget, NotifyTargetId,
+    PolicyLimit, PolicyLimitId, Revision, RevisionId, Service, ServiceId, Slot, Stack, SwarmImage, Task,
+    TaskId, Token, TokenId, Volume, VolumeName,
 };
 
 use super::Tables;
@@ -178,5 +180,39 @@ impl Tables {
 
     pub fn find_swarm_image(&self, reference: &str) -> Option<&Arc<SwarmImage>> {
         self.swarm_images.resolve(reference)
+    }
+
+    pub fn managers(&self) -> impl Iterator<Item = &Arc<Node>> {
+        self.nodes.managers()
+    }
+
+    pub fn availability(&self, node: &Node) -> Availability {
+        self.nodes.availability(node)
+    }
+
+    pub fn node_routes(&self) -> impl Iterator<Item = &IpNet> {
+        self.nodes.route_destinations()
+    }
+
+    pub fn attached_nodes<'a>(
+        &'a self,
+        network: &NetworkId,
+    ) -> impl Iterator<Item = &'a Arc<Node>> + use<'a> {
+        self.nodes.attached_to(network)
+    }
+
+    pub fn container(
+        &self,
+        network: &NetworkId,
+        id: &ContainerId,
+    ) -> Option<(&Arc<Node>, &ContainerAttachment)> {
+        self.nodes.container(network, id)
+    }
+
+    pub fn containers_by_network<'a>(
+        &'a self,
+        network: &'a NetworkId,
+    ) -> impl Iterator<Item = (&'a Arc<Node>, &'a ContainerAttachment)> {
+        self.nodes.containers_by_network(network)
     }
 }

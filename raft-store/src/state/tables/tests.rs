@@ -104,6 +104,7 @@ fn recomputed(tables: &Tables) -> Tables {
 
 fn assert_same_indexes(kept: &Tables, anew: &Tables) {
     assert!(kept.diff(anew).is_empty());
+    assert!(kept.nodes == anew.nodes);
     assert_eq!(kept.service_names, anew.service_names);
     assert_eq!(kept.task_memory, anew.task_memory);
     assert_eq!(kept.network_names, anew.network_names);

@@ -29,39 +29,6 @@ impl Rules for Node {
         all
     }
 
-    fn add_to_indexes(&self, tables: &mut Tables) {
-        if self.manager.is_some() {
-            tables.managers.insert(self.id.clone());
-        }
-        if self.is_shutting_down() {
-            tables.shutting_down.insert(self.id.clone());
-        }
-        for route in self.routes() {
-            tables.nodes_by_route.insert(&route.trunc(), self.id.clone());
-        }
-        for network in self.networks() {
-            tables.attached_nodes.insert(network, self.id.clone());
-        }
-        for container in &self.containers {
-            let key = (container.network().clone(), container.id.clone());
-            tables.containers.insert(key, (self.id.clone(), container.clone()));
-        }
-    }
-
-    fn remove_from_indexes(&self, tables: &mut Tables) {
-        tables.managers.remove(&self.id);
-        tables.shutting_down.remove(&self.id);
-        for route in self.routes() {
-            tables.nodes_by_route.remove(&route.trunc(), &self.id);
-        }
-        for network in self.networks() {
-            tables.attached_nodes.remove(network, &self.id);
-        }
-        for container in &self.containers {
-            tables.containers.remove(&(container.network().clone(), container.id.clone()));
-        }
-    }
-
     fn check_unique(&self, tables: &Tables) -> Check {
         let mut containers = self.containers.iter();
         match containers.find_map(|container| tables.container(container.network(), &container.id)) {
