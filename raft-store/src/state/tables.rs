@@ -11,6 +11,7 @@ mod cursors;
 mod data;
 mod delegates;
 mod index;
+pub(crate) mod networks;
 pub(crate) mod nodes;
 mod objects;
 mod ranges;
@@ -18,7 +19,7 @@ pub(crate) mod rules;
 mod scheduling;
 mod service_snapshot;
 mod service_tasks;
-mod subnets;
+pub(crate) mod subnets;
 pub(crate) mod swarm_images;
 pub(crate) mod table;
 mod task_memory;
@@ -36,9 +37,9 @@ use std::sync::Arc;
 use imbl::{OrdMap, OrdSet};
 use ipnet::IpNet;
 use proto::model::{
-    Cluster, Dashboard, DataObject, HostCertificate, HostName, Issuer, Keyring, Network, NetworkId, Node,
-    NodeId, NotifyTarget, PolicyLimit, Port, PortConfig, PublishMode, Revision, Service, ServiceId, Slot,
-    Stack, Task, TaskId, Text, Token,
+    Cluster, Dashboard, DataObject, HostCertificate, HostName, Issuer, Keyring, NetworkId, Node, NodeId,
+    NotifyTarget, PolicyLimit, Port, PortConfig, PublishMode, Revision, Service, ServiceId, Slot, Stack,
+    Task, TaskId, Text, Token,
 };
 
 use self::addresses::Addresses;
@@ -47,12 +48,12 @@ use self::audit_log::AuditLog;
 use self::cursors::Cursors;
 use self::data::DataIndexes;
 use self::index::Index;
+use self::networks::Networks;
 use self::nodes::Nodes;
 use self::scheduling::SchedulingIndexes;
 pub use self::scheduling::{NodeLoad, ServiceLoad};
 pub use self::service_snapshot::ServiceSnapshot;
 use self::service_tasks::ServiceTasks;
-use self::subnets::Subnets;
 use self::swarm_images::SwarmImages;
 use self::table::Table;
 pub use self::task_memory::TaskMemory;
@@ -81,7 +82,7 @@ pub struct Tables {
     mark: u64,
     pub(super) clusters: Table<Cluster>,
     pub(super) nodes: Nodes,
-    pub(super) networks: Table<Network>,
+    pub(super) networks: Networks,
     pub(super) keyrings: Table<Keyring>,
     pub(super) data_objects: Table<DataObject>,
     pub(super) volumes: Volumes,
@@ -98,7 +99,6 @@ pub struct Tables {
     pub(super) notify_targets: Table<NotifyTarget>,
     /// The names are in lower case. Earlier versions allowed names that differ only in case, so one can occur twice.
     service_names: OrdSet<(Text, ServiceId)>,
-    network_names: OrdMap<Text, NetworkId>,
     services_by_network: Index<NetworkId, ServiceId>,
     /// By the name of the service that they depend on, or whose network namespace they join.
     dependents: Index<Text, ServiceId>,
@@ -116,11 +116,8 @@ pub struct Tables {
     /// The routes of each host name, as a service and a position in its spec.
     routes: Index<HostName, (ServiceId, usize)>,
     protected_services: Index<NetworkId, ServiceId>,
-    /// The number of services and networks that have a network policy.
+    /// The number of services that have a network policy.
     policy_count: usize,
-    ingress: Option<NetworkId>,
-    vnis: OrdMap<u32, NetworkId>,
-    subnets: Subnets,
     addresses: Addresses,
     cursors: Cursors,
     data: DataIndexes,
@@ -310,19 +307,6 @@ impl Tables {
         self.placed_tasks.get(network).map_or(0, OrdSet::len)
     }
 
-    pub fn ingress_network(&self) -> Option<&Arc<Network>> {
-        self.networks.get(self.ingress.as_ref()?)
-    }
-
-    pub fn network_by_name(&self, name: &str) -> Option<&Arc<Network>> {
-        self.networks.get(self.network_names.get(name)?)
-    }
-
-    /// Networks that were made with the settings of the one of this name.
-    pub fn networks_configured_from<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a Arc<Network>> {
-        self.networks.iter().filter(move |network| network.spec.config_from_swarm() == Some(name))
-    }
-
     pub fn address_owner(&self, network: &NetworkId, address: IpAddr) -> Option<&AddressOwner> {
         self.addresses.owner(network, &address)
     }
@@ -337,24 +321,10 @@ impl Tables {
         self.cursors.address(network, &subnet.trunc())
     }
 
-    pub fn vni_owner(&self, vni: u32) -> Option<&NetworkId> {
-        self.vnis.get(&vni)
-    }
-
     /// The VXLAN network identifier that was allocated last, in use or not; zero at first. Those that users chose do
     /// not count.
     pub fn last_vni(&self) -> u32 {
         self.cursors.vni()
-    }
-
-    /// A subnet of some network that overlaps `subnet`.
-    pub fn overlapping_subnet(&self, subnet: &IpNet) -> Option<(&IpNet, &NetworkId)> {
-        self.subnets.overlapping(&subnet.trunc()).map(|(net, network)| (net, network))
-    }
-
-    /// The subnets of all networks, in order. They do not overlap.
-    pub fn subnets_in_use(&self) -> impl Iterator<Item = (&IpNet, &NetworkId)> {
-        self.subnets.iter()
     }
 }
 

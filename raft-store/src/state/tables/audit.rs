@@ -127,7 +127,8 @@ impl Tables {
                 });
             }
         }
-        let leaked = self.vnis.iter().filter(|(vni, network)| seen.get(*vni).copied() != Some(*network));
+        let leaked =
+            self.networks.vnis_in_use().filter(|(vni, network)| seen.get(*vni).copied() != Some(*network));
         errors.extend(
             leaked.map(|(vni, network)| AllocationError::LeakedVni { vni: *vni, network: network.clone() }),
         );

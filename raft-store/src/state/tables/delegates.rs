@@ -215,4 +215,28 @@ impl Tables {
     ) -> impl Iterator<Item = (&'a Arc<Node>, &'a ContainerAttachment)> {
         self.nodes.containers_by_network(network)
     }
+
+    pub fn network_by_name(&self, name: &str) -> Option<&Arc<Network>> {
+        self.networks.by_name(name)
+    }
+
+    pub fn ingress_network(&self) -> Option<&Arc<Network>> {
+        self.networks.ingress()
+    }
+
+    pub fn networks_configured_from<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a Arc<Network>> {
+        self.networks.configured_from(name)
+    }
+
+    pub fn vni_owner(&self, vni: u32) -> Option<&NetworkId> {
+        self.networks.vni_owner(vni)
+    }
+
+    pub fn overlapping_subnet(&self, subnet: &IpNet) -> Option<(&IpNet, &NetworkId)> {
+        self.networks.overlapping_subnet(subnet)
+    }
+
+    pub fn subnets_in_use(&self) -> impl Iterator<Item = (&IpNet, &NetworkId)> {
+        self.networks.subnets_in_use()
+    }
 }

@@ -104,10 +104,10 @@ fn recomputed(tables: &Tables) -> Tables {
 
 fn assert_same_indexes(kept: &Tables, anew: &Tables) {
     assert!(kept.diff(anew).is_empty());
+    assert!(kept.networks == anew.networks);
     assert!(kept.nodes == anew.nodes);
     assert_eq!(kept.service_names, anew.service_names);
     assert_eq!(kept.task_memory, anew.task_memory);
-    assert_eq!(kept.network_names, anew.network_names);
     assert!(kept.services_by_network.pairs().eq(anew.services_by_network.pairs()));
     assert!(kept.tasks_by_service == anew.tasks_by_service);
     assert!(kept.tasks_by_node.pairs().eq(anew.tasks_by_node.pairs()));
@@ -133,8 +133,6 @@ fn assert_same_indexes(kept: &Tables, anew: &Tables) {
         let placed = kept.tasks_by_node(&node.id).filter(|task| task.is_placed());
         assert_eq!(kept.node_load(&node.id).live_tasks, placed.count() as u64);
     }
-    assert_eq!(kept.vnis, anew.vnis);
-    assert!(kept.subnets.iter().eq(anew.subnets.iter()));
     for network in ["net0", "net1", "net2"].map(NetworkId::from) {
         assert!(kept.addresses_in_use(&network).eq(anew.addresses_in_use(&network)));
     }
@@ -152,9 +150,9 @@ fn assert_invariants(tables: &Tables) {
         assert_eq!(subnets[position + 1..].iter().find(overlaps), None);
     }
     let vnis: Vec<_> = tables.networks().filter_map(|n| n.vni()).collect();
-    assert_eq!(vnis.len(), tables.vnis.len());
+    assert_eq!(vnis.len(), tables.networks.vnis_in_use().count());
     assert!(tables.services().all(|service| tables.service_by_name(service.name()) == Some(service)));
-    assert_eq!(tables.network_names.len(), tables.networks.len());
+    assert!(tables.networks().all(|network| tables.network_by_name(network.name()) == Some(network)));
     for service in tables.services() {
         for network in networks_of_service(service) {
             assert!(tables.network(network).is_some(), "{network} of {} is gone", service.id);

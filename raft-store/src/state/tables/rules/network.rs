@@ -39,51 +39,24 @@ impl Rules for Network {
         all
     }
 
-    fn add_to_indexes(&self, tables: &mut Tables) {
-        tables.network_names.insert(self.name().into(), self.id.clone());
-        tables.policy_count += usize::from(self.spec.has_policy());
-        if self.spec.ingress {
-            tables.ingress = Some(self.id.clone());
-        }
-        if let Some(vni) = self.vni() {
-            tables.vnis.insert(vni, self.id.clone());
-        }
-        for subnet in subnets::of(self) {
-            tables.subnets.insert(subnet, &self.id);
-        }
-    }
-
-    fn remove_from_indexes(&self, tables: &mut Tables) {
-        tables.ingress.take_if(|id| *id == self.id);
-        tables.policy_count -= usize::from(self.spec.has_policy());
-        if tables.network_names.get(self.name()) == Some(&self.id) {
-            tables.network_names.remove(self.name());
-        }
-        if let Some(vni) = self.vni()
-            && tables.vnis.get(&vni) == Some(&self.id)
-        {
-            tables.vnis.remove(&vni);
-        }
-        for subnet in subnets::of(self) {
-            tables.subnets.remove(&subnet, &self.id);
-        }
-    }
-
     fn check_unique(&self, tables: &Tables) -> Check {
-        if let Some(by) = tables.network_names.get(self.name()) {
+        if let Some(by) = tables.networks.by_name(self.name()) {
             let name = self.name().into();
-            return Err(Violation::NameTaken { kind: Kind::Network, name, by: by.into() });
+            return Err(Violation::NameTaken { kind: Kind::Network, name, by: ObjectId::from(&by.id) });
         }
         if let Some(vni) = self.vni()
-            && let Some(by) = tables.vnis.get(&vni)
+            && let Some(by) = tables.networks.vni_owner(vni)
         {
             return Err(Violation::VniTaken { vni, by: by.clone() });
         }
-        if let Some(other) = tables.ingress.as_ref().filter(|_| self.spec.ingress) {
-            return Err(Violation::Exists { id: other.into() });
+        if self.spec.ingress
+            && let Some(other) = tables.networks.ingress()
+        {
+            return Err(Violation::Exists { id: ObjectId::from(&other.id) });
         }
+
         // The network's own subnets must not overlap either.
-        let mut taken = tables.subnets.clone();
+        let mut taken = tables.networks.subnets().clone();
         for subnet in subnets::of(self) {
             if let Some((other, owner)) = taken.overlapping(&subnet) {
                 let name = tables.network(owner).map_or(self.name(), |owner| owner.name()).into();

@@ -199,6 +199,6 @@ impl Tables {
     }
 
     pub fn has_any_policy(&self) -> bool {
-        self.policy_count > 0
+        self.policy_count > 0 || self.networks.has_any_policy()
     }
 }
