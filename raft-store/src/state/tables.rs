@@ -15,10 +15,12 @@ pub(crate) mod networks;
 pub(crate) mod nodes;
 mod objects;
 mod ranges;
+pub(crate) mod routes;
 pub(crate) mod rules;
 mod scheduling;
 mod service_snapshot;
 mod service_tasks;
+pub(crate) mod services;
 pub(crate) mod subnets;
 pub(crate) mod swarm_images;
 pub(crate) mod table;
@@ -37,9 +39,8 @@ use std::sync::Arc;
 use imbl::{OrdMap, OrdSet};
 use ipnet::IpNet;
 use proto::model::{
-    Cluster, Dashboard, DataObject, HostCertificate, HostName, Issuer, Keyring, NetworkId, Node, NodeId,
-    NotifyTarget, PolicyLimit, Port, PortConfig, PublishMode, Revision, Service, ServiceId, Slot, Stack,
-    Task, TaskId, Text, Token,
+    Cluster, Dashboard, DataObject, HostCertificate, Issuer, Keyring, NetworkId, Node, NodeId, NotifyTarget,
+    PolicyLimit, Revision, Service, ServiceId, Slot, Stack, Task, TaskId, Text, Token,
 };
 
 use self::addresses::Addresses;
@@ -54,6 +55,7 @@ use self::scheduling::SchedulingIndexes;
 pub use self::scheduling::{NodeLoad, ServiceLoad};
 pub use self::service_snapshot::ServiceSnapshot;
 use self::service_tasks::ServiceTasks;
+use self::services::Services;
 use self::swarm_images::SwarmImages;
 use self::table::Table;
 pub use self::task_memory::TaskMemory;
@@ -72,10 +74,6 @@ pub struct Moment {
     pub mark: u64,
 }
 
-fn dns_name(name: &str) -> Text {
-    name.to_ascii_lowercase().as_str().into()
-}
-
 #[derive(Clone, Default)]
 pub struct Tables {
     index: u64,
@@ -89,7 +87,7 @@ pub struct Tables {
     pub(super) swarm_images: SwarmImages,
     pub(super) revisions: Table<Revision>,
     pub(super) stacks: Table<Stack>,
-    pub(super) services: Table<Service>,
+    pub(super) services: Services,
     pub(super) tasks: Table<Task>,
     pub(super) tokens: Table<Token>,
     pub(super) policy_limits: Table<PolicyLimit>,
@@ -97,13 +95,6 @@ pub struct Tables {
     pub(super) issuers: Table<Issuer>,
     pub(super) host_certificates: Table<HostCertificate>,
     pub(super) notify_targets: Table<NotifyTarget>,
-    /// The names are in lower case. Earlier versions allowed names that differ only in case, so one can occur twice.
-    service_names: OrdSet<(Text, ServiceId)>,
-    services_by_network: Index<NetworkId, ServiceId>,
-    /// By the name of the service that they depend on, or whose network namespace they join.
-    dependents: Index<Text, ServiceId>,
-    services_that_follow_nodes: OrdSet<ServiceId>,
-    one_offs: OrdSet<ServiceId>,
     tasks_by_service: ServiceTasks,
     tasks_by_node: Index<NodeId, TaskId>,
     tasks_by_network: Index<NetworkId, TaskId>,
@@ -111,20 +102,12 @@ pub struct Tables {
     placed_tasks: Index<NetworkId, (NodeId, TaskId)>,
     /// The same tasks, by their node.
     networks_by_node: Index<NodeId, (NetworkId, TaskId)>,
-    /// The services that publish each port, with the mode and the `host_ip`. Mesh ports come first.
-    ports: Index<Port, (PublishMode, ServiceId, Option<IpNet>)>,
-    /// The routes of each host name, as a service and a position in its spec.
-    routes: Index<HostName, (ServiceId, usize)>,
-    protected_services: Index<NetworkId, ServiceId>,
-    /// The number of services that have a network policy.
-    policy_count: usize,
     addresses: Addresses,
     cursors: Cursors,
     data: DataIndexes,
     scheduling: SchedulingIndexes,
     /// Tasks whose container exists, by the sources of their volumes as their specs have them.
     tasks_by_volume: Index<Text, TaskId>,
-    task_memory: TaskMemory,
     audit_log: Arc<AuditLog>,
 }
 
@@ -152,67 +135,8 @@ impl Tables {
         self.nodes.get(id)
     }
 
-    /// The services that depend on the service with this name, or join its network namespace.
-    pub fn dependents<'a>(&'a self, name: &str) -> impl Iterator<Item = &'a ServiceId> + use<'a> {
-        self.dependents.get(&name.into()).into_iter().flatten()
-    }
-
-    /// Returns whether any service has [`dependents`](Self::dependents).
-    pub fn has_dependents(&self) -> bool {
-        !self.dependents.is_empty()
-    }
-
-    /// The services that may want a task on any node that becomes available.
-    pub fn services_that_follow_nodes(&self) -> impl Iterator<Item = &ServiceId> {
-        self.services_that_follow_nodes.iter()
-    }
-
     pub fn service(&self, id: &ServiceId) -> Option<&Arc<Service>> {
         self.services.get(id)
-    }
-
-    /// The memory for the tasks of all services.
-    pub fn task_memory(&self) -> TaskMemory {
-        self.task_memory
-    }
-
-    pub fn service_by_name(&self, name: &str) -> Option<&Arc<Service>> {
-        self.services_by_dns_name(name).find(|service| service.name() == name)
-    }
-
-    /// The services whose name is this one in any letter case.
-    pub fn services_by_dns_name<'a>(
-        &'a self,
-        name: &str,
-    ) -> impl Iterator<Item = &'a Arc<Service>> + use<'a> {
-        let name = dns_name(name);
-        let names = self.service_names.range((name.clone(), ServiceId::from(""))..);
-        names.take_while(move |(found, _)| *found == name).filter_map(|(_, id)| self.service(id))
-    }
-
-    /// Services with the network in their spec, that still have a virtual address on it, or whose ports it carries.
-    pub fn services_by_network<'a>(
-        &'a self,
-        network: &NetworkId,
-    ) -> impl Iterator<Item = &'a Arc<Service>> + use<'a> {
-        let ids = self.services_by_network.get(network).into_iter().flatten();
-        ids.filter_map(|id| self.services.get(id))
-    }
-
-    /// The services that publish the port, once for each of their addresses.
-    pub fn port_holders(&self, port: Port) -> impl Iterator<Item = &Service> {
-        let holders = self.ports.get(&port).into_iter().flatten();
-        holders.filter_map(|(_, id, _)| self.service(id).map(Arc::as_ref))
-    }
-
-    /// Another service that keeps `service` from publishing `config`. Services can share a port on different addresses,
-    /// or if both publish it in host mode.
-    pub fn port_conflict(&self, service: &ServiceId, config: &PortConfig) -> Option<&Arc<Service>> {
-        let holders = self.ports.get(&config.port()?).into_iter().flatten();
-        let (_, other, _) = holders
-            .take_while(|(mode, ..)| config.is_in_mesh() || *mode == PublishMode::Ingress)
-            .find(|(_, other, host_ip)| other != service && config.is_on(*host_ip))?;
-        self.service(other)
     }
 
     pub fn task(&self, id: &TaskId) -> Option<&Arc<Task>> {

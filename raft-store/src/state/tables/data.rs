@@ -3,9 +3,7 @@
 use std::sync::Arc;
 
 use imbl::OrdMap;
-use proto::model::{
-    DataId, DataKind, DataObject, DataReference, RevisionId, Service, ServiceId, TaskId, Text,
-};
+use proto::model::{DataId, DataKind, DataObject, DataReference, RevisionId, Service, TaskId, Text};
 
 use super::Tables;
 use super::index::Index;
@@ -16,8 +14,6 @@ pub(super) struct DataIndexes {
     pub(super) names: OrdMap<(DataKind, Text), DataId>,
     /// The retired versions, by their origin.
     pub(super) retired: Index<DataId, DataId>,
-    /// The services that have a version in their spec or in the previous one.
-    pub(super) services: Index<DataId, ServiceId>,
     /// The tasks that have a version and have not ended.
     pub(super) tasks: Index<DataId, TaskId>,
     pub(super) revisions: Index<DataId, RevisionId>,
@@ -52,7 +48,7 @@ impl Tables {
     /// Returns an object that needs the version: a service for its spec or its previous spec, a task that has not
     /// ended, or the revision of a stack.
     pub fn data_user(&self, id: &DataId) -> Option<crate::ObjectId> {
-        let service = self.data.services.get(id).and_then(|services| services.get_min());
+        let service = self.services.using_data(id).next();
         let task = self.data.tasks.get(id).and_then(|tasks| tasks.get_min());
         let revision = || self.data.revisions.get(id)?.get_min().map(Into::into);
         service.map(Into::into).or_else(|| task.map(Into::into)).or_else(revision)
@@ -66,7 +62,7 @@ impl Tables {
         let retired = self.data.retired.get(&version.origin).into_iter().flatten();
         let versions = std::iter::once(&version.id).chain(retired.filter(|id| **id != version.id));
         versions.flat_map(move |id| {
-            let services = self.data.services.get(id).into_iter().flatten();
+            let services = self.services.using_data(id);
             services.filter_map(|service| self.service(service)).flat_map(move |service| {
                 let references = service.spec.task.container.data_references.iter();
                 references.filter(move |found| found.id == *id).map(move |found| (service, found))

@@ -5,12 +5,13 @@ use std::sync::Arc;
 use ipnet::IpNet;
 use proto::model::{
     Availability, ContainerAttachment, ContainerId, DataId, DataObject, HostCertificate, HostName,
-    ImageDigest, Issuer, Keyring, Network, NetworkId, Node, NodeId, NotifyTarget, NotifyTargetId,
-    PolicyLimit, PolicyLimitId, Revision, RevisionId, Service, ServiceId, Slot, Stack, SwarmImage, Task,
-    TaskId, Token, TokenId, Volume, VolumeName,
+    ImageDigest, Issuer, Keyring, Network, NetworkId, Node, NodeId, NotifyTarget, NotifyTargetId, Policy,
+    PolicyLimit, PolicyLimitId, Port, PortConfig, Revision, RevisionId, Route, Service, ServiceId, Slot,
+    Stack, SwarmImage, Task, TaskId, Token, TokenId, Volume, VolumeName,
 };
 
 use super::Tables;
+use super::task_memory::TaskMemory;
 
 impl Tables {
     pub fn nodes(&self) -> impl DoubleEndedIterator<Item = &Arc<Node>> + ExactSizeIterator {
@@ -238,5 +239,82 @@ impl Tables {
 
     pub fn subnets_in_use(&self) -> impl Iterator<Item = (&IpNet, &NetworkId)> {
         self.networks.subnets_in_use()
+    }
+
+    pub fn routed_hosts(&self) -> impl Iterator<Item = &HostName> {
+        self.services.routes().hosts()
+    }
+
+    pub fn routes(&self) -> impl Iterator<Item = (&Service, &Route)> {
+        self.services.routes().iter()
+    }
+
+    pub fn routes_of<'a>(
+        &'a self,
+        host: &HostName,
+    ) -> impl Iterator<Item = (&'a Service, &'a Route)> + use<'a> {
+        self.services.routes().by_host(host)
+    }
+
+    pub fn route_conflict(&self, own: &ServiceId, route: &Route) -> Option<(&Service, &Route)> {
+        self.services.routes().conflict(own, route)
+    }
+
+    pub fn certifying_route(&self, host: &HostName) -> Option<&Route> {
+        self.services.routes().certifying(host)
+    }
+
+    pub fn service_by_name(&self, name: &str) -> Option<&Arc<Service>> {
+        self.services.by_name(name)
+    }
+
+    pub fn services_by_dns_name<'a>(
+        &'a self,
+        name: &str,
+    ) -> impl Iterator<Item = &'a Arc<Service>> + use<'a> {
+        self.services.by_dns_name(name)
+    }
+
+    pub fn services_by_network<'a>(
+        &'a self,
+        network: &NetworkId,
+    ) -> impl Iterator<Item = &'a Arc<Service>> + use<'a> {
+        self.services.by_network(network)
+    }
+
+    pub fn port_holders(&self, port: Port) -> impl Iterator<Item = &Service> {
+        self.services.by_port(port)
+    }
+
+    pub fn port_conflict(&self, service: &ServiceId, config: &PortConfig) -> Option<&Arc<Service>> {
+        self.services.port_conflict(service, config)
+    }
+
+    pub fn dependents<'a>(&'a self, name: &str) -> impl Iterator<Item = &'a ServiceId> + use<'a> {
+        self.services.dependents(name)
+    }
+
+    pub fn has_dependents(&self) -> bool {
+        self.services.has_dependents()
+    }
+
+    pub fn services_that_follow_nodes(&self) -> impl Iterator<Item = &ServiceId> {
+        self.services.following_nodes()
+    }
+
+    pub fn one_offs(&self) -> impl Iterator<Item = &Service> {
+        self.services.one_offs()
+    }
+
+    pub fn task_memory(&self) -> TaskMemory {
+        self.services.task_memory()
+    }
+
+    pub fn inbound_policy(&self, service: &Service) -> Policy {
+        self.services.inbound_policy(service)
+    }
+
+    pub fn protected_services(&self, network: &NetworkId) -> impl Iterator<Item = &Service> {
+        self.services.protected_on(network)
     }
 }

@@ -7,12 +7,11 @@ mod data;
 mod network;
 mod node;
 mod notify_target;
-mod route;
-pub(super) mod service;
+mod service;
 mod stack;
 mod task;
 
-use proto::model::{Cluster, Keyring, SwarmImage, Volume};
+use proto::model::{Cluster, HostCertificate, Issuer, Keyring, SwarmImage, Volume};
 
 pub(crate) use self::network::allocated_vni;
 use super::Tables;
@@ -78,6 +77,10 @@ macro_rules! generate_dispatch {
 for_all_kinds!(generate_dispatch);
 
 impl Rules for Keyring {}
+
+impl Rules for HostCertificate {}
+
+impl Rules for Issuer {}
 
 impl Rules for Volume {}
 

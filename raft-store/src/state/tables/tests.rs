@@ -8,7 +8,7 @@ use ipnet::IpNet;
 use proptest::prelude::*;
 use proto::model::{NetworkId, Slot, Task, TaskSpec, TaskState};
 
-use super::rules::service::networks as networks_of_service;
+use super::services::networks as networks_of_service;
 use super::{Tables, subnets};
 use crate::state::change_set::{Proposal, Write};
 use crate::state::machine::{Outcome, Position, ReplicatedState};
@@ -104,11 +104,9 @@ fn recomputed(tables: &Tables) -> Tables {
 
 fn assert_same_indexes(kept: &Tables, anew: &Tables) {
     assert!(kept.diff(anew).is_empty());
+    assert!(kept.services == anew.services);
     assert!(kept.networks == anew.networks);
     assert!(kept.nodes == anew.nodes);
-    assert_eq!(kept.service_names, anew.service_names);
-    assert_eq!(kept.task_memory, anew.task_memory);
-    assert!(kept.services_by_network.pairs().eq(anew.services_by_network.pairs()));
     assert!(kept.tasks_by_service == anew.tasks_by_service);
     assert!(kept.tasks_by_node.pairs().eq(anew.tasks_by_node.pairs()));
     assert!(kept.tasks_by_network.pairs().eq(anew.tasks_by_network.pairs()));
