@@ -14,17 +14,15 @@ mod index;
 pub(crate) mod networks;
 pub(crate) mod nodes;
 mod objects;
-mod ranges;
 pub(crate) mod routes;
 pub(crate) mod rules;
-mod scheduling;
 mod service_snapshot;
-mod service_tasks;
 pub(crate) mod services;
 pub(crate) mod subnets;
 pub(crate) mod swarm_images;
 pub(crate) mod table;
 mod task_memory;
+pub(crate) mod tasks;
 #[cfg(test)]
 mod tests;
 mod unindexed;
@@ -33,14 +31,12 @@ mod write;
 
 use std::fmt;
 use std::net::IpAddr;
-use std::ops::Bound;
 use std::sync::Arc;
 
-use imbl::{OrdMap, OrdSet};
 use ipnet::IpNet;
 use proto::model::{
     Cluster, Dashboard, DataObject, HostCertificate, Issuer, Keyring, NetworkId, Node, NodeId, NotifyTarget,
-    PolicyLimit, Revision, Service, ServiceId, Slot, Stack, Task, TaskId, Text, Token,
+    PolicyLimit, Revision, Service, ServiceId, Stack, Task, TaskId, Token,
 };
 
 use self::addresses::Addresses;
@@ -48,17 +44,15 @@ pub use self::audit::AllocationError;
 use self::audit_log::AuditLog;
 use self::cursors::Cursors;
 use self::data::DataIndexes;
-use self::index::Index;
 use self::networks::Networks;
 use self::nodes::Nodes;
-use self::scheduling::SchedulingIndexes;
-pub use self::scheduling::{NodeLoad, ServiceLoad};
 pub use self::service_snapshot::ServiceSnapshot;
-use self::service_tasks::ServiceTasks;
 use self::services::Services;
 use self::swarm_images::SwarmImages;
 use self::table::Table;
 pub use self::task_memory::TaskMemory;
+use self::tasks::Tasks;
+pub use self::tasks::load::{NodeLoad, ServiceLoad};
 use self::volumes::Volumes;
 use super::violation::AddressOwner;
 
@@ -88,26 +82,16 @@ pub struct Tables {
     pub(super) revisions: Table<Revision>,
     pub(super) stacks: Table<Stack>,
     pub(super) services: Services,
-    pub(super) tasks: Table<Task>,
+    pub(super) tasks: Tasks,
     pub(super) tokens: Table<Token>,
     pub(super) policy_limits: Table<PolicyLimit>,
     pub(super) dashboards: Table<Dashboard>,
     pub(super) issuers: Table<Issuer>,
     pub(super) host_certificates: Table<HostCertificate>,
     pub(super) notify_targets: Table<NotifyTarget>,
-    tasks_by_service: ServiceTasks,
-    tasks_by_node: Index<NodeId, TaskId>,
-    tasks_by_network: Index<NetworkId, TaskId>,
-    /// Tasks that were assigned and have not ended.
-    placed_tasks: Index<NetworkId, (NodeId, TaskId)>,
-    /// The same tasks, by their node.
-    networks_by_node: Index<NodeId, (NetworkId, TaskId)>,
     addresses: Addresses,
     cursors: Cursors,
     data: DataIndexes,
-    scheduling: SchedulingIndexes,
-    /// Tasks whose container exists, by the sources of their volumes as their specs have them.
-    tasks_by_volume: Index<Text, TaskId>,
     audit_log: Arc<AuditLog>,
 }
 
@@ -143,92 +127,11 @@ impl Tables {
         self.tasks.get(id)
     }
 
-    /// The services that tasks refer to, including removed ones.
-    pub fn services_of_tasks(&self) -> impl Iterator<Item = &ServiceId> {
-        self.tasks_by_service.services()
-    }
-
-    /// The nodes that tasks refer to, including removed ones.
-    pub fn nodes_of_tasks(&self) -> impl Iterator<Item = &NodeId> {
-        self.tasks_by_node.keys()
-    }
-
-    /// Tasks of the service, in the order of their slots.
-    pub fn tasks_by_service<'a>(
-        &'a self,
-        service: &ServiceId,
-    ) -> impl Iterator<Item = &'a Arc<Task>> + use<'a> {
-        self.tasks_by_service.get(service).into_iter().flat_map(OrdMap::values).map(|task| &task.0)
-    }
-
-    pub fn tasks_by_slot<'a>(
-        &'a self,
-        service: &ServiceId,
-        slot: Slot,
-    ) -> impl Iterator<Item = &'a Arc<Task>> + use<'a> {
-        let tasks = self.tasks_by_service.get(service).into_iter();
-        let tasks = tasks.flat_map(move |tasks| tasks.range((slot, TaskId::from(""))..));
-        tasks.take_while(move |((at, _), _)| *at == slot).map(|(_, task)| &task.0)
-    }
-
-    pub fn tasks_by_node<'a>(&'a self, node: &NodeId) -> impl Iterator<Item = &'a Arc<Task>> + use<'a> {
-        let ids = self.tasks_by_node.get(node).into_iter().flatten();
-        ids.filter_map(|id| self.tasks.get(id))
-    }
-
-    /// Tasks that have been prepared and have not ended, and that mount a volume with this source. Its placeholders are
-    /// compared as they are written.
-    pub fn tasks_by_volume<'a>(&'a self, source: &str) -> impl Iterator<Item = &'a Arc<Task>> + use<'a> {
-        let ids = self.tasks_by_volume.get(&source.into()).into_iter().flatten();
-        ids.filter_map(|id| self.tasks.get(id))
-    }
-
-    /// Tasks that are attached to the network or have it in their spec, ended ones too.
-    pub fn tasks_by_network<'a>(
-        &'a self,
-        network: &NetworkId,
-    ) -> impl Iterator<Item = &'a Arc<Task>> + use<'a> {
-        let ids = self.tasks_by_network.get(network).into_iter().flatten();
-        ids.filter_map(|id| self.tasks.get(id))
-    }
-
     /// Nodes on which the network exists, each once: they are attached to it, or have a task on it.
     pub fn nodes_by_network<'a>(&'a self, network: &NetworkId) -> impl Iterator<Item = &'a NodeId> + use<'a> {
         let attached = self.nodes.ids_attached_to(network);
         let is_other = move |node: &&NodeId| attached.is_none_or(|attached| !attached.contains(*node));
         attached.into_iter().flatten().chain(self.nodes_with_tasks(network).filter(is_other))
-    }
-
-    /// Nodes that have a task on the network which was assigned and has not ended.
-    pub fn nodes_with_tasks<'a>(&'a self, network: &NetworkId) -> impl Iterator<Item = &'a NodeId> + use<'a> {
-        // No id sorts after a tilde.
-        let after = |node: &NodeId| Bound::Excluded((node.clone(), TaskId::from("~")));
-        let placed = self.placed_tasks.get(network);
-        let first = placed.and_then(|placed| placed.get_min()).map(|(node, _)| node);
-        std::iter::successors(first, move |node| {
-            placed?.range((after(node), Bound::Unbounded)).next().map(|(node, _)| node)
-        })
-    }
-
-    /// Tasks of the node on the network which were assigned and have not ended.
-    pub fn placed_tasks<'a>(
-        &'a self,
-        network: &NetworkId,
-        node: &'a NodeId,
-    ) -> impl Iterator<Item = &'a TaskId> + use<'a> {
-        let placed = self.placed_tasks.get(network).into_iter();
-        let placed = placed.flat_map(move |placed| placed.range((node.clone(), TaskId::from(""))..));
-        placed.take_while(move |(of, _)| of == node).map(|(_, task)| task)
-    }
-
-    /// The networks of the node's placed tasks, once for each task.
-    pub fn networks_by_node<'a>(&'a self, node: &NodeId) -> impl Iterator<Item = &'a NetworkId> + use<'a> {
-        self.networks_by_node.get(node).into_iter().flatten().map(|(network, _)| network)
-    }
-
-    /// The number of tasks on the network which were assigned and have not ended.
-    pub fn placed_task_count(&self, network: &NetworkId) -> usize {
-        self.placed_tasks.get(network).map_or(0, OrdSet::len)
     }
 
     pub fn address_owner(&self, network: &NetworkId, address: IpAddr) -> Option<&AddressOwner> {

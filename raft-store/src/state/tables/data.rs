@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use imbl::OrdMap;
-use proto::model::{DataId, DataKind, DataObject, DataReference, RevisionId, Service, TaskId, Text};
+use proto::model::{DataId, DataKind, DataObject, DataReference, RevisionId, Service, Text};
 
 use super::Tables;
 use super::index::Index;
@@ -14,8 +14,6 @@ pub(super) struct DataIndexes {
     pub(super) names: OrdMap<(DataKind, Text), DataId>,
     /// The retired versions, by their origin.
     pub(super) retired: Index<DataId, DataId>,
-    /// The tasks that have a version and have not ended.
-    pub(super) tasks: Index<DataId, TaskId>,
     pub(super) revisions: Index<DataId, RevisionId>,
     /// The size of the data of all versions.
     pub(super) bytes: usize,
@@ -49,7 +47,7 @@ impl Tables {
     /// ended, or the revision of a stack.
     pub fn data_user(&self, id: &DataId) -> Option<crate::ObjectId> {
         let service = self.services.using_data(id).next();
-        let task = self.data.tasks.get(id).and_then(|tasks| tasks.get_min());
+        let task = self.tasks.using_data(id).next();
         let revision = || self.data.revisions.get(id)?.get_min().map(Into::into);
         service.map(Into::into).or_else(|| task.map(Into::into)).or_else(revision)
     }

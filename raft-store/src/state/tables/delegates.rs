@@ -7,11 +7,12 @@ use proto::model::{
     Availability, ContainerAttachment, ContainerId, DataId, DataObject, HostCertificate, HostName,
     ImageDigest, Issuer, Keyring, Network, NetworkId, Node, NodeId, NotifyTarget, NotifyTargetId, Policy,
     PolicyLimit, PolicyLimitId, Port, PortConfig, Revision, RevisionId, Route, Service, ServiceId, Slot,
-    Stack, SwarmImage, Task, TaskId, Token, TokenId, Volume, VolumeName,
+    Stack, SwarmImage, Task, TaskId, TaskState, Token, TokenId, Volume, VolumeName,
 };
 
 use super::Tables;
 use super::task_memory::TaskMemory;
+use super::tasks::load::{NodeLoad, ServiceLoad};
 
 impl Tables {
     pub fn nodes(&self) -> impl DoubleEndedIterator<Item = &Arc<Node>> + ExactSizeIterator {
@@ -316,5 +317,119 @@ impl Tables {
 
     pub fn protected_services(&self, network: &NetworkId) -> impl Iterator<Item = &Service> {
         self.services.protected_on(network)
+    }
+
+    pub fn waiting_tasks(&self, state: TaskState) -> impl Iterator<Item = &Arc<Task>> {
+        self.tasks.waiting().in_state(state)
+    }
+
+    pub fn waiting_tasks_of(
+        &self,
+        service: &ServiceId,
+        state: TaskState,
+    ) -> impl Iterator<Item = &Arc<Task>> + use<'_> {
+        self.tasks.waiting().by_service(service, state)
+    }
+
+    pub fn waiting_task_count(&self, service: &ServiceId) -> usize {
+        self.tasks.waiting().count(service)
+    }
+
+    pub fn node_load(&self, node: &NodeId) -> NodeLoad {
+        self.tasks.load().on_node(node)
+    }
+
+    pub fn service_load(&self, service: &ServiceId) -> ServiceLoad {
+        self.tasks.load().of_service(service)
+    }
+
+    pub fn service_load_on(&self, service: &ServiceId, node: &NodeId) -> ServiceLoad {
+        self.tasks.load().of_service_on(service, node)
+    }
+
+    pub fn service_loads(&self, service: &ServiceId) -> impl Iterator<Item = (&NodeId, ServiceLoad)> {
+        self.tasks.load().of_service_by_node(service)
+    }
+
+    pub fn nodes_with_tasks<'a>(&'a self, network: &NetworkId) -> impl Iterator<Item = &'a NodeId> + use<'a> {
+        self.tasks.placed().nodes_on(network)
+    }
+
+    pub fn placed_tasks<'a>(
+        &'a self,
+        network: &NetworkId,
+        node: &'a NodeId,
+    ) -> impl Iterator<Item = &'a TaskId> + use<'a> {
+        self.tasks.placed().ids_on(network, node)
+    }
+
+    pub fn placed_task_count(&self, network: &NetworkId) -> usize {
+        self.tasks.placed().count_on(network)
+    }
+
+    pub fn networks_by_node<'a>(&'a self, node: &NodeId) -> impl Iterator<Item = &'a NetworkId> + use<'a> {
+        self.tasks.placed().networks_of(node)
+    }
+
+    pub fn tasks_by_service<'a>(
+        &'a self,
+        service: &ServiceId,
+    ) -> impl Iterator<Item = &'a Arc<Task>> + use<'a> {
+        self.tasks.by_service(service)
+    }
+
+    pub fn tasks_by_service_from<'a>(
+        &'a self,
+        service: &ServiceId,
+        start: (Slot, TaskId),
+    ) -> impl Iterator<Item = &'a Arc<Task>> + use<'a> {
+        self.tasks.by_service_from(service, start)
+    }
+
+    pub fn tasks_by_slot<'a>(
+        &'a self,
+        service: &ServiceId,
+        slot: Slot,
+    ) -> impl Iterator<Item = &'a Arc<Task>> + use<'a> {
+        self.tasks.by_slot(service, slot)
+    }
+
+    pub fn tasks_by_node<'a>(&'a self, node: &NodeId) -> impl Iterator<Item = &'a Arc<Task>> + use<'a> {
+        self.tasks.by_node(node)
+    }
+
+    pub fn tasks_by_network<'a>(
+        &'a self,
+        network: &NetworkId,
+    ) -> impl Iterator<Item = &'a Arc<Task>> + use<'a> {
+        self.tasks.by_network(network)
+    }
+
+    pub fn tasks_by_volume<'a>(&'a self, source: &str) -> impl Iterator<Item = &'a Arc<Task>> + use<'a> {
+        self.tasks.by_volume(source)
+    }
+
+    pub fn failed_tasks(&self, service: &ServiceId) -> impl Iterator<Item = &Arc<Task>> {
+        self.tasks.failed(service)
+    }
+
+    pub fn tasks_with_exclusive_resources(&self) -> impl Iterator<Item = &Arc<Task>> {
+        self.tasks.with_exclusive_resources()
+    }
+
+    pub fn services_of_tasks(&self) -> impl Iterator<Item = &ServiceId> {
+        self.tasks.service_ids()
+    }
+
+    pub fn nodes_of_tasks(&self) -> impl Iterator<Item = &NodeId> {
+        self.tasks.node_ids()
+    }
+
+    pub fn nodes_with_faults(&self) -> impl Iterator<Item = &NodeId> {
+        self.tasks.nodes_with_faults()
+    }
+
+    pub fn has_many_tasks(&self) -> bool {
+        self.tasks.exceeds_old_limit()
     }
 }

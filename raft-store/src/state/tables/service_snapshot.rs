@@ -7,7 +7,7 @@ use imbl::ordmap::DiffItem;
 use proto::model::{Node, NodeId, ServiceId, Slot};
 
 use super::Tables;
-use super::service_tasks::TasksBySlot;
+use super::tasks::by_service::TasksBySlot;
 
 /// The tasks of one service, and all nodes. Unlike a whole view, it keeps no removed secret in memory. Comparing two snapshots
 /// costs as much as they differ.
@@ -20,7 +20,7 @@ pub struct ServiceSnapshot {
 impl ServiceSnapshot {
     pub fn new(tables: &Tables, service: &ServiceId) -> Self {
         Self {
-            tasks: tables.tasks_by_service.get(service).cloned().unwrap_or_default(),
+            tasks: tables.tasks.slots(service).cloned().unwrap_or_default(),
             nodes: tables.nodes.as_map().clone(),
         }
     }

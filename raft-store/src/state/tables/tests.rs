@@ -104,17 +104,17 @@ fn recomputed(tables: &Tables) -> Tables {
 
 fn assert_same_indexes(kept: &Tables, anew: &Tables) {
     assert!(kept.diff(anew).is_empty());
+    assert!(kept.tasks == anew.tasks);
     assert!(kept.services == anew.services);
     assert!(kept.networks == anew.networks);
     assert!(kept.nodes == anew.nodes);
-    assert!(kept.tasks_by_service == anew.tasks_by_service);
-    assert!(kept.tasks_by_node.pairs().eq(anew.tasks_by_node.pairs()));
-    assert!(kept.tasks_by_network.pairs().eq(anew.tasks_by_network.pairs()));
-    assert!(kept.placed_tasks.pairs().eq(anew.placed_tasks.pairs()));
-    assert!(kept.networks_by_node.pairs().eq(anew.networks_by_node.pairs()));
     for network in kept.networks() {
-        let nodes: BTreeSet<_> =
-            kept.placed_tasks.get(&network.id).into_iter().flatten().map(|(node, _)| node).collect();
+        let nodes: BTreeSet<_> = kept
+            .tasks()
+            .flat_map(|task| task.placements())
+            .filter(|(on, _)| **on == network.id)
+            .map(|(_, node)| node)
+            .collect();
         assert!(kept.nodes_by_network(&network.id).eq(nodes.iter().copied()));
         for node in nodes {
             let placed = |task: &&Arc<Task>| {
@@ -124,7 +124,6 @@ fn assert_same_indexes(kept: &Tables, anew: &Tables) {
             assert!(kept.placed_tasks(&network.id, node).eq(tasks));
         }
     }
-    assert!(kept.scheduling == anew.scheduling);
     let new = kept.tasks().filter(|task| task.status.state == TaskState::New);
     assert_eq!(kept.waiting_tasks(TaskState::New).count(), new.count());
     for node in kept.nodes() {

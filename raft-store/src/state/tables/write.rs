@@ -80,10 +80,6 @@ impl Tables {
             self.data.created_bytes += created.spec.data.expose().len();
         }
         after.rules().add_to_indexes(self);
-        if let Some(task) = after.as_task() {
-            let replaced = self.tasks.get(&task.id).cloned();
-            self.reindex_task(replaced.as_ref(), Some(task));
-        }
         self.insert_row(after);
     }
 
@@ -91,9 +87,6 @@ impl Tables {
     pub(crate) fn remove(&mut self, id: &ObjectId) -> Option<Object> {
         let object = self.remove_row(id)?;
         self.release_addresses(&object);
-        if let Some(task) = object.as_task() {
-            self.reindex_task(Some(task), None);
-        }
         object.rules().remove_from_indexes(self);
         Some(object)
     }

@@ -1,7 +1,7 @@
 //! Secrets and configs: a name has one present version, data never change, a version that is needed stays, and none is
 //! retired behind the back of a service that follows it.
 
-use proto::model::{DataId, DataObject, RolloutState, Service, TaskSpec};
+use proto::model::{DataObject, RolloutState, Service};
 
 use super::{Check, Rules};
 use crate::state::object::{Kind, Object, ObjectId};
@@ -11,11 +11,6 @@ use crate::state::violation::Violation;
 /// The size limit of the data of all versions. Each manager holds them in memory, and writes them into each snapshot.
 /// Like [`Rules::limit`], it must be the same on all managers.
 const MAX_TOTAL_BYTES: usize = 200 << 20;
-
-/// The versions that a task of the spec needs.
-pub(super) fn versions(spec: &TaskSpec) -> impl Iterator<Item = DataId> {
-    spec.container.data_references.iter().map(|reference| reference.id.clone())
-}
 
 fn is_rolling_out(tables: &Tables, service: &Service) -> bool {
     let stack = service.spec.annotations.stack().and_then(|name| tables.stack(name));

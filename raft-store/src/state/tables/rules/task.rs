@@ -2,74 +2,25 @@
 //! forward.
 
 use std::net::IpAddr;
-use std::sync::Arc;
 
 use ipnet::IpNet;
 use proto::capabilities::Capability;
-use proto::model::{DataId, MountType, NetworkId, Task, TaskId, TaskState, Text};
+use proto::model::{NetworkId, Task};
 
-use super::{Check, Rules, data};
+use super::{Check, Rules};
 use crate::state::object::{Object, ObjectId};
 use crate::state::tables::Tables;
 use crate::state::tables::addresses::HeldAddress;
+use crate::state::tables::tasks::{MAX_TASKS_0_2, data_versions};
 use crate::state::violation::{AddressOwner, Violation};
 
 /// Room for a million slots with their history.
 const MAX_TASKS: usize = 1 << 23;
-/// The limit of earlier releases, which holds while one of their managers is in the swarm.
-const MAX_TASKS_0_2: usize = 1 << 20;
-
-/// The networks in the spec of the task, and those to which it is attached.
-fn networks(task: &Task) -> impl Iterator<Item = &NetworkId> {
-    let requested = task.spec.networks.iter().map(|config| &config.network);
-    requested.chain(task.attachments.iter().map(|attachment| &attachment.network))
-}
-
-/// The versions of secrets and configs that the task needs, which is until it has ended.
-fn data_versions(task: &Task) -> impl Iterator<Item = DataId> {
-    data::versions(&task.spec).filter(|_| !task.status.state.is_terminal())
-}
-
-/// The sources of the named volumes that the node has created for the task, as long as the task has not ended.
-fn volumes(task: &Task) -> impl Iterator<Item = Text> {
-    let has_container = task.status.state >= TaskState::Ready && !task.status.state.is_terminal();
-    let mounts = task.spec.container.mounts.iter().filter(move |_| has_container);
-    let named = mounts.filter(|mount| mount.kind == MountType::Volume && !mount.source.is_empty());
-    named.map(|mount| mount.source.as_str().into())
-}
 
 /// Returns whether the spec of the task requests exactly this address.
 fn requests(task: &Task, network: &NetworkId, address: IpAddr) -> bool {
     let config = task.spec.networks.iter().find(|config| config.network == *network);
     config.is_some_and(|config| config.addresses.iter().any(|requested| requested.parse() == Ok(address)))
-}
-
-impl Tables {
-    /// Returns whether a manager needs [`Capability::ManyTasks`] for these tables.
-    pub fn has_many_tasks(&self) -> bool {
-        self.tasks().len() > MAX_TASKS_0_2
-    }
-
-    /// Updates the indexes for a task that is created, changed or removed. Tasks change far more often than other objects, so
-    /// only the entries that differ are written.
-    pub(crate) fn reindex_task(&mut self, before: Option<&Arc<Task>>, after: Option<&Arc<Task>>) {
-        self.tasks_by_service.replace(before, after);
-        self.scheduling.replace(before, after);
-        self.tasks_by_node.replace(before, after, |task| entries(task, task.node.clone()));
-        self.tasks_by_network.replace(before, after, |task| entries(task, networks(task).cloned()));
-        self.tasks_by_volume.replace(before, after, |task| entries(task, volumes(task)));
-        self.data.tasks.replace(before, after, |task| entries(task, data_versions(task)));
-        self.placed_tasks.replace(before, after, |task| {
-            task.placements().map(|(network, node)| (network.clone(), (node.clone(), task.id.clone())))
-        });
-        self.networks_by_node.replace(before, after, |task| {
-            task.placements().map(|(network, node)| (node.clone(), (network.clone(), task.id.clone())))
-        });
-    }
-}
-
-fn entries<K>(task: &Task, keys: impl IntoIterator<Item = K>) -> impl Iterator<Item = (K, TaskId)> {
-    keys.into_iter().map(|key| (key, task.id.clone()))
 }
 
 impl Rules for Task {

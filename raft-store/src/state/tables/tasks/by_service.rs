@@ -8,11 +8,11 @@ use std::sync::Arc;
 use imbl::OrdMap;
 use proto::model::{ServiceId, Slot, Task, TaskId};
 
-pub(super) type TasksBySlot = OrdMap<(Slot, TaskId), SharedTask>;
+pub(crate) type TasksBySlot = OrdMap<(Slot, TaskId), SharedTask>;
 
 /// Two versions of the tables share most tasks, so a comparison checks the pointers first.
 #[derive(Clone)]
-pub(super) struct SharedTask(pub(super) Arc<Task>);
+pub(crate) struct SharedTask(pub(super) Arc<Task>);
 
 impl PartialEq for SharedTask {
     fn eq(&self, other: &Self) -> bool {
