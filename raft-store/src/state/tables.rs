@@ -8,12 +8,13 @@ mod addresses;
 mod audit;
 mod audit_log;
 mod cursors;
-mod data;
+pub(crate) mod data_objects;
 mod delegates;
 mod index;
 pub(crate) mod networks;
 pub(crate) mod nodes;
 mod objects;
+pub(crate) mod revisions;
 pub(crate) mod routes;
 pub(crate) mod rules;
 mod service_snapshot;
@@ -26,6 +27,7 @@ pub(crate) mod tasks;
 #[cfg(test)]
 mod tests;
 mod unindexed;
+pub(crate) mod usage;
 pub(crate) mod volumes;
 mod write;
 
@@ -35,17 +37,18 @@ use std::sync::Arc;
 
 use ipnet::IpNet;
 use proto::model::{
-    Cluster, Dashboard, DataObject, HostCertificate, Issuer, Keyring, NetworkId, Node, NodeId, NotifyTarget,
-    PolicyLimit, Revision, Service, ServiceId, Stack, Task, TaskId, Token,
+    Cluster, Dashboard, HostCertificate, Issuer, Keyring, NetworkId, Node, NodeId, NotifyTarget, PolicyLimit,
+    Service, ServiceId, Stack, Task, TaskId, Token,
 };
 
 use self::addresses::Addresses;
 pub use self::audit::AllocationError;
 use self::audit_log::AuditLog;
 use self::cursors::Cursors;
-use self::data::DataIndexes;
+use self::data_objects::DataObjects;
 use self::networks::Networks;
 use self::nodes::Nodes;
+use self::revisions::Revisions;
 pub use self::service_snapshot::ServiceSnapshot;
 use self::services::Services;
 use self::swarm_images::SwarmImages;
@@ -53,6 +56,7 @@ use self::table::Table;
 pub use self::task_memory::TaskMemory;
 use self::tasks::Tasks;
 pub use self::tasks::load::{NodeLoad, ServiceLoad};
+use self::usage::{DataUsage, NetworkUsage};
 use self::volumes::Volumes;
 use super::violation::AddressOwner;
 
@@ -76,10 +80,10 @@ pub struct Tables {
     pub(super) nodes: Nodes,
     pub(super) networks: Networks,
     pub(super) keyrings: Table<Keyring>,
-    pub(super) data_objects: Table<DataObject>,
+    pub(super) data_objects: DataObjects,
     pub(super) volumes: Volumes,
     pub(super) swarm_images: SwarmImages,
-    pub(super) revisions: Table<Revision>,
+    pub(super) revisions: Revisions,
     pub(super) stacks: Table<Stack>,
     pub(super) services: Services,
     pub(super) tasks: Tasks,
@@ -91,7 +95,6 @@ pub struct Tables {
     pub(super) notify_targets: Table<NotifyTarget>,
     addresses: Addresses,
     cursors: Cursors,
-    data: DataIndexes,
     audit_log: Arc<AuditLog>,
 }
 
@@ -115,6 +118,16 @@ impl Tables {
         self.dashboards.iter().next()
     }
 
+    pub fn network_usage(&self) -> NetworkUsage<'_> {
+        let Self { networks, nodes, services, tasks, .. } = self;
+        NetworkUsage { networks, nodes, services, tasks }
+    }
+
+    pub fn data_usage(&self) -> DataUsage<'_> {
+        let Self { data_objects, revisions, services, tasks, .. } = self;
+        DataUsage { data_objects, revisions, services, tasks }
+    }
+
     pub fn node(&self, id: &NodeId) -> Option<&Arc<Node>> {
         self.nodes.get(id)
     }
@@ -125,13 +138,6 @@ impl Tables {
 
     pub fn task(&self, id: &TaskId) -> Option<&Arc<Task>> {
         self.tasks.get(id)
-    }
-
-    /// Nodes on which the network exists, each once: they are attached to it, or have a task on it.
-    pub fn nodes_by_network<'a>(&'a self, network: &NetworkId) -> impl Iterator<Item = &'a NodeId> + use<'a> {
-        let attached = self.nodes.ids_attached_to(network);
-        let is_other = move |node: &&NodeId| attached.is_none_or(|attached| !attached.contains(*node));
-        attached.into_iter().flatten().chain(self.nodes_with_tasks(network).filter(is_other))
     }
 
     pub fn address_owner(&self, network: &NetworkId, address: IpAddr) -> Option<&AddressOwner> {

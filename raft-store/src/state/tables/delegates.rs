@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use ipnet::IpNet;
 use proto::model::{
-    Availability, ContainerAttachment, ContainerId, DataId, DataObject, HostCertificate, HostName,
-    ImageDigest, Issuer, Keyring, Network, NetworkId, Node, NodeId, NotifyTarget, NotifyTargetId, Policy,
-    PolicyLimit, PolicyLimitId, Port, PortConfig, Revision, RevisionId, Route, Service, ServiceId, Slot,
-    Stack, SwarmImage, Task, TaskId, TaskState, Token, TokenId, Volume, VolumeName,
+    Availability, ContainerAttachment, ContainerId, DataId, DataKind, DataObject, DataReference,
+    HostCertificate, HostName, ImageDigest, Issuer, Keyring, Network, NetworkId, Node, NodeId, NotifyTarget,
+    NotifyTargetId, Policy, PolicyLimit, PolicyLimitId, Port, PortConfig, Revision, RevisionId, Route,
+    Service, ServiceId, Slot, Stack, SwarmImage, Task, TaskId, TaskState, Token, TokenId, Volume, VolumeName,
 };
 
 use super::Tables;
@@ -431,5 +431,48 @@ impl Tables {
 
     pub fn has_many_tasks(&self) -> bool {
         self.tasks.exceeds_old_limit()
+    }
+
+    pub fn data_by_name(&self, kind: DataKind, name: &str) -> Option<&Arc<DataObject>> {
+        self.data_objects.by_name(kind, name)
+    }
+
+    pub fn data_objects(&self, kind: DataKind) -> impl Iterator<Item = &Arc<DataObject>> {
+        self.data_objects.by_kind(kind)
+    }
+
+    pub fn present_version(&self, version: &DataObject) -> Option<&Arc<DataObject>> {
+        self.data_objects.present_version(version)
+    }
+
+    pub fn retired_data(&self) -> impl Iterator<Item = &DataId> {
+        self.data_objects.retired()
+    }
+
+    pub(crate) fn created_data_bytes(&self) -> usize {
+        self.data_objects.created_bytes()
+    }
+
+    pub fn nodes_by_network<'a>(&'a self, network: &NetworkId) -> impl Iterator<Item = &'a NodeId> + use<'a> {
+        self.network_usage().nodes_on(network)
+    }
+
+    pub fn has_policy(&self, network: &NetworkId) -> bool {
+        self.network_usage().has_policy(network)
+    }
+
+    pub fn has_any_policy(&self) -> bool {
+        self.network_usage().has_any_policy()
+    }
+
+    pub fn data_user(&self, id: &DataId) -> Option<crate::ObjectId> {
+        self.data_usage().any_user(id)
+    }
+
+    pub fn references_to<'a>(
+        &'a self,
+        version: &'a DataObject,
+    ) -> impl Iterator<Item = (&'a Arc<Service>, &'a DataReference)> {
+        self.data_usage().references_to(version)
     }
 }

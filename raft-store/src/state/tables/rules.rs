@@ -35,10 +35,6 @@ pub(crate) trait Rules {
         Vec::new()
     }
 
-    fn add_to_indexes(&self, _tables: &mut Tables) {}
-
-    fn remove_from_indexes(&self, _tables: &mut Tables) {}
-
     /// Checks that no other object has the same unique fields. Addresses are checked for all kinds alike.
     fn check_unique(&self, _tables: &Tables) -> Check {
         Ok(())

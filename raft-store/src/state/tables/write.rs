@@ -77,9 +77,8 @@ impl Tables {
             self.cursors.advance_vni(vni);
         }
         if let (None, Some(created)) = (before, after.as_data_object()) {
-            self.data.created_bytes += created.spec.data.expose().len();
+            self.data_objects.count_as_created(created);
         }
-        after.rules().add_to_indexes(self);
         self.insert_row(after);
     }
 
@@ -87,7 +86,6 @@ impl Tables {
     pub(crate) fn remove(&mut self, id: &ObjectId) -> Option<Object> {
         let object = self.remove_row(id)?;
         self.release_addresses(&object);
-        object.rules().remove_from_indexes(self);
         Some(object)
     }
 

@@ -22,29 +22,17 @@ impl Rules for DataObject {
         1 << 19
     }
 
-    fn add_to_indexes(&self, tables: &mut Tables) {
-        tables.data.bytes += self.spec.data.expose().len();
-        if self.is_retired {
-            tables.data.retired.insert(&self.origin, self.id.clone());
-        } else {
-            tables.data.names.insert((self.spec.kind, self.name().into()), self.id.clone());
-        }
-    }
-
-    fn remove_from_indexes(&self, tables: &mut Tables) {
-        tables.data.bytes -= self.spec.data.expose().len();
-        tables.data.retired.remove(&self.origin, &self.id);
-        let name = (self.spec.kind, self.name().into());
-        if tables.data.names.get(&name) == Some(&self.id) {
-            tables.data.names.remove(&name);
-        }
-    }
-
     fn check_unique(&self, tables: &Tables) -> Check {
-        match tables.data.names.get(&(self.spec.kind, self.name().into())).filter(|_| !self.is_retired) {
-            Some(by) => {
-                Err(Violation::NameTaken { kind: Kind::DataObject, name: self.name().into(), by: by.into() })
-            }
+        if self.is_retired {
+            return Ok(());
+        }
+
+        match tables.data_objects.by_name(self.spec.kind, self.name()) {
+            Some(by) => Err(Violation::NameTaken {
+                kind: Kind::DataObject,
+                name: self.name().into(),
+                by: ObjectId::from(&by.id),
+            }),
             None => Ok(()),
         }
     }
@@ -69,15 +57,16 @@ impl Rules for DataObject {
     /// services itself, and a rollback brings back the versions of its revision.
     fn check_references(&self, before: Option<&Object>, tables: &Tables) -> Check {
         let Some(before) = before.and_then(Object::as_data_object) else {
-            let fits = tables.data.bytes <= MAX_TOTAL_BYTES;
+            let fits = tables.data_objects.total_bytes() <= MAX_TOTAL_BYTES;
             return if fits { Ok(()) } else { Err(Violation::TooMuchData { limit: MAX_TOTAL_BYTES }) };
         };
-        if before.is_retired && !self.is_retired && tables.data.revisions.get(&self.id).is_none() {
+        if before.is_retired && !self.is_retired && tables.revisions.using_data(&self.id).next().is_none() {
             return Err(Violation::Immutable { id: ObjectId::from(&self.id), field: "revision" });
         }
         if before.is_retired || !self.is_retired {
             return Ok(());
         }
+
         let is_replaced = tables.present_version(self).is_some();
         let mut references =
             tables.references_to(self).filter(|(service, _)| !is_rolling_out(tables, service));

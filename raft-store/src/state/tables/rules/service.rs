@@ -72,14 +72,3 @@ impl Rules for Service {
         }
     }
 }
-
-impl Tables {
-    /// Returns whether all nodes on the network must check their tasks' packets.
-    pub fn has_policy(&self, network: &NetworkId) -> bool {
-        self.services.has_policy_on(network) || self.network(network).is_some_and(|it| it.spec.has_policy())
-    }
-
-    pub fn has_any_policy(&self) -> bool {
-        self.services.has_any_policy() || self.networks.has_any_policy()
-    }
-}

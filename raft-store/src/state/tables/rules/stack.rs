@@ -14,14 +14,6 @@ impl Rules for Stack {
 }
 
 impl Rules for Revision {
-    fn add_to_indexes(&self, tables: &mut Tables) {
-        self.data.iter().for_each(|version| tables.data.revisions.insert(version, self.id.clone()));
-    }
-
-    fn remove_from_indexes(&self, tables: &mut Tables) {
-        self.data.iter().for_each(|version| tables.data.revisions.remove(version, &self.id));
-    }
-
     fn check_references(&self, _before: Option<&Object>, tables: &Tables) -> Check {
         match self.data.iter().find(|version| tables.data_object(version).is_none()) {
             Some(missing) => {
