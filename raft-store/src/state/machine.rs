@@ -158,7 +158,7 @@ fn change(tables: &mut Tables, proposal: Proposal, index: u64) -> Result<Vec<Cha
         for before in changes.into_iter().filter_map(|change| change.before) {
             tables.insert(before.clone(), Some(&before));
         }
-        tables.set_cursors(cursors);
+        *tables.cursors_mut() = cursors;
         return Err(violation);
     }
     Ok(changes)
@@ -205,7 +205,7 @@ fn check_all(tables: &mut Tables, changes: &[Change]) -> Result<(), Violation> {
             (Some(before), None) => {
                 before.rules().check_removal(tables)?;
                 if let ObjectId::Network(network) = before.id() {
-                    tables.remove_last_addresses(&network);
+                    tables.cursors_mut().remove_network(&network);
                 }
             }
             (None, None) => {}

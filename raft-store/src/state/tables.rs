@@ -10,6 +10,7 @@ mod audit_log;
 mod cursors;
 pub(crate) mod data_objects;
 mod delegates;
+pub(crate) mod held_address;
 mod index;
 pub(crate) mod networks;
 pub(crate) mod nodes;
@@ -32,13 +33,11 @@ pub(crate) mod volumes;
 mod write;
 
 use std::fmt;
-use std::net::IpAddr;
 use std::sync::Arc;
 
-use ipnet::IpNet;
 use proto::model::{
-    Cluster, Dashboard, HostCertificate, Issuer, Keyring, NetworkId, Node, NodeId, NotifyTarget, PolicyLimit,
-    Service, ServiceId, Stack, Task, TaskId, Token,
+    Cluster, Dashboard, HostCertificate, Issuer, Keyring, Node, NodeId, NotifyTarget, PolicyLimit, Service,
+    ServiceId, Stack, Task, TaskId, Token,
 };
 
 use self::addresses::Addresses;
@@ -58,7 +57,6 @@ use self::tasks::Tasks;
 pub use self::tasks::load::{NodeLoad, ServiceLoad};
 use self::usage::{DataUsage, NetworkUsage};
 use self::volumes::Volumes;
-use super::violation::AddressOwner;
 
 /// One state in the history of a swarm.
 ///
@@ -118,6 +116,18 @@ impl Tables {
         self.dashboards.iter().next()
     }
 
+    pub fn addresses(&self) -> &Addresses {
+        &self.addresses
+    }
+
+    pub fn cursors(&self) -> &Cursors {
+        &self.cursors
+    }
+
+    pub fn audit_log(&self) -> &AuditLog {
+        &self.audit_log
+    }
+
     pub fn network_usage(&self) -> NetworkUsage<'_> {
         let Self { networks, nodes, services, tasks, .. } = self;
         NetworkUsage { networks, nodes, services, tasks }
@@ -138,26 +148,6 @@ impl Tables {
 
     pub fn task(&self, id: &TaskId) -> Option<&Arc<Task>> {
         self.tasks.get(id)
-    }
-
-    pub fn address_owner(&self, network: &NetworkId, address: IpAddr) -> Option<&AddressOwner> {
-        self.addresses.owner(network, &address)
-    }
-
-    /// All addresses in use, in order, with gateways and reserved ones.
-    pub fn addresses_in_use(&self, network: &NetworkId) -> impl Iterator<Item = (&IpAddr, &AddressOwner)> {
-        self.addresses.on_network(network)
-    }
-
-    /// The address that was allocated last in the subnet, in use or not. Those that users chose do not count.
-    pub fn last_address(&self, network: &NetworkId, subnet: &IpNet) -> Option<IpAddr> {
-        self.cursors.address(network, &subnet.trunc())
-    }
-
-    /// The VXLAN network identifier that was allocated last, in use or not; zero at first. Those that users chose do
-    /// not count.
-    pub fn last_vni(&self) -> u32 {
-        self.cursors.vni()
     }
 }
 

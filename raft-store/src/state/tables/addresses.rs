@@ -3,35 +3,25 @@
 use std::net::IpAddr;
 
 use imbl::OrdMap;
-use ipnet::IpNet;
 use proto::model::NetworkId;
 
+use super::held_address::HeldAddress;
 use crate::state::violation::AddressOwner;
 
-/// An address that an object holds.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct HeldAddress {
-    pub(super) network: NetworkId,
-    /// The address and the mask length of its subnet.
-    pub(super) address: IpNet,
-    pub(super) owner: AddressOwner,
-    /// The allocator chose it, not a user.
-    pub(super) is_allocated: bool,
-}
-
 #[derive(Clone, Default)]
-pub(super) struct Addresses(OrdMap<NetworkId, OrdMap<IpAddr, AddressOwner>>);
+pub struct Addresses(OrdMap<NetworkId, OrdMap<IpAddr, AddressOwner>>);
 
 impl Addresses {
-    pub(super) fn owner(&self, network: &NetworkId, address: &IpAddr) -> Option<&AddressOwner> {
-        self.0.get(network)?.get(address)
+    pub fn owner(&self, network: &NetworkId, address: IpAddr) -> Option<&AddressOwner> {
+        self.0.get(network)?.get(&address)
     }
 
-    pub(super) fn on_network(&self, network: &NetworkId) -> impl Iterator<Item = (&IpAddr, &AddressOwner)> {
+    /// All addresses in use, in order, including gateways and reserved ones.
+    pub fn on_network(&self, network: &NetworkId) -> impl Iterator<Item = (&IpAddr, &AddressOwner)> {
         self.0.get(network).into_iter().flatten()
     }
 
-    pub(super) fn iter(&self) -> impl Iterator<Item = (&NetworkId, &IpAddr, &AddressOwner)> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (&NetworkId, &IpAddr, &AddressOwner)> {
         self.0.iter().flat_map(|(network, owners)| owners.iter().map(move |(a, owner)| (network, a, owner)))
     }
 

@@ -10,7 +10,7 @@ use std::net::IpAddr;
 use ipnet::IpNet;
 use proto::model::{Hosts, MAX_VNI, MESH_NODE_ADDRESSES, NetworkId, Subnet};
 
-use super::addresses::HeldAddress;
+use super::held_address::{HeldAddress, held_by};
 use super::{Tables, subnets};
 use crate::state::object::ObjectId;
 use crate::state::violation::AddressOwner;
@@ -46,7 +46,7 @@ impl Tables {
         self.audit_addresses(&owners, &mut errors);
         self.audit_vnis(&mut errors);
         self.audit_subnets(&mut errors);
-        let leaked = self.cursors.addresses().filter(|(network, ..)| self.network(network).is_none());
+        let leaked = self.cursors.last_addresses().filter(|(network, ..)| self.network(network).is_none());
         errors.extend(leaked.map(|(network, ..)| AllocationError::LeakedCursor(network.into())));
         errors
     }
@@ -65,7 +65,7 @@ impl Tables {
     /// Checks the addresses that the objects hold, and returns their owners.
     fn audit_objects(&self, errors: &mut Vec<AllocationError>) -> Owners {
         let mut owners = Owners::new();
-        for held in self.objects().flat_map(|object| object.rules().held_addresses()) {
+        for held in self.objects().flat_map(|object| held_by(&object)) {
             let is_foreign = !self.is_usable(&held);
             let HeldAddress { network, address, owner, .. } = held;
             if is_foreign {
@@ -104,7 +104,7 @@ impl Tables {
             }
         }
         for ((network, address), owner) in owners {
-            if self.addresses.owner(network, address).is_none() {
+            if self.addresses.owner(network, *address).is_none() {
                 let (network, address, owner) = (network.clone(), *address, owner.clone());
                 errors.push(AllocationError::UntrackedAddress { network, address, owner });
             }
@@ -217,10 +217,14 @@ mod tests {
         );
         let mut forgetful = tables(sound());
         let object = Object::from(make::attached(make::task("a", "web", 1), "net", "10.0.9.3/24"));
-        object.rules().held_addresses().iter().for_each(|held| forgetful.addresses.remove(held));
+        held_by(&object).iter().for_each(|held| forgetful.addresses.remove(held));
         assert!(matches!(forgetful.allocation_errors()[..], [AllocationError::UntrackedAddress { .. }]));
         let mut leaky = tables(sound());
-        leaky.set_last_address(&"gone".into(), "10.9.0.0/24".parse().unwrap(), "10.9.0.2".parse().unwrap());
+        leaky.cursors_mut().set_address(
+            &"gone".into(),
+            "10.9.0.0/24".parse().unwrap(),
+            "10.9.0.2".parse().unwrap(),
+        );
         assert_eq!(
             leaky.allocation_errors(),
             [AllocationError::LeakedCursor(ObjectId::Network("gone".into()))]

@@ -9,21 +9,22 @@ use imbl::OrdMap;
 use ipnet::IpNet;
 use proto::model::{MAX_VNI, NetworkId};
 
-use super::addresses::HeldAddress;
+use super::held_address::HeldAddress;
 
 #[derive(Clone, Default)]
-pub(crate) struct Cursors {
+pub struct Cursors {
     vni: u32,
     /// The last address of each subnet, by network.
     addresses: OrdMap<NetworkId, OrdMap<IpNet, IpAddr>>,
 }
 
 impl Cursors {
-    pub(super) fn vni(&self) -> u32 {
+    /// The identifier that was allocated last, in use or not; zero at first. Users' choices do not count.
+    pub fn last_vni(&self) -> u32 {
         self.vni
     }
 
-    pub(super) fn set_vni(&mut self, vni: u32) {
+    pub(crate) fn set_vni(&mut self, vni: u32) {
         self.vni = vni;
     }
 
@@ -35,11 +36,12 @@ impl Cursors {
         }
     }
 
-    pub(super) fn address(&self, network: &NetworkId, subnet: &IpNet) -> Option<IpAddr> {
-        self.addresses.get(network)?.get(subnet).copied()
+    /// The address that was allocated last in the subnet, in use or not. Users' choices do not count.
+    pub fn last_address(&self, network: &NetworkId, subnet: &IpNet) -> Option<IpAddr> {
+        self.addresses.get(network)?.get(&subnet.trunc()).copied()
     }
 
-    pub(super) fn set_address(&mut self, network: &NetworkId, subnet: IpNet, address: IpAddr) {
+    pub(crate) fn set_address(&mut self, network: &NetworkId, subnet: IpNet, address: IpAddr) {
         let mut of_network = self.addresses.get(network).cloned().unwrap_or_default();
         of_network.insert(subnet, address);
         self.addresses.insert(network.clone(), of_network);
@@ -52,13 +54,13 @@ impl Cursors {
         }
     }
 
-    pub(super) fn addresses(&self) -> impl Iterator<Item = (&NetworkId, &IpNet, &IpAddr)> {
+    pub(crate) fn last_addresses(&self) -> impl Iterator<Item = (&NetworkId, &IpNet, &IpAddr)> {
         self.addresses.iter().flat_map(|(network, of_network)| {
             of_network.iter().map(move |(subnet, address)| (network, subnet, address))
         })
     }
 
-    pub(super) fn remove_network(&mut self, network: &NetworkId) {
+    pub(crate) fn remove_network(&mut self, network: &NetworkId) {
         self.addresses.remove(network);
     }
 }

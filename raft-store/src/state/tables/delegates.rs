@@ -1,8 +1,10 @@
 //! The queries of each table under their earlier names, until all callers ask the tables.
 
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use ipnet::IpNet;
+use proto::account::AuditEntry;
 use proto::model::{
     Availability, ContainerAttachment, ContainerId, DataId, DataKind, DataObject, DataReference,
     HostCertificate, HostName, ImageDigest, Issuer, Keyring, Network, NetworkId, Node, NodeId, NotifyTarget,
@@ -13,6 +15,7 @@ use proto::model::{
 use super::Tables;
 use super::task_memory::TaskMemory;
 use super::tasks::load::{NodeLoad, ServiceLoad};
+use crate::state::violation::AddressOwner;
 
 impl Tables {
     pub fn nodes(&self) -> impl DoubleEndedIterator<Item = &Arc<Node>> + ExactSizeIterator {
@@ -474,5 +477,29 @@ impl Tables {
         version: &'a DataObject,
     ) -> impl Iterator<Item = (&'a Arc<Service>, &'a DataReference)> {
         self.data_usage().references_to(version)
+    }
+
+    pub fn address_owner(&self, network: &NetworkId, address: IpAddr) -> Option<&AddressOwner> {
+        self.addresses.owner(network, address)
+    }
+
+    pub fn addresses_in_use(&self, network: &NetworkId) -> impl Iterator<Item = (&IpAddr, &AddressOwner)> {
+        self.addresses.on_network(network)
+    }
+
+    pub fn last_address(&self, network: &NetworkId, subnet: &IpNet) -> Option<IpAddr> {
+        self.cursors.last_address(network, subnet)
+    }
+
+    pub fn last_vni(&self) -> u32 {
+        self.cursors.last_vni()
+    }
+
+    pub(crate) fn last_addresses(&self) -> impl Iterator<Item = (&NetworkId, &IpNet, &IpAddr)> {
+        self.cursors.last_addresses()
+    }
+
+    pub fn audit_entries(&self) -> impl Iterator<Item = AuditEntry> {
+        self.audit_log.entries()
     }
 }

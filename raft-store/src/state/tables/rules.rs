@@ -13,9 +13,8 @@ mod task;
 
 use proto::model::{Cluster, HostCertificate, Issuer, Keyring, SwarmImage, Volume};
 
-pub(crate) use self::network::allocated_vni;
 use super::Tables;
-use super::addresses::HeldAddress;
+use super::held_address::held_by;
 use crate::state::object::{Object, ObjectId, for_all_kinds};
 use crate::state::violation::Violation;
 
@@ -29,10 +28,6 @@ pub(crate) trait Rules {
     /// together with something that makes all of them change it at the same entry.
     fn limit(&self, _tables: &Tables) -> usize {
         1 << 17
-    }
-
-    fn held_addresses(&self) -> Vec<HeldAddress> {
-        Vec::new()
     }
 
     /// Checks that no other object has the same unique fields. Addresses are checked for all kinds alike.
@@ -124,9 +119,9 @@ impl Tables {
 
     /// Checks that no other object holds an address of `after`.
     pub(crate) fn check_addresses(&self, after: &Object) -> Check {
-        for held in after.rules().held_addresses() {
+        for held in held_by(after) {
             let address = held.address.addr();
-            if let Some(by) = self.addresses.owner(&held.network, &address)
+            if let Some(by) = self.addresses.owner(&held.network, address)
                 && *by != held.owner
             {
                 return Err(Violation::AddressTaken { network: held.network, address, by: by.clone() });

@@ -8,6 +8,7 @@ use ipnet::IpNet;
 use proptest::prelude::*;
 use proto::model::{NetworkId, Slot, Task, TaskSpec, TaskState};
 
+use super::held_address::held_by;
 use super::services::networks as networks_of_service;
 use super::{Tables, subnets};
 use crate::state::change_set::{Proposal, Write};
@@ -137,7 +138,7 @@ fn assert_same_indexes(kept: &Tables, anew: &Tables) {
 
 fn assert_invariants(tables: &Tables) {
     let mut addresses = BTreeMap::new();
-    for held in tables.objects().flat_map(|object| object.rules().held_addresses()) {
+    for held in tables.objects().flat_map(|object| held_by(&object)) {
         let taken = addresses.insert((held.network.clone(), held.address.addr()), held.owner.clone());
         assert!(taken.is_none_or(|owner| owner == held.owner), "{held:?} is used twice");
     }

@@ -1,16 +1,15 @@
-//! Writing to the tables: objects go in and out, and the indexes with them. Nothing is checked here.
+//! Writes objects to their tables, and updates what the kinds share: the addresses in use and the cursors.
+//! Nothing is checked here.
 
 use std::collections::BTreeSet;
-use std::net::IpAddr;
 use std::sync::Arc;
 
-use ipnet::IpNet;
-use proto::model::NetworkId;
+use proto::account::AuditEntry;
+use proto::model::VXLAN_ID_LIST;
 
 use super::Tables;
-use super::addresses::HeldAddress;
 use super::cursors::Cursors;
-use super::rules::allocated_vni;
+use super::held_address::{HeldAddress, held_by};
 use crate::state::object::{Object, ObjectId};
 
 impl Tables {
@@ -22,6 +21,14 @@ impl Tables {
         self.mark = mark;
     }
 
+    pub(crate) fn cursors_mut(&mut self) -> &mut Cursors {
+        &mut self.cursors
+    }
+
+    pub(crate) fn append_audit_entry(&mut self, entry: AuditEntry) {
+        Arc::make_mut(&mut self.audit_log).append(entry);
+    }
+
     /// Lets a task share its spec with its earlier form or with its service. A decoded task has a copy of its own, which
     /// would be most of its memory.
     pub(crate) fn with_shared_spec(&self, mut object: Object, before: Option<&Object>) -> Object {
@@ -30,6 +37,7 @@ impl Tables {
         if earlier.is_some_and(|earlier| Arc::ptr_eq(earlier, &task.spec)) {
             return object;
         }
+
         let service = self.service(&task.service).into_iter();
         let specs = service.flat_map(|service| std::iter::once(&service.spec).chain(&service.previous_spec));
         let same = earlier
@@ -55,22 +63,23 @@ impl Tables {
     }
 
     fn release_addresses(&mut self, object: &Object) {
-        for held in object.rules().held_addresses() {
+        for held in held_by(object) {
             self.addresses.remove(&held);
         }
     }
 
     /// Puts `after` in the place of `before`, its earlier form, which comes from `begin_update` or `remove`.
     pub(crate) fn insert(&mut self, after: Object, before: Option<&Object>) {
-        let held_before = before.map(|before| before.rules().held_addresses()).unwrap_or_default();
+        let held_before = before.map(held_by).unwrap_or_default();
         let key = |held: &HeldAddress| (held.network.clone(), held.address, held.is_allocated);
         let held_before = BTreeSet::from_iter(held_before.iter().map(key));
-        for held in after.rules().held_addresses() {
+        for held in held_by(&after) {
             self.addresses.insert(&held);
             if !held_before.contains(&key(&held)) {
                 self.cursors.advance_address(&held);
             }
         }
+
         if let Some(vni) = allocated_vni(&after)
             && before.and_then(allocated_vni) != Some(vni)
         {
@@ -79,6 +88,7 @@ impl Tables {
         if let (None, Some(created)) = (before, after.as_data_object()) {
             self.data_objects.count_as_created(created);
         }
+
         self.insert_row(after);
     }
 
@@ -88,29 +98,11 @@ impl Tables {
         self.release_addresses(&object);
         Some(object)
     }
+}
 
-    pub(crate) fn cursors(&self) -> &Cursors {
-        &self.cursors
-    }
-
-    pub(crate) fn set_cursors(&mut self, cursors: Cursors) {
-        self.cursors = cursors;
-    }
-
-    pub(crate) fn set_last_vni(&mut self, vni: u32) {
-        self.cursors.set_vni(vni);
-    }
-
-    pub(crate) fn last_addresses(&self) -> impl Iterator<Item = (&NetworkId, &IpNet, &IpAddr)> {
-        self.cursors.addresses()
-    }
-
-    pub(crate) fn set_last_address(&mut self, network: &NetworkId, subnet: IpNet, address: IpAddr) {
-        self.cursors.set_address(network, subnet, address);
-    }
-
-    /// Drops the cursors of a network that is gone for good.
-    pub(crate) fn remove_last_addresses(&mut self, network: &NetworkId) {
-        self.cursors.remove_network(network);
-    }
+/// The VXLAN network identifier that the allocator gave to a network, unless a user chose it.
+fn allocated_vni(object: &Object) -> Option<u32> {
+    let network = object.as_network()?;
+    let is_chosen = network.spec.driver.options.contains_key(VXLAN_ID_LIST);
+    if is_chosen { None } else { network.vni() }
 }

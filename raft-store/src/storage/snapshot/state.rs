@@ -174,9 +174,9 @@ fn restore_record(state: &mut ReplicatedState, record: SnapshotRecord) -> Result
         Kind::LastAddress(last) => {
             let subnet = last.subnet.parse().map_err(Malformed::bad)?;
             let address = last.address.parse().map_err(Malformed::bad)?;
-            state.tables.set_last_address(&last.network_id.into(), subnet, address);
+            state.tables.cursors_mut().set_address(&last.network_id.into(), subnet, address);
         }
-        Kind::LastVni(vni) => state.tables.set_last_vni(vni),
+        Kind::LastVni(vni) => state.tables.cursors_mut().set_vni(vni),
         Kind::Answered(answered) => {
             let id = codec::get_proposal_id(&answered.id)?;
             state.answered.remember(answered.index, Answer { id, applied: answered.applied });

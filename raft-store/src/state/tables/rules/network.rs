@@ -1,44 +1,14 @@
 //! Networks: their names, VXLAN network identifiers and subnets are unique, one at most is for ingress, and one that is in
 //! use stays.
 
-use std::net::IpAddr;
-
-use ipnet::IpNet;
-use proto::model::{Network, Subnet, VXLAN_ID_LIST};
+use proto::model::Network;
 
 use super::{Check, Rules};
 use crate::state::object::{Kind, Object, ObjectId};
-use crate::state::tables::addresses::HeldAddress;
 use crate::state::tables::{Tables, subnets};
 use crate::state::violation::{AddressOwner, Violation};
 
-/// The VXLAN network identifier that the allocator gave to the object, if it is a network and no user chose it.
-pub(crate) fn allocated_vni(object: &Object) -> Option<u32> {
-    let Object::Network(network) = object else { return None };
-    let is_chosen = network.spec.driver.options.contains_key(VXLAN_ID_LIST);
-    network.vni().filter(|_| !is_chosen)
-}
-
 impl Rules for Network {
-    /// The gateways of its subnets, and the addresses that users have reserved.
-    fn held_addresses(&self) -> Vec<HeldAddress> {
-        let held = |subnet: &Subnet, address: IpAddr, owner| HeldAddress {
-            network: self.id.clone(),
-            address: IpNet::new(address, subnet.net.prefix_len()).unwrap_or_else(|_| address.into()),
-            owner,
-            is_allocated: false,
-        };
-        let mut all = Vec::new();
-        for subnet in self.state.iter().flat_map(|state| &state.subnets) {
-            all.push(held(subnet, subnet.gateway, AddressOwner::Gateway));
-            let reserved = subnet.reserved.iter().filter(|(_, address)| **address != subnet.gateway);
-            all.extend(
-                reserved.map(|(name, address)| held(subnet, *address, AddressOwner::Reserved(name.clone()))),
-            );
-        }
-        all
-    }
-
     fn check_unique(&self, tables: &Tables) -> Check {
         if let Some(by) = tables.networks.by_name(self.name()) {
             let name = self.name().into();

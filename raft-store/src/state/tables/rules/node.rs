@@ -1,34 +1,13 @@
 //! Nodes: the networks to which they or their containers are attached exist, and a container is on one node.
 
-use std::net::IpAddr;
-
-use ipnet::IpNet;
-use proto::model::{Attachment, Node};
+use proto::model::Node;
 
 use super::{Check, Rules};
 use crate::state::object::{Object, ObjectId};
 use crate::state::tables::Tables;
-use crate::state::tables::addresses::HeldAddress;
-use crate::state::violation::{AddressOwner, Violation};
+use crate::state::violation::Violation;
 
 impl Rules for Node {
-    /// A node holds the addresses of its containers, too.
-    fn held_addresses(&self) -> Vec<HeldAddress> {
-        let mut all = Vec::new();
-        let mut hold = |attachment: &Attachment, chosen: &[IpAddr]| {
-            let held = |address: &IpNet| HeldAddress {
-                network: attachment.network.clone(),
-                address: *address,
-                owner: AddressOwner::Node(self.id.clone()),
-                is_allocated: !chosen.contains(&address.addr()),
-            };
-            all.extend(attachment.addresses.iter().map(held));
-        };
-        self.attachments.iter().for_each(|attachment| hold(attachment, &[]));
-        self.containers.iter().for_each(|container| hold(&container.attachment, &container.chosen_addresses));
-        all
-    }
-
     fn check_unique(&self, tables: &Tables) -> Check {
         let mut containers = self.containers.iter();
         match containers.find_map(|container| tables.container(container.network(), &container.id)) {

@@ -4,14 +4,13 @@
 use std::collections::BTreeSet;
 
 use proto::capabilities::Capability;
-use proto::model::{DataId, NetworkId, PortConfig, Service, VirtualIp};
+use proto::model::{DataId, NetworkId, PortConfig, Service};
 
 use super::{Check, Rules};
 use crate::state::object::{Kind, Object, ObjectId};
 use crate::state::tables::Tables;
-use crate::state::tables::addresses::HeldAddress;
 use crate::state::tables::services::{data_versions, networks, ports};
-use crate::state::violation::{AddressOwner, Violation};
+use crate::state::violation::Violation;
 
 /// A version that is new to the service must be the present one: no later update would bring the service along.
 fn check_data(service: &Service, before: Option<&Service>, tables: &Tables) -> Check {
@@ -24,16 +23,6 @@ fn check_data(service: &Service, before: Option<&Service>, tables: &Tables) -> C
 }
 
 impl Rules for Service {
-    fn held_addresses(&self) -> Vec<HeldAddress> {
-        let held = |vip: &VirtualIp| HeldAddress {
-            network: vip.network.clone(),
-            address: vip.addr,
-            owner: AddressOwner::Service(self.id.clone()),
-            is_allocated: true,
-        };
-        self.endpoint.virtual_ips.iter().map(held).collect()
-    }
-
     fn check_unique(&self, tables: &Tables) -> Check {
         if let Some(by) = tables.service_by_name(self.name()) {
             return Err(Violation::NameTaken {

@@ -1,27 +1,17 @@
 //! Tasks: the objects that they refer to exist, they never change their node, and their observed state only moves
 //! forward.
 
-use std::net::IpAddr;
-
-use ipnet::IpNet;
 use proto::capabilities::Capability;
 use proto::model::{NetworkId, Task};
 
 use super::{Check, Rules};
 use crate::state::object::{Object, ObjectId};
 use crate::state::tables::Tables;
-use crate::state::tables::addresses::HeldAddress;
 use crate::state::tables::tasks::{MAX_TASKS_0_2, data_versions};
-use crate::state::violation::{AddressOwner, Violation};
+use crate::state::violation::Violation;
 
 /// Room for a million slots with their history.
 const MAX_TASKS: usize = 1 << 23;
-
-/// Returns whether the spec of the task requests exactly this address.
-fn requests(task: &Task, network: &NetworkId, address: IpAddr) -> bool {
-    let config = task.spec.networks.iter().find(|config| config.network == *network);
-    config.is_some_and(|config| config.addresses.iter().any(|requested| requested.parse() == Ok(address)))
-}
 
 impl Rules for Task {
     fn limit(&self, tables: &Tables) -> usize {
@@ -29,21 +19,6 @@ impl Rules for Task {
         let is_limited =
             tables.has_many_tasks() && !tables.managers().all(|manager| manager.can(Capability::ManyTasks));
         if is_limited { MAX_TASKS_0_2 } else { MAX_TASKS }
-    }
-
-    /// A task holds its addresses until it has ended.
-    fn held_addresses(&self) -> Vec<HeldAddress> {
-        if self.status.state.is_terminal() {
-            return Vec::new();
-        }
-        let held = |network: &NetworkId, address: &IpNet| HeldAddress {
-            network: network.clone(),
-            address: *address,
-            owner: AddressOwner::Task(self.id.clone()),
-            is_allocated: !requests(self, network, address.addr()),
-        };
-        let attachments = self.attachments.iter();
-        attachments.flat_map(|a| a.addresses.iter().map(|address| held(&a.network, address))).collect()
     }
 
     fn check_transition(&self, before: &Object) -> Check {
