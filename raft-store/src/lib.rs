@@ -72,11 +72,10 @@ pub use raft::membership::{self, Member};
 pub use raft::membership_change::Membership;
 pub use raft::service::Service;
 pub use read::Error as ReadError;
+pub use state::allocation_audit::{AllocationError, allocation_errors};
 pub use state::change::Change;
 pub use state::object::{Kind, Object, ObjectId};
-pub use state::tables::{
-    AllocationError, Moment, NodeLoad, ServiceLoad, ServiceSnapshot, Tables, TaskMemory,
-};
+pub use state::tables::{Moment, NodeLoad, ServiceLoad, ServiceSnapshot, Tables, TaskMemory};
 pub use state::violation::{AddressOwner, Violation};
 pub use storage::key::Seal;
 pub use transaction::Transaction;

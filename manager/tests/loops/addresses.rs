@@ -266,7 +266,7 @@ async fn check(history: Vec<Event>) {
         world.settle(&Orchestrator).await;
         world.settle(&Allocator).await;
         world.settle(&Reaper).await;
-        let errors = world.store.view().allocation_errors();
+        let errors = raft_store::allocation_errors(&world.store.view());
         assert!(errors.is_empty(), "after {event:?}: {errors:?}");
     }
 }

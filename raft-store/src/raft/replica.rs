@@ -15,6 +15,7 @@ use proto::model::RaftConfig;
 
 use crate::host::blocking;
 use crate::raft_types::{Entry, Group, LogId, Payload, SnapshotMeta, StoredMembers, term};
+use crate::state::allocation_audit;
 use crate::state::change::Change;
 use crate::state::machine::{Outcome, Position, ReplicatedState};
 use crate::state::object::Kind;
@@ -253,7 +254,7 @@ impl Replica {
 impl Inner {
     fn restored(state: ReplicatedState, meta: &SnapshotMeta) -> Self {
         if cfg!(debug_assertions) {
-            state.tables.assert_sound();
+            allocation_audit::assert_sound(&state.tables);
         }
         Self {
             state,

@@ -87,7 +87,7 @@ impl Checks {
         if view.index() < seen.view.index() {
             world.fail(format_args!("m{machine} goes back from {} to {}", seen.view.index(), view.index()));
         }
-        for flaw in view.allocation_errors() {
+        for flaw in crate::allocation_errors(&view) {
             world.fail(format_args!("m{machine} at {}: {flaw}", view.index()));
         }
         let mut versions = BTreeMap::new();

@@ -19,6 +19,7 @@ use super::change_set::{Proposal, ProposalId, Write};
 use super::object::ObjectId;
 use super::tables::Tables;
 use super::violation::Violation;
+use super::{allocation_audit, rules};
 use crate::Term;
 
 /// The number of answered proposals that are remembered. One that is sent again gets the same answer, and is not
@@ -118,7 +119,7 @@ impl ReplicatedState {
             Ok(changes) => {
                 audit_entries.into_iter().for_each(|entry| self.tables.append_audit_entry(entry));
                 if cfg!(debug_assertions) && at.index.is_multiple_of(AUDIT_INTERVAL) {
-                    self.tables.assert_sound();
+                    allocation_audit::assert_sound(&self.tables);
                 }
                 (Outcome::Applied { index: at.index }, changes)
             }
@@ -185,7 +186,7 @@ fn put(tables: &mut Tables, proposal: Proposal, index: u64, changes: &mut [Chang
         };
         let after = tables.with_shared_spec(after, before.as_ref());
         after.rules().check_unique(tables)?;
-        tables.check_addresses(&after)?;
+        rules::check_addresses(&after, tables)?;
         tables.insert(after.clone(), before.as_ref());
         *place = Some(after);
     }
@@ -198,7 +199,7 @@ fn check_all(tables: &mut Tables, changes: &[Change]) -> Result<(), Violation> {
         match (&change.before, &change.after) {
             (before, Some(after)) => {
                 if before.is_none() {
-                    tables.check_limit(after)?;
+                    rules::check_limit(after, tables)?;
                 }
                 after.rules().check_references(before.as_ref(), tables)?;
             }

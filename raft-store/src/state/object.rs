@@ -1,8 +1,8 @@
 //! The kinds of objects that the store keeps, and one type for all of them.
 //!
 //! [`for_all_kinds`] is the only list of the kinds. What treats all of them alike is generated from it: the types in
-//! this file, their wire form (`codec`) and the tables that hold them (`tables::objects`). What is particular to a
-//! kind, its indexes and invariants, is its implementation of `tables::rules::Rules`.
+//! this file, their wire form (`codec`) and the dispatch to their tables (`tables::objects`). A kind's indexes are
+//! in its module of `tables`, and its invariants in `rules`.
 
 use std::fmt;
 use std::sync::Arc;

@@ -5,7 +5,6 @@
 //! change is admissible is decided by `rules`, on behalf of the state machine.
 
 mod addresses;
-mod audit;
 mod audit_log;
 mod cursors;
 pub(crate) mod data_objects;
@@ -17,7 +16,6 @@ pub(crate) mod nodes;
 mod objects;
 pub(crate) mod revisions;
 pub(crate) mod routes;
-pub(crate) mod rules;
 mod service_snapshot;
 pub(crate) mod services;
 pub(crate) mod subnets;
@@ -41,7 +39,6 @@ use proto::model::{
 };
 
 use self::addresses::Addresses;
-pub use self::audit::AllocationError;
 use self::audit_log::AuditLog;
 use self::cursors::Cursors;
 use self::data_objects::DataObjects;

@@ -97,7 +97,7 @@ async fn a_swarm_is_restored_from_a_backup() {
         has_node(&restored.store, node).await;
     }
     assert!(restored.store.view().node(&"later".into()).is_none());
-    let flaws = restored.store.view().allocation_errors();
+    let flaws = raft_store::allocation_errors(&restored.store.view());
     assert!(flaws.is_empty(), "{flaws:?}");
     tokio::time::timeout(BOUND, restored.stop()).await.unwrap();
 }

@@ -64,7 +64,7 @@ async fn the_files_of_every_earlier_version_are_read() {
         for expected in content(objects::cluster()) {
             assert!(found.contains(&expected), "format {format}: {expected:?} is not in {found:?}");
         }
-        assert_eq!(view.allocation_errors(), [], "format {format}");
+        assert_eq!(raft_store::allocation_errors(&view), [], "format {format}");
         manager.stop().await;
     }
 }

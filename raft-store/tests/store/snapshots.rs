@@ -87,7 +87,7 @@ async fn a_damaged_snapshot_is_replaced_by_an_older_one_and_the_log() {
     for number in 0..60 {
         has_node(&manager.store, &format!("node{number}")).await;
     }
-    assert_eq!(manager.store.view().allocation_errors(), []);
+    assert_eq!(raft_store::allocation_errors(&manager.store.view()), []);
     let aside: Vec<_> = kept[1..].iter().map(|path| path.with_extension("damaged")).collect();
     assert!(aside.iter().all(|path| path.exists()) && !kept[1].exists());
     // The damaged file stays until there is a newer snapshot.

@@ -11,6 +11,7 @@ use proto::model::{NetworkId, Slot, Task, TaskSpec, TaskState};
 use super::held_address::held_by;
 use super::services::networks as networks_of_service;
 use super::{Tables, subnets};
+use crate::state::allocation_audit;
 use crate::state::change_set::{Proposal, Write};
 use crate::state::machine::{Outcome, Position, ReplicatedState};
 use crate::state::object::{Object, ObjectId};
@@ -208,7 +209,7 @@ proptest! {
             prop_assert_eq!(&answer.1, &sorted(before.diff(&state.tables)));
             assert_same_indexes(&state.tables, &recomputed(&state.tables));
             assert_invariants(&state.tables);
-            state.tables.assert_sound();
+            allocation_audit::assert_sound(&state.tables);
         }
         prop_assert!(state.tables.last_addresses().eq(replayed.tables.last_addresses()));
         prop_assert_eq!(state.tables.last_vni(), replayed.tables.last_vni());

@@ -26,7 +26,7 @@ fn claim(container: usize, addresses: &[&str]) -> ContainerClaim {
 /// The addresses or the refusal of each claim.
 async fn outcomes(store: &Store, node: u8, claims: &[ContainerClaim]) -> Vec<String> {
     let outcomes = attach(store, &node_id(node), claims).await.unwrap();
-    assert_eq!(store.view().allocation_errors(), []);
+    assert_eq!(raft_store::allocation_errors(&store.view()), []);
     outcomes.into_iter().map(|outcome| outcome.addresses.join(" ") + &outcome.refusal).collect()
 }
 

@@ -10,10 +10,10 @@ use std::net::IpAddr;
 use ipnet::IpNet;
 use proto::model::{Hosts, MAX_VNI, MESH_NODE_ADDRESSES, NetworkId, Subnet};
 
-use super::held_address::{HeldAddress, held_by};
-use super::{Tables, subnets};
-use crate::state::object::ObjectId;
-use crate::state::violation::AddressOwner;
+use super::object::ObjectId;
+use super::tables::held_address::{HeldAddress, held_by};
+use super::tables::{Tables, subnets};
+use super::violation::AddressOwner;
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AllocationError {
@@ -39,108 +39,135 @@ pub enum AllocationError {
 
 type Owners = BTreeMap<(NetworkId, IpAddr), AddressOwner>;
 
-impl Tables {
-    pub fn allocation_errors(&self) -> Vec<AllocationError> {
-        let mut errors = Vec::new();
-        let owners = self.audit_objects(&mut errors);
-        self.audit_addresses(&owners, &mut errors);
-        self.audit_vnis(&mut errors);
-        self.audit_subnets(&mut errors);
-        let leaked = self.cursors.last_addresses().filter(|(network, ..)| self.network(network).is_none());
-        errors.extend(leaked.map(|(network, ..)| AllocationError::LeakedCursor(network.into())));
-        errors
-    }
+pub fn allocation_errors(tables: &Tables) -> Vec<AllocationError> {
+    let mut audit = Audit { tables, errors: Vec::new() };
+    let owners = audit.check_objects();
+    audit.check_addresses(&owners);
+    audit.check_vnis();
+    audit.check_subnets();
+    audit.check_cursors();
+    audit.errors
+}
 
-    /// # Panics
-    ///
-    /// There is an allocation error. Addresses and identifiers that are out of range are left to the allocator's
-    /// tests, since the state machine admits them.
-    pub(crate) fn assert_sound(&self) {
-        use AllocationError::{ForeignAddress, InvalidVni};
-        let mut errors = self.allocation_errors();
-        errors.retain(|error| !matches!(error, ForeignAddress { .. } | InvalidVni { .. }));
-        assert!(errors.is_empty(), "allocation errors at index {}: {errors:?}", self.index());
-    }
+/// # Panics
+///
+/// There is an allocation error. Addresses and identifiers that are out of range are left to the allocator's
+/// tests, since the state machine admits them.
+pub(crate) fn assert_sound(tables: &Tables) {
+    use AllocationError::{ForeignAddress, InvalidVni};
+    let mut errors = allocation_errors(tables);
+    errors.retain(|error| !matches!(error, ForeignAddress { .. } | InvalidVni { .. }));
+    assert!(errors.is_empty(), "allocation errors at index {}: {errors:?}", tables.index());
+}
 
+struct Audit<'a> {
+    tables: &'a Tables,
+    errors: Vec<AllocationError>,
+}
+
+impl Audit<'_> {
     /// Checks the addresses that the objects hold, and returns their owners.
-    fn audit_objects(&self, errors: &mut Vec<AllocationError>) -> Owners {
+    fn check_objects(&mut self) -> Owners {
         let mut owners = Owners::new();
-        for held in self.objects().flat_map(|object| held_by(&object)) {
+        for held in self.tables.objects().flat_map(|object| held_by(&object)) {
             let is_foreign = !self.is_usable(&held);
             let HeldAddress { network, address, owner, .. } = held;
             if is_foreign {
-                let (network, owner) = (network.clone(), owner.clone());
-                errors.push(AllocationError::ForeignAddress { network, address, owner });
+                self.errors.push(AllocationError::ForeignAddress {
+                    network: network.clone(),
+                    address,
+                    owner: owner.clone(),
+                });
             }
+
             let address = address.addr();
             if let Some(first) = owners.insert((network.clone(), address), owner.clone())
                 && first != owner
             {
-                errors.push(AllocationError::SharedAddress { network, address, first, second: owner });
+                self.errors.push(AllocationError::SharedAddress { network, address, first, second: owner });
             }
         }
         owners
     }
 
-    /// Returns whether the address belongs to a subnet of its network, has its mask length, and can be that of a host.
+    /// Returns whether the address belongs to a subnet of its network, has its mask length, and suits a host.
     fn is_usable(&self, held: &HeldAddress) -> bool {
         if matches!(held.owner, AddressOwner::Node(_))
             && MESH_NODE_ADDRESSES.iter().any(|block| block.contains(&held.address))
         {
             return true;
         }
-        let state = self.network(&held.network).and_then(|network| network.state.as_ref());
+        let state = self.tables.network(&held.network).and_then(|network| network.state.as_ref());
         let mut subnets = state.into_iter().flat_map(|state| &state.subnets);
         let fits = |subnet: &&Subnet| subnet.net.trunc() == held.address.trunc();
         subnets.find(fits).is_some_and(|subnet| Hosts::of_net(&subnet.net).contains(held.address.addr()))
     }
 
     /// Compares the index of addresses with their owners.
-    fn audit_addresses(&self, owners: &Owners, errors: &mut Vec<AllocationError>) {
-        for (network, address, owner) in self.addresses.iter() {
+    fn check_addresses(&mut self, owners: &Owners) {
+        for (network, address, owner) in self.tables.addresses().iter() {
             if owners.get(&(network.clone(), *address)) != Some(owner) {
-                let (network, address, owner) = (network.clone(), *address, owner.clone());
-                errors.push(AllocationError::LeakedAddress { network, address, owner });
+                self.errors.push(AllocationError::LeakedAddress {
+                    network: network.clone(),
+                    address: *address,
+                    owner: owner.clone(),
+                });
             }
         }
+
         for ((network, address), owner) in owners {
-            if self.addresses.owner(network, *address).is_none() {
-                let (network, address, owner) = (network.clone(), *address, owner.clone());
-                errors.push(AllocationError::UntrackedAddress { network, address, owner });
+            if self.tables.addresses().owner(network, *address).is_none() {
+                self.errors.push(AllocationError::UntrackedAddress {
+                    network: network.clone(),
+                    address: *address,
+                    owner: owner.clone(),
+                });
             }
         }
     }
 
-    fn audit_vnis(&self, errors: &mut Vec<AllocationError>) {
+    fn check_vnis(&mut self) {
         let mut seen: BTreeMap<u32, &NetworkId> = BTreeMap::new();
-        for network in self.networks() {
+        for network in self.tables.networks() {
             let Some(vni) = network.vni() else { continue };
             let network = &network.id;
             if !(1..=MAX_VNI).contains(&vni) {
-                errors.push(AllocationError::InvalidVni { vni, network: network.clone() });
+                self.errors.push(AllocationError::InvalidVni { vni, network: network.clone() });
             }
             if let Some(other) = seen.insert(vni, network) {
-                errors.push(AllocationError::SharedVni {
+                self.errors.push(AllocationError::SharedVni {
                     vni,
                     network: network.clone(),
                     other: other.clone(),
                 });
             }
         }
-        let leaked =
-            self.networks.vnis_in_use().filter(|(vni, network)| seen.get(*vni).copied() != Some(*network));
-        errors.extend(
+
+        let leaked = self
+            .tables
+            .networks
+            .vnis_in_use()
+            .filter(|(vni, network)| seen.get(*vni).copied() != Some(*network));
+        self.errors.extend(
             leaked.map(|(vni, network)| AllocationError::LeakedVni { vni: *vni, network: network.clone() }),
         );
     }
 
-    fn audit_subnets(&self, errors: &mut Vec<AllocationError>) {
-        let mut all: Vec<IpNet> = self.networks().flat_map(|network| subnets::of(network)).collect();
+    fn check_subnets(&mut self) {
+        let mut all: Vec<IpNet> = self.tables.networks().flat_map(|network| subnets::of(network)).collect();
         // Of two subnets that overlap, one contains the other; so it does when others lie between them in order.
         all.sort_unstable_by_key(|net| (net.network(), net.prefix_len()));
         for pair in all.windows(2) {
             if pair[0].contains(&pair[1]) {
-                errors.push(AllocationError::OverlappingSubnets { one: pair[0], other: pair[1] });
+                self.errors.push(AllocationError::OverlappingSubnets { one: pair[0], other: pair[1] });
+            }
+        }
+    }
+
+    fn check_cursors(&mut self) {
+        for (network, ..) in self.tables.cursors().last_addresses() {
+            if self.tables.network(network).is_none() {
+                self.errors.push(AllocationError::LeakedCursor(network.into()));
             }
         }
     }
@@ -148,7 +175,7 @@ impl Tables {
 
 #[cfg(test)]
 mod tests {
-    use proto::model::{TaskId, TaskState};
+    use proto::model::TaskState;
 
     use super::*;
     use crate::fixtures as make;
@@ -173,7 +200,7 @@ mod tests {
 
     fn errors(more: Vec<Object>) -> Vec<String> {
         let all = sound().into_iter().chain(more).collect();
-        tables(all).allocation_errors().iter().map(ToString::to_string).collect()
+        allocation_errors(&tables(all)).iter().map(ToString::to_string).collect()
     }
 
     #[test]
@@ -210,15 +237,15 @@ mod tests {
         let mut leaky = tables(sound());
         // As if the index had not followed the task's end.
         let (net, address) = ("net".into(), "10.0.9.3".parse().unwrap());
-        leaky.tasks.remove(&TaskId::from("a"));
+        leaky.insert(make::task("a", "web", 1).into(), None);
         assert_eq!(
-            leaky.allocation_errors(),
+            allocation_errors(&leaky),
             [AllocationError::LeakedAddress { network: net, address, owner: AddressOwner::Task("a".into()) }]
         );
         let mut forgetful = tables(sound());
         let object = Object::from(make::attached(make::task("a", "web", 1), "net", "10.0.9.3/24"));
-        held_by(&object).iter().for_each(|held| forgetful.addresses.remove(held));
-        assert!(matches!(forgetful.allocation_errors()[..], [AllocationError::UntrackedAddress { .. }]));
+        forgetful.begin_update(&object);
+        assert!(matches!(allocation_errors(&forgetful)[..], [AllocationError::UntrackedAddress { .. }]));
         let mut leaky = tables(sound());
         leaky.cursors_mut().set_address(
             &"gone".into(),
@@ -226,7 +253,7 @@ mod tests {
             "10.9.0.2".parse().unwrap(),
         );
         assert_eq!(
-            leaky.allocation_errors(),
+            allocation_errors(&leaky),
             [AllocationError::LeakedCursor(ObjectId::Network("gone".into()))]
         );
     }
