@@ -16,13 +16,13 @@ use std::time::{Duration, SystemTime};
 use argon2::{Algorithm, Argon2, Params, Version};
 use zeroize::Zeroizing;
 
-use crate::raft::force_new_cluster::InitialState;
+use crate::raft::force_new_cluster::{self, InitialState};
 use crate::raft_types::{SnapshotMeta, log_id, term};
 use crate::state::machine::ReplicatedState;
 use crate::storage::disk::{self, at};
 use crate::storage::key::DataKey;
 use crate::storage::snapshot::{self, LoadedSnapshot, Snapshots};
-use crate::{Store, Tables, Term, View};
+use crate::{Options, RaftId, Store, Tables, Term, Transaction, View, error};
 
 const MAGIC: &[u8; 8] = b"SWBACKUP";
 const FORMAT: u32 = 1;
@@ -232,11 +232,25 @@ impl Drop for ScratchDir {
     }
 }
 
+impl Store {
+    /// Makes a group of this member alone from a backup, in place of the contents of the directory.
+    ///
+    /// # Errors
+    /// The directory cannot be written.
+    pub fn restore(
+        options: &Options,
+        backup: Backup,
+        change: impl FnOnce(&mut Transaction, RaftId),
+    ) -> Result<(), error::Error> {
+        force_new_cluster::create_group(options, backup.initial, change)
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::Actor;
     use crate::fixtures::cluster;
-    use crate::{Actor, Transaction};
 
     async fn written(passphrase: &str) -> (tempfile::TempDir, Vec<u8>) {
         let store = Store::in_memory();

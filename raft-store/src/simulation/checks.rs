@@ -13,7 +13,7 @@ use openraft::ServerState;
 
 use super::World;
 use super::clients::Answers;
-use crate::{Backend, ObjectId, RaftId, Store, Term, View};
+use crate::{ObjectId, RaftId, Store, Term, View};
 
 #[derive(Default)]
 pub(crate) struct Checks {
@@ -42,7 +42,7 @@ impl Checks {
     }
 
     pub(super) fn look(&mut self, world: &World, machine: usize, store: &Store) {
-        let Backend::Replicated(replicated) = &store.0.backend else { return };
+        let Some(replicated) = store.replicated() else { return };
         let me = store.raft_id();
         self.seen.entry(machine).or_default().raft_id = me;
         let metrics = replicated.metrics();

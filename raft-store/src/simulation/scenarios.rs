@@ -26,7 +26,7 @@ use crate::raft::transport::ConnectionClass;
 use crate::raft_types::codec::{put_log_id, put_vote};
 use crate::raft_types::{Address, Payload, SnapshotMeta, StoredMembers, Vote, log_id};
 use crate::state::machine::ReplicatedState;
-use crate::{Actor, Backend, Member, Term, Timing, Transaction};
+use crate::{Actor, Member, Term, Timing, Transaction};
 
 fn simulate(machines: usize, story: impl AsyncFnOnce(&Arc<World>)) {
     let loud = std::env::var_os("SWARMD_SIM_LOUD").is_some();
@@ -263,7 +263,7 @@ fn a_node_that_lost_its_disk_leaves_no_dead_member_behind_if_the_leader_dies_too
         let raft_id = lost.store().unwrap().raft_id();
         let address = Address { node_id: lost.node_id().to_string(), addr: lost.addr() };
         let adding = process.spawn(async move {
-            let Backend::Replicated(member) = &store.0.backend else { unreachable!("it has a disk") };
+            let member = store.replicated().expect("it has a disk");
             let learner = ChangeMembers::AddNodes([(raft_id, address.clone())].into());
             member.raft.change_membership(learner, false).await.unwrap();
             member.raft.change_membership(ChangeMembers::AddVoterIds([raft_id].into()), false).await.unwrap();
@@ -285,7 +285,7 @@ fn a_change_of_voters_is_completed_by_the_next_leader() {
             world.machines[leading].process().zip(world.machines[leading].store()).unwrap();
         let leaving = world.machines[(leading + 1) % 3].store().unwrap().raft_id();
         let first_step = process.spawn(async move {
-            let Backend::Replicated(member) = &store.0.backend else { unreachable!("it has a disk") };
+            let member = store.replicated().expect("it has a disk");
             let now = member.metrics().membership_config.membership().clone();
             let nodes: BTreeMap<_, _> = now.nodes().map(|(id, node)| (*id, node.clone())).collect();
             let all: BTreeSet<_> = now.voter_ids().collect();
@@ -297,7 +297,7 @@ fn a_change_of_voters_is_completed_by_the_next_leader() {
         first_step.await.unwrap();
         let configs = || {
             let store = world.machines[leading].store().unwrap();
-            let Backend::Replicated(member) = &store.0.backend else { unreachable!("it has a disk") };
+            let member = store.replicated().expect("it has a disk");
             member.metrics().membership_config.get_joint_config().clone()
         };
         wait_until(world, "the second step is made", || configs().len() == 1).await;
@@ -312,10 +312,8 @@ fn a_manager_that_is_elected_with_a_full_disk_hands_over_at_once() {
         let leading = leader(world).await;
         let is = |machine: usize, state: ServerState| {
             let store = world.machines[machine].store();
-            store.is_some_and(|store| match &store.0.backend {
-                Backend::Replicated(member) => member.metrics().state == state,
-                Backend::Memory(_) => false,
-            })
+            store
+                .is_some_and(|store| store.replicated().is_some_and(|member| member.metrics().state == state))
         };
         // The network is slow, so that the disk becomes full between the own vote and those of the others.
         world.network.set_quality(100..101, 0.0, 0.0);
@@ -339,6 +337,6 @@ fn a_manager_that_is_elected_with_a_full_disk_hands_over_at_once() {
 
 fn replicated(world: &World, machine: usize) -> Arc<Replicated> {
     let store = world.machines[machine].store().expect("it is up");
-    let Backend::Replicated(member) = &store.0.backend else { unreachable!("it has a disk") };
+    let member = store.replicated().expect("it has a disk");
     member.clone()
 }

@@ -8,13 +8,14 @@ use proto::Clock;
 use proto::model::Reachability;
 use tokio::sync::watch;
 
+use super::{Backend, Inner, Store};
 use crate::host::random;
 use crate::raft::membership_change::MembershipChange;
 use crate::state::change_set::Proposal;
 use crate::state::machine::{Outcome, Position, ReplicatedState};
 use crate::update::{self, Failure};
 use crate::watch::{Feed, UnpublishedChanges};
-use crate::{Backend, Inner, Leadership, Member, RaftId, Store, Term, View, membership, read};
+use crate::{Leadership, Member, RaftId, Term, View, membership, read};
 
 pub(crate) struct Memory {
     state: Mutex<State>,
