@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use crate::Transaction;
+use crate::transaction::Transaction;
 
 #[derive(Clone)]
 pub enum Actor {

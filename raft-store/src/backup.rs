@@ -16,13 +16,19 @@ use std::time::{Duration, SystemTime};
 use argon2::{Algorithm, Argon2, Params, Version};
 use zeroize::Zeroizing;
 
+use crate::error;
+use crate::ids::{RaftId, Term};
+use crate::options::Options;
 use crate::raft::force_new_cluster::{self, InitialState};
 use crate::raft_types::{SnapshotMeta, log_id, term};
 use crate::state::machine::ReplicatedState;
+use crate::state::tables::Tables;
 use crate::storage::disk::{self, at};
 use crate::storage::key::DataKey;
 use crate::storage::snapshot::{self, LoadedSnapshot, Snapshots};
-use crate::{Options, RaftId, Store, Tables, Term, Transaction, View, error};
+use crate::store::Store;
+use crate::transaction::Transaction;
+use crate::watch::View;
 
 const MAGIC: &[u8; 8] = b"SWBACKUP";
 const FORMAT: u32 = 1;

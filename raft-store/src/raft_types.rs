@@ -4,9 +4,9 @@ pub(crate) mod codec;
 
 use std::fmt;
 
+use crate::ids::{RaftId, Term};
 use crate::state::command::Command;
 use crate::state::machine::Outcome;
-use crate::{RaftId, Term};
 
 openraft::declare_raft_types!(
     /// The group of managers. At most one of them leads in a term.

@@ -19,14 +19,22 @@ use proto::raft::raft_server::RaftServer;
 use tonic::Extensions;
 
 use self::membership::Membership;
+use crate::actor::Actor;
+use crate::error::Error;
+use crate::ids::{RaftId, Term};
+use crate::options::Options;
+use crate::raft::leadership::Leadership;
 use crate::raft::replicated::Replicated;
+use crate::raft::service::Service;
+use crate::read::Error as ReadError;
 use crate::state::change_set::Proposal;
 use crate::state::machine::Outcome;
-use crate::watch::Feed;
-use crate::{
-    Actor, Error, Leadership, Object, Options, RaftId, ReadError, Seal, Service, Term, Transaction,
-    UpdateError, View, Watch, host, raft, storage, update,
-};
+use crate::state::object::Object;
+use crate::storage::key::Seal;
+use crate::transaction::Transaction;
+use crate::update::Error as UpdateError;
+use crate::watch::{Feed, View, Watch};
+use crate::{host, raft, storage, update};
 
 /// Cheap to clone; all clones are the same store.
 #[derive(Clone)]

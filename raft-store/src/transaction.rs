@@ -12,8 +12,12 @@ use std::time::SystemTime;
 use proto::account::AuditEntry;
 use proto::model::{Node, NodeId, Service, ServiceId, Task, TaskId, TaskState};
 
+use crate::ids::Term;
+use crate::state::change::Change;
 use crate::state::change_set::{Proposal, ProposalId, Write};
-use crate::{Change, Object, ObjectId, Tables, Term, View};
+use crate::state::object::{Object, ObjectId};
+use crate::state::tables::Tables;
+use crate::watch::View;
 
 pub struct Transaction {
     base: View,

@@ -5,11 +5,12 @@ use std::time::Duration;
 
 use proto::model::NodeCondition::DiskStalled;
 
+use crate::read::Error as ReadError;
 use crate::state::change_set::Proposal;
 use crate::state::codec;
 use crate::state::command::Command;
 use crate::state::object::Kind;
-use crate::{ReadError, Violation};
+use crate::state::violation::Violation;
 
 /// The size limit of an encoded entry, which bounds the cost of one write for all managers.
 pub(crate) const MAX_ENTRY_BYTES: usize = 4 << 20;

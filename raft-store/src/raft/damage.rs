@@ -13,9 +13,10 @@ use proto::with_causes;
 
 use super::force_new_cluster::{self, SalvagedState};
 use crate::error::Error;
+use crate::ids::RaftId;
+use crate::options::Options;
 use crate::raft_types::Members;
 use crate::storage::disk;
-use crate::{Options, RaftId};
 
 /// Puts the files of a damaged member aside, so that a new member can be made in their place.
 ///

@@ -19,6 +19,8 @@ use nix::fcntl::{AT_FDCWD, RenameFlags, renameat2};
 use openraft::entry::RaftEntry as _;
 
 use crate::error::Error;
+use crate::ids::{RaftId, Term};
+use crate::options::Options;
 use crate::raft_types::codec::{put_log_id, put_vote};
 use crate::raft_types::{Address, LogId, Members, Payload, SnapshotMeta, StoredMembers, Vote, log_id, term};
 use crate::state::machine::{Outcome, Position, ReplicatedState};
@@ -27,7 +29,8 @@ use crate::storage::hard_state::{self, HardState};
 use crate::storage::key::{DataKey, Envelope};
 use crate::storage::log;
 use crate::storage::snapshot::Snapshots;
-use crate::{Options, RaftId, Term, Transaction, View};
+use crate::transaction::Transaction;
+use crate::watch::View;
 
 /// The distance from the last known index to the first new one. Lost members cannot have written so many entries that
 /// this member does not know.

@@ -19,9 +19,9 @@ use tokio_util::sync::CancellationToken;
 use super::membership::{self, Member};
 use super::replica::Raft;
 use super::transport::Peers;
+use crate::ids::{RaftId, Term};
 use crate::options::Timing;
 use crate::raft_types::{Group, Metrics, ServerMetrics, term};
-use crate::{RaftId, Term};
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Leadership {

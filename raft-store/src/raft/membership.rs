@@ -10,7 +10,7 @@ use std::time::Duration;
 use openraft::Instant as _;
 use proto::model::{NodeId, Reachability};
 
-use crate::RaftId;
+use crate::ids::RaftId;
 use crate::raft_types::{Address, Metrics};
 
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -16,7 +16,7 @@ use super::membership::joint_consensus::{CHANGE_TIMEOUT, POLL_INTERVAL};
 use super::membership::{Error, Member};
 use super::replicated::Replicated;
 use super::transport::{ConnectionClass, SETUP_TIMEOUT};
-use crate::RaftId;
+use crate::ids::RaftId;
 use crate::state::codec::Malformed;
 
 #[derive(Clone, Debug)]

@@ -16,7 +16,7 @@ use parking_lot::Mutex;
 use tokio::sync::oneshot;
 use tokio::task::yield_now;
 
-use crate::RaftId;
+use crate::ids::RaftId;
 use crate::raft_types::Address;
 use crate::state::command::Command;
 use crate::state::machine::Outcome;

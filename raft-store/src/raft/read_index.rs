@@ -15,9 +15,9 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::replicated::Replicated;
 use super::transport::{ConnectionClass, RequestId};
+use crate::ids::{RaftId, Term};
 use crate::read::Error;
 use crate::watch::Feed;
-use crate::{RaftId, Term};
 
 /// The pause before the next request to the leader. It is a few round trips in a data centre.
 const RETRY_INTERVAL: Duration = Duration::from_millis(20);

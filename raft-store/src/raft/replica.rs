@@ -28,7 +28,7 @@ use crate::watch::{Feed, UnpublishedChanges};
 pub(crate) type Raft = openraft::Raft<Group, Replica>;
 
 pub(crate) type SnapshotOf =
-    Snapshot<crate::raft_types::LeaderId, crate::RaftId, crate::raft_types::Address, Arc<SnapshotFile>>;
+    Snapshot<crate::raft_types::LeaderId, crate::ids::RaftId, crate::raft_types::Address, Arc<SnapshotFile>>;
 
 /// The largest number of entries after which a view is published.
 const MAX_ENTRIES_PER_VIEW: usize = 64;

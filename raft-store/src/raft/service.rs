@@ -24,7 +24,7 @@ use super::replica::SnapshotOf;
 use super::replicated::Replicated;
 use super::transport::incoming_snapshot::{self, PartialSnapshot};
 use super::{membership, read_index};
-use crate::RaftId;
+use crate::ids::RaftId;
 use crate::raft_types::codec::{
     get_entry, get_log_id, get_snapshot_meta, get_vote, put_log_id, put_member, put_vote,
 };

@@ -19,7 +19,7 @@ use tokio_util::sync::CancellationToken;
 use super::leadership::transfer::Transfer;
 use super::membership::{Error, voters};
 use super::replica::Raft;
-use crate::RaftId;
+use crate::ids::RaftId;
 use crate::raft_types::Metrics;
 use crate::storage::disk_error_signal::HAND_OVER_TIMEOUT;
 use crate::storage::log::Log;

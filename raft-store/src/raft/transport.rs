@@ -21,8 +21,9 @@ use self::acknowledgements::Acknowledgements;
 pub(crate) use self::acknowledgements::RequestId;
 pub(crate) use self::client::Network;
 pub(crate) use self::incoming_snapshot::IncomingSnapshots;
+use super::membership::Member;
 use crate::host::{PeerChannel, dial};
-use crate::{Member, RaftId};
+use crate::ids::RaftId;
 
 /// The size limit of a message: enough for one entry of the largest size and its envelope.
 pub(crate) const MAX_MESSAGE_BYTES: usize = 16 << 20;

@@ -6,9 +6,9 @@ use openraft::entry::RaftEntry as _;
 use proto::store as wire;
 
 use super::{Address, Entry, LogId, Members, Payload, SnapshotMeta, StoredMembers, Vote, log_id, term};
+use crate::ids::{RaftId, Term};
 use crate::state::codec::Malformed;
 use crate::state::command::Command;
-use crate::{RaftId, Term};
 
 pub(crate) fn put_log_id(id: &LogId) -> wire::LogId {
     wire::LogId { term: term(id).0, index: id.index }

@@ -5,7 +5,8 @@ use std::time::SystemTime;
 use proto::account::AuditEntry;
 use proto::model::TaskState;
 
-use crate::{Object, ObjectId, Term};
+use super::object::{Object, ObjectId};
+use crate::ids::Term;
 
 /// Distinguishes a proposal from every other one, so that it is applied only once however often it is sent.
 pub(crate) type ProposalId = u128;

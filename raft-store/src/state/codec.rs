@@ -18,7 +18,7 @@ use self::task_decoder::TaskDecoder;
 use self::task_encoder::{CREATE, TaskEncoder, UPDATE, WRITES};
 use super::change_set::{Proposal, ProposalId, Write};
 use super::object::{Object, ObjectId, for_all_kinds};
-use crate::Term;
+use crate::ids::Term;
 
 /// Enough for a task with a short spec.
 const USUAL_WRITE_BYTES: usize = 512;

@@ -20,7 +20,7 @@ use super::object::ObjectId;
 use super::tables::Tables;
 use super::violation::Violation;
 use super::{allocation_audit, rules};
-use crate::Term;
+use crate::ids::Term;
 
 /// The number of answered proposals that are remembered. One that is sent again gets the same answer, and is not
 /// applied again.

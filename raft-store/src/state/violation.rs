@@ -8,7 +8,7 @@ use std::net::IpAddr;
 use ipnet::IpNet;
 use proto::model::{NetworkId, NodeId, ServiceId, TaskId, TaskState};
 
-use crate::{Kind, ObjectId};
+use super::object::{Kind, ObjectId};
 
 /// The holder of an address on a network.
 #[derive(Clone, Debug, PartialEq, Eq)]

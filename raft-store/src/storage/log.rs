@@ -41,8 +41,8 @@ use super::disk;
 use super::disk_error_signal::DiskErrorSignal;
 use super::hard_state::{self, HardState};
 use super::key::DataKey;
-use crate::RaftId;
 use crate::host::blocking;
+use crate::ids::RaftId;
 use crate::raft_types::codec::{get_log_id, get_vote, put_log_id, put_vote};
 use crate::raft_types::{Entry, Group, LogId, Vote};
 

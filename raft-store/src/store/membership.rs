@@ -4,7 +4,7 @@ use proto::model::NodeId;
 use tokio::sync::watch;
 
 use super::{Backend, Store};
-use crate::RaftId;
+use crate::ids::RaftId;
 use crate::raft::membership::{Error, Member};
 use crate::raft::membership_change::{MembershipChange, ask_leader, change, leader};
 

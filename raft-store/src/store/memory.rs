@@ -10,12 +10,15 @@ use tokio::sync::watch;
 
 use super::{Backend, Inner, Store};
 use crate::host::random;
+use crate::ids::{RaftId, Term};
+use crate::raft::leadership::Leadership;
+use crate::raft::membership::{self, Member};
 use crate::raft::membership_change::MembershipChange;
+use crate::read;
 use crate::state::change_set::Proposal;
 use crate::state::machine::{Outcome, Position, ReplicatedState};
 use crate::update::{self, Failure};
-use crate::watch::{Feed, UnpublishedChanges};
-use crate::{Leadership, Member, RaftId, Term, View, membership, read};
+use crate::watch::{Feed, UnpublishedChanges, View};
 
 pub(crate) struct Memory {
     state: Mutex<State>,

@@ -6,10 +6,13 @@ use std::time::Duration;
 use tokio::time::timeout;
 
 use super::Store;
+use crate::actor::Actor;
+use crate::ids::Term;
+use crate::read::Error as ReadError;
 use crate::state::change_set::ProposalId;
 use crate::state::machine::Outcome;
+use crate::transaction::Transaction;
 use crate::update::Error;
-use crate::{Actor, ReadError, Term, Transaction};
 
 /// The number of times that a closure runs before its update fails with a conflict.
 const MAX_ATTEMPTS: usize = 32;

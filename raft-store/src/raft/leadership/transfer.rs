@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use openraft::metrics::WaitError;
 
-use crate::RaftId;
+use crate::ids::RaftId;
 use crate::raft::membership::{self, Error, Member};
 use crate::raft::replica::Raft;
 use crate::raft_types::Metrics;

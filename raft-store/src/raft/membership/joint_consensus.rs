@@ -16,7 +16,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 use tokio_util::sync::CancellationToken;
 
 use super::Error;
-use crate::RaftId;
+use crate::ids::RaftId;
 use crate::raft::replica::Raft;
 use crate::raft_types::{Address, StoredMembers};
 

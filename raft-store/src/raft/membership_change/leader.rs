@@ -11,7 +11,7 @@ use tokio::sync::SemaphorePermit;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::{MembershipChange, forward};
-use crate::RaftId;
+use crate::ids::RaftId;
 use crate::raft::leadership::transfer::Transfer;
 use crate::raft::membership::joint_consensus::{self, CHANGE_TIMEOUT, POLL_INTERVAL, commit};
 use crate::raft::membership::{Error, Member, voters};

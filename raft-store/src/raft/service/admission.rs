@@ -12,7 +12,7 @@ use std::time::Duration;
 use proto::model::NodeId;
 use tonic::Status;
 
-use crate::RaftId;
+use crate::ids::RaftId;
 use crate::raft::replicated::Replicated;
 use crate::raft_types::{Address, Metrics};
 

@@ -24,6 +24,7 @@ use tonic::{Code, Status};
 
 use super::{ConnectionClass, Peers, RequestId, SETUP_TIMEOUT};
 use crate::host::{PeerChannel, blocking};
+use crate::ids::{RaftId, Term};
 use crate::raft::replica::SnapshotOf;
 use crate::raft_types::codec::{get_log_id, get_vote, put_entry, put_log_id, put_snapshot_meta, put_vote};
 use crate::raft_types::{Address, Group, Vote};
@@ -31,7 +32,6 @@ use crate::shared_clock::SharedClock;
 use crate::state::codec::Malformed;
 use crate::storage::log::Log;
 use crate::storage::snapshot::{FORMAT, Reader, SnapshotFile};
-use crate::{RaftId, Term};
 
 /// The time after which a follower that does not answer counts as unreachable.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);

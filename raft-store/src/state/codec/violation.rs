@@ -5,7 +5,8 @@ use proto::raft as wire;
 
 use super::{Malformed, get_id, put_id};
 use crate::state::machine::Outcome;
-use crate::{AddressOwner, Kind, Violation};
+use crate::state::object::Kind;
+use crate::state::violation::{AddressOwner, Violation};
 
 /// Stands for a kind of object in the message about too many.
 const DATA_BYTE: &str = "byte of data";

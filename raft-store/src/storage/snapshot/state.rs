@@ -12,12 +12,12 @@ use proto::store::snapshot_record::Kind;
 use proto::store::{Answered, LastAddress, SnapshotRecord};
 
 use super::{Error, Reader};
-use crate::Object;
 use crate::raft_types::{self, SnapshotMeta};
 use crate::state::codec::task_decoder::TaskDecoder;
 use crate::state::codec::task_encoder::{SNAPSHOT_RECORD, TaskEncoder};
 use crate::state::codec::{self, Malformed};
 use crate::state::machine::{Answer, ReplicatedState};
+use crate::state::object::Object;
 
 /// The size of a chunk of records. In unit tests it is so small that every snapshot has several.
 const CHUNK_BYTES: usize = if cfg!(test) { 1 << 10 } else { 512 << 10 };
