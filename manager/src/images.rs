@@ -58,7 +58,7 @@ pub fn push(tx: &mut Transaction, pushed: &Pushed) -> Result<(), Error> {
     }
 
     untag(tx, &tag);
-    let known = tx.swarm_image(&id).map(|image| SwarmImage::clone(image));
+    let known = tx.swarm_images().get(&id).map(|image| SwarmImage::clone(image));
     let is_new = known.is_none();
     let mut image = known.unwrap_or_else(|| SwarmImage {
         id,
@@ -97,7 +97,7 @@ fn owners(tables: &Tables, pushed: &Pushed, id: &ImageDigest) -> Result<BTreeSet
     let is_upload = SwarmImage::stack_of_name(&tag).is_some();
     let mut owners = BTreeSet::from_iter(builder);
 
-    if let Some(known) = tables.swarm_image(id) {
+    if let Some(known) = tables.swarm_images().get(id) {
         // A token must not take a shared image away from the other stacks.
         if is_upload && !known.is_of_stacks() && known.stacks.is_empty() {
             return Ok(BTreeSet::new());
@@ -108,7 +108,7 @@ fn owners(tables: &Tables, pushed: &Pushed, id: &ImageDigest) -> Result<BTreeSet
         }
     }
     if !is_upload {
-        owners.extend(tables.swarm_images_by_tag(&tag).flat_map(|last| last.owners()));
+        owners.extend(tables.swarm_images().by_tag(&tag).flat_map(|last| last.owners()));
     }
     Ok(owners.into_iter().map(String::from).collect())
 }
@@ -129,7 +129,7 @@ fn check_outsiders(tables: &Tables, tag: &str, owners: &BTreeSet<String>) -> Res
 
 /// Returns whether an image had the name.
 fn untag(tx: &mut Transaction, tag: &str) -> bool {
-    let tagged = Vec::from_iter(tx.swarm_images_by_tag(tag).map(|image| SwarmImage::clone(image)));
+    let tagged = Vec::from_iter(tx.swarm_images().by_tag(tag).map(|image| SwarmImage::clone(image)));
     let was_known = !tagged.is_empty();
     for mut image in tagged {
         image.tags.remove(tag);

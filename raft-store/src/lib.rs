@@ -65,7 +65,11 @@ pub use read::Error as ReadError;
 pub use state::allocation_audit::{AllocationError, allocation_errors};
 pub use state::change::Change;
 pub use state::object::{Kind, Object, ObjectId};
-pub use state::tables::{Moment, NodeLoad, ServiceLoad, ServiceSnapshot, Tables, TaskMemory};
+pub use state::tables::{
+    Addresses, AuditLog, Cursors, DataObjects, DataUsage, Loads, Moment, NetworkUsage, Networks, NodeLoad,
+    Nodes, Placements, Revisions, Routes, ServiceLoad, ServiceSnapshot, Services, SwarmImages, Table, Tables,
+    TaskMemory, Tasks, Volumes, WaitingTasks,
+};
 pub use state::violation::{AddressOwner, Violation};
 pub use storage::key::Seal;
 pub use store::Store;

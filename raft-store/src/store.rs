@@ -316,9 +316,9 @@ impl Store {
     pub fn advance_clock(&self) {
         let Some(replicated) = self.replicated() else { return };
         let view = self.view();
-        let nodes = view.nodes().map(|node| node.meta.updated_at);
-        let services = view.services().map(|service| service.meta.updated_at);
-        let tasks = view.tasks().map(|task| task.meta.updated_at);
+        let nodes = view.nodes().iter().map(|node| node.meta.updated_at);
+        let services = view.services().iter().map(|service| service.meta.updated_at);
+        let tasks = view.tasks().iter().map(|task| task.meta.updated_at);
         if let Some(newest) = nodes.chain(services).chain(tasks).max() {
             replicated.clock.advance_to(newest);
         }

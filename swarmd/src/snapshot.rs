@@ -117,11 +117,11 @@ pub fn describe(backup: &Backup) -> InspectSnapshotResponse {
         taken_at: Some(backup.taken_at.into()),
         cluster_id: view.cluster().map(|cluster| cluster.id.to_string()).unwrap_or_default(),
         index: view.index(),
-        managers: count(view.nodes().filter(|node| node.manager.is_some()).count()),
-        nodes: count(view.nodes().count()),
-        services: count(view.services().count()),
-        tasks: count(view.tasks().count()),
-        networks: count(view.networks().count()),
+        managers: count(view.nodes().iter().filter(|node| node.manager.is_some()).count()),
+        nodes: count(view.nodes().len()),
+        services: count(view.services().len()),
+        tasks: count(view.tasks().len()),
+        networks: count(view.networks().len()),
     }
 }
 

@@ -47,7 +47,7 @@ pub fn taken_ports(own: Option<&Node>, networks: &Networks, view: Option<&Tables
     let Some(own) = own else { return Vec::new() };
     let mut lines: Vec<String> =
         networks.taken_ports().borrow().iter().map(|taken| taken.describe(own.hostname())).collect();
-    let others = view.into_iter().flat_map(Tables::nodes);
+    let others = view.into_iter().flat_map(|view| view.nodes().iter());
     for node in others.filter(|node| node.id != own.id && node.status.state != NodeState::Down) {
         lines.extend(node.taken_ports.iter().map(|taken| taken.describe(node.hostname())));
     }
@@ -57,7 +57,7 @@ pub fn taken_ports(own: Option<&Node>, networks: &Networks, view: Option<&Tables
 /// A warning that names the nodes by their MTU, if they do not all have the same one.
 pub fn different_mtus(view: &Tables) -> Option<String> {
     let mut by_mtu = BTreeMap::<u32, Vec<&str>>::new();
-    for node in view.nodes().filter(|node| node.status.state != NodeState::Down) {
+    for node in view.nodes().iter().filter(|node| node.status.state != NodeState::Down) {
         // The WireGuard underlay adapts to the smallest one.
         if let Some(mtu) = node.mtu().filter(|_| node.wireguard.is_none()) {
             by_mtu.entry(mtu).or_default().push(node.hostname());

@@ -443,5 +443,5 @@ fn manager_addrs(session: &SessionView, own: Option<SocketAddr>) -> Vec<String> 
 }
 
 fn count(view: &raft_store::View, which: impl Fn(&proto::model::Node) -> bool) -> u64 {
-    u64::try_from(view.nodes().filter(|node| which(node)).count()).unwrap_or(u64::MAX)
+    u64::try_from(view.nodes().iter().filter(|node| which(node)).count()).unwrap_or(u64::MAX)
 }

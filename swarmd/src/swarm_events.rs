@@ -56,7 +56,7 @@ fn publish(events: &Events, change: &Change, view: &Tables) {
         Object::Task(_) => return publish_task(events, change),
         Object::DataObject(object) => {
             let kind = if object.spec.kind == DataKind::Secret { Kind::Secret } else { Kind::Config };
-            let is_replaced = view.present_version(object).is_some();
+            let is_replaced = view.data_objects().present_version(object).is_some();
             (
                 kind,
                 describe(change, Object::as_data_object, |before, after| {

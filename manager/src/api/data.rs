@@ -33,11 +33,13 @@ fn shown<M: for<'a> From<&'a DataObject>>(version: &DataObject, with_data: bool)
 fn find<'a>(tables: &'a Tables, kind: DataKind, id: &str) -> Result<&'a Arc<DataObject>, Error> {
     let is_gone = |version: &DataObject| {
         version.is_retired
-            && tables.present_version(version).is_none()
-            && tables.data_user(&version.id).is_none()
+            && tables.data_objects().present_version(version).is_none()
+            && tables.data_usage().any_user(&version.id).is_none()
     };
-    let version =
-        tables.data_object(&id.into()).filter(|version| version.spec.kind == kind && !is_gone(version));
+    let version = tables
+        .data_objects()
+        .get(&id.into())
+        .filter(|version| version.spec.kind == kind && !is_gone(version));
     version.ok_or_else(|| Error::not_found(kind.name(), id))
 }
 
@@ -46,8 +48,8 @@ fn list<'a>(tables: &'a Tables, kind: DataKind, filters: &CommonFilters<'_>) -> 
         filters.matches(version.id.as_str(), version.name(), &version.spec.annotations.labels)
     };
     match filters.names {
-        [name] => tables.data_by_name(kind, name).into_iter().filter(matches).collect(),
-        _ => tables.data_objects(kind).filter(matches).collect(),
+        [name] => tables.data_objects().by_name(kind, name).into_iter().filter(matches).collect(),
+        _ => tables.data_objects().by_kind(kind).filter(matches).collect(),
     }
 }
 
@@ -68,18 +70,18 @@ async fn create(
         is_retired: false,
     });
     let created = write::once(&api.store, &api.actor, once, |tx, _| {
-        if tx.data_object(&id).is_some() {
+        if tx.data_objects().get(&id).is_some() {
             return Ok(());
         }
         capabilities::check(tx, Capability::Data)?;
-        if tx.data_by_name(first.spec.kind, first.name()).is_some() {
+        if tx.data_objects().by_name(first.spec.kind, first.name()).is_some() {
             return Err(Error::Exists { kind: first.spec.kind.name(), name: first.name().into() });
         }
         tx.create(Arc::clone(&first));
         Ok(())
     });
     created.await.map_err(status)?;
-    Ok(api.store.view().data_object(&id).cloned())
+    Ok(api.store.view().data_objects().get(&id).cloned())
 }
 
 /// Returns the current version after the update, and the ids of the services that were updated to it.
@@ -94,7 +96,7 @@ async fn update(
     let mut updated = (DataId::from(id), Vec::new());
     let written = write::once(&api.store, &api.actor, request, |tx, _| {
         let current = Arc::clone(find(tx, kind, id)?);
-        if tx.present_version(&current).is_none() {
+        if tx.data_objects().present_version(&current).is_none() {
             return Err(Error::not_found(kind.name(), id));
         }
         if current.is_retired || current.meta.version != version {
@@ -112,7 +114,7 @@ async fn update(
         error => status(error),
     })?;
     let (present, followers) = updated;
-    Ok((api.store.view().data_object(&present).cloned(), followers))
+    Ok((api.store.view().data_objects().get(&present).cloned(), followers))
 }
 
 /// The leader deletes the version once nothing needs it.

@@ -21,14 +21,14 @@ impl Keys for Control {
         let actor = caller::actor(&request);
         let id = NetworkId::from(request.into_inner().network_id);
         let requested = self.store.update(&actor, |tx| {
-            let network = tx.network(&id).ok_or_else(|| Error::not_found("network", &id))?;
+            let network = tx.networks().get(&id).ok_or_else(|| Error::not_found("network", &id))?;
             let name = network.name();
             if !network.is_encrypted() {
                 let reason = format!("network {name:?} is not encrypted: it has no key");
                 return Err(Error::Precondition(reason));
             }
             let no_key = || Error::Precondition(format!("network {name:?} has no key yet: try again"));
-            let mut keyring = Keyring::clone(tx.keyring(&id).ok_or_else(no_key)?);
+            let mut keyring = Keyring::clone(tx.keyrings().by_network(&id).ok_or_else(no_key)?);
             if keyring.is_rotating() {
                 let reason =
                     format!("the key of network {name:?} is being rotated: try again when that is done");
@@ -42,7 +42,7 @@ impl Keys for Control {
         let generation = requested.await.map_err(status)?;
         let rotated = until_found(&self.store, |view| {
             let is_done = |keyring: &Keyring| keyring.newest() >= generation && !keyring.is_rotating();
-            view.keyring(&id).is_none_or(|keyring| is_done(keyring)).then_some(())
+            view.keyrings().by_network(&id).is_none_or(|keyring| is_done(keyring)).then_some(())
         });
         let complete = tokio::time::timeout(ROTATION_TIMEOUT, rotated).await.is_ok();
         Ok(Response::new(RotateResponse { generation, complete }))

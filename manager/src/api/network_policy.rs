@@ -23,7 +23,7 @@ impl Policies for Control {
         let id = NetworkId::from(network_id);
         let written = self.store.update(&actor, |tx| {
             let mut network =
-                Network::clone(tx.network(&id).ok_or_else(|| Error::not_found("network", &id))?);
+                Network::clone(tx.networks().get(&id).ok_or_else(|| Error::not_found("network", &id))?);
             if network.spec.driver.name != OVERLAY_DRIVER {
                 return Err(Error::Precondition(format!(
                     "network {:?} is not an overlay, so it has no policy",

@@ -49,7 +49,7 @@ pub(super) async fn list(
     let view = api.store.view();
     let filters = request.filters.unwrap_or_default();
     let planned = filters.names.iter().find_map(|name| planned_ingress(&view, "", name));
-    let networks = view.networks().map(Arc::as_ref).chain(&planned).filter(|network| {
+    let networks = view.networks().iter().map(Arc::as_ref).chain(&planned).filter(|network| {
         common!(filters).matches(network.id.as_str(), network.name(), &network.spec.annotations.labels)
     });
     Ok(ListNetworksResponse { networks: networks.map(|network| client.network(network)).collect() })
@@ -63,13 +63,13 @@ pub(super) async fn create(
     let spec = validate::network(request.spec)?;
     validate::network_labels(&spec, None)?;
     let id = NetworkId::from_random(once);
-    if let Some(old) = api.store.view().ingress_network().filter(|old| spec.ingress && old.id != id) {
+    if let Some(old) = api.store.view().networks().ingress().filter(|old| spec.ingress && old.id != id) {
         let old = RemoveNetworkRequest { network_id: old.id.to_string(), name: String::new() };
         // The outcome does not matter: the update checks again whether the network is in use.
         let _ = tokio::time::timeout(TASKS_END_TIMEOUT, wait_for_ending_tasks(&api.store, &old)).await;
     }
     let created = api.store.update_once(&api.actor, once, |tx| {
-        if tx.network(&id).is_some() {
+        if tx.networks().get(&id).is_some() {
             return Ok(());
         }
         edit::network::create(tx, id.clone(), spec.clone())
@@ -81,7 +81,7 @@ pub(super) async fn create(
     };
     write::yield_to_twin(&api.store, &api.actor, id.clone().into(), "network", twin).await?;
     let view = api.store.view();
-    Ok(CreateNetworkResponse { network: view.network(&id).map(|network| (&**network).into()) })
+    Ok(CreateNetworkResponse { network: view.networks().get(&id).map(|network| (&**network).into()) })
 }
 
 pub(super) async fn remove(
@@ -141,7 +141,7 @@ fn planned_ingress(tables: &Tables, id: &str, name: &str) -> Option<Network> {
 /// Finds the network by id or, as the protocol allows, by name.
 fn find<'a>(tables: &'a Tables, id: &str, name: &str) -> Result<&'a Arc<Network>, Error> {
     if id.is_empty() && !name.is_empty() {
-        return tables.network_by_name(name).ok_or_else(|| Error::not_found("network", name));
+        return tables.networks().by_name(name).ok_or_else(|| Error::not_found("network", name));
     }
-    tables.network(&id.into()).ok_or_else(|| Error::not_found("network", id))
+    tables.networks().get(&id.into()).ok_or_else(|| Error::not_found("network", id))
 }

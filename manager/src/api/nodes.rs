@@ -31,7 +31,7 @@ pub(super) async fn list(api: &Control, request: ListNodesRequest) -> Result<Lis
     let view = api.store.view();
     let filters = request.filters.unwrap_or_default();
     let page = request.page.unwrap_or_default();
-    let nodes = view.nodes_from(page.start.as_str().into()).filter(|node| matches(&filters, node));
+    let nodes = view.nodes().iter_from(page.start.as_str().into()).filter(|node| matches(&filters, node));
     let (nodes, next_page) = page::take(&page, nodes, |node| node.id.to_string());
     Ok(ListNodesResponse { nodes: nodes.iter().map(|node| with_status(&members, node)).collect(), next_page })
 }
@@ -96,7 +96,7 @@ pub(super) async fn update(api: &Control, request: UpdateNodeRequest) -> Result<
 }
 
 fn managers(tables: &Tables) -> impl Iterator<Item = NodeId> + use<> {
-    let managers = tables.nodes().filter(|node| node.spec.desired_role == Role::Manager);
+    let managers = tables.nodes().iter().filter(|node| node.spec.desired_role == Role::Manager);
     managers.map(|node| node.id.clone()).collect::<Vec<_>>().into_iter()
 }
 

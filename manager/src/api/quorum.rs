@@ -12,7 +12,7 @@ pub fn check_demotion(tables: &Tables, node: &Node, members: &[Member]) -> Resul
         *other != node.id && desired == Some(Role::Manager)
     };
     let name = format!("node {} ({})", node.hostname(), node.id);
-    if !tables.nodes().any(|other| remains(&other.id)) {
+    if !tables.nodes().iter().any(|other| remains(&other.id)) {
         let last = format!("{name} is the last manager of the swarm: promote another node first");
         return Err(Error::Precondition(last));
     }

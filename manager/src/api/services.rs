@@ -48,7 +48,7 @@ pub(super) async fn list(
     let view = api.store.view();
     let filters = request.filters.unwrap_or_default();
     let page = request.page.unwrap_or_default();
-    let services = view.services_from(page.start.as_str().into()).filter(|service| {
+    let services = view.services().iter_from(page.start.as_str().into()).filter(|service| {
         common!(filters).matches(service.id.as_str(), service.name(), &service.spec.annotations.labels)
             && matches_any(&filters.runtimes, |runtime| runtime == RUNTIME)
     });
@@ -69,7 +69,7 @@ pub(super) async fn create(
     edit::service::check_new(&spec, api.clock.now())?;
     let id = ServiceId::from_random(once);
     let twin = |tables: &Tables| {
-        let other = tables.services_by_dns_name(&spec.annotations.name).find(|other| other.id != id)?;
+        let other = tables.services().by_dns_name(&spec.annotations.name).find(|other| other.id != id)?;
         Some((other.id.clone().into(), other.name().to_owned()))
     };
     let created = write::once(&api.store, &api.actor, once, |tx, attempt| {
@@ -174,10 +174,10 @@ pub(crate) fn service_status(tables: &Tables, service_id: String) -> ServiceStat
     let present_run = service.and_then(|service| service.job_status.as_ref()).map(|job| job.iteration);
     let mut status = ServiceStatus { service_id, desired_tasks, running_tasks: 0, completed_tasks: 0 };
     if service.is_some_and(|service| !service.spec.mode.is_job()) {
-        let load = tables.service_load(&id);
+        let load = tables.tasks().load().of_service(&id);
         return ServiceStatus { running_tasks: load.live - load.starting, ..status };
     }
-    for task in tables.tasks_by_service(&id) {
+    for task in tables.tasks().by_service(&id) {
         match (task.status.state, task.desired) {
             (TaskState::Running, TaskState::Running | TaskState::Complete) => status.running_tasks += 1,
             (TaskState::Complete, _) if present_run == Some(task.job_iteration) => {

@@ -94,8 +94,10 @@ pub(super) async fn roll_back(
     let mut premises = Premises::default();
 
     let view = current_view(api).await?;
-    if let Some(revision) = view.stack(&name).and_then(|stack| view.revision(&stack.revision_id(number))) {
-        let versions = revision.data.iter().filter_map(|id| view.data_object(id));
+    if let Some(revision) =
+        view.stacks().by_name(&name).and_then(|stack| view.revisions().get(&stack.revision_id(number)))
+    {
+        let versions = revision.data.iter().filter_map(|id| view.data_objects().get(id));
         let data = versions.map(|version| version.spec.clone()).collect();
         let mut spec = revision.spec.clone();
         stacks::volumes::keep_in_rollback(&view, &name, &mut spec);
@@ -120,7 +122,7 @@ pub(super) async fn remove(
     let removed =
         write::once(&api.store, &api.actor, rand::random(), |tx, _| match stacks::remove(tx, name) {
             // The volumes outlive their stack.
-            Err(Error::NotFound { .. }) if remove_volumes && tx.volumes_by_owner(name).next().is_some() => {
+            Err(Error::NotFound { .. }) if remove_volumes && tx.volumes().by_owner(name).next().is_some() => {
                 Ok(())
             }
             removed => removed,
@@ -136,10 +138,10 @@ pub(super) async fn remove(
 pub(super) async fn list(api: &Control, request: ListStacksRequest) -> Result<ListStacksResponse, Status> {
     let view = api.store.view();
     if request.name.is_empty() {
-        let stacks = view.stacks().map(|stack| (&**stack).into()).collect();
+        let stacks = view.stacks().iter().map(|stack| (&**stack).into()).collect();
         return Ok(ListStacksResponse { stacks, ..Default::default() });
     }
-    Ok(view.stack(&request.name).map_or_else(Default::default, |stack| ListStacksResponse {
+    Ok(view.stacks().by_name(&request.name).map_or_else(Default::default, |stack| ListStacksResponse {
         stacks: vec![(&**stack).into()],
         progress: stacks::progress(&view, stack, api.store.clock().now()),
     }))

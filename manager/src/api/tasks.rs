@@ -70,11 +70,11 @@ fn candidates<'a>(
     (slot, start): (Slot, TaskId),
 ) -> Box<dyn Iterator<Item = &'a Arc<Task>> + 'a> {
     match (&filters.service_ids[..], &filters.node_ids[..]) {
-        ([service], _) => Box::new(tables.tasks_by_service_from(&service.as_str().into(), (slot, start))),
+        ([service], _) => Box::new(tables.tasks().by_service_from(&service.as_str().into(), (slot, start))),
         (_, [node]) => {
-            Box::new(tables.tasks_by_node(&node.as_str().into()).skip_while(move |task| task.id < start))
+            Box::new(tables.tasks().by_node(&node.as_str().into()).skip_while(move |task| task.id < start))
         }
-        _ => Box::new(tables.tasks_from(start)),
+        _ => Box::new(tables.tasks().iter_from(start)),
     }
 }
 

@@ -19,7 +19,7 @@ pub(super) async fn list(
 ) -> Result<ListVolumePlacementsResponse, Status> {
     let view = api.store.view();
     let placed =
-        view.volumes().filter(|volume| volume.current.is_some() && volume.kind.host_path().is_none());
+        view.volumes().iter().filter(|volume| volume.current.is_some() && volume.kind.host_path().is_none());
     let placements = placed.map(|volume| {
         let VolumePlacement { id, meta, node_id, hostname, created, .. } = (&**volume).into();
         VolumePlacement { id, meta, node_id, hostname, created, ..VolumePlacement::default() }
@@ -48,7 +48,7 @@ pub(super) async fn remove(
 
 /// The copy of a project's files is released once the project has its data, which a running task would outdate.
 fn check_at_rest(view: &Tables, name: &VolumeName) -> Result<(), Error> {
-    let Some(volume) = view.volume(name) else { return Ok(()) };
+    let Some(volume) = view.volumes().get(name) else { return Ok(()) };
     let Some(node) = disks::node_of(view, volume).filter(|node| !disks::is_lost(view, Some(node))) else {
         return Ok(());
     };
@@ -58,7 +58,7 @@ fn check_at_rest(view: &Tables, name: &VolumeName) -> Result<(), Error> {
         is_copy && affinity::written(view, task).contains(name)
     };
 
-    let mut running = view.tasks_by_node(&node.id).filter(|task| task.status.state == TaskState::Running);
+    let mut running = view.tasks().by_node(&node.id).filter(|task| task.status.state == TaskState::Running);
     match running.find(|task| writes_to_copy(task)) {
         Some(task) => Err(Error::Precondition(format!(
             "service {} still writes to {}: run \"swarmctl stack stop\" before you copy its data and release it",

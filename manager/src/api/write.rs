@@ -91,6 +91,6 @@ mod tests {
         let (first, second) = tokio::join!(check(1, 2), check(2, 1));
         assert!(first.unwrap_err().message().starts_with("service \"svc2\" exists already"));
         second.unwrap();
-        assert_eq!(Vec::from_iter(store.view().services().map(|service| service.name())), ["svc2"]);
+        assert_eq!(Vec::from_iter(store.view().services().iter().map(|service| service.name())), ["svc2"]);
     }
 }

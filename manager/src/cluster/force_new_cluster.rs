@@ -25,7 +25,7 @@ fn demote_all_but(tx: &mut Transaction, survivor: &NodeId) {
         let manages = node.spec.desired_role == Role::Manager || node.role == Role::Manager;
         node.id != *survivor && manages
     };
-    let lost: Vec<Node> = tx.nodes().filter(is_lost).map(|node| Node::clone(node)).collect();
+    let lost: Vec<Node> = tx.nodes().iter().filter(is_lost).map(|node| Node::clone(node)).collect();
     for mut node in lost {
         (node.spec.desired_role, node.role, node.manager) = (Role::Worker, Role::Worker, None);
         tx.update(node);
@@ -70,9 +70,9 @@ fn record(tx: &mut Transaction, node: &str, action: &str, detail: &str) {
 /// other one has it, and a worker only if it also had the address, since it may be another machine that still runs.
 fn predecessors(tx: &Transaction, addr: &str, hostname: &str) -> Vec<Arc<Node>> {
     let at_address =
-        tx.nodes().find(|node| node.manager.as_ref().is_some_and(|manager| manager.addr == addr));
+        tx.nodes().iter().find(|node| node.manager.as_ref().is_some_and(|manager| manager.addr == addr));
     let ip = addr.parse().ok().map(|addr: SocketAddr| addr.ip());
-    let namesakes: Vec<_> = tx.nodes().filter(|node| node.hostname() == hostname).collect();
+    let namesakes: Vec<_> = tx.nodes().iter().filter(|node| node.hostname() == hostname).collect();
     let same_machine = match namesakes[..] {
         [node] if node.manager.is_some() || node.status.addr.parse().ok() == ip => Some(node),
         _ => None,
@@ -119,7 +119,8 @@ mod tests {
         assert_eq!(view.node(&node_id(2)).unwrap().role, Role::Worker);
         let state = |number| view.task(&task_id(number)).unwrap().status.state;
         assert_eq!([state(1), state(2)], [TaskState::Orphaned, TaskState::Running]);
-        let entries = Vec::from_iter(view.audit_entries().map(|it| format!("{}|{}", it.from, it.action)));
+        let entries =
+            Vec::from_iter(view.audit_log().entries().map(|it| format!("{}|{}", it.from, it.action)));
         assert_eq!(entries, ["elsewhere|swarm snapshot restore"]);
     }
 

@@ -31,7 +31,7 @@ pub(super) fn choose(view: &Tables, image: &SwarmImage, now: SystemTime) -> BTre
     let missing = COPIES.saturating_sub(counted).min(MAX_HOLDERS.saturating_sub(holders.len()));
     if missing > 0 {
         let is_candidate = |node: &Node| !holders.contains_key(&node.id) && can_hold(node, image);
-        let mut candidates = Vec::from_iter(view.nodes().filter(|node| is_candidate(node)));
+        let mut candidates = Vec::from_iter(view.nodes().iter().filter(|node| is_candidate(node)));
         candidates.sort_by_cached_key(|node| rank(view, node, image));
         holders
             .extend(candidates.iter().take(missing).map(|it| (it.id.clone(), Holder::Lacks { since: now })));
@@ -60,7 +60,7 @@ fn can_hold(node: &Node, image: &SwarmImage) -> bool {
 /// over the others.
 fn rank(view: &Tables, node: &Node, image: &SwarmImage) -> (bool, bool, u64) {
     let runs_it =
-        view.tasks_by_node(&node.id).any(|task| task.swarm_images().any(|own| own == image.id.as_str()));
+        view.tasks().by_node(&node.id).any(|task| task.swarm_images().any(|own| own == image.id.as_str()));
     let hash = BuildHasherDefault::<DefaultHasher>::new().hash_one((&node.id, &image.id));
     (!runs_it, node.role != Role::Manager, hash)
 }

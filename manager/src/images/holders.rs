@@ -36,6 +36,7 @@ impl Reconciler for Holders {
                 let is_concerned =
                     |image: &SwarmImage| image.holders.contains_key(&node.id) || image.holders.len() < COPIES;
                 view.swarm_images()
+                    .iter()
                     .filter(|image| is_concerned(image))
                     .map(|image| image.id.clone())
                     .collect()
@@ -51,8 +52,8 @@ impl Reconciler for Holders {
         now: SystemTime,
     ) -> Plan<ImageDigest, Action> {
         let images = match items {
-            WorkItems::All => Vec::from_iter(view.swarm_images()),
-            WorkItems::Only(ids) => ids.iter().filter_map(|id| view.swarm_image(id)).collect(),
+            WorkItems::All => Vec::from_iter(view.swarm_images().iter()),
+            WorkItems::Only(ids) => ids.iter().filter_map(|id| view.swarm_images().get(id)).collect(),
         };
         let (mut plan, needed) = (Plan::default(), std::cell::LazyCell::new(|| needed(view)));
         for image in images {
@@ -67,7 +68,7 @@ impl Reconciler for Holders {
 
     fn apply(&self, action: &Action, now: SystemTime, tx: &mut Transaction) {
         let (Action::Choose(id) | Action::Forget(id)) = action;
-        let Some(image) = tx.swarm_image(id).cloned() else { return };
+        let Some(image) = tx.swarm_images().get(id).cloned() else { return };
         match action {
             Action::Choose(_) => {
                 let holders = choose(tx, &image, now);
@@ -90,9 +91,10 @@ fn needed(view: &Tables) -> BTreeSet<&str> {
     fn specs(service: &Service) -> impl Iterator<Item = &ServiceSpec> {
         std::iter::once(&service.spec).chain(&service.previous_spec).map(|spec| &**spec)
     }
-    let of_revisions = view.revisions().flat_map(|revision| &revision.spec.services).map(|it| &it.spec);
-    let specs = view.services().flat_map(|service| specs(service)).chain(of_revisions);
-    let tasks = view.tasks().filter(|task| !task.status.state.is_terminal());
+    let of_revisions =
+        view.revisions().iter().flat_map(|revision| &revision.spec.services).map(|it| &it.spec);
+    let specs = view.services().iter().flat_map(|service| specs(service)).chain(of_revisions);
+    let tasks = view.tasks().iter().filter(|task| !task.status.state.is_terminal());
     let of_specs = specs.map(|spec| &spec.task.container).flat_map(|container| {
         container.image.split_once('@').map(|(_, digest)| digest).into_iter().chain(container.files_images())
     });

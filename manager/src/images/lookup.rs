@@ -44,7 +44,7 @@ impl Lookup {
         store: &Store,
         registry: impl Future<Output = Result<ResolveImageResponse, Status>>,
     ) -> Result<ResolveImageResponse, Status> {
-        let held = store.view().find_swarm_image(&self.name).cloned();
+        let held = store.view().swarm_images().resolve(&self.name).cloned();
         if let Some(image) = held.as_ref().filter(|image| image.is_open_to(&self.grant)) {
             return Ok(describe(image));
         }
@@ -63,13 +63,13 @@ impl Lookup {
         store: &Store,
         answer: ResolveImageResponse,
     ) -> Result<ResolveImageResponse, Status> {
-        let copy = store.view().swarm_image(&answer.digest.as_str().into()).cloned();
+        let copy = store.view().swarm_images().get(&answer.digest.as_str().into()).cloned();
         let Some(copy) = copy.filter(|it| !it.is_open_to(&self.grant) && self.has_registry_of(it)) else {
             return Ok(answer);
         };
 
         let admitted = store.update(&Actor::System, |tx| {
-            if let Some(image) = tx.swarm_image(&copy.id).cloned()
+            if let Some(image) = tx.swarm_images().get(&copy.id).cloned()
                 && !image.readers.is_superset(&self.grant.stacks)
             {
                 let readers = BTreeSet::from_iter(image.readers.union(&self.grant.stacks).cloned());
@@ -87,8 +87,9 @@ impl Lookup {
     }
 
     fn already_runs(&self, tables: &Tables, image: &SwarmImage) -> bool {
-        let own = tables.services().filter(|service| self.grant.covers(service.spec.annotations.stack()));
-        own.filter_map(|service| tables.find_swarm_image(&service.spec.task.container.image))
+        let own =
+            tables.services().iter().filter(|service| self.grant.covers(service.spec.annotations.stack()));
+        own.filter_map(|service| tables.swarm_images().resolve(&service.spec.task.container.image))
             .any(|used| used.id == image.id)
     }
 }

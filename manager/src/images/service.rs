@@ -69,8 +69,8 @@ impl images_server::Images for Images {
             is_spreading: copies::is_spreading(&view, image, self.store.clock().now()),
         };
         let images = match name.is_empty() {
-            true => view.swarm_images().map(listed).collect(),
-            false => Vec::from_iter(view.find_swarm_image(name).map(listed)),
+            true => view.swarm_images().iter().map(listed).collect(),
+            false => Vec::from_iter(view.swarm_images().resolve(name).map(listed)),
         };
         Ok(Response::new(ListResponse { images }))
     }
@@ -94,8 +94,12 @@ impl images_server::Images for Images {
     }
 
     async fn find(&self, request: Request<FindRequest>) -> Result<Response<FindResponse>, Status> {
-        let digest =
-            self.store.view().find_swarm_image(&request.get_ref().name).map(|image| image.id.to_string());
+        let digest = self
+            .store
+            .view()
+            .swarm_images()
+            .resolve(&request.get_ref().name)
+            .map(|image| image.id.to_string());
         Ok(Response::new(FindResponse { digest: digest.unwrap_or_default() }))
     }
 
@@ -124,7 +128,7 @@ impl images_server::Images for Images {
     async fn report(&self, request: Request<ReportRequest>) -> Result<Response<ReportResponse>, Status> {
         let (node, ReportRequest { digest, has_image }) = (caller::node_id(&request)?, request.into_inner());
         let recorded = self.store.update(&Actor::System, |tx| {
-            let image = tx.swarm_image(&digest.as_str().into());
+            let image = tx.swarm_images().get(&digest.as_str().into());
             let is_news = |holder: &Holder| (*holder == Holder::Has) != has_image;
             if let Some(image) = image.filter(|image| image.holders.get(&node).is_some_and(is_news)) {
                 let mut image = SwarmImage::clone(image);
@@ -151,12 +155,12 @@ impl Images {
 /// Returns the holders from which `reader` can get the image, if it may have it.
 fn holders_for(view: &Tables, reader: &NodeId, digest: &str) -> Result<Vec<NodeId>, Error> {
     let may_read = |image: &&Arc<SwarmImage>| {
-        let mut tasks = view.tasks_by_node(reader).filter(|task| !task.status.state.is_terminal());
+        let mut tasks = view.tasks().by_node(reader).filter(|task| !task.status.state.is_terminal());
         image.holders.contains_key(reader)
             || view.node(reader).is_some_and(|node| node.role == Role::Manager)
             || tasks.any(|task| task.swarm_images().any(|own| own == image.id.as_str()))
     };
-    let image = view.swarm_image(&digest.into()).filter(may_read);
+    let image = view.swarm_images().get(&digest.into()).filter(may_read);
     let image =
         image.ok_or_else(|| Error::Denied("a worker gets only the images of its own tasks".into()))?;
     Ok(sources(view, image).map(|node| node.id.clone()).filter(|node| node != reader).collect())

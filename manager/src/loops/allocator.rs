@@ -100,7 +100,7 @@ impl Reconciler for Allocator {
     fn apply(&self, action: &Action, now: SystemTime, tx: &mut Transaction) {
         match action {
             Action::AllocateNetwork { network, state } => {
-                let unallocated = tx.network(network).filter(|network| network.state.is_none());
+                let unallocated = tx.networks().get(network).filter(|network| network.state.is_none());
                 let Some(mut network) = unallocated.map(|network| Network::clone(network)) else { return };
                 network.state = Some(state.clone());
                 tx.update(network);
@@ -132,6 +132,7 @@ fn is_waiting(task: &Task) -> bool {
 
 fn unallocated_networks(view: &Tables) -> Vec<Item> {
     view.networks()
+        .iter()
         .filter(|network| network.state.is_none() && !network.spec.is_config_only())
         .map(|network| Item::Network(network.id.clone()))
         .collect()

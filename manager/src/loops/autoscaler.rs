@@ -36,7 +36,7 @@ impl Reconciler for Autoscaler {
 
     fn plan(&self, view: &Tables, items: &WorkItems<ServiceId>, now: SystemTime) -> Plan<ServiceId, Scale> {
         let services = match items {
-            WorkItems::All => Vec::from_iter(view.services()),
+            WorkItems::All => Vec::from_iter(view.services().iter()),
             WorkItems::Only(ids) => Vec::from_iter(ids.iter().filter_map(|id| view.service(id))),
         };
         let mut plan = Plan::default();

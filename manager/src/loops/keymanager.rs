@@ -50,10 +50,10 @@ impl Reconciler for KeyManager {
             // Other nodes may have to confirm now.
             Object::Task(task) if changes_members(change) => {
                 let networks = task.attachments.iter().map(|attachment| &attachment.network);
-                networks.filter(|network| view.keyring(network).is_some()).cloned().collect()
+                networks.filter(|network| view.keyrings().by_network(network).is_some()).cloned().collect()
             }
             Object::Node(_) => {
-                let rotating = view.keyrings().filter(|keyring| keyring.is_rotating());
+                let rotating = view.keyrings().iter().filter(|keyring| keyring.is_rotating());
                 let rotating = rotating.map(|keyring| NetworkId::of(&keyring.id));
                 rotating.chain(left_networks(change)).collect()
             }
@@ -72,13 +72,13 @@ impl Reconciler for KeyManager {
     fn apply(&self, action: &Action, now: SystemTime, tx: &mut Transaction) {
         match action {
             Action::CreateKeyring(network) => {
-                let is_encrypted = tx.network(network).is_some_and(|network| network.is_encrypted());
-                if is_encrypted && tx.keyring(network).is_none() {
+                let is_encrypted = tx.networks().get(network).is_some_and(|network| network.is_encrypted());
+                if is_encrypted && tx.keyrings().by_network(network).is_none() {
                     tx.create(new_keyring(network, now));
                 }
             }
             Action::RemoveKeyring(network) => {
-                if tx.network(network).is_none() && tx.keyring(network).is_some() {
+                if tx.networks().get(network).is_none() && tx.keyrings().by_network(network).is_some() {
                     tx.remove(KeyringId::of(network));
                 }
             }
@@ -91,7 +91,7 @@ impl Reconciler for KeyManager {
             }),
             // If a node has reported another incarnation meanwhile, its hand-over is awaited first.
             Action::DropOldKeys { network, epoch, roster }
-                if tx.keyring(network).is_some_and(|keyring| keyring.roster == *roster) =>
+                if tx.keyrings().by_network(network).is_some_and(|keyring| keyring.roster == *roster) =>
             {
                 next_epoch(tx, network, *epoch, now, |keyring| {
                     let sending = keyring.sending;
@@ -101,7 +101,9 @@ impl Reconciler for KeyManager {
             }
             Action::DropOldKeys { .. } => {}
             Action::RemoveMembers { network, nodes } => {
-                let Some(mut keyring) = tx.keyring(network).map(|keyring| Keyring::clone(keyring)) else {
+                let Some(mut keyring) =
+                    tx.keyrings().by_network(network).map(|keyring| Keyring::clone(keyring))
+                else {
                     return;
                 };
                 let members = directory::members(tx, network);
@@ -160,7 +162,9 @@ fn next_epoch(
     now: SystemTime,
     change: impl FnOnce(&mut Keyring),
 ) {
-    let Some(keyring) = tx.keyring(network).filter(|keyring| keyring.epoch == epoch) else { return };
+    let Some(keyring) = tx.keyrings().by_network(network).filter(|keyring| keyring.epoch == epoch) else {
+        return;
+    };
     let mut keyring = Keyring::clone(keyring);
     change(&mut keyring);
     keyring.epoch += 1;

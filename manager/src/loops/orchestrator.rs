@@ -94,7 +94,7 @@ impl<P: ServicePlanner> Reconciler for P {
             WorkItems::All => {
                 self.forget_removed_services(view);
                 // Services that were removed may have left tasks behind.
-                view.services().map(|service| &service.id).chain(view.services_of_tasks()).collect()
+                view.services().iter().map(|service| &service.id).chain(view.tasks().service_ids()).collect()
             }
             WorkItems::Only(services) => services.iter().collect(),
         };
@@ -155,14 +155,14 @@ fn node_matters(change: &Change) -> bool {
 
 /// The services with a task on the node, and those that may want one there.
 fn services_on(node: &Node, view: &Tables) -> Vec<ServiceId> {
-    let with_task = view.tasks_by_node(&node.id).map(|task| &task.service);
-    let services: BTreeSet<&ServiceId> = view.services_that_follow_nodes().chain(with_task).collect();
+    let with_task = view.tasks().by_node(&node.id).map(|task| &task.service);
+    let services: BTreeSet<&ServiceId> = view.services().following_nodes().chain(with_task).collect();
     services.into_iter().cloned().collect()
 }
 
 /// The services whose dependencies the change may meet, or whose tasks it may leave without a network namespace.
 fn affected_dependents(change: &Change, view: &Tables) -> Vec<ServiceId> {
-    if !view.has_dependents() {
+    if !view.services().has_dependents() {
         return Vec::new();
     }
     let progress = |task: &Task| (task.desired, task.status.state, task.has_process());
@@ -171,9 +171,9 @@ fn affected_dependents(change: &Change, view: &Tables) -> Vec<ServiceId> {
         (Object::Task(task), _) => vec![task.service_annotations.name.as_str()],
         (Object::Service(service), _) => vec![service.name()],
         (Object::Node(node), _) if node.status.state == NodeState::Ready => {
-            view.tasks_by_node(&node.id).map(|task| task.service_annotations.name.as_str()).collect()
+            view.tasks().by_node(&node.id).map(|task| task.service_annotations.name.as_str()).collect()
         }
         _ => Vec::new(),
     };
-    names.into_iter().flat_map(|name| view.dependents(name)).cloned().collect()
+    names.into_iter().flat_map(|name| view.services().dependents(name)).cloned().collect()
 }

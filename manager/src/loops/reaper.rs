@@ -71,20 +71,22 @@ impl Reconciler for Reaper {
         let mut plan = Plan::default();
         for item in items {
             match &item {
-                Item::Service(id) => plan.actions.extend(removals(view, id, view.tasks_by_service(id), now)),
+                Item::Service(id) => {
+                    plan.actions.extend(removals(view, id, view.tasks().by_service(id), now))
+                }
                 Item::Slot(id, slot, None) => {
-                    plan.actions.extend(removals(view, id, view.tasks_by_slot(id, *slot), now));
+                    plan.actions.extend(removals(view, id, view.tasks().by_slot(id, *slot), now));
                 }
                 Item::Slot(id, slot, Some(node)) => {
                     let tasks =
-                        view.tasks_by_node(node).filter(|task| task.service == *id && task.slot == *slot);
+                        view.tasks().by_node(node).filter(|task| task.service == *id && task.slot == *slot);
                     plan.actions.extend(removals(view, id, tasks, now));
                 }
                 Item::Node(id) => match orphaned_at(view, id) {
                     Some(at) if at > now => plan.wake_ups.push((at, item)),
                     Some(_) => {
                         let unfinished =
-                            view.tasks_by_node(id).filter(|task| !task.status.state.is_terminal());
+                            view.tasks().by_node(id).filter(|task| !task.status.state.is_terminal());
                         let lost = unfinished.filter(|task| !needs_proof_of_end(view, task));
                         plan.actions.extend(lost.map(|task| Action::Orphan(task.id.clone())));
                     }
@@ -121,9 +123,9 @@ impl Reconciler for Reaper {
 }
 
 fn all_items(view: &Tables) -> BTreeSet<Item> {
-    let has_history = |service: &&ServiceId| view.tasks_by_service(service).any(|task| is_over(task));
-    let services = view.services_of_tasks().filter(has_history).cloned().map(Item::Service);
-    services.chain(view.nodes_of_tasks().cloned().map(Item::Node)).collect()
+    let has_history = |service: &&ServiceId| view.tasks().by_service(service).any(|task| is_over(task));
+    let services = view.tasks().service_ids().filter(has_history).cloned().map(Item::Service);
+    services.chain(view.tasks().node_ids().cloned().map(Item::Node)).collect()
 }
 
 /// The time from which on the node's tasks are orphaned. None while the node is up.
@@ -157,7 +159,7 @@ fn removals<'a>(
     for task in tasks {
         slots.entry(slot_of(task)).or_default().push(task);
     }
-    let of_service = || view.tasks_by_service(service).map(|task| &**task);
+    let of_service = || view.tasks().by_service(service).map(|task| &**task);
     let rejections = LazyCell::new(|| missing_paths::needed_rejections(of_service(), now));
     let is_needed = |task: &Task| task.status.is_missing_path() && rejections.contains(&task.id);
     let removed = slots.into_values().flat_map(|tasks| removed_of_slot(tasks, limit));

@@ -74,7 +74,7 @@ pub fn plan(view: &Tables, members: &[Member]) -> Vec<Action> {
         |node: &NodeId| view.node(node).is_none_or(|node| node.spec.desired_role == Role::Worker);
     let leaving = members.iter().filter(|member| must_leave(&member.node_id));
     let removals = leaving.map(|member| Action::Remove(member.node_id.clone(), member.raft_id));
-    let roles = view.nodes().filter_map(|node| {
+    let roles = view.nodes().iter().filter_map(|node| {
         let is_member = members.iter().any(|member| member.node_id == node.id);
         match (node.spec.desired_role, node.role) {
             (Role::Manager, Role::Worker) => Some(Action::Promote(node.id.clone())),

@@ -45,7 +45,7 @@ impl Reconciler for DataReaper {
 
     fn plan(&self, view: &Tables, items: &WorkItems<DataId>, _: SystemTime) -> Plan<DataId, DataId> {
         let mut actions: Vec<DataId> = match items {
-            WorkItems::All => view.retired_data().cloned().collect(),
+            WorkItems::All => view.data_objects().retired().cloned().collect(),
             WorkItems::Only(ids) => ids.iter().cloned().collect(),
         };
         actions.retain(|id| is_unneeded(view, id));
@@ -60,5 +60,6 @@ impl Reconciler for DataReaper {
 }
 
 fn is_unneeded(tables: &Tables, id: &DataId) -> bool {
-    tables.data_object(id).is_some_and(|version| version.is_retired) && tables.data_user(id).is_none()
+    tables.data_objects().get(id).is_some_and(|version| version.is_retired)
+        && tables.data_usage().any_user(id).is_none()
 }

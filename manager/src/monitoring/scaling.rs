@@ -70,7 +70,7 @@ pub(crate) fn decide(stats: &Stats, view: &Tables, service: &Service, now: Syste
     }
 
     let settings = service.spec.autoscale.as_ref()?;
-    let load = view.service_load(&service.id);
+    let load = view.tasks().load().of_service(&service.id);
     Some(plan(&Situation {
         settings,
         task: &service.spec.task,

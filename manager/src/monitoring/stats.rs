@@ -107,7 +107,8 @@ impl Stats {
         };
         let mut services = Vec::from_iter(report.services.iter().filter_map(|reported| {
             let id = ServiceId::from(reported.service_id.as_str());
-            let tasks = tables.service_load_on(&id, &node).live.min(reported.tasks.into()) as u32;
+            let tasks =
+                tables.tasks().load().of_service_on(&id, &node).live.min(reported.tasks.into()) as u32;
             (tasks > 0).then(|| (id, tasks, plausible(reported.usage)))
         }));
         services.sort_unstable_by(|a, b| a.0.cmp(&b.0));
@@ -128,7 +129,7 @@ impl Stats {
             return;
         }
         for report in reports {
-            let service = tables.service_by_name(&report.service_name);
+            let service = tables.services().by_name(&report.service_name);
             if let Some(service) = service.filter(|service| !service.spec.routes.is_empty()) {
                 self.routes.record(service, report, now);
             }
@@ -154,7 +155,7 @@ impl Stats {
         let mut history = self.history.lock();
         for (subject, mut sample) in samples {
             if let Subject::Service(id) = &subject {
-                let load = tables.service_load(id);
+                let load = tables.tasks().load().of_service(id);
                 sample.is_complete = u64::from(sample.tasks) >= load.live - load.starting;
             }
             history.entry(subject).or_default().push(sample);

@@ -28,7 +28,7 @@ fn services(scrape: &Scrape, view: &Tables) {
         scrape.gauge("swarm_service_desired_replicas", "Tasks that should run. Jobs are left out.", labels);
     let running =
         scrape.gauge("swarm_service_running_replicas", "Tasks that run. Jobs are left out.", labels);
-    for service in view.services().filter(|service| !service.spec.mode.is_job()) {
+    for service in view.services().iter().filter(|service| !service.spec.mode.is_job()) {
         let labels = [service.name(), service.spec.annotations.stack().unwrap_or_default()];
         let status = service_status(view, service.id.to_string());
         desired.add(labels, status.desired_tasks as f64);
@@ -42,7 +42,7 @@ fn jobs(scrape: &Scrape, view: &Tables) {
         "When a run of the job last completed, or 0.",
         ["service", "stack"],
     );
-    for service in view.services().filter(|service| service.one_off.is_none()) {
+    for service in view.services().iter().filter(|service| service.one_off.is_none()) {
         let Some(job) = &service.job_status else { continue };
         // Managers up to 0.3 have recorded only the start of a run.
         let time = job.completed_at.or(job.started_at.filter(|_| job.state == JobState::Complete));
@@ -54,7 +54,7 @@ fn jobs(scrape: &Scrape, view: &Tables) {
 
 fn tasks(scrape: &Scrape, view: &Tables) {
     let mut counts = BTreeMap::<_, u32>::new();
-    for task in view.tasks() {
+    for task in view.tasks().iter() {
         *counts.entry((task.status.state, reason(task))).or_default() += 1;
     }
     let tasks =
@@ -82,8 +82,11 @@ fn reason(Task { status, .. }: &Task) -> Option<&'static str> {
 fn nodes(scrape: &Scrape, view: &Tables) {
     let nodes = scrape.gauge("swarm_nodes", "Nodes of the swarm.", ["role", "state", "availability"]);
     let name = |variant: &dyn Debug| format!("{variant:?}").to_lowercase();
-    for node in view.nodes() {
-        nodes.add([&name(&node.role), &name(&node.status.state), &name(&view.availability(node))], 1.0);
+    for node in view.nodes().iter() {
+        nodes.add(
+            [&name(&node.role), &name(&node.status.state), &name(&view.nodes().availability(node))],
+            1.0,
+        );
     }
 }
 
@@ -95,9 +98,9 @@ fn networks(scrape: &Scrape, view: &Tables) {
         "Addresses in use, including the network's own.",
         labels,
     );
-    for network in view.networks() {
+    for network in view.networks().iter() {
         for subnet in network.state.iter().flat_map(|state| &state.subnets) {
-            let usage = subnet.usage(view.addresses_in_use(&network.id).map(|(address, _)| *address));
+            let usage = subnet.usage(view.addresses().on_network(&network.id).map(|(address, _)| *address));
             let labels = [network.name(), &subnet.net.to_string()];
             free.add(labels, usage.available as f64);
             used.add(labels, usage.in_use as f64);
@@ -111,8 +114,8 @@ fn multicast(scrape: &Scrape, view: &Tables) {
         "Nodes that get a network's multicast and broadcast.",
         ["network"],
     );
-    for network in view.networks().filter(|network| network.spec.has_multicast()) {
-        nodes.add([network.name()], view.nodes_by_network(&network.id).count() as f64);
+    for network in view.networks().iter().filter(|network| network.spec.has_multicast()) {
+        nodes.add([network.name()], view.network_usage().nodes_on(&network.id).count() as f64);
     }
 }
 
@@ -127,7 +130,7 @@ fn routes(scrape: &Scrape, view: &Tables) {
         "1 if the last attempt to get the certificate has failed.",
         ["host"],
     );
-    for certificate in view.routed_hosts().filter_map(|host| view.host_certificate(host)) {
+    for certificate in view.routes().hosts().filter_map(|host| view.host_certificates().get(host)) {
         let labels = [certificate.id.as_str()];
         failing.add(labels, certificate.failure.is_some().into());
         if let Some(issued) = &certificate.issued {

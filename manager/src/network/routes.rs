@@ -33,14 +33,16 @@ pub(crate) const PORTS: [Port; 2] = [
 pub(crate) fn check(tables: &Tables, id: &ServiceId, spec: &ServiceSpec) -> Result<(), Error> {
     check_ports(tables, id, spec)?;
     for route in &spec.routes {
-        if let Some((other, _)) = tables.route_conflict(id, route) {
+        if let Some((other, _)) = tables.routes().conflict(id, route) {
             let remedy =
                 format!("service {:?} has this route: choose another host name or path", other.name());
             return Err(route_refusal(route, remedy));
         }
         let Some(name) = route.secret() else { continue };
-        let secret =
-            tables.data_by_name(DataKind::Secret, name).ok_or_else(|| Error::not_found("secret", name))?;
+        let secret = tables
+            .data_objects()
+            .by_name(DataKind::Secret, name)
+            .ok_or_else(|| Error::not_found("secret", name))?;
         read_certificate(
             &route.host,
             CertificateSource::Secret(secret.id.clone()),
@@ -55,7 +57,7 @@ fn check_ports(tables: &Tables, id: &ServiceId, spec: &ServiceSpec) -> Result<()
     let mut routes = spec
         .routes
         .iter()
-        .chain(tables.routes().filter(|(other, _)| other.id != *id).map(|(_, route)| route));
+        .chain(tables.routes().iter().filter(|(other, _)| other.id != *id).map(|(_, route)| route));
     if let Some(config) =
         spec.ports.iter().find(|config| config.port().is_some_and(|port| PORTS.contains(&port)))
         && let Some(route) = routes.next()
@@ -66,7 +68,7 @@ fn check_ports(tables: &Tables, id: &ServiceId, spec: &ServiceSpec) -> Result<()
     }
     let Some(route) = spec.routes.first() else { return Ok(()) };
     for port in PORTS {
-        if let Some(other) = tables.port_holders(port).find(|other| other.id != *id) {
+        if let Some(other) = tables.services().by_port(port).find(|other| other.id != *id) {
             let remedy = format!(
                 "routes need port {port}, which service {:?} publishes: remove that port first",
                 other.name()
@@ -86,7 +88,7 @@ fn warning(tables: &Tables, route: &Route) -> Option<String> {
     if route.tls == Tls::None {
         return None;
     }
-    let chosen = tables.certifying_route(&route.host)?;
+    let chosen = tables.routes().certifying(&route.host)?;
     let location = route.location();
 
     if chosen.tls != route.tls {

@@ -97,7 +97,7 @@ fn read(mut report: wire::WireguardReport) -> Result<WireguardReport, Error> {
 fn with_report(tables: &Tables, id: &NodeId, report: &WireguardReport) -> Result<Option<Node>, Error> {
     let node = tables.node(id).ok_or_else(|| Error::not_found("node", id))?;
     let Some(own) = node.wireguard.as_ref().filter(|own| own.report != *report) else { return Ok(None) };
-    let mut keys = tables.nodes().filter_map(|node| node.wireguard.as_ref()?.report.public_key);
+    let mut keys = tables.nodes().iter().filter_map(|node| node.wireguard.as_ref()?.report.public_key);
     if report.public_key != own.report.public_key && keys.any(|key| Some(key) == report.public_key) {
         return Err(Error::Precondition("another node has the same WireGuard key".into()));
     }

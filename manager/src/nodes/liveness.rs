@@ -123,8 +123,12 @@ impl Liveness {
                 Some(term) => self.begin_term(term),
                 None => self.end_term(),
             }
-            let up: Vec<&Node> =
-                view.nodes().map(Arc::as_ref).filter(|node| node.status.state != NodeState::Down).collect();
+            let up: Vec<&Node> = view
+                .nodes()
+                .iter()
+                .map(Arc::as_ref)
+                .filter(|node| node.status.state != NodeState::Down)
+                .collect();
             if let Some((term, silences)) = self.silences(&up, now) {
                 let nodes = || up.iter().copied().zip(silences.iter().copied());
                 machines.probe(

@@ -91,7 +91,7 @@ impl<'a> AddressAllocator<'a> {
         if !Hosts::of_net(&subnet.net).contains(address) {
             return refuse(format!("belongs to the subnet {} itself", subnet.net));
         }
-        if let Some(owner) = self.view.address_owner(self.network, address) {
+        if let Some(owner) = self.view.addresses().owner(self.network, address) {
             let container = describe_container(self.view, self.network, address, owner);
             return refuse(format!(
                 "is in use by {}",
@@ -121,8 +121,11 @@ impl<'a> AddressAllocator<'a> {
         if self.full.contains(&subnet.net) {
             return None;
         }
-        let last =
-            self.last.get(&subnet.net).copied().or_else(|| self.view.last_address(self.network, &subnet.net));
+        let last = self
+            .last
+            .get(&subnet.net)
+            .copied()
+            .or_else(|| self.view.cursors().last_address(self.network, &subnet.net));
         let is_free = |address: &IpAddr| !self.chosen.contains(address) && !self.is_used(subnet, *address);
         let free = subnet.hosts().after(last).find(is_free);
         if free.is_none() {
@@ -136,7 +139,7 @@ impl<'a> AddressAllocator<'a> {
     fn is_used(&self, subnet: &Subnet, address: IpAddr) -> bool {
         subnet.is_own(address)
             || self.taken.contains_key(&address)
-            || self.view.address_owner(self.network, address).is_some()
+            || self.view.addresses().owner(self.network, address).is_some()
     }
 }
 
@@ -146,7 +149,7 @@ fn with_mask(address: IpAddr, subnet: &Subnet) -> IpNet {
 
 /// The addresses that the specs of services on the network request.
 fn chosen_addresses<'a>(view: &'a Tables, network: &'a NetworkId) -> impl Iterator<Item = IpAddr> {
-    let configs = view.services_by_network(network).flat_map(|service| &service.spec.task.networks);
+    let configs = view.services().by_network(network).flat_map(|service| &service.spec.task.networks);
     let configs = configs.filter(move |config| config.network == *network);
     configs.flat_map(|config| &config.addresses).filter_map(|address| address.parse().ok())
 }

@@ -19,7 +19,7 @@ pub(crate) fn check(tables: &Tables, capability: Capability) -> Result<(), Error
 
 /// The reason of that refusal, for errors that say more.
 pub(crate) fn obstacle(tables: &Tables, capability: Capability) -> Option<String> {
-    let manager = tables.managers().find(|manager| !manager.can(capability))?;
+    let manager = tables.nodes().managers().find(|manager| !manager.can(capability))?;
     Some(must_upgrade("manager", manager.hostname(), capability))
 }
 
@@ -42,7 +42,7 @@ pub(crate) fn check_ports(tables: &Tables, service: &ServiceId, ports: &[PortCon
     }
     check(tables, needed)?;
     let mut mesh =
-        tables.nodes().filter(|node| node.can(Capability::RoutingMesh) && !node.stays_out_of_mesh());
+        tables.nodes().iter().filter(|node| node.can(Capability::RoutingMesh) && !node.stays_out_of_mesh());
     match mesh.find(|node| !node.can(needed)) {
         Some(node) => Err(Error::Precondition(must_upgrade("node", node.hostname(), needed))),
         None => Ok(()),

@@ -11,6 +11,6 @@ pub fn orphan(tx: &mut Transaction, task: &Task, message: &str) {
 
 /// Gives up all tasks of the node that have not ended.
 pub fn orphan_all(tx: &mut Transaction, node: &NodeId, message: &str) {
-    let live = tx.tasks_by_node(node).filter(|task| !task.status.state.is_terminal());
+    let live = tx.tasks().by_node(node).filter(|task| !task.status.state.is_terminal());
     live.cloned().collect::<Vec<_>>().iter().for_each(|task| orphan(tx, task, message));
 }

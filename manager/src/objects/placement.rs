@@ -28,7 +28,7 @@ use self::constraint::Constraint;
 /// tasks.
 pub fn accepts_tasks(view: &Tables, node: &Node) -> bool {
     node.status.state == NodeState::Ready
-        && view.availability(node) == Availability::Active
+        && view.nodes().availability(node) == Availability::Active
         && node.spec.membership == Membership::Accepted
         && node.conditions().blocking().is_none()
 }

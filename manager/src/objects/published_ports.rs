@@ -61,7 +61,7 @@ fn replicas(spec: &ServiceSpec) -> u64 {
 /// Refuses the ports of the swarm itself. Those of managers differ from the default if their operators have said so.
 fn check_managers(tables: &Tables, spec: &ServiceSpec) -> Result<(), Error> {
     let listen_port = |node: &Node| node.manager.as_ref()?.addr.rsplit_once(':')?.1.parse().ok();
-    let control = tables.managers().filter_map(|node| listen_port(node));
+    let control = tables.nodes().managers().filter_map(|node| listen_port(node));
     let control = control.chain(tables.dashboard().map(|dashboard| dashboard.listen.port()));
     let control = control.map(|number| Port { protocol: Protocol::Tcp, number });
     let tunnels =
@@ -78,13 +78,14 @@ fn check_managers(tables: &Tables, spec: &ServiceSpec) -> Result<(), Error> {
 /// Refuses a port that another service has published, or that the scheduler has chosen for its task.
 fn check_free(tables: &Tables, id: &ServiceId, config: &PortConfig) -> Result<(), Error> {
     let Some(port) = config.port() else { return Ok(()) };
-    let service = tables.port_conflict(id, config).map(|other| other.name());
+    let service = tables.services().port_conflict(id, config).map(|other| other.name());
     let overlaps = |own: &PortConfig| own.port() == Some(port) && own.is_on(config.host_ip);
     let was_chosen_for =
         |task: &&Task| task.service != *id && task.is_placed() && task.host_ports().any(overlaps);
     let task = || {
         let may_be_chosen = config.is_in_mesh() && DYNAMIC_HOST_PORTS.contains(&port.number);
-        let mut tasks = may_be_chosen.then(|| tables.tasks()).into_iter().flatten().map(|task| &**task);
+        let mut tasks =
+            may_be_chosen.then(|| tables.tasks().iter()).into_iter().flatten().map(|task| &**task);
         tasks.find(was_chosen_for).map(|task| task.service_annotations.name.as_str())
     };
     match service.or_else(task) {
@@ -107,9 +108,9 @@ fn check_room(tables: &Tables, id: &ServiceId, spec: &ServiceSpec) -> Result<(),
         let competes = |own: &PortConfig| fixed.overlapping(own).next().is_some();
         stays && task.service != *id && task.host_ports().any(competes)
     };
-    let eligible = tables.nodes().filter(|node| placement::is_eligible(&spec.task, node));
+    let eligible = tables.nodes().iter().filter(|node| placement::is_eligible(&spec.task, node));
     let holders: Vec<Option<&Task>> =
-        eligible.map(|node| tables.tasks_by_node(&node.id).map(|task| &**task).find(has_port)).collect();
+        eligible.map(|node| tables.tasks().by_node(&node.id).map(|task| &**task).find(has_port)).collect();
     let free = holders.iter().filter(|holder| holder.is_none()).count() as u64;
     if holders.is_empty() || free >= replicas(spec) {
         return Ok(());
@@ -142,7 +143,8 @@ fn choose_ports(
         Protocol::ALL.map(|_| DYNAMIC_MESH_PORTS.cycle().skip(skipped).take(DYNAMIC_MESH_PORTS.len()));
     for config in unchosen(&mut ports) {
         let protocol = config.protocol;
-        let is_free = |port: &Port| !taken.contains(port) && tables.port_holders(*port).next().is_none();
+        let is_free =
+            |port: &Port| !taken.contains(port) && tables.services().by_port(*port).next().is_none();
         let free =
             candidates[protocol as usize].by_ref().map(|number| Port { protocol, number }).find(is_free);
         let Some(port) = free else {
@@ -170,7 +172,10 @@ fn keep_chosen_ports(tables: &Tables, current: &Service, ports: &mut [PortConfig
         for config in unchosen(ports) {
             let Some(candidates) = earlier.get_mut(&(config.protocol, config.target)) else { continue };
             let is_free = |published| {
-                tables.port_conflict(&current.id, &PortConfig { published, ..config.clone() }).is_none()
+                tables
+                    .services()
+                    .port_conflict(&current.id, &PortConfig { published, ..config.clone() })
+                    .is_none()
             };
             let fits = |chosen: &&PortConfig| {
                 chosen.host_ip == config.host_ip || (may_move && is_free(chosen.published))

@@ -77,7 +77,7 @@ impl accounts_server::Accounts for Accounts {
         &self,
         _: Request<ListTokensRequest>,
     ) -> Result<Response<ListTokensResponse>, Status> {
-        let tokens = self.store.view().tokens().map(|token| (&**token).into()).collect();
+        let tokens = self.store.view().tokens().iter().map(|token| (&**token).into()).collect();
         Ok(Response::new(ListTokensResponse { tokens }))
     }
 

@@ -68,7 +68,7 @@ pub fn roll_back_automatically(
 /// Removes the services at once. The rollout removes the rest when their tasks have ended.
 pub fn remove(tx: &mut Transaction, name: &str) -> Result<(), Error> {
     let members = Members::with_one_offs(tx, name);
-    let mut stack = match tx.stack(name) {
+    let mut stack = match tx.stacks().by_name(name) {
         Some(stack) => Stack::clone(stack),
         None if members.is_empty() => return Err(Error::not_found("stack", name)),
         None => history::new_stack(name, tx.now()),
@@ -97,7 +97,7 @@ fn begin(tx: &mut Transaction, name: &str, target: Target, premises: &Premises) 
         Verdict::UnderWay | Verdict::UpToDate => {
             let mut outcome = draft.outcome;
             if !premises.is_dry_run {
-                outcome.warnings.extend(listing::failover_warnings(tx, tx.volumes_by_owner(name)));
+                outcome.warnings.extend(listing::failover_warnings(tx, tx.volumes().by_owner(name)));
             }
             Ok(outcome)
         }
@@ -145,13 +145,13 @@ fn check_labels(tables: &Tables, spec: &StackSpec) -> Result<(), Error> {
     for mut network in spec.networks.iter().cloned() {
         network.annotations.labels.remove(resources::CLOSED_LABEL);
         let name = &network.annotations.name;
-        let current = tables.network_by_name(name).map(|it| &it.spec);
+        let current = tables.networks().by_name(name).map(|it| &it.spec);
         validate::network_labels(&network, current).map_err(|error| error.about("network", name))?;
     }
 
     for service in &spec.services {
         let name = service.name();
-        let current = tables.service_by_name(name).map(|it| &*it.spec);
+        let current = tables.services().by_name(name).map(|it| &*it.spec);
         validate::setting_labels(&service.spec, current).map_err(|error| error.about("service", name))?;
     }
     Ok(())

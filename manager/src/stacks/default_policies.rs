@@ -22,16 +22,16 @@ pub(super) struct Plan {
 
 /// It runs before a takeover, whose revision would claim the operator's defaults.
 pub(super) fn plan(tables: &Tables, stack_name: &str, wanted: &[NetworkSpec]) -> Plan {
-    let stack = tables.stack(stack_name);
+    let stack = tables.stacks().by_name(stack_name);
     let mut plan = Plan::default();
     plan.replaced.extend(stack.iter().flat_map(|stack| stack.replaced_policies.clone()));
-    plan.replaced.retain(|name, _| tables.network_by_name(name).is_some());
+    plan.replaced.retain(|name, _| tables.networks().by_name(name).is_some());
 
     for spec in wanted {
         let name = &spec.annotations.name;
         let mut next = spec.clone();
 
-        if let Some(network) = tables.network_by_name(name)
+        if let Some(network) = tables.networks().by_name(name)
             && network.spec.annotations.stack() == Some(stack_name)
         {
             let actual = network.spec.default_policy();

@@ -25,7 +25,7 @@ impl Snapshot {
     /// Returns `None` if nothing was changed by hand. It runs before the deploy of `next` writes anything.
     pub fn take(tables: &Tables, stack: &Stack, next: &StackSpec) -> Option<Self> {
         let number = last_good(stack);
-        let base: &Revision = tables.revision(&stack.revision_id(number))?;
+        let base: &Revision = tables.revisions().get(&stack.revision_id(number))?;
         let mut snapshot =
             Self { spec: base.spec.clone(), data: base.data.clone(), state: RolloutState::Failed };
 
@@ -87,7 +87,7 @@ fn keep_changes(
 
 /// If the revision names no default, `default_policies` brings the operator's back.
 fn keep_default_policy(tables: &Tables, declared: &mut NetworkSpec) {
-    if let Some(network) = tables.network_by_name(&declared.annotations.name)
+    if let Some(network) = tables.networks().by_name(&declared.annotations.name)
         && network.spec.annotations.stack() == declared.annotations.stack()
         && let Some(policy) = declared.driver.options.get_mut(POLICY_OPTION)
     {
@@ -96,7 +96,9 @@ fn keep_default_policy(tables: &Tables, declared: &mut NetworkSpec) {
 }
 
 fn keep_present_version(tables: &Tables, id: &mut DataId) {
-    if let Some(present) = tables.data_object(id).and_then(|version| tables.present_version(version)) {
+    if let Some(present) =
+        tables.data_objects().get(id).and_then(|version| tables.data_objects().present_version(version))
+    {
         id.clone_from(&present.id);
     }
 }

@@ -28,14 +28,14 @@ pub(crate) fn forecast(tx: &Transaction, stack: &Stack) -> Result<Vec<Change>, E
     let mut changes = Vec::new();
 
     if rollout.state == RolloutState::Deploying
-        && let Some(revision) = tx.revision(&stack.revision_id(stack.revision()))
+        && let Some(revision) = tx.revisions().get(&stack.revision_id(stack.revision()))
     {
         let mut trial = tx.trial();
         for wanted in &revision.spec.services {
             let name = wanted.name();
             let step = rollout.steps.get(name).ok_or_else(|| Error::not_found("service", name))?;
             let before = service::apply(&mut trial, wanted, step, Kind::of(rollout))?;
-            let after = trial.service_by_name(name).ok_or_else(|| Error::not_found("service", name))?;
+            let after = trial.services().by_name(name).ok_or_else(|| Error::not_found("service", name))?;
             changes.push(Change {
                 before: before.map(Object::Service),
                 after: Some(Object::Service(after.clone())),

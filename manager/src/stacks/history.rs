@@ -46,21 +46,22 @@ pub(super) fn by_names(tables: &Tables, service: &Service) -> StackService {
     let task = Arc::make_mut(&mut spec.task);
     for config in &mut task.networks {
         config.network =
-            tables.network(&config.network).map_or(config.network.as_str(), |it| it.name()).into();
+            tables.networks().get(&config.network).map_or(config.network.as_str(), |it| it.name()).into();
     }
     task.container.data_references.iter_mut().for_each(|reference| reference.id = "".into());
     StackService { spec, has_default_restart: false, restarts_with: Vec::new() }
 }
 
 pub(super) fn current<'a>(tables: &'a Tables, stack: &Stack) -> Option<&'a Arc<Revision>> {
-    tables.revision(&stack.revision_id(stack.revision()))
+    tables.revisions().get(&stack.revision_id(stack.revision()))
 }
 
 /// The new rollout still waits for the services that the last one has removed.
 pub(super) fn next_rollout(tx: &Transaction, stack: &Stack, state: RolloutState) -> Rollout {
     let last = &stack.rollout;
     let removed = last.displaced.iter().chain(&last.obsolete.services);
-    let is_stopping = |id: &&_| Tables::service(tx, id).is_none() && tx.tasks_by_service(id).next().is_some();
+    let is_stopping =
+        |id: &&_| Tables::service(tx, id).is_none() && tx.tasks().by_service(id).next().is_some();
 
     Rollout {
         displaced: removed.filter(is_stopping).cloned().collect(),
@@ -76,7 +77,9 @@ pub(super) fn revisions<'a>(
     stack: &'a Stack,
 ) -> impl Iterator<Item = (&'a Revision, RolloutState)> {
     let statuses = stack.history.iter().rev();
-    statuses.filter_map(|status| Some((&**tables.revision(&stack.revision_id(status.number))?, status.state)))
+    statuses.filter_map(|status| {
+        Some((&**tables.revisions().get(&stack.revision_id(status.number))?, status.state))
+    })
 }
 
 /// The last revision that was deployed successfully always stays, so that a rollback has a target.
@@ -109,7 +112,7 @@ pub(super) fn set_state(stack: &mut Stack, state: RolloutState) {
 }
 
 pub(super) fn save(tx: &mut Transaction, stack: Stack) {
-    if tx.stack(stack.id.as_str()).is_some() { tx.update(stack) } else { tx.create(stack) }
+    if tx.stacks().by_name(stack.id.as_str()).is_some() { tx.update(stack) } else { tx.create(stack) }
 }
 
 /// Removes the stack's own object, and its revisions.

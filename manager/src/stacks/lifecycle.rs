@@ -113,8 +113,10 @@ fn replace_tasks(tx: &mut Transaction, service: &Service) -> Result<(), Error> {
 
 /// Adds the running services whose `depends_on` has `restart: true` for a selected one.
 fn add_followers(tables: &Tables, stack: &str, selection: &mut Selection) {
-    let revision =
-        tables.stack(stack).and_then(|stack| tables.revision(&stack.revision_id(stack.revision())));
+    let revision = tables
+        .stacks()
+        .by_name(stack)
+        .and_then(|stack| tables.revisions().get(&stack.revision_id(stack.revision())));
 
     // A revision lists each service after its dependencies, so one pass finds all.
     for wanted in revision.iter().flat_map(|revision| &revision.spec.services) {
@@ -130,7 +132,7 @@ fn add_followers(tables: &Tables, stack: &str, selection: &mut Selection) {
 /// Leaves out the jobs that do not run now. The result of an earlier run says nothing about this request.
 fn worth_following(tables: &Tables, selection: Selection) -> Vec<String> {
     let is_idle_job = |name: &String| {
-        let run = tables.service_by_name(name).and_then(|service| service.job_status.as_ref());
+        let run = tables.services().by_name(name).and_then(|service| service.job_status.as_ref());
         run.is_some_and(|run| run.state != JobState::Running)
     };
     selection.into_keys().filter(|name| !is_idle_job(name)).collect()
@@ -138,7 +140,9 @@ fn worth_following(tables: &Tables, selection: Selection) -> Vec<String> {
 
 /// Fails the steps of the stopped services. A rollout would otherwise start them again, or claim that they run.
 fn interrupt_rollout(tx: &mut Transaction, name: &str, is_stopped: impl Fn(&str) -> bool) {
-    let Some(stack) = tx.stack(name).filter(|stack| stack.rollout.state == RolloutState::Deploying) else {
+    let Some(stack) =
+        tx.stacks().by_name(name).filter(|stack| stack.rollout.state == RolloutState::Deploying)
+    else {
         return;
     };
     let mut stack = Stack::clone(stack);

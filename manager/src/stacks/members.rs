@@ -17,10 +17,13 @@ pub(super) struct Members {
 impl Members {
     pub fn of(tables: &Tables, stack: &str) -> Self {
         let is_own = |annotations: &Annotations| annotations.stack() == Some(stack);
-        let data = tables.data_objects(DataKind::Secret).chain(tables.data_objects(DataKind::Config));
+        let data = tables
+            .data_objects()
+            .by_kind(DataKind::Secret)
+            .chain(tables.data_objects().by_kind(DataKind::Config));
         Self {
-            services: tables.services().filter(|it| it.member_of() == Some(stack)).cloned().collect(),
-            networks: tables.networks().filter(|it| is_own(&it.spec.annotations)).cloned().collect(),
+            services: tables.services().iter().filter(|it| it.member_of() == Some(stack)).cloned().collect(),
+            networks: tables.networks().iter().filter(|it| is_own(&it.spec.annotations)).cloned().collect(),
             data: data.filter(|it| is_own(&it.spec.annotations)).cloned().collect(),
         }
     }
@@ -28,7 +31,7 @@ impl Members {
     /// Everything that goes when the stack is removed.
     pub fn with_one_offs(tables: &Tables, stack: &str) -> Self {
         let mut members = Self::of(tables, stack);
-        let own = tables.one_offs().filter(|job| job.spec.annotations.stack() == Some(stack));
+        let own = tables.services().one_offs().filter(|job| job.spec.annotations.stack() == Some(stack));
         members.services.extend(own.filter_map(|job| tables.service(&job.id)).cloned());
         members
     }
@@ -40,7 +43,7 @@ impl Members {
 
 /// Finds a service of the stack by its full name.
 pub(super) fn service<'a>(tables: &'a Tables, stack: &str, name: &str) -> Result<&'a Arc<Service>, Error> {
-    let found = tables.service_by_name(name).filter(|service| service.member_of() == Some(stack));
+    let found = tables.services().by_name(name).filter(|service| service.member_of() == Some(stack));
     found.ok_or_else(|| Error::not_found("service", name))
 }
 

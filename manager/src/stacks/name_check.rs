@@ -37,5 +37,5 @@ pub fn check_name(
 }
 
 fn exists(tables: &Tables, stack: &str) -> bool {
-    tables.stack(stack).is_some() || !Members::of(tables, stack).services.is_empty()
+    tables.stacks().by_name(stack).is_some() || !Members::of(tables, stack).services.is_empty()
 }

@@ -67,7 +67,7 @@ fn carries_files(config: &DataObject) -> bool {
 }
 
 fn was_deployed(tables: &Tables, version: &DataObject) -> bool {
-    tables.revisions().any(|revision| revision.data.contains(&version.id))
+    tables.revisions().iter().any(|revision| revision.data.contains(&version.id))
 }
 
 /// Keeps the members that `wanted` lacks and `is_pruned` accepts. Configs with files of the project go as
@@ -83,8 +83,8 @@ pub(super) fn choose(
     members.networks.retain(|it| !wanted.has("network", it.name()) && is_pruned("network", it.name()));
     members.data.retain(|it| {
         let kind = it.spec.kind.name();
-        let is_internal =
-            carries_files(it) && tables.references_to(it).all(|(user, _)| wanted.has("service", user.name()));
+        let is_internal = carries_files(it)
+            && tables.data_usage().references_to(it).all(|(user, _)| wanted.has("service", user.name()));
         !wanted.has(kind, it.name())
             && ((is_internal && was_deployed(tables, it)) || is_pruned(kind, it.name()))
     });
@@ -125,7 +125,7 @@ pub(super) fn displaced(
         old.spec.annotations.stack() == Some(stack) && modes[old.name()] != discriminant(&old.spec.mode)
     };
     let changing =
-        modes.keys().filter_map(|name| tables.service_by_name(name)).filter(|old| has_other_mode(old));
+        modes.keys().filter_map(|name| tables.services().by_name(name)).filter(|old| has_other_mode(old));
     competing.chain(changing).map(|service| service.id.clone()).collect()
 }
 
@@ -139,12 +139,12 @@ fn claims(spec: &ServiceSpec) -> impl Iterator<Item = String> {
 
 /// Returns whether a task of these services may still run.
 pub(super) fn is_stopping(view: &Tables, services: &[ServiceId]) -> bool {
-    services.iter().flat_map(|service| view.tasks_by_service(service)).any(|task| may_still_run(view, task))
+    services.iter().flat_map(|service| view.tasks().by_service(service)).any(|task| may_still_run(view, task))
 }
 
 /// Returns whether the tasks of the removed services have ended, and have left their networks.
 pub(super) fn is_released(view: &Tables, rollout: &Rollout) -> bool {
-    let mut networks = rollout.obsolete.networks.iter().filter_map(|id| view.network(id));
+    let mut networks = rollout.obsolete.networks.iter().filter_map(|id| view.networks().get(id));
     !is_stopping(view, &rollout.displaced)
         && !is_stopping(view, &rollout.obsolete.services)
         && !networks.any(|network| edit::network::is_about_to_be_unused(view, network))
@@ -154,11 +154,11 @@ pub(super) fn is_released(view: &Tables, rollout: &Rollout) -> bool {
 pub(super) fn remove_resources(tx: &mut Transaction, obsolete: &Obsolete) -> Vec<String> {
     let mut errors = Vec::new();
     for id in &obsolete.networks {
-        let Some(network) = tx.network(id).cloned() else { continue };
+        let Some(network) = tx.networks().get(id).cloned() else { continue };
         errors.extend(edit::network::remove(tx, &network, usize::MAX).err());
     }
     for id in &obsolete.data {
-        let Some(version) = tx.data_object(id).filter(|version| !version.is_retired).cloned() else {
+        let Some(version) = tx.data_objects().get(id).filter(|version| !version.is_retired).cloned() else {
             continue;
         };
         errors.extend(edit::data::remove(tx, &version).err());

@@ -19,7 +19,7 @@ pub(super) fn check_step(tx: &Transaction, rollout: &Rollout, wanted: &StackServ
     let before = service::apply(&mut trial, wanted, step, Kind::of(rollout))?;
     let current = before.as_ref().map(|service| &*service.spec);
     let after =
-        trial.service_by_name(wanted.name()).ok_or_else(|| Error::not_found("service", wanted.name()))?;
+        trial.services().by_name(wanted.name()).ok_or_else(|| Error::not_found("service", wanted.name()))?;
 
     Check::new(&trial, grant).step(current, &after.spec).map_err(Error::Denied)
 }
@@ -41,7 +41,7 @@ pub(super) fn confine_fallback(tables: &Tables, stack: &Stack, target: &mut Stac
 
     let planned = default_policies::plan(tables, stack.id.as_str(), &target.networks).networks;
     for (declared, planned) in target.networks.iter_mut().zip(&planned) {
-        if let Some(network) = tables.network_by_name(&planned.annotations.name)
+        if let Some(network) = tables.networks().by_name(&planned.annotations.name)
             && planned.driver.options.contains_key(POLICY_OPTION)
             && policy_limits::check_network(tables, grant, Some(&network.spec), planned).is_err()
         {

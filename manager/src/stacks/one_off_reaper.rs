@@ -32,7 +32,7 @@ impl Reconciler for OneOffReaper {
     /// One-off tasks are few, so each plan reads all of them.
     fn plan(&self, view: &Tables, _: &WorkItems<ServiceId>, now: SystemTime) -> Plan<ServiceId, ServiceId> {
         let mut plan = Plan::default();
-        for job in view.one_offs() {
+        for job in view.services().one_offs() {
             let Some(expiry) = self.expiry(job) else { continue };
             if expiry <= now {
                 plan.actions.push(job.id.clone());

@@ -18,7 +18,7 @@ pub(super) fn ensure_network(tx: &mut Transaction, spec: &NetworkSpec) -> Result
     let mut spec = spec.clone();
     let is_closed = spec.annotations.labels.remove(CLOSED_LABEL).is_some();
 
-    let Some(network) = tx.network_by_name(&spec.annotations.name).cloned() else {
+    let Some(network) = tx.networks().by_name(&spec.annotations.name).cloned() else {
         edit::network::create(tx, NetworkId::from_random(rand::random()), spec)?;
         return Ok(Effect::Create);
     };
@@ -66,7 +66,7 @@ pub(super) fn ensure_network(tx: &mut Transaction, spec: &NetworkSpec) -> Result
 
 /// Returns a warning for each existing network that the transaction makes attachable.
 pub(super) fn opened_networks(tx: &Transaction, specs: &[NetworkSpec]) -> Vec<String> {
-    let is_attachable = |tables: &Tables, name: &str| Some(tables.network_by_name(name)?.spec.attachable);
+    let is_attachable = |tables: &Tables, name: &str| Some(tables.networks().by_name(name)?.spec.attachable);
     let names = specs.iter().map(|spec| spec.annotations.name.as_str());
 
     names
@@ -87,7 +87,7 @@ pub(super) fn ensure_data(
     spec: &DataSpec,
     earlier: Option<&DataId>,
 ) -> Result<(DataId, Effect), Error> {
-    let present = tx.data_by_name(spec.kind, &spec.annotations.name).cloned();
+    let present = tx.data_objects().by_name(spec.kind, &spec.annotations.name).cloned();
     let stack = spec.annotations.stack();
     if let Some(present) = &present {
         check_owner(spec.kind.name(), &present.spec.annotations, stack)?;
@@ -99,12 +99,14 @@ pub(super) fn ensure_data(
             return Ok((present.id.clone(), Effect::Update));
         }
     }
-    let has_same_origin =
-        |earlier: &&_| present.as_ref().is_none_or(|it| tx.present_version(earlier) == Some(it));
-    let version = match earlier.and_then(|id| tx.data_object(id)).map(|it| &**it).filter(has_same_origin) {
-        Some(earlier) => DataObject { is_retired: false, ..earlier.clone() },
-        None => new_version(spec, present.as_deref()),
+    let has_same_origin = |earlier: &&_| {
+        present.as_ref().is_none_or(|it| tx.data_objects().present_version(earlier) == Some(it))
     };
+    let version =
+        match earlier.and_then(|id| tx.data_objects().get(id)).map(|it| &**it).filter(has_same_origin) {
+            Some(earlier) => DataObject { is_retired: false, ..earlier.clone() },
+            None => new_version(spec, present.as_deref()),
+        };
     let id = version.id.clone();
     let Some(present) = present else {
         edit::data::put(tx, version);

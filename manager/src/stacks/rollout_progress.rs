@@ -26,7 +26,7 @@ pub fn progress(view: &Tables, stack: &Stack, now: SystemTime) -> BTreeMap<Strin
                 _ => "pending".into(),
             },
             StepState::Applied => {
-                let Some(service) = view.service_by_name(name) else { continue };
+                let Some(service) = view.services().by_name(name) else { continue };
                 convergence(view, service, entry.step.since, now).describe(view, service, now)
             }
             StepState::Done | StepState::Failed | StepState::Skipped => continue,

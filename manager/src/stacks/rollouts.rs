@@ -47,7 +47,9 @@ impl Reconciler for Rollouts {
             Object::DataObject(version) => &version.spec.annotations,
             _ => return Vec::new(),
         };
-        let Some(stack) = member.stack().and_then(|name| view.stack(name)) else { return Vec::new() };
+        let Some(stack) = member.stack().and_then(|name| view.stacks().by_name(name)) else {
+            return Vec::new();
+        };
 
         // Between rollouts, it only matters whether the stack has lost its last object.
         if matches!(change.object(), Object::Task(_)) && !stack.rollout.is_in_progress() {
@@ -58,8 +60,10 @@ impl Reconciler for Rollouts {
 
     fn plan(&self, view: &Tables, items: &WorkItems<StackName>, now: SystemTime) -> Plan<StackName, Action> {
         let stacks = match items {
-            WorkItems::All => Vec::from_iter(view.stacks()),
-            WorkItems::Only(names) => names.iter().filter_map(|name| view.stack(name.as_str())).collect(),
+            WorkItems::All => Vec::from_iter(view.stacks().iter()),
+            WorkItems::Only(names) => {
+                names.iter().filter_map(|name| view.stacks().by_name(name.as_str())).collect()
+            }
         };
 
         let mut plan = Plan::default();
@@ -76,7 +80,7 @@ impl Reconciler for Rollouts {
     }
 
     fn apply(&self, action: &Action, _: SystemTime, tx: &mut Transaction) {
-        if let Some(stack) = tx.stack(action.stack.as_str())
+        if let Some(stack) = tx.stacks().by_name(action.stack.as_str())
             && stack.rollout.number == action.rollout
         {
             let stack = Stack::clone(stack);
@@ -92,6 +96,6 @@ fn affected_by_node(change: &Change, view: &Tables) -> Vec<StackName> {
         return Vec::new();
     }
 
-    let in_progress = view.stacks().filter(|stack| stack.rollout.is_in_progress());
+    let in_progress = view.stacks().iter().filter(|stack| stack.rollout.is_in_progress());
     in_progress.map(|stack| stack.id.clone()).collect()
 }

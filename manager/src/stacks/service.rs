@@ -25,7 +25,7 @@ pub(super) fn apply(
     kind: Kind,
 ) -> Result<Option<Arc<Service>>, Error> {
     let attempt = Attempt { id: rand::random(), is_first: true };
-    let current = tx.services_by_dns_name(wanted.name()).next().cloned();
+    let current = tx.services().by_dns_name(wanted.name()).next().cloned();
     let Some(current) = current else {
         edit::service::check_new(&wanted.spec, tx.now())?;
         edit::service::create(tx, &ServiceId::from_random(rand::random()), &wanted.spec, attempt)?;
@@ -47,7 +47,7 @@ pub(super) fn apply(
 
 /// Keeps `service rollback` from returning to the spec of a deploy that has failed and was taken back.
 pub(super) fn forget_failed_spec(tx: &mut Transaction, name: &str) {
-    if let Some(restored) = tx.service_by_name(name).cloned() {
+    if let Some(restored) = tx.services().by_name(name).cloned() {
         tx.update(Service { previous_spec: None, ..Arc::unwrap_or_clone(restored) });
     }
 }
@@ -60,10 +60,10 @@ pub(super) fn replicas(spec: &ServiceSpec) -> Option<u64> {
 /// Returns the spec with the number of replicas that the service will have, which may have been set by hand.
 pub(super) fn as_scaled<'a>(tables: &Tables, wanted: &'a ServiceSpec) -> Cow<'a, ServiceSpec> {
     let name = &wanted.annotations.name;
-    let stack = wanted.annotations.stack().and_then(|stack| tables.stack(stack));
+    let stack = wanted.annotations.stack().and_then(|stack| tables.stacks().by_name(stack));
     let last_asked = stack.and_then(|stack| stack.rollout.steps.get(name)?.replicas);
 
-    match tables.service_by_name(name).map(|service| &service.spec) {
+    match tables.services().by_name(name).map(|service| &service.spec) {
         Some(stored) if stored.mode != wanted.mode && keeps_replicas(stored, wanted, last_asked) => {
             Cow::Owned(ServiceSpec { mode: stored.mode, ..wanted.clone() })
         }

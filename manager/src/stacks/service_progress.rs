@@ -35,7 +35,7 @@ pub fn service_progress(
 }
 
 fn judge_stop(view: &Tables, service: &Service, progress: &mut StackProgressResponse) {
-    for task in view.tasks_by_service(&service.id).filter(|task| !task.status.state.is_terminal()) {
+    for task in view.tasks().by_service(&service.id).filter(|task| !task.status.state.is_terminal()) {
         if task.desired <= TaskState::Running || may_still_run(view, task) {
             progress.pending.insert(service.name().into(), "stopping".into());
         } else if task.is_placed()
@@ -61,7 +61,7 @@ fn judge_start(
         Convergence::Converged => {
             progress
                 .warnings
-                .extend(listing::failover_warnings(view, view.volumes_by_service(service.name())));
+                .extend(listing::failover_warnings(view, view.volumes().by_service(service.name())));
         }
         Convergence::Failed { reason, task } => {
             let task_id = task.map(|task| task.id.to_string()).unwrap_or_default();

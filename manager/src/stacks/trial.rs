@@ -81,7 +81,7 @@ impl<'a> Trial<'a> {
 
         let before = service::apply(&mut self.tx, wanted, &step, self.kind)?;
         let after =
-            self.tx.service_by_name(name).cloned().ok_or_else(|| Error::not_found("service", name))?;
+            self.tx.services().by_name(name).cloned().ok_or_else(|| Error::not_found("service", name))?;
         let change = match before {
             Some(before) => self.describe_update(name, &before, &after, reason_to_force),
             None => change("service", name, Effect::Create),
@@ -141,7 +141,7 @@ impl<'a> Trial<'a> {
     /// The reason to replace the service's tasks, or to run the job, even if its spec stays the same.
     fn reason_to_force(&self, wanted: &StackService) -> Option<String> {
         let name = wanted.name();
-        let current = self.tx.service_by_name(name)?;
+        let current = self.tx.services().by_name(name)?;
 
         if self.migrations.contains(name) && self.is_migration_due(current) {
             return Some("it runs once for each revision".into());
@@ -180,7 +180,8 @@ impl<'a> Trial<'a> {
     fn has_recovered(&self, service: &Service, last: &Step) -> bool {
         let mut live = self
             .tx
-            .tasks_by_service(&service.id)
+            .tasks()
+            .by_service(&service.id)
             .filter(|task| task.desired <= TaskState::Running)
             .peekable();
         last.effect == Effect::Keep
@@ -195,7 +196,7 @@ impl<'a> Trial<'a> {
         }
 
         let is_replaced = |task: &Task| task.desired <= TaskState::Running && !task.is_current_for(after);
-        let outdated = self.tx.tasks_by_service(&after.id).filter(|task| is_replaced(task));
+        let outdated = self.tx.tasks().by_service(&after.id).filter(|task| is_replaced(task));
         outdated.filter_map(|task| Some(task.annotations.name.rsplit_once('.')?.0.to_owned())).collect()
     }
 }

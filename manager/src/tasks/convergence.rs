@@ -72,7 +72,7 @@ pub fn settled_convergence<'a>(
     }
 
     let total = desired_tasks(view, service);
-    let tasks = Vec::from_iter(view.tasks_by_service(&service.id).filter(|task| is_reported(view, task)));
+    let tasks = Vec::from_iter(view.tasks().by_service(&service.id).filter(|task| is_reported(view, task)));
     let has_surplus =
         tasks.len() as u64 > total || tasks.iter().any(|task| task.desired > TaskState::Running);
     let stable_at = tasks.iter().map(|task| task.status.since().max(since) + STABLE_TIME).max();
@@ -147,7 +147,7 @@ fn judge_run<'a>(
     since: SystemTime,
     now: SystemTime,
 ) -> Convergence<'a> {
-    let tasks = view.tasks_by_service(&service.id).map(|task| &**task);
+    let tasks = view.tasks().by_service(&service.id).map(|task| &**task);
     let tasks = Vec::from_iter(tasks.filter(|task| task.job_iteration == job.iteration));
     let slots = group(service, tasks.iter().copied());
     match job.state {
@@ -166,7 +166,7 @@ fn judge_run<'a>(
     }
 
     // A placed task makes room for the others when it ends.
-    let is_idle = !view.tasks_by_service(&service.id).any(|task| may_still_run(view, task));
+    let is_idle = !view.tasks().by_service(&service.id).any(|task| may_still_run(view, task));
     let pending = open.iter().find_map(|slot| pending_task(view, slot));
     let last_change =
         tasks.iter().map(|task| task.status.since()).chain(job.started_at).fold(since, SystemTime::max);
@@ -203,7 +203,7 @@ impl<'a> Convergence<'a> {
         let &Self::Progressing { done, total, .. } = self else { return String::new() };
         let verb = if service.spec.mode.is_job() { "completed" } else { "running" };
         let preparing = || {
-            let live = view.tasks_by_service(&service.id).filter(|task| task.desired <= TaskState::Running);
+            let live = view.tasks().by_service(&service.id).filter(|task| task.desired <= TaskState::Running);
             let mut starting = live.filter(|task| task.status.state < TaskState::Running);
             let is_telling = |task: &Task| !task.status.err.is_empty() || task.status.message.contains(':');
             starting.find(|task| is_telling(task)).map(|task| cause(task).to_owned())

@@ -30,7 +30,7 @@ pub(crate) fn unmet(view: &Tables, service: &Service, now: SystemTime) -> Option
     let reboot = last_reboot(view, service).filter(|at| now < *at + doubt);
     let dependency = service.spec.dependencies.iter().find(|dependency| !is_met(view, dependency, reboot))?;
     let goal = match dependency.condition {
-        _ if view.service_by_name(&dependency.service).is_none() => "be created",
+        _ if view.services().by_name(&dependency.service).is_none() => "be created",
         Condition::Started => "start",
         Condition::Healthy => "be healthy",
         Condition::Completed => "complete",
@@ -43,7 +43,7 @@ pub(crate) fn unmet(view: &Tables, service: &Service, now: SystemTime) -> Option
 
 /// The dependencies that must be healthy, and that the service's tasks reach through an overlay network.
 pub(crate) fn to_reach(view: &Tables, service: &Service) -> Vec<ServiceId> {
-    let is_overlay = |network| view.network(network).is_some_and(|it| !it.spec.is_node_local());
+    let is_overlay = |network| view.networks().get(network).is_some_and(|it| !it.spec.is_node_local());
     let shares_overlay = |other: &Service| {
         let mut own = service.spec.task.networks.iter().map(|config| &config.network);
         own.any(|network| {
@@ -51,20 +51,20 @@ pub(crate) fn to_reach(view: &Tables, service: &Service) -> Vec<ServiceId> {
         })
     };
     let healthy = service.spec.dependencies.iter().filter(|it| it.condition == Condition::Healthy);
-    let others = healthy.filter_map(|dependency| view.service_by_name(&dependency.service));
+    let others = healthy.filter_map(|dependency| view.services().by_name(&dependency.service));
     let has_tasks = |other: &Service| !other.spec.mode.is_job() && !is_switched_off(other);
     others.filter(|other| has_tasks(other) && shares_overlay(other)).map(|other| other.id.clone()).collect()
 }
 
 fn last_reboot(view: &Tables, service: &Service) -> Option<SystemTime> {
-    let own = view.tasks_by_service(&service.id).filter_map(|task| view.node(task.node.as_ref()?));
-    view.managers().chain(own).filter_map(|node| node.status.rebooted_at).max()
+    let own = view.tasks().by_service(&service.id).filter_map(|task| view.node(task.node.as_ref()?));
+    view.nodes().managers().chain(own).filter_map(|node| node.status.rebooted_at).max()
 }
 
 /// Reports from before `reboot` do not count.
 fn is_met(view: &Tables, dependency: &Dependency, reboot: Option<SystemTime>) -> bool {
-    let Some(service) = view.service_by_name(&dependency.service) else { return dependency.is_optional };
-    let tasks = || view.tasks_by_service(&service.id);
+    let Some(service) = view.services().by_name(&dependency.service) else { return dependency.is_optional };
+    let tasks = || view.tasks().by_service(&service.id);
     let is_met = match (dependency.condition, &service.job_status) {
         _ if is_switched_off(service) => true,
         (_, Some(job)) if job.has_completed || job.state == JobState::Complete => true,
@@ -97,6 +97,6 @@ fn is_up(view: &Tables, task: &Task, reboot: Option<SystemTime>) -> bool {
 
 /// Returns whether the service's newest task has exited with 0, and no other one follows.
 fn has_ended_well(view: &Tables, service: &Service) -> bool {
-    let newest = view.tasks_by_service(&service.id).max_by_key(|task| task.meta.created_at);
+    let newest = view.tasks().by_service(&service.id).max_by_key(|task| task.meta.created_at);
     newest.is_some_and(|task| task.status.state == TaskState::Complete)
 }

@@ -15,7 +15,7 @@ pub(crate) fn goals(
 ) -> BTreeMap<SlotId, Goal> {
     // Slots without a node of the swarm are given up: the node was removed, or the service was a replicated one.
     let mut goals: BTreeMap<SlotId, Goal> = slots.keys().map(|id| (id.clone(), Goal::Remove)).collect();
-    for node in view.nodes() {
+    for node in view.nodes().iter() {
         goals.insert(SlotId::Node(node.id.clone()), goal_on(node, service));
     }
     goals

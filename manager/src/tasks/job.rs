@@ -72,7 +72,7 @@ impl<'a> Run<'a> {
         let is_present =
             |task: &&Task| status.state == JobState::Running && task.job_iteration == status.iteration;
         let (present, history): (Vec<&Task>, Vec<&Task>) =
-            view.tasks_by_service(&service.id).map(|task| &**task).partition(is_present);
+            view.tasks().by_service(&service.id).map(|task| &**task).partition(is_present);
         let history = group(service, history);
         let mut run = Self { view, service, status: status.clone(), begun: BTreeMap::new(), history };
         for (id, tasks) in group(service, present) {
@@ -138,7 +138,13 @@ impl<'a> Run<'a> {
         }
         let is_due = |id: &SlotId| !self.begun.contains_key(id) && self.has_slot(id);
         let Mode::ReplicatedJob { max_concurrent, completions } = self.service.spec.mode else {
-            return self.view.nodes().map(|node| SlotId::Node(node.id.clone())).filter(is_due).collect();
+            return self
+                .view
+                .nodes()
+                .iter()
+                .map(|node| SlotId::Node(node.id.clone()))
+                .filter(is_due)
+                .collect();
         };
         let limit = usize::try_from(max_concurrent).ok().filter(|limit| *limit > 0).unwrap_or(usize::MAX);
         let due = (1..=completions).map(|number| SlotId::Number(Slot(number))).filter(is_due);

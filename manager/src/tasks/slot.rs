@@ -56,15 +56,15 @@ pub(crate) struct SlotTasks<'a> {
 }
 
 pub(crate) fn slots<'a>(view: &'a Tables, service: &Service) -> BTreeMap<SlotId, SlotTasks<'a>> {
-    group(service, view.tasks_by_service(&service.id).map(|task| &**task))
+    group(service, view.tasks().by_service(&service.id).map(|task| &**task))
 }
 
 /// The number of slots that the service may add now. A service gets further slots only as its tasks find nodes, so that
 /// an order beyond the swarm's room does not fill the store.
 pub(crate) fn room_for_slots(view: &Tables, service: &Service) -> usize {
-    let placed = view.service_load(&service.id).live as usize;
+    let placed = view.tasks().load().of_service(&service.id).live as usize;
     let limit = MAX_WAITING_TASKS.max(placed / PLACED_PER_WAITING_TASK);
-    limit.saturating_sub(view.waiting_task_count(&service.id))
+    limit.saturating_sub(view.tasks().waiting().count(&service.id))
 }
 
 /// Sorts tasks of the service into their slots.
@@ -95,7 +95,7 @@ fn age(task: &Task) -> impl Ord {
 
 impl<'a> SlotTasks<'a> {
     pub(crate) fn read(view: &'a Tables, service: &Service, slot: Slot) -> Self {
-        let mut tasks = Vec::from_iter(view.tasks_by_slot(&service.id, slot).map(|task| &**task));
+        let mut tasks = Vec::from_iter(view.tasks().by_slot(&service.id, slot).map(|task| &**task));
         tasks.sort_by(|a, b| age(a).cmp(&age(b)));
         Self { tasks }
     }
@@ -199,7 +199,7 @@ fn needs_disk_to_start(task: &Task) -> bool {
 
 /// A paused node keeps its tasks, whatever their constraints say.
 fn may_keep(view: &Tables, node: &Node, task: &Task) -> bool {
-    match view.availability(node) {
+    match view.nodes().availability(node) {
         Availability::Active => placement::may_stay(&task.spec, node),
         Availability::Pause => true,
         Availability::Drain => false,

@@ -33,7 +33,7 @@ pub(crate) fn is_updating(view: &Tables, service: &Service) -> bool {
     let is_outdated = |task: &Arc<Task>| task.desired <= TaskState::Running && !is_up_to_date(service, task);
     matches!(state, Some(UpdateState::Updating | UpdateState::Paused))
         || service.is_rolling_back()
-        || view.tasks_by_service(&service.id).any(is_outdated)
+        || view.tasks().by_service(&service.id).any(is_outdated)
 }
 
 pub(crate) fn is_under_way(service: &Service) -> bool {

@@ -19,7 +19,7 @@ pub fn wait_reasons<'a>(
     service: &'a Service,
     now: SystemTime,
 ) -> impl Iterator<Item = (&'a TaskId, String)> {
-    in_slots(view, service, view.tasks_by_service(&service.id), now)
+    in_slots(view, service, view.tasks().by_service(&service.id), now)
 }
 
 /// Like [`wait_reasons`], but reads only the slots of `tasks`, except in jobs.
@@ -35,7 +35,7 @@ pub fn wait_reasons_of<'a>(
     let mut reasons = HashMap::new();
     for (id, slots) in slots {
         let Some(service) = view.service(id) else { continue };
-        let tasks = slots.into_iter().flat_map(|slot| view.tasks_by_slot(id, slot));
+        let tasks = slots.into_iter().flat_map(|slot| view.tasks().by_slot(id, slot));
         reasons.extend(in_slots(view, service, tasks, now));
     }
     reasons

@@ -40,7 +40,7 @@ pub fn has_placed_volumes(view: &Tables, service: &Service) -> bool {
         is_used_by(volume, spec) && slot_affinity(volume, &spec.task) != Affinity::Preferred
     };
     are_placed(spec)
-        || view.volumes_by_service(service.name()).any(|volume| holds_slot(volume))
+        || view.volumes().by_service(service.name()).any(|volume| holds_slot(volume))
         || stack_paths_of(view, &spec.annotations, &spec.task).next().is_some()
         || filled_volumes_of(view, &spec.annotations, &spec.task).next().is_some()
 }
@@ -57,7 +57,7 @@ pub fn of(view: &Tables, task: &Task) -> Vec<Claim> {
     claims.extend(paths.map(|volume| mounted(volume.id.clone(), Affinity::Required)));
 
     for name in view.service(&task.service).into_iter().flat_map(|service| &service.spec.volume_group) {
-        let stored = view.volume(name);
+        let stored = view.volumes().get(name);
         // Only a deploy creates the object of a host path.
         let is_forgotten = stored.is_none() && name.as_str().contains(':');
         if !is_forgotten {
@@ -86,7 +86,7 @@ pub fn filled_volumes_of<'a>(
     let plain = mounts.filter(|mount| mount.is_on_disk_of_node() && mount.affinity_label().is_none());
     plain.filter_map(|mount| {
         let stack = service.stack()?;
-        let volume = view.volume(&mount.source.as_str().into())?;
+        let volume = view.volumes().get(&mount.source.as_str().into())?;
         (volume.is_owned_by(stack) && volume.has_data()).then_some(&**volume)
     })
 }
@@ -150,7 +150,7 @@ pub fn stack_paths_around<'a>(
     path: &'a str,
 ) -> impl Iterator<Item = &'a Volume> + use<'a> {
     let is_around = |volume: &&Volume| matches!(&volume.kind, VolumeKind::HostPath { path: own, .. } if overlap(own, path));
-    view.host_paths_of(stack).map(|volume| &**volume).filter(is_around)
+    view.volumes().host_paths_of(stack).map(|volume| &**volume).filter(is_around)
 }
 
 /// The stack's host paths that the mounts of a service reach.
@@ -169,7 +169,7 @@ pub fn stack_paths_of<'a>(
 fn of_slot<'a>(view: &'a Tables, task: &'a Task) -> impl Iterator<Item = &'a Volume> {
     let service = &task.service_annotations;
     let origin = service.labels.get(ONE_OFF_LABEL);
-    let volumes = view.volumes_by_slot(origin.unwrap_or(&service.name), task.slot).map(|volume| &**volume);
+    let volumes = view.volumes().by_slot(origin.unwrap_or(&service.name), task.slot).map(|volume| &**volume);
     volumes.filter(move |it| {
         is_mounted_by(it, service, &task.spec) && (origin.is_none() || it.kind.host_path().is_some())
     })
@@ -192,18 +192,18 @@ pub fn has_slot(spec: &ServiceSpec, slot: Slot) -> bool {
 /// The unnamed volumes and host paths that the slots of a service have with this spec, as far as anybody knows. The others of
 /// [`is_used_by`] still hold their slots on the node, for a rollback or an image that asks for them.
 pub fn in_slots_of<'a>(view: &'a Tables, spec: &'a ServiceSpec) -> impl Iterator<Item = &'a Volume> {
-    let of_service = view.volumes_by_service(&spec.annotations.name).map(|volume| &**volume);
+    let of_service = view.volumes().by_service(&spec.annotations.name).map(|volume| &**volume);
     of_service.filter(move |volume| is_used_by(volume, spec) && !is_dropped(view, volume, spec))
 }
 
 /// Returns whether the spec does not ask for an unnamed volume, and the running task does not show that the image does.
 fn is_dropped(view: &Tables, volume: &Volume, spec: &ServiceSpec) -> bool {
     let VolumeKind::Unnamed(own) = &volume.kind else { return false };
-    let Some(service) = view.service_by_name(&own.service) else { return false };
+    let Some(service) = view.services().by_name(&own.service) else { return false };
     let is_there = |path: &str| Path::new(path) == Path::new(&own.path);
     let asks = |spec: &TaskSpec| spec.container.mounts.iter().any(|mount| is_there(&mount.target));
 
-    let mut tasks = view.tasks_by_slot(&service.id, own.slot);
+    let mut tasks = view.tasks().by_slot(&service.id, own.slot);
     let Some(task) = tasks.find(|task| task.status.state == TaskState::Running) else { return false };
     let mut kept = task.status.container.iter().flat_map(|container| &container.kept_data);
     let is_from_image = !asks(&task.spec) && kept.any(|data| is_there(data.path()));

@@ -32,9 +32,9 @@ pub fn mount_at<'a>(container: &'a ContainerSpec, path: &str) -> Option<&'a Moun
 /// A released copy is outdated, and its tasks might start on a node that has none. The error completes a sentence about the spec.
 pub fn check_unreleased(view: &Tables, spec: &ServiceSpec) -> Result<(), String> {
     let mounts = spec.task.container.mounts_of(MountType::Volume);
-    let named = mounts.filter_map(|mount| view.volume(&mount.source.as_str().into()));
+    let named = mounts.filter_map(|mount| view.volumes().get(&mount.source.as_str().into()));
     let folders = named.filter(|volume| matches!(volume.kind, VolumeKind::ProjectFolder { .. }));
-    let of_slots = view.volumes_by_service(&spec.annotations.name);
+    let of_slots = view.volumes().by_service(&spec.annotations.name);
     let files = of_slots.filter(|volume| affinity::is_file_of_replica(volume, spec));
 
     match folders.chain(files).find_map(|volume| Some((volume, volume.released_copy()?))) {
@@ -84,10 +84,12 @@ pub fn how_to_leave(view: &Tables, copies: &[&Volume]) -> String {
 /// Returns `SERVICE:PATH` if a deployed service mounts the copy, with the mount that shows most of it.
 fn place_in_task(view: &Tables, volume: &Volume) -> Option<String> {
     if let Some(slot) = volume.kind.slot_mount() {
-        return view.service_by_name(&slot.service).map(|_| format!("{}:{}", slot.service, slot.path));
+        return view.services().by_name(&slot.service).map(|_| format!("{}:{}", slot.service, slot.path));
     }
-    let mounts =
-        view.services().flat_map(|it| it.spec.task.container.mounts.iter().map(|mount| (it.name(), mount)));
+    let mounts = view
+        .services()
+        .iter()
+        .flat_map(|it| it.spec.task.container.mounts.iter().map(|mount| (it.name(), mount)));
     let own = mounts.filter(|(_, mount)| mount.source == volume.id.as_str());
     let (service, mount) = own.min_by_key(|(_, mount)| mount.volume.as_ref().map(|it| it.subpath.len()))?;
     Some(format!("{service}:{}", mount.target))

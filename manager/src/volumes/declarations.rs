@@ -23,7 +23,7 @@ pub(crate) fn declared(view: &Tables, spec: &ServiceSpec) -> Vec<Volume> {
         }
 
         let name = VolumeName::from(mount.source.as_str());
-        let stored = view.volume(&name);
+        let stored = view.volumes().get(&name);
         let mut volume = stored.map_or_else(|| Volume::new(name, VolumeKind::Named), |it| Volume::clone(it));
         volume.owner = volume.owner.or_else(|| owner.map(Into::into));
         volume.driver = volume.driver.or_else(|| driver.cloned());
@@ -55,6 +55,6 @@ pub(super) fn has_options(mount: &Mount) -> bool {
 fn project_path<'a>(view: &'a Tables, spec: &ServiceSpec, mount: &Mount) -> Option<&'a str> {
     let mut references = spec.task.container.data_references.iter();
     let archive = references.find(|reference| reference.target() == DataTarget::Archive(&mount.target))?;
-    let config = view.data_by_name(DataKind::Config, &archive.name)?;
+    let config = view.data_objects().by_name(DataKind::Config, &archive.name)?;
     config.spec.annotations.labels.get(PROJECT_FILES_LABEL).map(String::as_str)
 }

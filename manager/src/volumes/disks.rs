@@ -15,7 +15,7 @@ pub fn holder<'a>(view: &'a Tables, copy: &VolumeCopy) -> Option<&'a Node> {
         return recorded;
     }
 
-    let mut with_disk = view.nodes().filter(|node| !node.has_left() && node.disk() == copy.disk);
+    let mut with_disk = view.nodes().iter().filter(|node| !node.has_left() && node.disk() == copy.disk);
     match (with_disk.next(), with_disk.next()) {
         (Some(only), None) => Some(only),
         _ => recorded,
@@ -35,7 +35,7 @@ pub fn last_node_of<'a>(view: &'a Tables, volume: &Volume) -> Option<&'a Node> {
 /// Returns whether tasks leave this node even if their unnamed volumes are there.
 pub fn is_lost(view: &Tables, node: Option<&Node>) -> bool {
     node.is_none_or(|node| {
-        node.status.state == NodeState::Down || view.availability(node) == Availability::Drain
+        node.status.state == NodeState::Down || view.nodes().availability(node) == Availability::Drain
     })
 }
 

@@ -12,7 +12,7 @@ use crate::error::Error;
 
 /// Returns whether all managers can store more than the placement of a named volume.
 pub fn is_supported(view: &Tables) -> bool {
-    view.managers().all(|manager| manager.can(Capability::VolumeObjects))
+    view.nodes().managers().all(|manager| manager.can(Capability::VolumeObjects))
 }
 
 /// Returns whether a manager of 0.3.0 would lose nothing that matters.
@@ -36,7 +36,7 @@ pub fn save(tx: &mut Transaction, volume: Volume) {
 
 /// Lets the next task with this volume choose any node. A volume that has no current copy is forgotten.
 pub fn release(tx: &mut Transaction, name: &VolumeName) -> Result<(), Error> {
-    let stored = tx.volume(name).ok_or_else(|| Error::not_found("placement of volume", name))?;
+    let stored = tx.volumes().get(name).ok_or_else(|| Error::not_found("placement of volume", name))?;
     let mut volume = Volume::clone(stored);
     for folder in folders_of_project(tx, &volume) {
         tx.remove(folder);
@@ -57,12 +57,16 @@ pub(super) fn folders_of_project(view: &Tables, volume: &Volume) -> Vec<VolumeNa
     let Some((owner, directory)) = volume.owner.as_ref().zip(directory) else { return Vec::new() };
 
     let is_within = |kind: &VolumeKind| matches!(kind, VolumeKind::HostPath { path, project_path: None } if Path::new(path).starts_with(directory));
-    view.host_paths_of(owner.as_str()).filter(|it| is_within(&it.kind)).map(|it| it.id.clone()).collect()
+    view.volumes()
+        .host_paths_of(owner.as_str())
+        .filter(|it| is_within(&it.kind))
+        .map(|it| it.id.clone())
+        .collect()
 }
 
 /// Notes that a node no longer has its copy. Returns false if it had none.
 pub fn drop_copy(tx: &mut Transaction, name: &VolumeName, node: &NodeId) -> bool {
-    let stored = tx.volume(name).filter(|volume| volume.copies().any(|copy| copy.node == *node));
+    let stored = tx.volumes().get(name).filter(|volume| volume.copies().any(|copy| copy.node == *node));
     let Some(mut volume) = stored.map(|volume| Volume::clone(volume)) else { return false };
     volume.current.take_if(|copy| copy.node == *node);
     volume.former.retain(|copy| copy.node != *node);
@@ -78,7 +82,7 @@ pub fn drop_copy(tx: &mut Transaction, name: &VolumeName, node: &NodeId) -> bool
 /// Gives the copies of a node to the one that takes its place. They keep their disk, by which they move on if that node turns
 /// out to be another machine.
 pub fn pass_on(tx: &mut Transaction, from: &NodeId, to: &Node) {
-    for mut volume in Vec::from_iter(tx.volumes_by_node(from).map(|volume| Volume::clone(volume))) {
+    for mut volume in Vec::from_iter(tx.volumes().by_node(from).map(|volume| Volume::clone(volume))) {
         for copy in volume.current.iter_mut().chain(&mut volume.former).filter(|copy| copy.node == *from) {
             copy.node = to.id.clone();
         }

@@ -17,8 +17,8 @@ const MAX_PATH_BYTES: usize = 4096;
 
 /// Returns whether nodes may have copies that the store lacks. The first manager of a restored swarm is a new node.
 pub fn is_due(view: &Tables, stack: &str) -> bool {
-    let Some(stack) = view.stack(stack) else { return true };
-    view.managers().any(|manager| manager.meta.created_at > stack.rollout.started_at)
+    let Some(stack) = view.stacks().by_name(stack) else { return true };
+    view.nodes().managers().any(|manager| manager.meta.created_at > stack.rollout.started_at)
 }
 
 /// Returns the volumes that have got a former copy. One without a current copy is on several nodes, and none of them is known
@@ -30,7 +30,7 @@ pub fn record(tx: &mut Transaction, stack: &str, survey: &Survey, patterns: &[St
         if volume.current.is_none() && volume.former.len() == 1 {
             volume.current = volume.former.pop();
             volume.epoch += 1;
-        } else if volume.former.len() > tx.volume(&volume.id).map_or(0, |stored| stored.former.len()) {
+        } else if volume.former.len() > tx.volumes().get(&volume.id).map_or(0, |stored| stored.former.len()) {
             doubtful.push(volume.clone());
         }
         edit::save(tx, volume);
@@ -61,7 +61,7 @@ fn has_copy_on(view: &Tables, volume: &Volume, node: &Node) -> bool {
 fn volume_of(view: &Tables, stack: &str, item: &InventoryItem, patterns: &[String]) -> Option<Volume> {
     let name = item.name.as_str().into();
     let owner = (!stack.is_empty()).then(|| stack.into());
-    let unowned = match view.volume(&name).map(|stored| Volume::clone(stored)) {
+    let unowned = match view.volumes().get(&name).map(|stored| Volume::clone(stored)) {
         Some(stored) if stored.owner == owner => {
             let is_sought = stored.epoch == 0 && patterns.contains(&item.name);
             return (is_sought || disks::node_of(view, &stored).is_some()).then_some(stored);

@@ -46,7 +46,7 @@ fn next_round(view: &Tables) -> Option<Round> {
         return Some(Round::AllAnswered);
     }
     // Nothing can be recorded until the first manager has said what it can store.
-    let is_registered = view.managers().all(|manager| manager.description.is_some());
+    let is_registered = view.nodes().managers().all(|manager| manager.description.is_some());
     let questions = questions(view);
     (is_registered && !questions.is_empty()).then_some(Round::Ask(questions))
 }

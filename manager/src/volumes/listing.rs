@@ -13,7 +13,7 @@ use crate::error::enumerate;
 /// The names of the services that mount each volume.
 pub fn users(view: &Tables) -> BTreeMap<VolumeName, BTreeSet<&str>> {
     let mut users = BTreeMap::<_, BTreeSet<_>>::new();
-    for service in view.services() {
+    for service in view.services().iter() {
         for name in used_by(view, service) {
             users.entry(name).or_default().insert(service.name());
         }
@@ -32,7 +32,7 @@ fn used_by(view: &Tables, service: &Service) -> Vec<VolumeName> {
     used.extend(affinity::in_slots_of(view, spec).map(|volume| volume.id.clone()));
 
     if affinity::has_slot_names(spec) {
-        let tasks = view.tasks_by_service(&service.id).filter(|task| task.slot != Slot(0));
+        let tasks = view.tasks().by_service(&service.id).filter(|task| task.slot != Slot(0));
         used.extend(
             tasks.flat_map(|task| affinity::of(view, task)).filter(|it| it.is_mounted).map(|it| it.name),
         );
@@ -65,7 +65,7 @@ pub fn left_behind(view: &Tables, volume: &Volume) -> Option<(String, String)> {
 /// Like [`left_behind`], if a replica has failed over and left the data of this unnamed volume.
 pub fn failover(view: &Tables, volume: &Volume) -> Option<(String, String)> {
     let VolumeKind::Unnamed(mount) = &volume.kind else { return None };
-    let service = view.service_by_name(&mount.service)?;
+    let service = view.services().by_name(&mount.service)?;
     if affinity::slot_affinity(volume, &service.spec.task) == Affinity::Preferred {
         return None;
     }

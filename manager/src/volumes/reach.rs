@@ -14,12 +14,12 @@ pub fn check(view: &Tables, service: &ServiceSpec) -> Result<(), Error> {
         Affinity::UnlessLost => !disks::is_lost(view, disks::node_of(view, volume)),
         Affinity::Preferred => false,
     };
-    let of_slots = view.volumes_by_service(&service.annotations.name).map(|volume| &**volume);
+    let of_slots = view.volumes().by_service(&service.annotations.name).map(|volume| &**volume);
     let of_slots = of_slots.filter(|volume| affinity::is_used_by(volume, service)).filter(holds_replica);
 
     let names =
         slot_names::of(service).into_iter().map(|(name, _)| name).chain(service.volume_group.iter().cloned());
-    let named = names.filter_map(|name| view.volume(&name)).map(|volume| &**volume);
+    let named = names.filter_map(|name| view.volumes().get(&name)).map(|volume| &**volume);
 
     of_slots.chain(named).try_for_each(|volume| check_volume(view, service, volume))?;
     check_new_mode(view, service)
@@ -27,7 +27,8 @@ pub fn check(view: &Tables, service: &ServiceSpec) -> Result<(), Error> {
 
 /// A global service has no group. It must still reach the volumes that it has filled while it was replicated.
 fn check_new_mode(view: &Tables, service: &ServiceSpec) -> Result<(), Error> {
-    let Some(current) = view.service_by_name(&service.annotations.name).filter(|_| service.mode.is_global())
+    let Some(current) =
+        view.services().by_name(&service.annotations.name).filter(|_| service.mode.is_global())
     else {
         return Ok(());
     };

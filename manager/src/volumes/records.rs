@@ -63,7 +63,7 @@ fn may_have_volumes(service: &Service) -> bool {
 }
 
 fn all_work(view: &Tables) -> Vec<Work> {
-    let services = view.services().filter(|service| may_have_volumes(service));
+    let services = view.services().iter().filter(|service| may_have_volumes(service));
     std::iter::once(Work::Disks).chain(services.map(|service| Work::Service(service.id.clone()))).collect()
 }
 
@@ -72,13 +72,13 @@ fn changes(view: &Tables, work: &Work) -> Vec<Volume> {
         return Vec::new();
     }
     let Work::Service(id) = work else {
-        let placed = view.nodes_of_volumes().flat_map(|node| view.volumes_by_node(node));
+        let placed = view.volumes().node_ids().flat_map(|node| view.volumes().by_node(node));
         return once_each(placed.filter_map(|volume| disks::follow(view, volume)));
     };
     let Some(service) = view.service(id) else { return Vec::new() };
 
     // The dispatcher drops what tasks report while a manager of an earlier release is left.
-    let with_data = view.tasks_by_service(id).filter(|task| task.status.keeps_data());
+    let with_data = view.tasks().by_service(id).filter(|task| task.status.keeps_data());
     let reported = with_data.flat_map(|task| reports::changes(view, task, &task.status));
     once_each(reported.chain(declared(view, &service.spec)))
 }

@@ -45,7 +45,7 @@ pub async fn run(
     request: &RemoveStackRequest,
 ) -> Result<(), Status> {
     let stack = &request.name;
-    let gone = until_found(store, |view| view.stack(stack).is_none().then(|| view.clone()));
+    let gone = until_found(store, |view| view.stacks().by_name(stack).is_none().then(|| view.clone()));
     let Ok(view) = timeout(STOP_TIMEOUT, gone).await else {
         let reason = format!(
             "the tasks of stack {stack} have not stopped, so its volumes stay: repeat the command later"
@@ -90,7 +90,7 @@ async fn take_inventory(
 
 /// The copy of a project's folder may hold the only version of what tasks have written there.
 fn removable<'a>(view: &'a Tables, request: &RemoveStackRequest) -> Vec<&'a Volume> {
-    let owned = view.volumes_by_owner(&request.name).map(|volume| &**volume);
+    let owned = view.volumes().by_owner(&request.name).map(|volume| &**volume);
     let unwanted = owned.filter(|volume| request.kept_volumes.iter().all(|kept| kept != volume.id.as_str()));
     unwanted.filter(|volume| matches!(volume.kind, VolumeKind::Named | VolumeKind::Unnamed(_))).collect()
 }

@@ -35,7 +35,7 @@ pub fn changes(view: &Tables, task: &Task, status: &TaskStatus) -> Vec<Volume> {
     }
 
     let mounted = affinity::of(view, task).into_iter().filter(|claim| claim.is_mounted);
-    let mounted = Vec::from_iter(mounted.filter_map(|claim| view.volume(&claim.name)));
+    let mounted = Vec::from_iter(mounted.filter_map(|claim| view.volumes().get(&claim.name)));
     let kept = status.container.as_ref().map_or(&[][..], |container| &container.kept_data);
     if mounted.is_empty() && kept.is_empty() {
         return Vec::new();
@@ -53,7 +53,7 @@ pub fn changes(view: &Tables, task: &Task, status: &TaskStatus) -> Vec<Volume> {
     if !kept.is_empty() && edit::is_supported(view) {
         changed.extend(kept.iter().filter_map(|data| of_slot(view, task, node, data)));
     }
-    changed.retain(|volume| view.volume(&volume.id).is_none_or(|stored| **stored != *volume));
+    changed.retain(|volume| view.volumes().get(&volume.id).is_none_or(|stored| **stored != *volume));
     changed.sort_by(|a, b| a.id.cmp(&b.id));
     changed.dedup_by(|a, b| a.id == b.id);
     changed
@@ -92,13 +92,13 @@ fn of_slot(view: &Tables, task: &Task, node: &Node, data: &KeptData) -> Option<V
         KeptData::HostPath(_) => return None,
     };
 
-    let mut volume = match view.volume(&id) {
+    let mut volume = match view.volumes().get(&id) {
         Some(stored) if stored.kind == kind => Volume::clone(stored),
         // The project had mounted the volume by its name, at another path.
         Some(stored) if stored.kind == VolumeKind::Named && stored.is_owned_by(stack) => {
             Volume { kind, ..Volume::clone(stored) }
         }
-        None if view.volumes_by_slot(&service.name, task.slot).count() < MAX_OF_SLOT => {
+        None if view.volumes().by_slot(&service.name, task.slot).count() < MAX_OF_SLOT => {
             Volume { owner: Some(stack.into()), ..Volume::new(id, kind) }
         }
         _ => return None,
@@ -122,7 +122,7 @@ fn of_slot(view: &Tables, task: &Task, node: &Node, data: &KeptData) -> Option<V
 fn is_path_of_slot(view: &Tables, task: &Task, stack: &str, path: &str) -> bool {
     let mut mounted = affinity::host_paths(&task.service_annotations, &task.spec);
     task.slot != Slot(0)
-        && view.stack(stack).is_some()
+        && view.stacks().by_name(stack).is_some()
         && mounted.any(|(own, mount)| Path::new(own) == Path::new(path) && !mount.read_only)
         && affinity::stack_paths_around(view, stack, path).next().is_none()
 }

@@ -16,7 +16,7 @@ use super::{affinity, disks, edit, inventory, slot_names};
 const NODES_PER_ROUND: usize = 256;
 
 pub fn demand_inventories(tx: &mut Transaction) {
-    for node in Vec::from_iter(tx.nodes().cloned()) {
+    for node in Vec::from_iter(tx.nodes().iter().cloned()) {
         tx.update(Node { owes_inventory: true, ..Node::clone(&node) });
     }
 }
@@ -28,7 +28,7 @@ pub(crate) fn awaited_node(view: &Tables) -> Option<&Node> {
 
 /// The first manager has no description until it registers.
 pub(super) fn due_nodes(view: &Tables) -> impl Iterator<Item = &Node> {
-    let nodes = view.nodes().map(|node| &**node).filter(|node| node.owes_inventory);
+    let nodes = view.nodes().iter().map(|node| &**node).filter(|node| node.owes_inventory);
     nodes.filter(|node| node.description.is_none() || node.can(Capability::VolumeObjects))
 }
 
@@ -67,7 +67,7 @@ fn record_stack(tx: &mut Transaction, stack: &str, survey: &Survey, patterns: &[
 /// Each stack has an entry, since its images may ask for unnamed volumes.
 fn placed_names(view: &Tables) -> BTreeMap<String, Vec<String>> {
     let mut names = BTreeMap::<String, Vec<String>>::new();
-    for spec in view.services().map(|service| &service.spec).filter(|spec| !spec.mode.is_global()) {
+    for spec in view.services().iter().map(|service| &service.spec).filter(|spec| !spec.mode.is_global()) {
         let stack = spec.annotations.stack().unwrap_or_default();
         names.entry(stack.into()).or_default();
 

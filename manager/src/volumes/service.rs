@@ -68,7 +68,7 @@ impl volumes_server::Volumes for Volumes {
         let id = NodeId::from(node_id);
         let node = view.node(&id).ok_or_else(|| Error::not_found("node", &id))?;
         let new = slot.map_or_else(|| Volume::new(name.into(), VolumeKind::Named), of_slot);
-        let mut wanted = view.volume(&new.id).map_or(new, |stored| Volume::clone(stored));
+        let mut wanted = view.volumes().get(&new.id).map_or(new, |stored| Volume::clone(stored));
         wanted.find_on(node);
         self.check_exists(&view, &wanted, node).await?;
 
@@ -100,10 +100,10 @@ impl Volumes {
 /// Returns one page, and the number of all volumes that match.
 fn select<'a>(view: &'a Tables, request: &ListRequest) -> (Vec<&'a Volume>, u32) {
     let mut volumes = match request.stack.as_str() {
-        "" => Vec::from_iter(view.volumes()),
+        "" => Vec::from_iter(view.volumes().iter()),
         first => {
             let stacks = BTreeSet::from_iter(request.more_stacks.iter().map(String::as_str).chain([first]));
-            stacks.into_iter().flat_map(|stack| view.volumes_by_owner(stack)).collect()
+            stacks.into_iter().flat_map(|stack| view.volumes().by_owner(stack)).collect()
         }
     };
     let search = request.search.to_lowercase();
@@ -136,7 +136,7 @@ fn of_slot(SlotData { stack, service, slot, path, is_host_path }: SlotData) -> V
 }
 
 fn place(tx: &mut Transaction, wanted: &Volume, node: &Node) -> Result<(), Error> {
-    let mut volume = tx.volume(&wanted.id).map_or(wanted, |stored| &**stored).clone();
+    let mut volume = tx.volumes().get(&wanted.id).map_or(wanted, |stored| &**stored).clone();
     if let Some(before) = volume.node().filter(|before| **before != node.id) {
         check_unused(tx, &volume, before)?;
         check_may_return(tx, &volume, node)?;
@@ -152,7 +152,7 @@ fn place(tx: &mut Transaction, wanted: &Volume, node: &Node) -> Result<(), Error
 /// A task that runs elsewhere would keep writing to a copy that its successor does not get.
 fn check_unused(view: &Tables, volume: &Volume, node: &NodeId) -> Result<(), Error> {
     let mut running =
-        view.tasks_by_node(node).filter(|it| it.is_placed() && it.desired <= TaskState::Running);
+        view.tasks().by_node(node).filter(|it| it.is_placed() && it.desired <= TaskState::Running);
     let user =
         running.find(|task| affinity::of(view, task).iter().any(|it| it.is_mounted && it.name == volume.id));
     let Some(task) = user.filter(|_| volume.has_data_on(node)) else { return Ok(()) };

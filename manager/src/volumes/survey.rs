@@ -62,7 +62,7 @@ impl Questions {
     /// The whole request to each node that has a question.
     pub fn requests<'a>(&'a self, view: &'a Tables) -> impl Iterator<Item = (&'a Node, wire::Survey)> {
         let asks_all = self.to_all != wire::Survey::default();
-        let asked = view.nodes().filter(move |node| {
+        let asked = view.nodes().iter().filter(move |node| {
             let is_concerned = asks_all || (self.takes_inventory && node.can(Capability::VolumeObjects));
             (is_concerned && !node.has_left()) || self.by_node.contains_key(&node.id)
         });

@@ -11,7 +11,8 @@ use crate::support::*;
 
 fn subnets(world: &World, network: &str) -> Vec<String> {
     let view = world.store.view();
-    let state = view.network(&network.into()).unwrap().state.clone().expect("the network has its state");
+    let state =
+        view.networks().get(&network.into()).unwrap().state.clone().expect("the network has its state");
     state.subnets.iter().map(|subnet| subnet.net.to_string()).collect()
 }
 
@@ -171,7 +172,7 @@ async fn a_config_only_network_gets_no_subnet_or_identifier() {
     net.spec.config_from = Some("base".into());
     world.put(net).await;
     world.settle(&Allocator).await;
-    assert!(world.store.view().network(&"base".into()).unwrap().state.is_none());
+    assert!(world.store.view().networks().get(&"base".into()).unwrap().state.is_none());
     assert_eq!(subnets(&world, "net"), ["10.0.9.0/24"]);
 }
 
@@ -208,7 +209,9 @@ fn event() -> impl Strategy<Value = Event> {
 async fn happen(world: &World, event: &Event) {
     let view = world.store.view();
     match event {
-        Event::Network { name, named, ipv6: v6 } if view.network(&format!("net{name}").into()).is_none() => {
+        Event::Network { name, named, ipv6: v6 }
+            if view.networks().get(&format!("net{name}").into()).is_none() =>
+        {
             let subnets = if *named { vec![format!("10.9.{name}.0/29")] } else { vec![] };
             let subnets: Vec<&str> = subnets.iter().map(String::as_str).collect();
             let id = format!("net{name}");
@@ -216,7 +219,9 @@ async fn happen(world: &World, event: &Event) {
         }
         Event::Service { name, network, replicas, vip, chosen } => {
             let (name, network) = (format!("svc{name}"), format!("net{network}"));
-            if view.service_by_name(&name).is_some() || view.network(&network.as_str().into()).is_none() {
+            if view.services().by_name(&name).is_some()
+                || view.networks().get(&network.as_str().into()).is_none()
+            {
                 return;
             }
             let chosen: Vec<String> = chosen.iter().map(|host| format!("10.9.0.{host}")).collect();
@@ -231,12 +236,12 @@ async fn happen(world: &World, event: &Event) {
         }
         Event::Scale { name, replicas } => {
             let name = format!("svc{name}");
-            if view.service_by_name(&name).is_some() {
+            if view.services().by_name(&name).is_some() {
                 world.scale(&name, *replicas).await;
             }
         }
         Event::End { task, state } => {
-            let live: Vec<_> = view.tasks().filter(|task| !task.status.state.is_terminal()).collect();
+            let live: Vec<_> = view.tasks().iter().filter(|task| !task.status.state.is_terminal()).collect();
             if !live.is_empty() {
                 world.observe(&task.get(&live).id, *state).await;
             }
@@ -248,8 +253,8 @@ async fn happen(world: &World, event: &Event) {
         Event::RemoveNetwork(name) => {
             let id = NetworkId::from(format!("net{name}"));
             let held = |task: &&std::sync::Arc<Task>| !task.status.state.is_terminal();
-            let used = view.services_by_network(&id).next().is_some()
-                || view.tasks_by_network(&id).any(|t| held(&t));
+            let used = view.services().by_network(&id).next().is_some()
+                || view.tasks().by_network(&id).any(|t| held(&t));
             if !used {
                 world.write(|tx| tx.remove(&id)).await;
             }

@@ -9,7 +9,15 @@ use proto::model::*;
 use crate::support::*;
 
 fn state(world: &World, network: &str) -> NetworkState {
-    world.store.view().network(&network.into()).unwrap().state.clone().expect("the network has its state")
+    world
+        .store
+        .view()
+        .networks()
+        .get(&network.into())
+        .unwrap()
+        .state
+        .clone()
+        .expect("the network has its state")
 }
 
 fn vips(world: &World, service: &str) -> Vec<String> {

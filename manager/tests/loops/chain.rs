@@ -51,7 +51,8 @@ impl Swarm {
         };
         if tokio::time::timeout(Duration::from_secs(3600), holds).await.is_err() {
             let view = self.world.store.view();
-            let seen = view.tasks().map(|t| (t.slot, t.desired, t.status.state, &t.status.err, &t.node));
+            let seen =
+                view.tasks().iter().map(|t| (t.slot, t.desired, t.status.state, &t.status.err, &t.node));
             panic!("never {what}: {:#?}", seen.collect::<Vec<_>>());
         }
     }
@@ -65,7 +66,7 @@ impl Swarm {
 fn running<'a>(view: &'a Tables, service: &str) -> impl Iterator<Item = &'a Arc<Task>> {
     let runs =
         |task: &&Arc<Task>| task.desired == TaskState::Running && task.status.state == TaskState::Running;
-    view.tasks_by_service(&service.into()).filter(runs)
+    view.tasks().by_service(&service.into()).filter(runs)
 }
 
 /// Simulates all nodes: moves each task towards its desired state.
@@ -74,7 +75,7 @@ async fn work(store: Store) {
     loop {
         let view = store.view();
         let steps: Vec<(TaskId, TaskState)> =
-            view.tasks().filter_map(|task| Some((task.id.clone(), next(&view, task)?))).collect();
+            view.tasks().iter().filter_map(|task| Some((task.id.clone(), next(&view, task)?))).collect();
         if steps.is_empty() {
             let _ = watch.next().await;
             continue;
@@ -119,7 +120,9 @@ fn attached(name: &str, replicas: u64, network: &str) -> Service {
 async fn a_hundred_replicas_run_after_a_handful_of_entries() {
     let swarm = Swarm::start(3).await;
     swarm.world.put(network("net", &["10.0.9.0/24"])).await;
-    swarm.until("the network is there", |view| view.networks().all(|network| network.state.is_some())).await;
+    swarm
+        .until("the network is there", |view| view.networks().iter().all(|network| network.state.is_some()))
+        .await;
     let before = swarm.world.store.view().index();
     swarm.world.put(attached("web", 100, "net")).await;
     swarm.runs("web", 100).await;
@@ -137,7 +140,7 @@ async fn tasks_of_a_node_that_is_down_are_replaced_and_their_addresses_are_not_r
     swarm.world.put(attached("web", 6, "net")).await;
     swarm.runs("web", 6).await;
     let down = NodeId::from("n1");
-    let old: Vec<Arc<Task>> = swarm.world.store.view().tasks_by_node(&down).cloned().collect();
+    let old: Vec<Arc<Task>> = swarm.world.store.view().tasks().by_node(&down).cloned().collect();
     assert_eq!(old.len(), 2);
     swarm.world.change_node("n1", |node| node.status.state = NodeState::Down).await;
     swarm
@@ -198,8 +201,8 @@ async fn a_service_scaled_to_zero_has_no_tasks() {
     swarm.world.put(attached("web", 5, "net")).await;
     swarm.runs("web", 5).await;
     swarm.world.scale("web", 0).await;
-    swarm.until("all tasks are gone", |view| view.tasks().len() == 0).await;
-    let in_use = |view: &Tables| view.addresses_in_use(&"net".into()).count();
+    swarm.until("all tasks are gone", |view| view.tasks().is_empty()).await;
+    let in_use = |view: &Tables| view.addresses().on_network(&"net".into()).count();
     assert_eq!(in_use(&swarm.world.store.view()), 2, "the gateway and the service");
     swarm.world.write(|tx| tx.remove(ServiceId::from("web"))).await;
     assert_eq!(in_use(&swarm.world.store.view()), 1);
@@ -217,7 +220,7 @@ async fn waiting_tasks_start_when_another_service_releases_addresses() {
     let full = "network small: no free address in 10.0.9.0/29 (6 of 6 in use)";
     swarm
         .until("the tasks say that the pool is full", |view| {
-            view.tasks_by_service(&"b".into()).filter(|task| task.status.err == full).count() == 2
+            view.tasks().by_service(&"b".into()).filter(|task| task.status.err == full).count() == 2
         })
         .await;
     let index = swarm.world.store.view().index();
@@ -235,7 +238,9 @@ async fn a_task_that_fits_nowhere_runs_when_a_node_joins() {
     task_spec_of(&mut web).placement.max_replicas = 1;
     swarm.world.put(web).await;
     let err = "no suitable node (max replicas per node reached on 1 node: n1)";
-    swarm.until("the task says why it waits", |view| view.tasks().any(|task| task.status.err == err)).await;
+    swarm
+        .until("the task says why it waits", |view| view.tasks().iter().any(|task| task.status.err == err))
+        .await;
     swarm.world.put(node("n2")).await;
     swarm.runs("web", 2).await;
     swarm.stop().await;
@@ -252,7 +257,7 @@ async fn an_image_that_no_node_can_run_causes_few_restarts() {
     let _ = tokio::time::timeout(Duration::from_secs(600), async {
         loop {
             if let Ok(commit) = watch.next().await {
-                made.extend(commit.view.tasks().map(|task| task.id.clone()));
+                made.extend(commit.view.tasks().iter().map(|task| task.id.clone()));
             }
         }
     })
@@ -313,7 +318,7 @@ async fn a_node_that_joins_while_no_manager_leads_gets_its_share() {
     let has_ended = |service: &Arc<Service>| {
         service.rebalance_status.as_ref().is_some_and(|status| status.completed_at.is_some())
     };
-    swarm.until("the rebalance has ended", |view| view.services().all(has_ended)).await;
+    swarm.until("the rebalance has ended", |view| view.services().iter().all(has_ended)).await;
     assert_eq!(swarm.world.running_on("web"), ["n1", "n1", "n2", "n2"]);
     assert!(swarm.world.now() < began + 11 * SECOND, "each move takes the monitored time");
     swarm.stop().await;
@@ -326,7 +331,9 @@ async fn releasing_a_volume_starts_the_task_that_waits_for_it() {
     swarm.runs("db", 1).await;
     swarm.world.put(node("n2")).await;
     swarm.world.change_node("n1", |node| node.status.state = NodeState::Down).await;
-    swarm.until("the task waits", |view| view.tasks().any(|task| task.status.err.contains("is down"))).await;
+    swarm
+        .until("the task waits", |view| view.tasks().iter().any(|task| task.status.err.contains("is down")))
+        .await;
     let released = swarm.world.now();
     swarm.world.write(|tx| tx.remove(VolumeName::from("db-1"))).await;
     swarm.runs("db", 1).await;
@@ -343,7 +350,9 @@ async fn conflicts_do_not_delay_other_actions() {
         tokio::task::yield_now().await;
     }
     swarm
-        .until("all run", |view| view.tasks().filter(|t| t.status.state == TaskState::Running).count() == 40)
+        .until("all run", |view| {
+            view.tasks().iter().filter(|t| t.status.state == TaskState::Running).count() == 40
+        })
         .await;
     swarm.stop().await;
 }

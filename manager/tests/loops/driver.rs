@@ -30,7 +30,7 @@ impl Reconciler for Pauser {
         let nodes: Vec<NodeId> = match items {
             WorkItems::All => {
                 self.full_passes.fetch_add(1, Ordering::SeqCst);
-                view.nodes().map(|node| node.id.clone()).collect()
+                view.nodes().iter().map(|node| node.id.clone()).collect()
             }
             WorkItems::Only(nodes) => nodes.iter().cloned().collect(),
         };
@@ -65,7 +65,7 @@ fn context(store: &Store, term_ended: &CancellationToken) -> LeaderContext {
 }
 
 fn due(store: &Store) -> Vec<String> {
-    store.view().nodes().filter(|node| is_due(node)).map(|node| node.id.to_string()).collect()
+    store.view().nodes().iter().filter(|node| is_due(node)).map(|node| node.id.to_string()).collect()
 }
 
 #[tokio::test(start_paused = true)]

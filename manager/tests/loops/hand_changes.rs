@@ -62,7 +62,7 @@ async fn roll_back(world: &World, cause: Option<Failure>) -> Outcome {
 
 async fn by_hand(world: &World, edit: Edit) {
     let update = |tx: &mut Transaction| {
-        let mut service = Service::clone(tx.service_by_name("shop_db").unwrap());
+        let mut service = Service::clone(tx.services().by_name("shop_db").unwrap());
         edit(Arc::make_mut(&mut service.spec));
         tx.update(service);
     };
@@ -137,7 +137,7 @@ fn with_default(policy: Option<DefaultPolicy>) -> StackSpec {
 
 async fn set_default(world: &World, policy: DefaultPolicy) {
     let update = |tx: &mut Transaction| {
-        let mut network = Network::clone(tx.network_by_name("shop_default").unwrap());
+        let mut network = Network::clone(tx.networks().by_name("shop_default").unwrap());
         network.spec.driver.options.insert(POLICY_OPTION.into(), policy.name().into());
         tx.update(network);
     };
@@ -145,7 +145,7 @@ async fn set_default(world: &World, policy: DefaultPolicy) {
 }
 
 fn default_policy(world: &World) -> DefaultPolicy {
-    world.store.view().network_by_name("shop_default").unwrap().spec.default_policy()
+    world.store.view().networks().by_name("shop_default").unwrap().spec.default_policy()
 }
 
 #[tokio::test(start_paused = true)]
@@ -197,7 +197,9 @@ async fn a_rollback_brings_back_the_labels_of_an_earlier_release_as_mere_labels(
     let store_as_first = |tx: &mut Transaction| {
         stacks::deploy(&mut tx.trial(), "shop", &old, &[], Options::default(), &Default::default())
             .unwrap_err();
-        let first = Revision::clone(tx.revision(&tx.stack("shop").unwrap().revision_id(1)).unwrap());
+        let first = Revision::clone(
+            tx.revisions().get(&tx.stacks().by_name("shop").unwrap().revision_id(1)).unwrap(),
+        );
         tx.update(Revision { spec: old.clone(), ..first });
     };
     world.write(store_as_first).await;
@@ -206,7 +208,7 @@ async fn a_rollback_brings_back_the_labels_of_an_earlier_release_as_mere_labels(
     world.step(&Rollouts).await;
 
     let view = world.store.view();
-    let spec = &view.service_by_name("shop_db").unwrap().spec;
+    let spec = &view.services().by_name("shop_db").unwrap().spec;
     assert_eq!(spec.annotations, old.services[0].spec.annotations);
     assert!(!spec.task.container.privileged);
 }

@@ -30,7 +30,7 @@ impl World {
     /// The holders of `app` once the loop has run. Those that lack the image have a question mark.
     async fn holders(&self) -> Vec<String> {
         self.settle(&Holders).await;
-        let image = self.store.view().find_swarm_image("app").unwrap().clone();
+        let image = self.store.view().swarm_images().resolve("app").unwrap().clone();
         image
             .holders
             .iter()
@@ -39,7 +39,7 @@ impl World {
     }
 
     async fn confirm(&self, node: &str) {
-        let mut image = SwarmImage::clone(self.store.view().find_swarm_image("app").unwrap());
+        let mut image = SwarmImage::clone(self.store.view().swarm_images().resolve("app").unwrap());
         image.holders.insert(node.into(), Holder::Has);
         self.write(|tx| tx.update(image.clone())).await;
     }
@@ -96,7 +96,7 @@ async fn an_image_without_a_name_stays_while_a_service_needs_it() {
             world.settle(&Holders).await;
             advance(LONG).await;
         }
-        Vec::from_iter(world.store.view().swarm_images().map(|image| image.id.to_string()))
+        Vec::from_iter(world.store.view().swarm_images().iter().map(|image| image.id.to_string()))
     };
 
     world.push(2).await;
@@ -120,7 +120,7 @@ async fn the_image_of_a_stack_stands_in_for_no_other_and_ends_with_its_services(
         owners: images::Owners::Inherited,
     };
     world.write(|tx| images::push(tx, &pushed).unwrap()).await;
-    let is_held = |name: &str| world.store.view().find_swarm_image(name).is_some();
+    let is_held = |name: &str| world.store.view().swarm_images().resolve(name).is_some();
     let wait_long = async || {
         advance(LONG).await;
         world.settle(&Holders).await;

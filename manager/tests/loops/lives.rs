@@ -142,8 +142,10 @@ impl Life {
 
     async fn roll_back(&self) {
         let view = self.world.store.view();
-        let earlier =
-            view.stack(STACK).and_then(|stack| stack.deployed_revisions().find(|it| *it < stack.revision()));
+        let earlier = view
+            .stacks()
+            .by_name(STACK)
+            .and_then(|stack| stack.deployed_revisions().find(|it| *it < stack.revision()));
         if let Some(number) = earlier {
             self.begin(|tx| stacks::roll_back(tx, STACK, number, &Premises::default()).ok()).await;
         }
@@ -200,7 +202,7 @@ impl Life {
         self.end_rollout().await;
 
         let view = self.world.store.view();
-        let rollout = &view.stack(STACK).unwrap().rollout;
+        let rollout = &view.stacks().by_name(STACK).unwrap().rollout;
         if rollout.state != RolloutState::Deployed {
             let reasons = Vec::from_iter(rollout.failures().map(|failure| &failure.reason));
             return assert!(
@@ -209,8 +211,8 @@ impl Life {
             );
         }
         for wanted in self.project.spec().services {
-            let service = view.service_by_name(wanted.name()).unwrap();
-            let live = view.tasks_by_service(&service.id).filter(|task| task.desired == TaskState::Running);
+            let service = view.services().by_name(wanted.name()).unwrap();
+            let live = view.tasks().by_service(&service.id).filter(|task| task.desired == TaskState::Running);
             let running = live.filter(|task| task.status.state == TaskState::Running);
             let mounts = Vec::from_iter(running.map(|task| &task.spec.container.mounts));
             assert_eq!(mounts, [&wanted.spec.task.container.mounts], "{}", wanted.name());

@@ -85,7 +85,7 @@ async fn the_fault_of_a_node_pauses_no_update() {
     fail_on_n1(&world).await;
     let view = world.store.view();
     assert_eq!(
-        view.service_by_name("web").unwrap().update_status.as_ref().unwrap().state,
+        view.services().by_name("web").unwrap().update_status.as_ref().unwrap().state,
         UpdateState::Updating
     );
     assert_eq!(world.live("web")[0].node, Some("n2".into()));

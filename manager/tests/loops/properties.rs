@@ -180,7 +180,7 @@ fn places(world: &World) -> BTreeMap<(Slot, Option<NodeId>), Vec<bool>> {
 fn most_running(world: &World) -> usize {
     let view = world.store.view();
     let mut counts: BTreeMap<(Slot, Option<NodeId>), usize> = BTreeMap::new();
-    for task in view.tasks() {
+    for task in view.tasks().iter() {
         let up =
             task.node.as_ref().and_then(|id| view.node(id)).is_none_or(|n| n.status.state != NodeState::Down);
         let given = task.id.as_str().starts_with("given");

@@ -33,7 +33,7 @@ fn end(world: &World) -> Option<String> {
 
 fn counts(world: &World) -> Vec<usize> {
     let (view, running) = (world.store.view(), world.running_on("web"));
-    view.nodes().map(|node| running.iter().filter(|id| *id == node.id.as_str()).count()).collect()
+    view.nodes().iter().map(|node| running.iter().filter(|id| *id == node.id.as_str()).count()).collect()
 }
 
 #[tokio::test(start_paused = true)]

@@ -225,7 +225,7 @@ async fn a_task_that_is_held_back_says_what_it_waits_for() {
     let world = running(RestartPolicy::default()).await;
     let reason = || {
         let view = world.store.view();
-        let reasons = wait_reasons(&view, view.service_by_name("web").unwrap(), world.now());
+        let reasons = wait_reasons(&view, view.services().by_name("web").unwrap(), world.now());
         reasons.map(|(_, reason)| reason).collect::<String>()
     };
     assert_eq!(reason(), "");

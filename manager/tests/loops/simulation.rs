@@ -66,7 +66,7 @@ impl World {
     pub async fn report(&self, refusal: impl Fn(&Task) -> Refusal) -> bool {
         let view = self.store.view();
         let mut has_reported = false;
-        for task in view.tasks().filter(|task| task.is_placed()) {
+        for task in view.tasks().iter().filter(|task| task.is_placed()) {
             let node = task.node.as_ref().and_then(|id| view.node(id));
             let refusal = refusal(task).filter(|_| task.status.state < TaskState::Running);
             let (state, message, err) = match (task.desired, refusal) {

@@ -44,7 +44,7 @@ async fn large() -> World {
     }
     world
         .write(|tx| {
-            for task in tx.tasks().cloned().collect::<Vec<Arc<Task>>>() {
+            for task in tx.tasks().iter().cloned().collect::<Vec<Arc<Task>>>() {
                 let mut task = Task::clone(&task);
                 task.status.state = TaskState::Running;
                 tx.update(task);

@@ -65,7 +65,14 @@ async fn command<E: std::fmt::Debug>(world: &World, command: Command<E>, keys: &
 }
 
 fn running_tasks(world: &World) -> Vec<Arc<Task>> {
-    world.store.view().tasks().filter(|task| task.status.state == TaskState::Running).cloned().collect()
+    world
+        .store
+        .view()
+        .tasks()
+        .iter()
+        .filter(|task| task.status.state == TaskState::Running)
+        .cloned()
+        .collect()
 }
 
 /// The key of each task's service, sorted.
@@ -114,7 +121,7 @@ async fn a_stop_keeps_the_counts_for_a_start_or_a_deploy() {
         }
         assert_eq!(running(&world), "agent db web web web");
     }
-    assert_eq!(world.store.view().stack("shop").unwrap().revision(), 1);
+    assert_eq!(world.store.view().stacks().by_name("shop").unwrap().revision(), 1);
 }
 
 #[tokio::test(start_paused = true)]
@@ -233,7 +240,7 @@ async fn a_one_off_task_has_the_settings_but_not_the_names_of_its_service() {
     assert!(task.networks[0].aliases.is_empty() && task.container.hostname.is_empty());
     assert_eq!(job.spec.annotations.labels[ONE_OFF_LABEL], "shop_web");
 
-    let policy = world.store.view().inbound_policy(&world.service("shop_db"));
+    let policy = world.store.view().services().inbound_policy(&world.service("shop_db"));
     assert_eq!(Vec::from_iter(policy.words()), ["shop_web:5432", "shop_web-run-boj:5432"]);
 }
 
@@ -257,7 +264,7 @@ async fn a_one_off_task_starts_when_released_and_only_a_removal_of_the_stack_end
 
     world.write(|tx| stacks::remove(tx, "shop").unwrap()).await;
     run_for(&world, 5).await;
-    assert_eq!(world.store.view().tasks().count(), 0);
+    assert_eq!(world.store.view().tasks().len(), 0);
 }
 
 #[tokio::test(start_paused = true)]
@@ -275,7 +282,7 @@ async fn a_one_off_task_goes_when_its_lease_expires_under_a_leader() {
     advance(OneOff::LEASE).await;
     assert_eq!(world.step(&OneOffReaper { leader_since: world.now() }).await, 0);
     assert_eq!(world.settle(&reaper).await, 1);
-    assert_eq!(world.store.view().one_offs().count(), 0);
+    assert_eq!(world.store.view().services().one_offs().count(), 0);
 }
 
 #[tokio::test(start_paused = true)]
@@ -304,8 +311,8 @@ async fn a_network_of_an_earlier_release_becomes_attachable_without_a_change() {
         run_for(&world, 10).await;
 
         let view = world.store.view();
-        assert_eq!(view.network_by_name("shop_default").unwrap().spec.attachable, is_attachable);
-        assert_eq!(view.stack("shop").unwrap().revision(), 1);
+        assert_eq!(view.networks().by_name("shop_default").unwrap().spec.attachable, is_attachable);
+        assert_eq!(view.stacks().by_name("shop").unwrap().revision(), 1);
     }
     assert_eq!(running_tasks(&world), before);
 }

@@ -55,14 +55,22 @@ impl World {
     /// The images of all running tasks, each as `<service>=<image>`.
     fn running_images(&self) -> String {
         let view = self.store.view();
-        let running = view.tasks().filter(|task| task.status.state == TaskState::Running);
+        let running = view.tasks().iter().filter(|task| task.status.state == TaskState::Running);
         let images =
             running.map(|task| format!("{}={}", task.service_annotations.name, task.spec.container.image));
         Vec::from_iter(std::collections::BTreeSet::from_iter(images)).join(" ")
     }
 
     fn history(&self) -> Vec<(u64, RolloutState)> {
-        self.store.view().stack("shop").unwrap().history.iter().map(|it| (it.number, it.state)).collect()
+        self.store
+            .view()
+            .stacks()
+            .by_name("shop")
+            .unwrap()
+            .history
+            .iter()
+            .map(|it| (it.number, it.state))
+            .collect()
     }
 }
 
@@ -112,7 +120,7 @@ async fn a_service_is_updated_only_after_its_dependency() {
     for _ in 0..40 {
         world.roll_out_for(1).await;
 
-        let db_step = world.store.view().stack("shop").unwrap().rollout.steps["db"].state;
+        let db_step = world.store.view().stacks().by_name("shop").unwrap().rollout.steps["db"].state;
         stages.push((db_step, format!("db={} web={}", image("db"), image("web"))));
         if image("web") == "2" {
             let running = world.running_images();
@@ -157,7 +165,7 @@ async fn a_failed_atomic_deploy_returns_to_the_changes_made_by_hand() {
 
         assert_eq!(specs(), before);
         assert_eq!(world.history().last(), Some(&(revisions, RolloutState::Deployed)));
-        assert_eq!(world.store.view().audit_entries().last().unwrap().detail, "rollback completed");
+        assert_eq!(world.store.view().audit_log().entries().last().unwrap().detail, "rollback completed");
     }
 
     world.deploy("db=1 web=1", PRUNE).await;
@@ -198,7 +206,7 @@ async fn a_stack_that_dockers_client_has_emptied_is_forgotten() {
     world.write(|tx| tx.remove(&id)).await;
     world.roll_out_for(70).await;
 
-    assert_eq!((world.store.view().stacks().count(), world.store.view().revisions().count()), (0, 0));
+    assert_eq!((world.store.view().stacks().len(), world.store.view().revisions().len()), (0, 0));
 }
 
 /// Each service is `<name>=<volumes, separated by commas>`.
@@ -240,7 +248,7 @@ async fn the_volumes_of_a_new_stack_are_kept_together_where_all_constraints_allo
     }
 
     let view = world.store.view();
-    let ids = ["a", "b", "c", "backup"].map(|name| &view.service_by_name(name).unwrap().id);
+    let ids = ["a", "b", "c", "backup"].map(|name| &view.services().by_name(name).unwrap().id);
     let nodes = ids.map(|id| world.running_on(id.as_str()).concat());
     assert!(nodes.iter().all(|node| *node == nodes[0] && ["n2", "n3"].contains(&node.as_str())), "{nodes:?}");
 }
@@ -262,13 +270,13 @@ async fn a_deploy_without_changes_fails_while_a_task_waits_for_its_volume() {
     deploy().await;
 
     let view = world.store.view();
-    let failure = view.stack("shop").unwrap().rollout.failures().next().unwrap();
+    let failure = view.stacks().by_name("shop").unwrap().rollout.failures().next().unwrap();
     assert!(failure.reason.contains("volume data is on node n1, which is drained"), "{failure:?}");
 
     world.change_node("n1", |node| node.spec.availability = Availability::Active).await;
     world.roll_out_for(10).await;
-    let tasks = world.store.view().tasks().count();
+    let tasks = world.store.view().tasks().len();
     deploy().await;
-    assert_eq!(world.store.view().stack("shop").unwrap().rollout.state, RolloutState::Deployed);
-    assert_eq!(world.store.view().tasks().count(), tasks, "the database has restarted");
+    assert_eq!(world.store.view().stacks().by_name("shop").unwrap().rollout.state, RolloutState::Deployed);
+    assert_eq!(world.store.view().tasks().len(), tasks, "the database has restarted");
 }

@@ -73,7 +73,7 @@ impl World {
     /// Changes the spec as the API does: with a new version, and without the status of the last update.
     pub async fn change_spec(&self, name: &str, change: impl Fn(&mut ServiceSpec) + Send + Sync) {
         self.write(|tx| {
-            let mut service = Service::clone(tx.service_by_name(name).expect("the service exists"));
+            let mut service = Service::clone(tx.services().by_name(name).expect("the service exists"));
             let mut spec = ServiceSpec::clone(&service.spec);
             change(&mut spec);
             service.previous_spec = Some(service.spec);
@@ -108,7 +108,7 @@ impl World {
     }
 
     pub fn service(&self, name: &str) -> Arc<Service> {
-        Arc::clone(self.store.view().service_by_name(name).expect("the service exists"))
+        Arc::clone(self.store.view().services().by_name(name).expect("the service exists"))
     }
 
     pub async fn change_service(&self, name: &str, change: impl Fn(&mut Service) + Send + Sync) {
@@ -125,7 +125,7 @@ impl World {
 
     pub fn tasks(&self, service: &str) -> Vec<Arc<Task>> {
         let view = self.store.view();
-        view.tasks().filter(|task| task.service.as_str() == service).cloned().collect()
+        view.tasks().iter().filter(|task| task.service.as_str() == service).cloned().collect()
     }
 
     /// The tasks whose desired state is at most Running, in the order of their slots.

@@ -407,7 +407,7 @@ async fn the_status_of_a_rollback_names_it() {
     world.change_spec("web", |spec| set_image(spec, "web:0")).await;
     world
         .write(|tx| {
-            let mut web = Service::clone(tx.service_by_name("web").unwrap());
+            let mut web = Service::clone(tx.services().by_name("web").unwrap());
             web.update_status = Some(UpdateStatus {
                 state: UpdateState::RollbackStarted,
                 started_at: Some(tx.now()),

@@ -27,7 +27,7 @@ fn nodes(world: &World, service: &str) -> Vec<Option<NodeId>> {
 }
 
 fn placements(world: &World) -> Vec<Option<NodeId>> {
-    world.store.view().volumes().map(|volume| volume.node().cloned()).collect()
+    world.store.view().volumes().iter().map(|volume| volume.node().cloned()).collect()
 }
 
 #[tokio::test(start_paused = true)]

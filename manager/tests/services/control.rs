@@ -94,7 +94,7 @@ async fn update_service(
 }
 
 async fn roll_back(swarm: &Swarm, name: &str) -> Result<(), Status> {
-    let service = wire::Service::from(&**swarm.store.view().service_by_name(name).unwrap());
+    let service = wire::Service::from(&**swarm.store.view().services().by_name(name).unwrap());
     let request = wire::UpdateServiceRequest {
         service_id: service.id,
         service_version: service.meta.unwrap().version,

@@ -124,7 +124,7 @@ async fn roll_out(swarm: &Swarm) {
 }
 
 fn stored(swarm: &Swarm, name: &str) -> Service {
-    Service::clone(swarm.store.view().service_by_name(name).unwrap())
+    Service::clone(swarm.store.view().services().by_name(name).unwrap())
 }
 
 async fn remove(client: &Client, service: &Service) {
@@ -300,7 +300,7 @@ async fn a_volume_keeps_its_options_without_a_service() {
     let of_admin = spec("shop", |task| mount(task, MountType::Volume, "shop_h", &bind));
     deploy(&swarm.local(), &of_admin).await.unwrap();
     // No rollout runs here, so only the volume has the options, as after the service's removal.
-    assert_eq!(swarm.store.view().service_by_name("shop_web"), None);
+    assert_eq!(swarm.store.view().services().by_name("shop_web"), None);
 
     let operator = with_token(&swarm, Role::Operator, "shop").await;
     let by_name = spec("shop", |task| mount(task, MountType::Volume, "shop_h", &[]));
@@ -313,7 +313,7 @@ async fn a_volume_keeps_its_options_without_a_service() {
 async fn a_stacks_token_neither_sees_nor_takes_anything_of_other_stacks() {
     let swarm = swarm().await;
     let shop = with_token(&swarm, Role::Operator, "shop").await;
-    let bank = Service::clone(swarm.store.view().service_by_name("bank_web").unwrap());
+    let bank = Service::clone(swarm.store.view().services().by_name("bank_web").unwrap());
     let mut control = ControlClient::new(shop.clone());
     assert_eq!(
         control.list_services(wire::ListServicesRequest::default()).await.unwrap().into_inner().services,

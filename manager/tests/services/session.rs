@@ -256,7 +256,7 @@ async fn a_report_about_anothers_task_changes_nothing() {
     let report = UpdateTaskStatusRequest { session_id, updates: vec![running("task1"), running("task2")] };
     assert_eq!(joined.client.update_task_status(report).await.unwrap_err().code(), Code::PermissionDenied);
     let view = swarm.store.view();
-    assert!(view.tasks().all(|task| task.status.state == TaskState::Assigned));
+    assert!(view.tasks().iter().all(|task| task.status.state == TaskState::Assigned));
     swarm.stop().await;
 }
 

@@ -114,7 +114,7 @@ impl Replica {
 
     /// Returns the size of the secrets and configs that were created since the state was read from a snapshot.
     pub(crate) fn created_data_bytes(&self) -> usize {
-        self.inner().state.tables.created_data_bytes()
+        self.inner().state.tables.data_objects().created_bytes()
     }
 
     /// Returns the number of objects that were written since the state was read from a snapshot.

@@ -173,7 +173,7 @@ impl Client<'_> {
         let net = "net".into();
         let take = |tx: &mut Transaction| {
             let address = |host: u8| IpAddr::from(Ipv4Addr::new(10, 0, 9, host));
-            let free = ADDRESSES.map(address).find(|address| tx.address_owner(&net, *address).is_none());
+            let free = ADDRESSES.map(address).find(|address| tx.addresses().owner(&net, *address).is_none());
             let address = free.ok_or(())?;
             tx.create(make::attached(make::task(&id, "web", 1), "net", &format!("{address}/28")));
             Ok::<_, ()>(())
@@ -189,7 +189,7 @@ impl Client<'_> {
 
     async fn release(&self) {
         let view = self.store.view();
-        let tasks: Vec<TaskId> = view.tasks().map(|task| task.id.clone()).collect();
+        let tasks: Vec<TaskId> = view.tasks().iter().map(|task| task.id.clone()).collect();
         if tasks.is_empty() {
             return;
         }
@@ -213,7 +213,7 @@ fn count(spec: &ServiceSpec) -> u64 {
 impl Answers {
     /// Compares the final state with the answers, and returns all errors.
     pub(super) fn flaws(&self, tables: &crate::Tables) -> Vec<String> {
-        let there: BTreeSet<String> = tables.nodes().map(|node| node.id.to_string()).collect();
+        let there: BTreeSet<String> = tables.nodes().iter().map(|node| node.id.to_string()).collect();
         let lost = self.made.difference(&there).map(|id| format!("{id} was acknowledged and is lost"));
         let surprises = self.refused.intersection(&there).map(|id| format!("{id} was refused and is there"));
         let mut flaws: Vec<String> = lost.chain(surprises).collect();

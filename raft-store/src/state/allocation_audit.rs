@@ -97,7 +97,7 @@ impl Audit<'_> {
         {
             return true;
         }
-        let state = self.tables.network(&held.network).and_then(|network| network.state.as_ref());
+        let state = self.tables.networks().get(&held.network).and_then(|network| network.state.as_ref());
         let mut subnets = state.into_iter().flat_map(|state| &state.subnets);
         let fits = |subnet: &&Subnet| subnet.net.trunc() == held.address.trunc();
         subnets.find(fits).is_some_and(|subnet| Hosts::of_net(&subnet.net).contains(held.address.addr()))
@@ -128,7 +128,7 @@ impl Audit<'_> {
 
     fn check_vnis(&mut self) {
         let mut seen: BTreeMap<u32, &NetworkId> = BTreeMap::new();
-        for network in self.tables.networks() {
+        for network in self.tables.networks().iter() {
             let Some(vni) = network.vni() else { continue };
             let network = &network.id;
             if !(1..=MAX_VNI).contains(&vni) {
@@ -145,7 +145,7 @@ impl Audit<'_> {
 
         let leaked = self
             .tables
-            .networks
+            .networks()
             .vnis_in_use()
             .filter(|(vni, network)| seen.get(*vni).copied() != Some(*network));
         self.errors.extend(
@@ -154,7 +154,8 @@ impl Audit<'_> {
     }
 
     fn check_subnets(&mut self) {
-        let mut all: Vec<IpNet> = self.tables.networks().flat_map(|network| subnets::of(network)).collect();
+        let mut all: Vec<IpNet> =
+            self.tables.networks().iter().flat_map(|network| subnets::of(network)).collect();
         // Of two subnets that overlap, one contains the other; so it does when others lie between them in order.
         all.sort_unstable_by_key(|net| (net.network(), net.prefix_len()));
         for pair in all.windows(2) {
@@ -166,7 +167,7 @@ impl Audit<'_> {
 
     fn check_cursors(&mut self) {
         for (network, ..) in self.tables.cursors().last_addresses() {
-            if self.tables.network(network).is_none() {
+            if self.tables.networks().get(network).is_none() {
                 self.errors.push(AllocationError::LeakedCursor(network.into()));
             }
         }

@@ -1,33 +1,37 @@
-//! Holds all objects, and the indexes over them.
+//! All objects of the swarm, in one table for each kind.
 //!
-//! The tables are persistent: a clone costs nothing and never changes, so a view is a clone. Every look-up and every
-//! change takes logarithmic time. The indexes are derived from the objects, and only `write` changes them. Whether a
-//! change is admissible is decided by `rules`, on behalf of the state machine.
+//! A kind's table owns its objects, its indexes and its queries, and knows no other table. [`Tables`] puts
+//! them together, with the little that they share. Queries that join tables are in `usage`. Whether a change
+//! is admissible is left to `rules`.
+//!
+//! The tables are persistent: a clone copies no object and never changes, so a view is a clone. Every lookup
+//! and every change takes logarithmic time.
+//!
+//! Invariant: the indexes are derived from the objects alone.
 
 mod addresses;
 mod audit_log;
 mod cursors;
-pub(crate) mod data_objects;
-mod delegates;
+mod data_objects;
 pub(crate) mod held_address;
 mod index;
-pub(crate) mod networks;
-pub(crate) mod nodes;
+mod networks;
+mod nodes;
 mod objects;
-pub(crate) mod revisions;
-pub(crate) mod routes;
+mod revisions;
+mod routes;
 mod service_snapshot;
 pub(crate) mod services;
 pub(crate) mod subnets;
-pub(crate) mod swarm_images;
-pub(crate) mod table;
+mod swarm_images;
+mod table;
 mod task_memory;
 pub(crate) mod tasks;
 #[cfg(test)]
 mod tests;
 mod unindexed;
-pub(crate) mod usage;
-pub(crate) mod volumes;
+mod usage;
+mod volumes;
 mod write;
 
 use std::fmt;
@@ -38,22 +42,25 @@ use proto::model::{
     ServiceId, Stack, Task, TaskId, Token,
 };
 
-use self::addresses::Addresses;
-use self::audit_log::AuditLog;
-use self::cursors::Cursors;
-use self::data_objects::DataObjects;
-use self::networks::Networks;
-use self::nodes::Nodes;
-use self::revisions::Revisions;
+pub use self::addresses::Addresses;
+pub use self::audit_log::AuditLog;
+pub use self::cursors::Cursors;
+pub use self::data_objects::DataObjects;
+pub use self::networks::Networks;
+pub use self::nodes::Nodes;
+pub use self::revisions::Revisions;
+pub use self::routes::Routes;
 pub use self::service_snapshot::ServiceSnapshot;
-use self::services::Services;
-use self::swarm_images::SwarmImages;
-use self::table::Table;
+pub use self::services::Services;
+pub use self::swarm_images::SwarmImages;
+pub use self::table::Table;
 pub use self::task_memory::TaskMemory;
-use self::tasks::Tasks;
-pub use self::tasks::load::{NodeLoad, ServiceLoad};
-use self::usage::{DataUsage, NetworkUsage};
-use self::volumes::Volumes;
+pub use self::tasks::Tasks;
+pub use self::tasks::load::{Loads, NodeLoad, ServiceLoad};
+pub use self::tasks::placements::Placements;
+pub use self::tasks::waiting::WaitingTasks;
+pub use self::usage::{DataUsage, NetworkUsage};
+pub use self::volumes::Volumes;
 
 /// One state in the history of a swarm.
 ///
@@ -71,23 +78,25 @@ pub struct Moment {
 pub struct Tables {
     index: u64,
     mark: u64,
-    pub(super) clusters: Table<Cluster>,
-    pub(super) nodes: Nodes,
-    pub(super) networks: Networks,
-    pub(super) keyrings: Table<Keyring>,
-    pub(super) data_objects: DataObjects,
-    pub(super) volumes: Volumes,
-    pub(super) swarm_images: SwarmImages,
-    pub(super) revisions: Revisions,
-    pub(super) stacks: Table<Stack>,
-    pub(super) services: Services,
-    pub(super) tasks: Tasks,
-    pub(super) tokens: Table<Token>,
-    pub(super) policy_limits: Table<PolicyLimit>,
-    pub(super) dashboards: Table<Dashboard>,
-    pub(super) issuers: Table<Issuer>,
-    pub(super) host_certificates: Table<HostCertificate>,
-    pub(super) notify_targets: Table<NotifyTarget>,
+
+    clusters: Table<Cluster>,
+    nodes: Nodes,
+    networks: Networks,
+    keyrings: Table<Keyring>,
+    data_objects: DataObjects,
+    volumes: Volumes,
+    swarm_images: SwarmImages,
+    revisions: Revisions,
+    stacks: Table<Stack>,
+    services: Services,
+    tasks: Tasks,
+    tokens: Table<Token>,
+    policy_limits: Table<PolicyLimit>,
+    dashboards: Table<Dashboard>,
+    issuers: Table<Issuer>,
+    host_certificates: Table<HostCertificate>,
+    notify_targets: Table<NotifyTarget>,
+
     addresses: Addresses,
     cursors: Cursors,
     audit_log: Arc<AuditLog>,
@@ -113,6 +122,70 @@ impl Tables {
         self.dashboards.iter().next()
     }
 
+    pub fn nodes(&self) -> &Nodes {
+        &self.nodes
+    }
+
+    pub fn networks(&self) -> &Networks {
+        &self.networks
+    }
+
+    pub fn keyrings(&self) -> &Table<Keyring> {
+        &self.keyrings
+    }
+
+    pub fn data_objects(&self) -> &DataObjects {
+        &self.data_objects
+    }
+
+    pub fn volumes(&self) -> &Volumes {
+        &self.volumes
+    }
+
+    pub fn swarm_images(&self) -> &SwarmImages {
+        &self.swarm_images
+    }
+
+    pub fn revisions(&self) -> &Revisions {
+        &self.revisions
+    }
+
+    pub fn stacks(&self) -> &Table<Stack> {
+        &self.stacks
+    }
+
+    pub fn services(&self) -> &Services {
+        &self.services
+    }
+
+    pub fn tasks(&self) -> &Tasks {
+        &self.tasks
+    }
+
+    pub fn tokens(&self) -> &Table<Token> {
+        &self.tokens
+    }
+
+    pub fn policy_limits(&self) -> &Table<PolicyLimit> {
+        &self.policy_limits
+    }
+
+    pub fn issuers(&self) -> &Table<Issuer> {
+        &self.issuers
+    }
+
+    pub fn host_certificates(&self) -> &Table<HostCertificate> {
+        &self.host_certificates
+    }
+
+    pub fn notify_targets(&self) -> &Table<NotifyTarget> {
+        &self.notify_targets
+    }
+
+    pub fn routes(&self) -> Routes<'_> {
+        self.services.routes()
+    }
+
     pub fn addresses(&self) -> &Addresses {
         &self.addresses
     }
@@ -134,7 +207,11 @@ impl Tables {
         let Self { data_objects, revisions, services, tasks, .. } = self;
         DataUsage { data_objects, revisions, services, tasks }
     }
+}
 
+/// Shorthands for the most frequent lookups. Prefer them to `get` on the table: a transaction has methods of
+/// the same names, which see its writes without building indexes for them.
+impl Tables {
     pub fn node(&self, id: &NodeId) -> Option<&Arc<Node>> {
         self.nodes.get(id)
     }

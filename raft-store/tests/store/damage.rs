@@ -35,7 +35,7 @@ async fn one_of_three_managers_with_a_damaged_log_gets_its_state_from_the_others
 
     let new = Manager::start_with(dir.path(), "c", &addr, |_| {}).await;
     assert_ne!(new.store.raft_id(), old_id, "it must not vote as the member that has lost entries");
-    assert_eq!(new.store.view().nodes().count(), 0);
+    assert_eq!(new.store.view().nodes().len(), 0);
     let first = &managers[leader(&managers).await].store;
     bounded("it joins", first.membership().add("c".into(), addr.clone())).await.unwrap();
     has_node(&new.store, "node19").await;
@@ -69,7 +69,7 @@ async fn the_only_manager_with_a_damaged_log_continues_with_the_entries_before_t
     Store::force_new_cluster(&options(dir.path(), "a"), |_, _| {}).await.unwrap();
     let manager = Manager::start(dir.path(), "a").await;
     has_node(&manager.store, "node0").await;
-    let left = manager.store.view().nodes().count();
+    let left = manager.store.view().nodes().len();
     assert!((1..20).contains(&left), "{left} of 20 nodes are left");
     create_node(&manager.store, "afterwards").await;
 }
@@ -111,7 +111,7 @@ async fn a_new_cluster_has_the_state_of_the_damaged_files_if_all_other_managers_
     damage_log(dir.path(), "a");
 
     let empty = Manager::start(dir.path(), "a").await;
-    assert_eq!(empty.store.view().nodes().count(), 0);
+    assert_eq!(empty.store.view().nodes().len(), 0);
     empty.stop().await;
     Store::force_new_cluster(&options(dir.path(), "a"), |_, _| {}).await.unwrap();
     let manager = Manager::start(dir.path(), "a").await;

@@ -51,7 +51,7 @@ async fn write(store: &Store, change: impl Fn(&mut Transaction) + Send + Sync) -
 }
 
 fn edit(tx: &mut Transaction, id: &str, change: impl FnOnce(&mut DataObject)) {
-    let mut version = DataObject::clone(tx.data_object(&id.into()).unwrap());
+    let mut version = DataObject::clone(tx.data_objects().get(&id.into()).unwrap());
     change(&mut version);
     tx.update(version);
 }
@@ -81,10 +81,10 @@ async fn a_name_has_one_present_version_of_each_kind() {
     write(&store, |tx| tx.create(secret.clone())).await.unwrap();
     write(&store, |tx| replace(tx, config("site", 2, vec![2]))).await.unwrap();
     let view = store.view();
-    let ids = |kind| view.data_objects(kind).map(|version| version.id.as_str()).collect::<Vec<_>>();
+    let ids = |kind| view.data_objects().by_kind(kind).map(|version| version.id.as_str()).collect::<Vec<_>>();
     assert_eq!([ids(DataKind::Secret), ids(DataKind::Config)], [["site7"], ["site2"]]);
-    assert_eq!(view.retired_data().map(DataId::as_str).collect::<Vec<_>>(), ["site1"]);
-    assert_eq!(view.data_object(&"site1".into()).unwrap().spec.data.expose(), &[1]);
+    assert_eq!(view.data_objects().retired().map(DataId::as_str).collect::<Vec<_>>(), ["site1"]);
+    assert_eq!(view.data_objects().get(&"site1".into()).unwrap().spec.data.expose(), &[1]);
 }
 
 #[tokio::test]
@@ -191,10 +191,16 @@ async fn the_largest_configs_pass_through_followers_snapshots_and_backups() {
     managers[0].store.membership().add("c".into(), late.addr.clone()).await.unwrap();
     bounded("the state", late.store.applied(follower.view().index())).await;
     for (id, revision) in [("site1", 1), ("site2", 2)] {
-        assert_eq!(late.store.view().data_object(&id.into()).unwrap().spec, large("site", revision).spec);
+        assert_eq!(
+            late.store.view().data_objects().get(&id.into()).unwrap().spec,
+            large("site", revision).spec
+        );
     }
     let (mut file, scratch) = (Vec::new(), dir.path().join("scratch"));
     Backup::write(&late.store, "", &mut file).unwrap();
     let restored = Backup::read(&mut &file[..], "", &scratch).unwrap().view();
-    assert_eq!(restored.data_by_name(DataKind::Config, "site").unwrap().spec, large("site", 2).spec);
+    assert_eq!(
+        restored.data_objects().by_name(DataKind::Config, "site").unwrap().spec,
+        large("site", 2).spec
+    );
 }

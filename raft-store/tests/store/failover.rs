@@ -53,7 +53,7 @@ async fn no_acknowledged_write_is_lost_and_no_refused_one_appears() {
     let answers = answers.lock();
     for manager in &managers {
         let view = manager.store.view();
-        let there: BTreeSet<String> = view.nodes().map(|node| node.id.to_string()).collect();
+        let there: BTreeSet<String> = view.nodes().iter().map(|node| node.id.to_string()).collect();
         assert_eq!(answers.made.difference(&there).next(), None, "lost on {}", manager.name);
         let surprising =
             |id: &&String| !answers.made.contains(*id) && !answers.unknown.contains(*id) && *id != "last";

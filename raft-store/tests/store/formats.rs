@@ -49,7 +49,7 @@ async fn the_files_of_every_earlier_version_are_read() {
         let manager = Manager::start_with(dir.path(), "a", "127.0.0.1:0", small).await;
         create_node(&manager.store, "new").await;
         let view = manager.store.view();
-        assert_eq!(view.nodes().count() as u32, NODES + 1, "format {format}");
+        assert_eq!(view.nodes().len() as u32, NODES + 1, "format {format}");
         for number in 0..NODES {
             assert!(
                 view.node(&format!("node{number}").as_str().into()).is_some(),
@@ -57,7 +57,7 @@ async fn the_files_of_every_earlier_version_are_read() {
             );
         }
         let net = "net".into();
-        let owner = view.address_owner(&net, "10.0.9.3".parse().unwrap());
+        let owner = view.addresses().owner(&net, "10.0.9.3".parse().unwrap());
         assert!(owner.is_some(), "format {format}: the task's address is free");
         // The store sets the version and the times.
         let found: Vec<Object> = view.objects().map(|object| object.with_meta(Meta::default())).collect();

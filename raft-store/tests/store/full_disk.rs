@@ -46,7 +46,7 @@ impl Drop for Small {
 }
 
 fn nodes(manager: &Manager) -> usize {
-    manager.store.view().nodes().count()
+    manager.store.view().nodes().len()
 }
 
 async fn restart(dir: &Path, manager: Manager) -> Manager {

@@ -27,7 +27,7 @@ async fn all_managers_get_what_one_manager_writes() {
         }
     }
     let versions = |manager: &Manager| {
-        manager.store.view().nodes().map(|node| (node.id.clone(), node.meta)).collect::<Vec<_>>()
+        manager.store.view().nodes().iter().map(|node| (node.id.clone(), node.meta)).collect::<Vec<_>>()
     };
     assert_eq!(versions(&managers[0]), versions(&managers[1]));
     assert_eq!(versions(&managers[0]), versions(&managers[2]));
@@ -76,7 +76,7 @@ async fn changes_are_stamped_with_one_time_though_the_clocks_of_the_managers_dif
     }
     has_node(&managers[0].store, &format!("then-by-{}", managers[1].name)).await;
     let view = managers[0].store.view();
-    let times: Vec<SystemTime> = view.nodes().map(|node| node.meta.created_at).collect();
+    let times: Vec<SystemTime> = view.nodes().iter().map(|node| node.meta.created_at).collect();
     let (first, last) = (times.iter().min().unwrap(), times.iter().max().unwrap());
     assert_eq!(times.len(), 5);
     assert!(last.duration_since(*first).unwrap() < HOUR / 2, "{times:?}");
@@ -160,9 +160,9 @@ async fn a_manager_that_joins_late_gets_a_snapshot() {
     assert_eq!(raft_id, late.store.raft_id());
     has_node(&late.store, "node99").await;
     let view = late.store.view();
-    assert_eq!(view.nodes().count(), 100);
+    assert_eq!(view.nodes().len(), 100);
     let subnet = "10.0.9.0/24".parse().unwrap();
-    assert_eq!(view.last_address(&"net".into(), &subnet), Some("10.0.9.7".parse().unwrap()));
+    assert_eq!(view.cursors().last_address(&"net".into(), &subnet), Some("10.0.9.7".parse().unwrap()));
     // The watch has no gap.
     let mut seen = BTreeSet::new();
     while seen.len() < 100 {
@@ -413,8 +413,9 @@ async fn many_writers_on_all_managers_lose_nothing_and_share_no_address() {
     let view = managers[0].store.view();
     managers[1].store.applied(view.index()).await;
     let view = managers[1].store.view();
-    let addresses: BTreeSet<_> = view.tasks().map(|task| task.attachments[0].addresses[0].addr()).collect();
-    assert_eq!((view.tasks().count(), addresses.len()), (60, 60));
+    let addresses: BTreeSet<_> =
+        view.tasks().iter().map(|task| task.attachments[0].addresses[0].addr()).collect();
+    assert_eq!((view.tasks().len(), addresses.len()), (60, 60));
 }
 
 /// Takes the lowest free address, which all writers want.
@@ -422,7 +423,8 @@ async fn allocate(store: &raft_store::Store, id: &str) {
     loop {
         let take = |tx: &mut Transaction| {
             let subnet: ipnet::Ipv4Net = "10.0.9.0/24".parse().unwrap();
-            let free = subnet.hosts().find(|host| tx.address_owner(&"net".into(), (*host).into()).is_none());
+            let free =
+                subnet.hosts().find(|host| tx.addresses().owner(&"net".into(), (*host).into()).is_none());
             let address = format!("{}/24", free.unwrap());
             tx.create(objects::attached(objects::task(id, "web", 1), "net", &address));
             Ok::<_, Infallible>(())

@@ -102,7 +102,7 @@ async fn a_watch_has_every_commit_and_a_slow_one_gets_an_error() {
     }
     for index in 1..=10 {
         let commit = watch.next().await.unwrap();
-        assert_eq!((commit.index, commit.view.nodes().count() as u64), (index, index));
+        assert_eq!((commit.index, commit.view.nodes().len() as u64), (index, index));
         assert_eq!(watch.view.index(), index);
         assert!(commit.changes[0].before.is_none());
     }
@@ -111,7 +111,7 @@ async fn a_watch_has_every_commit_and_a_slow_one_gets_an_error() {
         create_node(&store, &format!("more{number}")).await;
     }
     assert!(matches!(watch.next().await, Err(Lagged { missed }) if missed >= 900));
-    assert_eq!(store.watch().view.nodes().count(), 5010);
+    assert_eq!(store.watch().view.nodes().len(), 5010);
 }
 
 #[tokio::test]
@@ -142,5 +142,5 @@ async fn an_unknown_actor_writes_nothing() {
     };
 
     assert!(matches!(store.update(&Actor::Unknown, create).await, Err(UpdateError::Denied(_))));
-    assert_eq!(store.view().nodes().count(), 0);
+    assert_eq!(store.view().nodes().len(), 0);
 }

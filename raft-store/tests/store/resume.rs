@@ -94,7 +94,7 @@ async fn a_snapshot_transfer_resumes_after_a_broken_connection() {
     between.spawn(proxy(listener, late.addr.clone(), passed.clone(), every));
     let membership = first.store.membership();
     bounded("it joins", membership.add("b".into(), addr)).await.unwrap();
-    eventually("all nodes", || (late.store.view().nodes().count() == NODES).then_some(())).await;
+    eventually("all nodes", || (late.store.view().nodes().len() == NODES).then_some(())).await;
 
     let (bytes, breaks) = (passed.bytes.load(Ordering::Relaxed), passed.breaks.load(Ordering::Relaxed));
     println!("{bytes} bytes for a snapshot of {all}, over {} connections", breaks + 1);

@@ -13,7 +13,7 @@ pub(super) fn page(membership: &Membership) -> Page {
     let Some(view) = view.filter(|view| view.cluster().is_some()) else {
         return text(StatusCode::SERVICE_UNAVAILABLE, "no manager runs on this node: ask a manager");
     };
-    let targets = view.nodes().filter_map(|node| {
+    let targets = view.nodes().iter().filter_map(|node| {
         Some(json!({ "targets": [node.metrics_addr()?], "labels": { "node": node.hostname() } }))
     });
     plain_http::page("application/json", Value::from_iter(targets).to_string())

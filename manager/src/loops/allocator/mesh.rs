@@ -12,7 +12,7 @@ use crate::loops::reconcile::versions;
 
 /// Returns whether the change may attach or detach a node.
 pub(super) fn is_affected(change: &Change, view: &Tables) -> bool {
-    let Some(network) = view.ingress_network() else { return false };
+    let Some(network) = view.networks().ingress() else { return false };
     match change.object() {
         Object::Network(changed) => changed.id == network.id,
         Object::Service(_) => {
@@ -21,7 +21,7 @@ pub(super) fn is_affected(change: &Change, view: &Tables) -> bool {
                 != after.and_then(|service| service.endpoint.ingress.as_ref())
         }
         Object::Task(task) => {
-            let is_last_user = view.services_by_network(&network.id).next().is_none();
+            let is_last_user = view.services().by_network(&network.id).next().is_none();
             is_last_user && task.attachments.iter().any(|attachment| attachment.network == network.id)
         }
         Object::Node(_) => {
@@ -34,15 +34,15 @@ pub(super) fn is_affected(change: &Change, view: &Tables) -> bool {
 }
 
 pub(super) fn plan(view: &Tables) -> Vec<Action> {
-    let Some(network) = view.ingress_network().filter(|network| network.state.is_some()) else {
+    let Some(network) = view.networks().ingress().filter(|network| network.state.is_some()) else {
         return Vec::new();
     };
     let is_used = is_used(view, &network.id);
     let addresses = MESH_NODE_ADDRESSES.into_iter().flat_map(|block| {
-        let hosts = Hosts::of_net(&block).after(view.last_address(&network.id, &block));
+        let hosts = Hosts::of_net(&block).after(view.cursors().last_address(&network.id, &block));
         hosts.filter_map(move |address| IpNet::new(address, block.prefix_len()).ok())
     });
-    let mut free = addresses.filter(|address| view.address_owner(&network.id, address.addr()).is_none());
+    let mut free = addresses.filter(|address| view.addresses().owner(&network.id, address.addr()).is_none());
     let action = |node: &Arc<Node>| {
         let attachments = match (is_used && may_join(node, network), node.attachment(&network.id)) {
             (true, None) => vec![attachment(&network.id, free.next()?)],
@@ -51,13 +51,13 @@ pub(super) fn plan(view: &Tables) -> Vec<Action> {
         };
         Some(Action::AttachNode { node: node.id.clone(), attachments })
     };
-    view.nodes().filter_map(action).collect()
+    view.nodes().iter().filter_map(action).collect()
 }
 
 /// The tasks of a removed service finish their connections through the mesh, unless their node is down.
 fn is_used(view: &Tables, network: &NetworkId) -> bool {
-    let mut with_tasks = view.nodes_with_tasks(network).filter_map(|node| view.node(node));
-    view.services_by_network(network).next().is_some()
+    let mut with_tasks = view.tasks().placed().nodes_on(network).filter_map(|node| view.node(node));
+    view.services().by_network(network).next().is_some()
         || with_tasks.any(|node| node.status.state != NodeState::Down)
 }
 

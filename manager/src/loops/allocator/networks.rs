@@ -36,7 +36,7 @@ impl<'a> NetworkAllocator<'a> {
         Self {
             view,
             taken_vnis: HashSet::new(),
-            last_vni: view.last_vni(),
+            last_vni: view.cursors().last_vni(),
             taken_subnets: Vec::new(),
             last_subnets: BTreeMap::new(),
         }
@@ -75,7 +75,8 @@ impl<'a> NetworkAllocator<'a> {
     /// Returns the identifier that the user has chosen. Without one, identifiers are allocated in turn, so that a
     /// released one is reused as late as possible.
     fn choose_vni(&self, network: &Network) -> Result<u32, String> {
-        let is_free = |vni: &u32| self.view.vni_owner(*vni).is_none() && !self.taken_vnis.contains(vni);
+        let is_free =
+            |vni: &u32| self.view.networks().vni_owner(*vni).is_none() && !self.taken_vnis.contains(vni);
         let chosen = network.spec.driver.options.get(VXLAN_ID_LIST);
         if let Some(vni) = chosen.and_then(|list| list.split(',').next()?.trim().parse().ok()) {
             let refusal = || format!("VXLAN network identifier {vni} is already in use");
@@ -117,7 +118,8 @@ impl<'a> NetworkAllocator<'a> {
             let mut used = self.taken_subnets.clone();
             used.extend(self.routes_in(pool));
             let is_free = |net: &IpNet| {
-                self.view.overlapping_subnet(net).is_none() && !used.iter().any(|other| overlaps(net, other))
+                self.view.networks().overlapping_subnet(net).is_none()
+                    && !used.iter().any(|other| overlaps(net, other))
             };
             pool.subnets(mask).ok()?.filter(is_free).last()
         })
@@ -125,7 +127,7 @@ impl<'a> NetworkAllocator<'a> {
 
     /// The routes to a part of the pool.
     fn routes_in<'b>(&'b self, pool: &'b IpNet) -> impl Iterator<Item = &'b IpNet> {
-        self.view.node_routes().filter(move |route| pool.contains(*route) && *route != pool)
+        self.view.nodes().route_destinations().filter(move |route| pool.contains(*route) && *route != pool)
     }
 
     /// Finds the lowest free subnet in one pass over what is in use, which is in order.
@@ -139,7 +141,8 @@ impl<'a> NetworkAllocator<'a> {
             self.taken_subnets.iter().filter(is_of(family)).map(bounds).collect();
         in_plan.extend(self.routes_in(pool).map(bounds));
         in_plan.sort_unstable();
-        let in_view = self.view.subnets_in_use().map(|(net, _)| net).filter(is_of(family)).map(bounds);
+        let in_view =
+            self.view.networks().subnets_in_use().map(|(net, _)| net).filter(is_of(family)).map(bounds);
         for (first, last) in merge(in_view, in_plan.into_iter()) {
             if first >= start + size {
                 break;

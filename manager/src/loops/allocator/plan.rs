@@ -52,9 +52,9 @@ struct Worklist<'a> {
 impl<'a> Worklist<'a> {
     fn all(view: &'a Tables) -> Self {
         Self {
-            networks: view.networks().map(|network| &network.id).collect(),
-            services: view.services().map(|service| &service.id).collect(),
-            tasks: view.waiting_tasks(INPUT_STATE).map(|task| &**task).collect(),
+            networks: view.networks().iter().map(|network| &network.id).collect(),
+            services: view.services().iter().map(|service| &service.id).collect(),
+            tasks: view.tasks().waiting().in_state(INPUT_STATE).map(|task| &**task).collect(),
             has_mesh: true,
         }
     }
@@ -65,11 +65,13 @@ impl<'a> Worklist<'a> {
             match item {
                 Item::Network(id) => {
                     worklist.networks.insert(id);
-                    worklist.services.extend(view.services_by_network(id).map(|service| &service.id));
+                    worklist.services.extend(view.services().by_network(id).map(|service| &service.id));
                 }
                 Item::Service(id) => {
                     worklist.services.insert(id);
-                    worklist.tasks.extend(view.waiting_tasks_of(id, INPUT_STATE).map(|task| &**task));
+                    worklist
+                        .tasks
+                        .extend(view.tasks().waiting().by_service(id, INPUT_STATE).map(|task| &**task));
                 }
                 Item::Mesh => worklist.has_mesh = true,
                 Item::Task(id) => {
@@ -80,7 +82,9 @@ impl<'a> Worklist<'a> {
         if !worklist.networks.is_empty() {
             let networks = &worklist.networks;
             let needs_one = |task: &&Task| task.spec.networks.iter().any(|it| networks.contains(&it.network));
-            worklist.tasks.extend(view.waiting_tasks(INPUT_STATE).map(|task| &**task).filter(needs_one));
+            worklist
+                .tasks
+                .extend(view.tasks().waiting().in_state(INPUT_STATE).map(|task| &**task).filter(needs_one));
         }
         worklist
     }
@@ -119,7 +123,7 @@ impl<'a> Planner<'a> {
 
     fn open(&mut self, id: &NetworkId) -> Result<AddressAllocator<'a>, String> {
         let view = self.view;
-        let network = view.network(id).ok_or_else(|| format!("network {id} does not exist"))?;
+        let network = view.networks().get(id).ok_or_else(|| format!("network {id} does not exist"))?;
         let state = match &network.state {
             Some(state) => state.clone(),
             None if network.spec.is_config_only() => {
@@ -171,7 +175,7 @@ impl<'a> Planner<'a> {
         virtual_ips: &mut Vec<VirtualIp>,
     ) -> Result<(), String> {
         // Other machines share the link of a node-local driver, and no device would answer them at a virtual address.
-        if self.view.network(id).is_some_and(|network| network.spec.is_node_local()) {
+        if self.view.networks().get(id).is_some_and(|network| network.spec.is_node_local()) {
             return Ok(());
         }
         let addresses = self.network(id)?;
@@ -199,7 +203,8 @@ impl<'a> Planner<'a> {
         let endpoint = self.endpoint(service);
         match endpoint.and_then(|endpoint| Ok((self.attachments(task, &endpoint)?, endpoint))) {
             Ok((attachments, mut endpoint)) => {
-                endpoint.has_policy = attachments.iter().any(|it| self.view.has_policy(&it.network));
+                endpoint.has_policy =
+                    attachments.iter().any(|it| self.view.network_usage().has_policy(&it.network));
                 self.actions.push(Action::AttachTask { task: task.id.clone(), attachments, endpoint });
             }
             Err(reason) if reason != task.status.err => {

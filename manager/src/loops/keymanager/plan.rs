@@ -48,16 +48,16 @@ pub(super) struct Time {
 
 pub(super) fn all(view: &Tables, time: Time) -> KeyPlan {
     let encrypted =
-        view.networks().filter(|network| network.is_encrypted()).map(|network| network.id.clone());
-    let with_keyring = view.keyrings().map(|keyring| NetworkId::of(&keyring.id));
+        view.networks().iter().filter(|network| network.is_encrypted()).map(|network| network.id.clone());
+    let with_keyring = view.keyrings().iter().map(|keyring| NetworkId::of(&keyring.id));
     networks(view, &encrypted.chain(with_keyring).collect(), time)
 }
 
 pub(super) fn networks(view: &Tables, networks: &BTreeSet<NetworkId>, time: Time) -> KeyPlan {
     let mut plan = KeyPlan::default();
     for network in networks {
-        let is_encrypted = view.network(network).is_some_and(|network| network.is_encrypted());
-        match view.keyring(network) {
+        let is_encrypted = view.networks().get(network).is_some_and(|network| network.is_encrypted());
+        match view.keyrings().by_network(network) {
             None if is_encrypted => plan.actions.push(Action::CreateKeyring(network.clone())),
             None => {}
             Some(_) if !is_encrypted => plan.actions.push(Action::RemoveKeyring(network.clone())),
@@ -156,7 +156,7 @@ mod tests {
     }
 
     fn keyring(store: &Store) -> Keyring {
-        Keyring::clone(store.view().keyring(&network_id(1)).unwrap())
+        Keyring::clone(store.view().keyrings().by_network(&network_id(1)).unwrap())
     }
 
     async fn confirm(store: &Store, number: u8) {
@@ -190,7 +190,7 @@ mod tests {
         assert_eq!((generations(&store), pass(&store, 0).await), ((vec![1], 1), vec![]));
         remove(&store, network_id(1)).await;
         assert_eq!(pass(&store, 0).await, [Action::RemoveKeyring(network_id(1))]);
-        assert_eq!(store.view().keyrings().count(), 0);
+        assert_eq!(store.view().keyrings().len(), 0);
     }
 
     #[tokio::test]

@@ -53,7 +53,7 @@ fn operation(name: &str, progress: &str) -> HostCertificate {
 }
 
 fn edit(tx: &mut Transaction, id: &HostName, change: impl FnOnce(&mut HostCertificate)) {
-    let mut stored = HostCertificate::clone(tx.host_certificate(id).unwrap());
+    let mut stored = HostCertificate::clone(tx.host_certificates().get(id).unwrap());
     change(&mut stored);
     tx.update(stored);
 }
@@ -74,11 +74,11 @@ impl Executor for Scripted {
             Some(time) if time > now => Due::In(time.duration_since(now).unwrap()),
             _ => Due::Now,
         };
-        view.host_certificates().map(|stored| (stored.id.clone(), due(stored))).collect()
+        view.host_certificates().iter().map(|stored| (stored.id.clone(), due(stored))).collect()
     }
 
     fn load(&self, view: &Tables, id: &HostName) -> Option<HostCertificate> {
-        Some(HostCertificate::clone(view.host_certificate(id)?))
+        Some(HostCertificate::clone(view.host_certificates().get(id)?))
     }
 
     async fn attempt(&self, state: &HostCertificate, progress: &Progress<'_>) -> Result<(), ()> {
@@ -160,7 +160,7 @@ impl Leader {
     }
 
     fn unfinished(&self) -> usize {
-        self.context.store.view().host_certificates().count()
+        self.context.store.view().host_certificates().len()
     }
 }
 

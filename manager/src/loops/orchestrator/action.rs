@@ -152,7 +152,7 @@ fn second_task(tables: &Tables, service: &Service, first: &TaskId, now: SystemTi
 
 /// Returns whether the task is the only live one of its slot.
 fn is_alone(tables: &Tables, task: &Task) -> bool {
-    tables.tasks_by_slot(&task.service, task.slot).all(|other| is_live(other) == (other.id == task.id))
+    tables.tasks().by_slot(&task.service, task.slot).all(|other| is_live(other) == (other.id == task.id))
 }
 
 /// Returns whether the slot still lacks a task of this spec. A plan creates at most one task in a slot, so only the
@@ -164,8 +164,8 @@ fn lacks_task(tx: &Transaction, service: &Service, slot: &SlotId) -> bool {
             && tx.task(&task.id).is_some_and(|task| is_live(task))
     };
     match slot {
-        SlotId::Number(slot) => !tx.base().tasks_by_slot(&service.id, *slot).any(fills_slot),
-        SlotId::Node(node) => !tx.base().tasks_by_node(node).any(fills_slot),
+        SlotId::Number(slot) => !tx.base().tasks().by_slot(&service.id, *slot).any(fills_slot),
+        SlotId::Node(node) => !tx.base().tasks().by_node(node).any(fills_slot),
     }
 }
 
@@ -203,7 +203,10 @@ fn new_task(
         job_iteration: 0,
         network_owner: None,
         healthy_dependencies: dependencies::to_reach(tables, service),
-        swarm_image: tables.find_swarm_image(&service.spec.task.container.image).map(|it| it.id.clone()),
+        swarm_image: tables
+            .swarm_images()
+            .resolve(&service.spec.task.container.image)
+            .map(|it| it.id.clone()),
     };
     allocation::skip_if_unattached(&mut task, service, now);
     Some(task)

@@ -47,7 +47,7 @@ pub(super) fn has_wrong_order(service: &Service, old: &Task, new: &Task) -> bool
 
 /// The managers cannot see whether a plugin or a node's own network has room for a second task.
 fn can_prepare_on_node_of(view: &Tables, spec: &TaskSpec, task: &Task) -> bool {
-    let is_node_local = |id| view.network(id).is_some_and(|network| network.spec.is_node_local());
+    let is_node_local = |id| view.networks().get(id).is_some_and(|network| network.spec.is_node_local());
     let is_exclusive =
         spec.has_volume_of_plugin() || spec.networks.iter().any(|config| is_node_local(&config.network));
 

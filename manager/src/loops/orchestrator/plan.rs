@@ -17,7 +17,7 @@ use crate::tasks::{at_most_one, dependencies, global, restart, update_state};
 pub(super) fn service(view: &Tables, id: &ServiceId, now: SystemTime, lead: Duration) -> ServicePlan {
     let Some(service) = view.service(id) else {
         let mut plan = ServicePlan::default();
-        view.tasks_by_service(id).for_each(|task| plan.raise_desired_state(task, TaskState::Remove));
+        view.tasks().by_service(id).for_each(|task| plan.raise_desired_state(task, TaskState::Remove));
         return plan;
     };
     if service.is_stopped() {

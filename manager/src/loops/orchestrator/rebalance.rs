@@ -94,8 +94,12 @@ fn last_join(view: &Tables, service: &Service) -> Option<SystemTime> {
     if !service.spec.rebalance_on_join {
         return None;
     }
-    let joined =
-        view.nodes().filter(|node| accepts_tasks(view, node)).map(|node| node.meta.updated_at).max()?;
+    let joined = view
+        .nodes()
+        .iter()
+        .filter(|node| accepts_tasks(view, node))
+        .map(|node| node.meta.updated_at)
+        .max()?;
     let last = service.rebalance_status.as_ref();
     let handled =
         last.map(|last| last.completed_at.filter(|_| !last.error.is_empty()).unwrap_or(last.started_at));
@@ -120,11 +124,11 @@ fn failure(view: &Tables, new: &Task) -> Option<String> {
 }
 
 fn has_waiting_task(view: &Tables, service: &Service) -> bool {
-    view.waiting_tasks_of(&service.id, TaskState::Pending).next().is_some()
+    view.tasks().waiting().by_service(&service.id, TaskState::Pending).next().is_some()
 }
 
 fn end_of_delay(view: &Tables, service: &Service, started_at: SystemTime) -> Option<SystemTime> {
-    let new = view.tasks_by_service(&service.id).filter(|task| task.meta.created_at >= started_at);
+    let new = view.tasks().by_service(&service.id).filter(|task| task.meta.created_at >= started_at);
     let running = new.filter(|task| task.status.state == TaskState::Running);
     running.map(|task| task.status.since() + service.spec.update.delay).max()
 }

@@ -44,7 +44,9 @@ fn with_previous_spec(tx: &mut Transaction, service: &Service) -> Result<Service
     {
         return Err("the previous spec has the same tasks".into());
     }
-    if let Some(config) = previous.task.networks.iter().find(|config| tx.network(&config.network).is_none()) {
+    if let Some(config) =
+        previous.task.networks.iter().find(|config| tx.networks().get(&config.network).is_none())
+    {
         return Err(format!("network {} of the previous spec was removed", config.network));
     }
     copies::check_unreleased(tx, previous).map_err(|reason| format!("the previous spec {reason}"))?;

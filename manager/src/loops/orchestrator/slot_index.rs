@@ -82,8 +82,10 @@ impl SlotIndex {
             *self = Self::new(view, service);
             nodes.clear();
         }
-        let on_nodes =
-            nodes.iter().flat_map(|node| view.tasks_by_node(node)).filter(|task| task.service == service.id);
+        let on_nodes = nodes
+            .iter()
+            .flat_map(|node| view.tasks().by_node(node))
+            .filter(|task| task.service == service.id);
         for slot in
             BTreeSet::from_iter(on_nodes.map(|task| task.slot).chain(snapshot.changed_slots(&self.snapshot)))
         {
@@ -137,10 +139,11 @@ impl SlotIndex {
         let service = &*self.service;
         let missing = usize::try_from(replicas).ok()?.checked_sub(self.slots.len())?;
         let mut selected = BTreeSet::from_iter(self.with(Key::Unsettled));
-        let mut unsettled = self.with(Key::Unsettled).flat_map(|slot| view.tasks_by_slot(&service.id, slot));
+        let mut unsettled =
+            self.with(Key::Unsettled).flat_map(|slot| view.tasks().by_slot(&service.id, slot));
         // An update fails if none of its starting slots finds a node.
         let may_be_stuck =
-            update_state::is_under_way(service) && view.waiting_task_count(&service.id) >= self.starting;
+            update_state::is_under_way(service) && view.tasks().waiting().count(&service.id) >= self.starting;
         // A slot that starts may hold a turn of an eviction.
         if may_be_stuck || unsettled.any(|task| node_to_leave(view, service, task).is_some()) {
             selected.extend(self.with(Key::Starting));

@@ -18,7 +18,7 @@ pub(super) fn plan(view: &Tables, service: &Service, now: SystemTime) -> Service
     let deadline = dependents_deadline(view, service).filter(|at| *at > now);
     deadline.into_iter().for_each(|at| plan.wake_up_at(at));
 
-    for task in view.tasks_by_service(&service.id).filter(|task| task.desired <= TaskState::Running) {
+    for task in view.tasks().by_service(&service.id).filter(|task| task.desired <= TaskState::Running) {
         let serves_dependents = deadline.is_some() && task.has_process();
         if !serves_dependents {
             job::end(task, &mut plan);
@@ -34,14 +34,14 @@ pub(super) fn affected(change: &Change, view: &Tables) -> Vec<ServiceId> {
 
     let names = dependent.spec.dependencies.iter().map(|dependency| &dependency.service);
     let needed =
-        names.chain(&dependent.spec.task.network_owner).filter_map(|name| view.service_by_name(name));
+        names.chain(&dependent.spec.task.network_owner).filter_map(|name| view.services().by_name(name));
     needed.filter(|service| service.is_stopped()).map(|service| service.id.clone()).collect()
 }
 
 /// The time until which the service waits for the tasks of its stopped dependents. `None` if these have ended.
 fn dependents_deadline(view: &Tables, service: &Service) -> Option<SystemTime> {
-    let dependents = view.dependents(service.name()).filter_map(|id| view.service(id));
-    let tasks = dependents.filter(|it| it.is_stopped()).flat_map(|it| view.tasks_by_service(&it.id));
+    let dependents = view.services().dependents(service.name()).filter_map(|id| view.service(id));
+    let tasks = dependents.filter(|it| it.is_stopped()).flat_map(|it| view.tasks().by_service(&it.id));
     let longest =
         tasks.filter(|task| may_still_run(view, task)).map(|task| restart::time_to_stop(task)).max();
     Some(service.stopped_at? + longest?)

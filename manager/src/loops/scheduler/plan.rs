@@ -17,7 +17,7 @@ use crate::volumes::{affinity, restored};
 
 /// Places all waiting tasks. Takes O(groups × nodes + waiting tasks × log nodes) steps.
 pub fn plan(view: &Tables, now: SystemTime) -> Plan<(), Action> {
-    let waiting: Vec<&Task> = view.waiting_tasks(INPUT_STATE).map(|task| &**task).collect();
+    let waiting: Vec<&Task> = view.tasks().waiting().in_state(INPUT_STATE).map(|task| &**task).collect();
     if waiting.is_empty() {
         return Plan::default();
     }
@@ -59,8 +59,9 @@ pub fn plan(view: &Tables, now: SystemTime) -> Plan<(), Action> {
 fn group_by_requirements<'a>(view: &Tables, waiting: Vec<&'a Task>) -> Vec<Vec<&'a Task>> {
     let mut groups: BTreeMap<_, Vec<&Task>> = BTreeMap::new();
     for task in waiting {
-        let lacks_path =
-            |slot: &Slot| view.tasks_by_slot(&task.service, *slot).any(|task| task.status.is_missing_path());
+        let lacks_path = |slot: &Slot| {
+            view.tasks().by_slot(&task.service, *slot).any(|task| task.status.is_missing_path())
+        };
         let own_paths = missing_paths::slot_of(task).filter(lacks_path);
         let key = (task.node.is_none(), &task.service, task.spec_version, own_paths);
         groups.entry(key).or_default().push(task);
@@ -229,7 +230,8 @@ impl<'a> Planner<'a> {
         let tried = predecessor::sharing_room_with(self.view, task).filter(|_| is_settled);
         let mut of_slot = self
             .view
-            .tasks_by_slot(&task.service, task.slot)
+            .tasks()
+            .by_slot(&task.service, task.slot)
             .filter(|other| tried.is_none_or(|old| old.id != other.id));
 
         filter::lacks_only_room(requirements, &self.nodes, index)

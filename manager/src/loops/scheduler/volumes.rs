@@ -58,7 +58,8 @@ impl<'a> Placements<'a> {
 
     /// The node on which the last task of the slot had the volume, before that got an affinity.
     fn node_before_affinity(&self, task: &Task, name: &VolumeName) -> Option<&'a NodeId> {
-        let earlier = self.view.tasks_by_slot(&task.service, task.slot).filter(|other| other.node.is_some());
+        let earlier =
+            self.view.tasks().by_slot(&task.service, task.slot).filter(|other| other.node.is_some());
         let last = earlier.max_by_key(|other| other.meta.created_at)?;
         let had_it = affinity::has_mount(last, name)
             && affinity::of(self.view, last).iter().all(|it| it.name != *name);
@@ -73,8 +74,9 @@ impl<'a> Placements<'a> {
     /// Returns none for a task without a group, such as a replica with a volume of its own.
     pub fn companions(&self, task: &Task) -> Option<Companions<'a>> {
         let own = &self.view.service(&task.service)?.spec.volume_group;
-        let stack = self.view.stack(task.service_annotations.stack()?).filter(|_| !own.is_empty())?;
-        let revision = self.view.revision(&stack.revision_id(stack.revision()))?;
+        let stack =
+            self.view.stacks().by_name(task.service_annotations.stack()?).filter(|_| !own.is_empty())?;
+        let revision = self.view.revisions().get(&stack.revision_id(stack.revision()))?;
 
         let mut companions = Companions::default();
         for spec in revision.spec.services.iter().map(|it| &it.spec).filter(|it| !it.volume_group.is_empty())
@@ -94,7 +96,7 @@ impl<'a> Placements<'a> {
     /// start it. They would hold the slot on that node.
     pub fn release_unused(&mut self, task: &Task) -> Vec<VolumeName> {
         let is_unused = |name: &VolumeName| {
-            let volume = self.view.volume(name).filter(|_| !self.planned.contains_key(name));
+            let volume = self.view.volumes().get(name).filter(|_| !self.planned.contains_key(name));
             volume.is_some_and(|volume| is_unused(self.view, volume, task))
         };
         let names = affinity::of(self.view, task).into_iter().map(|claim| claim.name);
@@ -106,7 +108,7 @@ impl<'a> Placements<'a> {
     /// Words why a task waits that `volumes` hold on their nodes. `reasons` are those of the filters.
     pub fn explain(&self, volumes: &[&PlacedVolume<'_>], mut reasons: Vec<String>) -> String {
         for volume in volumes {
-            let stored = self.view.volume(&volume.name);
+            let stored = self.view.volumes().get(&volume.name);
             let planned = self.view.node(volume.node).map(|node| VolumeCopy::on(node));
             let Some(copy) = planned.as_ref().or_else(|| stored?.current.as_ref()) else { continue };
             let subject = match stored.and_then(|stored| stored.kind.host_path()) {
@@ -141,7 +143,7 @@ impl<'a> Placements<'a> {
 }
 
 fn stored_node<'a>(view: &'a Tables, name: &VolumeName) -> Option<&'a NodeId> {
-    let volume = view.volume(name)?;
+    let volume = view.volumes().get(name)?;
     let Some(copy) = &volume.current else { return node_until_deploy(view, volume) };
     Some(disks::holder(view, copy).map_or(&copy.node, |node| &node.id))
 }
@@ -178,7 +180,7 @@ pub fn previous_writer<'a>(view: &'a Tables, task: &Task, node: &NodeId) -> Opti
             .any(|name| own.iter().any(|it| it.is_mounted && it.name == *name))
     };
 
-    let mut others = view.tasks_by_node(node).map(|other| &**other);
+    let mut others = view.tasks().by_node(node).map(|other| &**other);
     others.find(|other| {
         let is_ending = other.desired > TaskState::Running || view.service(&other.service).is_none();
         is_ending && is_stopping(other) && is_predecessor(other) && shares_volume(other)
@@ -200,8 +202,8 @@ fn is_unused(view: &Tables, volume: &Volume, waiting: &Task) -> bool {
             && (task.meta.created_at..=task.status.since()).contains(&volume.meta.updated_at)
             && has_volume(task)
     };
-    view.tasks_by_slot(&waiting.service, waiting.slot).any(|task| has_placed_it(task))
-        && view.tasks_by_node(&copy.node).all(|task| was_refused(task) || !has_volume(task))
+    view.tasks().by_slot(&waiting.service, waiting.slot).any(|task| has_placed_it(task))
+        && view.tasks().by_node(&copy.node).all(|task| was_refused(task) || !has_volume(task))
 }
 
 /// Makes `node` the placement of the task's volumes. Writes nothing and returns false if one is required elsewhere.
@@ -215,8 +217,10 @@ pub fn record(tx: &mut Transaction, task: &Task, node: &Node) -> bool {
     }
 
     for Claim { name, .. } in claims {
-        let stored =
-            tx.volume(&name).map(|stored| disks::follow(tx, stored).unwrap_or_else(|| Volume::clone(stored)));
+        let stored = tx
+            .volumes()
+            .get(&name)
+            .map(|stored| disks::follow(tx, stored).unwrap_or_else(|| Volume::clone(stored)));
         let mut volume = stored.unwrap_or_else(|| {
             let owner = affinity::owner_of(task, &name).map(Into::into);
             Volume { owner, ..Volume::new(name, VolumeKind::Named) }

@@ -34,7 +34,7 @@ async fn supervise(context: &LeaderContext, problems: &Problems) {
     let mut workers = FuturesUnordered::new();
 
     loop {
-        let targets = Vec::from_iter(store.view().notify_targets().cloned());
+        let targets = Vec::from_iter(store.view().notify_targets().iter().cloned());
         running.retain(|id, _| targets.iter().any(|target| target.id == *id));
         for target in targets {
             running.entry(target.id.clone()).or_insert_with(|| {
@@ -55,8 +55,8 @@ async fn supervise(context: &LeaderContext, problems: &Problems) {
 
 async fn until_targets_change(store: &Store, running: &Running) {
     let differs = |view: &Tables| {
-        view.notify_targets().count() != running.len()
-            || running.keys().any(|id| view.notify_target(id).is_none())
+        view.notify_targets().len() != running.len()
+            || running.keys().any(|id| view.notify_targets().get(id).is_none())
     };
 
     let mut watch = store.watch_except_new_data();
@@ -80,7 +80,7 @@ async fn publish_lists(store: &Store, problems: &Problems, lists: &watch::Sender
 
 /// The time between two readings, or `None` if no target needs the list.
 pub(super) fn pause(view: &Tables) -> Option<Duration> {
-    let targets = view.notify_targets().filter(|target| target.kind != TargetKind::Heartbeat);
+    let targets = view.notify_targets().iter().filter(|target| target.kind != TargetKind::Heartbeat);
     let delay = targets.map(|target| target.period).min()?;
 
     let objects = view.count(Kind::Node) + view.count(Kind::Service);

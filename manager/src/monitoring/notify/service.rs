@@ -47,7 +47,8 @@ impl notifications_server::Notifications for Notifications {
 
     async fn list(&self, _: Request<ListRequest>) -> Result<Response<ListResponse>, Status> {
         let view = self.store.view();
-        let mut targets = Vec::from_iter(view.notify_targets().map(|target| TargetSummary::from(&**target)));
+        let mut targets =
+            Vec::from_iter(view.notify_targets().iter().map(|target| TargetSummary::from(&**target)));
         targets.sort_by(|a, b| a.name.cmp(&b.name));
         Ok(Response::new(ListResponse { targets }))
     }
@@ -74,7 +75,7 @@ impl notifications_server::Notifications for Notifications {
 
 fn find(view: &Tables, name: &str) -> Result<Arc<NotifyTarget>, Error> {
     check_name(name)?;
-    view.notify_target_by_name(name).cloned().ok_or_else(|| Error::not_found("notification target", name))
+    view.notify_targets().by_name(name).cloned().ok_or_else(|| Error::not_found("notification target", name))
 }
 
 pub(super) fn new_target(request: AddRequest) -> Result<NotifyTarget, Error> {

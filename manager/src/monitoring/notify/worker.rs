@@ -111,12 +111,12 @@ impl<'a> Worker<'a> {
     async fn save(&self) {
         let LeaderContext { store, term, .. } = self.context;
         let id = &self.target.id;
-        if store.view().notify_target(id).is_none_or(|stored| stored.delivery == self.delivery) {
+        if store.view().notify_targets().get(id).is_none_or(|stored| stored.delivery == self.delivery) {
             return;
         }
 
         let writing = store.update_as_leader(&Actor::System, *term, |tx| {
-            if let Some(stored) = tx.notify_target(id).cloned() {
+            if let Some(stored) = tx.notify_targets().get(id).cloned() {
                 tx.update(NotifyTarget { delivery: self.delivery.clone(), ..NotifyTarget::clone(&stored) });
             }
             Ok::<_, Infallible>(())

@@ -12,7 +12,7 @@ use super::{networks, nodes, routes, stacks, swarm, volumes};
 use crate::network::routes::status::RouteJudge;
 
 pub fn all(snapshot: &Snapshot) -> Vec<Problem> {
-    let judged = snapshot.tables.services().map(|service| services::judge(snapshot, service));
+    let judged = snapshot.tables.services().iter().map(|service| services::judge(snapshot, service));
     with_services(snapshot, judged.collect())
 }
 
@@ -25,11 +25,11 @@ pub fn with_services(snapshot: &Snapshot, judged: Vec<Judged<'_>>) -> Vec<Proble
         let object = Object::new("swarm", cluster.id.as_str(), &cluster.spec.annotations.name);
         list.extend(object.with(swarm::problems(snapshot, cluster)));
     }
-    for target in tables.notify_targets() {
+    for target in tables.notify_targets().iter() {
         let object = Object::new("notification", target.id.as_str(), &target.name);
         list.extend(object.with(swarm::failed_delivery(target)));
     }
-    for node in tables.nodes() {
+    for node in tables.nodes().iter() {
         list.extend(Object::new("node", node.id.as_str(), node.name()).with(nodes::problems(snapshot, node)));
     }
     list.extend(of_services_and_stacks(snapshot, judged));
@@ -38,17 +38,18 @@ pub fn with_services(snapshot: &Snapshot, judged: Vec<Judged<'_>>) -> Vec<Proble
     // A service that was stopped on purpose is expected not to answer.
     for (service, route) in tables
         .routes()
+        .iter()
         .filter(|(service, _)| !service.is_stopped() && service.spec.mode.replicas() != Some(0))
     {
         let host = route.host.as_str();
         let object = Object::new("route", host, host).in_stack(service.spec.annotations.stack());
         list.extend(object.with(routes::problems(snapshot, &judge, service, route)));
     }
-    for network in tables.networks().filter(|network| network.vni().is_some()) {
+    for network in tables.networks().iter().filter(|network| network.vni().is_some()) {
         let object = Object::annotated("network", network.id.as_str(), &network.spec.annotations);
         list.extend(object.with([networks::judge(snapshot, network)]));
     }
-    for volume in tables.volumes() {
+    for volume in tables.volumes().iter() {
         let name = volume.id.as_str();
         let object = Object::new("volume", name, name).in_stack(volume.owner.as_ref().map(|it| it.as_str()));
         list.extend(object.with(volumes::left_behind(tables, volume)));
@@ -65,6 +66,7 @@ fn of_services_and_stacks(snapshot: &Snapshot, judged: Vec<Judged<'_>>) -> Vec<P
     let mut deploys: HashMap<_, _> = snapshot
         .tables
         .stacks()
+        .iter()
         .filter_map(|stack| Some((stack.id.as_str(), stacks::judge_rollout(stack, snapshot.now)?)))
         .collect();
 

@@ -26,7 +26,7 @@ pub fn judge(snapshot: &Snapshot, network: &Network) -> Condition {
     }
     match keys(snapshot, network).filter(|keys| keys.severity() == Severity::Warning) {
         Some(keys) => keys,
-        None if snapshot.tables.nodes_by_network(&network.id).next().is_none() => {
+        None if snapshot.tables.network_usage().nodes_on(&network.id).next().is_none() => {
             condition(Severity::Idle, "unused")
         }
         None => condition(Severity::Healthy, "in use"),
@@ -35,7 +35,8 @@ pub fn judge(snapshot: &Snapshot, network: &Network) -> Condition {
 
 pub fn subnets(snapshot: &Snapshot, network: &Network) -> Vec<Subnet> {
     let subnets = network.state.iter().flat_map(|state| &state.subnets).map(|subnet| {
-        let usage = subnet.usage(snapshot.tables.addresses_in_use(&network.id).map(|(address, _)| *address));
+        let usage =
+            subnet.usage(snapshot.tables.addresses().on_network(&network.id).map(|(address, _)| *address));
         let [used, free] =
             [usage.in_use, usage.available].map(|count| u64::try_from(count).unwrap_or(u64::MAX));
         Subnet { cidr: subnet.net.to_string(), used, free }
@@ -44,7 +45,7 @@ pub fn subnets(snapshot: &Snapshot, network: &Network) -> Vec<Subnet> {
 }
 
 pub fn keys(snapshot: &Snapshot, network: &Network) -> Option<Condition> {
-    let Some(keyring) = snapshot.tables.keyring(&network.id) else {
+    let Some(keyring) = snapshot.tables.keyrings().by_network(&network.id) else {
         return network.is_encrypted().then(|| explained(Severity::Idle, "encrypted", "no key yet"));
     };
     let installed = keyring.members.values().filter(|member| member.confirmed >= keyring.epoch).count();

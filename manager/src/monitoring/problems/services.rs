@@ -147,10 +147,10 @@ fn blocking_node<'a>(view: &'a Tables, service: &Service) -> Option<(&'a Node, N
     let holds_up = |task: &Task| {
         let is_settled = task.desired == TaskState::Running && task.status.state == TaskState::Running;
         !is_settled
-            || (task.slot != Slot(0) && view.tasks_by_slot(&service.id, task.slot).any(waits_for_volume))
+            || (task.slot != Slot(0) && view.tasks().by_slot(&service.id, task.slot).any(waits_for_volume))
     };
 
-    view.tasks_by_service(&service.id).find_map(|task| {
+    view.tasks().by_service(&service.id).find_map(|task| {
         let node = view.node(task.node.as_ref()?)?;
         let fault = node.conditions().blocking()?;
         (may_still_run(view, task) && holds_up(task)).then_some((&**node, fault))
@@ -159,7 +159,7 @@ fn blocking_node<'a>(view: &'a Tables, service: &Service) -> Option<(&'a Node, N
 
 /// The old task keeps running while its successor is prepared, so no replica is missing.
 fn stuck_successor(snapshot: &Snapshot, service: &Service) -> Option<Condition> {
-    let task = snapshot.tables.tasks_by_service(&service.id).find(|task| {
+    let task = snapshot.tables.tasks().by_service(&service.id).find(|task| {
         let patience = if task.node.is_none() { SLOW_PLACEMENT } else { SLOW_START };
         task.desired <= TaskState::Running
             && task.status.state < TaskState::Ready
@@ -174,7 +174,7 @@ fn stuck_successor(snapshot: &Snapshot, service: &Service) -> Option<Condition> 
 
 /// Nothing has failed, and still not all replicas run.
 fn of_missing_replicas(snapshot: &Snapshot, service: &Service, severity: Severity, state: &str) -> Condition {
-    let tasks = || snapshot.tables.tasks_by_service(&service.id);
+    let tasks = || snapshot.tables.tasks().by_service(&service.id);
     let is_late = |since| since + SLOW_START < snapshot.now;
     let has_just_ended =
         |task: &Arc<Task>| task.status.state == TaskState::Complete && !is_late(task.status.since());
@@ -220,7 +220,7 @@ fn unplaced<'a>(snapshot: &'a Snapshot, service: &Service) -> Option<(&'a str, &
         (TaskState::Pending, "Add a node that fits, or relax the service's constraints and reservations."),
     ];
     remedies.into_iter().find_map(|(state, remedy)| {
-        let mut waiting = snapshot.tables.waiting_tasks_of(&service.id, state);
+        let mut waiting = snapshot.tables.tasks().waiting().by_service(&service.id, state);
         let task =
             waiting.find(|task| task.desired == TaskState::Running || task.desired == TaskState::Complete)?;
         let remedy = if is_volume_away(&snapshot.tables, task) {
@@ -234,7 +234,7 @@ fn unplaced<'a>(snapshot: &'a Snapshot, service: &Service) -> Option<(&'a str, &
 
 fn is_volume_away(view: &Tables, task: &Task) -> bool {
     let required = affinity::of(view, task).into_iter().filter(|claim| claim.affinity == Affinity::Required);
-    let mut volumes = required.filter_map(|claim| view.volume(&claim.name));
+    let mut volumes = required.filter_map(|claim| view.volumes().get(&claim.name));
     volumes.any(|volume| volume.has_data() && disks::is_lost(view, disks::node_of(view, volume)))
 }
 
@@ -246,7 +246,8 @@ fn current_failure<'a>(
     let tables = &snapshot.tables;
     let failed = || {
         tables
-            .failed_tasks(&service.id)
+            .tasks()
+            .failed(&service.id)
             .filter(|task| task.desired != TaskState::Remove && task.is_current_for(service))
     };
     if let Some(latest) = crash_loop(failed(), snapshot.now) {
@@ -260,8 +261,8 @@ fn current_failure<'a>(
                 && (TaskState::Running..=TaskState::Shutdown).contains(&task.status.state)
         };
         match failed.node.as_ref().filter(|_| service.spec.mode.is_global()) {
-            Some(node) => tables.tasks_by_node(node).any(is_successor),
-            None => tables.tasks_by_slot(&service.id, failed.slot).any(is_successor),
+            Some(node) => tables.tasks().by_node(node).any(is_successor),
+            None => tables.tasks().by_slot(&service.id, failed.slot).any(is_successor),
         }
     };
     failed().filter(|task| lacks_replicas && !has_recovered(task)).max_by_key(|task| task.status.since())

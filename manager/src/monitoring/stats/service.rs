@@ -81,7 +81,7 @@ impl stats_server::Stats for Receiver {
         let mut interval = interval(&view);
         if report.machine.is_some() {
             interval = self.stats.record(&view, &report, self.store.clock().now());
-            if view.managers().nth(1).is_some() {
+            if view.nodes().managers().nth(1).is_some() {
                 self.unsent.lock().insert(node, report);
                 self.has_unsent.notify_one();
             }

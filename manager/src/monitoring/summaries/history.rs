@@ -22,6 +22,7 @@ pub(super) fn get(snapshot: &Snapshot, request: &HistoryRequest) -> Result<Histo
             let members = snapshot
                 .tables
                 .services()
+                .iter()
                 .filter(|service| service.spec.annotations.stack().is_some_and(is_wanted));
             members.map(|service| Subject::Service(service.id.clone())).collect()
         }

@@ -30,7 +30,8 @@ pub(super) fn list(snapshot: &Snapshot, query: &Query) -> Result<NetworkList, Er
 }
 
 fn overlays<'a>(snapshot: &'a Snapshot, selection: &Selection<'_>) -> impl Iterator<Item = &'a Network> {
-    let overlays = snapshot.tables.networks().map(Arc::as_ref).filter(|network| network.vni().is_some());
+    let overlays =
+        snapshot.tables.networks().iter().map(Arc::as_ref).filter(|network| network.vni().is_some());
     overlays.filter(|network| selection.has_stack_of(&network.spec.annotations))
 }
 
@@ -45,16 +46,18 @@ fn summary(
         service.endpoint.ingress.as_ref() == Some(&network.id)
             || service.spec.task.networks.iter().any(|it| it.network == network.id)
     };
-    let services = tables.services_by_network(&network.id).map(Arc::as_ref).filter(is_attached);
+    let services = tables.services().by_network(&network.id).map(Arc::as_ref).filter(is_attached);
     let (services, total_services) =
         first(services.filter(|it| selection.has_stack_of(&it.spec.annotations)), Service::name);
-    let (nodes, total_nodes) =
-        first(tables.nodes_by_network(&network.id).filter_map(|id| Some(&**tables.node(id)?)), Node::name);
+    let (nodes, total_nodes) = first(
+        tables.network_usage().nodes_on(&network.id).filter_map(|id| Some(&**tables.node(id)?)),
+        Node::name,
+    );
     let links = (0..).zip(&services).flat_map(|(row, service)| {
         (0..).zip(&nodes).map(move |(column, node)| Link {
             service: row,
             node: column,
-            tasks: tables.service_load_on(&service.id, &node.id).live,
+            tasks: tables.tasks().load().of_service_on(&service.id, &node.id).live,
         })
     });
     NetworkSummary {
@@ -115,7 +118,7 @@ fn policy(snapshot: &Snapshot, network: &Network) -> &'static str {
     match network.spec.default_policy() {
         DefaultPolicy::Deny => "denies by default",
         DefaultPolicy::Audit => "audits by default",
-        DefaultPolicy::Allow if snapshot.tables.has_policy(&network.id) => "has rules",
+        DefaultPolicy::Allow if snapshot.tables.network_usage().has_policy(&network.id) => "has rules",
         DefaultPolicy::Allow => "",
     }
 }

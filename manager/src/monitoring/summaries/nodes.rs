@@ -14,10 +14,11 @@ use crate::monitoring::stats::Subject;
 
 pub(super) fn list(snapshot: &Snapshot, query: &Query) -> Result<NodeList, Error> {
     let selection = Selection::new(query)?;
-    let nodes = snapshot.tables.nodes().filter(|node| selection.has(node.id.as_str(), node.name())).collect();
+    let nodes =
+        snapshot.tables.nodes().iter().filter(|node| selection.has(node.id.as_str(), node.name())).collect();
     let (nodes, total) = selection
         .page(nodes, |node| (judge(snapshot, node).severity(), (node.role != Role::Manager, node.name())));
-    let names = TunnelNames::new(snapshot.tables.nodes().map(Arc::as_ref));
+    let names = TunnelNames::new(snapshot.tables.nodes().iter().map(Arc::as_ref));
     Ok(NodeList { nodes: nodes.into_iter().map(|node| summary(snapshot, node, &names)).collect(), total })
 }
 
@@ -30,7 +31,7 @@ pub(super) fn capacity(node: &Node) -> Resources {
 }
 
 fn summary(snapshot: &Snapshot, node: &Node, names: &TunnelNames<'_>) -> NodeSummary {
-    let tasks = || snapshot.tables.tasks_by_node(&node.id).filter(|task| task.is_placed());
+    let tasks = || snapshot.tables.tasks().by_node(&node.id).filter(|task| task.is_placed());
     let is_leader = snapshot.members.iter().any(|member| member.node_id == node.id && member.leader);
     NodeSummary {
         id: node.id.to_string(),
@@ -39,7 +40,7 @@ fn summary(snapshot: &Snapshot, node: &Node, names: &TunnelNames<'_>) -> NodeSum
         role: if is_leader { "leader".into() } else { node.role.to_string() },
         addr: address(node).into(),
         paths: names.paths(node),
-        tasks: snapshot.tables.node_load(&node.id).live_tasks,
+        tasks: snapshot.tables.tasks().load().on_node(&node.id).live_tasks,
         usage: snapshot.usage(&Subject::Node(node.id.clone())),
         capacity: Some(capacity(node)),
         reserved: Some(sum(tasks().map(|task| resources(task.spec.reservations, 1)))),

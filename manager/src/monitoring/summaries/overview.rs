@@ -14,7 +14,7 @@ pub(super) fn get(snapshot: &Snapshot, query: &Query) -> Result<Overview, Error>
     let judged =
         Vec::from_iter(services::of_stack(snapshot, &selection).map(|service| judge(snapshot, service)));
     let (services, tasks) = services::count(&judged);
-    let nodes = || snapshot.tables.nodes().filter(|_| selection.is_whole_swarm());
+    let nodes = || snapshot.tables.nodes().iter().filter(|_| selection.is_whole_swarm());
 
     let mut problems = list::with_services(snapshot, judged);
     problems.retain(|problem| selection.has_problem(problem));

@@ -13,8 +13,11 @@ fn judged<'a>(
     selection: &Selection<'_>,
 ) -> impl Iterator<Item = (&'a Service, &'a Route, Condition)> {
     let judge = RouteJudge::new(&snapshot.tables, snapshot.wall_time);
-    let routes =
-        snapshot.tables.routes().filter(|(service, _)| selection.has_stack_of(&service.spec.annotations));
+    let routes = snapshot
+        .tables
+        .routes()
+        .iter()
+        .filter(|(service, _)| selection.has_stack_of(&service.spec.annotations));
     routes.map(move |(service, route)| {
         (service, route, problems::routes::judge(snapshot, &judge, service, route))
     })
@@ -39,6 +42,7 @@ pub(super) fn list(snapshot: &Snapshot, query: &Query) -> Result<RouteList, Erro
             ready_tasks: ready_tasks(tables, service) as u64,
         }
     });
-    let internal_root = tables.issuer(Issuer::INTERNAL).map(|ca| ca.identity.clone()).unwrap_or_default();
+    let internal_root =
+        tables.issuers().by_name(Issuer::INTERNAL).map(|ca| ca.identity.clone()).unwrap_or_default();
     Ok(RouteList { routes: routes.collect(), total, internal_root })
 }

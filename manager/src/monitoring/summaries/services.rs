@@ -30,6 +30,7 @@ pub(super) fn of_stack<'a>(
     snapshot
         .tables
         .services()
+        .iter()
         .map(Arc::as_ref)
         .filter(|service| selection.has_stack_of(&service.spec.annotations))
 }

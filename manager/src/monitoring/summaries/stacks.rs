@@ -32,7 +32,12 @@ pub(super) fn list(snapshot: &Snapshot, query: &Query) -> Result<StackList, Erro
 }
 
 fn deployed<'a>(snapshot: &'a Snapshot, query: &Query) -> impl Iterator<Item = &'a Stack> {
-    snapshot.tables.stacks().map(|stack| &**stack).filter(|stack| query.covers(Some(stack.id.as_str())))
+    snapshot
+        .tables
+        .stacks()
+        .iter()
+        .map(|stack| &**stack)
+        .filter(|stack| query.covers(Some(stack.id.as_str())))
 }
 
 fn summary(snapshot: &Snapshot, name: &str, members: &[Judged<'_>]) -> StackSummary {
@@ -57,7 +62,8 @@ fn summary(snapshot: &Snapshot, name: &str, members: &[Judged<'_>]) -> StackSumm
         condition: Some(
             snapshot
                 .tables
-                .stack(name)
+                .stacks()
+                .by_name(name)
                 .and_then(|stack| judge_rollout(stack, snapshot.now))
                 .unwrap_or(of_services),
         ),

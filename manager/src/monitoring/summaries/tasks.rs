@@ -24,9 +24,9 @@ pub(super) fn list(snapshot: &Snapshot, query: &Query) -> Result<TaskList, Error
         .service(&id.as_str().into())
         .filter(|service| selection.has_stack_of(&service.spec.annotations));
     let mut tasks = match service {
-        Some(service) => Vec::from_iter(tables.tasks_by_service(&service.id)),
+        Some(service) => Vec::from_iter(tables.tasks().by_service(&service.id)),
         None => {
-            Vec::from_iter(tables.tasks_by_node(&id.as_str().into()).filter(|_| selection.is_whole_swarm()))
+            Vec::from_iter(tables.tasks().by_node(&id.as_str().into()).filter(|_| selection.is_whole_swarm()))
         }
     };
     if service.is_none() {

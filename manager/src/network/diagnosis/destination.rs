@@ -91,9 +91,9 @@ impl Trace<'_> {
         let (view, own, task) = (&self.view, self.networks(), &self.source_name);
         let (mut step, names) = (StepBuilder::new("network"), target::network_names(view, &own));
         step.saw("", format!("{task} is on {names}"));
-        let all: Vec<NetworkId> = view.networks().map(|network| network.id.clone()).collect();
+        let all: Vec<NetworkId> = view.networks().iter().map(|network| network.id.clone()).collect();
         let within = |id: &&NetworkId| {
-            let state = view.network(id).and_then(|network| network.state.as_ref());
+            let state = view.networks().get(id).and_then(|network| network.state.as_ref());
             state.is_some_and(|state| state.subnets.iter().any(|subnet| subnet.net.contains(&address)))
         };
         // A network that the task is not on may have the same subnet as the node's own.
@@ -118,7 +118,8 @@ impl Trace<'_> {
     /// Sends a probe to an address of a node, or one outside the swarm. Its packets leave through the network of the node.
     async fn trace_outside(&self, mut step: StepBuilder, address: IpAddr) -> Vec<TraceStep> {
         let (own, node, task) = (self.networks(), &self.source_node, &self.source_name);
-        let is_open = |id: &NetworkId| self.view.network(id).is_some_and(|network| !network.spec.internal);
+        let is_open =
+            |id: &NetworkId| self.view.networks().get(id).is_some_and(|network| !network.spec.internal);
         if !own.iter().any(is_open) {
             let fault = format!("{address} is outside the swarm, and {task} is on internal networks only");
             let service = &self.source.service_annotations.name;
@@ -127,7 +128,7 @@ impl Trace<'_> {
             step.wrong(fault, remedy);
             return vec![step.done()];
         }
-        let mut open = own.iter().filter(|id| is_open(id)).filter_map(|id| self.view.network(id));
+        let mut open = own.iter().filter(|id| is_open(id)).filter_map(|id| self.view.networks().get(id));
         if let Some(network) = open.find(|network| network.spec.is_node_local()) {
             return vec![not_followed(step, network)];
         }
@@ -243,8 +244,10 @@ impl Trace<'_> {
         };
         let mut step = StepBuilder::new("network");
         step.saw("", format!("{task} is on {own}")).saw("", format!("{called} is on {other}"));
-        let network =
-            theirs.first().and_then(|id| view.network(id)).map_or("<network>", |network| network.name());
+        let network = theirs
+            .first()
+            .and_then(|id| view.networks().get(id))
+            .map_or("<network>", |network| network.name());
         let service = &self.source.service_annotations.name;
         let remedy = format!(
             "attach one to a network of the other: `swarmctl service update --network-add {network} {service}`"
@@ -304,7 +307,7 @@ impl Trace<'_> {
         mut steps: Vec<TraceStep>,
     ) -> Found<(Destination, Vec<TraceStep>)> {
         let view = &self.view;
-        let (Some(target), Some(network)) = (target, view.network(network).cloned()) else {
+        let (Some(target), Some(network)) = (target, view.networks().get(network).cloned()) else {
             return Err(steps);
         };
         let mut step = StepBuilder::new("network");
@@ -380,7 +383,7 @@ impl Trace<'_> {
             if waiting.is_empty() { String::new() } else { format!("; not ready: {}", waiting.join("; ")) };
         step.saw("", format!("{name}, {} of {} tasks ready{not}", ready.len(), ready.len() + unready.len()));
         if ready.is_empty() {
-            let latest = view.tasks_by_service(&service.id).max_by_key(|task| task.meta.created_at);
+            let latest = view.tasks().by_service(&service.id).max_by_key(|task| task.meta.created_at);
             let last = waiting
                 .first()
                 .cloned()

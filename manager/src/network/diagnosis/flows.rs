@@ -22,14 +22,14 @@ pub(super) async fn list(diagnosis: &Diagnosis, request: &FlowsRequest) -> Resul
     let (view, id) = (diagnosis.store.view(), NetworkId::from(request.network_id.as_str()));
     let is_egress = request.network_id.is_empty();
     if !is_egress
-        && view.network(&id).is_none_or(|it| it.spec.ingress || it.spec.driver.name != OVERLAY_DRIVER)
+        && view.networks().get(&id).is_none_or(|it| it.spec.ingress || it.spec.driver.name != OVERLAY_DRIVER)
     {
         return Err(Error::Precondition(
             "flows are recorded only on overlay networks, and not on the ingress network".into(),
         ));
     }
     let (current, asks_all) = (members(&view, &id), is_egress || view.nodes().len() <= MAX_FORMER_NODES);
-    let nodes = view.nodes().filter(|node| {
+    let nodes = view.nodes().iter().filter(|node| {
         node.status.state != NodeState::Down
             && (current.contains(&node.id) || (asks_all && node.can(Capability::PolicyEnforcement)))
     });

@@ -11,10 +11,11 @@ use crate::error::enumerate;
 impl Trace<'_> {
     pub(super) fn multicast(&self, group: IpAddr) -> TraceStep {
         let (mut step, view) = (StepBuilder::new("multicast"), &self.view);
-        let mut networks = self.source.requested_attachments().filter_map(|of| view.network(&of.network));
+        let mut networks =
+            self.source.requested_attachments().filter_map(|of| view.networks().get(&of.network));
         match networks.find(|network| network.spec.has_multicast()) {
             Some(network) => {
-                let nodes = view.nodes_by_network(&network.id).filter_map(|id| view.node(id));
+                let nodes = view.network_usage().nodes_on(&network.id).filter_map(|id| view.node(id));
                 let mut names = Vec::from_iter(nodes.map(|node| node.name().to_owned()));
                 names.sort_unstable();
                 step.saw("", format!("{} carries {group} to {}", network.name(), enumerate(&names)))

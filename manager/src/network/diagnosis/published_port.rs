@@ -34,27 +34,28 @@ pub struct PublishedPort<'a> {
 pub fn node_with(tables: &Tables, address: IpAddr) -> Option<&Arc<Node>> {
     let has_address =
         |node: &&Arc<Node>| node.data_path_addr() == Some(address) || node.status.addr.parse() == Ok(address);
-    tables.nodes().filter(has_address).min_by_key(|node| node.status.state == NodeState::Down)
+    tables.nodes().iter().filter(has_address).min_by_key(|node| node.status.state == NodeState::Down)
 }
 
 impl<'a> PublishedPort<'a> {
     /// Of several services with the port, it is the one that the node prefers.
     pub fn find(tables: &'a Tables, node: &'a Node, to: SocketAddr) -> Option<Self> {
         let port = Port { protocol: Protocol::Tcp, number: to.port() };
-        let placed = || tables.tasks_by_node(&node.id).filter(|task| task.is_placed());
+        let placed = || tables.tasks().by_node(&node.id).filter(|task| task.is_placed());
         // Only a task knows the port that was chosen for it.
         let of_tasks =
             placed().filter_map(|task| Some((&**tables.service(&task.service)?, task.endpoint.as_ref()?)));
         let of_tasks = of_tasks
             .flat_map(|(service, endpoint)| endpoint.host_ports().map(move |config| (service, config)));
         let of_services = tables
-            .port_holders(port)
+            .services()
+            .by_port(port)
             .flat_map(|service| service.endpoint.ports.iter().map(move |config| (service, config)));
         let (service, config) = of_tasks
             .chain(of_services)
             .filter(|(_, config)| config.port() == Some(port))
             .min_by_key(|(_, config)| !config.is_on(Some(to.ip().into())))?;
-        let tasks = tables.tasks_by_service(&service.id).filter(|task| task.is_placed());
+        let tasks = tables.tasks().by_service(&service.id).filter(|task| task.is_placed());
         let tasks =
             tasks.filter(|task| config.is_in_mesh() || task.node.as_ref() == Some(&node.id)).collect();
         Some(Self { tables, to, node, service, config, tasks })

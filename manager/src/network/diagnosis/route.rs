@@ -26,7 +26,7 @@ impl Trace<'_> {
             return Ok(vec![step.done()]);
         }
         let ready =
-            Vec::from_iter(self.view.tasks_by_service(&service.id).filter(|task| target::is_ready(task)));
+            Vec::from_iter(self.view.tasks().by_service(&service.id).filter(|task| target::is_ready(task)));
         let mut steps = vec![step.done(), self.programs(ready, route.port).await];
         if first_wrong(&steps).is_none() {
             let (Ok((_, to_entry)) | Err(to_entry)) = self.by_name().await?;

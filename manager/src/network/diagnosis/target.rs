@@ -59,7 +59,7 @@ pub fn find(tables: &Tables, field: &str, words: &str) -> Result<Option<Target>,
     if let Some(task) = tables.task(&words.into()) {
         return Ok(Some(Target::Task(task.clone())));
     }
-    if let Some(service) = tables.service(&words.into()).or_else(|| tables.service_by_name(words)) {
+    if let Some(service) = tables.service(&words.into()).or_else(|| tables.services().by_name(words)) {
         return Ok(Some(Target::Service(service.clone())));
     }
     if let Some(task) = by_name(tables, words) {
@@ -68,8 +68,8 @@ pub fn find(tables: &Tables, field: &str, words: &str) -> Result<Option<Target>,
     if words.len() < MIN_PREFIX_LENGTH {
         return Ok(None);
     }
-    let tasks = tables.tasks_by_prefix(words).map(|task| Target::Task(task.clone()));
-    let services = tables.services_by_prefix(words).map(|service| Target::Service(service.clone()));
+    let tasks = tables.tasks().by_id_prefix(words).map(|task| Target::Task(task.clone()));
+    let services = tables.services().by_id_prefix(words).map(|service| Target::Service(service.clone()));
     let mut found = tasks.chain(services);
     match (found.next(), found.count()) {
         (found, 0) => Ok(found),
@@ -83,11 +83,11 @@ pub fn find(tables: &Tables, field: &str, words: &str) -> Result<Option<Target>,
 /// Finds a task by name. Of the tasks of a slot it returns the one that runs, or else the newest.
 fn by_name(tables: &Tables, words: &str) -> Option<Arc<Task>> {
     let (service, rest) = words.split_once('.')?;
-    let service = tables.service_by_name(service)?;
+    let service = tables.services().by_name(service)?;
     let named = |task: &&Arc<Task>| task.annotations.name == words || display_name(tables, task) == words;
     let candidates: Vec<&Arc<Task>> = match rest.parse() {
-        Ok(slot) if slot > 0 => tables.tasks_by_slot(&service.id, Slot(slot)).collect(),
-        _ => tables.tasks_by_service(&service.id).filter(named).collect(),
+        Ok(slot) if slot > 0 => tables.tasks().by_slot(&service.id, Slot(slot)).collect(),
+        _ => tables.tasks().by_service(&service.id).filter(named).collect(),
     };
     let liveliest =
         |task: &&Arc<Task>| (is_ready(task), !task.status.state.is_terminal(), task.meta.created_at);
@@ -157,8 +157,9 @@ pub fn networks(target: &Target) -> Vec<NetworkId> {
 }
 
 pub fn network_names(tables: &Tables, networks: &[NetworkId]) -> String {
-    let name =
-        |id: &NetworkId| tables.network(id).map_or_else(|| id.to_string(), |network| network.name().into());
+    let name = |id: &NetworkId| {
+        tables.networks().get(id).map_or_else(|| id.to_string(), |network| network.name().into())
+    };
     let names: Vec<String> = networks.iter().map(name).collect();
     if names.is_empty() { "no network".into() } else { names.join(", ") }
 }
@@ -166,7 +167,7 @@ pub fn network_names(tables: &Tables, networks: &[NetworkId]) -> String {
 /// Finds the owner of the address, on the first of the networks on which it is in use.
 pub fn owner(tables: &Tables, networks: &[NetworkId], address: IpAddr) -> Option<(NetworkId, AddressOwner)> {
     let mut owners =
-        networks.iter().filter_map(|id| Some((id.clone(), tables.address_owner(id, address)?.clone())));
+        networks.iter().filter_map(|id| Some((id.clone(), tables.addresses().owner(id, address)?.clone())));
     owners.next()
 }
 
@@ -178,7 +179,7 @@ pub fn placed<'a>(
 ) -> impl Iterator<Item = &'a Arc<Task>> {
     let on =
         move |task: &&Arc<Task>| task.attachments.iter().any(|attachment| attachment.network == *network);
-    tables.tasks_by_service(&service.id).filter(|task| task.is_placed()).filter(on)
+    tables.tasks().by_service(&service.id).filter(|task| task.is_placed()).filter(on)
 }
 
 /// The task's address of that family on the network.

@@ -100,7 +100,7 @@ fn first_source(view: &View, source: &Target, steps: &mut Vec<TraceStep>) -> Opt
     let (task, chosen) = match source {
         Target::Task(task) => (Some(task.clone()), String::new()),
         Target::Service(service) => {
-            let tasks: Vec<_> = view.tasks_by_service(&service.id).collect();
+            let tasks: Vec<_> = view.tasks().by_service(&service.id).collect();
             let running: Vec<_> = tasks.iter().filter(|task| target::is_ready(task)).collect();
             let chosen = match running.len() {
                 0 | 1 => String::new(),

@@ -38,7 +38,8 @@ impl Url {
         let matches = |route: &Route| format!("{}/", self.0.path()).starts_with(&format!("{}/", route.path));
         let longest = |host: HostName| {
             tables
-                .routes_of(&host)
+                .routes()
+                .by_host(&host)
                 .filter(|(_, route)| matches(route))
                 .max_by_key(|(_, route)| route.path.len())
         };

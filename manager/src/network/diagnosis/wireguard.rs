@@ -15,7 +15,7 @@ impl Trace<'_> {
             (self.view.node(self.source.node.as_ref()?)?, self.view.node(backend.node.as_ref()?)?);
         let (near, far) = ((near, near.wireguard.as_ref()?), (far, far.wireguard.as_ref()?));
         let (mut step, names) =
-            (StepBuilder::new("wireguard"), TunnelNames::new(self.view.nodes().map(Arc::as_ref)));
+            (StepBuilder::new("wireguard"), TunnelNames::new(self.view.nodes().iter().map(Arc::as_ref)));
         for ((node, own), (other, peer)) in [(near, far), (far, near)] {
             let (from, to, problem) = (node.name(), other.name(), &own.report.problem);
             let nat = node.nat_addr().map(|addr| format!(", from behind NAT at {addr}")).unwrap_or_default();

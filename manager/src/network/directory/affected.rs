@@ -142,8 +142,11 @@ impl AffectedEntries {
         }
         for ((network, node), TasksOnNode { before, after }) in tasks_on_nodes {
             let tables = &commit.view;
-            let stays = || tables.placed_tasks(network, node).any(|task| !after.contains(task));
-            if before.is_empty() != after.is_empty() && tables.keyring(network).is_some() && !stays() {
+            let stays = || tables.tasks().placed().ids_on(network, node).any(|task| !after.contains(task));
+            if before.is_empty() != after.is_empty()
+                && tables.keyrings().by_network(network).is_some()
+                && !stays()
+            {
                 self.add_encryption(network.clone(), &Recipients::All);
             }
         }
@@ -170,7 +173,8 @@ impl AffectedEntries {
             // The entry of a task names the ports for which it has another target than its service.
             entries.tasks.extend(
                 tables
-                    .tasks_by_service(&service.id)
+                    .tasks()
+                    .by_service(&service.id)
                     .filter(|task| task.is_placed())
                     .map(|task| task.id.clone()),
             );
@@ -195,7 +199,7 @@ impl AffectedEntries {
             && job.one_off.is_some()
         {
             for network in job.spec.task.networks.iter().map(|config| &config.network) {
-                for protected in tables.protected_services(network) {
+                for protected in tables.services().protected_on(network) {
                     self.networks.entry(network.clone()).or_default().policies.insert(protected.id.clone());
                 }
             }
@@ -206,14 +210,14 @@ impl AffectedEntries {
             self.networks.entry(after.id.clone()).or_default().has_default_policy = true;
         }
         if change.before.as_ref().is_some_and(has_policy) != change.after.as_ref().is_some_and(has_policy)
-            && let Some(ingress) = tables.ingress_network()
+            && let Some(ingress) = tables.networks().ingress()
         {
             self.networks.entry(ingress.id.clone()).or_default().has_default_policy = true;
         }
     }
 
     fn add_routes(&mut self, host: &HostName, tables: &Tables) {
-        for (service, _) in tables.routes_of(host) {
+        for (service, _) in tables.routes().by_host(host) {
             if let Some(ingress) = &service.endpoint.ingress {
                 self.networks.entry(ingress.clone()).or_default().services.insert(service.id.clone());
             }
@@ -247,18 +251,18 @@ impl AffectedEntries {
     /// The node may have joined the network, left it, or got another address.
     fn add_member(&mut self, node: &NodeId, network: &NetworkId, tables: &Tables) {
         self.nodes.insert(node.clone());
-        if tables.keyring(network).is_some() {
+        if tables.keyrings().by_network(network).is_some() {
             self.add_encryption(network.clone(), &Recipients::All);
         }
     }
 
     /// The address of a node is in the entries of all its tasks.
     fn add_node(&mut self, node: &NodeId, tables: &Tables) {
-        for network in BTreeSet::from_iter(tables.networks_by_node(node)) {
+        for network in BTreeSet::from_iter(tables.tasks().placed().networks_of(node)) {
             let entries = self.networks.entry(network.clone()).or_default();
-            entries.tasks.extend(tables.placed_tasks(network, node).cloned());
+            entries.tasks.extend(tables.tasks().placed().ids_on(network, node).cloned());
             // The members of an encrypted network are sent with the addresses of their tunnels, too.
-            if tables.keyring(network).is_some() {
+            if tables.keyrings().by_network(network).is_some() {
                 self.add_encryption(network.clone(), &Recipients::All);
             }
         }

@@ -53,7 +53,7 @@ impl Confirmations {
         }
         for node in news.keys().map(|(node, _)| node).collect::<BTreeSet<_>>() {
             let Some(networks) = confirmed.get_mut(node) else { continue };
-            networks.retain(|network, _| tables.network(network).is_some());
+            networks.retain(|network, _| tables.networks().get(network).is_some());
         }
         drop(confirmed);
         self.changed.send_replace(());
@@ -107,7 +107,7 @@ fn possible_senders(tables: &Tables, task: &TaskId) -> Option<(u64, BTreeSet<(No
                 .node(node)
                 .is_some_and(|node| !matches!(node.status.state, NodeState::Down | NodeState::Disconnected))
         };
-        let up = tables.nodes_by_network(&attachment.network).filter(is_up);
+        let up = tables.network_usage().nodes_on(&attachment.network).filter(is_up);
         senders.extend(up.map(|node| (node.clone(), attachment.network.clone())));
     }
     Some((task.meta.version, senders))
@@ -115,12 +115,12 @@ fn possible_senders(tables: &Tables, task: &TaskId) -> Option<(u64, BTreeSet<(No
 
 /// Includes the nodes that the allocator has yet to attach, as after the swarm's first route.
 fn entry_nodes(tables: &Tables, host: &HostName) -> Option<(u64, BTreeSet<(NodeId, NetworkId)>)> {
-    let ingress = &tables.ingress_network()?.id;
-    let nodes = tables.nodes().filter(|node| {
+    let ingress = &tables.networks().ingress()?.id;
+    let nodes = tables.nodes().iter().filter(|node| {
         node.status.state == NodeState::Ready && node.can(Capability::Routes) && !node.stays_out_of_mesh()
     });
     Some((
-        tables.host_certificate(host)?.meta.version,
+        tables.host_certificates().get(host)?.meta.version,
         nodes.map(|node| (node.id.clone(), ingress.clone())).collect(),
     ))
 }

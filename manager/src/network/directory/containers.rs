@@ -37,11 +37,14 @@ pub async fn find_attachable(store: &Store, wanted: &str) -> Result<Arc<Network>
 
 fn find(tables: &Tables, wanted: &str) -> Result<Arc<Network>, Error> {
     let by_prefix = || {
-        let mut all = tables.networks().filter(|network| network.id.as_str().starts_with(wanted));
+        let mut all = tables.networks().iter().filter(|network| network.id.as_str().starts_with(wanted));
         all.next().filter(|_| !wanted.is_empty() && all.next().is_none())
     };
-    let network =
-        tables.network(&wanted.into()).or_else(|| tables.network_by_name(wanted)).or_else(by_prefix);
+    let network = tables
+        .networks()
+        .get(&wanted.into())
+        .or_else(|| tables.networks().by_name(wanted))
+        .or_else(by_prefix);
     let network = network.ok_or_else(|| Error::not_found("network", wanted))?;
     plan::check_attachable(network).map_err(Error::Precondition)?;
     Ok(network.clone())

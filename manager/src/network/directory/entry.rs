@@ -33,7 +33,7 @@ impl Scope {
     /// The scope of a node with the capability for the compact directory. Only the replies of tasks go to other nodes of the
     /// mesh, so a node without such a task need not know them.
     pub fn compact(tables: &Tables, network: &NetworkId, node: &NodeId) -> Self {
-        let has_task = tables.placed_tasks(network, node).next().is_some();
+        let has_task = tables.tasks().placed().ids_on(network, node).next().is_some();
         Self {
             has_endpoints: false,
             has_other_nodes: has_task || !Self::varies(tables, network),
@@ -43,42 +43,44 @@ impl Scope {
 
     /// Returns whether the compact scope depends on the node's tasks.
     fn varies(tables: &Tables, network: &NetworkId) -> bool {
-        tables.ingress_network().is_some_and(|ingress| ingress.id == *network && !ingress.is_encrypted())
+        tables.networks().ingress().is_some_and(|ingress| ingress.id == *network && !ingress.is_encrypted())
     }
 }
 
 /// Returns all entries of a network that are within the scope of the node `recipient`.
 pub fn complete(tables: &Tables, network: &NetworkId, recipient: &NodeId, scope: Scope) -> NetworkDirectory {
     let nodes = match scope.has_other_nodes {
-        true => Vec::from_iter(tables.attached_nodes(network)),
+        true => Vec::from_iter(tables.nodes().attached_to(network)),
         false => Vec::from_iter(tables.node(recipient)),
     };
-    let virtual_ips = tables.services_by_network(network).filter_map(|service| virtual_ip(network, service));
+    let virtual_ips =
+        tables.services().by_network(network).filter_map(|service| virtual_ip(network, service));
     NetworkDirectory {
         endpoints: if scope.has_endpoints { endpoints(tables, network).collect() } else { Vec::new() },
         virtual_ips: virtual_ips.collect(),
         encryption: encryption(tables, network, recipient),
         nodes: nodes.into_iter().filter_map(|node| node_endpoint(network, node)).collect(),
         network: attached_network(tables, network, recipient),
-        policies: tables.protected_services(network).map(|it| policy(tables, network, it)).collect(),
+        policies: tables.services().protected_on(network).map(|it| policy(tables, network, it)).collect(),
         default_policy: default_policy(tables, network).into(),
         ports: tables
-            .services_by_network(network)
+            .services()
+            .by_network(network)
             .filter_map(|service| ports(tables, network, service, recipient))
             .collect(),
     }
 }
 
 pub fn endpoints<'a>(tables: &'a Tables, network: &'a NetworkId) -> impl Iterator<Item = Endpoint> {
-    let tasks = tables.tasks_by_network(network).filter_map(|task| endpoint(tables, network, task));
-    let containers = tables.containers_by_network(network);
+    let tasks = tables.tasks().by_network(network).filter_map(|task| endpoint(tables, network, task));
+    let containers = tables.nodes().containers_by_network(network);
     tasks.chain(containers.filter_map(|(node, container)| container_endpoint(node, container)))
 }
 
 /// Returns the network itself, if the recipient is attached to it.
 pub fn attached_network(tables: &Tables, network: &NetworkId, recipient: &NodeId) -> Option<wire::Network> {
     tables.node(recipient)?.attachment(network)?;
-    tables.network(network).map(|network| wire::Network::from(&**network))
+    tables.networks().get(network).map(|network| wire::Network::from(&**network))
 }
 
 /// Returns the ports and routes of the service that the network carries.
@@ -100,14 +102,16 @@ pub fn policy(tables: &Tables, network: &NetworkId, service: &Service) -> Servic
     let holds = service.protected_networks().any(|protected| protected == network);
     ServicePolicy {
         service_id: service.id.to_string(),
-        policy: if holds { (&tables.inbound_policy(service)).into() } else { None },
+        policy: if holds { (&tables.services().inbound_policy(service)).into() } else { None },
     }
 }
 
 /// The mesh could lead around any policy of the swarm, so all of its nodes must know that there is one.
 pub fn default_policy(tables: &Tables, network: &NetworkId) -> DefaultPolicy {
-    match tables.network(network) {
-        Some(network) if network.spec.ingress && tables.has_any_policy() => DefaultPolicy::Deny,
+    match tables.networks().get(network) {
+        Some(network) if network.spec.ingress && tables.network_usage().has_any_policy() => {
+            DefaultPolicy::Deny
+        }
         Some(network) => network.spec.default_policy(),
         None => DefaultPolicy::Allow,
     }
@@ -126,12 +130,12 @@ pub fn node_endpoint(network: &NetworkId, node: &Node) -> Option<NodeEndpoint> {
 /// Returns the keys and members of an encrypted network, with the state of the hand-over between each member and the
 /// recipient. None until the network has keys.
 pub fn encryption(tables: &Tables, network: &NetworkId, recipient: &NodeId) -> Option<Encryption> {
-    let keyring = tables.keyring(network)?;
+    let keyring = tables.keyrings().by_network(network)?;
     let keys = keyring
         .keys
         .iter()
         .map(|key| NetworkKey { generation: key.generation, secret: key.secret.expose().clone() });
-    let members = tables.nodes_by_network(network).filter_map(|id| {
+    let members = tables.network_usage().nodes_on(network).filter_map(|id| {
         let node = tables.node(id)?;
         Some(Member {
             vtep: node.vtep()?.to_string(),
@@ -155,7 +159,7 @@ pub fn endpoint_of(tables: &Tables, network: &NetworkId, id: &TaskId) -> Option<
     if let Some(task) = tables.task(id) {
         return endpoint(tables, network, task);
     }
-    let (node, container) = tables.container(network, &id.as_str().into())?;
+    let (node, container) = tables.nodes().container(network, &id.as_str().into())?;
     container_endpoint(node, container)
 }
 

@@ -113,7 +113,7 @@ impl Feed {
             return;
         }
         // A task changes twice as it starts, so the log can hold the creation of the whole network.
-        let capacity = 3 * tables.placed_task_count(&self.network) as u64 + 64;
+        let capacity = 3 * tables.tasks().placed().count_on(&self.network) as u64 + 64;
         while self.log.front().is_some_and(|(start, _)| self.end - start > capacity) {
             self.log.pop_front();
         }

@@ -38,12 +38,12 @@ fn changed(tables: &Tables, node: &NodeId, reports: &[(NetworkId, Report)]) -> V
     let needed = members::networks(tables, node);
     let mut changed = BTreeMap::new();
     for (network, report) in reports.iter().filter(|(network, _)| needed.contains(network)) {
-        let Some(known) = tables.keyring(network) else { continue };
+        let Some(known) = tables.keyrings().by_network(network) else { continue };
         let keyring: &mut Keyring = changed.entry(network).or_insert_with(|| Keyring::clone(known));
         apply_report(keyring, node, report);
     }
     let is_new = |(network, keyring): (&NetworkId, Keyring)| {
-        let before = tables.keyring(network).and_then(|known| known.members.get(node));
+        let before = tables.keyrings().by_network(network).and_then(|known| known.members.get(node));
         (before != keyring.members.get(node)).then_some(keyring)
     };
     changed.into_iter().filter_map(is_new).collect()

@@ -21,8 +21,8 @@ pub fn of(tables: &Tables, network: &NetworkId, service: &Service, recipient: &N
     }
     let hosts =
         BTreeSet::from_iter(routes.iter().filter(|route| route.tls != Tls::None).map(|route| &route.host));
-    let keys =
-        hosts.into_iter().filter_map(|host| tables.host_certificate(host)).map(|certificate| HostKeys {
+    let keys = hosts.into_iter().filter_map(|host| tables.host_certificates().get(host)).map(|certificate| {
+        HostKeys {
             host: certificate.id.to_string(),
             pem: certificate.issued.as_ref().map(|issued| issued.pem.expose().clone()).unwrap_or_default(),
             key_authorization: certificate
@@ -30,7 +30,8 @@ pub fn of(tables: &Tables, network: &NetworkId, service: &Service, recipient: &N
                 .as_ref()
                 .map(|order| order.key_authorization.clone())
                 .unwrap_or_default(),
-        });
+        }
+    });
     Some(Routing {
         service_name: service.name().into(),
         route_specs: routes.iter().map(Into::into).collect(),

@@ -153,7 +153,7 @@ impl SentNetworks {
 
     /// Returns the changes since the node's earlier stream, if they are known.
     fn resume(&self, tables: &Tables, network: &NetworkId, shared: &Shared) -> Option<Content> {
-        if self.is_compact && tables.ingress_network().is_some_and(|ingress| ingress.id == *network) {
+        if self.is_compact && tables.networks().ingress().is_some_and(|ingress| ingress.id == *network) {
             return None;
         }
         let then = self.earlier.as_ref()?.get(network)?;

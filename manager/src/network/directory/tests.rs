@@ -427,7 +427,8 @@ fn keyring(number: u8, epoch: u64) -> Keyring {
 async fn report_keys(store: &Store, node: u8, network: u8, drawn: u8, epoch: u64) {
     let network_id = network_id(network).to_string();
     let view = store.view();
-    let roster = view.keyring(&NetworkId::from(network_id.as_str())).map_or(0, |keyring| keyring.roster);
+    let roster =
+        view.keyrings().by_network(&NetworkId::from(network_id.as_str())).map_or(0, |keyring| keyring.roster);
     let (incarnation, receives) = (vec![drawn; 16], roster.saturating_sub(u64::from(drawn % 2)));
     let sends = receives / 2;
     let report = KeysReport { network_id, incarnation, epoch, receives, sends, ..Default::default() };
@@ -457,7 +458,7 @@ async fn keys_reach_exactly_the_nodes_with_a_task_on_the_network() {
     let member = (members[0].node_id.as_str(), members[0].vtep.as_str());
     assert_eq!((members.len(), member), (1, ("node2", "192.0.2.2")));
     let view = store.view();
-    let known = &view.keyring(&network_id(2)).unwrap().members;
+    let known = &view.keyrings().by_network(&network_id(2)).unwrap().members;
     assert_eq!((known.len(), known[&node_id(2)].confirmed), (1, 1), "a future epoch is ignored");
     // Its confirmation is not sent to the nodes.
     report_keys(&store, 2, 2, 7, 0).await;

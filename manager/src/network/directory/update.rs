@@ -67,7 +67,7 @@ fn is_awaited(tables: &Tables, kind: &Kind) -> bool {
 
 /// Returns whether a task on the network waits until nodes have confirmed that they do not connect to it any more.
 fn has_leaving_task(tables: &Tables, network: &NetworkId) -> bool {
-    tables.tasks_by_network(network).any(|task| entry::is_leaving(task))
+    tables.tasks().by_network(network).any(|task| entry::is_leaving(task))
 }
 
 fn difference(tables: &Tables, network: &NetworkId, entries: &Entries, node: &NodeId) -> NetworkDifference {
@@ -83,7 +83,7 @@ fn difference(tables: &Tables, network: &NetworkId, entries: &Entries, node: &No
             Some(vip) => difference.set_virtual_ips.push(vip),
             None => difference.removed_virtual_ips.push(service.to_string()),
         }
-        if tables.ingress_network().is_some_and(|ingress| ingress.id == *network) {
+        if tables.networks().ingress().is_some_and(|ingress| ingress.id == *network) {
             match tables.service(service).and_then(|service| entry::ports(tables, network, service, node)) {
                 Some(ports) => difference.set_ports.push(ports),
                 None => difference.removed_ports.push(service.to_string()),

@@ -39,17 +39,19 @@ impl Reconciler for Certificates {
             }
             Object::HostCertificate(certificate) => vec![certificate.id.clone()],
             Object::DataObject(version) => {
-                let users = view.routes().filter(|(_, route)| route.secret() == Some(version.name()));
+                let users = view.routes().iter().filter(|(_, route)| route.secret() == Some(version.name()));
                 users.map(|(_, route)| route.host.clone()).collect()
             }
-            Object::Cluster(_) => view.routed_hosts().cloned().collect(),
+            Object::Cluster(_) => view.routes().hosts().cloned().collect(),
             _ => Vec::new(),
         }
     }
 
     fn plan(&self, view: &Tables, items: &WorkItems<HostName>, now: SystemTime) -> Plan<HostName, HostName> {
         let hosts: BTreeSet<&HostName> = match items {
-            WorkItems::All => view.routed_hosts().chain(view.host_certificates().map(|it| &it.id)).collect(),
+            WorkItems::All => {
+                view.routes().hosts().chain(view.host_certificates().iter().map(|it| &it.id)).collect()
+            }
             WorkItems::Only(hosts) => hosts.iter().collect(),
         };
         let wall_time = wall_time(view, &self.wall_clock, now);
@@ -68,7 +70,7 @@ impl Reconciler for Certificates {
 
     fn apply(&self, host: &HostName, now: SystemTime, tx: &mut Transaction) {
         let now = wall_time(tx, &self.wall_clock, now);
-        let mut certificate = match tx.host_certificate(host) {
+        let mut certificate = match tx.host_certificates().get(host) {
             Some(stored) => HostCertificate::clone(stored),
             None => HostCertificate::new(host.clone()),
         };
@@ -86,7 +88,7 @@ impl Reconciler for Certificates {
 }
 
 fn save(tx: &mut Transaction, certificate: HostCertificate) {
-    if tx.host_certificate(&certificate.id).is_some() {
+    if tx.host_certificates().get(&certificate.id).is_some() {
         tx.update(certificate);
     } else {
         tx.create(certificate);

@@ -72,6 +72,7 @@ impl Executor for Orders {
 
     fn list(&self, view: &Tables) -> Vec<(OrderId, Due)> {
         view.host_certificates()
+            .iter()
             .filter_map(|certificate| Some((OrderId::of(certificate)?, self.due(view, certificate))))
             .collect()
     }

@@ -27,7 +27,7 @@ pub(crate) struct RouteJudge<'a> {
 impl<'a> RouteJudge<'a> {
     pub fn new(tables: &'a Tables, now: SystemTime) -> Self {
         // A swarm without routes is spared the pass over its nodes.
-        let has_routes = tables.routed_hosts().next().is_some();
+        let has_routes = tables.routes().hosts().next().is_some();
         let entry_problem = if has_routes { entry_problem(tables) } else { None };
         Self { tables, now, entry_problem }
     }
@@ -64,7 +64,8 @@ fn task_problem(tables: &Tables, service: &Service) -> Option<Condition> {
 pub(crate) fn ready_tasks(tables: &Tables, service: &Service) -> usize {
     let is_up = |node| tables.node(node).is_some_and(|node| node.status.state != NodeState::Down);
     let ready = tables
-        .tasks_by_service(&service.id)
+        .tasks()
+        .by_service(&service.id)
         .filter(|task| is_ready(task) && task.node.as_ref().is_some_and(is_up));
     ready.filter(|task| task.endpoint.as_ref().is_some_and(|endpoint| endpoint.ingress.is_some())).count()
 }
@@ -72,7 +73,7 @@ pub(crate) fn ready_tasks(tables: &Tables, service: &Service) -> usize {
 fn entry_problem(tables: &Tables) -> Option<Condition> {
     let remedy = "Choose the entry nodes: `swarmctl node update --label-add swarm.ingress=true|false NODE`";
 
-    let mut nodes = tables.nodes().filter(|node| is_entry_node(node)).peekable();
+    let mut nodes = tables.nodes().iter().filter(|node| is_entry_node(node)).peekable();
     if nodes.peek().is_none() {
         let reason = "no node is in the mesh";
         return Some(critical(ProblemCode::RouteNotServed, "no entry node", reason, remedy));

@@ -21,10 +21,10 @@ pub fn is_on(tables: &Tables) -> bool {
 
 /// Refuses to switch the underlay on if that would cut a node off.
 pub fn check_switch(tables: &Tables) -> Result<(), Error> {
-    if tables.nodes().count() > MAX_NODES {
+    if tables.nodes().len() > MAX_NODES {
         return Err(too_many());
     }
-    tables.nodes().try_for_each(|node| check_node(node))
+    tables.nodes().iter().try_for_each(|node| check_node(node))
 }
 
 /// Returns the part in the underlay of a node that registers.
@@ -36,7 +36,8 @@ pub fn admit(tables: &Tables, node: &Node) -> Result<Option<Arc<WireguardNode>>,
     if node.wireguard.is_some() {
         return Ok(node.wireguard.clone());
     }
-    let taken = BTreeSet::from_iter(tables.nodes().filter_map(|node| Some(node.wireguard.as_ref()?.address)));
+    let taken =
+        BTreeSet::from_iter(tables.nodes().iter().filter_map(|node| Some(node.wireguard.as_ref()?.address)));
     let free = Ipv4Net::new_assert(SUBNET, PREFIX_LEN).hosts().filter(|address| !taken.contains(address));
     // Nodes that register at once would all get the lowest address, and the store would refuse all but one.
     let address = free.choose(&mut rand::rng()).filter(|_| taken.len() < MAX_NODES).ok_or_else(too_many)?;

@@ -24,20 +24,21 @@ impl PendingChanges for PeersChanged {
         for change in changes {
             let (before, after) = versions(change, Object::as_node);
             if before.map(|node| properties(node)) != after.map(|node| properties(node)) {
-                return Some(view.nodes().map(|node| node.id.clone()).collect());
+                return Some(view.nodes().iter().map(|node| node.id.clone()).collect());
             }
             let tasks: [_; 2] = versions(change, Object::as_task).into();
             let [before, after] =
                 tasks.map(|task| BTreeSet::from_iter(task.into_iter().flat_map(|task| task.placements())));
             for &(network, node) in before.symmetric_difference(&after) {
                 // With more tasks than the commit has changed, the node was on the network and still is.
-                if view.placed_tasks(network, node).nth(changes.len()).is_none() {
+                if view.tasks().placed().ids_on(network, node).nth(changes.len()).is_none() {
                     networks.insert(network);
                     nodes.insert(node.clone());
                 }
             }
         }
-        nodes.extend(networks.into_iter().flat_map(|network| view.nodes_by_network(network)).cloned());
+        nodes
+            .extend(networks.into_iter().flat_map(|network| view.network_usage().nodes_on(network)).cloned());
         (!nodes.is_empty()).then_some(nodes)
     }
 

@@ -62,7 +62,7 @@ pub(crate) fn describe(one: &str, other: &str, vtep: IpAddr) -> String {
 }
 
 fn ready_nodes(tables: &Tables) -> impl Iterator<Item = &Node> {
-    tables.nodes().map(AsRef::as_ref).filter(|node: &&Node| node.status.state == NodeState::Ready)
+    tables.nodes().iter().map(AsRef::as_ref).filter(|node: &&Node| node.status.state == NodeState::Ready)
 }
 
 #[cfg(test)]

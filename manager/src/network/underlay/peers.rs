@@ -23,13 +23,13 @@ pub fn of(tables: &Tables, id: &NodeId) -> Peers {
     let Some(own) = tables.node(id) else { return Peers::default() };
     let mut others = neighbours(tables, id);
     if needs_relay(own) {
-        others.extend(tables.managers().map(|manager| &manager.id));
+        others.extend(tables.nodes().managers().map(|manager| &manager.id));
     }
     if own.manager.is_some() {
-        others.extend(tables.nodes().filter(|node| needs_relay(node)).map(|node| &node.id));
+        others.extend(tables.nodes().iter().filter(|node| needs_relay(node)).map(|node| &node.id));
     }
     others.remove(id);
-    let smallest = tables.nodes().filter_map(|node| node.mtu()).fold(ETHERNET_MTU, u32::min);
+    let smallest = tables.nodes().iter().filter_map(|node| node.mtu()).fold(ETHERNET_MTU, u32::min);
     Peers {
         mtu: smallest.saturating_sub(OVERHEAD).max(MIN_MTU),
         is_relay: own.manager.is_some(),
@@ -40,10 +40,12 @@ pub fn of(tables: &Tables, id: &NodeId) -> Peers {
 /// The nodes that share an overlay with this one. Two nodes of the mesh exchange packets only for a task on one of them.
 fn neighbours<'a>(tables: &'a Tables, own: &NodeId) -> BTreeSet<&'a NodeId> {
     let (ids, mut nodes) = (directory::networks(tables, own), BTreeSet::new());
-    for network in ids.iter().filter_map(|id| tables.network(id)).filter(|network| network.vni().is_some()) {
-        let has_task = |node| tables.placed_tasks(&network.id, node).next().is_some();
+    for network in
+        ids.iter().filter_map(|id| tables.networks().get(id)).filter(|network| network.vni().is_some())
+    {
+        let has_task = |node| tables.tasks().placed().ids_on(&network.id, node).next().is_some();
         let needs_all = !network.spec.ingress || has_task(own);
-        nodes.extend(tables.nodes_by_network(&network.id).filter(|node| needs_all || has_task(node)));
+        nodes.extend(tables.network_usage().nodes_on(&network.id).filter(|node| needs_all || has_task(node)));
     }
     nodes
 }
@@ -68,7 +70,7 @@ fn endpoints(tables: &Tables, own: &Node, other: &Node) -> Option<Vec<SocketAddr
     let wireguard = other.wireguard.as_ref()?;
     let local = SocketAddr::new(wireguard.report.local?, PORT);
     let Some(nat) = other.nat_addr() else { return Some(vec![local]) };
-    let observers = tables.managers().filter(|manager| manager.status.state != NodeState::Down);
+    let observers = tables.nodes().managers().filter(|manager| manager.status.state != NodeState::Down);
     let mut observed = observers
         .filter_map(|manager| manager.wireguard.as_ref()?.report.observed.get(&wireguard.address).copied());
     let public = observed.find(|endpoint| endpoint.ip() == nat).unwrap_or((nat, PORT).into());
@@ -85,6 +87,7 @@ fn endpoints(tables: &Tables, own: &Node, other: &Node) -> Option<Vec<SocketAddr
 fn relay(tables: &Tables, pair: [&Node; 2]) -> Option<Ipv4Addr> {
     let reaches =
         |node: &Node, relay| node.wireguard.as_ref().is_some_and(|own| own.report.relays.contains(&relay));
-    let mut managers = tables.managers().filter_map(|manager| Some(manager.wireguard.as_ref()?.address));
+    let mut managers =
+        tables.nodes().managers().filter_map(|manager| Some(manager.wireguard.as_ref()?.address));
     managers.find(|relay| pair.iter().all(|node| needs_relay(node) && reaches(node, *relay)))
 }

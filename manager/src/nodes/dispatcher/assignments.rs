@@ -97,7 +97,7 @@ impl Assigned {
         let mut tasks = changed.tasks;
         if changed.all {
             tasks.extend(self.tasks.keys().cloned());
-            tasks.extend(tables.tasks_by_node(&self.node).map(|task| task.id.clone()));
+            tasks.extend(tables.tasks().by_node(&self.node).map(|task| task.id.clone()));
         }
         tasks.into_iter().for_each(|id| self.update_task(tables, id));
         for (kind, id) in self.data.take_unneeded() {
@@ -120,7 +120,7 @@ impl Assigned {
         };
         let data = needs_data(task).then(|| Arc::clone(&task.spec));
         let new_versions = data.iter().flat_map(|spec| self.data.add(spec));
-        for version in new_versions.filter_map(|version| tables.data_object(&version)) {
+        for version in new_versions.filter_map(|version| tables.data_objects().get(&version)) {
             self.outbox.push(Change::Data(Arc::clone(version)));
         }
         let sent = SentTask { desired: task.desired, networks: networks(tables, task), data };
@@ -153,7 +153,7 @@ fn assignment(task: Option<&Arc<Task>>) -> Option<(TaskState, bool)> {
 
 fn networks(tables: &Tables, task: &Task) -> Vec<Arc<Network>> {
     let attached = task.attachments.iter().map(|attachment| &attachment.network);
-    attached.filter_map(|network| tables.network(network).cloned()).collect()
+    attached.filter_map(|network| tables.networks().get(network).cloned()).collect()
 }
 
 /// The tasks of a node that may have changed.
@@ -184,7 +184,7 @@ impl AffectedTasks {
     }
 
     fn add_tasks_of_network(&mut self, tables: &Tables, network: &NetworkId) {
-        for task in tables.tasks_by_network(network) {
+        for task in tables.tasks().by_network(network) {
             self.add_task(task);
         }
     }

@@ -110,7 +110,7 @@ pub async fn leave(store: &Store, node: &NodeId, session: &str) -> Result<(), St
     let is_latest = |known: &&Arc<Node>| known.status.message.split(';').next() == Some(registered.as_str());
     let left = store.update(&Actor::System, |tx| {
         // The swarm ends with its last manager. A replica that failed over now would start empty, and outlast a restore.
-        let is_last_manager = tx.managers().map(|manager| &manager.id).eq([node]);
+        let is_last_manager = tx.nodes().managers().map(|manager| &manager.id).eq([node]);
         if let Some(known) = tx.node(node).filter(is_latest)
             && !is_last_manager
         {

@@ -69,7 +69,7 @@ pub fn messages(
 }
 
 fn message(tables: &Tables, session: &Session, node: &Node, managers: &Managers) -> SessionMessage {
-    let held = tables.swarm_images_by_holder(&node.id);
+    let held = tables.swarm_images().by_holder(&node.id);
     let held = held.map(|it| (format!("{}@{}", it.repository, it.id), it.holders[&node.id] == Holder::Has));
     let (held_images, mut node) = (held.collect(), wire::Node::from(node));
     // The metadata changes with every write to the node, also with those that change nothing for it.

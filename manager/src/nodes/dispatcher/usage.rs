@@ -34,7 +34,7 @@ struct Needs<'a> {
 pub fn find(view: &Tables, node: &NodeId, request: GetUsageRequest) -> GetUsageResponse {
     let needs = Needs::of(view, node);
     let is_created = |name: &&String| {
-        let volume = view.volume(&name.as_str().into());
+        let volume = view.volumes().get(&name.as_str().into());
         volume.is_some_and(|volume| volume.copies().any(|copy| copy.node == *node && copy.has_data))
     };
     GetUsageResponse {
@@ -54,21 +54,21 @@ fn with_services<'a>(
 impl<'a> Needs<'a> {
     fn of(view: &'a Tables, node: &NodeId) -> Self {
         let mut needs = Self::default();
-        for service in view.services() {
+        for service in view.services().iter() {
             for spec in std::iter::once(&service.spec).chain(&service.previous_spec) {
                 needs.add(view, node, &future_task(service, spec), service.name());
             }
-            for unnamed in view.volumes_by_service(service.name()) {
+            for unnamed in view.volumes().by_service(service.name()) {
                 needs.volumes.insert(unnamed.id.to_string(), service.name());
             }
         }
         // A task may have an older spec, or its own id in a name, and has no container until it is prepared.
-        for task in view.tasks_by_node(node).filter(|task| task.is_placed()) {
+        for task in view.tasks().by_node(node).filter(|task| task.is_placed()) {
             if let Some(service) = view.service(&task.service) {
                 needs.add(view, node, task, service.name());
             }
         }
-        for image in view.swarm_images_by_holder(node) {
+        for image in view.swarm_images().by_holder(node) {
             needs.images.entry(image.id.to_string()).or_insert("");
         }
         needs
@@ -85,8 +85,11 @@ impl<'a> Needs<'a> {
             let names_node =
                 task.node.is_none() && (has(".Node.") || (task.slot == Slot(0) && has(".Task.Slot")));
             // A plugin shows the volumes of all nodes on each of them.
-            let nodes =
-                if names_node { Vec::from_iter(view.nodes()) } else { Vec::from_iter(view.node(asking)) };
+            let nodes = if names_node {
+                Vec::from_iter(view.nodes().iter())
+            } else {
+                Vec::from_iter(view.node(asking))
+            };
             for name in nodes.into_iter().filter_map(|node| expand(task, node, &mount.source)) {
                 let pattern = name.replace(&ANY_SLOT.0.to_string(), "{{.Task.Slot}}");
                 if slot_names::varies_only_by_slot(&pattern) {

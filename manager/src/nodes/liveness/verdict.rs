@@ -31,7 +31,7 @@ pub fn judge(
     machine: MachineState,
     limit: Duration,
 ) -> Option<Verdict> {
-    let runs_tasks = || view.tasks_by_node(&node.id).any(|task| task.status.state.is_started());
+    let runs_tasks = || view.tasks().by_node(&node.id).any(|task| task.status.state.is_started());
     let state = match machine {
         MachineState::Dead => NodeState::Down,
         _ if silence.duration <= limit => match node.status.state {

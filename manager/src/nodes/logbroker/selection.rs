@@ -37,8 +37,9 @@ pub fn selects(selector: &LogSelector, task: &Task) -> bool {
 
 /// The nodes that have output of the selected tasks.
 pub fn nodes(tables: &Tables, selector: &LogSelector) -> BTreeSet<NodeId> {
-    let by_service = selector.service_ids.iter().flat_map(|id| tables.tasks_by_service(&id.as_str().into()));
-    let by_node = selector.node_ids.iter().flat_map(|id| tables.tasks_by_node(&id.as_str().into()));
+    let by_service =
+        selector.service_ids.iter().flat_map(|id| tables.tasks().by_service(&id.as_str().into()));
+    let by_node = selector.node_ids.iter().flat_map(|id| tables.tasks().by_node(&id.as_str().into()));
     let by_id = selector.task_ids.iter().filter_map(|id| tables.task(&id.as_str().into()));
     let holder = |task: &Arc<Task>| task.node.clone();
     by_service.chain(by_node).chain(by_id).filter_map(holder).collect()

@@ -133,7 +133,7 @@ fn idle_timeout(follow: bool, relayed: bool) -> Duration {
 
 /// The node, if it has tasks that the selector names.
 fn if_selected(tables: &Tables, node: NodeId, selector: &LogSelector) -> Vec<NodeId> {
-    let has_output = tables.tasks_by_node(&node).any(|task| selection::selects(selector, task));
+    let has_output = tables.tasks().by_node(&node).any(|task| selection::selects(selector, task));
     Vec::from_iter(has_output.then_some(node))
 }
 

@@ -297,7 +297,7 @@ fn explain(store: &Store, node: &Node, why: Unanswered, is_relayed: bool) -> Sta
     }
 
     let tables = store.view();
-    let has_old_manager = || tables.managers().any(|node| !node.can(Capability::Tunnels));
+    let has_old_manager = || tables.nodes().managers().any(|node| !node.can(Capability::Tunnels));
     let reason = match tables.node(&node.id).map(|node| node.status.state) {
         None => "it was removed",
         Some(NodeState::Down) => "it is down; start it",

@@ -51,7 +51,8 @@ pub(crate) fn to_run(tables: &Tables, task: &Task, networks: &[&Network]) -> Cap
         (networks.iter().any(|network| !network.spec.is_node_local()), Capability::Overlays),
         (networks.iter().any(|network| network.spec.has_multicast()), Capability::Multicast),
         (
-            task.spec.egress.is_set() || networks.iter().any(|network| tables.has_policy(&network.id)),
+            task.spec.egress.is_set()
+                || networks.iter().any(|network| tables.network_usage().has_policy(&network.id)),
             Capability::PolicyEnforcement,
         ),
         (networks.iter().any(|network| network.spec.is_node_local()), Capability::NodeLocalNetworks),
@@ -64,18 +65,20 @@ pub(crate) fn to_manage(tables: &Tables) -> Capabilities {
     let has_policy =
         tables.cluster().is_some_and(|cluster| cluster.spec.task_policy != TaskPolicy::default());
     let has_acme = tables.cluster().is_some_and(|cluster| cluster.spec.acme != Default::default());
-    let shares_ports =
-        tables.services().any(|service| shares_mesh_port(tables, &service.id, &service.endpoint.ports));
+    let shares_ports = tables
+        .services()
+        .iter()
+        .any(|service| shares_mesh_port(tables, &service.id, &service.endpoint.ports));
     let of_swarm = used([
         (tables.count(Kind::DataObject) > 0, Capability::Data),
         (tables.count(Kind::Volume) > 0, Capability::VolumePlacements),
-        (tables.volumes().any(|volume| !edit::is_plain_placement(volume)), Capability::VolumeObjects),
+        (tables.volumes().iter().any(|volume| !edit::is_plain_placement(volume)), Capability::VolumeObjects),
         (tables.count(Kind::Stack) > 0, Capability::Stacks),
-        (tables.services().any(|service| service.is_stopped()), Capability::StoppedServices),
-        (tables.one_offs().next().is_some(), Capability::OneOffTasks),
+        (tables.services().iter().any(|service| service.is_stopped()), Capability::StoppedServices),
+        (tables.services().one_offs().next().is_some(), Capability::OneOffTasks),
         (tables.count(Kind::SwarmImage) > 0, Capability::SwarmImages),
         (uses_stack_rights(tables), Capability::StackRights),
-        (tables.has_many_tasks(), Capability::ManyTasks),
+        (tables.tasks().exceeds_old_limit(), Capability::ManyTasks),
         (tables.count(Kind::Token) + tables.count(Kind::Dashboard) > 0, Capability::Accounts),
         (tables.count(Kind::NotifyTarget) > 0, Capability::Notifications),
         (
@@ -84,22 +87,24 @@ pub(crate) fn to_manage(tables: &Tables) -> Capabilities {
         ),
         (tables.cluster().is_some_and(|cluster| cluster.spec.wireguard_underlay), Capability::Underlay),
         (has_policy, Capability::TaskPolicy),
-        (tables.networks().any(|network| network.spec.has_policy()), Capability::Policy),
-        (tables.ingress_network().is_some(), Capability::PublishedPorts),
-        (tables.networks().any(|network| network.spec.has_multicast()), Capability::Multicast),
+        (tables.networks().iter().any(|network| network.spec.has_policy()), Capability::Policy),
+        (tables.networks().ingress().is_some(), Capability::PublishedPorts),
+        (tables.networks().iter().any(|network| network.spec.has_multicast()), Capability::Multicast),
         (shares_ports, Capability::SharedPorts),
-        (tables.networks().any(|network| network.spec.is_node_local()), Capability::NodeLocalNetworks),
-        (tables.nodes().any(|node| !node.containers.is_empty()), Capability::AttachableNetworks),
+        (tables.networks().iter().any(|network| network.spec.is_node_local()), Capability::NodeLocalNetworks),
+        (tables.nodes().iter().any(|node| !node.containers.is_empty()), Capability::AttachableNetworks),
     ]);
-    let specs =
-        tables.services().flat_map(|service| std::iter::once(&service.spec).chain(&service.previous_spec));
+    let specs = tables
+        .services()
+        .iter()
+        .flat_map(|service| std::iter::once(&service.spec).chain(&service.previous_spec));
     of_swarm.chain(specs.flat_map(|spec| to_store_service(spec).iter())).collect()
 }
 
 fn uses_stack_rights(tables: &Tables) -> bool {
     tables.count(Kind::PolicyLimit) > 0
-        || tables.tokens().any(|token| token.grant.needs_stack_rights())
-        || tables.swarm_images().any(|image| !image.stacks.is_empty())
+        || tables.tokens().iter().any(|token| token.grant.needs_stack_rights())
+        || tables.swarm_images().iter().any(|image| !image.stacks.is_empty())
 }
 
 /// Returns whether only its address keeps one of the service's `ports` from conflicting with another port in the mesh.
@@ -108,7 +113,7 @@ pub(super) fn shares_mesh_port(tables: &Tables, service: &ServiceId, ports: &[Po
     ports.iter().filter(|config| config.host_ip.is_some()).any(|config| {
         let everywhere = PortConfig { host_ip: None, ..config.clone() };
         let is_repeated = config.is_in_mesh() && own.overlapping(&everywhere).nth(1).is_some();
-        is_repeated || tables.port_conflict(service, &everywhere).is_some()
+        is_repeated || tables.services().port_conflict(service, &everywhere).is_some()
     })
 }
 

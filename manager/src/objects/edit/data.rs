@@ -58,14 +58,16 @@ pub(crate) fn replace(
 
 /// Writes a new version, or brings a retired one back.
 pub(crate) fn put(tx: &mut Transaction, version: DataObject) {
-    if tx.data_object(&version.id).is_some() { tx.update(version) } else { tx.create(version) }
+    if tx.data_objects().get(&version.id).is_some() { tx.update(version) } else { tx.create(version) }
 }
 
 /// Returns the services that follow, each with `new` in its spec. One that was rolled back to an earlier version than
 /// `current` follows too.
 fn followers(tables: &Tables, current: &DataObject, new: &DataObject) -> Result<Vec<Service>, Error> {
     let mut followers: BTreeMap<&ServiceId, (&Service, BTreeSet<&str>)> = BTreeMap::new();
-    for (service, reference) in tables.references_to(current).filter(|(_, reference)| !reference.is_pinned) {
+    for (service, reference) in
+        tables.data_usage().references_to(current).filter(|(_, reference)| !reference.is_pinned)
+    {
         if let DataTarget::Variable(name) = reference.target() {
             validate::variable_value(name, &new.spec).map_err(|why| Error::Refused {
                 field: "spec.data".into(),
@@ -100,7 +102,8 @@ fn followers(tables: &Tables, current: &DataObject, new: &DataObject) -> Result<
 
 pub(crate) fn remove(tx: &mut Transaction, current: &DataObject) -> Result<(), Error> {
     if current.spec.kind == DataKind::Secret
-        && let Some((service, route)) = tx.routes().find(|(_, route)| route.secret() == Some(current.name()))
+        && let Some((service, route)) =
+            tx.routes().iter().find(|(_, route)| route.secret() == Some(current.name()))
     {
         return Err(Error::Precondition(format!(
             "secret {:?} is the certificate of {}: change that route of service {} first",
@@ -110,7 +113,7 @@ pub(crate) fn remove(tx: &mut Transaction, current: &DataObject) -> Result<(), E
         )));
     }
     let users: BTreeSet<_> =
-        tx.references_to(current).map(|(service, _)| service.name().to_owned()).collect();
+        tx.data_usage().references_to(current).map(|(service, _)| service.name().to_owned()).collect();
     if !users.is_empty() {
         let (kind, name, users) =
             (current.spec.kind.name(), current.name(), enumerate(&Vec::from_iter(users)));

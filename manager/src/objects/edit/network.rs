@@ -20,7 +20,7 @@ pub(crate) fn create(tx: &mut Transaction, id: NetworkId, mut spec: NetworkSpec)
     }
     if spec.ingress {
         ingress::check_new(tx, &spec)?;
-        if let Some(old) = tx.ingress_network().cloned() {
+        if let Some(old) = tx.networks().ingress().cloned() {
             remove(tx, &old, usize::MAX)?;
         }
     }
@@ -43,13 +43,14 @@ pub(crate) fn create(tx: &mut Transaction, id: NetworkId, mut spec: NetworkSpec)
 pub(crate) fn twin<'a>(tables: &'a Tables, own: &NetworkId, spec: &NetworkSpec) -> Option<&'a Arc<Network>> {
     tables
         .networks()
+        .iter()
         .find(|other| other.id != *own && other.name().eq_ignore_ascii_case(&spec.annotations.name))
 }
 
 /// Copies the settings of the config-only network `from` (name or id). That one cannot be removed while the new one
 /// exists.
 fn copy_settings(tx: &mut Transaction, spec: &mut NetworkSpec, from: &str) -> Result<(), Error> {
-    let source = tx.network(&from.into()).or_else(|| tx.network_by_name(from)).cloned();
+    let source = tx.networks().get(&from.into()).or_else(|| tx.networks().by_name(from)).cloned();
     let source = source.ok_or_else(|| Error::not_found("network", from))?;
     if !source.spec.is_config_only() {
         let remedy = "it is not config-only: name a network that was created with --config-only";
@@ -72,16 +73,16 @@ fn check_conflicts(tables: &Tables, spec: &NetworkSpec) -> Result<(), Error> {
         return Ok(());
     }
     let name_of =
-        |id: &NetworkId| tables.network(id).map_or(id.as_str(), |network| network.name()).to_owned();
+        |id: &NetworkId| tables.networks().get(id).map_or(id.as_str(), |network| network.name()).to_owned();
     if let Some(vni) = spec.driver.options.get(VXLAN_ID_LIST)
-        && let Some(owner) = vni.parse().ok().and_then(|vni| tables.vni_owner(vni))
+        && let Some(owner) = vni.parse().ok().and_then(|vni| tables.networks().vni_owner(vni))
     {
         let field = format!("spec.driver_config.options.{VXLAN_ID_LIST}");
         let remedy = format!("network {:?} has it: choose another identifier", name_of(owner));
         return Err(Error::invalid(field, vni, remedy));
     }
     for (i, config) in spec.ipam.iter().enumerate() {
-        if let Some((other, owner)) = tables.overlapping_subnet(&config.subnet) {
+        if let Some((other, owner)) = tables.networks().overlapping_subnet(&config.subnet) {
             let remedy =
                 format!("it overlaps {other} of network {:?}: choose another subnet", name_of(owner));
             return Err(Error::invalid(format!("spec.ipam.configs[{i}].subnet"), config.subnet, remedy));
@@ -113,7 +114,7 @@ pub(crate) fn remove(tx: &mut Transaction, network: &Network, limit: usize) -> R
 /// network has another container.
 fn detach_lost_containers(tx: &mut Transaction, network: &Network) -> Result<(), Error> {
     let is_lost = |node: &Node| node.status.state == NodeState::Down;
-    let running = tx.containers_by_network(&network.id).filter(|(node, _)| !is_lost(node));
+    let running = tx.nodes().containers_by_network(&network.id).filter(|(node, _)| !is_lost(node));
     let running = Vec::from_iter(running.map(|(node, container)| describe_attached(node, container)));
     if !running.is_empty() {
         let (name, running) = (network.name(), enumerate(&running));
@@ -121,7 +122,7 @@ fn detach_lost_containers(tx: &mut Transaction, network: &Network) -> Result<(),
             "network {name:?} is in use by {running}: stop the container, or disconnect it"
         )));
     }
-    for mut node in Vec::from_iter(tx.attached_nodes(&network.id).map(|node| Node::clone(node))) {
+    for mut node in Vec::from_iter(tx.nodes().attached_to(&network.id).map(|node| Node::clone(node))) {
         node.containers.retain(|container| *container.network() != network.id);
         tx.update(node);
     }
@@ -131,15 +132,15 @@ fn detach_lost_containers(tx: &mut Transaction, network: &Network) -> Result<(),
 /// Returns whether only tasks that are about to end, or nodes that are about to leave, keep the network.
 pub(crate) fn is_about_to_be_unused(tables: &Tables, network: &Network) -> bool {
     let has_only_nodes = || {
-        tables.attached_nodes(&network.id).any(|node| node.attachment(&network.id).is_some())
-            && tables.services_by_network(&network.id).next().is_none()
+        tables.nodes().attached_to(&network.id).any(|node| node.attachment(&network.id).is_some())
+            && tables.services().by_network(&network.id).next().is_none()
     };
     has_only_ending_tasks(tables, network) && is_end_awaited(tables, network) || has_only_nodes()
 }
 
 fn has_only_ending_tasks(tables: &Tables, network: &Network) -> bool {
     let mut tasks = tasks_on(tables, network).peekable();
-    tables.services_by_network(&network.id).next().is_none()
+    tables.services().by_network(&network.id).next().is_none()
         && tasks.peek().is_some()
         // The orchestrator may not have changed the desired state of the removed service's tasks yet.
         && tasks.all(|task| task.desired > TaskState::Running || tables.service(&task.service).is_none())
@@ -153,14 +154,14 @@ fn is_end_awaited(tables: &Tables, network: &Network) -> bool {
 }
 
 fn tasks_on<'a>(tables: &'a Tables, network: &Network) -> impl Iterator<Item = &'a Arc<Task>> {
-    tables.tasks_by_network(&network.id).filter(|task| !task.status.state.is_terminal())
+    tables.tasks().by_network(&network.id).filter(|task| !task.status.state.is_terminal())
 }
 
 fn check_unused(tables: &Tables, network: &Network) -> Result<(), Error> {
-    let services = tables.services_by_network(&network.id).map(|service| service.name().to_owned());
+    let services = tables.services().by_network(&network.id).map(|service| service.name().to_owned());
     let tasks = tasks_on(tables, network).map(|task| task.annotations.name.clone());
     let (services, tasks): (Vec<_>, Vec<_>) = (services.collect(), tasks.collect());
-    let dependents = tables.networks_configured_from(network.name());
+    let dependents = tables.networks().configured_from(network.name());
     let dependents: Vec<_> = dependents.map(|other| other.name().to_owned()).collect();
     if network.spec.is_config_only() && !dependents.is_empty() {
         let (name, dependents) = (network.name(), enumerate(&dependents));

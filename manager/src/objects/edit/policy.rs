@@ -9,7 +9,7 @@ use crate::objects::capabilities;
 
 /// The networks of `spec` are resolved.
 pub(crate) fn check_service(tables: &Tables, spec: &ServiceSpec) -> Result<(), Error> {
-    for network in spec.task.networks.iter().filter_map(|config| tables.network(&config.network)) {
+    for network in spec.task.networks.iter().filter_map(|config| tables.networks().get(&config.network)) {
         if network.spec.is_node_local() && (spec.inbound.is_set() || spec.task.egress.is_set()) {
             let remedy =
                 "rules cannot be enforced on it, only on overlay networks: remove the network or the rules";
@@ -48,7 +48,7 @@ pub(crate) fn check_network(tables: &Tables, id: &NetworkId, spec: &NetworkSpec)
 
 /// Once a network has a policy, the scheduler keeps such nodes off it.
 fn check_nodes(tables: &Tables, network: &NetworkId, name: &str) -> Result<(), Error> {
-    let mut nodes = tables.nodes_by_network(network).filter_map(|id| tables.node(id));
+    let mut nodes = tables.network_usage().nodes_on(network).filter_map(|id| tables.node(id));
     match nodes.find(|node| !node.can(Capability::PolicyEnforcement)) {
         None => Ok(()),
         Some(node) => Err(Error::Precondition(format!(
@@ -63,7 +63,7 @@ pub(crate) fn warnings(tables: &Tables, spec: &ServiceSpec) -> impl Iterator<Ite
     spec.inbound.rules.iter().filter_map(|rule| {
         let Selector::Service(name) = &rule.peer else { return None };
         let is_sibling = spec.annotations.stack().is_some_and(|stack| name.starts_with(&format!("{stack}_")));
-        let is_known = is_sibling || tables.services_by_dns_name(name).next().is_some();
+        let is_known = is_sibling || tables.services().by_dns_name(name).next().is_some();
         (!is_known).then(|| {
             format!("the rule {rule} allows nothing yet, because no service has the full name {name}")
         })

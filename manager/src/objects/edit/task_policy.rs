@@ -55,7 +55,7 @@ pub(crate) fn check_change(tables: &Tables, old: TaskPolicy, new: TaskPolicy) ->
         capabilities::check(tables, Capability::TaskPolicy)?;
     }
     for permission in PERMISSIONS.iter().filter(|given| (given.is_given)(old) && !(given.is_given)(new)) {
-        let users = tables.services().filter(|service| uses(tables, service, permission));
+        let users = tables.services().iter().filter(|service| uses(tables, service, permission));
         let mut users: Vec<_> = users.map(|service| service.name().to_owned()).collect();
         if !users.is_empty() {
             users.sort_unstable();
@@ -77,7 +77,8 @@ fn uses(tables: &Tables, service: &Arc<Service>, Permission { is_needed, .. }: &
         service.update_status.as_ref().is_some_and(|status| status.state == UpdateState::Updating);
     let may_go_back = is_updating && service.spec.update.failure_action == FailureAction::Rollback;
     let mut live = tables
-        .tasks_by_service(&service.id)
+        .tasks()
+        .by_service(&service.id)
         .filter(|task| task.desired < TaskState::Shutdown && !task.status.state.is_terminal());
     is_needed(&service.spec.task)
         || service.previous_spec.as_ref().is_some_and(|previous| may_go_back && is_needed(&previous.task))

@@ -42,7 +42,8 @@ impl<'a> Requirements<'a> {
         let constraints = task.spec.placement.constraints.iter().map(|text| constraint::parse(text).ok());
         let ingress = task.endpoint.as_ref().and_then(|endpoint| endpoint.ingress.as_ref());
         let networks = task.spec.networks.iter().map(|config| &config.network).chain(ingress);
-        let networks: Vec<&Network> = networks.filter_map(|id| view.network(id)).map(|it| &**it).collect();
+        let networks: Vec<&Network> =
+            networks.filter_map(|id| view.networks().get(id)).map(|it| &**it).collect();
         Self {
             service: &task.service,
             first_node: stable_hash(&task.service) as usize % view.nodes().len().max(1),

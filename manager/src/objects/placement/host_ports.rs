@@ -65,7 +65,7 @@ impl<'a> HostPorts<'a> {
         let count = DYNAMIC_HOST_PORTS.len();
         let numbers = DYNAMIC_HOST_PORTS.cycle().skip(hasher.finish() as usize % count).take(count);
         let ports = numbers.map(move |number| Port { protocol, number });
-        ports.filter(|port| !self.0.contains_key(port) && view.port_holders(*port).next().is_none())
+        ports.filter(|port| !self.0.contains_key(port) && view.services().by_port(*port).next().is_none())
     }
 }
 

@@ -35,14 +35,16 @@ impl<'a> MissingPaths<'a> {
     /// Finds the nodes that lack a path of `task`.
     pub fn of(view: &'a Tables, task: &Task, now: SystemTime) -> Self {
         match slot_of(task) {
-            Some(slot) => Self::among(view.tasks_by_slot(&task.service, slot).map(|task| &**task), task, now),
+            Some(slot) => {
+                Self::among(view.tasks().by_slot(&task.service, slot).map(|task| &**task), task, now)
+            }
             None => Self::of_all_slots(view, task, now),
         }
     }
 
     /// Finds the nodes that lack a path of any task with the spec of `task`.
     pub fn of_all_slots(view: &'a Tables, task: &Task, now: SystemTime) -> Self {
-        Self::among(view.tasks_by_service(&task.service).map(|task| &**task), task, now)
+        Self::among(view.tasks().by_service(&task.service).map(|task| &**task), task, now)
     }
 
     fn among(tasks: impl Iterator<Item = &'a Task>, like: &Task, now: SystemTime) -> Self {

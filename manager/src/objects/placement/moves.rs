@@ -83,7 +83,7 @@ fn may_take(
 fn shares<'a>(view: &'a Tables, service: &Service, started_at: SystemTime) -> Vec<Share<'a>> {
     let mut newest: BTreeMap<Slot, &Task> = BTreeMap::new();
     let is_live = |task: &&Task| task.desired <= TaskState::Running && !task.status.state.is_terminal();
-    for task in view.tasks_by_service(&service.id).map(|task| &**task).filter(is_live) {
+    for task in view.tasks().by_service(&service.id).map(|task| &**task).filter(is_live) {
         if newest.get(&task.slot).is_none_or(|other| other.meta.created_at < task.meta.created_at) {
             newest.insert(task.slot, task);
         }
@@ -101,5 +101,5 @@ fn shares<'a>(view: &'a Tables, service: &Service, started_at: SystemTime) -> Ve
         });
         Share { node, tasks, movable }
     };
-    view.nodes().map(|node| &**node).map(share).collect()
+    view.nodes().iter().map(|node| &**node).map(share).collect()
 }

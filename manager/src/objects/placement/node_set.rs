@@ -58,19 +58,19 @@ pub struct TaskCount {
 impl<'a> NodeSet<'a> {
     /// Tasks are counted by service for `services` only.
     pub fn new(view: &'a Tables, services: &HashSet<&'a ServiceId>, now: SystemTime) -> Self {
-        let nodes = Vec::from_iter(view.nodes().map(|node| NodeInfo::new(view, node)));
+        let nodes = Vec::from_iter(view.nodes().iter().map(|node| NodeInfo::new(view, node)));
         let by_id = nodes.iter().enumerate().map(|(index, info)| (&info.node.id, index)).collect();
         let mut set = Self { view, nodes, by_id, tasks_by_service: BTreeMap::default() };
-        for task in view.tasks_with_exclusive_resources() {
+        for task in view.tasks().with_exclusive_resources() {
             let Some(info) = set.node_of(task) else { continue };
             info.ports.reserve(task);
             info.generic_resources.reserve(task);
         }
         services.iter().for_each(|service| set.count_tasks(service, now));
-        for node in view.nodes_with_faults() {
+        for node in view.tasks().nodes_with_faults() {
             let Some(index) = set.index_of(node) else { continue };
             let mut faults = NodeFaults::default();
-            view.tasks_by_node(node).for_each(|task| faults.count(task));
+            view.tasks().by_node(node).for_each(|task| faults.count(task));
             set.nodes[index].is_avoided = faults.is_avoided(now);
         }
         set.excuse_common_clock_skew();
@@ -90,11 +90,11 @@ impl<'a> NodeSet<'a> {
 
     fn count_tasks(&mut self, service: &'a ServiceId, now: SystemTime) {
         let counts = self.tasks_by_service.entry(service).or_default();
-        for (node, ServiceLoad { live, starting }) in self.view.service_loads(service) {
+        for (node, ServiceLoad { live, starting }) in self.view.tasks().load().of_service_by_node(service) {
             let Some(index) = self.by_id.get(node) else { continue };
             counts.insert(*index, TaskCount { live, starting, ..TaskCount::default() });
         }
-        for task in self.view.failed_tasks(service).filter(|task| counts_against_node(task, now)) {
+        for task in self.view.tasks().failed(service).filter(|task| counts_against_node(task, now)) {
             let Some(index) = task.node.as_ref().and_then(|node| self.by_id.get(node)) else { continue };
             counts.entry(*index).or_default().recent_failures += 1;
         }
@@ -189,7 +189,7 @@ impl<'a> NodeSet<'a> {
 
 impl<'a> NodeInfo<'a> {
     fn new(view: &Tables, node: &'a Node) -> Self {
-        let load = view.node_load(&node.id);
+        let load = view.tasks().load().on_node(&node.id);
         let without = |all: u64, reserved: u128| all.saturating_sub(reserved.try_into().unwrap_or(u64::MAX));
         let free = node.description.as_ref().map_or(Resources::default(), |description| Resources {
             nano_cpus: without(description.nano_cpus, load.nano_cpus),

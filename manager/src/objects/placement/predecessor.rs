@@ -18,8 +18,8 @@ pub fn of<'a>(view: &'a Tables, successor: &Task) -> Option<&'a Task> {
         task.service == successor.service && task.desired == TaskState::Running && task.is_placed()
     };
     let found = match successor.slot {
-        Slot(0) => view.tasks_by_node(successor.node.as_ref()?).find(is_predecessor),
-        slot => view.tasks_by_slot(&successor.service, slot).find(is_predecessor),
+        Slot(0) => view.tasks().by_node(successor.node.as_ref()?).find(is_predecessor),
+        slot => view.tasks().by_slot(&successor.service, slot).find(is_predecessor),
     };
     found.map(Arc::as_ref)
 }

@@ -25,7 +25,7 @@ pub(crate) fn find_or_create(
         (None, Some(route)) => route_refusal(route, REMOVED),
         (None, None) => return Ok(None),
     };
-    if let Some(network) = tx.ingress_network() {
+    if let Some(network) = tx.networks().ingress() {
         return Ok(Some(network.id.clone()));
     }
     if tx.cluster().is_some_and(|cluster| cluster.is_ingress_removed) {
@@ -40,7 +40,7 @@ pub(crate) fn find_or_create(
 /// users inspect and remove that before they create their own.
 pub(crate) fn planned(tables: &Tables) -> Option<Network> {
     let cluster =
-        tables.cluster().filter(|it| !it.is_ingress_removed && tables.ingress_network().is_none())?;
+        tables.cluster().filter(|it| !it.is_ingress_removed && tables.networks().ingress().is_none())?;
     Some(Network { meta: cluster.meta, ..default_network(tables, cluster.id.as_str().into()) })
 }
 
@@ -55,11 +55,11 @@ fn default_network(tables: &Tables, id: NetworkId) -> Network {
     // The name was free for other networks before there were published ports.
     let mut names = std::iter::once(DEFAULT_NAME.to_owned())
         .chain((2..).map(|number| format!("{DEFAULT_NAME}-{number}")));
-    let name = names.find(|name| tables.network_by_name(name).is_none()).unwrap_or_default();
+    let name = names.find(|name| tables.networks().by_name(name).is_none()).unwrap_or_default();
     let spec = NetworkSpec {
         annotations: Annotations { name, ..Annotations::default() },
         driver: Driver { name: OVERLAY_DRIVER.into(), ..Driver::default() },
-        ipv6: tables.nodes().all(|node| node.has_ipv6()),
+        ipv6: tables.nodes().iter().all(|node| node.has_ipv6()),
         ingress: true,
         ..NetworkSpec::default()
     };
@@ -70,7 +70,7 @@ fn default_network(tables: &Tables, id: NetworkId) -> Network {
 pub(crate) fn check_new(tables: &Tables, spec: &NetworkSpec) -> Result<(), Error> {
     capabilities::check(tables, Capability::PublishedPorts)?;
     for (i, subnet) in spec.ipam.iter().map(|config| config.subnet).enumerate() {
-        for node in tables.nodes() {
+        for node in tables.nodes().iter() {
             let addresses =
                 node.data_path_addr().into_iter().chain(node.status.addr.parse().ok()).map(IpNet::from);
             if let Some(used) =

@@ -64,13 +64,13 @@ impl Tokens {
     /// Returns the token if it is valid now.
     pub(super) fn find(&self, id: &TokenId) -> Option<Arc<Token>> {
         let view = self.store.view();
-        let token = view.token(id)?;
+        let token = view.tokens().get(id)?;
         if token.has_expired(self.store.wall_clock().now()) {
             return None;
         }
 
         // A session may have been made on another manager just while its token was revoked.
-        if token.parent.as_ref().is_some_and(|parent| view.token(parent).is_none()) {
+        if token.parent.as_ref().is_some_and(|parent| view.tokens().get(parent).is_none()) {
             return None;
         }
         Some(Arc::clone(token))

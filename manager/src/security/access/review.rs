@@ -36,7 +36,7 @@ impl CallReview {
         // A rollout removes only members of the stack, which is the call's target.
         for change in coming {
             let Some(Object::Service(next)) = &change.after else { continue };
-            let current = tx.base().service_by_name(next.name());
+            let current = tx.base().services().by_name(next.name());
             check
                 .service(current.map(|service| &*service.spec), &next.spec)
                 .map_err(|refusal| with_differences(tx, change, refusal))?;

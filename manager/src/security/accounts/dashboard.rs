@@ -108,7 +108,7 @@ async fn write(
 /// The routing mesh would send the browsers, and so their sessions, to that service.
 fn check_port(tables: &raft_store::Tables, listen: SocketAddr) -> Result<(), Error> {
     let port = proto::model::Port { protocol: proto::model::Protocol::Tcp, number: listen.port() };
-    match tables.port_holders(port).next() {
+    match tables.services().by_port(port).next() {
         Some(service) => Err(Error::invalid(
             "listen",
             listen,

@@ -89,7 +89,7 @@ pub(super) async fn revoke(
     id: &TokenId,
 ) -> Result<RevokeTokenResponse, Status> {
     let revoked = store.update(actor, |tx| {
-        tx.token(id).ok_or_else(|| Error::not_found("token", id))?;
+        tx.tokens().get(id).ok_or_else(|| Error::not_found("token", id))?;
         remove_where(tx, |token| token.id == *id || token.parent.as_ref() == Some(id));
         Ok(RevokeTokenResponse {})
     });
@@ -97,8 +97,9 @@ pub(super) async fn revoke(
 }
 
 pub(super) fn remove_where(tx: &mut Transaction, is_removed: impl Fn(&Token) -> bool) {
-    let removed =
-        Vec::from_iter(tx.base().tokens().filter(|token| is_removed(token)).map(|token| token.id.clone()));
+    let removed = Vec::from_iter(
+        tx.base().tokens().iter().filter(|token| is_removed(token)).map(|token| token.id.clone()),
+    );
     removed.into_iter().for_each(|id| tx.remove(id));
 }
 
@@ -171,7 +172,7 @@ impl Draft<'_> {
             ));
         }
         let parent = match self.source {
-            Some(source) if tx.token(&source.id).is_none() => {
+            Some(source) if tx.tokens().get(&source.id).is_none() => {
                 return Err(Error::Denied("the token is no longer valid".into()));
             }
             Some(login @ Token { kind: TokenKind::Login, .. }) => {
@@ -180,7 +181,7 @@ impl Draft<'_> {
             }
             source => source.map(|source| source.id.clone()),
         };
-        let parent_end = parent.as_ref().and_then(|parent| tx.base().token(parent)?.expires_at);
+        let parent_end = parent.as_ref().and_then(|parent| tx.base().tokens().get(parent)?.expires_at);
         let expires_at: Option<SystemTime> =
             self.lifetime.map(|time| now + time).into_iter().chain(parent_end).min();
         let name = match &*self.name {
@@ -203,7 +204,7 @@ impl Draft<'_> {
 fn remove_old_sessions(tx: &mut Transaction, parent: Option<&TokenId>, now: SystemTime) {
     let is_sibling = |token: &Token| token.kind != TokenKind::Api && token.parent.as_ref() == parent;
     let mut versions =
-        Vec::from_iter(tx.base().tokens().filter(|it| is_sibling(it)).map(|it| it.meta.version));
+        Vec::from_iter(tx.base().tokens().iter().filter(|it| is_sibling(it)).map(|it| it.meta.version));
     versions.sort_unstable_by_key(|version| Reverse(*version));
     let newest_surplus = versions.get(MAX_SESSIONS - 1).copied();
     remove_where(tx, |token| {

@@ -26,7 +26,7 @@ pub(crate) fn name_of_update(service: &Service) -> String {
 /// Records the first failure of the rollout, or the success of an automatic rollback. `stack` is about to be
 /// written.
 pub(crate) fn record_stack(tx: &mut Transaction, stack: &Stack) {
-    let Some(stored) = tx.stack(stack.id.as_str()) else { return };
+    let Some(stored) = tx.stacks().by_name(stack.id.as_str()) else { return };
     if stored.rollout.failures().next().is_some() {
         return;
     }
@@ -83,7 +83,7 @@ pub(crate) fn merged(tables: &Tables) -> Vec<AuditEntry> {
     // A stack that is created again repeats the names of its rollouts, so the latest request counts.
     let mut requests = HashMap::new();
 
-    for entry in tables.audit_entries() {
+    for entry in tables.audit_log().entries() {
         if entry.rollout.is_empty() {
             entries.push(entry);
         } else if entry.outcome() == Outcome::Done {
@@ -95,7 +95,7 @@ pub(crate) fn merged(tables: &Tables) -> Vec<AuditEntry> {
         }
     }
 
-    for stack in tables.stacks().filter(|stack| stack.rollout.state == RolloutState::Deploying) {
+    for stack in tables.stacks().iter().filter(|stack| stack.rollout.state == RolloutState::Deploying) {
         if let Some(&index) = requests.get(&name_of_stack(stack)) {
             append(&mut entries[index], "in progress");
         }

@@ -83,10 +83,10 @@ impl Reconciler for Rotation {
 fn plan(view: &Tables, cluster: &Cluster) -> Vec<Action> {
     let root = &cluster.root_ca;
     let (Some(issuer), Some(rotation)) = (next_issuer(cluster), &root.rotation) else {
-        let can_drop = !root.bridges.is_empty() && view.nodes().all(|node| trusts(node, &root.cert));
+        let can_drop = !root.bridges.is_empty() && view.nodes().iter().all(|node| trusts(node, &root.cert));
         return if can_drop { vec![Action::DropBridges] } else { Vec::new() };
     };
-    let mut outdated = view.nodes().filter(|node| !is_issued_by(node, &issuer)).peekable();
+    let mut outdated = view.nodes().iter().filter(|node| !is_issued_by(node, &issuer)).peekable();
     if outdated.peek().is_none() {
         return vec![Action::ReplaceRoot(rotation.cert.clone())];
     }

@@ -162,7 +162,7 @@ async fn a_token_that_is_replaced_meanwhile_is_refused() {
     });
     let refused = status(admitted.await.unwrap_err());
     assert_eq!((refused.code(), attempts), (Code::PermissionDenied, 2));
-    assert_eq!(swarm.store.view().nodes().count(), 0);
+    assert_eq!(swarm.store.view().nodes().len(), 0);
 }
 
 #[tokio::test]

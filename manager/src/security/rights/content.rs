@@ -109,7 +109,7 @@ impl<'a> Check<'a> {
     /// Names the image as the request does, since its other names and its owners are private.
     fn image_refusal(&self, spec: &ServiceSpec, digest: &ImageDigest) -> String {
         let reference = spec.task.container.image.as_str();
-        let is_run = self.after.find_swarm_image(reference).is_some_and(|image| image.id == *digest);
+        let is_run = self.after.swarm_images().resolve(reference).is_some_and(|image| image.id == *digest);
         let image = if is_run { reference } else { digest.as_str() };
 
         let what = format!("service {} has another stack's image {image}, which", spec.annotations.name);
@@ -145,7 +145,7 @@ impl<'a> Check<'a> {
 
     /// The managers derive a one-off task from a service, so whoever may change that one may run it.
     fn one_off(&self, origin: &str, job: &ServiceSpec) -> Result<(), String> {
-        if let Some(deployed) = self.before.service_by_name(origin) {
+        if let Some(deployed) = self.before.services().by_name(origin) {
             self.member(None, &job.annotations)?;
             return self.unprivileged(&deployed.spec);
         }
@@ -191,7 +191,9 @@ impl<'a> Check<'a> {
     fn data(&self, before: Option<&Object>, version: &DataObject) -> Result<(), String> {
         let earlier = match before.and_then(Object::as_data_object) {
             Some(stored) => Some(&stored.spec),
-            None => self.before.data_by_name(version.spec.kind, version.name()).map(|last| &last.spec),
+            None => {
+                self.before.data_objects().by_name(version.spec.kind, version.name()).map(|last| &last.spec)
+            }
         };
         self.member(earlier.map(|spec| &spec.annotations), &version.spec.annotations)
     }
@@ -247,7 +249,7 @@ impl<'a> Check<'a> {
     /// A rollback may create the networks of a revision later. Its services are checked with the rollout.
     fn revision(&self, revision: &Revision) -> Result<(), String> {
         let exists = |spec: &NetworkSpec| {
-            let network = self.before.network_by_name(&spec.annotations.name);
+            let network = self.before.networks().by_name(&spec.annotations.name);
             network.is_some_and(|it| it.spec.driver == spec.driver && it.spec.ingress == spec.ingress)
         };
         revision

@@ -115,7 +115,7 @@ pub(super) fn foreign_resources(ownership: &Ownership<'_>, spec: &ServiceSpec) -
 }
 
 fn shared_network(tables: &Tables, spec: &ServiceSpec) -> Option<String> {
-    let owner = tables.service_by_name(spec.task.network_owner.as_ref()?)?;
+    let owner = tables.services().by_name(spec.task.network_owner.as_ref()?)?;
 
     // Owners could form a circle.
     let mut alone = ServiceSpec::clone(&owner.spec);

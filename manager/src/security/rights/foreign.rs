@@ -139,7 +139,8 @@ fn dns_names(
 }
 
 pub(super) fn find_network<'t>(tables: &'t Tables, config: &AttachmentConfig) -> Option<&'t Network> {
-    let found = tables.network(&config.network).or_else(|| tables.network_by_name(config.network.as_str()));
+    let found =
+        tables.networks().get(&config.network).or_else(|| tables.networks().by_name(config.network.as_str()));
     found.map(|network| &**network)
 }
 
@@ -148,7 +149,7 @@ fn is_external(network: &Network, spec: &ServiceSpec) -> bool {
 }
 
 fn has_guests(tables: &Tables, network: &Network) -> bool {
-    let others = tables.services().filter(|service| is_external(network, &service.spec));
+    let others = tables.services().iter().filter(|service| is_external(network, &service.spec));
     others.flat_map(|service| &service.spec.task.networks).any(|config| config.network == network.id)
 }
 
@@ -156,7 +157,7 @@ pub(super) fn network_owner(ownership: &Ownership<'_>, spec: &ServiceSpec) -> Ve
     let Some(name) = &spec.task.network_owner else { return Vec::new() };
     let stack = spec.annotations.stack();
 
-    let is_own = match ownership.tables.service_by_name(name) {
+    let is_own = match ownership.tables.services().by_name(name) {
         Some(owner) => owner.spec.annotations.stack() == stack,
         None => ownership.is_own_name(stack, name),
     };
@@ -168,8 +169,9 @@ pub(super) fn data(ownership: &Ownership<'_>, spec: &ServiceSpec) -> Vec<Foreign
     let mut found = Vec::new();
     for reference in &spec.task.container.data_references {
         let version = tables
-            .data_object(&reference.id)
-            .or_else(|| tables.data_by_name(reference.kind, &reference.name));
+            .data_objects()
+            .get(&reference.id)
+            .or_else(|| tables.data_objects().by_name(reference.kind, &reference.name));
         if version.is_none_or(|version| version.spec.annotations.stack() != spec.annotations.stack()) {
             let name = version.map_or(&*reference.name, |version| version.name());
             found.push(ForeignResource::Data { kind: reference.kind, name: name.into() });
@@ -195,13 +197,16 @@ pub(super) fn routes(ownership: &Ownership<'_>, spec: &ServiceSpec) -> Vec<Forei
     let tables = ownership.tables;
     let stack = spec.annotations.stack();
     let is_own_secret = |name: &str| {
-        tables.data_by_name(DataKind::Secret, name).is_some_and(|it| it.spec.annotations.stack() == stack)
+        tables
+            .data_objects()
+            .by_name(DataKind::Secret, name)
+            .is_some_and(|it| it.spec.annotations.stack() == stack)
     };
 
     let mut found = Vec::new();
     for route in &spec.routes {
-        let hosts = tables.routed_hosts().filter(|host| host.overlaps(&route.host));
-        let mut sharing = hosts.flat_map(|host| tables.routes_of(host));
+        let hosts = tables.routes().hosts().filter(|host| host.overlaps(&route.host));
+        let mut sharing = hosts.flat_map(|host| tables.routes().by_host(host));
         if sharing.any(|(other, _)| other.spec.annotations.stack() != stack) {
             found.push(ForeignResource::Route {
                 host: route.host.clone(),
@@ -259,7 +264,7 @@ pub(super) fn image(ownership: &Ownership<'_>, spec: &ServiceSpec) -> Vec<Foreig
     let is_readable =
         |image: &SwarmImage| reference.contains('@') && !image.readers.is_disjoint(&ownership.grant.stacks);
 
-    let held = ownership.tables.find_swarm_image(reference).filter(|image| !is_readable(image));
+    let held = ownership.tables.swarm_images().resolve(reference).filter(|image| !is_readable(image));
     Vec::from_iter(held.and_then(|image| foreign_image(ownership, image)))
 }
 
@@ -284,7 +289,7 @@ pub(super) fn followed_name(spec: &ServiceSpec) -> Option<String> {
 pub(super) fn files_images(ownership: &Ownership<'_>, spec: &ServiceSpec) -> Vec<ForeignResource> {
     let digests = spec.task.container.files_images();
     digests
-        .filter_map(|digest| foreign_image(ownership, ownership.tables.swarm_image(&digest.into())?))
+        .filter_map(|digest| foreign_image(ownership, ownership.tables.swarm_images().get(&digest.into())?))
         .collect()
 }
 

@@ -15,7 +15,7 @@ pub(super) fn mounts(tables: &Tables, spec: &ServiceSpec) -> Option<String> {
     // A volume keeps the options with which it was created, even for a task that mounts it by name alone.
     let is_bound_by_another = |mount: &&Mount| {
         let name = volume_name(spec, &mount.source);
-        let mut stored = tables.volumes().filter(|volume| may_be_equal(&name, volume.id.as_str()));
+        let mut stored = tables.volumes().iter().filter(|volume| may_be_equal(&name, volume.id.as_str()));
         other_mounts_of(tables, &name).any(|(_, other)| mounts_host(other))
             || stored.any(|volume| volume.driver.as_ref().is_some_and(has_host_options))
     };

@@ -17,9 +17,9 @@ pub(super) struct Ownership<'a> {
 
 impl<'a> Ownership<'a> {
     pub fn of(tables: &'a Tables, grant: &'a Grant) -> Self {
-        let deployed = tables.stacks().map(|stack| stack.id.as_str());
-        let labelled = tables.services().filter_map(|service| service.spec.annotations.stack());
-        let granted = tables.tokens().flat_map(|token| &token.grant.stacks).map(String::as_str);
+        let deployed = tables.stacks().iter().map(|stack| stack.id.as_str());
+        let labelled = tables.services().iter().filter_map(|service| service.spec.annotations.stack());
+        let granted = tables.tokens().iter().flat_map(|token| &token.grant.stacks).map(String::as_str);
         Self { tables, grant, stacks: deployed.chain(labelled).chain(granted).collect() }
     }
 
@@ -39,7 +39,7 @@ impl<'a> Ownership<'a> {
     /// An owner follows from a label of the mount, which a token could put on a volume that an admin has only
     /// lent it. So the volume's name must begin with the stack's name too.
     pub fn is_own_volume(&self, stack: Option<&str>, name: &str) -> bool {
-        match self.tables.volume(&name.into()).and_then(|volume| volume.owner.as_ref()) {
+        match self.tables.volumes().get(&name.into()).and_then(|volume| volume.owner.as_ref()) {
             Some(owner) => stack == Some(owner.as_str()) && name.starts_with(&format!("{owner}_")),
             None => self.is_own_name(stack, name),
         }
@@ -58,7 +58,7 @@ pub(super) fn other_mounts_of<'t>(
     tables: &'t Tables,
     name: &str,
 ) -> impl Iterator<Item = (&'t Service, &'t Mount)> {
-    let mounts = tables.services().flat_map(|service| {
+    let mounts = tables.services().iter().flat_map(|service| {
         let specs = std::iter::once(&service.spec).chain(&service.previous_spec);
         specs
             .flat_map(|spec| spec.task.container.mounts_of(MountType::Volume))

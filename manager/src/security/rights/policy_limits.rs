@@ -40,7 +40,7 @@ fn follow(limit: &mut Policy, old: Option<&Policy>, new: Option<&Policy>) {
 }
 
 fn edit(tx: &mut Transaction, id: PolicyLimitId, change: impl FnOnce(&mut PolicyLimit)) {
-    let stored = tx.policy_limit(&id).cloned();
+    let stored = tx.policy_limits().get(&id).cloned();
     let unlimited = || PolicyLimit { id, meta: Meta::default(), inbound: OPEN.clone(), egress: OPEN.clone() };
     let mut limit = stored.as_deref().map_or_else(unlimited, Clone::clone);
     change(&mut limit);
@@ -66,7 +66,7 @@ pub(super) fn check_service(
         return Ok(());
     }
 
-    let limit = tables.policy_limit(&service_id(name));
+    let limit = tables.policy_limits().get(&service_id(name));
     let inbound = limit.map_or(&OPEN, |limit| &limit.inbound);
     let egress = limit.map_or(&OPEN, |limit| &limit.egress);
 
@@ -90,12 +90,12 @@ pub(super) fn check_service(
 /// Replaces the rules in `spec` that would loosen a limit, and returns whether there were any.
 pub(crate) fn confine_service(tables: &Tables, grant: &Grant, spec: &mut ServiceSpec) -> bool {
     let name = &spec.annotations.name;
-    let current = tables.service_by_name(name).map(|service| &*service.spec);
+    let current = tables.services().by_name(name).map(|service| &*service.spec);
     if check_service(tables, grant, name, current, spec).is_ok() {
         return false;
     }
 
-    let limit = tables.policy_limit(&service_id(name));
+    let limit = tables.policy_limits().get(&service_id(name));
     let inbound = limit.map_or(&OPEN, |limit| &limit.inbound);
     let egress = limit.map_or(&OPEN, |limit| &limit.egress);
 
@@ -127,7 +127,7 @@ fn check_exceptions(
 
     for network in spec.task.networks.iter().filter_map(|config| find_network(tables, config)) {
         let is_denied =
-            tables.policy_limit(&network_id(&network.spec)).is_some_and(|it| is_enforced(&it.inbound));
+            tables.policy_limits().get(&network_id(&network.spec)).is_some_and(|it| is_enforced(&it.inbound));
         let attached =
             current.filter(|it| it.task.networks.iter().any(|config| config.network == network.id));
         let was_allowed = attached.is_some_and(|it| it.inbound.is_set() && is_within(&unnamed, &it.inbound));
@@ -151,7 +151,7 @@ pub(crate) fn check_network(
     current: Option<&NetworkSpec>,
     spec: &NetworkSpec,
 ) -> Result<(), String> {
-    let Some(limit) = tables.policy_limit(&network_id(spec)) else { return Ok(()) };
+    let Some(limit) = tables.policy_limits().get(&network_id(spec)) else { return Ok(()) };
     if grant.is_for_whole_swarm()
         || !loosens(&limit.inbound, current.map(default_of).as_ref(), &default_of(spec))
     {

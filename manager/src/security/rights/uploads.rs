@@ -14,7 +14,7 @@ use super::refusal::needs_role;
 
 /// `name` is a full name with a tag.
 pub(crate) fn followers<'a>(tables: &'a Tables, name: &'a str) -> impl Iterator<Item = &'a Arc<Service>> {
-    tables.services().filter(move |service| followed_name(&service.spec).as_deref() == Some(name))
+    tables.services().iter().filter(move |service| followed_name(&service.spec).as_deref() == Some(name))
 }
 
 /// Checks whether a client may give `name` to another image.

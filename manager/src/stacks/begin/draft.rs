@@ -67,7 +67,7 @@ impl Draft {
         let kind = target.request.kind();
 
         // Read the stack before the request changes any of its objects.
-        let is_first = tx.stack(name).is_none();
+        let is_first = tx.stacks().by_name(name).is_none();
         let members = Members::of(tx, name);
         let policies = default_policies::plan(tx, name, &target.spec.networks);
         let mut stack = open(tx, name, &members)?;
@@ -130,7 +130,7 @@ impl Draft {
 
 fn open(tx: &mut Transaction, name: &str, members: &Members) -> Result<Stack, Error> {
     capabilities::check(tx, Capability::Stacks)?;
-    match tx.stack(name) {
+    match tx.stacks().by_name(name) {
         Some(stack) if stack.rollout.state == RolloutState::Removing => Err(Error::Precondition(format!(
             "stack {name} is being removed: try again when its tasks have stopped"
         ))),

@@ -61,7 +61,7 @@ impl Target {
     }
 
     pub fn rollback(tables: &Tables, name: &str, number: u64) -> Result<Self, Error> {
-        let stack = tables.stack(name).ok_or_else(|| Error::not_found("stack", name))?;
+        let stack = tables.stacks().by_name(name).ok_or_else(|| Error::not_found("stack", name))?;
         let (mut spec, data) = read_revision(tables, stack, number)?;
         volumes::keep_in_rollback(tables, name, &mut spec);
 
@@ -75,7 +75,7 @@ impl Target {
         number: u64,
         cause: &Failure,
     ) -> Result<Self, Error> {
-        let stack = tables.stack(name).ok_or_else(|| Error::not_found("stack", name))?;
+        let stack = tables.stacks().by_name(name).ok_or_else(|| Error::not_found("stack", name))?;
         let (mut spec, data) = match number {
             EMPTY_REVISION => (StackSpec::default(), Vec::new()),
             _ => read_revision(tables, stack, number)?,
@@ -130,7 +130,7 @@ impl Rollback {
     fn to(tables: &Tables, stack: &Stack, revision: u64) -> Self {
         let mut declared_later = Names::default();
         for status in stack.history.iter().filter(|status| status.number > revision) {
-            if let Some(later) = tables.revision(&stack.revision_id(status.number)) {
+            if let Some(later) = tables.revisions().get(&stack.revision_id(status.number)) {
                 declared_later.add(&later.spec, versions(tables, later).map(|version| &version.spec));
             }
         }
@@ -139,7 +139,7 @@ impl Rollback {
 }
 
 fn read_revision(tables: &Tables, stack: &Stack, number: u64) -> Result<(StackSpec, Vec<Data>), Error> {
-    let Some(revision) = tables.revision(&stack.revision_id(number)) else {
+    let Some(revision) = tables.revisions().get(&stack.revision_id(number)) else {
         let kept = Vec::from_iter(stack.history.iter().rev().map(|status| status.number.to_string()));
         let reason = format!("stack {} has {}", stack.id, enumerate(&kept));
         return Err(Error::invalid("revision", number, reason));
@@ -151,5 +151,5 @@ fn read_revision(tables: &Tables, stack: &Stack, number: u64) -> Result<(StackSp
 }
 
 fn versions<'a>(tables: &'a Tables, revision: &'a Revision) -> impl Iterator<Item = &'a Arc<DataObject>> {
-    revision.data.iter().filter_map(|id| tables.data_object(id))
+    revision.data.iter().filter_map(|id| tables.data_objects().get(id))
 }

@@ -43,9 +43,9 @@ fn is_up_to_date(tables: &Tables, draft: &Draft) -> bool {
     let declared = &draft.target.spec.services;
     let mut tasks = declared
         .iter()
-        .filter_map(|wanted| tables.service_by_name(wanted.name()))
+        .filter_map(|wanted| tables.services().by_name(wanted.name()))
         .filter(|service| !service.spec.mode.is_global())
-        .flat_map(|service| tables.tasks_by_service(&service.id));
+        .flat_map(|service| tables.tasks().by_service(&service.id));
 
     draft.outcome.changes.is_empty() && !tasks.any(|task| is_stuck(task))
 }

@@ -34,7 +34,7 @@ fn set_sources(view: &Tables, service: &mut ServiceSpec, choose: impl Fn(&str, b
     for index in 0..service.task.container.mounts.len() {
         let container = &service.task.container;
         let mount = &container.mounts[index];
-        let has_volume = view.volume(&mount.source.as_str().into()).is_some();
+        let has_volume = view.volumes().get(&mount.source.as_str().into()).is_some();
         // A large file travels in an image, and has no name here.
         let Some(name) = name_at(container, mount).filter(|name| !has_volume && !name.is_empty()) else {
             continue;
@@ -58,11 +58,11 @@ fn replicas_copies<'a>(
 ) -> impl Iterator<Item = &'a Volume> + use<'a> {
     let is_copy = move |volume: &Volume| {
         let slot = volume.kind.slot_mount().filter(|mount| mount.slot == Slot(1))?;
-        let spec = &view.service_by_name(&slot.service)?.spec;
+        let spec = &view.services().by_name(&slot.service)?.spec;
         let container = &spec.task.container;
         let mount = container.mounts.iter().find(|it| Path::new(&it.target) == Path::new(&slot.path))?;
         Some(affinity::is_file_of_replica(volume, spec) && name_at(container, mount) == Some(file))
     };
-    let volumes = view.volumes_by_owner(origin.stack().unwrap_or_default()).map(|volume| &**volume);
+    let volumes = view.volumes().by_owner(origin.stack().unwrap_or_default()).map(|volume| &**volume);
     volumes.filter(move |volume| is_copy(volume) == Some(true))
 }

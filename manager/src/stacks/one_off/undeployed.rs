@@ -23,7 +23,7 @@ pub fn create_undeployed_one_off(
     premises: &Premises,
 ) -> Result<Vec<String>, Error> {
     // A token's rights are checked against the deployed service, so no other settings may run under its name.
-    if tx.services_by_dns_name(&request.service).next().is_some() {
+    if tx.services().by_dns_name(&request.service).next().is_some() {
         return create_one_off(tx, id, request);
     }
     capabilities::check(tx, Capability::OneOffTasks)?;
@@ -37,7 +37,7 @@ pub fn create_undeployed_one_off(
     }
 
     for network in spec.networks.iter().filter(|network| is_attached(origin, &network.annotations.name)) {
-        if tx.network_by_name(&network.annotations.name).is_none() {
+        if tx.networks().by_name(&network.annotations.name).is_none() {
             resources::ensure_network(tx, network)?;
         }
     }
@@ -85,8 +85,9 @@ fn provide_data(
     let mut warnings = Vec::new();
     for spec in data.iter().filter(is_needed) {
         let name = &spec.annotations.name;
-        let present = tx.data_by_name(spec.kind, name);
-        let in_use = present.filter(|it| tx.references_to(it).any(|(user, _)| user.one_off.is_none()));
+        let present = tx.data_objects().by_name(spec.kind, name);
+        let in_use =
+            present.filter(|it| tx.data_usage().references_to(it).any(|(user, _)| user.one_off.is_none()));
 
         match in_use {
             Some(deployed) if deployed.spec.data == spec.data => {}
@@ -108,9 +109,9 @@ fn provide_data(
 fn unseen_writes<'a>(view: &'a Tables, service: &'a ServiceSpec) -> impl Iterator<Item = String> + 'a {
     let written = service.task.container.mounts.iter().filter(|mount| !mount.read_only);
     written.filter_map(|mount| {
-        let volume = view.volume(&mount.source.as_str().into())?;
+        let volume = view.volumes().get(&mount.source.as_str().into())?;
         let VolumeKind::ProjectFolder { path } = &volume.kind else { return None };
-        let mut deployed = view.services().filter(|it| it.one_off.is_none());
+        let mut deployed = view.services().iter().filter(|it| it.one_off.is_none());
         let is_shared = deployed.any(|it| it.spec.volume_group.contains(&volume.id));
         (!is_shared).then(|| {
             format!(

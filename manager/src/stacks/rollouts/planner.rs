@@ -115,7 +115,7 @@ impl<'a> Planner<'a> {
 
         let name = entry.wanted.name();
         let failed = |reason, task| StepEnd::Failed(Failure { service: name.into(), reason, task });
-        let Some(service) = self.view.service_by_name(name) else {
+        let Some(service) = self.view.services().by_name(name) else {
             self.end_step(entry, failed("somebody has removed it".into(), None));
             return;
         };
@@ -177,9 +177,9 @@ impl<'a> Planner<'a> {
 
 /// Returns whether any object of the revision still exists.
 fn has_objects(view: &Tables, Revision { spec, data, .. }: &Revision) -> bool {
-    let mut versions = data.iter().filter_map(|id| view.data_object(id));
+    let mut versions = data.iter().filter_map(|id| view.data_objects().get(id));
 
-    spec.services.iter().any(|service| view.service_by_name(service.name()).is_some())
-        || spec.networks.iter().any(|network| view.network_by_name(&network.annotations.name).is_some())
-        || versions.any(|version| view.present_version(version).is_some())
+    spec.services.iter().any(|service| view.services().by_name(service.name()).is_some())
+        || spec.networks.iter().any(|network| view.networks().by_name(&network.annotations.name).is_some())
+        || versions.any(|version| view.data_objects().present_version(version).is_some())
 }

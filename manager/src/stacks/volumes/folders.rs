@@ -31,7 +31,10 @@ pub fn settle(
     let in_images = folders.iter().filter(|folder| !folder.index.is_empty());
     let mut indexes =
         BTreeMap::from_iter(in_images.map(|folder| (folder.name.clone(), folder.index.clone())));
-    let deployed = view.stack(stack).and_then(|stack| view.revision(&stack.revision_id(stack.revision())));
+    let deployed = view
+        .stacks()
+        .by_name(stack)
+        .and_then(|stack| view.revisions().get(&stack.revision_id(stack.revision())));
     let deployed = deployed.map(|revision| &revision.spec);
 
     let missing = BTreeSet::from_iter(folders.iter().filter(|it| it.is_missing).map(|it| it.name.as_str()));
@@ -39,7 +42,7 @@ pub fn settle(
 
     for config in data.iter_mut().filter(|it| it.annotations.labels.contains_key(PROJECT_FILES_LABEL)) {
         let name = config.annotations.name.clone();
-        let present = view.data_by_name(DataKind::Config, &name).map(|present| &present.spec);
+        let present = view.data_objects().by_name(DataKind::Config, &name).map(|present| &present.spec);
         let present = present.filter(|present| present.annotations.stack() == Some(stack));
 
         let is_missing = missing.contains(name.as_str());
@@ -158,7 +161,7 @@ fn keep_images(spec: &mut StackSpec, deployed: &StackSpec) {
 pub(super) fn record(tx: &mut Transaction, context: &Context<'_>, spec: &StackSpec) {
     let mounted = mounted_volumes(spec);
     for folder in context.premises.folders.iter().filter(|folder| mounted.contains(folder.name.as_str())) {
-        let stored = tx.volume(&folder.name.as_str().into());
+        let stored = tx.volumes().get(&folder.name.as_str().into());
         if let Some(stored) =
             stored.filter(|it| it.kind == VolumeKind::Named && it.is_owned_by(context.stack))
         {
@@ -210,8 +213,8 @@ fn copy_of_file<'a>(
 ) -> Option<(&'a Volume, &'a str)> {
     let is_there =
         |it: &&Arc<Volume>| it.kind.slot_mount().is_some_and(|it| it.path == clean_path(&mount.target));
-    let of_replica = || view.volumes_by_service(&service.annotations.name).find(is_there);
-    let volume = view.volume(&mount.source.as_str().into()).or_else(of_replica)?;
+    let of_replica = || view.volumes().by_service(&service.annotations.name).find(is_there);
+    let volume = view.volumes().get(&mount.source.as_str().into()).or_else(of_replica)?;
 
     let file = context.survey().copy(view, volume)?.project_file.as_str();
     (path.file_name()? == file).then_some((volume, file))
@@ -222,7 +225,7 @@ pub(super) fn check_conflicts(view: &Tables, context: &mut Context<'_>) -> Resul
     let mut conflicts = Vec::new();
     for (node, report) in &context.survey().reports {
         for (name, holding) in report.volumes.iter().filter(|(_, holding)| !holding.conflicts.is_empty()) {
-            let volume = view.volume(&name.as_str().into());
+            let volume = view.volumes().get(&name.as_str().into());
             let subject = volume.map_or_else(|| format!("volume {name}"), |volume| listing::subject(volume));
             let host = hostname(view, node);
             let files = format!("{} in {subject} on node {host}", enumerate(&holding.conflicts));

@@ -58,7 +58,7 @@ pub(super) fn assign(view: &Tables, context: &mut Context<'_>, spec: &mut StackS
 /// The volumes on a node's disk that the client wants placed. A rollback keeps the placements of the volumes that it still
 /// mounts, since a revision from Docker's client has none.
 fn named_volumes(view: &Tables, context: &Context<'_>, service: &ServiceSpec) -> BTreeSet<VolumeName> {
-    let current = view.service_by_name(&service.annotations.name).filter(|_| context.kind.is_rollback());
+    let current = view.services().by_name(&service.annotations.name).filter(|_| context.kind.is_rollback());
     let wanted = service.volume_group.iter().chain(current.into_iter().flat_map(|it| &it.spec.volume_group));
     wanted.filter(|name| mounts_on_disk(service, name)).cloned().collect()
 }
@@ -124,7 +124,7 @@ fn share_constraints(spec: &mut StackSpec, group: &Group) {
 fn announce(view: &Tables, context: &mut Context<'_>, spec: &StackSpec, group: &Group) {
     let keys =
         BTreeSet::from_iter(group.members.iter().map(|member| context.key(&spec.services[*member].spec)));
-    let path_of = |name| view.volume(name).and_then(|volume| volume.kind.host_path());
+    let path_of = |name| view.volumes().get(name).and_then(|volume| volume.kind.host_path());
     let places = Vec::from_iter(group.volumes.iter().map(|name| path_of(name).unwrap_or(name.as_str())));
 
     let verb = if keys.len() == 1 { "runs" } else { "run" };

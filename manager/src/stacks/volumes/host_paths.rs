@@ -56,7 +56,7 @@ fn record_in_place(
     let kind = VolumeKind::HostPath { path: path.clone(), project_path: Some(folder.path.clone()) };
     let client_node = context.premises.client_node.as_ref();
 
-    if let Some(stored) = tx.volume(&name).filter(|stored| stored.current.is_some()) {
+    if let Some(stored) = tx.volumes().get(&name).filter(|stored| stored.current.is_some()) {
         let holder = stored.node().filter(|node| Some(*node) != client_node);
         if let Some(node) = holder.map(|node| hostname(tx, node)) {
             context.warnings.push(format!(
@@ -81,7 +81,7 @@ fn record_in_place(
 
 fn record_path(tx: &mut Transaction, context: &mut Context<'_>, path: &str, users: &[&ServiceSpec]) {
     let name = Volume::host_path_name(context.stack, path);
-    if let Some(stored) = tx.volume(&name) {
+    if let Some(stored) = tx.volumes().get(&name) {
         let holding = context.survey().copy(tx, stored);
         if !stored.kind.is_in_place() && holding.is_some_and(|holding| holding.storage() != Storage::Disk) {
             tx.remove(&name);
@@ -102,7 +102,7 @@ fn record_path(tx: &mut Transaction, context: &mut Context<'_>, path: &str, user
         return;
     }
     let mut nodes = nodes_in_use(tx, context.stack, path);
-    nodes.extend(of_slots.iter().filter_map(|name| tx.volume(name)?.node().cloned()));
+    nodes.extend(of_slots.iter().filter_map(|name| tx.volumes().get(name)?.node().cloned()));
     if nodes.len() > 1 || users.iter().any(|service| needs_several_nodes(service)) {
         let alternative = format!("the label {AFFINITY_LABEL}=none under deploy.labels lets them move");
         return context.decide(
@@ -135,7 +135,7 @@ fn new_path(stack: &str, path: &str) -> Volume {
 
 /// Returns the project's node, if the project is used in place and `path` is in its directory.
 pub(super) fn node_of_project<'a>(view: &'a Tables, stack: &str, path: &str) -> Option<&'a Node> {
-    let mut projects = view.host_paths_of(stack).filter(|volume| volume.kind.is_whole_project());
+    let mut projects = view.volumes().host_paths_of(stack).filter(|volume| volume.kind.is_whole_project());
     let project =
         projects.find(|it| it.kind.host_path().is_some_and(|own| Path::new(path).starts_with(own)))?;
     disks::last_node_of(view, project)
@@ -166,7 +166,9 @@ fn silent_holder<'a>(
         return None;
     }
     let has_path = |node: &Node| {
-        view.volumes_by_node(&node.id).any(|it| it.kind.host_path() == Some(path) && it.has_data_on(&node.id))
+        view.volumes()
+            .by_node(&node.id)
+            .any(|it| it.kind.host_path() == Some(path) && it.has_data_on(&node.id))
     };
     let mut silent = context.survey().failures.keys().filter_map(|id| view.node(id)).map(|node| &**node);
     silent.find(|node| has_path(node) && users.iter().all(|user| placement::may_stay(&user.task, node)))
@@ -192,7 +194,7 @@ fn is_to_be_created(context: &Context<'_>, path: &str) -> bool {
 fn slot_paths(view: &Tables, stack: &str, path: &str) -> Vec<VolumeName> {
     let is_within =
         |kind: &VolumeKind| matches!(kind, VolumeKind::SlotPath(it) if Path::new(&it.path).starts_with(path));
-    let volumes = view.volumes_by_owner(stack).filter(|volume| is_within(&volume.kind));
+    let volumes = view.volumes().by_owner(stack).filter(|volume| is_within(&volume.kind));
     volumes.map(|volume| volume.id.clone()).collect()
 }
 
@@ -206,7 +208,8 @@ fn nodes_in_use(view: &Tables, stack: &str, path: &str) -> BTreeSet<NodeId> {
             && has_slots(spec)
             && mounts.any(|(_, mount)| !mount.read_only || !spec.volume_group.is_empty())
     };
-    let tasks = view.services().filter(is_user).flat_map(|service| view.tasks_by_service(&service.id));
+    let tasks =
+        view.services().iter().filter(is_user).flat_map(|service| view.tasks().by_service(&service.id));
     let live = tasks.filter(|task| task.desired <= TaskState::Running && task.status.state.is_started());
     live.filter(|task| task.is_placed()).filter_map(|task| task.node.clone()).collect()
 }
@@ -225,7 +228,7 @@ pub(super) fn allow_creation(view: &Tables, context: &Context<'_>, spec: &mut St
         return;
     }
     for service in spec.services.iter_mut().map(|service| &mut service.spec) {
-        let current = view.service_by_name(&service.annotations.name);
+        let current = view.services().by_name(&service.annotations.name);
         let current = current.map_or(&[][..], |current| &current.spec.task.container.mounts);
         let is_replicated = has_slots(service);
         let creates = |mount: &Mount| {

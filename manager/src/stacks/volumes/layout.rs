@@ -65,7 +65,7 @@ fn new_in_place<'a>(
 ) -> Vec<(PathBuf, &'a str)> {
     let mut new = Vec::new();
     for folder in folders.iter().filter(|folder| !folder.host_path.is_empty()) {
-        let services = view.services().filter(|service| service.member_of() == Some(stack));
+        let services = view.services().iter().filter(|service| service.member_of() == Some(stack));
         let deployed = services.flat_map(|service| &service.spec.task.container.mounts);
         let deployed = BTreeSet::from_iter(deployed.filter_map(Mount::host_path));
 
@@ -92,7 +92,7 @@ fn is_dispensable(view: &Tables, context: &Context<'_>, copy: &Covered<'_>) -> b
 
 fn behind_new_copies<'a>(view: &'a Tables, stack: &str, spec: &StackSpec) -> Vec<&'a Volume> {
     let mounted = mounted_volumes(spec);
-    let new = view.volumes_by_owner(stack).filter(|it| !it.has_data() && mounted.contains(it.id.as_str()));
+    let new = view.volumes().by_owner(stack).filter(|it| !it.has_data() && mounted.contains(it.id.as_str()));
     let new = Vec::from_iter(new.filter_map(|volume| project_path(volume)).map(Path::new));
 
     let folders = unmounted(view, stack, spec).into_iter();
@@ -106,7 +106,7 @@ fn behind_new_copies<'a>(view: &'a Tables, stack: &str, spec: &StackSpec) -> Vec
 fn unmounted<'a>(view: &'a Tables, stack: &str, spec: &StackSpec) -> Vec<(&'a Path, &'a Volume)> {
     let mounted = mounted_volumes(spec);
     let volumes =
-        view.volumes_by_owner(stack).filter(|it| it.has_data() && !mounted.contains(it.id.as_str()));
+        view.volumes().by_owner(stack).filter(|it| it.has_data() && !mounted.contains(it.id.as_str()));
     volumes.filter_map(|volume| Some((Path::new(project_path(volume)?), &**volume))).collect()
 }
 

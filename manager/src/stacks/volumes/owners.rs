@@ -48,7 +48,7 @@ fn report_other_copies(view: &Tables, context: &mut Context<'_>, volume: &Volume
 /// Takes over the volumes of removed stacks that the project declares as its own, as after a new name of the stack.
 fn inherit(tx: &mut Transaction, stack: &str, spec: &StackSpec) {
     for (name, _) in named_volumes(spec).filter(|(_, mount)| !is_external(mount)) {
-        let Some(stored) = tx.volume(&name) else { continue };
+        let Some(stored) = tx.volumes().get(&name) else { continue };
         if stored
             .owner
             .as_ref()
@@ -61,13 +61,14 @@ fn inherit(tx: &mut Transaction, stack: &str, spec: &StackSpec) {
 }
 
 fn is_removed(view: &Tables, stack: &str) -> bool {
-    view.stack(stack).is_none() && view.services().all(|it| it.spec.annotations.stack() != Some(stack))
+    view.stacks().by_name(stack).is_none()
+        && view.services().iter().all(|it| it.spec.annotations.stack() != Some(stack))
 }
 
 /// People declare a volume `external` to protect it from the stack's removal.
 pub(in crate::stacks) fn disown_external(tx: &mut Transaction, stack: &str, spec: &StackSpec) {
     for (name, _) in named_volumes(spec).filter(|(_, mount)| is_external(mount)) {
-        if let Some(stored) = tx.volume(&name).filter(|it| it.is_owned_by(stack)) {
+        if let Some(stored) = tx.volumes().get(&name).filter(|it| it.is_owned_by(stack)) {
             let volume = Volume { owner: None, ..Volume::clone(stored) };
             edit::save(tx, volume);
         }
@@ -76,14 +77,14 @@ pub(in crate::stacks) fn disown_external(tx: &mut Transaction, stack: &str, spec
 
 /// Forgets the volumes of a removed stack that no task has ever had.
 pub(in crate::stacks) fn forget_unused(tx: &mut Transaction, stack: &Stack) {
-    let Some(revision) = tx.revision(&stack.revision_id(stack.revision())) else { return };
+    let Some(revision) = tx.revisions().get(&stack.revision_id(stack.revision())) else { return };
     // Any other volume may be on nodes without having a copy in the store.
     let grouped = BTreeSet::from_iter(revision.spec.services.iter().flat_map(|it| &it.spec.volume_group));
     let is_unused =
         |volume: &Volume| volume.epoch == 0 && volume.copies().next().is_none() && volume.driver.is_none();
 
     let unused =
-        tx.volumes_by_owner(stack.id.as_str()).filter(|it| is_unused(it) && grouped.contains(&it.id));
+        tx.volumes().by_owner(stack.id.as_str()).filter(|it| is_unused(it) && grouped.contains(&it.id));
     for name in Vec::from_iter(unused.map(|volume| volume.id.clone())) {
         tx.remove(name);
     }

@@ -39,7 +39,7 @@ pub(super) fn place(
 
     let mut volumes = Vec::new();
     for name in &group.volumes {
-        let stored = tx.volume(name).map(|volume| Volume::clone(volume));
+        let stored = tx.volumes().get(name).map(|volume| Volume::clone(volume));
         let volume = stored.unwrap_or_else(|| Volume::new(name.clone(), VolumeKind::Named));
         let whereabouts = locate(tx, context, &members, &volume).map_err(about_group)?;
         volumes.push((volume, whereabouts));
@@ -75,7 +75,7 @@ fn locate(
     volume: &Volume,
 ) -> Result<Whereabouts, Error> {
     if affinity::is_in_memory(volume) {
-        let running = view.tasks_by_volume(volume.id.as_str()).filter_map(|task| task.node.clone());
+        let running = view.tasks().by_volume(volume.id.as_str()).filter_map(|task| task.node.clone());
         return Ok(Whereabouts::Empty(running.collect()));
     }
     if volume.current.is_some() {
@@ -89,7 +89,8 @@ fn locate(
         return Ok(Whereabouts::Data([node.clone()].into()));
     }
     let had_placement = |member: &&ServiceSpec| {
-        view.service_by_name(&member.annotations.name)
+        view.services()
+            .by_name(&member.annotations.name)
             .is_some_and(|it| it.spec.volume_group.contains(&volume.id))
     };
     let is_released =
@@ -162,10 +163,10 @@ fn locate_unknown(
     name: &VolumeName,
 ) -> Result<Whereabouts, Error> {
     let mut nodes =
-        Nodes::from_iter(view.tasks_by_volume(name.as_str()).filter_map(|task| task.node.clone()));
+        Nodes::from_iter(view.tasks().by_volume(name.as_str()).filter_map(|task| task.node.clone()));
     if nodes.is_empty() {
-        let current = members.iter().filter_map(|member| view.service_by_name(&member.annotations.name));
-        let history = current.flat_map(|service| view.tasks_by_service(&service.id));
+        let current = members.iter().filter_map(|member| view.services().by_name(&member.annotations.name));
+        let history = current.flat_map(|service| view.tasks().by_service(&service.id));
         let had_it =
             history.filter(|it| it.status.state != TaskState::Rejected && affinity::has_mount(it, name));
         let last = had_it.filter(|task| task.node.is_some()).max_by_key(|task| task.meta.created_at);
@@ -294,7 +295,7 @@ fn scattered(view: &Tables, volumes: &[(&Volume, &Nodes)]) -> Error {
 /// data again. A placement without data is dropped if its node no longer suits.
 pub(super) fn release_unwanted(tx: &mut Transaction, context: &Context<'_>, spec: &StackSpec) {
     let services = || spec.services.iter().map(|service| &service.spec);
-    for mut volume in Vec::from_iter(tx.volumes_by_owner(context.stack).map(|it| Volume::clone(it))) {
+    for mut volume in Vec::from_iter(tx.volumes().by_owner(context.stack).map(|it| Volume::clone(it))) {
         let Some(copy) = volume.current.as_ref().filter(|_| volume.kind.slot_mount().is_none()) else {
             continue;
         };
@@ -319,7 +320,8 @@ fn is_freed(view: &Tables, spec: &StackSpec, name: &VolumeName) -> bool {
     let replicated = spec.services.iter().filter(|it| has_slots(&it.spec));
     let mounts = replicated.flat_map(|it| it.spec.task.container.mounts_of(MountType::Volume));
     let own = Vec::from_iter(mounts.filter(|mount| mount.source == name.as_str()));
-    let mut others = view.services().filter(|other| spec.services.iter().all(|it| it.name() != other.name()));
+    let mut others =
+        view.services().iter().filter(|other| spec.services.iter().all(|it| it.name() != other.name()));
 
     !own.is_empty()
         && own.iter().all(|mount| mount.affinity_label().is_none())

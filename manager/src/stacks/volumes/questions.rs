@@ -28,7 +28,7 @@ pub fn questions(
         takes_inventory: inventory::is_due(view, stack),
         ..Questions::default()
     };
-    for volume in view.volumes_by_owner(stack) {
+    for volume in view.volumes().by_owner(stack) {
         questions.about_copy(view, volume, Question::default());
     }
     for Replaced { volume, successor } in switches::replaced(view, stack, spec, premises) {
@@ -66,7 +66,7 @@ fn ask_about_volumes(
 
         if mount.has_plain_name() {
             let name = VolumeName::from(mount.source.as_str());
-            match view.volume(&name).filter(|volume| disks::node_of(view, volume).is_some()) {
+            match view.volumes().get(&name).filter(|volume| disks::node_of(view, volume).is_some()) {
                 Some(placed) => questions.about_copy(view, placed, question),
                 None if index.is_some() || service.volume_group.contains(&name) => {
                     questions.about_volume_everywhere(&name, question);
@@ -75,7 +75,8 @@ fn ask_about_volumes(
             }
         } else if index.is_some() && !mount.read_only {
             let is_there = |kind: &VolumeKind| matches!(kind, VolumeKind::Unnamed(it) if it.path == clean_path(&mount.target));
-            for volume in view.volumes_by_service(&service.annotations.name).filter(|it| is_there(&it.kind)) {
+            for volume in view.volumes().by_service(&service.annotations.name).filter(|it| is_there(&it.kind))
+            {
                 match disks::node_of(view, volume) {
                     // The replica moves, and may meet one of its former copies.
                     Some(node) if !placement::may_stay(&service.task, node) => {
@@ -95,7 +96,7 @@ fn is_open(view: &Tables, stack: &str, service: &ServiceSpec, path: &str) -> boo
     if affinity::stack_paths_around(view, stack, path).any(|volume| volume.current.is_some()) {
         return false;
     }
-    let Some(current) = view.service_by_name(&service.annotations.name) else { return true };
+    let Some(current) = view.services().by_name(&service.annotations.name) else { return true };
     let is_writable = |spec: &TaskSpec| {
         spec.container
             .mounts
@@ -105,7 +106,7 @@ fn is_open(view: &Tables, stack: &str, service: &ServiceSpec, path: &str) -> boo
     };
 
     let mut running =
-        view.tasks_by_service(&current.id).filter(|task| task.status.state == TaskState::Running);
+        view.tasks().by_service(&current.id).filter(|task| task.status.state == TaskState::Running);
     let Some(task) = running.find(|task| is_writable(&task.spec) == is_writable(&service.task)) else {
         return true;
     };

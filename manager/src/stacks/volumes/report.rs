@@ -26,7 +26,8 @@ pub(in crate::stacks) fn report(view: &Tables, context: &Context<'_>, spec: &Sta
         }
         lines.extend(new_unnamed(view, context, service));
     }
-    for service in context.premises.inactive_services.iter().filter_map(|name| view.service_by_name(name)) {
+    for service in context.premises.inactive_services.iter().filter_map(|name| view.services().by_name(name))
+    {
         let unseen =
             volumes_of(view, &service.spec).into_iter().filter(|volume| seen.insert(volume.id.clone()));
         lines.extend(unseen.filter_map(|volume| in_use(view, context, &service.spec, &volume)));
@@ -39,11 +40,11 @@ pub(in crate::stacks) fn report(view: &Tables, context: &Context<'_>, spec: &Sta
     let is_unchanged = |it: &&Volume| context.survey().copy(view, it).is_some_and(|it| it.written.is_empty());
     seen.extend(replaced.filter(is_unchanged).map(|volume| volume.id.clone()));
 
-    let unused = view.volumes_by_owner(context.stack).filter(|volume| !seen.contains(&volume.id));
+    let unused = view.volumes().by_owner(context.stack).filter(|volume| !seen.contains(&volume.id));
     lines.extend(unused.filter_map(|volume| left_behind(view, context, spec, volume)));
 
     // These are external, or somebody has mounted them by hand.
-    let deployed = spec.services.iter().filter_map(|wanted| view.service_by_name(wanted.name()));
+    let deployed = spec.services.iter().filter_map(|wanted| view.services().by_name(wanted.name()));
     let names = deployed.flat_map(|service| mounted_names(&service.spec));
     let dropped = names.filter(|name| seen.insert(name.clone())).map(|name| stored_or_new(view, name));
     for volume in dropped.filter(|volume| !volume.is_owned_by(context.stack)) {
@@ -55,12 +56,12 @@ pub(in crate::stacks) fn report(view: &Tables, context: &Context<'_>, spec: &Sta
 
 /// Warns of what no plan can know: replicas that have failed over, and new volumes that only an image asks for.
 pub(in crate::stacks) fn after_rollout(view: &Tables, stack: &Stack) -> Vec<String> {
-    let owned = || view.volumes_by_owner(stack.id.as_str());
+    let owned = || view.volumes().by_owner(stack.id.as_str());
     let mut warnings = listing::failover_warnings(view, owned());
 
     for volume in owned().filter(|volume| volume.meta.created_at > stack.rollout.started_at) {
         let VolumeKind::Unnamed(own) = &volume.kind else { continue };
-        let Some(service) = view.service_by_name(&own.service).filter(|_| own.slot == Slot(1)) else {
+        let Some(service) = view.services().by_name(&own.service).filter(|_| own.slot == Slot(1)) else {
             continue;
         };
 
@@ -84,7 +85,7 @@ fn advise_name(unnamed: &Volume) -> String {
 }
 
 fn stored_or_new(view: &Tables, name: VolumeName) -> Volume {
-    match view.volume(&name) {
+    match view.volumes().get(&name) {
         Some(stored) => Volume::clone(stored),
         None => Volume::new(name, VolumeKind::Named),
     }
@@ -105,8 +106,8 @@ fn volumes_of(view: &Tables, service: &ServiceSpec) -> Vec<Volume> {
     volumes.extend(slot_names::of(service).into_iter().map(|(name, _)| stored_or_new(view, name)));
 
     // Only tasks show the names with other placeholders, and the slots that scaling has added.
-    if let Some(current) = view.service_by_name(name).filter(|_| affinity::has_slot_names(service)) {
-        let tasks = view.tasks_by_service(&current.id);
+    if let Some(current) = view.services().by_name(name).filter(|_| affinity::has_slot_names(service)) {
+        let tasks = view.tasks().by_service(&current.id);
         let alike = tasks.filter(|task| task.spec.container.mounts == service.task.container.mounts);
         let claims = alike.flat_map(|task| affinity::of(view, task));
         volumes.extend(claims.filter(|claim| claim.is_mounted).map(|claim| stored_or_new(view, claim.name)));
@@ -264,8 +265,9 @@ fn left_behind(view: &Tables, context: &Context<'_>, spec: &StackSpec, volume: &
 
 /// Returns whether the volume may belong to a service whose profile is off, and which only runs as a one-off task.
 fn is_of_tool(view: &Tables, context: &Context<'_>, volume: &Volume) -> bool {
-    let Some(stack) = view.stack(context.stack) else { return false };
-    let mut revisions = stack.history.iter().filter_map(|it| view.revision(&stack.revision_id(it.number)));
+    let Some(stack) = view.stacks().by_name(context.stack) else { return false };
+    let mut revisions =
+        stack.history.iter().filter_map(|it| view.revisions().get(&stack.revision_id(it.number)));
 
     let source = volume.kind.host_path().unwrap_or(volume.id.as_str());
     let is_in_project = |path| host_paths::node_of_project(view, context.stack, path).is_some();
@@ -279,7 +281,7 @@ fn is_of_tool(view: &Tables, context: &Context<'_>, volume: &Volume) -> bool {
 /// Returns whether the volume is a replica's copy of a project's file. Once its service has lost the mount, only the node knows.
 fn is_copy_of_file(view: &Tables, context: &Context<'_>, volume: &Volume) -> bool {
     let Some(mount) = volume.kind.slot_mount() else { return false };
-    let service = view.service_by_name(&mount.service);
+    let service = view.services().by_name(&mount.service);
 
     service.is_some_and(|it| it.spec.task.container.has_project_files_at(&mount.path))
         || context.survey().copy(view, volume).is_some_and(|holding| !holding.project_file.is_empty())

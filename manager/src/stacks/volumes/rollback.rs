@@ -38,7 +38,10 @@ fn check_in_place(view: &Tables, context: &Context<'_>, path: &str) -> Result<()
 
 /// Gives the writable copies in an earlier revision the places that the stack has switched to since.
 pub fn keep_in_rollback(view: &Tables, stack: &str, spec: &mut StackSpec) {
-    let latest = view.stack(stack).and_then(|stack| view.revision(&stack.revision_id(stack.revision())));
+    let latest = view
+        .stacks()
+        .by_name(stack)
+        .and_then(|stack| view.revisions().get(&stack.revision_id(stack.revision())));
     for latest in latest.iter().flat_map(|revision| &revision.spec.services) {
         let Some(service) = spec.services.iter_mut().find(|it| it.name() == latest.name()) else { continue };
         let present = &latest.spec.task.container;

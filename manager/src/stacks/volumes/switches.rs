@@ -29,7 +29,7 @@ pub(super) fn check(view: &Tables, context: &mut Context<'_>, spec: &StackSpec) 
     // The nodes have looked for written files in the `replaced` copies.
     let mut hidden = Vec::new();
     let mut descriptions = Vec::new();
-    for volume in view.volumes_by_owner(context.stack) {
+    for volume in view.volumes().by_owner(context.stack) {
         let holding = context.survey().copy(view, volume).filter(|holding| !holding.written.is_empty());
         let is_copy =
             |holding: &&Holding| volume.kind.slot_mount().is_none() || !holding.project_file.is_empty();
@@ -75,10 +75,10 @@ pub(super) fn replaced<'a>(
     let after_removal = new_folder_after_removal(view, stack, &mounted, premises);
 
     let mut replaced = Vec::new();
-    for volume in view.volumes_by_owner(stack).filter(|volume| !mounted.contains(volume.id.as_str())) {
+    for volume in view.volumes().by_owner(stack).filter(|volume| !mounted.contains(volume.id.as_str())) {
         let successor = match &volume.kind {
             VolumeKind::Unnamed(mount) if loses_slot(view, mount, spec) => None,
-            VolumeKind::Unnamed(mount) => match view.service_by_name(&mount.service) {
+            VolumeKind::Unnamed(mount) => match view.services().by_name(&mount.service) {
                 Some(service) => successor_of_file(view, volume, service, spec),
                 None if is_still_in_slot(view, volume, spec) => None,
                 None => successor_after_removal(view, stack, mount, spec),
@@ -108,10 +108,10 @@ fn new_folder_after_removal(
     mounted: &BTreeSet<&str>,
     premises: &Premises,
 ) -> Option<String> {
-    if view.stack(stack).is_some() {
+    if view.stacks().by_name(stack).is_some() {
         return None;
     }
-    let has_data = |name: &str| view.volume(&name.into()).is_some_and(|volume| volume.has_data());
+    let has_data = |name: &str| view.volumes().get(&name.into()).is_some_and(|volume| volume.has_data());
     let is_new = |folder: &&ProjectFolder| match folder.host_path.as_str() {
         "" => mounted.contains(folder.name.as_str()) && !has_data(&folder.name),
         in_place => !has_data(Volume::host_path_name(stack, in_place).as_str()),
@@ -150,7 +150,7 @@ fn successor_after_removal(view: &Tables, stack: &str, slot: &SlotMount, spec: &
 
     let has_data = match mount.host_path() {
         Some(path) => affinity::stack_paths_around(view, stack, path).any(Volume::has_data),
-        None => view.volume(&mount.source.as_str().into()).is_some_and(|it| it.has_data()),
+        None => view.volumes().get(&mount.source.as_str().into()).is_some_and(|it| it.has_data()),
     };
     successor_at(container, mount).filter(|_| !has_data)
 }
@@ -167,7 +167,7 @@ fn successor_at(container: &ContainerSpec, mount: &Mount) -> Option<String> {
 /// Returns whether the service gets the folder at a path at which it does not have it now.
 fn gets_new_copy(view: &Tables, wanted: &ServiceSpec, folder: &str) -> bool {
     let container = &wanted.task.container;
-    let current = view.service_by_name(&wanted.annotations.name);
+    let current = view.services().by_name(&wanted.annotations.name);
     let is_new =
         |mount: &Mount| current.is_none_or(|it| mount_at(&it.spec.task.container, &mount.target).is_none());
     container.mounts.iter().any(|mount| name_at(container, mount) == Some(folder) && is_new(mount))
@@ -177,7 +177,7 @@ fn gets_new_copy(view: &Tables, wanted: &ServiceSpec, folder: &str) -> bool {
 fn successor_of_folder(view: &Tables, volume: &Volume, spec: &StackSpec) -> Option<String> {
     volume.current.as_ref()?;
     spec.services.iter().find_map(|wanted| {
-        let current = view.service_by_name(wanted.name())?;
+        let current = view.services().by_name(wanted.name())?;
         let old = current.spec.task.container.mounts.iter().find(|it| it.source == volume.id.as_str())?;
 
         let container = &wanted.spec.task.container;

@@ -41,7 +41,7 @@ pub(in crate::stacks) fn predecessors(
 ) -> Result<Vec<ServiceId>, Error> {
     let mut predecessors = Vec::new();
     for service in spec.services.iter().map(|service| &service.spec) {
-        let current = view.service_by_name(&service.annotations.name);
+        let current = view.services().by_name(&service.annotations.name);
         for (place, sharing) in places_of(view, service) {
             let is_new = !current.is_some_and(|current| writes_now(view, current, place));
             if is_new && holds_data(view, context, place) {
@@ -62,7 +62,7 @@ fn places_of<'a>(view: &'a Tables, service: &'a ServiceSpec) -> Vec<(Place<'a>, 
 
     for mount in &service.task.container.mounts {
         let Some(place) = Place::of(mount) else { continue };
-        let unnamed = view.volume(&mount.source.as_str().into()).map(|it| &**it).filter(is_unnamed);
+        let unnamed = view.volumes().get(&mount.source.as_str().into()).map(|it| &**it).filter(is_unnamed);
         let sharing = if placing::is_external(mount) { Sharing::Shared } else { Sharing::Exclusive };
         places.push((unnamed.map_or(place, Place::Unnamed), sharing));
     }
@@ -84,6 +84,7 @@ fn of_new_writer(
     let wanted = |old: &Service| spec.services.iter().find(|wanted| wanted.name() == old.name());
     let writers = view
         .services()
+        .iter()
         .map(|service| &**service)
         .filter(|it| writes_now(view, it, place) && !it.spec.annotations.is_one_off());
     let (own, foreign): (Vec<&Service>, Vec<&Service>) =
@@ -175,7 +176,9 @@ fn holds_data(view: &Tables, context: &Context<'_>, place: Place<'_>) -> bool {
 /// During an update, tasks still have the mounts of an earlier spec.
 fn writes_now(view: &Tables, service: &Service, place: Place<'_>) -> bool {
     let has_writing_task = || {
-        view.tasks_by_service(&service.id).any(|task| task.is_placed() && mounts_writable(&task.spec, place))
+        view.tasks()
+            .by_service(&service.id)
+            .any(|task| task.is_placed() && mounts_writable(&task.spec, place))
     };
     writes(&service.spec, place) || (service.previous_spec.is_some() && has_writing_task())
 }
@@ -209,7 +212,7 @@ fn may_run(view: &Tables, service: &Service) -> bool {
         let is_done = service.spec.mode.is_job() && task.status.state == TaskState::Complete;
         is_done || (task.desired >= TaskState::Shutdown && task.status.state.is_terminal())
     };
-    let mut tasks = view.tasks_by_service(&service.id).peekable();
+    let mut tasks = view.tasks().by_service(&service.id).peekable();
     let has_ended = tasks.peek().is_some() && tasks.all(is_over);
     let starts_again = service.spec.schedule.is_some() || service.is_stopped();
 

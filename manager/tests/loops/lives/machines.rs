@@ -202,7 +202,7 @@ impl Machines {
             }
             self.machines[index].processes.retain(|id, _| view.task(id).is_some_and(|task| task.is_placed()));
 
-            for task in view.tasks_by_node(&self.node(index)).filter(|task| task.is_placed()) {
+            for task in view.tasks().by_node(&self.node(index)).filter(|task| task.is_placed()) {
                 let state = task.desired.min(TaskState::Shutdown);
                 if task.status.state < state {
                     has_worked = true;
@@ -266,10 +266,14 @@ impl Machines {
             let disk = DiskId::from(format!("disk{index}"));
             for place in &machine.written {
                 let mut known =
-                    view.volumes().filter(|it| it.kind.host_path().unwrap_or(it.id.as_str()) == place);
+                    view.volumes().iter().filter(|it| it.kind.host_path().unwrap_or(it.id.as_str()) == place);
                 let is_known =
                     known.any(|volume| volume.copies().any(|copy| copy.disk.as_ref() == Some(&disk)));
-                assert!(is_known, "{place} on m{index} is forgotten: {:#?}", Vec::from_iter(view.volumes()));
+                assert!(
+                    is_known,
+                    "{place} on m{index} is forgotten: {:#?}",
+                    Vec::from_iter(view.volumes().iter())
+                );
             }
         }
     }

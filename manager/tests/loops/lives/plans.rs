@@ -39,7 +39,7 @@ impl Life {
     /// Removes the stack, and gives its volume to a stack that no longer exists.
     async fn pass_to_earlier_name(&mut self, name: &str, new_name: &str) {
         self.finish(Step::Remove).await;
-        let volume = Volume::clone(self.world.store.view().volume(&name.into()).unwrap());
+        let volume = Volume::clone(self.world.store.view().volumes().get(&name.into()).unwrap());
         self.world.write(|tx| tx.remove(&volume.id)).await;
         self.world.put(Volume { id: new_name.into(), owner: Some("old".into()), ..volume }).await;
     }
@@ -91,7 +91,7 @@ async fn after_a_restore_a_new_replica_goes_to_the_data_that_the_backup_lacks() 
         life.machines.fill(home, name.as_str());
         life.take(Step::Restore(0)).await;
 
-        let mut db = Service::clone(life.world.store.view().service_by_name("shop_db").unwrap());
+        let mut db = Service::clone(life.world.store.view().services().by_name("shop_db").unwrap());
         Arc::make_mut(&mut db.spec).mode = Mode::Replicated { replicas: 2 };
         life.world.write(|tx| tx.update(db.clone())).await;
         life.come_to_rest().await;
@@ -115,7 +115,8 @@ async fn a_copy_that_the_store_lacks_is_reported() {
 #[tokio::test(start_paused = true)]
 async fn the_owner_of_a_volume_follows_the_project() {
     let mut life = Life::of(Project::with_volume()).await;
-    let owner = |(_, tx): (Outcome, Transaction)| tx.volume(&"shop_data".into()).unwrap().owner.clone();
+    let owner =
+        |(_, tx): (Outcome, Transaction)| tx.volumes().get(&"shop_data".into()).unwrap().owner.clone();
 
     assert_eq!(life.plan(|db| first_mount(db).volume = None).map(owner), Ok(None));
 
@@ -151,8 +152,8 @@ async fn a_service_without_a_group_runs_where_the_volume_of_its_stack_is() {
     life.come_to_rest().await;
 
     let view = life.world.store.view();
-    let nodes = Vec::from_iter(view.tasks_by_service(&reader.id).map(|task| task.node.as_ref()));
-    assert_eq!(nodes, [view.volume(&"shop_data".into()).unwrap().node(); 2]);
+    let nodes = Vec::from_iter(view.tasks().by_service(&reader.id).map(|task| task.node.as_ref()));
+    assert_eq!(nodes, [view.volumes().get(&"shop_data".into()).unwrap().node(); 2]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -160,11 +161,11 @@ async fn a_removed_stack_leaves_no_volume_that_no_task_has_had() {
     let mut project = Project::with_volume();
     project.machine = Some(MACHINES);
     let mut life = Life::of(project).await;
-    assert_eq!(life.world.store.view().volumes().count(), 1);
+    assert_eq!(life.world.store.view().volumes().len(), 1);
 
     life.finish(Step::Remove).await;
 
-    assert_eq!(life.world.store.view().volumes().count(), 0);
+    assert_eq!(life.world.store.view().volumes().len(), 0);
 }
 
 #[tokio::test(start_paused = true)]
@@ -176,7 +177,7 @@ async fn an_unchanged_deploy_during_an_outage_does_not_spoil_its_revision() {
     life.end_rollout().await;
 
     let view = life.world.store.view();
-    let stack = view.stack(STACK).unwrap();
+    let stack = view.stacks().by_name(STACK).unwrap();
     assert_eq!(stack.rollout.state, RolloutState::Failed);
     assert_eq!(Vec::from_iter(stack.deployed_revisions()), [1]);
 }
@@ -216,7 +217,7 @@ async fn a_volume_keeps_its_node_while_its_service_is_global() {
 
     let (_, tx) = life.plan(|db| db.mode = Mode::Global).unwrap();
 
-    assert!(tx.volume(&"shop_data".into()).unwrap().has_data());
+    assert!(tx.volumes().get(&"shop_data".into()).unwrap().has_data());
 
     let elsewhere = |db: &mut ServiceSpec| {
         db.mode = Mode::Global;

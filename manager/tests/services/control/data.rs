@@ -49,7 +49,9 @@ fn user(name: &str, targets: &[&str]) -> wire::ServiceSpec {
 }
 
 fn version_of(swarm: &Swarm, service: &str) -> String {
-    swarm.store.view().service_by_name(service).unwrap().spec.task.container.data_references[0].id.to_string()
+    swarm.store.view().services().by_name(service).unwrap().spec.task.container.data_references[0]
+        .id
+        .to_string()
 }
 
 #[tokio::test]
@@ -127,7 +129,10 @@ async fn the_same_data_or_none_make_no_version() {
     labelled.annotations.as_mut().unwrap().labels.insert("a".into(), "b".into());
     let (second, _) = update(&mut control, &first, Some(labelled.clone())).await.unwrap();
     assert_eq!((&second.id, second.spec), (&first.id, Some(labelled)));
-    assert_eq!(swarm.store.view().data_by_name(DataKind::Secret, "db").unwrap().spec.data.expose(), b"a");
+    assert_eq!(
+        swarm.store.view().data_objects().by_name(DataKind::Secret, "db").unwrap().spec.data.expose(),
+        b"a"
+    );
     let late = update(&mut control, &first, secret_spec("db", b"b")).await;
     assert_eq!(late.unwrap_err().code(), Code::Aborted);
     swarm.stop().await;
@@ -254,7 +259,7 @@ async fn the_leader_deletes_a_retired_version_when_nothing_needs_it() {
     spec.mode = Some(service_spec::Mode::Replicated(wire::ReplicatedService { replicas: 0 }));
     let service_id = create_service(&mut control, spec).await.unwrap().id;
     put(&swarm.store, [node(1)]).await;
-    let running = task(1, swarm.store.view().service_by_name("web").unwrap(), 1, &[]);
+    let running = task(1, swarm.store.view().services().by_name("web").unwrap(), 1, &[]);
     put(&swarm.store, [in_state(running.clone(), TaskState::Running)]).await;
     control.remove_service(wire::RemoveServiceRequest { service_id }).await.unwrap();
     remove(&mut control, &db).await.unwrap();
@@ -262,7 +267,7 @@ async fn the_leader_deletes_a_retired_version_when_nothing_needs_it() {
     create(&mut control, "db", b"b").await.unwrap();
 
     let mut watch = swarm.store.watch();
-    let exists = || swarm.store.view().data_object(&db.id.as_str().into()).is_some();
+    let exists = || swarm.store.view().data_objects().get(&db.id.as_str().into()).is_some();
     assert!(exists());
     put(&swarm.store, [in_state(running, TaskState::Shutdown)]).await;
     while exists() {

@@ -108,7 +108,7 @@ async fn a_lost_node_does_not_keep_a_network_in_use() {
     }
     let view = swarm.store.view();
     assert_eq!(view.networks().len(), 0);
-    assert!(view.tasks().all(|task| task.status.state == TaskState::Orphaned));
+    assert!(view.tasks().iter().all(|task| task.status.state == TaskState::Orphaned));
     swarm.stop().await;
 }
 

@@ -40,7 +40,7 @@ async fn requests_at_the_same_time_never_get_the_same_port() {
         create_at_once(&swarm, "any", 0).await.into_iter().map(|service| published(&service.unwrap()));
     let chosen = BTreeSet::from_iter(chosen);
     assert!(chosen.len() == 16 && chosen.iter().all(|port| (30_001..=32_767).contains(port)), "{chosen:?}");
-    assert_eq!(swarm.store.view().networks().count(), 1);
+    assert_eq!(swarm.store.view().networks().len(), 1);
     swarm.stop().await;
 }
 
@@ -143,7 +143,7 @@ async fn no_port_is_published_while_a_manager_could_not_read_it() {
     fixtures::put(&swarm.store, [old]).await;
     let refusal = create_service(&mut control(&swarm), publishing("web", 8080)).await.unwrap_err();
     assert!(refusal.message().contains("manager host7 runs a version without published ports"), "{refusal}");
-    assert_eq!(swarm.store.view().networks().count(), 0);
+    assert_eq!(swarm.store.view().networks().len(), 0);
     swarm.stop().await;
 }
 

@@ -26,7 +26,7 @@ async fn a_repeated_request_is_carried_out_once() {
     assert_eq!(taken.code(), Code::AlreadyExists);
     control.remove_service(wire::RemoveServiceRequest { service_id: first.id }).await.unwrap();
     control.create_service(request(one, "web")).await.unwrap();
-    assert_eq!(swarm.store.view().services().count(), 0, "a removed service is not created again");
+    assert_eq!(swarm.store.view().services().len(), 0, "a removed service is not created again");
     let refused = control.create_service(request("77", "web")).await.unwrap_err();
     assert!(refused.message().contains("32 hexadecimal digits are needed"), "{refused}");
     swarm.stop().await;
@@ -145,12 +145,12 @@ async fn an_update_needs_the_current_version() {
     let same = update_service(&mut control, &second, spec.clone()).await.unwrap();
     assert_eq!(same.spec_version, second.spec_version);
     // But it resumes a paused update.
-    let mut paused = Service::clone(swarm.store.view().service_by_name("web").unwrap());
+    let mut paused = Service::clone(swarm.store.view().services().by_name("web").unwrap());
     let message = "update paused".to_owned();
     let status = UpdateStatus { state: UpdateState::Paused, started_at: None, completed_at: None, message };
     paused.update_status = Some(status);
     put(&swarm.store, [paused]).await;
-    let paused = swarm.store.view().service_by_name("web").map(|web| wire::Service::from(&**web)).unwrap();
+    let paused = swarm.store.view().services().by_name("web").map(|web| wire::Service::from(&**web)).unwrap();
     let resumed = update_service(&mut control, &paused, spec.clone()).await.unwrap();
     assert_eq!((&resumed.update_status, resumed.spec_version), (&None, second.spec_version));
     let (second, view) = (resumed, swarm.store.view());

@@ -49,7 +49,7 @@ fn changed(change: impl FnOnce(&mut wire::ServiceSpec)) -> wire::ServiceSpec {
 }
 
 fn stored(swarm: &Swarm) -> Service {
-    Service::clone(swarm.store.view().service_by_name("web").unwrap())
+    Service::clone(swarm.store.view().services().by_name("web").unwrap())
 }
 
 const BAD_SETTINGS: &[(Change, &str)] = {
@@ -124,7 +124,7 @@ async fn a_task_on_the_network_of_its_node_needs_no_address() {
     let spec = changed(|s| on(s, "host", Some((wire::port_config::PublishMode::Host, 80))));
     create_service(&mut control(&swarm), spec).await.unwrap();
     let allocated =
-        || swarm.store.view().tasks().find(|task| task.status.state == TaskState::Pending).cloned();
+        || swarm.store.view().tasks().iter().find(|task| task.status.state == TaskState::Pending).cloned();
     while allocated().is_none() {
         crate::swarm::soon("a pending task", watch.next()).await.unwrap();
     }

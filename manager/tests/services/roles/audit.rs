@@ -39,7 +39,7 @@ async fn a_deploy_names_its_changes_and_fails_with_its_rollout() {
 
     remove(&swarm.local(), &stored(&swarm, "shop_web")).await;
     roll_out(&swarm).await;
-    let result = swarm.store.view().audit_entries().last().unwrap();
+    let result = swarm.store.view().audit_log().entries().last().unwrap();
     assert_eq!(result.detail, "rollback of shop_web failed: somebody has removed it");
     swarm.stop().await;
 }

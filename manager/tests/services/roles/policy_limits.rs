@@ -76,7 +76,7 @@ async fn a_tokens_failed_atomic_deploy_returns_to_the_admins_rules() {
     roll_out(&swarm).await;
 
     assert_eq!(stored(&swarm, "shop_web").spec, before.spec);
-    assert_eq!(swarm.store.view().stack("shop").unwrap().rollout.warnings, [""; 0]);
+    assert_eq!(swarm.store.view().stacks().by_name("shop").unwrap().rollout.warnings, [""; 0]);
     swarm.stop().await;
 }
 
@@ -112,8 +112,8 @@ async fn an_automatic_rollback_keeps_the_limits_that_its_revision_lacks() {
         assert_eq!([&spec.inbound, &spec.task.egress], [&policy("none"); 2]);
 
         let view = swarm.store.view();
-        assert_eq!(view.network_by_name("shop_net").unwrap().spec.default_policy(), DefaultPolicy::Deny);
-        let warnings = view.stack("shop").unwrap().rollout.warnings.concat();
+        assert_eq!(view.networks().by_name("shop_net").unwrap().spec.default_policy(), DefaultPolicy::Deny);
+        let warnings = view.stacks().by_name("shop").unwrap().rollout.warnings.concat();
         assert_eq!(warnings.matches("is not rolled back").count(), 2, "{warnings}");
         swarm.stop().await;
     }
@@ -123,7 +123,7 @@ async fn an_automatic_rollback_keeps_the_limits_that_its_revision_lacks() {
 async fn end_steps(swarm: &Swarm, state: StepState) {
     roll_out(swarm).await;
 
-    let mut stack = Stack::clone(swarm.store.view().stack("shop").unwrap());
+    let mut stack = Stack::clone(swarm.store.view().stacks().by_name("shop").unwrap());
     for (service, step) in &mut stack.rollout.steps {
         let failure = Failure { service: service.clone(), reason: "it has failed".into(), task: None };
         step.state = state;

@@ -53,7 +53,7 @@ async fn a_token_deploys_beside_an_admins_service_as_long_as_that_stays_the_same
     send(&token, shop("v2", "v1", "v1")).await.unwrap();
     roll_out(&swarm).await;
     assert_eq!(stored(&swarm, "shop_web").spec.task.container.image, "v2");
-    assert_eq!(swarm.store.view().stack("shop").unwrap().rollout.failures().next(), None);
+    assert_eq!(swarm.store.view().stacks().by_name("shop").unwrap().rollout.failures().next(), None);
 
     for changed in [shop("v2", "v2", "v1"), shop("v2", "v1", "v2")] {
         assert_refused(send(&token, changed.clone()).await, "shop_agent has privileged mode");
@@ -72,8 +72,10 @@ async fn a_tokens_rollout_does_not_bring_back_an_admins_service() {
     roll_out(&swarm).await;
 
     let view = swarm.store.view();
-    assert_eq!(view.service_by_name("shop_agent"), None);
-    assert!(view.stack("shop").unwrap().rollout.failures().any(|it| it.reason.contains("role admin")));
+    assert_eq!(view.services().by_name("shop_agent"), None);
+    assert!(
+        view.stacks().by_name("shop").unwrap().rollout.failures().any(|it| it.reason.contains("role admin"))
+    );
     swarm.stop().await;
 }
 

@@ -119,17 +119,17 @@ fn names_vnis_subnets_and_addresses_are_unique() {
 fn an_address_is_free_once_its_task_has_ended_and_the_last_one_is_remembered() {
     let mut state = populated();
     let (net, subnet): (NetworkId, _) = ("net".into(), "10.0.9.0/24".parse().unwrap());
-    assert_eq!(state.tables.last_address(&net, &subnet), Some("10.0.9.2".parse().unwrap()));
+    assert_eq!(state.tables.cursors().last_address(&net, &subnet), Some("10.0.9.2".parse().unwrap()));
     // The desired state alone does not release the address.
     let stopping = proto::model::Task { desired: TaskState::Shutdown, ..task(&state) };
     apply(&mut state, vec![Write::Update(stopping.into())]);
-    assert!(state.tables.address_owner(&net, "10.0.9.2".parse().unwrap()).is_some());
+    assert!(state.tables.addresses().owner(&net, "10.0.9.2".parse().unwrap()).is_some());
 
     let ended = make::in_state(task(&state), TaskState::Shutdown);
     let heir = make::attached(make::task("heir", "web", 1), "net", "10.0.9.2/24");
     let passed_on = apply(&mut state, vec![create(heir), Write::Update(ended.into())]);
     assert_eq!(passed_on, Outcome::Applied { index: 3 });
-    let owner = state.tables.address_owner(&net, "10.0.9.2".parse().unwrap());
+    let owner = state.tables.addresses().owner(&net, "10.0.9.2".parse().unwrap());
     assert_eq!(owner, Some(&AddressOwner::Task("heir".into())));
 }
 
@@ -148,10 +148,10 @@ fn a_network_is_removed_only_when_unused_and_leaves_no_index_entries() {
     let all = [net, ObjectId::Service("web".into()), ObjectId::Task("task".into())];
     let removals = all.map(|id| remove(&state, id)).to_vec();
     assert!(matches!(apply(&mut state, removals), Outcome::Applied { .. }));
-    assert_eq!(state.tables.addresses_in_use(&"net".into()).count(), 0);
-    assert_eq!(state.tables.last_addresses().count(), 0);
-    assert_eq!(state.tables.subnets_in_use().count(), 0);
-    assert_eq!(state.tables.vni_owner(4097), None);
+    assert_eq!(state.tables.addresses().on_network(&"net".into()).count(), 0);
+    assert_eq!(state.tables.cursors().last_addresses().count(), 0);
+    assert_eq!(state.tables.networks().subnets_in_use().count(), 0);
+    assert_eq!(state.tables.networks().vni_owner(4097), None);
 }
 
 #[test]
@@ -187,7 +187,7 @@ fn a_proposal_that_comes_twice_is_applied_once() {
     let removal = Write::Remove { id: ObjectId::Node("a".into()), version: 1 };
     assert_eq!(apply(&mut state, vec![removal]), Outcome::Applied { index: 2 });
     assert_eq!(state.apply(first.clone(), at(3)), (Outcome::Applied { index: 1 }, Vec::new()));
-    assert_eq!(state.tables.nodes().count(), 0);
+    assert_eq!(state.tables.nodes().len(), 0);
 
     // A refused proposal stays refused, even if the reason no longer holds.
     apply(&mut state, vec![create(make::node("a"))]);
@@ -256,10 +256,10 @@ fn a_node_holds_its_address_and_keeps_its_network() {
     let other = create(make::allocated("other", "10.0.8.0/24", 4098));
     assert!(matches!(apply(&mut state, vec![other, on("other", "10.0.8.2/24")]), Outcome::Applied { .. }));
     let (network, node) = (NetworkId::from("other"), proto::model::NodeId::from("10.0.8.2/24"));
-    let owner = state.tables.address_owner(&network, [10, 0, 8, 2].into());
+    let owner = state.tables.addresses().owner(&network, [10, 0, 8, 2].into());
     assert_eq!(owner, Some(&AddressOwner::Node(node.clone())));
-    assert!(state.tables.nodes_by_network(&network).eq([&node]));
-    let version = state.tables.network(&network).unwrap().meta.version;
+    assert!(state.tables.network_usage().nodes_on(&network).eq([&node]));
+    let version = state.tables.networks().get(&network).unwrap().meta.version;
     let refused = violation(&mut state, vec![Write::Remove { id: (&network).into(), version }]);
     assert_eq!(refused, Violation::InUse { network, by: vec![(&node).into()] });
 }

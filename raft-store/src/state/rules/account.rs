@@ -18,7 +18,7 @@ impl Rules for Token {
     fn check_unique(&self, tables: &Tables) -> Check {
         let is_twin =
             |other: &&Arc<Token>| other.kind == TokenKind::Api && other.name.eq_ignore_ascii_case(&self.name);
-        match tables.tokens().find(is_twin).filter(|_| self.kind == TokenKind::Api) {
+        match tables.tokens().iter().find(is_twin).filter(|_| self.kind == TokenKind::Api) {
             Some(twin) => Err(Violation::NameTaken {
                 kind: Kind::Token,
                 name: twin.name.clone(),

@@ -25,7 +25,7 @@ impl Rules for Cluster {
         let old = before.spec.task_policy;
         let new = self.spec.task_policy;
 
-        let mut containers = tables.services().map(|service| &service.spec.task.container);
+        let mut containers = tables.services().iter().map(|service| &service.spec.task.container);
         let is_needed = old != new
             && containers.any(|container| {
                 (old.allow_privileged && !new.allow_privileged && container.privileged)

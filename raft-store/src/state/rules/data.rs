@@ -13,7 +13,7 @@ use crate::state::violation::Violation;
 const MAX_TOTAL_BYTES: usize = 200 << 20;
 
 fn is_rolling_out(tables: &Tables, service: &Service) -> bool {
-    let stack = service.spec.annotations.stack().and_then(|name| tables.stack(name));
+    let stack = service.spec.annotations.stack().and_then(|name| tables.stacks().by_name(name));
     stack.is_some_and(|stack| stack.rollout.state == RolloutState::Deploying)
 }
 
@@ -27,7 +27,7 @@ impl Rules for DataObject {
             return Ok(());
         }
 
-        match tables.data_objects.by_name(self.spec.kind, self.name()) {
+        match tables.data_objects().by_name(self.spec.kind, self.name()) {
             Some(by) => Err(Violation::NameTaken {
                 kind: Kind::DataObject,
                 name: self.name().into(),
@@ -57,19 +57,19 @@ impl Rules for DataObject {
     /// services itself, and a rollback brings back the versions of its revision.
     fn check_references(&self, before: Option<&Object>, tables: &Tables) -> Check {
         let Some(before) = before.and_then(Object::as_data_object) else {
-            let fits = tables.data_objects.total_bytes() <= MAX_TOTAL_BYTES;
+            let fits = tables.data_objects().total_bytes() <= MAX_TOTAL_BYTES;
             return if fits { Ok(()) } else { Err(Violation::TooMuchData { limit: MAX_TOTAL_BYTES }) };
         };
-        if before.is_retired && !self.is_retired && tables.revisions.using_data(&self.id).next().is_none() {
+        if before.is_retired && !self.is_retired && tables.revisions().using_data(&self.id).next().is_none() {
             return Err(Violation::Immutable { id: ObjectId::from(&self.id), field: "revision" });
         }
         if before.is_retired || !self.is_retired {
             return Ok(());
         }
 
-        let is_replaced = tables.present_version(self).is_some();
+        let is_replaced = tables.data_objects().present_version(self).is_some();
         let mut references =
-            tables.references_to(self).filter(|(service, _)| !is_rolling_out(tables, service));
+            tables.data_usage().references_to(self).filter(|(service, _)| !is_rolling_out(tables, service));
         match references.find(|(_, reference)| !(is_replaced && reference.is_pinned)) {
             Some((service, reference)) => Err(Violation::Missing {
                 missing: reference.id.clone().into(),
@@ -80,7 +80,7 @@ impl Rules for DataObject {
     }
 
     fn check_removal(&self, tables: &Tables) -> Check {
-        match tables.data_user(&self.id) {
+        match tables.data_usage().any_user(&self.id) {
             Some(by) => Err(Violation::Missing { missing: ObjectId::from(&self.id), by }),
             None => Ok(()),
         }

@@ -10,7 +10,7 @@ use crate::state::violation::Violation;
 impl Rules for Node {
     fn check_unique(&self, tables: &Tables) -> Check {
         let mut containers = self.containers.iter();
-        match containers.find_map(|container| tables.container(container.network(), &container.id)) {
+        match containers.find_map(|container| tables.nodes().container(container.network(), &container.id)) {
             Some((other, _)) => Err(Violation::Exists { id: ObjectId::from(&other.id) }),
             None => Ok(()),
         }
@@ -19,7 +19,7 @@ impl Rules for Node {
     /// A network is not removed while a node is attached to it, so old attachments need no exception.
     fn check_references(&self, before: Option<&Object>, tables: &Tables) -> Check {
         check_tunnel_address(self, before.and_then(Object::as_node).map(|node| &**node), tables)?;
-        match self.networks().into_iter().find(|network| tables.network(network).is_none()) {
+        match self.networks().into_iter().find(|network| tables.networks().get(network).is_none()) {
             Some(missing) => {
                 Err(Violation::Missing { missing: missing.into(), by: ObjectId::from(&self.id) })
             }
@@ -34,7 +34,7 @@ fn check_tunnel_address(node: &Node, before: Option<&Node>, tables: &Tables) -> 
     if address(node).is_none() || address(node) == before.and_then(address) {
         return Ok(());
     }
-    match tables.nodes().find(|other| other.id != node.id && address(other) == address(node)) {
+    match tables.nodes().iter().find(|other| other.id != node.id && address(other) == address(node)) {
         Some(other) => Err(Violation::Exists { id: ObjectId::from(&other.id) }),
         None => Ok(()),
     }

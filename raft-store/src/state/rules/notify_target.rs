@@ -13,7 +13,7 @@ impl Rules for NotifyTarget {
     }
 
     fn check_unique(&self, tables: &Tables) -> Check {
-        match tables.notify_target_by_name(&self.name).filter(|twin| twin.id != self.id) {
+        match tables.notify_targets().by_name(&self.name).filter(|twin| twin.id != self.id) {
             Some(twin) => Err(Violation::NameTaken {
                 kind: Kind::NotifyTarget,
                 name: twin.name.clone(),

@@ -15,7 +15,7 @@ use crate::state::violation::Violation;
 /// A version that is new to the service must be the present one: no later update would bring the service along.
 fn check_data(service: &Service, before: Option<&Service>, tables: &Tables) -> Check {
     let old: BTreeSet<DataId> = before.into_iter().flat_map(data_versions).collect();
-    let is_present = |id: &DataId| tables.data_object(id).is_some_and(|version| !version.is_retired);
+    let is_present = |id: &DataId| tables.data_objects().get(id).is_some_and(|version| !version.is_retired);
     match data_versions(service).find(|id| !old.contains(id) && !is_present(id)) {
         Some(missing) => Err(Violation::Missing { missing: missing.into(), by: ObjectId::from(&service.id) }),
         None => Ok(()),
@@ -24,7 +24,7 @@ fn check_data(service: &Service, before: Option<&Service>, tables: &Tables) -> C
 
 impl Rules for Service {
     fn check_unique(&self, tables: &Tables) -> Check {
-        if let Some(by) = tables.service_by_name(self.name()) {
+        if let Some(by) = tables.services().by_name(self.name()) {
             return Err(Violation::NameTaken {
                 kind: Kind::Service,
                 name: self.name().into(),
@@ -32,16 +32,16 @@ impl Rules for Service {
             });
         }
         for route in &self.spec.routes {
-            if let Some((by, _)) = tables.route_conflict(&self.id, route) {
+            if let Some((by, _)) = tables.routes().conflict(&self.id, route) {
                 return Err(Violation::RouteTaken { route: route.location(), by: by.name().into() });
             }
         }
         // Version 0.2 ignores the address here. An entry must have the same result on its managers, and when its log is
         // replayed.
-        let can_share = || tables.managers().all(|manager| manager.can(Capability::SharedPorts));
+        let can_share = || tables.nodes().managers().all(|manager| manager.can(Capability::SharedPorts));
         for (port, config) in ports(self) {
             let claimed = PortConfig { host_ip: config.host_ip.filter(|_| can_share()), ..config.clone() };
-            if let Some(by) = tables.port_conflict(&self.id, &claimed) {
+            if let Some(by) = tables.services().port_conflict(&self.id, &claimed) {
                 return Err(Violation::PortTaken { port: port.to_string(), by: by.name().into() });
             }
         }
@@ -53,7 +53,7 @@ impl Rules for Service {
         check_data(self, before.map(|before| &**before), tables)?;
         let is_old =
             |id: &NetworkId| before.is_some_and(|before| networks(before).any(|network| network == id));
-        match networks(self).find(|id| !is_old(id) && tables.network(id).is_none()) {
+        match networks(self).find(|id| !is_old(id) && tables.networks().get(id).is_none()) {
             Some(missing) => {
                 Err(Violation::Missing { missing: missing.into(), by: ObjectId::from(&self.id) })
             }

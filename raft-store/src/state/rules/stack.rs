@@ -15,7 +15,7 @@ impl Rules for Stack {
 
 impl Rules for Revision {
     fn check_references(&self, _before: Option<&Object>, tables: &Tables) -> Check {
-        match self.data.iter().find(|version| tables.data_object(version).is_none()) {
+        match self.data.iter().find(|version| tables.data_objects().get(version).is_none()) {
             Some(missing) => {
                 Err(Violation::Missing { missing: missing.into(), by: ObjectId::from(&self.id) })
             }

@@ -16,8 +16,8 @@ const MAX_TASKS: usize = 1 << 23;
 impl Rules for Task {
     fn limit(&self, tables: &Tables) -> usize {
         // Capabilities are slow to read, so the count comes first.
-        let is_limited =
-            tables.has_many_tasks() && !tables.managers().all(|manager| manager.can(Capability::ManyTasks));
+        let is_limited = tables.tasks().exceeds_old_limit()
+            && !tables.nodes().managers().all(|manager| manager.can(Capability::ManyTasks));
         if is_limited { MAX_TASKS_0_2 } else { MAX_TASKS }
     }
 
@@ -47,7 +47,7 @@ impl Rules for Task {
             return missing((&self.service).into());
         }
         if before.is_none()
-            && let Some(version) = data_versions(self).find(|id| tables.data_object(id).is_none())
+            && let Some(version) = data_versions(self).find(|id| tables.data_objects().get(id).is_none())
         {
             return missing(version.into());
         }
@@ -60,7 +60,7 @@ impl Rules for Task {
         let was_attached =
             |id: &NetworkId| before.is_some_and(|before| before.attachments.iter().any(|a| a.network == *id));
         let mut attached = self.attachments.iter().map(|attachment| &attachment.network);
-        match attached.find(|network| !was_attached(network) && tables.network(network).is_none()) {
+        match attached.find(|network| !was_attached(network) && tables.networks().get(network).is_none()) {
             Some(network) => missing(network.into()),
             None => Ok(()),
         }

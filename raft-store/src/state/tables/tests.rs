@@ -110,30 +110,31 @@ fn assert_same_indexes(kept: &Tables, anew: &Tables) {
     assert!(kept.services == anew.services);
     assert!(kept.networks == anew.networks);
     assert!(kept.nodes == anew.nodes);
-    for network in kept.networks() {
+    for network in kept.networks().iter() {
         let nodes: BTreeSet<_> = kept
             .tasks()
+            .iter()
             .flat_map(|task| task.placements())
             .filter(|(on, _)| **on == network.id)
             .map(|(_, node)| node)
             .collect();
-        assert!(kept.nodes_by_network(&network.id).eq(nodes.iter().copied()));
+        assert!(kept.network_usage().nodes_on(&network.id).eq(nodes.iter().copied()));
         for node in nodes {
             let placed = |task: &&Arc<Task>| {
                 task.is_placed() && task.attachments.iter().any(|place| place.network == network.id)
             };
-            let tasks = kept.tasks_by_node(node).filter(placed).map(|task| &task.id);
-            assert!(kept.placed_tasks(&network.id, node).eq(tasks));
+            let tasks = kept.tasks().by_node(node).filter(placed).map(|task| &task.id);
+            assert!(kept.tasks().placed().ids_on(&network.id, node).eq(tasks));
         }
     }
-    let new = kept.tasks().filter(|task| task.status.state == TaskState::New);
-    assert_eq!(kept.waiting_tasks(TaskState::New).count(), new.count());
-    for node in kept.nodes() {
-        let placed = kept.tasks_by_node(&node.id).filter(|task| task.is_placed());
-        assert_eq!(kept.node_load(&node.id).live_tasks, placed.count() as u64);
+    let new = kept.tasks().iter().filter(|task| task.status.state == TaskState::New);
+    assert_eq!(kept.tasks().waiting().in_state(TaskState::New).count(), new.count());
+    for node in kept.nodes().iter() {
+        let placed = kept.tasks().by_node(&node.id).filter(|task| task.is_placed());
+        assert_eq!(kept.tasks().load().on_node(&node.id).live_tasks, placed.count() as u64);
     }
     for network in ["net0", "net1", "net2"].map(NetworkId::from) {
-        assert!(kept.addresses_in_use(&network).eq(anew.addresses_in_use(&network)));
+        assert!(kept.addresses().on_network(&network).eq(anew.addresses().on_network(&network)));
     }
 }
 
@@ -143,18 +144,22 @@ fn assert_invariants(tables: &Tables) {
         let taken = addresses.insert((held.network.clone(), held.address.addr()), held.owner.clone());
         assert!(taken.is_none_or(|owner| owner == held.owner), "{held:?} is used twice");
     }
-    let subnets: Vec<_> = tables.networks().flat_map(|network| subnets::of(network)).collect();
+    let subnets: Vec<_> = tables.networks().iter().flat_map(|network| subnets::of(network)).collect();
     for (position, subnet) in subnets.iter().enumerate() {
         let overlaps = |other: &&IpNet| subnet.contains(*other) || other.contains(subnet);
         assert_eq!(subnets[position + 1..].iter().find(overlaps), None);
     }
-    let vnis: Vec<_> = tables.networks().filter_map(|n| n.vni()).collect();
+    let vnis: Vec<_> = tables.networks().iter().filter_map(|n| n.vni()).collect();
     assert_eq!(vnis.len(), tables.networks.vnis_in_use().count());
-    assert!(tables.services().all(|service| tables.service_by_name(service.name()) == Some(service)));
-    assert!(tables.networks().all(|network| tables.network_by_name(network.name()) == Some(network)));
-    for service in tables.services() {
+    assert!(
+        tables.services().iter().all(|service| tables.services().by_name(service.name()) == Some(service))
+    );
+    assert!(
+        tables.networks().iter().all(|network| tables.networks().by_name(network.name()) == Some(network))
+    );
+    for service in tables.services().iter() {
         for network in networks_of_service(service) {
-            assert!(tables.network(network).is_some(), "{network} of {} is gone", service.id);
+            assert!(tables.networks().get(network).is_some(), "{network} of {} is gone", service.id);
         }
     }
 }
@@ -165,12 +170,12 @@ fn names_that_differ_only_in_case_belong_to_different_services() {
     let steps = ["we", "Web", "web", "web2"].map(|name| Step::Put(make::service(name, &[]).into()));
     apply(&mut state, &steps, 1);
     assert_invariants(&state.tables);
-    assert_eq!(state.tables.service_by_name("WEB"), None);
-    assert!(state.tables.services_by_dns_name("WEB").map(|service| service.name()).eq(["Web", "web"]));
+    assert_eq!(state.tables.services().by_name("WEB"), None);
+    assert!(state.tables.services().by_dns_name("WEB").map(|service| service.name()).eq(["Web", "web"]));
 
     apply(&mut state, &[Step::Remove(ObjectId::Service("web".into()))], 2);
-    assert_eq!(state.tables.service_by_name("web"), None);
-    assert!(state.tables.services_by_dns_name("web").map(|service| service.name()).eq(["Web"]));
+    assert_eq!(state.tables.services().by_name("web"), None);
+    assert!(state.tables.services().by_dns_name("web").map(|service| service.name()).eq(["Web"]));
 }
 
 #[test]
@@ -184,7 +189,7 @@ fn tasks_share_the_spec_of_their_service() {
     apply(&mut state, &[Step::Put(service.clone().into())], 1);
     apply(&mut state, &[with_own_copy("a", 1), with_own_copy("b", 2)], 2);
     apply(&mut state, &[with_own_copy("a", 1)], 3);
-    let shared = state.tables.tasks().filter(|task| Arc::ptr_eq(&task.spec, &service.spec.task));
+    let shared = state.tables.tasks().iter().filter(|task| Arc::ptr_eq(&task.spec, &service.spec.task));
     assert_eq!(shared.count(), 2);
 }
 
@@ -203,16 +208,16 @@ proptest! {
             prop_assert_eq!(&answer, &apply(&mut replayed, steps, index));
             if !matches!(answer.0, Outcome::Applied { .. }) {
                 prop_assert!(before.diff(&state.tables).is_empty(), "a refused change set changed something");
-                prop_assert!(before.last_addresses().eq(state.tables.last_addresses()));
-                prop_assert_eq!(before.last_vni(), state.tables.last_vni());
+                prop_assert!(before.cursors().last_addresses().eq(state.tables.cursors().last_addresses()));
+                prop_assert_eq!(before.cursors().last_vni(), state.tables.cursors().last_vni());
             }
             prop_assert_eq!(&answer.1, &sorted(before.diff(&state.tables)));
             assert_same_indexes(&state.tables, &recomputed(&state.tables));
             assert_invariants(&state.tables);
             allocation_audit::assert_sound(&state.tables);
         }
-        prop_assert!(state.tables.last_addresses().eq(replayed.tables.last_addresses()));
-        prop_assert_eq!(state.tables.last_vni(), replayed.tables.last_vni());
+        prop_assert!(state.tables.cursors().last_addresses().eq(replayed.tables.cursors().last_addresses()));
+        prop_assert_eq!(state.tables.cursors().last_vni(), replayed.tables.cursors().last_vni());
     }
 }
 
@@ -229,9 +234,9 @@ fn prefixes_and_slots_are_found() {
         tables.insert(make::task(id, "web", slot).into(), None);
     }
     let ids = |found: Vec<&Arc<Task>>| found.into_iter().map(|t| t.id.to_string()).collect::<Vec<_>>();
-    assert_eq!(ids(tables.tasks_by_prefix("a").collect()), ["a1", "a2"]);
-    assert_eq!(ids(tables.tasks_by_prefix("a2").collect()), ["a2"]);
-    assert_eq!(ids(tables.tasks_by_slot(&"web".into(), Slot(2)).collect()), ["a2", "b1"]);
-    assert_eq!(ids(tables.tasks_by_service(&"web".into()).collect()), ["a1", "a2", "b1"]);
-    assert_eq!(tables.tasks_by_service(&"other".into()).count(), 0);
+    assert_eq!(ids(tables.tasks().by_id_prefix("a").collect()), ["a1", "a2"]);
+    assert_eq!(ids(tables.tasks().by_id_prefix("a2").collect()), ["a2"]);
+    assert_eq!(ids(tables.tasks().by_slot(&"web".into(), Slot(2)).collect()), ["a2", "b1"]);
+    assert_eq!(ids(tables.tasks().by_service(&"web".into()).collect()), ["a1", "a2", "b1"]);
+    assert_eq!(tables.tasks().by_service(&"other".into()).count(), 0);
 }

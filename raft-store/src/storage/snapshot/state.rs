@@ -50,7 +50,7 @@ fn records(state: &ReplicatedState) -> impl Iterator<Item = Bytes> {
         tasks.append(SNAPSHOT_RECORD, task, &mut record);
         record.into()
     });
-    let addresses = state.tables.last_addresses().map(|(network, subnet, address)| {
+    let addresses = state.tables.cursors().last_addresses().map(|(network, subnet, address)| {
         Kind::LastAddress(LastAddress {
             network_id: network.to_string(),
             subnet: subnet.to_string(),
@@ -60,8 +60,8 @@ fn records(state: &ReplicatedState) -> impl Iterator<Item = Bytes> {
     let answered = state.answered.iter().map(|(index, answer)| {
         Kind::Answered(Answered { index, id: codec::put_proposal_id(answer.id), applied: answer.applied })
     });
-    let vni = std::iter::once(Kind::LastVni(state.tables.last_vni()));
-    let audit_log = state.tables.audit_entries().map(|entry| {
+    let vni = std::iter::once(Kind::LastVni(state.tables.cursors().last_vni()));
+    let audit_log = state.tables.audit_log().entries().map(|entry| {
         SnapshotRecord { kind: Some(Kind::Horizon(state.answered.horizon)), audit_entry: Some(entry) }
             .into_bytes()
     });

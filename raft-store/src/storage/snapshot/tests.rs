@@ -64,11 +64,11 @@ fn a_restored_state_equals_the_original_and_behaves_like_it() {
     let mut restored = loaded.state;
     assert_eq!(loaded.meta, meta);
     assert!(state.tables.diff(&restored.tables).is_empty());
-    assert!(state.tables.last_addresses().eq(restored.tables.last_addresses()));
-    assert!(state.tables.audit_entries().eq(restored.tables.audit_entries()));
+    assert!(state.tables.cursors().last_addresses().eq(restored.tables.cursors().last_addresses()));
+    assert!(state.tables.audit_log().entries().eq(restored.tables.audit_log().entries()));
     assert!(state.answered.iter().eq(restored.answered.iter()));
     assert_eq!(state.tables.moment(), restored.tables.moment());
-    assert_eq!(state.tables.last_vni(), restored.tables.last_vni());
+    assert_eq!(state.tables.cursors().last_vni(), restored.tables.cursors().last_vni());
 
     // Both states recognise a repeated proposal.
     let again = |state: &mut ReplicatedState| {

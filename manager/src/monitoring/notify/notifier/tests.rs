@@ -80,7 +80,7 @@ async fn a_dead_node_with_the_tasks_of_a_hundred_services_is_one_message() {
     }
 
     let view = store.view();
-    let outbox = &view.notify_target(&target.id).unwrap().delivery.outbox;
+    let outbox = &view.notify_targets().get(&target.id).unwrap().delivery.outbox;
     let titles = outbox.iter().map(|notification| Message { target: "ops", notification }.title());
     assert_eq!(
         Vec::from_iter(titles),

@@ -59,7 +59,7 @@ pub(super) fn replace(
 /// The attachment that fulfils the claim already, with the claim's names if they are valid.
 fn keep(tables: &Tables, node: &NodeId, claim: &ContainerClaim) -> Option<Arc<ContainerAttachment>> {
     let (holder, held) =
-        tables.container(&claim.network_id.as_str().into(), &claim.container_id.as_str().into())?;
+        tables.nodes().container(&claim.network_id.as_str().into(), &claim.container_id.as_str().into())?;
     let addresses = &held.attachment.addresses;
     let has = |text: &String| addresses.iter().any(|address| text.parse() == Ok(address.addr()));
     if holder.id != *node || !claim.addresses.iter().all(has) {
@@ -82,16 +82,17 @@ impl Granting<'_> {
         check_id(&claim.container_id)?;
         check_names(claim)?;
         let chosen = chosen_addresses(claim)?;
-        let network = tables.network(&claim.network_id.as_str().into()).ok_or("the network was removed")?;
+        let network =
+            tables.networks().get(&claim.network_id.as_str().into()).ok_or("the network was removed")?;
         check_attachable(network)?;
         check_node(node, network)?;
         if network.spec.has_multicast() {
             node.require(Capability::Multicast)?;
         }
-        if tables.has_policy(&network.id) && !node.can(Capability::PolicyEnforcement) {
+        if tables.network_usage().has_policy(&network.id) && !node.can(Capability::PolicyEnforcement) {
             return Err("this node cannot enforce the network's policy".into());
         }
-        if let Some((other, _)) = tables.container(&network.id, &claim.container_id.as_str().into()) {
+        if let Some((other, _)) = tables.nodes().container(&network.id, &claim.container_id.as_str().into()) {
             return Err(format!("a container with the same id runs on node {}", other.hostname()));
         }
         // Such a manager would drop the attachments from its replica, and give their addresses to tasks.

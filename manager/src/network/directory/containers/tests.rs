@@ -47,7 +47,7 @@ async fn a_container_has_its_address_while_its_node_claims_it() {
     assert_eq!(outcomes(&store, 1, &[claim(5, &["10.0.1.77"])]).await, ["10.0.1.77/24"]);
     remove(&store, node_id(1)).await;
     assert_eq!(outcomes(&store, 2, &[claim(4, &["10.0.1.77"])]).await, ["10.0.1.77/24"]);
-    assert_eq!(store.view().containers_by_network(&network_id(1)).count(), 1);
+    assert_eq!(store.view().nodes().containers_by_network(&network_id(1)).count(), 1);
 }
 
 #[tokio::test]
@@ -87,7 +87,7 @@ async fn a_node_has_a_limited_number_of_attachments() {
     let claims = Vec::from_iter((0..=plan::MAX_PER_NODE).map(|number| claim(number, &[])));
     let outcomes = outcomes(&store, 1, &claims).await;
     assert!(outcomes[plan::MAX_PER_NODE].contains("at most 1000 attachments"));
-    assert_eq!(store.view().containers_by_network(&network_id(1)).count(), plan::MAX_PER_NODE);
+    assert_eq!(store.view().nodes().containers_by_network(&network_id(1)).count(), plan::MAX_PER_NODE);
 }
 
 #[tokio::test]

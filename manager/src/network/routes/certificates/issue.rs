@@ -60,7 +60,7 @@ fn from_source(
             ..CertificateOrder::default()
         })),
         Source::Secret(id) => {
-            let secret = tx.data_object(id).ok_or("the secret was removed")?;
+            let secret = tx.data_objects().get(id).ok_or("the secret was removed")?;
             Ok(Obtained::Certificate(read_certificate(host, source.clone(), secret.spec.data.expose())?))
         }
         Source::Internal => {
@@ -77,7 +77,7 @@ fn from_source(
 fn internal_ca(tx: &mut Transaction, now: SystemTime) -> Result<Issuer, web::Error> {
     let name = format!("Routes of swarm {}", tx.cluster().map_or("", |cluster| cluster.id.as_str()));
 
-    if let Some(stored) = tx.issuer(Issuer::INTERNAL) {
+    if let Some(stored) = tx.issuers().by_name(Issuer::INTERNAL) {
         let mut ca = Issuer::clone(stored);
         if now < web::valid_from(&ca.identity)? {
             ca.identity = web::new_root(&PrivateKey::from_pem(ca.key_pem.expose())?, &name, now)?;

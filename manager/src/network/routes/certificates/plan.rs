@@ -45,7 +45,7 @@ enum State<'a> {
 }
 
 pub(super) fn next_step(tables: &Tables, host: &HostName, now: SystemTime) -> Step {
-    match (tables.host_certificate(host), wanted(tables, host)) {
+    match (tables.host_certificates().get(host), wanted(tables, host)) {
         (Some(stored), wanted) => advance(stored, wanted, cluster_version(tables), now),
         (None, Wanted::From(source)) => Step::Obtain(source),
         (None, Wanted::SourceUnavailable | Wanted::Nothing) => Step::WaitForChange,
@@ -53,13 +53,14 @@ pub(super) fn next_step(tables: &Tables, host: &HostName, now: SystemTime) -> St
 }
 
 fn wanted(tables: &Tables, host: &HostName) -> Wanted {
-    let source = match tables.certifying_route(host).map(|route| &route.tls) {
+    let source = match tables.routes().certifying(host).map(|route| &route.tls) {
         None | Some(Tls::None) => return Wanted::Nothing,
         Some(Tls::Internal) => Some(Source::Internal),
         Some(Tls::Acme) => acme_directory(tables).map(|url| Source::Acme(url.into())),
-        Some(Tls::Secret(name)) => {
-            tables.data_by_name(DataKind::Secret, name).map(|secret| Source::Secret(secret.id.clone()))
-        }
+        Some(Tls::Secret(name)) => tables
+            .data_objects()
+            .by_name(DataKind::Secret, name)
+            .map(|secret| Source::Secret(secret.id.clone())),
     };
     source.map_or(Wanted::SourceUnavailable, Wanted::From)
 }

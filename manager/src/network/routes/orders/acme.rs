@@ -72,7 +72,7 @@ impl Acme {
         let directory = stored.order.directory.as_str();
         let _only_one = self.registration.acquire().await;
 
-        let known = self.store.view().issuer(directory).cloned();
+        let known = self.store.view().issuers().by_name(directory).cloned();
         let key = match &known {
             Some(issuer) => PrivateKey::from_pem(issuer.key_pem.expose()).map_err(Error::crypto)?,
             None => PrivateKey::generate().map_err(Error::crypto)?,

@@ -37,7 +37,7 @@ pub(super) struct StoredOrder {
 
 impl StoredOrder {
     pub fn load(view: &Tables, id: &OrderId) -> Option<Self> {
-        let order = view.host_certificate(&id.host)?.order.as_ref()?;
+        let order = view.host_certificates().get(&id.host)?.order.as_ref()?;
         if order.key_pem != id.key_pem {
             return None;
         }
@@ -67,7 +67,7 @@ impl StoredOrder {
     }
 
     pub fn edit_certificate(&self, tx: &mut Transaction, edit: impl FnOnce(&mut HostCertificate)) {
-        let Some(current) = tx.host_certificate(&self.host) else { return };
+        let Some(current) = tx.host_certificates().get(&self.host) else { return };
         let mut certificate = HostCertificate::clone(current);
         edit(&mut certificate);
         tx.update(certificate);

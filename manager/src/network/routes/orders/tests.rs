@@ -51,7 +51,7 @@ impl Swarm {
     }
 
     fn certificate(&self) -> HostCertificate {
-        HostCertificate::clone(self.store.view().host_certificate(&self.begun.host).unwrap())
+        HostCertificate::clone(self.store.view().host_certificates().get(&self.begun.host).unwrap())
     }
 }
 

@@ -42,10 +42,10 @@ impl<'a> Served<'a> {
             return None;
         }
 
-        let stored = tables.host_certificate(&route.host);
+        let stored = tables.host_certificates().get(&route.host);
         Some(Self {
             host: &route.host,
-            tls: &tables.certifying_route(&route.host).unwrap_or(route).tls,
+            tls: &tables.routes().certifying(&route.host).unwrap_or(route).tls,
             issued: stored.and_then(|stored| stored.issued.as_ref()),
             failure: stored.and_then(|stored| stored.failure.as_ref()),
             acme_directory: acme_directory(tables),

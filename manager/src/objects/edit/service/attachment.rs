@@ -45,7 +45,7 @@ pub(super) fn check_mode(
 ) -> Result<(), Error> {
     let mode = spec.task.network_mode;
     let is_new = current.is_none_or(|current| current.task.network_mode != mode);
-    let Some(network) = mode.network().filter(|_| is_new).and_then(|name| tables.network_by_name(name))
+    let Some(network) = mode.network().filter(|_| is_new).and_then(|name| tables.networks().by_name(name))
     else {
         return Ok(());
     };
@@ -60,10 +60,10 @@ pub(super) fn check_mode(
 /// A task has no route to its node if it is on internal networks alone, or has the gateway of a node-local driver.
 fn check_host_gateway(tables: &Tables, task: &TaskSpec) -> Result<(), Error> {
     let is_internal = |config: &AttachmentConfig| {
-        tables.network(&config.network).is_some_and(|network| network.spec.internal)
+        tables.networks().get(&config.network).is_some_and(|network| network.spec.internal)
     };
     let entry = task.container.host_gateway_entry();
-    let mut networks = task.networks.iter().filter_map(|config| tables.network(&config.network));
+    let mut networks = task.networks.iter().filter_map(|config| tables.networks().get(&config.network));
     let leading_out = networks.find(|network| network.spec.is_node_local() && !network.spec.internal);
     match entry {
         Some(entry) if !task.networks.is_empty() && task.networks.iter().all(is_internal) => {
@@ -85,7 +85,7 @@ fn check_host_gateway(tables: &Tables, task: &TaskSpec) -> Result<(), Error> {
 }
 
 fn find<'a>(tables: &'a Tables, target: &str) -> Option<&'a Arc<Network>> {
-    tables.network(&target.into()).or_else(|| tables.network_by_name(target))
+    tables.networks().get(&target.into()).or_else(|| tables.networks().by_name(target))
 }
 
 fn check_network(field: &str, network: &Network) -> Result<(), Error> {
@@ -114,11 +114,11 @@ fn check_address(tables: &Tables, own: &ServiceId, network: &Network, address: I
     if !Hosts::of_net(subnet).contains(address) {
         return Err(format!("it belongs to the subnet {subnet} itself: choose another address"));
     }
-    let other_service = tables.services_by_network(&network.id).find(|service| {
+    let other_service = tables.services().by_network(&network.id).find(|service| {
         service.id != *own
             && service.spec.task.networks.iter().any(|config| asks_for(config, network, address))
     });
-    let holder = tables.address_owner(&network.id, address).and_then(|owner| holder(tables, own, owner));
+    let holder = tables.addresses().owner(&network.id, address).and_then(|owner| holder(tables, own, owner));
     let mut reservations = network.spec.ipam.iter().flat_map(|config| &config.reserved);
     let reservation = reservations.find(|(_, reserved)| **reserved == address);
     let reservation = reservation.map(|(name, _)| format!("the reservation {name}"));

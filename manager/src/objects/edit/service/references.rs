@@ -70,8 +70,8 @@ impl<'a> KnownVersions<'a> {
     fn choose<'t>(&self, tables: &'t Tables, reference: &DataReference) -> Result<&'t DataObject, Error> {
         let (kind, id, name) = (reference.kind, reference.id.as_str(), reference.name.as_str());
         let version = match id {
-            "" => tables.data_by_name(kind, name),
-            id => tables.data_object(&id.into()).filter(|version| version.spec.kind == kind),
+            "" => tables.data_objects().by_name(kind, name),
+            id => tables.data_objects().get(&id.into()).filter(|version| version.spec.kind == kind),
         };
         let version =
             version.ok_or_else(|| Error::not_found(kind.name(), if id.is_empty() { name } else { id }))?;
@@ -84,7 +84,7 @@ impl<'a> KnownVersions<'a> {
         if !version.is_retired {
             return Ok(version);
         }
-        let present = tables.present_version(version);
+        let present = tables.data_objects().present_version(version);
         if self.all.contains(id) {
             // A service that begins to follow catches up.
             let is_unpinned = !reference.is_pinned && self.pinned.contains(id) && !self.followed.contains(id);
@@ -104,7 +104,7 @@ impl<'a> KnownVersions<'a> {
 fn check_variables(tables: &Tables, container: &ContainerSpec) -> Result<(), Error> {
     for reference in &container.data_references {
         if let DataTarget::Variable(variable) = reference.target()
-            && let Some(version) = tables.data_object(&reference.id)
+            && let Some(version) = tables.data_objects().get(&reference.id)
         {
             let (kind, name) = (reference.kind.name(), &reference.name);
             validate::variable_value(variable, &version.spec).map_err(|why| Error::Refused {

@@ -18,10 +18,12 @@ pub(super) fn check(tables: &Tables, spec: &ServiceSpec, current: Option<&Servic
     if needed <= before {
         return Ok(());
     }
-    let memories =
-        tables.managers().filter_map(|node| Some((node.description.as_ref()?.memory_bytes, node.name())));
+    let memories = tables
+        .nodes()
+        .managers()
+        .filter_map(|node| Some((node.description.as_ref()?.memory_bytes, node.name())));
     let Some((memory, manager)) = memories.filter(|(bytes, _)| *bytes > 0).min() else { return Ok(()) };
-    let others = tables.task_memory().bytes(nodes) - before;
+    let others = tables.services().task_memory().bytes(nodes) - before;
     let free = u128::from(memory / 2 / tasks_per_slot(tables)).saturating_sub(others);
     if needed <= free {
         return Ok(());

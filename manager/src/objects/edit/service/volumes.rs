@@ -73,7 +73,7 @@ fn conflict(
 ) -> Option<String> {
     let plain = Driver::default();
     let (mut agreeing, mut differing) = (BTreeSet::new(), BTreeMap::new());
-    for task in tables.tasks_by_volume(source) {
+    for task in tables.tasks().by_volume(source) {
         let Some(node) = task.node.as_ref().and_then(|node| tables.node(node)) else { continue };
         let Some(volume) = volume_name(task, node, source) else { continue };
         let mounts = task.spec.container.mounts_of(MountType::Volume);

@@ -31,7 +31,7 @@ pub(crate) fn among(tables: &Tables, service: &ServiceId, neighbours: &mut Neigh
     let Some(service) = tables.service(service) else { return Vec::new() };
     let networks = service.spec.task.networks.iter();
     let names = networks.flat_map(|config| ambiguous_names(tables, service, config, neighbours));
-    full_mesh(tables.nodes(), service)
+    full_mesh(tables.nodes().iter(), service)
         .into_iter()
         .chain(validate::label_near_misses(&service.spec))
         .chain(names)
@@ -62,7 +62,7 @@ fn ambiguous_names(
     config: &AttachmentConfig,
     neighbours: &mut Neighbours,
 ) -> Vec<String> {
-    let Some(network) = tables.network(&config.network) else { return Vec::new() };
+    let Some(network) = tables.networks().get(&config.network) else { return Vec::new() };
     let names = |service: &Service| {
         let configs = service.spec.task.networks.iter().filter(|config| config.network == network.id);
         let names = configs.flat_map(|config| &config.aliases).chain([&service.spec.annotations.name]);
@@ -71,7 +71,7 @@ fn ambiguous_names(
     let stack = service.spec.annotations.stack();
     let others = neighbours.0.entry(network.id.clone()).or_insert_with(|| {
         let others =
-            tables.services_by_network(&network.id).filter(|it| it.spec.annotations.stack() != stack);
+            tables.services().by_network(&network.id).filter(|it| it.spec.annotations.stack() != stack);
         others.map(|other| (other.name().to_owned(), names(other))).collect()
     });
 
@@ -94,7 +94,7 @@ fn ambiguous_names(
 fn line_breaks(tables: &Tables, service: &Service) -> impl Iterator<Item = String> {
     service.spec.task.container.data_references.iter().filter_map(|reference| {
         let DataTarget::Variable(variable) = reference.target() else { return None };
-        let spec = &tables.data_object(&reference.id)?.spec;
+        let spec = &tables.data_objects().get(&reference.id)?.spec;
         spec.kind.has_stray_line_break(spec.data.expose()).then(|| {
             format!(
                 "secret {} ends with a line break, and so does the environment variable {variable}",

@@ -38,14 +38,14 @@ fn task(tables: &Tables, id: &str) -> Target {
 }
 
 fn data(tables: &Tables, id: &str) -> Target {
-    Target::stored(id, tables.data_object(&id.into()).map(|version| &version.spec.annotations))
+    Target::stored(id, tables.data_objects().get(&id.into()).map(|version| &version.spec.annotations))
 }
 
 fn network(tables: &Tables, id: &str, name: &str) -> Target {
     if id.is_empty() {
-        Target::stored(name, tables.network_by_name(name).map(|network| &network.spec.annotations))
+        Target::stored(name, tables.networks().by_name(name).map(|network| &network.spec.annotations))
     } else {
-        Target::stored(id, tables.network(&id.into()).map(|network| &network.spec.annotations))
+        Target::stored(id, tables.networks().get(&id.into()).map(|network| &network.spec.annotations))
     }
 }
 
@@ -63,7 +63,7 @@ fn logs(tables: &Tables, selector: &wire::LogSelector) -> Target {
 
 /// A trace sends packets from inside a task, which must not let a viewer scan other machines.
 fn trace(tables: &Tables, request: &network::TraceRequest) -> Target {
-    let find = |name: &str| tables.service(&name.into()).or_else(|| tables.service_by_name(name));
+    let find = |name: &str| tables.service(&name.into()).or_else(|| tables.services().by_name(name));
     let destination = match request.destination.rsplit_once(':') {
         Some((name, port)) if port.parse::<u16>().is_ok() => name,
         _ => &request.destination,
@@ -157,7 +157,7 @@ targets! { |request, tables|
     notify::AddRequest, notify::TargetRequest => notify_target(request.name);
     image::PushRequest, image::RemoveRequest, account::CreateTokenRequest => Target::of_swarm(request.name);
     account::RevokeTokenRequest =>
-        Target::of_swarm(tables.token(&request.id.as_str().into()).map_or(&request.id, |token| &token.name));
+        Target::of_swarm(tables.tokens().get(&request.id.as_str().into()).map_or(&request.id, |token| &token.name));
     account::SetDashboardRequest =>
         Target::of_swarm(if request.listen_addr.is_empty() { "off" } else { &request.listen_addr });
 }
