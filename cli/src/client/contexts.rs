@@ -7,11 +7,12 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, Result};
 use serde::{Deserialize, Serialize};
 
-use super::host::{DEFAULT_HOST, variable};
+use crate::input::environment::variable;
 use crate::input::text_file;
 
 /// The daemon on this machine. It is not in the file.
 pub const DEFAULT: &str = "default";
+pub const DEFAULT_HOST: &str = "unix:///run/swarmd/swarmd.sock";
 const MAX_FILE_BYTES: u64 = 1 << 20;
 
 #[derive(Debug, Deserialize, Serialize)]

@@ -10,9 +10,9 @@ use http::uri::Authority;
 use identity::AccessToken;
 
 use super::contexts::{Context, Contexts};
+use crate::input::environment::variable;
 use crate::input::text_file;
 
-pub const DEFAULT_HOST: &str = "unix:///run/swarmd/swarmd.sock";
 const MANAGER_PORT: u16 = 2377;
 const TOKEN_VARIABLE: &str = "SWARMCTL_TOKEN";
 const MAX_TOKEN_FILE_BYTES: u64 = 4096;
@@ -56,10 +56,6 @@ impl HostOptions {
             .or_else(|| variable("SWARMCTL_CONTEXT"))
             .unwrap_or_else(|| contexts.current.clone())
     }
-}
-
-pub fn variable(name: &str) -> Option<String> {
-    std::env::var(name).ok().filter(|value| !value.is_empty())
 }
 
 pub fn read_token(file: Option<&Path>) -> Result<AccessToken> {

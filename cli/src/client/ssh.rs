@@ -8,7 +8,8 @@ use tokio::io::AsyncReadExt as _;
 use tokio::net::UnixStream;
 use tokio::process::Command;
 
-use super::host::{DEFAULT_HOST, SshHost};
+use super::contexts::DEFAULT_HOST;
+use super::host::SshHost;
 
 /// `dial-stdio` sends it once it has connected. Anything before it comes from the user's login scripts.
 pub const READY: u8 = 0;

@@ -9,8 +9,9 @@ use proto::model::NameRule;
 use serde_json::json;
 
 use crate::client::contexts::{Context, Contexts, DEFAULT};
-use crate::client::host::{Host, HostOptions, variable};
+use crate::client::host::{Host, HostOptions};
 use crate::client::{Answer as _, Client};
+use crate::input::environment::variable;
 use crate::output::format::ListFormat;
 use crate::output::warning::warn;
 

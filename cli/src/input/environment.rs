@@ -1,4 +1,4 @@
-//! The options `--env` and `--env-file`.
+//! Environment variables: swarmctl's own, and those that `--env` and `--env-file` give to a container.
 
 use std::path::PathBuf;
 
@@ -8,6 +8,11 @@ use clap::Args;
 use super::list_changes::change_environment;
 use super::{settings, text_file};
 use crate::output::warning::warn;
+
+/// Reads one of swarmctl's own variables. An empty one counts as unset.
+pub fn variable(name: &str) -> Option<String> {
+    std::env::var(name).ok().filter(|value| !value.is_empty())
+}
 
 #[derive(Debug, Args)]
 pub struct Environment {

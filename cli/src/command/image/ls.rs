@@ -8,6 +8,7 @@ use docker_json::answer::image::Summary;
 use proto::local::{Image, ListImagesRequest};
 use serde_json::{Value, json};
 
+use super::name::without_hub;
 use crate::client::{Answer as _, Client};
 use crate::filter::Filters;
 use crate::output::format::{Column, ListFormat};
@@ -49,10 +50,6 @@ impl Ls {
 fn is_listed(image: &Image, listed: &Summary, by_name: bool) -> bool {
     let has_tag = || listed.repo_tags.iter().any(|tag| without_hub(tag) == without_hub(&image.name));
     listed.id == image.digest && (!by_name || image.name.contains('@') || has_tag())
-}
-
-pub(super) fn without_hub(name: &str) -> &str {
-    name.strip_prefix("docker.io/").map_or(name, |name| name.strip_prefix("library/").unwrap_or(name))
 }
 
 fn row(image: Image, now: SystemTime) -> Value {

@@ -10,7 +10,7 @@ use proto::model::{ImageReference, SwarmImage};
 use proto::wire::Platform;
 use serde_json::json;
 
-use super::ls::without_hub;
+use super::name::without_hub;
 use crate::client::{Answer as _, Client};
 use crate::output::format::{Column, ListFormat};
 use crate::output::warning::{note, warn};
