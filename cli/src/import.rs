@@ -4,6 +4,7 @@
 //!
 //! Invariant: no data of Docker's is deleted, and a move that fails starts Docker's containers again.
 
+mod api;
 mod files;
 pub mod helper;
 mod host_paths;
@@ -20,7 +21,7 @@ use std::cell::Cell;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
-use serde_json::Value;
+use serde::de::{DeserializeOwned, IgnoredAny};
 
 use crate::client::Client;
 use crate::client::engine_api::{self, EngineApi};
@@ -63,21 +64,6 @@ impl Import {
     }
 }
 
-/// Empty if the value is no text.
-fn text(value: &Value) -> &str {
-    value.as_str().unwrap_or_default()
-}
-
-/// Empty if the value is no list.
-fn items(value: &Value) -> &[Value] {
-    value.as_array().map_or(&[], Vec::as_slice)
-}
-
-/// Changes each item of the list at `pointer`, if there is one.
-fn each_mut(value: &mut Value, pointer: &str, change: impl FnMut(&mut Value)) {
-    value.pointer_mut(pointer).and_then(Value::as_array_mut).into_iter().flatten().for_each(change);
-}
-
 /// Makes the name of a temporary object unique.
 fn random_suffix() -> String {
     format!("{:08x}", rand::random::<u32>())
@@ -88,8 +74,12 @@ fn is_generated(volume: &str) -> bool {
     volume.len() == 64 && volume.bytes().all(|byte| byte.is_ascii_hexdigit())
 }
 
+async fn exists(api: &EngineApi, path: &[&str]) -> Result<bool> {
+    Ok(find::<IgnoredAny>(api, path).await?.is_some())
+}
+
 /// Returns `None` if the daemon lacks the object at `path`.
-async fn find(api: &EngineApi, path: &[&str]) -> Result<Option<Value>> {
+async fn find<T: DeserializeOwned>(api: &EngineApi, path: &[&str]) -> Result<Option<T>> {
     match api.get(path).json().await {
         Ok(object) => Ok(Some(object)),
         Err(error) if engine_api::is_not_found(&error) => Ok(None),

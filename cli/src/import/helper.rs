@@ -3,12 +3,21 @@
 //! The service's image is empty, and it mounts the machine's own programs. So an import needs no registry.
 
 use anyhow::{Context as _, Result, ensure};
+use docker_json::answer::common::Created;
+use docker_json::answer::process::Exec;
 use futures_util::stream;
-use serde_json::{Value, json};
+use serde::de::IgnoredAny;
+use serde_json::json;
 use tokio::io::AsyncReadExt as _;
 
+use super::api::container_spec::{ContainerSpec, SecretReference};
+use super::api::engine::Image;
+use super::api::mount::Mount;
+use super::api::node::Info;
+use super::api::service::{Service, ServiceSpec};
+use super::api::task::Task;
 use super::machine::Machine;
-use super::{Import, items, random_suffix, tasks, text};
+use super::{Import, random_suffix, tasks};
 use crate::client::engine_api::{EngineApi, frames};
 use crate::command::image::swarm;
 
@@ -28,45 +37,46 @@ pub struct Helper {
 
 impl Helper {
     /// Starts a task of this swarm.
-    pub async fn on(import: &Import, machine: &Machine, mounts: Vec<Value>) -> Result<Self> {
-        Self::start_on(import, machine, json!({ "Mounts": mounts })).await
+    pub async fn on(import: &Import, machine: &Machine, mounts: Vec<Mount>) -> Result<Self> {
+        Self::start_on(import, machine, ContainerSpec { mounts, ..ContainerSpec::default() }).await
     }
 
     /// Starts a task of this swarm that can read and write all extended attributes.
-    pub async fn for_copies(import: &Import, machine: &Machine, mounts: Vec<Value>) -> Result<Self> {
-        Self::start_on(import, machine, json!({ "Mounts": mounts, "CapabilityAdd": ["CAP_SYS_ADMIN"] })).await
+    pub async fn for_copies(import: &Import, machine: &Machine, mounts: Vec<Mount>) -> Result<Self> {
+        let capability_add = vec!["CAP_SYS_ADMIN".into()];
+        let container = ContainerSpec { mounts, capability_add, ..ContainerSpec::default() };
+        Self::start_on(import, machine, container).await
     }
 
     /// Starts a task on Docker's node `node`, which is the one whose API the import uses.
-    pub async fn in_docker(import: &Import, node: &str, secrets: &[Value]) -> Result<Self> {
+    pub async fn in_docker(import: &Import, node: &str, secrets: Vec<SecretReference>) -> Result<Self> {
         import.has_helpers.set(true);
 
         // With an id, Docker asks no registry.
         let image = create_image(&import.docker).await?;
-        let spec = spec(import, &image, node, json!({ "Secrets": secrets }));
+        let spec = spec(import, &image, node, ContainerSpec { secrets, ..ContainerSpec::default() });
 
-        let started = Self::start(import, &import.docker, import.docker.clone(), spec).await;
+        let started = Self::start(import, &import.docker, import.docker.clone(), &spec).await;
         started.context("cannot start a helper in Docker's swarm")
     }
 
-    async fn start_on(import: &Import, machine: &Machine, container: Value) -> Result<Self> {
+    async fn start_on(import: &Import, machine: &Machine, container: ContainerSpec) -> Result<Self> {
         let image = ensure_image(import).await?;
         let spec = spec(import, &image, &machine.node, container);
 
-        let started = Self::start(import, import.client.engine(), machine.api(&import.client), spec).await;
+        let started = Self::start(import, import.client.engine(), machine.api(&import.client), &spec).await;
         started.with_context(|| format!("cannot start a helper on {}", machine.name))
     }
 
-    async fn start(import: &Import, manager: &EngineApi, api: EngineApi, spec: Value) -> Result<Self> {
-        let created: Value = manager.post(&["services", "create"]).body(&spec).json().await?;
-        let service = text(&created["ID"]).to_owned();
+    async fn start(import: &Import, manager: &EngineApi, api: EngineApi, spec: &ServiceSpec) -> Result<Self> {
+        let service = tasks::create_service(manager, &spec).await?;
 
         let running = async || {
             let tasks = tasks::of_services(manager, &[&service]).await?;
             let trouble = tasks::trouble(tasks.iter());
             ensure!(trouble.is_empty(), "its task does not run{trouble}");
 
-            let container = tasks.iter().find(|task| tasks::is_running(task)).and_then(tasks::container);
+            let container = tasks.iter().find(|task| task.is_running()).and_then(Task::container_id);
             Ok(container.map(str::to_owned).ok_or_else(|| "its task does not run".to_owned()))
         };
         let container = import.until(running).await?;
@@ -82,18 +92,19 @@ impl Helper {
     pub async fn run(&self, script: &str, arguments: &[&str]) -> Result<Vec<u8>> {
         let command = [&["/bin/sh", "-ec", script, "sh"], arguments].concat();
         let exec = json!({ "Cmd": command, "AttachStdout": true, "AttachStderr": true });
-        let exec: Value = self.api.post(&["containers", &self.container, "exec"]).body(&exec).json().await?;
-        let id = text(&exec["Id"]);
+        let exec: Created =
+            self.api.post(&["containers", &self.container, "exec"]).body(&exec).json().await?;
+        let id = exec.id.as_str();
 
         let mut framed = Vec::new();
         let stream = self.api.post(&["exec", id, "start"]).body(&json!({})).upgrade().await?;
         stream.take(MAX_OUTPUT_BYTES).read_to_end(&mut framed).await?;
         let (output, errors) = frames::split(&framed);
 
-        let ended: Value = self.api.get(&["exec", id, "json"]).json().await?;
+        let ended: Exec = self.api.get(&["exec", id, "json"]).json().await?;
         let errors = String::from_utf8_lossy(&errors);
         ensure!(
-            ended["ExitCode"] == 0 && ended["Running"] == false,
+            ended.exit_code == Some(0) && !ended.running,
             "{}",
             errors.lines().next().unwrap_or("the command was cut off")
         );
@@ -101,23 +112,12 @@ impl Helper {
     }
 }
 
-pub fn bind(source: &str, target: &str) -> Value {
-    json!({ "Type": "bind", "Source": source, "Target": target, "ReadOnly": true })
-}
-
-/// Like [`bind`], without the mounts below `source`.
-pub fn shallow_bind(source: &str, target: &str) -> Value {
-    let mut mount = bind(source, target);
-    mount["BindOptions"] = json!({ "NonRecursive": true });
-    mount
-}
-
 /// Removes this command's helpers from both daemons, and their image unless another import uses it.
 pub async fn clean_up(import: &Import) -> Result<()> {
     if !import.has_helpers.replace(false) {
         return Ok(());
     }
-    remove(import, |helper| helper["Spec"]["Labels"][LABEL] == import.id).await
+    remove(import, |helper| helper.spec.labels.get(LABEL) == Some(&import.id)).await
 }
 
 /// Like [`clean_up`], but also removes what a killed import has left.
@@ -125,10 +125,10 @@ pub async fn remove_all(import: &Import) -> Result<()> {
     remove(import, |_| true).await
 }
 
-async fn remove(import: &Import, is_chosen: impl Fn(&Value) -> bool) -> Result<()> {
+async fn remove(import: &Import, is_chosen: impl Fn(&Service) -> bool) -> Result<()> {
     let mut managers = vec![import.client.engine()];
-    let docker: Value = import.docker.get(&["info"]).json().await?;
-    if docker["Swarm"]["ControlAvailable"] == true {
+    let docker: Info = import.docker.get(&["info"]).json().await?;
+    if docker.swarm.is_manager {
         managers.push(&import.docker);
     }
 
@@ -136,7 +136,7 @@ async fn remove(import: &Import, is_chosen: impl Fn(&Value) -> bool) -> Result<(
     for api in &managers {
         for helper in tasks::services_with_label(api, LABEL).await? {
             if is_chosen(&helper) {
-                api.delete(&["services", text(&helper["ID"])]).call().await?;
+                api.delete(&["services", &helper.id]).call().await?;
             } else {
                 is_image_used = true;
             }
@@ -188,27 +188,23 @@ async fn create_image(api: &EngineApi) -> Result<String> {
         .archive(stream::iter([archive.into_inner()?]))
         .send()
         .await?
-        .for_each_line(|_: Value| Ok(()))
+        .for_each_line(|_: IgnoredAny| Ok(()))
         .await?;
-    Ok(text(&api.get(&["images", IMAGE, "json"]).json::<Value>().await?["Id"]).into())
+
+    let image: Image = api.get(&["images", IMAGE, "json"]).json().await?;
+    Ok(image.id)
 }
 
 /// `container` has the settings in which helpers differ.
-fn spec(import: &Import, image: &str, node: &str, mut container: Value) -> Value {
-    let binaries = ["/bin", "/lib", "/usr"].map(|path| bind(path, path));
-    container["Mounts"] = items(&container["Mounts"]).iter().cloned().chain(binaries).collect();
-    container["Image"] = image.into();
-    container["Command"] = json!(["/bin/sleep", "7d"]);
-    container["Env"] = json!(["PATH=/usr/bin:/bin"]);
-    container["StopSignal"] = "SIGKILL".into();
+fn spec(import: &Import, image: &str, node: &str, mut container: ContainerSpec) -> ServiceSpec {
+    let binaries = ["/bin", "/lib", "/usr"].map(|path| Mount::bind(path, path).read_only());
+    container.mounts.extend(binaries);
+    container.image = image.into();
+    container.command = vec!["/bin/sleep".into(), "7d".into()];
+    container.env = vec!["PATH=/usr/bin:/bin".into()];
+    container.stop_signal = Some("SIGKILL".into());
 
-    json!({
-        "Name": format!("swarmd-import-{}", random_suffix()),
-        "Labels": { LABEL: import.id },
-        "TaskTemplate": {
-            "ContainerSpec": container,
-            "Placement": { "Constraints": [format!("node.id=={node}")] },
-            "RestartPolicy": { "Condition": "none" },
-        },
-    })
+    let mut spec = ServiceSpec::one_shot(format!("swarmd-import-{}", random_suffix()), container, node);
+    spec.labels.insert(LABEL.into(), import.id.clone());
+    spec
 }

@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use anyhow::Result;
-use serde_json::Value;
 
-use super::helper::{Helper, shallow_bind};
+use super::api::mount::Mount;
+use super::helper::Helper;
 
 /// Prints the number of each of the `$1` mounts that is neither a file nor a directory, or is not on a local disk. `stat`
 /// cannot tell FUSE file systems apart, so they count as local.
@@ -37,8 +37,9 @@ pub fn is_of_the_system(path: &str) -> bool {
 }
 
 /// The mounts that a helper needs for [`without_data`]. All `paths` must exist.
-pub fn mounts(paths: &BTreeSet<String>) -> impl Iterator<Item = Value> {
-    (1..).zip(doubtful(paths)).map(|(number, path)| shallow_bind(path, &format!("/paths/{number}")))
+pub fn mounts(paths: &BTreeSet<String>) -> impl Iterator<Item = Mount> {
+    let numbered = (1..).zip(doubtful(paths));
+    numbered.map(|(number, path)| Mount::bind(path, &format!("/paths/{number}")).read_only().non_recursive())
 }
 
 /// Returns those `paths` that are sockets, devices, or on a network file system, although their names do not show it.

@@ -1,12 +1,13 @@
 //! Gives this swarm the images that Docker runs.
 
 use anyhow::{Result, ensure};
+use docker_json::answer::image::Message;
 use futures_util::stream;
 use proto::local::{ResolveImageRequest, ResolveImageResponse};
 use proto::wire::TaskSpec;
-use serde_json::Value;
 
-use super::{Import, text};
+use super::Import;
+use super::api::engine::Image;
 use crate::client::Answer as _;
 use crate::command::image::swarm;
 use crate::image_name;
@@ -38,15 +39,17 @@ pub async fn copy(import: &Import, reference: &str, task: &mut TaskSpec) -> Resu
 
 /// Returns the id of the image on this node.
 async fn load(import: &Import, reference: &str) -> Result<String> {
-    let image: Value = import.docker.get(&["images", reference, "json"]).json().await?;
-    let saved = import.docker.get(&["images", text(&image["Id"]), "get"]).send().await?;
+    let image: Image = import.docker.get(&["images", reference, "json"]).json().await?;
+    let saved = import.docker.get(&["images", &image.id, "get"]).send().await?;
     // The daemon reports an archive that breaks off.
     let parts = stream::unfold(saved, async |mut saved| Some((saved.chunk().await.ok()??.to_vec(), saved)));
 
     let mut loaded = String::new();
-    let read_id = |message: Value| {
-        ensure!(message["error"].is_null(), "{}", text(&message["error"]));
-        loaded.extend(text(&message["stream"]).trim().strip_prefix("Loaded image ID: "));
+    let read_id = |message: Message| {
+        ensure!(message.error.is_empty(), "{}", message.error);
+        if let Some(id) = message.stream.trim().strip_prefix("Loaded image ID: ") {
+            loaded.push_str(id);
+        }
         Ok(())
     };
     let answer = import.client.engine().post(&["images", "load"]).archive(parts).send().await?;

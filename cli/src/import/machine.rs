@@ -22,6 +22,10 @@ impl Machine {
         client.engine_of(&NodeId::from(self.node.as_str()))
     }
 
+    pub fn docker_containers(&self) -> String {
+        format!("{}/containers", self.docker_root)
+    }
+
     pub fn docker_volumes(&self) -> String {
         format!("{}/volumes", self.docker_root)
     }

@@ -1,19 +1,26 @@
-//! Reads the tasks of either swarm through Docker's API, and waits for them to end.
+//! Creates and removes services through Docker's API, reads their tasks, and waits for these to end.
 
 use anyhow::Result;
+use docker_json::answer::to_value;
 use serde_json::{Value, json};
 
-use super::{Import, text};
+use super::Import;
+use super::api::service::{Created, Service, ServiceSpec};
+use super::api::task::Task;
 use crate::client::engine_api::EngineApi;
 
-const ENDED: [&str; 6] = ["complete", "shutdown", "failed", "rejected", "orphaned", "remove"];
+/// Returns the id.
+pub async fn create_service(api: &EngineApi, spec: &ServiceSpec) -> Result<String> {
+    let created: Created = api.post(&["services", "create"]).body(&to_value(spec)).json().await?;
+    Ok(created.id)
+}
 
 /// `label` is `KEY` or `KEY=VALUE`.
-pub async fn services_with_label(api: &EngineApi, label: &str) -> Result<Vec<Value>> {
+pub async fn services_with_label(api: &EngineApi, label: &str) -> Result<Vec<Service>> {
     api.get(&["services"]).query("filters", json!({ "label": { label: true } })).json().await
 }
 
-pub async fn of_services(api: &EngineApi, ids: &[&str]) -> Result<Vec<Value>> {
+pub async fn of_services(api: &EngineApi, ids: &[&str]) -> Result<Vec<Task>> {
     if ids.is_empty() {
         return Ok(Vec::new());
     }
@@ -31,35 +38,23 @@ pub async fn remove_services(import: &Import, ids: &[String]) -> Result<()> {
 
     let have_ended = async || {
         // A filter cannot name a removed service.
-        let tasks: Vec<Value> = api.get(&["tasks"]).json().await?;
-        Ok(all_ended(tasks.iter().filter(|task| ids.iter().any(|id| task["ServiceID"] == *id))))
+        let tasks: Vec<Task> = api.get(&["tasks"]).json().await?;
+        Ok(all_ended(tasks.iter().filter(|task| ids.contains(&task.service_id))))
     };
     import.until(have_ended).await
 }
 
 /// The error names a task that may still run.
-pub fn all_ended<'a>(mut tasks: impl Iterator<Item = &'a Value>) -> Result<(), String> {
-    let may_run =
-        |task: &&Value| !text(&task["NodeID"]).is_empty() && !ENDED.contains(&text(&task["Status"]["State"]));
-
-    match tasks.find(may_run) {
-        Some(task) => Err(format!("task {} has not stopped", text(&task["ID"]))),
+pub fn all_ended<'a>(mut tasks: impl Iterator<Item = &'a Task>) -> Result<(), String> {
+    match tasks.find(|task| task.may_run()) {
+        Some(task) => Err(format!("task {} has not stopped", task.id)),
         None => Ok(()),
     }
 }
 
-pub fn is_running(task: &Value) -> bool {
-    task["Status"]["State"] == "running" && task["DesiredState"] == "running"
-}
-
-/// Returns the id of the container that a task has or had.
-pub fn container(task: &Value) -> Option<&str> {
-    task["Status"]["ContainerStatus"]["ContainerID"].as_str().filter(|id| !id.is_empty())
-}
-
 /// Says why the newest of the tasks that has a reason does not run.
-pub fn trouble<'a>(tasks: impl Iterator<Item = &'a Value>) -> String {
-    let failed = tasks.filter(|task| !text(&task["Status"]["Err"]).is_empty());
-    let newest = failed.max_by_key(|task| text(&task["CreatedAt"]));
-    newest.map(|task| format!(": {}", text(&task["Status"]["Err"]))).unwrap_or_default()
+pub fn trouble<'a>(tasks: impl Iterator<Item = &'a Task>) -> String {
+    let failed = tasks.filter(|task| !task.status.error.is_empty());
+    let newest = failed.max_by_key(|task| &task.created_at);
+    newest.map(|task| format!(": {}", task.status.error)).unwrap_or_default()
 }

@@ -5,11 +5,12 @@
 use std::collections::BTreeMap;
 
 use anyhow::{Context as _, Result, bail};
+use docker_json::answer::volume::Volume;
 use futures_util::future::try_join_all;
-use serde_json::{Value, json};
 
+use super::api::mount::Mount;
 use super::files::{self, Space};
-use super::helper::{Helper, bind};
+use super::helper::Helper;
 use super::machine::Machine;
 use super::{Import, find};
 use crate::client::engine_api;
@@ -53,7 +54,7 @@ struct Copier {
 
 impl Transfer {
     pub async fn target(&self, import: &Import) -> Result<Target> {
-        Ok(match find(&self.machine.api(&import.client), &["volumes", &self.name]).await? {
+        Ok(match find::<Volume>(&self.machine.api(&import.client), &["volumes", &self.name]).await? {
             None => Target::Free,
             Some(volume) if is_directory(&volume) => Target::Taken,
             Some(_) => Target::OnOtherStorage,
@@ -95,9 +96,9 @@ impl Copies {
         }
 
         for (machine, here) in by_machine {
-            let mut mounts = vec![bind(&machine.docker_volumes(), "/docker")];
+            let mut mounts = vec![Mount::bind(&machine.docker_volumes(), "/docker").read_only()];
             for transfer in &here {
-                mounts.push(mount(transfer));
+                mounts.push(Mount::volume(&transfer.name, &transfer.target_path()).no_copy());
                 self.created.push((*transfer).clone());
             }
 
@@ -155,12 +156,8 @@ impl Copier {
     }
 }
 
-/// Returns whether a volume, as `inspect` shows it, is a directory of its machine, and neither a device nor a plugin's.
-pub fn is_directory(volume: &Value) -> bool {
-    volume["Driver"] == "local" && volume["Options"]["device"].is_null()
-}
-
-fn mount(transfer: &Transfer) -> Value {
-    let target = transfer.target_path();
-    json!({ "Type": "volume", "Source": transfer.name, "Target": target, "VolumeOptions": { "NoCopy": true } })
+/// Returns whether a volume is a directory of its machine, and neither a device nor a plugin's.
+pub fn is_directory(volume: &Volume) -> bool {
+    let has_device = volume.options.as_ref().is_some_and(|options| options.contains_key("device"));
+    volume.driver == "local" && !has_device
 }

@@ -13,10 +13,11 @@ use super::options::ImportOptions;
 use crate::client::engine_api::EngineApi;
 use crate::client::host::HostOptions;
 use crate::import::signals::Signals;
+use crate::import::swarm::compose_file::{self, ComposeFile};
 use crate::import::swarm::plan::{self, Fate, Step};
-use crate::import::swarm::snapshot::{self, Snapshot};
+use crate::import::swarm::snapshot::Snapshot;
 use crate::import::swarm::survey::Survey;
-use crate::import::swarm::{compose_file, docker_service, resources, step, verdict};
+use crate::import::swarm::{docker_service, resources, step, verdict};
 use crate::import::{Import, helper};
 use crate::output::warning::warn;
 
@@ -63,7 +64,9 @@ impl Docker {
         survey.warn_of_missing_nodes();
         let units = self.units(&survey.docker)?;
         let steps = signals.unless_stopped(Box::pin(survey.steps(import, &units))).await?;
-        verdict::print(&steps)?;
+        for line in verdict::report(&steps) {
+            try_println!("{line}")?;
+        }
 
         let (ready, blocked): (Vec<_>, Vec<_>) =
             steps.iter().filter(|step| moves(step)).partition(|step| is_ready(step));
@@ -119,7 +122,7 @@ impl Docker {
         );
         ensure!(!services.is_empty(), "no import has stopped any of these services");
 
-        let listed = Vec::from_iter(services.iter().map(|service| snapshot::name(service))).join(", ");
+        let listed = Vec::from_iter(services.iter().map(|service| service.name())).join(", ");
         let question = format!(
             "This removes {listed} from this swarm. In Docker, they lack all data written since the import."
         );
@@ -135,18 +138,20 @@ impl Docker {
                 !unit.contains('/') && !unit.starts_with('.'),
                 "{unit:?} cannot be the name of a directory"
             );
-            let (text, left_out) =
+            let ComposeFile { yaml, left_over } =
                 compose_file::write(docker, &unit).with_context(|| format!("cannot describe {unit}"))?;
 
             let path = folder.join(&unit).join("compose.yaml");
             // Environment variables often hold passwords.
             let file = fs::create_dir_all(folder.join(&unit))
                 .and_then(|()| fs::File::options().write(true).create_new(true).mode(0o600).open(&path));
-            file.and_then(|mut file| file.write_all(text.as_bytes()))
+            file.and_then(|mut file| file.write_all(yaml.as_bytes()))
                 .with_context(|| format!("cannot write {}", path.display()))?;
 
             try_println!("{}", path.display())?;
-            left_out.iter().for_each(|setting| warn(format_args!("the file lacks {setting}")));
+            for setting in left_over {
+                warn(format_args!("the file lacks {setting}"));
+            }
         }
         Ok(())
     }

@@ -1,17 +1,19 @@
 //! Lists, stops and starts the containers of a Compose project.
 
 use anyhow::{Context as _, Result};
+use docker_json::answer::container::MountPoint;
 use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use crate::import::{Import, find, items, text};
+use crate::import::api::engine::{Inspected, Summary};
+use crate::import::{Import, find};
 use crate::output::warning::{note, warn};
 
 pub const PROJECT_LABEL: &str = "com.docker.compose.project";
 
-/// One of Docker's containers, as `inspect` shows it.
-pub struct Container(pub Value);
+/// One of Docker's containers, with the meaning of Compose's labels.
+pub struct Container(pub Inspected);
 
 /// A container's state before the import, from which `--undo` starts it again.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -27,24 +29,29 @@ pub struct Saved {
 impl Container {
     /// Returns the containers of `project`, and all others that run.
     pub async fn list(import: &Import, project: &str) -> Result<Vec<Self>> {
-        let listed: Vec<Value> = import.docker.get(&["containers", "json"]).query("all", true).json().await?;
-        let matters = |it: &&Value| it["Labels"][PROJECT_LABEL] == project || it["State"] != "exited";
+        let listed: Vec<Summary> =
+            import.docker.get(&["containers", "json"]).query("all", true).json().await?;
+        let matters = |summary: &&Summary| {
+            let is_member = summary.labels.get(PROJECT_LABEL).is_some_and(|owner| owner == project);
+            is_member || summary.state != "exited"
+        };
 
         let mut containers = Vec::new();
         for summary in listed.iter().filter(matters) {
-            containers
-                .extend(find(&import.docker, &["containers", text(&summary["Id"]), "json"]).await?.map(Self));
+            if let Some(inspected) = inspect(import, &summary.id).await? {
+                containers.push(Self(inspected));
+            }
         }
         containers.sort_by(|a, b| a.name().cmp(b.name()));
         Ok(containers)
     }
 
     pub fn name(&self) -> &str {
-        text(&self.0["Name"]).trim_start_matches('/')
+        self.0.name.trim_start_matches('/')
     }
 
     pub fn is_running(&self) -> bool {
-        self.0["State"]["Running"] == true
+        self.0.state.running
     }
 
     /// The key of its service in `project`. A container of `docker compose run` belongs to no service.
@@ -59,26 +66,34 @@ impl Container {
         self.label("com.docker.compose.container-number").parse().unwrap_or(1)
     }
 
-    pub fn mounts(&self) -> &[Value] {
-        items(&self.0["Mounts"])
+    pub fn mounts(&self) -> &[MountPoint] {
+        &self.0.mounts
+    }
+
+    pub fn image_id(&self) -> &str {
+        &self.0.image_id
+    }
+
+    pub fn env(&self) -> &[String] {
+        &self.0.config.env
     }
 
     pub fn writes_to_volume(&self, name: &str) -> bool {
-        self.is_running() && self.mounts().iter().any(|mount| mount["Name"] == name && mount["RW"] == true)
+        self.is_running() && self.mounts().iter().any(|mount| mount.name == name && mount.is_writable)
     }
 
     pub fn save(&self, depth: usize) -> Saved {
         Saved {
-            id: text(&self.0["Id"]).into(),
+            id: self.0.id.clone(),
             name: self.name().into(),
             was_running: self.is_running(),
-            restart_policy: self.0["HostConfig"]["RestartPolicy"].clone(),
+            restart_policy: self.0.host_config.restart_policy.clone(),
             depth,
         }
     }
 
     pub fn label(&self, key: &str) -> &str {
-        text(&self.0["Config"]["Labels"][key])
+        self.0.config.labels.get(key).map_or("", String::as_str)
     }
 }
 
@@ -124,7 +139,7 @@ pub async fn start_all(import: &Import, containers: &[Saved]) -> Result<()> {
 }
 
 async fn start(import: &Import, container: &Saved) -> Result<()> {
-    if find(&import.docker, &["containers", &container.id, "json"]).await?.is_none() {
+    if inspect(import, &container.id).await?.is_none() {
         warn(format_args!(
             "container {} was removed: \"docker compose up -d\" creates it again",
             container.name
@@ -142,13 +157,17 @@ async fn start(import: &Import, container: &Saved) -> Result<()> {
 /// Waits for the first verdict of its health check, if it has one.
 async fn until_checked(import: &Import, container: &Saved) -> Result<()> {
     let is_checked = async || {
-        let found = find(&import.docker, &["containers", &container.id, "json"]).await?.unwrap_or_default();
-        if found["State"]["Running"] == true && found["State"]["Health"]["Status"] == "starting" {
+        let found = inspect(import, &container.id).await?.unwrap_or_default();
+        if found.state.running && found.state.health.status == "starting" {
             return Ok(Err(format!("{} is not healthy", container.name)));
         }
         Ok(Ok(()))
     };
     import.until(is_checked).await
+}
+
+async fn inspect(import: &Import, id: &str) -> Result<Option<Inspected>> {
+    find(&import.docker, &["containers", id, "json"]).await
 }
 
 async fn set_restart_policy(import: &Import, container: &Saved, policy: &Value) -> Result<()> {

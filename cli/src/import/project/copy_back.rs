@@ -5,13 +5,14 @@
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context as _, Result};
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::record::Copied;
+use crate::import::api::mount::Mount;
 use crate::import::files::{self, Space};
 use crate::import::helper::Helper;
 use crate::import::machine::Machine;
-use crate::import::{Import, find};
+use crate::import::{Import, exists};
 use crate::output::warning::note;
 use crate::units;
 
@@ -33,8 +34,7 @@ pub struct CopyBack<'a> {
 impl<'a> CopyBack<'a> {
     /// Checks that the copies fit. The stack still runs.
     pub async fn prepare(import: &Import, machine: &Machine, copies: &'a [Copied]) -> Result<Self> {
-        let mut mounts =
-            vec![json!({ "Type": "bind", "Source": machine.docker_volumes(), "Target": "/docker" })];
+        let mut mounts = vec![Mount::bind(&machine.docker_volumes(), "/docker")];
         mounts.extend(copies.iter().map(mount));
         let helper = Helper::for_copies(import, machine, mounts).await?;
 
@@ -74,15 +74,14 @@ impl<'a> CopyBack<'a> {
 }
 
 async fn ensure_volume(import: &Import, name: &str) -> Result<()> {
-    if find(&import.docker, &["volumes", name]).await?.is_some() {
+    if exists(&import.docker, &["volumes", name]).await? {
         return Ok(());
     }
     import.docker.post(&["volumes", "create"]).body(&json!({ "Name": name })).call().await
 }
 
-fn mount(copy: &Copied) -> Value {
-    let target = source_path(copy);
-    json!({ "Type": "volume", "Source": copy.name, "Target": target, "ReadOnly": true, "VolumeOptions": { "NoCopy": true } })
+fn mount(copy: &Copied) -> Mount {
+    Mount::volume(&copy.name, &source_path(copy)).read_only().no_copy()
 }
 
 fn source_path(copy: &Copied) -> String {

@@ -2,11 +2,11 @@
 
 use anyhow::{Context as _, Result};
 use proto::wire::TaskSpec;
-use serde_json::Value;
 
 use crate::command::image::pull;
 use crate::image_name;
-use crate::import::{Import, find, images, items, text};
+use crate::import::api::engine::Image;
+use crate::import::{Import, find, images};
 use crate::output::warning::{note, warn};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -23,7 +23,8 @@ pub async fn choose(import: &Import, task: &mut TaskSpec, running: Option<&str>)
     import.images.set_login(task.container_mut())?;
     let name = task.container_mut().image.clone();
 
-    let Some(image) = find(&import.docker, &["images", running.unwrap_or(&name), "json"]).await? else {
+    let reference = running.unwrap_or(&name);
+    let Some(image) = find::<Image>(&import.docker, &["images", reference, "json"]).await? else {
         let pinned = pin(import, task, &name).await;
         pinned.with_context(|| {
             format!("neither Docker nor a registry has {name} (build it, or use --with-registry-auth)")
@@ -36,7 +37,7 @@ pub async fn choose(import: &Import, task: &mut TaskSpec, running: Option<&str>)
             return Ok(ImageSource::Registry);
         }
     }
-    Ok(ImageSource::Docker(text(&image["Id"]).into()))
+    Ok(ImageSource::Docker(image.id))
 }
 
 /// Gets the images to this node while Docker's containers still run. Each task comes with its source.
@@ -93,8 +94,8 @@ async fn pin(import: &Import, task: &mut TaskSpec, image: &str) -> Result<()> {
 }
 
 /// `name` with each digest under which Docker has pulled or pushed `image`.
-fn with_digests(name: &str, image: &Value) -> Vec<String> {
+fn with_digests(name: &str, image: &Image) -> Vec<String> {
     let tag = name.split('@').next().unwrap_or_default();
-    let digests = items(&image["RepoDigests"]).iter().filter_map(|known| text(known).split_once('@'));
+    let digests = image.repo_digests.iter().filter_map(|known| known.split_once('@'));
     digests.map(|(_, digest)| image_name::with_digest(tag, digest)).collect()
 }

@@ -5,14 +5,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
+use docker_json::answer::container::MountPoint;
+use docker_json::answer::volume::Volume;
 use proto::model::{ContainerSpec, Mode, Mount, MountType, Slot, SlotMount};
-use serde_json::Value;
 
 use super::container::{Container, PROJECT_LABEL, Saved};
 use crate::import::machine::Machine;
 use crate::import::placement::Placed;
 use crate::import::volumes::{self, Transfer};
-use crate::import::{host_paths, is_generated, items, text};
+use crate::import::{host_paths, is_generated};
 
 /// The inputs of the plan.
 pub struct View<'a> {
@@ -24,7 +25,7 @@ pub struct View<'a> {
     /// Those of the project, and all others that run.
     pub containers: &'a [Container],
     /// All of Docker's, by name.
-    pub volumes: &'a BTreeMap<String, Value>,
+    pub volumes: &'a BTreeMap<String, Volume>,
     /// Resolves the symbolic links in a path. Returns `None` if it does not exist.
     pub real_path: &'a dyn Fn(&str) -> Option<PathBuf>,
 }
@@ -162,9 +163,9 @@ impl Plan {
         service: &Service,
         container: &Container,
         slot: u64,
-        real: &Value,
+        real: &MountPoint,
     ) {
-        let path = text(&real["Destination"]);
+        let path = &real.destination;
         let mounts = &service.container.mounts;
         let declared = mounts.iter().find(|mount| Path::new(&mount.target) == Path::new(path));
         let unnamed = match declared {
@@ -174,15 +175,18 @@ impl Plan {
             _ => Some(service.slot_mount(slot, path)),
         };
 
-        let source = real["Name"].as_str().unwrap_or(text(&real["Source"]));
-        if let Some(mount) = unnamed.filter(|_| real["Type"] == "volume" && is_generated(source)) {
+        let source = if real.name.is_empty() { &real.source } else { &real.name };
+        if let Some(mount) = unnamed
+            && real.kind == "volume"
+            && is_generated(source)
+        {
             return self.copy_unnamed(view, container, mount, source);
         }
 
-        let is_as_declared = match text(&real["Type"]) {
-            "volume" => declared.is_some_and(|mount| mount.source == source),
+        let is_as_declared = match real.kind.as_str() {
+            "volume" => declared.is_some_and(|mount| mount.source == *source),
             // Compose also mounts secrets and configs, but read-only.
-            "bind" if real["RW"] == true => {
+            "bind" if real.is_writable => {
                 declared.is_some_and(|mount| view.is_same_path(&mount.source, source))
             }
             _ => true,
@@ -232,7 +236,8 @@ impl Plan {
     /// They belong to services of other profiles, which a later deploy may start.
     fn add_unmounted_volumes(&mut self, view: &View<'_>) {
         for (name, volume) in view.volumes {
-            let is_own = volume["Labels"][PROJECT_LABEL] == view.project && !is_generated(name);
+            let owner = volume.labels.as_ref().and_then(|labels| labels.get(PROJECT_LABEL));
+            let is_own = owner.is_some_and(|owner| owner == view.project) && !is_generated(name);
             if is_own && volumes::is_directory(volume) {
                 self.copy_named(view, name);
             }
@@ -273,8 +278,7 @@ impl Plan {
         }
 
         // The values may be passwords.
-        let real = items(&first.0["Config"]["Env"]);
-        let changed = service.container.env.iter().filter(|entry| !real.iter().any(|it| it == *entry));
+        let changed = service.container.env.iter().filter(|entry| !first.env().contains(entry));
         let changed = Vec::from_iter(changed.filter_map(|entry| Some(entry.split_once('=')?.0)));
         if !changed.is_empty() {
             self.note(format!("{key} gets other values than it has in Docker for {}", changed.join(", ")));

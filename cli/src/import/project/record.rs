@@ -4,12 +4,13 @@
 //! volumes are complete and at least as new as Docker's.
 
 use anyhow::{Context as _, Result};
+use docker_json::answer::volume::Volume;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::container::Saved;
 use crate::client::engine_api;
-use crate::import::{Import, find, text};
+use crate::import::{Import, exists, find};
 use crate::output::warning::warn;
 
 const LABEL: &str = "swarmd.imported";
@@ -31,9 +32,12 @@ pub struct Copied {
 impl Record {
     pub async fn find(import: &Import, project: &str) -> Result<Option<Self>> {
         let name = volume_name(project);
-        let Some(volume) = find(&import.docker, &["volumes", &name]).await? else { return Ok(None) };
+        let Some(volume) = find::<Volume>(&import.docker, &["volumes", &name]).await? else {
+            return Ok(None);
+        };
 
-        let record = serde_json::from_str(text(&volume["Labels"][LABEL]));
+        let label = volume.labels.unwrap_or_default().remove(LABEL).unwrap_or_default();
+        let record = serde_json::from_str(&label);
         record.with_context(|| format!("Docker's volume {name} is not the record of an import"))
     }
 
@@ -48,7 +52,7 @@ impl Record {
     }
 
     pub async fn is_copied(&self, import: &Import) -> Result<bool> {
-        Ok(find(&import.docker, &["volumes", &self.mark()]).await?.is_some())
+        exists(&import.docker, &["volumes", &self.mark()]).await
     }
 
     pub async fn mark_copied(&self, import: &Import) -> Result<()> {

@@ -5,6 +5,7 @@ use proto::model::STACK_LABEL;
 use proto::stack::RemoveStackRequest;
 
 use crate::client::idempotent;
+use crate::import::api::task::Task;
 use crate::import::{Import, tasks};
 use crate::progress::rollout;
 
@@ -29,10 +30,8 @@ pub async fn remove(import: &Import, name: &str) -> Result<()> {
             return Ok(Err(format!("stack {name} is not removed")));
         }
 
-        let all: Vec<serde_json::Value> = import.client.engine().get(&["tasks"]).json().await?;
-        Ok(tasks::all_ended(
-            all.iter().filter(|task| task["Spec"]["ContainerSpec"]["Labels"][STACK_LABEL] == name),
-        ))
+        let all: Vec<Task> = import.client.engine().get(&["tasks"]).json().await?;
+        Ok(tasks::all_ended(all.iter().filter(|task| task.spec.container.stack() == Some(name))))
     };
     import.until(is_gone).await
 }

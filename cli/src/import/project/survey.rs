@@ -6,9 +6,9 @@ use std::path::PathBuf;
 
 use anyhow::{Context as _, Result, ensure};
 use compose::{Node, Project};
+use docker_json::answer::volume::Volume;
 use proto::model::ServiceSpec;
 use proto::stack::{DeployStackRequest, ProjectName};
-use serde_json::Value;
 
 use super::container::Container;
 use super::image::{self, ImageSource};
@@ -16,9 +16,11 @@ use super::plan::{self, Plan, Service, View};
 use super::record::Record;
 use super::stack;
 use crate::command::stack::deploy;
+use crate::import::api::engine::VolumeList;
+use crate::import::api::node::{self, Info};
 use crate::import::machine::Machine;
 use crate::import::volumes::Target;
-use crate::import::{Import, find, items, text};
+use crate::import::{Import, exists};
 
 pub enum Survey {
     HasMoved,
@@ -107,26 +109,25 @@ pub fn name_of(project: &Project) -> &str {
 }
 
 pub(super) async fn this_machine(import: &Import) -> Result<Machine> {
-    let docker: Value = import.docker.get(&["info"]).json().await?;
+    let docker: Info = import.docker.get(&["info"]).json().await?;
     ensure!(
         import.client.is_manager().await,
         "this node is not the manager of a swarm: create one with \"swarmctl swarm init\""
     );
 
-    let ours: Value = import.client.engine().get(&["info"]).json().await?;
-    let node = text(&ours["Swarm"]["NodeID"]);
+    let ours: Info = import.client.engine().get(&["info"]).json().await?;
     ensure!(
-        docker["Swarm"]["NodeID"] != node,
+        docker.swarm.node_id != ours.swarm.node_id,
         "--from names swarmd's socket, not Docker's; a project that Compose runs on swarmd needs only \
          \"docker compose stop\" and \"swarmctl stack deploy --in-place\""
     );
 
-    let described: Value = import.client.engine().get(&["nodes", node]).json().await?;
+    let node: node::Node = import.client.engine().get(&["nodes", &ours.swarm.node_id]).json().await?;
     Ok(Machine {
-        name: text(&described["Description"]["Hostname"]).into(),
-        node: node.into(),
-        docker_node: text(&docker["Swarm"]["NodeID"]).into(),
-        docker_root: text(&docker["DockerRootDir"]).into(),
+        name: node.description.hostname,
+        node: node.id,
+        docker_node: docker.swarm.node_id,
+        docker_root: docker.root_dir,
     })
 }
 
@@ -173,12 +174,9 @@ fn real_path(path: &str) -> Option<PathBuf> {
     }
 }
 
-async fn docker_volumes(import: &Import) -> Result<BTreeMap<String, Value>> {
-    let listed: Value = import.docker.get(&["volumes"]).json().await?;
-    Ok(items(&listed["Volumes"])
-        .iter()
-        .map(|volume| (text(&volume["Name"]).into(), volume.clone()))
-        .collect())
+async fn docker_volumes(import: &Import) -> Result<BTreeMap<String, Volume>> {
+    let listed: VolumeList = import.docker.get(&["volumes"]).json().await?;
+    Ok(listed.volumes.into_iter().map(|volume| (volume.name.clone(), volume)).collect())
 }
 
 async fn check_volumes(import: &Import, plan: &mut Plan) -> Result<()> {
@@ -189,7 +187,7 @@ async fn check_volumes(import: &Import, plan: &mut Plan) -> Result<()> {
     }
 
     for name in &plan.external {
-        if find(import.client.engine(), &["volumes", name]).await?.is_none() {
+        if !exists(import.client.engine(), &["volumes", name]).await? {
             plan.obstacles.push(format!(
                 "Docker's volume {name} has a driver or options: create it in the same way with \"swarmctl volume create\""
             ));
@@ -209,7 +207,7 @@ async fn choose_images(
     let mut sources = Vec::new();
     for (Service { key, .. }, service) in view.services.iter().zip(translated) {
         let task = service.spec.get_or_insert_default().task.get_or_insert_default();
-        let running = view.containers_of(key).first().map(|container| text(&container.0["Image"]));
+        let running = view.containers_of(key).first().map(|container| container.image_id());
 
         match image::choose(import, task, running).await {
             Ok(ImageSource::Registry) => sources.push(ImageSource::Registry),

@@ -3,17 +3,17 @@
 use std::path::Path;
 
 use anyhow::{Context as _, Result, bail, ensure};
-use proto::model::{STACK_LABEL, Volume};
+use proto::model::Volume;
 use proto::volume::ListRequest;
-use serde_json::Value;
 
 use super::container::{self, Container};
 use super::copy_back::CopyBack;
 use super::record::Record;
 use super::{stack, survey};
 use crate::client::{Answer as _, resolve};
+use crate::import::api::task::Task;
 use crate::import::machine::Machine;
-use crate::import::{Import, find, items, tasks, text};
+use crate::import::{Import, exists};
 use crate::output::warning::note;
 
 const WITHOUT_COPY: &str = "--no-copy-back starts Docker's containers with the data that they had";
@@ -93,7 +93,7 @@ impl Undo {
     async fn check_copies(&self, import: &Import) -> Result<()> {
         let api = import.client.engine();
         let host = &self.machine.name;
-        let all: Vec<Value> = api.get(&["tasks"]).json().await?;
+        let all: Vec<Task> = api.get(&["tasks"]).json().await?;
         let listed = import.client.volumes().list(ListRequest::default()).await.answer()?.volumes;
         let known: Vec<Volume> = resolve::model(listed.into_iter().filter_map(|it| it.volume).collect())?;
 
@@ -101,23 +101,22 @@ impl Undo {
             let name = &copy.name;
             let current = known.iter().find(|volume| volume.id.as_str() == name).and_then(Volume::node);
             let is_elsewhere = current.is_some_and(|node| node.as_str() != self.machine.node);
-            if is_elsewhere || find(api, &["volumes", name]).await?.is_none() {
+            if is_elsewhere || !exists(api, &["volumes", name]).await? {
                 bail!("the data of volume {name} is no longer on {host}; {WITHOUT_COPY}");
             }
 
             if let Some(task) = all.iter().find(|task| self.is_other_writer(task, name)) {
-                bail!("task {} of another service writes to volume {name}: stop it first", text(&task["ID"]));
+                bail!("task {} of another service writes to volume {name}: stop it first", task.id);
             }
         }
         Ok(())
     }
 
-    fn is_other_writer(&self, task: &Value, volume: &str) -> bool {
-        let container = &task["Spec"]["ContainerSpec"];
-        let is_own = container["Labels"][STACK_LABEL] == self.record.project;
-        let writes =
-            items(&container["Mounts"]).iter().any(|it| it["Source"] == volume && it["ReadOnly"] != true);
-        writes && !is_own && tasks::is_running(task) && task["NodeID"] == self.machine.node
+    fn is_other_writer(&self, task: &Task, volume: &str) -> bool {
+        let container = &task.spec.container;
+        let is_own = container.stack() == Some(self.record.project.as_str());
+        let writes = container.mounts.iter().any(|mount| mount.source == volume && !mount.read_only);
+        writes && !is_own && task.is_running() && task.node_id == self.machine.node
     }
 
     /// Docker would create a missing folder again, and start on it.
@@ -126,8 +125,8 @@ impl Undo {
             self.record.containers.iter().any(|own| own.was_running && own.name == it.name())
         };
         for container in Container::list(import, &self.record.project).await?.iter().filter(is_started) {
-            for mount in container.mounts().iter().filter(|mount| mount["Type"] == "bind") {
-                let path = text(&mount["Source"]);
+            for mount in container.mounts().iter().filter(|mount| mount.kind == "bind") {
+                let path = &mount.source;
                 ensure!(
                     Path::new(path).try_exists().unwrap_or(true),
                     "Docker's {} mounts {path}, which no longer exists: move it back, or create it to start without its files",

@@ -6,14 +6,14 @@ mod search;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use proto::model::{AFFINITY_LABEL, STACK_LABEL, SlotMount};
-use serde_json::{Value, json};
+use proto::model::{AFFINITY_LABEL, SlotMount};
 
 use super::docker_service::WayBack;
-use super::{mounts, snapshot};
+use super::mounts;
+use crate::import::api::mount::Mount;
+use crate::import::api::service::ServiceSpec;
 use crate::import::machine::Machine;
 use crate::import::placement::{Placed, Placement};
-use crate::import::text;
 use crate::import::volumes::Transfer;
 pub use search::find;
 
@@ -78,9 +78,13 @@ impl Data {
     }
 
     /// The placements of its unnamed volumes and host paths. A global service needs none.
-    pub fn placements(&self, spec: &Value) -> Vec<Placement> {
+    pub fn placements(&self, spec: &ServiceSpec) -> Vec<Placement> {
+        if spec.is_global() {
+            return Vec::new();
+        }
+
         let mut placements = Vec::new();
-        for Unnamed { mount, transfer } in self.unnamed.iter().filter(|_| !snapshot::is_global(spec)) {
+        for Unnamed { mount, transfer } in &self.unnamed {
             let data = if is_of_stack(spec) {
                 Placed::Unnamed(mount.clone())
             } else {
@@ -94,19 +98,18 @@ impl Data {
         placements
     }
 
-    pub fn way_back(&self, spec: &Value) -> WayBack {
+    pub fn way_back(&self, spec: &ServiceSpec) -> WayBack {
         let mut way_back = WayBack::default();
 
         let of_paths = self.host_paths.iter().map(|(_, machine)| machine);
         let machines = BTreeSet::from_iter(self.transfers().map(|it| &it.machine).chain(of_paths));
         if let [machine] = Vec::from_iter(machines)[..]
-            && !snapshot::is_global(spec)
+            && !spec.is_global()
         {
             way_back.node.clone_from(&machine.docker_node);
         }
 
-        let replicas = spec["Mode"]["Replicated"]["Replicas"].as_u64().unwrap_or(1);
-        if self.has_one_task_with_unnamed() && replicas <= 1 {
+        if self.has_one_task_with_unnamed() && spec.replicas() <= 1 {
             let by_path =
                 self.unnamed.iter().map(|it| (it.mount.path.clone(), it.transfer.docker_name.clone()));
             way_back.unnamed = by_path.collect();
@@ -115,24 +118,24 @@ impl Data {
     }
 
     /// Only the tasks of a stack keep their unnamed volumes, so any other service mounts the copies by name.
-    pub fn mount_unnamed(&self, spec: &mut Value) {
+    pub fn mount_unnamed(&self, spec: &mut ServiceSpec) {
         if self.unnamed.is_empty() || is_of_stack(spec) {
             return;
         }
 
-        let mut all = snapshot::mounts(spec).to_vec();
+        let mut all = spec.mounts().to_vec();
         for path in BTreeSet::from_iter(self.unnamed.iter().map(|unnamed| &unnamed.mount.path)) {
-            let declared = all.extract_if(.., |mount| snapshot::has_target(mount, path)).next();
-            let mut mount = declared.unwrap_or_else(|| json!({ "Type": "volume", "Target": path }));
+            let declared = all.extract_if(.., |mount| mount.has_target(path)).next();
+            let mut mount = declared.unwrap_or_else(|| Mount::volume("", path));
 
-            mount["Source"] = name_without_stack(spec, path).into();
+            mount.source = name_without_stack(spec, path);
             // As in Docker, the task does not wait for a lost node.
-            if !snapshot::is_global(spec) {
-                mount["VolumeOptions"]["Labels"][AFFINITY_LABEL] = "preferred".into();
+            if !spec.is_global() {
+                mount.set_label(AFFINITY_LABEL, "preferred");
             }
             all.push(mount);
         }
-        spec["TaskTemplate"]["ContainerSpec"]["Mounts"] = all.into();
+        spec.task.container.mounts = all;
     }
 
     fn has_one_task_with_unnamed(&self) -> bool {
@@ -142,7 +145,7 @@ impl Data {
 }
 
 /// The name under which the task of a slot finds the copy of its unnamed volume.
-fn name_of_copy(spec: &Value, mount: &SlotMount) -> String {
+fn name_of_copy(spec: &ServiceSpec, mount: &SlotMount) -> String {
     if is_of_stack(spec) {
         mount.volume_name().to_string()
     } else {
@@ -150,16 +153,12 @@ fn name_of_copy(spec: &Value, mount: &SlotMount) -> String {
     }
 }
 
-fn name_without_stack(spec: &Value, path: &str) -> String {
-    let service = text(&spec["Name"]);
+fn name_without_stack(spec: &ServiceSpec, path: &str) -> String {
+    let service = &spec.name;
     let path = path.replace(|c: char| !c.is_ascii_alphanumeric() && !"._".contains(c), "-");
-    if snapshot::is_global(spec) {
-        format!("{service}{path}")
-    } else {
-        format!("{service}{path}-{}", mounts::SLOT)
-    }
+    if spec.is_global() { format!("{service}{path}") } else { format!("{service}{path}-{}", mounts::SLOT) }
 }
 
-fn is_of_stack(spec: &Value) -> bool {
-    spec["TaskTemplate"]["ContainerSpec"]["Labels"][STACK_LABEL].is_string()
+fn is_of_stack(spec: &ServiceSpec) -> bool {
+    spec.task.container.stack().is_some()
 }

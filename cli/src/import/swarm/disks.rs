@@ -4,14 +4,16 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context as _, Result};
 use futures_util::future::join_all;
-use serde_json::Value;
 
 use super::machines::Machines;
 use super::mounts;
-use super::snapshot::{self, Snapshot};
-use crate::import::helper::{self, Helper, bind, shallow_bind};
+use super::snapshot::Snapshot;
+use crate::import::api::engine::{Image, Stored};
+use crate::import::api::mount::Mount;
+use crate::import::api::task::Task;
+use crate::import::helper::{self, Helper};
 use crate::import::machine::Machine;
-use crate::import::{Import, find, host_paths, is_generated, tasks, text};
+use crate::import::{Import, find, host_paths, is_generated};
 
 /// The number of containers whose settings fit into the output of one command.
 const CONTAINERS_PER_READ: usize = 32;
@@ -54,12 +56,10 @@ impl Disks {
         let of_nodes = BTreeMap::from_iter(join_all(machines.values().map(read)).await);
         let mut disks = Self { of_nodes, image_volumes: BTreeMap::new() };
 
-        let unseen =
-            docker.tasks.iter().filter(|task| tasks::is_running(task) && disks.container(task).is_none());
-        for name in BTreeSet::from_iter(unseen.map(image_of)) {
-            if let Some(image) = find(&import.docker, &["images", name, "json"]).await? {
-                let declared = image["Config"]["Volumes"].as_object().into_iter().flatten();
-                disks.image_volumes.insert(name.into(), declared.map(|(path, _)| path.clone()).collect());
+        let unseen = docker.tasks.iter().filter(|task| task.is_running() && disks.container(task).is_none());
+        for name in BTreeSet::from_iter(unseen.map(|task| task.spec.container.image.as_str())) {
+            if let Some(image) = find::<Image>(&import.docker, &["images", name, "json"]).await? {
+                disks.image_volumes.insert(name.into(), image.config.volumes.keys().cloned().collect());
             }
         }
         Ok(disks)
@@ -69,20 +69,20 @@ impl Disks {
         self.of_nodes.get(id)?.as_ref().ok()
     }
 
-    pub fn container(&self, task: &Value) -> Option<&Container> {
-        self.of_node(text(&task["NodeID"]))?.containers.get(tasks::container(task)?)
+    pub fn container(&self, task: &Task) -> Option<&Container> {
+        self.of_node(&task.node_id)?.containers.get(task.container_id()?)
     }
 }
 
 impl Disk {
     async fn observe(import: &Import, docker: &Snapshot, machine: &Machine) -> Result<Self> {
-        let here = Vec::from_iter(docker.tasks.iter().filter(|task| task["NodeID"] == machine.docker_node));
+        let here = Vec::from_iter(docker.tasks.iter().filter(|task| task.node_id == machine.docker_node));
         let paths = mounted_paths(docker, machine, &here);
 
         // The folders of containers have mounts of their own, which a helper must not hold.
         let mut mounts = vec![
-            shallow_bind(&format!("{}/containers", machine.docker_root), "/containers"),
-            bind(&machine.docker_volumes(), "/volumes"),
+            Mount::bind(&machine.docker_containers(), "/containers").read_only().non_recursive(),
+            Mount::bind(&machine.docker_volumes(), "/volumes").read_only(),
         ];
         mounts.extend(host_paths::mounts(&paths));
         let helper = Helper::on(import, machine, mounts).await;
@@ -90,7 +90,7 @@ impl Disk {
             helper.with_context(|| format!("cannot read {} (see --docker-root)", machine.docker_root))?;
 
         let volumes = String::from_utf8(helper.run("ls /volumes", &[]).await?)?;
-        let ids = Vec::from_iter(here.iter().filter_map(|task| tasks::container(task)));
+        let ids = Vec::from_iter(here.iter().filter_map(|task| task.container_id()));
         let disk = Self {
             volumes: volumes.lines().map(String::from).collect(),
             containers: read_containers(&helper, &ids).await?,
@@ -102,22 +102,25 @@ impl Disk {
     }
 }
 
-pub fn image_of(task: &Value) -> &str {
-    text(&task["Spec"]["ContainerSpec"]["Image"])
+impl From<Stored> for Container {
+    fn from(stored: Stored) -> Self {
+        let volumes = stored.mount_points.into_iter().map(|(path, mount)| (path, mount.name));
+        let generated = volumes.filter(|(_, name)| is_generated(name)).collect();
+        Self { image: stored.image_id, generated }
+    }
 }
 
 /// Only the paths of running tasks are sure to exist.
-fn mounted_paths(docker: &Snapshot, machine: &Machine, here: &[&Value]) -> BTreeSet<String> {
+fn mounted_paths(docker: &Snapshot, machine: &Machine, here: &[&Task]) -> BTreeSet<String> {
     let mut paths = BTreeSet::new();
-    for task in here.iter().filter(|task| tasks::is_running(task)) {
-        let Some(service) = docker.services.iter().find(|service| service["ID"] == task["ServiceID"]) else {
+    for task in here.iter().filter(|task| task.is_running()) {
+        let Some(service) = docker.services.iter().find(|service| service.id == task.service_id) else {
             continue;
         };
 
-        let spec = serde_json::json!({ "TaskTemplate": task["Spec"] });
-        let expand =
-            |path| mounts::expand(path, snapshot::name(service), task["Slot"].as_u64(), Some(&machine.name));
-        paths.extend(mounts::host_paths(&spec).map(expand).filter(|path| !path.contains("{{")));
+        let templates = mounts::host_paths(&task.spec.container.mounts);
+        let expand = |path| mounts::expand(path, service.name(), task.slot, Some(&machine.name));
+        paths.extend(templates.map(expand).filter(|path| !path.contains("{{")));
     }
     paths
 }
@@ -126,16 +129,9 @@ async fn read_containers(helper: &Helper, ids: &[&str]) -> Result<BTreeMap<Strin
     let mut containers = BTreeMap::new();
     for ids in ids.chunks(CONTAINERS_PER_READ) {
         let output = helper.run(READ_CONTAINERS, ids).await?;
-        for config in serde_json::Deserializer::from_slice(&output).into_iter::<Value>() {
-            let config = config.context("cannot read the settings of Docker's containers")?;
-
-            let mounts = config["MountPoints"].as_object().into_iter().flatten();
-            let generated = mounts
-                .filter(|(_, mount)| is_generated(text(&mount["Name"])))
-                .map(|(path, mount)| (path.clone(), text(&mount["Name"]).to_owned()));
-            let container =
-                Container { image: text(&config["Image"]).into(), generated: generated.collect() };
-            containers.insert(text(&config["ID"]).into(), container);
+        for stored in serde_json::Deserializer::from_slice(&output).into_iter::<Stored>() {
+            let stored = stored.context("cannot read the settings of Docker's containers")?;
+            containers.insert(stored.id.clone(), stored.into());
         }
     }
     Ok(containers)

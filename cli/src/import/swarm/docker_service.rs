@@ -5,11 +5,11 @@
 use std::collections::BTreeMap;
 
 use anyhow::{Result, ensure};
-use serde_json::{Value, json};
+use docker_json::answer::to_value;
 
-use super::snapshot;
 use crate::client::engine_api::EngineApi;
-use crate::import::{items, text};
+use crate::import::api::mount::Mount;
+use crate::import::api::service::{Service, ServiceSpec};
 
 /// The label of a stopped service. Its value is the id of the node that has its data, if there is one such node.
 const STOPPED_LABEL: &str = "swarmd.imported";
@@ -31,129 +31,120 @@ pub struct WayBack {
     pub unnamed: BTreeMap<String, String>,
 }
 
-pub fn is_stopped(service: &Value) -> bool {
-    service["Spec"]["Labels"][STOPPED_LABEL].is_string()
+pub fn is_stopped(service: &Service) -> bool {
+    service.spec.labels.contains_key(STOPPED_LABEL)
 }
 
-pub fn original_spec(service: &Value) -> &Value {
-    let previous = &service["PreviousSpec"];
-    if is_stopped(service) && previous["Labels"][STOPPED_LABEL].is_null() {
-        previous
-    } else {
-        &service["Spec"]
+pub fn original_spec(service: &Service) -> &ServiceSpec {
+    match &service.previous_spec {
+        Some(previous) if is_stopped(service) && !previous.labels.contains_key(STOPPED_LABEL) => previous,
+        _ => &service.spec,
     }
 }
 
 /// Returns whether a stopped service mounts its unnamed volumes again when it starts.
-pub fn restores_unnamed(service: &Value) -> bool {
-    service["Spec"]["Labels"][UNNAMED_LABEL].is_string()
+pub fn restores_unnamed(service: &Service) -> bool {
+    service.spec.labels.contains_key(UNNAMED_LABEL)
 }
 
-/// Docker keeps the published ports even of a service without tasks, so they are removed too.
-pub async fn stop(docker: &EngineApi, service: &Value, way_back: &WayBack) -> Result<()> {
-    let mut spec = service["Spec"].clone();
-    spec["Labels"][STOPPED_LABEL] = way_back.node.as_str().into();
-    if !way_back.unnamed.is_empty() {
-        spec["Labels"][UNNAMED_LABEL] = serde_json::to_string(&way_back.unnamed)?.into();
-    }
-
-    spec["EndpointSpec"]["Ports"] = json!([]);
-    if snapshot::is_global(&spec) {
-        constrain(&mut spec, format!("node.labels.{STOPPED_LABEL}==never"));
-    } else {
-        spec["Mode"]["Replicated"]["Replicas"] = 0.into();
-    }
-    update(docker, service, &spec).await
+pub async fn stop(docker: &EngineApi, service: &Service, way_back: &WayBack) -> Result<()> {
+    update(docker, service, &stopped_spec(service, way_back)?).await
 }
 
-/// Starts a stopped service. Docker does not know where data is, so a constraint brings the tasks back to it.
-pub async fn start(docker: &EngineApi, service: &Value) -> Result<()> {
-    let labels = &service["Spec"]["Labels"];
-    let mut spec = original_spec(service).clone();
-    ensure!(
-        spec["Labels"][STOPPED_LABEL].is_null(),
-        "Docker's service {} has changed since its import: restore it by hand",
-        text(&spec["Name"])
-    );
-
-    let node = text(&labels[STOPPED_LABEL]);
-    if !node.is_empty() {
-        return_to(&mut spec, node);
-    }
-    if let Some(unnamed) = labels[UNNAMED_LABEL].as_str() {
-        mount_by_name(&mut spec, &serde_json::from_str(unnamed)?);
-    }
-    update(docker, service, &spec).await
+/// Starts a stopped service.
+pub async fn start(docker: &EngineApi, service: &Service) -> Result<()> {
+    update(docker, service, &restarted_spec(service)?).await
 }
 
 /// Reverts what [`start`] has added, so that the spec matches the user's stack file again.
-pub fn forget_way_back(spec: &mut Value) {
+pub fn forget_way_back(spec: &mut ServiceSpec) {
     forget_names(spec);
     forget_node(spec);
 }
 
-fn return_to(spec: &mut Value, node: &str) {
+fn stopped_spec(service: &Service, way_back: &WayBack) -> Result<ServiceSpec> {
+    let mut spec = service.spec.clone();
+    spec.labels.insert(STOPPED_LABEL.into(), way_back.node.clone());
+    if !way_back.unnamed.is_empty() {
+        spec.labels.insert(UNNAMED_LABEL.into(), serde_json::to_string(&way_back.unnamed)?);
+    }
+
+    // Docker keeps the published ports even of a service without tasks.
+    spec.endpoint.get_or_insert_default().ports.clear();
+
+    if spec.is_global() {
+        spec.add_constraint(format!("node.labels.{STOPPED_LABEL}==never"));
+    } else {
+        spec.mode.replicated.get_or_insert_default().replicas = Some(0);
+    }
+    Ok(spec)
+}
+
+fn restarted_spec(service: &Service) -> Result<ServiceSpec> {
+    let mut spec = original_spec(service).clone();
+    ensure!(
+        !spec.labels.contains_key(STOPPED_LABEL),
+        "Docker's service {} has changed since its import: restore it by hand",
+        spec.name
+    );
+
+    let labels = &service.spec.labels;
+    if let Some(node) = labels.get(STOPPED_LABEL)
+        && !node.is_empty()
+    {
+        return_to(&mut spec, node);
+    }
+    if let Some(unnamed) = labels.get(UNNAMED_LABEL) {
+        mount_by_name(&mut spec, &serde_json::from_str(unnamed)?);
+    }
+    Ok(spec)
+}
+
+/// Docker does not know where data is, so a constraint brings the tasks back to it.
+fn return_to(spec: &mut ServiceSpec, node: &str) {
     forget_node(spec);
 
     let constraint = format!("node.id=={node}");
-    if !items(&spec["TaskTemplate"]["Placement"]["Constraints"]).iter().any(|own| *own == constraint) {
-        spec["Labels"][CONSTRAINT_LABEL] = constraint.as_str().into();
-        constrain(spec, constraint);
+    if !spec.constraints().contains(&constraint) {
+        spec.labels.insert(CONSTRAINT_LABEL.into(), constraint.clone());
+        spec.add_constraint(constraint);
     }
 }
 
-fn forget_node(spec: &mut Value) {
-    let Some(Value::Object(labels)) = spec.get_mut("Labels") else { return };
-    let Some(added) = labels.remove(CONSTRAINT_LABEL) else { return };
-
-    if let Some(Value::Array(constraints)) = spec.pointer_mut("/TaskTemplate/Placement/Constraints") {
-        constraints.retain(|constraint| *constraint != added);
+fn forget_node(spec: &mut ServiceSpec) {
+    if let Some(added) = spec.labels.remove(CONSTRAINT_LABEL) {
+        spec.remove_constraint(&added);
     }
 }
 
 /// A new task would get new, empty volumes.
-fn mount_by_name(spec: &mut Value, unnamed: &BTreeMap<String, String>) {
+fn mount_by_name(spec: &mut ServiceSpec, unnamed: &BTreeMap<String, String>) {
     forget_names(spec);
 
-    let mut mounts = snapshot::mounts(spec).to_vec();
+    let mounts = &mut spec.task.container.mounts;
     for (path, volume) in unnamed {
-        let declared = mounts.iter().position(|mount| snapshot::has_target(mount, path));
-        let declarer = if declared.is_some() { BY_SERVICE } else { BY_IMAGE };
-        let index = declared.unwrap_or_else(|| {
-            mounts.push(json!({ "Type": "volume", "Target": path }));
-            mounts.len() - 1
-        });
-
-        mounts[index]["Source"] = volume.as_str().into();
-        mounts[index]["VolumeOptions"]["Labels"][RESTORED_LABEL] = declarer.into();
-    }
-    spec["TaskTemplate"]["ContainerSpec"]["Mounts"] = mounts.into();
-}
-
-fn forget_names(spec: &mut Value) {
-    let Some(Value::Array(mounts)) = spec.pointer_mut("/TaskTemplate/ContainerSpec/Mounts") else { return };
-
-    mounts.retain(|mount| mount["VolumeOptions"]["Labels"][RESTORED_LABEL] != BY_IMAGE);
-    for mount in mounts {
-        if let Some(Value::Object(labels)) = mount.pointer_mut("/VolumeOptions/Labels")
-            && labels.remove(RESTORED_LABEL).is_some()
-        {
-            mount["Source"] = "".into();
+        if let Some(declared) = mounts.iter_mut().find(|mount| mount.has_target(path)) {
+            declared.source.clone_from(volume);
+            declared.set_label(RESTORED_LABEL, BY_SERVICE);
+        } else {
+            let mut added = Mount::volume(volume, path);
+            added.set_label(RESTORED_LABEL, BY_IMAGE);
+            mounts.push(added);
         }
     }
 }
 
-fn constrain(spec: &mut Value, constraint: String) {
-    let constraints = &mut spec["TaskTemplate"]["Placement"]["Constraints"];
-    let others = items(constraints).iter().filter(|other| **other != constraint).cloned();
-    *constraints = others.chain([constraint.clone().into()]).collect();
+fn forget_names(spec: &mut ServiceSpec) {
+    spec.task.container.mounts.retain_mut(|mount| {
+        let Some(declarer) = mount.remove_label(RESTORED_LABEL) else { return true };
+        mount.source.clear();
+        declarer != BY_IMAGE
+    });
 }
 
-async fn update(docker: &EngineApi, service: &Value, spec: &Value) -> Result<()> {
-    let request = docker
-        .post(&["services", text(&service["ID"]), "update"])
-        .query("version", &service["Version"]["Index"]);
-    request.query("registryAuthFrom", "spec").body(spec).call().await
+async fn update(docker: &EngineApi, service: &Service, spec: &ServiceSpec) -> Result<()> {
+    let request = docker.post(&["services", &service.id, "update"]).query("version", service.version.index);
+    request.query("registryAuthFrom", "spec").body(&to_value(spec)).call().await
 }
 
 #[cfg(test)]
@@ -163,12 +154,13 @@ mod tests {
     #[test]
     fn only_the_constraint_that_the_way_back_has_added_is_forgotten() {
         for own in ["node.role==worker", "node.id==a"] {
-            let original = json!({ "Labels": {}, "TaskTemplate": { "Placement": { "Constraints": [own] } } });
+            let mut original = ServiceSpec::default();
+            original.add_constraint(own.into());
 
             let mut spec = original.clone();
             return_to(&mut spec, "a");
             return_to(&mut spec, "a");
-            assert!(items(&spec["TaskTemplate"]["Placement"]["Constraints"]).contains(&json!("node.id==a")));
+            assert!(spec.constraints().contains(&"node.id==a".into()));
 
             forget_way_back(&mut spec);
             assert_eq!(spec, original);
@@ -177,11 +169,10 @@ mod tests {
 
     #[test]
     fn unnamed_volumes_return_by_name_and_count_as_unnamed_in_the_next_import() {
-        let mounts = json!([{ "Type": "volume", "Target": "/cache/", "ReadOnly": true }]);
-        let mut spec = json!({ "TaskTemplate": { "ContainerSpec": { "Mounts": mounts } } });
-        let shown = |spec: &Value| {
-            let mounts = snapshot::mounts(spec).iter();
-            Vec::from_iter(mounts.map(|it| format!("{}:{}", text(&it["Source"]), text(&it["Target"]))))
+        let mut spec = ServiceSpec::default();
+        spec.task.container.mounts.push(Mount::volume("", "/cache/").read_only());
+        let shown = |spec: &ServiceSpec| {
+            Vec::from_iter(spec.mounts().iter().map(|mount| format!("{}:{}", mount.source, mount.target)))
         };
 
         let unnamed = BTreeMap::from([("/cache".into(), "c1".into()), ("/data".into(), "d1".into())]);
@@ -191,6 +182,6 @@ mod tests {
 
         forget_names(&mut spec);
         assert_eq!(shown(&spec), [":/cache/"]);
-        assert_eq!(snapshot::mounts(&spec)[0]["ReadOnly"], true);
+        assert!(spec.mounts()[0].read_only);
     }
 }

@@ -4,12 +4,15 @@
 //! swarm whose only container does. Its command does not exist, so it needs nothing of its image, and nothing ever runs.
 
 use anyhow::{Context as _, Result, bail};
-use serde_json::{Value, json};
 
 use super::data::Endangered;
-use super::snapshot::{self, KEEPER_LABEL};
+use super::snapshot::KEEPER_LABEL;
+use crate::import::api::container_spec::ContainerSpec;
+use crate::import::api::mount::Mount;
+use crate::import::api::service::{Service, ServiceSpec};
+use crate::import::api::task::Task;
 use crate::import::machine::Machine;
-use crate::import::{Import, is_generated, items, random_suffix, tasks, text};
+use crate::import::{Import, is_generated, random_suffix, tasks};
 use crate::output::warning::warn;
 
 /// The keepers that one step has created.
@@ -23,18 +26,16 @@ impl Keepers {
     pub async fn add(
         &mut self,
         import: &Import,
-        service: &Value,
+        service: &Service,
         machine: &Machine,
         kept: &Endangered,
     ) -> Result<()> {
-        let request = import.docker.post(&["services", "create"]).body(&spec(service, machine, kept));
-        let created: Value = request.json().await?;
-        let id = text(&created["ID"]);
-        self.ids.push(id.into());
+        let id = tasks::create_service(&import.docker, &spec(service, machine, kept)).await?;
+        self.ids.push(id.clone());
 
         let has_container = async || {
-            let tasks = tasks::of_services(&import.docker, &[id]).await?;
-            match tasks.first().map(|task| text(&task["Status"]["State"])) {
+            let tasks = tasks::of_services(&import.docker, &[&id]).await?;
+            match tasks.first().map(|task| task.status.state.as_str()) {
                 // A task that gets no container is rejected instead.
                 Some("failed") => Ok(Ok(())),
                 Some("rejected") => bail!("Docker has rejected the task{}", tasks::trouble(tasks.iter())),
@@ -42,7 +43,7 @@ impl Keepers {
             }
         };
         import.until(has_container).await.with_context(|| {
-            format!("cannot protect the unnamed volumes of {} on {}", snapshot::name(service), machine.name)
+            format!("cannot protect the unnamed volumes of {} on {}", service.name(), machine.name)
         })
     }
 
@@ -56,60 +57,57 @@ impl Keepers {
 }
 
 /// Removes the keepers of a service that was started again and mounts their volumes by name.
-pub async fn hand_back(import: &Import, service: &Value) -> Result<()> {
+pub async fn hand_back(import: &Import, service: &Service) -> Result<()> {
     let has_container = async || {
-        let tasks = tasks::of_services(&import.docker, &[text(&service["ID"])]).await?;
+        let tasks = tasks::of_services(&import.docker, &[&service.id]).await?;
         if tasks.iter().any(holds_by_name) {
             return Ok(Ok(()));
         }
-        Ok(Err(format!("Docker has not started {}{}", snapshot::name(service), tasks::trouble(tasks.iter()))))
+        Ok(Err(format!("Docker has not started {}{}", service.name(), tasks::trouble(tasks.iter()))))
     };
     import.until(has_container).await?;
 
     for keeper in of_service(import, service).await? {
-        import.docker.delete(&["services", text(&keeper["ID"])]).call().await?;
+        import.docker.delete(&["services", &keeper.id]).call().await?;
     }
     Ok(())
 }
 
 /// Names the volumes that the keepers of a service hold, since its new tasks do not mount them.
-pub async fn warn_of_kept(import: &Import, service: &Value) -> Result<()> {
+pub async fn warn_of_kept(import: &Import, service: &Service) -> Result<()> {
     for keeper in of_service(import, service).await? {
-        let volumes = snapshot::mounts(&keeper["Spec"]).iter().map(|mount| text(&mount["Source"]));
+        let volumes = keeper.spec.mounts().iter().map(|mount| mount.source.as_str());
         warn(format_args!(
             "the tasks of {} get new unnamed volumes; Docker's service {} keeps the old ones: {}",
-            snapshot::name(service),
-            snapshot::name(&keeper),
+            service.name(),
+            keeper.name(),
             Vec::from_iter(volumes).join(", ")
         ));
     }
     Ok(())
 }
 
-fn holds_by_name(task: &Value) -> bool {
-    let mounts = items(&task["Spec"]["ContainerSpec"]["Mounts"]);
-    let has_container = task["DesiredState"] != "remove" && tasks::container(task).is_some();
-    has_container && mounts.iter().any(|mount| is_generated(text(&mount["Source"])))
+fn holds_by_name(task: &Task) -> bool {
+    let mounts = &task.spec.container.mounts;
+    let has_container = task.desired_state != "remove" && task.container_id().is_some();
+    has_container && mounts.iter().any(|mount| is_generated(&mount.source))
 }
 
-async fn of_service(import: &Import, service: &Value) -> Result<Vec<Value>> {
-    tasks::services_with_label(&import.docker, &format!("{KEEPER_LABEL}={}", text(&service["ID"]))).await
+async fn of_service(import: &Import, service: &Service) -> Result<Vec<Service>> {
+    tasks::services_with_label(&import.docker, &format!("{KEEPER_LABEL}={}", service.id)).await
 }
 
-fn spec(service: &Value, machine: &Machine, kept: &Endangered) -> Value {
-    let mount = |volume| {
-        let target = format!("/kept/{volume}");
-        json!({ "Type": "volume", "Source": volume, "Target": target, "ReadOnly": true, "VolumeOptions": { "NoCopy": true } })
+fn spec(service: &Service, machine: &Machine, kept: &Endangered) -> ServiceSpec {
+    let mount = |volume: &String| Mount::volume(volume, &format!("/kept/{volume}")).read_only().no_copy();
+    let container = ContainerSpec {
+        image: kept.image.clone(),
+        command: vec!["/only-keeps-volumes".into()],
+        mounts: kept.volumes.iter().map(mount).collect(),
+        ..ContainerSpec::default()
     };
-    let mounts = Value::from_iter(kept.volumes.iter().map(mount));
 
-    json!({
-        "Name": format!("swarmd-keeper-{}", random_suffix()),
-        "Labels": { KEEPER_LABEL: service["ID"] },
-        "TaskTemplate": {
-            "ContainerSpec": { "Image": kept.image, "Command": ["/only-keeps-volumes"], "Mounts": mounts },
-            "Placement": { "Constraints": [format!("node.id=={}", machine.docker_node)] },
-            "RestartPolicy": { "Condition": "none" },
-        },
-    })
+    let name = format!("swarmd-keeper-{}", random_suffix());
+    let mut spec = ServiceSpec::one_shot(name, container, &machine.docker_node);
+    spec.labels.insert(KEEPER_LABEL.into(), service.id.clone());
+    spec
 }

@@ -3,11 +3,10 @@
 use std::collections::BTreeMap;
 
 use anyhow::{Result, ensure};
-use serde_json::Value;
 
 use super::snapshot::Snapshot;
+use crate::import::api::node::Node;
 use crate::import::machine::Machine;
-use crate::import::text;
 
 /// By the id of Docker's node.
 pub type Machines = BTreeMap<String, Machine>;
@@ -15,26 +14,22 @@ pub type Machines = BTreeMap<String, Machine>;
 /// Nodes match by their address, or else by their host name. Each of `roots` is `[NODE=]DIRECTORY`.
 pub fn pair(docker: &Snapshot, ours: &Snapshot, roots: &[String]) -> Result<Machines> {
     let roots = BTreeMap::from_iter(roots.iter().map(|root| root.split_once('=').unwrap_or(("", root))));
+
     let mut machines = Machines::new();
     for theirs in &docker.nodes {
-        let only = |key: fn(&Value) -> &str| {
-            let is_same = |node: &&Value| key(node) == key(theirs) && node["Status"]["State"] == "ready";
-            let is_unique = docker.nodes.iter().filter(is_same).count() <= 1;
-            match Vec::from_iter(ours.nodes.iter().filter(is_same))[..] {
-                [node] if is_unique => Some(node),
-                _ => None,
-            }
-        };
-        let Some(node) = only(address).or_else(|| only(hostname)) else { continue };
-        let root = roots.get(hostname(node)).or(roots.get("")).copied();
+        let match_by = |key| only_match(docker, ours, theirs, key);
+        let Some(node) = match_by(Node::address).or_else(|| match_by(Node::hostname)) else { continue };
+
+        let root = roots.get(node.hostname()).or(roots.get("")).copied();
         let machine = Machine {
-            name: hostname(node).into(),
-            node: text(&node["ID"]).into(),
-            docker_node: text(&theirs["ID"]).into(),
-            docker_root: root.unwrap_or(text(&docker.info["DockerRootDir"])).into(),
+            name: node.hostname().into(),
+            node: node.id.clone(),
+            docker_node: theirs.id.clone(),
+            docker_root: root.unwrap_or(&docker.info.root_dir).into(),
         };
-        machines.insert(machine.docker_node.clone(), machine);
+        machines.insert(theirs.id.clone(), machine);
     }
+
     for (node, root) in roots {
         ensure!(root.starts_with('/'), "--docker-root {root}: expected an absolute path");
         let is_known = node.is_empty() || machines.values().any(|machine| machine.name == node);
@@ -43,14 +38,18 @@ pub fn pair(docker: &Snapshot, ours: &Snapshot, roots: &[String]) -> Result<Mach
     Ok(machines)
 }
 
-pub fn hostname(node: &Value) -> &str {
-    text(&node["Description"]["Hostname"])
-}
+/// Returns our node with the same `key` as `theirs`, unless several ready nodes of one swarm share that key.
+fn only_match<'a>(
+    docker: &Snapshot,
+    ours: &'a Snapshot,
+    theirs: &Node,
+    key: fn(&Node) -> &str,
+) -> Option<&'a Node> {
+    let is_same = |node: &&Node| key(node) == key(theirs) && node.is_ready();
+    let is_unique = docker.nodes.iter().filter(is_same).count() <= 1;
 
-/// Docker may show `0.0.0.0` as the address of its leader.
-pub fn address(node: &Value) -> &str {
-    match text(&node["ManagerStatus"]["Addr"]).rsplit_once(':') {
-        Some((host, _)) => host.trim_matches(['[', ']']),
-        None => text(&node["Status"]["Addr"]),
+    match Vec::from_iter(ours.nodes.iter().filter(is_same))[..] {
+        [node] if is_unique => Some(node),
+        _ => None,
     }
 }

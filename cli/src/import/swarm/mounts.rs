@@ -1,9 +1,7 @@
 //! Reads the mounts in the spec of one of Docker's services.
 
-use serde_json::Value;
-
-use super::snapshot;
-use crate::import::text;
+use crate::import::api::mount::Mount;
+use crate::import::api::service::ServiceSpec;
 
 /// A mount, by where its data is.
 #[derive(Debug, PartialEq, Eq)]
@@ -18,31 +16,34 @@ pub enum Storage<'a> {
     Elsewhere,
 }
 
-pub fn storage(mount: &Value) -> Storage<'_> {
-    let source = text(&mount["Source"]);
-    let driver = &mount["VolumeOptions"]["DriverConfig"];
-    let is_local_volume = mount["Type"] == "volume" && ["", "local"].contains(&text(&driver["Name"]));
+pub fn storage(mount: &Mount) -> Storage<'_> {
+    let host_path = |path| if mount.read_only { Storage::Elsewhere } else { Storage::HostPath(path) };
+    if mount.is_bind() {
+        return host_path(mount.source.as_str());
+    }
+    if !mount.is_local_volume() {
+        return Storage::Elsewhere;
+    }
 
-    let host_path = match driver["Options"]["device"].as_str() {
-        None if is_local_volume && source.is_empty() => return Storage::Unnamed,
-        None if is_local_volume => return Storage::Named(source),
-        None if mount["Type"] == "bind" => source,
-        Some(device) if is_local_volume && text(&driver["Options"]["o"]).contains("bind") => device,
-        _ => return Storage::Elsewhere,
-    };
-    if mount["ReadOnly"] == true { Storage::Elsewhere } else { Storage::HostPath(host_path) }
+    let binds_device = mount.driver_option("o").is_some_and(|options| options.contains("bind"));
+    match mount.driver_option("device") {
+        None if mount.source.is_empty() => Storage::Unnamed,
+        None => Storage::Named(&mount.source),
+        Some(device) if binds_device => host_path(device),
+        Some(_) => Storage::Elsewhere,
+    }
 }
 
-pub fn host_paths(spec: &Value) -> impl Iterator<Item = &str> {
-    snapshot::mounts(spec).iter().filter_map(|mount| match storage(mount) {
+pub fn host_paths(mounts: &[Mount]) -> impl Iterator<Item = &str> {
+    mounts.iter().filter_map(|mount| match storage(mount) {
         Storage::HostPath(path) => Some(path),
         _ => None,
     })
 }
 
 /// Returns whether a volume that a container has at `path` is an unnamed one on the disk: one of the spec, or of the image.
-pub fn is_unnamed_at(spec: &Value, path: &str) -> bool {
-    let declared = snapshot::mounts(spec).iter().find(|mount| snapshot::has_target(mount, path));
+pub fn is_unnamed_at(spec: &ServiceSpec, path: &str) -> bool {
+    let declared = spec.mounts().iter().find(|mount| mount.has_target(path));
     declared.is_none_or(|mount| storage(mount) == Storage::Unnamed)
 }
 

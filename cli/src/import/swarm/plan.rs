@@ -2,16 +2,14 @@
 
 use std::collections::BTreeSet;
 
-use proto::model::STACK_LABEL;
-use serde_json::Value;
-
 use super::data::{self, Data};
 use super::disks::Disks;
 use super::docker_service;
-use super::machines::{Machines, hostname};
-use super::snapshot::{self, Snapshot};
+use super::machines::Machines;
+use super::snapshot::Snapshot;
+use crate::import::api::node::Node;
+use crate::import::api::service::{Service, ServiceSpec};
 use crate::import::volumes::Transfer;
-use crate::import::{each_mut, items, tasks, text};
 
 /// A stack, or a service without one, together with all others that share a volume with it.
 pub type Step = Vec<Planned>;
@@ -22,9 +20,9 @@ pub struct Planned {
     pub unit: String,
     pub fate: Fate,
     /// As Docker has it.
-    pub source: Value,
+    pub source: Service,
     /// For this swarm: it refers to other objects by name.
-    pub spec: Value,
+    pub spec: ServiceSpec,
     /// The number of its tasks that run in Docker.
     pub running: usize,
     pub data: Data,
@@ -58,27 +56,33 @@ pub fn plan(docker: &Snapshot, ours: &Snapshot, machines: &Machines, disks: &Dis
 }
 
 /// Returns the spec as the user made it, with the names of its networks, and the ports that Docker has chosen.
-pub fn portable_spec(docker: &Snapshot, source: &Value) -> Value {
+pub fn portable_spec(docker: &Snapshot, source: &Service) -> ServiceSpec {
     let mut spec = docker_service::original_spec(source).clone();
     docker_service::forget_way_back(&mut spec);
 
-    spec["TaskTemplate"]["Networks"] = snapshot::attachments(&spec).into();
-    spec["Networks"] = Value::Null;
-    each_mut(&mut spec, "/TaskTemplate/Networks", |attachment| {
-        if let Some(network) = docker.networks.get(text(&attachment["Target"])) {
-            attachment["Target"] = network["Name"].clone();
+    spec.task.networks = spec.attachments().to_vec();
+    spec.legacy_networks.clear();
+    for attachment in &mut spec.task.networks {
+        if let Some(network) = docker.networks.get(&attachment.target) {
+            attachment.target.clone_from(&network.name);
         }
-    });
-    each_mut(&mut spec, "/TaskTemplate/ContainerSpec/Secrets", |grant| grant["SecretID"] = Value::Null);
-    each_mut(&mut spec, "/TaskTemplate/ContainerSpec/Configs", |grant| grant["ConfigID"] = Value::Null);
-    if !items(&source["Endpoint"]["Ports"]).is_empty() {
-        spec["EndpointSpec"]["Ports"] = source["Endpoint"]["Ports"].clone();
+    }
+
+    for secret in &mut spec.task.container.secrets {
+        secret.id.clear();
+    }
+    for config in &mut spec.task.container.configs {
+        config.id.clear();
+    }
+
+    if !source.endpoint.ports.is_empty() {
+        spec.endpoint.get_or_insert_default().ports.clone_from(&source.endpoint.ports);
     }
     spec
 }
 
-pub fn unit(source: &Value) -> &str {
-    source["Spec"]["Labels"][STACK_LABEL].as_str().unwrap_or(snapshot::name(source))
+pub fn unit(source: &Service) -> &str {
+    source.spec.stack().unwrap_or(source.name())
 }
 
 fn service(
@@ -86,25 +90,24 @@ fn service(
     ours: &Snapshot,
     machines: &Machines,
     disks: &Disks,
-    source: &Value,
+    source: &Service,
 ) -> Planned {
-    let name = snapshot::name(source);
+    let name = source.name();
     let mut planned = Planned {
         name: name.into(),
         unit: unit(source).into(),
         fate: Fate::Moves,
         source: source.clone(),
         spec: portable_spec(docker, source),
-        running: docker.tasks_of(source).filter(|task| tasks::is_running(task)).count(),
+        running: docker.tasks_of(source).filter(|task| task.is_running()).count(),
         data: Data::default(),
         placed: Vec::new(),
         notes: Vec::new(),
         obstacles: Vec::new(),
     };
 
-    let is_job = ["ReplicatedJob", "GlobalJob"].iter().any(|mode| planned.spec["Mode"][mode].is_object());
     match (docker_service::is_stopped(source), ours.service_named(name).is_some()) {
-        _ if is_job => planned.fate = Fate::Stays,
+        _ if planned.spec.is_job() => planned.fate = Fate::Stays,
         (true, true) => planned.fate = Fate::HasMoved,
         (true, false) => {
             planned.obstacles.push("an earlier import has stopped it: start it again with --undo".into());
@@ -122,9 +125,8 @@ fn service(
 /// A volume that tasks have on several nodes stays a separate one on each, as in Docker.
 fn place_volumes(step: &mut Step) {
     let all = named_transfers(step);
-    for planned in step.iter_mut().filter(|planned| !snapshot::is_global(&planned.spec)) {
-        let sources =
-            BTreeSet::from_iter(snapshot::mounts(&planned.spec).iter().map(|it| text(&it["Source"])));
+    for planned in step.iter_mut().filter(|planned| !planned.spec.is_global()) {
+        let sources = BTreeSet::from_iter(planned.spec.mounts().iter().map(|mount| mount.source.as_str()));
         let names = BTreeSet::from_iter(planned.data.named.iter().map(|transfer| transfer.name.as_str()));
 
         for &name in names.iter().filter(|name| sources.contains(*name)) {
@@ -148,34 +150,47 @@ pub(super) fn is_only_copy(name: &str, all: &BTreeSet<Transfer>) -> bool {
 
 impl Planned {
     fn translate_constraints(&mut self, docker: &Snapshot, machines: &Machines) {
-        let Self { spec, notes, obstacles, .. } = self;
-        each_mut(spec, "/TaskTemplate/Placement/Constraints", |constraint| {
-            let operator = if text(constraint).contains("==") { "==" } else { "!=" };
-            let Some((key, value)) = text(constraint).split_once(operator) else { return };
-            let key = key.trim().to_ascii_lowercase();
-            let value = value.trim();
+        let Some(mut placement) = self.spec.task.placement.take() else { return };
+        for constraint in &mut placement.constraints {
+            if let Some(translated) = self.translate_constraint(docker, machines, constraint) {
+                *constraint = translated;
+            }
+        }
+        self.spec.task.placement = Some(placement);
+    }
 
-            let is_meant = |node: &&Value| match key.as_str() {
-                "node.id" => node["ID"] == value,
-                "node.hostname" => hostname(node).eq_ignore_ascii_case(value),
-                _ => false,
-            };
-            if key.starts_with("engine.labels.") {
-                notes.push(format!("its constraint on {key} needs \"swarmd --label\" on the nodes"));
+    /// A node has another id in this swarm, and maybe another name. Returns `None` if the constraint stays.
+    fn translate_constraint(
+        &mut self,
+        docker: &Snapshot,
+        machines: &Machines,
+        constraint: &str,
+    ) -> Option<String> {
+        let operator = if constraint.contains("==") { "==" } else { "!=" };
+        let (key, value) = constraint.split_once(operator)?;
+        let key = key.trim().to_ascii_lowercase();
+        let value = value.trim();
+
+        if key.starts_with("engine.labels.") {
+            self.notes.push(format!("its constraint on {key} needs \"swarmd --label\" on the nodes"));
+        }
+
+        let is_meant = |node: &&Node| match key.as_str() {
+            "node.id" => node.id == value,
+            "node.hostname" => node.hostname().eq_ignore_ascii_case(value),
+            _ => false,
+        };
+        let [node] = Vec::from_iter(docker.nodes.iter().filter(is_meant))[..] else { return None };
+        let Some(machine) = machines.get(&node.id) else {
+            if operator == "==" {
+                let host = node.hostname();
+                self.obstacles.push(format!("it must run on {host}, which has not joined this swarm"));
             }
-            let [node] = Vec::from_iter(docker.nodes.iter().filter(is_meant))[..] else { return };
-            match machines.get(text(&node["ID"])) {
-                Some(machine) if key == "node.id" => {
-                    *constraint = format!("{key}{operator}{}", machine.node).into();
-                }
-                Some(machine) if machine.name != value => {
-                    *constraint = format!("{key}{operator}{}", machine.name).into();
-                }
-                None if operator == "==" => obstacles
-                    .push(format!("it must run on {}, which has not joined this swarm", hostname(node))),
-                _ => {}
-            }
-        });
+            return None;
+        };
+
+        let ours = if key == "node.id" { &machine.node } else { &machine.name };
+        (ours != value).then(|| format!("{key}{operator}{ours}"))
     }
 
     fn find_data(&mut self, docker: &Snapshot, machines: &Machines, disks: &Disks) {
@@ -189,21 +204,16 @@ impl Planned {
     fn note_shared_networks(&mut self, docker: &Snapshot) {
         let others =
             docker.services.iter().filter(|it| unit(it) != self.unit && !docker_service::is_stopped(it));
-        for target in
-            snapshot::attachments(&self.source["Spec"]).iter().map(|attachment| &attachment["Target"])
-        {
-            let Some(network) = docker.networks.get(text(target)).filter(|it| it["Driver"] == "overlay")
-            else {
-                continue;
-            };
-            let is_attached = |other: &&Value| {
-                snapshot::attachments(&other["Spec"]).iter().any(|it| it["Target"] == *target)
-            };
-            let sharing = Vec::from_iter(BTreeSet::from_iter(others.clone().filter(is_attached).map(unit)));
-            if !sharing.is_empty() {
+
+        for attachment in self.source.spec.attachments() {
+            let Some(network) = docker.networks.get(&attachment.target) else { continue };
+            let attached = others.clone().filter(|other| other.spec.is_attached_to(&attachment.target));
+            let sharing = Vec::from_iter(BTreeSet::from_iter(attached.map(unit)));
+
+            if network.driver == "overlay" && !sharing.is_empty() {
                 self.notes.push(format!(
                     "on network {}, it reaches {} only when both have moved",
-                    text(&network["Name"]),
+                    network.name,
                     sharing.join(", ")
                 ));
             }

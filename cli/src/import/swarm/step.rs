@@ -4,19 +4,19 @@ use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
-use proto::model::STACK_LABEL;
 use proto::wire::{CreateServiceRequest, ServiceSpec};
-use serde_json::Value;
 
+use super::docker_service;
 use super::keeper::{self, Keepers};
 use super::plan::{self, Planned};
 use super::verdict::{self, ImageSource};
-use super::{docker_service, snapshot};
 use crate::client::idempotent;
+use crate::import::api::service::Service;
+use crate::import::api::task::Task;
 use crate::import::placement::{Placed, Placement};
 use crate::import::signals::Signals;
 use crate::import::volumes::Copies;
-use crate::import::{Import, find, helper, images, tasks, text};
+use crate::import::{Import, find, helper, images, tasks};
 use crate::output::warning::{note, warn};
 
 /// The time for which the same tasks must run before their services count as moved.
@@ -55,11 +55,15 @@ pub async fn run(import: &Import, signals: &mut Signals, step: &[Planned]) -> Re
 }
 
 /// Removes this swarm's services with the names of Docker's `services`, and starts those again.
-pub async fn undo(import: &Import, services: &[&Value]) -> Result<()> {
+pub async fn undo(import: &Import, services: &[&Service]) -> Result<()> {
     let mut ours = Vec::new();
-    for name in services.iter().map(|service| snapshot::name(service)) {
-        let found = find(import.client.engine(), &["services", name]).await?;
-        ours.extend(found.filter(|it| snapshot::name(it) == name).map(|it| text(&it["ID"]).to_owned()));
+    for name in services.iter().map(|service| service.name()) {
+        // The API also finds a service by a prefix of its id.
+        if let Some(found) = find::<Service>(import.client.engine(), &["services", name]).await?
+            && found.name() == name
+        {
+            ours.push(found.id);
+        }
     }
 
     tasks::remove_services(import, &ours).await?;
@@ -134,9 +138,9 @@ async fn protect_unnamed(import: &Import, step: &[Planned], keepers: &mut Keeper
 
     // A new container has other volumes, which no keeper holds.
     for planned in step.iter().filter(|planned| !planned.data.endangered.is_empty()) {
-        let tasks = tasks::of_services(&import.docker, &[text(&planned.source["ID"])]).await?;
+        let tasks = tasks::of_services(&import.docker, &[&planned.source.id]).await?;
         let are_known =
-            tasks.iter().filter_map(tasks::container).all(|id| planned.data.seen_containers.contains(id));
+            tasks.iter().filter_map(Task::container_id).all(|id| planned.data.seen_containers.contains(id));
         ensure!(are_known, "Docker has replaced a task of {} meanwhile: try again", planned.name);
     }
     Ok(())
@@ -150,15 +154,15 @@ async fn stop_in_docker(import: &Import, step: &[Planned]) -> Result<()> {
     Ok(())
 }
 
-async fn until_stopped(import: &Import, services: impl Iterator<Item = &Value>) -> Result<()> {
-    let ids = Vec::from_iter(services.map(|service| text(&service["ID"])));
+async fn until_stopped(import: &Import, services: impl Iterator<Item = &Service>) -> Result<()> {
+    let ids = Vec::from_iter(services.map(|service| service.id.as_str()));
     import.until(async || Ok(tasks::all_ended(tasks::of_services(&import.docker, &ids).await?.iter()))).await
 }
 
-async fn start_in_docker(import: &Import, services: &[&Value]) -> Result<()> {
+async fn start_in_docker(import: &Import, services: &[&Service]) -> Result<()> {
     let mut stopped = Vec::new();
     for service in services {
-        stopped.push(import.docker.get(&["services", text(&service["ID"])]).json().await?);
+        stopped.push(import.docker.get(&["services", &service.id]).json().await?);
     }
     stopped.retain(docker_service::is_stopped);
 
@@ -190,7 +194,7 @@ async fn place(import: &Import, step: &[Planned]) -> Result<()> {
 
     for planned in step {
         for placement in planned.data.placements(&planned.spec) {
-            placement.record(import, text(&planned.spec["Labels"][STACK_LABEL])).await?;
+            placement.record(import, planned.spec.stack().unwrap_or_default()).await?;
         }
     }
     Ok(())
@@ -211,18 +215,17 @@ async fn until_stable(import: &Import, step: &[Planned], ids: &[&str]) -> Result
 
     let is_stable = async || {
         let tasks = tasks::of_services(import.client.engine(), ids).await?;
-        let running = tasks.iter().filter(|task| tasks::is_running(task));
-        let now = BTreeSet::from_iter(running.clone().map(|task| text(&task["ID"]).to_owned()));
+        let running = tasks.iter().filter(|task| task.is_running());
+        let now = BTreeSet::from_iter(running.clone().map(|task| task.id.clone()));
         if now != seen {
             seen = now;
             seen_since = Instant::now();
         }
 
         for (planned, id) in step.iter().zip(ids) {
-            let is_own = |task: &&Value| task["ServiceID"] == *id;
+            let is_own = |task: &&Task| task.service_id == *id;
             // This swarm may have fewer nodes.
-            let wanted =
-                if snapshot::is_global(&planned.spec) { planned.running.min(1) } else { planned.running };
+            let wanted = if planned.spec.is_global() { planned.running.min(1) } else { planned.running };
             let count = running.clone().filter(is_own).count();
             if count < wanted {
                 let trouble = tasks::trouble(tasks.iter().filter(is_own));

@@ -9,7 +9,7 @@ use super::machines::{self, Machines};
 use super::plan::{self, Step};
 use super::snapshot::Snapshot;
 use super::verdict;
-use crate::import::{Import, text};
+use crate::import::Import;
 use crate::output::warning::warn;
 
 const BESIDE_DOCKER: &str = "create one beside Docker's with \
@@ -29,7 +29,7 @@ impl Survey {
         ensure!(import.client.is_manager().await, "this node is not the manager of a swarm: {BESIDE_DOCKER}");
         let ours = Box::pin(Snapshot::read(import.client.engine(), "this node")).await?;
         ensure!(
-            docker.info["Swarm"]["NodeID"] != ours.info["Swarm"]["NodeID"],
+            docker.info.swarm.node_id != ours.info.swarm.node_id,
             "--from {from}: this is swarmd's socket, not Docker's"
         );
 
@@ -43,12 +43,10 @@ impl Survey {
     }
 
     pub fn warn_of_missing_nodes(&self) {
-        for node in self.docker.nodes.iter().filter(|node| !self.machines.contains_key(text(&node["ID"]))) {
-            let host = machines::hostname(node);
-            warn(format_args!(
-                "Docker's node {host} ({}) has not joined this swarm",
-                machines::address(node)
-            ));
+        for node in self.docker.nodes.iter().filter(|node| !self.machines.contains_key(&node.id)) {
+            let host = node.hostname();
+            let address = node.address();
+            warn(format_args!("Docker's node {host} ({address}) has not joined this swarm"));
         }
     }
 

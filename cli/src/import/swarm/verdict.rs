@@ -1,20 +1,21 @@
-//! Finds out whether this swarm can run each service, and prints the report. It changes nothing.
+//! Finds out whether this swarm can run each service, and writes the report. It changes nothing.
 
 use anyhow::Result;
+use docker_json::answer::to_value;
 use docker_json::read::{self, Object};
 use proto::stack::{DeployStackRequest, StackService, StackSpec};
 use proto::wire::{Annotations, Platform, SecretSpec, ServiceSpec};
-use serde_json::Value;
 
 use super::machines::Machines;
 use super::plan::{Fate, Planned, Step};
-use super::snapshot::{self, Snapshot};
+use super::snapshot::Snapshot;
 use super::{resources, secrets};
 use crate::client::Answer as _;
 use crate::client::refusal::Refusal;
 use crate::image_name;
+use crate::import::api::data::DataObject;
 use crate::import::volumes::Target;
-use crate::import::{Import, images, items, random_suffix, text};
+use crate::import::{Import, images, random_suffix};
 
 /// Where the nodes get a service's image.
 #[derive(PartialEq, Eq)]
@@ -34,26 +35,9 @@ pub async fn complete(
 ) -> Result<()> {
     for planned in step.iter_mut().filter(|it| it.fate == Fate::Moves && it.obstacles.is_empty()) {
         check_volumes(import, planned).await?;
+        check_secrets(docker, ours, machines, planned);
 
-        for secret in missing(planned, "Secret", &docker.secrets, &ours.secrets) {
-            if !secrets::is_readable(docker, machines, secret) {
-                planned.obstacles.push(format!(
-                    "secret {}: {}",
-                    snapshot::name(secret),
-                    resources::UNREADABLE
-                ));
-            }
-        }
-
-        let checked = async {
-            let (spec, source) = service_spec(import, planned).await?;
-            let mut notes = dry_run(import, docker, ours, planned, spec).await?;
-            if source == ImageSource::DockersManager {
-                notes.insert(0, "its image is copied from Docker, since no registry provides it".into());
-            }
-            anyhow::Ok(notes)
-        };
-        match Box::pin(checked).await {
+        match Box::pin(try_out(import, docker, ours, planned)).await {
             Ok(notes) => planned.notes.extend(notes),
             Err(error) => planned.obstacles.push(in_dockers_terms(&error)),
         }
@@ -76,7 +60,33 @@ async fn check_volumes(import: &Import, planned: &mut Planned) -> Result<()> {
     Ok(())
 }
 
-pub fn print(steps: &[Step]) -> Result<()> {
+fn check_secrets(docker: &Snapshot, ours: &Snapshot, machines: &Machines, planned: &mut Planned) {
+    for secret in missing_secrets(docker, ours, planned) {
+        if !secrets::is_readable(docker, machines, secret) {
+            planned.obstacles.push(format!("secret {}: {}", secret.spec.name, resources::UNREADABLE));
+        }
+    }
+}
+
+/// Asks the managers whether they would accept the service. Returns the notes for the report.
+async fn try_out(
+    import: &Import,
+    docker: &Snapshot,
+    ours: &Snapshot,
+    planned: &Planned,
+) -> Result<Vec<String>> {
+    let (spec, source) = service_spec(import, planned).await?;
+    let request = dry_run(docker, ours, planned, spec)?;
+
+    let mut notes = import.client.control().deploy_stack(request).await.answer()?.warnings;
+    if source == ImageSource::DockersManager {
+        notes.insert(0, "its image is copied from Docker, since no registry provides it".into());
+    }
+    Ok(notes)
+}
+
+pub fn report(steps: &[Step]) -> Vec<String> {
+    let mut lines = Vec::new();
     for planned in steps.iter().flatten() {
         let verdict = match planned.fate {
             Fate::HasMoved => "has moved",
@@ -84,22 +94,28 @@ pub fn print(steps: &[Step]) -> Result<()> {
             Fate::Moves if planned.obstacles.is_empty() => "can move",
             Fate::Moves => "cannot move",
         };
-        try_println!("{}: {verdict}", planned.name)?;
+        lines.push(format!("{}: {verdict}", planned.name));
 
         let details = if planned.obstacles.is_empty() {
             [planned.data.describe(), planned.notes.clone()].concat()
         } else {
             planned.obstacles.clone()
         };
-        details.iter().try_for_each(|line| try_println!("  {line}"))?;
+        lines.extend(details.iter().map(|line| format!("  {line}")));
     }
-    Ok(())
+    lines
+}
+
+/// Reads the spec as swarmd's own Docker API would, which refuses an unsupported setting by its name.
+fn read_spec(planned: &Planned) -> Result<ServiceSpec> {
+    let json = to_value(&planned.spec);
+    let spec = read::service_spec(&Object::new(&json)?, &ServiceSpec::default())?;
+    Ok(ServiceSpec { volume_group: planned.placed.clone(), ..spec })
 }
 
 /// It is an error if neither a registry nor Docker's manager has the image.
 pub(super) async fn service_spec(import: &Import, planned: &Planned) -> Result<(ServiceSpec, ImageSource)> {
-    let mut spec = read::service_spec(&Object::new(&planned.spec)?, &ServiceSpec::default())?;
-    spec.volume_group.clone_from(&planned.placed);
+    let mut spec = read_spec(planned)?;
     let task = spec.task.get_or_insert_default();
     import.images.set_login(task.container_mut())?;
 
@@ -132,50 +148,52 @@ fn align_platforms(listed: &mut Vec<Platform>, of_image: Vec<Platform>) {
     }
 }
 
-/// Tries the service out with the objects that it needs. Returns the warnings.
-async fn dry_run(
-    import: &Import,
+/// The dry run of a deploy of the service, together with the objects that it uses and this swarm lacks.
+fn dry_run(
     docker: &Snapshot,
     ours: &Snapshot,
     planned: &Planned,
     spec: ServiceSpec,
-) -> Result<Vec<String>> {
-    let is_attached = |network: &&Value| {
-        snapshot::attachments(&planned.spec).iter().any(|it| it["Target"] == network["Name"])
-    };
-    let networks = resources::missing_networks(docker, ours).filter(is_attached);
-    let networks =
-        networks.map(|network| read::network_spec(&Object::new(&resources::network_spec(network))?));
-    let configs = missing(planned, "Config", &docker.configs, &ours.configs).into_iter();
-    let stand_in = |secret: &Value| SecretSpec {
-        annotations: Some(Annotations { name: snapshot::name(secret).into(), ..Annotations::default() }),
-        data: b"unknown".into(),
-        ..SecretSpec::default()
-    };
+) -> Result<DeployStackRequest> {
+    let mut networks = Vec::new();
+    for network in resources::missing_networks(docker, ours) {
+        if planned.spec.is_attached_to(&network.name) {
+            networks.push(read::network_spec(&Object::new(&to_value(network.to_request()))?)?);
+        }
+    }
+
+    let mut configs = Vec::new();
+    for config in resources::missing(&docker.configs, &ours.configs) {
+        if planned.spec.task.container.configs.iter().any(|used| used.name == config.spec.name) {
+            configs.push(read::config_spec(&Object::new(&to_value(&config.spec))?)?);
+        }
+    }
+
     let services = vec![StackService { spec: Some(spec), ..StackService::default() }];
-    let request = DeployStackRequest {
+    Ok(DeployStackRequest {
         name: format!("import-{}", random_suffix()),
-        spec: Some(StackSpec { services, networks: networks.collect::<Result<_, _>>()? }),
-        secrets: missing(planned, "Secret", &docker.secrets, &ours.secrets)
-            .into_iter()
-            .map(stand_in)
-            .collect(),
-        configs: configs
-            .map(|config| read::config_spec(&Object::new(&config["Spec"])?))
-            .collect::<Result<_, _>>()?,
+        spec: Some(StackSpec { services, networks }),
+        secrets: missing_secrets(docker, ours, planned).into_iter().map(stand_in).collect(),
+        configs,
         dry_run: true,
         ..DeployStackRequest::default()
-    };
-    Ok(import.client.control().deploy_stack(request).await.answer()?.warnings)
+    })
 }
 
-/// The objects of one `kind` that the service uses and this swarm lacks.
-fn missing<'a>(planned: &Planned, kind: &str, theirs: &'a [Value], ours: &'a [Value]) -> Vec<&'a Value> {
-    let grants = items(&planned.spec["TaskTemplate"]["ContainerSpec"][format!("{kind}s")]);
-    let is_used = |object: &&Value| {
-        grants.iter().any(|grant| text(&grant[format!("{kind}Name")]) == snapshot::name(object))
-    };
-    resources::missing(theirs, ours).filter(is_used).collect()
+/// The secrets that the service uses and this swarm lacks.
+fn missing_secrets<'a>(docker: &'a Snapshot, ours: &'a Snapshot, planned: &Planned) -> Vec<&'a DataObject> {
+    let used = &planned.spec.task.container.secrets;
+    let missing = resources::missing(&docker.secrets, &ours.secrets);
+    missing.filter(|secret| used.iter().any(|used| used.name == secret.spec.name)).collect()
+}
+
+/// The report reads no secret's value.
+fn stand_in(secret: &DataObject) -> SecretSpec {
+    SecretSpec {
+        annotations: Some(Annotations { name: secret.spec.name.clone(), ..Annotations::default() }),
+        data: b"unknown".into(),
+        ..SecretSpec::default()
+    }
 }
 
 /// Names a refused field of the service as `docker service inspect` shows it.

@@ -1,4 +1,4 @@
-use serde_json::json;
+use serde_json::{Value, from_value, json};
 
 use super::*;
 
@@ -36,20 +36,20 @@ fn container(project: &str, service: &str, number: u64, mounts: &[&str]) -> Cont
         "com.docker.compose.container-number": number.to_string(),
     });
 
-    Container(json!({
+    let inspected = json!({
         "Name": format!("/{project}-{service}-{number}"),
         "State": { "Running": true },
         "Config": { "Labels": labels },
         "Mounts": Value::from_iter(mounts.iter().map(mount)),
-    }))
+    });
+    Container(from_value(inspected).unwrap())
 }
 
 /// Docker has the project's volumes `shop_data` and `shop_debug`, and the volume `nas` on a file server.
 fn plan_of(service: Service, containers: &[Container]) -> Plan {
     let own = json!({ "Driver": "local", "Labels": { PROJECT_LABEL: "shop" } });
     let nas = json!({ "Driver": "local", "Options": { "device": ":/export" } });
-    let volumes =
-        BTreeMap::from([("shop_data".into(), own.clone()), ("shop_debug".into(), own), ("nas".into(), nas)]);
+    let volumes = from_value(json!({ "shop_data": own, "shop_debug": own, "nas": nas })).unwrap();
     let machine =
         Machine { name: "a".into(), node: "1".into(), docker_node: String::new(), docker_root: "/d".into() };
 

@@ -1,7 +1,7 @@
 use std::collections::BTreeMap;
 
-use proto::model::{Slot, SlotMount};
-use serde_json::json;
+use proto::model::{STACK_LABEL, Slot, SlotMount};
+use serde_json::{Value, from_value, json};
 
 use super::*;
 use crate::import::swarm::disks::{Container, Disk};
@@ -18,12 +18,13 @@ struct Swarms {
 impl Swarms {
     fn new() -> Self {
         let node = |prefix: &str, name: &str| {
-            json!({
+            let node = json!({
                 "ID": format!("{prefix}{name}"),
                 "Spec": { "Availability": "active" },
                 "Description": { "Hostname": name },
                 "Status": { "State": "ready", "Addr": name },
-            })
+            });
+            from_value::<Node>(node).unwrap()
         };
         let of_nodes = ["a", "b"].map(|name| (name.into(), Ok(Disk::default()))).into();
 
@@ -44,16 +45,17 @@ impl Swarms {
             "Placement": { "Constraints": ["node.id != b"] },
         });
         let mode = json!({ "Replicated": { "Replicas": nodes.replace('-', "").len() } });
-        self.docker
-            .services
-            .push(json!({ "ID": name, "Spec": { "Name": name, "Mode": mode, "TaskTemplate": template } }));
+        let spec = json!({ "Name": name, "Mode": mode, "TaskTemplate": template });
+        self.docker.services.push(from_value(json!({ "ID": name, "Spec": spec })).unwrap());
 
         for (slot, node) in (1..).zip(nodes.chars()).filter(|(_, node)| *node != '-') {
             let id = format!("{name}.{slot}");
-            self.docker.tasks.push(json!({
+            let task = json!({
                 "ServiceID": name, "Slot": slot, "NodeID": node, "Spec": template, "DesiredState": "running",
                 "Status": { "State": "running", "ContainerStatus": { "ContainerID": id } },
-            }));
+            });
+            self.docker.tasks.push(from_value(task).unwrap());
+
             if let Some(Ok(disk)) = self.disks.of_nodes.get_mut(&node.to_string()) {
                 disk.containers
                     .insert(id, Container { image: "sha256:1".into(), generated: BTreeMap::new() });
@@ -112,7 +114,7 @@ fn services_that_share_a_volume_move_together_and_stay_with_it() {
     assert_eq!(places(&cache[0]), ["tmp@a", "tmp@b"]);
     assert!(cache[0].placed.is_empty());
     assert!(both.len() == 2 && both.iter().all(|planned| planned.placed == ["data"]));
-    assert_eq!(both[0].spec["TaskTemplate"]["Placement"]["Constraints"][0], "node.id!=new-b");
+    assert_eq!(both[0].spec.constraints()[0], "node.id!=new-b");
 }
 
 #[test]
@@ -150,13 +152,13 @@ fn the_volume_of_a_service_without_tasks_is_found_on_the_nodes() {
 #[test]
 fn the_volume_of_an_image_is_protected_and_copied_to_its_slot() {
     let mut swarms = Swarms::new().with("db", volume("pg"), "-b").with_image_volume();
-    swarms.docker.services[0]["Spec"]["TaskTemplate"]["ContainerSpec"]["Labels"][STACK_LABEL] = "shop".into();
+    swarms.docker.services[0].spec.task.container.labels.insert(STACK_LABEL.into(), "shop".into());
 
     let planned = swarms.only();
     let copy = SlotMount { service: "db".into(), slot: Slot(1), path: "/data".into() }.volume_name();
     assert_eq!(places(&planned), [format!("{copy}@b"), "pg@b".into()]);
     assert!(planned.data.endangered.values().any(|it| it.volumes.contains("db.2")));
-    assert_eq!(snapshot::mounts(&planned.spec).len(), 1);
+    assert_eq!(planned.spec.mounts().len(), 1);
 
     let unnamed = BTreeMap::from([("/data".into(), "db.2".into())]);
     assert_eq!(planned.data.way_back(&planned.spec), WayBack { node: "b".into(), unnamed });
@@ -167,7 +169,7 @@ fn a_service_without_a_stack_mounts_the_copies_by_name() {
     let planned = Swarms::new().with("db", bind("/dev/null"), "ab").with_image_volume().only();
 
     assert_eq!(places(&planned), ["db-data-1@a", "db-data-2@b"]);
-    assert_eq!(snapshot::mounts(&planned.spec)[1]["Source"], "db-data-{{.Task.Slot}}");
+    assert_eq!(planned.spec.mounts()[1].source, "db-data-{{.Task.Slot}}");
     assert_eq!(planned.data.way_back(&planned.spec), WayBack::default());
 }
 
@@ -181,7 +183,7 @@ fn a_task_stops_only_if_its_unnamed_volumes_are_safe() {
     assert!(unseen.only().obstacles.is_empty());
 
     let mut paused = Swarms::new().with("db", volume("pg"), "a").with_image_volume();
-    paused.docker.nodes[0]["Spec"]["Availability"] = "pause".into();
+    paused.docker.nodes[0].spec.availability = "pause".into();
     assert_refused(&paused.only(), "make that node active");
 }
 
