@@ -42,18 +42,25 @@ pub struct Import {
     has_helpers: Cell<bool>,
 }
 
+/// The state of something that the import waits for.
+enum Progress<T = ()> {
+    Done(T),
+    /// Says what is missing, for the error after the time limit.
+    Waiting(String),
+}
+
 impl Import {
     pub fn new(client: Client, docker: EngineApi, images: ImageOptions, timeout: Duration) -> Self {
         Self { client, docker, images, timeout, id: random_suffix(), has_helpers: Cell::new(false) }
     }
 
-    /// Calls `check` until it names nothing that is missing.
-    async fn until<T>(&self, mut check: impl AsyncFnMut() -> Result<Result<T, String>>) -> Result<T> {
+    /// Calls `check` until it is done, fails, or exceeds the time limit.
+    async fn until<T>(&self, mut check: impl AsyncFnMut() -> Result<Progress<T>>) -> Result<T> {
         let start = Instant::now();
         loop {
             match Box::pin(check()).await? {
-                Ok(found) => return Ok(found),
-                Err(missing) => ensure!(
+                Progress::Done(found) => return Ok(found),
+                Progress::Waiting(missing) => ensure!(
                     start.elapsed() < self.timeout,
                     "after {} (--timeout), {missing}",
                     crate::units::exact(self.timeout)

@@ -17,7 +17,7 @@ use super::api::node::Info;
 use super::api::service::{Service, ServiceSpec};
 use super::api::task::Task;
 use super::machine::Machine;
-use super::{Import, random_suffix, tasks};
+use super::{Import, Progress, random_suffix, tasks};
 use crate::client::engine_api::{EngineApi, frames};
 use crate::command::image::swarm;
 
@@ -76,8 +76,10 @@ impl Helper {
             let trouble = tasks::trouble(tasks.iter());
             ensure!(trouble.is_empty(), "its task does not run{trouble}");
 
-            let container = tasks.iter().find(|task| task.is_running()).and_then(Task::container_id);
-            Ok(container.map(str::to_owned).ok_or_else(|| "its task does not run".to_owned()))
+            match tasks.iter().find(|task| task.is_running()).and_then(Task::container_id) {
+                Some(id) => Ok(Progress::Done(id.to_owned())),
+                None => Ok(Progress::Waiting("its task does not run".into())),
+            }
         };
         let container = import.until(running).await?;
         Ok(Self { api, service, container })

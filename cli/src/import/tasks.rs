@@ -4,9 +4,9 @@ use anyhow::Result;
 use docker_json::answer::to_value;
 use serde_json::{Value, json};
 
-use super::Import;
 use super::api::service::{Created, Service, ServiceSpec};
 use super::api::task::Task;
+use super::{Import, Progress};
 use crate::client::engine_api::EngineApi;
 
 /// Returns the id.
@@ -44,11 +44,10 @@ pub async fn remove_services(import: &Import, ids: &[String]) -> Result<()> {
     import.until(have_ended).await
 }
 
-/// The error names a task that may still run.
-pub fn all_ended<'a>(mut tasks: impl Iterator<Item = &'a Task>) -> Result<(), String> {
+pub(super) fn all_ended<'a>(mut tasks: impl Iterator<Item = &'a Task>) -> Progress {
     match tasks.find(|task| task.may_run()) {
-        Some(task) => Err(format!("task {} has not stopped", task.id)),
-        None => Ok(()),
+        Some(task) => Progress::Waiting(format!("task {} has not stopped", task.id)),
+        None => Progress::Done(()),
     }
 }
 

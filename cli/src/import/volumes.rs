@@ -12,7 +12,7 @@ use super::api::mount::Mount;
 use super::files::{self, Space};
 use super::helper::Helper;
 use super::machine::Machine;
-use super::{Import, find};
+use super::{Import, Progress, find};
 use crate::client::engine_api;
 use crate::output::warning::note;
 use crate::units;
@@ -118,8 +118,10 @@ impl Copies {
         for Transfer { machine, name, .. } in &self.created {
             let api = machine.api(&import.client);
             let remove = async || match api.delete(&["volumes", name]).call().await {
-                Err(error) if !engine_api::is_not_found(&error) => Ok(Err(format!("{error:#}"))),
-                _ => Ok(Ok(())),
+                Err(error) if !engine_api::is_not_found(&error) => {
+                    Ok(Progress::Waiting(format!("{error:#}")))
+                }
+                _ => Ok(Progress::Done(())),
             };
             import.until(remove).await?;
         }

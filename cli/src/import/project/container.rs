@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use crate::import::api::engine::{Inspected, Summary};
-use crate::import::{Import, find};
+use crate::import::{Import, Progress, find};
 use crate::output::warning::{note, warn};
 
 pub const PROJECT_LABEL: &str = "com.docker.compose.project";
@@ -159,9 +159,9 @@ async fn until_checked(import: &Import, container: &Saved) -> Result<()> {
     let is_checked = async || {
         let found = inspect(import, &container.id).await?.unwrap_or_default();
         if found.state.running && found.state.health.status == "starting" {
-            return Ok(Err(format!("{} is not healthy", container.name)));
+            return Ok(Progress::Waiting(format!("{} is not healthy", container.name)));
         }
-        Ok(Ok(()))
+        Ok(Progress::Done(()))
     };
     import.until(is_checked).await
 }

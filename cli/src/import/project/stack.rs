@@ -6,7 +6,7 @@ use proto::stack::RemoveStackRequest;
 
 use crate::client::idempotent;
 use crate::import::api::task::Task;
-use crate::import::{Import, tasks};
+use crate::import::{Import, Progress, tasks};
 use crate::progress::rollout;
 
 /// A stack of Docker's client has only its services.
@@ -27,7 +27,7 @@ pub async fn remove(import: &Import, name: &str) -> Result<()> {
 
     let is_gone = async || {
         if exists(import, name).await? {
-            return Ok(Err(format!("stack {name} is not removed")));
+            return Ok(Progress::Waiting(format!("stack {name} is not removed")));
         }
 
         let all: Vec<Task> = import.client.engine().get(&["tasks"]).json().await?;

@@ -12,7 +12,7 @@ use crate::import::api::mount::Mount;
 use crate::import::api::service::{Service, ServiceSpec};
 use crate::import::api::task::Task;
 use crate::import::machine::Machine;
-use crate::import::{Import, is_generated, random_suffix, tasks};
+use crate::import::{Import, Progress, is_generated, random_suffix, tasks};
 use crate::output::warning::warn;
 
 /// The keepers that one step has created.
@@ -37,9 +37,12 @@ impl Keepers {
             let tasks = tasks::of_services(&import.docker, &[&id]).await?;
             match tasks.first().map(|task| task.status.state.as_str()) {
                 // A task that gets no container is rejected instead.
-                Some("failed") => Ok(Ok(())),
+                Some("failed") => Ok(Progress::Done(())),
                 Some("rejected") => bail!("Docker has rejected the task{}", tasks::trouble(tasks.iter())),
-                _ => Ok(Err(format!("Docker has not created the container{}", tasks::trouble(tasks.iter())))),
+                _ => Ok(Progress::Waiting(format!(
+                    "Docker has not created the container{}",
+                    tasks::trouble(tasks.iter())
+                ))),
             }
         };
         import.until(has_container).await.with_context(|| {
@@ -61,9 +64,13 @@ pub async fn hand_back(import: &Import, service: &Service) -> Result<()> {
     let has_container = async || {
         let tasks = tasks::of_services(&import.docker, &[&service.id]).await?;
         if tasks.iter().any(holds_by_name) {
-            return Ok(Ok(()));
+            return Ok(Progress::Done(()));
         }
-        Ok(Err(format!("Docker has not started {}{}", service.name(), tasks::trouble(tasks.iter()))))
+        Ok(Progress::Waiting(format!(
+            "Docker has not started {}{}",
+            service.name(),
+            tasks::trouble(tasks.iter())
+        )))
     };
     import.until(has_container).await?;
 

@@ -16,7 +16,7 @@ use crate::import::api::task::Task;
 use crate::import::placement::{Placed, Placement};
 use crate::import::signals::Signals;
 use crate::import::volumes::Copies;
-use crate::import::{Import, find, helper, images, tasks};
+use crate::import::{Import, Progress, find, helper, images, tasks};
 use crate::output::warning::{note, warn};
 
 /// The time for which the same tasks must run before their services count as moved.
@@ -229,14 +229,17 @@ async fn until_stable(import: &Import, step: &[Planned], ids: &[&str]) -> Result
             let count = running.clone().filter(is_own).count();
             if count < wanted {
                 let trouble = tasks::trouble(tasks.iter().filter(is_own));
-                return Ok(Err(format!("{count} of the {wanted} tasks of {} run{trouble}", planned.name)));
+                return Ok(Progress::Waiting(format!(
+                    "{count} of the {wanted} tasks of {} run{trouble}",
+                    planned.name
+                )));
             }
         }
 
         if seen_since.elapsed() < STABLE_FOR {
-            return Ok(Err(format!("tasks still restart{}", tasks::trouble(tasks.iter()))));
+            return Ok(Progress::Waiting(format!("tasks still restart{}", tasks::trouble(tasks.iter()))));
         }
-        Ok(Ok(()))
+        Ok(Progress::Done(()))
     };
     import.until(is_stable).await
 }
