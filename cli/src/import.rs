@@ -6,6 +6,8 @@
 
 mod api;
 mod files;
+#[cfg(test)]
+mod fixtures;
 pub mod helper;
 mod host_paths;
 mod images;

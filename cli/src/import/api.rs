@@ -62,3 +62,6 @@ fn take_field<T: DeserializeOwned + Default, E: Error>(fields: &mut Fields, key:
 fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
 }
+
+#[cfg(test)]
+mod tests;

@@ -7,6 +7,8 @@ pub mod compose_file;
 mod data;
 mod disks;
 pub mod docker_service;
+#[cfg(test)]
+mod fixtures;
 mod keeper;
 mod machines;
 mod mounts;

@@ -114,3 +114,6 @@ fn take_networks(attachments: &mut [Attachment], service: &mut Value, declaratio
         }
     }
 }
+
+#[cfg(test)]
+mod tests;

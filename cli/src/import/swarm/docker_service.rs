@@ -148,40 +148,4 @@ async fn update(docker: &EngineApi, service: &Service, spec: &ServiceSpec) -> Re
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_the_constraint_that_the_way_back_has_added_is_forgotten() {
-        for own in ["node.role==worker", "node.id==a"] {
-            let mut original = ServiceSpec::default();
-            original.add_constraint(own.into());
-
-            let mut spec = original.clone();
-            return_to(&mut spec, "a");
-            return_to(&mut spec, "a");
-            assert!(spec.constraints().contains(&"node.id==a".into()));
-
-            forget_way_back(&mut spec);
-            assert_eq!(spec, original);
-        }
-    }
-
-    #[test]
-    fn unnamed_volumes_return_by_name_and_count_as_unnamed_in_the_next_import() {
-        let mut spec = ServiceSpec::default();
-        spec.task.container.mounts.push(Mount::volume("", "/cache/").read_only());
-        let shown = |spec: &ServiceSpec| {
-            Vec::from_iter(spec.mounts().iter().map(|mount| format!("{}:{}", mount.source, mount.target)))
-        };
-
-        let unnamed = BTreeMap::from([("/cache".into(), "c1".into()), ("/data".into(), "d1".into())]);
-        mount_by_name(&mut spec, &unnamed);
-        mount_by_name(&mut spec, &unnamed);
-        assert_eq!(shown(&spec), ["c1:/cache/", "d1:/data"]);
-
-        forget_names(&mut spec);
-        assert_eq!(shown(&spec), [":/cache/"]);
-        assert!(spec.mounts()[0].read_only);
-    }
-}
+mod tests;

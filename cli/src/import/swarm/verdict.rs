@@ -207,24 +207,4 @@ fn in_dockers_terms(error: &anyhow::Error) -> String {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_service_gets_the_platforms_that_a_deploy_would_list() {
-        let platforms = |names: &[&str]| {
-            Vec::from_iter(
-                names.iter().map(|name| Platform { architecture: (*name).into(), os: "linux".into() }),
-            )
-        };
-        for (in_docker, expected) in [
-            (&[][..], &["amd64", "arm64"][..]),
-            (&["arm64", "unknown", "amd64"], &["amd64", "arm64"]),
-            (&["arm64"], &["arm64"]),
-        ] {
-            let mut listed = platforms(in_docker);
-            align_platforms(&mut listed, platforms(&["amd64", "arm64"]));
-            assert_eq!(listed, platforms(expected));
-        }
-    }
-}
+mod tests;

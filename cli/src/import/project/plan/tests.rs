@@ -1,6 +1,7 @@
 use serde_json::{Value, from_value, json};
 
 use super::*;
+use crate::import::fixtures::recorded;
 
 const GENERATED: &str = "0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef";
 
@@ -50,24 +51,75 @@ fn plan_of(service: Service, containers: &[Container]) -> Plan {
     let own = json!({ "Driver": "local", "Labels": { PROJECT_LABEL: "shop" } });
     let nas = json!({ "Driver": "local", "Options": { "device": ":/export" } });
     let volumes = from_value(json!({ "shop_data": own, "shop_debug": own, "nas": nas })).unwrap();
+    plan_with("shop", service, containers, &volumes)
+}
+
+/// Docker runs the recorded project `blog`.
+fn recorded_plan(project: &str, service: Service) -> Plan {
+    let containers = Vec::from_iter(recorded("containers").into_iter().map(Container));
+    let volumes = recorded::<Volume>("volumes").into_iter().map(|volume| (volume.name.clone(), volume));
+    plan_with(project, service, &containers, &volumes.collect())
+}
+
+fn plan_with(
+    project: &str,
+    service: Service,
+    containers: &[Container],
+    volumes: &BTreeMap<String, Volume>,
+) -> Plan {
     let machine =
         Machine { name: "a".into(), node: "1".into(), docker_node: String::new(), docker_root: "/d".into() };
 
     let real_path = |path: &str| (path != "/missing").then(|| PathBuf::from(path.replace("/link", "/srv")));
     let folders = [PathBuf::from("/srv/shop")];
     plan(&View {
-        project: "shop",
+        project,
         machine: &machine,
         services: &[service],
         folders: &folders,
         containers,
-        volumes: &volumes,
+        volumes,
         real_path: &real_path,
     })
 }
 
 fn slot_mount(path: &str) -> SlotMount {
     SlotMount { service: "shop_db".into(), slot: Slot(1), path: path.into() }
+}
+
+#[test]
+fn the_report_names_the_copies_and_the_changed_variables() {
+    let mut service = db(&[(MountType::Volume, "blog_data", "/data"), (MountType::Volume, "", "/cache")]);
+    service.container.env = vec!["A=2".into()];
+
+    let plan = recorded_plan("blog", service);
+
+    assert_eq!(plan.obstacles, [""; 0]);
+    assert_eq!(
+        plan.notes,
+        [
+            "volume blog_data is copied",
+            "the unnamed volume of blog-db-1 at /cache is copied",
+            "db gets other values than it has in Docker for A"
+        ]
+    );
+}
+
+#[test]
+fn a_container_is_saved_with_its_restart_policy() {
+    let plan = recorded_plan("blog", db(&[(MountType::Volume, "blog_data", "/data")]));
+
+    let [saved] = &plan.containers[..] else { panic!("expected one container") };
+    assert_eq!(saved.name, "blog-db-1");
+    assert!(saved.was_running);
+    assert_eq!(saved.restart_policy, json!({ "Name": "on-failure", "MaximumRetryCount": 3 }));
+}
+
+#[test]
+fn a_project_that_docker_lacks_cannot_move() {
+    let plan = recorded_plan("other", db(&[(MountType::Volume, "other_data", "/data")]));
+
+    assert!(plan.obstacles[0].starts_with("Docker has no containers and no volumes of a project other"));
 }
 
 #[test]
