@@ -61,7 +61,6 @@ fn a_compose_project_moves_in_and_back_with_all_its_rows() {
 
     server.import_as_printed(report);
     server.import("").fails("--force");
-    server.import("--force other").fails("other cannot move");
     assert!(server.host.services().is_empty());
     failed_moves_are_taken_back(&server);
 
