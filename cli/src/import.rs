@@ -1,6 +1,7 @@
 //! Moves what Docker runs into this swarm, on the same machines. See `docs/internals/import.md`.
 //!
-//! `swarm` moves the services of a Docker swarm, and `project` a project of Compose. The other modules serve both.
+//! `swarm` moves the services of a Docker swarm, and `project` a project of Compose. The other modules serve
+//! both.
 //!
 //! Invariant: no data of Docker's is deleted, and a move that fails starts Docker's containers again.
 

@@ -6,7 +6,8 @@ use super::helper::Helper;
 use crate::output::warning::warn;
 use crate::units;
 
-/// Prints the size of `$1` in KiB, and the number and size of the free blocks at `$2`. Files may vanish meanwhile.
+/// Prints the size of `$1` in KiB, and the number and size of the free blocks at `$2`. Files may vanish
+/// meanwhile.
 const MEASURE: &str = r#"echo $(du -sk "$1" 2>/dev/null | cut -f 1) $(stat -f -c '%a %S' "$2")"#;
 
 /// Copies the content of `$1` into `$2`, and prints the first complaint about an extended attribute. Without
@@ -26,7 +27,8 @@ pub struct Space {
 }
 
 impl Space {
-    /// Returns the size of the directory `source` in bytes. Fails if it does not fit at `target` with the earlier ones.
+    /// Returns the size of the directory `source` in bytes. Fails if it does not fit at `target` with the
+    /// earlier ones.
     pub async fn reserve(&mut self, helper: &Helper, source: &str, target: &str) -> Result<u64> {
         let output = String::from_utf8(helper.run(MEASURE, &[source, target]).await?)?;
         let numbers = output.split_whitespace().map(str::parse).collect::<Result<Vec<u64>, _>>();
@@ -45,7 +47,8 @@ impl Space {
     }
 }
 
-/// Copies the files of `volume` with their owners, modes, times, links and attributes. They are on disk afterwards.
+/// Copies the files of `volume` with their owners, modes, times, links and attributes. They are on disk
+/// afterwards.
 pub async fn copy(helper: &Helper, volume: &str, source: &str, target: &str) -> Result<()> {
     let complaint = helper.run(COPY, &[source, target]).await?;
     if !complaint.is_empty() {

@@ -8,8 +8,8 @@ use anyhow::Result;
 use super::api::mount::Mount;
 use super::helper::Helper;
 
-/// Prints the number of each of the `$1` mounts that is neither a file nor a directory, or is not on a local disk. `stat`
-/// cannot tell FUSE file systems apart, so they count as local.
+/// Prints the number of each of the `$1` mounts that is neither a file nor a directory, or is not on a local
+/// disk. `stat` cannot tell FUSE file systems apart, so they count as local.
 const FIND_DATALESS: &str = r#"
 for number in $(seq "$1"); do
     [ -d "/paths/$number" ] || [ -f "/paths/$number" ] || { echo "$number"; continue; }
@@ -42,7 +42,8 @@ pub fn mounts(paths: &BTreeSet<String>) -> impl Iterator<Item = Mount> {
     numbered.map(|(number, path)| Mount::bind(path, &format!("/paths/{number}")).read_only().non_recursive())
 }
 
-/// Returns those `paths` that are sockets, devices, or on a network file system, although their names do not show it.
+/// Returns those `paths` that are sockets, devices, or on a network file system, although their names do not
+/// show it.
 pub async fn without_data(helper: &Helper, paths: &BTreeSet<String>) -> Result<BTreeSet<String>> {
     let count = doubtful(paths).count().to_string();
     let output = String::from_utf8(helper.run(FIND_DATALESS, &[&count]).await?)?;

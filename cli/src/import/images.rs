@@ -20,8 +20,8 @@ pub async fn resolve(import: &Import, task: &TaskSpec, image: &str) -> Result<Re
     Box::pin(import.client.node().resolve_image(request)).await.answer()
 }
 
-/// Copies the image that Docker knows as `reference`, and lets this swarm hold it under the name that `task` uses. The copy
-/// has another digest, so `task` gets that one.
+/// Copies the image that Docker knows as `reference`, and lets this swarm hold it under the name that `task`
+/// uses. The copy has another digest, so `task` gets that one.
 pub async fn copy(import: &Import, reference: &str, task: &mut TaskSpec) -> Result<()> {
     let name = task.container_mut().image.split('@').next().unwrap_or_default().to_owned();
     note(format_args!("copying image {name}"));

@@ -1,7 +1,7 @@
 //! Moves a project that Compose runs on this machine's dockerd.
 //!
-//! `survey` observes both daemons, `plan` decides, and `move_in` carries the plan out. `undo` follows the `record` that the move
-//! has left in Docker.
+//! `survey` observes both daemons, `plan` decides, and `move_in` carries the plan out. `undo` follows the
+//! `record` that the move has left in Docker.
 
 mod container;
 mod copy_back;

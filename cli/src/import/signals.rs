@@ -33,7 +33,8 @@ impl Signals {
         })
     }
 
-    /// Runs `work` until SIGINT, SIGTERM or SIGHUP arrives. The error then has the exit code that a shell would report.
+    /// Runs `work` until SIGINT, SIGTERM or SIGHUP arrives. The error then has the exit code that a shell
+    /// would report.
     pub async fn unless_stopped<T>(&mut self, work: impl Future<Output = Result<T>>) -> Result<T> {
         let hangup = async {
             match &mut self.hangup {
@@ -66,7 +67,8 @@ impl Signals {
 
     /// Returns whether the user agrees to what the sentence `announcement` says.
     pub async fn confirm(&mut self, announcement: String) -> Result<bool> {
-        // A read from the terminal cannot be cancelled, and the runtime would wait for a blocking task of its own.
+        // A read from the terminal cannot be cancelled, and the runtime would wait for a blocking task of its
+        // own.
         let (sender, answer) = oneshot::channel();
         std::thread::spawn(move || sender.send(confirm::ask(&announcement)));
 

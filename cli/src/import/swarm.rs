@@ -1,7 +1,8 @@
 //! Moves the services of a Docker swarm.
 //!
-//! Both swarms serve Docker's API, so one `snapshot` reads either, and `disks` adds what only the machines know. `plan` groups
-//! Docker's services into *steps*, `verdict` asks the managers about each, and `step` carries one out.
+//! Both swarms serve Docker's API, so one `snapshot` reads either, and `disks` adds what only the machines
+//! know. `plan` groups Docker's services into *steps*, `verdict` asks the managers about each, and `step`
+//! carries one out.
 
 pub mod compose_file;
 mod data;

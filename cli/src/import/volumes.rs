@@ -17,7 +17,8 @@ use crate::client::engine_api;
 use crate::output::warning::note;
 use crate::units;
 
-/// Fails unless `$1` is the plain directory of one of Docker's volumes, and another one than `$2`. `$3` is its path on the machine.
+/// Fails unless `$1` is the plain directory of one of Docker's volumes, and another one than `$2`. `$3` is
+/// its path on the machine.
 const CHECK: &str = r#"
 [ -d "$1" ] && ! [ "$1" -ef "$2" ] || { echo "$3 does not exist: see --docker-root" >&2; exit 1; }
 ! grep -qs '"MountDevice":"[^"]' "$1/../opts.json" ||

@@ -97,8 +97,8 @@ impl Container {
     }
 }
 
-/// Stops dependents before their dependencies, each container with its own signal and grace period. `containers` are in the
-/// order of their depths.
+/// Stops dependents before their dependencies, each container with its own signal and grace period.
+/// `containers` are in the order of their depths.
 pub async fn stop_all(import: &Import, containers: &[Saved]) -> Result<()> {
     let stop = async |container: &Saved| {
         if container.was_running {
@@ -118,7 +118,8 @@ pub async fn stop_all(import: &Import, containers: &[Saved]) -> Result<()> {
     Ok(())
 }
 
-/// Restores the restart policies, and starts the containers that ran. One that fails does not keep the others down.
+/// Restores the restart policies, and starts the containers that ran. One that fails does not keep the others
+/// down.
 pub async fn start_all(import: &Import, containers: &[Saved]) -> Result<()> {
     let mut outcome = Ok(());
     let mut dependencies: &[Saved] = &[];

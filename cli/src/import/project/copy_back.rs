@@ -47,7 +47,8 @@ impl<'a> CopyBack<'a> {
         Ok(Self { helper, volumes })
     }
 
-    /// Nothing may write to the volumes on either side. Docker's volumes change only when all copies are on disk.
+    /// Nothing may write to the volumes on either side. Docker's volumes change only when all copies are on
+    /// disk.
     pub async fn run(self, import: &Import) -> Result<()> {
         for &(copy, bytes) in &self.volumes {
             note(format_args!("copying volume {} ({}) back", copy.name, units::size(bytes)));

@@ -1,4 +1,5 @@
-//! Gives each service the version of its image that Docker has. After a year, the tag may mean a version that cannot read the data.
+//! Gives each service the version of its image that Docker has. After a year, the tag may mean a version that
+//! cannot read the data.
 
 use anyhow::{Context as _, Result};
 use proto::wire::TaskSpec;
@@ -17,8 +18,8 @@ pub enum ImageSource {
     Docker(String),
 }
 
-/// `running` is the id of the image that the service's container has. Without a container, the name decides: first in Docker, as
-/// `docker compose up` would, and then in the registry.
+/// `running` is the id of the image that the service's container has. Without a container, the name decides:
+/// first in Docker, as `docker compose up` would, and then in the registry.
 pub async fn choose(import: &Import, task: &mut TaskSpec, running: Option<&str>) -> Result<ImageSource> {
     import.images.set_login(task.container_mut())?;
     let name = task.container_mut().image.clone();

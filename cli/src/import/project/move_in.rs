@@ -57,7 +57,8 @@ pub async fn run(import: &Import, signals: &mut Signals, project: &Project, mut 
     Err(error)
 }
 
-/// A signal does not interrupt the stop or the request to deploy. The daemons would finish either behind the back of `take_back`.
+/// A signal does not interrupt the stop or the request to deploy. The daemons would finish either behind the
+/// back of `take_back`.
 async fn advance(
     import: &Import,
     signals: &mut Signals,

@@ -1,6 +1,7 @@
 //! Decides what becomes of a project's containers and data. It is pure.
 //!
-//! Invariant: each volume and writable path of a container reaches the task that replaces it, or the project cannot move.
+//! Invariant: each volume and writable path of a container reaches the task that replaces it, or the project
+//! cannot move.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};

@@ -1,7 +1,8 @@
-//! Stores in Docker what `--undo` needs. The labels of a container cannot change, so two empty volumes carry it.
+//! Stores in Docker what `--undo` needs. The labels of a container cannot change, so two empty volumes carry
+//! it.
 //!
-//! Invariant: the record exists while the import has a container stopped, and it counts as copied only while this swarm's
-//! volumes are complete and at least as new as Docker's.
+//! Invariant: the record exists while the import has a container stopped, and it counts as copied only while
+//! this swarm's volumes are complete and at least as new as Docker's.
 
 use anyhow::{Context as _, Result};
 use docker_json::answer::volume::Volume;

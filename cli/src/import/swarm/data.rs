@@ -1,6 +1,7 @@
 //! The data of one of Docker's services: where it is, and how it gets into this swarm. It is pure.
 //!
-//! Invariant: data that a task uses is copied or keeps its node. If the import cannot see it, that is an obstacle.
+//! Invariant: data that a task uses is copied or keeps its node. If the import cannot see it, that is an
+//! obstacle.
 
 mod search;
 
@@ -23,7 +24,8 @@ pub struct Data {
     pub unnamed: Vec<Unnamed>,
     /// The writable host paths of its slots, with their machines.
     pub host_paths: Vec<(SlotMount, Machine)>,
-    /// The unnamed volumes that Docker would delete with the service's tasks, including those of earlier tasks.
+    /// The unnamed volumes that Docker would delete with the service's tasks, including those of earlier
+    /// tasks.
     pub endangered: BTreeMap<Machine, Endangered>,
     /// The ids of all containers whose mounts are known.
     pub seen_containers: BTreeSet<String>,

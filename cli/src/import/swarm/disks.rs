@@ -1,4 +1,5 @@
-//! Observes what Docker's API tells no manager: the volumes of each machine, and the real mounts of the tasks' containers.
+//! Observes what Docker's API tells no manager: the volumes of each machine, and the real mounts of the
+//! tasks' containers.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -24,7 +25,8 @@ const READ_CONTAINERS: &str = r#"for id; do cat "/containers/$id/config.v2.json"
 pub struct Disks {
     /// By the id of Docker's node. The error says why the machine could not be read.
     pub of_nodes: BTreeMap<String, Result<Disk, String>>,
-    /// The paths of the volumes that an image declares. It has the images of Docker's manager that tasks on other machines run.
+    /// The paths of the volumes that an image declares. It has the images of Docker's manager that tasks on
+    /// other machines run.
     pub image_volumes: BTreeMap<String, Vec<String>>,
 }
 

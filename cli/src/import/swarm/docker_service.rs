@@ -11,15 +11,18 @@ use crate::client::engine_api::EngineApi;
 use crate::import::api::mount::Mount;
 use crate::import::api::service::{Service, ServiceSpec};
 
-/// The label of a stopped service. Its value is the id of the node that has its data, if there is one such node.
+/// The label of a stopped service. Its value is the id of the node that has its data, if there is one such
+/// node.
 const STOPPED_LABEL: &str = "swarmd.imported";
 /// The label of a stopped service with [`WayBack::unnamed`] as JSON.
 const UNNAMED_LABEL: &str = "swarmd.imported.volumes";
-/// The label of a mount by which a service has got an unnamed volume back. Its value says who had declared that volume.
+/// The label of a mount by which a service has got an unnamed volume back. Its value says who had declared
+/// that volume.
 const RESTORED_LABEL: &str = "swarmd.unnamed";
 const BY_IMAGE: &str = "image";
 const BY_SERVICE: &str = "service";
-/// The label of a service that was started again. Its value is the constraint that brings its tasks back to their data.
+/// The label of a service that was started again. Its value is the constraint that brings its tasks back to
+/// their data.
 const CONSTRAINT_LABEL: &str = "swarmd.imported.constraint";
 
 /// The node and the volumes at which Docker's service finds its data again.

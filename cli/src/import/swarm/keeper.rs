@@ -1,7 +1,8 @@
 //! Keeps Docker from deleting the unnamed volumes of a service's tasks.
 //!
-//! Docker deletes such a volume with its container, unless another container refers to it. A *keeper* is a service in Docker's
-//! swarm whose only container does. Its command does not exist, so it needs nothing of its image, and nothing ever runs.
+//! Docker deletes such a volume with its container, unless another container refers to it. A *keeper* is a
+//! service in Docker's swarm whose only container does. Its command does not exist, so it needs nothing of
+//! its image, and nothing ever runs.
 
 use anyhow::{Context as _, Result, bail};
 

@@ -41,7 +41,8 @@ pub fn host_paths(mounts: &[Mount]) -> impl Iterator<Item = &str> {
     })
 }
 
-/// Returns whether a volume that a container has at `path` is an unnamed one on the disk: one of the spec, or of the image.
+/// Returns whether a volume that a container has at `path` is an unnamed one on the disk: one of the spec, or
+/// of the image.
 pub fn is_unnamed_at(spec: &ServiceSpec, path: &str) -> bool {
     let declared = spec.mounts().iter().find(|mount| mount.has_target(path));
     declared.is_none_or(|mount| storage(mount) == Storage::Unnamed)

@@ -55,7 +55,8 @@ pub fn plan(docker: &Snapshot, ours: &Snapshot, machines: &Machines, disks: &Dis
     steps
 }
 
-/// Returns the spec as the user made it, with the names of its networks, and the ports that Docker has chosen.
+/// Returns the spec as the user made it, with the names of its networks, and the ports that Docker has
+/// chosen.
 pub fn portable_spec(docker: &Snapshot, source: &Service) -> ServiceSpec {
     let mut spec = docker_service::original_spec(source).clone();
     docker_service::forget_way_back(&mut spec);

@@ -1,4 +1,5 @@
-//! Copies the node labels, networks, configs and secrets that this swarm lacks. What it has under the same name stays as it is.
+//! Copies the node labels, networks, configs and secrets that this swarm lacks. What it has under the same
+//! name stays as it is.
 
 use anyhow::{Context as _, Result};
 use base64::Engine as _;

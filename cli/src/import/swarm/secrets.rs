@@ -36,7 +36,8 @@ pub async fn read(
     }
 }
 
-/// If Docker's manager runs no tasks, a value can only come from the memory file system of a task that has it.
+/// If Docker's manager runs no tasks, a value can only come from the memory file system of a task that has
+/// it.
 pub fn is_readable(docker: &Snapshot, machines: &Machines, secret: &DataObject) -> bool {
     active_manager(docker).is_some() || users(docker, secret).any(|task| machines.contains_key(&task.node_id))
 }

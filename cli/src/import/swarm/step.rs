@@ -70,7 +70,8 @@ pub async fn undo(import: &Import, services: &[&Service]) -> Result<()> {
     start_in_docker(import, services).await
 }
 
-/// No signal interrupts a request that stops or creates a service, since it could take effect after the step was taken back.
+/// No signal interrupts a request that stops or creates a service, since it could take effect after the step
+/// was taken back.
 async fn advance(import: &Import, signals: &mut Signals, step: &[Planned], done: &mut Done) -> Result<()> {
     let specs = signals.unless_stopped(Box::pin(prepare(import, step, done))).await?;
 
@@ -166,7 +167,8 @@ async fn start_in_docker(import: &Import, services: &[&Service]) -> Result<()> {
     }
     stopped.retain(docker_service::is_stopped);
 
-    // Docker would start a second writer beside a task that is still stopping. A lost node must not keep the rest down.
+    // Docker would start a second writer beside a task that is still stopping. A lost node must not keep the
+    // rest down.
     if let Err(error) = until_stopped(import, stopped.iter()).await {
         warn(format_args!("{error:#}"));
     }
@@ -208,7 +210,8 @@ async fn create(import: &Import, spec: ServiceSpec) -> Result<String> {
     Ok(created.await?.service.unwrap_or_default().id)
 }
 
-/// Tasks may fail for a while: Docker's services have no order, so an application may start before its database.
+/// Tasks may fail for a while: Docker's services have no order, so an application may start before its
+/// database.
 async fn until_stable(import: &Import, step: &[Planned], ids: &[&str]) -> Result<()> {
     let mut seen = BTreeSet::new();
     let mut seen_since = Instant::now();

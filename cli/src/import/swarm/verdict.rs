@@ -140,8 +140,8 @@ pub(super) async fn service_spec(import: &Import, planned: &Planned) -> Result<(
     )))
 }
 
-/// A deploy lists the platforms of the image, and would restart the tasks for any other list. Only a list that excludes one
-/// of them is the user's choice.
+/// A deploy lists the platforms of the image, and would restart the tasks for any other list. Only a list
+/// that excludes one of them is the user's choice.
 fn align_platforms(listed: &mut Vec<Platform>, of_image: Vec<Platform>) {
     if listed.is_empty() || of_image.iter().all(|platform| listed.contains(platform)) {
         *listed = of_image;

@@ -254,7 +254,8 @@ impl<'a> Search<'a> {
     }
 }
 
-/// Scaling down leaves gaps in Docker's slots. A new service has none, so the tasks of the highest slots fill them.
+/// Scaling down leaves gaps in Docker's slots. A new service has none, so the tasks of the highest slots fill
+/// them.
 fn last_tasks<'a>(docker: &'a Snapshot, source: &'a Service) -> Vec<LastTask<'a>> {
     let mut all = Vec::from_iter(docker.tasks_of(source).filter(|task| task.container_id().is_some()));
     all.sort_by_key(|task| (task.is_running(), &task.created_at));

@@ -64,7 +64,8 @@ impl Swarms {
         self
     }
 
-    /// Gives each container an unnamed volume at `/data`, as its image would. The volume has the container's id.
+    /// Gives each container an unnamed volume at `/data`, as its image would. The volume has the container's
+    /// id.
     fn with_image_volume(mut self) -> Self {
         for (id, container) in
             self.disks.of_nodes.values_mut().flatten().flat_map(|disk| &mut disk.containers)
