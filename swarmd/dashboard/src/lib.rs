@@ -22,6 +22,8 @@ mod parts;
 mod response;
 mod router;
 mod server;
+#[cfg(test)]
+mod tests;
 
 use std::sync::Arc;
 

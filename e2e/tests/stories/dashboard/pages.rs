@@ -177,9 +177,6 @@ fn a_viewer_logs_in_with_a_token_until_it_is_revoked(browser: &Browser<'_>, mana
     browser.assert_accessible();
     browser.press(&(manager.sh("swarmctl token create --role viewer --stack shop ada").ok() + ENTER));
     browser.wait_text(".verdict", "All is well");
-    browser.open(&format!("{SITE}/services/shop_web?action=scale"));
-    browser.wait_text("h1", "shop_web");
-    browser.wait_no_text("main", "Scale");
     manager.sh("swarmctl token revoke ada").ok();
     browser.wait_text("h1", "Log in");
 }

@@ -1,0 +1,86 @@
+//! The page of one service, with its dialogs.
+
+use proto::account::Role;
+use proto::model::{Service, UpdateState, UpdateStatus};
+use proto::stats::{Count, ServiceList, ServiceSummary, TaskList};
+use proto::wire::service_spec::Mode;
+use proto::wire::task_spec::Runtime;
+use proto::wire::{self, GetServiceResponse};
+
+use super::{Answers, ESCAPED, MARKUP};
+
+fn web() -> Service {
+    let container = wire::ContainerSpec {
+        image: "web:2".into(),
+        env: vec!["PASSWORD=hunter2".into()],
+        ..Default::default()
+    };
+    let mut annotations = wire::Annotations { name: "web".into(), ..Default::default() };
+    annotations.labels.insert("note".into(), MARKUP.into());
+
+    let spec = wire::ServiceSpec {
+        annotations: Some(annotations),
+        task: Some(wire::TaskSpec {
+            runtime: Some(Runtime::Container(container.into())),
+            ..Default::default()
+        }),
+        mode: Some(Mode::Replicated(wire::ReplicatedService { replicas: 3 })),
+        ..Default::default()
+    };
+    wire::Service { id: "s1".into(), spec: Some(spec), ..Default::default() }.try_into().unwrap()
+}
+
+fn update(state: UpdateState, message: &str) -> Option<UpdateStatus> {
+    Some(UpdateStatus { state, started_at: None, completed_at: None, message: message.into() })
+}
+
+fn answers(role: Role, service: &Service) -> Answers {
+    let summary = ServiceSummary {
+        id: service.id.to_string(),
+        name: service.name().into(),
+        tasks: Some(Count { healthy: 3, total: 3 }),
+        ..ServiceSummary::default()
+    };
+    Answers::for_role(role)
+        .with("ListServices", ServiceList { services: vec![summary], total: 1 })
+        .with("GetService", GetServiceResponse { service: Some(service.into()) })
+}
+
+#[tokio::test]
+async fn not_even_an_admin_sees_the_values_of_environment_variables() {
+    let page = answers(Role::Admin, &web()).view("/services/web").await;
+    page.has("<code>PASSWORD</code>").lacks("hunter2").has(&format!("<code>note={ESCAPED}</code>"));
+}
+
+#[tokio::test]
+async fn only_an_operator_gets_a_dialog_with_the_effect_and_the_command() {
+    let address = "/services/web?action=scale&value=1";
+
+    let page = answers(Role::Operator, &web()).view(address).await;
+    page.has("This stops 2 of its tasks").has("<pre>swarmctl service scale web=1</pre>");
+    page.has(r#"action="/act/services/s1/scale""#);
+
+    answers(Role::Viewer, &web()).view(address).await.has("<h1>web</h1>").lacks("Scale").lacks("<dialog");
+}
+
+#[tokio::test]
+async fn an_update_shows_its_progress() {
+    let service = Service { update_status: update(UpdateState::Updating, ""), ..web() };
+    let answers =
+        answers(Role::Viewer, &service).with("ListTasks", TaskList { up_to_date: 1, ..TaskList::default() });
+
+    answers.view("/services/web").await.has("Rolling out").has("1 of 3 tasks replaced");
+}
+
+#[tokio::test]
+async fn a_rollback_is_offered_only_to_settings_that_have_not_failed() {
+    let mut service = web();
+    answers(Role::Operator, &service).view("/services/web").await.lacks("Roll back");
+
+    service.previous_spec = Some(service.spec.clone());
+    answers(Role::Operator, &service).view("/services/web").await.has("Roll back");
+
+    let message = format!("{} due to a failure", UpdateStatus::ROLLED_BACK);
+    service.update_status = update(UpdateState::RollbackStarted, &message);
+    answers(Role::Operator, &service).view("/services/web").await.lacks("Roll back");
+}
