@@ -42,6 +42,16 @@ impl Spare {
         }
     }
 
+    /// Reads a record, or its copy if the record is damaged. It repairs nothing, so it cannot race with a writer.
+    pub fn read(&self, record: &Path) -> io::Result<Vec<u8>> {
+        if is_damaged(record)
+            && let Ok(copy) = fs::read(self.copy_of(record))
+        {
+            return Ok(copy);
+        }
+        fs::read(record)
+    }
+
     /// Copies a record that was written, or removes the copy of one that was removed.
     pub fn follow(&self, record: &Path) {
         let copy = self.copy_of(record);

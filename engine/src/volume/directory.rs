@@ -97,7 +97,7 @@ impl Directory {
     /// A directory without a record, such as one from a backup, is a volume without options and labels.
     pub(super) fn read(&self) -> Result<Volume, Error> {
         let (metadata, path) = (self.metadata()?, self.path.join(RECORD));
-        let record = match fs::read(&path) {
+        let record = match Spare::within(&self.path).read(&path) {
             Err(error) if error.kind() == ErrorKind::NotFound => {
                 let created = metadata.created().or_else(|_| metadata.modified());
                 let created = created.unwrap_or(SystemTime::UNIX_EPOCH);
@@ -294,9 +294,9 @@ impl Record {
         match serde_json::from_slice::<Self>(text) {
             Ok(record) if [FORMAT, PLUGIN_FORMAT].contains(&record.format) => Ok(record),
             _ => Err(io::Error::other(
-                "it is damaged, or a newer version of swarmd has written it; restart swarmd to restore the \
-                 file from its spare copy, or delete it to use the volume's data without its driver, options \
-                 and labels",
+                "it is damaged and has no intact spare copy, or a newer version of swarmd has written it; \
+                 restore the file from a backup, or delete it to use the volume's data without its driver, \
+                 options and labels",
             )),
         }
     }

@@ -40,6 +40,21 @@ async fn a_restart_finds_all_volumes_and_finishes_a_removal() {
 }
 
 #[tokio::test]
+async fn a_damaged_record_is_read_from_its_spare_copy_or_reported() {
+    let root = tempfile::tempdir().unwrap();
+    let volumes = Volumes::open(root.path(), Vec::new()).await.unwrap();
+    let db = volumes.create(named("db"), None).await.unwrap();
+
+    std::fs::write(root.path().join("volumes/db/volume.json"), "{").unwrap();
+    let (listed, warnings) = volumes.list().await.unwrap();
+    assert!(listed == [db] && warnings.is_empty(), "{warnings:?}");
+
+    std::fs::write(root.path().join("volumes/db/spare/volume.json"), "").unwrap();
+    let (_, warnings) = volumes.list().await.unwrap();
+    assert!(warnings[0].contains("db/volume.json") && warnings[0].contains("damaged"), "{warnings:?}");
+}
+
+#[tokio::test]
 async fn a_name_does_not_lead_out_of_the_directory() {
     let root = tempfile::tempdir().unwrap();
     let volumes = Volumes::open(root.path(), Vec::new()).await.unwrap();

@@ -17,7 +17,7 @@ use crate::client::{Client, resolve};
 use crate::filter::Filters;
 use crate::node_choice::{self, NodeChoice, READ_TIMEOUT};
 use crate::output::format::{Column, ListFormat};
-use crate::output::warning::note;
+use crate::output::warning::{note, warn};
 
 const FILTERS: [&str; 4] = ["dangling", "driver", "label", "name"];
 /// The volumes of this machine have only the first two.
@@ -57,7 +57,9 @@ impl Ls {
             return self.print(&COLUMNS[1..], rows);
         }
         if self.nodes.is_local() {
-            self.print(&COLUMNS[..2], self.list(client.engine()).await?)?;
+            let listed = self.list(client.engine()).await?;
+            listed.warnings.iter().for_each(warn);
+            self.print(&COLUMNS[..2], listed.volumes.iter().map(row).collect())?;
             if std::io::stdout().is_terminal() && !self.format.is_quiet() && client.is_manager().await {
                 note(
                     "These are on this machine. --all-nodes lists those of the swarm, with owner, size and users.",
@@ -76,7 +78,10 @@ impl Ls {
         let answers = node_choice::ask(client, nodes, READ_TIMEOUT, async |api| self.list(api).await).await;
         let mut rows = Vec::new();
         for (node, listed) in answers.received {
-            rows.extend(listed.into_iter().map(|row| on_node(row, &node.id, node.name())));
+            for warning in &listed.warnings {
+                warn(format_args!("node {}: {warning}", node.name()));
+            }
+            rows.extend(listed.volumes.iter().map(|volume| on_node(row(volume), &node.id, node.name())));
         }
         if self.filters.parameter().is_none() && !self.format.is_quiet() {
             let mut missing = not_listed(&known, &rows);
@@ -88,9 +93,8 @@ impl Ls {
         resolve::fail_with(&answers.failures)
     }
 
-    async fn list(&self, api: &EngineApi) -> Result<Vec<Value>> {
-        let answer: List = api.get(&["volumes"]).optional("filters", self.filters.parameter()).json().await?;
-        Ok(answer.volumes.iter().map(row).collect())
+    async fn list(&self, api: &EngineApi) -> Result<List> {
+        api.get(&["volumes"]).optional("filters", self.filters.parameter()).json().await
     }
 
     /// The nodes of one name keep their order.

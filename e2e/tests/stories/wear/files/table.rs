@@ -216,7 +216,7 @@ pub const VOLUMES: &[Case] = &[
         files: "$DATA/volumes/spare -name volume.json",
         writer: Some("docker volume create"),
         recovery: Recovery::Command {
-            symptom: "docker volume inspect spare",
+            symptom: "swarmctl volume ls 2>&1 | grep -q 'warning.*damaged' && docker volume inspect spare",
             advice: "or delete it",
             remedy: "rm $DATA/volumes/spare/volume.json; docker run --rm -v spare:/spare $IMG cat /spare/data",
         },
