@@ -1,12 +1,17 @@
 //! Decides on which nodes a global service or job has a task.
+//!
+//! A task stops when its node no longer matches the service. But an update that matches no node at all is
+//! probably a mistake, so the old tasks stay and the update fails.
 
 use std::collections::BTreeMap;
 
-use proto::model::{Availability, Membership, Node, NodeState, Service};
+use proto::model::{
+    Availability, FailureAction, Membership, Mode, Node, NodeState, Service, TaskState, UpdateState,
+};
 use raft_store::Tables;
 
 use crate::objects::placement;
-use crate::tasks::slot::{Goal, SlotId, SlotTasks, slots};
+use crate::tasks::slot::{Goal, SlotId, SlotTasks, is_viable, slots};
 
 pub(crate) fn goals(
     view: &Tables,
@@ -15,10 +20,54 @@ pub(crate) fn goals(
 ) -> BTreeMap<SlotId, Goal> {
     // Slots without a node of the swarm are given up: the node was removed, or the service was a replicated one.
     let mut goals: BTreeMap<SlotId, Goal> = slots.keys().map(|id| (id.clone(), Goal::Remove)).collect();
+    let if_ineligible = if keeps_old_tasks(view, service) { Goal::Keep } else { Goal::Stop };
     for node in view.nodes().iter() {
-        goals.insert(SlotId::Node(node.id.clone()), goal_on(node, service));
+        goals.insert(SlotId::Node(node.id.clone()), goal_on(node, service, if_ineligible));
     }
     goals
+}
+
+/// Returns whether the service is global, and its constraints and platforms exclude every node.
+pub(crate) fn matches_no_node(view: &Tables, service: &Service) -> bool {
+    service.spec.mode == Mode::Global
+        && !view.nodes().iter().any(|node| placement::is_eligible(&service.spec.task, node))
+}
+
+/// Explains [`matches_no_node`].
+pub(crate) fn mismatch(view: &Tables, service: &Service) -> String {
+    let spec = &service.spec.task;
+    let constraints = spec.placement.constraints.join(", ");
+    if constraints.is_empty() {
+        "no node has a platform of its image".into()
+    } else if view.nodes().iter().all(|node| placement::has_platform(spec, node)) {
+        format!("no node meets its constraints ({constraints})")
+    } else {
+        format!("no node has a platform of its image and meets its constraints ({constraints})")
+    }
+}
+
+/// A global service cannot be scaled to 0, so users *park* it with a constraint that no node meets. The failure
+/// action tells that from a mistake.
+pub(crate) fn may_be_parked(service: &Service) -> bool {
+    service.spec.update.failure_action == FailureAction::Continue
+}
+
+/// Returns whether an update matches no node, and so has to leave the old tasks in place. A rollback may
+/// return to such a spec.
+pub(crate) fn keeps_old_tasks(view: &Tables, service: &Service) -> bool {
+    let state = service.update_status.as_ref().map(|status| status.state);
+    let may_be_updating = matches!(state, None | Some(UpdateState::Updating | UpdateState::Paused));
+    if !may_be_updating || may_be_parked(service) || !matches_no_node(view, service) {
+        return false;
+    }
+
+    // If a task's own spec no longer matches either, its node has changed, and the task has to stop.
+    view.tasks().by_service(&service.id).any(|task| {
+        let node = task.node.as_ref().and_then(|id| view.node(id));
+        task.desired <= TaskState::Running
+            && is_viable(view, task)
+            && node.is_some_and(|node| placement::is_eligible(&task.spec, node))
+    })
 }
 
 /// Returns the number of nodes on which the service has a task, or would have one if it did not wait for its restart.
@@ -41,7 +90,7 @@ pub(crate) fn fits_job(node: &Node, service: &Service) -> bool {
         && placement::is_eligible(&service.spec.task, node)
 }
 
-fn goal_on(node: &Node, service: &Service) -> Goal {
+fn goal_on(node: &Node, service: &Service, if_ineligible: Goal) -> Goal {
     let is_lost = node.status.state == NodeState::Down
         || node.availability() == Availability::Drain
         || node.spec.membership != Membership::Accepted;
@@ -52,7 +101,7 @@ fn goal_on(node: &Node, service: &Service) -> Goal {
         return Goal::Keep;
     }
     match node.availability() {
-        _ if !placement::is_eligible(&service.spec.task, node) => Goal::Stop,
+        _ if !placement::is_eligible(&service.spec.task, node) => if_ineligible,
         Availability::Active => Goal::Run,
         Availability::Pause | Availability::Drain => Goal::Keep,
     }

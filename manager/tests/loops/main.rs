@@ -11,6 +11,7 @@ mod convergence;
 mod dependencies;
 mod driver;
 mod eviction;
+mod global_updates;
 mod hand_changes;
 mod handover;
 mod images;

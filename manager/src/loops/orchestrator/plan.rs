@@ -105,7 +105,12 @@ impl<'a> Planner<'a> {
                 Goal::Run => self.run(id, slot),
             }
         }
-        let steps = update::plan(self.service, &self.progress, self.now);
+
+        let steps = if global::keeps_old_tasks(self.view, self.service) {
+            update::plan_without_nodes(self.service, &global::mismatch(self.view, self.service), self.now)
+        } else {
+            update::plan(self.service, &self.progress, self.now)
+        };
         let (service, spec_version) = (self.service.id.clone(), self.service.spec_version);
         if let Some(cause) = steps.roll_back {
             // The other actions would restart tasks of the spec that has failed.

@@ -162,6 +162,25 @@ pub(super) fn plan<'a>(service: &Service, progress: &UpdateProgress<'a>, now: Sy
     steps
 }
 
+/// Plans the update of a global service that matches no node. It has no new task that could fail, so it fails
+/// after the time for which such a task would wait.
+pub(super) fn plan_without_nodes<'a>(service: &Service, mismatch: &str, now: SystemTime) -> NextSteps<'a> {
+    let mut steps = NextSteps::default();
+    match &service.update_status {
+        None => steps.status = status(service, UpdateState::Updating, now, "update in progress".into()),
+        Some(update) if update.state == UpdateState::Updating => {
+            let deadline = update.started_at.map_or(now, |started| started + PENDING_TIMEOUT);
+            if deadline > now {
+                steps.wake_up = Some(deadline);
+            } else {
+                fail(service, format!("since {mismatch}"), now, &mut steps);
+            }
+        }
+        Some(_) => {}
+    }
+    steps
+}
+
 /// Puts slots without a running task first, since nothing is lost with them. But those whose task waits for a node
 /// while others of the same spec run come last: there is no room, perhaps not for the new task either, and it must not
 /// keep the others from the update.
