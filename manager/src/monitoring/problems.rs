@@ -9,6 +9,7 @@ mod gauges;
 pub(crate) mod list;
 pub(crate) mod networks;
 pub(crate) mod nodes;
+mod placement;
 pub(crate) mod routes;
 pub(crate) mod services;
 mod snapshot;

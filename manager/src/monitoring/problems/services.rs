@@ -12,13 +12,13 @@ use proto::model::{
 use proto::stats::{Condition, Count, ProblemCode, Severity};
 use raft_store::Tables;
 
+use super::placement;
 use super::snapshot::Snapshot;
 use crate::api::service_status;
 use crate::monitoring::condition::{condition, explained, problem, sentence, warning};
 use crate::tasks::slot::may_still_run;
 use crate::tasks::wait_reason::wait_reasons_of;
 use crate::volumes::affinity::{self, Affinity};
-use crate::volumes::disks;
 
 /// So many failures of one replica within the window are a crash loop, even if it runs at the moment.
 const CRASH_LOOP_FAILURES: usize = 3;
@@ -75,8 +75,8 @@ fn of_job(snapshot: &Snapshot, service: &Service, job: &JobStatus) -> Condition 
 
 /// A run whose restarts have no limit never fails, however often its tasks do.
 fn of_run(snapshot: &Snapshot, service: &Service, job: &JobStatus) -> Condition {
-    if let Some((reason, remedy)) = unplaced(snapshot, service) {
-        return warning(ProblemCode::TasksUnplaced, "waiting", reason, remedy);
+    if let Some((reason, remedy)) = placement::unplaced(&snapshot.tables, service) {
+        return warning(ProblemCode::TasksUnplaced, "waiting", reason, &remedy);
     }
 
     match current_failure(snapshot, service, true).filter(|task| task.job_iteration == job.iteration) {
@@ -112,8 +112,8 @@ fn of_replicas(
         let remedy = sentence(fault.remedy());
         return problem(ProblemCode::UpdateBlocked, severity, "update blocked", &reason, &remedy);
     }
-    if let Some((reason, remedy)) = unplaced(snapshot, service) {
-        return problem(ProblemCode::TasksUnplaced, severity, state, reason, remedy);
+    if let Some((reason, remedy)) = placement::unplaced(&snapshot.tables, service) {
+        return problem(ProblemCode::TasksUnplaced, severity, state, reason, &remedy);
     }
     if let Some(task) = current_failure(snapshot, service, running < total) {
         let remedy = match task.status.state {
@@ -211,31 +211,6 @@ fn of_missing_replicas(snapshot: &Snapshot, service: &Service, severity: Severit
         ),
         None => condition(Severity::Changing, "starting"),
     }
-}
-
-/// The reason why a task gets no address or no node, and the remedy.
-fn unplaced<'a>(snapshot: &'a Snapshot, service: &Service) -> Option<(&'a str, &'static str)> {
-    let remedies = [
-        (TaskState::New, "Scale services on this network down, or move them to a larger one."),
-        (TaskState::Pending, "Add a node that fits, or relax the service's constraints and reservations."),
-    ];
-    remedies.into_iter().find_map(|(state, remedy)| {
-        let mut waiting = snapshot.tables.tasks().waiting().by_service(&service.id, state);
-        let task =
-            waiting.find(|task| task.desired == TaskState::Running || task.desired == TaskState::Complete)?;
-        let remedy = if is_volume_away(&snapshot.tables, task) {
-            "Bring back the node that has its data."
-        } else {
-            remedy
-        };
-        (!task.status.err.is_empty()).then_some((&*task.status.err, remedy))
-    })
-}
-
-fn is_volume_away(view: &Tables, task: &Task) -> bool {
-    let required = affinity::of(view, task).into_iter().filter(|claim| claim.affinity == Affinity::Required);
-    let mut volumes = required.filter_map(|claim| view.volumes().get(&claim.name));
-    volumes.any(|volume| volume.has_data() && disks::is_lost(view, disks::node_of(view, volume)))
 }
 
 fn current_failure<'a>(

@@ -339,6 +339,38 @@ async fn another_node_is_no_remedy_for_a_task_whose_volume_is_away() {
 
     put(&store, [down(node(1))]).await;
     assert_eq!(remedy(), "Bring back the node that has its data.");
+
+    let mut drained = node(1);
+    drained.spec.availability = Availability::Drain;
+    put(&store, [drained]).await;
+    assert!(remedy().contains("swarmctl node update --availability active host1"));
+}
+
+fn constrained(mut service: Service) -> Service {
+    let placement = &mut Arc::make_mut(&mut Arc::make_mut(&mut service.spec).task).placement;
+    placement.constraints = vec!["node.labels.x==y".into()];
+    placement.max_replicas = 1;
+    service
+}
+
+#[tokio::test]
+async fn the_remedy_names_the_setting_that_keeps_a_task_from_the_nodes() {
+    let store = store().await;
+    let web = constrained(service(1, &[]));
+    put(&store, [web.clone()]).await;
+
+    for (reason, setting) in [
+        ("scheduling constraints not satisfied on 1 node", "(node.labels.x==y)"),
+        ("max replicas per node reached on 1 node", "--replicas-max-per-node 2 svc1"),
+        ("insufficient memory on 1 node", "reservations"),
+    ] {
+        let mut pending = unplaced_task(&web);
+        pending.status.err = format!("no suitable node ({reason})");
+        put(&store, [pending]).await;
+
+        let remedy = find(&snapshot(&store, 0), ProblemCode::TasksUnplaced).remedy();
+        assert!(remedy.contains(setting), "{remedy}");
+    }
 }
 
 #[tokio::test]

@@ -17,6 +17,9 @@ use crate::error::enumerate;
 use crate::objects::capabilities::needs;
 
 const NO_NODE: &str = "no suitable node";
+/// The list of problems looks for these two reasons in a task's error, to choose its remedy.
+pub(crate) const UNMET_CONSTRAINTS: &str = "scheduling constraints not satisfied";
+pub(crate) const REPLICA_LIMIT: &str = "max replicas per node reached";
 
 /// The requirements of a group of equal tasks, parsed once.
 pub struct Requirements<'a> {
@@ -81,7 +84,7 @@ const FILTERS: [Filter; 13] = [
     },
     Filter {
         fits: |requirements, info, _| meets_constraints(&requirements.constraints, info.node),
-        explain: |_, refused| format!("scheduling constraints not satisfied on {}", name_nodes(refused)),
+        explain: |_, refused| format!("{UNMET_CONSTRAINTS} on {}", name_nodes(refused)),
     },
     Filter {
         fits: |requirements, info, _| has_platform(requirements.spec, info.node),
@@ -144,7 +147,7 @@ const FILTERS: [Filter; 13] = [
             let max_replicas = requirements.spec.placement.max_replicas;
             max_replicas == 0 || count.live + count.leaving < max_replicas
         },
-        explain: |_, refused| format!("max replicas per node reached on {}", name_nodes(refused)),
+        explain: |_, refused| format!("{REPLICA_LIMIT} on {}", name_nodes(refused)),
     },
     Filter {
         fits: |_, info, _| info.has_memory_for_task(),

@@ -1,0 +1,62 @@
+//! Finds the remedy for a service whose tasks have nowhere to run.
+
+use proto::model::{Availability, NodeState, Service, Task, TaskState};
+use raft_store::Tables;
+
+use crate::objects::placement::filter::{REPLICA_LIMIT, UNMET_CONSTRAINTS};
+use crate::volumes::affinity::{self, Affinity};
+use crate::volumes::disks;
+
+/// The reason why a task gets no address or no node, and the remedy.
+pub(super) fn unplaced<'a>(view: &'a Tables, service: &Service) -> Option<(&'a str, String)> {
+    let refused_in = |state| {
+        view.tasks()
+            .waiting()
+            .by_service(&service.id, state)
+            .find(|task| matches!(task.desired, TaskState::Running | TaskState::Complete))
+            .filter(|task| !task.status.err.is_empty())
+    };
+
+    if let Some(task) = refused_in(TaskState::New) {
+        let remedy = "Scale services on this network down, or move them to a larger one.";
+        return Some((&task.status.err, remedy.into()));
+    }
+
+    let task = refused_in(TaskState::Pending)?;
+    let remedy = remedy_for_data(view, task).unwrap_or_else(|| remedy_for_spec(service, task));
+    Some((&task.status.err, remedy))
+}
+
+/// Another node does not help a task whose data are on an unavailable node.
+fn remedy_for_data(view: &Tables, task: &Task) -> Option<String> {
+    let required = affinity::of(view, task).into_iter().filter(|claim| claim.affinity == Affinity::Required);
+    let mut volumes =
+        required.filter_map(|claim| view.volumes().get(&claim.name)).filter(|volume| volume.has_data());
+
+    volumes.find_map(|volume| match disks::node_of(view, volume) {
+        Some(node)
+            if node.status.state != NodeState::Down && node.spec.availability != Availability::Active =>
+        {
+            let command = format!("swarmctl node update --availability active {}", node.name());
+            Some(format!("Activate the node that has its data: `{command}`"))
+        }
+        node if disks::is_lost(view, node) => Some("Bring back the node that has its data.".into()),
+        _ => None,
+    })
+}
+
+fn remedy_for_spec(service: &Service, task: &Task) -> String {
+    let placement = &task.spec.placement;
+
+    // A node that has reached the limit meets the constraints, so the limit is the better hint.
+    if task.status.err.contains(REPLICA_LIMIT) {
+        let limit = placement.max_replicas.saturating_add(1);
+        let command = format!("swarmctl service update --replicas-max-per-node {limit} {}", service.name());
+        format!("Add a node, scale the service down, or allow more replicas on a node: `{command}`")
+    } else if task.status.err.contains(UNMET_CONSTRAINTS) {
+        let constraints = placement.constraints.join(", ");
+        format!("Add a node that fits, or relax the service's constraints ({constraints}).")
+    } else {
+        "Add a node that fits, or relax the service's constraints and reservations.".into()
+    }
+}
