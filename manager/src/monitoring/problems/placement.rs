@@ -1,11 +1,33 @@
 //! Finds the remedy for a service whose tasks have nowhere to run.
 
 use proto::model::{Availability, NodeState, Service, Task, TaskState};
+use proto::stats::{Condition, ProblemCode, Severity};
 use raft_store::Tables;
 
+use crate::monitoring::condition::{condition, explained, warning};
 use crate::objects::placement::filter::{REPLICA_LIMIT, UNMET_CONSTRAINTS};
+use crate::tasks::global;
 use crate::volumes::affinity::{self, Affinity};
 use crate::volumes::disks;
+
+/// Judges a service that should have no task at the moment.
+pub(super) fn without_tasks(view: &Tables, service: &Service) -> Condition {
+    if service.is_stopped() || !global::matches_no_node(view, service) {
+        return condition(Severity::Idle, "stopped");
+    }
+
+    let reason = global::mismatch(view, service);
+    if global::may_be_parked(service) {
+        return explained(Severity::Idle, "stopped", &reason);
+    }
+
+    let remedy = format!(
+        "Add a node that fits, or relax the service's constraints. If it is meant to run nowhere: \
+         `swarmctl service update --update-failure-action continue {}`",
+        service.name()
+    );
+    warning(ProblemCode::TasksUnplaced, "no node", &reason, &remedy)
+}
 
 /// The reason why a task gets no address or no node, and the remedy.
 pub(super) fn unplaced<'a>(view: &'a Tables, service: &Service) -> Option<(&'a str, String)> {

@@ -96,7 +96,7 @@ fn of_replicas(
         if running == 0 { (Severity::Critical, "down") } else { (Severity::Warning, "degraded") };
     let update = service.update_status.as_ref().map(|status| (status.state, &*status.message));
     if total == 0 {
-        return condition(Severity::Idle, "stopped");
+        return placement::without_tasks(&snapshot.tables, service);
     }
     if let Some((UpdateState::Paused | UpdateState::RollbackPaused, message)) = update {
         let remedy = format!(

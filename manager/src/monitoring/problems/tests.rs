@@ -388,3 +388,19 @@ async fn the_route_of_a_service_that_was_stopped_on_purpose_is_no_problem() {
     put(&store, [wiki]).await;
     assert_eq!(listed(&snapshot(&store, 0)), [""; 0]);
 }
+
+#[tokio::test]
+async fn a_global_service_that_matches_no_node_is_listed_unless_it_is_parked() {
+    let store = store().await;
+    let mut agent = constrained(service(1, &[]));
+    Arc::make_mut(&mut agent.spec).mode = Mode::Global;
+    put(&store, [node(1)]).await;
+    put(&store, [agent.clone()]).await;
+
+    let problem = find(&snapshot(&store, 0), ProblemCode::TasksUnplaced);
+    assert_eq!(problem.cause(), "no node meets its constraints (node.labels.x==y)");
+
+    Arc::make_mut(&mut agent.spec).update.failure_action = FailureAction::Continue;
+    put(&store, [agent]).await;
+    assert_eq!(listed(&snapshot(&store, 0)), [""; 0]);
+}

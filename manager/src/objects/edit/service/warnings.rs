@@ -14,6 +14,7 @@ use crate::network::routes;
 use crate::objects::edit::policy;
 use crate::objects::placement::constraint::Key;
 use crate::objects::validate;
+use crate::tasks::global;
 
 /// Warnings beyond this number are left out.
 const MAX_WARNINGS: usize = 20;
@@ -33,6 +34,7 @@ pub(crate) fn among(tables: &Tables, service: &ServiceId, neighbours: &mut Neigh
     let names = networks.flat_map(|config| ambiguous_names(tables, service, config, neighbours));
     full_mesh(tables.nodes().iter(), service)
         .into_iter()
+        .chain(without_nodes(tables, service))
         .chain(validate::label_near_misses(&service.spec))
         .chain(names)
         .chain(policy::warnings(tables, &service.spec))
@@ -51,6 +53,13 @@ fn full_mesh<'a>(nodes: impl Iterator<Item = &'a Arc<Node>>, service: &Service) 
             "only {MAX_MESH_NODES} of the {nodes} nodes can accept connections to published ports: exclude the others with \
              \"swarmctl node update --label-add {INGRESS_LABEL}=false\""
         )
+    })
+}
+
+/// Unlike a replicated service, a global one gets no pending task that would show the reason.
+fn without_nodes(tables: &Tables, service: &Service) -> Option<String> {
+    global::matches_no_node(tables, service).then(|| {
+        format!("global service {} has nowhere to run: {}", service.name(), global::mismatch(tables, service))
     })
 }
 
@@ -172,7 +181,7 @@ fn own_settings(spec: &ServiceSpec) -> Vec<&'static str> {
 
 #[cfg(test)]
 mod tests {
-    use proto::model::{Autoscale, Schedule, UpdateConfig};
+    use proto::model::{Autoscale, Mode, Schedule, UpdateConfig};
 
     use super::*;
     use crate::fixtures::{network, node, put, service, store};
@@ -196,6 +205,22 @@ mod tests {
         let expected = "on network net1, the name db means both svc1 and svc3: ";
         assert!(warnings.len() == 1 && warnings[0].starts_with(expected), "{warnings:?}");
         assert_eq!(of(&tables, &services[3].id), [""; 0]);
+    }
+
+    #[tokio::test]
+    async fn a_global_service_that_matches_no_node_is_reported() {
+        let store = store().await;
+        put(&store, [node(1)]).await;
+
+        for (constraint, warnings) in [("node.role==worker", 0), ("node.role==wroker", 1)] {
+            let mut agent = service(1, &[]);
+            let spec = Arc::make_mut(&mut agent.spec);
+            spec.mode = Mode::Global;
+            Arc::make_mut(&mut spec.task).placement.constraints = vec![constraint.into()];
+            put(&store, [agent.clone()]).await;
+
+            assert_eq!(of(&store.view(), &agent.id).len(), warnings, "{constraint}");
+        }
     }
 
     #[test]
