@@ -5,7 +5,7 @@ mod rebalance;
 use std::collections::HashSet;
 use std::sync::Arc;
 
-use proto::model::{Service, ServiceId, Task, TaskState};
+use proto::model::{Service, ServiceId, ServiceSpec, Task, TaskState};
 use proto::wire::list_service_statuses_response::ServiceStatus;
 use proto::wire::update_service_request::Rollback;
 use proto::wire::{
@@ -102,11 +102,15 @@ pub(super) async fn update(
         Rollback::None => Some(validate::service(request.spec)?),
         Rollback::Previous => None,
     };
+
+    let mut replaced = None;
     let updated = write::once(&api.store, &api.actor, rand::random(), |tx, attempt| {
         let current = &Arc::clone(find(tx, id.as_str())?);
         if !current.has_spec_of_version(version) {
             return Err(Error::OutOfSequence { kind: "service", id: id.to_string() });
         }
+        replaced = Some(Arc::clone(&current.spec));
+
         let Some(spec) = &spec else { return edit::service::roll_back(tx, current, attempt) };
         client.check_update(&current.spec)?;
         validate::setting_labels(spec, Some(&current.spec))?;
@@ -116,16 +120,16 @@ pub(super) async fn update(
     let service = api.store.view().service(&id).and_then(|service| client.service(service).ok());
     let mut warnings = warnings::of(&api.store.view(), &id);
     warnings.extend(spec.as_ref().and_then(warnings::of_replicas));
-    warnings.extend(lost_settings(&api.store.view(), &id, version, rollback));
+    if let Some(before) = &replaced {
+        warnings.extend(lost_settings(&api.store.view(), &id, before, rollback));
+    }
     Ok(UpdateServiceResponse { service, warnings })
 }
 
-/// Compares the service with the `version` that a request has replaced. An update of a stack's service may be a
+/// Compares the service with the spec that a request has replaced. An update of a stack's service may be a
 /// deploy by Docker's client. Any other update changes only what its user has named.
-fn lost_settings(view: &Tables, id: &ServiceId, version: u64, rollback: Rollback) -> Vec<String> {
+fn lost_settings(view: &Tables, id: &ServiceId, before: &ServiceSpec, rollback: Rollback) -> Vec<String> {
     if let Some(service) = view.service(id)
-        && let Some(before) = &service.previous_spec
-        && service.spec_written_after >= version
         && (rollback == Rollback::Previous || service.member_of().is_some())
     {
         let losses = edit::service::protections::lost(before, &service.spec);

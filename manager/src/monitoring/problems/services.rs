@@ -99,11 +99,7 @@ fn of_replicas(
         return placement::without_tasks(&snapshot.tables, service);
     }
     if let Some((UpdateState::Paused | UpdateState::RollbackPaused, message)) = update {
-        let remedy = format!(
-            "Fix the cause and update it again, or go back: `swarmctl service rollback {}`",
-            service.name()
-        );
-        return problem(ProblemCode::UpdatePaused, severity, "update paused", message, &remedy);
+        return of_paused_update(service, severity, message);
     }
     if let Some((UpdateState::Updating | UpdateState::RollbackStarted, _)) = update
         && let Some((node, fault)) = blocking_node(&snapshot.tables, service)
@@ -135,6 +131,20 @@ fn of_replicas(
         _ if running >= total => condition(Severity::Healthy, "healthy"),
         _ => of_missing_replicas(snapshot, service, severity, state),
     }
+}
+
+fn of_paused_update(service: &Service, severity: Severity, reason: &str) -> Condition {
+    let name = service.name();
+    if service.is_rolling_back() {
+        // Another rollback would return to the spec that this one is leaving.
+        let remedy = format!(
+            "Update it to settings that work, or fix the cause and continue: `swarmctl service update {name}`"
+        );
+        return problem(ProblemCode::UpdatePaused, severity, "rollback paused", reason, &remedy);
+    }
+
+    let remedy = format!("Fix the cause and update it again, or go back: `swarmctl service rollback {name}`");
+    problem(ProblemCode::UpdatePaused, severity, "update paused", reason, &remedy)
 }
 
 /// A node whose disk keeps a task from starting or stopping, or holds the volume that a successor needs.

@@ -404,3 +404,20 @@ async fn a_global_service_that_matches_no_node_is_listed_unless_it_is_parked() {
     put(&store, [agent]).await;
     assert_eq!(listed(&snapshot(&store, 0)), [""; 0]);
 }
+
+#[tokio::test]
+async fn a_rollback_is_no_remedy_for_a_paused_rollback() {
+    let store = store().await;
+    for (state, shown, command) in [
+        (UpdateState::Paused, "update paused", "service rollback svc1"),
+        (UpdateState::RollbackPaused, "rollback paused", "service update svc1"),
+    ] {
+        let mut web = updating(service(1, &[]));
+        web.update_status.as_mut().unwrap().state = state;
+        put(&store, [web.clone()]).await;
+
+        let condition = services::judge(&snapshot(&store, 0), &web).condition;
+        assert_eq!(condition.state, shown);
+        assert!(condition.remedy.contains(command), "{condition:?}");
+    }
+}

@@ -5,6 +5,8 @@ mod job;
 pub(crate) mod protections;
 mod references;
 mod task_limit;
+#[cfg(test)]
+mod tests;
 mod volumes;
 pub(crate) mod warnings;
 
@@ -124,14 +126,22 @@ fn with_spec(tx: &Transaction, current: &Service, spec: &ServiceSpec) -> Result<
         });
     }
     let job_status = job::updated(current, &spec, tx.now());
-    let mut next = Service { job_status, ..current.with_spec(Arc::new(spec)) };
-    // `docker stack deploy` writes new secrets and configs first, and then the service. A rollback must undo both.
-    let only_data_changed =
-        |proven: &&Arc<ServiceSpec>| references::differ_in_versions_only(proven, &current.spec);
-    if let Some(proven) = unproven_since(tx, current).filter(only_data_changed) {
-        next.previous_spec = Some(Arc::clone(proven));
+    let previous_spec = Some(Arc::clone(rollback_target(tx, current, &spec)));
+    Ok(Service { job_status, previous_spec, ..current.with_spec(Arc::new(spec)) })
+}
+
+/// The spec to which a rollback returns after an update to `next`.
+fn rollback_target<'a>(tables: &Tables, current: &'a Service, next: &ServiceSpec) -> &'a Arc<ServiceSpec> {
+    let is_paused = current.update_status.as_ref().is_some_and(|status| status.state == UpdateState::Paused);
+
+    match unproven_since(tables, current) {
+        // The current spec has failed. An update back to the proven one swaps the two, as a rollback does.
+        Some(proven) if is_paused && **proven != *next => proven,
+        // `docker stack deploy` writes new secrets and configs first, and then the service. A rollback must
+        // undo both.
+        Some(proven) if references::differ_in_versions_only(proven, &current.spec) => proven,
+        _ => &current.spec,
     }
-    Ok(next)
 }
 
 /// Returns the previous spec if the update from it has not succeeded yet.

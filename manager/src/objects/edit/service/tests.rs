@@ -1,0 +1,44 @@
+//! Updates that follow a failed one.
+
+use raft_store::Actor;
+
+use super::*;
+use crate::fixtures::{service, store};
+
+fn with_image(image: &str) -> Arc<ServiceSpec> {
+    let mut spec = service(1, &[]).spec;
+    Arc::make_mut(&mut Arc::make_mut(&mut spec).task).container.image = image.into();
+    spec
+}
+
+/// A service that has gone from the image `first` to `second`.
+fn changed(state: UpdateState, message: &str) -> Service {
+    Service {
+        spec: with_image("second"),
+        previous_spec: Some(with_image("first")),
+        update_status: Some(UpdateStatus {
+            state,
+            started_at: None,
+            completed_at: None,
+            message: message.into(),
+        }),
+        ..service(1, &[])
+    }
+}
+
+async fn update_to(current: &Service, image: &str) -> Service {
+    store().await.update(&Actor::System, |tx| with_spec(tx, current, &with_image(image))).await.unwrap()
+}
+
+#[tokio::test]
+async fn an_update_on_top_of_a_paused_one_keeps_the_last_working_spec() {
+    for (state, image, previous) in [
+        (UpdateState::Paused, "third", "first"),
+        (UpdateState::Paused, "first", "second"),
+        (UpdateState::Completed, "third", "second"),
+        (UpdateState::RollbackPaused, "third", "second"),
+    ] {
+        let next = update_to(&changed(state, ""), image).await;
+        assert_eq!(next.previous_spec, Some(with_image(previous)), "{state:?}, then {image}");
+    }
+}
