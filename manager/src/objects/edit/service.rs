@@ -120,11 +120,9 @@ fn with_spec(tx: &Transaction, current: &Service, spec: &ServiceSpec) -> Result<
     job::check_schedule(spec, Some(&current.spec), tx.now())?;
     let spec = resolve(tx, &current.id, spec, Some(current))?;
     if spec == *current.spec {
-        return Ok(Service {
-            update_status: resume(current.update_status.as_ref(), tx.now()),
-            ..current.clone()
-        });
+        return Ok(with_same_spec(current, tx.now()));
     }
+
     let job_status = job::updated(current, &spec, tx.now());
     let previous_spec = Some(Arc::clone(rollback_target(tx, current, &spec)));
     Ok(Service { job_status, previous_spec, ..current.with_spec(Arc::new(spec)) })
@@ -182,14 +180,22 @@ fn keep_within_range(spec: &mut ServiceSpec, current: Option<&ServiceSpec>) {
     }
 }
 
-/// A paused update continues when the user sends the same spec again.
-fn resume(status: Option<&UpdateStatus>, now: SystemTime) -> Option<UpdateStatus> {
-    let status = status?;
+/// By sending the same spec again, the user continues a paused update, or accepts an automatic rollback.
+fn with_same_spec(current: &Service, now: SystemTime) -> Service {
+    let mut next = current.clone();
+    let Some(status) = &current.update_status else { return next };
+
     match status.state {
-        UpdateState::Paused => None,
-        UpdateState::RollbackPaused => Some(rollback_started(now)),
-        _ => Some(status.clone()),
+        UpdateState::Paused => next.update_status = None,
+        UpdateState::RollbackPaused => next.update_status = Some(rollback_started(now)),
+        UpdateState::RollbackCompleted if status.is_automatic_rollback() => {
+            next.update_status = None;
+            // Only the status has kept a rollback from returning to the spec that failed.
+            next.previous_spec = None;
+        }
+        _ => {}
     }
+    next
 }
 
 fn rollback_started(now: SystemTime) -> UpdateStatus {

@@ -42,3 +42,16 @@ async fn an_update_on_top_of_a_paused_one_keeps_the_last_working_spec() {
         assert_eq!(next.previous_spec, Some(with_image(previous)), "{state:?}, then {image}");
     }
 }
+
+#[tokio::test]
+async fn the_same_spec_clears_an_automatic_rollback_once_it_has_completed() {
+    let completed = changed(UpdateState::RollbackCompleted, UpdateStatus::ROLLED_BACK);
+    let next = update_to(&completed, "second").await;
+    assert_eq!(next, Service { update_status: None, previous_spec: None, ..completed });
+
+    let under_way = changed(UpdateState::RollbackStarted, UpdateStatus::ROLLED_BACK);
+    let manual = changed(UpdateState::RollbackCompleted, "rollback completed");
+    for kept in [under_way, manual] {
+        assert_eq!(update_to(&kept, "second").await, kept);
+    }
+}
