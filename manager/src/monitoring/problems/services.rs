@@ -17,6 +17,7 @@ use super::snapshot::Snapshot;
 use crate::api::service_status;
 use crate::monitoring::condition::{condition, explained, problem, sentence, warning};
 use crate::tasks::slot::may_still_run;
+use crate::tasks::update_state::is_under_way;
 use crate::tasks::wait_reason::wait_reasons_of;
 use crate::volumes::affinity::{self, Affinity};
 
@@ -229,11 +230,17 @@ fn current_failure<'a>(
     lacks_replicas: bool,
 ) -> Option<&'a Arc<Task>> {
     let tables = &snapshot.tables;
+    // An update that the user has continued is not judged by the failures that paused it.
+    let counted_since = match &service.update_status {
+        Some(update) if is_under_way(service) => update.started_at,
+        _ => None,
+    };
     let failed = || {
         tables
             .tasks()
             .failed(&service.id)
             .filter(|task| task.desired != TaskState::Remove && task.is_current_for(service))
+            .filter(|task| counted_since.is_none_or(|start| task.status.since() >= start))
     };
     if let Some(latest) = crash_loop(failed(), snapshot.now) {
         return Some(latest);

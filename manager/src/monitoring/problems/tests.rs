@@ -421,3 +421,22 @@ async fn a_rollback_is_no_remedy_for_a_paused_rollback() {
         assert!(condition.remedy.contains(command), "{condition:?}");
     }
 }
+
+#[tokio::test]
+async fn a_continued_update_is_failing_only_after_a_new_failure() {
+    let store = store().await;
+    let failed_at = store.clock().now();
+    let mut web = updating(service(1, &[]));
+    put(&store, [web.clone()]).await;
+    put(
+        &store,
+        [Task { status: TaskStatus::new(TaskState::Failed, "", failed_at), ..task(1, &web, 1, &[]) }],
+    )
+    .await;
+
+    let second = Duration::from_secs(1);
+    for (started_at, state) in [(failed_at + second, "updating"), (failed_at - second, "failing")] {
+        web.update_status.as_mut().unwrap().started_at = Some(started_at);
+        assert_eq!(services::judge(&snapshot(&store, 2), &web).condition.state, state);
+    }
+}
