@@ -67,12 +67,15 @@ fn of_services_and_stacks(snapshot: &Snapshot, judged: Vec<Judged<'_>>) -> Vec<P
         .tables
         .stacks()
         .iter()
-        .filter_map(|stack| Some((stack.id.as_str(), stacks::judge_rollout(stack, snapshot.now)?)))
+        .filter_map(|stack| {
+            Some((stack.id.as_str(), stacks::judge_rollout(&snapshot.tables, stack, snapshot.now)?))
+        })
         .collect();
 
     for Judged { service, condition, .. } in judged {
         let object = Object::annotated("service", service.id.as_str(), &service.spec.annotations);
-        for condition in [condition].into_iter().chain(services::recent_rollback(service, snapshot.now)) {
+        let rollback = services::recent_rollback(&snapshot.tables, service, snapshot.now);
+        for condition in [condition].into_iter().chain(rollback) {
             if let Some(deploy) = object.stack.and_then(|stack| deploys.get_mut(stack))
                 && let Some(merged) = stacks::merge(deploy, service.name(), &condition)
             {

@@ -12,8 +12,8 @@ use proto::model::{
 use proto::stats::{Condition, Count, ProblemCode, Severity};
 use raft_store::Tables;
 
-use super::placement;
 use super::snapshot::Snapshot;
+use super::{cause, placement};
 use crate::api::service_status;
 use crate::monitoring::condition::{condition, explained, problem, sentence, warning};
 use crate::tasks::slot::may_still_run;
@@ -49,12 +49,15 @@ pub fn judge<'a>(snapshot: &Snapshot, service: &'a Service) -> Judged<'a> {
     Judged { service, tasks, condition }
 }
 
-pub(super) fn recent_rollback(service: &Service, now: SystemTime) -> Option<Condition> {
+pub(super) fn recent_rollback(view: &Tables, service: &Service, now: SystemTime) -> Option<Condition> {
     let status = service.automatic_rollback()?;
-    let is_recent = status.completed_at? + ROLLBACK_NOTICE > now;
+    if status.completed_at? + ROLLBACK_NOTICE <= now {
+        return None;
+    }
 
+    let reason = cause::of_status(view, service, &status.message);
     let remedy = "The previous version runs. Fix the cause and update the service again.";
-    is_recent.then(|| warning(ProblemCode::UpdateRolledBack, "rolled back", &status.message, remedy))
+    Some(warning(ProblemCode::UpdateRolledBack, "rolled back", &reason, remedy))
 }
 
 /// A failure counts until a run completes, so that a schedule does not end the problem with each attempt.
@@ -63,7 +66,8 @@ fn of_job(snapshot: &Snapshot, service: &Service, job: &JobStatus) -> Condition 
     if let Some(reason) = job.failure().filter(|_| service.one_off.is_none()) {
         let name = service.name();
         let remedy = format!("{}. Run it again: `swarmctl service update --force {name}`", read_logs(name));
-        return warning(ProblemCode::JobFailed, "failed", reason, &remedy);
+        let reason = cause::of_status(&snapshot.tables, service, reason);
+        return warning(ProblemCode::JobFailed, "failed", &reason, &remedy);
     }
 
     match job.state {
@@ -82,7 +86,8 @@ fn of_run(snapshot: &Snapshot, service: &Service, job: &JobStatus) -> Condition 
 
     match current_failure(snapshot, service, true).filter(|task| task.job_iteration == job.iteration) {
         Some(task) => {
-            warning(ProblemCode::JobFailed, "failing", &task.status.err, &read_logs(service.name()))
+            let reason = cause::of_task(&snapshot.tables, task);
+            warning(ProblemCode::JobFailed, "failing", &reason, &read_logs(service.name()))
         }
         None => condition(Severity::Changing, "running"),
     }
@@ -100,7 +105,7 @@ fn of_replicas(
         return placement::without_tasks(&snapshot.tables, service);
     }
     if let Some((UpdateState::Paused | UpdateState::RollbackPaused, message)) = update {
-        return of_paused_update(service, severity, message);
+        return of_paused_update(service, severity, &cause::of_status(&snapshot.tables, service, message));
     }
     if let Some((UpdateState::Updating | UpdateState::RollbackStarted, _)) = update
         && let Some((node, fault)) = blocking_node(&snapshot.tables, service)
@@ -117,7 +122,8 @@ fn of_replicas(
             TaskState::Rejected => "Check the image and the mounts, then update the service.".into(),
             _ => read_logs(service.name()),
         };
-        return problem(ProblemCode::TasksFailing, severity, "failing", &task.status.err, &remedy);
+        let reason = cause::of_task(&snapshot.tables, task);
+        return problem(ProblemCode::TasksFailing, severity, "failing", &reason, &remedy);
     }
     match update {
         Some((UpdateState::Updating | UpdateState::RollbackStarted, _))

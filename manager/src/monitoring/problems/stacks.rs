@@ -4,16 +4,18 @@ use std::time::SystemTime;
 
 use proto::model::{Failure, RolloutState, Stack};
 use proto::stats::{Condition, Problem, ProblemCode, Severity};
+use raft_store::Tables;
 
+use super::cause;
 use super::services::{ROLLBACK_NOTICE, read_logs};
 use crate::monitoring::condition::{condition, problem, warning};
 
 const FAILED: &str = "deploy failed";
 
 /// Returns `None` if the last deploy has succeeded.
-pub fn judge_rollout(stack: &Stack, now: SystemTime) -> Option<Condition> {
+pub fn judge_rollout(view: &Tables, stack: &Stack, now: SystemTime) -> Option<Condition> {
     let rollout = &stack.rollout;
-    let describe = |failure: &Failure| format!("{}: {}", failure.service, failure.reason);
+    let describe = |failure: &Failure| cause::of_deploy(view, failure);
 
     match rollout.state {
         RolloutState::Deploying => Some(condition(Severity::Changing, "deploying")),
@@ -53,7 +55,7 @@ pub(super) fn merge(deploy: &Condition, service: &str, trouble: &Condition) -> O
         return None;
     }
 
-    let reason = if deploy.reason.contains(&trouble.reason) {
+    let reason = if deploy.reason.contains(cause::without_node(&trouble.reason)) {
         deploy.reason.clone()
     } else {
         format!("{}; now: {}", deploy.reason, trouble.reason)

@@ -44,9 +44,12 @@ fn snapshot(store: &Store, seconds_later: u64) -> Snapshot {
 async fn only_present_trouble_counts_against_a_service() {
     use TaskState::{Assigned, Failed, Pending, Running};
     assert_eq!(condition_after(0, &[Failed, Running]).await, "Healthy healthy ");
-    assert_eq!(condition_after(0, &[Failed, Failed, Failed, Running]).await, "Warning failing why");
+    assert_eq!(
+        condition_after(0, &[Failed, Failed, Failed, Running]).await,
+        "Warning failing why (on node host1)"
+    );
     assert_eq!(condition_after(61, &[Failed, Failed, Failed, Running]).await, "Healthy healthy ");
-    assert_eq!(condition_after(3600, &[Failed]).await, "Warning failing why");
+    assert_eq!(condition_after(3600, &[Failed]).await, "Warning failing why (on node host1)");
     assert_eq!(condition_after(0, &[Pending]).await, "Warning degraded why");
     assert_eq!(condition_after(0, &[Assigned]).await, "Changing starting assigned");
     assert_eq!(condition_after(3600, &[Assigned]).await, "Warning degraded assigned");
@@ -218,15 +221,16 @@ async fn a_failed_job_stays_listed_during_its_next_run() {
     assert!(find(&snapshot(&store, 0), ProblemCode::JobFailed).remedy().contains("update --force svc1"));
 }
 
-#[test]
-fn an_automatic_rollback_is_listed_for_an_hour() {
+#[tokio::test]
+async fn an_automatic_rollback_is_listed_for_an_hour() {
+    let view = store().await.view();
     let start = SystemTime::UNIX_EPOCH;
     let is_listed = |message: &str, seconds| {
         let state = UpdateState::RollbackCompleted;
         let status =
             UpdateStatus { state, started_at: None, completed_at: Some(start), message: message.into() };
         let web = Service { update_status: Some(status), ..service(1, &[]) };
-        services::recent_rollback(&web, start + Duration::from_secs(seconds)).is_some()
+        services::recent_rollback(&view, &web, start + Duration::from_secs(seconds)).is_some()
     };
 
     assert!(is_listed("update rolled back due to a failure", 3599));
@@ -298,7 +302,9 @@ fn a_failed_deploy_includes_only_the_trouble_of_the_service_that_it_blames() {
     let failing = |reason| critical(ProblemCode::TasksFailing, "failing", reason, "Look.");
     let rolled_back = warning(ProblemCode::UpdateRolledBack, "rolled back", "exit 1", "");
 
-    for (trouble, reason) in [("exit 1", "web: exit 1"), ("exit 2", "web: exit 1; now: exit 2")] {
+    for (trouble, reason) in
+        [("exit 1 (on node host2)", "web: exit 1"), ("exit 2", "web: exit 1; now: exit 2")]
+    {
         let merged = critical(ProblemCode::DeployFailed, "deploy failed", reason, "Look. Go back.");
         assert_eq!(stacks::merge(&failed, "web", &failing(trouble)), Some(merged));
     }
@@ -439,4 +445,21 @@ async fn a_continued_update_is_failing_only_after_a_new_failure() {
         web.update_status.as_mut().unwrap().started_at = Some(started_at);
         assert_eq!(services::judge(&snapshot(&store, 2), &web).condition.state, state);
     }
+}
+
+#[tokio::test]
+async fn a_recorded_failure_gets_the_node_of_its_task() {
+    let store = store().await;
+    let web = service(1, &[]);
+    let failed = in_state(task(1, &web, 1, &[]), TaskState::Failed);
+    put(&store, [node(1)]).await;
+    put(&store, [web.clone()]).await;
+    put(&store, [failed.clone()]).await;
+    let view = store.view();
+
+    assert_eq!(cause::of_status(&view, &web, "task1: disk full"), "task1: disk full (on node host1)");
+    assert_eq!(cause::of_status(&view, &web, "no node"), "no node");
+
+    let failure = Failure { service: "web".into(), reason: "disk full".into(), task: Some(failed.id) };
+    assert_eq!(cause::of_deploy(&view, &failure), "web: disk full (on node host1)");
 }

@@ -64,7 +64,7 @@ fn summary(snapshot: &Snapshot, name: &str, members: &[Judged<'_>]) -> StackSumm
                 .tables
                 .stacks()
                 .by_name(name)
-                .and_then(|stack| judge_rollout(stack, snapshot.now))
+                .and_then(|stack| judge_rollout(&snapshot.tables, stack, snapshot.now))
                 .unwrap_or(of_services),
         ),
         services: Some(services),
