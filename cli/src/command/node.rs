@@ -1,6 +1,7 @@
 //! The `node` commands.
 
 mod demote;
+mod drain;
 mod inspect;
 mod ls;
 mod promote;

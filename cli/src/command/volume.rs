@@ -2,7 +2,7 @@
 
 mod create;
 mod inspect;
-mod known;
+pub(super) mod known;
 mod ls;
 mod placements;
 mod prune;

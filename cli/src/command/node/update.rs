@@ -4,10 +4,11 @@ use anyhow::{Result, bail};
 use clap::{Args, ValueEnum};
 use proto::model;
 
-use super::spec;
+use super::{drain, spec};
 use crate::client::Client;
 use crate::command::swarm::Availability;
 use crate::input::list_changes::change_map;
+use crate::output::warning::warn;
 use crate::units;
 
 #[derive(Debug, Args)]
@@ -45,6 +46,11 @@ impl Update {
         }
         spec::update(client, &self.node, |spec| self.apply(spec)).await?;
         try_println!("{}", self.node)?;
+
+        if matches!(self.availability, Some(Availability::Drain)) {
+            // The node is drained by now, so a manager that cannot list volumes must not fail the command.
+            drain::warnings(client, &self.node).await.unwrap_or_default().iter().for_each(warn);
+        }
         Ok(())
     }
 

@@ -79,7 +79,8 @@ fn no_command_deletes_what_a_service_needs() {
     )).ok();
     wait_lines(&lab, "db", &["1", "2"]);
     // Scaling would replace the previous spec.
-    on(1, "swarmctl node update --availability drain h2").ok();
+    let drained = on(1, "swarmctl node update --availability drain h2 2>&1").ok();
+    assert_has(&drained, &["service db has data on node h2"]);
     wait_error(&lab, "db", &["db-1", "drained"]);
     wait("the tasks to end", TIMEOUT, || {
         Some(on(2, "docker ps -q").ok()).filter(|ids| !ids.is_empty()).map_or(Ok(()), Err)

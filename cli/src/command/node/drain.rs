@@ -1,0 +1,60 @@
+//! Warns about the services that cannot leave a drained node, because their data are there.
+
+use std::collections::BTreeSet;
+
+use anyhow::Result;
+use proto::model::{NodeId, VolumeKind};
+use proto::volume::ListRequest;
+
+use crate::client::{Client, resolve};
+use crate::command::volume::known::{self, Known};
+
+pub async fn warnings(client: &Client, name: &str) -> Result<Vec<String>> {
+    let node = resolve::node(client, name).await?;
+    let volumes = known::list(client, ListRequest::default()).await?;
+
+    let warning = |service| {
+        format!(
+            "service {service} has data on node {name}: tasks that need them stay down until \
+             \"swarmctl node update --availability active {name}\""
+        )
+    };
+    Ok(services_with_data(volumes.values(), &node.id).into_iter().map(warning).collect())
+}
+
+/// Unnamed volumes do not count, since a task leaves them behind on a drained node.
+fn services_with_data<'a>(volumes: impl Iterator<Item = &'a Known>, node: &NodeId) -> BTreeSet<&'a String> {
+    volumes
+        .filter(|known| known.volume.node() == Some(node) && known.volume.has_data())
+        .filter(|known| !matches!(known.volume.kind, VolumeKind::Unnamed(_)))
+        .flat_map(|known| &known.users)
+        .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use proto::model::{Slot, SlotMount, Volume, VolumeCopy};
+
+    use super::*;
+
+    fn volume_of(service: &str, kind: VolumeKind, node: &str) -> Known {
+        let copy = VolumeCopy { node: node.into(), hostname: node.into(), disk: None, has_data: true };
+        let volume = Volume { current: Some(copy), ..Volume::new("data".into(), kind) };
+        Known { volume, users: vec![service.into()], sizes: BTreeMap::new(), problem: String::new() }
+    }
+
+    #[test]
+    fn each_service_that_is_tied_to_the_node_is_named_once() {
+        let cache = SlotMount { service: "web".into(), slot: Slot(1), path: "/cache".into() };
+        let volumes = [
+            volume_of("db", VolumeKind::Named, "drained"),
+            volume_of("db", VolumeKind::Named, "drained"),
+            volume_of("queue", VolumeKind::Named, "other"),
+            volume_of("web", VolumeKind::Unnamed(cache), "drained"),
+        ];
+
+        assert_eq!(Vec::from_iter(services_with_data(volumes.iter(), &"drained".into())), ["db"]);
+    }
+}
