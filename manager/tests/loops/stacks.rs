@@ -186,6 +186,40 @@ async fn a_service_cannot_return_to_the_spec_of_a_failed_atomic_deploy() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn deploying_the_reverted_file_clears_the_failure_of_an_atomic_deploy() {
+    let world = World::for_stacks().await;
+    let is_rolled_back = || world.store.view().stacks().by_name("shop").unwrap().rollout.cause.is_some();
+    world.deploy("db=1", PRUNE).await;
+    world.deploy("db=broken", ATOMIC).await;
+    assert!(is_rolled_back());
+    let history = world.history();
+    let db = world.service("db");
+
+    world.deploy("db=1", ATOMIC).await;
+
+    assert!(!is_rolled_back());
+    assert_eq!(world.history(), history);
+    assert_eq!(world.service("db"), db);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_deploy_without_changes_clears_the_automatic_rollback_of_a_service() {
+    let world = World::for_stacks().await;
+    world.deploy("db=1", PRUNE).await;
+    let break_db = |spec: &mut ServiceSpec| {
+        set_image(spec, "broken");
+        spec.update.failure_action = FailureAction::Rollback;
+    };
+    world.change_spec("db", break_db).await;
+    world.roll_out_for(50).await;
+    assert!(world.service("db").automatic_rollback().is_some());
+
+    world.deploy("db=1", PRUNE).await;
+
+    assert_eq!(world.service("db").update_status, None);
+}
+
+#[tokio::test(start_paused = true)]
 async fn an_atomic_deploy_of_the_same_spec_returns_to_a_repair_made_by_hand() {
     let world = World::for_stacks().await;
     world.deploy("db=broken", PRUNE).await;

@@ -26,6 +26,7 @@ impl Verdict {
         let last = &draft.outcome.stack.rollout;
         match last.state {
             RolloutState::Deploying if adds_nothing_to(last, draft) => Self::UnderWay,
+            RolloutState::Deployed if follows_automatic_rollback(tables, draft) => Self::RollOut,
             RolloutState::Deployed if is_up_to_date(tables, draft) => Self::UpToDate,
             _ => Self::RollOut,
         }
@@ -36,6 +37,15 @@ impl Verdict {
 fn adds_nothing_to(running: &Rollout, draft: &Draft) -> bool {
     let prunes_more = draft.rollout.obsolete.services.len() > running.obsolete.services.len();
     draft.resources.changes.is_empty() && !prunes_more
+}
+
+/// An automatic rollback is listed as a problem until the next rollout, even if that changes no service.
+fn follows_automatic_rollback(tables: &Tables, draft: &Draft) -> bool {
+    let declared = &draft.target.spec.services;
+    let mut services = declared.iter().filter_map(|wanted| tables.services().by_name(wanted.name()));
+
+    draft.outcome.stack.rollout.cause.is_some()
+        || services.any(|service| service.automatic_rollback().is_some())
 }
 
 /// A stack with a stuck task is not what the project says, so it gets a rollout, which fails with the reason.
