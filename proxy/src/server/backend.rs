@@ -1,7 +1,7 @@
 //! One ready task, with the idle connections to it.
 //!
-//! A connection carries one request at a time, even with HTTP/2, so that no request waits for a task's limit of
-//! streams. A backend reports how far a failed request got, and leaves the consequences to `retry`.
+//! A connection carries one request at a time, even with HTTP/2, so that no request waits for a task's
+//! limit of streams. A backend reports how far a failed request got, and leaves the consequences to `retry`.
 
 use std::collections::VecDeque;
 use std::io;
