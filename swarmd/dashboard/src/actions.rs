@@ -13,8 +13,8 @@ use tonic::Status;
 
 use crate::address::Address;
 use crate::api::{Api, Result};
-use crate::pages::Visit;
 use crate::parts::text;
+use crate::visit::Visit;
 
 pub trait Action: Copy + 'static {
     type Object;

@@ -4,8 +4,9 @@ use maud::{DOCTYPE, Markup, html};
 use proto::model::AccessRole;
 
 use crate::assets;
-use crate::pages::{Page, Visit};
+use crate::pages::Page;
 use crate::parts::{icon, text};
+use crate::visit::Visit;
 
 /// Path, title, and the outline of the icon.
 const SECTIONS: [(&str, &str, &str); 10] = [

@@ -24,6 +24,7 @@ mod router;
 mod server;
 #[cfg(test)]
 mod tests;
+mod visit;
 
 use std::sync::Arc;
 

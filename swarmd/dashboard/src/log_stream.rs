@@ -13,9 +13,9 @@ use proto::wire::{LogMessage, LogSelector, LogStream, LogSubscriptionOptions, Su
 
 use crate::address::Address;
 use crate::api::{Api, Result};
-use crate::pages::Visit;
 use crate::parts::sentence;
 use crate::response::{self, Response, TEXT};
+use crate::visit::Visit;
 
 /// Of a larger service only so many tasks are followed.
 const MAX_TASKS: u32 = 100;

@@ -10,8 +10,9 @@ use tonic::{Code, Status};
 
 use crate::address::Address;
 use crate::api::Api;
-use crate::pages::{self, Visit};
+use crate::pages;
 use crate::response::{self, Response, TEXT};
+use crate::visit::Visit;
 use crate::{Site, actions, assets, layout, log_stream};
 
 pub async fn answer(site: Site, remote: SocketAddr, request: Parts) -> Response {

@@ -5,10 +5,11 @@ use proto::account::audit_entry::Outcome;
 use proto::account::{AuditEntry, ListAuditRequest};
 use proto::stats::{Query, Severity};
 
-use super::{Page, Visit};
+use super::Page;
 use crate::api::Result;
 use crate::parts::list::{self, ROWS, paged, table};
 use crate::parts::{ago, badge};
+use crate::visit::Visit;
 
 pub async fn page(visit: &Visit) -> Result<Page> {
     let Query { search, offset, limit, .. } = visit.query(ROWS);

@@ -5,10 +5,11 @@ use proto::local::{Event, ListEventsRequest};
 use proto::stats::Severity;
 use swarm_client::image_name;
 
-use super::{Page, Visit};
+use super::Page;
 use crate::api::Result;
 use crate::parts::list::{ROWS, paged, search, table};
 use crate::parts::{ago, link, section, sentence, text, tone};
+use crate::visit::Visit;
 
 const HISTORY_ROWS: usize = 10;
 /// Attributes whose names are not words.

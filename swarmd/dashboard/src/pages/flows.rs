@@ -5,10 +5,11 @@ use proto::network::diagnosis_client::DiagnosisClient;
 use proto::network::{Flow, Flows, FlowsRequest};
 use proto::stats::Severity;
 
-use super::{Page, Visit};
+use super::Page;
 use crate::api::{Result, missing};
 use crate::parts::list::{ROWS, paged, search, table};
 use crate::parts::{badge, number, sentence};
+use crate::visit::Visit;
 
 pub async fn page(visit: &Visit, name: &str) -> Result<Page> {
     let found = visit.api.summaries().list_networks(visit.only(name)).await?.into_inner().networks.pop();

@@ -2,10 +2,11 @@
 
 use maud::html;
 
-use super::{Page, Visit, services};
+use super::{Page, services};
 use crate::address::Address;
 use crate::api::Result;
 use crate::parts::{empty, link};
+use crate::visit::Visit;
 
 pub async fn page(visit: &Visit) -> Result<Page> {
     let [service, task, search] = ["service", "task", "q"].map(|name| visit.address.get(name));

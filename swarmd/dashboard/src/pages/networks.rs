@@ -3,10 +3,11 @@
 use maud::html;
 use proto::stats::Query;
 
-use super::{Page, Visit, trace};
+use super::{Page, trace};
 use crate::api::{Result, missing};
 use crate::parts::list::{paged, search};
 use crate::parts::network_map;
+use crate::visit::Visit;
 
 const NETWORKS: u32 = 8;
 

@@ -6,11 +6,12 @@ use proto::stats::history_request::Subject;
 use proto::stats::{NodeSummary, Severity};
 use proto::units::{rounded, rounded_bytes};
 
-use super::{Page, Visit};
+use super::Page;
 use crate::actions::{self, node::Action};
 use crate::api::{Result, missing};
 use crate::parts::list::{ROWS, paged, search, table};
 use crate::parts::{NONE, ago, callout, charts, chips, facts, link, meter, section, state, tasks, text};
+use crate::visit::Visit;
 
 const BUSY: f32 = 0.9;
 

@@ -4,12 +4,13 @@ use maud::{Markup, html};
 use proto::stats::history_request::Subject;
 use proto::stats::{Count, Overview, Problem, Severity};
 
-use super::{Page, Visit};
+use super::Page;
 use crate::api::Result;
 use crate::parts::list::paged;
 use crate::parts::{
     charts, count, empty, icon, link, meter, number, sentence, state, text, tone, with_commands,
 };
+use crate::visit::Visit;
 
 const PROBLEMS: u32 = 10;
 

@@ -3,10 +3,11 @@
 use maud::{Markup, html};
 use proto::stats::{Query, RouteSummary};
 
-use super::{Page, Visit};
+use super::Page;
 use crate::api::Result;
 use crate::parts::list::{ROWS, paged, search, table};
 use crate::parts::{link, number, sentence, state};
+use crate::visit::Visit;
 
 pub async fn page(visit: &Visit, host: Option<&str>) -> Result<Page> {
     let query = Query { ids: Vec::from_iter(host.map(String::from)), ..visit.query(ROWS) };

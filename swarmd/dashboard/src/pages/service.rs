@@ -5,7 +5,7 @@ use proto::model::{DataKind, PortConfig, ScaleTarget, Service, UpdateState};
 use proto::stats::history_request::Subject;
 use proto::stats::{ServiceSummary, Severity};
 
-use super::{Page, Visit, events};
+use super::{Page, events};
 use crate::actions::{self, service::Action};
 use crate::address::Address;
 use crate::api::Result;
@@ -13,6 +13,7 @@ use crate::parts::list::table;
 use crate::parts::{
     ago, callout, charts, chips, count, facts, image, link, meter, number, section, sentence, state, tasks,
 };
+use crate::visit::Visit;
 
 pub async fn page(visit: &Visit, name: &str) -> Result<Page> {
     let summary = visit.service(name).await?;

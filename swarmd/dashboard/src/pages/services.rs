@@ -4,10 +4,11 @@ use maud::{Markup, html};
 use proto::stats::{Query, ServiceSummary, Usage};
 use proto::units::rounded_bytes;
 
-use super::{Page, Visit};
+use super::Page;
 use crate::api::Result;
 use crate::parts::list::{ROWS, paged, search, table};
 use crate::parts::{NONE, count, image, link, state};
+use crate::visit::Visit;
 
 /// The number of names that a field for a service suggests.
 const SUGGESTIONS: u32 = 200;

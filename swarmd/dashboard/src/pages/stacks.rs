@@ -8,11 +8,12 @@ use proto::stack::ListStacksRequest;
 use proto::stats::history_request::Subject;
 use proto::stats::{Query, Severity, StackSummary};
 
-use super::{Page, Visit, services};
+use super::{Page, services};
 use crate::actions::{self, stack::Action};
 use crate::api::{Result, missing, model};
 use crate::parts::list::{ROWS, paged, search, table};
 use crate::parts::{ago, badge, callout, charts, count, link, section, sentence, state, text};
+use crate::visit::Visit;
 
 pub async fn list(visit: &Visit) -> Result<Page> {
     let list = visit.api.summaries().list_stacks(visit.query(ROWS)).await?.into_inner();

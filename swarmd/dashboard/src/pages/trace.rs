@@ -9,11 +9,12 @@ use proto::network::{TraceRequest, TraceStep};
 use proto::stats::{Condition, Severity};
 use swarm_client::shell_word;
 
-use super::{Visit, services};
+use super::services;
 use crate::address::Address;
 use crate::api::{Api, Result};
 use crate::parts::list::table;
 use crate::parts::{callout, icon, sentence, text, tone};
+use crate::visit::Visit;
 
 pub(super) async fn section(visit: &Visit) -> Result<Markup> {
     let [from, to, port] = ["from", "to", "port"].map(|name| visit.address.get(name));

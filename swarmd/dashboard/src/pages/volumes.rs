@@ -4,10 +4,11 @@ use maud::{Markup, html};
 use proto::model::Volume;
 use proto::volume::{ListRequest, Listed};
 
-use super::{Page, Visit};
+use super::Page;
 use crate::api::{Result, model};
 use crate::parts::list::{ROWS, paged, search, table};
 use crate::parts::{link, sentence, text};
+use crate::visit::Visit;
 
 pub async fn page(visit: &Visit, name: Option<&str>) -> Result<Page> {
     let query = visit.query(ROWS);

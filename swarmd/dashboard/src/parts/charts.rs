@@ -10,7 +10,7 @@ use proto::units::{rounded, rounded_bytes};
 
 use super::{NONE, empty};
 use crate::api::Result;
-use crate::pages::Visit;
+use crate::visit::Visit;
 
 /// The value of the parameter `period`, the title, and the seconds.
 const PERIODS: [(&str, &str, u64); 2] = [("", "15 minutes", 15 * 60), ("day", "24 hours", 24 * 3600)];

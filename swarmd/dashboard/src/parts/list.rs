@@ -3,7 +3,7 @@
 use maud::{Markup, html};
 
 use super::{empty, number};
-use crate::pages::Visit;
+use crate::visit::Visit;
 
 pub const ROWS: u32 = 50;
 

@@ -6,7 +6,7 @@ use proto::stats::{NetworkSummary, Severity};
 
 use super::{badge, callout, link, meter, number, state, text, tone};
 use crate::address::Address;
-use crate::pages::Visit;
+use crate::visit::Visit;
 
 /// An IPv6 subnet never fills up, so its size is left out.
 const MAX_SHOWN_ADDRESSES: u64 = 1 << 32;

@@ -7,7 +7,7 @@ use super::list::{ROWS, paged, table};
 use super::{NONE, ago, image, link, section, sentence, state, text};
 use crate::address::Address;
 use crate::api::Result;
-use crate::pages::Visit;
+use crate::visit::Visit;
 
 /// `id` is that of a service or a node.
 pub async fn list(visit: &Visit, id: &str) -> Result<TaskList> {
