@@ -72,7 +72,7 @@ impl Reconciler for Reaper {
         for item in items {
             match &item {
                 Item::Service(id) => {
-                    plan.actions.extend(removals(view, id, view.tasks().by_service(id), now))
+                    plan.actions.extend(removals(view, id, view.tasks().by_service(id), now));
                 }
                 Item::Slot(id, slot, None) => {
                     plan.actions.extend(removals(view, id, view.tasks().by_slot(id, *slot), now));
