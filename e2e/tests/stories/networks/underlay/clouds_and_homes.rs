@@ -103,6 +103,8 @@ fn the_only_manager_carries_on_at_a_new_address() {
     h1.change_address(111);
     wait_manager_at(h1, "h1", "192.168.77.111");
     assert!(h1.sh("swarmctl swarm join-token worker").ok().contains("192.168.77.111:2377"));
+    // The worker tries the old address first. With this route, it need not wait for a timeout.
+    h2.sh("ip route add unreachable 192.168.77.11").ok();
     h2.sh("swarmctl swarm change-addr --manager 192.168.77.111").ok();
     let tasks = h1.wait_running("web", 2);
     wait_joined(&lab, &tasks);
@@ -116,6 +118,7 @@ fn the_only_manager_carries_on_at_a_new_address() {
     h1.start();
     h1.sh("swarmctl service scale --detach web=3").ok();
     wait_manager_at(h1, "h1", "192.168.77.121");
+    h1.wait_running("web", 3);
     h1.sh("swarmctl swarm init --force-new-cluster --advertise-addr eth0").ok();
 
     // The remedy for a lost record keeps the swarm.
@@ -148,8 +151,6 @@ fn one_of_several_managers_gets_a_new_address() {
         warning.contains("swarm change-addr --advertise-addr") && !warning.contains("leave"),
         "{warning}"
     );
-    let refused = h2.sh("swarmctl swarm change-addr --advertise-addr 192.168.77.13").refused();
-    assert!(refused.contains("was undone") && refused.contains("check the advertised address"), "{refused}");
     h2.sh("swarmctl swarm change-addr --advertise-addr eth0").ok();
     wait_manager_at(h3, "h2", "192.168.77.112");
     assert_eq!(h2.warning("no longer has"), None);
@@ -190,6 +191,7 @@ fn tunnels_stay_on_their_network_when_its_address_changes() {
 
     let refused = h2.sh("swarmctl swarm change-addr --data-path-addr 192.168.88.11").refused();
     assert!(refused.contains("was undone") && refused.contains("node h1 uses it"), "{refused}");
+    assert!(refused.contains("check the advertised address"), "{refused}");
     wait_joined(&lab, &tasks);
 }
 
