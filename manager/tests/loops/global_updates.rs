@@ -24,7 +24,7 @@ async fn constrain(world: &World, constraint: &str) {
     let constraints = vec![constraint.to_owned()];
     world
         .change_spec("agent", |spec| {
-            Arc::make_mut(&mut spec.task).placement.constraints.clone_from(&constraints)
+            Arc::make_mut(&mut spec.task).placement.constraints.clone_from(&constraints);
         })
         .await;
 }

@@ -433,6 +433,7 @@ async fn a_continued_update_is_failing_only_after_a_new_failure() {
     let store = store().await;
     let failed_at = store.clock().now();
     let mut web = updating(service(1, &[]));
+    put(&store, [node(1)]).await;
     put(&store, [web.clone()]).await;
     put(
         &store,
