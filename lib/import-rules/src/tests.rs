@@ -25,8 +25,11 @@ fn crate_roots(directory: &Path) -> Vec<PathBuf> {
         |name| fs::read_dir(directory.join(name)).into_iter().flatten().map(|it| it.unwrap().path());
 
     let mut roots = vec![directory.join("src/lib.rs"), directory.join("src/main.rs")];
-    roots.extend(entries("src/bin").chain(entries("benches")));
-    roots.retain(|file| file.exists() && file.extension().is_some_and(|extension| extension == "rs"));
+    roots.retain(|file| file.exists());
+
+    // The modules that benchmarks share lie beside them.
+    let has_main = |file: &PathBuf| file.is_file() && fs::read_to_string(file).unwrap().contains("fn main(");
+    roots.extend(entries("src/bin").chain(entries("benches")).filter(has_main));
 
     let packages = entries("").chain(entries("lib")).filter(|entry| entry.join("Cargo.toml").exists());
     roots.extend(packages.flat_map(|package| crate_roots(&package)));
