@@ -32,7 +32,7 @@ pub(super) fn plan(view: &Tables, stack: &Stack, now: SystemTime) -> Next {
     match Phase::of(&stack.rollout) {
         Phase::Applying => planner.plan_steps(),
         Phase::FallingBack { revision, cause } => {
-            planner.add(Work::RollBack { revision, cause: cause.clone() })
+            planner.add(Work::RollBack { revision, cause: cause.clone() });
         }
         Phase::Failing => planner.add(Work::Fail),
         Phase::CleaningUp => planner.plan_cleanup(),
@@ -136,7 +136,7 @@ impl<'a> Planner<'a> {
         if rollout.obsolete.services.iter().any(|id| self.view.service(id).is_some()) {
             match Kind::of(rollout) {
                 Kind::AutomaticRollback => {
-                    self.add_at(rollout.started_at + OUTPUT_GRACE, Work::RemoveServices)
+                    self.add_at(rollout.started_at + OUTPUT_GRACE, Work::RemoveServices);
                 }
                 Kind::Deploy | Kind::Rollback => self.add(Work::RemoveServices),
             }
