@@ -69,7 +69,7 @@ impl Helper {
     }
 
     async fn start(import: &Import, manager: &EngineApi, api: EngineApi, spec: &ServiceSpec) -> Result<Self> {
-        let service = tasks::create_service(manager, &spec).await?;
+        let service = tasks::create_service(manager, spec).await?;
 
         let running = async || {
             let tasks = tasks::of_services(manager, &[&service]).await?;
