@@ -5,7 +5,6 @@
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
-
 use super::lookup::{self, Found};
 use super::name::{Name, repository_of, short_name};
 use super::store::{CatalogEntry, StoredName};

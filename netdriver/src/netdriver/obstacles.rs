@@ -4,7 +4,6 @@ use std::fs;
 use std::net::{IpAddr, SocketAddr};
 use std::process::Command;
 
-
 use super::Netdriver;
 use crate::desired::{Frontend, Port, Transport};
 use crate::driver::filter_match::Protocol;

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::time::SystemTime;
 
-
 use super::registry::Progress;
 use super::{UserContainers, VolumeMount, names, warn_if_failed};
 use crate::container::{Container, Error, RestartPolicy, Spec, State};

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-
 use super::registry::Entry;
 use super::{UserContainers, names};
 use crate::container::{Error, RestartPolicy, Spec, Status};
