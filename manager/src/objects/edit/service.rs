@@ -134,12 +134,36 @@ fn rollback_target<'a>(tables: &Tables, current: &'a Service, next: &ServiceSpec
 
     match unproven_since(tables, current) {
         // The current spec has failed. An update back to the proven one swaps the two, as a rollback does.
-        Some(proven) if is_paused && **proven != *next => proven,
+        Some(proven) if is_paused && **proven != *next && has_same_access(proven, &current.spec) => proven,
         // `docker stack deploy` writes new secrets and configs first, and then the service. A rollback must
         // undo both.
         Some(proven) if references::differ_in_versions_only(proven, &current.spec) => proven,
         _ => &current.spec,
     }
+}
+
+/// Returns whether the specs differ only in what their tasks run, and where. Any other setting may be a
+/// restriction by an admin, which the rollback of somebody else's later update must not undo.
+fn has_same_access(proven: &ServiceSpec, failed: &ServiceSpec) -> bool {
+    let mut rest =
+        ServiceSpec { update: proven.update.clone(), rollback: proven.rollback.clone(), ..failed.clone() };
+
+    let task = Arc::make_mut(&mut rest.task);
+    task.placement.clone_from(&proven.task.placement);
+    task.limits = proven.task.limits;
+    task.reservations = proven.task.reservations;
+    task.force_update = proven.task.force_update;
+
+    let earlier = &proven.task.container;
+    let container = &mut task.container;
+    container.image.clone_from(&earlier.image);
+    container.registry_auth.clone_from(&earlier.registry_auth);
+    container.command.clone_from(&earlier.command);
+    container.args.clone_from(&earlier.args);
+    container.env.clone_from(&earlier.env);
+    container.health_check.clone_from(&earlier.health_check);
+
+    rest == *proven
 }
 
 /// Returns the previous spec if the update from it has not succeeded yet.

@@ -55,3 +55,12 @@ async fn the_same_spec_clears_an_automatic_rollback_once_it_has_completed() {
         assert_eq!(update_to(&kept, "second").await, kept);
     }
 }
+
+#[tokio::test]
+async fn a_later_update_cannot_roll_back_a_restriction_of_the_paused_one() {
+    let mut paused = changed(UpdateState::Paused, "");
+    let proven = Arc::make_mut(paused.previous_spec.as_mut().unwrap());
+    Arc::make_mut(&mut proven.task).container.privileged = true;
+
+    assert_eq!(update_to(&paused, "third").await.previous_spec, Some(paused.spec));
+}
