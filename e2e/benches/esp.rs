@@ -3,13 +3,14 @@
 //! ratios are meaningful.
 
 use e2e::bench::baseline::{Baseline, encrypt};
-use e2e::bench::iperf::gigabits;
-use e2e::bench::round_trips::round_trips;
-use e2e::bench::{RUNS, Table, median};
+use e2e::bench::turns::{Path, Plan};
 use e2e::{Lab, Orchestrator, Swarmd, guest};
 
 /// The underlay's MTU of 1500, less 50 bytes for VXLAN over IPv4 and 34 for ESP.
 const MTU: u32 = 1416;
+
+const STREAM: Plan = Plan::stream(100, 1 << 20);
+const ROUND_TRIPS: Plan = Plan::round_trips(200);
 
 fn main() {
     if guest::run_self(&[]) {
@@ -18,32 +19,38 @@ fn main() {
     // A guest can be too slow for the default heartbeat.
     let lab = Lab::swarm_with("bench esp", 1, 1, "--dispatcher-heartbeat 60s");
     let hosts = [lab.host(1), lab.host(2)];
-    let ours = overlay(&Swarmd(&lab));
-    let hand = Baseline::SameLayout { mtu: MTU }.connect(hosts).map(|end| (end.netns, end.address));
+    let paths = [overlay(&Swarmd(&lab)), Baseline::SameLayout { mtu: MTU }.path(hosts)];
     encrypt(hosts);
 
-    let mut figures: [[Vec<f64>; 2]; 2] = Default::default();
-    for _ in 0..RUNS {
-        for (at, [client, server]) in [&ours, &hand].into_iter().enumerate() {
-            figures[0][at].push(round_trips(&client.0, &server.0, server.1).median_us);
-            figures[1][at].push(gigabits(&client.0, &server.0, server.1) * 1000.0);
-        }
-    }
-    let table = Table::new("encrypted, in an emulated guest", "by hand");
-    let [trips, rates] = figures.map(|sides| sides.map(median));
-    table.compare("TCP, one stream", "Mbit/s", rates[0], rates[1]);
-    table.compare("round trip", "us", trips[0], trips[1]);
+    let streams = STREAM.run(&paths);
+    let trips = ROUND_TRIPS.run(&paths);
+
+    println!("\n| | swarmd | by hand | ratio |\n|---|---:|---:|---:|");
+    println!(
+        "| one TCP stream | {:.0} Mbit/s | {:.0} Mbit/s | {:.2} |",
+        STREAM.bits_per_second(&streams[0]) / 1e6,
+        STREAM.bits_per_second(&streams[1]) / 1e6,
+        streams[1].relative_to(&streams[0]),
+    );
+    println!(
+        "| round trip | {:.0} µs | {:.0} µs | {:.2} |",
+        trips[0].percentile(50) * 1e6,
+        trips[1].percentile(50) * 1e6,
+        trips[0].relative_to(&trips[1]),
+    );
 }
 
-/// Returns the namespaces and addresses of two tasks on two hosts.
-fn overlay(side: &Swarmd<'_>) -> [(String, std::net::Ipv4Addr); 2] {
+/// Returns the path between two tasks on two hosts.
+fn overlay(side: &Swarmd<'_>) -> Path {
     let create = ["network", "create", "--driver", "overlay", "--subnet", "10.0.9.0/24"];
     side.command(&[&create[..], &["--opt", "encrypted=true", "sealed"]].concat()).ok();
-    [1, 2].map(|number| {
+
+    let [(client, _), (server, address)] = [1, 2].map(|number| {
         let name = format!("web{number}");
         side.create_on_host(&name, "sealed", number, 1);
         side.wait_running(&name, 1);
         let (inside, address) = side.endpoints(&name)[0];
         (inside.netns(), address)
-    })
+    });
+    Path { client, server, address: address.into() }
 }

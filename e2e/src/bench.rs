@@ -8,7 +8,7 @@ mod https;
 pub mod iperf;
 pub(crate) mod orchestrator;
 pub mod poll;
-pub mod round_trips;
+pub mod turns;
 pub mod web;
 
 use std::time::Instant;

@@ -3,6 +3,7 @@
 
 use std::net::Ipv4Addr;
 
+use super::turns::Path;
 use crate::host::Host;
 
 /// The kind of network to build.
@@ -29,6 +30,12 @@ impl Baseline {
     /// Connects two hosts. Everything is removed with the hosts' namespaces.
     pub fn connect(self, [one, two]: [&Host; 2]) -> [Endpoint; 2] {
         [self.endpoint(one, two, 1), self.endpoint(two, one, 2)]
+    }
+
+    /// Connects two hosts, and returns the path from the first to the second.
+    pub fn path(self, hosts: [&Host; 2]) -> Path {
+        let [client, server] = self.connect(hosts);
+        Path { client: client.netns, server: server.netns, address: server.address.into() }
     }
 
     fn endpoint(self, own: &Host, peer: &Host, number: u8) -> Endpoint {
