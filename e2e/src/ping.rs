@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::io::{self, Read, Write};
 use std::net::{Ipv4Addr, SocketAddrV4};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
@@ -30,7 +30,8 @@ const IDENTIFIER: [u8; 2] = *b"sw";
 /// The program `ping` polls without a pause when pings are this close together, and takes a whole CPU.
 #[derive(Debug)]
 pub struct Ping {
-    stop: Arc<AtomicBool>,
+    /// The thread ends once it has sent this many pings.
+    limit: Arc<AtomicU64>,
     thread: Option<JoinHandle<PingReport>>,
     started: Instant,
 }
@@ -49,12 +50,12 @@ impl Ping {
     pub fn start(from: TaskProcess, to: Ipv4Addr) -> Self {
         let opened = from.in_netns(|| Echoes::open(to));
         let mut echoes = opened.unwrap_or_else(|error| panic!("cannot ping {to}: {error}"));
-        let stop = Arc::new(AtomicBool::new(false));
-        let stopped = stop.clone();
+        let limit = Arc::new(AtomicU64::new(u64::MAX));
+        let wanted = limit.clone();
         let thread = thread::spawn(move || {
             // The highest priority, so that each ping is sent on time.
             rustix::process::setpriority_process(None, -19).expect("tests run as root");
-            while !stopped.load(Ordering::Relaxed) {
+            while echoes.sent < wanted.load(Ordering::Relaxed) {
                 echoes.request();
                 thread::sleep(interval());
                 echoes.receive();
@@ -66,7 +67,7 @@ impl Ping {
             }
             PingReport { sent: echoes.sent, lost: echoes.missing.into_iter().collect() }
         });
-        Self { stop, thread: Some(thread), started: Instant::now() }
+        Self { limit, thread: Some(thread), started: Instant::now() }
     }
 
     /// Stops the pings and returns their report.
@@ -78,16 +79,15 @@ impl Ping {
     #[track_caller]
     pub fn finish(self) -> PingReport {
         let due = (self.started.elapsed().as_millis() / interval().as_millis()) as u64;
-        let report = self.finish_unhurried();
+        let report = self.finish_after(0);
         assert!(report.sent * 2 >= due, "only {} of {due} pings were sent", report.sent);
         report
     }
 
-    /// Stops the pings and returns their report, however few were sent, for machines that are too slow to send
-    /// them all.
+    /// Stops once at least `pings` have been sent, however long that takes, and returns their report.
     #[track_caller]
-    pub fn finish_unhurried(mut self) -> PingReport {
-        self.stop.store(true, Ordering::Relaxed);
+    pub fn finish_after(mut self, pings: u64) -> PingReport {
+        self.limit.store(pings, Ordering::Relaxed);
         let thread = self.thread.take().expect("nothing else takes the thread");
         thread.join().unwrap_or_else(|cause| std::panic::resume_unwind(cause))
     }
@@ -95,7 +95,7 @@ impl Ping {
 
 impl Drop for Ping {
     fn drop(&mut self) {
-        self.stop.store(true, Ordering::Relaxed);
+        self.limit.store(0, Ordering::Relaxed);
     }
 }
 

@@ -193,7 +193,7 @@ fn a_container_keeps_its_overlay_for_as_long_as_its_node_is_in_the_swarm() {
     h1.start();
     swarm.wait_attached(&["one", "two"]);
     swarm.sh(2, "docker run -d --name four --network shared $IMG").ok();
-    assert_eq!(ping.finish_unhurried().lost, Vec::<u64>::new());
+    assert_eq!(ping.finish_after(1).lost, Vec::<u64>::new());
 
     swarm.sh(3, "docker run -d --name five --network shared $IMG").ok();
     h3.power_off();

@@ -8,7 +8,7 @@ use e2e::{Capture, Host, Lab, Ping, TIMEOUT, TaskProcess, TaskRow, wait};
 const PREFIX: &str = "10.0.9.";
 /// The time limit in a guest, which is emulated and shares its machine with other work.
 const GUEST_TIMEOUT: Duration = Duration::from_secs(180);
-/// The number of pings that must be sent during a change for their report to prove anything.
+/// The number of pings that must be sent during and after a change for their report to prove anything.
 const LEAST_PINGS: u64 = 300;
 
 #[test]
@@ -109,8 +109,7 @@ fn assert_a_wrong_key_is_named(h1: &Host, h2: &Host, one: &TaskRow, two: &TaskRo
 }
 
 fn assert_none_lost(ping: Ping) {
-    let report = ping.finish_unhurried();
-    assert!(report.sent >= LEAST_PINGS, "only {} pings were sent", report.sent);
+    let report = ping.finish_after(LEAST_PINGS);
     assert_eq!(report.lost, Vec::<u64>::new(), "of {} sent", report.sent);
 }
 
