@@ -55,6 +55,7 @@ const REPLACE_TASK: &str = "swarmctl service update --force web";
 const RESTART_BOX: &str = "docker restart box; docker exec box ping -c 1 box; docker logs box | grep started";
 const DEPLOY: &str = "page=page$(date +%s%N); echo new >shop/site/$page
                       swarmctl stack deploy -c shop/compose.yaml shop; swarmctl task exec shop_app.1 cat /site/$page";
+const LABEL_VOLUME: &str = "docker volume create --label team=shop labelled";
 const BUILD: &str = "docker build -t built context; docker run --rm --pull never built grep COPY /built";
 
 const REBUILT: Case =
@@ -205,8 +206,9 @@ pub const VOLUMES: &[Case] = &[
     },
     Case {
         names: &["volume.json"],
-        setup: "docker volume create --label team=shop labelled",
+        setup: LABEL_VOLUME,
         files: "$DATA/volumes/labelled/volume.json",
+        writer: Some(LABEL_VOLUME),
         check: "docker volume inspect labelled | grep shop",
         ..REBUILT
     },
