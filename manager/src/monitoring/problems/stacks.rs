@@ -12,14 +12,18 @@ use crate::monitoring::condition::{condition, problem, warning};
 
 const FAILED: &str = "deploy failed";
 
-/// Returns `None` if the last deploy has succeeded.
+/// Returns `None` if the stack's revision has been deployed successfully.
 pub fn judge_rollout(view: &Tables, stack: &Stack, now: SystemTime) -> Option<Condition> {
     let rollout = &stack.rollout;
     let describe = |failure: &Failure| cause::of_deploy(view, failure);
+    let has_run_before = stack.history.last().is_some_and(|last| last.state == RolloutState::Deployed);
 
     match rollout.state {
         RolloutState::Deploying => Some(condition(Severity::Changing, "deploying")),
         RolloutState::Removing => Some(condition(Severity::Changing, "removing")),
+        // The project is not at fault, and a rollback would undo a good deploy. The services list their own
+        // trouble, for as long as it lasts.
+        RolloutState::Failed if has_run_before => None,
         RolloutState::Failed => {
             let name = &stack.id;
             let reason = rollout.failures().next().map(describe).unwrap_or_default();

@@ -1,7 +1,9 @@
 use std::time::{Duration, SystemTime};
 
 use proto::model::*;
+use proto::model::{RevisionStatus, Rollout, RolloutState, Stack};
 use proto::stats::ProblemCode;
+use raft_store::Tables;
 
 use super::*;
 use crate::fixtures::{cluster, in_state, node, put, service, store, task};
@@ -463,4 +465,22 @@ async fn a_recorded_failure_gets_the_node_of_its_task() {
 
     let failure = Failure { service: "web".into(), reason: "disk full".into(), task: Some(failed.id) };
     assert_eq!(cause::of_deploy(&view, &failure), "web: disk full (on node host1)");
+}
+
+#[test]
+fn a_failed_deploy_of_a_revision_that_has_run_before_is_left_to_its_services() {
+    let now = SystemTime::UNIX_EPOCH;
+    let mut stack = Stack {
+        id: "shop".into(),
+        meta: Default::default(),
+        history: Vec::new(),
+        rollout: Rollout::new(1, RolloutState::Failed, now),
+        replaced_policies: Default::default(),
+    };
+
+    for (state, is_listed) in [(RolloutState::Failed, true), (RolloutState::Deployed, false)] {
+        stack.history =
+            vec![RevisionStatus { number: 2, state, description: "deploy".into(), created_at: now }];
+        assert_eq!(stacks::judge_rollout(&Tables::default(), &stack, now).is_some(), is_listed);
+    }
 }
