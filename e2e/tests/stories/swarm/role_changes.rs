@@ -13,6 +13,8 @@ use proto::model::Role;
 use proto::raft::MembersRequest;
 use proto::raft::raft_client::RaftClient;
 
+use super::nodes::{info, leader};
+
 const CTL_TIMEOUT: Duration = Duration::from_secs(10);
 
 type Names<'a> = BTreeSet<&'a str>;
@@ -20,11 +22,6 @@ type Names<'a> = BTreeSet<&'a str>;
 fn role(host: &Host) -> Option<Role> {
     let certificate = CertificateDir::new(&host.data_root()).certificate().ok().flatten()?;
     Some(certificate.subject().role)
-}
-
-fn info(host: &Host, pointer: &str) -> String {
-    let info = host.sh("swarmctl info --format json").objects().remove(0);
-    info.pointer(pointer).and_then(|value| value.as_str()).unwrap_or_default().to_owned()
 }
 
 /// Returns the ids of the nodes with a vote, as the leader among `managers` knows them.
@@ -83,14 +80,6 @@ fn wait_managers(lab: &Lab, managers: &[&str]) {
         let found = disagreement(lab, &managers);
         if found.is_empty() { Ok(()) } else { Err(found) }
     });
-}
-
-fn leader<'a>(lab: &'a Lab, manager: &Host) -> &'a Host {
-    wait("a leader", TIMEOUT, || {
-        let nodes = manager.nodes();
-        let leader = nodes.iter().find(|node| node.manager_status == "Leader");
-        leader.map(|node| lab.host_named(&node.hostname)).ok_or_else(|| format!("{nodes:#?}"))
-    })
 }
 
 /// Demotes the leader and promotes it again.
