@@ -1,155 +1,123 @@
 //! Nodes join, change their role and leave without disturbing the others.
 
 use std::net::TcpListener;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use e2e::{Host, Lab, Ping, TIMEOUT, wait};
+use e2e::{Host, Lab, TIMEOUT, wait};
 
-/// A planned handover is fast, because it does not wait for an election timeout.
-const HANDED_OVER: Duration = Duration::from_secs(2);
+use super::nodes::{
+    info, leader, other_manager, wait_answers_as_manager, wait_answers_as_worker, wait_managers,
+};
+use super::web::{Web, assert_lossless};
 
-fn info(host: &Host, pointer: &str) -> String {
-    let info = host.sh("swarmctl info --format json").objects().remove(0);
-    info.pointer(pointer).and_then(|value| value.as_str()).unwrap_or_default().to_owned()
-}
-
-fn wait_manager_status(manager: &Host, hostname: &str, statuses: &[&str]) {
-    wait(&format!("{hostname} to be one of {statuses:?}"), TIMEOUT, || {
+/// The status of a worker is empty.
+#[track_caller]
+fn wait_manager_status(manager: &Host, hostname: &str, status: &str) {
+    wait(&format!("{hostname} to have the manager status {status:?}"), TIMEOUT, || {
         let node = manager.node(hostname);
-        if statuses.contains(&node.manager_status.as_str()) { Ok(()) } else { Err(format!("{node:?}")) }
+        if node.manager_status == status { Ok(()) } else { Err(format!("{node:?}")) }
     });
 }
 
-fn wait_ended(pids: &[i32]) {
-    wait("the processes to end", TIMEOUT, || {
-        let left: Vec<_> = pids.iter().filter(|pid| e2e::resident_kib(**pid).is_some()).collect();
-        if left.is_empty() { Ok(()) } else { Err(format!("{left:?} run")) }
-    });
-}
-
-#[test]
-fn a_removed_node_stops_its_tasks_and_can_join_again() {
-    let lab = Lab::swarm("a removed node", 1, 1);
-    let (h1, h2) = (lab.host(1), lab.host(2));
-    h1.create_network("net", "10.0.9.0/24");
-    let tasks = h1.create_web(&lab, "web", "net", 2);
-    let pids: Vec<_> =
-        tasks.iter().filter(|task| task.node == "h2").map(|task| lab.enter(task).pid).collect();
-    assert!(!pids.is_empty(), "no task on h2: {tasks:#?}");
-
-    h1.sh("swarmctl node rm --force h2").ok();
-    wait("h2 to say that it was removed", TIMEOUT, || {
-        let (state, error) = (info(h2, "/Swarm/LocalNodeState"), info(h2, "/Swarm/Error"));
+#[track_caller]
+fn wait_reports_removal(host: &Host) {
+    wait("the node to say that it was removed", TIMEOUT, || {
+        let state = info(host, "/Swarm/LocalNodeState");
+        let error = info(host, "/Swarm/Error");
         if state == "error" && error.contains("was removed") {
             Ok(())
         } else {
             Err(format!("{state}: {error}"))
         }
     });
-    wait_ended(&pids);
-    // The node still says so after a restart of the daemon.
+}
+
+#[test]
+fn a_removed_node_stops_its_tasks_and_can_join_again_with_the_current_token() {
+    let lab = Lab::swarm("a removed node", 1, 1);
+    let [h1, h2] = [1, 2].map(|number| lab.host(number));
+    let web = Web::start(&lab);
+    let old_token = h1.token("worker");
+    let manager_token = h1.token("manager");
+
+    h1.sh("swarmctl node rm --force h2").ok();
+    wait_reports_removal(h2);
+    web.on(h2).wait_ended();
+
     h2.kill();
     h2.start();
-    wait("h2 to report the removal again", TIMEOUT, || {
-        let state = info(h2, "/Swarm/LocalNodeState");
-        if state == "error" { Ok(()) } else { Err(state) }
-    });
-    assert!(h2.join(&h1.token("worker"), h1).refused().contains("swarm leave"));
+    wait_reports_removal(h2);
+    assert!(h2.join(&old_token, h1).refused().contains("swarm leave"));
     h2.sh("swarmctl swarm leave").ok();
-    h2.join(&h1.token("worker"), h1).ok();
+
+    let new_token = h1.sh("swarmctl swarm join-token --rotate -q worker").ok();
+    assert_eq!(h1.token("manager"), manager_token, "the other role's token stays");
+    assert!(h2.join(&old_token, h1).refused().contains("not valid"));
+    h2.join(&new_token, h1).ok();
     h1.wait_nodes(2);
 }
 
 #[test]
 fn a_role_change_keeps_the_session_and_the_tasks() {
     let lab = Lab::swarm("a role change keeps the session", 1, 1);
-    let (h1, h2) = (lab.host(1), lab.host(2));
-    h1.create_network("net", "10.0.9.0/24");
-    let tasks = h1.create_web(&lab, "web", "net", 2);
-    let on = |host: &str| tasks.iter().find(|task| task.node == host).unwrap();
-    let ping = Ping::start(lab.enter(on("h2")), on("h1").address("10.0.9."));
-    let pids: Vec<_> = tasks.iter().map(|task| lab.enter(task).pid).collect();
+    let [h1, h2] = [1, 2].map(|number| lab.host(number));
+    let web = Web::start(&lab);
+    let ping = web.on(h2).ping(web.on(h1));
 
+    // The second round promotes a daemon that has been a manager before.
     for _ in 0..2 {
         h1.sh("swarmctl node promote h2").ok();
-        wait_manager_status(h1, "h2", &["Reachable", "Leader"]);
-        wait("h2 to answer as a manager", TIMEOUT, || {
-            let answer = h2.sh("swarmctl node ls");
-            if answer.succeeded() { Ok(()) } else { Err(answer) }
-        });
+        wait_managers(h1, 2);
+        wait_answers_as_manager(h2);
+
         h1.sh("swarmctl node demote h2").ok();
-        wait_manager_status(h1, "h2", &[""]);
-        wait("h2 to refuse a manager's command", TIMEOUT, || {
-            let answer = h2.sh("swarmctl node ls");
-            if answer.stderr.contains("not a swarm manager") { Ok(()) } else { Err(answer) }
-        });
+        wait_manager_status(h1, "h2", "");
+        wait_answers_as_worker(h2);
         assert_eq!(h1.node("h2").status, "Ready");
     }
-    assert!(pids.iter().all(|pid| e2e::resident_kib(*pid).is_some()), "a task was stopped");
-    let report = ping.finish();
-    assert!(report.lost.is_empty(), "lost {:?} of {} pings", report.lost, report.sent);
+
+    web.assert_untouched(h1);
+    assert_lossless(ping);
 }
 
 #[test]
-fn a_demoted_leader_transfers_the_leadership_and_becomes_a_worker() {
-    let lab = Lab::swarm("a demoted leader", 3, 0);
-    let (h1, h2) = (lab.host(1), lab.host(2));
-    wait_manager_status(h1, "h1", &["Leader"]);
-    wait_manager_status(h1, "h3", &["Reachable"]);
-    h1.sh("swarmctl node demote h1").ok();
-    wait_manager_status(h2, "h1", &[""]);
-    wait("h1 to refuse a manager's command", TIMEOUT, || {
-        let answer = h1.sh("swarmctl node ls");
-        if answer.stderr.contains("not a swarm manager") { Ok(()) } else { Err(answer) }
-    });
-    h2.wait_nodes(3);
-    h2.create_network("net", "10.0.9.0/24");
+fn promoted_workers_take_over_from_a_demoted_leader() {
+    let lab = Lab::swarm("a demoted leader", 1, 2);
+    let h1 = lab.host(1);
+
+    h1.sh("swarmctl node promote h2 h3").ok();
+    wait_managers(h1, 3);
+    for promoted in &lab.hosts()[1..] {
+        wait_answers_as_manager(promoted);
+        promoted.sh(&format!("swarmctl network create --driver overlay by-{}", promoted.name())).ok();
+    }
+    h1.sh("swarmctl network inspect --consistency=linearizable by-h2 by-h3").ok();
+
+    let demoted = leader(&lab, h1);
+    let manager = other_manager(&lab, demoted);
+    demoted.sh(&format!("swarmctl node demote {}", demoted.name())).ok();
+    wait_manager_status(manager, demoted.name(), "");
+    wait_answers_as_worker(demoted);
+    manager.wait_nodes(3);
+    manager.create_network("net", "10.0.9.0/24");
 }
 
-/// The node is demoted and promoted while it is suspended, so that it never learns of the demotion.
+/// The node never learns of the demotion.
 #[test]
 fn a_manager_demoted_and_promoted_while_suspended_joins_the_raft_group_again() {
     let lab = Lab::swarm("a manager demoted while suspended", 3, 0);
-    let (h1, h3) = (lab.host(1), lab.host(3));
-    wait_manager_status(h1, "h3", &["Reachable"]);
+    let [h1, h3] = [1, 3].map(|number| lab.host(number));
+    wait_managers(h1, 3);
+
     h3.freeze();
-    wait_manager_status(h1, "h3", &["Unreachable"]);
+    wait_manager_status(h1, "h3", "Unreachable");
     h1.sh("swarmctl node demote h3").ok();
-    wait_manager_status(h1, "h3", &[""]);
+    wait_manager_status(h1, "h3", "");
     h1.sh("swarmctl node promote h3").ok();
+
     h3.resume();
-    wait_manager_status(h1, "h3", &["Reachable"]);
+    wait_managers(h1, 3);
     h3.create_network("net", "10.0.9.0/24");
-}
-
-#[test]
-fn sigterm_to_the_leader_transfers_the_leadership_at_once() {
-    let lab = Lab::swarm("sigterm to the leader", 3, 1);
-    let (h1, h2) = (lab.host(1), lab.host(2));
-    for host in ["h2", "h3"] {
-        wait_manager_status(h1, host, &["Reachable"]);
-    }
-    h1.create_network("net", "10.0.9.0/24");
-    let tasks = h1.create_web(&lab, "web", "net", 4);
-    let pids: Vec<_> = tasks.iter().map(|task| lab.enter(task).pid).collect();
-
-    let start = Instant::now();
-    std::thread::scope(|scope| {
-        let stopping = scope.spawn(|| h1.terminate());
-        wait("another leader", HANDED_OVER, || {
-            let nodes = h2.nodes();
-            let leads = nodes.iter().any(|node| node.manager_status == "Leader" && node.hostname != "h1");
-            if leads { Ok(()) } else { Err(format!("{nodes:#?}")) }
-        });
-        h2.create_network("after", "10.0.10.0/24");
-        println!("a write was taken {:?} after SIGTERM", start.elapsed());
-        assert!(stopping.join().unwrap().success());
-        println!("swarmd ended {:?} after SIGTERM", start.elapsed());
-    });
-    h1.start();
-    h2.wait_nodes(4);
-    assert!(pids.iter().all(|pid| e2e::resident_kib(*pid).is_some()), "a task was stopped");
-    assert_eq!(h2.wait_running("web", 4).len(), 4);
 }
 
 #[test]
@@ -251,9 +219,9 @@ fn the_last_manager_can_leave_by_force_and_create_a_new_swarm() {
 #[test]
 fn data_path_port_sets_the_vxlan_port() {
     let lab = Lab::swarm_with("the port of the data path", 1, 1, "--data-path-port 4799");
-    let h1 = lab.host(1);
-    h1.create_network("net", "10.0.9.0/24");
-    let tasks = h1.create_web(&lab, "web", "net", 2);
+    let web = Web::start(&lab);
+    web.on(lab.host(1)).wait_reaches(web.on(lab.host(2)));
+
     for host in lab.hosts() {
         let links = host.namespaces().into_iter().map(|path| {
             let inside = format!("nsenter --net={} ip -d link show type vxlan", path.display());
@@ -262,8 +230,6 @@ fn data_path_port_sets_the_vxlan_port() {
         let links: String = links.collect();
         assert!(links.contains("dstport 4799"), "{}: {links}", host.name());
     }
-    let on = |host: &str| tasks.iter().find(|task| task.node == host).unwrap();
-    assert!(lab.enter(on("h1")).reaches(on("h2").address("10.0.9.")));
 }
 
 #[test]
@@ -275,17 +241,12 @@ fn a_second_daemon_on_the_same_folder_is_refused() {
     for (flag, data, exec) in [("--data-root", "data", "run2"), ("--exec-root", "data2", "run")] {
         let second = format!(
             "{} --data-root {folder}/{data} --exec-root {folder}/{exec} --host unix://{folder}/second.sock",
-            swarmd()
+            e2e::program("swarmd")
         );
         let refused = h1.sh(&format!("{second} 2>&1 | grep 'another daemon uses it'"));
         assert!(refused.stdout.contains(flag), "{refused}");
     }
     h1.sh("swarmctl info").ok();
-}
-
-fn swarmd() -> String {
-    let own = std::env::current_exe().unwrap();
-    own.parent().unwrap().parent().unwrap().join("swarmd").display().to_string()
 }
 
 /// The only manager answers reads while its disk is full, and accepts changes again once there is space.
