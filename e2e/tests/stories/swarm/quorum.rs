@@ -1,13 +1,16 @@
 //! Loss of the quorum, and recovery by force or from a snapshot.
 
-use std::collections::BTreeMap;
-
 use e2e::{Host, Lab, TIMEOUT, wait};
 
-/// Returns the process of each running task of `web`, by task id.
-fn processes(lab: &Lab, manager: &Host, count: usize) -> BTreeMap<String, i32> {
-    let tasks = manager.wait_running("web", count);
-    tasks.iter().map(|task| (task.id.clone(), lab.enter(task).pid)).collect()
+use super::nodes::{wait_answers_as_worker, wait_managers};
+use super::web::Web;
+
+fn start_web_on_the_worker(lab: &Lab) -> Web {
+    let h1 = lab.host(1);
+    h1.create_network("net", "10.0.9.0/24");
+    h1.sh("swarmctl service create --detach --name web --network net --constraint node.role==worker $IMG")
+        .ok();
+    Web::wait_running(lab, 1)
 }
 
 fn save(host: &Host, file: &str, more: &str) -> std::path::PathBuf {
@@ -21,50 +24,33 @@ fn save(host: &Host, file: &str, more: &str) -> std::path::PathBuf {
 fn assert_returns_as_worker(h1: &Host, h2: &Host) {
     h2.start();
     h1.wait_status("h2", "Ready", TIMEOUT);
-    wait("h2 to be a worker", TIMEOUT, || {
-        let refused = h2.sh("swarmctl node ls");
-        if refused.to_string().contains("not a swarm manager") { Ok(()) } else { Err(refused) }
-    });
+    wait_answers_as_worker(h2);
+
     h1.sh("swarmctl node promote h2").ok();
-    wait("h2 to be a manager with the current state", TIMEOUT, || {
-        let shown = h2.sh("swarmctl service ls");
-        if shown.to_string().contains("3/3") { Ok(()) } else { Err(shown) }
-    });
+    h2.wait_output("swarmctl service ls", "2/2");
     wait("all managers to be up to date", TIMEOUT, || {
         let shown = h2.sh("swarmctl node ls --format {{.Hostname}}:{{.Lag}}").ok();
         let lines: Vec<&str> = shown.lines().collect();
-        if lines == ["h1:0", "h2:0", "h3:", "h4:"] { Ok(()) } else { Err(shown) }
+        if lines == ["h1:0", "h2:0", "h3:"] { Ok(()) } else { Err(shown) }
     });
 }
 
 #[test]
 fn force_new_cluster_keeps_all_services() {
-    let lab = Lab::swarm("force new cluster", 3, 1);
-    let [h1, h2, h3, h4] = [1, 2, 3, 4].map(|number| lab.host(number));
-    h1.create_network("net", "10.0.9.0/24");
-    let placed = "node.role==worker";
-    h1.sh(&format!(
-        "swarmctl service create --replicas 2 --network net --constraint {placed} --name web $IMG"
-    ))
-    .ok();
-    let before = processes(&lab, h1, 2);
+    let lab = Lab::swarm("force new cluster", 2, 1);
+    let [h1, h2, h3] = [1, 2, 3].map(|number| lab.host(number));
+    wait_managers(h1, 2);
+    let web = start_web_on_the_worker(&lab);
 
     // While there is a leader, a new cluster cannot be forced, and never on a worker.
     let force = "swarmctl swarm init --force-new-cluster";
     assert!(h1.sh(force).refused().contains("has a leader"));
-    assert!(h4.sh(force).refused().contains("not a manager"));
+    assert!(h3.sh(force).refused().contains("not a manager"));
 
     h2.kill();
-    h3.kill();
-    let mut attempt = 0;
-    wait("writes to fail", TIMEOUT, || {
-        attempt += 1;
-        let output = h1.sh(&format!("swarmctl node update --label-add attempt={attempt} h4"));
-        if output.succeeded() { Err(output) } else { Ok(()) }
-    });
-    // Reads still work without a quorum.
-    assert_eq!(h1.nodes().len(), 4);
-    assert!(h1.sh("swarmctl service ls").ok().contains("web"));
+    h1.wait_output("swarmctl node ls", "reaches no quorum");
+    let write = h1.sh("swarmctl node update --label-add written=yes h3");
+    assert!(!write.succeeded(), "{write}");
 
     // If the change cannot be written to disk, nothing is changed, and the command can be repeated.
     let obstacle = h1.data_root().join("node.json.new");
@@ -77,7 +63,6 @@ fn force_new_cluster_keeps_all_services() {
     assert!(locked.contains("swarm update"), "{locked}");
     let output = h1.sh(force).ok();
     assert!(output.contains("is now its only manager"), "{output}");
-    assert_eq!(processes(&lab, h1, 2), before, "no task was touched");
     let managers: Vec<String> = h1
         .nodes()
         .into_iter()
@@ -85,9 +70,9 @@ fn force_new_cluster_keeps_all_services() {
         .map(|node| node.hostname)
         .collect();
     assert_eq!(managers, ["h1"]);
-    h1.wait_status("h4", "Ready", TIMEOUT);
-    h1.sh("swarmctl service scale web=3").ok();
-    h1.wait_running("web", 3);
+    h1.wait_status("h3", "Ready", TIMEOUT);
+    Web::scale(&lab, 2);
+    web.assert_untouched(h1);
 
     assert_returns_as_worker(h1, h2);
 }
@@ -96,9 +81,7 @@ fn force_new_cluster_keeps_all_services() {
 fn a_swarm_is_restored_from_a_snapshot() {
     let lab = Lab::swarm("a swarm is restored", 1, 1);
     let [h1, h2] = [1, 2].map(|number| lab.host(number));
-    h1.create_network("net", "10.0.9.0/24");
-    h1.sh("swarmctl service create --network net --constraint node.hostname==h2 --name web $IMG").ok();
-    let before = processes(&lab, h1, 1);
+    let web = start_web_on_the_worker(&lab);
     let secret = h1.folder().join("passphrase");
     std::fs::write(&secret, "correct horse\n").unwrap();
     let secret = secret.display().to_string();
@@ -113,7 +96,7 @@ fn a_swarm_is_restored_from_a_snapshot() {
         assert!(seen.contains(line), "{line}: {seen}");
     }
     // The service's constraint is part of the state, but its text is not readable in the file.
-    assert!(!String::from_utf8_lossy(&std::fs::read(&open).unwrap()).contains("node.hostname"));
+    assert!(!String::from_utf8_lossy(&std::fs::read(&open).unwrap()).contains("node.role"));
 
     // Files that cannot be read are refused without any change.
     let inspect =
@@ -138,9 +121,8 @@ fn a_swarm_is_restored_from_a_snapshot() {
     assert!(h1.sh(&format!("{restore} {cut}")).refused().contains("damaged"));
     h1.sh(&format!("{restore} --advertise-addr {} {shown}", h1.addr())).ok();
     h1.wait_status("h2", "Ready", TIMEOUT);
-    assert_eq!(processes(&lab, h1, 1), before, "the worker's task was not touched");
     assert_eq!(h1.nodes().len(), 2, "the machine is listed once");
-    h1.sh("swarmctl service scale web=2").ok();
-    h1.wait_running("web", 2);
+    Web::scale(&lab, 2);
+    web.assert_untouched(h1);
     assert_eq!(h2.sh("swarmctl info").ok().matches("Error").count(), 0);
 }
