@@ -1,33 +1,51 @@
-//! An idle swarm writes no log entries and uses hardly any processor time.
+//! An idle swarm writes no log entries and uses hardly any CPU time.
 
 use std::collections::BTreeMap;
 use std::fs;
 use std::time::{Duration, Instant, SystemTime};
 
-use e2e::{Host, Lab, TIMEOUT, wait};
+use e2e::{Host, Lab, wait};
 
-const QUIET: Duration = Duration::from_secs(30);
-/// The largest allowed share of one core. In a build without optimisation, Raft's heartbeats take a third of
-/// this: ten a second to each of the other managers. A loop that spins takes a whole core.
-const MOST_PROCESSOR: f64 = 0.15;
+use super::web::Web;
+
+/// Longer than the time between two full passes of the control loops.
+const QUIET: Duration = Duration::from_secs(31);
+/// The largest allowed share of one core. Raft's heartbeats take a small part of this, even in a build without
+/// optimisation. A loop that spins takes a whole core.
+const MAX_CPU_SHARE: f64 = 0.15;
+
+type Files = BTreeMap<String, (u64, SystemTime)>;
+
+/// The stores and CPU times of all hosts at one moment.
+struct Sample {
+    taken_at: Instant,
+    stores: Vec<Files>,
+    cpu_times: Vec<Duration>,
+}
+
+impl Sample {
+    fn take(lab: &Lab) -> Self {
+        Self {
+            taken_at: Instant::now(),
+            stores: lab.hosts().iter().map(store).collect(),
+            cpu_times: lab.hosts().iter().map(cpu_time).collect(),
+        }
+    }
+}
 
 /// Returns the files of the replicated store with their sizes and modification times.
-fn store(host: &Host) -> BTreeMap<String, (u64, SystemTime)> {
-    let files = fs::read_dir(host.folder().join("data/raft")).unwrap();
-    let files = files.map(|file| {
+fn store(host: &Host) -> Files {
+    let files = fs::read_dir(host.raft_folder()).unwrap().filter_map(|file| {
         let file = file.unwrap();
-        let about = file.metadata().unwrap();
-        (file.file_name().into_string().unwrap(), (about.len(), about.modified().unwrap()))
+        // A temporary file may be gone by now.
+        let about = file.metadata().ok()?;
+        Some((file.file_name().into_string().unwrap(), (about.len(), about.modified().unwrap())))
     });
     files.collect()
 }
 
-fn stores(lab: &Lab) -> Vec<BTreeMap<String, (u64, SystemTime)>> {
-    lab.hosts().iter().map(store).collect()
-}
-
-/// Returns the processor time that `swarmd` has used so far.
-fn processor_time(host: &Host) -> Duration {
+/// Returns the CPU time that `swarmd` has used so far.
+fn cpu_time(host: &Host) -> Duration {
     let stat = fs::read_to_string(format!("/proc/{}/stat", host.pid())).unwrap();
     let fields: Vec<_> = stat.rsplit_once(')').unwrap().1.split_whitespace().collect();
     // User and system time are fields 14 and 15, in ticks of 10 ms.
@@ -36,28 +54,22 @@ fn processor_time(host: &Host) -> Duration {
 }
 
 #[test]
-fn an_idle_swarm_writes_nothing_and_uses_little_processor_time() {
-    let lab = Lab::swarm("idle", 3, 0);
-    let h1 = lab.host(1);
-    h1.create_network("net", "10.0.9.0/24");
-    h1.create_web(&lab, "web", "net", 3);
-    let mut last = (stores(&lab), Instant::now());
-    wait("the last writes to the store", TIMEOUT, || {
-        let now = stores(&lab);
-        if now != last.0 {
-            last = (now, Instant::now());
+fn an_idle_swarm_writes_nothing_and_uses_little_cpu_time() {
+    let lab = Lab::swarm("idle", 2, 0);
+    Web::start(&lab);
+
+    let mut last_write = Sample::take(&lab);
+    let quiet = wait("the managers to stop writing", 5 * QUIET, || {
+        let sample = Sample::take(&lab);
+        if sample.stores != last_write.stores {
+            last_write = sample;
         }
-        let rest = last.1.elapsed();
-        if rest >= Duration::from_secs(5) { Ok(()) } else { Err(format!("quiet for {rest:?}")) }
+        let quiet = last_write.taken_at.elapsed();
+        if quiet >= QUIET { Ok(quiet) } else { Err(format!("the last write was {quiet:?} ago")) }
     });
 
-    let (before, start) = (stores(&lab), Instant::now());
-    let times: Vec<_> = lab.hosts().iter().map(processor_time).collect();
-    std::thread::sleep(QUIET);
-    assert_eq!(stores(&lab), before, "an idle swarm has written to the store");
-    for (host, before) in lab.hosts().iter().zip(times) {
-        let part = (processor_time(host) - before).as_secs_f64() / start.elapsed().as_secs_f64();
-        println!("{}: {:.2} % of a core", host.name(), part * 100.0);
-        assert!(part < MOST_PROCESSOR, "{} takes {part:.3} of a core", host.name());
+    for (host, before) in lab.hosts().iter().zip(last_write.cpu_times) {
+        let share = (cpu_time(host) - before).div_duration_f64(quiet);
+        assert!(share < MAX_CPU_SHARE, "{} takes {share:.3} of a core", host.name());
     }
 }
