@@ -19,7 +19,8 @@ fn assert_firing(series: &[(&str, &str)], alerts: &[&str]) {
     let test =
         json!({ "interval": "1m", "input_series": Vec::from_iter(series), "promql_expr_test": [query] });
 
-    let file = json!({ "rule_files": [RULES], "tests": [test] }).to_string();
+    // Only the last evaluation is checked, so a few before it are enough.
+    let file = json!({ "rule_files": [RULES], "evaluation_interval": "10m", "tests": [test] }).to_string();
     e2e::run("sh", &["-c", r#"printf %s "$0" | promtool test rules /dev/stdin"#, &file]).ok();
 }
 

@@ -16,7 +16,8 @@ fn status_and_metrics_show_a_failed_job_a_failed_deploy_and_a_route_that_answers
     let lab = Lab::new("problems", 1);
     let h1 = lab.host(1);
     h1.launch_with_more(&["--metrics-addr", "127.0.0.1:9323"]);
-    lab.form(1, "");
+    // A node reports the errors of its routes once in two heartbeat periods.
+    lab.form(1, "--dispatcher-heartbeat 2s");
 
     h1.sh(r#"cat >shop.yaml <<END
 services:

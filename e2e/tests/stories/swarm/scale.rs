@@ -30,7 +30,7 @@ fn the_managers_send_a_fleet_only_what_has_changed() {
 
 #[test]
 fn a_list_of_several_pages_is_complete() {
-    let lab = Lab::swarm("pages", 1, 0);
+    let lab = Lab::quiet_swarm("pages", 1, 0);
     let (h1, image) = (lab.host(1), lab.web_image());
     for name in ["a", "b", "c"] {
         h1.sh(&format!(
