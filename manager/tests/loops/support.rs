@@ -1,11 +1,12 @@
 //! A store in memory with a clock that follows tokio's, and objects to put into it.
 
+use std::any::Any;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use manager::loops::orchestrator::{IncrementalOrchestrator, Orchestrator};
-use manager::loops::reconcile::{Reconciler, WorkItems};
+use manager::loops::reconcile::{Plan, Reconciler, WorkItems};
 use proto::Clock;
 use proto::capabilities::{self, Capabilities};
 use proto::model::*;
@@ -13,6 +14,8 @@ use proto::model::{Mount, MountType};
 use raft_store::{Actor, Object, Store, Transaction};
 
 pub const SECOND: Duration = Duration::from_secs(1);
+
+type OrchestratorPlan = Plan<<Orchestrator as Reconciler>::Item, <Orchestrator as Reconciler>::Action>;
 
 pub struct World {
     pub store: Store,
@@ -137,13 +140,18 @@ impl World {
     }
 
     pub fn actions<R: Reconciler>(&self, reconciler: &R) -> Vec<R::Action> {
-        let (view, now) = (self.store.view(), self.now());
+        let view = self.store.view();
+        let now = self.now();
+        let plan = reconciler.plan(&view, &WorkItems::All, now);
+
         if R::NAME == Orchestrator::NAME {
-            let expected = Orchestrator.plan(&view, &WorkItems::All, now);
-            let plan = self.incremental.plan(&view, &WorkItems::All, now);
-            assert_eq!((plan.actions, plan.wake_ups), (expected.actions, expected.wake_ups));
+            let expected: &OrchestratorPlan =
+                <dyn Any>::downcast_ref(&plan).expect("loops have unique names");
+            let incremental = self.incremental.plan(&view, &WorkItems::All, now);
+            assert_eq!(incremental.actions, expected.actions);
+            assert_eq!(incremental.wake_ups, expected.wake_ups);
         }
-        reconciler.plan(&view, &WorkItems::All, now).actions
+        plan.actions
     }
 
     /// Plans and commits once, and says how many actions there were.
@@ -157,8 +165,10 @@ impl World {
     /// Takes a step, after which there must be no action left.
     pub async fn settle<R: Reconciler>(&self, reconciler: &R) -> usize {
         let count = self.step(reconciler).await;
-        let again = self.actions(reconciler);
-        assert!(again.is_empty(), "{} plans again: {again:?}", R::NAME);
+        if count > 0 {
+            let again = self.actions(reconciler);
+            assert!(again.is_empty(), "{} plans again: {again:?}", R::NAME);
+        }
         count
     }
 }
