@@ -16,10 +16,28 @@ pub mod tasks;
 pub mod text;
 pub mod volumes;
 
-use e2e::{Lab, TIMEOUT, wait};
+use e2e::{Lab, TIMEOUT, TaskRow, wait};
 
 /// Flags with which updates do not wait for a task that ignores its signal, or for the monitor.
 const QUICK: &str = "--stop-grace-period 0s --update-monitor 1s --update-parallelism 0";
+
+/// Creates a service on h1, and returns its tasks as soon as `count` of them run.
+///
+/// Without `--detach`, the command would watch the running tasks for five more seconds.
+#[track_caller]
+pub fn start_service(lab: &Lab, name: &str, count: usize, arguments: &str) -> Vec<TaskRow> {
+    lab.host(1).sh(&format!("swarmctl service create --detach --name {name} {arguments}")).ok();
+    lab.host(1).wait_running(name, count)
+}
+
+/// Waits until the first update of the service is complete.
+#[track_caller]
+fn wait_updated(lab: &Lab, service: &str) {
+    wait(&format!("the update of {service}"), TIMEOUT, || {
+        let status = &lab.host(1).inspect("service", service)["UpdateStatus"];
+        if status["State"] == "completed" { Ok(()) } else { Err(format!("{status:#}")) }
+    });
+}
 
 /// Waits until the lines of the service, in any order, are these.
 #[track_caller]
@@ -74,13 +92,13 @@ fn the_settings_of_a_daemon_attract_tasks() {
 
 #[test]
 fn jobs_volumes_and_configs_outlast_the_loss_of_a_node() {
-    let lab = Lab::swarm("services and a lost node", 3, 0);
+    let lab = Lab::swarm_with("services and a lost node", 3, 0, "--dispatcher-heartbeat 3s");
     lab.host(1).sh(&format!(
             r"head -c 499000 /dev/zero | tr '\0' x > big
             for i in $(seq 20); do swarmctl config create big$i big; done
-            swarmctl service create --name big --mode global {QUICK} $(seq -f '--config big%g' 20) $IMG sh -c 'cat /big* | wc -c; sleep 1d'
-            swarmctl service create --name db --replicas 3 {QUICK} --mount 'src=db-{{{{.Task.Slot}}}},dst=/d' $IMG sleep 1d
-            swarmctl service create --name spread --replicas 3 --rebalance on-join {QUICK} $IMG sleep 1d
+            swarmctl service create -d --name big --mode global {QUICK} $(seq -f '--config big%g' 20) $IMG sh -c 'cat /big* | wc -c; sleep 1d'
+            swarmctl service create -d --name db --replicas 3 {QUICK} --mount 'src=db-{{{{.Task.Slot}}}},dst=/d' $IMG sleep 1d
+            swarmctl service create -d --name spread --replicas 3 --rebalance on-join {QUICK} $IMG sleep 1d
             swarmctl service create -d --name once --mode replicated-job --constraint node.hostname==h3 \
                 --mount type=bind,src=$PWD,dst=/lab $IMG sh -c 'echo ran >> /lab/runs; until test -e /lab/end; do sleep 0.1; done'"
         ),
@@ -89,7 +107,8 @@ fn jobs_volumes_and_configs_outlast_the_loss_of_a_node() {
     wait_lines(&lab, "big", &["9980000"; 3]);
     let (h1, h2) = (lab.host(1), lab.host(2));
     h1.wait_running("once", 1);
-    let lost = h1.running("db").into_iter().find(|task| task.node == "h1").unwrap();
+    h1.wait_running("spread", 3);
+    let lost = h1.wait_running("db", 3).into_iter().find(|task| task.node == "h1").unwrap();
     let volume = format!("db-{}", lost.slot);
 
     // h1 is the leader.

@@ -5,6 +5,8 @@ use std::path::Path;
 
 use e2e::{Host, Lab, TIMEOUT, wait};
 
+use crate::services::start_service;
+
 const LOCKED: &str = "Swarm is encrypted and needs to be unlocked";
 
 fn state(host: &Host) -> String {
@@ -129,8 +131,8 @@ fn locked_managers_serve_nothing_until_they_are_unlocked() {
     let lab = Lab::swarm("locked managers", 3, 0);
     let (h1, h2, h3) = (lab.host(1), lab.host(2), lab.host(3));
     h1.create_network("net", "10.0.9.0/24");
-    let tasks = h1.create_web(&lab, "web", "net", 3);
-    let on_h3 = lab.enter(tasks.iter().find(|task| task.node == "h3").unwrap()).pid;
+    let tasks = start_service(&lab, "web", 1, "--network net --constraint node.hostname==h3 $IMG");
+    let on_h3 = lab.enter(&tasks[0]).pid;
     let stolen = [key_file(h3).into_bytes(), fs::read(h3.data_root().join("raft/data-key")).unwrap()];
     let tls_key = key_file(h3).lines().nth(1).unwrap().to_owned();
     assert!(
@@ -196,7 +198,7 @@ fn init_can_enable_autolock_and_a_locked_manager_can_leave() {
     assert!(said.contains(&key), "{said}");
     wait_sealed(h1, true);
     h1.create_network("net", "10.0.9.0/24");
-    let inside = lab.enter(&h1.create_web(&lab, "web", "net", 1)[0]);
+    let inside = lab.enter(&start_service(&lab, "web", 1, "--network net $IMG")[0]);
     let task = inside.pid;
     let is_found = |answer: &e2e::Answer| answer.records.len() == 1;
     inside.wait_lookup("the service", TIMEOUT, "web", is_found);

@@ -9,6 +9,8 @@ use nix::sys::resource::{RLIM_INFINITY, Resource, setrlimit};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
+use crate::services::start_service;
+
 fn core_limit(pid: i32) -> String {
     let limits = fs::read_to_string(format!("/proc/{pid}/limits")).unwrap();
     limits.lines().find(|line| line.starts_with("Max core file size")).unwrap().to_owned()
@@ -23,8 +25,7 @@ fn a_crash_of_swarmd_leaves_no_core_dump() {
     let other = Command::new("sh").args(["-c", "kill -ABRT $$"]).current_dir(lab.folder()).status().unwrap();
     assert!(other.core_dumped(), "any other program leaves a core here: {other}");
 
-    h1.create_network("net", "10.0.9.0/24");
-    let task = h1.create_web(&lab, "web", "net", 1).remove(0);
+    let task = start_service(&lab, "web", 1, "$IMG").remove(0);
     let task = lab.enter(&task).pid;
     assert_eq!(
         core_limit(task),

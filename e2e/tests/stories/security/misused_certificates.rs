@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use crate::grpc::raft::{assert_raft_refused, raft_id, refused};
 use crate::grpc::{channel, credentials, run_on};
+use crate::services::start_service;
 use e2e::{Lab, TIMEOUT, wait};
 use identity::PrivateKey;
 use proto::network::WatchRequest;
@@ -63,8 +64,7 @@ async fn managers_calls_are_refused(channel: &Channel) {
 fn a_workers_certificate_gives_access_only_to_its_own_session() {
     let lab = Lab::swarm("a worker's certificate", 1, 2);
     let [h1, h2, h3] = [1, 2, 3].map(|number| lab.host(number));
-    h1.sh("swarmctl service create --constraint node.hostname==h2 --name web $IMG").ok();
-    let tasks = h1.wait_running("web", 1);
+    let tasks = start_service(&lab, "web", 1, "--constraint node.hostname==h2 $IMG");
     // The node's own daemon is suspended, so that it does not replace the session.
     h3.freeze();
     let (mine, others) = (credentials(h3), credentials(h2));

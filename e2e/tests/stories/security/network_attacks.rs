@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use crate::grpc::{channel, channel_with, credentials, manager_addr, run_on};
+use crate::services::start_service;
 use e2e::{Host, Lab, TIMEOUT, wait};
 use hyper_util::rt::TokioIo;
 use identity::{RootCertificate, tls};
@@ -174,7 +175,7 @@ fn ten_thousand_half_open_connections_block_no_node_or_client() {
             h4.join(&h1.token("worker"), h1).ok();
             h1.wait_nodes(3);
             h1.create_network("net", "10.0.9.0/24");
-            h1.create_web(&lab, "web", "net", 3);
+            start_service(&lab, "web", 3, "--replicas 3 --network net $IMG");
             assert_eq!(h1.node("h2").status, "Ready");
             // This is far below the timeouts of nodes and clients.
             assert!(start.elapsed() < Duration::from_secs(30), "{:?}", start.elapsed());

@@ -7,6 +7,7 @@ use e2e::{Host, Lab, TIMEOUT, wait};
 use identity::{CertificateDir, RootCa};
 
 use crate::grpc;
+use crate::services::start_service;
 
 /// Another manager may have begun the rotation, so this one's own copy of the store may not show it yet.
 fn root(host: &Host) -> String {
@@ -42,7 +43,8 @@ fn a_root_rotation_survives_the_leader_and_waits_for_nodes_that_are_down() {
     lab.add_host();
     let [h1, h2, h3, h4, h5] = [1, 2, 3, 4, 5].map(|number| lab.host(number));
     h1.create_network("net", "10.0.9.0/24");
-    let pids: Vec<_> = h1.create_web(&lab, "web", "net", 3).iter().map(|task| lab.enter(task).pid).collect();
+    let tasks = start_service(&lab, "web", 3, "--replicas 3 --network net $IMG");
+    let pids: Vec<_> = tasks.iter().map(|task| lab.enter(task).pid).collect();
     let (first, old_token) = (root(h1), h1.token("worker"));
     assert!(first.starts_with("-----BEGIN CERTIFICATE-----"), "{first}");
 

@@ -203,8 +203,9 @@ fn a_context_and_the_audit_log_outlive_a_manager_and_revocation_ends_streams() {
 
     ada("swarmctl context create prod --host https://192.168.77.11 --token-file ada.token; swarmctl context use prod").ok();
     ada("swarmctl context ls").prints("192.168.77.13:2377");
-    ada("swarmctl service create --quiet --name web --constraint node.hostname==h2 $IMG; swarmctl task exec web echo 'a\x1b[2J'").ok();
-    let task = &h1.running("web")[0].id;
+    ada("swarmctl service create --detach --name web --constraint node.hostname==h2 $IMG").ok();
+    let task = &h1.wait_running("web", 1)[0].id;
+    ada("swarmctl task exec web echo 'a\x1b[2J'").ok();
     h1.sh(&format!("docker exec {task} echo far")).ok();
     h2.sh(&format!("docker exec {task} echo near; docker service update -d --label-add a=b web")).ok();
     wait_audit(

@@ -2,7 +2,7 @@
 
 use e2e::{Lab, TIMEOUT, wait};
 
-use super::{QUICK, assert_has, wait_lines};
+use super::{QUICK, assert_has, start_service, wait_lines};
 
 pub fn a_job_runs_as_often_as_asked(lab: &Lab) {
     // Two tasks at the same time could not both make the directory.
@@ -53,11 +53,12 @@ pub fn a_job_runs_on_its_schedule(lab: &Lab) {
 }
 
 pub fn a_failed_update_goes_back_or_pauses_and_the_command_fails(lab: &Lab) {
-    let create = format!(
-        "swarmctl service create --name careful {QUICK} --update-failure-action rollback --rollback-monitor 1s \
+    let arguments = format!(
+        "{QUICK} --update-failure-action rollback --rollback-monitor 1s \
             $IMG sh -c 'test -z \"$BROKEN\" || {{ echo bad setting; exit 4; }}; sleep 1d'"
     );
-    lab.host(1).sh(&create).ok();
+    start_service(lab, "careful", 1, &arguments);
+
     let update = |more: &str| {
         // A task that fails after the monitored time does not fail the update, and a busy machine starts `sh` slowly.
         let failed = lab
@@ -82,13 +83,12 @@ pub fn a_failed_update_goes_back_or_pauses_and_the_command_fails(lab: &Lab) {
 }
 
 pub fn tasks_are_spread_again_on_request(lab: &Lab) {
-    let constraint = "node.labels.roomy==yes";
-    let planned = lab.host(1).sh(&format!(
-        "swarmctl node update --label-add roomy=yes h1
-            swarmctl service create --name uneven --replicas 2 --constraint {constraint} {QUICK} $IMG sleep 1d
-            swarmctl node update --label-add roomy=yes h3
-            swarmctl service rebalance --dry-run uneven"
-    ));
+    lab.host(1).sh("swarmctl node update --label-add roomy=yes h1").ok();
+    let arguments = format!("--replicas 2 --constraint node.labels.roomy==yes {QUICK} $IMG sleep 1d");
+    start_service(lab, "uneven", 2, &arguments);
+    lab.host(1).sh("swarmctl node update --label-add roomy=yes h3").ok();
+
+    let planned = lab.host(1).sh("swarmctl service rebalance --dry-run uneven");
     let nodes = || {
         let mut nodes =
             Vec::from_iter(lab.host(1).wait_running("uneven", 2).into_iter().map(|task| task.node));

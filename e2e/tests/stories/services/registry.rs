@@ -117,7 +117,8 @@ fn registry_credentials_reach_the_nodes_and_are_never_shown() {
     // Both nodes pull the image, by tag and by digest.
     let by_digest = registry.image(&format!("web@{}", digest_of(h1, "2")));
     for (name, image) in [("by-tag", &image), ("by-digest", &by_digest)] {
-        h1.sh(&format!("DOCKER_CONFIG={} {service} --replicas 2 --name {name} {image}", good.display())).ok();
+        h1.sh(&format!("DOCKER_CONFIG={} {service} -d --replicas 2 --name {name} {image}", good.display()))
+            .ok();
         let nodes: Vec<_> = h1.wait_running(name, 2).into_iter().map(|task| task.node).collect();
         assert!(nodes.contains(&"h1".into()) && nodes.contains(&"h2".into()), "{nodes:?}");
     }

@@ -2,20 +2,23 @@
 
 use e2e::{Lab, TIMEOUT, wait};
 
-use super::{QUICK, assert_has, wait_lines, wait_lines_ignoring};
+use super::{QUICK, assert_has, start_service, wait_lines, wait_lines_ignoring};
 
 pub fn a_secret_is_a_file_or_a_variable_and_on_no_disk(lab: &Lab) {
-    let shown = lab.host(1).sh(&format!(
-            r#"printf pw-%s 17 | swarmctl secret create db -
-            printf 'url={{{{secret "pass"}}}}@{{{{.Service.Name}}}}' | docker config create --template-driver golang url -
-            swarmctl service create --name hidden --constraint node.hostname==h3 --read-only {QUICK} --config url \
-                --secret source=db,env=DB_PASSWORD --secret source=db,target=pass,uid=7,gid=8,mode=0440 \
-                --health-cmd 'test -n "$DB_PASSWORD"' --health-interval 200ms \
-                $IMG sh -c 'echo $DB_PASSWORD | wc -c; stat -c "%u %g %a" /run/secrets/pass; sleep 1d'
-            swarmctl service inspect hidden; swarmctl secret inspect db; docker secret inspect db
-            docker inspect $(swarmctl service ps -q hidden)"#
-        ),
+    let create = r#"printf pw-%s 17 | swarmctl secret create db -
+        printf 'url={{secret "pass"}}@{{.Service.Name}}' | docker config create --template-driver golang url -"#;
+    lab.host(1).sh(create).ok();
+    let arguments = format!(
+        r#"--constraint node.hostname==h3 --read-only {QUICK} --config url \
+            --secret source=db,env=DB_PASSWORD --secret source=db,target=pass,uid=7,gid=8,mode=0440 \
+            --health-cmd 'test -n "$DB_PASSWORD"' --health-start-period 1h --health-start-interval 200ms \
+            $IMG sh -c 'echo $DB_PASSWORD | wc -c; stat -c "%u %g %a" /run/secrets/pass; sleep 1d'"#
     );
+    start_service(lab, "hidden", 1, &arguments);
+
+    let inspect = "swarmctl service inspect hidden; swarmctl secret inspect db; docker secret inspect db
+        docker inspect $(swarmctl service ps -q hidden)";
+    let shown = lab.host(1).sh(inspect);
     assert!(!shown.ok().contains("pw-17"));
     wait_lines(lab, "hidden", &["6", "7 8 440"]);
     let inside = lab.host(1).sh("swarmctl task exec hidden -- sh -c 'echo $DB_PASSWORD; cat /url'").ok();
@@ -35,14 +38,11 @@ pub fn services_follow_a_new_version_and_roll_back_with_it(lab: &Lab) {
     let read =
         |service: &str| lab.host(1).sh(&format!("swarmctl task exec {service} -- cat /run/secrets/key")).ok();
     let first = lab.host(1).sh("printf one | swarmctl secret create key -").ok();
-    lab.host(1)
-        .sh(&format!(
-            "swarmctl service create --name follows --secret key {QUICK} $IMG sleep 1d
-            swarmctl service create --name stays --secret source=key,follow=false {QUICK} $IMG sleep 1d
-            docker service update --detach --label-add a=b stays
-            printf two | swarmctl secret update key -"
-        ))
-        .ok();
+    start_service(lab, "follows", 1, &format!("--secret key {QUICK} $IMG sleep 1d"));
+    start_service(lab, "stays", 1, &format!("--secret source=key,follow=false {QUICK} $IMG sleep 1d"));
+    lab.host(1).sh("docker service update --detach --label-add a=b stays").ok();
+
+    lab.host(1).sh("printf two | swarmctl secret update key -").ok();
     assert_eq!([read("follows"), read("stays")], ["two", "one"]);
     lab.host(1).sh("swarmctl service rollback follows").ok();
     assert_eq!(read("follows"), "one");

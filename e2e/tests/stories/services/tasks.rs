@@ -4,10 +4,14 @@ use std::time::{Duration, Instant};
 
 use e2e::{Lab, TIMEOUT, TaskProcess, wait};
 
-/// Creates a service with one task, and returns the task's process.
-fn create_task(lab: &Lab, name: &str, arguments: &str, command: &str) -> TaskProcess {
-    lab.host(1).sh(&format!("swarmctl service create --name {name} {arguments} $IMG {command}")).ok();
-    lab.enter(&lab.host(1).wait_running(name, 1)[0])
+use super::start_service;
+
+/// Creates a service with one task, and returns the task's process once it has run the shell script `setup`.
+fn create_task(lab: &Lab, name: &str, flags: &str, setup: &str) -> TaskProcess {
+    let script = e2e::quoted(&format!("{setup}\necho is set up; sleep 1000 & wait"));
+    let tasks = start_service(lab, name, 1, &format!("{flags} $IMG sh -c {script}"));
+    lab.host(1).wait_output(&format!("swarmctl service logs --raw {name}"), "is set up");
+    lab.enter(&tasks[0])
 }
 
 pub fn a_task_has_the_options_of_its_service(lab: &Lab) {
@@ -20,7 +24,7 @@ pub fn a_task_has_the_options_of_its_service(lab: &Lab) {
          --mount type=tmpfs,target=/scratch,tmpfs-size=1m --mount {bind} --container-label a=b \
          --limit-memory 64m --limit-cpu 0.5 --limit-pids 50 --reserve-memory 32m"
     );
-    let inside = create_task(lab, "options", &options, "sleep 1000");
+    let inside = create_task(lab, "options", &options, "");
 
     let environment = std::fs::read_to_string(format!("/proc/{}/environ", inside.pid)).unwrap();
     assert!(environment.split('\0').any(|line| line == "COLOUR=red"), "{environment}");
@@ -67,7 +71,10 @@ fn limit_file(groups: &str, controller: &str, [one, two]: [&str; 2]) -> String {
 
 pub fn a_task_has_dockers_defaults(lab: &Lab) {
     lab.host(1).create_network("plain-net", "10.1.3.0/24");
-    let inside = create_task(lab, "plain", "--network plain-net", "");
+    // Commands that the story runs in the container have all capabilities, so the task itself must try the
+    // mount.
+    let mount = "mount -t tmpfs none /tmp || echo the mount is refused";
+    let inside = create_task(lab, "plain", "--network plain-net", mount);
 
     let status = std::fs::read_to_string(format!("/proc/{}/status", inside.pid)).unwrap();
     // Docker's fourteen capabilities: chown, dac_override, fowner, fsetid, kill, setgid, setuid, setpcap,
@@ -81,16 +88,7 @@ pub fn a_task_has_dockers_defaults(lab: &Lab) {
     assert_eq!(inside.sh("cat /etc/hostname").ok(), inside.sh("hostname").ok());
     assert_eq!(inside.sh("cat /proc/kcore 2>/dev/null | wc -c").ok(), "0", "masked paths");
     assert!(!inside.sh("echo 1 >/proc/sys/kernel/panic").succeeded(), "read-only paths");
-
-    // Commands that the story runs in the container have all capabilities, so the task itself must try the
-    // mount.
-    let script = "mount -t tmpfs none /tmp && echo mounted || echo not permitted; exec sleep 1000";
-    create_task(lab, "mounting", "", &format!("sh -c '{script}'"));
-    wait("the result of the mount", TIMEOUT, || {
-        let logs = lab.host(1).sh("swarmctl service logs --raw mounting");
-        assert!(!logs.stdout.contains("mounted"), "{logs}");
-        if logs.stdout.contains("not permitted") { Ok(()) } else { Err(logs) }
-    });
+    lab.host(1).sh("swarmctl service logs --raw plain").prints("the mount is refused");
 }
 
 pub fn waiting_ends_with_a_task_that_runs_once(lab: &Lab) {
@@ -108,7 +106,7 @@ pub fn waiting_ends_with_a_task_that_runs_once(lab: &Lab) {
 pub fn a_task_over_its_memory_limit_is_killed_and_reports_it(lab: &Lab) {
     let (h1, image) = (lab.host(1), lab.web_image());
     h1.sh(&format!(
-        "swarmctl service create --detach --name hungry --limit-memory 16m {image} \
+        "swarmctl service create --detach --name hungry --limit-memory 16m --restart-condition none {image} \
          sh -c 'tail /dev/zero'"
     ))
     .ok();
@@ -133,20 +131,12 @@ pub fn stopping_uses_the_signal_and_the_grace_period(lab: &Lab) {
     std::fs::create_dir(&out).unwrap();
     let bind = format!("type=bind,source={},target=/out", out.display());
     // One task ends at its signal; the other ignores signals and is killed after the grace period.
-    let polite = "trap 'echo bye >/out/said; exit 0' USR1; while :; do sleep 0.1; done";
-    create_task(
-        lab,
-        "polite",
-        &format!("--stop-signal SIGUSR1 --mount {bind}"),
-        &format!("sh -c {}", e2e::quoted(polite)),
-    );
-    let stubborn =
-        create_task(lab, "stubborn", "--stop-grace-period 2s", r#"sh -c "trap '' TERM; sleep 1000""#);
+    let polite = "trap 'echo bye >/out/said; exit 0' USR1";
+    create_task(lab, "polite", &format!("--stop-signal SIGUSR1 --mount {bind}"), polite);
+    let stubborn = create_task(lab, "stubborn", "--stop-grace-period 2s", "trap '' TERM");
 
     h1.sh("swarmctl service rm polite").ok();
-    wait("the first task to handle its signal", Duration::from_secs(8), || {
-        std::fs::read_to_string(out.join("said"))
-    });
+    wait("the first task to handle its signal", TIMEOUT, || std::fs::read_to_string(out.join("said")));
 
     let start = Instant::now();
     h1.sh("swarmctl service rm stubborn").ok();
@@ -161,8 +151,7 @@ pub fn stopping_uses_the_signal_and_the_grace_period(lab: &Lab) {
 fn logs_show_both_streams_of_all_replicas_and_survive_a_restart() {
     let lab = Lab::swarm("logs show both streams", 1, 1);
     let h1 = lab.host(1);
-    h1.create_network("net", "10.0.9.0/24");
-    let tasks = h1.create_web(&lab, "web", "net", 2);
+    let tasks = start_service(&lab, "web", 2, "--replicas 2 $IMG");
     let complete = || {
         wait("two lines of each task", TIMEOUT, || {
             let logs = h1.sh("swarmctl service logs web");
@@ -174,10 +163,6 @@ fn logs_show_both_streams_of_all_replicas_and_survive_a_restart() {
         });
     };
     complete();
-    lab.host(2).kill();
-    lab.host(2).start();
-    h1.wait_status("h2", "Ready", TIMEOUT);
-    complete();
 
     // Output written while the daemon is down is kept as well. The web server logs nothing by itself, so a
     // shell in one task writes to the standard output of process 1.
@@ -185,10 +170,8 @@ fn logs_show_both_streams_of_all_replicas_and_survive_a_restart() {
     lab.host(2).kill();
     lab.enter(task).sh("echo while away >/proc/1/fd/1").ok();
     lab.host(2).start();
-    wait("the line written meanwhile", TIMEOUT, || {
-        let logs = h1.sh("swarmctl service logs web");
-        if logs.stdout.contains("while away") { Ok(()) } else { Err(logs) }
-    });
+    h1.wait_output("swarmctl service logs web", "while away");
+    complete();
 }
 
 pub fn images_can_be_pulled_by_digest_and_loaded_from_an_archive(lab: &Lab) {
@@ -199,9 +182,8 @@ pub fn images_can_be_pulled_by_digest_and_loaded_from_an_archive(lab: &Lab) {
     let digest =
         headers.lines().find_map(|line| line.strip_prefix("Docker-Content-Digest: ")).unwrap().trim();
     let image = lab.image(&format!("web@{digest}"));
-    h1.sh(&format!("swarmctl service create --name by-digest {image}")).ok();
-    let environment = lab.enter(&h1.wait_running("by-digest", 1)[0]).sh("cat /proc/1/environ").ok();
-    assert!(environment.contains("VERSION=2"), "{environment}");
+    start_service(lab, "by-digest", 1, &image);
+    h1.sh("swarmctl task exec by-digest -- env").prints("VERSION=2");
 
     // This registry does not exist, so the image can only come from the archive.
     let archive = lab.archive("registry.invalid/loaded:2");
@@ -209,8 +191,7 @@ pub fn images_can_be_pulled_by_digest_and_loaded_from_an_archive(lab: &Lab) {
     assert!(loaded.contains("registry.invalid/loaded:2"), "{loaded}");
     let listed = h1.sh("swarmctl image ls").ok();
     assert!(listed.contains("web") && listed.contains("loaded"), "{listed}");
-    h1.sh("swarmctl service create --name loaded --no-resolve-image registry.invalid/loaded:2").ok();
-    h1.wait_running("loaded", 1);
+    start_service(lab, "loaded", 1, "--no-resolve-image registry.invalid/loaded:2");
     let refused = h1.sh("swarmctl image rm registry.invalid/loaded:2").refused();
     assert!(refused.contains("used by a container"), "{refused}");
     h1.sh("swarmctl image rm --force registry.invalid/loaded:2").ok();

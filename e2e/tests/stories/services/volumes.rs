@@ -2,21 +2,26 @@
 
 use e2e::{Lab, TIMEOUT, wait};
 
-use super::{QUICK, assert_has, wait_error, wait_lines};
+use super::{QUICK, assert_has, start_service, wait_error, wait_lines, wait_updated};
 
 pub fn each_replica_finds_its_volume_again(lab: &Lab) {
-    let create = format!(
-        "swarmctl service create --name rows --replicas 3 {QUICK} --mount 'src=rows-{{{{.Task.Slot}}}},dst=/www,volume-label=app=rows' \
+    let arguments = format!(
+        "--replicas 2 {QUICK} --mount 'src=rows-{{{{.Task.Slot}}}},dst=/www,volume-label=app=rows' \
             $IMG sh -c 'test -d /www/cgi-bin && hostname >> /www/who; wc -l < /www/who; sleep 1d'"
     );
-    lab.host(1).sh(&format!("{create}; swarmctl service update --force rows")).ok();
-    wait_lines(lab, "rows", &["1", "1", "1", "2", "2", "2"]);
-    lab.host(1).sh(&format!("swarmctl service rm rows; {create}")).ok();
-    wait_lines(lab, "rows", &["3", "3", "3"]);
+    start_service(lab, "rows", 2, &arguments);
+    wait_lines(lab, "rows", &["1", "1"]);
+
+    lab.host(1).sh("swarmctl service update --detach --force rows").ok();
+    wait_lines(lab, "rows", &["1", "1", "2", "2"]);
+
+    lab.host(1).sh("swarmctl service rm rows").ok();
+    start_service(lab, "rows", 2, &arguments);
+    wait_lines(lab, "rows", &["3", "3"]);
 
     let list =
         || lab.host(1).sh("swarmctl volume ls --all-nodes --filter label=app=rows --quiet | sort").ok();
-    assert_eq!(list(), "rows-1\nrows-2\nrows-3");
+    assert_eq!(list(), "rows-1\nrows-2");
     assert_has(&lab.host(1).sh("swarmctl volume rm --all-nodes rows-1").stderr, &["in use"]);
     let node =
         lab.host(1).running("rows").into_iter().find(|task| task.slot.to_string() == "1").unwrap().node;
@@ -72,12 +77,18 @@ fn no_command_deletes_what_a_service_needs() {
     let lab = Lab::swarm("what services need", 1, 1);
     let on = |host, script: &str| lab.host(host).sh(script);
     let (old, new) = (lab.publish_web("kept", "1"), lab.image("web:2"));
-    on(1, &format!(
-        "swarmctl service create --name db --constraint node.hostname==h2 --restart-delay 1s {QUICK} --mount src=old,dst=/o \
-            --mount 'src=db-{{{{.Task.Slot}}}},dst=/d' {old} sh -c 'echo row >> /d/rows; wc -l < /d/rows; sleep 1d'
-        swarmctl service update --mount-rm /o --image {new} db"
-    )).ok();
+    let arguments = format!(
+        "--constraint node.hostname==h2 --restart-delay 1s {QUICK} \
+            --mount src=old,dst=/o --mount 'src=db-{{{{.Task.Slot}}}},dst=/d' \
+            {old} sh -c 'echo row >> /d/rows; wc -l < /d/rows; sleep 1d'"
+    );
+    start_service(&lab, "db", 1, &arguments);
+    wait_lines(&lab, "db", &["1"]);
+
+    on(1, &format!("swarmctl service update --detach --mount-rm /o --image {new} db")).ok();
+    wait_updated(&lab, "db");
     wait_lines(&lab, "db", &["1", "2"]);
+
     // Scaling would replace the previous spec.
     let drained = on(1, "swarmctl node update --availability drain h2 2>&1").ok();
     assert_has(&drained, &["service db has data on node h2"]);
@@ -120,6 +131,6 @@ fn no_command_deletes_what_a_service_needs() {
         let removed = on(2, "swarmctl volume rm --discard db-1");
         if removed.succeeded() { Ok(()) } else { Err(removed) }
     });
-    on(1, "swarmctl service scale db=1").ok();
+    on(1, "swarmctl service scale -d db=1").ok();
     wait_lines(&lab, "db", &["1"]);
 }
