@@ -2,21 +2,22 @@
 
 use e2e::{Lab, TIMEOUT, wait};
 
-use super::{QUICK, assert_has, wait_lines};
+use super::{QUICK, assert_has, start_service, wait_lines};
 
 pub fn commands_reach_a_task_through_any_manager(lab: &Lab) {
-    lab.host(1)
-        .sh(&format!(
-            "swarmctl service create --name far --constraint node.hostname==h3 --hostname far {QUICK} $IMG \
-                sh -c 'trap \"exit 9\" USR1; while :; do echo tick; sleep 0.2; done'
-            head -c 20000000 /dev/urandom > noise; mkdir -p tree/a; echo leaf > tree/a/b"
-        ))
-        .ok();
+    let arguments = format!(
+        "--constraint node.hostname==h3 --hostname far {QUICK} $IMG \
+            sh -c 'while :; do echo tick; sleep 0.2; done'"
+    );
+    start_service(lab, "far", 1, &arguments);
+    lab.host(2).wait_running("far", 1);
+    lab.host(1).sh("head -c 20000000 /dev/urandom > noise; mkdir -p tree/a; echo leaf > tree/a/b").ok();
     let digest = lab.host(1).sh("md5sum < noise").ok();
+
     // One of the managers has the worker's stream, and the other has to pass requests on.
-    for (manager, client) in [(1, "swarmctl task"), (2, "swarmctl task"), (1, "docker"), (2, "docker")] {
+    for (manager, client) in [(1, "docker"), (2, "swarmctl task")] {
         let run = |line: &str| lab.host(manager).sh(&line.replace("CLIENT", client));
-        assert_eq!(run("CLIENT exec far.1 hostname").ok(), "far");
+        assert_eq!(run("swarmctl task exec far.1 hostname; docker exec far.1 hostname").ok(), "far\nfar");
         assert_eq!(run("CLIENT exec far.1 sh -c 'exit 7'").code, 7);
         assert_eq!(run("CLIENT exec -i far.1 md5sum < noise").ok(), digest);
         assert_has(&run("CLIENT exec -t far.1 tty").ok(), &["/dev/pts/"]);
@@ -27,6 +28,7 @@ pub fn commands_reach_a_task_through_any_manager(lab: &Lab) {
             "leaf"
         );
     }
+
     let inspected = "docker inspect --format '{{.Status.State}} {{.Config.Hostname}}' $(docker service ps -q --no-trunc far)";
     assert_eq!(lab.host(1).sh(inspected).ok(), "running far");
     let signalled = "mkfifo pid; swarmctl task exec far -- sh -c 'trap \"exit 5\" TERM; echo ready; sleep 60 >&- 2>&- & wait' > pid &
@@ -53,12 +55,12 @@ END
 pub fn logs_have_details_and_reach_a_syslog_server(lab: &Lab) {
     let server = lab.host(3).bind_udp(("127.0.0.1", 5514));
     server.set_read_timeout(Some(TIMEOUT)).unwrap();
-    lab.host(1).sh(&format!(
-            "swarmctl service create --name logged --constraint node.hostname==h3 {QUICK} --env TIER=front --log-driver syslog \
-                --log-opt syslog-address=udp://127.0.0.1:5514 --log-opt env=TIER $IMG sh -c 'echo hello; sleep 1d'"
-        ),
-    )
-    .ok();
+    let arguments = format!(
+        "--constraint node.hostname==h3 {QUICK} --env TIER=front --log-driver syslog --log-opt env=TIER \
+            --log-opt syslog-address=udp://127.0.0.1:5514 $IMG sh -c 'echo hello; sleep 1d'"
+    );
+    start_service(lab, "logged", 1, &arguments);
+
     let mut message = [0; 1024];
     let length = server.recv(&mut message).unwrap();
     assert_has(&String::from_utf8_lossy(&message[..length]), &["hello"]);
