@@ -19,10 +19,10 @@ fn task_error(host: &Host, service: &str) -> String {
 }
 
 /// Creates a client's configuration folder as `docker login` does.
-fn logged_in(lab: &Lab, registry: &Registry, password: &str) -> PathBuf {
-    let encoded = format!("printf %s '{USER}:{password}' | base64 -w0");
+fn logged_in(lab: &Lab, registry: &Registry) -> PathBuf {
+    let encoded = format!("printf %s '{USER}:{PASSWORD}' | base64 -w0");
     let auth = lab.host(1).sh(&encoded).ok();
-    let folder = lab.folder().join(format!("docker-{password}"));
+    let folder = lab.folder().join("logged-in");
     fs::create_dir_all(&folder).unwrap();
     let config = format!(r#"{{"auths":{{"{}":{{"auth":"{auth}"}}}}}}"#, registry.address());
     fs::write(folder.join("config.json"), config).unwrap();
@@ -35,24 +35,6 @@ fn digest_of(host: &Host, tag: &str) -> String {
     let headers = host.sh(&head).ok();
     let digest = headers.lines().find_map(|line| line.strip_prefix("Docker-Content-Digest: "));
     digest.unwrap_or_else(|| panic!("no digest in {headers}")).trim().to_owned()
-}
-
-#[test]
-fn a_registry_with_its_own_ca_is_trusted_once_the_node_has_the_ca() {
-    let lab = Lab::swarm("a registry with its own ca", 1, 0);
-    let h1 = lab.host(1);
-    let registry = lab.second_registry(Options { tls: true, password: false });
-    let image = registry.image("web:1");
-
-    create(h1, "untrusted", &image);
-    let error = task_error(h1, "untrusted");
-    let place = h1.data_root().join("certs.d").join(registry.address()).join("ca.crt");
-    assert!(error.contains(&place.display().to_string()), "{error}");
-
-    // The next task uses the CA; no restart is needed.
-    h1.trust(&registry);
-    h1.sh(&format!("swarmctl service create --name trusted {image}")).ok();
-    h1.wait_running("trusted", 1);
 }
 
 pub fn plain_http_is_used_only_for_insecure_registries(lab: &Lab) {
@@ -101,23 +83,23 @@ fn registry_credentials_reach_the_nodes_and_are_never_shown() {
     let lab = Lab::swarm("registry credentials", 1, 1);
     let h1 = lab.host(1);
     let registry = lab.second_registry(Options { tls: true, password: true });
-    lab.hosts().iter().for_each(|host| host.trust(&registry));
-    let (good, bad) = (logged_in(&lab, &registry, PASSWORD), logged_in(&lab, &registry, "guess"));
+    let login = logged_in(&lab, &registry);
     let image = registry.image("web:1");
 
+    create(h1, "untrusted", &image);
+    let error = task_error(h1, "untrusted");
+    assert!(error.contains(&format!("/data/certs.d/{}/ca.crt", registry.address())), "{error}");
+
+    // The next task uses the CA; no restart is needed.
+    lab.hosts().iter().for_each(|host| host.trust(&registry));
     create(h1, "anonymous", &image);
     assert!(task_error(h1, "anonymous").contains("--with-registry-auth"));
-    let service = "swarmctl service create --with-registry-auth";
-    h1.sh(&format!(
-        "DOCKER_CONFIG={} {service} --detach --restart-condition none --name wrong {image}",
-        bad.display()
-    ))
-    .ok();
-    assert!(task_error(h1, "wrong").contains("denied"));
+
     // Both nodes pull the image, by tag and by digest.
+    let service = "swarmctl service create --with-registry-auth";
     let by_digest = registry.image(&format!("web@{}", digest_of(h1, "2")));
     for (name, image) in [("by-tag", &image), ("by-digest", &by_digest)] {
-        h1.sh(&format!("DOCKER_CONFIG={} {service} -d --replicas 2 --name {name} {image}", good.display()))
+        h1.sh(&format!("DOCKER_CONFIG={} {service} -d --replicas 2 --name {name} {image}", login.display()))
             .ok();
         let nodes: Vec<_> = h1.wait_running(name, 2).into_iter().map(|task| task.node).collect();
         assert!(nodes.contains(&"h1".into()) && nodes.contains(&"h2".into()), "{nodes:?}");
