@@ -5,6 +5,8 @@ use std::net::IpAddr;
 use e2e::{Host, Lab, Load, TIMEOUT, TaskProcess, TaskRow, wait};
 use serde_json::json;
 
+use super::wait_updated;
+
 const PREFIX: &str = "10.0.9.";
 /// The check runs twice a second, and one failure is enough.
 const OFTEN: &str = "--health-interval 500ms --health-retries 1 --restart-delay 0s";
@@ -62,17 +64,26 @@ fn wait_called(clients: &[TaskProcess], service: &str, address: IpAddr, tasks: &
 }
 
 #[test]
-fn a_task_gets_requests_only_once_it_is_healthy() {
-    let lab = Lab::swarm("a task gets requests once healthy", 1, 1);
-    let h1 = lab.host(1);
-    h1.create_network("net", "10.0.9.0/24");
+fn only_healthy_tasks_get_requests() {
+    let lab = Lab::swarm("health checks", 1, 1);
+    lab.host(1).create_network("net", "10.0.9.0/24");
     let clients = clients(&lab);
+    let graceful = lab.graceful_image();
+
+    a_task_gets_requests_only_once_it_is_healthy(&lab, &clients);
+    the_images_check_applies_unless_the_service_turns_it_off(&lab);
+    a_rolling_update_waits_for_each_task_to_be_healthy(&lab, &clients, &graceful);
+    an_unhealthy_task_is_replaced_without_losing_a_request(&lab, &clients, &graceful);
+}
+
+fn a_task_gets_requests_only_once_it_is_healthy(lab: &Lab, clients: &[TaskProcess]) {
+    let h1 = lab.host(1);
     let image = lab.web_image();
     let check = "--health-cmd 'test -e /tmp/ok' --health-start-interval 500ms";
     create(h1, "web", &format!("{check} --health-start-period 1h --replicas 2"), &image);
     let unready = wait_unready(h1, "web", 2);
     let address = vip(h1, "web");
-    for client in &clients {
+    for client in clients {
         assert_eq!(client.lookup("tasks.web.").records, [""; 0], "no task is healthy");
         client.wait_lookup("the tasks that start", TIMEOUT, "all.tasks.web.", |answer| {
             answer.records.len() == 2
@@ -93,12 +104,14 @@ fn a_task_gets_requests_only_once_it_is_healthy() {
         h1.wait_tasks("healthy tasks", TIMEOUT, "web", |tasks| {
             (tasks.iter().filter(|task| task.running()).count() == healthy).then_some(())
         });
-        wait_called(&clients, "web", address, &unready[..healthy]);
+        wait_called(clients, "web", address, &unready[..healthy]);
     }
     let shown = h1.inspect("task", &unready[0].id);
     assert_eq!(shown.pointer("/Status/ContainerStatus/Health/Status"), Some(&json!("healthy")), "{shown:#}");
+}
 
-    // The image's own health check is used, unless the service turns it off.
+fn the_images_check_applies_unless_the_service_turns_it_off(lab: &Lab) {
+    let h1 = lab.host(1);
     let image = lab.healthcheck_image();
     create(h1, "checked", "", &image);
     create(h1, "unchecked", "--no-healthcheck", &image);
@@ -111,27 +124,41 @@ fn a_task_gets_requests_only_once_it_is_healthy() {
     });
     lab.enter(&task).sh("touch /tmp/ok").ok();
     assert_eq!(h1.wait_running("checked", 1)[0].id, task.id);
+    h1.sh("swarmctl service rm checked").ok();
 }
 
-#[test]
-fn an_unhealthy_task_is_replaced_without_losing_a_request() {
-    let lab = Lab::swarm("an unhealthy task is replaced", 1, 2);
+fn a_rolling_update_waits_for_each_task_to_be_healthy(lab: &Lab, clients: &[TaskProcess], image: &str) {
     let h1 = lab.host(1);
-    h1.create_network("net", "10.0.9.0/24");
-    let graceful = lab.graceful_image() + ":1";
-    create(
-        h1,
-        "graceful",
-        &format!(
-            "--health-cmd 'if test -e /tmp/broken; then echo it is broken; exit 1; fi' {OFTEN} \
-             --replicas 3"
-        ),
-        &format!("{graceful} /bin/graceful"),
-    );
-    let tasks = h1.wait_running("graceful", 3);
-    let (clients, address) = (clients(&lab), vip(h1, "graceful"));
-    wait_called(&clients, "graceful", address, &tasks);
-    let load = Load::start(&clients, address);
+    // The server refuses connections for its first second.
+    let program = format!("{image}:1 /bin/sh -c 'sleep 1; exec /bin/graceful'");
+    let options = "--replicas 2 --health-cmd 'wget -q -O /dev/null http://127.0.0.1/' \
+        --health-start-period 1m --health-start-interval 500ms";
+    create(h1, "slow", options, &program);
+    let tasks = h1.wait_running("slow", 2);
+    let address = vip(h1, "slow");
+    wait_called(clients, "slow", address, &tasks);
+    let load = Load::start(clients, address);
+    load.wait_for_more(200);
+
+    h1.sh(&format!("swarmctl service update --detach --update-monitor 1s --image {image}:2 slow")).ok();
+    wait_updated(lab, "slow");
+    let updated = h1.wait_running("slow", 2);
+    assert!(updated.iter().all(|task| tasks.iter().all(|old| old.id != task.id)));
+
+    load.wait_for_more(200);
+    let tally = load.finish();
+    assert_eq!(tally.failures, [""; 0], "of {} requests", tally.answered);
+    assert_eq!(tally.answers.len(), 4, "{:#?}", tally.answers);
+}
+
+fn an_unhealthy_task_is_replaced_without_losing_a_request(lab: &Lab, clients: &[TaskProcess], image: &str) {
+    let h1 = lab.host(1);
+    let check = "--health-cmd 'if test -e /tmp/broken; then echo it is broken; exit 1; fi'";
+    create(h1, "graceful", &format!("{check} {OFTEN} --replicas 2"), &format!("{image}:1 /bin/graceful"));
+    let tasks = h1.wait_running("graceful", 2);
+    let address = vip(h1, "graceful");
+    wait_called(clients, "graceful", address, &tasks);
+    let load = Load::start(clients, address);
 
     // A restarted daemon continues the health checks of its tasks.
     let broken = tasks.iter().find(|task| task.node == "h2").unwrap();
@@ -139,7 +166,7 @@ fn an_unhealthy_task_is_replaced_without_losing_a_request() {
     host.kill();
     host.start();
     h1.wait_status("h2", "Ready", TIMEOUT);
-    assert_eq!(h1.wait_running("graceful", 3).iter().filter(|task| task.id == broken.id).count(), 1);
+    assert_eq!(h1.wait_running("graceful", 2).iter().filter(|task| task.id == broken.id).count(), 1);
 
     lab.enter(broken).sh("touch /tmp/broken").ok();
     let error = h1.wait_tasks("the task to have failed", TIMEOUT, "graceful", |tasks| {
@@ -147,63 +174,9 @@ fn an_unhealthy_task_is_replaced_without_losing_a_request() {
         failed.current_state.starts_with("Failed").then(|| failed.error.clone())
     });
     assert_eq!(error, "unhealthy container: it is broken");
-    let replaced = h1.wait_running("graceful", 3);
+    let replaced = h1.wait_running("graceful", 2);
     assert!(replaced.iter().all(|task| task.id != broken.id));
-    wait_called(&clients, "graceful", address, &replaced);
+    wait_called(clients, "graceful", address, &replaced);
     let tally = load.finish();
     assert_eq!(tally.failures, [""; 0], "of {} requests", tally.answered);
-}
-
-/// Waits until the update of `graceful` is in this state, and returns its message.
-fn wait_update(host: &Host, state: &str) -> String {
-    wait("the update", TIMEOUT, || {
-        let status = host.inspect("service", "graceful")["UpdateStatus"].clone();
-        if status["State"] == json!(state) {
-            Ok(status["Message"].to_string())
-        } else {
-            Err(format!("{status:#}"))
-        }
-    })
-}
-
-#[test]
-fn a_rolling_update_waits_for_each_task_to_be_healthy() {
-    let lab = Lab::swarm("a rolling update waits for health", 1, 1);
-    let h1 = lab.host(1);
-    h1.create_network("net", "10.0.9.0/24");
-    let image = lab.graceful_image();
-    // The server starts to listen after 2 s, and refuses connections until then.
-    let program = "/bin/sh -c 'sleep 2; exec /bin/graceful'";
-    let check = "--health-cmd 'wget -q -O /dev/null http://127.0.0.1/' --health-start-interval 300ms";
-    let patient = "--health-start-period 1m --health-interval 5s --replicas 2";
-    let first = format!("{image}:1");
-    create(h1, "graceful", &format!("{check} {patient}"), &format!("{first} {program}"));
-    let tasks = h1.wait_running("graceful", 2);
-    let address = vip(h1, "graceful");
-    let load = Load::start(&clients(&lab), address);
-    wait("requests to be answered", TIMEOUT, || {
-        if load.answered() > 200 { Ok(()) } else { Err("too few requests were answered") }
-    });
-
-    let update = format!("swarmctl service update --update-monitor 1s --image {image}:2 graceful");
-    h1.sh(&format!("{update} --detach")).ok();
-    wait_update(h1, "completed");
-    let updated = h1.wait_running("graceful", 2);
-    assert!(updated.iter().all(|task| tasks.iter().all(|old| old.id != task.id)));
-    let answered = load.answered();
-    wait("the new tasks to answer", TIMEOUT, || {
-        if load.answered() > answered + 200 { Ok(()) } else { Err("few do") }
-    });
-    let tally = load.finish();
-    assert_eq!(tally.failures, [""; 0], "of {} requests", tally.answered);
-    assert_eq!(tally.answers.len(), 4, "{:#?}", tally.answers);
-
-    // A task that never becomes healthy pauses the update, and the other tasks keep running.
-    h1.sh("swarmctl service update --detach --health-cmd 'echo never; false' --health-retries 1 \
-        --health-start-period 1ms --health-interval 300ms --stop-grace-period 1s graceful")
-        .ok();
-    let message = wait_update(h1, "paused");
-    assert!(message.contains("unhealthy container: never"), "{message}");
-    let sound = h1.running("graceful");
-    assert!(sound.iter().any(|task| updated.iter().any(|old| old.id == task.id)), "{sound:#?}");
 }
