@@ -9,4 +9,3 @@ mod misused_certificates;
 mod network_attacks;
 mod root_rotation;
 mod tokens;
-mod wire;

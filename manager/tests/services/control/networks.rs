@@ -47,6 +47,31 @@ async fn bad_networks_are_refused() {
     swarm.stop().await;
 }
 
+/// No regular client sends these.
+#[tokio::test]
+async fn malformed_networks_are_refused_with_the_name_of_the_field() {
+    let swarm = Swarm::start().await;
+    let mut control = control(&swarm);
+    let view = swarm.store.view();
+    let with_subnet = |subnet: &str, family| {
+        let configs = vec![wire::IpamConfig { subnet: subnet.into(), family, ..Default::default() }];
+        let ipam = Some(wire::IpamOptions { configs, ..Default::default() });
+        Some(wire::NetworkSpec { ipam, ..network_spec("net", "") })
+    };
+
+    for (spec, field) in [
+        (None, "spec"),
+        (Some(wire::NetworkSpec::default()), "name"),
+        (with_subnet("", 0), "subnet"),
+        (with_subnet("10.0.9.0/24", 6), "family"),
+        (with_subnet("10.0.9.0/24", 77), "family"),
+    ] {
+        let result = control.create_network(wire::CreateNetworkRequest { spec }).await;
+        refused(&swarm, &view, result, Code::InvalidArgument, field);
+    }
+    swarm.stop().await;
+}
+
 #[tokio::test]
 async fn a_network_in_use_cannot_be_removed() {
     let swarm = Swarm::start().await;

@@ -35,7 +35,7 @@ async fn a_repeated_request_is_carried_out_once() {
 /// A change of a good service, the code with which it is refused, and a part of the reason.
 type BadService = (fn(&mut wire::ServiceSpec), Code, &'static str);
 
-const BAD_SERVICES: [BadService; 17] = [
+const BAD_SERVICES: [BadService; 22] = [
     (
         |s| s.annotations.as_mut().unwrap().name = "web".into(),
         Code::AlreadyExists,
@@ -63,7 +63,12 @@ const BAD_SERVICES: [BadService; 17] = [
     ),
     (|s| s.mode = None, Code::InvalidArgument, "spec.mode is missing"),
     (|s| s.task = None, Code::InvalidArgument, "spec.task is missing"),
-    (publish_port_zero, Code::InvalidArgument, "spec.endpoint.ports[0].target_port has the value \"0\""),
+    (|s| s.task = Some(wire::TaskSpec::default()), Code::InvalidArgument, "container"),
+    (|s| s.annotations = None, Code::InvalidArgument, "name"),
+    (|s| s.annotations = named(""), Code::InvalidArgument, "a name is needed"),
+    (|s| s.endpoint.get_or_insert_default().mode = 77, Code::InvalidArgument, "spec.endpoint.mode"),
+    (|s| publish(s, 70_000), Code::InvalidArgument, "spec.endpoint.ports[0].target_port"),
+    (|s| publish(s, 0), Code::InvalidArgument, "spec.endpoint.ports[0].target_port has the value \"0\""),
     (
         |s| container(s).secrets.push(wire::SecretReference::default()),
         Code::InvalidArgument,
@@ -88,8 +93,8 @@ fn limit_memory(spec: &mut wire::ServiceSpec, memory_bytes: i64) {
     spec.task.as_mut().unwrap().resources = Some(wire::ResourceRequirements { limits, ..Default::default() });
 }
 
-fn publish_port_zero(spec: &mut wire::ServiceSpec) {
-    let port = wire::PortConfig { published_port: 80, ..Default::default() };
+fn publish(spec: &mut wire::ServiceSpec, target_port: u32) {
+    let port = wire::PortConfig { published_port: 80, target_port, ..Default::default() };
     spec.endpoint = Some(wire::EndpointSpec { ports: vec![port], ..Default::default() });
 }
 
@@ -113,6 +118,9 @@ async fn bad_services_are_refused() {
     }
     let nothing = control.create_service(wire::CreateServiceRequest { spec: None }).await;
     refused(&swarm, &view, nothing, Code::InvalidArgument, "spec is missing");
+
+    let empty = wire::UpdateServiceRequest { service_id: "nobody".into(), ..Default::default() };
+    refused(&swarm, &view, control.update_service(empty).await, Code::InvalidArgument, "spec");
     swarm.stop().await;
 }
 
