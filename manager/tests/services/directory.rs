@@ -7,7 +7,7 @@ use proto::network::directory_client::DirectoryClient;
 use proto::network::network_update::Kind;
 use proto::network::{ConfirmRequest, Confirmed, DrainRequest, Known, WatchRequest, WatchResponse};
 use proto::wire::dispatcher_client::DispatcherClient;
-use proto::wire::{NodeDescription, SessionRequest};
+use proto::wire::{AssignmentsRequest, NodeDescription, SessionRequest};
 use tonic::Code;
 
 use crate::fixtures::{in_state, network, node, node_id, put, service, task, task_id};
@@ -54,6 +54,45 @@ async fn a_node_receives_a_network_while_it_has_tasks_on_it() {
 
     put(&swarm.store, [in_state(task(1, &web, 1, &[1]), TaskState::Shutdown)]).await;
     assert!(matches!(next().await.kind, Some(Kind::Gone(_))));
+    swarm.stop().await;
+}
+
+#[tokio::test]
+async fn a_worker_receives_only_the_networks_of_its_own_tasks() {
+    let swarm = Swarm::start().await;
+    let own = service(1, &[1]);
+    let foreign = service(2, &[2]);
+    put(&swarm.store, [node(1), node(2)]).await;
+    put(&swarm.store, [network(1), network(2)]).await;
+    put(&swarm.store, [own.clone(), foreign.clone()]).await;
+    put(&swarm.store, [task(1, &own, 1, &[1]), task(2, &own, 2, &[1]), task(3, &foreign, 2, &[2])]).await;
+
+    let mut dispatcher = DispatcherClient::new(swarm.worker(&node_id(1)));
+    let request = SessionRequest { description: Some(NodeDescription::default()), ..Default::default() };
+    let mut session = dispatcher.session(request).await.unwrap().into_inner();
+    let session_id = session.message().await.unwrap().unwrap().session_id;
+
+    let mut directory = DirectoryClient::new(swarm.worker(&node_id(1)));
+    let index = swarm.store.view().index();
+    let request = WatchRequest { session_id: session_id.clone(), index, known: vec![] };
+    let mut responses = directory.watch(request).await.unwrap().into_inner();
+    let updates = soon("an update", responses.message()).await.unwrap().unwrap().updates;
+    assert_eq!(Vec::from_iter(updates.iter().map(|update| &update.network_id)), ["network1"]);
+
+    let Some(Kind::Complete(all)) = &updates[0].kind else { panic!("the first update is complete") };
+    let mut endpoints = Vec::from_iter(all.endpoints.iter().map(|endpoint| &endpoint.task_id));
+    endpoints.sort();
+    assert_eq!(endpoints, ["task1", "task2"]);
+
+    let mut assignments =
+        dispatcher.assignments(AssignmentsRequest { session_id }).await.unwrap().into_inner();
+    let assigned = soon("the assignments", assignments.message()).await.unwrap().unwrap().changes;
+    assert_eq!(assigned.len(), 1);
+
+    let received = format!("{assigned:?} {updates:?}");
+    for hidden in ["net2", "network2", "svc2", "10.0.2."] {
+        assert!(!received.contains(hidden), "{hidden} is in {received}");
+    }
     swarm.stop().await;
 }
 
