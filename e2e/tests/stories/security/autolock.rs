@@ -218,7 +218,8 @@ fn init_can_enable_autolock_and_a_locked_manager_can_leave() {
 /// Whichever file was replaced last when the manager died, one of the two keys opens all of them.
 #[test]
 fn one_unlock_key_opens_a_manager_that_crashed_while_sealing() {
-    let lab = Lab::swarm("a crash while sealing", 2, 0);
+    // The third manager keeps the quorum, so that no command waits for h2 or for an election.
+    let lab = Lab::swarm("a crash while sealing", 3, 0);
     let (h1, h2) = (lab.host(1), lab.host(2));
     let changes = [
         "swarmctl swarm update --autolock",
@@ -236,14 +237,8 @@ fn one_unlock_key_opens_a_manager_that_crashed_while_sealing() {
             if let Some(key) = &before {
                 unlock(h2, key);
             }
-            wait("both managers to be reachable", TIMEOUT, || {
-                let nodes = h1.nodes();
-                let part = nodes
-                    .iter()
-                    .filter(|node| ["Leader", "Reachable"].contains(&node.manager_status.as_str()));
-                if part.count() == 2 { Ok(()) } else { Err(format!("{nodes:#?}")) }
-            });
-            // h1 alone has no quorum and cannot answer everything, but the change was committed.
+
+            // If h2 leads, it may die after the commit and before the answer.
             h1.sh(change);
             h2.wait_exit();
             let output = h1.sh("swarmctl swarm unlock-key -q");

@@ -24,7 +24,6 @@ fn a_removed_manager_with_an_expired_certificate_reports_its_removal() {
     let lab = Lab::swarm("a removed manager with an expired certificate", 3, 0);
     let [h1, h2, h3] = [1, 2, 3].map(|number| lab.host(number));
     h3.kill();
-    h1.wait_status("h3", "Down", TIMEOUT);
     h1.sh("swarmctl node demote h3").ok();
     wait("h3 to be removed", TIMEOUT, || {
         let removed = h1.sh("swarmctl node rm --force h3");

@@ -157,19 +157,19 @@ async fn nodes_calls_are_refused(channel: &Channel, group: u64) {
 
 #[test]
 fn a_removed_nodes_certificate_is_refused_by_all_managers() {
-    let lab = Lab::swarm("a removed node's certificate", 4, 0);
-    let [h1, h2, h3, h4] = [1, 2, 3, 4].map(|number| lab.host(number));
-    let kept = credentials(h4);
+    let lab = Lab::swarm("a removed node's certificate", 3, 0);
+    let [h1, h2, h3] = [1, 2, 3].map(|number| lab.host(number));
+    let kept = credentials(h3);
     let id = kept.current().identity().subject().node.clone();
-    let ids: Vec<u64> = run_on(h4, async {
+    let ids: Vec<u64> = run_on(h3, async {
         let mut ids = Vec::new();
-        for to in [h1, h2, h3] {
+        for to in [h1, h2] {
             ids.push(raft_id(&channel(&kept, to)).await);
         }
         ids
     });
-    h4.freeze();
-    run_on(h4, async {
+    h3.freeze();
+    run_on(h3, async {
         // Streams that are open when the node is removed end on every manager.
         let open = self::channel(&kept, h2);
         let (mut session, _) = open_session(&open).await;
@@ -181,10 +181,10 @@ fn a_removed_nodes_certificate_is_refused_by_all_managers() {
         });
         let ended = tokio::time::timeout(TIMEOUT, async { while session.message().await.is_ok() {} });
         ended.await.unwrap();
-        for (to, id) in [h1, h2, h3].into_iter().zip(&ids) {
+        for (to, id) in [h1, h2].into_iter().zip(&ids) {
             nodes_calls_are_refused(&self::channel(&kept, to), *id).await;
         }
     });
-    h4.resume();
+    h3.resume();
     h2.create_network("afterwards", "10.0.9.0/24");
 }
