@@ -152,4 +152,16 @@ mod tests {
             assert_eq!(creation_time(text), SystemTime::UNIX_EPOCH + Duration::from_millis(millis), "{text}");
         }
     }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_driver_whose_plugin_never_starts_rejects_the_task() {
+        let directory = tempfile::tempdir().unwrap();
+        let plugins = Plugins::new(vec![directory.path().into()]);
+
+        let missing = VolumePlugin::activate_when_started(&plugins, "shelf").await.err().unwrap();
+        let error = crate::Error::from(crate::volume::Error::plugin("db")(missing));
+
+        assert!(error.to_string().starts_with("volume driver \"shelf\" has no plugin in"), "{error}");
+        assert_eq!(error.verdict(), crate::Verdict::Reject);
+    }
 }

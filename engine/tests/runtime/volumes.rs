@@ -118,9 +118,6 @@ async fn a_subpath_does_not_lead_out_of_its_volume() {
 async fn a_plugin_gets_one_mount_and_one_unmount_for_each_task() {
     let mut node = Node::start().await;
     let mounts = [volume(Some("db"), "/www", options(plugin::NAME, &[("size", "5")]))];
-    assert!(
-        rejection(&node, mounts[0].clone()).await.starts_with("volume driver \"shelf\" has no plugin in")
-    );
     let plugin = Plugin::start(&node);
     node.start_container(&task(&node, "first", "sleep 1000", &mounts)).await;
     assert!(plugin.volumes.join("db/index.html").exists());

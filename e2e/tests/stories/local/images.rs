@@ -119,7 +119,6 @@ impl User<'_> {
         assert_eq!(self.sh("docker volume ls --quiet --filter label=app=shop").ok(), "db");
         assert_eq!(self.sh("docker volume ls --quiet --filter 'name=^d.$'").ok(), "db");
         self.sh("docker volume create -o type=tmpfs -o device=tmpfs db").fails("with other options");
-        self.sh("docker volume create --driver rexray other").fails("driver \"rexray\"");
 
         // A removal does not delete the files of a file system that is mounted in the volume.
         let (data, kept) = (

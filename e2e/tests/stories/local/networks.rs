@@ -100,7 +100,6 @@ fn networks_are_checked_and_listed(user: &User<'_>) {
             "gateway_mode_ipv4=routed",
         ),
         ("docker network create -o com.docker.network.bridge.name=eth0 taken", "eth0"),
-        ("docker network create --driver absent absent", "plugin \"absent\" not found"),
         ("docker network rm host", "pre-defined"),
         ("docker network rm conf", "in use by network copy"),
         ("docker network inspect taken", "taken"),

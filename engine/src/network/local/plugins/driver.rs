@@ -180,3 +180,18 @@ fn read_joined(answer: &Answer<'_>, lease: &mut Lease) -> Result<(), Error> {
 pub(super) fn bare_address(text: &str) -> Option<IpAddr> {
     text.split('/').next()?.parse().ok()
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_driver_whose_plugin_never_starts_is_not_found() {
+        let directory = tempfile::tempdir().unwrap();
+        let plugins = Plugins::new(vec![directory.path().into()]);
+
+        let error = plugins.scope("absent").await.err().unwrap();
+
+        assert!(error.to_string().contains("plugin \"absent\" not found"), "{error}");
+    }
+}
