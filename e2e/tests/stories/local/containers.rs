@@ -63,7 +63,8 @@ fn the_guide_works_with_each_of_dockers_clients() {
 
 fn containers_meet_on_bridges(docker: &Docker<'_>) {
     assert_eq!(docker.sh("docker network ls --format {{.Name}}").ok(), "bridge\nhost\nnone");
-    docker.sh("docker run -itd --name=container1 --expose 80 $IMG sh").ok();
+    // The lab's gateway refuses DNS queries, so the lookup of an unknown name fails without a timeout.
+    docker.sh("docker run -itd --name=container1 --dns 192.168.77.1 --expose 80 $IMG sh").ok();
     docker.sh("docker run -itd --name=container2 $IMG sh").ok();
     let [first, second] = ["container1", "container2"].map(|name| docker.address(name, "bridge"));
     let bridge = docker.sh("docker network inspect bridge").ok();

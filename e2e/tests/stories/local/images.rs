@@ -203,8 +203,8 @@ impl User<'_> {
             assert_eq!(self.host.request("POST /containers/brief/start", "").0, 204);
             let (status, answer) = self.host.request("POST /commit?container=brief&repo=brief", "");
             assert_eq!(status, 201, "{answer}");
-            self.sh("docker wait brief").ok();
-            self.sh("docker rmi brief").ok();
+            assert_eq!(self.host.request("POST /containers/brief/wait", "").0, 200);
+            assert_eq!(self.host.request("DELETE /images/brief", "").0, 200);
         }
         self.sh("docker rm brief").ok();
     }

@@ -34,7 +34,7 @@ pub(super) fn tools_reach_into_a_task(docker: &Docker<'_>) {
         .ok();
     let seen = docker
         .sh("docker exec tool \
-            sh -c 'cat /rows/a /scratch/a /proc/1/cmdline; ip address; nslookup -type=a my-web'")
+            sh -c 'cat /rows/a /scratch/a /proc/1/cmdline; ip address; nslookup -type=a my-web.'")
         .ok();
     assert!(seen.starts_with("named\nanonymous\nsleep\x004321"), "{seen}");
     assert!(seen.contains(&format!("inet {}/", task.address("10.0.9."))), "{seen}");

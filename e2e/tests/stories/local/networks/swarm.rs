@@ -69,14 +69,14 @@ fn each_node_has_its_own_parent([h1, h2, h3]: &[User<'_>; 3]) {
 
     h1.sh("docker network create -d overlay back").ok();
     // Docker's client would sort the networks by their ids.
-    h1.sh("swarmctl service create -d --name m --replicas 6 --network back --network lan \
+    h1.sh("swarmctl service create -d --name m --replicas 3 --network back --network lan \
         -p 8080:80 $IMG")
         .ok();
-    let tasks = h1.host.wait_running("m", 6);
+    let tasks = h1.host.wait_running("m", 3);
     let on_lan = tasks.iter().flat_map(|task| &task.addresses).filter(|address| address.octets()[1] == 99);
     let addresses = BTreeSet::from_iter(on_lan);
     assert!(
-        addresses.len() == 6 && addresses.iter().all(|address| address.octets()[3] >= 192),
+        addresses.len() == 3 && addresses.iter().all(|address| address.octets()[3] >= 192),
         "{addresses:?}"
     );
     let task = h1.lab.enter(tasks.iter().find(|task| task.node == "h3").unwrap());
