@@ -32,7 +32,7 @@ async fn probe(node: &Node, id: &str, line: &str) -> Probed {
 
 /// A container whose first process reaps orphans.
 async fn container(node: &Node, id: &str) -> u32 {
-    node.start_container(&node.script(id, "while :; do sleep 0.05; done")).await
+    node.start_container(&node.script(id, "while :; do sleep 1000; done")).await
 }
 
 /// The names of a container's processes without its first one. Zombies are marked with Z.
@@ -43,6 +43,25 @@ fn other_processes(node: &Node, id: &str, own: u32) -> Vec<String> {
     let stats = pids.filter_map(|pid| fs::read_to_string(format!("/proc/{pid}/stat")).ok());
     let names = stats.map(|stat| stat.split(' ').skip(1).take(2).collect::<Vec<_>>().join(" "));
     names.filter(|name| !name.contains("sleep") || name.ends_with('Z')).collect()
+}
+
+/// A check that never ends, and uses no CPU time. Its output exceeds what pipes hold, so `tail` runs only once
+/// the shim has finished starting the check and passes the output on.
+fn endless() -> HealthCheck {
+    shell("head -c 1000000 /dev/zero; /bin/tail -f /dev/null")
+}
+
+fn runs_endless_check(node: &Node, id: &str, own: u32) -> bool {
+    other_processes(node, id, own).iter().any(|name| name.contains("(tail)"))
+}
+
+/// Starts the endless check, and stops waiting for it once it runs.
+async fn abandon_check(node: &Node, id: &str, own: u32) {
+    let check = endless();
+    tokio::select! {
+        result = node.runtime().probe(id, &check) => panic!("the check has ended: {result:?}"),
+        () = until("the check runs", || runs_endless_check(node, id, own)) => {}
+    }
 }
 
 fn leftover_pipes(node: &Node, id: &str) -> Vec<std::ffi::OsString> {
@@ -57,7 +76,7 @@ async fn a_check_runs_with_the_settings_of_its_container() {
         user: "web".into(),
         dir: "/tmp".into(),
         env: vec!["COLOUR=red".into()],
-        ..node.script("as-itself", "while :; do sleep 0.05; done")
+        ..node.script("as-itself", "while :; do sleep 1000; done")
     };
     node.start_container(&config).await;
     let result =
@@ -130,23 +149,20 @@ async fn a_check_is_killed_with_its_processes_after_the_timeout() {
 async fn an_earlier_check_is_killed_first() {
     let node = Node::start().await;
     let own = container(&node, "again").await;
-    let endless = shell("while :; do :; done");
-    let running = |what: &[String]| what.iter().any(|name| name.contains("(sh)"));
     for _ in 0..3 {
-        let given_up = tokio::time::timeout(Duration::from_secs(2), node.runtime().probe("again", &endless));
-        assert!(given_up.await.is_err());
-        assert!(running(&other_processes(&node, "again", own)), "the check runs");
+        abandon_check(&node, "again", own).await;
+        assert!(runs_endless_check(&node, "again", own));
         assert_eq!(probe(&node, "again", "true").await.exit_code, Some(0));
-        until("only one at a time", || !running(&other_processes(&node, "again", own))).await;
+        until("only one at a time", || !runs_endless_check(&node, "again", own)).await;
     }
+
     // A container ends while its health check runs.
-    let given_up = tokio::time::timeout(Duration::from_secs(1), node.runtime().probe("again", &endless));
-    assert!(given_up.await.is_err());
+    abandon_check(&node, "again", own).await;
     within_limit(node.runtime().stop("again", None, Duration::ZERO)).await.unwrap();
-    let ended = node.runtime().probe("again", &endless).await;
+    let ended = node.runtime().probe("again", &endless()).await;
     assert!(matches!(ended, Err(Error::NotRunning { .. })), "{ended:?}");
     within_limit(node.runtime().remove("again")).await.unwrap();
-    let absent = node.runtime().probe("again", &endless).await;
+    let absent = node.runtime().probe("again", &endless()).await;
     assert!(matches!(absent, Err(Error::NoSuchContainer { .. })), "{absent:?}");
     assert_eq!(node.place.processes(), [node.runtime().containerd_pid().unwrap()]);
     node.runtime().shutdown().await;
@@ -158,12 +174,9 @@ async fn a_crash_of_containerd_does_not_make_a_container_unhealthy() {
     let own = container(&node, "outlives").await;
     let runtime = node.runtime();
     let old = runtime.containerd_pid().unwrap();
-    let endless = shell("while :; do :; done");
+    let endless = endless();
     let (result, ()) = tokio::join!(within_limit(runtime.probe("outlives", &endless)), async {
-        until("the check runs", || {
-            other_processes(&node, "outlives", own).iter().any(|name| name.contains("(sh)"))
-        })
-        .await;
+        until("the check runs", || runs_endless_check(&node, "outlives", own)).await;
         kill(Pid::from_raw(old.try_into().unwrap()), Signal::SIGKILL).unwrap();
     });
     assert!(result.is_err(), "{result:?}");
@@ -177,10 +190,7 @@ async fn a_crash_of_containerd_does_not_make_a_container_unhealthy() {
         }
     };
     assert_eq!(within_limit(again).await, Probed { exit_code: Some(0), output: String::new() });
-    until("the first is gone", || {
-        !other_processes(&node, "outlives", own).iter().any(|name| name.contains("(sh)"))
-    })
-    .await;
+    until("the first is gone", || !runs_endless_check(&node, "outlives", own)).await;
     runtime.shutdown().await;
 }
 
@@ -197,7 +207,7 @@ async fn settings_override_the_images_check_and_are_saved() {
     let config = |id: &str, health| ContainerConfig {
         image: "test/checked:v1".into(),
         health,
-        ..node.script(id, "while :; do sleep 0.05; done")
+        ..node.script(id, "while :; do sleep 1000; done")
     };
     let own = HealthSettings { retries: 2, timeout: Duration::from_secs(9), ..HealthSettings::default() };
     let none = HealthSettings { test: vec!["NONE".into()], ..HealthSettings::default() };
