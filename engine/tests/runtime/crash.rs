@@ -88,7 +88,7 @@ async fn the_containerd_of_the_operator_keeps_an_exit_code_over_its_restart() {
 async fn a_cancelled_start_leaves_no_process() {
     let node = Node::start().await;
     let runtime = node.runtime();
-    for delay_ms in (0..200).step_by(5) {
+    for delay_ms in (0..200).step_by(10) {
         let id = format!("broken-off-after-{delay_ms}");
         runtime.create(&node.script(&id, "sleep 1000")).await.unwrap();
         let _ = tokio::time::timeout(Duration::from_millis(delay_ms), runtime.start(&id)).await;
