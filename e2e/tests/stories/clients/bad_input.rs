@@ -1,23 +1,26 @@
 //! Bad input leads to one clear error that names the problem, to exit code 1, and to no change.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use e2e::{Host, Lab, Output, TIMEOUT};
 
 const CREATE_NETWORK: &str = "swarmctl network create --driver overlay --subnet";
 
-/// Checks many refusals on one swarm and reports all that are wrong at the end.
+/// Checks many refusals on one swarm. At the end, it reports all that are wrong, and checks that the swarm
+/// still has the same objects.
 struct Refusals<'a> {
     manager: &'a Host,
+    objects_before: BTreeMap<&'static str, BTreeSet<String>>,
     wrong: Vec<String>,
 }
 
 impl<'a> Refusals<'a> {
     fn of(manager: &'a Host) -> Self {
-        Self { manager, wrong: Vec::new() }
+        Self { manager, objects_before: manager.object_ids(), wrong: Vec::new() }
     }
 
-    /// Checks that `arguments` are refused with an error that has all of `names`, and that nothing changes.
+    /// Checks that `arguments` are refused with an error that has all of `names`.
     fn check(&mut self, arguments: &str, names: &[&str]) {
         self.check_on(self.manager, arguments, names);
     }
@@ -28,14 +31,9 @@ impl<'a> Refusals<'a> {
     }
 
     fn check_on(&mut self, host: &Host, arguments: &str, names: &[&str]) {
-        let before = self.manager.object_ids();
         let output = host.sh(arguments);
-        let after = self.manager.object_ids();
         if let Some(complaint) = complaint(&output, names) {
             self.wrong.push(format!("{complaint}\n  {output}"));
-        }
-        if before != after {
-            self.wrong.push(format!("something changed: {before:?} became {after:?}\n  {output}"));
         }
     }
 }
@@ -49,6 +47,7 @@ impl Drop for Refusals<'_> {
                 self.wrong.len(),
                 self.wrong.join("\n")
             );
+            assert_eq!(self.manager.object_ids(), self.objects_before, "a refused command has had an effect");
         }
     }
 }
@@ -195,7 +194,8 @@ fn invalid_services_are_refused() {
     let (h1, image) = (lab.host(1), lab.web_image());
     h1.create_network("net", "10.0.9.0/24");
     h1.sh("swarmctl network create --internal inner").ok();
-    h1.create_web(&lab, "taken", "net", 1);
+    h1.sh("swarmctl service create --detach --name taken --network net $IMG").ok();
+    h1.wait_running("taken", 1);
 
     let mut refusals = Refusals::of(h1);
     check_options_of_services(&mut refusals, &image);
@@ -222,12 +222,15 @@ fn altered(token: &str, position: usize) -> String {
 
 #[test]
 fn invalid_joins_are_refused() {
-    let lab = Lab::new("invalid joins", 4);
+    let lab = Lab::new("invalid joins", 3);
     lab.hosts().iter().for_each(Host::launch);
     lab.hosts().iter().for_each(Host::wait_ready);
-    let (h1, h2, stranger, other) = (lab.host(1), lab.host(2), lab.host(3), lab.host(4));
+    let [h1, h2, stranger] = [1, 2, 3].map(|number| lab.host(number));
+    h2.init("");
+    let foreign_token = h2.token("worker");
+    h2.sh("swarmctl swarm leave --force").ok();
+
     h1.init("");
-    other.init("");
     let token = h1.token("worker");
     h2.join(&token, h1).ok();
     h1.wait_nodes(2);
@@ -241,7 +244,7 @@ fn invalid_joins_are_refused() {
     let digest = "SWMTKN-1-".len() + 5;
     join(stranger, &altered(&token, secret), manager, &["token", "not valid"]);
     join(stranger, &altered(&token, digest), manager, &["remote CA does not match"]);
-    join(stranger, &other.token("worker"), manager, &["remote CA does not match"]);
+    join(stranger, &foreign_token, manager, &["remote CA does not match"]);
     join(stranger, &token[..token.len() - 1], manager, &["token", "not valid"]);
     join(stranger, "nonsense", manager, &["token", "not valid"]);
     join(stranger, &token, "192.168.77.11:port", &["192.168.77.11:port", "address"]);
