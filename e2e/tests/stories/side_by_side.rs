@@ -54,7 +54,7 @@ fn run(lab: &Lab, stories: &[Story]) {
 
 group! {
     on_one_host in |name| Lab::swarm(name, 1, 0);
-    bad_input::a_missing_image_is_named_in_the_tasks_error_and_retried_with_pauses,
+    bad_input::a_missing_image_is_named_in_the_tasks_error,
     bad_input::tasks_wait_until_their_network_has_a_free_address,
     commands::completions_exist_for_bash_zsh_and_fish,
     commands::objects_are_found_by_name_id_or_unique_prefix,

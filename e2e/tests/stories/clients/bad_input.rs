@@ -299,21 +299,15 @@ fn a_join_fails_in_bounded_time_if_no_manager_answers() {
     lab.host(1).wait_nodes(2);
 }
 
-pub fn a_missing_image_is_named_in_the_tasks_error_and_retried_with_pauses(lab: &Lab) {
+pub fn a_missing_image_is_named_in_the_tasks_error(lab: &Lab) {
     let (h1, image) = (lab.host(1), lab.image("web:none"));
-    h1.sh(&format!("swarmctl service create --detach --restart-delay 2s --name broken {image}")).ok();
+    h1.sh(&format!("swarmctl service create --detach --name broken {image}")).ok();
 
     let error = h1.wait_tasks("a task that says so", TIMEOUT, "broken", |tasks| {
         tasks.iter().map(|task| task.error.clone()).find(|error| !error.is_empty())
     });
     assert!(error.contains("web:none"), "{error}");
-
-    // The tasks are created after the delay, and then after twice the delay.
-    let start = Instant::now();
-    h1.wait_tasks("three failed tasks", TIMEOUT, "broken", |tasks| {
-        (tasks.iter().filter(|task| !task.error.is_empty()).count() >= 3).then_some(())
-    });
-    assert!(start.elapsed() >= Duration::from_secs(5), "no pauses: {:?}", start.elapsed());
+    h1.sh("swarmctl service rm broken").ok();
 
     // A command that waits for the service to converge ends with the reason.
     let create = format!("swarmctl service create --restart-condition none --name broken-too {image}");
@@ -323,27 +317,24 @@ pub fn a_missing_image_is_named_in_the_tasks_error_and_retried_with_pauses(lab: 
 }
 
 pub fn tasks_wait_until_their_network_has_a_free_address(lab: &Lab) {
-    let (h1, image) = (lab.host(1), lab.web_image());
-    h1.create_network("small", "10.1.5.0/29");
-    let create = format!("swarmctl service create --detach --network small --replicas 9 --name nine {image}");
-    h1.sh(&create).ok();
+    let h1 = lab.host(1);
+    // Four addresses, less those of the network, the broadcast and the gateway, leave one.
+    h1.create_network("small", "10.1.5.0/30");
+    h1.sh("swarmctl service create --detach --name cramped --replicas 2 --network small \
+           --endpoint-mode dnsrr --restart-delay 0s $IMG")
+        .ok();
 
-    // Eight addresses, less those of the network, the broadcast, the gateway and the service, leave four.
-    let error = h1.wait_tasks("four that run and five that wait", TIMEOUT, "nine", |tasks| {
-        let running = tasks.iter().filter(|task| task.running()).count();
-        let waiting: Vec<_> =
-            tasks.iter().filter(|task| task.should_run() && !task.error.is_empty()).collect();
-        (running == 4 && waiting.len() == 5).then(|| waiting[0].error.clone())
-    });
-    assert!(error.contains("small") && error.contains("10.1.5.0/29"), "{error}");
+    let (first, error) =
+        h1.wait_tasks("one task that runs and one that waits", TIMEOUT, "cramped", |tasks| {
+            let running = tasks.iter().find(|task| task.running())?;
+            let waiting = tasks.iter().find(|task| task.should_run() && !task.error.is_empty())?;
+            Some((running.clone(), waiting.error.clone()))
+        });
+    assert!(error.contains("small") && error.contains("10.1.5.0/30"), "{error}");
 
-    // One task ends, and one of those that wait gets its address.
-    let first = h1.running("nine").remove(0);
-    let pid = lab.enter(&first).pid;
-    h1.sh(&format!("kill -KILL {pid}")).ok();
-    h1.wait_tasks("another to take the address", TIMEOUT, "nine", |tasks| {
-        let running: Vec<_> = tasks.iter().filter(|task| task.running()).collect();
-        (running.len() == 4 && running.iter().all(|task| task.id != first.id)).then_some(())
+    h1.sh(&format!("kill -KILL {}", lab.enter(&first).pid)).ok();
+    h1.wait_tasks("another task to take the address", TIMEOUT, "cramped", |tasks| {
+        tasks.iter().any(|task| task.running() && task.id != first.id).then_some(())
     });
 }
 

@@ -7,7 +7,7 @@ use e2e::{Host, Lab, TIMEOUT, wait};
 pub fn objects_are_found_by_name_id_or_unique_prefix(lab: &Lab) {
     let h1 = lab.host(1);
     let network = h1.create_network("named-net", "10.1.1.0/24");
-    h1.create_web(lab, "named-web", "named-net", 1);
+    h1.sh("swarmctl service create --detach --name named-web --replicas 0 $IMG").ok();
     let service = h1.inspect("service", "named-web")["ID"].as_str().unwrap().to_owned();
     assert!(h1.sh("swarmctl service ls -q").ok().lines().any(|id| id == service));
 
@@ -25,7 +25,8 @@ pub fn objects_are_found_by_name_id_or_unique_prefix(lab: &Lab) {
 pub fn tables_have_dockers_columns(lab: &Lab) {
     let h1 = lab.host(1);
     h1.create_network("table-net", "10.1.2.0/24");
-    h1.create_web(lab, "table-web", "table-net", 1);
+    h1.sh("swarmctl service create --detach --name table-web $IMG").ok();
+    h1.wait_running("table-web", 1);
     for (arguments, columns) in [
         ("swarmctl node ls", "ID HOSTNAME STATUS AVAILABILITY MANAGER STATUS LAG ENGINE VERSION"),
         ("swarmctl service ls", "ID NAME MODE REPLICAS IMAGE PORTS"),
