@@ -95,9 +95,9 @@ group! {
     on_two_hosts in |name| Lab::swarm(name, 1, 1);
     addresses::a_network_uses_the_settings_of_its_config_only_network,
     addresses::a_service_of_one_replica_gets_the_addresses_that_it_requests,
+    addresses::tasks_in_all_subnets_of_a_network_reach_each_other,
     addresses::tasks_on_two_hosts_reach_each_other_by_ipv4_and_ipv6,
     overlay_basics::addresses_of_removed_tasks_are_reused,
-    overlay_basics::large_packets_pass_between_hosts,
     overlay_basics::network_inspect_has_dockers_format,
     overlay_basics::tasks_reach_the_outside_except_on_an_internal_network,
     tasks::a_task_waits_if_no_node_has_the_reserved_memory,

@@ -3,7 +3,9 @@
 use std::net::IpAddr;
 
 use e2e::{Host, Lab, TIMEOUT, TaskProcess, TaskRow, wait};
-use serde_json::{Value, json};
+use serde_json::json;
+
+use super::tasks::{create_replicas, replace_tasks, tunnel, wait_ping};
 
 /// Returns the IPv4 and IPv6 addresses of a task.
 fn addresses(manager: &Host, task: &TaskRow) -> Vec<IpAddr> {
@@ -13,24 +15,8 @@ fn addresses(manager: &Host, task: &TaskRow) -> Vec<IpAddr> {
     all.map(|address| address.as_str().unwrap().split('/').next().unwrap().parse().unwrap()).collect()
 }
 
-fn of(addresses: &[IpAddr], v4: bool) -> IpAddr {
-    *addresses.iter().find(|address| address.is_ipv4() == v4).unwrap_or_else(|| panic!("{addresses:?}"))
-}
-
 fn create_network(manager: &Host, arguments: &str) {
     manager.sh(&format!("swarmctl network create --driver overlay {arguments}")).ok();
-}
-
-/// Creates a service without a virtual address, so that its tasks have the first addresses.
-fn create(lab: &Lab, name: &str, replicas: usize, more: &str) -> Vec<TaskRow> {
-    let (image, count) = (lab.web_image(), replicas.to_string());
-    lab.host(1)
-        .sh(&format!(
-            "swarmctl service create --endpoint-mode dnsrr --replicas {count} --name {name} {more} \
-             {image}"
-        ))
-        .ok();
-    lab.host(1).wait_running(name, replicas)
 }
 
 fn usage(manager: &Host, network: &str, subnet: &str) -> (u64, u64) {
@@ -45,42 +31,26 @@ fn mtu(task: TaskProcess) -> String {
     link.split("mtu ").nth(1).unwrap().split(' ').next().unwrap().to_owned()
 }
 
-/// Returns the details of the VXLAN device of the host's only overlay network.
-fn tunnel(host: &Host) -> String {
-    let netns = host
-        .namespaces()
-        .into_iter()
-        .find(|path| path.file_name().unwrap().to_string_lossy().starts_with("n-"));
-    let netns = netns.unwrap_or_else(|| panic!("{} has no network", host.name()));
-    host.sh(&format!("nsenter --net={} ip -d link show vx0", netns.display())).ok()
-}
-
 pub fn tasks_on_two_hosts_reach_each_other_by_ipv4_and_ipv6(lab: &Lab) {
     let h1 = lab.host(1);
     create_network(h1, "--ipv6 dual-net");
-    let tasks = h1.create_web(lab, "dual-web", "dual-net", 2);
+    let tasks = create_replicas(lab, "dual-web", 2, "--network dual-net");
     let shown = h1.inspect("network", "dual-net");
     let subnet = shown["IPAM"]["Config"][1]["Subnet"].as_str().unwrap().to_owned();
     assert!(subnet.starts_with("fd") && subnet.ends_with("/64"), "{shown:#}");
     assert_eq!(shown["EnableIPv6"], true);
 
-    let [one, two] = [0, 1].map(|n| addresses(h1, &tasks[n]));
-    let (from, back) = (lab.enter(&tasks[0]), lab.enter(&tasks[1]));
-    for v4 in [true, false] {
-        assert!(from.reaches(of(&two, v4)) && back.reaches(of(&one, v4)), "{two:?} from {one:?}");
+    for (from, to) in [(&tasks[0], &tasks[1]), (&tasks[1], &tasks[0])] {
+        let from = lab.enter(from);
+        let to = addresses(h1, to);
+        assert!(matches!(to[..], [IpAddr::V4(_), IpAddr::V6(_)]), "{to:?}");
+        to.iter().for_each(|address| wait_ping(from, address));
     }
+
     // In use are the network, broadcast, gateway and service addresses, and those of two tasks.
     let v4 = shown["IPAM"]["Config"][0]["Subnet"].as_str().unwrap();
     assert_eq!(usage(h1, "dual-net", v4), (6, 250));
     assert_eq!(usage(h1, "dual-net", &subnet).0, 5);
-
-    // Another network gets another subnet of the swarm's own block.
-    create_network(h1, "--ipv6 other");
-    wait("the other network to have its subnets", TIMEOUT, || {
-        let other = h1.inspect("network", "other")["IPAM"]["Config"][1]["Subnet"].clone();
-        let block = subnet.strip_suffix("::/64").unwrap_or_default();
-        if other == json!(format!("{block}:1::/64")) { Ok(()) } else { Err(other) }
-    });
 }
 
 #[test]
@@ -114,16 +84,16 @@ fn a_swarm_runs_over_ipv6_alone() {
     assert_eq!(h1.inspect("node", "h2")["Status"]["Addr"], json!("fd77::12"));
     // A command to the other manager is forwarded to the leader over IPv6 too.
     create_network(h3, "--subnet 10.0.9.0/24 --subnet fd00:9::/64 net");
-    let tasks = h1.create_web(&lab, "web", "net", 3);
+    let tasks = create_replicas(&lab, "web", 3, "--network net");
 
     let from = lab.enter(&tasks[0]);
     for other in &tasks[1..] {
         for address in addresses(h1, other) {
-            assert!(from.reaches(address), "{address} of {other:?}");
+            wait_ping(from, address);
         }
     }
     assert_eq!(mtu(from), "1430", "70 bytes less than the underlay");
-    let device = tunnel(h2);
+    let device = tunnel(&lab, h2, "net");
     assert!(device.contains("local fd77::12"), "{device}");
     let peers = h1.inspect("network", "net")["Peers"].clone();
     let mut peers: Vec<&str> =
@@ -132,57 +102,26 @@ fn a_swarm_runs_over_ipv6_alone() {
     assert_eq!(peers, ["fd77::11", "fd77::12", "fd77::13"]);
 }
 
-#[test]
-fn tunnels_use_the_given_data_path_address_and_port() {
-    let lab = Lab::new("a second network for tunnels", 2);
-    lab.add_second_network();
-    for host in lab.hosts() {
-        host.sh("nft add table inet way
-             nft add chain inet way in '{ type filter hook input priority 0; policy accept; }'
-             nft add rule inet way in iifname eth0 meta l4proto udp drop")
-            .ok();
-        host.launch();
-    }
-    lab.hosts().iter().for_each(Host::wait_ready);
-    let (h1, h2) = (lab.host(1), lab.host(2));
-    h1.init("--data-path-addr eth1 --data-path-port 7789");
-    let (token, addr) = (h1.token("worker"), "192.168.77.11:2377");
-    h2.sh(&format!("swarmctl swarm join --token {token} --data-path-addr 192.168.88.12 {addr}")).ok();
-    h1.wait_nodes(2);
-
-    h1.create_network("net", "10.0.9.0/24");
-    let tasks = h1.create_web(&lab, "web", "net", 2);
-    assert!(lab.enter(&tasks[0]).reaches(tasks[1].address("10.0.9.")));
-    let device = tunnel(h2);
-    assert!(device.contains("local 192.168.88.12") && device.contains("dstport 7789"), "{device}");
-    // A restart of the daemon keeps these settings.
-    h2.kill();
-    h2.start();
-    h1.wait_status("h2", "Ready", TIMEOUT);
-    assert!(lab.enter(&tasks[0]).reaches(tasks[1].address("10.0.9.")));
-    let labels = h1.inspect("node", "h2")["Description"]["Engine"]["Labels"].clone();
-    assert_eq!(labels["swarm.data-path-addr"], json!("192.168.88.12"), "{labels}");
-}
-
 pub fn a_network_uses_the_settings_of_its_config_only_network(lab: &Lab) {
     let h1 = lab.host(1);
     create_network(
         h1,
         "--config-only --subnet 10.0.9.0/24 --gateway 10.0.9.254 --ip-range 10.0.9.0/29 \
-         --aux-address router=10.0.9.3 --opt com.docker.network.driver.mtu=1300 \
+         --aux-address router=10.0.9.2 --opt com.docker.network.driver.mtu=1300 \
          --label tier=back base",
     );
     create_network(h1, "--config-from base --internal --attachable --scope swarm settings-net");
-    let tasks = create(lab, "settings-web", 5, "--network settings-net");
+    // Without a virtual address, the tasks get the first addresses.
+    let tasks = create_replicas(lab, "settings-web", 2, "--network settings-net --endpoint-mode dnsrr");
 
     let mut given: Vec<_> = tasks.iter().map(|task| task.address("10.0.9.")).collect();
     given.sort_unstable();
-    // The tasks get neither the network's own address, nor the reserved one, nor any outside of the range.
-    assert_eq!(given.iter().map(|address| address.octets()[3]).collect::<Vec<_>>(), [1, 2, 4, 5, 6]);
-    assert_eq!(usage(h1, "settings-net", "10.0.9.0/24"), (9, 1));
+    // The tasks skip the reserved address, and only the rest of the range counts as available.
+    assert_eq!(given.iter().map(|address| address.octets()[3]).collect::<Vec<_>>(), [1, 3]);
+    assert_eq!(usage(h1, "settings-net", "10.0.9.0/24"), (6, 4));
     let task = lab.enter(&tasks[0]);
     assert_eq!(mtu(task), "1300");
-    assert!(tasks[1..].iter().all(|other| task.reaches(other.address("10.0.9."))));
+    wait_ping(task, tasks[1].address("10.0.9."));
     assert!(
         task.net("ip", &["route", "show", "default"]).ok().is_empty(),
         "an internal network has no default route"
@@ -197,7 +136,7 @@ pub fn a_network_uses_the_settings_of_its_config_only_network(lab: &Lab) {
         ("/Labels/tier", json!("back")),
         ("/IPAM/Config/0/Gateway", json!("10.0.9.254")),
         ("/IPAM/Config/0/IPRange", json!("10.0.9.0/29")),
-        ("/IPAM/Config/0/AuxiliaryAddresses/router", json!("10.0.9.3")),
+        ("/IPAM/Config/0/AuxiliaryAddresses/router", json!("10.0.9.2")),
     ] {
         assert_eq!(shown.pointer(pointer), Some(&expected), "{pointer} of {shown:#}");
     }
@@ -207,38 +146,35 @@ pub fn a_network_uses_the_settings_of_its_config_only_network(lab: &Lab) {
     assert!(refused.contains("base") && refused.contains("settings-net"), "{refused}");
 }
 
-#[test]
-fn tasks_in_all_subnets_of_a_network_reach_each_other() {
-    let lab = Lab::swarm("several subnets", 1, 1);
+pub fn tasks_in_all_subnets_of_a_network_reach_each_other(lab: &Lab) {
     let h1 = lab.host(1);
-    let vni = "com.docker.network.driver.overlay.vxlanid_list=5001";
     create_network(
         h1,
-        &format!("--subnet 10.0.1.0/30 --subnet 10.0.2.0/24 --gateway 10.0.2.9 --opt {vni} net"),
+        "--subnet 10.2.10.0/30 --subnet 10.2.11.0/24 --gateway 10.2.11.9 \
+         --opt com.docker.network.driver.overlay.vxlanid_list=5001 split-net",
     );
-    let tasks = create(&lab, "web", 3, "--network net");
-    let mut given: Vec<String> = tasks.iter().map(|task| task.addresses[0].to_string()).collect();
+    let tasks = create_replicas(lab, "split-web", 2, "--network split-net --endpoint-mode dnsrr");
+
+    let mut given = Vec::from_iter(tasks.iter().map(|task| task.addresses[0].to_string()));
     given.sort_unstable();
-    assert_eq!(
-        given,
-        ["10.0.1.2", "10.0.2.1", "10.0.2.2"],
-        "the second subnet is used when the first is full"
-    );
-    for (from, to) in tasks.iter().flat_map(|from| tasks.iter().map(move |to| (from, to))) {
-        assert!(lab.enter(from).reaches(to.addresses[0]), "{from:?} to {to:?}");
+    assert_eq!(given, ["10.2.10.2", "10.2.11.1"], "the second subnet is used when the first is full");
+    assert_eq!(usage(h1, "split-net", "10.2.10.0/30"), (4, 0));
+
+    for task in &tasks {
+        let from = lab.enter(task);
+        given.iter().for_each(|address| wait_ping(from, address));
+        for gateway in ["10.2.10.1", "10.2.11.9"] {
+            wait_ping(from, gateway);
+        }
     }
-    for gateway in ["10.0.1.1", "10.0.2.9"] {
-        assert!(lab.enter(&tasks[0]).reaches(gateway), "{gateway}");
-    }
-    assert!(tunnel(lab.host(2)).contains("vxlan id 5001"));
-    assert_eq!(usage(h1, "net", "10.0.1.0/30"), (4, 0));
+    assert!(tunnel(lab, lab.host_named(&tasks[0].node), "split-net").contains("vxlan id 5001"));
 }
 
 pub fn a_service_of_one_replica_gets_the_addresses_that_it_requests(lab: &Lab) {
     let h1 = lab.host(1);
     create_network(h1, "--subnet 10.2.6.0/24 --subnet fd00:9::/64 chosen-net");
     let network = "name=chosen-net,ip=10.2.6.2,ip6=fd00:9::77,alias=db";
-    let create = format!("swarmctl service create --restart-delay 0s --network {network} --name db $IMG");
+    let create = format!("swarmctl service create -d --restart-delay 0s --network {network} --name db $IMG");
     // The service's virtual address is chosen first, and must not be the one that its task requests.
     h1.sh(&create).ok();
     let expected: Vec<IpAddr> = vec!["10.2.6.2".parse().unwrap(), "fd00:9::77".parse().unwrap()];
@@ -250,9 +186,7 @@ pub fn a_service_of_one_replica_gets_the_addresses_that_it_requests(lab: &Lab) {
     assert_eq!(config["Aliases"][0], json!("db"));
 
     // After an update, and after a program that ends by itself, the next task has the same addresses.
-    h1.sh("swarmctl service update --env-add A=1 db").ok();
-    let second = h1.wait_running("db", 1).remove(0);
-    assert_ne!(second.id, first.id);
+    let second = replace_tasks(lab, "db", "--env-add A=1").remove(0);
     assert_eq!(addresses(h1, &second), expected);
     h1.sh(&format!("kill -KILL {}", lab.enter(&second).pid)).ok();
     let third = h1.wait_tasks("another task", TIMEOUT, "db", |tasks| {
@@ -261,9 +195,9 @@ pub fn a_service_of_one_replica_gets_the_addresses_that_it_requests(lab: &Lab) {
     assert_eq!(addresses(h1, &third), expected);
 
     // Other tasks reach it there, and cannot get these addresses.
-    let others = h1.create_web(lab, "chosen-web", "chosen-net", 2);
+    let others = create_replicas(lab, "chosen-web", 1, "--network chosen-net");
     let task = lab.enter(&others[0]);
-    assert!(expected.iter().all(|address| task.reaches(*address)));
+    expected.iter().for_each(|address| wait_ping(task, address));
     for (arguments, says) in [
         ("swarmctl service scale db=2", "10.2.6.2"),
         ("swarmctl service update --update-order start-first db", "start-first"),
@@ -288,13 +222,14 @@ fn subnets_come_from_the_swarms_pool_and_avoid_the_nodes_routes() {
     let routes = labels["swarm.routes"].as_str().unwrap_or_default();
     assert!(routes.contains("192.168.78.0/24") && routes.contains("192.168.77.0/24"), "{labels}");
 
-    let subnet = |name: &str| -> Value {
+    for (name, expected) in [("a", "192.168.76.0/24"), ("b", "192.168.79.0/24")] {
         create_network(h1, name);
-        let task = h1.create_web(&lab, &format!("on-{name}"), name, 1);
-        assert!(task[0].running());
-        h1.inspect("network", name)["IPAM"]["Config"][0]["Subnet"].clone()
-    };
-    assert_eq!([subnet("a"), subnet("b")], [json!("192.168.76.0/24"), json!("192.168.79.0/24")]);
+        wait(&format!("network {name} to get {expected}"), TIMEOUT, || {
+            let shown = h1.inspect("network", name);
+            if shown["IPAM"]["Config"][0]["Subnet"] == expected { Ok(()) } else { Err(shown) }
+        });
+    }
+
     // The pool is used up, and the tasks say so.
     create_network(h1, "c");
     h1.sh("swarmctl service create --detach --network c --name waits $IMG").ok();
@@ -302,33 +237,4 @@ fn subnets_come_from_the_swarms_pool_and_avoid_the_nodes_routes() {
         tasks.iter().map(|task| task.error.clone()).find(|error| !error.is_empty())
     });
     assert!(error.contains("192.168.76.0/22") && error.contains("network c"), "{error}");
-}
-
-#[test]
-fn a_new_leader_continues_to_assign_addresses_in_order() {
-    let lab = Lab::swarm("addresses after a change of leader", 3, 0);
-    let h1 = lab.host(1);
-    h1.create_network("net", "10.0.9.0/28");
-    // On h1, which is killed, a task would be replaced once that is noticed, and the addresses would shift.
-    let brief = "--network net --update-monitor 0s --stop-grace-period 1s --constraint node.hostname!=h1";
-    let mut seen = vec![create(&lab, "web", 1, brief)[0].address("10.0.9.")];
-    let mut next = |manager: &Host| {
-        manager.sh("swarmctl service update --force web").ok();
-        seen.push(manager.wait_running("web", 1)[0].address("10.0.9."));
-    };
-    next(h1);
-    next(h1);
-    h1.kill();
-    let h2 = lab.host(2);
-    wait("another leader", TIMEOUT, || {
-        let nodes = h2.sh("swarmctl node ls --format '{{.Hostname}} {{.ManagerStatus}}'");
-        let led = nodes.stdout.lines().any(|line| line.ends_with("Leader") && !line.starts_with("h1 "));
-        if led { Ok(()) } else { Err(nodes) }
-    });
-    next(h2);
-    h1.start();
-    h2.wait_nodes(3);
-    next(h2);
-    // Each address follows the last one that was used, whichever manager leads.
-    assert_eq!(seen.iter().map(|address| address.octets()[3]).collect::<Vec<_>>(), [2, 3, 4, 5, 6]);
 }

@@ -1,20 +1,67 @@
 //! The steps that stories about the traffic of single tasks share.
+//!
+//! They detach from each command, which would otherwise watch the running tasks for five seconds. A task
+//! runs a moment before its program listens and other nodes know it, so stories wait for its first answer.
 
+use std::fmt::Display;
 use std::net::{IpAddr, UdpSocket};
 use std::time::Duration;
 
-use e2e::{Host, Lab, Output, TIMEOUT, TaskProcess, wait};
+use e2e::{Host, Lab, Output, TIMEOUT, TaskProcess, TaskRow, wait};
 
 /// A connection that is not answered within this time counts as dropped.
 pub const SILENCE: Duration = Duration::from_millis(700);
 
+/// Creates a service of the web image, and waits until its tasks run.
+#[track_caller]
+pub fn create_replicas(lab: &Lab, name: &str, replicas: usize, flags: &str) -> Vec<TaskRow> {
+    let manager = lab.host(1);
+    manager.sh(&format!("swarmctl service create -d --name {name} --replicas {replicas} {flags} $IMG")).ok();
+    manager.wait_running(name, replicas)
+}
+
+/// Creates a service with one task, on `node`.
+#[track_caller]
 pub fn create(lab: &Lab, name: &str, node: &str, flags: &str) -> TaskProcess {
-    lab.host(1)
-        .sh(&format!(
-            "swarmctl service create -d --name {name} --constraint node.hostname=={node} {flags} $IMG"
-        ))
-        .ok();
-    lab.enter(&lab.host(1).wait_running(name, 1)[0])
+    let tasks = create_replicas(lab, name, 1, &format!("--constraint node.hostname=={node} {flags}"));
+    lab.enter(&tasks[0])
+}
+
+/// Scales a service, and returns its running tasks. Surplus tasks may still be stopping.
+#[track_caller]
+pub fn scale(lab: &Lab, name: &str, replicas: usize) -> Vec<TaskRow> {
+    let manager = lab.host(1);
+    manager.sh(&format!("swarmctl service scale -d {name}={replicas}")).ok();
+    manager.wait_running(name, replicas)
+}
+
+/// Updates a service with flags that replace its tasks, and returns the new tasks once the update is complete.
+#[track_caller]
+pub fn replace_tasks(lab: &Lab, name: &str, flags: &str) -> Vec<TaskRow> {
+    let manager = lab.host(1);
+    let old = manager.running(name);
+    manager.sh(&format!("swarmctl service update -d --update-monitor 100ms {flags} {name}")).ok();
+
+    for task in &old {
+        manager.wait_running_without(task, name, old.len());
+    }
+    wait("the update to complete", TIMEOUT, || {
+        let status = manager.inspect("service", name)["UpdateStatus"].take();
+        if status["State"] == "completed" { Ok(()) } else { Err(status) }
+    });
+    manager.wait_running(name, old.len())
+}
+
+#[track_caller]
+pub fn wait_ping(from: TaskProcess, to: impl Display) {
+    wait_until(&format!("{to} to answer a ping"), || from.reaches(&to));
+}
+
+/// Returns the details of the host's VXLAN device for a network.
+pub fn tunnel(lab: &Lab, host: &Host, network: &str) -> String {
+    let network = lab.host(1).inspect("network", network);
+    let netns = host.exec_root().join(format!("netns/n-{}", network["Id"].as_str().unwrap()));
+    host.sh(&format!("nsenter --net={} ip -d link show vx0", netns.display())).ok()
 }
 
 #[track_caller]

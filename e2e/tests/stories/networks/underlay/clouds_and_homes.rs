@@ -7,6 +7,7 @@ use std::thread;
 use e2e::{Host, Lab, LoopBack, TIMEOUT, netns, wait};
 
 use super::{pids, wait_joined, web_on_each_host};
+use crate::networks::tasks::{create, tunnel, wait_ping};
 
 fn started(story: &str, hosts: u8) -> Lab {
     let lab = Lab::new(story, hosts);
@@ -158,11 +159,16 @@ fn one_of_several_managers_gets_a_new_address() {
 }
 
 #[test]
-fn tunnels_stay_on_their_network_when_its_address_changes() {
+fn tunnels_stay_on_the_given_network_and_port_when_their_address_changes() {
     let lab = started("two networks and a new address", 2);
     lab.add_second_network();
+    let chain = "chain in { type filter hook input priority 0; iifname eth0 meta l4proto udp drop; }";
+    for host in lab.hosts() {
+        host.sh(&format!("nft 'table inet no_tunnels {{ {chain}; }}'")).ok();
+    }
+
     let (h1, h2) = (lab.host(1), lab.host(2));
-    h1.init("--data-path-addr eth1");
+    h1.init("--data-path-addr eth1 --data-path-port 7789");
     h2.sh(&format!(
         "swarmctl swarm join --token {} --data-path-addr 192.168.88.12 {}",
         h1.token("worker"),
@@ -170,6 +176,11 @@ fn tunnels_stay_on_their_network_when_its_address_changes() {
     ))
     .ok();
     let tasks = web_on_each_host(&lab);
+    let assert_tunnel_from = |address: &str| {
+        let device = tunnel(&lab, h2, "net");
+        assert!(device.contains(&format!("local {address} ")) && device.contains("dstport 7789"), "{device}");
+    };
+    assert_tunnel_from("192.168.88.12");
 
     h2.sh("ip address flush dev eth1 scope global").ok();
     let warning = wait("a warning", TIMEOUT, || {
@@ -193,6 +204,13 @@ fn tunnels_stay_on_their_network_when_its_address_changes() {
     assert!(refused.contains("was undone") && refused.contains("node h1 uses it"), "{refused}");
     assert!(refused.contains("check the advertised address"), "{refused}");
     wait_joined(&lab, &tasks);
+
+    // A new task shows that the restarted daemon has applied its settings.
+    h2.kill();
+    h2.start();
+    let new = create(&lab, "new", "h2", "--network net");
+    wait_ping(new, tasks[0].addresses[0]);
+    assert_tunnel_from("192.168.88.112");
 }
 
 /// Sends 300 kB from the router to a client in the namespace `client`.
