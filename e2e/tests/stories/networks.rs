@@ -4,7 +4,7 @@ pub mod addresses;
 mod encryption;
 mod firewalls;
 mod ipv6_egress;
-mod load_balancing;
+pub mod load_balancing;
 mod many_networks;
 mod multicast;
 pub mod names;

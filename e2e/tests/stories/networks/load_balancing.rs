@@ -2,92 +2,89 @@
 //! nodes.
 
 use std::collections::BTreeSet;
-use std::net::IpAddr;
+use std::io::{self, ErrorKind};
+use std::net::{IpAddr, SocketAddr};
 use std::time::{Duration, Instant};
 
-use e2e::{Host, Lab, Load, Output, TIMEOUT, TaskProcess, TaskRow, wait};
+use e2e::{Host, Lab, Load, TIMEOUT, TaskRow, netns, wait};
 
-const PREFIX: &str = "10.0.9.";
-/// A short heartbeat keeps the stories short: what they wait for are multiples of it.
-const HEARTBEAT: Duration = Duration::from_secs(2);
+use super::published_ports::get_within;
+use super::tasks::{
+    SILENCE, create, create_replicas, replace_tasks, scale, virtual_addresses, wait_ping, wait_resolves,
+    wait_until,
+};
 
-/// Returns the virtual address of a service.
-fn vip(host: &Host, service: &str) -> IpAddr {
-    let shown = host.inspect("service", service);
-    let address = shown.pointer("/Endpoint/VirtualIPs/0/Addr").and_then(|address| address.as_str());
-    let address = address.unwrap_or_else(|| panic!("{service} has no virtual address: {shown:#}"));
-    address.split('/').next().unwrap().parse().unwrap()
+/// The network namespace of a client, and the address that it calls.
+type Path = (String, SocketAddr);
+
+fn get((client, to): &Path) -> io::Result<String> {
+    netns::run_in(client, || get_within(SILENCE, *to, "/"))
 }
 
-/// Returns the hostname in the answers of a task's web server, which is the beginning of the task's id.
+/// Returns the hostname of a task, which is the beginning of its id.
 fn hostname(task: &TaskRow) -> String {
     task.id[..12].to_owned()
 }
 
-/// Sends `times` requests to `to` from inside a task, and returns the hostnames that answer.
-fn answering(from: TaskProcess, to: IpAddr, times: usize) -> BTreeSet<String> {
-    let answers = (0..times).map(|_| from.get(to).ok());
-    answers.map(|answer| answer.split(['=', ' ']).nth(1).unwrap().to_owned()).collect()
-}
+/// Waits until a whole series of requests is answered, by all of `tasks` and by no others.
+#[track_caller]
+fn wait_answering(path: &Path, tasks: &[TaskRow]) {
+    let wanted = BTreeSet::from_iter(tasks.iter().map(hostname));
+    let requests = (5 * tasks.len()).max(20);
 
-fn wait_answering(from: TaskProcess, to: IpAddr, tasks: &[TaskRow]) {
-    let wanted: BTreeSet<_> = tasks.iter().map(hostname).collect();
-    wait("exactly the tasks to answer at the service's address", TIMEOUT, || {
-        let seen = answering(from, to, 10 * wanted.len());
-        if seen == wanted { Ok(()) } else { Err(format!("{seen:?}, not {wanted:?}")) }
-    });
-}
-
-/// Starts one client on each host.
-fn clients(lab: &Lab) -> Vec<TaskProcess> {
-    let h1 = lab.host(1);
-    h1.sh("swarmctl service create --mode global --network net --name client $IMG").ok();
-    h1.wait_running("client", 3).iter().map(|task| lab.enter(task)).collect()
-}
-
-fn create_graceful(lab: &Lab, replicas: usize) -> (String, IpAddr) {
-    let (h1, image, count) = (lab.host(1), lab.graceful_image(), replicas.to_string());
-    let first = format!("{image}:1");
-    h1.sh(&format!(
-        "swarmctl service create --replicas {count} --network net --name graceful \
-         {first} /bin/graceful"
-    ))
-    .ok();
-    h1.wait_running("graceful", replicas);
-    (image, vip(h1, "graceful"))
-}
-
-fn wait_updated(host: &Host) {
-    wait("the update to be completed", TIMEOUT * 2, || {
-        let shown = host.inspect("service", "graceful");
-        match shown.pointer("/UpdateStatus/State").and_then(|state| state.as_str()) {
-            Some("completed") => Ok(()),
-            _ => Err(format!("{:#}", shown["UpdateStatus"])),
+    wait(&format!("{wanted:?} to answer at {}", path.1), TIMEOUT, || {
+        let mut seen = BTreeSet::new();
+        for _ in 0..requests {
+            let page = get(path).map_err(|error| error.to_string())?;
+            let name = page.split_whitespace().find_map(|word| word.strip_prefix("hostname="));
+            seen.insert(name.ok_or_else(|| format!("no hostname in {page:?}"))?.to_owned());
         }
+        if seen == wanted { Ok(()) } else { Err(format!("{seen:?} have answered")) }
     });
 }
 
-#[test]
-fn a_virtual_address_leads_to_all_current_tasks() {
-    let lab = Lab::swarm("a virtual address", 1, 1);
-    let h1 = lab.host(1);
-    h1.create_network("net", "10.0.9.0/24");
-    let web = h1.create_web(&lab, "web", "net", 3);
-    let other = h1.create_web(&lab, "other", "net", 1);
-    let (from, address) = (lab.enter(&other[0]), vip(h1, "web"));
-    wait_answering(from, address, &web);
-    wait_answering(lab.enter(&web[0]), address, &web);
-    assert!(from.reaches(address), "the address answers to ping");
-    let page = from.get(address).ok();
-    assert!(page.contains(&format!("client={}", other[0].address(PREFIX))), "the client is hidden: {page}");
+/// Waits until the surplus tasks of a service have ended.
+#[track_caller]
+fn wait_only_running(manager: &Host, service: &str, count: usize) {
+    manager.wait_tasks("the surplus tasks to end", TIMEOUT, service, |tasks| {
+        let running = tasks.iter().filter(|task| task.current_state.starts_with("Running"));
+        (running.count() == count).then_some(())
+    });
+}
 
-    h1.sh("swarmctl service scale web=4").ok();
-    wait_answering(from, address, &h1.wait_running("web", 4));
-    h1.sh("swarmctl service scale web=1").ok();
-    wait_answering(from, address, &h1.wait_running("web", 1));
-    h1.sh("swarmctl service scale web=0").ok();
-    h1.wait_running("web", 0);
-    assert_refused(&from.get(address));
+pub fn virtual_addresses_of_both_families_lead_to_all_current_tasks(lab: &Lab) {
+    lab.host(1)
+        .sh("swarmctl network create -d overlay --subnet 10.2.12.0/24 --subnet fd00:12::/64 vip-net")
+        .ok();
+    let web = create_replicas(lab, "vip-web", 2, "--network vip-net");
+    let client = create_replicas(lab, "vip-client", 1, "--network vip-net").remove(0);
+    let from = lab.enter(&client);
+    let vips = virtual_addresses(lab, "vip-web");
+    let paths: [Path; 2] = [vips[0], vips[1]].map(|vip| (from.netns(), (vip, 80).into()));
+
+    paths.iter().for_each(|path| wait_answering(path, &web));
+    vips.iter().for_each(|vip| wait_ping(from, vip));
+    from.get(vips[0]).prints(&format!("client={}", client.addresses[0]));
+    // A task reaches its own service too.
+    wait_answering(&(lab.enter(&web[0]).netns(), (vips[0], 80).into()), &web);
+
+    wait_until("the names to have IPv6 addresses", || {
+        let of_tasks = from.lookup_v6("tasks.vip-web.").records;
+        of_tasks.len() == 2 && of_tasks.iter().all(|address| address.starts_with("fd00:12::"))
+    });
+    assert_eq!(from.lookup_v6("vip-web.").records, [vips[1].to_string()]);
+
+    for replicas in [3, 1] {
+        wait_answering(&paths[0], &scale(lab, "vip-web", replicas));
+    }
+
+    scale(lab, "vip-web", 0);
+    wait_only_running(lab.host(1), "vip-web", 0);
+    for path in &paths {
+        wait_until("a refusal", || {
+            get(path).is_err_and(|error| error.kind() == ErrorKind::ConnectionRefused)
+        });
+    }
 }
 
 #[test]
@@ -95,181 +92,134 @@ fn a_node_with_many_tasks_applies_new_backends_without_a_repair() {
     let lab = Lab::swarm("many backends", 1, 0);
     let h1 = lab.host(1);
     h1.create_network("net", "10.0.9.0/24");
-    let web = h1.create_web(&lab, "web", "net", 10);
+    let web = create_replicas(&lab, "web", 10, "--network net");
+    let path = (lab.enter(&web[0]).netns(), (virtual_addresses(&lab, "web")[0], 80).into());
+
+    wait_answering(&path, &web);
     assert_eq!(h1.sh("swarmctl network audit").ok(), "this node's network is as it should be");
-    h1.sh("swarmctl service scale --detach web=11").ok();
-    wait_answering(lab.enter(&web[0]), vip(h1, "web"), &h1.wait_running("web", 11));
-}
-
-/// Checks that a client was refused at once, instead of waiting for an answer.
-fn assert_refused(answer: &Output) {
-    assert!(answer.stderr.contains("Connection refused"), "{answer}");
+    wait_answering(&path, &scale(&lab, "web", 11));
 }
 
 #[test]
-fn a_rolling_update_under_load_loses_no_request() {
-    // With three managers, nodes confirm changes to different ones.
-    let lab = Lab::swarm("a rolling update under load", 3, 0);
+fn a_rolling_update_under_load_and_restarts_of_swarmd_lose_no_request() {
+    // With two managers, nodes confirm changes to different ones.
+    let lab = Lab::swarm("a rolling update under load", 2, 1);
     let h1 = lab.host(1);
-    h1.create_network("net", "10.0.9.0/24");
-    let (image, address) = create_graceful(&lab, 3);
-    let load = Load::start(&clients(&lab), address);
-    wait("requests to be answered", TIMEOUT, || {
-        if load.answered() > 200 { Ok(()) } else { Err("too few requests were answered") }
-    });
+    let image = lab.graceful_image();
+    h1.sh(&format!(
+        "swarmctl network create --driver overlay --subnet 10.0.9.0/24 --subnet fd00:9::/64 net
+         swarmctl service create -d --replicas 2 --network net --name graceful {image}:1 /bin/graceful"
+    ))
+    .ok();
+    let paths = start_clients(&lab, "graceful");
+    let mut all_tasks = h1.wait_running("graceful", 2);
+    paths.iter().for_each(|path| wait_answering(path, &all_tasks));
 
-    for (version, order) in [("2", "stop-first"), ("1", "start-first")] {
-        let image = format!("{image}:{version}");
-        h1.sh(&format!(
-            "swarmctl service update --update-monitor 1s --update-order {order} --image {image} \
-             --detach graceful"
-        ))
-        .ok();
-        wait_updated(h1);
-        let answered = load.answered();
-        wait("the new tasks to answer", TIMEOUT, || {
-            if load.answered() > answered + 200 { Ok(()) } else { Err("few do") }
-        });
+    let load = Load::between(&paths);
+    load.wait_for_more(200);
+    let mut put_under_load = |tasks: Vec<TaskRow>| {
+        paths.iter().for_each(|path| wait_answering(path, &tasks));
+        load.wait_for_more(200);
+        all_tasks.extend(tasks);
+    };
+
+    for (version, order) in [(2, "stop-first"), (1, "start-first")] {
+        let flags = format!("--image {image}:{version} --update-order {order}");
+        put_under_load(replace_tasks(&lab, "graceful", &flags));
     }
-    h1.sh("swarmctl service scale graceful=5").ok();
-    h1.wait_running("graceful", 5);
-    h1.sh("swarmctl service scale --detach graceful=2").ok();
-    h1.wait_tasks("three tasks to have ended", TIMEOUT, "graceful", |tasks| {
-        (tasks.iter().filter(|task| task.current_state.starts_with("Running")).count() == 2).then_some(())
-    });
-    // Every node has confirmed in time that it sends the ending tasks no more connections. Otherwise a
-    // manager logs the first text. If no manager answers, the task's node logs the second.
-    let unconfirmed =
-        ["before all nodes have confirmed", "to which other nodes may still send new connections"];
+    for replicas in [3, 2] {
+        put_under_load(scale(&lab, "graceful", replicas));
+    }
+    wait_only_running(h1, "graceful", 2);
+    lab.hosts().iter().for_each(assert_all_stops_were_confirmed);
+
     for host in lab.hosts() {
-        let log = host.read_log();
-        let line = log.lines().find(|line| unconfirmed.iter().any(|text| line.contains(*text)));
-        assert!(line.is_none(), "{}: {line:?}", host.name());
+        host.kill();
+        load.wait_for_more(100);
+        host.start();
     }
+    h1.wait_nodes(3);
+    load.wait_for_more(200);
+
     let tally = load.finish();
-    println!("{} requests, {} on open connections: {:#?}", tally.answered, tally.reused, tally.answers);
     assert_eq!(tally.failures, [""; 0], "of {} requests", tally.answered);
-    assert!(tally.reused > 100 && tally.answers.len() >= 9, "{tally:#?}");
+    assert!(tally.reused > 100, "{tally:#?}");
+    for name in all_tasks.iter().map(hostname) {
+        assert!(tally.answers.keys().any(|answer| answer.contains(&name)), "no answer of {name}: {tally:#?}");
+    }
+}
+
+/// Starts a client of the service on each host. They alternate between IPv4 and IPv6.
+fn start_clients(lab: &Lab, service: &str) -> Vec<Path> {
+    let clients = create_replicas(lab, "client", lab.hosts().len(), "--network net");
+    let vips = virtual_addresses(lab, service);
+    assert!(matches!(vips[..], [IpAddr::V4(_), IpAddr::V6(_)]), "{vips:?}");
+
+    let pairs = clients.iter().zip(vips.into_iter().cycle());
+    pairs.map(|(client, vip)| (lab.enter(client).netns(), (vip, 80).into())).collect()
+}
+
+/// Before a task stops, every node confirms that it sends the task no more connections.
+fn assert_all_stops_were_confirmed(host: &Host) {
+    const A_NODE_WAS_LATE: &str = "before all nodes have confirmed";
+    const NO_MANAGER_ANSWERED: &str = "to which other nodes may still send new connections";
+
+    let log = host.read_log();
+    let line = log.lines().find(|line| line.contains(A_NODE_WAS_LATE) || line.contains(NO_MANAGER_ANSWERED));
+    assert_eq!(line, None, "on {}", host.name());
 }
 
 #[test]
-fn an_ipv6_virtual_address_leads_to_all_tasks_and_loses_no_request_in_an_update() {
-    let lab = Lab::swarm("an ipv6 address", 1, 1);
+fn a_node_that_is_cut_off_leaves_virtual_addresses_the_mesh_and_dns_until_it_is_back() {
+    let lab = Lab::swarm_with("a node leaves load balancing", 1, 1, "--dispatcher-heartbeat 2s");
     let h1 = lab.host(1);
-    h1.sh("swarmctl network create --driver overlay --subnet 10.0.9.0/24 --subnet fd00:9::/64 net").ok();
-    let (image, _) = create_graceful(&lab, 3);
-    let shown = h1.inspect("service", "graceful");
-    let address = shown.pointer("/Endpoint/VirtualIPs/1/Addr").and_then(|address| address.as_str());
-    let address = address.unwrap().split('/').next().unwrap().to_owned();
-    let vip: IpAddr = address.parse().unwrap();
-    assert!(vip.is_ipv6(), "{shown:#}");
-    h1.sh("swarmctl service create --mode global --network net --name client $IMG").ok();
-    let clients: Vec<_> = h1.wait_running("client", 2).iter().map(|task| lab.enter(task)).collect();
-
-    let tasks = h1.running("graceful");
-    for client in &clients {
-        assert_eq!(client.lookup_v6("graceful.").records, [address.as_str()]);
-        let of_tasks = client.lookup_v6("tasks.graceful.").records;
-        assert!(
-            of_tasks.len() == 3 && of_tasks.iter().all(|own| own.starts_with("fd00:9::")),
-            "{of_tasks:?}"
-        );
-        assert!(client.reaches(vip), "the address answers to ping");
-        let answers: BTreeSet<_> = (0..40).map(|_| client.get(format!("[{address}]")).ok()).collect();
-        for task in &tasks {
-            assert!(answers.iter().any(|answer| answer.contains(&hostname(task))), "{answers:?}");
-        }
-    }
-    let load = Load::start(&clients, vip);
-    wait("requests to be answered", TIMEOUT, || {
-        if load.answered() > 200 { Ok(()) } else { Err("too few requests were answered") }
-    });
-    h1.sh(&format!("swarmctl service update --detach --update-monitor 1s --image {image}:2 graceful")).ok();
-    wait_updated(h1);
-    let updated = h1.wait_running("graceful", 3);
-    let answered = load.answered();
-    wait("the new tasks to answer", TIMEOUT, || {
-        if load.answered() > answered + 200 { Ok(()) } else { Err("few do") }
-    });
-    let tally = load.finish();
-    assert_eq!(tally.failures, [""; 0], "of {} requests", tally.answered);
-    for task in tasks.iter().chain(&updated) {
-        assert!(tally.answers.keys().any(|answer| answer.contains(&hostname(task))), "{:#?}", tally.answers);
-    }
-
-    h1.sh("swarmctl service scale graceful=0").ok();
-    h1.wait_running("graceful", 0);
-    assert_refused(&clients[0].get(format!("[{address}]")));
-}
-
-#[test]
-fn a_node_that_is_cut_off_gets_no_connections_until_it_is_back() {
-    let lab = Lab::swarm_with("a node leaves load balancing", 1, 2, "--dispatcher-heartbeat 2s");
-    let (h1, h3) = (lab.host(1), lab.host(3));
+    let h2 = lab.host(2);
     h1.create_network("net", "10.0.9.0/24");
-    h1.sh("swarmctl service create --mode global --network net --name web $IMG").ok();
-    let web = h1.wait_running("web", 3);
-    let here = web.iter().find(|task| task.node == "h1").unwrap();
-    let (from, address) = (lab.enter(here), vip(h1, "web"));
-    wait_answering(from, address, &web);
+    h1.sh("swarmctl service create -d --mode global --network net -p 8080:80 --name web $IMG").ok();
+    create(&lab, "far", "h2", "--network net");
+    let web = h1.wait_running("web", 2);
+    let near = web.iter().find(|task| task.node == "h1").unwrap();
 
-    h3.disconnect();
-    h1.wait_status("h3", "Down", HEARTBEAT * 6);
-    let left: Vec<_> = web.iter().filter(|task| task.node != "h3").cloned().collect();
-    wait_answering(from, address, &left);
+    let client = lab.enter(near);
+    let answer =
+        client.wait_lookup("the virtual address", TIMEOUT, "web.", |answer| answer.records.len() == 1);
+    let vip: IpAddr = answer.records[0].parse().unwrap();
+    let mesh_of = |entry: &Host| (lab.bridge_netns(), SocketAddr::from((entry.addr(), 8080)));
+    let wait_served_by = |tasks: &[TaskRow]| {
+        wait_answering(&(client.netns(), (vip, 80).into()), tasks);
+        wait_answering(&mesh_of(h1), tasks);
+        wait_resolves(client, "tasks.web.", tasks, "10.0.9.");
+    };
+    wait_served_by(&web);
 
-    h3.reconnect();
-    h1.wait_status("h3", "Ready", TIMEOUT);
-    wait_answering(from, address, &h1.wait_running("web", 3));
+    h2.disconnect();
+    h1.wait_status("h2", "Down", TIMEOUT);
+    wait_served_by(std::slice::from_ref(near));
+    h1.sh(&format!("swarmctl network trace {} far", near.id)).fails("no task of far is ready");
+
+    h2.reconnect();
+    h1.wait_status("h2", "Ready", TIMEOUT);
+    let web = h1.wait_running("web", 2);
+    wait_served_by(&web);
+    wait_answering(&mesh_of(h2), &web);
 }
 
 #[test]
 fn a_node_that_hangs_holds_up_no_stop_for_long() {
-    let lab = Lab::swarm("a node that hangs", 1, 2);
-    let (h1, h3) = (lab.host(1), lab.host(3));
+    // The stop must not have to wait until the node counts as down.
+    let lab = Lab::swarm_with("a node that hangs", 1, 1, "--dispatcher-heartbeat 60s");
+    let h1 = lab.host(1);
+    let h2 = lab.host(2);
     h1.create_network("net", "10.0.9.0/24");
-    let (image, on_h2, on_h3) = (lab.web_image(), "node.hostname==h2", "node.hostname==h3");
-    for (name, place) in [("stays", on_h3), ("goes", on_h2)] {
-        h1.sh(&format!(
-            "swarmctl service create --network net --stop-grace-period 1s --constraint {place} \
-             --name {name} {image}"
-        ))
-        .ok();
-        h1.wait_running(name, 1);
-    }
+    create(&lab, "goes", "h1", "--network net --stop-grace-period 1s");
+    create(&lab, "stays", "h2", "--network net");
 
-    h3.freeze();
+    h2.freeze();
     let asked = Instant::now();
-    h1.sh("swarmctl service scale --detach goes=0").ok();
-    h1.wait_tasks("the task to have ended", TIMEOUT, "goes", |tasks| {
-        tasks.iter().all(|task| !task.current_state.starts_with("Running")).then_some(())
-    });
-    h3.resume();
+    scale(&lab, "goes", 0);
+    wait_only_running(h1, "goes", 0);
+    h2.resume();
 
     // Load only makes this longer. The manager's tests prove that confirmations end the wait earlier.
     assert!(asked.elapsed() >= Duration::from_secs(4), "the stop has not waited for the node");
-}
-
-#[test]
-fn a_restart_of_swarmd_disturbs_no_connection() {
-    let lab = Lab::swarm("a restart and load balancing", 1, 2);
-    let h1 = lab.host(1);
-    h1.create_network("net", "10.0.9.0/24");
-    let (_, address) = create_graceful(&lab, 3);
-    let load = Load::start(&clients(&lab), address);
-    for host in lab.hosts() {
-        host.kill();
-        let answered = load.answered();
-        wait("requests to be answered", TIMEOUT, || {
-            if load.answered() > answered + 100 { Ok(()) } else { Err("too few requests were answered") }
-        });
-        host.start();
-    }
-    h1.wait_nodes(3);
-    let answered = load.answered();
-    wait("requests to be answered", TIMEOUT, || {
-        if load.answered() > answered + 200 { Ok(()) } else { Err("too few requests were answered") }
-    });
-    let tally = load.finish();
-    assert_eq!(tally.failures, [""; 0], "of {} requests", tally.answered);
 }

@@ -8,6 +8,7 @@ use std::net::{IpAddr, UdpSocket};
 use std::time::Duration;
 
 use e2e::{Host, Lab, Output, TIMEOUT, TaskProcess, TaskRow, wait};
+use serde_json::Value;
 
 /// A connection that is not answered within this time counts as dropped.
 pub const SILENCE: Duration = Duration::from_millis(700);
@@ -55,6 +56,27 @@ pub fn replace_tasks(lab: &Lab, name: &str, flags: &str) -> Vec<TaskRow> {
 #[track_caller]
 pub fn wait_ping(from: TaskProcess, to: impl Display) {
     wait_until(&format!("{to} to answer a ping"), || from.reaches(&to));
+}
+
+/// Waits until `name` resolves to exactly those addresses of the tasks that begin with `prefix`.
+#[track_caller]
+pub fn wait_resolves(client: TaskProcess, name: &str, tasks: &[TaskRow], prefix: &str) {
+    let mut expected = Vec::from_iter(tasks.iter().map(|task| task.address(prefix).to_string()));
+    expected.sort();
+    client.wait_lookup(&format!("{expected:?}"), TIMEOUT, name, |answer| answer.records == expected);
+}
+
+/// Returns the virtual addresses of a service on its only network, IPv4 first.
+#[track_caller]
+pub fn virtual_addresses(lab: &Lab, service: &str) -> Vec<IpAddr> {
+    let parse = |vip: &Value| vip["Addr"].as_str().unwrap().split('/').next().unwrap().parse().unwrap();
+    wait(&format!("{service} to have a virtual address"), TIMEOUT, || {
+        let shown = lab.host(1).inspect("service", service);
+        match shown["Endpoint"]["VirtualIPs"].as_array() {
+            Some(vips) if !vips.is_empty() => Ok(vips.iter().map(parse).collect()),
+            _ => Err(shown),
+        }
+    })
 }
 
 /// Returns the details of the host's VXLAN device for a network.

@@ -1,4 +1,5 @@
-//! `network trace` names each of many faults. The fault of a wrong key is in `encryption.rs`.
+//! `network trace` names each of many faults. A wrong key is in `encryption.rs`, and a node that is down in
+//! `load_balancing.rs`.
 
 use std::net::Ipv4Addr;
 
@@ -147,15 +148,10 @@ fn trace_names_the_cause_of_lost_packets() {
         &["nobody listens on TCP port 81 of web.1 on h2", "the task listens on"],
     );
 
-    // The node is lost, before and after the managers notice.
+    // The node hangs, and the managers have not noticed yet.
     h2.freeze();
     setup.assert_fault("web", "nodes", &["node h2 does not answer for web.1", "within 5 s"]);
-    h2.disconnect();
     h2.resume();
-    h1.wait_status("h2", "Down", TIMEOUT);
-    setup.assert_fault("web", "destination", &["no task of web is ready"]);
-    h2.reconnect();
-    h1.wait_status("h2", "Ready", TIMEOUT);
 }
 
 /// Returns the MAC address that an overlay network gives to the task with this address.

@@ -69,24 +69,3 @@ fn no_request_is_lost_in_updates_a_drain_and_restarts() {
 fn no_request_is_lost_with_30_replicas() {
     lose_no_request("the mesh under load with 30 replicas", 30);
 }
-
-#[test]
-fn the_tasks_of_a_dead_node_are_taken_out() {
-    let lab = lab("a node of the mesh dies", 1, 1, "--dispatcher-heartbeat 1s");
-    let (h1, h2, client) = (lab.host(1), lab.host(2), outside(&lab));
-    order(&lab, "web", "--mode global -p 8080:80").ok();
-    let tasks = h1.wait_running("web", 2);
-    tasks.iter().for_each(|task| _ = wait_page(client, at(h1, 8080), task));
-
-    h2.disconnect();
-    h1.wait_status("h2", "Down", TIMEOUT);
-    wait("20 answers in a row", TIMEOUT, || {
-        client.in_netns(|| (0..20).try_for_each(|_| get_within(SILENCE, at(h1, 8080), "/").map(drop)))
-    });
-
-    h2.reconnect();
-    h1.wait_status("h2", "Ready", TIMEOUT);
-    for task in h1.wait_running("web", 2) {
-        nodes(&lab).iter().for_each(|node| _ = wait_page(client, at(node, 8080), &task));
-    }
-}
