@@ -60,7 +60,6 @@ group! {
     commands::objects_are_found_by_name_id_or_unique_prefix,
     commands::tables_have_dockers_columns,
     engine_api::wrong_requests_get_dockers_codes_and_name_the_cause,
-    names::long_dns_answers_are_sent_over_tcp,
     placement::a_task_that_exits_is_replaced_in_its_slot_after_the_restart_delay,
     placement::force_replaces_tasks_one_by_one,
     registry::all_tasks_run_the_version_that_the_tag_had_when_the_image_was_set,

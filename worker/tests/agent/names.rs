@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use engine::Owner;
 use engine::network::{CacheWriter, Membership, NetworkConfig, Networks, Underlay};
-use hickory_proto::op::ResponseCode;
+use hickory_proto::op::{Message, ResponseCode};
 use netdriver::SandboxKey;
 use proto::network::network_update::Kind;
 use proto::network::{
@@ -130,6 +130,26 @@ async fn replies_follow_changes_of_the_directory() {
         Found::addresses(&["10.0.9.9"]),
         "on the same connection"
     );
+}
+
+#[tokio::test]
+async fn a_long_reply_is_truncated_over_udp_and_complete_over_tcp() {
+    let hosts = 10..42;
+    let endpoints = hosts.clone().map(|host| web(&format!("t{host}"), host, true));
+    let (_node, resolver) = Names::with_task(task_network(), endpoints.collect()).await;
+
+    let addresses = Vec::from_iter(hosts.map(|host| format!("10.0.9.{host}")));
+    let addresses = Vec::from_iter(addresses.iter().map(String::as_str));
+    let mut stream = TcpStream::connect(resolver).await.unwrap();
+    assert_eq!(ask_tcp(&mut stream, "tasks.web.").await, Found::addresses(&addresses));
+
+    let client = UdpSocket::bind("127.0.0.1:0").await.unwrap();
+    client.send_to(&question("tasks.web."), resolver).await.unwrap();
+    let mut bytes = [0; 4096];
+    let length = client.recv(&mut bytes).await.unwrap();
+    let reply = Message::from_vec(&bytes[..length]).unwrap();
+    assert!(length <= 512, "{length} bytes exceed the limit of RFC 1035 section 4.2.1");
+    assert!(reply.metadata.truncation && reply.answers.len() >= 20, "{reply:?}");
 }
 
 #[tokio::test]

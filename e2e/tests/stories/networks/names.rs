@@ -250,25 +250,3 @@ fn the_name_of_a_dnsrr_service_resolves_to_its_tasks() {
         assert!(client.get("web").ok().contains("version=1"));
     }
 }
-
-pub fn long_dns_answers_are_sent_over_tcp(lab: &Lab) {
-    let (h1, image) = (lab.host(1), lab.web_image());
-    h1.create_network("front", "10.0.9.0/24");
-    h1.sh(&format!(
-        "swarmctl service create --replicas 32 --endpoint-mode dnsrr --network front --name many \
-         {image} sleep 100000"
-    ))
-    .ok();
-    let tasks = h1.wait_running("many", 32);
-    let client = lab.enter(&tasks[0]);
-    let all = addresses(&tasks);
-    wait("all addresses", TIMEOUT, || {
-        let answer = client.lookup_tcp("many.");
-        if answer.records == all { Ok(()) } else { Err(format!("{answer:?}")) }
-    });
-    // A UDP reply of 512 bytes holds 29 addresses (RFC 1035 section 4.2.1).
-    let short = client.lookup("many.");
-    assert!(short.truncated && (20..30).contains(&short.records.len()), "{short:?}");
-    // The image's own resolver retries over TCP.
-    assert!(client.sh("nslookup many 127.0.0.11").succeeded());
-}
