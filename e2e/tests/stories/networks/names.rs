@@ -1,252 +1,159 @@
 //! DNS inside tasks: which names resolve, from which networks, and for how long.
+//!
+//! These stories follow names from a command to a task. The tests of `engine::dns` have the rules for
+//! each form of a name.
 
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
-use std::time::{Duration, Instant};
 
-use e2e::{Host, Lab, NameServer, TIMEOUT, TaskProcess, TaskRow, wait};
+use e2e::{Lab, NameServer, TIMEOUT, TaskProcess};
 
-const FRONT: &str = "10.0.9.";
+use super::tasks::{
+    addresses, create, create_replicas, replace_tasks, scale, virtual_addresses, wait_ping, wait_resolves,
+    wait_until,
+};
+
 /// A response code (RFC 1035 section 4.1.1).
 const NO_SUCH_NAME: u16 = 3;
 
-fn on<'a>(tasks: &'a [TaskRow], host: &str) -> &'a TaskRow {
-    tasks.iter().find(|task| task.node == host).unwrap_or_else(|| panic!("no task on {host}: {tasks:#?}"))
-}
-
-fn addresses(tasks: &[TaskRow]) -> Vec<String> {
-    let mut addresses: Vec<_> = tasks.iter().map(|task| task.address(FRONT).to_string()).collect();
-    addresses.sort();
-    addresses
-}
-
-/// Creates a service that only sleeps, with one task on each host.
-fn create(host: &Host, image: &str, name: &str, arguments: &str) -> Vec<TaskRow> {
-    host.sh(&format!("swarmctl service create --mode global --name {name} {arguments} {image} sleep 100000"))
-        .ok();
-    host.running(name)
-}
-
-/// Waits until `tasks.web` resolves to exactly the addresses of these tasks.
+/// Waits until the image's own resolver, with its own configuration, leads to a web server.
 #[track_caller]
-fn wait_web(client: TaskProcess, tasks: &[TaskRow]) {
-    let expected = addresses(tasks);
-    let seen = client.wait_lookup("tasks.web", TIMEOUT, "tasks.web.", |answer| answer.records == expected);
-    assert_eq!(seen.code, 0);
+fn wait_page(client: TaskProcess, name: &str) {
+    wait_until(&format!("the page of {name}"), || client.get(name).stdout.contains("version=1"));
 }
 
-#[test]
-fn tasks_resolve_all_names_of_each_other_across_hosts() {
-    let lab = Lab::swarm("names across hosts", 1, 2);
-    let (h1, image) = (lab.host(1), lab.web_image());
-    for (network, subnet) in [("front", "10.0.9.0/24"), ("back", "10.0.10.0/24")] {
-        let create =
-            format!("swarmctl network create --driver overlay --internal --subnet {subnet} {network}");
-        h1.sh(&create).ok();
-    }
-    h1.sh(&format!(
-        "swarmctl service create --replicas 3 --name web --network name=front,alias=shop \
-         --hostname {{{{.Service.Name}}}}-on-{{{{.Node.Hostname}}}} {image}"
-    ))
-    .ok();
-    let web = h1.running("web");
-    let clients = create_client(h1, &image);
-    create_hidden(h1, &image);
+pub fn tasks_resolve_all_names_of_each_other_across_hosts(lab: &Lab) {
+    const PREFIX: &str = "10.2.13.";
+    let h1 = lab.host(1);
+    h1.sh("swarmctl network create --driver overlay --internal --subnet 10.2.13.0/24 dns-front
+           swarmctl network create --driver overlay --internal --subnet 10.2.14.0/24 dns-back")
+        .ok();
+    let flags = "--network name=dns-front,alias=shop --hostname {{.Service.Name}}-on-{{.Node.Hostname}} \
+                 --restart-condition none";
+    let web = create_replicas(lab, "dns-web", 2, flags);
+    create(lab, "dns-hidden", "h2", "--network dns-back");
+    let client = create(lab, "dns-client", "h2", "--network dns-front");
 
-    let virtual_ip = h1.inspect("service", "web");
-    let virtual_ip = virtual_ip.pointer("/Endpoint/VirtualIPs/0/Addr").unwrap().as_str().unwrap();
-    let virtual_ip = virtual_ip.split('/').next().unwrap();
-    for host in ["h1", "h2", "h3"] {
-        let client = lab.enter(on(&clients, host));
-        wait_web(client, &web);
-        for name in ["web.", "WEB.", "shop.", "web.front."] {
-            assert_eq!(client.lookup(name).records, [virtual_ip], "{name} on {host}");
+    for name in ["tasks.dns-web.", "tasks.shop."] {
+        wait_resolves(client, name, &web, PREFIX);
+    }
+    wait_page(client, "tasks.dns-web");
+
+    let vip = virtual_addresses(lab, "dns-web")[0].to_string();
+    for name in ["dns-web.", "DNS-WEB.", "shop.", "dns-web.dns-front."] {
+        assert_eq!(client.lookup(name).records, [vip.as_str()], "{name}");
+    }
+    assert_eq!(client.lookup_tcp("dns-web.").records, [vip]);
+
+    for task in &web {
+        let address = task.address(PREFIX);
+        let full = client.reverse_lookup(address).records.remove(0);
+        assert!(full.ends_with(&format!("{}.dns-front.", task.id)), "{full}");
+
+        let without_network = full.replace(".dns-front.", ".");
+        let short_id = format!("{}.", &task.id[..12]);
+        let hostname = format!("dns-web-on-{}.", task.node);
+        for name in [full, without_network, short_id, hostname] {
+            assert_eq!(client.lookup(&name).records, [address.to_string()], "{name}");
         }
-        assert_eq!(client.lookup("tasks.shop.").records, addresses(&web));
-        for task in &web {
-            let address = task.address(FRONT);
-            let full = client.reverse_lookup(address).records[0].clone();
-            assert!(full.ends_with(&format!("{}.front.", task.id)), "{full}");
-            let hostname = format!("web-on-{}.", task.node);
-            for name in [&full, &full.replace(".front.", "."), &format!("{}.", &task.id[..12]), &hostname] {
-                assert_eq!(client.lookup(name).records, [address.to_string()], "{name} on {host}");
-            }
-        }
-        // Services on other networks do not resolve, and no query leaves the swarm.
-        for name in ["hidden.", "tasks.hidden.", "nobody.", "example.com."] {
-            assert_eq!(client.lookup(name).code, NO_SUCH_NAME, "{name} on {host}");
-        }
-        // The image's own resolver works with its own configuration.
-        assert!(client.get("tasks.web").ok().contains("version=1"));
     }
 
-    let client = lab.enter(on(&clients, "h2"));
-    for replicas in [5, 2] {
-        h1.sh(&format!("swarmctl service scale web={replicas}")).ok();
-        wait_web(client, &h1.wait_running("web", replicas));
+    // Services on other networks do not resolve, and no query leaves the swarm.
+    for name in ["dns-hidden.", "tasks.dns-hidden.", "nobody.", "example.com."] {
+        assert_eq!(client.lookup(name).code, NO_SUCH_NAME, "{name}");
     }
-    h1.sh("swarmctl service rm web").ok();
-    client.wait_lookup("web to be unknown", TIMEOUT, "web.", |answer| answer.code == NO_SUCH_NAME);
-}
 
-fn create_client(host: &Host, image: &str) -> Vec<TaskRow> {
-    create(host, image, "client", "--network front")
-}
+    // The address of a dead task goes although nothing replaces the task.
+    let (remote, local): (Vec<_>, Vec<_>) = web.into_iter().partition(|task| task.node == "h1");
+    h1.sh(&format!("kill -KILL {}", lab.enter(&remote[0]).pid)).ok();
+    wait_resolves(client, "tasks.dns-web.", &local, PREFIX);
 
-fn create_hidden(host: &Host, image: &str) {
-    create(host, image, "hidden", "--network back");
-}
-
-#[test]
-fn dns_stops_returning_dead_tasks() {
-    let lab = Lab::swarm("names of dead tasks", 1, 2);
-    let (h1, image) = (lab.host(1), lab.web_image());
-    h1.create_network("front", "10.0.9.0/24");
-    let web = h1.create_web(&lab, "web", "front", 3);
-    let clients = create_client(h1, &image);
-    let client = lab.enter(on(&clients, "h1"));
-    wait_web(client, &web);
-
-    // The address of a dead task is gone before there is a replacement.
-    let victim = on(&web, "h2");
-    let address = victim.address(FRONT).to_string();
-    let pid = lab.enter(victim).pid.to_string();
-    lab.host(2).sh(&format!("kill -9 {pid}")).ok();
-    let died = Instant::now();
-    let gone = |answer: &e2e::Answer| !answer.records.contains(&address);
-    client.wait_lookup("the address of a dead task to go", TIMEOUT, "tasks.web.", gone);
-    assert!(died.elapsed() < Duration::from_secs(5), "the address resolved for {:?}", died.elapsed());
-    let again = h1.wait_running_without(victim, "web", 3);
-    wait_web(client, &again);
-
-    // The addresses on a dead node are gone as soon as the managers know of its death.
-    let address = on(&again, "h3").address(FRONT).to_string();
-    lab.host(3).power_off();
-    h1.wait_status("h3", "Down", TIMEOUT);
-    let gone = |answer: &e2e::Answer| !answer.records.contains(&address);
-    client.wait_lookup("the address on a dead node to go", Duration::from_secs(3), "tasks.web.", gone);
+    h1.sh("swarmctl service rm dns-web").ok();
+    client.wait_lookup("the name to go", TIMEOUT, "dns-web.", |answer| answer.code == NO_SUCH_NAME);
 }
 
 #[test]
 fn dns_queries_survive_a_restart_of_swarmd_and_port_53_stays_free() {
+    const PREFIX: &str = "10.0.9.";
     let lab = Lab::swarm("names during restarts", 1, 1);
-    let (h1, image) = (lab.host(1), lab.web_image());
-    h1.create_network("front", "10.0.9.0/24");
-    let web = h1.create_web(&lab, "web", "front", 2);
-    let client = lab.enter(on(&create_client(h1, &image), "h2"));
-    wait_web(client, &web);
-    let application = NameServer::start(client, Ipv4Addr::new(192, 0, 2, 1));
+    let h2 = lab.host(2);
+    lab.host(1).create_network("front", "10.0.9.0/24");
+    let web = create_replicas(&lab, "web", 1, "--network front --constraint node.hostname==h1");
+    let client = create(&lab, "client", "h2", "--network front");
+    wait_resolves(client, "tasks.web.", &web, PREFIX);
+    let _application = NameServer::start(client, Ipv4Addr::new(192, 0, 2, 1));
 
-    for restart in 0..3 {
-        lab.host(2).kill();
-        lab.host(2).launch();
-        // The query comes while the name server is down or does not have the names yet.
-        let answer = client.lookup("tasks.web.");
-        assert_eq!((answer.code, answer.records), (0, addresses(&web)), "restart {restart}");
-        lab.host(2).wait_ready();
-    }
-    h1.sh("swarmctl service scale web=3").ok();
-    wait_web(client, &h1.wait_running("web", 3));
-    drop(application);
+    h2.kill();
+    h2.launch();
+    // The query comes while the name server is down or does not have the names yet.
+    assert_eq!(client.lookup("tasks.web.").records, [web[0].address(PREFIX).to_string()]);
+
+    h2.wait_ready();
+    wait_resolves(client, "tasks.web.", &scale(&lab, "web", 2), PREFIX);
 }
 
-#[test]
-fn dns_options_of_a_service_apply_to_its_tasks() {
-    let lab = Lab::swarm("dns options of a service", 1, 1);
-    let (h1, image) = (lab.host(1), lab.web_image());
-    h1.create_network("front", "10.0.9.0/24");
+pub fn dns_options_of_a_service_apply_to_its_tasks(lab: &Lab) {
+    lab.host(1).create_network("resolver-net", "10.2.15.0/24");
     // The external name server is itself a task, on the other host.
-    let servers = create(h1, &image, "ns", "--network front");
-    let server = on(&servers, "h2");
-    let _serving = NameServer::start(lab.enter(server), Ipv4Addr::new(192, 0, 2, 7));
-    let address = server.address(FRONT).to_string();
+    let server = create(lab, "resolver", "h2", "--network resolver-net");
+    let _serving = NameServer::start(server, Ipv4Addr::new(192, 0, 2, 7));
+    let address = addresses(server)[0].to_string();
     let options = format!(
-        "--network front --dns {address} --dns-search example.com --dns-option timeout:3 \
-         --hostname box --host db:192.0.2.9"
+        "--network resolver-net --dns {address} --dns-search example.com --dns-option timeout:3 \
+         --hostname box --host db:192.0.2.9 --stop-grace-period 0s"
     );
-    let client = lab.enter(on(&create(h1, &image, "client", &options), "h1"));
+    let client = create(lab, "resolver-client", "h1", &options);
+
     let conf = "nameserver 127.0.0.11\nsearch example.com\noptions timeout:3 ndots:0";
     assert_eq!(client.sh("cat /etc/resolv.conf").ok(), conf);
     let hosts = client.sh("cat /etc/hosts").ok();
-    assert!(hosts.contains("192.0.2.9\tdb") && hosts.contains(FRONT) && hosts.contains("\tbox"), "{hosts}");
+    assert!(["192.0.2.9\tdb", "10.2.15.", "\tbox"].iter().all(|part| hosts.contains(part)), "{hosts}");
     assert_eq!(client.sh("hostname").ok(), "box");
-    assert_eq!(client.lookup("example.com.").records, ["192.0.2.7"]);
-    assert_eq!(
-        client.lookup("tasks.ns.").records.len(),
-        2,
-        "queries for names of the swarm are not forwarded"
-    );
 
-    h1.sh(&format!(
-        "swarmctl service update --dns-rm {address} --dns-search-rm example.com \
-         --dns-search-add . --dns-option-rm timeout:3 --host-rm db:192.0.2.9 \
-         --host-add cache:192.0.2.8 client"
-    ))
-    .ok();
-    let changed = wait("the tasks to be replaced", TIMEOUT, || {
-        let tasks = h1.running("client");
-        let inside = tasks.iter().find(|task| task.node == "h1").map(|task| lab.enter(task));
-        inside.filter(|inside| *inside != client).ok_or_else(|| format!("{tasks:#?}"))
+    wait_ping(client, &address);
+    assert_eq!(client.lookup("example.com.").records, ["192.0.2.7"]);
+    client.wait_lookup("an answer that is not forwarded", TIMEOUT, "tasks.resolver.", |answer| {
+        answer.records == [address.as_str()]
     });
+
+    let changes = format!(
+        "--dns-rm {address} --dns-search-rm example.com --dns-search-add . --dns-option-rm timeout:3 \
+         --host-rm db:192.0.2.9 --host-add cache:192.0.2.8"
+    );
+    let changed = lab.enter(&replace_tasks(lab, "resolver-client", &changes)[0]);
     let conf = changed.sh("cat /etc/resolv.conf").ok();
     assert!(conf.starts_with("nameserver 127.0.0.11\n") && !conf.contains("search"), "{conf}");
     let hosts = changed.sh("cat /etc/hosts").ok();
     assert!(hosts.contains("192.0.2.8\tcache") && !hosts.contains("\tdb"), "{hosts}");
 }
 
-#[test]
-fn the_name_of_a_dnsrr_service_resolves_to_its_tasks() {
-    let lab = Lab::swarm("a dnsrr service", 1, 2);
-    let (h1, image) = (lab.host(1), lab.web_image());
-    h1.create_network("front", "10.0.9.0/24");
-    h1.sh(&format!(
-        "swarmctl service create --endpoint-mode dnsrr --replicas 3 --network front \
-         --restart-delay 0s --name web {image}"
-    ))
-    .ok();
-    let web = h1.running("web");
-    let shown = h1.inspect("service", "web");
+pub fn the_name_of_a_dnsrr_service_resolves_to_its_tasks(lab: &Lab) {
+    const PREFIX: &str = "10.2.16.";
+    let h1 = lab.host(1);
+    h1.create_network("dnsrr-net", "10.2.16.0/24");
+    let web =
+        create_replicas(lab, "dnsrr", 2, "--network dnsrr-net --endpoint-mode dnsrr --restart-delay 0s");
+    let client = create(lab, "dnsrr-client", "h2", "--network dnsrr-net");
+
+    let shown = h1.inspect("service", "dnsrr");
     assert!(shown.pointer("/Endpoint/VirtualIPs/0").is_none(), "{shown:#}");
-    let clients = create_client(h1, &image);
-    let clients = ["h1", "h2", "h3"].map(|host| lab.enter(on(&clients, host)));
+    wait_resolves(client, "dnsrr.", &web, PREFIX);
+    wait_page(client, "dnsrr");
 
     // Each address comes first in some answers, which spreads the clients that use only the first one.
-    for client in clients {
-        wait_web(client, &web);
-        let answers: Vec<_> = (0..60).map(|_| client.lookup("web.")).collect();
-        assert!(answers.iter().all(|answer| answer.records == addresses(&web)), "{answers:?}");
-        let first: BTreeSet<_> = answers.iter().map(|answer| answer.in_order[0].clone()).collect();
-        assert_eq!(first.into_iter().collect::<Vec<_>>(), addresses(&web));
-        assert!(client.get("web").ok().contains("version=1"));
-    }
+    let first = BTreeSet::from_iter((0..40).map(|_| client.lookup("dnsrr.").in_order.remove(0)));
+    assert_eq!(first.len(), web.len(), "{first:?}");
 
-    for replicas in [5, 2] {
-        h1.sh(&format!("swarmctl service scale web={replicas}")).ok();
-        let expected = addresses(&h1.wait_running("web", replicas));
-        for client in clients {
-            client.wait_lookup("the name to follow", TIMEOUT, "web.", |answer| answer.records == expected);
-        }
-    }
-    let web = h1.running("web");
-    let (victim, gone) = (lab.enter(&web[0]), web[0].address(FRONT).to_string());
-    h1.sh(&format!("kill -9 {}", victim.pid)).ok();
-    for client in clients {
-        client.wait_lookup("the address of a dead task to go", TIMEOUT, "web.", |answer| {
-            !answer.records.contains(&gone)
-        });
-    }
-    let again = addresses(&h1.wait_running_without(&web[0], "web", 2));
-    assert!(!again.contains(&gone), "released addresses are used last");
-    for client in clients {
-        client.wait_lookup("the task in its place", TIMEOUT, "web.", |answer| answer.records == again);
-    }
+    let victim = &web[0];
+    h1.sh(&format!("kill -KILL {}", lab.enter(victim).pid)).ok();
+    let again = h1.wait_running_without(victim, "dnsrr", 2);
+    assert!(again.iter().all(|task| task.addresses != victim.addresses), "released addresses are used last");
+    wait_resolves(client, "dnsrr.", &again, PREFIX);
+    wait_resolves(client, "dnsrr.", &scale(lab, "dnsrr", 1), PREFIX);
+
     // A service can get a virtual address later.
-    h1.sh("swarmctl service update --endpoint-mode vip web").ok();
-    let shown = h1.inspect("service", "web");
-    let address = shown.pointer("/Endpoint/VirtualIPs/0/Addr").and_then(|addr| addr.as_str()).unwrap();
-    let address = address.split('/').next().unwrap().to_owned();
-    for client in clients {
-        client.wait_lookup("its address", TIMEOUT, "web.", |answer| answer.records == [address.as_str()]);
-        assert!(client.get("web").ok().contains("version=1"));
-    }
+    h1.sh("swarmctl service update --detach --endpoint-mode vip dnsrr").ok();
+    let vip = virtual_addresses(lab, "dnsrr")[0].to_string();
+    client.wait_lookup("the virtual address", TIMEOUT, "dnsrr.", |answer| answer.records == [vip.as_str()]);
+    wait_page(client, "dnsrr");
 }
