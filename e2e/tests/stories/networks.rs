@@ -1,7 +1,7 @@
 //! Overlay networks, service discovery and published ports, and the networks of the hosts below them.
 
 pub mod addresses;
-mod encryption;
+pub mod encryption;
 mod firewalls;
 mod ipv6_egress;
 pub mod load_balancing;

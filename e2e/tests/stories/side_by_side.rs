@@ -9,7 +9,7 @@ use e2e::Lab;
 
 use crate::clients::{bad_input, commands, engine_api};
 use crate::networks::published_ports::{self, host_mode, mesh};
-use crate::networks::{addresses, load_balancing, names, overlay_basics};
+use crate::networks::{addresses, encryption, load_balancing, names, overlay_basics};
 use crate::services::{everyday, jobs, placement, reach, registry, secrets, tasks, text, volumes};
 use crate::stacks::{deploys, docker_client, failures, images, machines, order};
 
@@ -96,6 +96,7 @@ group! {
     addresses::a_service_of_one_replica_gets_the_addresses_that_it_requests,
     addresses::tasks_in_all_subnets_of_a_network_reach_each_other,
     addresses::tasks_on_two_hosts_reach_each_other_by_ipv4_and_ipv6,
+    encryption::tasks_of_encrypted_networks_run_or_report_what_the_kernel_lacks,
     load_balancing::virtual_addresses_of_both_families_lead_to_all_current_tasks,
     names::dns_options_of_a_service_apply_to_its_tasks,
     names::tasks_resolve_all_names_of_each_other_across_hosts,

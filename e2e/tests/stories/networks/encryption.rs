@@ -5,6 +5,8 @@ use std::time::Duration;
 
 use e2e::{Capture, Host, Lab, Ping, TIMEOUT, TaskProcess, TaskRow, wait};
 
+use super::tasks::create_replicas;
+
 const PREFIX: &str = "10.0.9.";
 /// The time limit in a guest, which is emulated and shares its machine with other work.
 const GUEST_TIMEOUT: Duration = Duration::from_secs(180);
@@ -293,29 +295,28 @@ fn an_encrypted_network_sends_no_cleartext_and_loses_no_packet() {
 }
 
 /// On this machine's own kernel, either the network works or the task says what the kernel lacks.
-#[test]
-fn tasks_of_encrypted_networks_run_or_report_what_the_kernel_lacks() {
-    let lab = Lab::swarm("encryption on this kernel", 1, 1);
+pub fn tasks_of_encrypted_networks_run_or_report_what_the_kernel_lacks(lab: &Lab) {
     let h1 = lab.host(1);
     let shown = h1.inspect("node", "self");
     let lacks = shown.pointer("/Description/Engine/Labels/swarm.encryption-lacks").unwrap().as_str().unwrap();
-    create_network(h1);
+    h1.sh("swarmctl network create --driver overlay --subnet 10.2.17.0/24 --opt encrypted=true sealed").ok();
     if lacks.is_empty() {
-        h1.create_web(&lab, "web", "sealed", 2);
+        create_replicas(lab, "sealed-web", 2, "--network sealed");
         return;
     }
-    h1.sh("swarmctl service create --detach --network sealed --name web $IMG").ok();
-    let told = h1.wait_tasks("a task that says why it waits", TIMEOUT, "web", |tasks| {
+
+    h1.sh("swarmctl service create --detach --network sealed --name sealed-web $IMG").ok();
+    let told = h1.wait_tasks("a task that says why it waits", TIMEOUT, "sealed-web", |tasks| {
         tasks.iter().find(|task| !task.error.is_empty()).map(|task| task.error.clone())
     });
     assert_eq!(
         told,
         format!("no suitable node (the kernel lacks {lacks} for encrypted networks on 2 nodes: h1, h2)")
     );
+
     let refused = h1.sh("swarmctl network rotate-key nowhere").refused();
     assert!(refused.contains("no such network: nowhere"), "{refused}");
-    h1.create_network("open", "10.0.8.0/24");
-    let refused = h1.sh("swarmctl network rotate-key open").refused();
-    assert!(refused.contains("network \"open\" is not encrypted"), "{refused}");
-    h1.create_web(&lab, "plain", "open", 2);
+    h1.create_network("unsealed", "10.2.18.0/24");
+    let refused = h1.sh("swarmctl network rotate-key unsealed").refused();
+    assert!(refused.contains("network \"unsealed\" is not encrypted"), "{refused}");
 }

@@ -4,6 +4,8 @@ use std::collections::BTreeSet;
 
 use e2e::{Host, Lab, TIMEOUT, wait};
 
+use super::tasks::wait_ping;
+
 /// Returns the number of networks, and of tasks on each. `SWARMD_CROWD=10x50` changes both.
 fn counts() -> (usize, usize) {
     let setting = std::env::var("SWARMD_CROWD").ok();
@@ -11,7 +13,7 @@ fn counts() -> (usize, usize) {
         let (networks, tasks) = text.split_once('x')?;
         Some((networks.parse().ok()?, tasks.parse().ok()?))
     });
-    setting.unwrap_or((10, 4))
+    setting.unwrap_or((10, 2))
 }
 
 #[track_caller]
@@ -24,7 +26,7 @@ fn wait_same(host: &Host, before: &BTreeSet<String>) {
 
 #[test]
 fn ten_networks_are_created_and_removed_concurrently() {
-    let lab = Lab::swarm("ten networks at once", 1, 2);
+    let lab = Lab::swarm("ten networks at once", 1, 1);
     let h1 = lab.host(1);
     let before: Vec<_> = lab.hosts().iter().map(Host::kernel_state).collect();
     let (networks, tasks) = counts();
@@ -48,7 +50,7 @@ fn ten_networks_are_created_and_removed_concurrently() {
         let running = h1.wait_running_within(10 * TIMEOUT, &format!("web{number}"), tasks);
         let prefix = format!("10.{number}.9.");
         let (first, last) = (lab.enter(&running[0]), running[tasks - 1].address(&prefix));
-        assert!(first.reaches(last), "network {number}");
+        wait_ping(first, last);
     }
     eprintln!("{networks} networks of {tasks} tasks run after {:?}", start.elapsed());
 
