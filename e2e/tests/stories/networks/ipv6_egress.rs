@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use e2e::{Lab, TaskProcess, netns};
 
-use super::tasks::{create, launch_observed, metrics, wait_until};
+use super::tasks::{create, launch_observed, metrics, replace_tasks, wait_until};
 
 const OUTSIDE: &str = "[2001:db8:99::1]:9000";
 
@@ -56,8 +56,7 @@ fn tasks_follow_their_host_from_ipv4_to_both_families_and_to_ipv6_alone() {
     wait_until("IPv4 to fail at once, each time", || {
         (0..20).all(|_| connect(web, "192.0.2.1:80") == Err(ErrorKind::ConnectionRefused))
     });
-    host.sh("swarmctl service update --force web").ok();
-    let web = lab.enter(&host.wait_running("web", 1)[0]);
+    let web = lab.enter(&replace_tasks(&lab, "web", "--force")[0]);
     wait_until("a new task to have IPv6", || connect(web, OUTSIDE).is_ok());
 
     host.sh("swarmctl service rm web limited").ok();

@@ -44,8 +44,9 @@ fn one_line_serves_a_name_on_every_node() {
 
     let program = h2.in_netns(|| TcpListener::bind("0.0.0.0:443")).unwrap();
     h1.sh("swarmctl network create -d overlay back
-           swarmctl service create --name wiki --network back --route Wiki.Internal:80,log $IMG")
+           swarmctl service create -d --name wiki --network back --route Wiki.Internal:80,log $IMG")
         .ok();
+    h1.wait_running("wiki", 1);
     wait_output("443/tcp is in use by stories", || h1.sh("swarmctl route ls"));
     drop(program);
 
@@ -61,10 +62,10 @@ fn one_line_serves_a_name_on_every_node() {
     h2.sh(&format!("grep Uid /proc/{}/status", wait_proxies(h2, 1)[0])).prints("65534\t65534\t65534");
     wait_output(r#""service":"wiki""#, || proxy_log(h2, "logs/access.log"));
 
-    h1.sh("swarmctl service scale wiki=0; swarmctl node update --label-add swarm.ingress=false h2").ok();
+    h1.sh("swarmctl service scale -d wiki=0; swarmctl node update --label-add swarm.ingress=false h2").ok();
     wait_output("The service has no ready task", || curl(&lab, h1, "https://wiki.internal"));
     wait_proxies(h2, 0);
-    h1.sh("swarmctl service update --route-rm wiki.internal --route-rm '*.wiki.internal/a' wiki").ok();
+    h1.sh("swarmctl service update -d --route-rm wiki.internal --route-rm '*.wiki.internal/a' wiki").ok();
     wait_proxies(h1, 0);
 }
 

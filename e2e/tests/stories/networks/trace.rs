@@ -6,6 +6,8 @@ use std::net::Ipv4Addr;
 use e2e::{Host, Lab, TIMEOUT, TaskRow, wait};
 use serde_json::Value;
 
+use super::tasks::create;
+
 /// A lab with a client on h1 and a server on h2.
 struct Setup {
     lab: Lab,
@@ -227,7 +229,7 @@ fn take_interfaces_down(setup: &Setup) {
 fn trace_mistakes(setup: &Setup) {
     let h1 = setup.lab.host(1);
     h1.create_network("other", "10.0.8.0/24");
-    h1.create_web(&setup.lab, "db", "other", 1);
+    create(&setup.lab, "db", "h1", "--network other");
     setup.assert_fault(
         "db",
         "network",

@@ -3,7 +3,7 @@
 use e2e::{Background, Host, Lab, TIMEOUT, wait};
 use serde_json::json;
 
-use super::{curl, wait_output};
+use super::{curl, wait_output, wait_proxies};
 
 struct Ca<'a> {
     lab: &'a Lab,
@@ -56,7 +56,8 @@ fn serial(lab: &Lab, entry: &Host) -> Result<String, String> {
 fn a_certificate_is_issued_and_renewed_once_the_ca_is_up() {
     let lab = Lab::swarm("acme", 1, 1);
     let (h1, ca) = (lab.host(1), Ca::new(&lab));
-    h1.sh("swarmctl service create --name shop --route shop.example.com:80 $IMG 2>&1").prints("--acme-email");
+    h1.sh("swarmctl service create -d --name shop --route shop.example.com:80 $IMG 2>&1")
+        .prints("--acme-email");
     h1.sh("swarmctl swarm update --acme-email ops").fails("--acme-email");
     h1.sh("swarmctl swarm update --acme-email ops@example.com").ok();
     wait_output("cannot reach the CA", || h1.sh("swarmctl route ls"));
@@ -75,7 +76,9 @@ fn the_next_leader_finishes_the_same_order() {
     let lab = Lab::swarm("acme without the leader", 3, 1);
     let (h1, ca) = (lab.host(1), Ca::new(&lab));
     let _pebble = ca.start(3600);
-    h1.sh("swarmctl service create --name shop --route shop.example.com:80 $IMG").ok();
+    h1.sh("swarmctl service create -d --name shop --route shop.example.com:80 $IMG").ok();
+    h1.wait_running("shop", 1);
+    wait_proxies(ca.host, 1);
     let leader = h1.nodes().into_iter().find(|node| node.manager_status == "Leader").unwrap();
     let leader = lab.host_named(&leader.hostname);
 

@@ -3,19 +3,28 @@
 use e2e::{Lab, Load, TIMEOUT};
 
 use super::{curl, wait_output, wait_proxies};
+use crate::networks::tasks::{replace_tasks, scale};
 
 #[test]
 fn no_request_is_lost() {
     let lab = Lab::swarm("routes under load", 1, 2);
     let (h1, h2, h3) = (lab.host(1), lab.host(2), lab.host(3));
     let image = lab.graceful_image();
-    h1.sh(&format!("swarmctl service create --name web --stop-grace-period 1s --route service:80,tls=none {image}:1 /bin/graceful")).ok();
+    h1.sh(&format!(
+        "swarmctl service create -d --name web --stop-grace-period 1s --route service:80,tls=none \
+         {image}:1 /bin/graceful"
+    ))
+    .ok();
+    h1.wait_running("web", 1);
     wait_output("version=1", || curl(&lab, h2, "http://service"));
     let load = Load::with_timeout(TIMEOUT, &[(lab.bridge_netns(), (h2.addr(), 80).into())]);
 
     // The only task stops before its replacement starts.
-    h1.sh(&format!("swarmctl service update --update-monitor 1s --image {image}:2 web")).ok();
-    h1.sh("swarmctl service scale web=3; swarmctl node update --availability drain h1").ok();
+    replace_tasks(&lab, "web", &format!("--image {image}:2"));
+    for task in scale(&lab, "web", 3) {
+        wait_output(&task.id[..12], || curl(&lab, h2, "http://service"));
+    }
+    h1.sh("swarmctl node update --availability drain h1").ok();
     h1.wait_tasks("h1 to be empty", TIMEOUT, "web", |tasks| {
         (tasks.iter().filter(|task| task.running() && task.node != "h1").count() == 3).then_some(())
     });
