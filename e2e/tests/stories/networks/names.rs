@@ -83,6 +83,10 @@ fn dns_queries_survive_a_restart_of_swarmd_and_port_53_stays_free() {
     wait_resolves(client, "tasks.web.", &web, PREFIX);
     let _application = NameServer::start(client, Ipv4Addr::new(192, 0, 2, 1));
 
+    // A clean stop saves the names, so the answer does not depend on how soon the node has a session again.
+    assert!(h2.terminate().success());
+    h2.start();
+
     h2.kill();
     h2.launch();
     // The query comes while the name server is down or does not have the names yet.
