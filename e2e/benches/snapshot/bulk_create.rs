@@ -1,7 +1,7 @@
 //! Creates many objects and measures the rate and the longest pauses.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use tokio::runtime::Runtime;
@@ -30,15 +30,13 @@ impl BulkCreate {
         members: &Members,
         objects: usize,
         clients: usize,
-        building: impl Fn() -> bool + Sync,
+        building: impl Fn() -> bool,
     ) -> Self {
         let begun = Instant::now();
-        let over = AtomicBool::new(false);
         let (answers, intervals) = std::thread::scope(|scope| {
-            let watcher = scope.spawn(|| intervals(&building, &over));
-            let answers = runtime.block_on(create_all(members, objects, clients));
-            over.store(true, Ordering::Relaxed);
-            (answers, watcher.join().unwrap_or_default())
+            let writers = scope.spawn(|| runtime.block_on(create_all(members, objects, clients)));
+            let intervals = intervals(building, || writers.is_finished());
+            (writers.join().unwrap_or_else(|cause| std::panic::resume_unwind(cause)), intervals)
         });
         Self::of(begun, &answers, &intervals)
     }
@@ -68,10 +66,10 @@ impl BulkCreate {
     }
 }
 
-/// Returns the intervals in which `building` was true, until `over` is set.
-fn intervals(building: impl Fn() -> bool, over: &AtomicBool) -> Vec<(Instant, Instant)> {
+/// Returns the intervals in which `building` was true, until `is_over`.
+fn intervals(building: impl Fn() -> bool, is_over: impl Fn() -> bool) -> Vec<(Instant, Instant)> {
     let (mut intervals, mut since) = (Vec::new(), None);
-    while !over.load(Ordering::Relaxed) {
+    while !is_over() {
         match (building(), since) {
             (true, None) => since = Some(Instant::now()),
             (false, Some(from)) => {
