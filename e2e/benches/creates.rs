@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use e2e::bench::etcd::Etcd;
-use e2e::bench::{Table, median};
+use e2e::bench::{Table, figure, median};
 use e2e::docker::DockerSwarm;
 use e2e::{Host, Lab, wait};
 use tokio::runtime::Runtime;
@@ -20,8 +20,11 @@ use tokio::task::JoinSet;
 use writers::{Connection, Members};
 
 const SPAN: Duration = Duration::from_millis(500);
-/// 20 rounds stay below the limit of 131,072 configs in a swarm.
 const ROUNDS: usize = 20;
+/// With more rounds of many clients, a fast machine would reach the limit of configs in a swarm.
+const ROUNDS_OF_MANY_CLIENTS: usize = 12;
+/// Docker is so far behind that a few rounds tell.
+const ROUNDS_OF_DOCKER: usize = 5;
 /// A turn ends early once this many objects were created.
 const MOST: usize = 4_000;
 const CLIENTS: [usize; 3] = [1, 32, 256];
@@ -55,7 +58,7 @@ fn main() {
                 turns.reverse();
             }
             for (side, figures) in turns {
-                if side.name != "docker" || clients <= MOST_OF_DOCKER {
+                if round < rounds(side, clients) {
                     figures[at].push(runtime.block_on(measure(side, round, clients)));
                 }
             }
@@ -64,25 +67,43 @@ fn main() {
     // Otherwise the audit at the end of the lab would ask the daemons for every object.
     our_lab.hosts().iter().for_each(Host::kill);
 
-    let [ours, etcd, docker] = figures;
-    report("etcd", &ours, &etcd);
-    report("docker", &ours, &docker);
+    report(&figures);
 }
 
-fn report(name: &str, ours: &[Vec<Figures>], theirs: &[Vec<Figures>]) {
-    let table = Table::with_title(&format!("creates, 3 managers (median of {ROUNDS} turns)"), name);
-    for (clients, (ours, theirs)) in CLIENTS.into_iter().zip(ours.iter().zip(theirs)) {
-        if theirs.is_empty() {
-            continue;
-        }
-        let row = |what: &str, unit: &str, figure: fn(&Figures) -> f64| {
-            let of = |runs: &[Figures]| median(runs.iter().map(figure).collect());
-            table.compare(what, unit, of(ours), of(theirs));
-        };
-        row(&format!("{clients} clients: created"), "/s", |figures| figures.per_second);
-        row("  median", "ms", |figures| figures.median_ms);
-        row("  99th percentile", "ms", |figures| figures.percentile_99_ms);
-        row("  CPU time of all members", "ms", |figures| figures.cpu_ms);
+fn rounds(side: &Members, clients: usize) -> usize {
+    match (side.name, clients) {
+        ("docker", ..=MOST_OF_DOCKER) => ROUNDS_OF_DOCKER,
+        ("docker", _) => 0,
+        (_, 1) => ROUNDS,
+        _ => ROUNDS_OF_MANY_CLIENTS,
+    }
+}
+
+fn report([ours, etcd, docker]: &[[Vec<Figures>; 3]; 3]) {
+    let cell = |turns: &[Figures], unit: &str, value: fn(&Figures) -> f64| match turns {
+        [] => String::new(),
+        _ => figure(median(turns.iter().map(value).collect()), unit),
+    };
+
+    let costs = Table::with_columns("CPU time of all members per object", &["swarmd", "etcd", "Docker"]);
+    for (at, clients) in CLIENTS.into_iter().enumerate() {
+        let cells = [ours, etcd, docker].map(|side| cell(&side[at], "ms", |turn| turn.cpu_ms));
+        costs.row(&format!("clients: {clients}"), &cells);
+    }
+
+    let columns = ["swarmd", "etcd", "ratio", "Docker", "swarmd's latency", "99th percentile"];
+    let rates = Table::with_columns("clients", &columns);
+    for (at, clients) in CLIENTS.into_iter().enumerate() {
+        let ratios = ours[at].iter().zip(&etcd[at]).map(|(ours, etcd)| ours.per_second / etcd.per_second);
+        let cells = [
+            cell(&ours[at], "/s", |turn| turn.per_second),
+            cell(&etcd[at], "/s", |turn| turn.per_second),
+            format!("{:.2}", median(ratios.collect())),
+            cell(&docker[at], "/s", |turn| turn.per_second),
+            cell(&ours[at], "ms", |turn| turn.median_ms),
+            cell(&ours[at], "ms", |turn| turn.percentile_99_ms),
+        ];
+        rates.row(&clients.to_string(), &cells);
     }
 }
 

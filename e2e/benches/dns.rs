@@ -5,15 +5,15 @@
 
 use std::time::Duration;
 
-use e2e::bench::{RUNS, Table, median};
+use e2e::bench::{RUNS, Table, figure, median};
 use e2e::dns::{QueryRate, measure};
 use e2e::docker::DockerSwarm;
 use e2e::{Lab, Orchestrator, Swarmd};
 
-const PERIOD: Duration = Duration::from_secs(2);
+const PERIOD: Duration = Duration::from_millis(500);
 const CLIENTS: [usize; 2] = [1, 16];
-/// The services to query, with their number of addresses.
-const NAMES: [(&str, usize); 2] = [("one", 1), ("ten", 10)];
+/// The number of addresses in each answer.
+const REPLICAS: usize = 10;
 
 fn main() {
     let (our_lab, their_lab) = (Lab::swarm("bench dns", 1, 0), Lab::new("bench dns, docker", 1));
@@ -21,31 +21,29 @@ fn main() {
     let sides = [&ours as &dyn Orchestrator, &theirs];
     for side in sides {
         side.create_network("net", "10.0.40.0/24");
-        for (name, replicas) in NAMES {
-            side.create(name, "net", replicas);
-            side.wait_running(name, replicas);
-        }
+        side.create("web", "net", REPLICAS);
+        side.wait_running("web", REPLICAS);
     }
-    let table = Table::new("names answered to one task", theirs.name());
-    for (name, replicas) in NAMES {
-        for clients in CLIENTS {
-            let mut rates: [Vec<QueryRate>; 2] = [vec![], vec![]];
-            for _ in 0..RUNS {
-                for (at, side) in sides.into_iter().enumerate() {
-                    let (inside, _) = side.endpoints("one")[0];
-                    rates[at].push(measure(inside, &format!("tasks.{name}."), clients, PERIOD));
-                }
-            }
-            let of =
-                |at: usize, figure: fn(&QueryRate) -> f64| median(rates[at].iter().map(figure).collect());
-            let what = format!("{replicas} addresses, {clients} clients");
-            table.compare(
-                &format!("{what}: per second"),
-                "",
-                of(0, |p| p.per_second),
-                of(1, |p| p.per_second),
-            );
-            table.compare(&format!("{what}: p99"), "ms", of(0, |p| p.p99_ms), of(1, |p| p.p99_ms));
-        }
+    let tasks = sides.map(|side| side.endpoints("web")[0].0);
+
+    let columns = ["swarmd", "Docker", "ratio", "99th percentile, swarmd", "99th percentile, Docker"];
+    let table = Table::with_columns("clients", &columns);
+    for clients in CLIENTS {
+        let round = |_| tasks.map(|task| measure(task, "tasks.web.", clients, PERIOD));
+        let rounds = Vec::from_iter((0..RUNS).map(round));
+        let medians = |value: fn(&QueryRate) -> f64| {
+            [0, 1].map(|side| median(rounds.iter().map(|round| value(&round[side])).collect()))
+        };
+
+        let [our_rate, their_rate] = medians(|rate| rate.per_second);
+        let [our_latency, their_latency] = medians(|rate| rate.p99_ms);
+        let cells = [
+            figure(our_rate, "/s"),
+            figure(their_rate, "/s"),
+            format!("{:.2}", our_rate / their_rate),
+            figure(our_latency, "ms"),
+            figure(their_latency, "ms"),
+        ];
+        table.row(&clients.to_string(), &cells);
     }
 }

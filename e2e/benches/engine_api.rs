@@ -12,11 +12,11 @@ use e2e::{Lab, TIMEOUT, run, wait};
 use serde_json::{Value, json};
 
 const NETWORKS: usize = 32;
-const CONTAINERS: usize = 100;
+const CONTAINERS: usize = 20;
 /// The number of clients that start and remove the containers.
 const CLIENTS: usize = 4;
 /// The number of commands in one figure.
-const COMMANDS: usize = 10;
+const COMMANDS: usize = 5;
 
 struct Side {
     socket: PathBuf,
@@ -124,7 +124,7 @@ fn main() {
     let client = clients().pop().expect("there is a client");
     let sides = [ours.docker_socket(), theirs.socket_path().into()];
     let sides = sides.map(|socket| Side { socket, image: lab.web_image(), client: client.clone() });
-    let table = Table::new("Engine API, one host", "Docker");
+    let table = Table::new("request", "Docker");
     let compare = |what: &str, unit: &str, measure: &dyn Fn(&Side) -> f64| {
         let turns = Vec::from_iter((0..RUNS).map(|_| sides.each_ref().map(measure)));
         let [our, their] = [0, 1].map(|at| median(turns.iter().map(|turn| turn[at]).collect()));
@@ -134,28 +134,27 @@ fn main() {
     for (side, name) in sides.iter().flat_map(|side| [(side, "client"), (side, "server")]) {
         side.docker(&format!("run --detach --name {name} IMG sleep 100000"));
     }
-    compare("docker run --rm true", "ms", &|side| side.milliseconds_of("run --rm IMG true"));
-    compare("docker exec true", "ms", &|side| side.milliseconds_of("exec client true"));
-    compare(&format!("{CONTAINERS} containers started and removed"), "s", &Side::start_and_remove_containers);
+    compare("`docker run --rm` of `true`", "ms", &|side| side.milliseconds_of("run --rm IMG true"));
+    compare("`docker exec` of `true`", "ms", &|side| side.milliseconds_of("exec client true"));
+    let what = format!("{CONTAINERS} containers started and removed, by {CLIENTS} clients");
+    compare(&what, "s", &Side::start_and_remove_containers);
     let ends = sides.each_ref().map(|side| (side.network_of("client").0, side.network_of("server")));
     let streams = ends.each_ref().map(|(client, (server, to))| Stream {
         client,
         server,
         to: (*to, iperf::PORT).into(),
     });
-    let gigabits = iperf::gigabits_in_turns(&streams);
-    table.compare("one stream on a bridge", "Gbit/s", gigabits[0], gigabits[1]);
+    let gigabits = iperf::gigabits_in_turns(&streams, iperf::TURNS);
+    table.compare("one TCP stream between containers on a bridge", "Gbit/s", gigabits[0], gigabits[1]);
 
     for (side, host) in sides.iter().zip(lab.hosts()) {
         side.docker("rm --force client server");
         side.docker(&format!("swarm init --advertise-addr {}", host.addr()));
     }
-    for (driver, clients) in [("bridge", 1), ("bridge", 32), ("overlay", 1), ("overlay", 32)] {
-        let what = format!("{driver} networks created, {clients} at a time");
-        compare(&what, "/s", &|side| side.networks_per_second(driver, clients));
-    }
+    compare("bridge networks created, by 1 client", "/s", &|side| side.networks_per_second("bridge", 1));
+    compare("overlay networks created, by 32 clients", "/s", &|side| side.networks_per_second("overlay", 32));
 
     sides.iter().for_each(Side::create_services);
-    compare("GET /services, 500", "ms", &|side| side.milliseconds_to_get("/services"));
-    compare("GET /tasks, 5,000", "ms", &|side| side.milliseconds_to_get("/tasks"));
+    compare("`GET /services` with 500 services", "ms", &|side| side.milliseconds_to_get("/services"));
+    compare("`GET /tasks` with 5,000 tasks", "ms", &|side| side.milliseconds_to_get("/tasks"));
 }

@@ -3,39 +3,41 @@
 
 use std::time::{Duration, Instant};
 
-use e2e::bench::{RUNS, Table, median};
+use e2e::bench::{RUNS, SLOW_RUNS, Table, is_study, median};
 use e2e::docker::DockerSwarm;
 use e2e::{Host, Lab, Orchestrator, Swarmd, wait_precisely};
 
 const TIMEOUT: Duration = Duration::from_secs(120);
 
 const LOSSES: [&str; 4] = [
-    "worker loses power to its task runs elsewhere",
-    "worker's link is cut to its task runs elsewhere",
-    "leader loses power to a write is taken",
-    "leader loses power to its tasks run elsewhere",
+    "a worker loses power, its task runs elsewhere",
+    "a worker's link is cut, its task runs elsewhere",
+    "the leader loses power, another manager accepts a write",
+    "the leader loses power, its tasks run elsewhere",
 ];
 
 /// Three managers and two workers, each with one task.
 const HOSTS: u8 = 5;
 
 fn main() {
-    let (mut ours, mut theirs) = (Vec::new(), Vec::new());
-    for _ in 0..RUNS {
-        // Each run needs new swarms, because it loses three machines.
-        ours.push(lose_machines(&Swarmd(&Lab::swarm("bench failover", 3, HOSTS - 3))));
-        theirs.push(lose_machines(&DockerSwarm::form(&Lab::new("bench failover, docker", HOSTS), 3)));
-    }
-    let table = Table::new("failover, 3 managers and 2 workers", "docker");
+    // Each run needs a new swarm, because it loses three machines.
+    let our_run = |_| lose_machines(&Swarmd(&Lab::swarm("bench failover", 3, HOSTS - 3)));
+    let their_run = |_| lose_machines(&DockerSwarm::form(&Lab::new("bench failover, docker", HOSTS), 3));
+    let ours = Vec::from_iter((0..RUNS).map(our_run));
+    let theirs = Vec::from_iter((0..SLOW_RUNS).map(their_run));
+
+    let table = Table::new("failure and recovery", "Docker");
     for (index, what) in LOSSES.into_iter().enumerate() {
         let [ours, theirs] = [&ours, &theirs].map(|runs| median(runs.iter().map(|run| run[index]).collect()));
         table.compare(what, "s", ours, theirs);
     }
-    table.single("the longest of all these", "s", ours.into_iter().flatten().fold(0.0, f64::max));
-    let killed = replaced_during(Host::kill, Duration::from_secs(10), Host::start);
-    table.single("daemon killed, back after 10 s: replaced", "tasks", killed);
-    let starved = replaced_during(Host::freeze, Duration::from_secs(30), Host::resume);
-    table.single("daemon gets no CPU for 30 s: replaced", "tasks", starved);
+
+    if is_study() {
+        let killed = replaced_during(Host::kill, Duration::from_secs(10), Host::start);
+        table.single("daemon killed, back after 10 s: replaced", "tasks", killed);
+        let starved = replaced_during(Host::freeze, Duration::from_secs(30), Host::resume);
+        table.single("daemon gets no CPU for 30 s: replaced", "tasks", starved);
+    }
 }
 
 /// Returns the seconds for each of `LOSSES`. All commands go to the second manager, which survives.

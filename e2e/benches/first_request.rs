@@ -26,11 +26,11 @@ fn main() {
             }
         }
     }
-    let table = Table::new("by name across hosts", theirs.name());
+    let table = Table::new("time until", theirs.name());
     let whats = [
-        "service create to first page, host new to the network",
-        "service create to first page, host on the network",
-        "service rm and network rm to no trace",
+        "the first page, from a host that is new to the network",
+        "the first page, from a host that has the network",
+        "no host has a trace, after `service rm` and `network rm`",
     ];
     for (what, [ours, theirs]) in whats.into_iter().zip(figures) {
         table.compare(what, "s", median(ours), median(theirs));

@@ -9,7 +9,7 @@ use std::time::Instant;
 use e2e::bench::iperf::{self, Stream};
 use e2e::bench::poll::{until_answered, until_port_answers};
 use e2e::bench::web::{Server, requests, skip_time_wait};
-use e2e::bench::{RUNS, Table, median};
+use e2e::bench::{RUNS, Table, figure, figure_with_ratio, is_study, median};
 use e2e::{Host, Lab, Orchestrator, Swarmd, TIMEOUT, wait};
 
 /// The ports of nginx: on the host, in the task, and published in host mode and in the mesh. Those of iperf3 are in
@@ -22,6 +22,7 @@ const MESH: u16 = 8003;
 const NGINX: u16 = 8010;
 const HAPROXY: u16 = 8020;
 const MANY_SERVICES: u16 = 1000;
+const STREAM_TURNS_PER_ROUND: usize = 4;
 
 fn stream_port(web: u16) -> u16 {
     if matches!(web, ON_HOST | IN_TASK) { iperf::PORT } else { web + 1000 }
@@ -32,8 +33,6 @@ struct Path {
     client: String,
     server: String,
     to: SocketAddr,
-    /// The index of the path that the ratios refer to.
-    reference: usize,
     /// For each round: requests per second, their median and 99th percentile, new connections per second, and Gbit/s.
     rounds: Vec<[f64; 5]>,
 }
@@ -50,17 +49,14 @@ impl Path {
         self.rounds.push([open.per_second, open.median_us, open.p99_us, new.per_second, gigabits]);
     }
 
-    fn print(&self, reference: &Self) {
-        let figure = |at: usize| median(self.rounds.iter().map(|round| round[at]).collect());
+    fn print(&self, table: &Table, reference: &Self) {
+        let value = |at: usize| median(self.rounds.iter().map(|round| round[at]).collect());
         let rounds = || self.rounds.iter().zip(&reference.rounds);
         let ratio = |at: usize| median(rounds().map(|(own, other)| own[at] / other[at]).collect());
-        let [open, p50, p99, new, stream] = [0, 1, 2, 3, 4].map(figure);
-        let [open_ratio, new_ratio, stream_ratio] = [0, 3, 4].map(ratio);
-        println!(
-            "| {:<36} | {open:>6.0} ({open_ratio:.2}) | {p50:>4.0} us | {p99:>4.0} us | {new:>6.0} ({new_ratio:.2}) \
-             | {stream:>5.1} ({stream_ratio:.2}) |",
-            self.name
-        );
+
+        let rate = |at| figure_with_ratio(value(at), ratio(at));
+        let latency = |at| figure(value(at), "µs");
+        table.row(self.name, &[rate(0), latency(1), latency(2), rate(3), rate(4)]);
     }
 }
 
@@ -72,7 +68,9 @@ fn main() {
     swarm.create_network("net", "10.9.0.0/16");
     swarm.create_on_host("client", "net", 1, 1);
     swarm.wait_running("client", 1);
-    first_answers(&lab, "the first port of the swarm");
+    if is_study() {
+        first_answers(&lab, "the first port of the swarm");
+    }
 
     let publish = |mode, web| {
         [(web, IN_TASK), (stream_port(web), iperf::PORT)]
@@ -80,14 +78,18 @@ fn main() {
     };
     create(&lab, "server", &[publish("host", HOST_MODE), publish("ingress", MESH)].concat().join(" "));
     swarm.wait_running("server", 1);
-    first_answers(&lab, "a further port");
+    if is_study() {
+        first_answers(&lab, "a further port");
+    }
 
     let _servers = [(lab.host(2).netns(), ON_HOST), (swarm.endpoints("server")[0].0.netns(), IN_TASK)]
         .map(|(netns, port)| Server::web(&lab, &netns, port));
     let tasks = ["client", "server"].map(|service| swarm.endpoints(service)[0].0.netns());
     lab.hosts().iter().map(Host::netns).chain(tasks).for_each(|netns| skip_time_wait(&netns));
     compare_paths(&lab);
-    many_services(&lab);
+    if is_study() {
+        many_services(&lab);
+    }
 }
 
 fn at(host: &Host, port: u16) -> SocketAddr {
@@ -131,8 +133,7 @@ fn first_answers(lab: &Lab, what: &str) {
 
 fn compare_paths(lab: &Lab) {
     let [h1, h2, outside] = [1, 2, 4].map(|number| lab.host(number));
-    let (client, _) = Swarmd(lab).endpoints("client")[0];
-    let (server, address) = Swarmd(lab).endpoints("server")[0];
+    let (server, _) = Swarmd(lab).endpoints("server")[0];
     let routes = |port| [(port, at(h2, ON_HOST)), (stream_port(port), at(h2, iperf::PORT))];
     let _proxies = [(h2, 0), (h1, 1)].map(|(host, next)| {
         [
@@ -140,36 +141,38 @@ fn compare_paths(lab: &Lab) {
             Server::haproxy(lab, &host.netns(), &routes(HAPROXY + next)),
         ]
     });
-    let (world, host, task) = (outside.netns(), h2.netns(), server.netns());
+
+    let host = h2.netns();
+    let task = server.netns();
     let mut paths = [
-        ("the host's network", &world, &host, at(h2, ON_HOST), 0),
-        ("  host mode", &world, &task, at(h2, HOST_MODE), 0),
-        ("  mesh, same node", &world, &task, at(h2, MESH), 0),
-        ("  nginx, same node", &world, &host, at(h2, NGINX), 0),
-        ("  HAProxy, same node", &world, &host, at(h2, HAPROXY), 0),
-        ("the overlay alone", &client.netns(), &task, (address, IN_TASK).into(), 5),
-        ("  mesh, client on the other node", &h1.netns(), &task, at(h1, MESH), 5),
-        ("  mesh, through the other node", &world, &task, at(h1, MESH), 5),
-        ("  nginx, through the other node", &world, &host, at(h1, NGINX + 1), 5),
-        ("  HAProxy, through the other node", &world, &host, at(h1, HAPROXY + 1), 5),
+        ("**the host's network**", &host, at(h2, ON_HOST)),
+        ("host mode", &task, at(h2, HOST_MODE)),
+        ("mesh, on the task's node", &task, at(h2, MESH)),
+        ("nginx on that node", &host, at(h2, NGINX)),
+        ("HAProxy on that node", &host, at(h2, HAPROXY)),
+        ("mesh, through another node", &task, at(h1, MESH)),
+        ("nginx on another node", &host, at(h1, NGINX + 1)),
+        ("HAProxy on another node", &host, at(h1, HAPROXY + 1)),
     ]
-    .map(|(name, client, server, to, reference)| Path {
+    .map(|(name, server, to)| Path {
         name,
-        client: client.clone(),
+        client: outside.netns(),
         server: server.clone(),
         to,
-        reference,
         rounds: Vec::new(),
     });
-    for round in 1..=RUNS {
-        eprintln!("round {round} of {RUNS}");
-        let gigabits = iperf::gigabits_in_turns(&paths.each_ref().map(Path::stream));
+    for path in &paths {
+        until_port_answers(&path.client, path.to);
+    }
+
+    for _ in 0..RUNS {
+        let gigabits = iperf::gigabits_in_turns(&paths.each_ref().map(Path::stream), STREAM_TURNS_PER_ROUND);
         paths.iter_mut().zip(gigabits).for_each(|(path, gigabits)| path.measure(lab, gigabits));
     }
-    println!("\nmedians of {RUNS}; ratios of each round to the path above that is not indented\n");
-    println!("| {:<36} |    requests/s |     p50 |     p99 | connections/s |       Gbit/s |", "path");
-    println!("|{:-<38}|--------------:|--------:|--------:|--------------:|-------------:|", "");
-    paths.iter().for_each(|path| path.print(&paths[path.reference]));
+
+    let columns = ["requests/s", "latency", "99th percentile", "new connections/s", "Gbit/s"];
+    let table = Table::with_columns("path", &columns);
+    paths.iter().for_each(|path| path.print(&table, &paths[0]));
 }
 
 /// Measures new connections as a share of those that take the direct path in the same round.

@@ -14,10 +14,10 @@ mod writers;
 use std::time::{Duration, Instant};
 
 use cluster::{Cluster, Daemons};
-use e2e::Lab;
 use e2e::bench::etcd::Etcd;
-use e2e::bench::{RUNS, Table, median};
+use e2e::bench::{RUNS, SLOW_RUNS, Table, figure, median};
 use e2e::docker::DockerSwarm;
+use e2e::{Host, Lab};
 use nix::sys::signal::Signal;
 use probe::Probes;
 use tokio::runtime::Runtime;
@@ -54,27 +54,26 @@ fn main() {
         Cluster::new(&docker_lab, Daemons::Docker(DockerSwarm::form(&docker_lab, 3))),
     ];
     let mut figures: [Figures; 3] = Default::default();
-    for _ in 0..RUNS {
-        for (cluster, figures) in clusters.iter_mut().zip(&mut figures) {
-            for failure in [Failure::Kill, Failure::Cut, Failure::HandOver] {
-                measure(&runtime, cluster, failure, figures);
-            }
+    for (at, runs) in [RUNS, RUNS, SLOW_RUNS].into_iter().enumerate() {
+        for failure in [Failure::Kill, Failure::Cut, Failure::HandOver].repeat(runs) {
+            measure(&runtime, &mut clusters[at], failure, &mut figures[at]);
         }
     }
-    let [ours, etcd, docker] = &figures;
-    report("etcd", ours, etcd);
-    report("docker", ours, docker);
+    // Otherwise the audit at the end of the lab would ask the daemons for every object.
+    our_lab.hosts().iter().for_each(Host::kill);
+
+    report(&figures);
 }
 
-fn report(name: &str, ours: &Figures, theirs: &Figures) {
-    let table = Table::new("time without a leader, 3 managers", name);
-    let row = |what: &str, figure: fn(&Figures) -> &Vec<f64>| {
-        table.compare(what, "s", median(figure(ours).clone()), median(figure(theirs).clone()));
+fn report(sides: &[Figures; 3]) {
+    let table = Table::with_columns("failure", &["swarmd", "etcd", "Docker"]);
+    let row = |what: &str, times: fn(&Figures) -> &Vec<f64>| {
+        table.row(what, &sides.each_ref().map(|side| figure(median(times(side).clone()), "s")));
     };
-    row("leader killed", |figures| &figures.kill);
-    row("leader cut off silently", |figures| &figures.cut);
-    row("  longest request at the one that is cut off", |figures| &figures.longest_when_cut);
-    row("leader stopped (SIGTERM)", |figures| &figures.hand_over);
+    row("the leader is killed", |figures| &figures.kill);
+    row("the leader gets SIGTERM", |figures| &figures.hand_over);
+    row("the leader is cut off", |figures| &figures.cut);
+    row("longest request at the leader that is cut off", |figures| &figures.longest_when_cut);
 }
 
 fn measure(runtime: &Runtime, cluster: &mut Cluster<'_>, failure: Failure, figures: &mut Figures) {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use e2e::bench::{RUNS, Table, median};
+use e2e::bench::{RUNS, Table, figure, median};
 use e2e::docker::DockerSwarm;
 use e2e::{Host, Lab, Orchestrator, Swarmd, anonymous_kib, find_processes, resident_kib};
 
@@ -17,17 +17,13 @@ fn main() {
     let (ours, theirs) = (Swarmd(&our_lab), DockerSwarm::form(&their_lab, 1));
     let sides = [&ours as &dyn Orchestrator, &theirs];
     sides.iter().for_each(|side| side.create_network("net", "10.0.8.0/22"));
-    let table = Table::new("memory", theirs.name());
+
+    let table = Table::new("resident memory (anonymous part)", theirs.name());
     let compare = |what: &str, number| {
-        for (kind, kib) in [("resident", resident_kib as fn(_) -> _), ("anonymous", anonymous_kib)] {
-            let ours = daemon_mib(our_lab.host(number), "swarmd", kib);
-            table.compare(
-                &format!("{what}: {kind}"),
-                "MiB",
-                ours,
-                daemon_mib(their_lab.host(number), "dockerd", kib),
-            );
-        }
+        let ours = Memory::of(our_lab.host(number), "swarmd");
+        let theirs = Memory::of(their_lab.host(number), "dockerd");
+        let ratio = ours.resident_mib / theirs.resident_mib;
+        table.row(what, &[ours.cell(), theirs.cell(), format!("{ratio:.2}")]);
     };
     compare("idle manager", 1);
     compare("idle worker", 2);
@@ -39,7 +35,7 @@ fn main() {
         start(side, "more", MORE_TASKS);
         (sample_mib(machine_kib) - before) / MORE_TASKS as f64
     });
-    table.compare("the whole machine, for each task", "MiB", our_cost, their_cost);
+    table.compare("the whole machine, for each further task", "MiB", our_cost, their_cost);
 }
 
 fn start(side: &dyn Orchestrator, service: &str, replicas: usize) {
@@ -47,9 +43,21 @@ fn start(side: &dyn Orchestrator, service: &str, replicas: usize) {
     side.wait_running(service, replicas);
 }
 
-fn daemon_mib(host: &Host, program: &str, kib: fn(i32) -> Option<u64>) -> f64 {
-    let pids = find_processes(program, &format!("{}/", host.folder().display()));
-    sample_mib(|| pids.iter().copied().filter_map(kib).sum())
+struct Memory {
+    resident_mib: f64,
+    anonymous_mib: f64,
+}
+
+impl Memory {
+    fn of(host: &Host, daemon: &str) -> Self {
+        let pids = find_processes(daemon, &format!("{}/", host.folder().display()));
+        let sample = |kib: fn(i32) -> Option<u64>| sample_mib(|| pids.iter().copied().filter_map(kib).sum());
+        Self { resident_mib: sample(resident_kib), anonymous_mib: sample(anonymous_kib) }
+    }
+
+    fn cell(&self) -> String {
+        format!("{} ({}) MiB", figure(self.resident_mib, ""), figure(self.anonymous_mib, ""))
+    }
 }
 
 /// Includes shims, loggers, the containers' own processes, and the kernel's memory for their namespaces.

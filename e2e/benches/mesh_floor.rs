@@ -35,7 +35,7 @@ fn main() {
         requests_in_turns(&paths.each_ref().map(|(_, (_, to))| (client, SocketAddr::new(*to, WEB_PORT))));
     let streams =
         paths.each_ref().map(|(_, (server, to))| Stream { client, server, to: (*to, iperf::PORT).into() });
-    let gigabits = Vec::from_iter((0..RUNS).map(|_| iperf::gigabits_in_turns(&streams)));
+    let gigabits = Vec::from_iter((0..RUNS).map(|_| iperf::gigabits_in_turns(&streams, iperf::TURNS)));
 
     println!("\nmedians, and ratios to the first path in the same turn\n");
     println!("| {:<30} |     requests/s |       Gbit/s |", "path");

@@ -4,7 +4,7 @@ use std::net::{SocketAddr, TcpListener, TcpStream};
 
 use e2e::bench::iperf::{self, Stream};
 use e2e::bench::web::skip_time_wait;
-use e2e::bench::{median, seconds};
+use e2e::bench::{Table, figure_with_ratio, median, seconds};
 use e2e::{Lab, netns};
 
 const RULES: u16 = 1000;
@@ -28,7 +28,7 @@ fn main() {
     let ports = (2..RULES).map(|n| 10_000 + 2 * n).chain([PORT, iperf::PORT]);
     let rules = String::from_iter(ports.map(|port| format!(" --allow-from client2:{port}")));
     let variants = [
-        Variant::new(&lab, 1, "no rules", ""),
+        Variant::new(&lab, 1, "**no rules**", ""),
         Variant::new(&lab, 2, "1,000 rules", &rules),
         Variant::new(&lab, 3, "no rules, and no flows recorded", ""),
     ];
@@ -45,19 +45,16 @@ fn main() {
         server: &it.server,
         to: (it.to.ip(), iperf::PORT).into(),
     });
-    let gigabits = iperf::gigabits_in_turns(&streams);
+    let gigabits = iperf::gigabits_in_turns(&streams, iperf::TURNS);
     let turns = Vec::from_iter((0..TURNS).map(|_| variants.each_ref().map(Variant::connections_per_second)));
-    println!("| | Gbit/s | ratio | new connections/s | ratio |\n|---|---:|---:|---:|---:|");
+
+    let table = Table::with_columns("network", &["Gbit/s", "new connections/s"]);
     for (n, Variant { name, .. }) in variants.iter().enumerate() {
         let (rate, ratio) = turns.iter().map(|turn| (turn[n], turn[n] / turn[0])).unzip();
-        println!(
-            "| {name} | {:.1} | {:.3} | {:.0} | {:.3} |",
-            gigabits[n],
-            gigabits[n] / gigabits[0],
-            median(rate),
-            median(ratio)
-        );
+        let stream = figure_with_ratio(gigabits[n], gigabits[n] / gigabits[0]);
+        table.row(name, &[stream, figure_with_ratio(median(rate), median(ratio))]);
     }
+
     lab.hosts().iter().for_each(|host| host.start());
     lab.host(1).wait_nodes(2);
 }

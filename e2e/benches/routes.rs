@@ -1,20 +1,18 @@
 //! Compares the proxy for routes with nginx, Caddy and Traefik: on one host, with one certificate, in front of one task.
 
-use e2e::bench::median;
+use e2e::bench::setup::is_installed;
 use e2e::bench::web::{Requests, Server, requests_for};
+use e2e::bench::{Table, figure, median};
 use e2e::{Host, Lab, TIMEOUT, resident_kib, wait};
 
-const ROUNDS: usize = 7;
+const ROUNDS: usize = 5;
 const ROUTE: &str = "localhost:8000,tls=secret:bundle";
 
 /// Each proxy with its port, and the number of routes that the swarm has meanwhile.
-const PROXIES: [(&str, u16, usize); 5] = [
-    ("swarmd, 1,000 routes", 443, 1000),
-    ("swarmd", 443, 1),
-    ("nginx", 8441, 1),
-    ("Caddy", 8442, 1),
-    ("Traefik", 8443, 1),
-];
+const PROXIES: [(&str, u16, usize); 4] =
+    [("swarmd with 1,000 routes", 443, 1000), ("swarmd", 443, 1), ("nginx", 8441, 1), ("Caddy", 8442, 1)];
+/// Debian has no package of it, so it may be missing.
+const TRAEFIK: (&str, u16, usize) = ("Traefik", 8443, 1);
 
 fn main() {
     let lab = Lab::quiet_swarm("bench routes", 1, 0);
@@ -30,12 +28,17 @@ fn main() {
     let address =
         task.net("sh", &["-c", "ip -4 -j addr show ingress | jq -r '.[0].addr_info[0].local'"]).ok();
     let to = format!("{address}:8000").parse().expect("the task is on the ingress network");
-    let _servers = [
+
+    let mut proxies = PROXIES.to_vec();
+    let mut servers = vec![
         Server::web(&lab, &task.netns(), 8000),
         Server::nginx_https(&lab, netns, 8441, to),
         Server::caddy(&lab, netns, 8442, to),
-        Server::traefik(&lab, netns, 8443, to),
     ];
+    if is_installed("traefik") {
+        proxies.push(TRAEFIK);
+        servers.push(Server::traefik(&lab, netns, 8443, to));
+    }
 
     let measure = |(_, port, routes)| {
         set_routes(host, routes);
@@ -43,17 +46,15 @@ fn main() {
         wait_for(host, &url);
         requests_for(&lab, netns, &url, true)
     };
-    let rounds = Vec::from_iter((0..ROUNDS).map(|_| PROXIES.map(measure)));
-    println!("| | requests/s | median, µs | 99th percentile, µs |\n|---|---:|---:|---:|");
-    for (column, (name, ..)) in PROXIES.iter().enumerate() {
-        let of =
-            |figure: fn(Requests) -> f64| median(rounds.iter().map(|round| figure(round[column])).collect());
-        println!(
-            "| {name} | {:.0} | {:.0} | {:.0} |",
-            of(|it| it.per_second),
-            of(|it| it.median_us),
-            of(|it| it.p99_us)
-        );
+    let rounds = Vec::from_iter((0..ROUNDS).map(|_| Vec::from_iter(proxies.iter().copied().map(measure))));
+
+    let table = Table::with_columns("proxy", &["requests/s", "latency", "99th percentile"]);
+    for (at, (name, ..)) in proxies.iter().enumerate() {
+        let cell = |unit: &str, value: fn(Requests) -> f64| {
+            figure(median(rounds.iter().map(|round| value(round[at])).collect()), unit)
+        };
+        let cells = [cell("", |it| it.per_second), cell("µs", |it| it.median_us), cell("µs", |it| it.p99_us)];
+        table.row(name, &cells);
     }
     println!("The proxy uses {} KiB.", resident_kib(host.processes("swarm-proxy")[0]).unwrap_or_default());
 }

@@ -37,7 +37,7 @@ fn main() {
         to: (to, iperf::PORT).into(),
     });
     for _ in 0..RUNS {
-        let gigabits = iperf::gigabits_in_turns(&streams);
+        let gigabits = iperf::gigabits_in_turns(&streams, iperf::TURNS);
         for (side, to) in [address, direct].into_iter().enumerate() {
             figures[0][side].push(gigabits[side]);
             figures[1][side].push(microseconds(client, to, false));

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeSet;
 
-use e2e::bench::{RUNS, Table, median, seconds};
+use e2e::bench::{RUNS, SLOW_RUNS, Table, median, seconds};
 use e2e::docker::DockerSwarm;
 use e2e::{Lab, Orchestrator, Swarmd, TIMEOUT, wait_precisely};
 use nix::sys::signal::{Signal, kill};
@@ -14,6 +14,8 @@ const NETWORK: &str = "net";
 const LINES: usize = 100_000;
 
 type Sides<'a> = [&'a dyn Orchestrator; 2];
+/// Takes the number of the round, and returns the measured seconds.
+type Operation = fn(&dyn Orchestrator, usize) -> f64;
 
 fn main() {
     let (our_lab, their_lab) = (Lab::swarm("bench services", 1, 2), Lab::new("bench services, docker", 3));
@@ -28,36 +30,45 @@ fn main() {
         side.wait_running("warm", 3);
         side.remove("warm");
     }
-    let table = Table::new("services, 3 hosts", theirs.name());
-    let compare =
-        |what: &str, (flags, replicas): (&str, usize), measure: &dyn Fn(&dyn Orchestrator, usize) -> f64| {
-            for side in sides {
-                create(side, &format!("--replicas {replicas} {flags}"));
-                side.wait_running("web", replicas);
-            }
-            let rounds = Vec::from_iter((0..RUNS).map(|round| sides.map(|side| measure(side, round) * 1e3)));
-            let [ours, theirs] = [0, 1].map(|at| median(rounds.iter().map(|round| round[at]).collect()));
-            table.compare(what, "ms", ours, theirs);
-            sides.iter().for_each(|side| side.remove("web"));
-        };
-    compare(
-        "rolling update of 30 replicas, 5 at a time",
-        ("--update-parallelism 5 IMAGE", 30),
-        &rolling_update,
-    );
-    compare("scale 1, 50, 1", ("IMAGE", 1), &scale);
+
+    let table = Table::new("operation", theirs.name());
+    let slow = |name: &str, flags: &str, replicas, operation: Operation| {
+        let [ours, theirs] = measure(sides, [RUNS, SLOW_RUNS], flags, replicas, operation);
+        table.compare(name, "s", ours, theirs);
+    };
+    slow("rolling update of 30 replicas, 5 at a time", "--update-parallelism 5 IMAGE", 30, rolling_update);
+    slow("scale from 1 to 50 and back", "IMAGE", 1, scale);
     // Docker moves all tasks at once, whatever the parallelism is.
-    compare("drain of 20 tasks", ("--update-parallelism 0 IMAGE", 0), &drain);
-    compare("replacement of a killed task", ("--restart-delay 0s IMAGE", 1), &replacement);
-    compare("a secret of 500 KB on three nodes", ("IMAGE", 0), &secret);
-    compare(
-        "service logs of one line",
-        ("--constraint H3 IMAGE sh -c seq${IFS}1;sleep${IFS}1d", 1),
-        &|side, _| logs(side, 1),
-    );
-    let many = format!("--constraint H3 IMAGE sh -c seq${{IFS}}{LINES};sleep${{IFS}}1d");
-    compare("service logs of 100,000 lines", (&many, 1), &|side, _| logs(side, LINES));
-    compare("exec true", ("--constraint H3 IMAGE", 1), &exec);
+    slow("drain of 20 tasks, all at once", "--update-parallelism 0 IMAGE", 0, drain);
+
+    let quick = |name: &str, flags: &str, replicas, operation: Operation| {
+        let [ours, theirs] = measure(sides, [RUNS, RUNS], flags, replicas, operation);
+        table.compare(name, "ms", 1e3 * ours, 1e3 * theirs);
+    };
+    let writer = format!("--constraint H3 IMAGE sh -c seq${{IFS}}{LINES};sleep${{IFS}}1d");
+    quick("replacement of a killed task, without restart delay", "--restart-delay 0s IMAGE", 1, replacement);
+    quick("a new secret of 500 KB, until three nodes run tasks with it", "IMAGE", 0, secret);
+    quick("`service logs` of 100,000 lines", &writer, 1, logs);
+    quick("`exec` of `true`", "--constraint H3 IMAGE", 1, exec);
+}
+
+/// Returns the median seconds of an operation on a new service, for each side with its number of runs.
+fn measure(
+    sides: Sides<'_>,
+    runs: [usize; 2],
+    flags: &str,
+    replicas: usize,
+    operation: Operation,
+) -> [f64; 2] {
+    [0, 1].map(|at| {
+        let side = sides[at];
+        create(side, &format!("--replicas {replicas} {flags}"));
+        side.wait_running("web", replicas);
+
+        let times = (0..runs[at]).map(|round| operation(side, round)).collect();
+        side.remove("web");
+        median(times)
+    })
 }
 
 fn run(side: &dyn Orchestrator, line: &str) -> String {
@@ -149,11 +160,11 @@ fn secret(side: &dyn Orchestrator, round: usize) -> f64 {
     took
 }
 
-fn logs(side: &dyn Orchestrator, lines: usize) -> f64 {
+fn logs(side: &dyn Orchestrator, _: usize) -> f64 {
     wait_precisely("the task to have written its lines", TIMEOUT, || {
         let output = side.command(&["service", "logs", "web"]);
         let count = output.stdout.lines().count();
-        if count == lines { Ok(output.took.as_secs_f64()) } else { Err(format!("it has {count}")) }
+        if count == LINES { Ok(output.took.as_secs_f64()) } else { Err(format!("it has {count}")) }
     })
 }
 

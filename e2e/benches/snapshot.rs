@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use bulk_create::BulkCreate;
 use e2e::bench::etcd::Etcd;
-use e2e::bench::{Table, seconds};
+use e2e::bench::{Table, figure, grouped, is_study, seconds};
 use e2e::{Host, Lab, peak_kib, reset_peak, resident_kib, wait, wait_precisely};
 use tokio::runtime::Runtime;
 use writers::Members;
@@ -35,20 +35,21 @@ fn main() {
         runtime.block_on(async { theirs.connect(0).await?.create("first").await })
     });
 
-    let table = Table::with_title(&format!("{OBJECTS} objects, 3 managers"), "etcd");
+    let table = Table::new(&format!("{} objects", grouped(OBJECTS)), "etcd");
     let building = || managers.iter().any(is_building);
     let ours = BulkCreate::run(&runtime, &Members::of_hosts(managers), OBJECTS, CLIENTS, building);
     let other = BulkCreate::run(&runtime, &theirs, OBJECTS, CLIENTS, || false);
-    table.compare("created, the first tenth", "/s", ours.first_tenth, other.first_tenth);
-    table.compare("created, the last tenth", "/s", ours.last_tenth, other.last_tenth);
+    table.compare("the first tenth is created", "/s", ours.first_tenth, other.first_tenth);
+    table.compare("the last tenth is created", "/s", ours.last_tenth, other.last_tenth);
     table.compare("longest time without an answer", "ms", ours.longest_gap_ms, other.longest_gap_ms);
-    table.single("  while a manager built a snapshot", "ms", ours.longest_gap_while_building_ms);
-    table.single("  share of the time that some built one", "%", ours.building_percent);
+    if is_study() {
+        table.single("the same, while a manager builds a snapshot", "ms", ours.longest_gap_while_building_ms);
+        table.single("share of the time in which one does", "%", ours.building_percent);
+    }
+
     let memory = managers.iter().map(|host| mebibytes(resident_kib(host.pid()))).fold(0.0, f64::max);
     let theirs_memory = etcd.pids().into_iter().map(|pid| mebibytes(resident_kib(pid))).fold(0.0, f64::max);
     table.compare("resident memory of a member", "MiB", memory, theirs_memory);
-    let disk: u64 = snapshots(&managers[0]).map(|(_, bytes)| bytes).sum();
-    table.single("snapshot on a manager's disk", "MiB", disk as f64 / f64::from(1 << 20));
 
     save(&runtime, &table, &managers[0], &theirs);
     join(&runtime, &table, &lab);
@@ -59,15 +60,13 @@ fn main() {
 
 /// A snapshot that is being written has the suffix `.tmp`.
 fn is_building(host: &Host) -> bool {
-    snapshots(host).any(|(name, _)| name.ends_with(".tmp"))
+    let entries = fs::read_dir(host.raft_folder()).into_iter().flatten().flatten();
+    let mut names = entries.map(|entry| entry.file_name().to_string_lossy().into_owned());
+    names.any(|name| name.starts_with("snapshot") && name.ends_with(".tmp"))
 }
 
-fn snapshots(host: &Host) -> impl Iterator<Item = (String, u64)> {
-    let entries = fs::read_dir(host.raft_folder()).into_iter().flatten().flatten();
-    let named = entries.map(|entry| {
-        (entry.file_name().to_string_lossy().into_owned(), entry.metadata().map_or(0, |data| data.len()))
-    });
-    named.filter(|(name, _)| name.starts_with("snapshot"))
+fn time_and_size(seconds: f64, mebibytes: f64) -> String {
+    format!("{} ({})", figure(seconds, "s"), figure(mebibytes, "MiB"))
 }
 
 fn mebibytes(kib: Option<u64>) -> f64 {
@@ -87,14 +86,16 @@ fn save(runtime: &Runtime, table: &Table, host: &Host, etcd: &Members) {
     let bytes = fs::metadata(&file).map_or(0, |data| data.len());
     let mut their_bytes = 0;
     let theirs = seconds(|| their_bytes = runtime.block_on(etcd.snapshot_bytes()));
-    table.compare("saved", "s", took, theirs);
-    table.compare(
-        "  size",
-        "MiB",
-        bytes as f64 / f64::from(1 << 20),
-        their_bytes as f64 / f64::from(1 << 20),
-    );
-    table.single("  memory that it took", "MiB", mebibytes(peak_kib(pid)) - before);
+
+    let cells = [
+        time_and_size(took, bytes as f64 / f64::from(1 << 20)),
+        time_and_size(theirs, their_bytes as f64 / f64::from(1 << 20)),
+        format!("{:.2}", took / theirs),
+    ];
+    table.row("saving a snapshot (its size)", &cells);
+    if is_study() {
+        table.single("further memory for saving it", "MiB", mebibytes(peak_kib(pid)) - before);
+    }
 }
 
 /// Measures how long an empty manager takes from joining to its first write, before which it must have all
@@ -108,8 +109,9 @@ fn join(runtime: &Runtime, table: &Table, lab: &Lab) {
         host.join(&token, first).ok();
         take_write(runtime, host, "joined");
     });
-    table.single("a manager joined and has all", "s", took);
-    table.single("  most memory of it", "MiB", mebibytes(peak_kib(host.pid())));
+
+    let cell = time_and_size(took, mebibytes(peak_kib(host.pid())));
+    table.row("a new manager gets all objects (peak memory)", &[cell]);
 }
 
 fn restore(runtime: &Runtime, table: &Table, lab: &Lab) {
@@ -121,8 +123,9 @@ fn restore(runtime: &Runtime, table: &Table, lab: &Lab) {
         host.sh(&format!("swarmctl swarm snapshot restore --advertise-addr {addr} {}", file(host))).ok();
         take_write(runtime, host, "restored");
     });
-    table.single("restored to a write", "s", took);
-    table.single("  most memory of it", "MiB", mebibytes(peak_kib(host.pid())));
+
+    let cell = time_and_size(took, mebibytes(peak_kib(host.pid())));
+    table.row("a restore, until the first write (peak memory)", &[cell]);
 }
 
 fn take_write(runtime: &Runtime, host: &Host, name: &str) {

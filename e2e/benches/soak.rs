@@ -85,7 +85,7 @@ fn main() {
 
     remove_all(h1);
     lab.hosts().iter().zip(&traces).for_each(|(host, traces)| wait_no_trace(host, traces));
-    let table = Table::with_title("soak: nothing is left on the hosts; afterwards", "before");
+    let table = Table::new("soak: nothing is left on the hosts; afterwards", "before");
     for ((what, unit, after), (.., before)) in measure(&lab).into_iter().zip(before) {
         table.compare(&what, unit, after, before);
     }

@@ -2,21 +2,18 @@
 
 use std::fmt::Write as _;
 
-use e2e::bench::{RUNS, Table, median, seconds};
+use e2e::bench::{RUNS, Table, is_study, median, seconds};
 use e2e::docker::DockerSwarm;
 use e2e::registry::Options;
 use e2e::{Lab, Orchestrator, Swarmd, TIMEOUT, wait, wait_precisely};
 
 const IMAGE_BYTES: usize = 200_000_000;
 
-/// Arguments name the parts to run. Without any, all run.
 fn main() {
-    let chosen = Vec::from_iter(std::env::args().skip(1).filter(|argument| !argument.starts_with('-')));
-    for (name, part) in [("deploys", deploys as fn()), ("large-projects", large_projects), ("images", images)]
-    {
-        if chosen.is_empty() || chosen.iter().any(|it| it == name) {
-            part();
-        }
+    deploys();
+    if is_study() {
+        large_projects();
+        images();
     }
 }
 
@@ -58,10 +55,11 @@ fn deploys() {
             });
         }
     }
-    let (table, [first, again]) =
-        (Table::new("stack deploy, 3 hosts", theirs.name()), [first, again].map(|it| it.map(median)));
+
+    let [first, again] = [first, again].map(|sides| sides.map(median));
+    let table = Table::new("`stack deploy`", theirs.name());
     table.compare("ten services, until all run", "s", first[0], first[1]);
-    table.compare("the same file again", "s", again[0], again[1]);
+    table.compare("the same file again", "ms", 1e3 * again[0], 1e3 * again[1]);
 }
 
 /// Each service depends on the one before it, and pairs of them share a volume.

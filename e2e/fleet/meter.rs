@@ -27,11 +27,11 @@ pub struct Measurement {
     pub counts: Counts,
     /// Lost sessions, lost nodes and surplus tasks that the step does not explain.
     pub problems: Vec<String>,
-    took: Duration,
+    pub took: Duration,
     /// The CPU time of the busiest manager, which is the leader in most steps.
-    cpu_seconds: f64,
+    pub cpu_seconds: f64,
     /// The peak memory of the largest manager.
-    peak_mib: u64,
+    pub peak_mib: u64,
     sent_mb: f64,
     own_cpu_seconds: f64,
 }

@@ -8,13 +8,24 @@ mod https;
 pub mod iperf;
 pub(crate) mod orchestrator;
 pub mod poll;
+pub mod setup;
+mod table;
 pub mod turns;
 pub mod web;
 
 use std::time::Instant;
 
+pub use self::table::{Table, figure, figure_with_ratio, grouped};
+
 /// The number of runs behind each median.
-pub const RUNS: usize = 5;
+pub const RUNS: usize = 3;
+/// The number of runs where Docker needs ten seconds or more for each.
+pub const SLOW_RUNS: usize = 1;
+
+/// Returns whether to also measure what the manual has no table for, as `make study` asks.
+pub fn is_study() -> bool {
+    std::env::args().any(|argument| argument == "--study")
+}
 
 pub fn median(mut figures: Vec<f64>) -> f64 {
     assert!(!figures.is_empty(), "no figures");
@@ -40,35 +51,6 @@ pub fn cpu_seconds() -> f64 {
     let busy: u64 =
         ticks.iter().enumerate().filter(|(at, _)| matches!(at, 0..=2 | 5..=6)).map(|(_, ticks)| ticks).sum();
     busy as f64 / 100.0
-}
-
-/// A table with the columns `what | swarmd | other system | ratio`, printed row by row.
-#[derive(Debug)]
-pub struct Table;
-
-impl Table {
-    pub fn new(title: &str, theirs: &str) -> Self {
-        Self::with_title(&format!("{title} (median of {RUNS})"), theirs)
-    }
-
-    /// Starts a table whose figures are not medians.
-    pub fn with_title(title: &str, theirs: &str) -> Self {
-        println!("\n{title}\n");
-        println!("| {:<48} | {:>12} | {theirs:>12} | {:>6} |", "what", "swarmd", "ratio");
-        println!("|{:-<50}|{:->14}|{:->14}|{:->8}|", "", ":", ":", ":");
-        Self
-    }
-
-    pub fn compare(&self, what: &str, unit: &str, ours: f64, theirs: f64) {
-        let (shown, peer) = (format!("{ours:.2} {unit}"), format!("{theirs:.2} {unit}"));
-        println!("| {what:<48} | {shown:>12} | {peer:>12} | {:>6.2} |", ours / theirs);
-    }
-
-    /// Prints a figure that the other system has no counterpart for.
-    pub fn single(&self, what: &str, unit: &str, ours: f64) {
-        let shown = format!("{ours:.2} {unit}");
-        println!("| {what:<48} | {shown:>12} | {:>12} | {:>6} |", "", "");
-    }
 }
 
 #[cfg(test)]

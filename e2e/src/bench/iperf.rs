@@ -1,6 +1,6 @@
 //! Measures TCP throughput between two network namespaces with `iperf3`.
 
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
@@ -10,8 +10,8 @@ use crate::wait::wait;
 
 /// The port on which the server listens.
 pub const PORT: u16 = 5201;
-/// The number of turns of each stream in [`gigabits_in_turns`].
-const TURNS: usize = 20;
+/// Enough turns to tell streams apart that differ by a few percent.
+pub const TURNS: usize = 20;
 /// A turn takes about a tenth of a second. Client and server have a CPU each, since the scheduler's choice would change
 /// the result by more than the path does.
 const TURN: [&str; 4] = ["--bytes", "128M", "--affinity", "0,1"];
@@ -24,25 +24,19 @@ pub struct Stream<'a> {
     pub to: SocketAddr,
 }
 
-/// Returns the Gbit/s of one stream from the namespace `client` to `address` in the namespace `server`.
-pub fn gigabits(client: &str, server: &str, address: impl Into<IpAddr>) -> f64 {
-    measure(Stream { client, server, to: SocketAddr::new(address.into(), PORT) }, &["--time", "4"])
-}
-
 /// Returns the median Gbit/s of each stream. The streams take short turns, since the speed of a virtual machine changes within
 /// seconds.
-pub fn gigabits_in_turns(streams: &[Stream<'_>]) -> Vec<f64> {
-    let turn = |_| Vec::from_iter(streams.iter().map(|stream| measure(*stream, &TURN)));
-    let turns = Vec::from_iter((0..TURNS).map(turn));
+pub fn gigabits_in_turns(streams: &[Stream<'_>], turns: usize) -> Vec<f64> {
+    let turn = |_| Vec::from_iter(streams.iter().map(|stream| measure(*stream)));
+    let turns = Vec::from_iter((0..turns).map(turn));
     (0..streams.len()).map(|at| median(turns.iter().map(|turn| turn[at]).collect())).collect()
 }
 
-fn measure(Stream { client, server, to }: Stream<'_>, options: &[&str]) -> f64 {
+fn measure(Stream { client, server, to }: Stream<'_>) -> f64 {
     let mut server_process = Server::start(server);
     let report = wait("an iperf3 run", Duration::from_secs(30), || {
         let arguments = ["-c", &to.ip().to_string(), "-p", &to.port().to_string(), "-J"];
-        let output =
-            iperf(client).args(arguments).args(options).output().map_err(|error| error.to_string())?;
+        let output = iperf(client).args(arguments).args(TURN).output().map_err(|error| error.to_string())?;
         let report: serde_json::Value =
             serde_json::from_slice(&output.stdout).map_err(|error| error.to_string())?;
         report

@@ -158,7 +158,7 @@ impl Orchestrator for Swarmd<'_> {
 
 impl Orchestrator for DockerSwarm<'_> {
     fn name(&self) -> &'static str {
-        "docker"
+        "Docker"
     }
 
     fn lab(&self) -> &Lab {

@@ -22,7 +22,7 @@ const REQUESTS_PER_TURN: usize = 800;
 const REQUEST: &[u8] = b"GET / HTTP/1.1\r\nHost: bench\r\n\r\n";
 const CLIENT_CPU: usize = 0;
 const SERVER_CPU: usize = 1;
-const DURATION: &str = "2s";
+const DURATION: &str = "1s";
 /// Makes `wrk` end with a line of requests per second, two percentiles in microseconds, and errors.
 const REPORT: &str = "done = function(summary, latency)
     local e = summary.errors
