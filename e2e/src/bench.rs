@@ -1,12 +1,14 @@
 //! Measures and prints for the benchmarks: medians, CPU time, and a table with ratios.
 //!
-//! The modules below run the tools that measure, and the peers to compare with.
+//! The modules below run the tools that measure, and the peers to compare with. With [`page`] and
+//! [`setup`], `make bench` writes the results into the manual.
 
 pub mod baseline;
 pub mod etcd;
 mod https;
 pub mod iperf;
 pub(crate) mod orchestrator;
+pub mod page;
 pub mod poll;
 pub mod setup;
 mod table;
