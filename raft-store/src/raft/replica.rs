@@ -51,7 +51,10 @@ struct Shared {
     snapshots: Snapshots,
     disk_error: DiskErrorSignal,
     inner: Mutex<Inner>,
+    /// Async tasks take this lock, so it is never held over I/O: a stalled disk would stop their threads.
     kept: Mutex<KeptSnapshots>,
+    /// Orders the changes to the snapshot files. Only threads for blocking work take it.
+    directory: Mutex<()>,
 }
 
 #[derive(Default)]
@@ -90,8 +93,15 @@ impl Replica {
             kept = KeptSnapshots { newest: Some((meta, Arc::new(file))), oldest: snapshots.oldest()? };
         }
         inner.is_replaying = true;
-        let (inner, kept) = (Mutex::new(inner), Mutex::new(kept));
-        Ok(Self(Arc::new(Shared { feed, snapshots, disk_error: log.disk_error(), inner, kept })))
+
+        Ok(Self(Arc::new(Shared {
+            feed,
+            snapshots,
+            disk_error: log.disk_error(),
+            inner: Mutex::new(inner),
+            kept: Mutex::new(kept),
+            directory: Mutex::default(),
+        })))
     }
 
     /// Publishes the first view.
@@ -124,21 +134,28 @@ impl Replica {
 
     /// Returns whether the disk has too little space for a snapshot.
     pub(crate) fn lacks_space(&self) -> bool {
-        let newest = self.kept().newest.clone();
-        self.0.snapshots.lacks_space(newest.as_ref().map(|(_, file)| &**file))
+        self.0.snapshots.lacks_space(self.newest().as_ref().map(|(_, file)| &**file))
     }
 
     /// Removes all snapshots except the newest and `older` others.
     pub(crate) fn trim(&self, older: u64) -> Result<(), snapshot::Error> {
-        let mut kept = self.kept();
+        self.trim_locked(&self.0.directory.lock(), older)
+    }
+
+    fn trim_locked(&self, _directory: &MutexGuard<'_, ()>, older: u64) -> Result<(), snapshot::Error> {
         self.0.snapshots.trim(older)?;
-        kept.oldest = self.0.snapshots.oldest()?;
+        let oldest = self.0.snapshots.oldest()?;
+        self.kept().oldest = oldest;
         Ok(())
     }
 
     /// Returns the last entry in the oldest snapshot.
     pub(crate) fn oldest_snapshot(&self) -> Option<u64> {
         self.kept().oldest
+    }
+
+    fn newest(&self) -> Option<(SnapshotMeta, Arc<SnapshotFile>)> {
+        self.kept().newest.clone()
     }
 
     fn inner(&self) -> MutexGuard<'_, Inner> {
@@ -222,17 +239,17 @@ impl Replica {
         let snapshots = &self.0.snapshots;
         loop {
             let written = file.take().map_or_else(|| snapshots.build(meta, state), Ok)?;
-            let mut kept = self.kept();
-            if let Some((newest, file)) = &kept.newest
+            let _directory = self.0.directory.lock();
+            if let Some((newest, file)) = self.newest()
                 && newest.last_log_id > meta.last_log_id
             {
-                return Ok(file.clone());
+                return Ok(file);
             }
             // A file from before the data key was replaced is written again, since the old key may be removed.
             if snapshots.has_present_key(&written) {
                 let file = Arc::new(snapshots.keep(meta, written, older())?);
-                *kept =
-                    KeptSnapshots { newest: Some((meta.clone(), file.clone())), oldest: snapshots.oldest()? };
+                let oldest = snapshots.oldest()?;
+                *self.kept() = KeptSnapshots { newest: Some((meta.clone(), file.clone())), oldest };
                 return Ok(file);
             }
         }
@@ -240,12 +257,11 @@ impl Replica {
 
     /// Removes the data keys before `epoch` and returns true, unless the newest snapshot needs one of them.
     pub(crate) fn retire(&self, key: &DataKey, epoch: u64) -> Result<bool, RetireError> {
-        let mut kept = self.kept();
-        if kept.newest.as_ref().is_none_or(|(_, newest)| newest.epoch() < epoch) {
+        let directory = self.0.directory.lock();
+        if self.newest().is_none_or(|(_, newest)| newest.epoch() < epoch) {
             return Ok(false);
         }
-        self.0.snapshots.trim(0)?;
-        kept.oldest = self.0.snapshots.oldest()?;
+        self.trim_locked(&directory, 0)?;
         key.retire(epoch)?;
         Ok(true)
     }
@@ -324,8 +340,7 @@ impl RaftStateMachine<Group> for Replica {
     }
 
     async fn get_current_snapshot(&mut self) -> io::Result<Option<SnapshotOf>> {
-        let newest = self.kept().newest.clone();
-        Ok(newest.map(|(meta, snapshot)| Snapshot { meta, snapshot }))
+        Ok(self.newest().map(|(meta, snapshot)| Snapshot { meta, snapshot }))
     }
 }
 
