@@ -134,7 +134,7 @@ impl Compaction {
         }
         let progress = self.progress();
         if let Some(applied) = progress.applied.checked_sub(1) {
-            self.incoming.forget_up_to(applied);
+            self.incoming.forget_up_to(applied).await;
         }
         if !self.snapshot_is_due(&progress, &config) {
             self.requested_at = None;

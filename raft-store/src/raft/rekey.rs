@@ -78,10 +78,10 @@ impl Rekey {
             sleep(POLL_INTERVAL).await;
         }
         // Files in progress are finished with the key that they were begun with.
-        self.incoming.forget_before(epoch);
+        self.incoming.forget_before(epoch).await;
         while self.key.is_pinned_before(epoch) {
             sleep(POLL_INTERVAL).await;
-            self.incoming.forget_before(epoch);
+            self.incoming.forget_before(epoch).await;
         }
         loop {
             self.replica.get_snapshot_builder().await.build().await?;

@@ -179,10 +179,10 @@ impl raft_server::Raft for Service {
         let vote = get_vote(header.vote)?;
         let meta = get_snapshot_meta(header.meta.ok_or(Malformed::Missing("snapshot.meta"))?)?;
         let last = meta.last_log_id.map_or(0, |last| last.index);
-        let partial = member.incoming.begin(&member.snapshots, &header.id, last)?;
+        let partial = member.incoming.begin(&member.snapshots, &header.id, last).await?;
         let received = receive(&partial, header.first_chunk, parts).await;
         if !received.as_ref().is_err_and(ReceiveError::can_resume) {
-            member.incoming.end(&partial);
+            member.incoming.end(&partial).await;
         }
         let vote = install(member, vote, Snapshot { meta, snapshot: Arc::new(received?) }).await?;
         Ok(Response::new(wire::SnapshotResponse { vote: Some(put_vote(&vote)) }))

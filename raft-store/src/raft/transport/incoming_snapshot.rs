@@ -72,7 +72,7 @@ impl IncomingSnapshots {
     }
 
     /// Returns the received part of the snapshot, or begins a new file. A snapshot without an id is not kept.
-    pub(crate) fn begin(
+    pub(crate) async fn begin(
         &self,
         snapshots: &Snapshots,
         id: &[u8],
@@ -81,35 +81,46 @@ impl IncomingSnapshots {
         if let Some(partial) = self.partial(id) {
             return Ok(partial);
         }
-        let writer = snapshots.writer()?;
+
+        let snapshots = snapshots.clone();
+        let writer = blocking(move || snapshots.writer()).await??;
         let epoch = writer.epoch();
         let state = ReceivedChunks { writer: Some(writer), chunks: 0, checksum: Hasher::new() };
         let partial = PartialSnapshot(Arc::new(Mutex::new(state)));
         if !id.is_empty() {
-            *self.kept() = Some(KeptSnapshot { id: id.into(), last, epoch, partial: partial.clone() });
+            let kept = KeptSnapshot { id: id.into(), last, epoch, partial: partial.clone() };
+            let replaced = self.kept().replace(kept);
+            discard(replaced).await;
         }
         Ok(partial)
     }
 
     /// Forgets a snapshot that is finished or has failed.
-    pub(crate) fn end(&self, partial: &PartialSnapshot) {
-        self.forget_if(|kept| Arc::ptr_eq(&kept.partial.0, &partial.0));
+    pub(crate) async fn end(&self, partial: &PartialSnapshot) {
+        self.forget_if(|kept| Arc::ptr_eq(&kept.partial.0, &partial.0)).await;
     }
 
     /// Removes the unfinished snapshot if all its entries are applied.
-    pub(crate) fn forget_up_to(&self, applied: u64) {
-        self.forget_if(|kept| kept.last <= applied);
+    pub(crate) async fn forget_up_to(&self, applied: u64) {
+        self.forget_if(|kept| kept.last <= applied).await;
     }
 
     /// Removes the unfinished snapshot if its data key is older than `epoch`.
-    pub(crate) fn forget_before(&self, epoch: u64) {
-        self.forget_if(|kept| kept.epoch < epoch);
+    pub(crate) async fn forget_before(&self, epoch: u64) {
+        self.forget_if(|kept| kept.epoch < epoch).await;
     }
 
-    fn forget_if(&self, condition: impl FnOnce(&KeptSnapshot) -> bool) {
+    async fn forget_if(&self, condition: impl FnOnce(&KeptSnapshot) -> bool) {
         let forgotten = self.kept().take_if(|kept| condition(kept));
-        // This removes the file, unless a call still uses it.
-        drop(forgotten);
+        discard(forgotten).await;
+    }
+}
+
+/// Removes the snapshot's file, unless a call still uses it.
+async fn discard(snapshot: Option<KeptSnapshot>) {
+    if let Some(snapshot) = snapshot {
+        // This fails only when the daemon stops, and the next start removes the file.
+        let _ = blocking(move || drop(snapshot)).await;
     }
 }
 
@@ -205,7 +216,7 @@ mod tests {
             let file = loop {
                 if calls.is_empty() || chance.random_bool(0.2) {
                     let first = incoming.progress(b"one").await.unwrap();
-                    calls.push((incoming.begin(&snapshots, b"one", 9).unwrap(), first));
+                    calls.push((incoming.begin(&snapshots, b"one", 9).await.unwrap(), first));
                 }
                 let picked = chance.random_range(0..calls.len());
                 if chance.random_bool(0.2) {
@@ -221,7 +232,7 @@ mod tests {
             };
             assert_eq!(content(&file), all, "seed {seed}");
             for (partial, _) in &calls {
-                incoming.end(partial);
+                incoming.end(partial).await;
                 assert!(matches!(partial.finish(0, None).await, Err(Error::Over)));
             }
             drop((calls, file));
@@ -234,7 +245,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let (snapshots, incoming) = (snapshots(dir.path()), IncomingSnapshots::default());
         let begin = async |id: &[u8], last| {
-            let partial = incoming.begin(&snapshots, id, last).unwrap();
+            let partial = incoming.begin(&snapshots, id, last).await.unwrap();
             partial.push(0, b"chunk").await.unwrap();
             incoming.progress(id).await.unwrap()
         };
@@ -245,13 +256,13 @@ mod tests {
         // A snapshot without an id is dropped when its call ends.
         assert_eq!(begin(b"", 9).await, 0);
         assert_eq!(left(b"two").await, (1, 1));
-        incoming.forget_up_to(8);
-        incoming.forget_before(0);
+        incoming.forget_up_to(8).await;
+        incoming.forget_before(0).await;
         assert_eq!(left(b"two").await, (1, 1));
-        incoming.forget_up_to(9);
+        incoming.forget_up_to(9).await;
         assert_eq!(left(b"two").await, (0, 0));
         begin(b"two", 9).await;
-        incoming.forget_before(1);
+        incoming.forget_before(1).await;
         assert_eq!(left(b"two").await, (0, 0));
     }
 
@@ -261,13 +272,13 @@ mod tests {
         let (snapshots, incoming) = (snapshots(dir.path()), IncomingSnapshots::default());
         let all = chunks(3);
         for (last, sum) in [(2, checksum(&all)), (3, checksum(&all[..2])), (4, None)] {
-            let partial = incoming.begin(&snapshots, b"one", 9).unwrap();
+            let partial = incoming.begin(&snapshots, b"one", 9).await.unwrap();
             assert!(matches!(partial.push(1, b"").await, Err(Error::Gap { expected: 0, found: 1 })));
             for (number, chunk) in (0..).zip(&all) {
                 partial.push(number, chunk.clone()).await.unwrap();
             }
             assert!(matches!(partial.finish(last, sum).await, Err(Error::Incomplete)));
-            incoming.end(&partial);
+            incoming.end(&partial).await;
         }
         assert_eq!(unfinished(dir.path()), 0);
     }
