@@ -1,4 +1,4 @@
-//! What a manager's node records about its membership in the Raft group.
+//! The status in which a manager's node records its membership in the Raft group.
 
 use std::net::IpAddr;
 

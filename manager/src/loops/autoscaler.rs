@@ -88,7 +88,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_rollback_after_scaling_undoes_the_update_and_keeps_the_capacity() {
-        let (store, first) = (fixtures::store().await, fixtures::service(1, &[]));
+        let store = fixtures::store().await;
+        let first = fixtures::service(1, &[]);
         let spec = ServiceSpec {
             autoscale: Some(Autoscale {
                 replicas: "2..40".parse().unwrap(),

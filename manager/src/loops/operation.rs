@@ -37,7 +37,7 @@ pub trait Executor: Send + Sync + 'static {
 
     /// Tells an operation from all others, including earlier ones for the same object.
     type Id: Clone + Eq + fmt::Display + Send + Sync;
-    /// What an attempt starts from, including the progress of earlier attempts.
+    /// The stored state from which an attempt starts, including the progress of earlier attempts.
     type State: Send + Sync;
     type Output: Send + Sync;
     type Error: Send + Sync;

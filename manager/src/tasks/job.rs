@@ -109,7 +109,7 @@ impl<'a> Run<'a> {
         self.begun.values().filter_map(|slot| Some((slot.last, reason(slot)?))).collect()
     }
 
-    /// A task of an earlier run for whose end those of this run wait.
+    /// A task of an earlier run that must end before this run starts any.
     pub(crate) fn stopping_task(&self) -> Option<&'a Task> {
         let mut tasks = self.history.values().flat_map(|slot| slot.tasks.iter().copied());
         tasks.find(|task| may_still_run(self.view, task))

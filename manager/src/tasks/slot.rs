@@ -225,8 +225,8 @@ pub(crate) fn is_up_to_date(service: &Service, task: &Task) -> bool {
     task.is_current_for(service)
 }
 
-/// Returns whether the task's process runs. A busy node reports the end of the task well after that of its process, and the
-/// update must not continue in between.
+/// Returns whether the task's process runs. A busy node reports a task's end well after its process has
+/// exited, and the update must not continue in between.
 pub(crate) fn is_alive(task: &Task) -> bool {
     task.status.state == TaskState::Running && !task.status.has_died()
 }

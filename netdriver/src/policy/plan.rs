@@ -9,7 +9,7 @@ use crate::kernel::nf_tables::Elements;
 use crate::kernel::nfnetlink::Message;
 use crate::kernel::nft::ChainComments;
 
-/// What is known about the table in the kernel.
+/// The known state of the table in the kernel.
 #[derive(Default)]
 pub enum Found {
     #[default]

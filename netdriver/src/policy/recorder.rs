@@ -12,7 +12,7 @@ const COUNTING: &str = "flags dynamic,timeout; gc-interval 1h; counter;";
 /// The options of a set that forgets idle elements.
 const EXPIRING: &str = "flags dynamic,timeout; timeout 2m; gc-interval 30s;";
 
-/// What the counter of a flow counts.
+/// The events that a flow's counter counts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum FlowKind {
     /// TCP connections. A protected client needs the entry to get their replies.
@@ -42,7 +42,7 @@ impl FlowKind {
     }
 }
 
-/// How a table identifies the sender of a flow.
+/// The field by which a table identifies the sender of a flow.
 #[derive(Debug, Clone, Copy)]
 pub enum SourceKey {
     Address,

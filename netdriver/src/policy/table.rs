@@ -1,4 +1,4 @@
-//! What a policy table consists of.
+//! The parts of a policy table.
 //!
 //! *Chains* are text for the program `nft`, and rarely change. *Elements* of sets and maps change with every
 //! task, and are sent over netlink. Other sets are filled by the kernel: a table only declares those.

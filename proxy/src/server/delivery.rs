@@ -29,7 +29,7 @@ pub struct Delivery<'a> {
     pub errors: &'a ErrorLog,
 }
 
-/// Why the client gets no response from a task.
+/// The reason why the client gets no response from a task.
 pub enum Unanswered {
     Refused(Refusal),
     /// If several tasks have failed, this is the last one.
@@ -37,7 +37,7 @@ pub enum Unanswered {
 }
 
 impl Unanswered {
-    /// What the client is told.
+    /// The answer for the client.
     pub const fn refusal(&self) -> Refusal {
         match self {
             Self::Refused(refusal) => *refusal,

@@ -1,4 +1,4 @@
-//! What can go wrong while the proxy serves. These errors are for the operator: a client gets a `refusal`.
+//! The errors of a running proxy. They are for the operator: a client gets a `refusal`.
 
 use std::io::{self, ErrorKind};
 

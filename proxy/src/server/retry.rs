@@ -12,7 +12,7 @@ use super::upload::RequestBody;
 /// A request that crashes its task must not crash all of them.
 const MAX_DELIVERIES: usize = 3;
 
-/// What one request has tried so far.
+/// The attempts that one request has made so far.
 pub struct Attempts {
     /// The tasks that the next attempt avoids, in the order in which they failed.
     pub failed: Vec<TaskFailure>,

@@ -24,7 +24,7 @@ pub struct Snapshot {
     pub now: SystemTime,
     /// This machine's time, by which certificates are judged. The swarm's time may be far ahead of it.
     pub wall_time: SystemTime,
-    /// How far the swarm's time is ahead, while that is news.
+    /// The lead of the swarm's time over the wall clock, while it is worth reporting.
     pub(super) time_gap: Option<Duration>,
 }
 

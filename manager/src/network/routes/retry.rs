@@ -9,7 +9,7 @@ const REFUSAL_PAUSES_MINUTES: [u64; 6] = [1, 5, 15, 45, 180, 360];
 const MAX_OUTAGE_PAUSE: Duration = Duration::from_secs(10 * 60);
 const MAX_RETRY_AFTER: Duration = Duration::from_secs(7 * 24 * 3600);
 
-/// What a failed attempt means for its order.
+/// The consequence of a failed attempt for its order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum FailureKind {
     /// The order is lost, and may count against the CA's limits.

@@ -116,7 +116,7 @@ impl Guard {
     }
 }
 
-/// How the call of an admitted peer is served.
+/// The ways to serve the call of an admitted peer.
 enum Handling {
     /// With an admin's rights, and with an entry in the audit log.
     Audited,

@@ -10,7 +10,7 @@ use super::callers::Caller;
 use super::denied::Denied;
 use super::table::{self, Rule};
 
-/// What this manager's replica says about a node.
+/// A node's membership, according to this manager's replica.
 #[derive(Clone, Copy)]
 pub(super) enum Standing {
     Member(Role),

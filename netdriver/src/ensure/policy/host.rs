@@ -35,7 +35,7 @@ pub struct HostPolicyCache {
     barriers: Barriers,
 }
 
-/// What is known about the host's barriers and their tables.
+/// The known state of the host's barriers and their tables.
 #[derive(Debug, Default, PartialEq, Eq)]
 enum Barriers {
     #[default]

@@ -33,7 +33,8 @@ impl Rules for Task {
         if before.node.is_some() && before.node != self.node {
             return immutable("node");
         }
-        let (from, to) = (before.status.state, self.status.state);
+        let from = before.status.state;
+        let to = self.status.state;
         if to < from {
             return Err(Violation::Backwards { task: self.id.clone(), from, to });
         }

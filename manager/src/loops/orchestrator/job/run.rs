@@ -62,7 +62,7 @@ fn plan_slot(
             true
         }
         // The task is stopped only together with the creation of the next: as the last one, it would count as
-        // released. That of a global job waits for its node.
+        // released. A global job's task waits for its node.
         Progress::Held if run.service.spec.mode.is_global() => true,
         Progress::Held => {
             create(run, id, Some(last), plan);
@@ -107,8 +107,8 @@ fn create(run: &Run<'_>, slot: &SlotId, previous: Option<&Task>, plan: &mut Serv
     });
 }
 
-/// Stops the tasks of other runs. The reaper keeps the last task of a slot, so those of slots that are gone are
-/// removed here.
+/// Stops the tasks of other runs. The reaper keeps the last task of a slot, so a slot that is gone is
+/// emptied here.
 fn end_history(run: &Run<'_>, plan: &mut ServicePlan) {
     for (id, slot) in &run.history {
         let is_gone = |task: &Task| match id {

@@ -24,7 +24,7 @@ pub(super) enum Step {
     Remove,
 }
 
-/// What the routes of a host name ask for.
+/// The certificate that the routes of a host name ask for.
 enum Wanted {
     From(Source),
     /// A route needs a certificate, but ACME is switched off or the secret is missing.
@@ -32,7 +32,7 @@ enum Wanted {
     Nothing,
 }
 
-/// How far a host name has come with the source that is wanted.
+/// A host name's progress towards a certificate from the wanted source.
 enum State<'a> {
     /// An order or a failure is left over from another source.
     SourceChanged,

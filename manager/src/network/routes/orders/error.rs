@@ -1,4 +1,4 @@
-//! Why an attempt at an order has failed. The message is stored, and `route ls` shows it.
+//! The errors of an attempt at an order. The message is stored, and `route ls` shows it.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! How orders are scheduled and recorded. No attempt runs here: the stories have a real CA for that.
+//! The scheduling and recording of orders. No attempt runs here: the stories have a real CA for that.
 
 use std::time::Duration;
 

@@ -16,7 +16,7 @@ use crate::network::routes::settings::acme_directory;
 /// Nobody renews a secret automatically, so its owner needs notice.
 const SECRET_EXPIRY_NOTICE: Duration = Duration::from_secs(14 * 24 * 3600);
 
-/// What the store knows about the certificate of a route's host name.
+/// The stored facts about the certificate of a route's host name.
 pub(super) struct Served<'a> {
     host: &'a HostName,
     /// Another route with the same host name may have chosen it.
