@@ -12,6 +12,7 @@ mod directory;
 mod fixtures;
 mod logs;
 mod membership;
+mod one_offs;
 mod roles;
 mod session;
 mod story;

@@ -75,7 +75,11 @@ impl Swarm {
 
     /// Starts a manager that leads, with the control loops.
     pub async fn lead() -> Self {
-        Self::serve(store().await, "manager1").await
+        Self::lead_on(store().await).await
+    }
+
+    pub async fn lead_on(store: Store) -> Self {
+        Self::serve(store, "manager1").await
     }
 
     async fn serve(store: Store, id: &str) -> Self {
