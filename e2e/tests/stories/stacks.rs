@@ -1,8 +1,8 @@
 //! Compose projects and stacks.
 //!
-//! The public functions of the modules below share a swarm, which `side_by_side` forms.
+//! The public functions of the modules below share swarms, which `side_by_side` forms.
 
-mod commands;
+pub mod commands;
 mod config;
 mod data;
 pub mod deploys;
@@ -13,6 +13,7 @@ pub mod images;
 mod import;
 mod lives;
 pub mod machines;
+pub mod one_offs;
 pub mod order;
 mod postgres;
 mod settings;
