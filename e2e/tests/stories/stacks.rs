@@ -4,7 +4,7 @@
 
 pub mod commands;
 mod config;
-mod data;
+pub mod data;
 pub mod deploys;
 pub mod docker_client;
 mod example;

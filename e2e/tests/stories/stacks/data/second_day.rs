@@ -2,13 +2,13 @@
 
 use e2e::Lab;
 
-use super::Shop;
+use super::LocalProject;
 use crate::services::assert_has;
 
 #[test]
 fn a_removal_deletes_only_the_volumes_that_the_project_has() {
     let lab = Lab::swarm_with_own_folders("stack-removal", 1, 0);
-    let shop = Shop(&lab);
+    let shop = LocalProject::new(&lab, "shop");
     shop.set(&["db: {<<: *quick, volumes: ['a:/a', 'b:/b', 'c:/c']}", "volumes: {a: , b: , c: }"]);
     shop.deploy("");
     shop.set(&[
@@ -27,7 +27,7 @@ fn a_removal_deletes_only_the_volumes_that_the_project_has() {
 #[test]
 fn no_rollback_starts_on_a_folder_that_was_renamed() {
     let lab = Lab::swarm_with_own_folders("stack-renames", 1, 0);
-    let shop = Shop(&lab);
+    let shop = LocalProject::new(&lab, "shop");
     let deploy_with = |folder: &str, flags: &str| {
         shop.set(&[
             &format!("app: {{<<: *quick, volumes: ['./{folder}:/data']}}"),
@@ -66,7 +66,7 @@ fn no_rollback_starts_on_a_folder_that_was_renamed() {
 #[test]
 fn single_files_keep_their_data_without_their_stack() {
     let lab = Lab::swarm_with_own_folders("stack-single-files", 1, 0);
-    let shop = Shop(&lab);
+    let shop = LocalProject::new(&lab, "shop");
     shop.set(&["app: {<<: *quick, volumes: ['./state:/state', './app.db:/app.db']}"]);
     shop.sh("echo 0 >state; touch app.db").ok();
     shop.deploy("");
@@ -86,7 +86,7 @@ fn single_files_keep_their_data_without_their_stack() {
 fn a_restored_swarm_learns_of_the_data_that_came_after_its_snapshot() {
     let lab = Lab::swarm_with_own_folders("stack-restore", 1, 1);
     let manager = lab.host(1);
-    let shop = Shop(&lab);
+    let shop = LocalProject::new(&lab, "shop");
     let db = "db: {<<: *quick, volumes: [/db]}";
     let queue = "queue: {<<: *quick, volumes: [/queue], deploy: {replicas: 0}}";
     shop.set(&[queue]);
@@ -118,7 +118,7 @@ fn a_restored_swarm_learns_of_the_data_that_came_after_its_snapshot() {
 #[test]
 fn only_a_copy_with_written_files_keeps_its_folder_from_being_used_in_place() {
     let lab = Lab::swarm_with_own_folders("stack-covered", 1, 0);
-    let shop = Shop(&lab);
+    let shop = LocalProject::new(&lab, "shop");
     shop.set(&[
         "app: {<<: *quick, volumes: ['./conf:/conf']}",
         "tool: {<<: *quick, profiles: [tools], volumes: ['./out:/out']}",

@@ -1,0 +1,119 @@
+//! Named and unnamed volumes keep their data, and never get a second writer.
+
+use e2e::{Lab, TIMEOUT};
+
+use super::LocalProject;
+use crate::services::assert_has;
+
+#[test]
+fn volumes_outlive_crashes_renames_and_the_node_that_has_them() {
+    let lab = Lab::swarm_with_own_folders("stack-volumes", 1, 1);
+
+    let cache = LocalProject::new(&lab, "cache");
+    an_unnamed_volume_outlives_a_crash_and_an_update(&cache);
+    an_unnamed_volume_fails_over_and_its_old_data_can_be_returned_to(&cache);
+    cache.sh("swarmctl stack rm --volumes").ok();
+
+    let shop = LocalProject::new(&lab, "shop");
+    a_named_volume_outlives_the_name_of_its_service(&shop);
+    a_named_volume_is_found_after_its_node_has_joined_again(&shop);
+    shop.sh("swarmctl stack rm --volumes").ok();
+
+    assert_eq!(shop.sh("swarmctl volume ls --all-nodes -q; swarmctl volume ls --stack shop -q").ok(), "");
+}
+
+/// Starts the tasks on the worker without a constraint, so that only their volumes keep them there.
+fn deploy_on_worker(project: &LocalProject<'_>) -> String {
+    project.sh("swarmctl node update --availability pause h1").ok();
+    let said = project.deploy("");
+    project.sh("swarmctl node update --availability active h1").ok();
+    said
+}
+
+fn an_unnamed_volume_outlives_a_crash_and_an_update(cache: &LocalProject<'_>) {
+    let restarts_at_once = "deploy: {restart_policy: {delay: 0s}, update_config: {monitor: 1s}}";
+    cache.set(&[&format!("db: {{<<: *quick, volumes: [/db], environment: [V=$V], {restarts_at_once}}}")]);
+    cache.sh("echo V=1 >.env").ok();
+    assert_has(&deploy_on_worker(cache), &["the unnamed volume of db at /db: new"]);
+    cache.exec("db", "echo row >/db/table");
+
+    let crashing = cache.task("db");
+    cache.lab.host(2).sh(&format!("swarmctl kill {}", crashing.id)).ok();
+    cache.lab.host(1).wait_running_without(&crashing, "cache_db", 1);
+
+    cache.sh("echo V=2 >.env").ok();
+    cache.deploy("");
+    assert_eq!(cache.exec("db", "cat /db/table"), "row");
+}
+
+fn an_unnamed_volume_fails_over_and_its_old_data_can_be_returned_to(cache: &LocalProject<'_>) {
+    let manager = cache.lab.host(1);
+    let first = cache.task("db");
+
+    manager.sh("swarmctl node update --availability drain h2").ok();
+    manager.wait_running_without(&first, "cache_db", 1);
+    manager.sh("swarmctl node update --availability active h2").ok();
+
+    assert_eq!(cache.exec("db", "ls /db"), "");
+    cache.sh("swarmctl stack diff").prints("other data have stayed on h2");
+    cache.sh("swarmctl volume ls --stack cache --format '{{.Node}} {{.Size}}'").prints("h2 4 B");
+
+    let place = "swarmctl volume place $(swarmctl volume ls --stack cache -q | uniq) h2";
+    cache.sh(place).fails("service cache_db runs with volume cache_db.1-db-");
+    cache.sh(&format!("swarmctl stack stop; {place}; swarmctl stack start")).ok();
+    assert_eq!(cache.exec("db", "cat /db/table"), "row");
+}
+
+fn a_named_volume_outlives_the_name_of_its_service(shop: &LocalProject<'_>) {
+    let set_service = |name: &str, volume: &str| {
+        shop.set(&[
+            &format!("{name}: {{<<: *quick, volumes: ['{volume}:/db']}}"),
+            "volumes: {data: , other: }",
+        ]);
+    };
+    set_service("db", "data");
+    assert_has(&deploy_on_worker(shop), &["volume shop_data: new and empty"]);
+    shop.exec("db", "echo row >/db/table");
+
+    set_service("postgres", "data");
+    shop.sh("swarmctl stack deploy").fails("second writer, since service shop_db still has it");
+    assert_has(&shop.deploy("--prune"), &["volume shop_data: found on h2, 4 B"]);
+
+    set_service("postgres", "other");
+    let plan = shop.sh("swarmctl stack diff").ok();
+    assert_has(&plan, &["shop_other: new and empty", "shop_data: left behind on"]);
+    set_service("postgres", "data");
+}
+
+fn a_named_volume_is_found_after_its_node_has_joined_again(shop: &LocalProject<'_>) {
+    let manager = shop.lab.host(1);
+    let worker = shop.lab.host(2);
+
+    worker.sh("swarmctl swarm leave").ok();
+    manager.wait_status("h2", "Down", TIMEOUT);
+    manager.sh("swarmctl node rm h2").ok();
+    worker.join(&manager.token("worker"), manager).ok();
+
+    assert_eq!(shop.exec("postgres", "cat /db/table"), "row");
+    shop.sh("swarmctl volume ls --all-nodes --format '{{.Name}} {{.Node}} {{.Owner}} {{.Size}} {{.Users}}'")
+        .prints("shop_data h2 shop 4 B shop_postgres");
+    shop.sh("swarmctl volume inspect --format '{{.Swarm.Owner}}' shop_data").prints("shop");
+}
+
+pub fn a_deploy_makes_no_second_writer_beside_a_container_and_misses_no_volume(lab: &Lab) {
+    let project = LocalProject::new(lab, "writers");
+    project.set(&[
+        "db: {<<: *on-manager, volumes: ['data:/db', 'writers-external:/external']}",
+        "volumes: {data: , writers-external: {external: true}}",
+    ]);
+    project.sh("swarmctl stack deploy").fails("no node has the external volume writers-external");
+
+    project.sh("swarmctl volume create writers-external").ok();
+    project.sh("swarmctl run -d --name old --network none -v writers_data:/db $IMG").ok();
+    project.sh("swarmctl stack deploy").fails("since the container old runs with it on node h1");
+    project.sh("swarmctl rm -f old").ok();
+    project.deploy("");
+
+    project.sh("swarmctl stack rm -v").ok();
+    assert_eq!(project.sh("swarmctl volume ls -q | grep ^writers").ok(), "writers-external");
+}
