@@ -1,8 +1,8 @@
 //! The swarm holds images itself: those that users push to it, and those that a deploy builds.
 
 mod builds;
-mod names;
-mod versions;
+pub mod names;
+pub mod versions;
 
 use e2e::{Host, Lab, TIMEOUT, wait};
 

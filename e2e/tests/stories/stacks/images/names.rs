@@ -4,18 +4,16 @@ use e2e::Lab;
 
 use crate::stacks::{Project, wait_page};
 
-#[test]
-fn a_task_listens_on_its_own_name_and_others_find_it_by_compose_s_names() {
-    let lab = Lab::swarm("names in a stack", 1, 1);
+pub fn a_task_listens_on_its_own_name_and_others_find_it_by_compose_s_names(lab: &Lab) {
     let project = Project::new(
-        &lab,
-        "shop",
+        lab,
+        "named",
         "
         services:
           api:
             <<: *quick
             command: sh -c 'httpd -f -p $$(nslookup -type=a api. | sed -n \"/^Name/{n;s/.* //p}\"):80 -h /www'
-            healthcheck: {test: 'wget -qO- http://api/', interval: 500ms, retries: 20}
+            healthcheck: {test: 'wget -qO- http://api/', start_period: 1m, start_interval: 500ms}
             deploy: {replicas: 2, update_config: {monitor: 1s}}
           client: {<<: *quick}
         networks:
@@ -23,14 +21,14 @@ fn a_task_listens_on_its_own_name_and_others_find_it_by_compose_s_names() {
     );
     project.deploy("");
 
-    let service = lab.host(1).inspect("service", "shop_api");
+    let service = lab.host(1).inspect("service", "named_api");
     let virtual_ip = service["Endpoint"]["VirtualIPs"][0]["Addr"].as_str().unwrap();
     let client = lab.enter(&project.task("client"));
     assert_eq!(client.lookup("api.").records, [virtual_ip.trim_end_matches("/24")]);
     wait_page("client=247.16.14.", || client.sh("wget -qO- http://api/"));
 
-    for task in lab.host(1).running("shop_api") {
+    for task in lab.host(1).running("named_api") {
         let slot = task.name.rsplit('.').next().unwrap();
-        wait_page(&task.id[..12], || client.sh(&format!("wget -qO- http://shop-api-{slot}/")));
+        wait_page(&task.id[..12], || client.sh(&format!("wget -qO- http://named-api-{slot}/")));
     }
 }

@@ -6,22 +6,23 @@ use e2e::registry::{Options, PASSWORD, USER};
 use crate::services::assert_has;
 use crate::stacks::Project;
 
-#[test]
-fn a_service_gets_a_new_version_by_its_pull_policy_and_never_misses_one_silently() {
-    let lab = Lab::swarm("versions of a stack", 1, 0);
+pub fn a_service_gets_a_new_version_by_its_pull_policy_and_never_misses_one_silently(lab: &Lab) {
     let registry = lab.second_registry(Options { tls: true, password: true });
     lab.host(1).trust(&registry);
     let private = registry.image("private");
     let db = lab.publish_web("db", "1");
     lab.publish_web("private", "1");
     let project = Project::new(
-        &lab,
-        "shop",
+        lab,
+        "pulled",
         &format!(
             "
+            x-on-h1: &on-h1
+              <<: *quick
+              deploy: {{placement: {{constraints: [node.hostname==h1]}}, update_config: {{monitor: 1s}}}}
             services:
-              db: {{<<: *quick, image: '{db}', pull_policy: missing}}
-              web: {{<<: *quick, image: '{private}'}}"
+              db: {{<<: *on-h1, image: '{db}', pull_policy: missing}}
+              web: {{<<: *on-h1, image: '{private}'}}"
         ),
     );
     let version = |service| project.exec(service, "tr '\\0' '\\n' </proc/1/environ | grep VERSION").ok();
@@ -45,7 +46,7 @@ fn a_service_gets_a_new_version_by_its_pull_policy_and_never_misses_one_silently
     let digest = pulled.split(['@', ',']).nth(1).unwrap();
     project.sh("swarmctl image ls --format {{.Digest}}").prints(digest);
     assert_eq!(project.task_ids(), tasks);
-    project.sh("swarmctl stack pull --stack shop cache").fails("no service cache");
+    project.sh("swarmctl stack pull --stack pulled cache").fails("no service cache");
 
     // The deploy runs the version that was pulled, not the newest one.
     lab.publish_web("db", "3");
@@ -53,6 +54,6 @@ fn a_service_gets_a_new_version_by_its_pull_policy_and_never_misses_one_silently
     assert_eq!(version("db"), "VERSION=2");
 
     drop(registry);
-    assert_has(&project.deploy(""), &["shop_web keeps its version", "stack shop is up to date"]);
+    assert_has(&project.deploy(""), &["pulled_web keeps its version", "stack pulled is up to date"]);
     project.sh("swarmctl stack pull web").fails("cannot reach registry");
 }
