@@ -11,7 +11,11 @@ use crate::clients::{bad_input, commands, engine_api};
 use crate::networks::published_ports::{self, host_mode, mesh};
 use crate::networks::{addresses, encryption, load_balancing, names, overlay_basics};
 use crate::services::{everyday, jobs, placement, reach, registry, secrets, tasks, text, volumes};
-use crate::stacks::{deploys, docker_client, failures, images, machines, order};
+use crate::stacks::data::{copies, host_paths, volumes as stack_volumes};
+use crate::stacks::images::{names as compose_names, versions};
+use crate::stacks::{
+    commands as stack_commands, deploys, docker_client, failures, images, machines, one_offs, order,
+};
 
 type Story = (&'static str, fn(&Lab));
 
@@ -135,6 +139,22 @@ group! {
     volumes::each_replica_finds_its_volume_again,
     volumes::other_options_for_a_volume_are_refused,
     volumes::a_task_goes_to_the_node_that_has_its_path,
+}
+
+group! {
+    with_stack_data_and_commands in |name| Lab::swarm_with_own_folders(name, 1, 1);
+    compose_names::a_task_listens_on_its_own_name_and_others_find_it_by_compose_s_names,
+    copies::a_copied_folder_is_updated_file_by_file,
+    copies::what_a_task_writes_to_a_file_outlives_a_change_of_its_mounts,
+    copies::a_folder_moves_with_its_data_and_no_rollback_takes_it_back,
+    host_paths::host_paths_hold_the_services_that_share_them,
+    host_paths::a_tool_writes_into_a_project_that_is_used_in_place,
+    host_paths::folders_in_place_are_those_of_the_project_itself,
+    one_offs::a_command_runs_beside_its_service_and_leaves_nothing,
+    one_offs::root_and_a_token_run_a_service_whose_profile_is_off,
+    stack_commands::a_project_is_operated_from_its_folder,
+    stack_volumes::a_deploy_makes_no_second_writer_beside_a_container_and_misses_no_volume,
+    versions::a_service_gets_a_new_version_by_its_pull_policy_and_never_misses_one_silently,
 }
 
 group! {
