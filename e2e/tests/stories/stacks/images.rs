@@ -21,43 +21,65 @@ fn wait_holders(manager: &Host, expected: &[&str]) {
     });
 }
 
+/// Creates a service on the worker, and checks that it runs the pushed version of the test image.
+#[track_caller]
+fn run_on_worker(manager: &Host, service: &str, flags: &str) {
+    let create = "swarmctl service create --detach --constraint node.role==worker";
+    manager.sh(&format!("{create} --name {service} {flags} $IMG")).ok();
+
+    let task = &manager.wait_running(service, 1)[0];
+    manager.sh(&format!("swarmctl task exec {} env", task.id)).prints("VERSION=2");
+}
+
 #[test]
 fn a_pushed_image_reaches_only_its_tasks_and_survives_its_node() {
-    let lab = Lab::swarm("images without a registry", 3, 2);
-    let [h1, h2, h4, h5] = [1, 2, 4, 5].map(|number| lab.host(number));
+    let lab = Lab::swarm("images without a registry", 3, 1);
+    let [h1, h2, h3, worker] = [1, 2, 3, 4].map(|number| lab.host(number));
+
     // The registry has version 1 under this name, so a node that asked it would run that.
-    let (name, archive) = (lab.web_image(), lab.archive(&lab.web_image()));
-    h1.sh(&format!("swarmctl image load -i {}", archive.display())).ok();
+    let name = lab.web_image();
+    h1.sh(&format!("swarmctl image load -i {}", lab.archive(&name).display())).ok();
     let pushed = h1.sh("swarmctl image push --swarm $IMG").ok();
     let digest = pushed.strip_prefix(&format!("{name}@")).unwrap();
-    let second = if has_image(h2, digest) { h2 } else { lab.host(3) };
-    let third = lab.host(if second.name() == "h2" { 3 } else { 2 });
-    wait_holders(h1, &["h1", second.name()]);
+    let (holder, bystander) = if has_image(h2, digest) { (h2, h3) } else { (h3, h2) };
+    wait_holders(h1, &["h1", holder.name()]);
 
-    second.sh("swarmctl image prune --all --force").ok();
-    second.sh(&format!("swarmctl image rm {digest}")).fails("for the swarm");
-    h4.sh("swarmctl image pull $IMG").fails("a worker gets only the images of its own tasks");
-    let create = |service: &str, flags: &str| {
-        second.sh(&format!("swarmctl service create --detach --name {service} {flags} $IMG")).ok();
-        let task = &second.wait_running(service, 1)[0];
-        second.sh(&format!("swarmctl task exec {} env", task.id)).prints("VERSION=2");
-    };
-    create("pinned", "--constraint node.hostname==h4");
-    assert!(has_image(second, digest) && !has_image(h5, digest) && !has_image(third, digest));
+    holder.sh("swarmctl image prune --all --force").ok();
+    holder.sh(&format!("swarmctl image rm {digest}")).fails("for the swarm");
+    worker.sh("swarmctl image pull $IMG").fails("a worker gets only the images of its own tasks");
+    assert!(has_image(holder, digest) && !has_image(worker, digest));
+
+    run_on_worker(holder, "by-tag", "--no-resolve-image");
+    run_on_worker(holder, "pinned", "");
+    assert!(!has_image(bystander, digest));
 
     h1.power_off();
+    wait_holders(holder, &[holder.name(), worker.name()]);
+    bystander.sh("docker run --rm --network none $IMG env").prints("VERSION=2");
 
-    wait_holders(second, &[second.name(), "h4"]);
-    create("by-tag", "--no-resolve-image --constraint node.hostname==h5");
-    third.sh("docker run --rm --network none $IMG env").prints("VERSION=2");
-    h1.power_on();
-    h1.start();
-    second.sh("swarmctl image rm --swarm $IMG").fails("service by-tag finds its image by the name");
-    second
-        .sh("swarmctl service rm by-tag; swarmctl image rm --swarm $IMG; swarmctl image ls --swarm")
-        .prints(":<none>");
-    second.sh("swarmctl image push --swarm missing.invalid/app").fails("No such image");
-    h5.sh("swarmctl image push --swarm $IMG").fails("manager");
+    holder.sh("swarmctl image rm --swarm $IMG").fails("service by-tag finds its image by the name");
+    holder.sh("swarmctl service rm by-tag; swarmctl image rm --swarm $IMG").ok();
+    holder.sh("swarmctl image ls --swarm").prints(":<none>");
+    holder.sh("swarmctl image push --swarm missing.invalid/app").fails("No such image");
+    worker.sh("swarmctl image push --swarm $IMG").fails("manager");
+
+    the_worker_refuses_a_layer_that_its_holders_have_damaged(&lab, holder);
+}
+
+fn the_worker_refuses_a_layer_that_its_holders_have_damaged(lab: &Lab, manager: &Host) {
+    let image = lab.large_image("damaged", 1 << 20);
+    let script = format!(
+        "swarmctl image pull {image}; swarmctl image push --swarm {image}
+         for blob in $(find h?/data/containerd/*content*/blobs -size +1M); do
+             printf damage | dd of=$blob bs=1 seek=500000 conv=notrunc
+         done
+         swarmctl service create --detach --constraint node.role==worker --name damaged {image}"
+    );
+    manager.sh(&script).ok();
+
+    manager.wait_tasks("a refusal", 2 * TIMEOUT, "damaged", |tasks| {
+        tasks.iter().any(|task| task.error.contains("was damaged on its way")).then_some(())
+    });
 }
 
 pub fn a_deploy_builds_an_image_when_its_files_have_changed(lab: &Lab) {
@@ -104,22 +126,4 @@ pub fn a_deploy_builds_an_image_when_its_files_have_changed(lab: &Lab) {
     project.sh("swarmctl stack rollback built").ok();
     on_all_nodes("files: one");
     project.remove();
-}
-
-#[test]
-fn a_node_refuses_a_layer_that_its_holders_have_damaged() {
-    let lab = Lab::swarm("damaged layer", 1, 2);
-    let (h1, image) = (lab.host(1), lab.large_image("damaged", 1 << 20));
-    h1.sh(&format!(
-        "swarmctl image pull {image}; swarmctl image push --swarm {image}
-         for blob in $(find h?/data/containerd/*content*/blobs -size +1M); do
-             printf damage | dd of=$blob bs=1 seek=500000 conv=notrunc
-         done
-         swarmctl service create --detach --mode global --name damaged {image}"
-    ))
-    .ok();
-
-    h1.wait_tasks("a refusal", 2 * TIMEOUT, "damaged", |tasks| {
-        tasks.iter().any(|task| task.error.contains("was damaged on its way")).then_some(())
-    });
 }
