@@ -9,13 +9,13 @@ use crate::services::assert_has;
 
 pub fn variables_come_from_the_env_file_and_the_shell(lab: &Lab) {
     let project =
-        Project::new(lab, "words", "\nservices: {a: {<<: *quick, command: 'echo ${WORD} ${NONE} end'}}");
-    project.write(".env", "WORD=hello\n");
+        Project::new(lab, "words", "\nservices: {a: {<<: *quick, command: 'echo $A $B ${NONE} end'}}");
+    project.write(".env", "A=file\nB=file\n");
 
-    assert_has(&project.deploy(""), &["compose.yaml:2: services.a.command: the variable NONE is not set"]);
-    project.sh("WORD=shell swarmctl stack deploy").ok();
+    let said = project.sh("B=shell swarmctl stack deploy 2>&1").ok();
 
-    project.wait_lines("a", &["hello end", "shell end"]);
+    assert_has(&said, &["compose.yaml:2: services.a.command: the variable NONE is not set"]);
+    project.wait_lines("a", &["file shell end"]);
     project.remove();
 }
 

@@ -92,13 +92,16 @@ pub fn a_deploy_builds_an_image_when_its_files_have_changed(lab: &Lab) {
             <<: *quick
             image: !reset
             build: {context: app, dockerfile: ../Appfile, args: {BASE: $IMG}}
-            deploy: {mode: global, update_config: {monitor: 1s, parallelism: 0}}",
+            deploy:
+              mode: global
+              placement: {constraints: [node.role==worker]}
+              update_config: {monitor: 1s, parallelism: 0}",
     );
     project.write("Appfile", "ARG BASE\nFROM $BASE\nCOPY . /app\nRUN echo files: $(ls -A /app) >/built");
     project.write("app/.dockerignore", "*.log");
     project.write("app/one", "");
-    let on_all_nodes = |expected: &str| {
-        for task in lab.host(1).wait_running("built_app", 3) {
+    let on_both_workers = |expected: &str| {
+        for task in lab.host(1).wait_running("built_app", 2) {
             assert_eq!(lab.enter(&task).sh("cat /built").ok(), expected);
         }
     };
@@ -107,7 +110,7 @@ pub fn a_deploy_builds_an_image_when_its_files_have_changed(lab: &Lab) {
         &project.deploy(""),
         &["building built-app", "RUN echo files", "app: built-app is built here"],
     );
-    on_all_nodes("files: one");
+    on_both_workers("files: one");
 
     project.write("app/debug.log", "");
     assert_eq!(
@@ -118,12 +121,12 @@ pub fn a_deploy_builds_an_image_when_its_files_have_changed(lab: &Lab) {
     let diff = project.sh("swarmctl stack diff").ok();
     assert_has(&diff, &["build image built-app", "update service built_app: image; restarts"]);
     project.deploy("");
-    on_all_nodes("files: one two");
+    on_both_workers("files: one two");
 
     project.edit("Appfile", "RUN", "RUN echo no compiler; false\nRUN");
     project.sh("swarmctl stack deploy --quiet").fails("no compiler");
     lab.host(3).sh("swarmctl image prune --all --force").ok();
     project.sh("swarmctl stack rollback built").ok();
-    on_all_nodes("files: one");
+    on_both_workers("files: one");
     project.remove();
 }

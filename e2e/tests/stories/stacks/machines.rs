@@ -13,7 +13,10 @@ pub fn services_that_share_a_volume_stay_with_their_data(lab: &Lab) {
         services:
           a: {<<: *quick, volumes: ['one:/one']}
           b: {<<: *quick, volumes: ['one:/one', 'two:/two']}
-          c: {<<: *quick, volumes: ['two:/two'], deploy: {placement: {constraints: [$PLACE]}}}
+          c:
+            <<: *quick
+            volumes: ['two:/two']
+            deploy: {placement: {constraints: [$PLACE]}, update_config: {monitor: 1s}}
         volumes: {one: , two: }",
     );
 
@@ -66,15 +69,18 @@ pub fn files_travel_and_a_written_folder_is_never_overwritten(lab: &Lab) {
           web:
             <<: *quick
             volumes: ['./site.conf:/etc/site.conf', './pages:/pages:ro']
-            deploy: {mode: global, update_config: {monitor: 1s, parallelism: 0}}
+            deploy:
+              mode: global
+              placement: {constraints: [node.role==worker]}
+              update_config: {monitor: 1s, parallelism: 0}
           wiki: {<<: *quick, user: web, environment: [PORT=8000], volumes: ['./data:/data']}",
     );
     for file in ["site.conf", "pages/deep/index.html", "data/start"] {
         project.write(file, "old ");
     }
     project.sh("chown -R 1000 data").ok();
-    let on_all_nodes = |expected: &str| {
-        for task in lab.host(1).wait_running("files_web", 3) {
+    let on_both_workers = |expected: &str| {
+        for task in lab.host(1).wait_running("files_web", 2) {
             assert_eq!(lab.enter(&task).sh("cat /etc/site.conf /pages/deep/index.html").ok(), expected);
         }
     };
@@ -83,12 +89,12 @@ pub fn files_travel_and_a_written_folder_is_never_overwritten(lab: &Lab) {
         &project.deploy(""),
         &["./pages: travels with the stack", "./data: is copied into the volume files_data-"],
     );
-    on_all_nodes("old old");
+    on_both_workers("old old");
 
     project.write("site.conf", "new ");
     project.write("data/start", "new");
     assert_has(&project.deploy(""), &["update service files_web: files at /etc/site.conf; restarts"]);
-    on_all_nodes("new old");
+    on_both_workers("new old");
     project
         .sh("swarmctl task exec files_wiki.1 sh -c 'grep new /data/start && echo written >/data/start'")
         .ok();

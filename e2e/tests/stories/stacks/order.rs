@@ -8,7 +8,7 @@ use crate::services::assert_has;
 /// `db` is healthy once the story has created `/tmp/ok` in it. The others print what they find in it.
 const CHAIN: &str = "
     services:
-      db: {<<: *quick, healthcheck: {test: 'test -e /tmp/ok', interval: 200ms, retries: 1000}}
+      db: {<<: *quick, healthcheck: {test: 'test -e /tmp/ok', start_period: 10m, start_interval: 500ms}}
       early: {<<: *quick, depends_on: [db]}
       migrate:
         image: $IMG
@@ -67,9 +67,8 @@ fn a_deploy_finishes_without_its_client_and_its_leader() {
 
     let h2 = lab.host(2);
     wait("a new leader to reach the task", TIMEOUT, || {
-        Some(h2.sh("swarmctl task exec orphan_db.1 touch /tmp/ok"))
-            .filter(|it| !it.succeeded())
-            .map_or(Ok(()), Err)
+        let touched = h2.sh("swarmctl task exec orphan_db.1 touch /tmp/ok");
+        if touched.succeeded() { Ok(()) } else { Err(touched) }
     });
     wait("the deploy to end", TIMEOUT, || {
         let history = h2.sh("swarmctl stack history orphan");

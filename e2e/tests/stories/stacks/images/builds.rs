@@ -29,8 +29,8 @@ FROM $BASE
 COPY . /app
 COPY --from=tools /tool /tool
 COPY --from=shared note /note
-RUN --mount=type=cache,target=/cache echo run >>/cache/runs; wc -l </cache/runs >/runs
-RUN --mount=type=secret,id=token --mount=type=secret,id=word \\
+RUN --mount=type=cache,target=/cache --mount=type=secret,id=token --mount=type=secret,id=word \\
+    echo run >>/cache/runs; wc -l </cache/runs >/runs; \\
     cat /run/secrets/token /run/secrets/word | tee /dev/stderr | wc -c >/secret-bytes; \\
     stat -f -c %T /run/secrets/token >/secret-medium
 ";
