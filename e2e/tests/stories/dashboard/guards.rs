@@ -6,15 +6,30 @@ use e2e::{Host, Lab, TIMEOUT, wait};
 
 use super::{SITE, swarm_and_laptop};
 
-/// Returns the status, followed by the head and the body.
-fn request(host: &Host, token: &str, route: &str, more: &str) -> String {
+/// Separates the answers in the output of one curl.
+const END_OF_ANSWER: &str = "<end of answer>";
+
+/// Sends a request once with each token, over one connection. An empty token stands for a visitor.
+///
+/// Each answer is the status, followed by the head and the body.
+fn requests(host: &Host, tokens: &[&str], route: &str, more: &str) -> Vec<String> {
     let (method, path) = route.split_once(' ').unwrap();
-    let login = if token.is_empty() { String::new() } else { format!("-H 'Authorization: Bearer {token}'") };
     // A stream does not end, so only its head is read.
     let filter = if path.starts_with("/stream") { "--output /dev/full --no-buffer" } else { "" };
-    let output =
-        host.sh(&format!("curl -ksS --noproxy '*' -D - {filter} -X {method} {login} {more} '{SITE}{path}'"));
-    output.stdout.strip_prefix("HTTP/1.1 ").unwrap_or(&output.stderr).to_owned()
+    let common =
+        format!("-ksS --noproxy '*' -D - -w '{END_OF_ANSWER}' {filter} -X {method} {more} '{SITE}{path}'");
+    let transfers = tokens.iter().map(|&token| match token {
+        "" => common.clone(),
+        _ => format!("{common} -H 'Authorization: Bearer {token}'"),
+    });
+
+    let output = host.sh(&format!("curl {}", Vec::from_iter(transfers).join(" --next ")));
+    let answers = output.stdout.split(END_OF_ANSWER).take(tokens.len());
+    answers.map(|answer| answer.strip_prefix("HTTP/1.1 ").unwrap_or(&output.stderr).to_owned()).collect()
+}
+
+fn request(host: &Host, token: &str, route: &str, more: &str) -> String {
+    requests(host, &[token], route, more).remove(0)
 }
 
 fn wait_audit(manager: &Host, text: &str) {
@@ -25,16 +40,26 @@ fn wait_audit(manager: &Host, text: &str) {
 }
 
 #[test]
-fn every_route_needs_its_role() {
+fn a_request_needs_the_right_role_origin_and_token() {
     let lab = swarm_and_laptop("dashboard-routes", 1, 0);
-    let (h1, laptop) = (lab.host(1), lab.host(2));
-    h1.sh(
-        r#"swarmctl dashboard; echo "services: { web: { image: $IMG } }" | swarmctl stack deploy -c - shop"#,
-    )
-    .ok();
-    let tokens = ["operator --stack other", "viewer", "operator", "admin"]
+    let h1 = lab.host(1);
+    let project = "services: {web: {image: $IMG, deploy: {update_config: {monitor: 1s}}}}";
+    h1.sh(&format!("swarmctl dashboard; echo '{project}' | swarmctl stack deploy -c - shop")).ok();
+
+    every_route_needs_its_role(&lab);
+    other_origins_and_guessed_tokens_are_refused_and_audited(h1, lab.host(2));
+}
+
+fn every_route_needs_its_role(lab: &Lab) {
+    let h1 = lab.host(1);
+    let laptop = lab.host(2);
+    let [stranger, viewer, operator, admin] = ["operator --stack other", "viewer", "operator", "admin"]
         .map(|role| h1.sh(&format!("swarmctl token create --role {role}")).ok());
-    let (service, node, image) = (&h1.services()[0].id, h1.node("h1").id, lab.web_image());
+    let callers = ["", &stranger, &viewer, &operator, &admin];
+
+    let service = &h1.services()[0].id;
+    let node = h1.node("h1").id;
+    let image = lab.web_image();
     let routes: [(&str, &str); _] = [
         ("GET / GET /services/shop_web GET /assets/app.js", "200 200 200 200 200"),
         ("GET /view/ GET /view/stacks GET /view/services GET /view/networks", "401 200 200 200 200"),
@@ -61,36 +86,28 @@ fn every_route_needs_its_role() {
         (&format!("POST /act/nodes/{node}/drain POST /act/nodes/{node}/activate"), "401 403 403 200 200"),
         ("DELETE /session", "401 409 409 409 409"),
     ];
+
     for (row, (routes, expected)) in routes.into_iter().enumerate() {
         // Each row has an address of its own, and so stays below the rate limit.
         laptop.sh(&format!("ip address add 192.168.77.{}/24 dev eth0", 100 + row)).ok();
         let from = format!("--interface 192.168.77.{}", 100 + row);
         for route in Vec::from_iter(routes.split(' ')).chunks(2).map(|words| words.join(" ")) {
-            let callers = std::iter::once("").chain(tokens.iter().map(String::as_str));
-            let answers = Vec::from_iter(callers.map(|token| request(laptop, token, &route, &from)));
-            assert_eq!(
-                Vec::from_iter(answers.iter().map(|answer| &answer[..3])).join(" "),
-                expected,
-                "{route}: {answers:#?}"
-            );
-            assert!(
-                answers.iter().all(|answer| answer.contains("content-security-policy: default-src 'none'"))
-            );
-            assert!(
-                !answers[1].starts_with("200") || !answers[1].contains("shop"),
-                "{route} shows another stack: {}",
-                answers[1]
-            );
+            let answers = requests(laptop, &callers, &route, &from);
+
+            let statuses = Vec::from_iter(answers.iter().map(|answer| &answer[..3]));
+            assert_eq!(statuses.join(" "), expected, "{route}: {answers:#?}");
+            assert!(answers.iter().all(|it| it.contains("content-security-policy: default-src 'none'")));
+
+            let to_stranger = &answers[1];
+            let shows_stack = to_stranger.starts_with("200") && to_stranger.contains("shop");
+            assert!(!shows_stack, "{route} shows another stack: {to_stranger}");
         }
     }
     wait_audit(h1, "service update refused service update needs the role operator");
 }
 
-#[test]
-fn other_origins_and_guessed_tokens_are_refused_and_audited() {
-    let lab = swarm_and_laptop("dashboard-refusals", 1, 0);
-    let (h1, laptop) = (lab.host(1), lab.host(2));
-    let token = h1.sh("swarmctl dashboard >/dev/null; swarmctl token create --role admin").ok();
+fn other_origins_and_guessed_tokens_are_refused_and_audited(h1: &Host, laptop: &Host) {
+    let token = h1.sh("swarmctl token create --role admin").ok();
     let drain = format!("POST /act/nodes/{}/drain", h1.node("h1").id);
     for header in
         ["Origin: https://example.test", "Origin: https://192.168.77.11:8443", "Sec-Fetch-Site: same-site"]
@@ -98,6 +115,7 @@ fn other_origins_and_guessed_tokens_are_refused_and_audited() {
         assert!(request(laptop, &token, &drain, &format!("-H '{header}'")).starts_with("403"), "{header}");
     }
     wait_audit(h1, "another origin: https://example.test");
+
     let guess = |number: u32| request(laptop, &format!("{}{number:05}", &token[..80]), "POST /session", "");
     assert!((0..500).map(guess).any(|answer| answer.starts_with("429")));
     wait_audit(h1, "anonymous dashboard login refused");
