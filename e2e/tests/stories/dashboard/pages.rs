@@ -23,6 +23,21 @@ services:
 volumes: { data: }
 "#;
 
+const PHONE: Screen = Screen { color_scheme: "dark", width: 375 };
+const DESKTOP: Screen = Screen { color_scheme: "light", width: 1360 };
+
+struct Screen {
+    color_scheme: &'static str,
+    width: u32,
+}
+
+impl Screen {
+    fn show(&self, browser: &Browser<'_>) {
+        browser.prefer(self.color_scheme);
+        browser.resize(self.width, 900);
+    }
+}
+
 fn deploy(lab: &Lab) {
     std::fs::write(lab.folder().join("shop.yaml"), PROJECT).unwrap();
     lab.host(1).sh("swarmctl stack deploy -c shop.yaml shop").ok();
@@ -31,8 +46,10 @@ fn deploy(lab: &Lab) {
 #[test]
 fn an_operator_finds_problems_and_acts_on_them() {
     let lab = swarm_and_laptop("dashboard-actions", 1, 1);
-    let (h1, browser) = (lab.host(1), log_in(lab.host(3), lab.host(1)));
+    let h1 = lab.host(1);
+    let browser = log_in(lab.host(3), h1);
     browser.wait_text(".empty", "Nothing runs here yet");
+
     deploy(&lab);
     h1.sh("swarmctl service create -d --name gpu --constraint node.labels.gpu==yes $IMG").ok();
     browser.wait_text(".problems li", "relax the service's constraints");
@@ -42,12 +59,16 @@ fn an_operator_finds_problems_and_acts_on_them() {
     browser.click(".empty a", "Back to the overview");
     browser.wait_text(".verdict", "All is well");
 
+    every_page_is_accessible_and_keeps_text_as_text(&browser, h1);
     scale_by_keyboard(&browser, h1);
     update_and_go_back(&browser, &lab);
     the_map_follows_a_drain(&browser, h1);
+
     browser.click("nav a", "Audit log");
     browser.wait_text("tr", "replicas 1 to 2session root@h1192.168.77.13done");
     browser.assert_no_errors();
+
+    a_viewer_logs_in_with_a_token_until_it_is_revoked(&browser, h1);
 }
 
 fn scale_by_keyboard(browser: &Browser<'_>, manager: &Host) {
@@ -124,13 +145,9 @@ fn the_map_follows_a_drain(browser: &Browser<'_>, manager: &Host) {
     browser.wait_text(".map .nodes", "h2");
 }
 
-#[test]
-fn every_page_is_accessible_and_keeps_text_as_text() {
-    let lab = swarm_and_laptop("dashboard-pages", 1, 0);
-    deploy(&lab);
-    let (h1, browser) = (lab.host(1), log_in(lab.host(2), lab.host(1)));
+fn every_page_is_accessible_and_keeps_text_as_text(browser: &Browser<'_>, h1: &Host) {
     h1.sh(&format!("swarmctl service create -d --name odd --constraint node.hostname==none --label 'com.docker.stack.namespace={MARKUP}' $IMG")).ok();
-    visit(&browser, "/logs?service=shop_web", ".log", "serving as");
+    visit(browser, "/logs?service=shop_web", ".log", "serving as");
     h1.sh(&format!(r#"swarmctl task exec shop_web sh -c 'printf "{MARKUP}\033[2J\n" > /proc/1/fd/1'"#)).ok();
     browser.wait_text(".log span", &format!(r"{MARKUP}\u{{1b}}[2J"));
     browser.press("/ONERROR");
@@ -155,23 +172,23 @@ fn every_page_is_accessible_and_keeps_text_as_text() {
         ("/audit", "td", MARKUP),
         ("/services/%3Cimg%3E", ".empty", "There is no service <img>"),
     ];
-    for (scheme, width) in [("light", 1360), ("dark", 375)] {
-        browser.prefer(scheme);
-        browser.resize(width, 800);
+    for screen in [PHONE, DESKTOP] {
+        screen.show(browser);
         for (address, selector, text) in pages {
-            visit(&browser, address, selector, text);
+            visit(browser, address, selector, text);
             browser.assert_accessible();
             assert_eq!(browser.eval("return document.querySelectorAll('main img').length"), 0, "{address}");
         }
     }
+
     let foreign =
         format!("return performance.getEntriesByType('resource').some(it => !it.name.startsWith('{SITE}/'))");
     assert_eq!(browser.eval(&foreign), false);
-    browser.assert_no_errors();
-    a_viewer_logs_in_with_a_token_until_it_is_revoked(&browser, h1);
+    h1.sh("swarmctl service rm odd").ok();
 }
 
 fn a_viewer_logs_in_with_a_token_until_it_is_revoked(browser: &Browser<'_>, manager: &Host) {
+    PHONE.show(browser);
     browser.click("[data-command=log-out]", "");
     browser.click("input[name=token]", "");
     browser.assert_accessible();
