@@ -24,9 +24,11 @@ impl Step {
     /// Checks that `output` has the lines that the page shows.
     pub fn compare(&self, lab: &Lab, output: &Output) -> Result<(), String> {
         let printed = format!("{}{}", output.stdout, output.stderr).replace(&lab.web_image(), "nginx:alpine");
-        let printed = Vec::from_iter(printed.lines().map(comparable));
+        let printed = comparable_lines(&printed);
+        let shown = comparable_lines(&self.shown.join("\n"));
+
         let is_error = |line: &&str| line.contains("bad address") || line.starts_with("Error: ");
-        match self.shown.iter().find(|line| !printed.contains(&comparable(line))) {
+        match shown.iter().find(|line| !printed.contains(line)) {
             Some(missing) => Err(format!("{output}\nlacks the line {missing:?}")),
             None if output.succeeded() || self.shown.iter().any(is_error) => Ok(()),
             None => Err(output.to_string()),
@@ -79,9 +81,9 @@ fn in_lab(lab: &Lab, command: &str) -> String {
 }
 
 /// Leaves out what the swarm chooses: ids, the nodes of tasks, and the last number of an address.
-fn comparable(line: &str) -> String {
-    let line = without_variable_parts(line);
-    let line = Regex::new(r"\b(node|h)\d\b").unwrap().replace_all(&line, "<node>");
-    let line = Regex::new(r"(10\.0\.\d+)\.\d+").unwrap().replace_all(&line, "$1.<number>");
-    Vec::from_iter(line.split_whitespace()).join(" ")
+fn comparable_lines(text: &str) -> Vec<String> {
+    let text = without_variable_parts(text);
+    let text = Regex::new(r"\b(node|h)\d\b").unwrap().replace_all(&text, "<node>");
+    let text = Regex::new(r"(10\.0\.\d+)\.\d+").unwrap().replace_all(&text, "$1.<number>");
+    text.lines().map(|line| Vec::from_iter(line.split_whitespace()).join(" ")).collect()
 }
