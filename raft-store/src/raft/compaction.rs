@@ -24,6 +24,13 @@ use crate::raft_types::{Group, LogId, Metrics};
 /// older than the request.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
+/// The pause between two checks of a growing log. Raft's metrics change several times for each entry, and a
+/// task that follows every change keeps waking a second thread.
+const CHECK_INTERVAL: Duration = Duration::from_millis(20);
+
+/// More entries than a manager applies during that pause.
+const ENTRIES_PER_CHECK: u64 = 500;
+
 /// The number of objects from which a snapshot counts as large. A smaller one is written in a few hundredths of a
 /// second.
 const LARGE_SNAPSHOT_OBJECTS: u64 = 10_000;
@@ -59,6 +66,8 @@ pub(crate) struct Compaction {
     metrics: WatchReceiverOf<Group, Metrics>,
     replica: Replica,
     incoming: Arc<IncomingSnapshots>,
+    /// The progress at the last check.
+    checked: LogProgress,
     requested_at: Option<Instant>,
     is_waiting_for_space: bool,
     /// The last entry up to which a purge was requested. A leader purges when it has sent the entries that it is
@@ -88,6 +97,12 @@ impl LogProgress {
         self.applied >= self.snapshot.saturating_add(interval)
     }
 
+    /// Returns whether a snapshot could become due during a pause.
+    fn snapshot_is_near(&self, config: &RaftConfig, size: u64) -> bool {
+        let after_pause = Self { applied: self.applied + ENTRIES_PER_CHECK, ..*self };
+        after_pause.snapshot_is_due(config, size)
+    }
+
     /// Returns the last entry to purge, if there is any.
     fn purge_up_to(&self, config: &RaftConfig) -> Option<u64> {
         let kept = self.snapshot.saturating_sub(config.log_entries_for_slow_followers);
@@ -107,6 +122,7 @@ impl Compaction {
             metrics,
             replica,
             incoming,
+            checked: LogProgress::default(),
             requested_at: None,
             is_waiting_for_space: false,
             purging: None,
@@ -118,12 +134,25 @@ impl Compaction {
 
     pub(crate) async fn run(mut self, stop: CancellationToken) {
         while let Ok(()) = self.step().await {
+            self.pause_after_new_entries().await;
+
             tokio::select! {
                 biased;
                 () = stop.cancelled() => return,
                 changed = self.metrics.changed() => if changed.is_err() { return },
                 () = sleep(RETRY_INTERVAL), if self.requested_at.is_some() => {}
             }
+        }
+    }
+
+    /// An idle manager does not pause, because the timer would wake it once more for each heartbeat.
+    async fn pause_after_new_entries(&mut self) {
+        let progress = self.progress();
+        let has_grown = progress.applied > self.checked.applied;
+        self.checked = progress;
+
+        if has_grown && !progress.snapshot_is_near(&self.replica.config(), self.replica.object_count()) {
+            sleep(CHECK_INTERVAL).await;
         }
     }
 
@@ -203,6 +232,15 @@ mod tests {
 
     fn config(snapshot_interval: u64, log_entries_for_slow_followers: u64) -> RaftConfig {
         RaftConfig { snapshot_interval, log_entries_for_slow_followers, ..RaftConfig::default() }
+    }
+
+    #[test]
+    fn a_snapshot_is_near_at_the_end_of_a_long_interval_and_throughout_a_short_one() {
+        let at = |applied| LogProgress { applied, ..LogProgress::default() };
+
+        assert!(!at(9_000).snapshot_is_near(&config(10_000, 0), 0));
+        assert!(at(9_900).snapshot_is_near(&config(10_000, 0), 0));
+        assert!(at(0).snapshot_is_near(&config(100, 0), 0));
     }
 
     #[test]
