@@ -25,8 +25,9 @@ use crate::state::machine::Outcome;
 const MAX_BATCH_PROPOSALS: usize = 256;
 const MAX_BATCH_BYTES: usize = 1 << 20;
 
-/// The number of times that the sender first lets other tasks run, so that they can queue their proposals. With one
-/// client the cost was too small to be measured; with 32 clients 7 % more objects are created each second.
+/// The number of times that the sender first lets concurrent callers run, so that they can queue their
+/// proposals. With 32 clients, 7 % more objects are created each second. A single caller skips this, because
+/// each yield wakes another thread.
 const YIELDS_BEFORE_SENDING: usize = 2;
 
 /// The result of one attempt to commit a proposal.
@@ -51,6 +52,7 @@ pub(crate) struct ProposalBatcher {
 struct Queue {
     waiting: VecDeque<PendingProposal>,
     serial: u64,
+    last_batch_len: usize,
 }
 
 pub(crate) struct PendingProposal {
@@ -87,9 +89,13 @@ impl ProposalBatcher {
                 answers = &mut answers => return answers,
                 turn = self.turn.lock() => turn,
             };
-            for _ in 0..YIELDS_BEFORE_SENDING {
-                yield_now().await;
+
+            if self.queue.lock().is_contended() {
+                for _ in 0..YIELDS_BEFORE_SENDING {
+                    yield_now().await;
+                }
             }
+
             let batch = self.queue.lock().take();
             if !batch.is_empty() {
                 send(batch).await;
@@ -129,7 +135,14 @@ impl Queue {
             }
             batch.push(next);
         }
+
+        self.last_batch_len = batch.len();
         batch
+    }
+
+    /// Returns whether proposals arrive concurrently, so that more are likely to follow at once.
+    fn is_contended(&self) -> bool {
+        self.waiting.len() > 1 || self.last_batch_len > 1
     }
 
     /// Returns whether the queue still holds the proposal. Proposals leave it in the order in which they came.
@@ -140,6 +153,8 @@ impl Queue {
 
 #[cfg(test)]
 mod tests {
+    use futures_util::FutureExt as _;
+
     use super::*;
 
     fn of(size: usize) -> Vec<Command> {
@@ -160,6 +175,28 @@ mod tests {
         assert_eq!(sizes(&queue.take()), [1, 2, 3]);
         assert!(!queue.holds(waiting[2].0));
         assert!(queue.take().is_empty());
+    }
+
+    #[test]
+    fn a_single_caller_sends_without_yielding() {
+        let batcher = ProposalBatcher::default();
+        let submitted = batcher.submit_all(of(1), async |_batch| {});
+
+        assert!(submitted.now_or_never().is_some());
+    }
+
+    #[test]
+    fn the_queue_is_contended_until_a_proposal_is_sent_alone() {
+        let mut queue = Queue::default();
+        let _concurrent = [queue.push(of(1)), queue.push(of(2))];
+        assert!(queue.is_contended());
+
+        queue.take();
+        let _alone = queue.push(of(3));
+        assert!(queue.is_contended());
+
+        queue.take();
+        assert!(!queue.is_contended());
     }
 
     #[test]

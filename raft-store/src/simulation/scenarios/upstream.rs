@@ -1,7 +1,8 @@
 //! Repeats the faults that later versions of openraft have fixed, to show that they do not reach the store.
 
 use super::*;
-use crate::Actor;
+use crate::host::random;
+use crate::state::codec::encode_proposal;
 
 /// Creates nodes through `leading`, which nobody confirms, and waits until the machine `stores` has the entries.
 ///
@@ -14,15 +15,16 @@ async fn store_without_commit(
 ) {
     let end = replicated(world, stores).log.range().end + ids.len() as u64;
     let (process, store) = world.machines[leading].process().zip(world.machines[leading].store()).unwrap();
+    let member = replicated(world, leading);
+
     process.spawn(async move {
-        let create = async |id: &&'static str| {
-            let create = |tx: &mut Transaction| {
-                tx.create(crate::fixtures::node(id));
-                Ok::<_, Infallible>(())
-            };
-            drop(Box::pin(store.update(&Actor::System, create)).await);
+        let create = |id: &&str| {
+            let mut tx = Transaction::new(store.view(), store.now());
+            tx.create(crate::fixtures::node(id));
+            encode_proposal(&tx.into_proposal(random(), None).unwrap())
         };
-        join_all(ids.iter().map(create)).await;
+        let batch = ids.iter().map(create).collect();
+        drop(Box::pin(member.propose_all(batch)).await);
     });
     wait_until(world, "the entries are stored", || replicated(world, stores).log.range().end >= end).await;
 }
