@@ -292,7 +292,7 @@ impl Store {
         match &self.0.backend {
             #[cfg(any(test, feature = "memory"))]
             Backend::Memory(memory) => memory.leadership.borrow().leading.unwrap_or_default(),
-            Backend::Replicated(replicated) => Term(replicated.metrics().current_term),
+            Backend::Replicated(replicated) => replicated.term(),
         }
     }
 

@@ -30,7 +30,7 @@ use super::transport::{ConnectionClass, IncomingSnapshots, Network, Peers};
 use super::{damage, force_new_cluster, forward};
 use crate::error::Error;
 use crate::host::{random, task};
-use crate::ids::RaftId;
+use crate::ids::{RaftId, Term};
 use crate::options::{Options, Timing};
 use crate::raft_types::{Address, Group, Metrics};
 use crate::read::ReadRounds;
@@ -228,6 +228,10 @@ impl Replicated {
 
     pub(crate) fn metrics(&self) -> Metrics {
         self.raft.metrics().borrow_watched().clone()
+    }
+
+    pub(crate) fn term(&self) -> Term {
+        Term(self.raft.metrics().borrow_watched().current_term)
     }
 
     pub(crate) fn members_now(&self) -> Vec<Member> {

@@ -24,7 +24,7 @@ use super::replica::SnapshotOf;
 use super::replicated::Replicated;
 use super::transport::incoming_snapshot::{self, PartialSnapshot};
 use super::{membership, read_index};
-use crate::ids::RaftId;
+use crate::ids::{RaftId, Term};
 use crate::raft_types::codec::{
     get_entry, get_log_id, get_snapshot_meta, get_vote, put_log_id, put_member, put_vote,
 };
@@ -284,7 +284,7 @@ fn appends(
                 Ok(request) => {
                     member.last_leader_contact.update();
                     // A leader that was deposed while its machine was suspended shows an old time.
-                    if request.vote.leader_id.term >= member.metrics().current_term {
+                    if Term(request.vote.leader_id.term) >= member.term() {
                         member.clock.follow(time_ms);
                     }
                     // An error means that the caller does not wait for answers any more.
