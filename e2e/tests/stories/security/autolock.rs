@@ -34,8 +34,10 @@ fn on_disk(folder: &Path) -> Vec<u8> {
     bytes
 }
 
+/// The files have many megabytes, which a plain loop without optimisation would search for seconds.
 fn holds(disk: &[u8], secret: &[u8]) -> bool {
-    disk.windows(secret.len()).any(|window| window == secret)
+    let escaped = String::from_iter(secret.iter().map(|byte| format!(r"\x{byte:02x}")));
+    regex::bytes::Regex::new(&format!("(?-u){escaped}")).unwrap().is_match(disk)
 }
 
 /// Waits until the host's keys are sealed, or not, and no change of the data key is pending.
@@ -175,7 +177,7 @@ fn locked_managers_serve_nothing_until_they_are_unlocked() {
     h1.sh("swarmctl swarm update --autolock=false").ok();
     assert!(h1.sh("swarmctl swarm unlock-key").refused().contains("no unlock key is set"));
     [h1, h2, h3].iter().for_each(|host| wait_sealed(host, false));
-    h3.terminate();
+    h3.kill();
     h3.start();
     assert_eq!(state(h3), "active");
     assert!(e2e::resident_kib(on_h3).is_some(), "the task on h3 was touched");
@@ -231,7 +233,7 @@ fn one_unlock_key_opens_a_manager_that_crashed_while_sealing() {
         for change in changes {
             let output = h1.sh("swarmctl swarm unlock-key -q");
             let before = output.succeeded().then(|| output.ok());
-            h2.terminate();
+            h2.kill();
             h2.launch_with_failpoint(&format!("seal:@{step}"));
             h2.wait_ready();
             if let Some(key) = &before {
