@@ -4,12 +4,16 @@
 //! The speed of a virtual machine changes within seconds, and the scheduler's choice of CPUs matters more than
 //! a path does. So the paths take turns of milliseconds, and the client and the servers keep a CPU each.
 
+use std::ffi::OsString;
 use std::io::{self, Read, Write};
-use std::net::{IpAddr, Ipv4Addr, TcpListener, TcpStream};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener, TcpStream};
+use std::os::fd::AsRawFd;
 use std::thread;
 use std::time::{Duration, Instant};
 
 use nix::sched::{CpuSet, sched_getaffinity, sched_setaffinity};
+use nix::sys::socket::sockopt::TcpCongestion;
+use nix::sys::socket::{self, AddressFamily, SockFlag, SockType, SockaddrStorage, setsockopt};
 use nix::unistd::Pid;
 
 use super::median;
@@ -18,6 +22,10 @@ use crate::netns::run_in;
 const TIMEOUT: Duration = Duration::from_secs(30);
 /// The size of each write and read, as in `iperf3`.
 const CHUNK_BYTES: usize = 128 << 10;
+/// Linux's default. Some machines use BBR, whose pacing limits a stream long before the path does.
+const CONGESTION_CONTROL: &str = "cubic";
+/// Two connections over the same path can differ by a percent or two, so a measurement uses many.
+const TURNS_PER_CONNECTION: usize = 20;
 const THIS_THREAD: Pid = Pid::from_raw(0);
 
 /// The way from one network namespace to an address in another.
@@ -72,14 +80,20 @@ impl Plan {
     ///
     /// Panics if a connection cannot be made, or breaks.
     pub fn run(&self, paths: &[Path]) -> Vec<Times> {
-        self.try_run(paths).unwrap_or_else(|error| panic!("cannot measure {paths:?}: {error}"))
+        let mut times = vec![Times::default(); paths.len()];
+        for done in (0..self.turns).step_by(TURNS_PER_CONNECTION) {
+            let part = Self { turns: TURNS_PER_CONNECTION.min(self.turns - done), ..*self };
+            part.run_on_new_connections(paths, &mut times)
+                .unwrap_or_else(|error| panic!("cannot measure {paths:?}: {error}"));
+        }
+        times
     }
 
-    fn try_run(&self, paths: &[Path]) -> io::Result<Vec<Times>> {
+    fn run_on_new_connections(&self, paths: &[Path], times: &mut [Times]) -> io::Result<()> {
         let allowed = sched_getaffinity(THIS_THREAD)?;
         let cpus = Vec::from_iter((0..CpuSet::count()).filter(|cpu| allowed.is_set(*cpu) == Ok(true)));
 
-        let times = thread::scope(|scope| {
+        let result = thread::scope(|scope| {
             // The servers inherit this CPU. Each ends when its client is dropped.
             pin_to(cpus[cpus.len() - 1])?;
             let mut clients = Vec::new();
@@ -90,24 +104,23 @@ impl Plan {
             }
 
             pin_to(cpus[0])?;
-            self.take_turns(&clients)
+            self.take_turns(&clients, times)
         });
 
         sched_setaffinity(THIS_THREAD, &allowed)?;
-        times
+        result
     }
 
-    fn take_turns(&self, clients: &[TcpStream]) -> io::Result<Vec<Times>> {
-        let mut times = vec![Times::default(); clients.len()];
+    fn take_turns(&self, clients: &[TcpStream], times: &mut [Times]) -> io::Result<()> {
         let chunk = vec![1; CHUNK_BYTES];
 
         for _ in 0..self.turns {
-            for (client, Times(turns)) in clients.iter().zip(&mut times) {
+            for (client, Times(turns)) in clients.iter().zip(times.iter_mut()) {
                 let exchanges = (0..self.exchanges_per_turn).map(|_| self.exchange(client, &chunk));
                 turns.push(exchanges.collect::<io::Result<_>>()?);
             }
         }
-        Ok(times)
+        Ok(())
     }
 
     fn exchange(&self, mut client: &TcpStream, chunk: &[u8]) -> io::Result<f64> {
@@ -136,8 +149,10 @@ impl Plan {
 
 fn connect(path: &Path) -> io::Result<(TcpStream, TcpStream)> {
     let listener = run_in(&path.server, || TcpListener::bind((Ipv4Addr::UNSPECIFIED, 0)))?;
+    setsockopt(&listener, TcpCongestion, &OsString::from(CONGESTION_CONTROL))?;
+
     let address = (path.address, listener.local_addr()?.port()).into();
-    let client = run_in(&path.client, || TcpStream::connect_timeout(&address, TIMEOUT))?;
+    let client = run_in(&path.client, || dial(address))?;
     let (server, _) = listener.accept()?;
 
     for stream in [&client, &server] {
@@ -146,6 +161,18 @@ fn connect(path: &Path) -> io::Result<(TcpStream, TcpStream)> {
         stream.set_write_timeout(Some(TIMEOUT))?;
     }
     Ok((client, server))
+}
+
+/// Chooses the congestion control before the handshake, in which BBR would turn on pacing.
+fn dial(address: SocketAddr) -> io::Result<TcpStream> {
+    let socket = socket::socket(AddressFamily::Inet, SockType::Stream, SockFlag::SOCK_CLOEXEC, None)?;
+    setsockopt(&socket, TcpCongestion, &OsString::from(CONGESTION_CONTROL))?;
+
+    let client = TcpStream::from(socket);
+    // This timeout also limits the handshake.
+    client.set_write_timeout(Some(TIMEOUT))?;
+    socket::connect(client.as_raw_fd(), &SockaddrStorage::from(address))?;
+    Ok(client)
 }
 
 fn pin_to(cpu: usize) -> io::Result<()> {
