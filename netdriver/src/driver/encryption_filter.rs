@@ -11,8 +11,7 @@
 //! needs no module besides nf_tables. IPv6 packets come to the input hook in fragments, whose first one may be too
 //! short to contain the VNI. Tunnels never fragment, so all fragments are dropped.
 
-use std::collections::BTreeMap;
-use std::fmt::Write as _;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::kernel::nft::OwnedTable;
 use crate::kernel::xfrm::reqid;
@@ -38,57 +37,64 @@ pub fn marks(vni: u32) -> String {
 }
 
 /// The chains of [`TABLE`], with `MARK` for its comments.
+pub fn chains(networks: &EncryptedNetworks) -> String {
+    let per_network: String = networks.iter().map(|(vni, port)| network_chains(*vni, *port)).collect();
+    per_network + &base_chains(networks)
+}
+
+/// The chains that judge one network's packets. A properly encrypted packet meets only the first rule.
 ///
 /// Address translation after `leave` looks for the policy again, so the packet must have the mark by then.
-pub fn chains(networks: &EncryptedNetworks) -> String {
-    let mut text = String::new();
-    for (vni, port) in networks {
-        let reqid = reqid(*vni);
-        let _ = write!(
-            text,
-            "    chain send_{vni}_{port} {{
-        rt ipsec missing meta mark set {reqid}
-    }}
-    chain leave_{vni}_{port} {{
-        rt ipsec missing counter drop comment \"in cleartext\"
+fn network_chains(vni: u32, port: u16) -> String {
+    let reqid = reqid(vni);
+    format!(
+        r#"    chain send_{vni}_{port} {{
         meta mark set {reqid}
     }}
+    chain leave_{vni}_{port} {{
+        rt ipsec exists meta mark set {reqid} accept
+        counter drop comment "in cleartext"
+    }}
     chain arrive_{vni}_{port} {{
-        meta ipsec missing counter drop comment \"in cleartext\"
         ipsec in reqid {reqid} accept
-        counter drop comment \"of another network\"
+        meta ipsec missing counter drop comment "in cleartext"
+        counter drop comment "of another network"
     }}
-"
-        );
-    }
-    let hooks = [
-        ("output", "type route hook output priority mangle", "send"),
-        ("postrouting", "type filter hook postrouting priority raw", "leave"),
-        ("input", "type filter hook input priority raw", "arrive"),
-    ];
-    let mut ports: Vec<String> = networks.values().map(ToString::to_string).collect();
-    ports.sort();
-    ports.dedup();
-    let ports = ports.join(", ");
-    for (chain, hook, verdict) in hooks {
-        let fragments = match chain {
-            "input" => format!(
-                "        exthdr frag exists udp dport {{ {ports} }} counter drop comment \"in fragments\"\n"
-            ),
-            _ => String::new(),
-        };
-        let elements = networks.iter().map(|(vni, port)| format!("{vni} : jump {verdict}_{vni}_{port}"));
-        let elements = elements.collect::<Vec<_>>().join(", ");
-        let _ = write!(
-            text,
-            "    chain {chain} {{
-        {hook}; policy accept;
-{fragments}        udp dport {{ {ports} }} @th,96,24 vmap {{ {elements} }} comment \"MARK\"
+"#
+    )
+}
+
+/// The chains that see all of the host's packets, and pass VXLAN packets to their network's chains.
+///
+/// `output` skips the lookup for a packet that [`MARKS`] has already led to its policy.
+fn base_chains(networks: &EncryptedNetworks) -> String {
+    let ports: BTreeSet<String> = networks.values().map(ToString::to_string).collect();
+    let is_vxlan = format!("udp dport {{ {} }}", Vec::from_iter(ports).join(", "));
+
+    let send = jump_by_vni(networks, "send");
+    let leave = jump_by_vni(networks, "leave");
+    let arrive = jump_by_vni(networks, "arrive");
+    format!(
+        r#"    chain output {{
+        type route hook output priority mangle; policy accept;
+        {is_vxlan} rt ipsec missing {send} comment "MARK"
     }}
-"
-        );
-    }
-    text
+    chain postrouting {{
+        type filter hook postrouting priority raw; policy accept;
+        {is_vxlan} {leave} comment "MARK"
+    }}
+    chain input {{
+        type filter hook input priority raw; policy accept;
+        exthdr frag exists {is_vxlan} counter drop comment "in fragments"
+        {is_vxlan} {arrive} comment "MARK"
+    }}
+"#
+    )
+}
+
+fn jump_by_vni(networks: &EncryptedNetworks, chain: &str) -> String {
+    let jumps = networks.iter().map(|(vni, port)| format!("{vni} : jump {chain}_{vni}_{port}"));
+    format!("@th,96,24 vmap {{ {} }}", Vec::from_iter(jumps).join(", "))
 }
 
 /// The networks of the table as `nft` prints it. They follow from the names of its chains.

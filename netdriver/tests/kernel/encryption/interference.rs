@@ -143,7 +143,7 @@ async fn networks_of_an_earlier_release_are_closed_before_their_state_is_known()
     hosts[0].restart().await;
     assert!(has_device_filter(&hosts[0]));
     let rules = succeeded(&hosts[0].inside("nft list table inet swarmd_encryption"));
-    assert!(rules.contains("rt ipsec missing meta mark set"), "{rules}");
+    assert!(rules.contains("rt ipsec exists meta mark set"), "{rules}");
     assert!(hosts[0].ping("t0", "10.9.0.11"));
     assert_eq!(ensure_all(&hosts[0], &desired[0]).await, [""; 0]);
 }
