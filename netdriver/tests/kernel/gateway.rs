@@ -224,7 +224,7 @@ async fn missing_rules_and_a_missing_bridge_are_repaired() {
         "ip link del swarm_gwbridge",
     ] {
         succeeded(&host.inside(damage));
-        assert!(!host.ping("t0", "192.168.77.254"), "{damage}");
+        assert!(!host.in_sandbox("t0", "ping -c 1 -W 0.2 192.168.77.254").status.success(), "{damage}");
         ensure_all(host, &desired).await;
         assert!(host.ping("t0", "192.168.77.254"), "not repaired: {damage}");
         assert_eq!(ensure_all(host, &desired).await, [""; 0]);

@@ -180,8 +180,9 @@ impl Host {
         nsenter(&self.dir().join(format!("n-{key}")).to_string_lossy(), line)
     }
 
+    /// Returns whether one of two pings is answered. With `-A`, the second follows the first answer at once.
     pub fn ping(&self, sandbox: &str, target: &str) -> bool {
-        self.in_sandbox(sandbox, &format!("ping -c 2 -i 0.1 -W 1 {target}")).status.success()
+        self.in_sandbox(sandbox, &format!("ping -A -c 2 -i 0.1 -W 1 {target}")).status.success()
     }
 
     pub fn start_pings(&self, key: &str, target: &str) -> Pings {

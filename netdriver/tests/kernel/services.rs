@@ -13,6 +13,8 @@ use netdriver::{Desired, NetworkKey, RESOLVER_PORT, Sandbox, SandboxKey, Scope, 
 
 const PORT: u16 = 8000;
 const BOUND: Duration = Duration::from_secs(2);
+/// How long to wait for a handshake that must fail. Within one host, the kernel completes a good one at once.
+const SILENCE: Duration = Duration::from_millis(200);
 
 fn backend(number: u16) -> [IpAddr; 2] {
     let addresses = addresses(9, number);
@@ -301,8 +303,8 @@ async fn foreign_changes_are_repaired() {
         "nft insert rule inet swarmd ip_output drop",
     ] {
         succeeded(&host.in_sandbox("t10", damage));
-        let broken = host.run_in_sandbox("t10", move || ask(vip).is_err());
-        assert!(broken, "{damage}");
+        let attempt = move || TcpStream::connect_timeout(&SocketAddr::new(vip, PORT), SILENCE);
+        assert!(host.run_in_sandbox("t10", attempt).is_err(), "{damage}");
         let changes = ensure_all(host, &desired).await;
         assert_eq!(changes.len(), 1, "{damage}: {changes:?}");
         assert_eq!(host.run_in_sandbox("t10", move || ask(vip).unwrap()), "t11", "not repaired: {damage}");
