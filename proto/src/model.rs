@@ -20,6 +20,7 @@ mod image;
 mod job;
 mod kernel;
 mod keyring;
+mod labels;
 mod meta;
 mod name_rule;
 mod network;
@@ -75,6 +76,7 @@ pub use kernel::{
     capability,
 };
 pub use keyring::{INCARNATION_BYTES, Keyring, KeyringMember, NetworkKey, SECRET_BYTES};
+pub use labels::Labels;
 pub use meta::{Annotations, Driver, Meta};
 pub use name_rule::NameRule;
 pub use network::{

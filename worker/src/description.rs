@@ -62,7 +62,7 @@ pub fn describe(
         memory_bytes: memory_bytes(),
         engine: EngineDescription {
             version: env!("CARGO_PKG_VERSION").into(),
-            labels,
+            labels: labels.into(),
             plugins: Vec::from_iter(
                 log_drivers.into_iter().chain([plugin("Network", OVERLAY_DRIVER), plugin("Volume", "local")]),
             ),

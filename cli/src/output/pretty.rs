@@ -1,6 +1,5 @@
 //! The pages that `inspect --pretty` prints: names and values, aligned with tabs as in Docker.
 
-use std::collections::BTreeMap;
 use std::fmt::Display;
 
 use proto::printable;
@@ -51,7 +50,12 @@ impl Page {
     }
 
     /// Adds a section with one line for each label, each beginning with `bullet`.
-    pub fn labels(&mut self, name: &str, bullet: &str, labels: &BTreeMap<String, String>) {
+    pub fn labels<'a>(
+        &mut self,
+        name: &str,
+        bullet: &str,
+        labels: impl IntoIterator<Item = (&'a String, &'a String)>,
+    ) {
         self.section(name, |page| {
             for (key, value) in labels {
                 let sign = if value.is_empty() { "" } else { "=" };
@@ -92,7 +96,7 @@ mod tests {
     #[test]
     fn a_label_adds_no_lines() {
         let mut page = Page::new(16);
-        page.labels("Labels", " ", &[("k".into(), "a\nID:\x1b[2J".into())].into());
+        page.labels("Labels", " ", [(&"k".to_owned(), &"a\nID:\x1b[2J".to_owned())]);
         assert_eq!(page.into_text(), "Labels:\n k=a\\nID:\\u{1b}[2J\n");
     }
 }

@@ -70,15 +70,22 @@ impl Filters {
     }
 
     /// Returns whether the labels have all of `key` and `key=value` that the filter names.
-    pub fn has_labels(&self, name: &str, labels: &BTreeMap<String, String>) -> bool {
+    pub fn has_labels<'a>(
+        &self,
+        name: &str,
+        labels: impl IntoIterator<Item = (&'a String, &'a String)> + Copy,
+    ) -> bool {
         self.values(name).iter().all(|wanted| match wanted.split_once('=') {
-            Some((key, value)) => labels.get(key).is_some_and(|found| found == value),
-            None => labels.contains_key(wanted),
+            Some(pair) => labels.into_iter().any(|(key, value)| (key.as_str(), value.as_str()) == pair),
+            None => labels.into_iter().any(|(key, _)| key == wanted),
         })
     }
 
     /// Returns whether the filters `label` and `label!` let a prune remove an object. As in Docker, it stays only if it has all of `label!`.
-    pub fn has_prune_labels(&self, labels: &BTreeMap<String, String>) -> bool {
+    pub fn has_prune_labels<'a>(
+        &self,
+        labels: impl IntoIterator<Item = (&'a String, &'a String)> + Copy,
+    ) -> bool {
         self.has_labels("label", labels)
             && (self.values("label!").is_empty() || !self.has_labels("label!", labels))
     }
@@ -158,6 +165,8 @@ fn exact(wanted: &str) -> Option<&str> {
 
 #[cfg(test)]
 mod tests {
+    use proto::model::Labels;
+
     use super::*;
 
     fn parse(text: &str) -> Result<Filters, String> {
@@ -168,7 +177,8 @@ mod tests {
     fn both_notations_mean_the_same() {
         let filters = parse(r#"{"label":["a","b="]}"#).unwrap();
         assert_eq!(parse(r#"{"Label":{"a":true,"b=":true}}"#).unwrap(), filters);
-        let labels = |b: &str| [("a".to_owned(), "1".to_owned()), ("b".to_owned(), b.to_owned())].into();
+        let labels =
+            |b: &str| Labels::from([("a".to_owned(), "1".to_owned()), ("b".to_owned(), b.to_owned())]);
         assert!(filters.has_labels("label", &labels("")) && !filters.has_labels("label", &labels("2")));
         assert_eq!(parse(""), parse("null"));
     }

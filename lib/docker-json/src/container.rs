@@ -60,7 +60,7 @@ pub fn inspect(spec: &ContainerSpec) -> json::ContainerSpec {
     };
     json::ContainerSpec {
         image: image.clone(),
-        labels: labels.clone(),
+        labels: labels.to_map(),
         command: command.clone(),
         args: args.clone(),
         hostname: hostname.clone(),
@@ -163,7 +163,7 @@ fn mount(mount: &Mount) -> json::Mount {
         },
         volume_options: json::VolumeOptions {
             no_copy: volume.no_copy,
-            labels: volume.labels,
+            labels: volume.labels.to_map(),
             subpath: volume.subpath,
             driver_config: volume.driver.as_ref().map(driver).unwrap_or_default(),
         },

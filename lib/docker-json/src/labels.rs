@@ -99,7 +99,7 @@ mod tests {
     fn a_stored_label_is_not_shown_as_a_setting() {
         let labels =
             filled([(PRIVILEGED, "true".into()), (ROUTES, "bank.test:80".into()), ("team", "a".into())]);
-        let stored = Annotations { name: "web".into(), labels };
+        let stored = Annotations { name: "web".into(), labels: labels.into() };
 
         let shown = annotations_with(&stored, &OF_SERVICE, filled([(ROUTES, "shop.test:80".into())]));
 

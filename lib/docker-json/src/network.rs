@@ -62,7 +62,7 @@ pub fn listed(network: &Network) -> json::Network {
         config_from: json::ConfigFrom { network: spec.config_from.clone().unwrap_or_default() },
         config_only: spec.is_config_only(),
         options: options(network),
-        labels: spec.annotations.labels.clone(),
+        labels: spec.annotations.labels.to_map(),
         ..json::Network::default()
     }
 }

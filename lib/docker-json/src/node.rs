@@ -75,7 +75,7 @@ fn machine(description: &NodeDescription) -> json::Machine {
         },
         engine: json::Engine {
             engine_version: engine.version.clone(),
-            labels: engine.labels.clone(),
+            labels: engine.labels.to_map(),
             plugins: plugins.collect(),
         },
     }

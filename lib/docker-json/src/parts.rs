@@ -14,7 +14,7 @@ pub fn meta(meta: &Meta) -> json::Meta {
 }
 
 pub fn annotations(annotations: &Annotations) -> json::Annotations {
-    json::Annotations { name: annotations.name.clone(), labels: annotations.labels.clone() }
+    json::Annotations { name: annotations.name.clone(), labels: annotations.labels.to_map() }
 }
 
 /// Adds the labels that stand for [settings](crate::labels).

@@ -19,7 +19,7 @@ pub(super) fn spec(context: &mut Context<'_>, key: &str, service: &Node) -> Resu
     let pids = service.at(&["deploy", "resources", "limits", "pids"]).or(service.get("pids_limit"));
     Ok(ContainerSpec {
         image: names::image(context.stack, key, service),
-        labels: context.labels(Some(service)),
+        labels: context.labels(Some(service)).into(),
         command: entrypoint(service),
         args: service.texts_of("command"),
         env: variables.map(|(name, value)| escape_braces(format!("{name}={value}"))).collect(),

@@ -169,7 +169,7 @@ impl<'a> Context<'a> {
     }
 
     fn annotations(&self, section: &str, node: &Node) -> Annotations {
-        Annotations { name: names::object(section, node), labels: self.labels(Some(node)) }
+        Annotations { name: names::object(section, node), labels: self.labels(Some(node)).into() }
     }
 
     fn decide(&mut self, subject: &str, decision: &str, alternative: &str) {
@@ -210,7 +210,7 @@ impl<'a> Service<'a> {
         task.restart = restart.unwrap_or_else(|| deploy::default_restart_policy(mode));
         let (update, rollback) = deploy::update_configs(context, self.node, mode)?;
         let mut spec = ServiceSpec {
-            annotations: Annotations { name: self.name.clone(), labels },
+            annotations: Annotations { name: self.name.clone(), labels: labels.into() },
             mode,
             update,
             rollback,

@@ -82,7 +82,7 @@ fn shared_memory(context: &mut Context<'_>, service: &Node, others: &[Mount]) ->
 fn volume(context: &Context<'_>, node: &Node, mount: &mut Mount) -> Result<()> {
     let mut options = node.get("volume").map_or_else(VolumeOptions::default, |options| VolumeOptions {
         no_copy: is_set(options, "nocopy"),
-        labels: options.pairs_of("labels"),
+        labels: options.pairs_of("labels").into(),
         driver: None,
         subpath: options.text_of("subpath").unwrap_or_default().into(),
     });

@@ -96,7 +96,7 @@ fn pin(
 }
 
 fn offer_routes(context: &mut Context<'_>, service: &Service<'_>, spec: &ServiceSpec) {
-    let labels = service.node.pairs_of("labels").into_iter().chain(spec.annotations.labels.clone());
+    let labels = service.node.pairs_of("labels").into_iter().chain(spec.annotations.labels.to_map());
     if let Some(routes) = traefik::routes(labels) {
         let list = Vec::from_iter(routes.iter().map(Route::to_string)).join(" ");
         let alternative = format!("the deploy label \"{ROUTES}={list}\" does the same without it");

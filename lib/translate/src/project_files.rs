@@ -323,7 +323,7 @@ impl ProjectFiles {
             mount.source.clone_from(&copy.name);
         }
         mount.kind = MountType::Volume;
-        mount.volume = Some(VolumeOptions { no_copy: true, labels, driver: None, subpath });
+        mount.volume = Some(VolumeOptions { no_copy: true, labels: labels.into(), driver: None, subpath });
         container.mounts.push(mount);
     }
 
@@ -347,7 +347,7 @@ impl ProjectFiles {
                 Carrier::Config(archive) => {
                     let mut labels = context.labels(None);
                     labels.insert(PROJECT_FILES_LABEL.into(), shown);
-                    let annotations = Annotations { name, labels };
+                    let annotations = Annotations { name, labels: labels.into() };
                     let data = Arc::new(Sensitive::new(archive));
                     shipment.configs.push(DataSpec {
                         kind: DataKind::Config,

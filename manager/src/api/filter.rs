@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use proto::model::Labels;
+
 /// The filters that every list has.
 pub struct CommonFilters<'a> {
     pub names: &'a [String],
@@ -11,7 +13,7 @@ pub struct CommonFilters<'a> {
 }
 
 impl CommonFilters<'_> {
-    pub fn matches(&self, id: &str, name: &str, labels: &BTreeMap<String, String>) -> bool {
+    pub fn matches(&self, id: &str, name: &str, labels: &Labels) -> bool {
         matches_any(self.names, |wanted| wanted == name)
             && matches_any(self.id_prefixes, |prefix| id.starts_with(prefix.as_str()))
             && matches_any(self.name_prefixes, |prefix| name.starts_with(prefix.as_str()))
@@ -25,7 +27,7 @@ pub fn matches_any<T>(wanted: &[T], matches: impl Fn(&T) -> bool) -> bool {
 }
 
 /// The object must have each wanted label, and with the wanted value unless that is empty.
-pub fn has_labels(labels: &BTreeMap<String, String>, wanted: &BTreeMap<String, String>) -> bool {
+pub fn has_labels(labels: &Labels, wanted: &BTreeMap<String, String>) -> bool {
     wanted.iter().all(|(key, value)| labels.get(key).is_some_and(|has| value.is_empty() || has == value))
 }
 
@@ -45,14 +47,14 @@ pub(super) use common;
 mod tests {
     use super::*;
 
-    fn labels(pairs: &[(&str, &str)]) -> BTreeMap<String, String> {
+    fn labels(pairs: &[(&str, &str)]) -> Labels {
         pairs.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect()
     }
 
     #[test]
     fn every_filter_must_match() {
         let (names, prefixes) = (["web".to_owned(), "db".to_owned()], ["ab".to_owned()]);
-        let wanted = labels(&[("tier", ""), ("zone", "east")]);
+        let wanted = labels(&[("tier", ""), ("zone", "east")]).to_map();
         let filter =
             CommonFilters { names: &names, id_prefixes: &prefixes, labels: &wanted, name_prefixes: &[] };
         let has = labels(&[("tier", "front"), ("zone", "east")]);

@@ -34,7 +34,7 @@ impl TryFrom<wire::ContainerSpec> for ContainerSpec {
         Ok(Self {
             image: spec.image,
             registry_auth: spec.pull_options.map(|options| Sensitive::new(options.registry_auth)),
-            labels: spec.labels,
+            labels: spec.labels.into(),
             command: spec.command,
             args: spec.args,
             env: spec.env,
@@ -73,7 +73,7 @@ impl From<&ContainerSpec> for wire::ContainerSpec {
         Self {
             image: spec.image.clone(),
             pull_options: spec.registry_auth.as_ref().map(pull_options),
-            labels: spec.labels.clone(),
+            labels: spec.labels.to_map(),
             command: spec.command.clone(),
             args: spec.args.clone(),
             env: spec.env.clone(),

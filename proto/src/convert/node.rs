@@ -181,7 +181,7 @@ impl From<&Platform> for wire::Platform {
 impl From<wire::EngineDescription> for EngineDescription {
     fn from(engine: wire::EngineDescription) -> Self {
         let plugins = engine.plugins.into_iter().map(|plugin| (plugin.r#type, plugin.name));
-        Self { version: engine.engine_version, labels: engine.labels, plugins: plugins.collect() }
+        Self { version: engine.engine_version, labels: engine.labels.into(), plugins: plugins.collect() }
     }
 }
 
@@ -191,7 +191,7 @@ impl From<&EngineDescription> for wire::EngineDescription {
         let plugins = plugins.map(|(r#type, name)| wire::PluginDescription { r#type, name });
         Self {
             engine_version: engine.version.clone(),
-            labels: engine.labels.clone(),
+            labels: engine.labels.to_map(),
             plugins: plugins.collect(),
         }
     }

@@ -130,11 +130,11 @@ pub(super) fn amount_out(value: u64) -> i64 {
 
 pub(super) fn annotations_in(annotations: Option<wire::Annotations>) -> Annotations {
     let annotations = annotations.unwrap_or_default();
-    Annotations { name: annotations.name, labels: annotations.labels }
+    Annotations { name: annotations.name, labels: annotations.labels.into() }
 }
 
 pub(super) fn annotations_out(annotations: &Annotations) -> Option<wire::Annotations> {
-    Some(wire::Annotations { name: annotations.name.clone(), labels: annotations.labels.clone() })
+    Some(wire::Annotations { name: annotations.name.clone(), labels: annotations.labels.to_map() })
 }
 
 impl From<wire::Driver> for Driver {

@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::SystemTime;
 
+use super::Labels;
+
 /// Written by the store alone.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Meta {
@@ -21,7 +23,7 @@ impl Default for Meta {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Annotations {
     pub name: String,
-    pub labels: BTreeMap<String, String>,
+    pub labels: Labels,
 }
 
 impl Annotations {

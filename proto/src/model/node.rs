@@ -1,6 +1,6 @@
 //! Nodes: machines of the swarm.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::fmt;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -8,8 +8,8 @@ use std::sync::Arc;
 use ipnet::IpNet;
 
 use super::{
-    Annotations, Attachment, CONDITIONS_LABEL, ContainerId, GenericResource, INGRESS_LABEL, Meta, NetworkId,
-    NodeConditions, NodeId, TakenPort, WireguardNode,
+    Annotations, Attachment, CONDITIONS_LABEL, ContainerId, GenericResource, INGRESS_LABEL, Labels, Meta,
+    NetworkId, NodeConditions, NodeId, TakenPort, WireguardNode,
 };
 use crate::capabilities::{self, Capabilities, Capability};
 
@@ -321,7 +321,7 @@ pub struct Platform {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct EngineDescription {
     pub version: String,
-    pub labels: BTreeMap<String, String>,
+    pub labels: Labels,
     /// Type (`Network`, `Volume`, `Log`) and name.
     pub plugins: Vec<(String, String)>,
 }

@@ -62,7 +62,7 @@ pub async fn list(daemon: &Daemon, engine: &Engine, request: Request) -> Answer 
     }
     let of_swarm = of_swarm.iter().filter(|network| {
         let (id, name, spec) = (network.id.as_str(), network.name(), &network.spec);
-        let labels = &spec.annotations.labels;
+        let labels = &spec.annotations.labels.to_map();
         matches(Summary {
             id,
             name,
@@ -213,7 +213,7 @@ pub async fn prune(daemon: &Daemon, networks: &LocalNetworks, request: Request) 
         }
     }
     for network in of_swarm.iter().filter(|it| unused.contains(it.id.as_str()) && !it.spec.is_config_only()) {
-        if is_chosen(&network.spec.annotations.labels, network.meta.created_at)
+        if is_chosen(&network.spec.annotations.labels.to_map(), network.meta.created_at)
             && swarm::remove(daemon, networks, network).await.is_ok()
         {
             deleted.push(network.name().to_owned());

@@ -73,7 +73,7 @@ pub fn config(assigned: &AssignedTask, node: &NodeInfo, netns: Netns) -> Result<
         dir,
         user,
         groups,
-        labels: with_swarm_labels(labels, task, node),
+        labels: with_swarm_labels(labels.to_map(), task, node),
         read_only,
         init: init.unwrap_or(false),
         tty,

@@ -28,7 +28,7 @@ impl Create {
     pub async fn run(self, client: &Client, kind: DataKind) -> Result<()> {
         let spec = DataSpec {
             kind,
-            annotations: Annotations { name: self.name, labels: units::map(&self.label) },
+            annotations: Annotations { name: self.name, labels: units::map(&self.label).into() },
             data: input::read(kind, &self.file)?,
             is_template: self.template_driver.is_some(),
         };

@@ -60,7 +60,7 @@ fn row(object: &DataObject, now: SystemTime) -> Value {
         "Driver": "",
         "CreatedAt": units::ago(object.meta.created_at, now),
         "UpdatedAt": units::ago(object.meta.updated_at, now),
-        "Labels": pairs(&object.spec.annotations.labels).join(","),
+        "Labels": pairs(&object.spec.annotations.labels.to_map()).join(","),
         "Revision": object.revision,
     })
 }

@@ -45,7 +45,7 @@ impl Update {
         let mut is_new = false;
         let updated = save(async || {
             let mut object = control::find(client, kind, name).await?;
-            change_map(&mut object.spec.annotations.labels, &self.label_add, &self.label_rm);
+            object.spec.annotations.labels.edit(|labels| change_map(labels, &self.label_add, &self.label_rm));
             object.spec.data = Arc::clone(&data);
             let answer = control::update(client, &object).await;
             is_new = answer.as_ref().is_ok_and(|answer| answer.get_ref().id != object.id.as_str());

@@ -1,7 +1,5 @@
 //! `node ls`: lists the nodes.
 
-use std::collections::BTreeMap;
-
 use anyhow::Result;
 use clap::Args;
 use proto::local::InfoRequest;
@@ -67,7 +65,7 @@ fn matches(node: &Node, conditions: &Conditions) -> bool {
     let membership = if node.spec.membership == Membership::Accepted { "accepted" } else { "pending" };
     conditions.has_text("id", node.id.as_str())
         && conditions.has_text("name", node.hostname())
-        && conditions.has_labels("label", of_engine.unwrap_or(&BTreeMap::new()))
+        && conditions.has_labels("label", of_engine.unwrap_or(&Default::default()))
         && conditions.has_labels("node.label", &node.spec.annotations.labels)
         && conditions.has_word("role", docker_json::node::role(node.role))
         && conditions.has_word("membership", membership)

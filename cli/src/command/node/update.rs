@@ -65,10 +65,10 @@ impl Update {
             };
         }
         let labels = &mut spec.annotations.labels;
-        if let Some(missing) = self.label_rm.iter().find(|key| !labels.contains_key(*key)) {
+        if let Some(missing) = self.label_rm.iter().find(|key| !labels.contains_key(key)) {
             bail!("--label-rm {missing}: node {} has no such label", self.node);
         }
-        change_map(labels, &self.label_add, &self.label_rm);
+        labels.edit(|labels| change_map(labels, &self.label_add, &self.label_rm));
         Ok(true)
     }
 }

@@ -143,7 +143,7 @@ async fn matching_tasks(client: &Client, mut filters: Filters, conditions: Condi
             && conditions.any("name", |wanted| has_name(&task.annotations.name, wanted))
             && conditions.has_word("desired-state", task.desired.name())
             && conditions.has_word("runtime", "container")
-            && labels.iter().any(|labels| conditions.has_labels("label", labels))
+            && labels.into_iter().any(|labels| conditions.has_labels("label", labels))
     });
     Ok(tasks)
 }

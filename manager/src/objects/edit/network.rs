@@ -61,9 +61,11 @@ fn copy_settings(tx: &mut Transaction, spec: &mut NetworkSpec, from: &str) -> Re
     spec.ipv6 = source.spec.ipv6;
     spec.ipam.clone_from(&source.spec.ipam);
     spec.driver.options.clone_from(&source.spec.driver.options);
-    for (label, value) in &source.spec.annotations.labels {
-        spec.annotations.labels.entry(label.clone()).or_insert_with(|| value.clone());
-    }
+    spec.annotations.labels.edit(|labels| {
+        for (label, value) in &source.spec.annotations.labels {
+            labels.entry(label.clone()).or_insert_with(|| value.clone());
+        }
+    });
     Ok(())
 }
 

@@ -2,7 +2,6 @@
 //!
 //! The path of a field is formatted only for an error, so callers pass `format_args!`.
 
-use std::collections::BTreeMap;
 use std::fmt::Display;
 
 use prost::Message;
@@ -56,9 +55,13 @@ pub fn length(field: impl Display, text: &str) -> Result<(), Error> {
     ))
 }
 
-pub fn map(field: impl Display, map: &BTreeMap<String, String>) -> Result<(), Error> {
-    count(&field, map.len())?;
-    map.iter().try_for_each(|(key, value)| {
+pub fn map<'a>(
+    field: impl Display,
+    map: impl IntoIterator<Item = (&'a String, &'a String), IntoIter: ExactSizeIterator>,
+) -> Result<(), Error> {
+    let mut entries = map.into_iter();
+    count(&field, entries.len())?;
+    entries.try_for_each(|(key, value)| {
         length(&field, key)?;
         length(format_args!("{field}[{key}]"), value)
     })

@@ -3,10 +3,8 @@
 //!
 //! An object keeps the labels that it has already, which an earlier release may have accepted.
 
-use std::collections::BTreeMap;
-
 use proto::model::setting_labels::{OF_SERVICE, PREFIX};
-use proto::model::{AFFINITY_LABEL, FILES_DIGEST_LABEL, FILES_IMAGE_LABEL, NetworkSpec, ServiceSpec};
+use proto::model::{AFFINITY_LABEL, FILES_DIGEST_LABEL, FILES_IMAGE_LABEL, Labels, NetworkSpec, ServiceSpec};
 
 use crate::error::Error;
 
@@ -16,8 +14,6 @@ const MAX_TYPOS: usize = 2;
 /// The beginnings of the labels with which swarmd marks objects for itself.
 const MARKS: [&str; 5] =
     [FILES_DIGEST_LABEL, FILES_IMAGE_LABEL, "swarmd.import", "swarmd.one-off", "swarmd.unnamed"];
-
-type Labels = BTreeMap<String, String>;
 
 /// The kind of object that has a label.
 #[derive(Clone, Copy)]

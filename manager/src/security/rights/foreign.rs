@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use proto::model::{
-    AttachmentConfig, DataKind, Driver, HostName, ImageDigest, ImageReference, MountType, Network,
+    AttachmentConfig, DataKind, Driver, HostName, ImageDigest, ImageReference, Labels, MountType, Network,
     ServiceSpec, SwarmImage, Tls,
 };
 use raft_store::Tables;
@@ -58,7 +58,7 @@ pub(super) enum ForeignResource {
 #[derive(PartialEq, Eq)]
 pub(super) struct Template {
     text: String,
-    labels: Option<BTreeMap<String, String>>,
+    labels: Option<Labels>,
 }
 
 impl Template {

@@ -90,7 +90,7 @@ impl Project {
     }
 
     fn service(&self, name: &str, read_only: bool) -> StackService {
-        let labels = std::collections::BTreeMap::from([(STACK_LABEL.to_owned(), STACK.to_owned())]);
+        let labels = Labels::from([(STACK_LABEL.to_owned(), STACK.to_owned())]);
         let mut spec = ServiceSpec::clone(&service(name, 1).spec);
         spec.annotations.labels.clone_from(&labels);
         spec.update.monitor = Duration::ZERO;

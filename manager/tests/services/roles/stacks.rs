@@ -27,7 +27,7 @@ fn agent(image: &str) -> ServiceSpec {
 /// The versions of an ordinary service, of a privileged one, and of a config that the second one uses.
 fn shop(web: &str, agent_image: &str, script: &str) -> stack::DeployStackRequest {
     let Annotations { name, labels } = in_stack("shop", "script");
-    let annotations = Some(wire::Annotations { name, labels });
+    let annotations = Some(wire::Annotations { name, labels: labels.to_map() });
     stack::DeployStackRequest {
         configs: vec![wire::ConfigSpec {
             annotations,

@@ -91,7 +91,7 @@ impl From<mount::VolumeOptions> for VolumeOptions {
     fn from(options: mount::VolumeOptions) -> Self {
         Self {
             no_copy: options.nocopy,
-            labels: options.labels,
+            labels: options.labels.into(),
             driver: options.driver_config.map(Into::into),
             subpath: options.subpath,
         }
@@ -102,7 +102,7 @@ impl From<&VolumeOptions> for mount::VolumeOptions {
     fn from(options: &VolumeOptions) -> Self {
         Self {
             nocopy: options.no_copy,
-            labels: options.labels.clone(),
+            labels: options.labels.to_map(),
             driver_config: options.driver.as_ref().map(Into::into),
             subpath: options.subpath.clone(),
         }

@@ -1,7 +1,6 @@
 //! The mounts of a container.
 
-use std::collections::BTreeMap;
-
+use crate::model::labels::Labels;
 use crate::model::meta::Driver;
 
 /// Only the options for its `kind` have an effect. Released clients send others too, so they are kept.
@@ -123,7 +122,7 @@ pub enum Propagation {
 pub struct VolumeOptions {
     /// The image's files at the target are not copied into an empty volume.
     pub no_copy: bool,
-    pub labels: BTreeMap<String, String>,
+    pub labels: Labels,
     pub driver: Option<Driver>,
     /// A relative path inside the volume; empty: the whole volume.
     pub subpath: String,

@@ -11,6 +11,7 @@ use super::mount::{Mount, MountType};
 use super::privileges::Privileges;
 use super::spelled::Spelled;
 use crate::model::data::{DataKind, DataReference};
+use crate::model::labels::Labels;
 use crate::model::secret::Sensitive;
 use crate::model::signal::Signal;
 
@@ -20,7 +21,7 @@ pub struct ContainerSpec {
     pub image: String,
     /// The value of the header `X-Registry-Auth`.
     pub registry_auth: Option<Sensitive<String>>,
-    pub labels: BTreeMap<String, String>,
+    pub labels: Labels,
     /// Replaces the image's entrypoint, and disables the image's command.
     pub command: Vec<String>,
     /// Replaces the image's command.

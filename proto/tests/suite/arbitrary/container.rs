@@ -25,7 +25,7 @@ fn variant<T: From<i32> + Debug>() -> impl Strategy<Value = T> {
 prop_compose! {
     /// Has each field that the conversion does more than copy, and a few of the others.
     pub fn container()(
-        (image, args, labels) in (text(), few(text()), map(text())),
+        (image, args, labels) in (text(), few(text()), map(text()).prop_map_into()),
         registry_auth in option::of(text().prop_map(Sensitive::new)),
         stop_signal in option::of(spelled(&["2", "int", "SIGINT"])),
         stop_grace_period in option::of(duration()),

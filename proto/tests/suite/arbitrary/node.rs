@@ -77,7 +77,7 @@ prop_compose! {
         tls in option::of((few(any::<u8>()), few(any::<u8>()), few(any::<u8>()))),
         generic_resources in few(generic_resource()),
     ) -> NodeDescription {
-        let engine = EngineDescription { version, labels, plugins };
+        let engine = EngineDescription { version, labels: labels.into(), plugins };
         let tls = tls.map(|(trust_root, issuer_subject, issuer_public_key)| TlsInfo {
             trust_root,
             issuer_subject,

@@ -78,7 +78,7 @@ prop_compose! {
 
 prop_compose! {
     pub fn annotations()(name in text(), labels in map(text())) -> Annotations {
-        Annotations { name, labels }
+        Annotations { name, labels: labels.into() }
     }
 }
 

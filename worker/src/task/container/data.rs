@@ -71,7 +71,7 @@ fn check_variable(name: &str, value: &[u8]) -> Result<(), String> {
 
 /// The placeholders of services as the object of a template.
 fn placeholders(context: &Context<'_>) -> Value {
-    let mut object = json!({ "Service": { "Labels": context.task.service_annotations.labels } });
+    let mut object = json!({ "Service": { "Labels": context.task.service_annotations.labels.to_map() } });
     for (path, value) in context.fields() {
         *path.split('.').skip(1).fold(&mut object, |object, name| &mut object[name]) = value.into();
     }

@@ -45,7 +45,7 @@ fn volume(source: String, options: model::VolumeOptions) -> MountKind {
     MountKind::Volume {
         name: (!source.is_empty()).then_some(source),
         copy: !no_copy,
-        options: VolumeOptions { driver, driver_options, labels, subpath: subpath.into() },
+        options: VolumeOptions { driver, driver_options, labels: labels.to_map(), subpath: subpath.into() },
     }
 }
 
@@ -94,7 +94,7 @@ mod tests {
         };
         let options = model::VolumeOptions {
             no_copy: true,
-            labels: expected.labels.clone(),
+            labels: expected.labels.clone().into(),
             driver: Some(model::Driver { name: "rexray".into(), options: expected.driver_options.clone() }),
             subpath: "sub".into(),
         };
