@@ -127,8 +127,8 @@ mod tests {
         let job = |iteration, is_scheduled: bool| {
             let mut job = service(RestartCondition::None, Mode::GlobalJob);
             let state = if iteration == 0 { JobState::Waiting } else { JobState::Running };
-            job.job_status = Some(JobStatus { iteration, state, ..JobStatus::default() });
-            Arc::make_mut(&mut job.spec).schedule = is_scheduled.then(Schedule::default);
+            job.job_status = Some(Box::new(JobStatus { iteration, state, ..JobStatus::default() }));
+            Arc::make_mut(&mut job.spec).schedule = is_scheduled.then(|| Schedule::default().into());
             job
         };
         for (before, after, run) in [

@@ -74,7 +74,7 @@ impl Run {
         slots: &'a Slots,
         obstacle: Option<Obstacle<'a>>,
     ) -> Option<Verdict<'a>> {
-        let status = service.job_status.as_ref()?;
+        let status = service.job_status.as_deref()?;
         if status.iteration > self.iteration {
             let (completed, total) = count(service, slots);
             let text = format!("was started again before run {} was seen to end", self.iteration);
@@ -146,8 +146,12 @@ mod tests {
     fn verdict(condition: RestartCondition, run: (u64, JobState), tasks: &[(u64, TaskState, i32)]) -> String {
         let mut job = service(condition, Mode::ReplicatedJob { max_concurrent: 0, completions: 2 });
         let (iteration, state) = run;
-        job.job_status =
-            Some(JobStatus { iteration, state, message: "given up".into(), ..JobStatus::default() });
+        job.job_status = Some(Box::new(JobStatus {
+            iteration,
+            state,
+            message: "given up".into(),
+            ..JobStatus::default()
+        }));
         let tasks = tasks.iter().map(|(slot, state, code)| task(&job, *slot, *state, *code)).collect();
         let slots = slots::group_by_slot(&job, tasks);
         let obstacle = legacy::job::obstacle(&job, &slots, Duration::from_secs(60));

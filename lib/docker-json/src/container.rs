@@ -48,7 +48,7 @@ pub fn inspect(spec: &ContainerSpec) -> json::ContainerSpec {
         // A login is never shown.
         registry_auth: _,
     } = spec;
-    let dns = dns.as_ref().map(|dns| json::DnsConfig {
+    let dns = dns.as_deref().map(|dns| json::DnsConfig {
         nameservers: texts(&dns.nameservers),
         search: dns.search.clone(),
         options: dns.options.clone(),
@@ -68,7 +68,7 @@ pub fn inspect(spec: &ContainerSpec) -> json::ContainerSpec {
         dir: dir.clone(),
         user: user.clone(),
         groups: groups.clone(),
-        privileges: privileges.as_ref().map(self::privileges).unwrap_or_default(),
+        privileges: privileges.as_deref().map(self::privileges).unwrap_or_default(),
         init: *init,
         stop_signal: stop_signal.as_ref().map(ToString::to_string).unwrap_or_default(),
         tty: *tty,
@@ -76,7 +76,7 @@ pub fn inspect(spec: &ContainerSpec) -> json::ContainerSpec {
         read_only: *read_only,
         mounts: mounts.iter().map(mount).collect(),
         stop_grace_period: stop_grace_period.map(nanos),
-        healthcheck: health_check.as_ref().map(healthcheck).unwrap_or_default(),
+        healthcheck: health_check.as_deref().map(healthcheck).unwrap_or_default(),
         hosts: texts(hosts),
         dns_config: dns.and_then(non_empty),
         secrets: spec.references_of(DataKind::Secret).map(secret).collect(),

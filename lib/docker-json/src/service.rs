@@ -19,13 +19,13 @@ pub fn inspect(service: &Service) -> json::Service {
         spec: spec(&service.spec),
         previous_spec: service.previous_spec.as_deref().map(spec),
         endpoint: endpoint(service),
-        update_status: service.update_status.as_ref().map(|status| json::UpdateStatus {
+        update_status: service.update_status.as_deref().map(|status| json::UpdateStatus {
             state: update_state(status.state).into(),
             started_at: status.started_at.map(timestamp),
             completed_at: status.completed_at.map(timestamp),
             message: status.message.clone(),
         }),
-        job_status: service.job_status.as_ref().map(|status| json::JobStatus {
+        job_status: service.job_status.as_deref().map(|status| json::JobStatus {
             job_iteration: Version { index: status.iteration },
             last_execution: status.started_at.map(timestamp),
             state: job_state(status.state).into(),
@@ -107,7 +107,7 @@ pub fn spec(spec: &ServiceSpec) -> json::ServiceSpec {
         task_template: task_template(task),
         mode: self::mode(*mode),
         update_config: update_config(update),
-        rollback_config: rollback.as_ref().map(update_config),
+        rollback_config: rollback.as_deref().map(update_config),
         endpoint_spec: endpoint_spec(*endpoint, ports),
     }
 }

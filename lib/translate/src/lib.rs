@@ -213,7 +213,7 @@ impl<'a> Service<'a> {
             annotations: Annotations { name: self.name.clone(), labels: labels.into() },
             mode,
             update,
-            rollback,
+            rollback: rollback.map(Box::new),
             endpoint: deploy::endpoint_mode(self.node)?,
             ports: networks::ports(context, self, &task)?,
             task: Arc::new(task),

@@ -30,8 +30,8 @@ pub(super) fn apply<'a>(
         devices,
     } = settings;
 
-    spec.schedule = schedule;
-    spec.autoscale = autoscale;
+    spec.schedule = schedule.map(Box::new);
+    spec.autoscale = autoscale.map(Box::new);
     spec.rebalance_on_join = rebalance_on_join;
     spec.at_most_one = at_most_one;
 

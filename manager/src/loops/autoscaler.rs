@@ -91,11 +91,11 @@ mod tests {
         let store = fixtures::store().await;
         let first = fixtures::service(1, &[]);
         let spec = ServiceSpec {
-            autoscale: Some(Autoscale {
+            autoscale: Some(Box::new(Autoscale {
                 replicas: "2..40".parse().unwrap(),
                 targets: ScaleTarget::parse_list("cpu=1%").unwrap(),
                 down_delay: Autoscale::DEFAULT_DOWN_DELAY,
-            }),
+            })),
             ..ServiceSpec::clone(&first.spec)
         };
         let updated = ServiceSpec { rebalance_on_join: true, ..spec.clone() };

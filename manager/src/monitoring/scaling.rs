@@ -69,7 +69,7 @@ pub(crate) fn decide(stats: &Stats, view: &Tables, service: &Service, now: Syste
         return None;
     }
 
-    let settings = service.spec.autoscale.as_ref()?;
+    let settings = service.spec.autoscale.as_deref()?;
     let load = view.tasks().load().of_service(&service.id);
     Some(plan(&Situation {
         settings,

@@ -221,11 +221,11 @@ mod tests {
     #[tokio::test]
     async fn in_a_large_swarm_only_nodes_with_autoscaled_tasks_report_for_each_sample() {
         let (store, fixed, mut scaled) = (store().await, service(1, &[]), service(2, &[]));
-        Arc::make_mut(&mut scaled.spec).autoscale = Some(Autoscale {
+        Arc::make_mut(&mut scaled.spec).autoscale = Some(Box::new(Autoscale {
             replicas: "1..9".parse().unwrap(),
             targets: ScaleTarget::parse_list("cpu=70%").unwrap(),
             down_delay: Autoscale::DEFAULT_DOWN_DELAY,
-        });
+        }));
         put(&store, (1..=200).map(node)).await;
         let ids = [fixed.id.clone(), scaled.id.clone()];
         put(&store, [fixed, scaled]).await;

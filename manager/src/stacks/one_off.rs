@@ -63,7 +63,7 @@ fn create_job(
     let job = Service::clone(tx.service(id).ok_or_else(|| Error::not_found("service", id))?);
     let one_off =
         OneOff { origin: origin.annotations.name.clone(), renewed_at: tx.now(), released_task: None };
-    tx.update(Service { one_off: Some(one_off), ..job.clone() });
+    tx.update(Service { one_off: Some(Box::new(one_off)), ..job.clone() });
 
     if !request.skip_dependencies {
         lifecycle::start_dependencies(tx, &request.name, vec![Arc::new(job)]);
@@ -140,7 +140,8 @@ fn adapt_task(task: &mut TaskSpec, service: &str) {
     // Other tasks resolve a host name like an alias.
     container.hostname.clear();
     // The check is for the service's program, and would end any other.
-    container.health_check = Some(HealthCheck { test: HealthTest::Disabled, ..HealthCheck::default() });
+    container.health_check =
+        Some(Box::new(HealthCheck { test: HealthTest::Disabled, ..HealthCheck::default() }));
 
     for mount in &mut container.mounts {
         // The job's own name would lead to an empty volume.

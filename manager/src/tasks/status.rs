@@ -5,7 +5,7 @@ use std::time::SystemTime;
 use proto::model::{JobStatus, Service};
 
 pub(crate) fn job_status(service: &Service) -> JobStatus {
-    service.job_status.clone().unwrap_or_default()
+    service.job_status.as_deref().cloned().unwrap_or_default()
 }
 
 /// The start of the rebalance that is in progress.

@@ -128,7 +128,8 @@ async fn job(change: impl Fn(&mut TaskSpec)) -> (World, SystemTime) {
     let world = World::with_nodes(1).await;
     let mut web = service("web", 0);
     spec_of(&mut web).mode = Mode::ReplicatedJob { max_concurrent: 2, completions: 2 };
-    web.job_status = Some(JobStatus { iteration: 1, state: JobState::Running, ..JobStatus::default() });
+    web.job_status =
+        Some(Box::new(JobStatus { iteration: 1, state: JobState::Running, ..JobStatus::default() }));
     task_spec_of(&mut web).restart.condition = RestartCondition::OnFailure;
     change(task_spec_of(&mut web));
     world.put(web).await;

@@ -21,7 +21,7 @@ async fn started(nodes: usize, mode: Mode, change: impl Fn(&mut TaskSpec)) -> Wo
     let mut job = service("job", 0);
     spec_of(&mut job).mode = mode;
     change(task_spec_of(&mut job));
-    job.job_status = Some(JobStatus::default().next_run(world.now()));
+    job.job_status = Some(Box::new(JobStatus::default().next_run(world.now())));
     world.put(job).await;
     world
 }
@@ -48,7 +48,9 @@ pub async fn complete(world: &World) -> usize {
 async fn run_again(world: &World) {
     let now = world.now();
     world
-        .change_service("job", |job| job.job_status = job.job_status.take().map(|run| run.next_run(now)))
+        .change_service("job", |job| {
+            job.job_status = job.job_status.take().map(|run| Box::new(run.next_run(now)));
+        })
         .await;
 }
 

@@ -22,7 +22,7 @@ async fn uneven(nodes: usize, replicas: u64, change: impl Fn(&mut Service)) -> W
 
 async fn request(world: &World) {
     let status = RebalanceStatus { started_at: world.now(), completed_at: None, error: String::new() };
-    world.change_service("web", |web| web.rebalance_status = Some(status.clone())).await;
+    world.change_service("web", |web| web.rebalance_status = Some(Box::new(status.clone()))).await;
 }
 
 /// The error of a rebalance that has ended.

@@ -60,7 +60,7 @@ async fn a_rollback_that_fails_follows_its_own_settings_and_never_goes_back_agai
         (FailureAction::Continue, UpdateState::RollbackStarted),
     ] {
         let rollback = UpdateConfig { failure_action, ..UpdateConfig::default() };
-        let world = running(|spec| spec.rollback = Some(rollback.clone())).await;
+        let world = running(|spec| spec.rollback = Some(Box::new(rollback.clone()))).await;
         world.change_spec("web", |spec| set_image(spec, "bad")).await;
         world.work_for(6, |_| EXITS).await;
         assert_eq!((world.update_status("web").0, world.service("web").spec_version), (expected, 3));

@@ -13,8 +13,8 @@ pub fn scheduled(world: &World, cron: &str, change: impl Fn(&mut Schedule)) -> S
     let (mut job, mut schedule) = (service("job", 0), Schedule { cron: cron.into(), ..Schedule::default() });
     change(&mut schedule);
     spec_of(&mut job).mode = Mode::ReplicatedJob { max_concurrent: 0, completions: 1 };
-    spec_of(&mut job).schedule = Some(schedule);
-    job.job_status = Some(JobStatus { scheduled_until: Some(world.now()), ..JobStatus::default() });
+    spec_of(&mut job).schedule = Some(Box::new(schedule));
+    job.job_status = Some(Box::new(JobStatus { scheduled_until: Some(world.now()), ..JobStatus::default() }));
     job
 }
 

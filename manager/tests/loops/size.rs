@@ -97,7 +97,7 @@ async fn an_order_beyond_the_room_of_the_nodes_does_not_fill_the_store() {
         world.change_node("n1", |node| node.description.as_mut().unwrap().memory_bytes = 80 << 20).await;
         let mut web = service("web", 0);
         spec_of(&mut web).mode = mode;
-        web.job_status = mode.is_job().then(|| JobStatus::default().next_run(world.now()));
+        web.job_status = mode.is_job().then(|| Box::new(JobStatus::default().next_run(world.now())));
         world.put(web).await;
         world.plan_all().await;
         let (placed, waiting): (Vec<_>, Vec<_>) =

@@ -164,7 +164,7 @@ async fn a_stopped_schedule_begins_no_run() {
     let mut spec = shop();
     let backup = &mut spec.services[0].spec;
     backup.mode = Mode::ReplicatedJob { max_concurrent: 0, completions: 1 };
-    backup.schedule = Some(Schedule { cron: "* * * * *".into(), ..Schedule::default() });
+    backup.schedule = Some(Box::new(Schedule { cron: "* * * * *".into(), ..Schedule::default() }));
     let world = deployed(&spec).await;
 
     command(&world, stacks::stop, &["agent"]).await;

@@ -154,7 +154,7 @@ async fn a_failed_atomic_deploy_returns_to_the_changes_made_by_hand() {
     world.change_spec("db", |spec| spec.inbound.rules = vec!["web".parse().unwrap()]).await;
     world.scale("db", 3).await;
     let autoscale = Autoscale { replicas: "3..6".parse().unwrap(), targets: Vec::new(), down_delay: SECOND };
-    world.change_spec("web", |spec| spec.autoscale = Some(autoscale.clone())).await;
+    world.change_spec("web", |spec| spec.autoscale = Some(Box::new(autoscale.clone()))).await;
     world.scale("web", 3).await;
     let specs = || ["db", "web"].map(|name| world.service(name).spec.clone());
     let before = specs();

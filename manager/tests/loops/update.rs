@@ -408,12 +408,12 @@ async fn the_status_of_a_rollback_names_it() {
     world
         .write(|tx| {
             let mut web = Service::clone(tx.services().by_name("web").unwrap());
-            web.update_status = Some(UpdateStatus {
+            web.update_status = Some(Box::new(UpdateStatus {
                 state: UpdateState::RollbackStarted,
                 started_at: Some(tx.now()),
                 completed_at: None,
                 message: String::new(),
-            });
+            }));
             tx.update(web);
         })
         .await;

@@ -17,7 +17,7 @@ async fn the_leader_removes_a_job_whose_lease_has_expired() {
     let store = Store::in_memory_with_clock(Clock::new(move || started_at + start.elapsed()));
     let lease = OneOff { origin: "shop_web".into(), renewed_at: started_at, released_task: None };
     put(&store, [cluster()]).await;
-    put(&store, [Service { one_off: Some(lease), ..service(1, &[]) }]).await;
+    put(&store, [Service { one_off: Some(Box::new(lease)), ..service(1, &[]) }]).await;
 
     let swarm = Swarm::lead_on(store).await;
     let has_job = || swarm.store.view().service(&service_id(1)).is_some();

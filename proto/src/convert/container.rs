@@ -6,8 +6,8 @@ mod mount;
 mod privileges;
 mod references;
 
-use super::scalar::{duration, duration_out, each, parse, parse_optional};
-use super::{Error, Within};
+use super::Error;
+use super::scalar::{boxed, duration, duration_out, each, parse, parse_optional};
 use crate::model::{ContainerSpec, DnsConfig, HealthCheck, HealthTest, Sensitive, Ulimit};
 use crate::wire::{self, container_spec};
 
@@ -46,15 +46,15 @@ impl TryFrom<wire::ContainerSpec> for ContainerSpec {
             open_stdin: spec.open_stdin,
             stop_signal: parse_optional("stop_signal", &spec.stop_signal, SIGNAL)?,
             stop_grace_period: duration("stop_grace_period", spec.stop_grace_period)?,
-            health_check: spec.healthcheck.map(TryInto::try_into).transpose().within("healthcheck")?,
+            health_check: boxed("healthcheck", spec.healthcheck)?,
             hostname: spec.hostname,
             hosts: hosts.collect::<Result<_, _>>()?,
-            dns: spec.dns_config.map(TryInto::try_into).transpose().within("dns_config")?,
+            dns: boxed("dns_config", spec.dns_config)?,
             read_only: spec.read_only,
             mounts: each("mounts", spec.mounts, TryInto::try_into)?,
             data_references: references::read(spec.secrets, spec.configs)?,
             privileged: spec.privileged,
-            privileges: spec.privileges.map(TryInto::try_into).transpose().within("privileges")?,
+            privileges: boxed("privileges", spec.privileges)?,
             devices: each("devices", spec.devices, |device| parse("", &device, DEVICE))?,
             capability_add: spec.capability_add,
             capability_drop: spec.capability_drop,
@@ -85,16 +85,16 @@ impl From<&ContainerSpec> for wire::ContainerSpec {
             open_stdin: spec.open_stdin,
             stop_signal: spec.stop_signal.as_ref().map(ToString::to_string).unwrap_or_default(),
             stop_grace_period: spec.stop_grace_period.and_then(duration_out),
-            healthcheck: spec.health_check.as_ref().map(Into::into),
+            healthcheck: spec.health_check.as_deref().map(Into::into),
             hostname: spec.hostname.clone(),
             hosts: spec.hosts.iter().map(ToString::to_string).collect(),
-            dns_config: spec.dns.as_ref().map(Into::into),
+            dns_config: spec.dns.as_deref().map(Into::into),
             read_only: spec.read_only,
             mounts: spec.mounts.iter().map(Into::into).collect(),
             secrets: references::secrets(spec),
             configs: references::configs(spec),
             privileged: spec.privileged,
-            privileges: spec.privileges.as_ref().map(Into::into),
+            privileges: spec.privileges.as_deref().map(Into::into),
             devices: spec.devices.iter().map(ToString::to_string).collect(),
             capability_add: spec.capability_add.clone(),
             capability_drop: spec.capability_drop.clone(),

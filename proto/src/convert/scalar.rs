@@ -21,6 +21,15 @@ pub(super) fn required<T>(field: &str, value: Option<T>) -> Result<T, Error> {
     value.ok_or_else(|| Error::missing(field))
 }
 
+/// Converts an optional part that the model keeps in a box.
+pub(super) fn boxed<T, U>(field: &str, value: Option<T>) -> Result<Option<Box<U>>, Error>
+where
+    U: TryFrom<T, Error = Error>,
+{
+    let converted = value.map(U::try_from).transpose().within(field)?;
+    Ok(converted.map(Box::new))
+}
+
 /// Reads an id, which must be present.
 pub(super) fn id<T: From<String>>(field: &str, value: String) -> Result<T, Error> {
     if value.is_empty() { Err(Error::missing(field)) } else { Ok(value.into()) }

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use super::enums::enum_in;
 use super::route::routes_in;
 use super::scalar::{
-    annotations_in, annotations_out, duration, duration_or_zero, duration_out, each, id, meta_in, meta_out,
-    optional_id, parse, required, time_in, time_out, version_in, version_out,
+    annotations_in, annotations_out, boxed, duration, duration_or_zero, duration_out, each, id, meta_in,
+    meta_out, optional_id, parse, required, time_in, time_out, version_in, version_out,
 };
 use super::{Error, Within};
 use crate::model::{
@@ -24,7 +24,6 @@ impl TryFrom<wire::Service> for Service {
             .map(|spec| ServiceSpec::try_from(*spec))
             .transpose()
             .within("previous_spec")?;
-        let update = service.update_status.map(UpdateStatus::try_from).transpose().within("update_status")?;
         Ok(Self {
             id: id("id", service.id)?,
             meta: meta_in(service.meta)?,
@@ -33,16 +32,12 @@ impl TryFrom<wire::Service> for Service {
             spec_written_after: service.spec_written_after,
             previous_spec: previous.map(Arc::new),
             endpoint: service.endpoint.unwrap_or_default().try_into().within("endpoint")?,
-            update_status: update,
-            job_status: service.job_status.map(TryInto::try_into).transpose().within("job_status")?,
-            rebalance_status: service
-                .rebalance_status
-                .map(TryInto::try_into)
-                .transpose()
-                .within("rebalance_status")?,
+            update_status: boxed("update_status", service.update_status)?,
+            job_status: boxed("job_status", service.job_status)?,
+            rebalance_status: boxed("rebalance_status", service.rebalance_status)?,
             scalings: each("scalings", service.scalings, TryInto::try_into)?,
             stopped_at: time_in("stopped_at", service.stopped_at)?,
-            one_off: service.one_off.map(TryInto::try_into).transpose().within("one_off")?,
+            one_off: boxed("one_off", service.one_off)?,
         })
     }
 }
@@ -60,13 +55,13 @@ impl From<&Service> for wire::Service {
                 spec: Some(endpoint_spec_out(service.endpoint.mode, &service.spec.ports)),
                 ..(&service.endpoint).into()
             }),
-            update_status: service.update_status.as_ref().map(Into::into),
+            update_status: service.update_status.as_deref().map(Into::into),
             pending_delete: false,
-            job_status: service.job_status.as_ref().map(Into::into),
-            rebalance_status: service.rebalance_status.as_ref().map(Into::into),
+            job_status: service.job_status.as_deref().map(Into::into),
+            rebalance_status: service.rebalance_status.as_deref().map(Into::into),
             scalings: service.scalings.iter().map(Into::into).collect(),
             stopped_at: service.stopped_at.map(Into::into),
-            one_off: service.one_off.as_ref().map(Into::into),
+            one_off: service.one_off.as_deref().map(Into::into),
         }
     }
 }
@@ -113,15 +108,15 @@ impl TryFrom<wire::ServiceSpec> for ServiceSpec {
             task: Arc::new(task.try_into().within("task")?),
             mode: required("mode", spec.mode)?.into(),
             update: spec.update.map(UpdateConfig::try_from).transpose().within("update")?.unwrap_or_default(),
-            rollback: spec.rollback.map(UpdateConfig::try_from).transpose().within("rollback")?,
+            rollback: boxed("rollback", spec.rollback)?,
             endpoint: endpoint_mode_in(&endpoint).within("endpoint")?,
             ports: each("ports", endpoint.ports, PortConfig::try_from).within("endpoint")?,
-            schedule: spec.schedule.map(TryInto::try_into).transpose().within("schedule")?,
+            schedule: boxed("schedule", spec.schedule)?,
             rebalance_on_join: spec.rebalance_on_join,
             at_most_one: spec.at_most_one,
             dependencies: each("dependencies", spec.dependencies, Dependency::try_from)?,
             volume_group: each("volume_group", spec.volume_group, |name| id("", name))?,
-            autoscale: spec.autoscale.map(TryInto::try_into).transpose().within("autoscale")?,
+            autoscale: boxed("autoscale", spec.autoscale)?,
             routes: routes_in(spec.route_specs, spec.routes)?,
             inbound: spec.inbound.try_into().within("inbound")?,
         })
@@ -135,14 +130,14 @@ impl From<&ServiceSpec> for wire::ServiceSpec {
             task: Some(spec.task.as_ref().into()),
             mode: Some(spec.mode.into()),
             update: Some((&spec.update).into()),
-            rollback: spec.rollback.as_ref().map(Into::into),
+            rollback: spec.rollback.as_deref().map(Into::into),
             endpoint: Some(endpoint_spec_out(spec.endpoint, &spec.ports)),
-            schedule: spec.schedule.as_ref().map(Into::into),
+            schedule: spec.schedule.as_deref().map(Into::into),
             rebalance_on_join: spec.rebalance_on_join,
             at_most_one: spec.at_most_one,
             dependencies: spec.dependencies.iter().map(Into::into).collect(),
             volume_group: spec.volume_group.iter().map(ToString::to_string).collect(),
-            autoscale: spec.autoscale.as_ref().map(Into::into),
+            autoscale: spec.autoscale.as_deref().map(Into::into),
             route_specs: spec.routes.iter().map(Into::into).collect(),
             routes: spec.routes.iter().map(ToString::to_string).collect(),
             inbound: (&spec.inbound).into(),

@@ -22,16 +22,16 @@ pub struct Service {
     pub spec_written_after: u64,
     pub previous_spec: Option<Arc<ServiceSpec>>,
     pub endpoint: Endpoint,
-    pub update_status: Option<UpdateStatus>,
+    pub update_status: Option<Box<UpdateStatus>>,
     /// Present exactly for jobs.
-    pub job_status: Option<JobStatus>,
-    pub rebalance_status: Option<RebalanceStatus>,
+    pub job_status: Option<Box<JobStatus>>,
+    pub rebalance_status: Option<Box<RebalanceStatus>>,
     /// The autoscaler's last changes, the oldest first.
     pub scalings: Vec<Scaling>,
     /// Set while the service is stopped: it keeps its spec, and runs no task.
     pub stopped_at: Option<SystemTime>,
     /// Set for the job of a one-off task.
-    pub one_off: Option<OneOff>,
+    pub one_off: Option<Box<OneOff>>,
 }
 
 impl Service {
@@ -70,19 +70,19 @@ impl Service {
 
     /// The settings of the update under way, which may be a rollback: an update to the previous spec.
     pub fn update_config(&self) -> &UpdateConfig {
-        let rollback = self.spec.rollback.as_ref().filter(|_| self.is_rolling_back());
+        let rollback = self.spec.rollback.as_deref().filter(|_| self.is_rolling_back());
         rollback.unwrap_or(&self.spec.update)
     }
 
     /// Returns whether a rollback is under way or paused.
     pub fn is_rolling_back(&self) -> bool {
-        let state = self.update_status.as_ref().map(|status| status.state);
+        let state = self.update_status.as_deref().map(|status| status.state);
         matches!(state, Some(UpdateState::RollbackStarted | UpdateState::RollbackPaused))
     }
 
     /// The status of the rollback, if the last update has failed and has started one.
     pub fn automatic_rollback(&self) -> Option<&UpdateStatus> {
-        self.update_status.as_ref().filter(|status| status.is_automatic_rollback())
+        self.update_status.as_deref().filter(|status| status.is_automatic_rollback())
     }
 
     pub fn has_policy(&self) -> bool {
@@ -103,11 +103,11 @@ pub struct ServiceSpec {
     pub task: Arc<TaskSpec>,
     pub mode: Mode,
     pub update: UpdateConfig,
-    pub rollback: Option<UpdateConfig>,
+    pub rollback: Option<Box<UpdateConfig>>,
     pub endpoint: EndpointMode,
     pub ports: Vec<PortConfig>,
     /// Only jobs have one.
-    pub schedule: Option<Schedule>,
+    pub schedule: Option<Box<Schedule>>,
     /// The tasks are spread evenly again when a node becomes available.
     pub rebalance_on_join: bool,
     /// A task starts only when the earlier tasks of its slot have surely ended.
@@ -117,7 +117,7 @@ pub struct ServiceSpec {
     /// Volumes that are placed on one node, on which all tasks then run. The service need not mount them.
     pub volume_group: Vec<VolumeName>,
     /// If it is set, the managers change the number of replicas in `mode`.
-    pub autoscale: Option<Autoscale>,
+    pub autoscale: Option<Box<Autoscale>>,
     pub routes: Vec<Route>,
     /// The rules for clients on the service's overlay networks.
     pub inbound: Policy,

@@ -7,3 +7,4 @@ mod conversion;
 mod interface;
 mod round_trip;
 mod routes_and_rules;
+mod sizes;

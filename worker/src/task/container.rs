@@ -86,7 +86,7 @@ pub fn config(assigned: &AssignedTask, node: &NodeInfo, netns: Netns) -> Result<
         mounts: mounts.into_iter().map(mounts::convert).collect(),
         stop_signal: stop_signal.as_deref().copied(),
         stop_grace: stop_grace_period,
-        health: health_check.map(health).unwrap_or_default(),
+        health: health_check.map(|check| health(*check)).unwrap_or_default(),
         resources: resources(&task.spec),
         privileged,
         cap_add: capability_add,
@@ -101,7 +101,7 @@ pub fn config(assigned: &AssignedTask, node: &NodeInfo, netns: Netns) -> Result<
         ..ContainerConfig::default()
     };
     network::apply(&mut config, assigned, node, netns)?;
-    privileges::confine(&mut config, privileges.unwrap_or_default());
+    privileges::confine(&mut config, *privileges.unwrap_or_default());
     privileges::add_devices(&mut config, &devices, &task.generic_resources);
     Ok(config)
 }

@@ -77,7 +77,7 @@ impl Ls {
         });
         self.format.print(&COLUMNS, &Vec::from_iter(rows))?;
         if self.format.is_table() {
-            services.iter().filter_map(|it| way_out(it.name(), it.update_status.as_ref()?)).for_each(warn);
+            services.iter().filter_map(|it| way_out(it.name(), it.update_status.as_deref()?)).for_each(warn);
         }
         Ok(())
     }
@@ -95,7 +95,7 @@ async fn statuses(client: &Client, services: &[Service]) -> Result<BTreeMap<Stri
 }
 
 fn row(service: &Service, status: &ServiceStatus) -> Value {
-    let update = service.update_status.as_ref();
+    let update = service.update_status.as_deref();
     json!({
         "ID": service.id.as_str(),
         "Name": service.name(),

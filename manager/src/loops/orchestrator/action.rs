@@ -117,7 +117,7 @@ pub(super) fn apply(action: &Action, now: SystemTime, tx: &mut Transaction) -> O
         Action::SetUpdateStatus { service, spec_version, status } => {
             let service = Arc::unwrap_or_clone(find(tx, service, *spec_version)?);
             crate::security::audit::rollout_results::record_update(tx, &service, status);
-            tx.update(Service { update_status: Some(status.clone()), ..service });
+            tx.update(Service { update_status: Some(Box::new(status.clone())), ..service });
         }
         Action::RollBack { service, spec_version, cause } => {
             let service = Arc::unwrap_or_clone(find(tx, service, *spec_version)?);
@@ -126,11 +126,16 @@ pub(super) fn apply(action: &Action, now: SystemTime, tx: &mut Transaction) -> O
         Action::SetJobStatus { service, spec_version, before, status } => {
             let service =
                 find(tx, service, *spec_version).filter(|service| job_status(service) == *before)?;
-            tx.update(Service { job_status: Some(status.clone()), ..Arc::unwrap_or_clone(service) });
+            tx.update(Service {
+                job_status: Some(Box::new(status.clone())),
+                ..Arc::unwrap_or_clone(service)
+            });
         }
         Action::SetRebalanceStatus { service, before, status } => {
-            let service = Service::clone(tx.service(service).filter(|s| s.rebalance_status == *before)?);
-            tx.update(Service { rebalance_status: Some(status.clone()), ..service });
+            let service = Service::clone(
+                tx.service(service).filter(|s| s.rebalance_status.as_deref() == before.as_ref())?,
+            );
+            tx.update(Service { rebalance_status: Some(Box::new(status.clone())), ..service });
         }
     }
     Some(())

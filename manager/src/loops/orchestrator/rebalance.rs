@@ -100,7 +100,7 @@ fn last_join(view: &Tables, service: &Service) -> Option<SystemTime> {
         .filter(|node| accepts_tasks(view, node))
         .map(|node| node.meta.updated_at)
         .max()?;
-    let last = service.rebalance_status.as_ref();
+    let last = service.rebalance_status.as_deref();
     let handled =
         last.map(|last| last.completed_at.filter(|_| !last.error.is_empty()).unwrap_or(last.started_at));
     (Some(joined) > handled).then_some(joined)
@@ -136,7 +136,7 @@ fn end_of_delay(view: &Tables, service: &Service, started_at: SystemTime) -> Opt
 fn set_status(service: &Service, status: RebalanceStatus) -> Action {
     Action::SetRebalanceStatus {
         service: service.id.clone(),
-        before: service.rebalance_status.clone(),
+        before: service.rebalance_status.as_deref().cloned(),
         status,
     }
 }

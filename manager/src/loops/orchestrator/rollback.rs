@@ -15,8 +15,9 @@ use crate::volumes::copies;
 
 /// `cause` continues the sentence of the status: "due to …".
 pub(super) fn apply(tx: &mut Transaction, service: &Service, cause: &str, now: SystemTime) {
-    let status =
-        |state, started_at, message| Some(UpdateStatus { state, started_at, completed_at: None, message });
+    let status = |state, started_at, message| {
+        Some(Box::new(UpdateStatus { state, started_at, completed_at: None, message }))
+    };
     let next = match with_previous_spec(tx, service) {
         Ok(previous) => {
             let message = format!("{} {cause}", UpdateStatus::ROLLED_BACK);

@@ -89,7 +89,7 @@ fn updating(service: Service) -> Service {
         completed_at: None,
         message: String::new(),
     };
-    Service { update_status: Some(status), ..service }
+    Service { update_status: Some(Box::new(status)), ..service }
 }
 
 /// Stores a volume with data on node 1, and returns a service that needs it.
@@ -217,7 +217,7 @@ async fn a_failed_job_stays_listed_during_its_next_run() {
     Arc::make_mut(&mut job.spec).mode = Mode::GlobalJob;
 
     for status in [failed.next_run(store.clock().now()), failed] {
-        put(&store, [Service { job_status: Some(status), ..job.clone() }]).await;
+        put(&store, [Service { job_status: Some(Box::new(status)), ..job.clone() }]).await;
         assert_eq!(listed(&snapshot(&store, 0)), ["warning job_failed"]);
     }
     assert!(find(&snapshot(&store, 0), ProblemCode::JobFailed).remedy().contains("update --force svc1"));
@@ -231,7 +231,7 @@ async fn an_automatic_rollback_is_listed_for_an_hour() {
         let state = UpdateState::RollbackCompleted;
         let status =
             UpdateStatus { state, started_at: None, completed_at: Some(start), message: message.into() };
-        let web = Service { update_status: Some(status), ..service(1, &[]) };
+        let web = Service { update_status: Some(Box::new(status)), ..service(1, &[]) };
         services::recent_rollback(&view, &web, start + Duration::from_secs(seconds)).is_some()
     };
 

@@ -39,7 +39,7 @@ pub(crate) fn create(
     task_policy::check_service(tx, &spec.task)?;
     task_limit::check(tx, &spec, None)?;
     policy::check_service(tx, &spec)?;
-    let job_status = job::created(&spec, tx.now());
+    let job_status = job::created(&spec, tx.now()).map(Box::new);
     let endpoint = published_ports::publish(tx, id, &spec, None, attempt)?;
     tx.create(Service {
         id: id.clone(),
@@ -123,7 +123,7 @@ fn with_spec(tx: &Transaction, current: &Service, spec: &ServiceSpec) -> Result<
         return Ok(with_same_spec(current, tx.now()));
     }
 
-    let job_status = job::updated(current, &spec, tx.now());
+    let job_status = job::updated(current, &spec, tx.now()).map(Box::new);
     let previous_spec = Some(Arc::clone(rollback_target(tx, current, &spec)));
     Ok(Service { job_status, previous_spec, ..current.with_spec(Arc::new(spec)) })
 }
@@ -222,9 +222,14 @@ fn with_same_spec(current: &Service, now: SystemTime) -> Service {
     next
 }
 
-fn rollback_started(now: SystemTime) -> UpdateStatus {
+fn rollback_started(now: SystemTime) -> Box<UpdateStatus> {
     let message = "manually requested rollback".into();
-    UpdateStatus { state: UpdateState::RollbackStarted, started_at: Some(now), completed_at: None, message }
+    Box::new(UpdateStatus {
+        state: UpdateState::RollbackStarted,
+        started_at: Some(now),
+        completed_at: None,
+        message,
+    })
 }
 
 fn with_previous_spec(tx: &Transaction, current: &Service) -> Result<Service, Error> {
@@ -244,7 +249,7 @@ fn with_previous_spec(tx: &Transaction, current: &Service) -> Result<Service, Er
     Ok(Service {
         // A job has no rolling updates, so nothing would end this one.
         update_status: current.job_status.is_none().then(|| rollback_started(tx.now())),
-        job_status: job::rolled_back(current, &previous, tx.now()),
+        job_status: job::rolled_back(current, &previous, tx.now()).map(Box::new),
         ..current.with_spec(previous)
     })
 }

@@ -53,7 +53,7 @@ fn check_update_order(spec: &ServiceSpec) -> Result<(), Error> {
         return Ok(());
     };
     for (field, config) in
-        [("spec.update.order", Some(&spec.update)), ("spec.rollback.order", spec.rollback.as_ref())]
+        [("spec.update.order", Some(&spec.update)), ("spec.rollback.order", spec.rollback.as_deref())]
     {
         if config.is_some_and(|config| config.order == UpdateOrder::StartFirst) {
             let remedy = format!("the old task keeps port {port} of its node until it stops: use stop-first");

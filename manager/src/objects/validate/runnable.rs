@@ -68,7 +68,7 @@ fn invalid_seccomp(field: &str, container: &ContainerSpec) -> Option<Error> {
 
 /// Clients send the defaults back with each update, so these are accepted.
 fn updates_of_job(spec: &ServiceSpec) -> impl Iterator<Item = Error> {
-    let configs = [("spec.update", Some(&spec.update)), ("spec.rollback", spec.rollback.as_ref())];
+    let configs = [("spec.update", Some(&spec.update)), ("spec.rollback", spec.rollback.as_deref())];
     let is_set =
         |config: Option<&UpdateConfig>| config.is_some_and(|config| *config != UpdateConfig::default());
     configs.into_iter().filter(move |(_, config)| spec.mode.is_job() && is_set(*config)).map(|(field, _)| {

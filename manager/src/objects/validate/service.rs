@@ -90,7 +90,7 @@ fn check_at_most_one(spec: &ServiceSpec) -> Result<(), Error> {
         "a global service has a task on every node: use the mode replicated"
     } else if starts_first(&spec.update) {
         "the update order start-first runs two tasks at once: use stop-first"
-    } else if spec.rollback.as_ref().is_some_and(starts_first) {
+    } else if spec.rollback.as_deref().is_some_and(starts_first) {
         "the rollback order start-first runs two tasks at once: use stop-first"
     } else if spec.rebalance_on_join {
         "a rebalance runs two tasks at once: set rebalance to never"
@@ -142,7 +142,7 @@ fn check_chosen_addresses(spec: &ServiceSpec) -> Result<(), Error> {
         }
     }
     let updates =
-        [("spec.update.order", Some(&spec.update)), ("spec.rollback.order", spec.rollback.as_ref())];
+        [("spec.update.order", Some(&spec.update)), ("spec.rollback.order", spec.rollback.as_deref())];
     for (field, config) in updates {
         if config.is_some_and(|config| config.order == UpdateOrder::StartFirst) {
             let remedy = format!("the old task keeps the address {address} until it stops: use stop-first");

@@ -156,7 +156,7 @@ async fn an_update_needs_the_current_version() {
     let mut paused = Service::clone(swarm.store.view().services().by_name("web").unwrap());
     let message = "update paused".to_owned();
     let status = UpdateStatus { state: UpdateState::Paused, started_at: None, completed_at: None, message };
-    paused.update_status = Some(status);
+    paused.update_status = Some(Box::new(status));
     put(&swarm.store, [paused]).await;
     let paused = swarm.store.view().services().by_name("web").map(|web| wire::Service::from(&**web)).unwrap();
     let resumed = update_service(&mut control, &paused, spec.clone()).await.unwrap();

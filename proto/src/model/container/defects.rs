@@ -16,7 +16,7 @@ impl ContainerSpec {
     pub fn defects(&self) -> Vec<Error> {
         let mut defects = Vec::new();
         defects.extend(hostname(&self.hostname));
-        defects.extend(self.privileges.iter().flat_map(privileges));
+        defects.extend(self.privileges.as_deref().into_iter().flat_map(privileges));
         defects.extend(oom_score(self.oom_score_adj));
         defects.extend(capabilities("capability_add", &self.capability_add));
         defects.extend(capabilities("capability_drop", &self.capability_drop));

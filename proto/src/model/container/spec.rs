@@ -40,12 +40,12 @@ pub struct ContainerSpec {
     pub stop_signal: Option<Spelled<Signal>>,
     /// The time from the stop signal to SIGKILL.
     pub stop_grace_period: Option<Duration>,
-    pub health_check: Option<HealthCheck>,
+    pub health_check: Option<Box<HealthCheck>>,
 
     /// May contain placeholders. Empty: the beginning of the task's id.
     pub hostname: String,
     pub hosts: Vec<Spelled<HostEntry>>,
-    pub dns: Option<DnsConfig>,
+    pub dns: Option<Box<DnsConfig>>,
 
     /// The root file system is read-only.
     pub read_only: bool,
@@ -54,7 +54,7 @@ pub struct ContainerSpec {
     pub data_references: Vec<DataReference>,
 
     pub privileged: bool,
-    pub privileges: Option<Privileges>,
+    pub privileges: Option<Box<Privileges>>,
     pub devices: Vec<Spelled<Device>>,
     /// `CAP_NET_ADMIN`, `NET_ADMIN` or `ALL`.
     pub capability_add: Vec<String>,

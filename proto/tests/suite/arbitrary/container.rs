@@ -11,7 +11,7 @@ use proto::model::{
     MountType, Privileges, Seccomp, Sensitive, Spelled, TmpfsOptions, VolumeOptions,
 };
 
-use super::part::{driver, duration, few, map, text};
+use super::part::{boxed, driver, duration, few, map, text};
 
 fn spelled<T: FromStr<Err: Debug> + Debug>(texts: &'static [&str]) -> impl Strategy<Value = Spelled<T>> {
     select(texts).prop_map(|text| text.parse().unwrap())
@@ -29,16 +29,16 @@ prop_compose! {
         registry_auth in option::of(text().prop_map(Sensitive::new)),
         stop_signal in option::of(spelled(&["2", "int", "SIGINT"])),
         stop_grace_period in option::of(duration()),
-        health_check in option::of(health_check()),
+        health_check in boxed(health_check()),
         hosts in few(spelled(&["10.0.0.1  a b", "host-gateway node"])),
         nameservers in option::of(few(spelled(&["192.0.2.1", "FD00:0::53"]))),
         mounts in few(mount()),
         (secrets, configs) in (few(reference(DataKind::Secret)), few(reference(DataKind::Config))),
-        privileges in option::of(privileges()),
+        privileges in boxed(privileges()),
         devices in few(spelled(&["/dev/a", "/dev/a:/dev/a:rwm", "nvidia.com/gpu=all"])),
         (pids_limit, oom_score_adj) in (-1..i64::MAX, any::<i64>()),
     ) -> ContainerSpec {
-        let dns = nameservers.map(|nameservers| DnsConfig { nameservers, ..Default::default() });
+        let dns = nameservers.map(|nameservers| Box::new(DnsConfig { nameservers, ..Default::default() }));
         let data_references = [secrets, configs].concat();
         ContainerSpec {
             image, args, labels, registry_auth, stop_signal, stop_grace_period, health_check, hosts, dns, mounts,

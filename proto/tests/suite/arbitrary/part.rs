@@ -87,3 +87,8 @@ prop_compose! {
         Driver { name, options }
     }
 }
+
+/// An optional part that the model keeps in a box.
+pub fn boxed<S: Strategy>(part: S) -> impl Strategy<Value = Option<Box<S::Value>>> {
+    proptest::option::of(part.prop_map(Box::new))
+}

@@ -8,7 +8,7 @@ use proto::wire;
 
 use super::container::container;
 use super::node::platform;
-use super::part::{amount, annotations, driver, duration, few, id, map, meta, net, text, time, value};
+use super::part::{amount, annotations, boxed, driver, duration, few, id, map, meta, net, text, time, value};
 
 prop_compose! {
     pub fn service()(
@@ -18,11 +18,11 @@ prop_compose! {
         (spec_version, spec_written_after) in any::<(u64, u64)>(),
         previous_spec in option::of(spec().boxed()),
         endpoint in endpoint(),
-        update_status in option::of(update_status()),
-        job_status in option::of(job_status()),
-        rebalance_status in option::of(rebalance_status()),
+        update_status in boxed(update_status()),
+        job_status in boxed(job_status()),
+        rebalance_status in boxed(rebalance_status()),
         scalings in few(scaling()),
-        (stopped_at, one_off) in (option::of(time()), option::of(one_off())),
+        (stopped_at, one_off) in (option::of(time()), boxed(one_off())),
     ) -> Service {
         Service { id, meta, spec, spec_version, spec_written_after, previous_spec, endpoint, update_status, job_status, rebalance_status, scalings, stopped_at, one_off }
     }
@@ -40,11 +40,11 @@ prop_compose! {
         task in task_spec().boxed(),
         mode in mode(),
         update in update_config(),
-        rollback in option::of(update_config()),
+        rollback in boxed(update_config()),
         endpoint in value::<wire::endpoint_spec::ResolutionMode, _>(),
         ports in few(port()),
-        schedule in option::of(schedule()),
-        (rebalance_on_join, autoscale, routes, inbound) in (any::<bool>(), option::of(autoscale()), few(route()), policy()),
+        schedule in boxed(schedule()),
+        (rebalance_on_join, autoscale, routes, inbound) in (any::<bool>(), boxed(autoscale()), few(route()), policy()),
         (dependencies, volume_group, at_most_one) in (few(dependency()), few(id()), any::<bool>()),
     ) -> Arc<ServiceSpec> {
         Arc::new(ServiceSpec {

@@ -30,8 +30,8 @@ fn web() -> Service {
     wire::Service { id: "s1".into(), spec: Some(spec), ..Default::default() }.try_into().unwrap()
 }
 
-fn update(state: UpdateState, message: &str) -> Option<UpdateStatus> {
-    Some(UpdateStatus { state, started_at: None, completed_at: None, message: message.into() })
+fn update(state: UpdateState, message: &str) -> Option<Box<UpdateStatus>> {
+    Some(Box::new(UpdateStatus { state, started_at: None, completed_at: None, message: message.into() }))
 }
 
 fn answers(role: Role, service: &Service) -> Answers {

@@ -47,7 +47,7 @@ pub fn page(service: &Service, networks: &[Network]) -> Page {
     });
     page.section("UpdateConfig", |page| policy(page, &spec.update, "Update"));
     page.section("RollbackConfig", |page| {
-        policy(page, spec.rollback.as_ref().unwrap_or(&spec.update), "Rollback");
+        policy(page, spec.rollback.as_deref().unwrap_or(&spec.update), "Rollback");
     });
     container::describe(&mut page, &spec.task.container);
     task(&mut page, &spec.task);
@@ -210,7 +210,7 @@ mod tests {
             rollback: None,
             endpoint: EndpointMode::Vip,
             ports: Vec::new(),
-            schedule: Some(Schedule { cron: "@daily".into(), ..Default::default() }),
+            schedule: Some(Box::new(Schedule { cron: "@daily".into(), ..Default::default() })),
             rebalance_on_join: false,
             at_most_one: false,
             autoscale: None,

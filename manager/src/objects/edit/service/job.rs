@@ -29,7 +29,7 @@ pub(super) fn updated(current: &Service, spec: &ServiceSpec, now: SystemTime) ->
 
 /// Returns the status after a rollback to `spec`. Times of another schedule that have passed are not missed.
 pub(super) fn rolled_back(current: &Service, spec: &ServiceSpec, now: SystemTime) -> Option<JobStatus> {
-    let mut status = current.job_status.clone()?;
+    let mut status = current.job_status.as_deref()?.clone();
     if spec.schedule != current.spec.schedule {
         status.scheduled_until = spec.schedule.is_some().then_some(now);
     }
@@ -83,11 +83,11 @@ mod tests {
         Arc::make_mut(&mut spec.task)
     }
 
-    fn schedule(cron: &str) -> Option<Schedule> {
-        Some(Schedule { cron: cron.into(), ..Schedule::default() })
+    fn schedule(cron: &str) -> Option<Box<Schedule>> {
+        Some(Box::new(Schedule { cron: cron.into(), ..Schedule::default() }))
     }
 
-    fn job(schedule: Option<Schedule>) -> Service {
+    fn job(schedule: Option<Box<Schedule>>) -> Service {
         let mut job = service(1, &[]);
         let spec = Arc::make_mut(&mut job.spec);
         (spec.mode, spec.schedule) = (Mode::ReplicatedJob { max_concurrent: 0, completions: 2 }, schedule);
@@ -97,7 +97,7 @@ mod tests {
             "v1".into(),
             "db".into(),
         ));
-        Service { job_status: created(&job.spec, START), ..job }
+        Service { job_status: created(&job.spec, START).map(Box::new), ..job }
     }
 
     fn after(job: &Service, change: Change) -> JobStatus {

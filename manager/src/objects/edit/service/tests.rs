@@ -16,12 +16,12 @@ fn changed(state: UpdateState, message: &str) -> Service {
     Service {
         spec: with_image("second"),
         previous_spec: Some(with_image("first")),
-        update_status: Some(UpdateStatus {
+        update_status: Some(Box::new(UpdateStatus {
             state,
             started_at: None,
             completed_at: None,
             message: message.into(),
-        }),
+        })),
         ..service(1, &[])
     }
 }

@@ -226,8 +226,10 @@ mod tests {
     #[test]
     fn a_rollback_of_a_rollback_has_no_effect() {
         let mut service = service(1, &[]);
-        Arc::make_mut(&mut service.spec).rollback =
-            Some(UpdateConfig { failure_action: FailureAction::Rollback, ..UpdateConfig::default() });
+        Arc::make_mut(&mut service.spec).rollback = Some(Box::new(UpdateConfig {
+            failure_action: FailureAction::Rollback,
+            ..UpdateConfig::default()
+        }));
         assert_eq!(
             Vec::from_iter(without_effect(&service)),
             ["a rollback that fails is not rolled back: it pauses"]
@@ -263,9 +265,9 @@ mod tests {
             down_delay: Autoscale::DEFAULT_DOWN_DELAY,
         };
         let full = ServiceSpec {
-            autoscale: Some(autoscale),
+            autoscale: Some(Box::new(autoscale)),
             routes: vec!["shop.test:80".parse().unwrap()],
-            schedule: Some(Schedule::default()),
+            schedule: Some(Box::new(Schedule::default())),
             ..ServiceSpec::clone(&plain)
         };
 
