@@ -164,8 +164,12 @@ pub(super) fn each<T, U>(
     values: Vec<T>,
     convert: impl Fn(T) -> Result<U, Error>,
 ) -> Result<Vec<U>, Error> {
-    let numbered = values.into_iter().enumerate();
-    numbered.map(|(i, value)| convert(value).within(&format!("{field}[{i}]"))).collect()
+    // `collect` would leave spare capacity, which the store would hold for as long as the object.
+    let mut converted = Vec::with_capacity(values.len());
+    for (i, value) in values.into_iter().enumerate() {
+        converted.push(convert(value).within(&format!("{field}[{i}]"))?);
+    }
+    Ok(converted)
 }
 
 /// Parses texts of a type whose error says what was expected.
