@@ -7,7 +7,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use prost::bytes::Bytes;
-use proto::model::{Task, TaskSpec};
+use proto::model::{Labels, ServiceId, Task, TaskSpec};
 use proto::{Payload as _, wire};
 
 use super::field::Field;
@@ -19,6 +19,8 @@ const SPEC: u32 = 3;
 pub(crate) struct TaskDecoder {
     /// By their encoding. The keys are copies, so that they do not keep a whole snapshot in memory.
     specs: HashMap<Box<[u8]>, Arc<TaskSpec>>,
+    /// The service's labels in the last task of each service.
+    service_labels: HashMap<ServiceId, Labels>,
 }
 
 impl TaskDecoder {
@@ -27,7 +29,24 @@ impl TaskDecoder {
         let task = path.iter().try_fold(&message[..], |message, number| only_field(message, *number))?;
         let (rest, spec) = split_off_spec(task)?;
         let rest = wire::Task::from_bytes(message.slice_ref(rest)).ok()?;
-        Task::from_wire(rest, Some(self.spec(spec)?)).ok().map(Arc::new)
+
+        let mut task = Task::from_wire(rest, Some(self.spec(spec)?)).ok()?;
+        self.share_service_labels(&mut task);
+        Some(Arc::new(task))
+    }
+
+    fn share_service_labels(&mut self, task: &mut Task) {
+        let labels = &mut task.service_annotations.labels;
+        if labels.is_empty() {
+            return;
+        }
+
+        let last = self.service_labels.entry(task.service.clone()).or_default();
+        if last == labels {
+            labels.clone_from(last);
+        } else {
+            last.clone_from(labels);
+        }
     }
 
     fn spec(&mut self, encoded: &[u8]) -> Option<Arc<TaskSpec>> {
@@ -83,6 +102,21 @@ mod tests {
             tasks.each_ref().map(|task| decoder.decode(SNAPSHOT_RECORD, &record(task).into()).unwrap());
         assert_eq!(decoded, tasks.map(Arc::new));
         assert!(Arc::ptr_eq(&decoded[0].spec, &decoded[2].spec));
+    }
+
+    #[test]
+    fn tasks_share_the_labels_of_their_service_if_they_are_equal() {
+        let mut decoder = TaskDecoder::default();
+        let [old, new, also_new] = ["1", "2", "2"].map(|release| {
+            let mut task = task("a", "web", 1);
+            task.service_annotations.labels.insert("release".into(), release.into());
+            let decoded = decoder.decode(SNAPSHOT_RECORD, &record(&task).into()).unwrap();
+            decoded.service_annotations.labels.clone()
+        });
+
+        assert_eq!(old["release"], "1");
+        assert_eq!(new["release"], "2");
+        assert!(std::ptr::eq(&new["release"], &also_new["release"]));
     }
 
     proptest! {
