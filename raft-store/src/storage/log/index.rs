@@ -12,6 +12,10 @@ use openraft::entry::RaftEntry as _;
 use crate::raft_types::{Entry, LogId, Payload, Vote};
 use crate::storage::disk::File;
 
+/// Enough for followers that keep up. A limit in bytes alone underrates small entries: each one keeps alive
+/// the buffer in which it was encoded or received, which can be several times its size.
+pub(super) const MAX_CACHED_ENTRIES: usize = 4096;
+
 /// The place of a record on disk.
 #[derive(Clone, Debug)]
 pub(super) struct Location {
@@ -32,7 +36,8 @@ struct Slot {
     /// Distinguishes the entry from one that had the same index before a truncation.
     serial: u64,
     place: Option<Location>,
-    cached: Option<Entry>,
+    /// Boxed, because most slots of a long log have none.
+    cached: Option<Box<Entry>>,
 }
 
 /// An entry as the checks of the simulation see it.
@@ -92,7 +97,8 @@ impl Index {
     pub(super) fn push(&mut self, entry: &Entry, place: Option<Location>) -> u64 {
         self.serial += 1;
         self.cached_bytes += size(entry);
-        let slot = Slot { id: entry.log_id(), serial: self.serial, place, cached: Some(entry.clone()) };
+        let slot =
+            Slot { id: entry.log_id(), serial: self.serial, place, cached: Some(Box::new(entry.clone())) };
         self.slots.push_back(slot);
         self.serial
     }
@@ -109,7 +115,9 @@ impl Index {
 
     /// Drops entries from memory until the newest ones fit.
     pub(super) fn evict(&mut self) {
-        while self.cached_bytes > self.cached_bytes_max {
+        while self.cached_bytes > self.cached_bytes_max
+            || self.slots.len() - self.evicted > MAX_CACHED_ENTRIES
+        {
             let Some(slot) = self.slots.get_mut(self.evicted).filter(|slot| slot.place.is_some()) else {
                 return;
             };
@@ -139,7 +147,7 @@ impl Index {
 
     fn forget(&mut self, slot: Option<Slot>) {
         let cached = slot.and_then(|slot| slot.cached);
-        self.cached_bytes -= cached.as_ref().map_or(0, size);
+        self.cached_bytes -= cached.as_deref().map_or(0, size);
     }
 
     /// Returns the entries of the range: as many as fit in `max_bytes`, and at least one.
@@ -155,7 +163,7 @@ impl Index {
             let located = match (&slot.cached, &slot.place) {
                 (Some(entry), _) => {
                     bytes += size(entry);
-                    EntrySource::InMemory(entry.clone())
+                    EntrySource::InMemory(Entry::clone(entry))
                 }
                 (None, Some(place)) => {
                     bytes += place.bytes;

@@ -96,6 +96,21 @@ async fn a_follower_that_needs_purged_entries_gets_none_from_behind_the_gap() {
 }
 
 #[tokio::test]
+async fn only_the_newest_small_entries_stay_in_memory() {
+    let dir = directory();
+    let mut log = open(dir.path()).unwrap();
+    let count = index::MAX_CACHED_ENTRIES + 2;
+    append(&mut log, (0..count as u64).map(|index| entry(1, index, "x")).collect()).await;
+
+    let oldest = log.0.index.lock().read(..3, usize::MAX);
+    assert!(matches!(
+        oldest[..],
+        [EntrySource::OnDisk(..), EntrySource::OnDisk(..), EntrySource::InMemory(_)]
+    ));
+    assert_eq!(texts(&mut log).await, vec!["x"; count]);
+}
+
+#[tokio::test]
 async fn everything_is_there_after_reopening() {
     let dir = directory();
     let mut log = open(dir.path()).unwrap();
