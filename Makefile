@@ -157,24 +157,24 @@ fix: ## Format, and apply the linters' automatic fixes
 	cargo clippy --workspace --all-targets --fix --allow-dirty --allow-staged
 	cargo fmt --all
 
-# All benchmarks select the same packages, and so the same features: nothing is compiled twice.
-BENCH_BUILD := --locked -p swarmd -p e2e
 BENCHES ?= creates snapshot data_path esp converge services stacks first_request memory engine_api fleet leaderless failover \
 	wireguard policy routes ingress dns
 
-# Builds the binaries and one benchmark, and runs it.
-study = cargo build --release $(BENCH_BUILD) --bins --bench $(1) && cargo bench $(BENCH_BUILD) --bench $(1) -- --study
+# Builds the lab's binaries and one benchmark, and runs it.
+package_of = $(if $(wildcard swarmd/benches/$(1).rs),swarmd,e2e)
+study = cargo build --release --locked -p $(package_of) --bins --bench $(1) && cargo bench --locked -p $(package_of) --bench $(1) -- --study
 
+# The programs come from `release`. Built together with the benchmarks, they would get the features of tests.
 .PHONY: bench
-bench: ## Measure against Docker, etcd and others, and write docs/reference/benchmarks.md (BENCHES="<name> ...")
+bench: release ## Measure against Docker, etcd and others, and write docs/reference/benchmarks.md (BENCHES="<name> ...")
 	@scripts/setup build run demo test slow bench
 	@mkdir -p $(TARGET)/bench
-	cargo build --release $(BENCH_BUILD) --bins $(BENCHES:%=--bench %) \
+	cargo build --release --locked -p e2e --bins $(BENCHES:%=--bench %) \
 		--message-format json-render-diagnostics >$(TARGET)/bench/build.json
 	$(TARGET)/release/bench $(TARGET)/bench $(BENCHES)
 
 .PHONY: study
-study: ## Run the benchmark NAME with all its parts, and only print the results
+study: release ## Run the benchmark NAME with all its parts, and only print the results
 	@scripts/setup build run demo test slow bench
 	$(call study,$(or $(NAME),$(error give NAME=<a benchmark>)))
 
@@ -184,7 +184,7 @@ fleet: export SWARMD_FLEET_TASKS = $(TASKS)
 fleet: export SWARMD_FLEET_MANAGERS = $(MANAGERS)
 fleet: export SWARMD_FLEET_PARALLELISM = $(PARALLELISM)
 fleet: export SWARMD_FLEET_STEPS = $(STEPS)
-fleet: ## Measure managers with simulated workers (NODES=100 TASKS=10000 MANAGERS=1 STEPS=<names>)
+fleet: release ## Measure managers with simulated workers (NODES=100 TASKS=10000 MANAGERS=1 STEPS=<names>)
 	@scripts/setup build run demo
 	$(call study,fleet)
 
@@ -192,7 +192,7 @@ MINUTES ?= 20
 
 .PHONY: soak
 soak: export SWARMD_SOAK_MINUTES = $(MINUTES)
-soak: ## Let 1,000 tasks fail while leaders, containerd and shims are killed, and look for leaks (MINUTES=20)
+soak: release ## Let 1,000 tasks fail while leaders, containerd and shims are killed, and look for leaks (MINUTES=20)
 	@scripts/setup build run demo
 	$(call study,soak)
 
