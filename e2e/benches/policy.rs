@@ -5,7 +5,7 @@ use std::net::{SocketAddr, TcpListener, TcpStream};
 use e2e::bench::iperf::{self, Stream};
 use e2e::bench::web::skip_time_wait;
 use e2e::bench::{Table, figure_with_ratio, median, seconds};
-use e2e::{Lab, netns};
+use e2e::{Lab, TIMEOUT, netns, wait};
 
 const RULES: u16 = 1000;
 const PORT: u16 = 8000;
@@ -65,13 +65,18 @@ impl Variant {
         h1.create_network(&format!("net{number}"), &format!("10.9.{number}.0/24"));
         let tasks = [("client", "h1", ""), ("server", "h2", rules)].map(|(role, node, flags)| {
             let place = format!("--constraint node.hostname=={node} --network net{number}");
-            h1.sh(&format!("swarmctl service create --name {role}{number} {place} {flags} $IMG")).ok();
+            h1.sh(&format!("swarmctl service create -d --name {role}{number} {place} {flags} $IMG")).ok();
             h1.wait_running(&format!("{role}{number}"), 1).remove(0)
         });
         let [client, server] = tasks.each_ref().map(|task| lab.enter(task).netns());
         [&client, &server].into_iter().for_each(|netns| skip_time_wait(netns));
         let to = (tasks[1].address("10.9."), PORT).into();
         let listener = netns::run_in(&server, || TcpListener::bind(to)).expect("the port is free");
+
+        wait("both nodes to know both tasks", TIMEOUT, || {
+            netns::run_in(&client, || TcpStream::connect_timeout(&to, TIMEOUT))?;
+            listener.accept()
+        });
         Self { name, client, server, listener, to }
     }
 

@@ -21,7 +21,7 @@ fn main() {
         "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=localhost \
            -addext subjectAltName=DNS:localhost -keyout - >bundle.pem
          swarmctl secret create bundle bundle.pem
-         swarmctl service create --name web --route {ROUTE} $IMG"
+         swarmctl service create -d --name web --route {ROUTE} $IMG"
     ))
     .ok();
     let task = lab.enter(&host.wait_running("web", 1)[0]);
