@@ -39,7 +39,7 @@ fn main() {
     println!("\n| path | Gbit/s | round trip | 99th percentile |\n|---|---:|---:|---:|");
     for (at, name) in names.iter().enumerate() {
         println!(
-            "| {name} | {:.1} ({:.2}) | {:.0} µs ({:.2}) | {:.0} µs |",
+            "| {name} | {:.1} ({:.2}) | {:.1} µs ({:.2}) | {:.1} µs |",
             STREAM.bits_per_second(&streams[at]) / 1e9,
             streams[BY_HAND].relative_to(&streams[at]),
             trips[at].percentile(50) * 1e6,

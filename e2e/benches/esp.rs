@@ -4,6 +4,7 @@
 
 use e2e::bench::baseline::{Baseline, encrypt};
 use e2e::bench::turns::{Path, Plan};
+use e2e::bench::{Table, figure};
 use e2e::{Lab, Orchestrator, Swarmd, guest};
 
 /// The underlay's MTU of 1500, less 50 bytes for VXLAN over IPv4 and 34 for ESP.
@@ -25,19 +26,11 @@ fn main() {
     let streams = STREAM.run(&paths);
     let trips = ROUND_TRIPS.run(&paths);
 
-    println!("\n| | swarmd | by hand | ratio |\n|---|---:|---:|---:|");
-    println!(
-        "| one TCP stream | {:.0} Mbit/s | {:.0} Mbit/s | {:.2} |",
-        STREAM.bits_per_second(&streams[0]) / 1e6,
-        STREAM.bits_per_second(&streams[1]) / 1e6,
-        streams[1].relative_to(&streams[0]),
-    );
-    println!(
-        "| round trip | {:.0} µs | {:.0} µs | {:.2} |",
-        trips[0].percentile(50) * 1e6,
-        trips[1].percentile(50) * 1e6,
-        trips[0].relative_to(&trips[1]),
-    );
+    let rate = |at: usize| figure(STREAM.bits_per_second(&streams[at]) / 1e6, "Mbit/s");
+    let time = |at: usize| figure(trips[at].percentile(50) * 1e6, "µs");
+    let table = Table::new("encrypted overlay", "by hand");
+    table.row("one TCP stream", &[rate(0), rate(1), format!("{:.2}", streams[1].relative_to(&streams[0]))]);
+    table.row("round trip", &[time(0), time(1), format!("{:.2}", trips[0].relative_to(&trips[1]))]);
 }
 
 /// Returns the path between two tasks on two hosts.
