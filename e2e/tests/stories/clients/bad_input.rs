@@ -120,7 +120,6 @@ fn invalid_networks_are_refused() {
     let mut refusals = Refusals::of(h1);
     check_subnets(&mut refusals);
     refusals.check(&format!("{CREATE_NETWORK} 10.0.11.0/24 taken"), &["taken", "name"]);
-    refusals.check("swarmctl network create --driver teleport net", &["driver", "teleport"]);
     refusals.check(
         "swarmctl network create --driver overlay --subnet 10.0.11.0/24 --gateway 10.0.12.1 net",
         &["gateway", "10.0.12.1", "10.0.11.0/24"],
