@@ -24,7 +24,6 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 pub struct Answer {
     /// The response code (RFC 1035 section 4.1.1): 0 no error, 2 server failure, 3 no such name.
     pub code: u16,
-    pub truncated: bool,
     /// The data of the records, sorted.
     pub records: Vec<String>,
     /// The data of the records in the order of the reply.
@@ -37,8 +36,8 @@ impl Answer {
         let in_order: Vec<_> = reply.answers.iter().map(|record| record.data.to_string()).collect();
         let mut records = in_order.clone();
         records.sort();
-        let (code, truncated) = (reply.metadata.response_code.into(), reply.metadata.truncation);
-        Self { code, truncated, records, in_order }
+        let code = reply.metadata.response_code.into();
+        Self { code, records, in_order }
     }
 }
 
