@@ -23,21 +23,6 @@ services:
 volumes: { data: }
 "#;
 
-const PHONE: Screen = Screen { color_scheme: "dark", width: 375 };
-const DESKTOP: Screen = Screen { color_scheme: "light", width: 1360 };
-
-struct Screen {
-    color_scheme: &'static str,
-    width: u32,
-}
-
-impl Screen {
-    fn show(&self, browser: &Browser<'_>) {
-        browser.prefer(self.color_scheme);
-        browser.resize(self.width, 900);
-    }
-}
-
 fn deploy(lab: &Lab) {
     std::fs::write(lab.folder().join("shop.yaml"), PROJECT).unwrap();
     lab.host(1).sh("swarmctl stack deploy -c shop.yaml shop").ok();
@@ -59,15 +44,16 @@ fn an_operator_finds_problems_and_acts_on_them() {
     browser.click(".empty a", "Back to the overview");
     browser.wait_text(".verdict", "All is well");
 
-    every_page_is_accessible_and_keeps_text_as_text(&browser, h1);
     scale_by_keyboard(&browser, h1);
     update_and_go_back(&browser, &lab);
     the_map_follows_a_drain(&browser, h1);
 
     browser.click("nav a", "Audit log");
     browser.wait_text("tr", "replicas 1 to 2session root@h1192.168.77.13done");
-    browser.assert_no_errors();
 
+    // By now, the nodes have reported enough samples for the charts.
+    every_page_is_accessible_and_keeps_text_as_text(&browser, h1);
+    browser.assert_no_errors();
     a_viewer_logs_in_with_a_token_until_it_is_revoked(&browser, h1);
 }
 
@@ -147,8 +133,8 @@ fn the_map_follows_a_drain(browser: &Browser<'_>, manager: &Host) {
 
 fn every_page_is_accessible_and_keeps_text_as_text(browser: &Browser<'_>, h1: &Host) {
     h1.sh(&format!("swarmctl service create -d --name odd --constraint node.hostname==none --label 'com.docker.stack.namespace={MARKUP}' $IMG")).ok();
-    visit(browser, "/logs?service=shop_web", ".log", "serving as");
-    h1.sh(&format!(r#"swarmctl task exec shop_web sh -c 'printf "{MARKUP}\033[2J\n" > /proc/1/fd/1'"#)).ok();
+    visit(browser, "/logs?service=shop_db", ".log", "serving as");
+    h1.sh(&format!(r#"swarmctl task exec shop_db sh -c 'printf "{MARKUP}\033[2J\n" > /proc/1/fd/1'"#)).ok();
     browser.wait_text(".log span", &format!(r"{MARKUP}\u{{1b}}[2J"));
     browser.press("/ONERROR");
     browser.wait_until("document.querySelectorAll('.log p').length == 1");
@@ -162,9 +148,9 @@ fn every_page_is_accessible_and_keeps_text_as_text(browser: &Browser<'_>, h1: &H
         ("/stacks/shop", "td", "Revision 1"),
         ("/services", "td", "odd"),
         ("/services/shop_web", "dd", MARKUP),
-        ("/services/shop_web?action=scale&value=0", "dialog", "This stops 1 of its tasks"),
+        ("/services/shop_db?action=scale&value=0", "dialog", "This stops 1 of its tasks"),
         ("/networks?from=shop_web&to=shop_db&port=1", ".path", "is broken"),
-        ("/logs?service=shop_web", ".log", MARKUP),
+        ("/logs?service=shop_db", ".log", MARKUP),
         ("/events?q=db", "td", "→ running"),
         ("/routes", "td", "https://shop.internal"),
         ("/volumes", "td", "shop_data"),
@@ -172,8 +158,9 @@ fn every_page_is_accessible_and_keeps_text_as_text(browser: &Browser<'_>, h1: &H
         ("/audit", "td", MARKUP),
         ("/services/%3Cimg%3E", ".empty", "There is no service <img>"),
     ];
-    for screen in [PHONE, DESKTOP] {
-        screen.show(browser);
+    for (scheme, width) in [("light", 1360), ("dark", 375)] {
+        browser.prefer(scheme);
+        browser.resize(width, 800);
         for (address, selector, text) in pages {
             visit(browser, address, selector, text);
             browser.assert_accessible();
@@ -184,11 +171,9 @@ fn every_page_is_accessible_and_keeps_text_as_text(browser: &Browser<'_>, h1: &H
     let foreign =
         format!("return performance.getEntriesByType('resource').some(it => !it.name.startsWith('{SITE}/'))");
     assert_eq!(browser.eval(&foreign), false);
-    h1.sh("swarmctl service rm odd").ok();
 }
 
 fn a_viewer_logs_in_with_a_token_until_it_is_revoked(browser: &Browser<'_>, manager: &Host) {
-    PHONE.show(browser);
     browser.click("[data-command=log-out]", "");
     browser.click("input[name=token]", "");
     browser.assert_accessible();
