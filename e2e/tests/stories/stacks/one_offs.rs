@@ -67,9 +67,10 @@ fn the_task_has_the_streams_and_the_exit_code(project: &Project<'_>) {
     let piped = project.sh("printf 'a\\nb' | swarmctl stack run app sh -c 'cat; echo oh >&2; exit 7'");
     assert_eq!((piped.code, piped.stdout.trim(), piped.stderr.trim()), (7, "a\nb", "oh"));
 
-    let large_binary = "cat /bin/busybox /dev/zero | head -c 20000000";
-    let received = project.sh(&format!("swarmctl stack run app sh -c '{large_binary}' | md5sum")).ok();
-    assert_eq!(received, project.exec("app", &format!("{large_binary} | md5sum")).ok());
+    // Only the beginning is binary, since a debug build is slow to escape such bytes for the task's log.
+    let dump = r"head -c 300000 /bin/busybox; head -c 20000000 /dev/zero | tr '\0' x";
+    let received = project.sh(&format!("swarmctl stack run app sh -c {} | md5sum", quoted(dump))).ok();
+    assert_eq!(received, project.exec("app", &format!("({dump}) | md5sum")).ok());
 
     assert_eq!(project.sh("swarmctl stack run app no-such-program").code, 127);
 
