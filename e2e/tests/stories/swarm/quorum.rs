@@ -5,11 +5,13 @@ use e2e::{Host, Lab, TIMEOUT, wait};
 use super::nodes::{wait_answers_as_worker, wait_managers};
 use super::web::Web;
 
-fn start_web_on_the_worker(lab: &Lab) -> Web {
+/// A constraint on the role would also match a lost manager, which becomes a worker.
+fn start_web_on(lab: &Lab, worker: &Host) -> Web {
     let h1 = lab.host(1);
+    let options = format!("--network net --constraint node.hostname=={}", worker.name());
+
     h1.create_network("net", "10.0.9.0/24");
-    h1.sh("swarmctl service create --detach --name web --network net --constraint node.role==worker $IMG")
-        .ok();
+    h1.sh(&format!("swarmctl service create --detach --name web {options} $IMG")).ok();
     Web::wait_running(lab, 1)
 }
 
@@ -40,7 +42,7 @@ fn force_new_cluster_keeps_all_services() {
     let lab = Lab::swarm("force new cluster", 2, 1);
     let [h1, h2, h3] = [1, 2, 3].map(|number| lab.host(number));
     wait_managers(h1, 2);
-    let web = start_web_on_the_worker(&lab);
+    let web = start_web_on(&lab, h3);
 
     // While there is a leader, a new cluster cannot be forced, and never on a worker.
     let force = "swarmctl swarm init --force-new-cluster";
@@ -81,7 +83,7 @@ fn force_new_cluster_keeps_all_services() {
 fn a_swarm_is_restored_from_a_snapshot() {
     let lab = Lab::swarm("a swarm is restored", 1, 1);
     let [h1, h2] = [1, 2].map(|number| lab.host(number));
-    let web = start_web_on_the_worker(&lab);
+    let web = start_web_on(&lab, h2);
     let secret = h1.folder().join("passphrase");
     std::fs::write(&secret, "correct horse\n").unwrap();
     let secret = secret.display().to_string();
@@ -96,7 +98,7 @@ fn a_swarm_is_restored_from_a_snapshot() {
         assert!(seen.contains(line), "{line}: {seen}");
     }
     // The service's constraint is part of the state, but its text is not readable in the file.
-    assert!(!String::from_utf8_lossy(&std::fs::read(&open).unwrap()).contains("node.role"));
+    assert!(!String::from_utf8_lossy(&std::fs::read(&open).unwrap()).contains("node.hostname"));
 
     // Files that cannot be read are refused without any change.
     let inspect =
