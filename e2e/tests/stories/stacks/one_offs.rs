@@ -67,8 +67,8 @@ fn the_task_has_the_streams_and_the_exit_code(project: &Project<'_>) {
     let piped = project.sh("printf 'a\\nb' | swarmctl stack run app sh -c 'cat; echo oh >&2; exit 7'");
     assert_eq!((piped.code, piped.stdout.trim(), piped.stderr.trim()), (7, "a\nb", "oh"));
 
-    // Only the beginning is binary, since a debug build is slow to escape such bytes for the task's log.
-    let dump = r"head -c 300000 /bin/busybox; head -c 20000000 /dev/zero | tr '\0' x";
+    // More than the task's log retains. It is mostly text: a debug build is slow to escape other bytes.
+    let dump = r"head -c 300000 /bin/busybox; head -c 33000000 /dev/zero | tr '\0' x";
     let received = project.sh(&format!("swarmctl stack run app sh -c {} | md5sum", quoted(dump))).ok();
     assert_eq!(received, project.exec("app", &format!("({dump}) | md5sum")).ok());
 
