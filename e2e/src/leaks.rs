@@ -15,7 +15,8 @@ fn traces(host: &Host) -> BTreeSet<String> {
 pub fn warm_up(lab: &Lab, host: &Host) -> BTreeSet<String> {
     let placed = format!("node.hostname=={}", host.name());
     let first = lab.host(1);
-    first.sh(&format!("swarmctl service create --name first --constraint {placed} $IMG")).ok();
+    first.sh(&format!("swarmctl service create -d --name first --constraint {placed} $IMG")).ok();
+    first.wait_running("first", 1);
     first.sh("swarmctl service rm first").ok();
     let ends = format!("/{}", host.name());
     wait("the first task to be gone", TIMEOUT, || {

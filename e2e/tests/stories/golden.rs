@@ -3,6 +3,7 @@
 //! The golden files of `--help` are the manual's reference pages.
 
 use std::fmt::Write as _;
+use std::sync::LazyLock;
 
 use e2e::{Lab, program, run};
 use expect_test::expect_file;
@@ -57,8 +58,12 @@ fn tables_and_json_keep_their_form() {
 }
 
 pub fn without_variable_parts(output: &str) -> String {
-    VARIABLE.iter().fold(output.into(), |output, (pattern, replacement)| {
-        Regex::new(pattern).unwrap().replace_all(&output, *replacement).into()
+    static COMPILED: LazyLock<Vec<(Regex, &str)>> = LazyLock::new(|| {
+        VARIABLE.iter().map(|&(pattern, replacement)| (Regex::new(pattern).unwrap(), replacement)).collect()
+    });
+
+    COMPILED.iter().fold(output.into(), |output, (pattern, replacement)| {
+        pattern.replace_all(&output, *replacement).into()
     })
 }
 
