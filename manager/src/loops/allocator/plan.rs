@@ -20,7 +20,7 @@ pub(super) fn plan(view: &Tables, items: &WorkItems<Item>) -> Vec<Action> {
         WorkItems::All => Worklist::all(view),
         WorkItems::Only(items) => Worklist::of(view, items),
     };
-    let mut planner = Planner::new(view);
+    let mut planner = Planner::new(view, &worklist.tasks);
     for network in worklist.networks {
         // If the network cannot be allocated, the tasks that need it say why.
         let _ = planner.network(network);
@@ -96,17 +96,20 @@ struct Planner<'a> {
     network_allocator: NetworkAllocator<'a>,
     /// The networks planned so far: their addresses, or why they cannot be used.
     networks: HashMap<NetworkId, Result<AddressAllocator<'a>, String>>,
-    /// The services planned so far: their endpoint, or why it lacks an address.
+    /// The services whose tasks are part of this plan.
+    services_with_tasks: BTreeSet<&'a ServiceId>,
+    /// Those of them that were planned so far: their endpoint, or why it lacks an address.
     endpoints: HashMap<ServiceId, Result<Endpoint, String>>,
 }
 
 impl<'a> Planner<'a> {
-    fn new(view: &'a Tables) -> Self {
+    fn new(view: &'a Tables, tasks: &[&'a Task]) -> Self {
         Self {
             view,
             actions: Vec::new(),
             network_allocator: NetworkAllocator::new(view),
             networks: HashMap::new(),
+            services_with_tasks: tasks.iter().map(|task| &task.service).collect(),
             endpoints: HashMap::new(),
         }
     }
@@ -164,7 +167,10 @@ impl<'a> Planner<'a> {
             self.actions.push(Action::SetEndpoint { service, spec_version, endpoint: endpoint.clone() });
         }
         let outcome = first_failure.map_or(Ok(endpoint), Err);
-        self.endpoints.insert(service.id.clone(), outcome.clone());
+        // Only tasks ask again, and a full pass should not hold a copy of every endpoint in the swarm.
+        if self.services_with_tasks.contains(&service.id) {
+            self.endpoints.insert(service.id.clone(), outcome.clone());
+        }
         outcome
     }
 
