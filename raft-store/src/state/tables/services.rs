@@ -1,6 +1,7 @@
 //! Services, indexed by what they claim (names, ports, routes) and by what they use (networks, secrets,
 //! configs and other services).
 
+use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::ops::Deref;
 use std::sync::Arc;
 
@@ -20,8 +21,9 @@ use super::task_memory::TaskMemory;
 #[cfg_attr(test, derive(PartialEq))]
 pub struct Services {
     table: Table<Service>,
-    /// The names are in lower case. Earlier versions allowed names that differ only in case, so one can occur twice.
-    by_dns_name: OrdSet<(Text, ServiceId)>,
+    /// By a hash of the name in lower case, which is smaller than the name. A hash can occur twice: by chance,
+    /// or because earlier versions allowed names that differ only in case.
+    by_dns_name: OrdSet<(u64, ServiceId)>,
     by_network: Index<NetworkId, ServiceId>,
     /// By the name of the service that they depend on, or whose network namespace they join.
     dependents: Index<Text, ServiceId>,
@@ -53,9 +55,14 @@ impl Services {
 
     /// The services whose name is this one in any letter case.
     pub fn by_dns_name<'a>(&'a self, name: &str) -> impl Iterator<Item = &'a Arc<Service>> + use<'a> {
-        let name = dns_name(name);
-        let names = self.by_dns_name.range((name.clone(), ServiceId::from(""))..);
-        names.take_while(move |(found, _)| *found == name).filter_map(|(_, id)| self.get(id))
+        let hash = name_hash(name);
+        let name = Text::from(name);
+
+        self.by_dns_name
+            .range((hash, ServiceId::from(""))..)
+            .take_while(move |(found, _)| *found == hash)
+            .filter_map(|(_, id)| self.get(id))
+            .filter(move |service| service.name().eq_ignore_ascii_case(name.as_str()))
     }
 
     /// Services with the network in their spec, that still have a virtual address on it, or whose ports it carries.
@@ -155,7 +162,7 @@ impl Services {
     }
 
     fn add_to_indexes(&mut self, service: &Service) {
-        self.by_dns_name.insert((dns_name(service.name()), service.id.clone()));
+        self.by_dns_name.insert((name_hash(service.name()), service.id.clone()));
         self.task_memory += TaskMemory::of(&service.spec);
         self.policy_count += usize::from(service.has_policy());
 
@@ -187,7 +194,7 @@ impl Services {
     }
 
     fn remove_from_indexes(&mut self, service: &Service) {
-        self.by_dns_name.remove(&(dns_name(service.name()), service.id.clone()));
+        self.by_dns_name.remove(&(name_hash(service.name()), service.id.clone()));
         self.task_memory -= TaskMemory::of(&service.spec);
         self.policy_count -= usize::from(service.has_policy());
 
@@ -215,8 +222,10 @@ impl Services {
     }
 }
 
-fn dns_name(name: &str) -> Text {
-    name.to_ascii_lowercase().as_str().into()
+fn name_hash(name: &str) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    name.to_ascii_lowercase().hash(&mut hasher);
+    hasher.finish()
 }
 
 /// The networks that the service's spec names, on which it has a virtual address, or that carry its ports.
