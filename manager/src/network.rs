@@ -5,5 +5,6 @@
 
 pub(crate) mod diagnosis;
 pub(crate) mod directory;
+mod remedy;
 pub(crate) mod routes;
 pub(crate) mod underlay;

@@ -56,9 +56,18 @@ pub struct Service {
 #[derive(Debug, Clone)]
 pub struct Name {
     pub query: String,
+    pub kind: NameKind,
     /// The answer must have one of these addresses. If there are none, any answer will do.
     pub expected: Vec<IpAddr>,
     pub answer: Result<Resolved, String>,
+}
+
+#[derive(Debug, Clone, Copy)]
+pub enum NameKind {
+    /// A service, a task, an alias or an external host.
+    Plain,
+    /// The host name of a route, whose DNS record the user has to create.
+    Route,
 }
 
 /// The reports about the path to one backend, and the expectations of the managers.

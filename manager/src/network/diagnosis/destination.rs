@@ -12,10 +12,11 @@ use proto::network::{ListSockets, Probe, Probed, Resolve, Resolved, TraceStep, T
 use raft_store::AddressOwner;
 use tonic::Status;
 
-use super::checks::{self, ExternalProbe, Listeners, Name, StepBuilder};
+use super::checks::{self, ExternalProbe, Listeners, Name, NameKind, StepBuilder};
 use super::published_port::{self, PublishedPort};
 use super::target::{self, Target};
 use super::trace::{Destination, Found, MAX_BACKENDS, Trace, UNEXPECTED_ANSWER, random_token};
+use crate::network::remedy;
 
 /// Ends a trace whose packets would go over a network that is no overlay.
 fn not_followed(step: StepBuilder, network: &Network) -> TraceStep {
@@ -35,7 +36,7 @@ impl Trace<'_> {
         let found = match (target, address) {
             (_, Some(address)) => self.by_address(address).await,
             (Some(target), None) => self.by_target(&target).await,
-            (None, None) => self.by_name().await?,
+            (None, None) => self.by_name(NameKind::Plain).await?,
         };
         Ok(match found {
             Ok((destination, seen)) => {
@@ -231,7 +232,7 @@ impl Trace<'_> {
             }
         };
         let answer = self.resolve(&query).await;
-        steps.push(checks::name(&self.source_node, &Name { query, expected, answer }));
+        steps.push(checks::name(&self.source_node, &Name { query, kind: NameKind::Plain, expected, answer }));
         Ok((destination, steps))
     }
 
@@ -257,7 +258,10 @@ impl Trace<'_> {
     }
 
     /// Resolves a name that only the task's name server has, such as an alias.
-    pub(super) async fn by_name(&self) -> Result<Found<(Destination, Vec<TraceStep>)>, Status> {
+    pub(super) async fn by_name(
+        &self,
+        kind: NameKind,
+    ) -> Result<Found<(Destination, Vec<TraceStep>)>, Status> {
         let query = self.host_and_port.host.clone();
         let answer = self.resolve(&query).await;
         let addresses: Vec<IpAddr> = answer
@@ -265,7 +269,7 @@ impl Trace<'_> {
             .flat_map(|resolved| &resolved.addresses)
             .filter_map(|text| text.parse().ok())
             .collect();
-        let step = checks::name(&self.source_node, &Name { query, expected: vec![], answer });
+        let step = checks::name(&self.source_node, &Name { query, kind, expected: vec![], answer });
         let owner = addresses.iter().find_map(|address| {
             let (network, owner) = target::owner(&self.view, &self.networks(), *address)?;
             Some((*address, network, owner))
@@ -389,10 +393,7 @@ impl Trace<'_> {
                 .cloned()
                 .or_else(|| latest.as_ref().map(why))
                 .unwrap_or_else(|| "it has none".into());
-            step.wrong(
-                format!("no task of {name} is ready: {last}"),
-                format!("see `swarmctl service ps {name}`"),
-            );
+            step.wrong(format!("no task of {name} is ready: {last}"), remedy::no_ready_task(service));
         }
         let ipv6 = vip.map(|vip| vip.is_ipv6()).or(ipv6);
         let addresses = ready.iter().filter_map(|task| {

@@ -8,12 +8,14 @@ use proto::network::TraceStep;
 use super::checks::StepBuilder;
 use super::trace::Trace;
 use crate::error::enumerate;
+use crate::network::remedy;
 
 /// The policy that decides about a connection.
 struct Decider<'a> {
     policy: &'a Policy,
     service: &'a str,
-    flag: &'static str,
+    stack: Option<&'a str>,
+    setting: &'static str,
 }
 
 impl Trace<'_> {
@@ -29,7 +31,7 @@ impl Trace<'_> {
         let party =
             Party { service: &names.name, stack: names.stack().unwrap_or_default(), addresses: &addresses };
         let mut step = self.decide(
-            &Decider { policy, service: service.name(), flag: "--allow-from" },
+            &Decider { policy, service: service.name(), stack: service.member_of(), setting: "allow-from" },
             party,
             Selector::Service(names.name.clone()),
         );
@@ -41,8 +43,13 @@ impl Trace<'_> {
 
     pub(super) fn egress_policy(&self, address: IpAddr) -> Option<TraceStep> {
         let policy = Some(&self.source.spec.egress).filter(|policy| policy.is_set())?;
-        let decider =
-            Decider { policy, service: &self.source.service_annotations.name, flag: "--allow-egress" };
+        let stack = self.view.service(&self.source.service).and_then(|service| service.member_of());
+        let decider = Decider {
+            policy,
+            service: &self.source.service_annotations.name,
+            stack,
+            setting: "allow-egress",
+        };
         Some(
             self.decide(
                 &decider,
@@ -56,16 +63,16 @@ impl Trace<'_> {
     /// `peer` names the party in the rule that is suggested.
     fn decide(
         &self,
-        Decider { policy, service, flag }: &Decider<'_>,
+        Decider { policy, service, stack, setting }: &Decider<'_>,
         party: Party<'_>,
         peer: Selector,
     ) -> StepBuilder {
         let (mut step, protocol, port) = (StepBuilder::new("policy"), Protocol::Tcp, self.host_and_port.port);
         if let Some(rule) = policy.allowing(party, port.map(|number| Port { protocol, number })) {
-            step.saw("", format!("allowed by {flag} {rule} of {service}"));
+            step.saw("", format!("allowed by --{setting} {rule} of {service}"));
             return step;
         }
-        step.saw("", format!("{service} has {flag} {}", enumerate(&Vec::from_iter(policy.words()))));
+        step.saw("", format!("{service} has --{setting} {}", enumerate(&Vec::from_iter(policy.words()))));
         let missing =
             PolicyRule { peer, ports: port.map(|port| PortRange { protocol, first: port, last: port }) };
         if policy.is_audit {
@@ -73,7 +80,7 @@ impl Trace<'_> {
         } else {
             step.wrong(
                 format!("no rule of {service} allows {missing}"),
-                format!("add one: `swarmctl service update {flag}-add {missing} {service}`"),
+                remedy::missing_rule(service, *stack, setting, &missing),
             );
         }
         step

@@ -15,6 +15,7 @@ use raft_store::Tables;
 
 use super::checks::StepBuilder;
 use super::target;
+use crate::network::remedy;
 
 /// The number of tasks that a step names.
 const MAX_NAMED: usize = 4;
@@ -111,7 +112,7 @@ impl<'a> PublishedPort<'a> {
             let why = why.unwrap_or_else(|| "it has none".to_owned());
             step.wrong(
                 format!("no task of {service} is ready{place}: {why}"),
-                format!("see `swarmctl service ps {service}`"),
+                remedy::no_ready_task(self.service),
             );
         }
         step.done()

@@ -6,7 +6,7 @@ use proto::network::TraceStep;
 use proto::stats::Severity;
 use tonic::Status;
 
-use super::checks::{StepBuilder, first_wrong};
+use super::checks::{NameKind, StepBuilder, first_wrong};
 use super::target;
 use super::trace::Trace;
 use super::url::Url;
@@ -29,7 +29,7 @@ impl Trace<'_> {
             Vec::from_iter(self.view.tasks().by_service(&service.id).filter(|task| target::is_ready(task)));
         let mut steps = vec![step.done(), self.programs(ready, route.port).await];
         if first_wrong(&steps).is_none() {
-            let (Ok((_, to_entry)) | Err(to_entry)) = self.by_name().await?;
+            let (Ok((_, to_entry)) | Err(to_entry)) = self.by_name(NameKind::Route).await?;
             steps.extend(to_entry);
         }
         Ok(steps)

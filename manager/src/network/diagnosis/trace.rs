@@ -20,8 +20,8 @@ use super::checks::{self, End, Evidence, StepBuilder, first_wrong};
 use super::target::{self, HostAndPort, Target};
 use super::url::Url;
 use crate::error::Error;
-use crate::network::directory;
 use crate::network::underlay::conflicts;
+use crate::network::{directory, remedy};
 
 /// The number of tasks of a service that a trace checks. Each one causes some questions to its node.
 pub(super) const MAX_BACKENDS: usize = 16;
@@ -99,6 +99,12 @@ fn first_source(view: &View, source: &Target, steps: &mut Vec<TraceStep>) -> Opt
     let mut step = StepBuilder::new("source");
     let (task, chosen) = match source {
         Target::Task(task) => (Some(task.clone()), String::new()),
+        Target::Service(service) if service.is_stopped() => {
+            step.saw("", format!("{} is stopped", service.name()));
+            step.wrong(format!("{} cannot send", service.name()), remedy::no_ready_task(service));
+            steps.push(step.done());
+            return None;
+        }
         Target::Service(service) => {
             let tasks: Vec<_> = view.tasks().by_service(&service.id).collect();
             let running: Vec<_> = tasks.iter().filter(|task| target::is_ready(task)).collect();

@@ -16,6 +16,7 @@ use self::certificate::Served;
 use super::PORTS;
 use crate::monitoring::condition::{condition, critical, warning, worst};
 use crate::network::directory::is_ready;
+use crate::network::remedy::start_command;
 
 pub(crate) struct RouteJudge<'a> {
     tables: &'a Tables,
@@ -57,7 +58,10 @@ fn task_problem(tables: &Tables, service: &Service) -> Option<Condition> {
     if ready_tasks(tables, service) > 0 {
         return None;
     }
-    let remedy = format!("See `swarmctl service ps {}`", service.name());
+    let remedy = match start_command(service) {
+        Some(command) => format!("The service is stopped; start it: `{command}`"),
+        None => format!("See `swarmctl service ps {}`", service.name()),
+    };
     Some(warning(ProblemCode::RouteWithoutTasks, "no ready task", "requests get the status 503", &remedy))
 }
 

@@ -29,15 +29,19 @@ impl Listeners {
         self.0.contains(&address) || self.0.iter().any(is_wildcard)
     }
 
-    /// Says where the task listens instead of `port`.
+    /// Says where the task listens instead of `port`, and what to change.
     pub fn remedy(&self, port: u16) -> String {
         if let Some(own) = self.0.iter().find(|socket| socket.port() == port && socket.ip().is_loopback()) {
             return format!("it listens on {own} only: let it listen on 0.0.0.0 or the task's address");
         }
         let list: Vec<String> = self.0.iter().map(ToString::to_string).collect();
         match list.as_slice() {
-            [] => "the task listens on no TCP port: has its program started?".into(),
-            list => format!("the task listens on {}", list.join(", ")),
+            [] => "the task listens on no TCP port: see in `swarmctl service logs` whether it has started"
+                .into(),
+            list => format!(
+                "the task listens on {}: send the traffic there, or let the program listen on port {port}",
+                list.join(", ")
+            ),
         }
     }
 }

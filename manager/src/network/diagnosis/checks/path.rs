@@ -7,7 +7,7 @@ use ethernet::Mac;
 use proto::network::{Association, Device, Facts, Table, TraceStep};
 
 use super::step::StepBuilder;
-use super::{AUDIT_REMEDY, End, Evidence, Name, Service, Side};
+use super::{AUDIT_REMEDY, End, Evidence, Name, NameKind, Service, Side};
 use crate::network::underlay::conflicts;
 
 const BRIDGE: &str = "br0";
@@ -36,8 +36,12 @@ pub fn name(node: &str, name: &Name) -> TraceStep {
         );
     } else if found.is_empty() {
         let code = &resolved.code;
-        let remedy =
-            "docs/reference/dns.md lists the names that a task can resolve; they belong to its own networks";
+        let remedy = match name.kind {
+            NameKind::Plain => {
+                "docs/reference/dns.md lists the names that a task can resolve; they belong to its own networks"
+            }
+            NameKind::Route => "point the name at a node: add a DNS record with the address of an entry node",
+        };
         step.wrong(format!("{query} has no address for the task: {code}{forwarded}"), remedy);
     } else if !name.expected.is_empty() && !name.expected.iter().any(|address| found.contains(address)) {
         let expected: Vec<String> = name.expected.iter().map(ToString::to_string).collect();

@@ -412,8 +412,14 @@ fn for_a_closed_port_the_remedy_lists_the_open_ones() {
         assert_eq!(wrong.fault, "nobody listens on TCP port 80 of web.1 on h2 (10.0.9.4:80)");
         wrong.remedy.clone()
     };
-    assert_eq!(remedy(&["127.0.0.11:61053"]), "the task listens on no TCP port: has its program started?");
-    assert_eq!(remedy(&["127.0.0.11:61053", "0.0.0.0:8080"]), "the task listens on 0.0.0.0:8080");
+    assert_eq!(
+        remedy(&["127.0.0.11:61053"]),
+        "the task listens on no TCP port: see in `swarmctl service logs` whether it has started"
+    );
+    assert_eq!(
+        remedy(&["127.0.0.11:61053", "0.0.0.0:8080"]),
+        "the task listens on 0.0.0.0:8080: send the traffic there, or let the program listen on port 80"
+    );
     assert_eq!(
         remedy(&["127.0.0.1:80"]),
         "it listens on 127.0.0.1:80 only: let it listen on 0.0.0.0 or the task's address"
@@ -433,6 +439,16 @@ fn a_virtual_address_that_fails_while_its_backend_works_is_named() {
 }
 
 #[test]
+fn a_route_without_an_address_needs_a_dns_record() {
+    let remedy = |kind| {
+        let answer = Ok(Resolved { code: "NXDOMAIN".into(), ..Resolved::default() });
+        name("h1", &Name { query: "shop.test".into(), kind, expected: vec![], answer }).remedy
+    };
+    assert!(remedy(NameKind::Route).starts_with("point the name at a node"));
+    assert!(remedy(NameKind::Plain).starts_with("docs/reference/dns.md"));
+}
+
+#[test]
 fn a_name_must_resolve_to_the_expected_address() {
     let fault = |code: &str, addresses: &[&str]| {
         let answer = Ok(Resolved {
@@ -442,7 +458,7 @@ fn a_name_must_resolve_to_the_expected_address() {
             forwarded_to: vec!["192.0.2.53".into()],
         });
         let expected = vec![IpAddr::from([10, 0, 9, 2])];
-        name("h1", &Name { query: "web".into(), expected, answer }).fault
+        name("h1", &Name { query: "web".into(), kind: NameKind::Plain, expected, answer }).fault
     };
     assert_eq!(fault("NOERROR", &["10.0.9.2"]), "");
     assert_eq!(fault("NOERROR", &["10.0.9.3"]), "web resolves to 10.0.9.3 instead of 10.0.9.2");
