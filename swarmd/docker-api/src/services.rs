@@ -9,7 +9,9 @@ use docker_json::units::nanos;
 use docker_json::{labels, non_empty, read};
 use engine::Engine;
 use http::StatusCode;
-use proto::model::{ContainerSpec, NetworkMode, Service, ServiceSpec, TaskSpec, default_service_name};
+use proto::model::{
+    ContainerSpec, NetworkMode, Service, ServiceSpec, TaskSpec, default_service_name, setting_labels,
+};
 use proto::wire::container_spec::PullOptions;
 use proto::wire::update_service_request::Rollback;
 use proto::wire::{self, list_services_request};
@@ -38,7 +40,7 @@ pub async fn list(daemon: &Daemon, request: Request) -> Answer {
     let mut services = daemon.list::<Service>(wanted).await?;
     services.retain(|service| {
         filters.has_text("name", service.name())
-            && filters.has_labels("label", &service.spec.annotations.labels)
+            && has_labels(service, &filters)
             && filters.any("mode", |wanted| wanted.eq_ignore_ascii_case(service.spec.mode.name()))
     });
     let statuses = if request.flag("status") { statuses(daemon, &services).await? } else { BTreeMap::new() };
@@ -46,6 +48,16 @@ pub async fn list(daemon: &Daemon, request: Request) -> Answer {
         service_status: statuses.get(service.id.as_str()).cloned(),
         ..docker_json::service::inspect(service)
     }))
+}
+
+/// Matches the labels that the client sees, which include swarmd's settings.
+fn has_labels(service: &Service, filters: &Filters) -> bool {
+    // Every `docker stack` command filters by label, and should not pay for converting all services.
+    if filters.values("label").iter().any(|label| label.starts_with(setting_labels::PREFIX)) {
+        filters.has_labels("label", &docker_json::service::inspect(service).spec.annotations.labels)
+    } else {
+        filters.has_labels("label", &service.spec.annotations.labels)
+    }
 }
 
 async fn statuses(
@@ -201,4 +213,35 @@ pub async fn remove(daemon: &Daemon, name: &str) -> Answer {
     let service: Service = daemon.find(name).await?;
     daemon.control().remove_service(wire::RemoveServiceRequest { service_id: service.id.into() }).await?;
     Ok(response::empty(StatusCode::OK))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn the_label_filter_finds_settings() {
+        let request = json!({
+            "Name": "web",
+            "Labels": {"team": "a", "swarmd.routes": "shop.test:80", "swarmd.allow-from": "api"},
+            "TaskTemplate": {"ContainerSpec": {"Image": "web"}},
+            "Mode": {"Replicated": {"Replicas": 1}},
+        });
+        let spec = read::service_spec(&read::Object::new(&request).unwrap(), &Default::default()).unwrap();
+        let service = wire::Service { id: "web".into(), spec: Some(spec), ..Default::default() };
+        let service = Service::try_from(service).unwrap();
+        let matches = |labels: &[&str]| {
+            let filters = Filters::parse(&json!({"label": labels}).to_string(), &FILTERS).unwrap();
+            has_labels(&service, &filters)
+        };
+
+        assert!(matches(&["team"]));
+        assert!(matches(&["swarmd.routes"]));
+        assert!(matches(&["swarmd.allow-from=api", "team=a"]));
+        assert!(!matches(&["swarmd.allow-from=db"]));
+        assert!(!matches(&["swarmd.schedule"]));
+        assert!(!matches(&["swarmd.routes", "team=b"]));
+    }
 }
