@@ -78,14 +78,24 @@ impl Reviewer for CallReview {
             self.check(tx, &changes, &coming)?;
         }
         changes.extend(coming);
+        for change in &changes {
+            policy_limits::replaced::forget_if_final(tx, change.object());
+        }
         changes.retain(|change| change.before != change.after);
 
+        let begins_rollout = begun.is_some();
         if let Some(mut stack) = begun {
             stack.rollout.grant = (!self.is_unlimited()).then(|| self.grant.clone());
             tx.update(stack);
         }
         if self.grant.is_for_whole_swarm() && has_stack_rights(tx.base()) {
-            changes.iter().for_each(|change| record_policy(tx, change));
+            for change in &changes {
+                record_policy(tx, change);
+                // Nothing rolls a removal by hand back.
+                if change.after.is_none() && !begins_rollout {
+                    policy_limits::replaced::forget_if_final(tx, change.object());
+                }
+            }
         }
         if self.needs_entry.load(Ordering::Relaxed) && !changes.is_empty() {
             tx.audit(self.entry(tx, &changes));

@@ -3,11 +3,13 @@
 //! Each policy that a caller with rights over the whole swarm changes becomes the limit for the name of its
 //! service or network. A policy that the token has set itself has no limit.
 
+pub(crate) mod replaced;
+
 use std::sync::Arc;
 
 use proto::model::{
-    AccessRole, Grant, Meta, NetworkSpec, Policy, PolicyLimit, PolicyLimitId, PolicyRule, Selector,
-    ServiceSpec,
+    AccessRole, Annotations, Grant, Meta, NetworkSpec, Policy, PolicyLimit, PolicyLimitId, PolicyRule,
+    Selector, ServiceSpec,
 };
 use raft_store::{Tables, Transaction};
 
@@ -20,7 +22,7 @@ static OPEN: Policy = Policy { rules: Vec::new(), is_audit: false };
 /// Records the change of a service. `None` stands for one that does not exist.
 pub(crate) fn record_service(tx: &mut Transaction, old: Option<&ServiceSpec>, new: Option<&ServiceSpec>) {
     let Some(spec) = new.or(old).filter(|spec| spec.annotations.stack().is_some()) else { return };
-    edit(tx, service_id(&spec.annotations.name), |limit| {
+    record(tx, &spec.annotations, service_id(&spec.annotations.name), |limit| {
         follow(&mut limit.inbound, old.map(|it| &it.inbound), new.map(|it| &it.inbound));
         follow(&mut limit.egress, old.map(|it| &it.task.egress), new.map(|it| &it.task.egress));
     });
@@ -28,9 +30,23 @@ pub(crate) fn record_service(tx: &mut Transaction, old: Option<&ServiceSpec>, ne
 
 pub(crate) fn record_network(tx: &mut Transaction, old: Option<&NetworkSpec>, new: Option<&NetworkSpec>) {
     let Some(spec) = new.or(old).filter(|spec| spec.annotations.stack().is_some()) else { return };
-    edit(tx, network_id(spec), |limit| {
+    record(tx, &spec.annotations, network_id(spec), |limit| {
         follow(&mut limit.inbound, old.map(default_of).as_ref(), new.map(default_of).as_ref());
     });
+}
+
+fn record(
+    tx: &mut Transaction,
+    object: &Annotations,
+    id: PolicyLimitId,
+    change: impl FnOnce(&mut PolicyLimit),
+) {
+    let old = tx.policy_limits().get(&id).cloned();
+    edit(tx, id, change);
+
+    if let Some(old) = old {
+        replaced::save(tx, object, &old);
+    }
 }
 
 fn follow(limit: &mut Policy, old: Option<&Policy>, new: Option<&Policy>) {

@@ -5,6 +5,7 @@ use raft_store::Transaction;
 
 use crate::error::Error;
 use crate::security::audit::rollout_results;
+use crate::security::rights::policy_limits::replaced;
 use crate::stacks::kind::Kind;
 use crate::stacks::{begin, history, obsolete, on_behalf, service, volumes};
 
@@ -58,6 +59,7 @@ impl Work {
                 Err(error) => abandon_fallback(tx, stack, &error),
             },
             Self::Fail => {
+                replaced::restore_stack(tx, stack.id.as_str());
                 history::set_state(&mut stack, RolloutState::Failed);
                 save(tx, stack);
             }
@@ -69,7 +71,7 @@ impl Work {
             }
             Self::FinishDeploy => finish_deploy(tx, stack),
             Self::FinishRemoval => finish_removal(tx, &stack),
-            Self::Forget => history::forget(tx, &stack),
+            Self::Forget => forget(tx, &stack),
         }
     }
 }
@@ -125,7 +127,18 @@ fn roll_back(tx: &mut Transaction, stack: &Stack, revision: u64, cause: &Failure
     on_behalf::check_fallback(&trial, &stack.rollout)?;
 
     begin::roll_back_automatically(tx, name, revision, cause)?;
+    restore_limits(tx, name);
     Ok(())
+}
+
+/// The policy limits return as soon as the rollback begins, since a token's deploy could replace it.
+fn restore_limits(tx: &mut Transaction, name: &str) {
+    replaced::restore_stack(tx, name);
+
+    let target = tx.stacks().by_name(name).and_then(|stack| history::current(tx, stack)).cloned();
+    for service in target.iter().flat_map(|revision| &revision.spec.services) {
+        replaced::restore_service(tx, &service.spec);
+    }
 }
 
 /// Lets the deploy continue as if it were not atomic.
@@ -143,6 +156,10 @@ fn finish_deploy(tx: &mut Transaction, mut stack: Stack) {
     stack.rollout.warnings.extend(still_in_use);
     stack.rollout.warnings.extend(volumes::after_rollout(tx, &stack));
 
+    // This rollout may have replaced an admin's rollout before all of its steps were applied.
+    replaced::restore_stack(tx, stack.id.as_str());
+    replaced::forget_stack(tx, stack.id.as_str());
+
     history::set_state(&mut stack, RolloutState::Deployed);
     save(tx, stack);
 }
@@ -153,6 +170,11 @@ fn finish_removal(tx: &mut Transaction, stack: &Stack) {
     }
 
     volumes::forget_unused(tx, stack);
+    forget(tx, stack);
+}
+
+fn forget(tx: &mut Transaction, stack: &Stack) {
+    replaced::forget_stack(tx, stack.id.as_str());
     history::forget(tx, stack);
 }
 

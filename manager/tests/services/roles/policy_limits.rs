@@ -1,8 +1,12 @@
 //! A stack's token cannot loosen the network policy that an admin has set.
 
+use manager::loops::orchestrator::{Action, Orchestrator};
+
 use super::*;
 
 const LIMITED: &str = "an admin has limited";
+const API: &str = "10.1.0.0/16";
+const OTHER: &str = "10.2.0.0/16";
 
 fn policy(rules: &str) -> Policy {
     Policy { rules: rules.split_whitespace().map(|rule| rule.parse().unwrap()).collect(), is_audit: false }
@@ -10,6 +14,18 @@ fn policy(rules: &str) -> Policy {
 
 fn web(inbound: &str, egress: &str) -> ServiceSpec {
     ServiceSpec { inbound: policy(inbound), ..spec("shop", |task| task.egress = policy(egress)) }
+}
+
+fn shop(rules: &str, default: &str, argument: &str) -> stack::DeployStackRequest {
+    let mut service = web(rules, rules);
+    Arc::make_mut(&mut service.task).container.args = vec![argument.into()];
+    let mut net = NetworkSpec { annotations: in_stack("shop", "net"), ..NetworkSpec::default() };
+    net.driver =
+        Driver { name: OVERLAY_DRIVER.into(), options: [(POLICY_OPTION.into(), default.into())].into() };
+
+    let mut request = project(&[&service]);
+    request.spec.as_mut().unwrap().networks.push((&net).into());
+    request
 }
 
 #[tokio::test]
@@ -82,18 +98,6 @@ async fn a_tokens_failed_atomic_deploy_returns_to_the_admins_rules() {
 
 #[tokio::test]
 async fn an_automatic_rollback_keeps_the_limits_that_its_revision_lacks() {
-    let shop = |rules: &str, default: &str, argument: &str| {
-        let mut service = web(rules, rules);
-        Arc::make_mut(&mut service.task).container.args = vec![argument.into()];
-        let mut net = NetworkSpec { annotations: in_stack("shop", "net"), ..NetworkSpec::default() };
-        net.driver =
-            Driver { name: OVERLAY_DRIVER.into(), options: [(POLICY_OPTION.into(), default.into())].into() };
-
-        let mut request = project(&[&service]);
-        request.spec.as_mut().unwrap().networks.push((&net).into());
-        request
-    };
-
     // With "good", the rollback has nothing to change, and must still replace the failed rollout.
     for argument in ["bad", "good"] {
         let swarm = swarm().await;
@@ -119,10 +123,86 @@ async fn an_automatic_rollback_keeps_the_limits_that_its_revision_lacks() {
     }
 }
 
+#[tokio::test]
+async fn an_admins_failed_atomic_deploy_loosens_no_limit() {
+    for failed in ["any", "", OTHER, "none"] {
+        let (swarm, token) = limited_shop().await;
+        let atomic = stack::DeployStackRequest { atomic: true, ..shop(failed, "allow", "bad") };
+        send(&swarm.local(), atomic).await.unwrap();
+        end_steps(&swarm, StepState::Failed).await;
+
+        assert_refused(send(&token, shop(OTHER, "deny", "good")).await, LIMITED);
+        assert_refused(send(&token, shop(API, "allow", "good")).await, LIMITED);
+        send(&token, shop(API, "deny", "next")).await.unwrap();
+        swarm.stop().await;
+    }
+}
+
+#[tokio::test]
+async fn a_step_that_is_never_applied_loosens_no_limit() {
+    let (swarm, token) = limited_shop().await;
+    send(&swarm.local(), shop("any", "deny", "bad")).await.unwrap();
+    set_steps(&swarm, StepState::Failed).await;
+
+    assert_refused(send(&token, shop("any", "deny", "good")).await, "to allow-from 10.1.0.0/16");
+    swarm.stop().await;
+}
+
+#[tokio::test]
+async fn an_admins_update_that_is_rolled_back_loosens_no_limit() {
+    let (swarm, token) = limited_shop().await;
+    change_web(&swarm, &swarm.local(), "any").await.unwrap();
+    fail_update(&swarm).await;
+
+    assert_refused(change_web(&swarm, &token, "any").await, "to allow-from 10.1.0.0/16");
+    swarm.stop().await;
+}
+
+#[tokio::test]
+async fn a_tokens_failure_does_not_bring_a_lifted_limit_back() {
+    let (swarm, token) = limited_shop().await;
+    change_web(&swarm, &swarm.local(), "").await.unwrap();
+    change_web(&swarm, &token, API).await.unwrap();
+    change_web(&swarm, &token, "").await.unwrap();
+    fail_update(&swarm).await;
+
+    change_web(&swarm, &token, "any").await.unwrap();
+    swarm.stop().await;
+}
+
+/// Returns a swarm in which an admin has limited `shop` to [`API`], and the stack's token.
+async fn limited_shop() -> (Swarm, Client) {
+    let swarm = swarm().await;
+    let token = with_token(&swarm, Role::Operator, "shop").await;
+    send(&swarm.local(), shop(API, "deny", "good")).await.unwrap();
+    end_steps(&swarm, StepState::Done).await;
+    (swarm, token)
+}
+
+async fn change_web(swarm: &Swarm, client: &Client, rules: &str) -> Result<Service, Status> {
+    update(client, &stored(swarm, "shop_web"), Some(web(rules, rules))).await
+}
+
+/// Rolls `shop_web` back, as the orchestrator does when its new tasks fail.
+async fn fail_update(swarm: &Swarm) {
+    let Service { id, spec_version, .. } = stored(swarm, "shop_web");
+    let action = Action::RollBack { service: id, spec_version, cause: "due to a failure".into() };
+    let apply = |tx: &mut raft_store::Transaction| {
+        Orchestrator.apply(&action, tx.now(), tx);
+        Ok::<_, ()>(())
+    };
+
+    swarm.store.update(&Actor::System, apply).await.unwrap();
+    assert!(stored(swarm, "shop_web").is_rolling_back());
+}
+
 /// Applies the rollout of `shop`, and ends its steps as its tasks would.
 async fn end_steps(swarm: &Swarm, state: StepState) {
     roll_out(swarm).await;
+    set_steps(swarm, state).await;
+}
 
+async fn set_steps(swarm: &Swarm, state: StepState) {
     let mut stack = Stack::clone(swarm.store.view().stacks().by_name("shop").unwrap());
     for (service, step) in &mut stack.rollout.steps {
         let failure = Failure { service: service.clone(), reason: "it has failed".into(), task: None };
