@@ -13,6 +13,9 @@ use super::resources::CLOSED_LABEL;
 use super::volumes::groups::mounts_on_disk;
 use crate::objects::validate::LOCAL_VOLUME_DRIVER;
 
+/// Repeats the image as the stack file names it.
+const IMAGE_LABEL: &str = "com.docker.stack.image";
+
 /// Lists the names of the fields in which two values differ. Those after the semicolon are skipped.
 macro_rules! differing {
     ($old:expr, $new:expr, $type:ident { $($field:ident: $name:literal),+; $($skipped:ident),* }) => {{
@@ -23,9 +26,15 @@ macro_rules! differing {
 
 /// Names the settings that differ, in the terms of Compose files. Values are left out, since they may be passwords.
 pub(crate) fn differences(old: &ServiceSpec, new: &ServiceSpec) -> Vec<String> {
-    let (old, new) = (&canonical(old), &canonical(new));
+    let mut old = canonical(old);
+    let mut new = canonical(new);
+    if old.task.container.image != new.task.container.image {
+        old.annotations.labels.remove(IMAGE_LABEL);
+        new.annotations.labels.remove(IMAGE_LABEL);
+    }
+
     let (old_container, new_container) = (&old.task.container, &new.task.container);
-    let of_service = differing!(old, new, ServiceSpec {
+    let of_service = differing!(&old, new, ServiceSpec {
         annotations: "deploy.labels", mode: "replicas", update: "update_config", rollback: "rollback_config",
         endpoint: "endpoint_mode", ports: "ports", schedule: "schedule", rebalance_on_join: "rebalance",
         dependencies: "depends_on", volume_group: "placement of volumes", autoscale: "autoscaling",
