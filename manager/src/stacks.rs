@@ -28,6 +28,7 @@ mod service;
 mod service_progress;
 mod steps;
 mod trial;
+mod volume_labels;
 pub mod volumes;
 
 pub use begin::{Options, Outcome, deploy, remove, roll_back, roll_back_automatically};

@@ -51,7 +51,16 @@ pub fn roll_back(
     premises: &Premises,
 ) -> Result<Outcome, Error> {
     let target = Target::rollback(tx, name, number)?;
-    begin(tx, name, target, premises)
+    let mut outcome = begin(tx, name, target, premises)?;
+
+    if outcome.changes.is_empty() {
+        outcome.warnings.push(format!(
+            "the rollback changes nothing, since stack {name} already matches revision {number}: \
+             \"swarmctl stack rollback {name} REVISION\" returns to an earlier one, and \
+             \"swarmctl stack history {name}\" lists them"
+        ));
+    }
+    Ok(outcome)
 }
 
 /// Takes back an atomic deploy that has failed. Revision 0 stands for no services at all.
@@ -90,7 +99,8 @@ pub fn remove(tx: &mut Transaction, name: &str) -> Result<(), Error> {
 }
 
 fn begin(tx: &mut Transaction, name: &str, target: Target, premises: &Premises) -> Result<Outcome, Error> {
-    let draft = Draft::prepare(tx, name, target, premises)?;
+    let mut draft = Draft::prepare(tx, name, target, premises)?;
+    draft.outcome.warnings.extend(verdict::wait_warnings(tx, &draft));
 
     match Verdict::of(tx, &draft) {
         Verdict::RollOut => Ok(start(tx, draft)),

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use proto::model::{RestartCondition, RolloutState, Service, ServiceSpec, Stack, StackService, StepState};
 use raft_store::Tables;
 
-use super::{compare, history};
+use super::{compare, history, volume_labels};
 use crate::objects::edit::service::protections;
 
 /// The settings that exist to confine a service, as [`compare::differences`] names them.
@@ -97,6 +97,7 @@ fn as_applied(declared: &StackService, actual: &ServiceSpec) -> ServiceSpec {
     }
 
     let task = Arc::make_mut(&mut spec.task);
+    *task = volume_labels::inherit(task, &actual.task);
     if declared.has_default_restart && actual.task.restart.condition == RestartCondition::Any {
         task.restart.condition = RestartCondition::Any;
     }

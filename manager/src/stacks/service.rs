@@ -10,9 +10,9 @@ use proto::model::{
 };
 use raft_store::{Tables, Transaction};
 
-use super::compare;
 use super::kind::Kind;
 use super::members::check_owner;
+use super::{compare, volume_labels};
 use crate::error::Error;
 use crate::objects::edit;
 use crate::objects::published_ports::Attempt;
@@ -101,9 +101,15 @@ fn merge(
         task.restart.condition = RestartCondition::Any;
     }
     task.force_update = stored.task.force_update;
+
+    let is_same = |known: &TaskSpec| {
+        // A stopped service has no tasks to keep, and its volume may have been removed to get the new labels.
+        compare::is_same_task(known, task)
+            || (!current.is_stopped() && compare::is_same_task(known, &volume_labels::inherit(task, known)))
+    };
     // After a failed update, some tasks still have the previous spec.
     let mut known = std::iter::once(stored).chain(&current.previous_spec);
-    if let Some(same) = known.find(|known| compare::is_same_task(&known.task, task)) {
+    if let Some(same) = known.find(|known| is_same(&known.task)) {
         let login = task.container.registry_auth.take();
         task.clone_from(&same.task);
         task.container.registry_auth = login;

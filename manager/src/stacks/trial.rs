@@ -10,7 +10,7 @@ use proto::stack::{self, Change};
 use raft_store::Transaction;
 
 use super::kind::{Kind, TargetRevision};
-use super::{compare, hand_changes, service};
+use super::{compare, hand_changes, service, volume_labels};
 use crate::error::Error;
 use crate::objects::edit::service::warnings::{self, Neighbours};
 
@@ -83,7 +83,10 @@ impl<'a> Trial<'a> {
         let after =
             self.tx.services().by_name(name).cloned().ok_or_else(|| Error::not_found("service", name))?;
         let change = match before {
-            Some(before) => self.describe_update(name, &before, &after, reason_to_force),
+            Some(before) => {
+                self.warn_of_volume_labels(&before, wanted);
+                self.describe_update(name, &before, &after, reason_to_force)
+            }
             None => change("service", name, Effect::Create),
         };
         step.effect = change.effect().into();
@@ -98,6 +101,15 @@ impl<'a> Trial<'a> {
         }
         self.findings.steps.insert(name.into(), step);
         Ok(())
+    }
+
+    /// Warns once for each volume, even if several services mount it.
+    fn warn_of_volume_labels(&mut self, before: &Service, wanted: &StackService) {
+        for warning in volume_labels::warnings(&before.spec.task, &wanted.spec.task) {
+            if !self.findings.warnings.contains(&warning) {
+                self.findings.warnings.push(warning);
+            }
+        }
     }
 
     /// Says why an existing service is updated, and notes the protections that it loses. A service without

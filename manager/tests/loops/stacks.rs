@@ -1,7 +1,8 @@
 //! Rollouts of stacks, with simulated workers.
 
-use manager::stacks::{self, Options, Premises, Rollouts};
+use manager::stacks::{self, Options, Outcome, Premises, Rollouts};
 use proto::model::*;
+use raft_store::Transaction;
 use tokio::time::advance;
 
 use crate::simulation::EXITS;
@@ -50,6 +51,21 @@ impl World {
     async fn deploy(&self, services: &str, options: Options) {
         self.begin(services, options).await;
         self.roll_out_for(50).await;
+    }
+
+    /// Returns the answer to a deploy, without keeping its changes.
+    fn try_deploy(&self, spec: &StackSpec) -> Outcome {
+        stacks::deploy(&mut self.stack_trial(), "shop", spec, &[], PRUNE, &Premises::default()).unwrap()
+    }
+
+    fn stack_trial(&self) -> Transaction {
+        Transaction::trial_on(self.store.view(), self.store.clock().now())
+    }
+
+    async fn deploy_spec(&self, spec: &StackSpec) {
+        self.write(|tx| drop(stacks::deploy(tx, "shop", spec, &[], PRUNE, &Premises::default()).unwrap()))
+            .await;
+        self.roll_out_for(30).await;
     }
 
     /// The images of all running tasks, each as `<service>=<image>`.
@@ -291,15 +307,14 @@ async fn the_volumes_of_a_new_stack_are_kept_together_where_all_constraints_allo
 async fn a_deploy_without_changes_fails_while_a_task_waits_for_its_volume() {
     let world = World::for_stacks().await;
     let spec = with_volumes("db=data");
-    let deploy = async || {
-        world
-            .write(|tx| drop(stacks::deploy(tx, "shop", &spec, &[], PRUNE, &Premises::default()).unwrap()))
-            .await;
-        world.roll_out_for(30).await;
-    };
+    let deploy = async || world.deploy_spec(&spec).await;
     deploy().await;
     world.change_node("n1", |node| node.spec.availability = Availability::Drain).await;
     world.work().await;
+
+    let warnings = world.try_deploy(&spec).warnings;
+    let warning = warnings.iter().find(|it| it.starts_with("service db is unchanged, but waits"));
+    assert!(warning.is_some_and(|it| it.contains("n1, which is drained")), "{warnings:?}");
 
     deploy().await;
 
@@ -313,4 +328,47 @@ async fn a_deploy_without_changes_fails_while_a_task_waits_for_its_volume() {
     deploy().await;
     assert_eq!(world.store.view().stacks().by_name("shop").unwrap().rollout.state, RolloutState::Deployed);
     assert_eq!(world.store.view().tasks().len(), tasks, "the database has restarted");
+}
+
+fn with_volume_label(key: &str, value: &str) -> StackSpec {
+    let mut spec = with_volumes("db=data backup=data");
+    for service in &mut spec.services {
+        let mount = &mut std::sync::Arc::make_mut(&mut service.spec.task).container.mounts[0];
+        mount.volume.get_or_insert_default().labels.insert(key.into(), value.into());
+    }
+    spec
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_swarmds_own_labels_of_a_volume_restart_its_tasks() {
+    let world = World::for_stacks().await;
+    world.deploy_spec(&with_volume_label("tier", "silver")).await;
+    let before = world.service("db");
+    let relabelled = with_volume_label("tier", "gold");
+
+    let Outcome { changes, warnings, .. } = world.try_deploy(&relabelled);
+    world.deploy_spec(&relabelled).await;
+
+    assert_eq!(changes, []);
+    assert_eq!(warnings.iter().filter(|it| it.starts_with("volume data keeps its labels")).count(), 1);
+    assert_eq!(world.service("db").spec, before.spec);
+
+    let change = &world.try_deploy(&with_volume_label(AFFINITY_LABEL, "preferred")).changes[0];
+    assert_eq!(change.restarted_tasks, ["db.1"]);
+    assert!(change.overwritten.is_empty(), "the old labels count as a change made by hand");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_rollback_warns_if_it_changes_nothing() {
+    let world = World::for_stacks().await;
+    for services in ["db=1", "db=2", "db=broken"] {
+        world.deploy(services, ATOMIC).await;
+    }
+    let warns = |revision| {
+        let outcome = stacks::roll_back(&mut world.stack_trial(), "shop", revision, &Premises::default());
+        outcome.unwrap().warnings.iter().any(|it| it.starts_with("the rollback changes nothing"))
+    };
+
+    assert!(warns(2));
+    assert!(!warns(1));
 }

@@ -2,7 +2,7 @@
 //!
 //! Invariant: repeating a request writes nothing, both while its rollout runs and after it has succeeded.
 
-use proto::model::{Rollout, RolloutState, Task, TaskState};
+use proto::model::{Effect, Rollout, RolloutState, Service, Task, TaskState};
 use raft_store::Tables;
 
 use super::draft::Draft;
@@ -50,14 +50,28 @@ fn follows_automatic_rollback(tables: &Tables, draft: &Draft) -> bool {
 
 /// A stack with a stuck task is not what the project says, so it gets a rollout, which fails with the reason.
 fn is_up_to_date(tables: &Tables, draft: &Draft) -> bool {
-    let declared = &draft.target.spec.services;
-    let mut tasks = declared
-        .iter()
-        .filter_map(|wanted| tables.services().by_name(wanted.name()))
-        .filter(|service| !service.spec.mode.is_global())
-        .flat_map(|service| tables.tasks().by_service(&service.id));
+    draft.outcome.changes.is_empty() && stuck_services(tables, draft).next().is_none()
+}
 
-    draft.outcome.changes.is_empty() && !tasks.any(|task| is_stuck(task))
+/// Says what the rollout will wait for. Clients show the progress only of services that change.
+pub(super) fn wait_warnings(tables: &Tables, draft: &Draft) -> Vec<String> {
+    stuck_services(tables, draft)
+        .map(|(service, task)| {
+            format!("service {} is unchanged, but waits for a node: {}", service.name(), task.status.err)
+        })
+        .collect()
+}
+
+/// The unchanged services that have stuck tasks, each with one of these tasks.
+fn stuck_services<'a>(tables: &'a Tables, draft: &'a Draft) -> impl Iterator<Item = (&'a Service, &'a Task)> {
+    let unchanged = draft.rollout.steps.iter().filter(|(_, step)| step.effect == Effect::Keep);
+    unchanged
+        .filter_map(|(name, _)| tables.services().by_name(name))
+        .filter(|service| !service.spec.mode.is_global())
+        .filter_map(|service| {
+            let task = tables.tasks().by_service(&service.id).find(|task| is_stuck(task))?;
+            Some((&**service, &**task))
+        })
 }
 
 /// Returns whether no node fits the task, for example because the node with its volume is down.
