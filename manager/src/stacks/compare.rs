@@ -33,7 +33,8 @@ pub(crate) fn differences(old: &ServiceSpec, new: &ServiceSpec) -> Vec<String> {
         new.annotations.labels.remove(IMAGE_LABEL);
     }
 
-    let (old_container, new_container) = (&old.task.container, &new.task.container);
+    let old_container = &old.task.container;
+    let new_container = &new.task.container;
     let of_service = differing!(&old, new, ServiceSpec {
         annotations: "deploy.labels", mode: "replicas", update: "update_config", rollback: "rollback_config",
         endpoint: "endpoint_mode", ports: "ports", schedule: "schedule", rebalance_on_join: "rebalance",

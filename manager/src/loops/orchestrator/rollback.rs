@@ -11,6 +11,7 @@ use raft_store::Transaction;
 
 use crate::objects::published_ports::{self, Attempt};
 use crate::security::audit::rollout_results;
+use crate::security::rights::policy_limits::replaced;
 use crate::volumes::copies;
 
 /// `cause` continues the sentence of the status: "due to …".
@@ -20,6 +21,8 @@ pub(super) fn apply(tx: &mut Transaction, service: &Service, cause: &str, now: S
     };
     let next = match with_previous_spec(tx, service) {
         Ok(previous) => {
+            replaced::restore_service(tx, &previous.spec);
+
             let message = format!("{} {cause}", UpdateStatus::ROLLED_BACK);
             Service { update_status: status(UpdateState::RollbackStarted, Some(now), message), ..previous }
         }

@@ -11,8 +11,6 @@ use proto::model::{RolloutState, Service, Stack, UpdateState, UpdateStatus};
 use proto::printable;
 use raft_store::{Tables, Transaction};
 
-use crate::security::rights::policy_limits::replaced;
-
 const MAX_REASON_BYTES: usize = 256;
 
 /// An automatic rollback counts as a part of the deploy before it.
@@ -55,16 +53,7 @@ pub(crate) fn record_deploy(tx: &mut Transaction, stack: &Stack, remark: &str) {
 }
 
 /// Records a failure if the orchestrator's `next` status is one.
-/// The start of an automatic rollback also restores the policy limit that the update has replaced.
 pub(crate) fn record_update(tx: &mut Transaction, service: &Service, next: &UpdateStatus) {
-    if next.state == UpdateState::RollbackStarted
-        && next.is_automatic_rollback()
-        && !service.is_rolling_back()
-        && let Some(previous) = &service.previous_spec
-    {
-        replaced::restore_service(tx, previous);
-    }
-
     let is_failure = matches!(
         next.state,
         UpdateState::Paused | UpdateState::RollbackStarted | UpdateState::RollbackPaused

@@ -90,9 +90,13 @@ pub(crate) fn forget_if_final(tx: &mut Transaction, object: &Object) {
         _ => return,
     };
 
-    let stack = annotations.stack().and_then(|name| tx.base().stacks().by_name(name));
-    if stack.is_none_or(|stack| stack.rollout.state == RolloutState::Deployed) {
-        tx.remove(saved_id(annotations, &id));
+    let Some(stack) = annotations.stack() else { return };
+    let stack = tx.base().stacks().by_name(stack);
+    let is_final = stack.is_none_or(|stack| stack.rollout.state == RolloutState::Deployed);
+
+    let saved = saved_id(annotations, &id);
+    if is_final && tx.policy_limits().get(&saved).is_some() {
+        tx.remove(saved);
     }
 }
 
