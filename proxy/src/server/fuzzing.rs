@@ -44,6 +44,8 @@ fn seeds() -> Vec<Vec<u8>> {
         "/api//%2e%2Ea/..a;/a..%5c\nHost: web",
         "/api/v2é\nHost: web\nCookie: a=1\nCookie: b=2",
         "http://web/api/v2/a\nHost: other\nContent-Length: 1\nExpect: 100-continue",
+        "http://web#a",
+        "http://web?a",
         "/\nHost: web\nTransfer-Encoding: chunked\nTE: gzip, trailers\nKeep-Alive: 5",
         "/\nHost: web\nConnection: hop, host, x-real-ip\nHop: 1\nUpgrade: h2c",
         "/\nHost: web\nX-Forwarded-For: a, b\nX-Forwarded-Proto: https\nX-Forwarded-Prefix: /a",
@@ -104,6 +106,7 @@ fn check_path(received: &Uri, sent: &Uri, route: &Route) {
     let longest = ROUTES.iter().find(|(prefix, _)| directory.starts_with(&format!("{prefix}/")));
     assert_eq!(longest.map(|(prefix, _)| *prefix), Some(route.path.as_str()));
 
+    assert!(sent.path_and_query().is_some_and(|target| target.as_str().starts_with('/')));
     assert_eq!(sent.query(), received.query());
     if route.strips_prefix {
         let rest = received.path()[route.path.len()..].trim_start_matches('/');

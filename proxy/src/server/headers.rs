@@ -86,7 +86,8 @@ pub fn rewrite(
     authority: Authority,
     version: Version,
 ) -> http::Result<()> {
-    let (headers, host) = (&mut head.headers, HeaderValue::from_str(authority.as_str())?);
+    let headers = &mut head.headers;
+    let host = HeaderValue::from_str(authority.as_str())?;
     let accepts_trailers = has_token(headers, &TE, "trailers");
     remove_hop_by_hop(headers);
     headers.remove(EXPECT);
@@ -95,7 +96,7 @@ pub fn rewrite(
     }
     add_forwarding(headers, client, route, &host)?;
 
-    let mut path = head.uri.path_and_query().cloned().unwrap_or_else(|| PathAndQuery::from_static("/"));
+    let mut path = origin_form(&head.uri)?;
     if let Some(rest) = path.as_str().strip_prefix(&route.path).filter(|_| route.strips_prefix) {
         path = format!("/{}", rest.trim_start_matches('/')).try_into()?;
         headers.insert(&FORWARDED_PREFIX, route.path.parse()?);
@@ -110,6 +111,16 @@ pub fn rewrite(
         head.uri = path.into();
     }
     Ok(())
+}
+
+/// The path and the query. An absolute target may have an empty path, which stands for `/`.
+fn origin_form(target: &Uri) -> http::Result<PathAndQuery> {
+    Ok(match target.path_and_query() {
+        Some(query) if query.as_str().starts_with('?') => format!("/{}", query.as_str()).try_into()?,
+        // An empty one also compares equal to `/`.
+        Some(path) if path != "/" => path.clone(),
+        _ => PathAndQuery::from_static("/"),
+    })
 }
 
 fn add_forwarding(
