@@ -111,7 +111,7 @@ pub use service_name::default_service_name;
 pub use signal::{Signal, UnknownSignal};
 pub use stack::{
     Effect, Failure, Obsolete, PROJECT_FILES_LABEL, Revision, RevisionStatus, Rollout, RolloutState,
-    STACK_LABEL, Stack, StackService, StackSpec, Step, StepState,
+    STACK_IMAGE_LABEL, STACK_LABEL, Stack, StackService, StackSpec, Step, StepState,
 };
 pub use state::TaskState;
 pub use swarm_image::{Holder, SwarmImage};

@@ -33,7 +33,9 @@ use std::str::FromStr;
 use std::sync::Arc;
 
 use compose::{Diagnostic, Node, Project};
-use proto::model::{Annotations, DataKind, DataSpec, STACK_LABEL, ServiceSpec, StackService, TaskSpec};
+use proto::model::{
+    Annotations, DataKind, DataSpec, STACK_IMAGE_LABEL, STACK_LABEL, ServiceSpec, StackService, TaskSpec,
+};
 use proto::stack::{self, DeployStackRequest};
 
 use self::dependencies::Dependencies;
@@ -48,9 +50,6 @@ pub use places::locate;
 pub use tree::FileTree;
 
 type Result<T> = std::result::Result<T, Diagnostic>;
-
-/// The label with the image as the project names it, as in Docker.
-const IMAGE_LABEL: &str = "com.docker.stack.image";
 
 pub struct Translation {
     pub request: DeployStackRequest,
@@ -202,7 +201,7 @@ impl<'a> Service<'a> {
 
         let (settings, mut labels) = extension::of_service(self.node)?;
         labels.insert(STACK_LABEL.into(), context.stack.into());
-        labels.insert(IMAGE_LABEL.into(), task.container.image.clone());
+        labels.insert(STACK_IMAGE_LABEL.into(), task.container.image.clone());
 
         let mode = deploy::mode(context, self, dependencies.waiter_for(self.key))?;
         let restart = deploy::restart_policy(self.node, mode)?;

@@ -5,16 +5,13 @@
 use std::sync::Arc;
 
 use proto::model::{
-    ContainerSpec, DataKind, DataTarget, Mount, MountType, NetworkSpec, Route, ServiceSpec, StackService,
-    StackSpec, TaskSpec, capability,
+    ContainerSpec, DataKind, DataTarget, Mount, MountType, NetworkSpec, Route, STACK_IMAGE_LABEL,
+    ServiceSpec, StackService, StackSpec, TaskSpec, capability,
 };
 
 use super::resources::CLOSED_LABEL;
 use super::volumes::groups::mounts_on_disk;
 use crate::objects::validate::LOCAL_VOLUME_DRIVER;
-
-/// Repeats the image as the stack file names it.
-const IMAGE_LABEL: &str = "com.docker.stack.image";
 
 /// Lists the names of the fields in which two values differ. Those after the semicolon are skipped.
 macro_rules! differing {
@@ -29,8 +26,8 @@ pub(crate) fn differences(old: &ServiceSpec, new: &ServiceSpec) -> Vec<String> {
     let mut old = canonical(old);
     let mut new = canonical(new);
     if old.task.container.image != new.task.container.image {
-        old.annotations.labels.remove(IMAGE_LABEL);
-        new.annotations.labels.remove(IMAGE_LABEL);
+        old.annotations.labels.remove(STACK_IMAGE_LABEL);
+        new.annotations.labels.remove(STACK_IMAGE_LABEL);
     }
 
     let old_container = &old.task.container;

@@ -10,6 +10,9 @@ use super::{
 
 /// The label with the name of the stack that an object belongs to, as in Docker.
 pub const STACK_LABEL: &str = "com.docker.stack.namespace";
+
+/// The label with a service's image as the project names it, as in Docker.
+pub const STACK_IMAGE_LABEL: &str = "com.docker.stack.image";
 /// The label of a config that holds files of a project. Its value is their path.
 pub const PROJECT_FILES_LABEL: &str = "swarmd.project-files";
 

@@ -13,7 +13,7 @@ use std::mem::take;
 
 use anyhow::Result;
 use docker_json::answer::to_value;
-use proto::model::STACK_LABEL;
+use proto::model::{STACK_IMAGE_LABEL, STACK_LABEL};
 use serde_json::{Value, json};
 
 use self::declarations::Declarations;
@@ -22,8 +22,6 @@ use super::snapshot::Snapshot;
 use crate::import::api::network;
 use crate::import::api::service::{Port, ServiceSpec};
 use crate::import::api::task::Attachment;
-
-const IMAGE_LABEL: &str = "com.docker.stack.image";
 
 pub struct ComposeFile {
     pub yaml: String,
@@ -66,7 +64,7 @@ fn to_yaml(mut file: Value) -> Result<String> {
 fn remove_implied(spec: &mut ServiceSpec) {
     spec.name.clear();
     spec.labels.remove(STACK_LABEL);
-    spec.labels.remove(IMAGE_LABEL);
+    spec.labels.remove(STACK_IMAGE_LABEL);
 
     let task = &mut spec.task;
     task.container.labels.remove(STACK_LABEL);
