@@ -51,9 +51,10 @@ pub fn roll_back(
     premises: &Premises,
 ) -> Result<Outcome, Error> {
     let target = Target::rollback(tx, name, number)?;
+    let revision_before = tx.stacks().by_name(name).map(|stack| stack.revision());
     let mut outcome = begin(tx, name, target, premises)?;
 
-    if outcome.changes.is_empty() {
+    if outcome.changes.is_empty() && Some(outcome.stack.revision()) == revision_before {
         outcome.warnings.push(format!(
             "the rollback changes nothing, since stack {name} already matches revision {number}: \
              \"swarmctl stack rollback {name} REVISION\" returns to an earlier one, and \
