@@ -98,7 +98,7 @@ pub enum Origin {
     Pooled,
 }
 
-/// How far a failed request got.
+/// The point that a failed request has reached.
 pub enum Outcome {
     /// Nothing was written, so the body is still whole.
     NotSent(RequestBody),

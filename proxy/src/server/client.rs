@@ -1,4 +1,4 @@
-//! What the proxy knows about a client from its connection, rather than from its headers.
+//! The facts about a client that come from its connection, rather than from its headers.
 
 use std::net::IpAddr;
 

@@ -21,7 +21,7 @@ pub struct Attempts {
     replay: Replay,
 }
 
-/// Whether a request can be sent again after a task may have received it.
+/// Says whether a request can be sent again after a task may have received it.
 enum Replay {
     Safe { body: Full<Bytes>, deliveries: usize },
     Unsafe,

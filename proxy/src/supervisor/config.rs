@@ -1,4 +1,4 @@
-//! What the daemon gives the supervisor: the proxy's paths, and the services to route.
+//! The supervisor's input from the daemon: the proxy's paths, and the services to route.
 
 use std::path::PathBuf;
 use std::sync::Arc;

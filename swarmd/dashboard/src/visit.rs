@@ -1,4 +1,4 @@
-//! What pages, parts and actions know about a request: who asks, and for which objects.
+//! A request as pages, parts and actions see it: who asks, and for which objects.
 
 use proto::stats::{Query, ServiceSummary};
 

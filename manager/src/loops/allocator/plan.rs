@@ -98,7 +98,7 @@ struct Planner<'a> {
     networks: HashMap<NetworkId, Result<AddressAllocator<'a>, String>>,
     /// The services whose tasks are part of this plan.
     services_with_tasks: BTreeSet<&'a ServiceId>,
-    /// Those of them that were planned so far: their endpoint, or why it lacks an address.
+    /// The endpoint of each such service that was planned so far, or why it lacks an address.
     endpoints: HashMap<ServiceId, Result<Endpoint, String>>,
 }
 
