@@ -46,6 +46,11 @@ pub(super) async fn yield_to_twin(
         return Ok(());
     }
     let removed = store.update(actor, |tx| {
+        // A slow manager may see a state in which the object is removed, and a later one has its name.
+        if tx.base().get(&own).is_none() {
+            return Ok(None);
+        }
+
         let Some((other, name)) = twin(tx) else { return Ok::<_, Error>(None) };
         tx.expect_unchanged(other);
         tx.remove(own.clone());
@@ -92,5 +97,15 @@ mod tests {
         assert!(first.unwrap_err().message().starts_with("service \"svc2\" exists already"));
         second.unwrap();
         assert_eq!(Vec::from_iter(store.view().services().iter().map(|service| service.name())), ["svc2"]);
+    }
+
+    /// Regression test: a create that had taken effect was reported as refused.
+    #[tokio::test]
+    async fn the_successor_of_a_removed_object_is_no_twin() {
+        let store = store().await;
+        put(&store, [service(2, &[])]).await;
+        let successor = |_: &Tables| Some((service_id(2).into(), "svc2".to_owned()));
+
+        yield_to_twin(&store, &Actor::System, service_id(1).into(), "service", successor).await.unwrap();
     }
 }
