@@ -32,7 +32,7 @@ pub trait PolicyTable: Send + 'static {
     }
 }
 
-/// How much of the desired state is known. A new process learns it piece by piece.
+/// The part of the desired state that is known. A new process learns it piece by piece.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum Coverage {
     /// Whatever else the kernel holds may still protect a task, and has to stay.

@@ -12,7 +12,7 @@ use std::{fmt, iter, slice};
 type Label = (String, String);
 type Iter<'a> = iter::Map<slice::Iter<'a, Label>, fn(&Label) -> (&String, &String)>;
 
-/// Sorted by key, and each key occurs once. The methods behave like those of a `BTreeMap`.
+/// Sorted by key, and each key occurs once. It behaves like a `BTreeMap`.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct Labels(Arc<[Label]>);
 

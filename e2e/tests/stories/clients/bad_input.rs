@@ -317,7 +317,7 @@ pub fn a_missing_image_is_named_in_the_tasks_error(lab: &Lab) {
 
 pub fn tasks_wait_until_their_network_has_a_free_address(lab: &Lab) {
     let h1 = lab.host(1);
-    // Four addresses, less those of the network, the broadcast and the gateway, leave one.
+    // The network, the broadcast and the gateway take three of the four addresses.
     h1.create_network("small", "10.1.5.0/30");
     h1.sh("swarmctl service create --detach --name cramped --replicas 2 --network small \
            --endpoint-mode dnsrr --restart-delay 0s $IMG")
