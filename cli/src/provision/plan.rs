@@ -64,20 +64,13 @@ pub struct Planner<'a> {
     roster: &'a Roster,
     release: &'a Index,
     role: Role,
-    /// In lower case.
-    taken_names: BTreeSet<String>,
+    /// The host names of the machines that will join, in lower case.
+    new_names: BTreeSet<String>,
 }
 
 impl<'a> Planner<'a> {
     pub fn new(roster: &'a Roster, release: &'a Index, role: Role) -> Self {
-        // A machine may replace an absent node, such as its own former entry.
-        let present = roster.nodes.iter().filter(|node| node.status.state == NodeState::Ready);
-        Self {
-            roster,
-            release,
-            role,
-            taken_names: present.map(|node| node.hostname().to_lowercase()).collect(),
-        }
+        Self { roster, release, role, new_names: BTreeSet::new() }
     }
 
     pub fn plan(&mut self, survey: &Survey) -> Result<Plan> {
@@ -164,12 +157,25 @@ impl<'a> Planner<'a> {
             survey.clock_skew.as_secs() / 60
         );
 
+        self.claim_name(survey)
+    }
+
+    fn claim_name(&mut self, survey: &Survey) -> Result<()> {
+        let name = &survey.hostname;
         let restart = if survey.daemon.is_some() { ", and restart swarmd" } else { "" };
-        ensure!(
-            self.taken_names.insert(survey.hostname.to_lowercase()),
-            "another node is also named {}: run \"hostnamectl set-hostname NAME\" there{restart}",
-            survey.hostname
-        );
+        let rename = format!("run \"hostnamectl set-hostname NAME\" there{restart}");
+
+        // A machine may replace an absent node. Its own former entry stays Ready until the heartbeats are overdue.
+        let mut present = self.roster.nodes.iter().filter(|node| node.status.state == NodeState::Ready);
+        if let Some(namesake) = present.find(|node| node.hostname().eq_ignore_ascii_case(name)) {
+            bail!(
+                "node {} is also named {name}: if that was this machine, as after a restore, try again once \
+                 \"swarmctl node ls\" no longer shows it as Ready; otherwise {rename}",
+                namesake.id
+            );
+        }
+
+        ensure!(self.new_names.insert(name.to_lowercase()), "another machine is also named {name}: {rename}");
         Ok(())
     }
 }

@@ -1,7 +1,7 @@
 use std::time::SystemTime;
 
 use identity::Subject;
-use proto::model::ManagerStatus;
+use proto::model::{ManagerStatus, NodeDescription};
 use release::Digest;
 
 use super::*;
@@ -32,10 +32,14 @@ fn running(survey: Survey, version: &str, error: &str) -> Survey {
     Survey { daemon: Some(Info { server_version: version.into(), swarm, ..Info::default() }), ..survey }
 }
 
+fn release() -> Index {
+    let line = |extension| format!("{}  swarmd-0.4.0-linux-arm64.{extension}\n", Digest::of(b""));
+    ["deb", "tar.gz"].map(line).concat().parse().unwrap()
+}
+
 /// Returns the plan for the last machine, in the swarm `ours` with the worker `w`.
 fn plan(role: Role, surveys: &[Survey]) -> Result<Plan> {
-    let line = |extension| format!("{}  swarmd-0.4.0-linux-arm64.{extension}\n", Digest::of(b""));
-    let index = ["deb", "tar.gz"].map(line).concat().parse().unwrap();
+    let index = release();
     let roster = Roster { cluster: Some("ours".into()), nodes: vec![worker("w")] };
 
     let mut planner = Planner::new(&roster, &index, role);
@@ -83,6 +87,21 @@ fn machines_that_must_not_be_changed_are_refused() {
         assert!(refusal.contains(reason), "{refusal}");
     }
     assert!(plan(Role::Manager, &[stopped("ours", "w")]).unwrap_err().to_string().contains("node promote w"));
+}
+
+#[test]
+fn a_name_is_free_once_its_node_is_no_longer_ready() {
+    let claim_beside = |state| {
+        let mut namesake = worker("w");
+        namesake.description = Some(NodeDescription { hostname: "PI".into(), ..NodeDescription::default() });
+        namesake.status.state = state;
+
+        let roster = Roster { cluster: None, nodes: vec![namesake] };
+        Planner::new(&roster, &release(), Role::Worker).plan(&bare())
+    };
+
+    assert!(claim_beside(NodeState::Ready).unwrap_err().to_string().contains("if that was this machine"));
+    assert_eq!(claim_beside(NodeState::Down).unwrap().action, Action::Join);
 }
 
 #[test]
