@@ -172,7 +172,9 @@ fn read_datagrams(server: &Arc<TaskServer>, sockets: &Arc<ResolverSockets>, wait
             NextStep::Reply(reply) if position == 0 => datagrams::send(socket, &reply, client),
             NextStep::Reply(reply) => replies.push((reply, client)),
             NextStep::Wait(permits) => {
-                let (server, sockets, query) = (server.clone(), sockets.clone(), query.to_vec());
+                let server = server.clone();
+                let sockets = sockets.clone();
+                let query = query.to_vec();
                 waiting.spawn(async move {
                     if let Some(reply) = server.wait_for_reply(&query, Transport::Udp).await {
                         datagrams::send(&sockets.udp, &reply, client);
