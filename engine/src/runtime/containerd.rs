@@ -17,6 +17,7 @@ mod lifecycle;
 mod mount_labels;
 mod mounts;
 mod options;
+mod pause_locks;
 mod pins;
 mod probe;
 mod readiness;
@@ -197,8 +198,12 @@ impl Containerd {
             logs: logs.clone(),
             waiting: Mutex::default(),
         });
-        let execs =
-            Arc::new(Execs { client: client.clone(), inventory: inventory.clone(), stdio: stdio.clone() });
+        let execs = Arc::new(Execs {
+            client: client.clone(),
+            inventory: inventory.clone(),
+            stdio: stdio.clone(),
+            pause_locks: Arc::default(),
+        });
         mounts.adopt_mounts().await?;
         mounts.labels.adopt().await?;
         daemon_paths::renew_sockets(&config, &inventory).await?;
@@ -208,6 +213,7 @@ impl Containerd {
                 client: client.clone(),
                 inventory: inventory.clone(),
                 cgroups: cgroups.clone(),
+                pause_locks: execs.pause_locks.clone(),
             },
             file_systems: FileSystems {
                 config: config.clone(),

@@ -228,3 +228,25 @@ async fn settings_override_the_images_check_and_are_saved() {
     assert_eq!(within_limit(node.runtime().probe("own", &check)).await.unwrap().exit_code, Some(1));
     node.runtime().shutdown().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_container_that_is_paused_while_checks_start_can_be_resumed() {
+    let node = Node::start().await;
+    container(&node, "paused").await;
+    let runtime = node.runtime();
+    let check = shell("true");
+
+    // Each pause meets the start of the check at a later point.
+    for delay in (0..120).step_by(4).map(Duration::from_millis) {
+        let pausing = async {
+            tokio::time::sleep(delay).await;
+            runtime.control.pause("paused").await.unwrap();
+            runtime.control.resume("paused").await.unwrap();
+        };
+        // A check that comes during the pause is refused.
+        let (_, ()) = tokio::join!(runtime.probe("paused", &check), within_limit(pausing));
+    }
+
+    assert_eq!(probe(&node, "paused", "true").await.exit_code, Some(0));
+    runtime.shutdown().await;
+}

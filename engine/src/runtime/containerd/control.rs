@@ -12,6 +12,7 @@ use containerd_api::tasks::{
 use tonic::{Response, Status};
 
 use super::inventory::Inventory;
+use super::pause_locks::PauseLocks;
 use crate::containerd::{Client, failed, is_shim_gone, lost, or_absent};
 use crate::runtime::cgroup::Cgroups;
 use crate::runtime::counters::{self, Counters, Details};
@@ -34,6 +35,7 @@ pub struct Control {
     pub(super) client: Client,
     pub(super) inventory: Arc<Inventory>,
     pub(super) cgroups: Cgroups,
+    pub(super) pause_locks: Arc<PauseLocks>,
 }
 
 impl Control {
@@ -153,7 +155,7 @@ impl Control {
     /// Freezes all processes of the container.
     pub async fn pause(&self, id: &str) -> Result<(), Error> {
         let request = PauseTaskRequest { container_id: id.to_owned() };
-        let answer = self.client.tasks().pause(request).await;
+        let answer = self.pause_locks.pausing(id, self.client.tasks().pause(request)).await;
         self.outcome(id, "pause the container", answer).await
     }
 

@@ -11,6 +11,7 @@ use tokio::net::unix::pipe;
 use tonic::{Code, Request, Status};
 
 use super::inventory::Inventory;
+use super::pause_locks::PauseLocks;
 use super::record::{Record, SavedSpec};
 use super::stdio::Stdio;
 use super::task_error::not_started;
@@ -43,6 +44,7 @@ pub struct Execs {
     pub(super) client: Client,
     pub(super) inventory: Arc<Inventory>,
     pub(super) stdio: Arc<Stdio>,
+    pub(super) pause_locks: Arc<PauseLocks>,
 }
 
 impl Execs {
@@ -83,7 +85,9 @@ impl Execs {
         };
         let mut tasks = self.client.tasks();
         tasks.exec(request).await.map_err(|status| not_begun(process.container, status))?;
-        match tasks.start(StartRequest { container_id, exec_id }).await {
+
+        let request = StartRequest { container_id, exec_id };
+        match self.pause_locks.starting(process.container, tasks.start(request)).await {
             Ok(answer) => Ok(StartedExec {
                 pid: answer.into_inner().pid,
                 output: stream::select_all(outputs).boxed(),

@@ -85,7 +85,7 @@ impl Probes {
         }
         made.map_err(|status| not_begun(id, status))?;
         let request = StartRequest { container_id: id.to_owned(), exec_id: EXEC.to_owned() };
-        match tasks.start(request).await {
+        match self.execs.pause_locks.starting(id, tasks.start(request)).await {
             Ok(answer) => Ok(answer.into_inner().pid),
             Err(status) => {
                 // The next run removes what is left. Only if containerd was killed, a process may run that it does not
