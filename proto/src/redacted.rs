@@ -55,7 +55,7 @@ redacted! {
     local::ResolveImageRequest { image; registry_auth }
     raft::SnapshotPart { part }
     network::NetworkKey { generation; secret }
-    requests::Chunk { target, end, blob, is_survey, is_upgrade; data }
+    requests::Chunk { target, end, blob, purpose; data }
     volume::Question { remove; index }
     volume::ProjectFolder { path, name, is_missing, host_path; index }
     store::Entry { log_id, payload }

@@ -64,9 +64,9 @@ impl Tunnel {
         context: &mut Context<'_>,
         chunk: impl FnOnce() -> Chunk,
     ) -> Poll<io::Result<()>> {
-        let sent =
-            ready!(self.outgoing.poll_reserve(context)).and_then(|()| self.outgoing.send_item(chunk()));
-        Poll::Ready(sent.map_err(|_| io::ErrorKind::BrokenPipe.into()))
+        let broken = |_| io::Error::from(io::ErrorKind::BrokenPipe);
+        ready!(self.outgoing.poll_reserve(context)).map_err(broken)?;
+        Poll::Ready(self.outgoing.send_item(chunk()).map_err(broken))
     }
 }
 

@@ -9,7 +9,7 @@ use proto::network::TraceRequest;
 use proto::network::diagnosis_client::DiagnosisClient;
 use proto::requests::node_request::Kind;
 use proto::requests::node_requests_client::NodeRequestsClient;
-use proto::requests::{Chunk, NodeRequest, WatchRequest};
+use proto::requests::{Chunk, InternalTunnel, NodeRequest, Purpose, WatchRequest};
 use proto::tunnel::{MAX_CHUNK_BYTES, Tunnel};
 use proto::upgrade::UploadRequest;
 use proto::upgrade::upgrades_client::UpgradesClient;
@@ -354,7 +354,8 @@ async fn the_commands_of_an_upgrade_reach_a_node_only_through_the_managers() {
     let upload = UploadRequest { node_id: "node1".into(), piece: None };
 
     for client in [swarm.local(), admin.clone(), swarm.worker(&node_id(2))] {
-        let first = Chunk { target: "node1".into(), is_upgrade: true, ..Chunk::default() };
+        let first =
+            Chunk { target: "node1".into(), purpose: Some(Purpose::Upgrade.into()), ..Chunk::default() };
         let mut request = tonic::Request::new(tokio_stream::iter([first]));
         request.metadata_mut().insert("swarm-tunnel-relayed", "1".parse().unwrap());
 
@@ -368,7 +369,7 @@ async fn the_commands_of_an_upgrade_reach_a_node_only_through_the_managers() {
 
     let answering = async {
         let mut answered = Vec::new();
-        while let Kind::Upgrade(id) = node.next().await {
+        while let Kind::Internal(InternalTunnel { id, .. }) = node.next().await {
             if let Ok(mut tunnel) = accept(node.client.clone(), &id).await
                 && read_all(&mut tunnel).await.is_ok()
             {

@@ -81,7 +81,7 @@ impl Registry {
         let scopes: &[Scope] = match request {
             Kind::Logs(_) => &[Scope::All, Scope::Logs],
             Kind::Question(_) => &[Scope::All, Scope::Questions],
-            Kind::Tunnel(_) | Kind::Blob(_) | Kind::Survey(_) | Kind::Upgrade(_) => &[Scope::All],
+            Kind::Tunnel(_) | Kind::Blob(_) | Kind::Internal(_) => &[Scope::All],
         };
         let mut streams = self.streams.lock();
         let found = scopes.iter().find_map(|scope| Some((*scope, streams[*scope as usize].get(node)?)));

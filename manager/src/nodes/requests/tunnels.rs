@@ -13,7 +13,7 @@ use proto::capabilities::Capability;
 use proto::model::{Node, NodeId, NodeState, id};
 use proto::requests::node_request::Kind;
 use proto::requests::node_requests_client::NodeRequestsClient;
-use proto::requests::{Blob, BlobTunnel, Chunk};
+use proto::requests::{Blob, BlobTunnel, Chunk, InternalTunnel, Purpose};
 use proto::tunnel::MAX_CHUNK_BYTES;
 use raft_store::Store;
 use tokio::sync::oneshot;
@@ -59,8 +59,7 @@ pub struct Tunnels {
 enum Destination<'a> {
     EngineApi,
     Blob(&'a Blob),
-    Survey,
-    Upgrade,
+    Internal(Purpose),
 }
 
 /// The call of a node, or the call to the manager that has it.
@@ -90,16 +89,12 @@ impl Tunnels {
         recording: Option<Recording>,
         gate: Option<ExecGate>,
     ) -> Result<Chunks, Status> {
-        let Chunk { target, blob, is_survey, is_upgrade, .. } = first_chunk(&mut from_operator).await?;
-        if is_upgrade && recording.is_some() {
-            return Err(Status::permission_denied("only managers send the commands of an upgrade to a node"));
-        }
-
-        let destination = match &blob {
+        let first = first_chunk(&mut from_operator).await?;
+        let destination = match &first.blob {
             Some(blob) => Destination::Blob(blob),
-            None if is_survey => Destination::Survey,
-            None if is_upgrade => Destination::Upgrade,
-            None => Destination::EngineApi,
+            None if first.purpose.is_none() => Destination::EngineApi,
+            None if recording.is_none() => Destination::Internal(first.purpose()),
+            None => return Err(Status::permission_denied("only managers open internal tunnels to a node")),
         };
         if let Some(gate) = &gate
             && !matches!(destination, Destination::EngineApi)
@@ -107,7 +102,7 @@ impl Tunnels {
             return Err(gate.refuse("the images and volumes of a node need the role admin".into()));
         }
 
-        let id = NodeId::from(target);
+        let id = NodeId::from(first.target.as_str());
         let node = self.store.view().node(&id).cloned().ok_or_else(|| Error::not_found("node", &id))?;
         let unable = |reason| Status::unimplemented(format!("cannot reach node {}: {reason}", node.name()));
         node.require(Capability::Tunnels).map_err(unable)?;
@@ -136,17 +131,18 @@ impl Tunnels {
 
     /// Sends an encoded survey, and returns the node's encoded report.
     pub async fn survey(&self, node: &Node, request: Vec<u8>) -> Result<Vec<u8>, Status> {
-        self.exchange(node, Destination::Survey, request).await
+        self.exchange(node, Purpose::Survey, request).await
     }
 
     /// Sends an encoded command to the node's upgrade socket, and returns the encoded reply.
     pub async fn upgrade_command(&self, id: &NodeId, command: Vec<u8>) -> Result<Vec<u8>, Status> {
         let node = self.store.view().node(id).cloned().ok_or_else(|| Error::not_found("node", id))?;
-        self.exchange(&node, Destination::Upgrade, command).await
+        self.exchange(&node, Purpose::Upgrade, command).await
     }
 
-    async fn exchange(&self, node: &Node, to: Destination<'_>, request: Vec<u8>) -> Result<Vec<u8>, Status> {
-        let NodeEnd { from_node, to_node, held } = self.connect(node, to, false).await?;
+    async fn exchange(&self, node: &Node, purpose: Purpose, request: Vec<u8>) -> Result<Vec<u8>, Status> {
+        let NodeEnd { from_node, to_node, held } =
+            self.connect(node, Destination::Internal(purpose), false).await?;
         let parts = request
             .chunks(MAX_CHUNK_BYTES)
             .map(|part| Chunk { data: part.to_vec().into(), ..Chunk::default() });
@@ -218,8 +214,7 @@ impl Tunnels {
         let request = match to {
             Destination::EngineApi => Kind::Tunnel(id),
             Destination::Blob(blob) => Kind::Blob(BlobTunnel { id, blob: Some(blob.clone()) }),
-            Destination::Survey => Kind::Survey(id),
-            Destination::Upgrade => Kind::Upgrade(id),
+            Destination::Internal(purpose) => Kind::Internal(InternalTunnel { id, purpose: purpose.into() }),
         };
         let ended = self.registry.send(node, request)?;
         match timeout(ACCEPT_TIMEOUT, ended.run_until_cancelled(accepted)).await {
@@ -236,8 +231,7 @@ impl Tunnels {
         match to {
             Destination::EngineApi => {}
             Destination::Blob(blob) => first.blob = Some(blob.clone()),
-            Destination::Survey => first.is_survey = true,
-            Destination::Upgrade => first.is_upgrade = true,
+            Destination::Internal(purpose) => first.set_purpose(purpose),
         }
         let calls = others.iter().map(|addr| relay(self.connections.channel(addr), first.clone()).boxed());
         let mut calls = FuturesUnordered::from_iter(calls);
