@@ -20,6 +20,7 @@ const FILES: &[&str] = &[
     "swarm/network.proto",
     "swarm/diagnosis.proto",
     "swarm/requests.proto",
+    "swarm/peer.proto",
     "swarm/image.proto",
     "swarm/volume.proto",
     "swarm/stack.proto",

@@ -38,6 +38,8 @@ pub use generated::swarm::network::v1 as network;
 pub use generated::swarm::node::v1 as local;
 /// The targets of notifications.
 pub use generated::swarm::notify::v1 as notify;
+/// Streams between nodes.
+pub use generated::swarm::peer::v1 as peer;
 /// Replication between managers.
 pub use generated::swarm::raft::v1 as raft;
 /// Requests of managers to nodes.
@@ -65,6 +67,7 @@ pub mod consistency;
 pub mod convert;
 mod dial;
 pub mod field;
+pub mod frames;
 mod grpc;
 mod heartbeats;
 pub mod log_driver;

@@ -87,9 +87,9 @@ pub use network::{
 };
 pub use node::{
     Availability, Certificate, ContainerAttachment, ENCRYPTION_LABEL, EngineDescription, IPV6_EGRESS_LABEL,
-    IPV6_LABEL, IssuanceState, MACHINE_LABEL, METRICS_LABEL, MTU_LABEL, ManagerStatus, Membership, Node,
-    NodeDescription, NodeSpec, NodeState, NodeStatus, Platform, ROUTES_LABEL, Reachability, Role,
-    SELINUX_LABEL, SHUTDOWN_LABEL, TlsInfo, VTEP_LABEL,
+    IPV6_LABEL, IssuanceState, LISTEN_LABEL, MACHINE_LABEL, METRICS_LABEL, MTU_LABEL, ManagerStatus,
+    Membership, Node, NodeDescription, NodeSpec, NodeState, NodeStatus, Platform, ROUTES_LABEL, Reachability,
+    Role, SELINUX_LABEL, SHUTDOWN_LABEL, TlsInfo, VTEP_LABEL,
 };
 pub use node_condition::{CONDITIONS_LABEL, NodeCondition, NodeConditions};
 pub use notify_target::NotifyTarget;

@@ -46,10 +46,19 @@ impl Tunnel {
     where
         F: Future<Output = Result<Response<Streaming<Chunk>>, Status>>,
     {
+        Self::open_with(Chunk { target: target.into(), ..Chunk::default() }, call).await
+    }
+
+    /// Makes `call`, which begins with the chunk `first`.
+    pub async fn open_with<F>(
+        first: Chunk,
+        call: impl FnOnce(ReceiverStream<Chunk>) -> F,
+    ) -> Result<Self, Status>
+    where
+        F: Future<Output = Result<Response<Streaming<Chunk>>, Status>>,
+    {
         let (sender, receiver) = mpsc::channel(QUEUED_CHUNKS);
-        sender
-            .try_send(Chunk { target: target.into(), ..Chunk::default() })
-            .expect("the queue is open and empty");
+        sender.try_send(first).expect("the queue is open and empty");
         Ok(Self {
             incoming: call(ReceiverStream::new(receiver)).await?.into_inner(),
             outgoing: PollSender::new(sender),

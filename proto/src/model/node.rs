@@ -26,6 +26,9 @@ pub const IPV6_EGRESS_LABEL: &str = "swarm.ipv6-egress";
 /// The engine label with the node's `--metrics-addr`.
 pub const METRICS_LABEL: &str = "swarm.metrics-addr";
 
+/// The engine label with the node's `--listen-addr`, unless it listens on all addresses and the default port.
+pub const LISTEN_LABEL: &str = "swarm.listen-addr";
+
 /// Engine label with the destinations of the node's own routes, separated by commas. The allocator chooses no subnet
 /// that overlaps with them.
 pub const ROUTES_LABEL: &str = "swarm.routes";
