@@ -23,6 +23,8 @@ const FILES: &[&str] = &[
     "swarm/peer.proto",
     "swarm/image.proto",
     "swarm/volume.proto",
+    "swarm/copy_types.proto",
+    "swarm/copy.proto",
     "swarm/stack.proto",
     "swarm/account.proto",
     "swarm/route.proto",

@@ -10,6 +10,7 @@ mod account;
 mod autoscale;
 mod cluster;
 mod container;
+mod copy;
 mod data;
 mod enums;
 mod generic;

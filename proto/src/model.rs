@@ -11,6 +11,7 @@ mod account;
 mod autoscale;
 mod cluster;
 mod container;
+mod copy_options;
 mod data;
 mod generic;
 mod health;
@@ -57,6 +58,7 @@ pub use container::{
     InvalidDevice, InvalidHostEntry, InvalidLabelOption, Mount, MountType, Privileges, Propagation, Relabel,
     SeLinuxContext, Seccomp, SeccompMode, Spelled, TmpfsOptions, Ulimit, VolumeOptions, gpus,
 };
+pub use copy_options::{CopyOptions, FreezeOptions, Hook, HooksNeedTasks};
 pub use data::{ARCHIVE_TARGET, DataKind, DataObject, DataReference, DataSpec, DataTarget, ENV_TARGET};
 pub use generic::GenericResource;
 pub use health::{Health, HealthState, Probe};
@@ -66,7 +68,7 @@ pub use host_certificate::{
 };
 pub use hosts::{Family, Hosts, Usage, number};
 pub use id::{
-    ClusterId, ContainerId, DashboardId, DataId, DiskId, HostName, ImageDigest, IssuerId, KeyringId,
+    ClusterId, ContainerId, CopyId, DashboardId, DataId, DiskId, HostName, ImageDigest, IssuerId, KeyringId,
     NetworkId, NodeId, NotifyTargetId, PolicyLimitId, RevisionId, ServiceId, StackName, TaskId, TokenId,
     UpgradeId, VolumeName,
 };

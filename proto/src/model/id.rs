@@ -84,6 +84,8 @@ ids! {
     ClusterId,
     /// A container that a user runs. Its node chooses the id.
     ContainerId,
+    /// A side copy of a volume.
+    CopyId,
     DashboardId,
     /// The kind and the name of the object that has the limit.
     PolicyLimitId,
