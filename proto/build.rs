@@ -32,6 +32,7 @@ const FILES: &[&str] = &[
     "swarm/stats.proto",
     "swarm/notify.proto",
     "swarm/upgrade.proto",
+    "swarm/operation.proto",
     "swarm/store.proto",
     "swarm/raft.proto",
     "swarm/node.proto",

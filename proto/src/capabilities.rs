@@ -84,6 +84,7 @@ capabilities! {
     Stacks = "stacks", "stacks";
     SwarmImages = "swarm-images", "images that the swarm holds";
     VolumeObjects = "volume-objects", "volumes as objects of the swarm";
+    VolumeCopies = "volume-copies", "copies of volumes";
     SharedPorts = "shared-ports", "mesh ports that differ only in their address";
     CompactDirectory = "compact-directory", "the compact network directory";
     Readmission = "readmission", "readmission after a certificate has expired";

@@ -32,6 +32,7 @@ mod swarm_image;
 mod task;
 mod upgrade;
 mod volume;
+mod volume_operation;
 mod wireguard;
 
 pub use scalar::duration;

@@ -40,6 +40,8 @@ pub use generated::swarm::network::v1 as network;
 pub use generated::swarm::node::v1 as local;
 /// The targets of notifications.
 pub use generated::swarm::notify::v1 as notify;
+/// Operations on volumes, such as moves.
+pub use generated::swarm::operation::v1 as operation;
 /// Streams between nodes.
 pub use generated::swarm::peer::v1 as peer;
 /// Replication between managers.

@@ -36,6 +36,7 @@ mod route;
 mod secret;
 mod service;
 mod service_name;
+mod side_copy;
 mod signal;
 mod stack;
 mod state;
@@ -44,6 +45,7 @@ mod task;
 mod text;
 mod upgrade;
 mod volume;
+mod volume_operation;
 mod wireguard;
 
 pub use account::{AccessRole, Dashboard, Grant, PolicyLimit, Token, TokenKind};
@@ -69,8 +71,8 @@ pub use host_certificate::{
 pub use hosts::{Family, Hosts, Usage, number};
 pub use id::{
     ClusterId, ContainerId, CopyId, DashboardId, DataId, DiskId, HostName, ImageDigest, IssuerId, KeyringId,
-    NetworkId, NodeId, NotifyTargetId, PolicyLimitId, RevisionId, ServiceId, StackName, TaskId, TokenId,
-    UpgradeId, VolumeName,
+    NetworkId, NodeId, NotifyTargetId, OperationId, PolicyLimitId, RevisionId, ServiceId, StackName, TaskId,
+    TokenId, UpgradeId, VolumeName,
 };
 pub use image::{ImageReference, InvalidReference};
 pub use job::{JobState, JobStatus, Missed, Overlap, Schedule};
@@ -111,6 +113,7 @@ pub use service::{
     TaskSpec, UpdateConfig, UpdateOrder, UpdateState, UpdateStatus, VirtualIp,
 };
 pub use service_name::default_service_name;
+pub use side_copy::{CopyPurpose, CopySettings, SideCopy};
 pub use signal::{Signal, UnknownSignal};
 pub use stack::{
     Effect, Failure, Obsolete, PROJECT_FILES_LABEL, Revision, RevisionStatus, Rollout, RolloutState,
@@ -124,4 +127,5 @@ pub use upgrade::Upgrade;
 pub use volume::{
     DISK_LABEL, KeptData, SlotMount, Volume, VolumeCopy, VolumeKind, WHOLE_PROJECT, clean_path,
 };
+pub use volume_operation::{Move, OperationKind, OperationState, Revert, VolumeOperation};
 pub use wireguard::{TunnelNames, WireguardNode, WireguardReport};

@@ -68,7 +68,7 @@ pub use state::object::{Kind, Object, ObjectId};
 pub use state::tables::{
     Addresses, AuditLog, Cursors, DataObjects, DataUsage, Loads, Moment, NetworkUsage, Networks, NodeLoad,
     Nodes, Placements, Revisions, Routes, ServiceLoad, ServiceSnapshot, Services, SwarmImages, Table, Tables,
-    TaskMemory, Tasks, Volumes, WaitingTasks,
+    TaskMemory, Tasks, VolumeOperations, Volumes, WaitingTasks,
 };
 pub use state::violation::{AddressOwner, Violation};
 pub use storage::key::Seal;

@@ -5,7 +5,7 @@
 use std::path::Path;
 
 use proto::capabilities::Capability;
-use proto::model::{Node, NodeId, Volume, VolumeKind, VolumeName};
+use proto::model::{CopySettings, Node, NodeId, Volume, VolumeKind, VolumeName};
 use raft_store::{Tables, Transaction};
 
 use crate::error::Error;
@@ -18,6 +18,10 @@ pub fn is_supported(view: &Tables) -> bool {
 /// Returns whether a manager of 0.3.0 would lose nothing that matters.
 pub(crate) fn is_plain_placement(volume: &Volume) -> bool {
     volume.kind == VolumeKind::Named && volume.current.is_some() && volume.driver.is_none()
+}
+
+pub(crate) fn uses_copies(volume: &Volume) -> bool {
+    !volume.side_copies.is_empty() || volume.is_pinned || volume.copy_settings != CopySettings::default()
 }
 
 /// Writes nothing if the store has the same.

@@ -2,12 +2,12 @@
 
 use super::Error;
 use crate::model::{
-    AccessRole, AppArmorMode, Availability, Condition, Consistency, Effect, EndpointMode, FailureAction,
-    HealthState, IssuanceState, JobState, Membership, Missed, NodeState, Overlap, Propagation, Protocol,
-    PublishMode, Reachability, Relabel, RestartCondition, Role, RolloutState, ScaleMetric, SeccompMode,
-    StepState, TaskState, TokenKind, UpdateOrder, UpdateState,
+    AccessRole, AppArmorMode, Availability, Condition, Consistency, CopyPurpose, Effect, EndpointMode,
+    FailureAction, HealthState, IssuanceState, JobState, Membership, Missed, NodeState, OperationState,
+    Overlap, Propagation, Protocol, PublishMode, Reachability, Relabel, RestartCondition, Role, RolloutState,
+    ScaleMetric, SeccompMode, StepState, TaskState, TokenKind, UpdateOrder, UpdateState,
 };
-use crate::{account, health, stack, wire};
+use crate::{account, health, operation, stack, wire};
 
 /// Reads an enum field of the wire.
 pub(super) fn enum_in<W, M>(field: &str, value: i32) -> Result<M, Error>
@@ -40,6 +40,14 @@ same!(TaskState, wire::TaskState, {
 });
 same!(HealthState, health::health::State, {
     Starting = Starting, Healthy = Healthy, Unhealthy = Unhealthy,
+});
+same!(CopyPurpose, wire::side_copy::Purpose, {
+    Incoming = Incoming, Shadow = Shadow, Checkpoint = Checkpoint, Standby = Standby, Replaced = Replaced,
+    Diverged = Diverged, Found = Found,
+});
+same!(OperationState, operation::operation::State, {
+    Queued = Queued, Running = Running, Switching = Switching, Switched = Switched, Done = Done,
+    Failed = Failed, Cancelled = Cancelled,
 });
 same!(AccessRole, account::Role, { Viewer = Viewer, Operator = Operator, Admin = Admin });
 same!(TokenKind, account::token::Kind, { Api = Api, Login = Login, Session = Session });

@@ -1,8 +1,13 @@
 //! Converts volumes. The first fields of their message are those of a placement of 0.2, and describe the current copy.
 
 use super::Error;
-use super::scalar::{id, meta_in, meta_out, optional_id};
-use crate::model::{KeptData, Slot, SlotMount, Volume, VolumeCopy, VolumeKind};
+use super::enums::enum_in;
+use super::scalar::{
+    duration, duration_out, each, id, meta_in, meta_out, optional_id, required, time_in, time_out,
+};
+use crate::model::{
+    CopyOptions, CopySettings, KeptData, SideCopy, Slot, SlotMount, Volume, VolumeCopy, VolumeKind,
+};
 use crate::wire::{self, volume_placement::Kind};
 
 impl TryFrom<wire::VolumePlacement> for Volume {
@@ -27,6 +32,14 @@ impl TryFrom<wire::VolumePlacement> for Volume {
             current: current.map(copy_in).transpose()?,
             former: volume.former.into_iter().map(copy_in).collect::<Result<_, _>>()?,
             epoch: volume.epoch,
+            side_copies: each("side_copies", volume.side_copies, side_copy_in)?,
+            copy_settings: CopySettings {
+                options: volume.copy_options.unwrap_or_default().try_into()?,
+                keep: duration("keep", volume.keep)?,
+                bytes_per_second: volume.bytes_per_second,
+            },
+            hold: optional_id(volume.hold),
+            is_pinned: volume.is_pinned,
         })
     }
 }
@@ -35,6 +48,7 @@ impl From<&Volume> for wire::VolumePlacement {
     fn from(volume: &Volume) -> Self {
         let current = volume.current.as_ref().map(copy_out).unwrap_or_default();
         let slot_mount = volume.kind.slot_mount();
+        let settings = &volume.copy_settings;
         let (kind, path, project_path) = match &volume.kind {
             VolumeKind::Named => (Kind::Named, "", None),
             VolumeKind::Unnamed(mount) => (Kind::Unnamed, &*mount.path, None),
@@ -59,6 +73,12 @@ impl From<&Volume> for wire::VolumePlacement {
             driver: volume.driver.as_ref().map(Into::into),
             former: volume.former.iter().map(copy_out).collect(),
             epoch: volume.epoch,
+            side_copies: volume.side_copies.iter().map(side_copy_out).collect(),
+            copy_options: (settings.options != CopyOptions::default()).then(|| (&settings.options).into()),
+            keep: settings.keep.and_then(duration_out),
+            bytes_per_second: settings.bytes_per_second,
+            hold: volume.hold.as_ref().map(ToString::to_string).unwrap_or_default(),
+            is_pinned: volume.is_pinned,
         }
     }
 }
@@ -93,6 +113,30 @@ fn copy_out(copy: &VolumeCopy) -> wire::VolumeCopy {
         hostname: copy.hostname.clone(),
         disk_id: copy.disk.as_ref().map(ToString::to_string).unwrap_or_default(),
         has_data: copy.has_data,
+    }
+}
+
+fn side_copy_in(copy: wire::SideCopy) -> Result<SideCopy, Error> {
+    Ok(SideCopy {
+        id: id("id", copy.id)?,
+        place: copy_in(required("place", copy.place)?)?,
+        purpose: enum_in::<wire::side_copy::Purpose, _>("purpose", copy.purpose)?,
+        generation: copy.generation,
+        taken_at: time_in("taken_at", copy.taken_at)?,
+        expires_at: time_in("expires_at", copy.expires_at)?,
+        retire_before: copy.retire_before,
+    })
+}
+
+fn side_copy_out(copy: &SideCopy) -> wire::SideCopy {
+    wire::SideCopy {
+        id: copy.id.to_string(),
+        place: Some(copy_out(&copy.place)),
+        purpose: wire::side_copy::Purpose::from(copy.purpose).into(),
+        generation: copy.generation,
+        taken_at: copy.taken_at.and_then(time_out),
+        expires_at: copy.expires_at.and_then(time_out),
+        retire_before: copy.retire_before,
     }
 }
 

@@ -103,6 +103,7 @@ ids! {
     NetworkId,
     NodeId,
     NotifyTargetId,
+    OperationId,
     /// `<stack>/<number>`
     RevisionId,
     ServiceId,

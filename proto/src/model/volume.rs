@@ -3,8 +3,8 @@
 use std::path::{Path, PathBuf};
 
 use super::{
-    ContainerSpec, DataTarget, DiskId, Driver, FILES_IMAGE_LABEL, Meta, Node, NodeId, NodeState, Slot,
-    StackName, Task, TaskStatus, VolumeName,
+    ContainerSpec, CopyId, CopySettings, DataTarget, DiskId, Driver, FILES_IMAGE_LABEL, Meta, Node, NodeId,
+    NodeState, OperationId, SideCopy, Slot, StackName, Task, TaskStatus, VolumeName,
 };
 
 /// The engine label with the identity of a node's disk.
@@ -29,6 +29,12 @@ pub struct Volume {
     pub former: Vec<VolumeCopy>,
     /// Grows whenever another copy becomes the current one.
     pub epoch: u64,
+    pub side_copies: Vec<SideCopy>,
+    pub copy_settings: CopySettings,
+    /// The operation that keeps the volume's tasks stopped.
+    pub hold: Option<OperationId>,
+    /// All replicas that mount it by name follow it, even outside of its stack.
+    pub is_pinned: bool,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -76,8 +82,20 @@ pub enum KeptData {
 
 impl Volume {
     pub fn new(id: VolumeName, kind: VolumeKind) -> Self {
-        let meta = Meta::default();
-        Self { id, meta, owner: None, kind, driver: None, current: None, former: Vec::new(), epoch: 0 }
+        Self {
+            id,
+            meta: Meta::default(),
+            owner: None,
+            kind,
+            driver: None,
+            current: None,
+            former: Vec::new(),
+            epoch: 0,
+            side_copies: Vec::new(),
+            copy_settings: CopySettings::default(),
+            hold: None,
+            is_pinned: false,
+        }
     }
 
     pub fn host_path_name(stack: &str, path: &str) -> VolumeName {
@@ -105,6 +123,10 @@ impl Volume {
 
     pub fn copies(&self) -> impl Iterator<Item = &VolumeCopy> {
         self.current.iter().chain(&self.former)
+    }
+
+    pub fn side_copy(&self, id: &CopyId) -> Option<&SideCopy> {
+        self.side_copies.iter().find(|copy| copy.id == *id)
     }
 
     pub fn is_owned_by(&self, stack: &str) -> bool {

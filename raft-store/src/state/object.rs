@@ -10,8 +10,9 @@ use std::sync::Arc;
 use proto::model::{
     Cluster, ClusterId, Dashboard, DashboardId, DataId, DataObject, HostCertificate, HostName, ImageDigest,
     Issuer, IssuerId, Keyring, KeyringId, Meta, Network, NetworkId, Node, NodeId, NotifyTarget,
-    NotifyTargetId, PolicyLimit, PolicyLimitId, Revision, RevisionId, Service, ServiceId, Stack, StackName,
-    SwarmImage, Task, TaskId, Token, TokenId, Upgrade, UpgradeId, Volume, VolumeName,
+    NotifyTargetId, OperationId, PolicyLimit, PolicyLimitId, Revision, RevisionId, Service, ServiceId, Stack,
+    StackName, SwarmImage, Task, TaskId, Token, TokenId, Upgrade, UpgradeId, Volume, VolumeName,
+    VolumeOperation,
 };
 
 /// Passes the kinds of objects to the macro `$generate`: the type of the objects, the type of their ids, and the name
@@ -40,6 +41,7 @@ macro_rules! for_all_kinds {
             HostCertificate, HostName, host_certificates;
             NotifyTarget, NotifyTargetId, notify_targets;
             Upgrade, UpgradeId, upgrades;
+            VolumeOperation, OperationId, volume_operations;
         }
     };
 }
@@ -196,6 +198,7 @@ impl fmt::Display for Kind {
             Self::HostCertificate => f.write_str("certificate"),
             Self::NotifyTarget => f.write_str("notification target"),
             Self::SwarmImage => f.write_str("image"),
+            Self::VolumeOperation => f.write_str("operation"),
             _ => f.write_str(&format!("{self:?}").to_lowercase()),
         }
     }

@@ -11,6 +11,7 @@ mod notify_target;
 mod service;
 mod stack;
 mod task;
+mod volume_operation;
 
 use proto::model::{HostCertificate, Issuer, Keyring, SwarmImage, Upgrade, Volume};
 

@@ -31,6 +31,7 @@ pub(crate) mod tasks;
 mod tests;
 mod unindexed;
 mod usage;
+mod volume_operations;
 mod volumes;
 mod write;
 
@@ -60,6 +61,7 @@ pub use self::tasks::load::{Loads, NodeLoad, ServiceLoad};
 pub use self::tasks::placements::Placements;
 pub use self::tasks::waiting::WaitingTasks;
 pub use self::usage::{DataUsage, NetworkUsage};
+pub use self::volume_operations::VolumeOperations;
 pub use self::volumes::Volumes;
 
 /// One state in the history of a swarm.
@@ -85,6 +87,7 @@ pub struct Tables {
     keyrings: Table<Keyring>,
     data_objects: DataObjects,
     volumes: Volumes,
+    volume_operations: VolumeOperations,
     swarm_images: SwarmImages,
     revisions: Revisions,
     stacks: Table<Stack>,
@@ -141,6 +144,10 @@ impl Tables {
 
     pub fn volumes(&self) -> &Volumes {
         &self.volumes
+    }
+
+    pub fn volume_operations(&self) -> &VolumeOperations {
+        &self.volume_operations
     }
 
     pub fn swarm_images(&self) -> &SwarmImages {

@@ -74,6 +74,8 @@ pub(crate) fn to_manage(tables: &Tables) -> Capabilities {
         (tables.count(Kind::DataObject) > 0, Capability::Data),
         (tables.count(Kind::Volume) > 0, Capability::VolumePlacements),
         (tables.volumes().iter().any(|volume| !edit::is_plain_placement(volume)), Capability::VolumeObjects),
+        (tables.count(Kind::VolumeOperation) > 0, Capability::VolumeCopies),
+        (tables.volumes().iter().any(|volume| edit::uses_copies(volume)), Capability::VolumeCopies),
         (tables.count(Kind::Stack) > 0, Capability::Stacks),
         (tables.services().iter().any(|service| service.is_stopped()), Capability::StoppedServices),
         (tables.services().one_offs().next().is_some(), Capability::OneOffTasks),

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use proto::model::{
     AccessRole, Annotations, DataObject, Grant, ImageDigest, NetworkSpec, Node, NodeSpec, Revision, Service,
-    ServiceSpec, SwarmImage, Volume,
+    ServiceSpec, SwarmImage, Volume, VolumeOperation,
 };
 use raft_store::{Change, Object, Tables, Transaction};
 
@@ -46,6 +46,7 @@ impl<'a> Check<'a> {
 
             Object::Volume(volume) if is_removal => self.volume_removal(volume),
             Object::Volume(volume) => self.volume_owner(before, volume),
+            Object::VolumeOperation(operation) => self.volume_operation(operation),
 
             Object::Revision(_) if is_removal => Ok(()),
             Object::Revision(revision) => self.revision(revision),
@@ -228,6 +229,20 @@ impl<'a> Check<'a> {
             return Ok(());
         }
         self.refuse(&format!("taking over the volume {}", volume.id))
+    }
+
+    /// Whoever copies a host path reads or writes the files of a node.
+    fn volume_operation(&self, operation: &VolumeOperation) -> Result<(), String> {
+        let kind = operation.kind.name();
+        if !self.grant.covers(operation.stack.as_ref().map(|stack| stack.as_str())) {
+            return Err(outside_of_stack(&format!("a volume or service of this {kind}"), self.grant));
+        }
+
+        let mut volumes = operation.volumes.iter().filter_map(|name| self.after.volumes().get(name));
+        match volumes.find_map(|volume| volume.kind.host_path()) {
+            Some(path) => self.refuse(&format!("a {kind} of the host path {path}")),
+            None => Ok(()),
+        }
     }
 
     /// Only the names of the token's stack may lead to another image.

@@ -4,7 +4,7 @@ use proptest::prelude::*;
 use proptest::sample::select;
 use proto::model::*;
 
-use super::part::{annotations, few, id, meta, text};
+use super::part::{annotations, duration, few, id, meta, text, time, value};
 
 prop_compose! {
     pub fn data_object()(
@@ -46,6 +46,28 @@ fn volume_kind() -> impl Strategy<Value = VolumeKind> {
 }
 
 prop_compose! {
+    fn side_copy()(
+        (id, place, generation) in (id(), volume_copy(), any::<u64>()),
+        purpose in value::<proto::wire::side_copy::Purpose, _>(),
+        taken_at in proptest::option::of(time()),
+        expires_at in proptest::option::of(time()),
+        retire_before in any::<Option<u64>>(),
+    ) -> SideCopy {
+        SideCopy { id, place, purpose, generation, taken_at, expires_at, retire_before }
+    }
+}
+
+prop_compose! {
+    fn copy_settings()(
+        options in select(vec![CopyOptions::Stop, CopyOptions::default()]),
+        keep in proptest::option::of(duration()),
+        bytes_per_second in any::<u64>(),
+    ) -> CopySettings {
+        CopySettings { options, keep, bytes_per_second }
+    }
+}
+
+prop_compose! {
     pub fn volume()(
         (id, meta, owner) in (id(), meta(), proptest::option::of(id())),
         kind in volume_kind(),
@@ -53,7 +75,11 @@ prop_compose! {
         current in proptest::option::of(volume_copy()),
         former in few(volume_copy()),
         epoch in any::<u64>(),
+        (side_copies, copy_settings) in (few(side_copy()), copy_settings()),
+        (hold, is_pinned) in (proptest::option::of(id()), any::<bool>()),
     ) -> Volume {
-        Volume { id, meta, owner, kind, driver, current, former, epoch }
+        Volume {
+            id, meta, owner, kind, driver, current, former, epoch, side_copies, copy_settings, hold, is_pinned,
+        }
     }
 }

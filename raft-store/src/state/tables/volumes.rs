@@ -3,6 +3,7 @@
 use std::ops::Deref;
 use std::sync::Arc;
 
+use imbl::OrdSet;
 use proto::model::{NodeId, Slot, StackName, Text, Volume, VolumeName};
 
 use super::index::Index;
@@ -16,6 +17,7 @@ pub struct Volumes {
     by_service: Index<Text, (Slot, VolumeName)>,
     /// By the nodes of all their copies.
     by_node: Index<NodeId, VolumeName>,
+    with_side_copies: OrdSet<VolumeName>,
 }
 
 impl Deref for Volumes {
@@ -66,6 +68,10 @@ impl Volumes {
         self.by_node.keys()
     }
 
+    pub fn with_side_copies(&self) -> impl Iterator<Item = &Arc<Volume>> {
+        self.with_side_copies.iter().filter_map(|name| self.get(name))
+    }
+
     pub(super) fn insert(&mut self, volume: Arc<Volume>) {
         self.add_to_indexes(&volume);
         self.table.insert(volume);
@@ -87,6 +93,9 @@ impl Volumes {
         for copy in volume.copies() {
             self.by_node.insert(&copy.node, volume.id.clone());
         }
+        if !volume.side_copies.is_empty() {
+            self.with_side_copies.insert(volume.id.clone());
+        }
     }
 
     fn remove_from_indexes(&mut self, volume: &Volume) {
@@ -99,5 +108,6 @@ impl Volumes {
         for copy in volume.copies() {
             self.by_node.remove(&copy.node, &volume.id);
         }
+        self.with_side_copies.remove(&volume.id);
     }
 }

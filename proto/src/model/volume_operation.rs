@@ -1,0 +1,107 @@
+//! Long work on a group of volumes, which the leader carries out. See `docs/internals/volume-operations.md`.
+
+use std::fmt;
+use std::time::{Duration, SystemTime};
+
+use super::{CopyId, Meta, NodeId, OperationId, StackName, VolumeName};
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct VolumeOperation {
+    pub id: OperationId,
+    pub meta: Meta,
+    /// `None` unless one stack has all volumes and their services.
+    pub stack: Option<StackName>,
+    pub volumes: Vec<VolumeName>,
+    pub kind: OperationKind,
+    pub state: OperationState,
+    /// The number of attempts that have failed.
+    pub failures: u32,
+    /// The cause of the last failure, or of the cancellation.
+    pub error: String,
+    pub retry_at: Option<SystemTime>,
+    /// The result, for people.
+    pub outcome: String,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum OperationKind {
+    Move(Move),
+    Revert(Revert),
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Move {
+    pub from: NodeId,
+    /// `None` in a drain, which takes any node.
+    pub to: Option<NodeId>,
+    /// The time for which the old data is kept.
+    pub keep: Duration,
+    /// 0: no limit.
+    pub bytes_per_second: u64,
+}
+
+/// Makes a side copy current.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Revert {
+    pub copy: CopyId,
+    /// The time for which the present data is kept.
+    pub keep: Duration,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum OperationState {
+    /// It waits for its turn, or for its next attempt.
+    Queued,
+    Running,
+    /// The current data may have been swapped, so the operation keeps its hold and cannot be cancelled.
+    Switching,
+    /// The new copy is current, and the services are starting.
+    Switched,
+    Done,
+    Failed,
+    Cancelled,
+}
+
+impl VolumeOperation {
+    /// The node that this operation empties as a part of a drain.
+    pub const fn drained_node(&self) -> Option<&NodeId> {
+        match &self.kind {
+            OperationKind::Move(Move { from, to: None, .. }) => Some(from),
+            _ => None,
+        }
+    }
+}
+
+impl OperationKind {
+    pub const fn name(&self) -> &'static str {
+        match self {
+            Self::Move(_) => "move",
+            Self::Revert(_) => "revert",
+        }
+    }
+}
+
+impl OperationState {
+    /// Returns whether the operation has its volumes to itself.
+    pub const fn is_active(self) -> bool {
+        matches!(self, Self::Running | Self::Switching | Self::Switched)
+    }
+
+    pub const fn has_ended(self) -> bool {
+        matches!(self, Self::Done | Self::Failed | Self::Cancelled)
+    }
+}
+
+impl fmt::Display for OperationState {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Queued => "queued",
+            Self::Running => "running",
+            Self::Switching => "switching",
+            Self::Switched => "switched",
+            Self::Done => "done",
+            Self::Failed => "failed",
+            Self::Cancelled => "cancelled",
+        })
+    }
+}
