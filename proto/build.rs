@@ -33,6 +33,7 @@ const FILES: &[&str] = &[
     "swarm/notify.proto",
     "swarm/upgrade.proto",
     "swarm/operation.proto",
+    "swarm/backup.proto",
     "swarm/store.proto",
     "swarm/raft.proto",
     "swarm/node.proto",

@@ -8,6 +8,7 @@
 
 mod account;
 mod autoscale;
+mod backup;
 mod cluster;
 mod container;
 mod copy;

@@ -28,6 +28,8 @@ mod generated {
 pub use generated::docker::swarmkit::v1 as wire;
 /// Access tokens and the audit log.
 pub use generated::swarm::account::v1 as account;
+/// Backups of volumes.
+pub use generated::swarm::backup::v1 as backup;
 /// The commands with which nodes copy volumes.
 pub use generated::swarm::copy::v1 as copy;
 /// Health checks of tasks, within the SwarmKit protocol.

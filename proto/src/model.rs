@@ -9,6 +9,7 @@ pub mod template;
 
 mod account;
 mod autoscale;
+mod backup;
 mod cluster;
 mod container;
 mod copy_options;
@@ -50,6 +51,10 @@ mod wireguard;
 
 pub use account::{AccessRole, Dashboard, Grant, PolicyLimit, Token, TokenKind};
 pub use autoscale::{Autoscale, ReplicaRange, ScaleMetric, ScaleTarget, Scaling};
+pub use backup::{
+    Backup, BackupOrigin, BackupPart, BackupSchedule, BackupScheduleSpec, BackupScope, BackupSnapshot,
+    BackupState, BackupStatus, BackupTarget, PartState, PruneFailure, Restore, Retention, Verification,
+};
 pub use cluster::{
     CaConfig, Cluster, ClusterSpec, DispatcherConfig, ExternalCa, JoinTokens, OrchestrationConfig,
     RaftConfig, RootCa, RootRotation, TaskPolicy,
@@ -70,9 +75,9 @@ pub use host_certificate::{
 };
 pub use hosts::{Family, Hosts, Usage, number};
 pub use id::{
-    ClusterId, ContainerId, CopyId, DashboardId, DataId, DiskId, HostName, ImageDigest, IssuerId, KeyringId,
-    NetworkId, NodeId, NotifyTargetId, OperationId, PolicyLimitId, RevisionId, ServiceId, StackName, TaskId,
-    TokenId, UpgradeId, VolumeName,
+    BackupId, BackupScheduleId, BackupTargetId, ClusterId, ContainerId, CopyId, DashboardId, DataId, DiskId,
+    HostName, ImageDigest, IssuerId, KeyringId, NetworkId, NodeId, NotifyTargetId, OperationId,
+    PolicyLimitId, RevisionId, ServiceId, StackName, TaskId, TokenId, UpgradeId, VolumeName,
 };
 pub use image::{ImageReference, InvalidReference};
 pub use job::{JobState, JobStatus, Missed, Overlap, Schedule};

@@ -53,6 +53,8 @@ fn kind_in(kind: Kind) -> Result<OperationKind, Error> {
             keep: duration_or_zero("keep", order.keep)?,
             bytes_per_second: order.bytes_per_second,
         }),
+        Kind::Backup(backup) => OperationKind::Backup(id("backup", backup)?),
+        Kind::Restore(restore) => OperationKind::Restore(restore.try_into()?),
         Kind::Revert(revert) => OperationKind::Revert(Revert {
             copy: id("copy_id", revert.copy_id)?,
             keep: duration_or_zero("keep", revert.keep)?,
@@ -68,6 +70,8 @@ fn kind_out(kind: &OperationKind) -> Kind {
             keep: duration_out(order.keep),
             bytes_per_second: order.bytes_per_second,
         }),
+        OperationKind::Backup(backup) => Kind::Backup(backup.to_string()),
+        OperationKind::Restore(restore) => Kind::Restore(restore.into()),
         OperationKind::Revert(revert) => {
             Kind::Revert(wire::Revert { copy_id: revert.copy.to_string(), keep: duration_out(revert.keep) })
         }

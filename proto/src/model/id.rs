@@ -81,6 +81,10 @@ macro_rules! ids {
 }
 
 ids! {
+    BackupId,
+    /// `<scope>@<target>`
+    BackupScheduleId,
+    BackupTargetId,
     ClusterId,
     /// A container that a user runs. Its node chooses the id.
     ContainerId,

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::time::{Duration, SystemTime};
 
-use super::{CopyId, Meta, NodeId, OperationId, StackName, VolumeName};
+use super::{BackupId, CopyId, Meta, NodeId, OperationId, Restore, StackName, VolumeName};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct VolumeOperation {
@@ -27,6 +27,9 @@ pub struct VolumeOperation {
 pub enum OperationKind {
     Move(Move),
     Revert(Revert),
+    /// Saves one group of this backup.
+    Backup(BackupId),
+    Restore(Restore),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -77,6 +80,8 @@ impl OperationKind {
         match self {
             Self::Move(_) => "move",
             Self::Revert(_) => "revert",
+            Self::Backup(_) => "backup",
+            Self::Restore(_) => "restore",
         }
     }
 }

@@ -8,11 +8,11 @@ use std::fmt;
 use std::sync::Arc;
 
 use proto::model::{
-    Cluster, ClusterId, Dashboard, DashboardId, DataId, DataObject, HostCertificate, HostName, ImageDigest,
-    Issuer, IssuerId, Keyring, KeyringId, Meta, Network, NetworkId, Node, NodeId, NotifyTarget,
-    NotifyTargetId, OperationId, PolicyLimit, PolicyLimitId, Revision, RevisionId, Service, ServiceId, Stack,
-    StackName, SwarmImage, Task, TaskId, Token, TokenId, Upgrade, UpgradeId, Volume, VolumeName,
-    VolumeOperation,
+    Backup, BackupId, BackupSchedule, BackupScheduleId, BackupTarget, BackupTargetId, Cluster, ClusterId,
+    Dashboard, DashboardId, DataId, DataObject, HostCertificate, HostName, ImageDigest, Issuer, IssuerId,
+    Keyring, KeyringId, Meta, Network, NetworkId, Node, NodeId, NotifyTarget, NotifyTargetId, OperationId,
+    PolicyLimit, PolicyLimitId, Revision, RevisionId, Service, ServiceId, Stack, StackName, SwarmImage, Task,
+    TaskId, Token, TokenId, Upgrade, UpgradeId, Volume, VolumeName, VolumeOperation,
 };
 
 /// Passes the kinds of objects to the macro `$generate`: the type of the objects, the type of their ids, and the name
@@ -42,6 +42,9 @@ macro_rules! for_all_kinds {
             NotifyTarget, NotifyTargetId, notify_targets;
             Upgrade, UpgradeId, upgrades;
             VolumeOperation, OperationId, volume_operations;
+            BackupTarget, BackupTargetId, backup_targets;
+            BackupSchedule, BackupScheduleId, backup_schedules;
+            Backup, BackupId, backups;
         }
     };
 }
@@ -193,6 +196,8 @@ impl Object {
 impl fmt::Display for Kind {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
+            Self::BackupSchedule => f.write_str("backup schedule"),
+            Self::BackupTarget => f.write_str("backup target"),
             Self::PolicyLimit => f.write_str("policy limit"),
             Self::DataObject => f.write_str("secret or config"),
             Self::HostCertificate => f.write_str("certificate"),

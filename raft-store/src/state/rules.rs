@@ -3,6 +3,7 @@
 //! A check looks at tables in which all objects of the change set have released their earlier names and addresses.
 
 mod account;
+mod backup;
 mod cluster;
 mod data;
 mod network;

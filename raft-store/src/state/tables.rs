@@ -39,8 +39,8 @@ use std::fmt;
 use std::sync::Arc;
 
 use proto::model::{
-    Cluster, Dashboard, HostCertificate, Issuer, Keyring, Node, NodeId, NotifyTarget, PolicyLimit, Service,
-    ServiceId, Stack, Task, TaskId, Token, Upgrade,
+    Backup, BackupSchedule, BackupTarget, Cluster, Dashboard, HostCertificate, Issuer, Keyring, Node, NodeId,
+    NotifyTarget, PolicyLimit, Service, ServiceId, Stack, Task, TaskId, Token, Upgrade,
 };
 
 pub use self::addresses::Addresses;
@@ -99,6 +99,9 @@ pub struct Tables {
     issuers: Table<Issuer>,
     host_certificates: Table<HostCertificate>,
     notify_targets: Table<NotifyTarget>,
+    backup_targets: Table<BackupTarget>,
+    backup_schedules: Table<BackupSchedule>,
+    backups: Table<Backup>,
     upgrades: Table<Upgrade>,
 
     addresses: Addresses,
@@ -188,6 +191,18 @@ impl Tables {
 
     pub fn notify_targets(&self) -> &Table<NotifyTarget> {
         &self.notify_targets
+    }
+
+    pub fn backup_targets(&self) -> &Table<BackupTarget> {
+        &self.backup_targets
+    }
+
+    pub fn backup_schedules(&self) -> &Table<BackupSchedule> {
+        &self.backup_schedules
+    }
+
+    pub fn backups(&self) -> &Table<Backup> {
+        &self.backups
     }
 
     /// The last upgrade, which may have ended.

@@ -1,8 +1,11 @@
 //! The queries of the kinds that need no index: their id is derived from the key, or they are few.
 
+use std::cmp::Reverse;
 use std::sync::Arc;
 
-use proto::model::{Issuer, Keyring, KeyringId, NetworkId, NotifyTarget, Stack, StackName};
+use proto::model::{
+    Backup, BackupTarget, Issuer, Keyring, KeyringId, NetworkId, NotifyTarget, Stack, StackName,
+};
 
 use super::table::Table;
 
@@ -28,5 +31,19 @@ impl Table<Issuer> {
 impl Table<NotifyTarget> {
     pub fn by_name(&self, name: &str) -> Option<&Arc<NotifyTarget>> {
         self.iter().find(|target| target.name.eq_ignore_ascii_case(name))
+    }
+}
+
+impl Table<BackupTarget> {
+    pub fn by_name(&self, name: &str) -> Option<&Arc<BackupTarget>> {
+        self.iter().find(|target| target.name.eq_ignore_ascii_case(name))
+    }
+}
+
+impl Table<Backup> {
+    pub fn newest_first(&self) -> Vec<&Backup> {
+        let mut backups = Vec::from_iter(self.iter().map(|backup| &**backup));
+        backups.sort_by_key(|backup| Reverse(backup.started_at));
+        backups
     }
 }

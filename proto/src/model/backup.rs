@@ -1,0 +1,243 @@
+//! Backups of volumes, and their targets. See `docs/internals/backups.md`.
+
+mod retention;
+mod schedule;
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::time::{Duration, SystemTime};
+
+pub use self::retention::Retention;
+pub use self::schedule::{BackupSchedule, BackupScheduleSpec};
+use super::{
+    BackupId, BackupScheduleId, BackupTargetId, Meta, NodeId, OperationId, Sensitive, StackName, VolumeKind,
+    VolumeName,
+};
+use crate::backup::Storage;
+use crate::backup::verification::Verdict;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct BackupTarget {
+    pub id: BackupTargetId,
+    pub meta: Meta,
+    pub name: String,
+    /// It stays a message, because only the crate `restic` reads it.
+    pub storage: Storage,
+    /// The name of the secret whose newest version holds the credentials.
+    pub secret: Option<String>,
+    pub recovery_key: Sensitive<String>,
+    /// The swarm only restores from it.
+    pub is_read_only: bool,
+    pub prune_failure: Option<PruneFailure>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PruneFailure {
+    pub reason: String,
+    pub attempts: u32,
+    pub retry_at: SystemTime,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum BackupScope {
+    #[default]
+    Everything,
+    Stack(StackName),
+    /// The name of a service.
+    Service(String),
+    Volume(VolumeName),
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Backup {
+    pub id: BackupId,
+    pub meta: Meta,
+    /// The name of the target.
+    pub target: String,
+    pub scope: BackupScope,
+    pub origin: BackupOrigin,
+    pub state: BackupState,
+    pub started_at: SystemTime,
+    pub parts: Vec<BackupPart>,
+    /// A failure that concerns no single volume.
+    pub error: Option<String>,
+    pub verification: Option<Verification>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum BackupOrigin {
+    Manual,
+    Schedule(BackupScheduleId),
+    /// The backup was in the target when that was added, and may belong to another swarm.
+    Imported,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum BackupState {
+    Running,
+    Finished,
+    /// Some of its snapshots may be gone already.
+    Removing,
+}
+
+/// A backup's state and result, in one word.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum BackupStatus {
+    Running,
+    Complete,
+    Incomplete,
+    Failed,
+    Removing,
+}
+
+/// One volume in a backup.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct BackupPart {
+    pub volume: VolumeName,
+    /// The owner of the volume at the time of the backup.
+    pub stack: Option<StackName>,
+    pub kind: VolumeKind,
+    /// The operation that saves its group. Parts with the same operation show the same instant.
+    pub operation: Option<OperationId>,
+    pub state: PartState,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum PartState {
+    Pending,
+    Saved(BackupSnapshot),
+    Failed(String),
+    /// No backup could hold the volume, for this reason. That is no failure.
+    LeftOut(String),
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct BackupSnapshot {
+    /// restic's id.
+    pub id: String,
+    pub taken_at: SystemTime,
+    pub size_bytes: u64,
+    pub files: u64,
+    /// The data that the repository lacked.
+    pub added_bytes: u64,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Verification {
+    pub at: SystemTime,
+    pub verdict: Verdict,
+    pub message: String,
+}
+
+/// The state of the operation that restores one group.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Restore {
+    pub backup: BackupId,
+    pub node: NodeId,
+    /// For each volume of the operation, its name in the backup.
+    pub sources: BTreeMap<VolumeName, VolumeName>,
+    /// How long the replaced data is kept.
+    pub keep: Duration,
+}
+
+impl BackupTarget {
+    /// The most targets of a swarm.
+    pub const LIMIT: usize = 16;
+}
+
+impl BackupId {
+    /// The beginning that tables and messages show.
+    pub fn short(&self) -> &str {
+        self.as_str().get(..12).unwrap_or(self.as_str())
+    }
+}
+
+impl Backup {
+    /// The most backups of a swarm.
+    pub const LIMIT: usize = 1 << 14;
+
+    pub fn status(&self) -> BackupStatus {
+        match self.state {
+            BackupState::Running => BackupStatus::Running,
+            BackupState::Removing => BackupStatus::Removing,
+            BackupState::Finished if self.failures().next().is_none() => BackupStatus::Complete,
+            BackupState::Finished if self.saved().next().is_some() => BackupStatus::Incomplete,
+            BackupState::Finished => BackupStatus::Failed,
+        }
+    }
+
+    /// Returns whether the backup is complete, and has not failed a verification.
+    pub fn is_good(&self) -> bool {
+        let verdict = self.verification.as_ref().map(|verification| verification.verdict);
+        self.status() == BackupStatus::Complete && verdict != Some(Verdict::Failed)
+    }
+
+    pub fn is_from(&self, schedule: &BackupScheduleId) -> bool {
+        matches!(&self.origin, BackupOrigin::Schedule(id) if id == schedule)
+    }
+
+    pub fn saved(&self) -> impl Iterator<Item = (&BackupPart, &BackupSnapshot)> {
+        self.parts.iter().filter_map(|part| match &part.state {
+            PartState::Saved(snapshot) => Some((part, snapshot)),
+            PartState::Pending | PartState::Failed(_) | PartState::LeftOut(_) => None,
+        })
+    }
+
+    pub fn snapshot(&self, volume: &VolumeName) -> Option<&BackupSnapshot> {
+        self.saved().find(|(part, _)| part.volume == *volume).map(|(_, snapshot)| snapshot)
+    }
+
+    pub fn size_bytes(&self) -> u64 {
+        self.saved().fold(0, |sum, (_, snapshot)| sum.saturating_add(snapshot.size_bytes))
+    }
+
+    /// Describes each failure.
+    pub fn failures(&self) -> impl Iterator<Item = String> {
+        let of_parts = self.parts.iter().filter_map(|part| match &part.state {
+            PartState::Failed(reason) => Some(format!("volume {}: {reason}", part.volume)),
+            PartState::Pending | PartState::Saved(_) | PartState::LeftOut(_) => None,
+        });
+        of_parts.chain(self.error.clone())
+    }
+}
+
+impl BackupPart {
+    /// A warning for the user if the volume is left out.
+    pub fn omission(&self) -> Option<String> {
+        let PartState::LeftOut(reason) = &self.state else { return None };
+        Some(format!("{} is left out: {reason}", self.volume))
+    }
+}
+
+impl Verdict {
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Unchecked => "unchecked",
+            Self::Passed => "passed",
+            Self::Failed => "failed",
+        }
+    }
+}
+
+impl fmt::Display for BackupScope {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Everything => f.write_str("everything"),
+            Self::Stack(name) => write!(f, "stack {name}"),
+            Self::Service(name) => write!(f, "service {name}"),
+            Self::Volume(name) => write!(f, "volume {name}"),
+        }
+    }
+}
+
+impl fmt::Display for BackupStatus {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Running => "running",
+            Self::Complete => "complete",
+            Self::Incomplete => "incomplete",
+            Self::Failed => "failed",
+            Self::Removing => "removing",
+        })
+    }
+}
