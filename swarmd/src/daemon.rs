@@ -14,6 +14,7 @@ use engine::runtime::containerd::Containerd;
 use engine::runtime::selinux;
 use engine::{Engine, Owner};
 use identity::CertificateDir;
+use identity::peer_port::PeerPort;
 use identity::server::serve_local;
 use netdriver::Netdriver;
 use nix::errno::Errno;
@@ -173,6 +174,7 @@ fn context(
         certificates: CertificateDir::new(&settings.data_root).with_keyring(key_name),
         engine: engine.clone(),
         netdriver: netdriver.clone(),
+        peer_port: PeerPort::default(),
         manager_availability,
     }
 }

@@ -12,6 +12,7 @@ use std::time::Duration;
 use engine::events::Events;
 use engine::image::Images;
 use futures_util::FutureExt as _;
+use identity::peer_port::PeerPort;
 use identity::server::serve_nodes;
 use identity::{CertificateDir, Credentials, Dialer, Signers, listener};
 use manager::Manager;
@@ -51,6 +52,7 @@ pub struct LocalNode<'a> {
     pub advertise: SocketAddr,
     pub credentials: Credentials,
     pub dialer: Dialer,
+    pub peer_port: PeerPort,
     pub events: Events,
     pub images: Images,
 }
@@ -105,7 +107,9 @@ impl RunningManager {
         });
         let stop = CancellationToken::new();
         let (open, credentials) = (listener::NodeConnections::default(), node.credentials.clone());
-        let server = serve_nodes(listener, credentials, open.clone(), manager.routes_tcp(), stop.clone());
+        let peers = node.peer_port.clone();
+        let server =
+            serve_nodes(listener, credentials, open.clone(), peers, manager.routes_tcp(), stop.clone());
         let mut tasks = JoinSet::new();
         tasks.spawn(async move {
             if let Err(error) = server.await {

@@ -24,6 +24,7 @@ use std::time::{Duration, SystemTime};
 use engine::Engine;
 use futures_util::FutureExt as _;
 use identity::credentials::CurrentCredentials;
+use identity::peer_port::PeerPort;
 use identity::renewal::Renewal;
 use identity::renewal::Trigger;
 use identity::{CertificateDir, Credentials, Dialer, issuance, readmission};
@@ -64,6 +65,7 @@ pub struct Context {
     pub certificates: CertificateDir,
     pub engine: Engine,
     pub netdriver: Arc<Netdriver>,
+    pub peer_port: PeerPort,
     /// Passes the manager's services to the node's own socket.
     pub manager_availability: watch::Sender<ManagerAvailability>,
 }

@@ -22,6 +22,11 @@ impl<S: AsyncWrite> CoalescingWriter<S> {
     pub(crate) fn new(stream: S) -> Self {
         Self(BufWriter::with_capacity(BUFFER_BYTES, stream))
     }
+
+    /// Discards the bytes that were not flushed.
+    pub(crate) fn into_inner(self) -> S {
+        self.0.into_inner()
+    }
 }
 
 impl<S: AsyncRead + AsyncWrite + Unpin> AsyncRead for CoalescingWriter<S> {

@@ -24,6 +24,7 @@ pub mod fuzzing;
 pub mod issuance;
 pub mod listener;
 mod peer;
+pub mod peer_port;
 pub mod private_key;
 pub mod readmission;
 pub mod renewal;

@@ -33,7 +33,7 @@ use crate::coalescing_writer::CoalescingWriter;
 use crate::credentials::Credentials;
 use crate::dial;
 use crate::peer::{Connection, Peer};
-use crate::socket;
+use crate::{socket, tls};
 pub use fair_queue::{FairQueue, MayEnd, address_group};
 use lease::{Lease, Leases};
 use node_connections::NodeConnection;
@@ -132,6 +132,7 @@ impl Acceptor {
                 Some(ended) = self.handshakes.join_next() => match ended {
                     Ok(Ok(mut io)) => {
                         match &io.connection.peer {
+                            _ if io.is_peer_stream => {}
                             Peer::Anonymous => io.lease = Some(self.leases.grant(io.address())),
                             Peer::Node { id, .. } => io.node = Some(self.open.add(id)),
                             Peer::Local => {}
@@ -198,12 +199,19 @@ async fn accept(listener: &TcpListener, is_crowded: bool) -> io::Result<(TcpStre
 async fn perform_handshake(acceptor: TlsAcceptor, stream: TcpStream, remote: SocketAddr) -> io::Result<Io> {
     socket::tune(&stream)?;
     let stream = acceptor.accept(stream).await?;
-    let peer = match stream.get_ref().1.peer_certificates() {
+
+    let (tcp, session) = stream.get_ref();
+    let is_peer_stream = session.alpn_protocol() == Some(tls::PEER_STREAM);
+    if is_peer_stream {
+        socket::allow_stalls(tcp)?;
+    }
+
+    let peer = match session.peer_certificates() {
         Some([certificate, ..]) => Subject::of(certificate).map_err(io::Error::other)?.into(),
         _ => Peer::Anonymous,
     };
     let connection = Connection::new(peer, Some(remote));
-    Ok(Io::new(Box::new(stream), connection))
+    Ok(Io { is_peer_stream, ..Io::new(Box::new(stream), connection) })
 }
 
 async fn pause(error: &io::Error) {
@@ -219,11 +227,28 @@ pub struct Io {
     lease: Option<Lease>,
     /// The entry of a node, which may be removed from the swarm.
     node: Option<NodeConnection>,
+    /// The client has asked for a peer stream instead of HTTP/2.
+    is_peer_stream: bool,
 }
 
 impl Io {
     fn new(stream: Box<dyn ByteStream>, connection: Connection) -> Self {
-        Self { stream: CoalescingWriter::new(stream), connection, lease: None, node: None }
+        Self {
+            stream: CoalescingWriter::new(stream),
+            connection,
+            lease: None,
+            node: None,
+            is_peer_stream: false,
+        }
+    }
+
+    pub(crate) const fn is_peer_stream(&self) -> bool {
+        self.is_peer_stream
+    }
+
+    /// Returns the bare stream of a connection to which nothing was written.
+    pub(crate) fn into_stream(self) -> Box<dyn ByteStream> {
+        self.stream.into_inner()
     }
 
     pub const fn connection(&self) -> &Connection {

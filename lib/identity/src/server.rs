@@ -1,12 +1,13 @@
 //! The gRPC servers of a daemon: one on the managers' port, and one on the node's own socket.
 
 use std::convert::Infallible;
+use std::future::ready;
 use std::io;
 use std::time::Duration;
 
 use compile_once::compile_once;
-use futures_util::StreamExt as _;
 use futures_util::stream::BoxStream;
+use futures_util::{StreamExt as _, TryStreamExt as _};
 use http::{Request, Response};
 use tokio::net::{TcpListener, UnixListener};
 use tokio_util::sync::CancellationToken;
@@ -17,6 +18,7 @@ use tower::util::BoxCloneService;
 
 use crate::Credentials;
 use crate::listener::{self, Io, Limits, NodeConnections};
+use crate::peer_port::PeerPort;
 use crate::socket::CONNECTION_WINDOW_BYTES;
 
 /// The server pings a silent peer after the interval, and closes the connection if there is no answer within the
@@ -29,11 +31,13 @@ const MAX_STREAMS: u32 = 4096;
 type Service = BoxCloneService<Request<Body>, Response<Body>, Infallible>;
 
 /// Serves other nodes over TLS, and keeps their connections in `open`. After `stop`, it waits for the open requests.
+/// Connections for peer streams go to `peers`.
 #[compile_once]
 pub async fn serve_nodes(
     port: TcpListener,
     credentials: Credentials,
     open: NodeConnections,
+    peers: PeerPort,
     routes: Routes,
     stop: CancellationToken,
 ) -> Result<(), Error> {
@@ -41,7 +45,8 @@ pub async fn serve_nodes(
         .http2_keepalive_interval(Some(KEEPALIVE_INTERVAL))
         .http2_keepalive_timeout(Some(KEEPALIVE_TIMEOUT))
         .max_concurrent_streams(MAX_STREAMS);
-    let incoming = listener::incoming(port, credentials, Limits::default(), open);
+    let incoming = listener::incoming(port, credentials, Limits::default(), open)
+        .try_filter_map(move |io| ready(Ok(peers.divert(io))));
     serve(server, incoming.boxed(), Service::new(routes.prepare()), stop).await
 }
 

@@ -29,3 +29,9 @@ pub(crate) fn tune(stream: &TcpStream) -> io::Result<()> {
     setsockopt(stream, sockopt::TcpUserTimeout, &USER_TIMEOUT_MS)?;
     Ok(())
 }
+
+/// Lets the reader pause for any time, as it does while its disk syncs. The user timeout also ends a connection whose
+/// window stays closed.
+pub(crate) fn allow_stalls(stream: &TcpStream) -> io::Result<()> {
+    Ok(setsockopt(stream, sockopt::TcpUserTimeout, &0)?)
+}

@@ -1,11 +1,11 @@
-//! Makes the TLS configurations: TLS 1.3 only, with *ring*, for HTTP/2, and without session resumption.
+//! Makes the TLS configurations: TLS 1.3 only, with *ring*, and without session resumption.
 //!
 //! A resumed session would continue to use an identity that was replaced. A client may connect without a certificate,
 //! since it has none before it joins; if it shows one, the certificate must be valid.
 
 use std::sync::Arc;
 
-use proto::model::ClusterId;
+use proto::model::{ClusterId, NodeId};
 use ring::digest::{SHA256, digest};
 use rustls::client::Resumption;
 use rustls::client::danger::ServerCertVerifier;
@@ -18,9 +18,13 @@ use rustls::{ClientConfig, ConfigBuilder, RootCertStore, ServerConfig, WantsVeri
 use crate::certificate::{MANAGER, NodeIdentity};
 use crate::chain::{self, provider};
 use crate::root::RootCertificate;
-use crate::verifier::{AnyServer, ManagerOnly, NodeOrAnonymous};
+use crate::verifier::{AnyServer, ManagerOnly, NodeOrAnonymous, OneNode};
 
 pub type Error = rustls::Error;
+
+/// The ALPN protocols of gRPC and of peer streams.
+const HTTP2: &[u8] = b"h2";
+pub(crate) const PEER_STREAM: &[u8] = b"swarm-peer/1";
 
 /// Returns the configuration for a server of the node `identity`.
 pub fn server(identity: &NodeIdentity, root: &RootCertificate) -> Result<Arc<ServerConfig>, Error> {
@@ -30,7 +34,7 @@ pub fn server(identity: &NodeIdentity, root: &RootCertificate) -> Result<Arc<Ser
         .with_protocol_versions(&[&TLS13])?
         .with_client_cert_verifier(Arc::new(verifier))
         .with_single_cert(identity.certificate().chain().to_vec(), identity.key().der())?;
-    config.alpn_protocols = alpn();
+    config.alpn_protocols = vec![HTTP2.into(), PEER_STREAM.into()];
     config.send_tls13_tickets = 0;
     config.session_storage = Arc::new(NoServerSessionStorage {});
     Ok(Arc::new(config))
@@ -61,6 +65,24 @@ pub fn client(identity: &NodeIdentity, root: &RootCertificate) -> Result<Arc<Cli
     let config = client_builder(manager_verifier(root, Some(cluster)))?
         .with_client_auth_cert(identity.certificate().chain().to_vec(), identity.key().der())?;
     Ok(for_http2(config))
+}
+
+/// Returns the configuration for a peer stream from the node `identity` to the node `peer` of its cluster.
+pub(crate) fn peer_client(
+    identity: &NodeIdentity,
+    root: &RootCertificate,
+    peer: &NodeId,
+) -> Result<Arc<ClientConfig>, Error> {
+    let verifier = OneNode {
+        chain: chain::server_verifier(root.anchors()),
+        cluster: identity.subject().cluster.clone(),
+        node: peer.clone(),
+    };
+    let mut config = client_builder(Arc::new(verifier))?
+        .with_client_auth_cert(identity.certificate().chain().to_vec(), identity.key().der())?;
+    config.alpn_protocols = vec![PEER_STREAM.into()];
+    config.resumption = Resumption::disabled();
+    Ok(Arc::new(config))
 }
 
 /// Returns the configuration for a node that knows the root and has no certificate yet. It accepts any manager under
@@ -113,11 +135,7 @@ fn client_builder(
 }
 
 fn for_http2(mut config: ClientConfig) -> Arc<ClientConfig> {
-    config.alpn_protocols = alpn();
+    config.alpn_protocols = vec![HTTP2.into()];
     config.resumption = Resumption::disabled();
     Arc::new(config)
-}
-
-fn alpn() -> Vec<Vec<u8>> {
-    vec![b"h2".to_vec()]
 }

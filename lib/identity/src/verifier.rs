@@ -1,11 +1,12 @@
 //! Checks the subject of the certificate of a peer.
 //!
-//! `webpki` checks the chain, the dates and the signatures. This module also requires that a server is a manager, and
-//! that the other side belongs to the same cluster, since one root may serve several clusters in turn.
+//! `webpki` checks the chain, the dates and the signatures. This module also requires that a server is a manager or
+//! the expected node, and that the other side belongs to the same cluster, since one root may serve several
+//! clusters in turn.
 
 use std::sync::Arc;
 
-use proto::model::{ClusterId, Role};
+use proto::model::{ClusterId, NodeId, Role};
 use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::{CryptoProvider, verify_tls12_signature, verify_tls13_signature};
@@ -23,6 +24,8 @@ pub enum Refusal {
     NotManager,
     #[error("it is a certificate of the cluster {0}")]
     OtherCluster(ClusterId),
+    #[error("it is the certificate of another node, {0}")]
+    OtherNode(NodeId),
 }
 
 impl From<Refusal> for rustls::Error {
@@ -57,6 +60,14 @@ fn require_cluster(subject: Subject, expected: Option<&ClusterId>) -> Result<(),
         Some(expected) if subject.cluster != *expected => Err(Refusal::OtherCluster(subject.cluster)),
         _ => Ok(()),
     }
+}
+
+/// Used by the clients of peer streams: the server must be `node` of `cluster`, in either role.
+#[derive(Debug)]
+pub(crate) struct OneNode {
+    pub chain: Arc<WebPkiServerVerifier>,
+    pub cluster: ClusterId,
+    pub node: NodeId,
 }
 
 /// Used by servers: a client has no certificate, or one of `cluster`.
@@ -123,6 +134,29 @@ impl ServerCertVerifier for ManagerOnly {
         let verified =
             self.chain.verify_server_cert(end_entity, intermediates, server_name, ocsp_response, now)?;
         require_manager(end_entity, self.cluster.as_ref())?;
+        Ok(verified)
+    }
+
+    signatures_as_the_chain!();
+}
+
+impl ServerCertVerifier for OneNode {
+    fn verify_server_cert(
+        &self,
+        end_entity: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        _dialed: &ServerName<'_>,
+        ocsp_response: &[u8],
+        now: UnixTime,
+    ) -> Result<ServerCertVerified, rustls::Error> {
+        let subject = Subject::of(end_entity).map_err(Refusal::from)?;
+        let role = ServerName::try_from(certificate::role_name(subject.role)).expect("roles are valid names");
+        let verified = self.chain.verify_server_cert(end_entity, intermediates, &role, ocsp_response, now)?;
+
+        if subject.node != self.node {
+            return Err(Refusal::OtherNode(subject.node).into());
+        }
+        require_cluster(subject, Some(&self.cluster))?;
         Ok(verified)
     }
 

@@ -319,6 +319,7 @@ pub(super) fn local_node<'a>(
         advertise: record.advertise,
         credentials: credentials.clone(),
         dialer: Dialer::new(credentials.clone()),
+        peer_port: context.peer_port.clone(),
         events: context.engine.events.clone(),
         images: context.engine.images.clone(),
     }

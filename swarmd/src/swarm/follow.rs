@@ -179,6 +179,7 @@ impl Swarm {
         failpoint::reached("role: open the replica");
         self.context.manager_availability.send_replace(ManagerAvailability::Starting);
         let managers = self.managers.borrow().clone();
+        self.context.peer_port.vacated(&self.credentials).await;
         match begin::open_manager(&self.context, &self.record, &self.credentials, &managers).await {
             Ok(manager) => {
                 self.manager = Some(manager);
