@@ -96,11 +96,14 @@ fn wanted_link(Device { address, .. }: Device, peers: Option<&Peers>) -> Link {
     Link { mtu: peers.map(|peers| peers.mtu), up: true, addresses: addresses.into(), ..bare_link() }
 }
 
-/// Peers reach no program of this host and nothing behind it, and nobody else reaches its overlays.
+/// Peers reach only the swarm's port of this host and nothing behind it, and nobody else reaches its overlays.
 fn filter_chains(Device { vxlan_port, .. }: Device) -> String {
     let input = [
         format!(r#"udp dport {vxlan_port} iifname "{WIREGUARD}" accept"#),
         format!("udp dport {vxlan_port} drop"),
+        format!(r#"iifname "{WIREGUARD}" tcp dport {PORT} accept"#),
+        // These are the answers on peer streams. Without a bare SYN, no connection to another port can begin.
+        format!(r#"iifname "{WIREGUARD}" tcp sport {PORT} tcp flags & (syn | ack) != syn accept"#),
         format!(r#"iifname "{WIREGUARD}" meta l4proto != {{ icmp, esp }} drop"#),
     ];
     let forward = ["iifname", "oifname"].map(|side| format!(r#"{side} "{WIREGUARD}" drop"#));
