@@ -30,14 +30,14 @@ use identity::renewal::Trigger;
 use identity::{CertificateDir, Credentials, Dialer, issuance, readmission};
 use netdriver::Netdriver;
 use proto::local::info_response::State;
-use proto::model::{Availability, MACHINE_LABEL, METRICS_LABEL, NodeId, Role, TlsInfo};
+use proto::model::{Availability, LISTEN_LABEL, MACHINE_LABEL, METRICS_LABEL, NodeId, Role, TlsInfo};
 use proto::{Clock, with_causes};
 use rand::rngs::StdRng;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
-use worker::{LocalManager, SessionView, TunnelAddress, Worker};
+use worker::{LocalManager, PeerEndpoint, SessionView, TunnelAddress, Worker};
 
 use crate::config::Settings;
 use crate::error::{Error, Removal};
@@ -397,11 +397,16 @@ fn worker_config(
     worker::Config {
         node_id: credentials.current().identity().subject().node.clone(),
         hostname: context.settings.hostname.clone(),
-        labels: engine_labels(&context.settings),
+        labels: engine_labels(&context.settings, record.listen),
         generic_resources: context.settings.generic_resources.clone(),
         tunnel_socket: context.settings.tunnel_socket(),
         upgrade_socket: context.settings.upgrade_socket(),
         dial: Some(Arc::new(Dialer::new(credentials.clone()))),
+        peer_endpoint: Some(PeerEndpoint {
+            credentials: credentials.clone(),
+            port: context.peer_port.clone(),
+            listen_addr: record.listen,
+        }),
         managers: record.managers.clone(),
         local_manager,
         tls,
@@ -412,10 +417,13 @@ fn worker_config(
     }
 }
 
-fn engine_labels(settings: &Settings) -> BTreeMap<String, String> {
+fn engine_labels(settings: &Settings, listen: SocketAddr) -> BTreeMap<String, String> {
     let mut labels = settings.labels.clone();
     labels.insert(MACHINE_LABEL.into(), machine::id(&settings.exec_root));
     labels.extend(settings.metrics_addr.map(|addr| (METRICS_LABEL.into(), addr.to_string())));
+    if !listen.ip().is_unspecified() || listen.port() != crate::addr::PORT {
+        labels.insert(LISTEN_LABEL.into(), listen.to_string());
+    }
     labels
 }
 

@@ -26,6 +26,7 @@ mod draining;
 pub mod local_address;
 mod log_publisher;
 mod manager_call;
+mod peers;
 mod slot_failures;
 mod task;
 pub mod task_network;
@@ -51,6 +52,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 pub use agent::{LocalManager, SessionView};
+pub use peers::PeerEndpoint;
 pub use slot_failures::collect_metrics;
 pub use tunnel_address::TunnelAddress;
 
@@ -59,6 +61,7 @@ use database::{Change, Database, SavedState};
 use description::NodeInfo;
 use draining::DrainingTasks;
 use log_publisher::LogPublisher;
+use peers::Peers;
 use task::{Instruction, LocalTasks, RunnerContext, Supervisor};
 use task_statuses::TaskStatuses;
 use tunnel_address::TunnelAddressMonitor;
@@ -88,6 +91,8 @@ pub struct Config {
     pub upgrade_socket: PathBuf,
     /// Connects to managers. Without it the worker has no session: the tasks of the node go on, and none begins.
     pub dial: Option<Arc<dyn Dial>>,
+    /// Without it, all streams to other nodes are relayed.
+    pub peer_endpoint: Option<PeerEndpoint>,
     /// `host:port` of managers, in addition to those that were saved in earlier sessions.
     pub managers: Vec<String>,
     /// The manager on this node, while it runs.
@@ -141,6 +146,7 @@ pub struct Worker {
     local_tasks: watch::Receiver<LocalTasks>,
     statuses: TaskStatuses,
     networks: Networks,
+    peers: Peers,
     draining: DrainingTasks,
     database: Database,
     instructions: mpsc::Sender<Instruction>,
@@ -178,6 +184,7 @@ impl Worker {
             local_tasks,
             statuses: TaskStatuses::default(),
             networks,
+            peers: Peers::new(config.node_id.clone(), config.peer_endpoint.clone()),
             draining: DrainingTasks::default(),
             database,
             instructions,
@@ -195,6 +202,7 @@ impl Worker {
         let kernel = worker.networks.kernel().clone();
         let paths = async move { Some(kernel.wireguard()?.maintain().await) };
         worker.tracker.spawn(worker.stop_agent.clone().run_until_cancelled_owned(Box::pin(paths)));
+        worker.tracker.spawn(worker.stop.clone().run_until_cancelled_owned(worker.peers.clone().listen()));
         if let Some(dial) = &config.dial {
             let context = worker.session_context(&config, dial.clone(), node, address_sender);
             let agent = Agent::new(context, saved.managers, &config.managers, session_sender);
@@ -254,6 +262,7 @@ impl Worker {
             networks: self.networks.clone(),
             draining: self.draining.clone(),
             logs,
+            peers: self.peers.clone(),
             tunnels: Tunnels::new(
                 config.tunnel_socket.clone(),
                 config.upgrade_socket.clone(),

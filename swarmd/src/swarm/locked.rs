@@ -35,6 +35,7 @@ pub fn start_locked_worker(context: &Context, node: NodeId) -> Result<Worker, Er
         generic_resources: Default::default(),
         tunnel_socket: Default::default(),
         upgrade_socket: Default::default(),
+        peer_endpoint: None,
     };
     Ok(Worker::start(config)?)
 }

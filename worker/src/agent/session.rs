@@ -46,6 +46,7 @@ use crate::description::{NodeInfo, with_routes};
 use crate::draining::DrainingTasks;
 use crate::log_publisher::LogPublisher;
 use crate::manager_call::{self, next_message};
+use crate::peers::Peers;
 use crate::task::Instruction;
 use crate::task_statuses::TaskStatuses;
 use crate::tunnel_address::{self, TunnelAddressMonitor, TunnelEnd};
@@ -157,6 +158,7 @@ pub(crate) struct SessionContext {
     pub conditions: Conditions,
     pub draining: DrainingTasks,
     pub logs: LogPublisher,
+    pub peers: Peers,
     pub tunnels: Tunnels,
     pub tls: watch::Receiver<TlsInfo>,
     pub database: Database,
@@ -236,6 +238,7 @@ impl<'a> Session<'a> {
         }
         let tunnel_end = TunnelEnd { local: context.tunnel_address.determine(manager).await?, mtu };
         context.start_directory(tunnel_end.local, &first).await;
+        context.peers.relay_through(context.dial.clone(), dialed);
         let (manager, dialed, id) = (manager.to_owned(), dialed.to_owned(), first.session_id.clone());
         let containers = watch::Sender::new(node(&first).map(|node| node.containers).unwrap_or_default());
         let session = Self {

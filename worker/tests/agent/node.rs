@@ -67,6 +67,7 @@ impl Node {
             generic_resources: Default::default(),
             tunnel_socket: self.tunnel_socket(),
             upgrade_socket: Default::default(),
+            peer_endpoint: None,
         })
         .unwrap()
     }

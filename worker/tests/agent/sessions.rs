@@ -182,6 +182,7 @@ async fn attempts_are_at_most_four_seconds_apart() {
         generic_resources: Default::default(),
         tunnel_socket: Default::default(),
         upgrade_socket: Default::default(),
+        peer_endpoint: None,
     })
     .unwrap();
     // The paused clock does not advance by itself while the thread of the local database runs.
