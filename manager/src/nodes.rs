@@ -6,6 +6,7 @@
 
 pub(crate) mod dispatcher;
 pub(crate) mod fanout;
+pub(crate) mod grants;
 pub(crate) mod heartbeat;
 pub(crate) mod liveness;
 pub(crate) mod logbroker;
