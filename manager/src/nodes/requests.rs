@@ -22,7 +22,7 @@ use tonic::{Request, Response, Status, Streaming};
 
 pub use pending::{Pending, Ticket};
 pub use registry::{Registry, Scope};
-pub use tunnels::{MAX_MESSAGE_BYTES, Tunnels};
+pub use tunnels::{Events, MAX_MESSAGE_BYTES, Tunnels};
 
 use self::chunks::Chunks;
 use self::exec_gate::ExecGate;

@@ -3,6 +3,8 @@
 //! The answer to each of the two calls reads the request of the other. There is no queue and no task between them, so a slow
 //! reader holds up the writer, and a call that ends breaks the other one.
 
+mod command;
+
 use std::future::ready;
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,7 +25,9 @@ use tonic::metadata::MetadataValue;
 use tonic::transport::Channel;
 use tonic::{Code, Request, Status, Streaming};
 
-use super::chunks::Chunks;
+pub use self::command::Events;
+
+use super::chunks::{self, Chunks};
 use super::exec_gate::ExecGate;
 use super::{Pending, Registry, Unanswered};
 use crate::cluster::managers::{Connections, Managers};
@@ -103,7 +107,7 @@ impl Tunnels {
         }
 
         let id = NodeId::from(first.target.as_str());
-        let node = self.store.view().node(&id).cloned().ok_or_else(|| Error::not_found("node", &id))?;
+        let node = self.node(&id)?;
         let unable = |reason| Status::unimplemented(format!("cannot reach node {}: {reason}", node.name()));
         node.require(Capability::Tunnels).map_err(unable)?;
         let end = self.connect(&node, destination, recording.is_none()).await?;
@@ -122,7 +126,7 @@ impl Tunnels {
 
     /// Returns the bytes of a blob that the node has.
     pub async fn read(&self, id: &NodeId, blob: &Blob) -> Result<Chunks, Status> {
-        let node = self.store.view().node(id).cloned().ok_or_else(|| Error::not_found("node", id))?;
+        let node = self.node(id)?;
         let NodeEnd { from_node, to_node, held } =
             self.connect(&node, Destination::Blob(blob), false).await?;
         // Nothing is sent to the node, but its call would end with that direction.
@@ -136,23 +140,20 @@ impl Tunnels {
 
     /// Sends an encoded command to the node's upgrade socket, and returns the encoded reply.
     pub async fn upgrade_command(&self, id: &NodeId, command: Vec<u8>) -> Result<Vec<u8>, Status> {
-        let node = self.store.view().node(id).cloned().ok_or_else(|| Error::not_found("node", id))?;
+        let node = self.node(id)?;
         self.exchange(&node, Purpose::Upgrade, command).await
     }
 
     async fn exchange(&self, node: &Node, purpose: Purpose, request: Vec<u8>) -> Result<Vec<u8>, Status> {
         let NodeEnd { from_node, to_node, held } =
             self.connect(node, Destination::Internal(purpose), false).await?;
-        let parts = request
-            .chunks(MAX_CHUNK_BYTES)
-            .map(|part| Chunk { data: part.to_vec().into(), ..Chunk::default() });
-        let chunks = Vec::from_iter(parts.chain([Chunk { end: true, ..Chunk::default() }]));
+        let end = stream::iter([Ok(Chunk { end: true, ..Chunk::default() })]);
         // The node's call would end with this direction, so it stays open until the report is complete.
         let answered = CancellationToken::new();
         let _guard = answered.clone().drop_guard();
         let open = stream::pending().take_until(answered.cancelled_owned());
         // If the node has gone already, its chunks say so.
-        let _ = to_node.send(stream::iter(chunks).map(Ok).chain(open).boxed());
+        let _ = to_node.send(chunks::split(&request).chain(end).chain(open).boxed());
 
         let mut report = Vec::new();
         let mut chunks = self.forward(from_node, format!("node {}", node.name()), held);
@@ -173,6 +174,10 @@ impl Tunnels {
         let (to_node, chunks) = later();
         operator.send(NodeEnd { from_node, to_node, held: None }).map_err(|_| unknown())?;
         Ok(chunks)
+    }
+
+    fn node(&self, id: &NodeId) -> Result<Arc<Node>, Error> {
+        self.store.view().node(id).cloned().ok_or_else(|| Error::not_found("node", id))
     }
 
     async fn connect(&self, node: &Node, to: Destination<'_>, is_relayed: bool) -> Result<NodeEnd, Status> {
