@@ -49,6 +49,7 @@ mod monitoring;
 mod network;
 mod nodes;
 pub mod objects;
+mod peers;
 pub mod security;
 mod services;
 pub mod stacks;

@@ -13,6 +13,7 @@ use proto::network::keys_server::KeysServer;
 use proto::network::policies_server::PoliciesServer;
 use proto::network::questions_server::QuestionsServer;
 use proto::notify::notifications_server::NotificationsServer;
+use proto::peer::peers_server::PeersServer;
 use proto::raft::liveness_server::LivenessServer;
 use proto::requests::node_requests_server::NodeRequestsServer;
 use proto::stats::stats_server::StatsServer;
@@ -58,6 +59,7 @@ use crate::nodes::logbroker::Logs;
 use crate::nodes::requests::{NodeRequests, Registry, Tunnels};
 use crate::nodes::sessions::Sessions;
 use crate::nodes::{liveness, requests};
+use crate::peers::Peers;
 use crate::security::access::{self, Guard, MAX_REQUEST_BYTES, Tokens};
 use crate::security::accounts::{self, Accounts, DashboardLink};
 use crate::security::audit::Audit;
@@ -141,6 +143,7 @@ pub(crate) fn start(config: Config, tasks: &Tasks) -> Services {
     tasks.tracker.spawn(loops::leader::run(store.clone(), store.clock(), loops, tasks.stop.clone()));
 
     let (guard, dashboard) = builder.add_accounts();
+    builder.add_images_and_peers();
     let (logs, diagnosis) = builder.add_services_for_clients();
     let middleware = Arc::new(Middleware { guard, store });
     let local = middleware.wrap(builder.routes.clone().routes());
@@ -168,9 +171,23 @@ impl Builder<'_> {
         (Guard::new(self.config.cluster.clone(), tokens, self.audit.clone()), dashboard)
     }
 
+    fn add_images_and_peers(&mut self) {
+        let store = &self.config.store;
+        let images = Arc::new(images::Images {
+            own: self.config.node.clone(),
+            store: store.clone(),
+            tunnels: self.tunnels.clone(),
+            own_images: self.config.own_images.take(),
+        });
+        let peers = Peers { store: store.clone(), tunnels: self.tunnels.clone(), images: images.clone() };
+
+        self.routes
+            .add_service(ImagesServer::from_arc(images))
+            .add_service(PeersServer::new(peers).max_decoding_message_size(requests::MAX_MESSAGE_BYTES));
+    }
+
     /// Returns the two that nodes call as well.
     fn add_services_for_clients(&mut self) -> (Logs, Diagnosis) {
-        let own_images = self.config.own_images.take();
         let Config { store, node, clock, signers, .. } = &self.config;
         let (registry, sessions, stop) = (self.registry.clone(), self.sessions.clone(), &self.tasks.stop);
         let control = Control::new(store.clone(), clock.clone(), Arc::clone(signers));
@@ -185,8 +202,6 @@ impl Builder<'_> {
         let tunnels = self.tunnels.clone();
         let surveyor = Surveyor::new(tunnels.clone());
         let control = control.with_surveyor(surveyor.clone());
-        let images =
-            images::Images { own: node.clone(), store: store.clone(), tunnels: tunnels.clone(), own_images };
         let upgrades =
             Upgrades { store: store.clone(), link: Link(tunnels.clone()), audit: self.audit.clone() };
         let requests = NodeRequests { sessions, registry, tunnels, audit: self.audit.clone() };
@@ -202,7 +217,6 @@ impl Builder<'_> {
             .add_service(LogsServer::new(logs.clone()))
             .add_service(DiagnosisServer::new(diagnosis.clone()))
             .add_service(VolumesServer::new(Volumes { store: store.clone(), surveyor }))
-            .add_service(ImagesServer::new(images))
             .add_service(UpgradesServer::new(upgrades).max_decoding_message_size(Piece::MAX_MESSAGE_BYTES))
             .add_service(
                 NodeRequestsServer::new(requests).max_decoding_message_size(requests::MAX_MESSAGE_BYTES),

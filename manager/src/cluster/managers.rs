@@ -99,6 +99,11 @@ impl Connections {
         Self { dial, channels: Arc::default() }
     }
 
+    /// Returns a channel that no other call shares.
+    pub fn dedicated(&self, addr: &str) -> Channel {
+        self.dial.channel(addr)
+    }
+
     pub fn channel(&self, addr: &str) -> Channel {
         let mut channels = self.channels.lock();
         if let Some(channel) = channels.get(addr) {

@@ -3,11 +3,13 @@
 use std::sync::Arc;
 
 use futures_util::{StreamExt as _, TryStreamExt as _};
+use proto::capabilities::Capability;
 use proto::image::{
     FindRequest, FindResponse, ListRequest, ListResponse, Listed, PushRequest, PushResponse, RemoveRequest,
     RemoveResponse, ReportRequest, ReportResponse, UploadRequest, UploadResponse, images_server,
 };
 use proto::model::{Holder, ImageReference, NodeId, Role, SwarmImage};
+use proto::peer::{BlobOrder, Grant};
 use proto::requests::{Blob, Chunk};
 use raft_store::{Actor, Store, Tables};
 use rand::seq::SliceRandom as _;
@@ -16,6 +18,7 @@ use tonic::{Request, Response, Status, Streaming};
 use super::upload::{Upload, check_word};
 use super::{OwnImages, Owners, Pushed, copies, sources};
 use crate::error::{Error, status};
+use crate::nodes::grants;
 use crate::nodes::requests::Tunnels;
 use crate::nodes::requests::chunks::Chunks;
 use crate::objects::validate;
@@ -146,6 +149,34 @@ impl images_server::Images for Images {
 }
 
 impl Images {
+    /// Has a holder send `blob` over a peer stream, and returns the reader's grant. Returns none if no holder can, or
+    /// if this manager is one: the reader is connected to it already.
+    pub async fn order(&self, reader: &NodeId, blob: &Blob) -> Result<Option<Grant>, Status> {
+        check_word("digest", &blob.digest)?;
+        let view = self.store.view();
+        let mut holders = holders_for(&view, reader, &blob.image)?;
+        if holders.contains(&self.own) {
+            return Ok(None);
+        }
+
+        let reader = view.node(reader).ok_or_else(|| Error::not_found("node", reader))?;
+        holders.shuffle(&mut rand::rng());
+        for holder in &holders {
+            let Some(holder) = view.node(holder).filter(|node| node.can(Capability::VolumeCopies)) else {
+                continue;
+            };
+            let (for_reader, for_holder) = grants::pair(&view, reader, holder);
+            let order = BlobOrder { grant: Some(for_holder), blob: Some(blob.clone()) };
+            match self.tunnels.order_blob(holder, &order).await {
+                Ok(()) => return Ok(Some(for_reader)),
+                Err(status) => {
+                    tracing::debug!(holder = holder.name(), %status, "a holder cannot send a blob");
+                }
+            }
+        }
+        Ok(None)
+    }
+
     /// An outdated view may lack the image that has the name now.
     async fn linearize(&self) -> Result<(), Status> {
         self.store.linearize().await.map(drop).map_err(|error| status(error.into()))

@@ -3,10 +3,12 @@
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use prost::Message as _;
 use proto::account::{Grant, Role};
 use proto::model::{NodeState, TaskState};
 use proto::network::TraceRequest;
 use proto::network::diagnosis_client::DiagnosisClient;
+use proto::peer::peers_client::PeersClient;
 use proto::requests::node_request::Kind;
 use proto::requests::node_requests_client::NodeRequestsClient;
 use proto::requests::{Chunk, InternalTunnel, NodeRequest, Purpose, WatchRequest};
@@ -383,5 +385,19 @@ async fn the_commands_of_an_upgrade_reach_a_node_only_through_the_managers() {
     tokio::select! {
         uploaded = admin.upload(upload) => drop(uploaded.unwrap()),
         () = Box::pin(answering) => panic!("the request is not for an upgrade"),
+    }
+}
+
+#[tokio::test]
+async fn nothing_is_relayed_without_a_grant() {
+    let swarms = three_managers().await;
+    let swarm = &swarms[0];
+    let admin = with_grant(swarm, Grant { role: Role::Admin.into(), ..Grant::default() }).await;
+    let unsigned = proto::peer::Grant { id: "any".into(), peer_id: "node1".into(), ..Default::default() };
+
+    for client in [swarm.worker(&node_id(2)), admin] {
+        let first = Chunk { data: unsigned.encode_to_vec().into(), ..Chunk::default() };
+        let refusal = PeersClient::new(client).relay(tokio_stream::iter([first])).await.unwrap_err();
+        assert_eq!(refusal.code(), Code::PermissionDenied);
     }
 }

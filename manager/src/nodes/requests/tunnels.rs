@@ -12,7 +12,10 @@ use std::time::Duration;
 use futures_util::stream::{self, BoxStream, FuturesUnordered};
 use futures_util::{FutureExt as _, StreamExt as _};
 use proto::capabilities::Capability;
+use proto::frames;
 use proto::model::{Node, NodeId, NodeState, id};
+use proto::peer::{BlobOrder, Hello};
+use proto::printable::abridged;
 use proto::requests::node_request::Kind;
 use proto::requests::node_requests_client::NodeRequestsClient;
 use proto::requests::{Blob, BlobTunnel, Chunk, InternalTunnel, Purpose};
@@ -144,6 +147,30 @@ impl Tunnels {
         self.exchange(&node, Purpose::Upgrade, command).await
     }
 
+    /// Has a holder send a blob over a peer stream. Returns once the holder has found the blob.
+    pub async fn order_blob(&self, holder: &Node, order: &BlobOrder) -> Result<(), Status> {
+        match &self.exchange(holder, Purpose::BlobOrder, frames::encode(order)).await?[..] {
+            [] => Ok(()),
+            refusal => Err(Status::not_found(abridged(&String::from_utf8_lossy(refusal)))),
+        }
+    }
+
+    /// Joins a node's call with a tunnel to its `peer`, which reads `hello` first. Returns the chunks from the peer.
+    pub async fn relay(
+        &self,
+        peer: &NodeId,
+        hello: &Hello,
+        from_caller: Streaming<Chunk>,
+    ) -> Result<Chunks, Status> {
+        let peer = self.node(peer)?;
+        let end = self.connect(&peer, Destination::Internal(Purpose::Relay), false).await?;
+
+        let from_caller = self.forward(from_caller, "the other node".into(), None);
+        // If the peer has gone already, its chunks say so.
+        let _ = end.to_node.send(chunks::split(&frames::encode(hello)).chain(from_caller).boxed());
+        Ok(self.forward(end.from_node, format!("node {}", peer.name()), end.held))
+    }
+
     async fn exchange(&self, node: &Node, purpose: Purpose, request: Vec<u8>) -> Result<Vec<u8>, Status> {
         let NodeEnd { from_node, to_node, held } =
             self.connect(node, Destination::Internal(purpose), false).await?;
@@ -238,7 +265,12 @@ impl Tunnels {
             Destination::Blob(blob) => first.blob = Some(blob.clone()),
             Destination::Internal(purpose) => first.set_purpose(purpose),
         }
-        let calls = others.iter().map(|addr| relay(self.connections.channel(addr), first.clone()).boxed());
+        let channel = |addr: &str| match to {
+            // No keepalive of a command may queue behind the data of a peer stream.
+            Destination::Internal(Purpose::Relay) => self.connections.dedicated(addr),
+            _ => self.connections.channel(addr),
+        };
+        let calls = others.iter().map(|addr| relay(channel(addr), first.clone()).boxed());
         let mut calls = FuturesUnordered::from_iter(calls);
         while let Some(answer) = calls.next().await {
             match answer {

@@ -184,6 +184,7 @@ const TABLE: &[(&str, Peers, &[Call])] = &[
     ("swarm.underlay.v1.Underlay", NODES, &[internal("Watch"), internal("Report")]),
     ("swarm.network.v1.Questions", NODES, &[internal("Watch"), internal("Answer")]),
     ("swarm.requests.v1.NodeRequests", NODES, &[internal("Watch"), internal("Accept")]),
+    ("swarm.peer.v1.Peers", NODES, &[internal("Relay"), internal("OrderBlob")]),
     ("swarm.image.v1.Images", NODES, &[internal("Find"), internal("Read"), internal("Report")]),
     ("swarm.stats.v1.Stats", NODES, &[internal("Report")]),
     ("swarm.account.v1.Accounts", NODES, &[internal("ReportExec")]),
