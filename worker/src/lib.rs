@@ -65,7 +65,7 @@ use peers::Peers;
 use task::{Instruction, LocalTasks, RunnerContext, Supervisor};
 use task_statuses::TaskStatuses;
 use tunnel_address::TunnelAddressMonitor;
-use tunnels::Tunnels;
+use tunnels::{Destinations, Tunnels};
 
 /// The folder of the local database, below the data root.
 const FOLDER: &str = "worker";
@@ -263,19 +263,23 @@ impl Worker {
             draining: self.draining.clone(),
             logs,
             peers: self.peers.clone(),
-            tunnels: Tunnels::new(
-                config.tunnel_socket.clone(),
-                config.upgrade_socket.clone(),
-                config.engine.containers.clone(),
-                config.engine.disk.clone(),
-                self.tracker.clone(),
-                self.stop_agent.clone(),
-            ),
+            tunnels: self.tunnels(config),
             tls: config.tls.clone(),
             database: self.database.clone(),
             route_reports: Default::default(),
             shutdown: self.report_shutdown.clone(),
         }
+    }
+
+    fn tunnels(&self, config: &Config) -> Tunnels {
+        let destinations = Destinations {
+            engine_socket: config.tunnel_socket.clone(),
+            upgrade_socket: config.upgrade_socket.clone(),
+            containers: config.engine.containers.clone(),
+            disk: config.engine.disk.clone(),
+            peers: self.peers.clone(),
+        };
+        Tunnels::new(destinations, self.tracker.clone(), self.stop_agent.clone())
     }
 
     /// The session's information about this node and the managers.

@@ -1,9 +1,11 @@
 //! The node's end of the tunnels that operators open through the managers. See `docs/internals/node-requests.md`.
 //!
 //! The bytes of a tunnel are copied to and from a unix socket, whose server decides what a tunnel may do. A tunnel
-//! outlives the session that has asked for it. A manager also opens tunnels that only carry a blob of an image, or a survey.
+//! outlives the session that has asked for it. Managers also open internal tunnels, each for one [`Purpose`].
 //!
 //! Invariant: a tunnel is dropped only when it has broken, or when the manager has read all that the server wrote.
+
+mod blobs;
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -12,10 +14,11 @@ use std::time::Duration;
 
 use engine::Containers;
 use engine::disk::Disk;
-use futures_util::{StreamExt, TryStreamExt as _};
+use futures_util::future::BoxFuture;
+use futures_util::{FutureExt as _, StreamExt};
 use prost::Message as _;
 use proto::requests::node_requests_client::NodeRequestsClient;
-use proto::requests::{BlobTunnel, Chunk};
+use proto::requests::{BlobTunnel, Chunk, InternalTunnel, Purpose};
 use proto::tunnel::{MAX_CHUNK_BYTES, Tunnel};
 use proto::volume::Survey;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
@@ -27,6 +30,8 @@ use tokio_util::task::TaskTracker;
 use tonic::Status;
 use tonic::transport::Channel;
 
+use crate::peers::Peers;
+
 /// Each tunnel has two file descriptors, and buffers some megabytes if it stalls.
 const MAX_TUNNELS: usize = 128;
 /// Further tunnels are accepted only to tell their clients the reason.
@@ -37,11 +42,17 @@ const OPEN_TIMEOUT: Duration = Duration::from_secs(10);
 const LINGER: Duration = Duration::from_secs(30);
 const MAX_SURVEY_BYTES: u64 = 64 << 20;
 
+/// The parts of the node at which tunnels end.
+pub(crate) struct Destinations {
+    pub engine_socket: PathBuf,
+    pub upgrade_socket: PathBuf,
+    pub containers: Containers,
+    pub disk: Option<Disk>,
+    pub peers: Peers,
+}
+
 pub(crate) struct Tunnels {
-    socket: PathBuf,
-    upgrade_socket: PathBuf,
-    containers: Containers,
-    disk: Option<Disk>,
+    destinations: Destinations,
     tunnels: Arc<Semaphore>,
     refusals: Arc<Semaphore>,
     tracker: TaskTracker,
@@ -49,36 +60,49 @@ pub(crate) struct Tunnels {
 }
 
 impl Tunnels {
-    /// The tunnels end at one of the two sockets. They run on `tracker` until `stop`.
-    pub fn new(
-        socket: PathBuf,
-        upgrade_socket: PathBuf,
-        containers: Containers,
-        disk: Option<Disk>,
-        tracker: TaskTracker,
-        stop: CancellationToken,
-    ) -> Self {
-        let (tunnels, refusals) = (Semaphore::new(MAX_TUNNELS), Semaphore::new(MAX_REFUSALS));
-        Self {
-            socket,
-            upgrade_socket,
-            containers,
-            disk,
-            tunnels: tunnels.into(),
-            refusals: refusals.into(),
-            tracker,
-            stop,
-        }
+    /// The tunnels run on `tracker` until `stop`.
+    pub fn new(destinations: Destinations, tracker: TaskTracker, stop: CancellationToken) -> Self {
+        let tunnels = Semaphore::new(MAX_TUNNELS).into();
+        let refusals = Semaphore::new(MAX_REFUSALS).into();
+        Self { destinations, tunnels, refusals, tracker, stop }
     }
 
     /// Begins to serve the tunnel that a manager has announced.
     pub fn start(&self, id: String, connection: Channel) {
-        self.connect(&self.socket, id, connection);
+        self.connect(&self.destinations.engine_socket, id, connection);
     }
 
-    /// Begins to serve a tunnel that carries a command of an upgrade.
-    pub fn start_for_upgrade(&self, id: String, connection: Channel) {
-        self.connect(&self.upgrade_socket, id, connection);
+    pub fn start_internal(&self, tunnel: InternalTunnel, connection: Channel) {
+        let Destinations { upgrade_socket, containers, disk, peers, .. } = &self.destinations;
+        let purpose = tunnel.purpose();
+        let id = tunnel.id;
+
+        match purpose {
+            Purpose::Upgrade => self.connect(upgrade_socket, id, connection),
+            Purpose::Survey => {
+                let Some(disk) = disk.clone() else { return };
+                self.spawn(
+                    "answer a manager's questions about volumes",
+                    answer_survey(disk, id, connection).boxed(),
+                );
+            }
+            Purpose::Relay => {
+                let connection = peers.relay_connection().unwrap_or(connection);
+                self.spawn("accept a relayed stream", accept_relayed(peers.clone(), id, connection).boxed());
+            }
+            Purpose::BlobOrder => {
+                let sending = blobs::send_to_peer(containers.clone(), peers.clone(), id, connection);
+                self.spawn("send a part of an image to another node", sending.boxed());
+            }
+            // Purposes of later versions are ignored.
+            Purpose::Command | Purpose::Unspecified => {}
+        }
+    }
+
+    pub fn send_blob(&self, BlobTunnel { id, blob }: BlobTunnel, connection: Channel) {
+        let containers = self.destinations.containers.clone();
+        let sending = blobs::send_to_manager(containers, blob.unwrap_or_default(), id, connection);
+        self.spawn("send a part of an image to another node", sending.boxed());
     }
 
     fn connect(&self, socket: &Path, id: String, connection: Channel) {
@@ -89,39 +113,26 @@ impl Tunnels {
         };
         self.tracker.spawn(self.stop.clone().run_until_cancelled_owned(async move {
             if let Err(error) = serve(&id, connection, socket).await {
-                tracing::warn!(error, "cannot serve a tunnel");
+                tracing::warn!(%error, "cannot serve a tunnel");
             }
             drop(permit);
         }));
     }
 
-    /// Begins to send a blob. If the node lacks it or is busy, the manager gets no answer and asks another holder.
-    pub fn send_blob(&self, request: BlobTunnel, connection: Channel) {
-        let Ok(permit) = self.tunnels.clone().try_acquire_owned() else { return };
-        let containers = self.containers.clone();
-        self.tracker.spawn(self.stop.clone().run_until_cancelled_owned(async move {
-            if let Err(error) = send_blob(&containers, request, connection).await {
-                tracing::warn!(error, "cannot send a part of an image to another node");
-            }
-            drop(permit);
-        }));
-    }
-
-    /// Begins to answer a manager's questions about this node's data. If the node is busy, the manager asks again.
-    pub fn answer_survey(&self, id: String, connection: Channel) {
-        let Some(disk) = self.disk.clone() else { return };
+    /// If the node is busy, the manager gets no answer and asks again.
+    fn spawn(&self, action: &'static str, work: BoxFuture<'static, io::Result<()>>) {
         let Ok(permit) = self.tunnels.clone().try_acquire_owned() else { return };
         self.tracker.spawn(self.stop.clone().run_until_cancelled_owned(async move {
-            if let Err(error) = answer_survey(&disk, &id, connection).await {
-                tracing::warn!(%error, "cannot answer a manager's questions about volumes");
+            if let Err(error) = work.await {
+                tracing::warn!(%error, "cannot {action}");
             }
             drop(permit);
         }));
     }
 }
 
-async fn answer_survey(disk: &Disk, id: &str, connection: Channel) -> io::Result<()> {
-    let (mut tunnel, call_ended) = accept_in_time(id, connection).await.map_err(io::Error::other)?;
+async fn answer_survey(disk: Disk, id: String, connection: Channel) -> io::Result<()> {
+    let (mut tunnel, call_ended) = accept_in_time(&id, connection).await?;
     let mut request = Vec::new();
     (&mut tunnel).take(MAX_SURVEY_BYTES).read_to_end(&mut request).await?;
 
@@ -132,26 +143,21 @@ async fn answer_survey(disk: &Disk, id: &str, connection: Channel) -> io::Result
     Ok(())
 }
 
-async fn send_blob(containers: &Containers, request: BlobTunnel, connection: Channel) -> Result<(), String> {
-    let parts = containers.read_blob(&request.blob.unwrap_or_default()).await;
-    let mut parts = parts.map_err(|error| proto::with_causes(&error))?;
-    let (mut tunnel, call_ended) = accept_in_time(&request.id, connection).await?;
-    while let Some(part) = parts.try_next().await? {
-        tunnel.write_all(&part).await.map_err(|error| error.to_string())?;
-    }
-    tunnel.shutdown().await.map_err(|error| error.to_string())?;
-    call_ended.cancelled().await;
-    Ok(())
+/// The peer abandons its relay as soon as it has a direct connection, which is no error.
+async fn accept_relayed(peers: Peers, id: String, connection: Channel) -> io::Result<()> {
+    let Ok((tunnel, call_ended)) = accept_in_time(&id, connection).await else { return Ok(()) };
+    call_ended.run_until_cancelled(peers.accept_relayed(Box::new(tunnel))).await.unwrap_or(Ok(()))
 }
 
-async fn accept_in_time(id: &str, connection: Channel) -> Result<(Tunnel, CancellationToken), String> {
-    let accepted = timeout(OPEN_TIMEOUT, accept(id, connection)).await;
-    let accepted = accepted.map_err(|_| format!("the manager did not answer within {OPEN_TIMEOUT:?}"))?;
-    accepted.map_err(|status| identity::dial::explain(&status))
+async fn accept_in_time(id: &str, connection: Channel) -> io::Result<(Tunnel, CancellationToken)> {
+    match timeout(OPEN_TIMEOUT, accept(id, connection)).await {
+        Ok(accepted) => accepted.map_err(|status| io::Error::other(identity::dial::explain(&status))),
+        Err(_) => Err(io::Error::other(format!("the manager did not answer within {OPEN_TIMEOUT:?}"))),
+    }
 }
 
 /// Without a `socket`, the node has no room for the tunnel.
-async fn serve(id: &str, connection: Channel, socket: Option<PathBuf>) -> Result<(), String> {
+async fn serve(id: &str, connection: Channel, socket: Option<PathBuf>) -> io::Result<()> {
     let (mut tunnel, call_ended) = accept_in_time(id, connection).await?;
     let reason = match socket {
         None => format!("the node serves {MAX_TUNNELS} connections of operators already: end some of them"),
@@ -171,7 +177,7 @@ async fn serve(id: &str, connection: Channel, socket: Option<PathBuf>) -> Result
         }
     };
     let _ = timeout(OPEN_TIMEOUT, refusing).await;
-    Err(reason)
+    Err(io::Error::other(reason))
 }
 
 /// Returns the tunnel, and a token that is cancelled when the manager reads no more of it.

@@ -11,6 +11,7 @@ mod departure;
 mod directory;
 mod drain_requests;
 mod held_images;
+mod peer_blobs;
 mod registered_routes;
 mod requests;
 mod stats;
@@ -286,8 +287,8 @@ impl<'a> Session<'a> {
         // Logs, tunnels and images have a connection of their own, so that their data cannot delay a heartbeat. It opens at its
         // first use.
         let transfers = context.dial.channel(&dialed);
-        let _connected =
-            context.services.connect(Arc::new(usage::Client::new(channel.clone(), transfers.clone(), &id)));
+        let client = usage::Client::new(channel.clone(), transfers.clone(), context.peers.clone(), &id);
+        let _connected = context.services.connect(Arc::new(client));
         let networks = &context.networks;
         let messages = follow_session(&mut stream, &containers, &held_images, on_message);
         let images = held_images::keep(&context.containers, channel.clone(), held_images.subscribe()).map(Ok);

@@ -6,9 +6,9 @@ use std::convert::Infallible;
 
 use proto::network::questions_client::QuestionsClient;
 use proto::network::{Question, QuestionsRequest};
+use proto::requests::WatchRequest;
 use proto::requests::node_request::Kind;
 use proto::requests::node_requests_client::NodeRequestsClient;
-use proto::requests::{Purpose, WatchRequest};
 use proto::wire::log_broker_client::LogBrokerClient;
 use proto::wire::{ListenSubscriptionsRequest, SubscriptionMessage};
 use tokio::sync::mpsc;
@@ -58,11 +58,7 @@ impl Handlers<'_> {
                 }
             }
             Kind::Blob(request) => self.tunnels.send_blob(request, self.transfers.clone()),
-            Kind::Internal(tunnel) => match tunnel.purpose() {
-                Purpose::Survey => self.tunnels.answer_survey(tunnel.id, self.transfers.clone()),
-                Purpose::Upgrade => self.tunnels.start_for_upgrade(tunnel.id, self.transfers.clone()),
-                _ => {}
-            },
+            Kind::Internal(tunnel) => self.tunnels.start_internal(tunnel, self.transfers.clone()),
             Kind::Tunnel(id) => self.tunnels.start(id, self.transfers.clone()),
         }
     }

@@ -1,4 +1,4 @@
-//! Asks the manager of a session which volumes and images the services need, and reads the swarm's images through it.
+//! Asks the manager of a session which volumes and images the services need, and reads the swarm's images.
 
 use engine::services::{Bytes, Manager, Refusal, Usage};
 use futures_util::{StreamExt as _, TryStreamExt as _};
@@ -12,19 +12,24 @@ use proto::wire::{GetUsageRequest, ReportRemovedVolumesRequest};
 use tonic::transport::Channel;
 use tonic::{Code, Status};
 
+use super::peer_blobs::PeerBlobs;
+use crate::peers::Peers;
+
 pub(super) struct Client {
     dispatcher: DispatcherClient<Channel>,
     accounts: AccountsClient<Channel>,
     images: ImagesClient<Channel>,
+    peer_blobs: PeerBlobs,
     session_id: String,
 }
 
 impl Client {
-    pub fn new(channel: Channel, transfers: Channel, session_id: &str) -> Self {
+    pub fn new(channel: Channel, transfers: Channel, peers: Peers, session_id: &str) -> Self {
         Self {
             dispatcher: DispatcherClient::new(channel.clone()),
             accounts: AccountsClient::new(channel),
-            images: ImagesClient::new(transfers),
+            images: ImagesClient::new(transfers.clone()),
+            peer_blobs: PeerBlobs::new(transfers, peers),
             session_id: session_id.to_owned(),
         }
     }
@@ -60,6 +65,10 @@ impl Manager for Client {
     }
 
     async fn read_blob(&self, blob: Blob) -> Result<Bytes, Refusal> {
+        if let Some(bytes) = self.peer_blobs.read(&blob).await {
+            return Ok(bytes);
+        }
+
         let chunks = self.images.clone().read(blob).await.map_err(|status| Refusal {
             reason: identity::dial::explain(&status),
             may_pass: !matches!(status.code(), Code::PermissionDenied | Code::NotFound),
