@@ -39,6 +39,7 @@ mod ping;
 mod process;
 pub mod registry;
 mod rows;
+pub mod s3;
 mod shell;
 mod swarm;
 mod task;
