@@ -72,9 +72,10 @@ screenshots: ## Take screenshots of every page of the dashboard, in target/tmp/s
 SEEDS ?= 10000..15000
 
 .PHONY: sim
-sim: ## Simulate managers with thousands of seeds (SEEDS=<first>..<end>); some are part of the tests
+sim: ## Simulate managers and leases with thousands of seeds (SEEDS=<first>..<end>); some are part of the tests
 	SWARMD_SIM_SEEDS=$(SEEDS) cargo test --locked -p raft-store --lib --config profile.dev.package.raft-store.opt-level=1 \
 		--config profile.dev.package.validit.debug-assertions=true -- --exact simulation::tests::many --ignored --nocapture
+	SWARMD_SIM_SEEDS=$(SEEDS) cargo test --locked -p lease --test simulation --config profile.dev.package.lease.opt-level=2
 
 FUZZ_SECONDS ?= 30
 
