@@ -29,6 +29,7 @@ const FILES: &[&str] = &[
     "swarm/account.proto",
     "swarm/route.proto",
     "swarm/underlay.proto",
+    "swarm/lease.proto",
     "swarm/stats.proto",
     "swarm/notify.proto",
     "swarm/upgrade.proto",

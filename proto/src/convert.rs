@@ -19,6 +19,7 @@ mod health;
 mod host_certificate;
 mod job;
 mod keyring;
+mod lease;
 mod network;
 mod node;
 mod notify_target;

@@ -36,6 +36,8 @@ pub use generated::swarm::copy::v1 as copy;
 pub use generated::swarm::health::v1 as health;
 /// The images that the swarm holds.
 pub use generated::swarm::image::v1 as image;
+/// The leases that fence an automatic failover.
+pub use generated::swarm::lease::v1 as lease;
 /// The network directory.
 pub use generated::swarm::network::v1 as network;
 /// The node's own API on its unix socket.

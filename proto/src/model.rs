@@ -23,6 +23,7 @@ mod job;
 mod kernel;
 mod keyring;
 mod labels;
+mod lease;
 mod meta;
 mod name_rule;
 mod network;
@@ -76,7 +77,7 @@ pub use host_certificate::{
 pub use hosts::{Family, Hosts, Usage, number};
 pub use id::{
     BackupId, BackupScheduleId, BackupTargetId, ClusterId, ContainerId, CopyId, DashboardId, DataId, DiskId,
-    HostName, ImageDigest, IssuerId, KeyringId, NetworkId, NodeId, NotifyTargetId, OperationId,
+    HostName, ImageDigest, IssuerId, KeyringId, LeaseId, NetworkId, NodeId, NotifyTargetId, OperationId,
     PolicyLimitId, RevisionId, ServiceId, StackName, TaskId, TokenId, UpgradeId, VolumeName,
 };
 pub use image::{ImageReference, InvalidReference};
@@ -87,6 +88,7 @@ pub use kernel::{
 };
 pub use keyring::{INCARNATION_BYTES, Keyring, KeyringMember, NetworkKey, SECRET_BYTES};
 pub use labels::Labels;
+pub use lease::Lease;
 pub use meta::{Annotations, Driver, Meta};
 pub use name_rule::NameRule;
 pub use network::{

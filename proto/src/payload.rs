@@ -41,6 +41,7 @@ pub(crate) use payload;
 
 // Stored and embedded messages are listed here. `build.rs` implements the trait for requests and responses.
 payload!(crate::account::AuditEntry);
+payload!(crate::lease::SavedLease);
 payload!(crate::network::Endpoint);
 payload!(crate::network::EndpointBatch);
 payload!(crate::store::Proposal);

@@ -38,6 +38,11 @@ same!(TaskState, wire::TaskState, {
     Ready = Ready, Starting = Starting, Running = Running, Complete = Complete, Shutdown = Shutdown,
     Failed = Failed, Rejected = Rejected, Remove = Remove, Orphaned = Orphaned,
 });
+same!(lease::Cause, crate::lease::Cause, {
+    DaemonStopped = DaemonStopped, ManagersSilent = ManagersSilent, StandbySilent = StandbySilent,
+    FenceFailed = FenceFailed,
+});
+same!(lease::Verdict, crate::lease::Verdict, { Renewed = Renewed, Waived = Waived, Refused = Refused });
 same!(HealthState, health::health::State, {
     Starting = Starting, Healthy = Healthy, Unhealthy = Unhealthy,
 });

@@ -104,6 +104,7 @@ ids! {
     /// `internal`, or the URL of an ACME directory.
     IssuerId,
     KeyringId,
+    LeaseId,
     NetworkId,
     NodeId,
     NotifyTargetId,

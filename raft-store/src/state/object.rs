@@ -10,9 +10,9 @@ use std::sync::Arc;
 use proto::model::{
     Backup, BackupId, BackupSchedule, BackupScheduleId, BackupTarget, BackupTargetId, Cluster, ClusterId,
     Dashboard, DashboardId, DataId, DataObject, HostCertificate, HostName, ImageDigest, Issuer, IssuerId,
-    Keyring, KeyringId, Meta, Network, NetworkId, Node, NodeId, NotifyTarget, NotifyTargetId, OperationId,
-    PolicyLimit, PolicyLimitId, Revision, RevisionId, Service, ServiceId, Stack, StackName, SwarmImage, Task,
-    TaskId, Token, TokenId, Upgrade, UpgradeId, Volume, VolumeName, VolumeOperation,
+    Keyring, KeyringId, Lease, LeaseId, Meta, Network, NetworkId, Node, NodeId, NotifyTarget, NotifyTargetId,
+    OperationId, PolicyLimit, PolicyLimitId, Revision, RevisionId, Service, ServiceId, Stack, StackName,
+    SwarmImage, Task, TaskId, Token, TokenId, Upgrade, UpgradeId, Volume, VolumeName, VolumeOperation,
 };
 
 /// Passes the kinds of objects to the macro `$generate`: the type of the objects, the type of their ids, and the name
@@ -29,6 +29,7 @@ macro_rules! for_all_kinds {
             Keyring, KeyringId, keyrings;
             DataObject, DataId, data_objects;
             Volume, VolumeName, volumes;
+            Lease, LeaseId, leases;
             SwarmImage, ImageDigest, swarm_images;
             Revision, RevisionId, revisions;
             Stack, StackName, stacks;

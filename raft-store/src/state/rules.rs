@@ -14,7 +14,7 @@ mod stack;
 mod task;
 mod volume_operation;
 
-use proto::model::{HostCertificate, Issuer, Keyring, SwarmImage, Upgrade, Volume};
+use proto::model::{HostCertificate, Issuer, Keyring, Lease, SwarmImage, Upgrade, Volume};
 
 use super::object::{Object, for_all_kinds};
 use super::tables::Tables;
@@ -71,6 +71,8 @@ macro_rules! generate_dispatch {
 for_all_kinds!(generate_dispatch);
 
 impl Rules for Keyring {}
+
+impl Rules for Lease {}
 
 impl Rules for HostCertificate {}
 

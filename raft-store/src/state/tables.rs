@@ -39,8 +39,8 @@ use std::fmt;
 use std::sync::Arc;
 
 use proto::model::{
-    Backup, BackupSchedule, BackupTarget, Cluster, Dashboard, HostCertificate, Issuer, Keyring, Node, NodeId,
-    NotifyTarget, PolicyLimit, Service, ServiceId, Stack, Task, TaskId, Token, Upgrade,
+    Backup, BackupSchedule, BackupTarget, Cluster, Dashboard, HostCertificate, Issuer, Keyring, Lease, Node,
+    NodeId, NotifyTarget, PolicyLimit, Service, ServiceId, Stack, Task, TaskId, Token, Upgrade,
 };
 
 pub use self::addresses::Addresses;
@@ -88,6 +88,7 @@ pub struct Tables {
     data_objects: DataObjects,
     volumes: Volumes,
     volume_operations: VolumeOperations,
+    leases: Table<Lease>,
     swarm_images: SwarmImages,
     revisions: Revisions,
     stacks: Table<Stack>,
@@ -151,6 +152,10 @@ impl Tables {
 
     pub fn volume_operations(&self) -> &VolumeOperations {
         &self.volume_operations
+    }
+
+    pub fn leases(&self) -> &Table<Lease> {
+        &self.leases
     }
 
     pub fn swarm_images(&self) -> &SwarmImages {

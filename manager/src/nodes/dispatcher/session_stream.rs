@@ -83,6 +83,7 @@ fn message(tables: &Tables, session: &Session, node: &Node, managers: &Managers)
         network_bootstrap_keys: Vec::new(),
         held_images,
         can_stream_heartbeats: true,
+        leases: Vec::new(),
         root_ca: tables.cluster().map(|cluster| cluster.root_ca.cert.clone()).unwrap_or_default(),
     }
 }

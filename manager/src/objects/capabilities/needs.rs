@@ -76,6 +76,7 @@ pub(crate) fn to_manage(tables: &Tables) -> Capabilities {
         (tables.volumes().iter().any(|volume| !edit::is_plain_placement(volume)), Capability::VolumeObjects),
         (tables.count(Kind::VolumeOperation) > 0, Capability::VolumeCopies),
         (tables.volumes().iter().any(|volume| edit::uses_copies(volume)), Capability::VolumeCopies),
+        (tables.count(Kind::Lease) > 0, Capability::VolumeCopies),
         (tables.count(Kind::Stack) > 0, Capability::Stacks),
         (tables.services().iter().any(|service| service.is_stopped()), Capability::StoppedServices),
         (tables.services().one_offs().next().is_some(), Capability::OneOffTasks),

@@ -54,6 +54,7 @@ impl<'a> Check<'a> {
             // These follow from a call whose target was checked.
             Object::Task(_) | Object::Stack(_) | Object::Keyring(_) | Object::Token(_) => Ok(()),
 
+            Object::Lease(_) => self.refuse("a change to a lease"),
             Object::PolicyLimit(_) => self.refuse("a change to the limits of a policy"),
             Object::Cluster(_)
             | Object::Dashboard(_)
