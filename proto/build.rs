@@ -35,6 +35,7 @@ const FILES: &[&str] = &[
     "swarm/upgrade.proto",
     "swarm/operation.proto",
     "swarm/backup.proto",
+    "swarm/recovery.proto",
     "swarm/store.proto",
     "swarm/raft.proto",
     "swarm/node.proto",

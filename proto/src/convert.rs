@@ -25,6 +25,7 @@ mod node;
 mod notify_target;
 mod policy;
 mod port;
+mod recovery;
 mod route;
 mod scalar;
 mod service;

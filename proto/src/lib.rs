@@ -50,6 +50,8 @@ pub use generated::swarm::operation::v1 as operation;
 pub use generated::swarm::peer::v1 as peer;
 /// Replication between managers.
 pub use generated::swarm::raft::v1 as raft;
+/// Recovery from backups, and their verification.
+pub use generated::swarm::recovery::v1 as recovery;
 /// Requests of managers to nodes.
 pub use generated::swarm::requests::v1 as requests;
 /// HTTPS routes and their certificates.

@@ -33,8 +33,10 @@ mod notify_target;
 mod one_off;
 mod policy;
 mod port;
+mod recovery;
 mod registry;
 mod route;
+mod sandbox;
 mod secret;
 mod service;
 mod service_name;
@@ -111,8 +113,10 @@ pub use port::{
     Port, PortConfig, PortIndex, Protocol, PublishMode, TakenPort, address_or_subnet,
     parse_address_or_subnet,
 };
+pub use recovery::Recovery;
 pub use registry::Registry;
 pub use route::{HTTP_PORT, HTTPS_PORT, Route, Tls};
+pub use sandbox::{SandboxId, Verify};
 pub use secret::Sensitive;
 pub use service::{
     AttachmentConfig, Condition, Dependency, Endpoint, EndpointMode, FailureAction, Mode, NetworkMode,

@@ -5,7 +5,7 @@
 
 use std::fmt::{Debug, Formatter, Result};
 
-use crate::{account, backup, local, network, notify, raft, requests, route, store, volume, wire};
+use crate::{account, backup, local, network, notify, raft, recovery, requests, route, store, volume, wire};
 
 /// Replaces a secret. Its length shows whether there is one, and helps to debug the replication.
 struct Redacted(usize);
@@ -51,6 +51,7 @@ redacted! {
     backup::Target { id, meta, name, storage, secret, is_read_only, prune_failure; recovery_key }
     backup::Repository { storage, folder, name; credentials, password }
     backup::RecoveryKey { ; key }
+    recovery::UseStorageRequest { storage; credentials }
     notify::Target { id, meta, name, kind, period, delivery; url }
     notify::AddRequest { name, kind, delay, interval; url }
     local::JoinRequest { remote_addrs, listen_addr, advertise_addr, data_path_addr, availability; token }

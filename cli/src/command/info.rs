@@ -156,6 +156,7 @@ mod tests {
             subnet_size: 26,
             vxlan_port: 5000,
             is_ingress_removed: false,
+            recovery: None,
         };
         let text = settings(&cluster).join("\n");
         let json = to_value(docker_json::cluster::info(&cluster)).to_string();

@@ -58,6 +58,7 @@ pub fn create(init: Init<'_>) -> Result<Vec<Object>, Error> {
         subnet_size: init.network.subnet_size,
         vxlan_port: init.network.vxlan_port,
         is_ingress_removed: false,
+        recovery: None,
     };
     Ok(vec![cluster.into(), first_node(init.node).into()])
 }

@@ -31,6 +31,7 @@ impl TryFrom<wire::Cluster> for Cluster {
             subnet_size: narrow("subnet_size", cluster.subnet_size, "a mask length")?,
             vxlan_port: narrow("vxlan_udp_port", cluster.vxlan_udp_port, "a port")?,
             is_ingress_removed: cluster.ingress_removed,
+            recovery: cluster.recovery.map(|recovery| Box::new(recovery.into())),
         })
     }
 }
@@ -47,6 +48,7 @@ impl From<&Cluster> for wire::Cluster {
             subnet_size: cluster.subnet_size.into(),
             vxlan_udp_port: cluster.vxlan_port.into(),
             ingress_removed: cluster.is_ingress_removed,
+            recovery: cluster.recovery.as_deref().map(Into::into),
             ..Default::default()
         }
     }

@@ -55,6 +55,7 @@ fn kind_in(kind: Kind) -> Result<OperationKind, Error> {
         }),
         Kind::Backup(backup) => OperationKind::Backup(id("backup", backup)?),
         Kind::Restore(restore) => OperationKind::Restore(restore.try_into()?),
+        Kind::Verify(verify) => OperationKind::Verify(verify.try_into()?),
         Kind::Revert(revert) => OperationKind::Revert(Revert {
             copy: id("copy_id", revert.copy_id)?,
             keep: duration_or_zero("keep", revert.keep)?,
@@ -72,6 +73,7 @@ fn kind_out(kind: &OperationKind) -> Kind {
         }),
         OperationKind::Backup(backup) => Kind::Backup(backup.to_string()),
         OperationKind::Restore(restore) => Kind::Restore(restore.into()),
+        OperationKind::Verify(verify) => Kind::Verify(verify.into()),
         OperationKind::Revert(revert) => {
             Kind::Revert(wire::Revert { copy_id: revert.copy.to_string(), keep: duration_out(revert.keep) })
         }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use ipnet::IpNet;
 
-use super::{AcmeConfig, Annotations, ClusterId, Driver, Meta, Sensitive};
+use super::{AcmeConfig, Annotations, ClusterId, Driver, Meta, Recovery, Sensitive};
 
 #[derive(Clone, Debug, PartialEq)]
 pub struct Cluster {
@@ -22,6 +22,8 @@ pub struct Cluster {
     pub vxlan_port: u16,
     /// An operator has removed an ingress network, so none is created unasked.
     pub is_ingress_removed: bool,
+    /// Present while the swarm is recovered from its backups.
+    pub recovery: Option<Box<Recovery>>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq)]

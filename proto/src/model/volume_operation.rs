@@ -3,7 +3,7 @@
 use std::fmt;
 use std::time::{Duration, SystemTime};
 
-use super::{BackupId, CopyId, Meta, NodeId, OperationId, Restore, StackName, VolumeName};
+use super::{BackupId, CopyId, Meta, NodeId, OperationId, Restore, StackName, Verify, VolumeName};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct VolumeOperation {
@@ -30,6 +30,7 @@ pub enum OperationKind {
     /// Saves one group of this backup.
     Backup(BackupId),
     Restore(Restore),
+    Verify(Verify),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -82,6 +83,7 @@ impl OperationKind {
             Self::Revert(_) => "revert",
             Self::Backup(_) => "backup",
             Self::Restore(_) => "restore",
+            Self::Verify(_) => "verification",
         }
     }
 }

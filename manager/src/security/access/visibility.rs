@@ -63,7 +63,7 @@ visibility! {
     }
 
     Cluster {
-        visible: id, meta, default_address_pool, subnet_size, vxlan_udp_port, ingress_removed;
+        visible: id, meta, default_address_pool, subnet_size, vxlan_udp_port, ingress_removed, recovery;
         hidden: spec by Hide::hide, root_ca by Hide::hide, network_bootstrap_keys by remove,
             unlock_keys by remove;
     }

@@ -16,7 +16,8 @@ prop_compose! {
         (vxlan_port, is_ingress_removed) in any::<(u16, bool)>(),
     ) -> Cluster {
         let unlock_key = unlock_key.map(Sensitive::new);
-        Cluster { id, meta, spec, root_ca, unlock_key, default_address_pools, subnet_size, vxlan_port, is_ingress_removed }
+        Cluster { id, meta, spec, root_ca, unlock_key, default_address_pools, subnet_size, vxlan_port, is_ingress_removed,
+            recovery: None }
     }
 }
 

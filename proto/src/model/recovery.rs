@@ -1,0 +1,23 @@
+//! The recovery of a swarm from its backups. See `docs/internals/recovery.md`.
+
+use std::collections::BTreeMap;
+
+use super::{Cluster, NodeId};
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Recovery {
+    /// The name of the backup target.
+    pub target: String,
+    /// The nodes of the snapshot, each with the node that has taken its place.
+    pub former_nodes: BTreeMap<NodeId, Option<NodeId>>,
+    /// No task is assigned until the machines and the images are there.
+    pub holds_all_tasks: bool,
+    /// The original swarm still runs. A rehearsal never ends.
+    pub is_rehearsal: bool,
+}
+
+impl Cluster {
+    pub fn is_rehearsal(&self) -> bool {
+        self.recovery.as_ref().is_some_and(|recovery| recovery.is_rehearsal)
+    }
+}
