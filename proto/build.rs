@@ -25,6 +25,7 @@ const FILES: &[&str] = &[
     "swarm/volume.proto",
     "swarm/copy_types.proto",
     "swarm/copy.proto",
+    "swarm/standby.proto",
     "swarm/stack.proto",
     "swarm/account.proto",
     "swarm/route.proto",

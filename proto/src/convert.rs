@@ -31,6 +31,8 @@ mod scalar;
 mod service;
 mod spec;
 mod stack;
+mod stack_data;
+mod standby;
 mod swarm_image;
 mod task;
 mod upgrade;

@@ -58,6 +58,8 @@ pub use generated::swarm::requests::v1 as requests;
 pub use generated::swarm::route::v1 as route;
 /// Stacks, within the SwarmKit protocol.
 pub use generated::swarm::stack::v1 as stack;
+/// Standbys, and the settings of volumes.
+pub use generated::swarm::standby::v1 as standby;
 /// Measured resources, and summaries of the swarm.
 pub use generated::swarm::stats::v1 as stats;
 /// Log entries and snapshots.

@@ -43,6 +43,8 @@ mod service_name;
 mod side_copy;
 mod signal;
 mod stack;
+mod stack_data;
+mod standby;
 mod state;
 mod swarm_image;
 mod task;
@@ -130,6 +132,8 @@ pub use stack::{
     Effect, Failure, Obsolete, PROJECT_FILES_LABEL, Revision, RevisionStatus, Rollout, RolloutState,
     STACK_IMAGE_LABEL, STACK_LABEL, Stack, StackService, StackSpec, Step, StepState,
 };
+pub use stack_data::{Checkpoint, DataStep, DataStepKind, StorageSpec};
+pub use standby::{Failover, Standby, StandbyPolicy, VolumeSettings};
 pub use state::TaskState;
 pub use swarm_image::{Holder, SwarmImage};
 pub use task::{ContainerStatus, Slot, Task, TaskStatus};

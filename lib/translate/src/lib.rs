@@ -110,6 +110,7 @@ pub fn translate(
         spec: Some(stack::StackSpec {
             services: services.values().map(Into::into).collect(),
             networks: networks.iter().map(Into::into).collect(),
+            storage: None,
         }),
         secrets: of_kind(DataKind::Secret).map(Into::into).collect(),
         configs: of_kind(DataKind::Config).map(Into::into).collect(),

@@ -58,7 +58,7 @@ pub(super) async fn examine(
         name, spec, secrets, configs, dry_run, found_volumes, folders, client_node_id, creatable_paths,
         inactive_services, inactive_resources,
         // These are the caller's.
-        prune: _, atomic: _, project: _,
+        prune: _, atomic: _, checkpoint: _, project: _,
     } = request;
     validate::stack_name(&name)?;
     let spec = validate::stack_spec(&name, spec.unwrap_or_default())?;

@@ -32,6 +32,7 @@ pub(super) fn take_over(tx: &mut Transaction, name: &str, members: &Members) -> 
         let spec = StackSpec {
             services: members.services.iter().map(|service| by_names(tx, service)).collect(),
             networks: members.networks.iter().map(|network| network.spec.clone()).collect(),
+            ..StackSpec::default()
         };
         let data = members.data.iter().map(|version| version.id.clone()).collect();
         add(tx, &mut stack, spec, data, "taken over".into());
@@ -93,7 +94,7 @@ pub(super) fn add(
     let number = stack.revision() + 1;
     let state = RolloutState::Deploying;
     tx.create(Revision { id: stack.revision_id(number), meta: Meta::default(), spec, data });
-    stack.history.push(RevisionStatus { number, created_at: tx.now(), state, description });
+    stack.history.push(RevisionStatus { number, created_at: tx.now(), state, description, checkpoint: None });
 
     if stack.history.len() > MAX_REVISIONS {
         let is_needed = stack.deployed_revisions().next() == Some(stack.history[0].number);

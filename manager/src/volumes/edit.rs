@@ -21,7 +21,10 @@ pub(crate) fn is_plain_placement(volume: &Volume) -> bool {
 }
 
 pub(crate) fn uses_copies(volume: &Volume) -> bool {
-    !volume.side_copies.is_empty() || volume.is_pinned || volume.copy_settings != CopySettings::default()
+    !volume.side_copies.is_empty()
+        || volume.is_pinned
+        || volume.standby.is_some()
+        || volume.copy_settings != CopySettings::default()
 }
 
 /// Writes nothing if the store has the same.

@@ -26,7 +26,7 @@ fn shop(edit: Edit) -> StackSpec {
     edit(&mut spec);
 
     let db = StackService { spec, has_default_restart: false, restarts_with: Vec::new() };
-    StackSpec { services: vec![db], networks: Vec::new() }
+    StackSpec { services: vec![db], ..StackSpec::default() }
 }
 
 async fn outcome(world: &World, request: impl Fn(&mut Transaction) -> Outcome + Sync) -> Outcome {

@@ -32,7 +32,7 @@ fn shop() -> StackSpec {
     web.spec.dependencies.push(dependency);
     web.restarts_with.push("shop_db".into());
 
-    StackSpec { services: vec![agent, member("db", 1), web], networks: Vec::new() }
+    StackSpec { services: vec![agent, member("db", 1), web], ..StackSpec::default() }
 }
 
 async fn deployed(spec: &StackSpec) -> World {

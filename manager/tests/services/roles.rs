@@ -105,7 +105,7 @@ fn project(specs: &[&ServiceSpec]) -> stack::DeployStackRequest {
         specs.iter().map(|&spec| stack::StackService { spec: Some(spec.into()), ..Default::default() });
     stack::DeployStackRequest {
         name: specs[0].annotations.stack().unwrap().into(),
-        spec: Some(stack::StackSpec { services: services.collect(), networks: vec![] }),
+        spec: Some(stack::StackSpec { services: services.collect(), ..Default::default() }),
         ..Default::default()
     }
 }

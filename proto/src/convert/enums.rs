@@ -2,10 +2,10 @@
 
 use super::Error;
 use crate::model::{
-    AccessRole, AppArmorMode, Availability, Condition, Consistency, CopyPurpose, Effect, EndpointMode,
-    FailureAction, HealthState, IssuanceState, JobState, Membership, Missed, NodeState, OperationState,
-    Overlap, Propagation, Protocol, PublishMode, Reachability, Relabel, RestartCondition, Role, RolloutState,
-    ScaleMetric, SeccompMode, StepState, TaskState, TokenKind, UpdateOrder, UpdateState,
+    AccessRole, AppArmorMode, Availability, Condition, Consistency, CopyPurpose, DataStepKind, Effect,
+    EndpointMode, FailureAction, HealthState, IssuanceState, JobState, Membership, Missed, NodeState,
+    OperationState, Overlap, Propagation, Protocol, PublishMode, Reachability, Relabel, RestartCondition,
+    Role, RolloutState, ScaleMetric, SeccompMode, StepState, TaskState, TokenKind, UpdateOrder, UpdateState,
 };
 use crate::{account, health, operation, stack, wire};
 
@@ -94,6 +94,9 @@ same!(Protocol, wire::port_config::Protocol, { Tcp = Tcp, Udp = Udp, Sctp = Sctp
 same!(PublishMode, wire::port_config::PublishMode, { Ingress = Ingress, Host = Host });
 same!(Condition, wire::dependency::Condition, { Started = Started, Healthy = Healthy, Completed = Completed });
 same!(Effect, stack::Effect, { Keep = Keep, Create = Create, Update = Update, Remove = Remove });
+same!(DataStepKind, stack::data_step::Kind, {
+    Checkpoint = Checkpoint, Revert = Revert, PartialRevert = PartialRevert,
+});
 same!(RolloutState, stack::rollout::State, {
     Deploying = Deploying, Deployed = Deployed, Failed = Failed, Removing = Removing,
 });

@@ -45,6 +45,7 @@ impl TryFrom<wire::StackSpec> for StackSpec {
         Ok(Self {
             services: each("services", spec.services, service)?,
             networks: each("networks", spec.networks, TryInto::try_into)?,
+            storage: spec.storage.unwrap_or_default().try_into()?,
         })
     }
 }
@@ -54,6 +55,7 @@ impl From<&StackSpec> for wire::StackSpec {
         Self {
             services: spec.services.iter().map(Into::into).collect(),
             networks: spec.networks.iter().map(Into::into).collect(),
+            storage: spec.storage.to_wire(),
         }
     }
 }
@@ -78,6 +80,7 @@ impl TryFrom<wire::Stack> for Stack {
                 created_at: time("created_at", status.created_at)?,
                 state: enum_in::<wire::rollout::State, _>("state", status.state)?,
                 description: status.description,
+                checkpoint: status.checkpoint.map(TryInto::try_into).transpose().within("checkpoint")?,
             })
         };
         let policy =
@@ -104,6 +107,7 @@ impl From<&Stack> for wire::Stack {
             created_at: time_out(status.created_at),
             state: wire::rollout::State::from(status.state).into(),
             description: status.description.clone(),
+            checkpoint: status.checkpoint.as_ref().map(Into::into),
         };
         Self {
             name: stack.id.to_string(),
@@ -133,6 +137,7 @@ impl TryFrom<wire::Rollout> for Rollout {
             grant: rollout.grant.map(TryInto::try_into).transpose().within("grant")?,
             fallback: rollout.fallback,
             cause: rollout.cause.map(Into::into),
+            data_step: rollout.data_step.map(TryInto::try_into).transpose().within("data_step")?,
             steps: steps.collect::<Result<_, Error>>()?,
             displaced: ids_in(rollout.displaced_service_ids),
             obsolete: Obsolete {
@@ -155,6 +160,7 @@ impl From<&Rollout> for wire::Rollout {
             grant: rollout.grant.as_ref().map(Into::into),
             fallback: rollout.fallback,
             cause: rollout.cause.as_ref().map(Into::into),
+            data_step: rollout.data_step.as_ref().map(Into::into),
             steps: rollout.steps.iter().map(|(name, step)| (name.clone(), step.into())).collect(),
             displaced_service_ids: ids_out(&rollout.displaced),
             obsolete_service_ids: ids_out(&rollout.obsolete.services),

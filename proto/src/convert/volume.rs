@@ -3,7 +3,7 @@
 use super::Error;
 use super::enums::enum_in;
 use super::scalar::{
-    duration, duration_out, each, id, meta_in, meta_out, optional_id, required, time_in, time_out,
+    boxed, duration, duration_out, each, id, meta_in, meta_out, optional_id, required, time_in, time_out,
 };
 use crate::model::{
     CopyOptions, CopySettings, KeptData, SideCopy, Slot, SlotMount, Volume, VolumeCopy, VolumeKind,
@@ -40,6 +40,7 @@ impl TryFrom<wire::VolumePlacement> for Volume {
             },
             hold: optional_id(volume.hold),
             is_pinned: volume.is_pinned,
+            standby: boxed("standby", volume.standby)?,
         })
     }
 }
@@ -79,6 +80,7 @@ impl From<&Volume> for wire::VolumePlacement {
             bytes_per_second: settings.bytes_per_second,
             hold: volume.hold.as_ref().map(ToString::to_string).unwrap_or_default(),
             is_pinned: volume.is_pinned,
+            standby: volume.standby.as_deref().map(Into::into),
         }
     }
 }

@@ -60,6 +60,11 @@ fn kind_in(kind: Kind) -> Result<OperationKind, Error> {
             copy: id("copy_id", revert.copy_id)?,
             keep: duration_or_zero("keep", revert.keep)?,
         }),
+        Kind::Promotion(standby) => OperationKind::Promotion(id("promotion", standby)?),
+        Kind::Refresh(standby) => OperationKind::Refresh(id("refresh", standby)?),
+        Kind::Checkpoint(keep) => {
+            OperationKind::Checkpoint { keep: duration_or_zero("checkpoint", Some(keep))? }
+        }
     })
 }
 
@@ -77,5 +82,8 @@ fn kind_out(kind: &OperationKind) -> Kind {
         OperationKind::Revert(revert) => {
             Kind::Revert(wire::Revert { copy_id: revert.copy.to_string(), keep: duration_out(revert.keep) })
         }
+        OperationKind::Promotion(standby) => Kind::Promotion(standby.to_string()),
+        OperationKind::Refresh(standby) => Kind::Refresh(standby.to_string()),
+        OperationKind::Checkpoint { keep } => Kind::Checkpoint(duration_out(*keep).unwrap_or_default()),
     }
 }

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::time::SystemTime;
 
 use super::{
-    DataId, DefaultPolicy, Grant, Meta, NetworkId, NetworkSpec, RevisionId, ServiceId, ServiceSpec,
-    StackName, TaskId,
+    Checkpoint, DataId, DataStep, DefaultPolicy, Grant, Meta, NetworkId, NetworkSpec, RevisionId, ServiceId,
+    ServiceSpec, StackName, StorageSpec, TaskId,
 };
 
 /// The label with the name of the stack that an object belongs to, as in Docker.
@@ -22,6 +22,7 @@ pub struct StackSpec {
     /// In a revision, each service comes after its dependencies.
     pub services: Vec<StackService>,
     pub networks: Vec<NetworkSpec>,
+    pub storage: StorageSpec,
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -70,6 +71,10 @@ impl Stack {
         format!("{}/{number}", self.id).into()
     }
 
+    pub fn checkpoint(&self, revision: u64) -> Option<&Checkpoint> {
+        self.history.iter().find(|status| status.number == revision)?.checkpoint.as_ref()
+    }
+
     /// The revisions that were deployed successfully, the newest first.
     pub fn deployed_revisions(&self) -> impl Iterator<Item = u64> {
         let deployed = self.history.iter().rev().filter(|status| status.state == RolloutState::Deployed);
@@ -84,6 +89,7 @@ pub struct RevisionStatus {
     /// The state of its last rollout.
     pub state: RolloutState,
     pub description: String,
+    pub checkpoint: Option<Checkpoint>,
 }
 
 /// The last deploy, rollback or removal of a stack.
@@ -99,6 +105,8 @@ pub struct Rollout {
     pub fallback: Option<u64>,
     /// The failure of the rollout before, which has started this one.
     pub cause: Option<Failure>,
+    /// `None` once it has succeeded.
+    pub data_step: Option<DataStep>,
     /// By the name of the service.
     pub steps: BTreeMap<String, Step>,
     /// Services that were removed first. New services wait until their tasks have ended.
@@ -118,6 +126,7 @@ impl Rollout {
             grant: None,
             fallback: None,
             cause: None,
+            data_step: None,
             steps: BTreeMap::new(),
             displaced: Vec::new(),
             obsolete: Obsolete::default(),
@@ -127,6 +136,10 @@ impl Rollout {
 
     pub const fn is_in_progress(&self) -> bool {
         matches!(self.state, RolloutState::Deploying | RolloutState::Removing)
+    }
+
+    pub fn data_failure(&self) -> Option<&str> {
+        self.data_step.as_ref()?.failure.as_deref()
     }
 
     pub fn failures(&self) -> impl Iterator<Item = &Failure> {

@@ -3,8 +3,9 @@
 use std::path::{Path, PathBuf};
 
 use super::{
-    ContainerSpec, CopyId, CopySettings, DataTarget, DiskId, Driver, FILES_IMAGE_LABEL, Meta, Node, NodeId,
-    NodeState, OperationId, SideCopy, Slot, StackName, Task, TaskStatus, VolumeName,
+    ContainerSpec, CopyId, CopyPurpose, CopySettings, DataTarget, DiskId, Driver, FILES_IMAGE_LABEL, Meta,
+    Node, NodeId, NodeState, OperationId, SideCopy, Slot, StackName, StandbyPolicy, Task, TaskStatus,
+    VolumeName,
 };
 
 /// The engine label with the identity of a node's disk.
@@ -35,6 +36,8 @@ pub struct Volume {
     pub hold: Option<OperationId>,
     /// All replicas that mount it by name follow it, even outside of its stack.
     pub is_pinned: bool,
+    /// It covers the volume's whole group.
+    pub standby: Option<Box<StandbyPolicy>>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -95,6 +98,7 @@ impl Volume {
             copy_settings: CopySettings::default(),
             hold: None,
             is_pinned: false,
+            standby: None,
         }
     }
 
@@ -127,6 +131,12 @@ impl Volume {
 
     pub fn side_copy(&self, id: &CopyId) -> Option<&SideCopy> {
         self.side_copies.iter().find(|copy| copy.id == *id)
+    }
+
+    /// Returns whether the volume asks for a standby, or is in the standby of its group.
+    pub fn has_standby(&self) -> bool {
+        let is_standby = |copy: &SideCopy| copy.purpose == CopyPurpose::Standby && copy.expires_at.is_none();
+        self.standby.is_some() || self.side_copies.iter().any(is_standby)
     }
 
     pub fn is_owned_by(&self, stack: &str) -> bool {

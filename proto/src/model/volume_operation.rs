@@ -31,6 +31,13 @@ pub enum OperationKind {
     Backup(BackupId),
     Restore(Restore),
     Verify(Verify),
+    /// Makes a standby current without the help of the node that has the data.
+    Promotion(CopyId),
+    /// Refreshes a standby whose tasks must stop for that.
+    Refresh(CopyId),
+    Checkpoint {
+        keep: Duration,
+    },
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -84,6 +91,9 @@ impl OperationKind {
             Self::Backup(_) => "backup",
             Self::Restore(_) => "restore",
             Self::Verify(_) => "verification",
+            Self::Promotion(_) => "promotion",
+            Self::Refresh(_) => "refresh",
+            Self::Checkpoint { .. } => "checkpoint",
         }
     }
 }

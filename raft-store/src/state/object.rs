@@ -9,10 +9,11 @@ use std::sync::Arc;
 
 use proto::model::{
     Backup, BackupId, BackupSchedule, BackupScheduleId, BackupTarget, BackupTargetId, Cluster, ClusterId,
-    Dashboard, DashboardId, DataId, DataObject, HostCertificate, HostName, ImageDigest, Issuer, IssuerId,
-    Keyring, KeyringId, Lease, LeaseId, Meta, Network, NetworkId, Node, NodeId, NotifyTarget, NotifyTargetId,
-    OperationId, PolicyLimit, PolicyLimitId, Revision, RevisionId, Service, ServiceId, Stack, StackName,
-    SwarmImage, Task, TaskId, Token, TokenId, Upgrade, UpgradeId, Volume, VolumeName, VolumeOperation,
+    CopyId, Dashboard, DashboardId, DataId, DataObject, HostCertificate, HostName, ImageDigest, Issuer,
+    IssuerId, Keyring, KeyringId, Lease, LeaseId, Meta, Network, NetworkId, Node, NodeId, NotifyTarget,
+    NotifyTargetId, OperationId, PolicyLimit, PolicyLimitId, Revision, RevisionId, Service, ServiceId, Stack,
+    StackName, Standby, SwarmImage, Task, TaskId, Token, TokenId, Upgrade, UpgradeId, Volume, VolumeName,
+    VolumeOperation,
 };
 
 /// Passes the kinds of objects to the macro `$generate`: the type of the objects, the type of their ids, and the name
@@ -43,6 +44,7 @@ macro_rules! for_all_kinds {
             NotifyTarget, NotifyTargetId, notify_targets;
             Upgrade, UpgradeId, upgrades;
             VolumeOperation, OperationId, volume_operations;
+            Standby, CopyId, standbys;
             BackupTarget, BackupTargetId, backup_targets;
             BackupSchedule, BackupScheduleId, backup_schedules;
             Backup, BackupId, backups;
@@ -156,6 +158,10 @@ impl Object {
 
     pub fn as_data_object(&self) -> Option<&Arc<DataObject>> {
         if let Self::DataObject(object) = self { Some(object) } else { None }
+    }
+
+    pub fn as_standby(&self) -> Option<&Arc<Standby>> {
+        if let Self::Standby(standby) = self { Some(standby) } else { None }
     }
 
     pub fn as_volume(&self) -> Option<&Arc<Volume>> {

@@ -14,7 +14,7 @@ mod stack;
 mod task;
 mod volume_operation;
 
-use proto::model::{HostCertificate, Issuer, Keyring, Lease, SwarmImage, Upgrade, Volume};
+use proto::model::{HostCertificate, Issuer, Keyring, Lease, Standby, SwarmImage, Upgrade, Volume};
 
 use super::object::{Object, for_all_kinds};
 use super::tables::Tables;
@@ -85,6 +85,8 @@ impl Rules for Upgrade {
 impl Rules for Issuer {}
 
 impl Rules for Volume {}
+
+impl Rules for Standby {}
 
 impl Rules for SwarmImage {
     fn limit(&self, _tables: &Tables) -> usize {

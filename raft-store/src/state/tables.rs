@@ -40,7 +40,7 @@ use std::sync::Arc;
 
 use proto::model::{
     Backup, BackupSchedule, BackupTarget, Cluster, Dashboard, HostCertificate, Issuer, Keyring, Lease, Node,
-    NodeId, NotifyTarget, PolicyLimit, Service, ServiceId, Stack, Task, TaskId, Token, Upgrade,
+    NodeId, NotifyTarget, PolicyLimit, Service, ServiceId, Stack, Standby, Task, TaskId, Token, Upgrade,
 };
 
 pub use self::addresses::Addresses;
@@ -88,6 +88,7 @@ pub struct Tables {
     data_objects: DataObjects,
     volumes: Volumes,
     volume_operations: VolumeOperations,
+    standbys: Table<Standby>,
     leases: Table<Lease>,
     swarm_images: SwarmImages,
     revisions: Revisions,
@@ -156,6 +157,10 @@ impl Tables {
 
     pub fn leases(&self) -> &Table<Lease> {
         &self.leases
+    }
+
+    pub fn standbys(&self) -> &Table<Standby> {
+        &self.standbys
     }
 
     pub fn swarm_images(&self) -> &SwarmImages {

@@ -35,7 +35,7 @@ impl History {
         let name = selection::stack_or_project(self.stack)?;
         let stack = members::with_history(&client.for_reads(self.read_options), &name).await?;
 
-        let row = |RevisionStatus { number, created_at, state, description }: &RevisionStatus| {
+        let row = |RevisionStatus { number, created_at, state, description, .. }: &RevisionStatus| {
             let status = match state {
                 RolloutState::Deploying if *number == stack.revision() => "Deploying",
                 RolloutState::Deploying | RolloutState::Removing => "Interrupted",

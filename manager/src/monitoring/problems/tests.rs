@@ -425,8 +425,13 @@ fn a_failed_deploy_of_a_revision_that_has_run_before_is_left_to_its_services() {
     };
 
     for (state, is_listed) in [(RolloutState::Failed, true), (RolloutState::Deployed, false)] {
-        stack.history =
-            vec![RevisionStatus { number: 2, state, description: "deploy".into(), created_at: now }];
+        stack.history = vec![RevisionStatus {
+            number: 2,
+            state,
+            description: "deploy".into(),
+            created_at: now,
+            checkpoint: None,
+        }];
         assert_eq!(stacks::judge_rollout(&Tables::default(), &stack, now).is_some(), is_listed);
     }
 }

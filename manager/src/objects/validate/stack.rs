@@ -36,7 +36,8 @@ pub fn spec(stack: &str, spec: stack::StackSpec) -> Result<StackSpec, Error> {
         networks.push(spec);
     }
     networks.sort_by(|a, b| a.annotations.name.cmp(&b.annotations.name));
-    Ok(StackSpec { services: in_start_order(services)?, networks })
+    let storage = spec.storage.unwrap_or_default().try_into()?;
+    Ok(StackSpec { services: in_start_order(services)?, networks, storage })
 }
 
 /// Gives each secret and config the label of the stack.

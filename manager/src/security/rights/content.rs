@@ -55,6 +55,7 @@ impl<'a> Check<'a> {
             Object::Task(_) | Object::Stack(_) | Object::Keyring(_) | Object::Token(_) => Ok(()),
 
             Object::Lease(_) => self.refuse("a change to a lease"),
+            Object::Standby(_) => self.refuse("a change to a standby"),
             Object::PolicyLimit(_) => self.refuse("a change to the limits of a policy"),
             Object::Cluster(_)
             | Object::Dashboard(_)

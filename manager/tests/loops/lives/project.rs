@@ -86,7 +86,7 @@ impl Project {
         }
 
         let backup = self.has_backup.then(|| self.service("shop_backup", true));
-        StackSpec { services: backup.into_iter().chain([db]).collect(), networks: Vec::new() }
+        StackSpec { services: backup.into_iter().chain([db]).collect(), ..StackSpec::default() }
     }
 
     fn service(&self, name: &str, read_only: bool) -> StackService {

@@ -68,6 +68,16 @@ prop_compose! {
 }
 
 prop_compose! {
+    fn standby_policy()(
+        (count, nodes) in (1..=StandbyPolicy::MAX_COUNT, few(text())),
+        max_age in proptest::option::of(duration()),
+    ) -> StandbyPolicy {
+        let failover = max_age.map(|max_age| Failover { max_age, lease: Failover::DEFAULT_LEASE });
+        StandbyPolicy { count, nodes, failover, ..StandbyPolicy::default() }
+    }
+}
+
+prop_compose! {
     pub fn volume()(
         (id, meta, owner) in (id(), meta(), proptest::option::of(id())),
         kind in volume_kind(),
@@ -77,9 +87,11 @@ prop_compose! {
         epoch in any::<u64>(),
         (side_copies, copy_settings) in (few(side_copy()), copy_settings()),
         (hold, is_pinned) in (proptest::option::of(id()), any::<bool>()),
+        standby in proptest::option::of(standby_policy().prop_map(Box::new)),
     ) -> Volume {
         Volume {
             id, meta, owner, kind, driver, current, former, epoch, side_copies, copy_settings, hold, is_pinned,
+            standby,
         }
     }
 }

@@ -16,8 +16,10 @@ prop_compose! {
         (id, meta, data) in (id(), meta(), few(id())),
         services in few(service().boxed()),
         networks in few(network().prop_map(|network| network.spec).boxed()),
+        takes_checkpoints in any::<bool>(),
     ) -> Revision {
-        Revision { id, meta, spec: StackSpec { services, networks }, data }
+        let storage = StorageSpec { takes_checkpoints, ..StorageSpec::default() };
+        Revision { id, meta, spec: StackSpec { services, networks, storage }, data }
     }
 }
 
@@ -40,8 +42,9 @@ prop_compose! {
     fn status()(
         (number, created_at, description) in (any::<u64>(), time(), text()),
         state in value::<wire::rollout::State, _>(),
+        checkpoint in option::of(checkpoint()),
     ) -> RevisionStatus {
-        RevisionStatus { number, created_at, state, description }
+        RevisionStatus { number, created_at, state, description, checkpoint }
     }
 }
 
@@ -51,11 +54,15 @@ prop_compose! {
         state in value::<wire::rollout::State, _>(),
         (started_at, cause, warnings) in (time(), option::of(failure()), few(text())),
         grant in option::of(grant()),
+        data_step in option::of(data_step()),
         steps in btree_map(text(), step(), 0..3),
         (displaced, services, networks, data) in (few(id()), few(id()), few(id()), few(id())),
     ) -> Rollout {
         let obsolete = Obsolete { services, networks, data };
-        Rollout { number, state, started_at, is_rollback, grant, fallback, cause, steps, displaced, obsolete, warnings }
+        Rollout {
+            number, state, started_at, is_rollback, grant, fallback, cause, data_step, steps, displaced,
+            obsolete, warnings,
+        }
     }
 }
 
@@ -73,5 +80,20 @@ prop_compose! {
 prop_compose! {
     fn failure()(service in text(), reason in text(), task in option::of(id())) -> Failure {
         Failure { service, reason, task }
+    }
+}
+
+prop_compose! {
+    fn checkpoint()(copies in few(id()), taken_at in time(), expires_at in time()) -> Checkpoint {
+        Checkpoint { copies, taken_at, expires_at }
+    }
+}
+
+prop_compose! {
+    fn data_step()(
+        kind in value::<wire::data_step::Kind, _>(),
+        (revision, operations, failure) in (any::<u64>(), few(id()), option::of(id())),
+    ) -> DataStep {
+        DataStep { kind, revision, operations, failure }
     }
 }

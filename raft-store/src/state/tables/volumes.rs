@@ -18,6 +18,7 @@ pub struct Volumes {
     /// By the nodes of all their copies.
     by_node: Index<NodeId, VolumeName>,
     with_side_copies: OrdSet<VolumeName>,
+    with_standby_policy: OrdSet<VolumeName>,
 }
 
 impl Deref for Volumes {
@@ -72,6 +73,10 @@ impl Volumes {
         self.with_side_copies.iter().filter_map(|name| self.get(name))
     }
 
+    pub fn with_standby_policy(&self) -> impl Iterator<Item = &Arc<Volume>> {
+        self.with_standby_policy.iter().filter_map(|name| self.get(name))
+    }
+
     pub(super) fn insert(&mut self, volume: Arc<Volume>) {
         self.add_to_indexes(&volume);
         self.table.insert(volume);
@@ -93,6 +98,9 @@ impl Volumes {
         for copy in volume.copies() {
             self.by_node.insert(&copy.node, volume.id.clone());
         }
+        if volume.standby.is_some() {
+            self.with_standby_policy.insert(volume.id.clone());
+        }
         if !volume.side_copies.is_empty() {
             self.with_side_copies.insert(volume.id.clone());
         }
@@ -109,5 +117,6 @@ impl Volumes {
             self.by_node.remove(&copy.node, &volume.id);
         }
         self.with_side_copies.remove(&volume.id);
+        self.with_standby_policy.remove(&volume.id);
     }
 }
