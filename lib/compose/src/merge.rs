@@ -15,15 +15,18 @@ use crate::schema::{Key, Merge, Type, Unique};
 pub const SECTION: &str = "x-swarmd";
 
 /// The keys of [`SECTION`] under which a single value stands for a list.
-const SECTION_LISTS: [&str; 8] = [
+const SECTION_LISTS: [&str; 11] = [
+    "after-copy",
     "allow",
     "allow-egress",
     "allow-from",
+    "before-copy",
     "devices",
     "pinned-configs",
     "pinned-secrets",
     "routes",
     "scale-on",
+    "standby-node",
 ];
 
 pub(crate) fn merge(earlier: &mut Node, later: Node, kind: Type) {

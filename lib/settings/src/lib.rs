@@ -10,11 +10,15 @@
 //! assert!(labels.is_empty());
 //! ```
 
+pub mod backup;
 pub mod labels;
 pub mod service;
 mod setting;
+mod values;
+pub mod volume;
 mod words;
 
 pub use service::ServiceSettings;
 pub use setting::{Error, Setting, Shape};
+pub use values::positive_duration;
 pub use words::{SWITCH, Words};

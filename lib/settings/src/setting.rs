@@ -46,7 +46,19 @@ impl<T> Setting<T> {
 }
 
 impl Error {
+    pub(crate) fn new(name: &'static str, reason: impl Into<String>) -> Self {
+        Self { name, reason: reason.into() }
+    }
+
     pub fn label(&self) -> String {
         format!("{PREFIX}{}", self.name)
+    }
+}
+
+/// Refuses the first of these settings that is set.
+pub(crate) fn refuse_any(settings: &[(&'static str, bool)], reason: &str) -> Result<(), Error> {
+    match settings.iter().find(|(_, is_set)| *is_set) {
+        Some((name, _)) => Err(Error::new(name, reason)),
+        None => Ok(()),
     }
 }

@@ -12,18 +12,21 @@ use std::collections::{BTreeMap, BTreeSet};
 pub use compose::SECTION;
 use compose::{Diagnostic, Extension, Node, Project};
 use ipnet::IpNet;
-use proto::model::{AFFINITY_LABEL, MULTICAST, POLICY_OPTION, Route, parse_address_or_subnet};
+use proto::model::{
+    AFFINITY_LABEL, BackupScheduleSpec, MULTICAST, POLICY_OPTION, Route, StorageSpec, VolumeSettings,
+    parse_address_or_subnet,
+};
 use settings::service::{Draft, SETTINGS};
-use settings::{SWITCH, ServiceSettings, Setting, Words};
+use settings::{SWITCH, ServiceSettings, Setting, Words, backup, positive_duration, volume};
 
 use self::section::Section;
-use super::{Result, is_set};
+use super::{Result, is_set, names};
 
 /// The JSON schema of the sections, for editors.
 pub const SCHEMA: &str = include_str!("../../../dist/x-swarmd.schema.json");
 
 /// The paths of the mappings that may have a section.
-const PARENTS: [&str; 4] = ["services", "services.ports", "networks", "volumes"];
+const PARENTS: [&str; 5] = ["", "services", "services.ports", "networks", "volumes"];
 
 /// Labels, or the options of a driver.
 type Pairs = BTreeMap<String, String>;
@@ -58,6 +61,24 @@ const OF_SERVICE: &[Setting<Pairs>] = &[Setting::single("affinity", |labels, tex
     insert(labels, AFFINITY_LABEL, words.parse(text)?)
 })];
 
+const OF_STACK: &[Setting<StorageSpec>] = &[
+    Setting::single("checkpoint", |spec, text| {
+        spec.takes_checkpoints = SWITCH.parse(text)?;
+        Ok(())
+    }),
+    Setting::single("checkpoint-keep", |spec, text| {
+        spec.checkpoint_keep = Some(positive_duration(text)?);
+        Ok(())
+    }),
+];
+
+pub(super) struct VolumeSection {
+    /// The volume's `labels`, with those that the section sets.
+    pub labels: Pairs,
+    pub settings: VolumeSettings,
+    pub backup: Option<BackupScheduleSpec>,
+}
+
 /// Checks the settings without translating the project, and keeps the secrets that only routes use in it.
 pub fn check_settings(project: &mut Project, warn: &mut dyn FnMut(Diagnostic)) -> Result<()> {
     check_places(project, warn)?;
@@ -70,7 +91,8 @@ pub fn check_settings(project: &mut Project, warn: &mut dyn FnMut(Diagnostic)) -
         service.items("ports").iter().try_for_each(|port| allowed_clients(port).map(drop))?;
     }
     root.entries("networks").try_for_each(|(_, network)| network_options(network).map(drop))?;
-    root.entries("volumes").try_for_each(|(_, volume)| volume_labels(volume).map(drop))?;
+    root.entries("volumes").try_for_each(|(_, volume)| of_volume(root, volume).map(drop))?;
+    of_stack(root)?;
 
     certificates.iter().for_each(|key| project.keep("secrets", key));
     Ok(())
@@ -80,9 +102,9 @@ pub fn check_settings(project: &mut Project, warn: &mut dyn FnMut(Diagnostic)) -
 pub(super) fn check_places(project: &Project, warn: &mut dyn FnMut(Diagnostic)) -> Result<()> {
     for Extension { parent, name, node } in compose::extensions(project) {
         if name == SECTION && !PARENTS.contains(&parent.as_str()) {
-            return Err(
-                node.says("it has no effect here: put it directly under a service, port, network or volume")
-            );
+            return Err(node.says(
+                "it has no effect here: put it at the top, or under a service, port, network or volume",
+            ));
         }
 
         if name != SECTION && name.eq_ignore_ascii_case(SECTION) {
@@ -125,7 +147,7 @@ fn near_miss(parent: &str, name: &str) -> Option<String> {
         "services" | "services.deploy" => has(SETTINGS, key) || has(OF_SERVICE, key),
         "services.ports" => has(OF_PORT, key),
         "networks" => has(OF_NETWORK, key),
-        "volumes" => has(OF_VOLUME, key),
+        "volumes" => has(OF_VOLUME, key) || has(volume::SETTINGS, key) || has(backup::SETTINGS, key),
         _ => false,
     };
     (is_setting || name.starts_with(SECTION))
@@ -168,9 +190,43 @@ pub(super) fn network_options(network: &Node) -> Result<Pairs> {
     section::read_whole(network, OF_NETWORK, network.pairs_of("driver_opts"))
 }
 
-/// Returns `labels`, with those that the section sets.
-pub(super) fn volume_labels(volume: &Node) -> Result<Pairs> {
-    section::read_whole(volume, OF_VOLUME, volume.pairs_of("labels"))
+pub(super) fn of_volume(root: &Node, volume: &Node) -> Result<VolumeSection> {
+    let mut labels = volume.pairs_of("labels");
+    let mut settings = volume::Draft::default();
+    let mut backup = backup::Draft::default();
+
+    let mut section = Section::of(volume)?;
+    section.read(OF_VOLUME, &mut labels)?;
+    section.read(volume::SETTINGS, &mut settings)?;
+    section.read(backup::SETTINGS, &mut backup)?;
+    section.finish()?;
+
+    for hook in settings.hooks_mut() {
+        hook.service = names::service(root.text_of("name").unwrap_or_default(), &hook.service);
+    }
+    Ok(VolumeSection {
+        labels,
+        settings: settings.finish(VolumeSettings::default()).map_err(|error| in_section(volume, &error))?,
+        backup: backup.finish().map_err(|error| in_section(volume, &error))?,
+    })
+}
+
+/// Returns the settings of the whole stack, without those of its volumes.
+pub(super) fn of_stack(root: &Node) -> Result<StorageSpec> {
+    let mut spec = StorageSpec::default();
+    let mut backup = backup::Draft::default();
+
+    let mut section = Section::of(root)?;
+    section.read(OF_STACK, &mut spec)?;
+    section.read(backup::SETTINGS, &mut backup)?;
+    section.finish()?;
+
+    spec.stack_backup = backup.finish().map_err(|error| in_section(root, &error))?;
+    Ok(spec)
+}
+
+fn in_section(parent: &Node, error: &settings::Error) -> Diagnostic {
+    parent.get(SECTION).unwrap_or(parent).says(format!("{}: {}", error.name, error.reason))
 }
 
 /// An empty value stands for the default, which needs no entry.

@@ -14,6 +14,7 @@ const PROJECT: &str = "
 services:
   a:
     image: a
+    volumes: [data:/data]
     ports: [{target: 80, x-swarmd: {allow: [10.0.0.0/8]}}]
     x-swarmd:
       routes: ['a.test/b:80,sticky,timeout=9s', '*.c.lan:1,tls=secret:s,trust=::1']
@@ -23,6 +24,10 @@ services:
       scale-on: cpu=70%
       at-most-one: true
 networks: {default: {x-swarmd: {policy: deny}}}
+volumes:
+  data:
+    x-swarmd: {standby: 1, every: 9s, failover: auto, max-age: 1m, before-copy: 'a:sync', rate-limit: 1m}
+x-swarmd: {checkpoint: true, backup-schedule: '@daily', backup-keep: daily=7}
 ";
 
 /// The routes and rules that a project may have reach the managers unchanged.

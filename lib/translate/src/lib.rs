@@ -23,6 +23,7 @@ mod own_settings;
 mod packing;
 mod places;
 mod project_files;
+mod storage;
 mod traefik;
 mod tree;
 mod volumes_from;
@@ -110,7 +111,7 @@ pub fn translate(
         spec: Some(stack::StackSpec {
             services: services.values().map(Into::into).collect(),
             networks: networks.iter().map(Into::into).collect(),
-            storage: None,
+            storage: storage::spec(root)?.to_wire(),
         }),
         secrets: of_kind(DataKind::Secret).map(Into::into).collect(),
         configs: of_kind(DataKind::Config).map(Into::into).collect(),

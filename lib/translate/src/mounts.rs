@@ -90,7 +90,9 @@ fn volume(context: &Context<'_>, node: &Node, mount: &mut Mount) -> Result<()> {
     if let Some(key) = node.text_of("source") {
         let (name, volume) = context.object("volumes", key);
         mount.source = name;
-        options.labels.extend(volume.map(extension::volume_labels).transpose()?.unwrap_or_default());
+        if let Some(volume) = volume {
+            options.labels.extend(extension::of_volume(context.root(), volume)?.labels);
+        }
         if let Some(volume) = volume.filter(|volume| !is_set(volume, "external")) {
             let name = volume.text_of("driver").unwrap_or_default().into();
             let driver = Driver { name, options: volume.pairs_of("driver_opts") };

@@ -10,7 +10,10 @@ impl Translation {
     /// Keeps the service with this full name, and the builds and large folders that it needs. The managers choose its networks,
     /// secrets and configs.
     pub fn retain_service(&mut self, name: &str) {
-        let services = &mut self.request.spec.get_or_insert_default().services;
+        let spec = self.request.spec.get_or_insert_default();
+        spec.storage = None;
+
+        let services = &mut spec.services;
         services.retain(|it| it.spec.iter().flat_map(|spec| &spec.annotations).any(|own| own.name == name));
 
         let mut images = BTreeSet::new();

@@ -43,6 +43,17 @@ impl Default for CopyOptions {
 }
 
 impl CopyOptions {
+    pub const fn as_freeze(&self) -> Option<&FreezeOptions> {
+        match self {
+            Self::Freeze(options) => Some(options),
+            Self::Stop => None,
+        }
+    }
+
+    pub fn hooks(&self) -> impl Iterator<Item = &Hook> {
+        self.as_freeze().into_iter().flat_map(FreezeOptions::hooks)
+    }
+
     /// Combines the options of volumes that are copied together. Stopping wins, and so does the shortest
     /// limit that was set. A hook that several volumes name runs once.
     pub fn of_group<'a>(members: impl IntoIterator<Item = &'a Self>) -> Result<Self, HooksNeedTasks> {
@@ -68,6 +79,10 @@ impl FreezeOptions {
 
     pub fn pause_limit(&self) -> Duration {
         self.max_pause.unwrap_or(Self::DEFAULT_MAX_PAUSE)
+    }
+
+    pub fn hooks(&self) -> impl Iterator<Item = &Hook> {
+        self.before.iter().chain(&self.after)
     }
 
     pub fn has_hooks(&self) -> bool {

@@ -45,6 +45,28 @@ pub const OF_SERVICE: [&str; 18] = [
     DEVICES,
 ];
 
+/// The names of the settings that no label can carry, since a node keeps a volume's first labels.
+pub const OF_VOLUME: [&str; 18] = [
+    "standby",
+    "every",
+    "standby-node",
+    "failover",
+    "max-age",
+    "lease",
+    "copy-mode",
+    "max-pause",
+    "before-copy",
+    "after-copy",
+    "hook-timeout",
+    "rate-limit",
+    "keep",
+    "backup-schedule",
+    "backup-timezone",
+    "backup-target",
+    "backup-keep",
+    "backup-verify",
+];
+
 pub const ALLOW_PRIVILEGED: &str = "swarmd.allow-privileged";
 pub const UNDERLAY: &str = "swarmd.underlay";
 pub const ACME_EMAIL: &str = "swarmd.acme-email";

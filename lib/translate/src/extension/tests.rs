@@ -9,11 +9,12 @@ use super::*;
 use crate::{Folders, translate};
 
 /// The definitions of the schema, each with the place of its section in [`example`].
-const PLACES: [(&str, &str); 4] = [
+const PLACES: [(&str, &str); 5] = [
     ("service", "/services/db/x-swarmd"),
     ("port", "/services/db/ports/0/x-swarmd"),
     ("network", "/networks/default/x-swarmd"),
     ("volume", "/volumes/data/x-swarmd"),
+    ("stack", "/x-swarmd"),
 ];
 
 fn files(text: &str) -> BTreeMap<&str, &str> {
@@ -45,6 +46,7 @@ fn example() -> Value {
         Map::from_iter(properties(definition).into_iter().map(|(key, it)| (key, it["examples"][0].clone())))
     };
     json!({
+        SECTION: section("stack"),
         "services": {
             "api": { "image": "a" },
             "db": {
@@ -60,6 +62,21 @@ fn example() -> Value {
     })
 }
 
+/// Returns the example with another value, and without the keys that this value rules out.
+fn edited(place: &str, key: &str, value: &Value) -> Value {
+    let ruled_out: &[&str] = match (key, value.as_str()) {
+        ("failover", Some("manual")) => &["max-age", "lease"],
+        ("copy-mode", Some("stop")) => &["max-pause", "before-copy", "after-copy", "hook-timeout"],
+        _ => &[],
+    };
+
+    let mut project = example();
+    let section = project.pointer_mut(place).unwrap().as_object_mut().unwrap();
+    section.retain(|key, _| !ruled_out.contains(&key.as_str()));
+    section.insert(key.into(), value.clone());
+    project
+}
+
 #[test]
 fn the_schema_and_the_reference_have_the_keys_of_the_tables() {
     fn shapes<T>(table: &[Setting<T>]) -> Vec<(String, bool)> {
@@ -67,7 +84,9 @@ fn the_schema_and_the_reference_have_the_keys_of_the_tables() {
     }
     let reference = include_str!("../../../../docs/reference/x-swarmd.md");
     let of_service = [shapes(SETTINGS), shapes(OF_SERVICE)].concat();
-    let tables = [of_service, shapes(OF_PORT), shapes(OF_NETWORK), shapes(OF_VOLUME)];
+    let of_volume = [shapes(OF_VOLUME), shapes(volume::SETTINGS), shapes(backup::SETTINGS)].concat();
+    let of_stack = [shapes(OF_STACK), shapes(backup::SETTINGS)].concat();
+    let tables = [of_service, shapes(OF_PORT), shapes(OF_NETWORK), of_volume, of_stack];
 
     for ((definition, _), table) in PLACES.into_iter().zip(tables) {
         assert_eq!(table.iter().find(|(key, _)| !reference.contains(&format!("`{key}`"))), None);
@@ -79,18 +98,18 @@ fn the_schema_and_the_reference_have_the_keys_of_the_tables() {
 
 #[test]
 fn each_key_of_the_schema_has_an_effect_and_takes_exactly_its_words() {
-    let complete = request(&example()).unwrap();
-
     for (definition, place) in PLACES {
         for (key, property) in properties(definition) {
-            let mut project = example();
+            // The example of this key is its default.
+            let value = if key == "copy-mode" { json!("stop") } else { property["examples"][0].clone() };
+            let mut project = edited(place, &key, &value);
+            let complete = request(&project).unwrap();
             project.pointer_mut(place).unwrap().as_object_mut().unwrap().remove(&key);
             assert!(request(&project).as_ref() != Ok(&complete), "{key} has no effect");
 
             let Some(words) = property["anyOf"][0]["enum"].as_array() else { continue };
             for word in words {
-                project.pointer_mut(place).unwrap()[&key] = word.clone();
-                request(&project).unwrap();
+                request(&edited(place, &key, word)).unwrap();
             }
 
             project.pointer_mut(place).unwrap()[&key] = "other".into();
@@ -145,11 +164,7 @@ fn a_validator_with_the_schema_agrees_with_the_parser() {
         }
     }
 
-    let projects = Vec::from_iter(edits.iter().map(|(place, key, value)| {
-        let mut project = example();
-        project.pointer_mut(place).unwrap()[key] = value.clone();
-        project
-    }));
+    let projects = Vec::from_iter(edits.iter().map(|(place, key, value)| edited(place, key, value)));
     for ((edit, project), is_valid) in edits.iter().zip(&projects).zip(validate(&projects)) {
         let refusal = request(project).err();
         assert_eq!(refusal.is_none(), is_valid, "{edit:?}: {refusal:?}");

@@ -3,7 +3,7 @@
 //!
 //! An object keeps the labels that it has already, which an earlier release may have accepted.
 
-use proto::model::setting_labels::{OF_SERVICE, PREFIX};
+use proto::model::setting_labels::{OF_SERVICE, OF_VOLUME, PREFIX};
 use proto::model::{AFFINITY_LABEL, FILES_DIGEST_LABEL, FILES_IMAGE_LABEL, Labels, NetworkSpec, ServiceSpec};
 
 use crate::error::Error;
@@ -66,6 +66,14 @@ fn objection(owner: Owner, key: &str, value: &str) -> Option<String> {
     let folded = key.trim().to_ascii_lowercase();
     if !folded.starts_with(PREFIX) || MARKS.iter().any(|mark| key.starts_with(mark)) {
         return None;
+    }
+
+    if let Some(name) = folded.strip_prefix(PREFIX).filter(|name| OF_VOLUME.contains(name)) {
+        let command = if name.starts_with("backup") { "backup create --schedule" } else { "volume update" };
+        return Some(format!(
+            "no label carries this setting: use \"swarmctl {command}\", or put {name:?} under the volume's \
+             x-swarmd and deploy with swarmctl"
+        ));
     }
 
     Some(match (owner, nearest_setting(&folded)) {
@@ -158,6 +166,7 @@ mod tests {
             (labelled("team", "swarmd.affinity"), "under deploy.labels"),
             (labelled("swarmd.firewall", "team"), "no setting has this name"),
             (with_volume("swarmd.afinity"), "did you mean \"swarmd.affinity\"?"),
+            (with_volume("swarmd.standby"), "use \"swarmctl volume update\""),
             (with_volume("swarmd.at-most-one"), "under deploy.labels"),
         ] {
             let refusal = check(&spec, None).unwrap_err().to_string();
