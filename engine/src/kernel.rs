@@ -11,9 +11,9 @@ use futures_util::stream::{self, BoxStream};
 use ipnet::IpNet;
 use netdriver::wireguard::Wireguard;
 use netdriver::{
-    Action, Capture, CaptureFilter, ChecksumErrors, Desired, Flow, HostChange, HostPort, Netdriver, Netns,
-    NetworkKey, OverlayProbe, PathQuery, PathState, PeerReport, PortForward, PortSocket, Probe, ProbeResult,
-    Report, ResolverSockets, SandboxKey, Scope, Subject, SubnetPool, TakenPort,
+    Action, Capture, CaptureFilter, ChecksumErrors, Desired, Fences, Flow, HostChange, HostPort, Netdriver,
+    Netns, NetworkKey, OverlayProbe, PathQuery, PathState, PeerReport, PortForward, PortSocket, Probe,
+    ProbeResult, Report, ResolverSockets, SandboxKey, Scope, Subject, SubnetPool, TakenPort,
 };
 use proto::with_causes;
 use tokio::net::{TcpSocket, UdpSocket};
@@ -155,6 +155,11 @@ pub trait Kernel: Send + Sync + 'static {
 
     fn can_enforce_policy(&self) -> bool {
         true
+    }
+
+    /// `None` without a real kernel.
+    fn fences(&self) -> Option<&Fences> {
+        None
     }
 
     /// `None` if the kernel lacks it.
@@ -358,6 +363,10 @@ impl Kernel for Netdriver {
 
     fn wireguard(&self) -> Option<&Wireguard> {
         self.wireguard.as_ref()
+    }
+
+    fn fences(&self) -> Option<&Fences> {
+        Some(&self.sandboxes.fences)
     }
 
     fn has_ipv6_egress(&self) -> bool {

@@ -92,6 +92,9 @@ pub enum Error {
     #[error("cannot apply the network policy: {cause}")]
     Policy { cause: String },
 
+    #[error("cannot fence a task: {cause}")]
+    Fence { cause: String },
+
     #[error("port {port} is in use by {holder}")]
     PortTaken { port: PortForward, holder: String },
 

@@ -32,6 +32,7 @@ mod error;
 mod esp;
 mod family;
 mod feature;
+mod fence;
 #[cfg(any(test, feature = "fuzzing"))]
 pub mod fuzzing;
 mod host;
@@ -77,6 +78,7 @@ pub use error::Error;
 pub use esp::{Encryption, EncryptionPeer, Handover, Incarnation, Secret};
 pub use family::has_ipv6;
 pub use feature::{Feature, MissingFeature, Provider};
+pub use fence::Fences;
 pub use host::addresses::{HostAddress, Reach};
 pub use host::monitor::HostChange;
 pub use kernel::netlink::NetlinkError;

@@ -26,6 +26,7 @@ use crate::ensure::policy::network::OverlayPolicy;
 use crate::ensure::ports::Ports;
 use crate::ensure::sandbox::Sandboxes;
 use crate::error::Error;
+use crate::fence::Fences;
 use crate::host::filters::Firewall;
 use crate::host::monitor::{self, HostChange};
 use crate::host::{self, Host, encryption_support};
@@ -69,6 +70,7 @@ impl Netdriver {
         driver.gateway.read_gateway().await?;
         driver.ports.read_inbound_links().await?;
         driver.policy.read_barriers().await?;
+        driver.sandboxes.fences.adopt().await;
         if driver.encryption.missing.is_empty()
             && let Err(error) = driver.encryption.restore_encryption_filter().await
         {
@@ -141,6 +143,7 @@ impl Netdriver {
             cache: Default::default(),
         };
         let sandboxes = Sandboxes {
+            fences: Fences::new(namespaces.clone(), ports.clone(), Arc::clone(&sandbox_caches)),
             namespaces: namespaces.clone(),
             host: host.clone(),
             gateway: gateway.clone(),

@@ -24,6 +24,7 @@ use crate::ensure::gateway::NatGateway;
 use crate::ensure::network::Overlays;
 use crate::ensure::ports::Ports;
 use crate::error::Error;
+use crate::fence::Fences;
 use crate::host::Host;
 use crate::kernel::state::{KernelState, LinkKind, LinkRef, NetnsState};
 use crate::key::{Netns, NetworkKey, SandboxKey};
@@ -51,6 +52,7 @@ pub struct LocalSandboxCache {
 
 #[derive(Debug)]
 pub struct Sandboxes {
+    pub fences: Fences,
     pub(crate) namespaces: Arc<Namespaces>,
     pub(crate) host: Arc<Host>,
     pub(crate) gateway: Arc<NatGateway>,
@@ -261,6 +263,11 @@ impl Sandboxes {
             found.insert(netns, NetnsState::default());
         }
         outcome.append(plan_and_apply(&mut handles, &wanted, &found).await);
+        drop(handles);
+
+        if outcome.errors.is_empty() {
+            self.fences.forget(key).await?;
+        }
         Ok(outcome)
     }
 }

@@ -8,7 +8,9 @@ mod messages;
 mod reconcile;
 
 pub use builder::{Rule, comment_for};
-pub use messages::{Chain, ChainSummary, Hook, TableName, Value, has_foreign_filter, read_generation};
+pub use messages::{
+    Chain, ChainSummary, Hook, TableName, Value, has_foreign_filter, read_generation, table_names,
+};
 pub use reconcile::{Elements, Generation, Prepared, Table, reconcile};
 
 use std::fs::File;
@@ -123,6 +125,7 @@ pub mod element_list {
 pub mod element {
     pub const KEY: u16 = 1;
     pub const DATA: u16 = 2;
+    pub const TIMEOUT: u16 = 4;
     pub const EXPRESSION: u16 = 7;
 }
 

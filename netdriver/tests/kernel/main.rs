@@ -6,6 +6,7 @@ mod bridges;
 mod diagnosis;
 mod drivers;
 mod encryption;
+mod fence;
 mod forwarding;
 mod gateway;
 mod guest;

@@ -1,7 +1,7 @@
 //! Network policy, with real packets. The tests act as root in the sandboxes, like a task with `NET_ADMIN`.
 
 mod barriers;
-mod cluster;
+pub mod cluster;
 mod egress;
 mod inbound;
-mod traffic;
+pub mod traffic;

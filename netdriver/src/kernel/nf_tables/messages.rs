@@ -1,6 +1,7 @@
 //! Writes and reads the chains and elements of one table.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use netlink_packet_core::{NLM_F_APPEND, NLM_F_CREATE, NLM_F_DUMP, NLM_F_EXCL};
 use nix::errno::Errno;
@@ -15,9 +16,9 @@ use crate::kernel::netlink::attributes::{Attributes, find, list, number};
 use crate::kernel::nfnetlink::{BlockingSocket, Message};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct TableName {
+pub struct TableName<Name = &'static str> {
     pub family: u8,
-    pub name: &'static str,
+    pub name: Name,
 }
 
 #[derive(Debug)]
@@ -93,7 +94,13 @@ pub fn has_foreign_filter(socket: &mut BlockingSocket, at: u32, own: &str) -> Re
     Ok(hooked.intersection(&in_use).any(|table| !table.starts_with(own)))
 }
 
-impl TableName {
+pub fn table_names(socket: &mut BlockingSocket, family: u8) -> Result<Vec<String>, NetlinkError> {
+    let all =
+        Message { kind: message::GET_TABLE, flags: NLM_F_DUMP, family, attributes: Attributes::default() };
+    Ok(socket.request(&all)?.iter().map(|found| text(found, &[table::NAME])).collect())
+}
+
+impl TableName<&str> {
     pub fn add(self) -> Message {
         self.add_object(message::NEW_TABLE, Attributes::default().text(table::NAME, self.name))
     }
@@ -160,13 +167,18 @@ impl TableName {
         self.add_object(message::NEW_ELEMENT, self.element_attributes(set, key, value))
     }
 
+    pub fn add_expiring_element(self, set: &str, key: &[u8], timeout: Duration) -> Message {
+        let millis = u64::try_from(timeout.as_millis()).unwrap_or(u64::MAX);
+        let element = element_with_key(key).bytes(element::TIMEOUT, &millis.to_be_bytes());
+        self.add_object(message::NEW_ELEMENT, self.list_attributes(set, &element))
+    }
+
     pub fn delete_element(self, set: &str, key: &[u8]) -> Message {
         self.message(message::DELETE_ELEMENT, 0, self.element_attributes(set, key, &Value::None))
     }
 
     fn element_attributes(self, set: &str, key: &[u8], value: &Value) -> Attributes {
-        let element =
-            Attributes::default().nest(element::KEY, &Attributes::default().bytes(data::VALUE, key));
+        let element = element_with_key(key);
         let element = match value {
             Value::None => element,
             Value::Data(bytes) => {
@@ -178,8 +190,12 @@ impl TableName {
                 element.nest(element::DATA, &Attributes::default().nest(data::VERDICT, &goto))
             }
         };
+        self.list_attributes(set, &element)
+    }
+
+    fn list_attributes(self, set: &str, element: &Attributes) -> Attributes {
         self.set_attributes(set)
-            .nest(element_list::ELEMENTS, &Attributes::default().nest(LIST_ENTRY, &element))
+            .nest(element_list::ELEMENTS, &Attributes::default().nest(LIST_ENTRY, element))
     }
 
     fn set_attributes(self, set: &str) -> Attributes {
@@ -263,6 +279,10 @@ impl TableName {
         // The kernel ignores the table's name in some requests.
         Ok(found.into_iter().filter(|object| text(object, &[table]) == self.name).collect())
     }
+}
+
+fn element_with_key(key: &[u8]) -> Attributes {
+    Attributes::default().nest(element::KEY, &Attributes::default().bytes(data::VALUE, key))
 }
 
 fn value(element: &[u8]) -> Value {
