@@ -81,7 +81,14 @@ impl Holder {
     /// Starts a round. The requests must not be sent before `now`.
     pub fn ask(&mut self, now: Instant) -> Both<Request> {
         self.asked_at = now;
-        Both { managers: self.request(self.contacts.managers), standby: self.request(self.contacts.standby) }
+        let standby = self.request(self.contacts.standby);
+        let is_standby_armed = matches!(self.contacts.standby, Contact::Answered(it) if it.is_armed());
+        let managers = match self.request(self.contacts.managers) {
+            // Users see the managers' record, so it is armed last.
+            Request::Arm { .. } if !is_standby_armed => Request::Renew,
+            request => request,
+        };
+        Both { managers, standby }
     }
 
     fn request(&self, contact: Contact) -> Request {
