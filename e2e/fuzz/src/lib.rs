@@ -20,6 +20,7 @@ const TARGETS: &[&[Target]] = &[
     proxy::fuzzing::TARGETS,
     proxy_env::fuzzing::TARGETS,
     release::fuzzing::TARGETS,
+    restic::fuzzing::TARGETS,
     raft_store::fuzzing::TARGETS,
     netdriver::fuzzing::TARGETS,
     engine::fuzzing::TARGETS,

@@ -1,0 +1,81 @@
+//! The errors of this crate, each with its remedy.
+
+use std::io;
+
+/// A setting or a secret that cannot be used.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub struct Invalid(pub(crate) String);
+
+#[derive(Clone, Debug, thiserror::Error)]
+#[error("{} ({detail})", kind.advice())]
+pub struct Error {
+    pub kind: ErrorKind,
+    /// Usually restic's own words.
+    pub detail: String,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ErrorKind {
+    NotInstalled,
+    /// A wrong recovery key has this effect too, because it names another folder.
+    NotFound,
+    NotMounted,
+    AlreadyExists,
+    WrongKey,
+    WrongCredentials,
+    Untrusted,
+    Unreachable,
+    Locked,
+    Damaged,
+    Full,
+    Incomplete,
+    Other,
+}
+
+impl Error {
+    pub(crate) fn new(kind: ErrorKind, detail: impl Into<String>) -> Self {
+        Self { kind, detail: detail.into() }
+    }
+
+    /// Returns whether the same call may succeed later, without anybody's help.
+    pub const fn is_transient(&self) -> bool {
+        matches!(self.kind, ErrorKind::Unreachable | ErrorKind::Locked)
+    }
+}
+
+impl From<io::Error> for Error {
+    fn from(error: io::Error) -> Self {
+        let kind =
+            if error.kind() == io::ErrorKind::StorageFull { ErrorKind::Full } else { ErrorKind::Other };
+        Self::new(kind, error.to_string())
+    }
+}
+
+impl ErrorKind {
+    const fn advice(self) -> &'static str {
+        match self {
+            Self::NotInstalled => "a program is missing: install restic 0.14 or later, and ssh for SFTP",
+            Self::NotFound => "the storage has no such backups: check the URL and the recovery key",
+            Self::NotMounted => {
+                "the folder lacks the backups of this recovery key: mount the same storage there on every node"
+            }
+            Self::AlreadyExists => "the repository exists already",
+            Self::WrongKey => "the recovery key does not open the repository",
+            Self::WrongCredentials => {
+                "the storage refuses access: check the credentials and their permissions"
+            }
+            Self::Untrusted => "the server is not the expected one: check --ca-file or --host-key",
+            Self::Unreachable => "the storage cannot be reached: check its address and the network",
+            Self::Locked => {
+                "another restic has locked the repository; a dead one's lock expires after 30 minutes"
+            }
+            Self::Damaged => {
+                "the repository is damaged: try another backup, and examine it with `restic check`"
+            }
+            Self::Full => "there is no space left: free some, and try again",
+            Self::Incomplete => "restic could not read all files",
+            Self::Other => "restic has failed",
+        }
+    }
+}

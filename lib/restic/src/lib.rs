@@ -1,0 +1,29 @@
+//! Runs restic, which owns the format of backups. See `docs/internals/backups.md`.
+//!
+//! A [`Storage`] is a location with its credentials. A [`RecoveryKey`] names a folder there, and yields the password of
+//! each [`Repository`] in it. Dropping the future of a call ends its restic.
+//!
+//! Invariant: no secret appears in an argument, in an error or on a disk.
+
+mod complaints;
+mod credentials;
+mod error;
+#[cfg(any(test, feature = "fuzzing"))]
+pub mod fuzzing;
+mod holes;
+mod host_keys;
+mod key;
+mod location;
+mod messages;
+mod process;
+mod repository;
+mod storage;
+mod version;
+
+pub use error::{Error, ErrorKind, Invalid};
+pub use key::{RecoveryKey, SWARM_REPOSITORY, backup_tag, volume_repository};
+pub use location::Location;
+pub use messages::{OnProgress, Progress, Snapshot, Summary};
+pub use repository::Repository;
+pub use storage::{Settings, Storage};
+pub use version::Version;

@@ -1,0 +1,214 @@
+//! restic's commands on one repository.
+//!
+//! Reads take no lock, so they work on storage that is full or read-only. The caller must keep them apart from a prune.
+
+use std::cmp::Reverse;
+use std::fs::File;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use rustix::process::Signal;
+use zeroize::Zeroizing;
+
+use crate::error::{Error, ErrorKind};
+use crate::holes;
+use crate::key::{RecoveryKey, SWARM_REPOSITORY};
+use crate::messages::{Message, OnProgress, Snapshot, Summary};
+use crate::process::Call;
+use crate::storage::Storage;
+use crate::version::Version;
+
+/// The limit for calls that transfer next to nothing. restic would wait much longer for a server that stays silent.
+const SHORT_CALL_TIMEOUT: Duration = Duration::from_secs(120);
+
+#[derive(Clone)]
+pub struct Repository {
+    storage: Storage,
+    /// The folder of the recovery key.
+    folder: String,
+    name: String,
+    password: Zeroizing<String>,
+    cache: Option<PathBuf>,
+}
+
+impl Repository {
+    pub fn open(storage: Storage, key: &RecoveryKey, name: &str) -> Self {
+        Self::with_password(storage, key.folder(), name.into(), key.password(name))
+    }
+
+    /// Like [`open`](Self::open), for a caller that must not know the recovery key.
+    pub fn with_password(storage: Storage, folder: String, name: String, password: String) -> Self {
+        Self { storage, folder, name, password: password.into(), cache: None }
+    }
+
+    /// Lets restic keep encrypted copies of the repository's indexes in `folder`, for the next backup.
+    #[must_use]
+    pub fn with_cache(self, folder: &Path) -> Self {
+        Self { cache: Some(folder.into()), ..self }
+    }
+
+    /// Creates the repository unless it exists, in which case no key is derived.
+    pub async fn init(&self) -> Result<(), Error> {
+        Version::installed().await?;
+        if self.name != SWARM_REPOSITORY {
+            self.check_mounted().await?;
+        }
+
+        match short(self.call(&["init"], None)?).await {
+            Err(error) if error.kind != ErrorKind::AlreadyExists => Err(error),
+            _ => Ok(()),
+        }
+    }
+
+    /// Saves these entries of `folder`. Naming them from there keeps their owners, which `backup .` would lose.
+    pub async fn backup(
+        &self,
+        folder: &Path,
+        entries: &[&str],
+        tags: &[&str],
+        progress: &OnProgress<'_>,
+    ) -> Result<Summary, Error> {
+        // restic skips a missing entry with only a warning.
+        for path in entries.iter().map(|entry| folder.join(entry)) {
+            let missing = |error| Error::new(ErrorKind::Incomplete, format!("{}: {error}", path.display()));
+            tokio::fs::symlink_metadata(&path).await.map_err(missing)?;
+        }
+
+        let call = || {
+            let mut call = self.backup_call(tags)?;
+            call.command.current_dir(folder).arg("--").args(entries);
+            Ok(call)
+        };
+        self.write(call, progress).await?.ok_or_else(no_summary)
+    }
+
+    /// Saves one file that is on no disk.
+    pub async fn backup_bytes(&self, file_name: &str, bytes: &[u8], tags: &[&str]) -> Result<Summary, Error> {
+        let call = || {
+            let mut call = self.backup_call(tags)?;
+            // Unlike a pipe, a file cannot end early and leave a truncated snapshot.
+            let input = File::open(call.memory_file(bytes)?)?;
+            call.command.args(["--stdin", "--stdin-filename", file_name]).stdin(input);
+            Ok(call)
+        };
+        self.write(call, &|_| {}).await?.ok_or_else(no_summary)
+    }
+
+    /// Lists the newest first.
+    pub async fn snapshots(&self) -> Result<Vec<Snapshot>, Error> {
+        self.check_mounted().await?;
+        let output = short(self.call(&["snapshots", "--no-lock"], None)?).await?;
+
+        let snapshots: Option<Vec<Snapshot>> = serde_json::from_slice(&output).map_err(io::Error::other)?;
+        let mut snapshots = snapshots.unwrap_or_default();
+        snapshots.sort_by_key(|snapshot| Reverse(snapshot.time));
+        Ok(snapshots)
+    }
+
+    pub async fn dump(&self, snapshot: &str, file_name: &str) -> Result<Vec<u8>, Error> {
+        self.check_mounted().await?;
+        self.call(&["dump", "--no-lock", "--", snapshot, file_name], None)?.output().await
+    }
+
+    /// Writes a snapshot's entries into a folder. Only restic 0.16 and later report their progress.
+    pub async fn restore(&self, snapshot: &str, into: &Path, progress: &OnProgress<'_>) -> Result<(), Error> {
+        self.check_mounted().await?;
+        let restores_holes = Version::installed().await? >= Version::RESTORES_HOLES;
+
+        // An earlier cache could hide damage in the storage.
+        let cache = tempfile::tempdir()?;
+        let mut call = self.call(&["restore", "--no-lock", "--target"], Some(cache.path()))?;
+        call.command.arg(into).args(restores_holes.then_some("--sparse")).args(["--", snapshot]);
+        follow(call, progress).await?;
+
+        if !restores_holes {
+            holes::punch(into).await?;
+        }
+        Ok(())
+    }
+
+    /// Deletes these snapshots, and all data that no other one needs.
+    pub async fn forget(&self, snapshots: &[&str]) -> Result<(), Error> {
+        // An earlier call may have been killed between its two halves.
+        let arguments = match snapshots {
+            [] => vec!["prune"],
+            _ => [&["forget", "--prune", "--"], snapshots].concat(),
+        };
+
+        let cache = tempfile::tempdir()?;
+        self.write(|| self.call(&arguments, Some(cache.path())), &|_| {}).await.map(drop)
+    }
+
+    /// Makes a call that locks the repository, and clears stale locks if they are in its way.
+    async fn write(
+        &self,
+        call: impl Fn() -> io::Result<Call>,
+        progress: &OnProgress<'_>,
+    ) -> Result<Option<Summary>, Error> {
+        self.check_mounted().await?;
+        let attempt = || async {
+            let mut call = call()?;
+            call.stop_signal = Signal::INT;
+            follow(call, progress).await
+        };
+
+        match attempt().await {
+            Err(error) if error.kind == ErrorKind::Locked => {
+                short(self.call(&["unlock"], None)?).await?;
+                attempt().await
+            }
+            result => result,
+        }
+    }
+
+    async fn check_mounted(&self) -> Result<(), Error> {
+        self.storage.location().check_mounted(&self.folder).await
+    }
+
+    fn backup_call(&self, tags: &[&str]) -> io::Result<Call> {
+        let mut call = self.call(&["backup", "--host=swarmd"], self.cache.as_deref())?;
+        call.command.args(tags.iter().map(|tag| format!("--tag={tag}")));
+        Ok(call)
+    }
+
+    fn call(&self, arguments: &[&str], cache: Option<&Path>) -> io::Result<Call> {
+        let mut call = Call::new("restic");
+        self.storage.configure(&mut call, &format!("{}/{}", self.folder, self.name))?;
+        match cache {
+            Some(folder) => call.command.arg("--cache-dir").arg(folder),
+            None => call.command.arg("--no-cache"),
+        };
+
+        call.command.env("RESTIC_PASSWORD", &*self.password).env("RESTIC_PROGRESS_FPS", "4");
+        call.command.arg("--json").args(arguments);
+        Ok(call)
+    }
+}
+
+async fn short(call: Call) -> Result<Vec<u8>, Error> {
+    let silent = |_| Error::new(ErrorKind::Unreachable, "no answer within two minutes");
+    tokio::time::timeout(SHORT_CALL_TIMEOUT, call.output()).await.map_err(silent)?
+}
+
+/// Reports a call's progress, and returns its summary if it is a backup.
+async fn follow(call: Call, progress: &OnProgress<'_>) -> Result<Option<Summary>, Error> {
+    let mut result = None;
+    let on_line = |line: &[u8]| {
+        match Message::parse(line) {
+            Some(Message::Status(status)) => progress(status),
+            Some(Message::Summary(summary)) => result = Some(summary),
+            None => {}
+        }
+        Ok(())
+    };
+    call.run(on_line).await?;
+    Ok(result)
+}
+
+fn no_summary() -> Error {
+    Error::new(ErrorKind::Other, "it has reported no snapshot")
+}
+
+#[cfg(test)]
+mod tests;

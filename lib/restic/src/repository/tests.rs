@@ -1,0 +1,80 @@
+//! Runs the machine's restic on a folder. One repository serves all steps, because creating it takes seconds.
+
+use std::fs;
+use std::os::unix::fs::{FileExt as _, MetadataExt as _, chown};
+use std::process::Stdio;
+use std::time::Instant;
+
+use super::*;
+use crate::storage::Settings;
+
+#[tokio::test]
+async fn a_repository_gives_its_files_back_or_says_why_not() {
+    let scratch = tempfile::tempdir().unwrap();
+    let root = scratch.path();
+    let key = RecoveryKey::generate();
+    let storage = Storage::new(Settings { url: root.to_str().unwrap(), ..Settings::default() }, b"").unwrap();
+
+    let unmounted = Repository::open(storage.clone(), &key, "volumes/db");
+    assert_eq!(unmounted.init().await.unwrap_err().kind, ErrorKind::NotMounted);
+    assert_eq!(fs::read_dir(root).unwrap().count(), 0);
+
+    let repository = Repository::open(storage, &key, SWARM_REPOSITORY);
+    let files = root.join(key.folder()).join(SWARM_REPOSITORY);
+    repository.init().await.unwrap();
+    repository.init().await.unwrap();
+    assert_eq!(unmounted.snapshots().await.unwrap_err().kind, ErrorKind::NotFound);
+
+    let tree = owners_times_and_holes_come_back(&repository, root).await;
+    let note = repository.backup_bytes("note", b"a\n\xff", &["note"]).await.unwrap().snapshot_id;
+    assert_eq!(repository.dump(&note, "note").await.unwrap(), b"a\n\xff");
+
+    leave_a_stale_lock(&repository, &files).await;
+    repository.forget(&[&note]).await.unwrap();
+    assert!(matches!(&repository.snapshots().await.unwrap()[..], [only] if only.has_tag("tree")));
+
+    let stranger = Repository { password: String::from("wrong").into(), ..repository.clone() };
+    assert_eq!(stranger.snapshots().await.unwrap_err().kind, ErrorKind::WrongKey);
+
+    fs::remove_dir_all(files.join("data")).unwrap();
+    let error = repository.restore(&tree, &root.join("damaged"), &|_| {}).await.unwrap_err();
+    assert_eq!(error.kind, ErrorKind::Damaged, "{error}");
+}
+
+/// Returns the id of the snapshot.
+async fn owners_times_and_holes_come_back(repository: &Repository, root: &Path) -> String {
+    let original = root.join("data/sparse");
+    fs::create_dir(root.join("data")).unwrap();
+    chown(root.join("data"), Some(70), Some(70)).unwrap();
+    File::create(&original).unwrap().write_all_at(b"end", 8 << 20).unwrap();
+
+    let missing = repository.backup(root, &["data", "gone"], &[], &|_| {}).await;
+    assert_eq!(missing.unwrap_err().kind, ErrorKind::Incomplete);
+    let summary = repository.backup(root, &["data"], &["tree"], &|_| {}).await.unwrap();
+    repository.restore(&summary.snapshot_id, &root.join("back"), &|_| {}).await.unwrap();
+
+    let restored = root.join("back/data/sparse");
+    let modified = |path: &Path| path.metadata().unwrap().modified().unwrap();
+    assert!(fs::read(&restored).unwrap() == fs::read(&original).unwrap());
+    assert!(restored.metadata().unwrap().blocks() * 512 < 1 << 20);
+    assert_eq!(modified(&restored), modified(&original));
+    assert_eq!(root.join("back/data").metadata().unwrap().uid(), 70);
+    summary.snapshot_id
+}
+
+async fn leave_a_stale_lock(repository: &Repository, files: &Path) {
+    let mut call = repository.call(&["backup", "--stdin"], None).unwrap();
+    let mut restic = call.command.stdin(Stdio::piped()).stdout(Stdio::null()).spawn().unwrap();
+
+    // A file that is still being written has a longer name.
+    let has_lock =
+        || fs::read_dir(files.join("locks")).unwrap().any(|it| it.unwrap().file_name().len() == 64);
+    let deadline = Instant::now() + SHORT_CALL_TIMEOUT;
+    while !has_lock() && Instant::now() < deadline {
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+
+    restic.kill().unwrap();
+    restic.wait().unwrap();
+    assert!(has_lock());
+}
