@@ -60,7 +60,9 @@ impl Processes {
     ) -> Result<(), Error> {
         let directory = Path::new("/").join(path);
         let reader = PartReader { parts, current: io::Cursor::default() };
+        let permit = self.runtime.barriers.permit(&target.id).await?;
         let extracted = self.runtime.file_systems.with_files(&target.id, View::WithMounts, move |settings| {
+            let _permit = permit;
             extract::extract(reader, &directory, options, settings.owner)
         });
         extracted.await?.map_err(target.file_error("copy to", path))?;

@@ -6,8 +6,10 @@
 //! [`Containerd`] drives the life of a container (`lifecycle`, `start`, `end`). Each of its parts owns one concern and the
 //! state for it, and knows only the parts that it holds.
 
+mod barriers;
 mod control;
 mod daemon_paths;
+mod data_users;
 mod description;
 mod end;
 mod exec;
@@ -69,6 +71,7 @@ use crate::logs::{LogQuery, LogStream, Logs};
 use crate::services::Bytes;
 use crate::services::Services;
 use crate::volume::Volumes;
+use barriers::Barriers;
 use control::Control;
 use exec::Execs;
 use file_systems::FileSystems;
@@ -81,6 +84,8 @@ use shims::Shims;
 use specs::Specs;
 use stdio::Stdio;
 
+pub(crate) use barriers::Barrier;
+pub(crate) use data_users::{DataUser, MountFilter, Scope};
 pub use description::{AppliedSettings, ProgramVersion, RuntimeInfo};
 pub use exec::StartedExec;
 pub use file_systems::FileSettings;
@@ -97,6 +102,7 @@ pub struct Containerd {
     pub file_systems: FileSystems,
     pub mounts: Arc<Mounts>,
     pub logs: Logs,
+    pub(crate) barriers: Arc<Barriers>,
     images: Arc<Store>,
     specs: Specs,
     probes: Probes,
@@ -177,6 +183,7 @@ impl Containerd {
 
         let logs = config.logs();
         let inventory = Arc::new(Inventory { client: client.clone(), exits, volumes: volumes.clone() });
+        let barriers = Arc::new(Barriers::new(inventory.clone()));
         let mounts = Arc::new(Mounts {
             config: config.clone(),
             inventory: inventory.clone(),
@@ -203,6 +210,7 @@ impl Containerd {
             inventory: inventory.clone(),
             stdio: stdio.clone(),
             pause_locks: Arc::default(),
+            barriers: barriers.clone(),
         });
         mounts.adopt_mounts().await?;
         mounts.labels.adopt().await?;
@@ -214,6 +222,7 @@ impl Containerd {
                 inventory: inventory.clone(),
                 cgroups: cgroups.clone(),
                 pause_locks: execs.pause_locks.clone(),
+                barriers: barriers.clone(),
             },
             file_systems: FileSystems {
                 config: config.clone(),
@@ -248,6 +257,7 @@ impl Containerd {
             execs,
             mounts,
             logs,
+            barriers,
             shims,
             config,
             client,

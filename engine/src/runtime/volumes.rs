@@ -23,6 +23,9 @@ use super::{Mount, MountKind, Relabel, VolumeOptions};
 use crate::volume::{Held, VolumeSpec, digest};
 use crate::{Error, records};
 
+/// The beginning of the name to which a subpath is bound.
+const BOUND_SUBPATH: &str = "subpath-";
+
 /// The way in which a container mounts a volume.
 #[derive(Debug, Default)]
 pub(super) struct VolumeMount {
@@ -103,13 +106,17 @@ impl VolumeMount {
             };
             Error::config("volume subpath", format!("{:?} of volume {}: {reason}", self.subpath, held.name))
         })?;
-        let directory = mounts.join(format!("subpath-{index}"));
+        let directory = mounts.join(format!("{BOUND_SUBPATH}{index}"));
         remove_mount_point(&directory)?;
         bind(&part, &directory).map_err(Error::io("mount a part of a volume on", &directory))?;
         self.copy &= directory.is_dir();
         let mark = held.state.join(format!("filling-{}", digest(&[self.subpath.as_os_str().as_bytes()])));
         Ok(Volume { directory, mark, mount: self })
     }
+}
+
+pub(super) fn is_bound_subpath(source: &Path) -> bool {
+    source.file_name().is_some_and(|name| name.as_bytes().starts_with(BOUND_SUBPATH.as_bytes()))
 }
 
 fn bind(source: &File, target: &Path) -> io::Result<()> {

@@ -132,7 +132,7 @@ impl Volumes {
         self.users.lock().owned.entry(container.to_owned()).or_default().insert(name.to_owned());
     }
 
-    pub(super) fn used_by(&self, container: &str) -> BTreeSet<String> {
+    pub(crate) fn used_by(&self, container: &str) -> BTreeSet<String> {
         self.users.lock().by_container.get(container).cloned().unwrap_or_default()
     }
 }

@@ -11,6 +11,7 @@ use containerd_api::tasks::{
 };
 use tonic::{Response, Status};
 
+use super::barriers::Barriers;
 use super::inventory::Inventory;
 use super::pause_locks::PauseLocks;
 use crate::containerd::{Client, failed, is_shim_gone, lost, or_absent};
@@ -36,6 +37,7 @@ pub struct Control {
     pub(super) inventory: Arc<Inventory>,
     pub(super) cgroups: Cgroups,
     pub(super) pause_locks: Arc<PauseLocks>,
+    pub(super) barriers: Arc<Barriers>,
 }
 
 impl Control {
@@ -154,12 +156,14 @@ impl Control {
 
     /// Freezes all processes of the container.
     pub async fn pause(&self, id: &str) -> Result<(), Error> {
+        let _permit = self.barriers.permit(id).await?;
         let request = PauseTaskRequest { container_id: id.to_owned() };
         let answer = self.pause_locks.pausing(id, self.client.tasks().pause(request)).await;
         self.outcome(id, "pause the container", answer).await
     }
 
     pub async fn resume(&self, id: &str) -> Result<(), Error> {
+        let _permit = self.barriers.permit(id).await?;
         let request = ResumeTaskRequest { container_id: id.to_owned() };
         let answer = self.client.tasks().resume(request).await;
         self.outcome(id, "resume the container", answer).await

@@ -131,6 +131,8 @@ impl Containerd {
             Some(signal) => signal,
             None => self.inventory.stop_signal(id).await?,
         };
+        // A frozen container could not use its grace period.
+        drop(self.barriers.permit(id).await?);
         // A process that takes no signal any more counts as running until its shim has seen its exit.
         self.control.send_signal(id, signal).await?;
         if let Ok(ended) = tokio::time::timeout(grace, self.ended(id)).await {

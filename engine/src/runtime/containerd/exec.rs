@@ -10,6 +10,7 @@ use tokio::io::AsyncReadExt;
 use tokio::net::unix::pipe;
 use tonic::{Code, Request, Status};
 
+use super::barriers::Barriers;
 use super::inventory::Inventory;
 use super::pause_locks::PauseLocks;
 use super::record::{Record, SavedSpec};
@@ -45,6 +46,7 @@ pub struct Execs {
     pub(super) inventory: Arc<Inventory>,
     pub(super) stdio: Arc<Stdio>,
     pub(super) pause_locks: Arc<PauseLocks>,
+    pub(super) barriers: Arc<Barriers>,
 }
 
 impl Execs {
@@ -55,6 +57,7 @@ impl Execs {
         process: ProcessId<'_>,
         config: &ExecConfig,
     ) -> Result<StartedExec, Error> {
+        let _permit = self.barriers.permit(process.container).await?;
         let spec = self.exec_spec(process.container, config).await?;
         // The shim takes both outputs or none. Without any, the process does not depend on swarmd.
         let has_output = config.tty || config.stdin || config.stdout || config.stderr;

@@ -52,9 +52,10 @@ impl Probes {
         let config = ExecConfig { command: check.command.clone(), ..ExecConfig::default() };
         let process = self.execs.exec_spec(id, &config).await?;
         let mut output = Output::open(files::directory(&self.config.container_dir(id)).join(EXEC))?;
+        let permit = self.execs.barriers.permit(id).await?;
         let turn = self.starts.acquire().await;
         let started = tokio::time::timeout(START_TIMEOUT, self.start_probe(id, process, &output)).await;
-        drop(turn);
+        drop((turn, permit));
         let late =
             Error::Containerd { action: ACTION, reason: format!("it takes longer than {START_TIMEOUT:?}") };
         match started.unwrap_or(Err(late)) {

@@ -22,6 +22,7 @@ impl Containerd {
         if record.exit.is_some() {
             return Err(Error::Exists { id: id.to_owned() });
         }
+        let _permit = self.barriers.permit(id).await?;
         if Owner::SwarmTask.has(id) {
             self.mounts.volumes.mount_all(id).await?;
         }
