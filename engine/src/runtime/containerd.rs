@@ -105,7 +105,7 @@ pub struct Containerd {
     pub(crate) barriers: Arc<Barriers>,
     images: Arc<Store>,
     specs: Specs,
-    probes: Probes,
+    pub(crate) probes: Probes,
     pins: Pins,
     shims: Shims,
     config: Arc<Config>,
