@@ -81,8 +81,9 @@ use services::Services;
 use volume::Volumes;
 
 /// The program `swarm-logger`. Called by the name `swarm-runc`, it passes the secret variables of a container to runc.
+/// Called by the name `swarm-thaw`, it ends a freeze that swarmd has failed to end.
 pub fn logger_main() -> ExitCode {
-    runtime::runc_wrapper::run().unwrap_or_else(logs::program::main)
+    runtime::runc_wrapper::run().or_else(runtime::freezer::watchdog::run).unwrap_or_else(logs::program::main)
 }
 
 /// A handle; all clones share the same objects.

@@ -19,6 +19,7 @@ pub mod fake;
 mod fifo;
 mod files;
 mod folders;
+pub(crate) mod freezer;
 mod host_mounts;
 mod kill;
 mod oci_runtime;

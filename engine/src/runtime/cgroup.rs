@@ -89,13 +89,28 @@ impl Cgroups {
 
     /// Reads a file of a container's group, in the hierarchy that has it.
     pub(super) fn read(&self, id: &str, file: &str) -> Option<String> {
-        let controller = file.split('.').next()?;
-        let has_file = |options: &str| self.unified || options.split(',').any(|name| name == controller);
-        let (root, _) = self.controllers.iter().find(|(_, options)| has_file(options))?;
+        let root = self.hierarchy(file.split('.').next()?)?;
         let read = |parent: &str| {
             std::fs::read_to_string(root.join(parent.trim_start_matches('/')).join(id).join(file))
         };
         read(&self.parent).or_else(|_| read(DEFAULT_CGROUP_PARENT)).ok()
+    }
+
+    /// The file that freezes a container's group. `None` if the node has no freezer.
+    pub(super) fn freezer_file(&self, id: &str) -> Option<PathBuf> {
+        let file = if self.unified { "cgroup.freeze" } else { "freezer.state" };
+        Some(self.path(self.hierarchy("freezer")?, id).join(file))
+    }
+
+    /// Moves a process to an existing group. With version 1, it stays where it is.
+    pub(super) fn move_process(&self, pid: u32, group: &str) -> io::Result<()> {
+        let Some((root, _)) = self.controllers.first().filter(|_| self.unified) else { return Ok(()) };
+        std::fs::write(root.join(group.trim_start_matches('/')).join("cgroup.procs"), pid.to_string())
+    }
+
+    fn hierarchy(&self, controller: &str) -> Option<&Path> {
+        let has_it = |options: &str| self.unified || options.split(',').any(|name| name == controller);
+        self.controllers.iter().find(|(_, options)| has_it(options)).map(|(root, _)| root.as_path())
     }
 
     pub(super) fn node(&self) -> Node {

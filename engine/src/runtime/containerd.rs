@@ -54,6 +54,7 @@ use tonic::Code;
 use super::apparmor::AppArmor;
 use super::cgroup::Cgroups;
 use super::exits::Exits;
+use super::freezer::Freezer;
 use super::host_mounts::HostMounts;
 use super::rootfs::RootFs;
 use super::selinux::SeLinux;
@@ -103,6 +104,7 @@ pub struct Containerd {
     pub mounts: Arc<Mounts>,
     pub logs: Logs,
     pub(crate) barriers: Arc<Barriers>,
+    pub(crate) freezer: Freezer,
     images: Arc<Store>,
     specs: Specs,
     pub(crate) probes: Probes,
@@ -165,6 +167,7 @@ impl Containerd {
         selinux: Arc<SeLinux>,
     ) -> Result<Self, Error> {
         let config = Arc::new(config);
+        let freezer = Freezer::open(config.clone(), exits.cgroups.clone());
         let client = Client::lazy(&socket);
         make_namespace(&client).await?;
         let snapshotter = snapshotter(&client).await?;
@@ -258,6 +261,7 @@ impl Containerd {
             mounts,
             logs,
             barriers,
+            freezer,
             shims,
             config,
             client,
