@@ -12,7 +12,8 @@ use crate::merge::{self, Plan, Preview};
 use crate::pack::{Folder, LocalTree};
 use crate::target::{Found, Target};
 
-const LOCK: &str = "lock";
+/// The file in the state that is locked during a delivery.
+pub const LOCK: &str = "lock";
 /// The index of the delivered version.
 const DELIVERED: &str = "delivered";
 /// The files of that version that a container had written first.
@@ -25,6 +26,8 @@ const PREVIOUS_VERSION: &str = "previous-digest";
 const REMOVED: &str = "removed";
 /// 0.3.0 kept the delivered files themselves.
 const UNPACKED: &str = "archive";
+/// The files of the state that the next delivery depends on.
+pub const STATE_FILES: [&str; 4] = [DELIVERED, ADOPTED, VERSION, PREVIOUS_VERSION];
 const MAX_NAMED: usize = 5;
 const MAX_SINGLE_FILE_INDEX_BYTES: u64 = 512;
 
@@ -55,6 +58,22 @@ impl Delivery<'_> {
     /// Returns whether the last delivery was one of this version.
     pub fn has(&self, version: &str) -> bool {
         self.names(VERSION, version)
+    }
+
+    /// The [`STATE_FILES`] with their content, for a copy that moves elsewhere.
+    pub fn export_state(&self) -> io::Result<Vec<(String, Vec<u8>)>> {
+        let mut files = Vec::new();
+        for name in STATE_FILES {
+            match fs::read(self.state.join(name)) {
+                Ok(content) => files.push((name.to_owned(), content)),
+                Err(error) if error.kind() != ErrorKind::NotFound => return Err(error),
+                Err(_) if name == DELIVERED && self.state.join(UNPACKED).exists() => {
+                    files.push((name.to_owned(), self.unpacked()?.encode()));
+                }
+                Err(_) => {}
+            }
+        }
+        Ok(files)
     }
 
     fn names(&self, file: &str, version: &str) -> bool {

@@ -20,7 +20,7 @@ mod target;
 #[cfg(test)]
 mod tests;
 
-pub use deliver::{Delivery, Error};
+pub use deliver::{Delivery, Error, LOCK, STATE_FILES};
 pub use index::{Access, Index};
 pub use merge::Preview;
 pub use pack::{Folder, Kind, LocalTree, Metadata, Tree};
