@@ -11,3 +11,8 @@ pub(crate) async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send 
     let outcome = tokio::task::spawn_blocking(work).await.expect("blocking work does not panic");
     *outcome.downcast().expect("the outcome is what `work` returned")
 }
+
+/// Waits for a future within the work of [`blocking`].
+pub(crate) fn block_on<T>(call: impl Future<Output = T>) -> T {
+    tokio::runtime::Handle::current().block_on(call)
+}

@@ -1,7 +1,7 @@
 //! Tells the managers which data this machine holds. See `docs/internals/volumes.md`.
 
 mod docker;
-mod paths;
+pub(crate) mod paths;
 mod survey;
 
 use std::collections::BTreeMap;

@@ -26,6 +26,7 @@ mod blocking;
 pub mod conditions;
 pub mod container;
 mod containerd;
+pub mod copies;
 pub mod disk;
 pub mod dns;
 pub mod endpoints;
@@ -68,6 +69,7 @@ use compile_once::compile_once;
 use conditions::Conditions;
 use container::SwarmTasks;
 use container::standalone::{Parts, UserContainers};
+use copies::Copies;
 use disk::Disk;
 use events::Events;
 use exec::Processes;
@@ -114,6 +116,8 @@ pub struct Handles {
     pub conditions: Conditions,
     /// `None` if the runtime has no volumes.
     pub disk: Option<Disk>,
+    /// `None` if the runtime has no volumes.
+    pub copies: Option<Copies>,
 }
 
 impl Engine {
@@ -132,6 +136,7 @@ impl Engine {
         let volumes = runtime.volumes().clone();
         volumes.publish_to(events.clone());
         volumes.keep_for(services.clone());
+        let copies = Copies::open(runtime.clone()).await;
         let images = runtime.images(events.clone(), services.clone());
         let exec = Processes::new(runtime.clone(), events.clone());
         let for_tasks = Handles::new(Owner::SwarmTask, runtime.clone(), networks, events.clone(), services);
@@ -160,7 +165,7 @@ impl Engine {
             networks,
             exec,
             events,
-            for_tasks: Handles { disk: Some(disk), ..for_tasks },
+            for_tasks: Handles { disk: Some(disk), copies: Some(copies), ..for_tasks },
             runtime,
         })
     }
@@ -194,6 +199,7 @@ impl Handles {
             services,
             conditions: Conditions::default(),
             disk: None,
+            copies: None,
         }
     }
 }

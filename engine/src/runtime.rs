@@ -57,6 +57,7 @@ pub use rootfs::view::View;
 pub use settings::{Config, DEFAULT_CGROUP_PARENT};
 pub use state::{ContainerDetails, ContainerState, Exit, Started, Status};
 pub use usage::{CpuUsage, DiskUsage, MemoryUsage, Traffic, Usage};
+pub(crate) use volumes::FILLING_MARK;
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) use {
     selinux::LXC_CONTEXTS,

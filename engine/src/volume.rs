@@ -13,6 +13,7 @@ mod options;
 mod plugin;
 mod removal;
 mod slots;
+mod swapping;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::path::{Path, PathBuf};
@@ -31,7 +32,7 @@ pub use removal::Pruned;
 pub(crate) use slots::Replica;
 
 use super::events::{Events, Kind};
-use crate::blocking::blocking;
+use crate::blocking::{block_on, blocking};
 use crate::name::{is_name, random_id};
 use crate::plugin::Plugins;
 use crate::services::Services;
@@ -389,11 +390,6 @@ impl Volumes {
             events.publish(Kind::Volume, action, name, attributes);
         }
     }
-}
-
-/// Waits for a plugin on the thread of a change.
-fn block_on<T>(call: impl Future<Output = T>) -> T {
-    tokio::runtime::Handle::current().block_on(call)
 }
 
 #[cfg(test)]

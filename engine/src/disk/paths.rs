@@ -48,7 +48,7 @@ const SHARED: [&str; 24] = [
 ];
 
 /// Returns `None` if the path does not exist.
-pub(super) fn locate(path: &Path) -> Option<Storage> {
+pub(crate) fn locate(path: &Path) -> Option<Storage> {
     let metadata = path.metadata().ok()?;
     if !metadata.is_dir() && !metadata.is_file() {
         return Some(Storage::System);
@@ -57,7 +57,7 @@ pub(super) fn locate(path: &Path) -> Option<Storage> {
 }
 
 /// The storage on which the path is, or would be created.
-pub(super) fn storage(path: &Path) -> Storage {
+pub(crate) fn storage(path: &Path) -> Storage {
     if path == Path::new("/") || SYSTEM.iter().any(|system| path.starts_with(system)) {
         return Storage::System;
     }
@@ -68,7 +68,7 @@ pub(super) fn storage(path: &Path) -> Storage {
     }
 }
 
-pub(super) fn is_empty(path: &Path) -> bool {
+pub(crate) fn is_empty(path: &Path) -> bool {
     match fs::read_dir(path) {
         Ok(mut entries) => entries.next().is_none(),
         Err(_) => path.metadata().is_ok_and(|file| file.len() == 0),

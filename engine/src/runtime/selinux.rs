@@ -10,7 +10,7 @@ mod assignments;
 mod context;
 mod policy;
 pub(super) mod relabel;
-pub(super) mod system_paths;
+pub(crate) mod system_paths;
 
 use std::path::Path;
 

@@ -23,6 +23,8 @@ use super::{Mount, MountKind, Relabel, VolumeOptions};
 use crate::volume::{Held, VolumeSpec, digest};
 use crate::{Error, records};
 
+/// The beginning of the name of a file that exists while a volume is being filled.
+pub(crate) const FILLING_MARK: &str = "filling";
 /// The beginning of the name to which a subpath is bound.
 const BOUND_SUBPATH: &str = "subpath-";
 
@@ -91,7 +93,7 @@ impl VolumeMount {
     }
 
     pub(super) fn of_whole(self, held: &Held) -> Volume {
-        Volume { directory: held.files.clone(), mark: held.state.join("filling"), mount: self }
+        Volume { directory: held.files.clone(), mark: held.state.join(FILLING_MARK), mount: self }
     }
 
     /// Binds the subpath to a place in `mounts`. Otherwise another container could replace it with a link before runc mounts it.
@@ -110,7 +112,8 @@ impl VolumeMount {
         remove_mount_point(&directory)?;
         bind(&part, &directory).map_err(Error::io("mount a part of a volume on", &directory))?;
         self.copy &= directory.is_dir();
-        let mark = held.state.join(format!("filling-{}", digest(&[self.subpath.as_os_str().as_bytes()])));
+        let mark =
+            held.state.join(format!("{FILLING_MARK}-{}", digest(&[self.subpath.as_os_str().as_bytes()])));
         Ok(Volume { directory, mark, mount: self })
     }
 }
@@ -152,7 +155,8 @@ impl Volume {
     }
 
     fn fill(&self, image: &Path) -> io::Result<()> {
-        let lock = File::options().create(true).append(true).open(self.mark.with_file_name("lock"))?;
+        let lock =
+            File::options().create(true).append(true).open(self.mark.with_file_name(folder_copy::LOCK))?;
         lock.lock()?;
         // Links are followed as in the container, so none leads out of the image.
         let opened = open_in(image, &self.mount.target, ResolveFlag::RESOLVE_IN_ROOT).ok();

@@ -126,6 +126,17 @@ impl Directory {
         Ok(self.volume(record))
     }
 
+    /// Writes this directory to `path` instead, and leaves out `_data`.
+    pub(super) fn stage(self, labels: BTreeMap<String, String>, path: &Path) -> io::Result<()> {
+        let staged = Self { path: path.to_owned(), ..self };
+        let created = SystemTime::now();
+        let options = BTreeMap::new();
+        staged.write(&Record { format: FORMAT, created, options, labels, plugin: None, owner: None })?;
+        staged.reconcile_spare();
+        fs::remove_dir(staged.data())?;
+        records::sync_name(path)
+    }
+
     fn reconcile_spare(&self) {
         Spare::within(&self.path).reconcile_record(&self.path.join(RECORD));
     }

@@ -10,7 +10,7 @@ use super::Error;
 
 const TABLE: &str = "/proc/self/mountinfo";
 
-pub(super) fn read() -> Result<Vec<PathBuf>, Error> {
+pub(crate) fn read() -> Result<Vec<PathBuf>, Error> {
     std::fs::read(TABLE).map(|table| parse(&table)).map_err(Error::io("read", TABLE))
 }
 

@@ -32,7 +32,7 @@ pub(crate) fn resolve(source: &Path, daemon: &[&Path]) -> Result<PathBuf, Error>
     Ok(resolved)
 }
 
-fn is_listed(path: &Path) -> bool {
+pub(crate) fn is_listed(path: &Path) -> bool {
     let paths = |list: &'static str| list.split_whitespace().map(Path::new);
 
     paths(TREES).any(|tree| path.starts_with(tree))
