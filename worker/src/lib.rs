@@ -19,6 +19,7 @@
 //! The next manager gets their statuses.
 
 mod agent;
+mod copies;
 mod database;
 pub mod description;
 mod diagnosis;
@@ -203,6 +204,10 @@ impl Worker {
         let paths = async move { Some(kernel.wireguard()?.maintain().await) };
         worker.tracker.spawn(worker.stop_agent.clone().run_until_cancelled_owned(Box::pin(paths)));
         worker.tracker.spawn(worker.stop.clone().run_until_cancelled_owned(worker.peers.clone().listen()));
+        if let Some(copies) = config.engine.copies.clone() {
+            let hooks = async move { copies.run_pending_hooks().await };
+            worker.tracker.spawn(worker.stop.clone().run_until_cancelled_owned(hooks));
+        }
         if let Some(dial) = &config.dial {
             let context = worker.session_context(&config, dial.clone(), node, address_sender);
             let agent = Agent::new(context, saved.managers, &config.managers, session_sender);
