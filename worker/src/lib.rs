@@ -58,6 +58,7 @@ pub use slot_failures::collect_metrics;
 pub use tunnel_address::TunnelAddress;
 
 use agent::{Agent, SessionContext};
+use copies::Commands;
 use database::{Change, Database, SavedState};
 use description::NodeInfo;
 use draining::DrainingTasks;
@@ -283,6 +284,7 @@ impl Worker {
             containers: config.engine.containers.clone(),
             disk: config.engine.disk.clone(),
             peers: self.peers.clone(),
+            commands: Commands::new(config, self.peers.clone()),
         };
         Tunnels::new(destinations, self.tracker.clone(), self.stop_agent.clone())
     }

@@ -6,6 +6,7 @@
 //! Invariant: a tunnel is dropped only when it has broken, or when the manager has read all that the server wrote.
 
 mod blobs;
+mod command;
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -30,6 +31,7 @@ use tokio_util::task::TaskTracker;
 use tonic::Status;
 use tonic::transport::Channel;
 
+use crate::copies::Commands;
 use crate::peers::Peers;
 
 /// Each tunnel has two file descriptors, and buffers some megabytes if it stalls.
@@ -49,6 +51,7 @@ pub(crate) struct Destinations {
     pub containers: Containers,
     pub disk: Option<Disk>,
     pub peers: Peers,
+    pub commands: Commands,
 }
 
 pub(crate) struct Tunnels {
@@ -86,6 +89,7 @@ impl Tunnels {
                     answer_survey(disk, id, connection).boxed(),
                 );
             }
+            Purpose::Command => self.run_command(id, connection),
             Purpose::Relay => {
                 let connection = peers.relay_connection().unwrap_or(connection);
                 self.spawn("accept a relayed stream", accept_relayed(peers.clone(), id, connection).boxed());
@@ -95,7 +99,7 @@ impl Tunnels {
                 self.spawn("send a part of an image to another node", sending.boxed());
             }
             // Purposes of later versions are ignored.
-            Purpose::Command | Purpose::Unspecified => {}
+            Purpose::Unspecified => {}
         }
     }
 
@@ -119,6 +123,19 @@ impl Tunnels {
         }));
     }
 
+    /// Unlike the other tunnels, a command is awaited when the worker stops.
+    fn run_command(&self, id: String, connection: Channel) {
+        let Ok(permit) = self.tunnels.clone().try_acquire_owned() else { return };
+        let serving =
+            serve_command(self.destinations.commands.clone(), id, connection, self.stop.clone()).boxed();
+        self.tracker.spawn(async move {
+            if let Err(error) = serving.await {
+                tracing::warn!(%error, "cannot receive a manager's command");
+            }
+            drop(permit);
+        });
+    }
+
     /// If the node is busy, the manager gets no answer and asks again.
     fn spawn(&self, action: &'static str, work: BoxFuture<'static, io::Result<()>>) {
         let Ok(permit) = self.tunnels.clone().try_acquire_owned() else { return };
@@ -129,6 +146,20 @@ impl Tunnels {
             drop(permit);
         }));
     }
+}
+
+async fn serve_command(
+    commands: Commands,
+    id: String,
+    connection: Channel,
+    stop: CancellationToken,
+) -> io::Result<()> {
+    let Some(accepted) = stop.run_until_cancelled(accept_in_time(&id, connection)).await else {
+        return Ok(());
+    };
+    let (tunnel, _) = accepted?;
+    command::serve(tunnel, &stop, |command, events, cancel| commands.serve(command, events, cancel).boxed())
+        .await
 }
 
 async fn answer_survey(disk: Disk, id: String, connection: Channel) -> io::Result<()> {
