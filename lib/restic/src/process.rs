@@ -3,19 +3,20 @@
 //! Invariant: the program ends when its future is dropped, and when this process dies.
 
 use std::fs::{self, File, Permissions};
-use std::io::{self, Write as _};
-use std::os::fd::{AsRawFd as _, OwnedFd};
+use std::io::{self, PipeWriter, Write as _};
+use std::os::fd::AsRawFd as _;
 use std::os::unix::fs::PermissionsExt as _;
 use std::os::unix::process::CommandExt as _;
 use std::process::{Child, Command, ExitStatus, Stdio};
-use std::sync::mpsc;
+use std::sync::{Arc, mpsc};
 use std::time::{Duration, Instant};
 use std::{env, thread};
 
 use nix::sys::memfd::{MFdFlags, memfd_create};
+use parking_lot::Mutex;
 use rustix::process::{self, Pid, Signal};
-use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, BufReader};
-use tokio::net::unix::pipe::Receiver;
+use tokio::io::{AsyncBufReadExt as _, AsyncRead, AsyncReadExt as _, AsyncWrite, BufReader};
+use tokio::net::unix::pipe::{Receiver, Sender};
 use tokio::sync::oneshot;
 
 use crate::complaints::Complaints;
@@ -37,6 +38,8 @@ pub(crate) struct Call {
     /// The program gets this signal if the call is abandoned.
     pub(crate) stop_signal: Signal,
     files: Vec<File>,
+    /// Keeps an unfinished input open until the program has ended.
+    open_input: Arc<Mutex<Option<PipeWriter>>>,
 }
 
 impl Call {
@@ -45,7 +48,7 @@ impl Call {
         command.env_clear().envs(INHERITED.iter().filter_map(|name| Some((name, env::var_os(name)?))));
         command.stdin(Stdio::null());
         bind_to_parent(&mut command);
-        Self { command, stop_signal: Signal::KILL, files: Vec::new() }
+        Self { command, stop_signal: Signal::KILL, files: Vec::new(), open_input: Arc::default() }
     }
 
     /// Returns the path of a file that exists only in memory, and only during the call.
@@ -58,6 +61,36 @@ impl Call {
         let path = format!("/proc/{}/fd/{}", std::process::id(), file.as_raw_fd());
         self.files.push(file);
         Ok(path)
+    }
+
+    /// Returns the work of copying `input` to the program, which never sees the end of an input that breaks off.
+    pub(crate) fn feed<R: AsyncRead + Unpin>(
+        &mut self,
+        mut input: R,
+    ) -> io::Result<impl Future<Output = Result<(), Error>> + use<R>> {
+        let (stdin, writer) = io::pipe()?;
+        self.command.stdin(stdin);
+        let mut pipe = Sender::from_owned_fd(writer.try_clone()?.into())?;
+        *self.open_input.lock() = Some(writer);
+
+        let open_input = Arc::clone(&self.open_input);
+        Ok(async move {
+            match tokio::io::copy(&mut input, &mut pipe).await {
+                Ok(_) => *open_input.lock() = None,
+                // The program has ended, and its own error says more.
+                Err(error) if error.raw_os_error() == Some(nix::libc::EPIPE) => {}
+                Err(error) => return Err(error.into()),
+            }
+            Ok(())
+        })
+    }
+
+    pub(crate) async fn output_into(self, mut output: impl AsyncWrite + Unpin) -> Result<(), Error> {
+        self.run_with(|mut pipe| async move {
+            tokio::io::copy(&mut pipe, &mut output).await?;
+            Ok(())
+        })
+        .await
     }
 
     pub(crate) async fn output(self) -> Result<Vec<u8>, Error> {
@@ -75,7 +108,14 @@ impl Call {
 
     /// Hands each line of the output to `on_line`, with its line break.
     pub(crate) async fn run(self, on_line: impl FnMut(&[u8]) -> Result<(), Error>) -> Result<(), Error> {
-        let Self { mut command, stop_signal, files: _files } = self;
+        self.run_with(|pipe| read_lines(pipe, on_line)).await
+    }
+
+    async fn run_with<F: Future<Output = Result<(), Error>>>(
+        self,
+        read_output: impl FnOnce(Receiver) -> F,
+    ) -> Result<(), Error> {
+        let Self { mut command, stop_signal, files: _files, open_input } = self;
         let (stdout, stdout_writer) = io::pipe()?;
         let (stderr, stderr_writer) = io::pipe()?;
         command.stdout(stdout_writer).stderr(stderr_writer);
@@ -87,12 +127,14 @@ impl Call {
         // The kernel kills the program when the thread that has started it ends, so that is none of the runtime's.
         thread::Builder::new().name("restic".into()).spawn(move || {
             let _ = report.send(supervise(command, stop_signal, &wait_for_output));
-            drop(open_pipes);
+            drop((open_pipes, open_input));
         })?;
 
         let mut complaints = Complaints::default();
         let on_complaint = |line: &[u8]| complaints.note(&String::from_utf8_lossy(line));
-        tokio::try_join!(read_lines(stdout.into(), on_line), read_lines(stderr.into(), on_complaint))?;
+        let stdout = Receiver::from_owned_fd(stdout.into())?;
+        let stderr = Receiver::from_owned_fd(stderr.into())?;
+        tokio::try_join!(read_output(stdout), read_lines(stderr, on_complaint))?;
 
         let _ = output_ended.send(());
         let status = status.await.map_err(io::Error::other)??;
@@ -149,8 +191,11 @@ fn stop(child: &mut Child, signal: Signal) -> io::Result<()> {
 }
 
 /// A very long line arrives in pieces.
-async fn read_lines(pipe: OwnedFd, mut on_line: impl FnMut(&[u8]) -> Result<(), Error>) -> Result<(), Error> {
-    let mut reader = BufReader::new(Receiver::from_owned_fd(pipe)?);
+async fn read_lines(
+    pipe: Receiver,
+    mut on_line: impl FnMut(&[u8]) -> Result<(), Error>,
+) -> Result<(), Error> {
+    let mut reader = BufReader::new(pipe);
     let mut line = Vec::new();
     while (&mut reader).take(MAX_LINE_BYTES).read_until(b'\n', &mut line).await? > 0 {
         on_line(&line)?;

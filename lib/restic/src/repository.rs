@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use rustix::process::Signal;
+use tokio::io::{AsyncRead, AsyncWrite};
 use zeroize::Zeroizing;
 
 use crate::error::{Error, ErrorKind};
@@ -95,6 +96,25 @@ impl Repository {
         self.write(call, &|_| {}).await?.ok_or_else(no_summary)
     }
 
+    /// Saves a stream as one file. If the stream fails, there is no snapshot.
+    pub async fn backup_stream(
+        &self,
+        file_name: &str,
+        input: impl AsyncRead + Send + Unpin,
+        tags: &[&str],
+    ) -> Result<Summary, Error> {
+        self.check_mounted().await?;
+        // A stream cannot be read again after meeting a stale lock.
+        short(self.call(&["unlock"], None)?).await?;
+
+        let mut call = self.backup_call(tags)?;
+        call.command.args(["--stdin", "--stdin-filename", file_name]);
+        call.stop_signal = Signal::INT;
+        let feeding = call.feed(input)?;
+        let ((), summary) = tokio::try_join!(feeding, follow(call, &|_| {}))?;
+        summary.ok_or_else(no_summary)
+    }
+
     /// Lists the newest first.
     pub async fn snapshots(&self) -> Result<Vec<Snapshot>, Error> {
         self.check_mounted().await?;
@@ -109,6 +129,16 @@ impl Repository {
     pub async fn dump(&self, snapshot: &str, file_name: &str) -> Result<Vec<u8>, Error> {
         self.check_mounted().await?;
         self.call(&["dump", "--no-lock", "--", snapshot, file_name], None)?.output().await
+    }
+
+    pub async fn dump_into(
+        &self,
+        snapshot: &str,
+        file_name: &str,
+        output: impl AsyncWrite + Send + Unpin,
+    ) -> Result<(), Error> {
+        self.check_mounted().await?;
+        self.call(&["dump", "--no-lock", "--", snapshot, file_name], None)?.output_into(output).await
     }
 
     /// Writes a snapshot's entries into a folder. Only restic 0.16 and later report their progress.

@@ -26,7 +26,7 @@ async fn a_repository_gives_its_files_back_or_says_why_not() {
     assert_eq!(unmounted.snapshots().await.unwrap_err().kind, ErrorKind::NotFound);
 
     let tree = owners_times_and_holes_come_back(&repository, root).await;
-    let note = repository.backup_bytes("note", b"a\n\xff", &["note"]).await.unwrap().snapshot_id;
+    let note = repository.backup_stream("note", &b"a\n\xff"[..], &["note"]).await.unwrap().snapshot_id;
     assert_eq!(repository.dump(&note, "note").await.unwrap(), b"a\n\xff");
 
     leave_a_stale_lock(&repository, &files).await;
