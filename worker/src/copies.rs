@@ -2,6 +2,7 @@
 //!
 //! The engine does the work. This module checks each message, connects to the peer, and reports progress.
 
+mod backups;
 mod pull;
 mod side_copies;
 
@@ -60,6 +61,9 @@ impl Commands {
             command::Kind::Activate(activate) => side_copies::activate(self, activate).await,
             command::Kind::Retire(retire) => side_copies::retire(self, retire).await,
             command::Kind::Remove(remove) => side_copies::remove(self, remove).await,
+            command::Kind::Restic(restic) => {
+                until_cancelled(job, Box::pin(backups::run(self, restic, job))).await
+            }
             command::Kind::Pull(image) => until_cancelled(job, pull::pull(self, image, job)).await,
         }
     }

@@ -14,7 +14,7 @@ use zeroize::Zeroizing;
 
 use crate::error::{Error, ErrorKind};
 use crate::holes;
-use crate::key::{RecoveryKey, SWARM_REPOSITORY};
+use crate::key::{RecoveryKey, SWARM_REPOSITORY, backup_tag};
 use crate::messages::{Message, OnProgress, Snapshot, Summary};
 use crate::process::Call;
 use crate::storage::Storage;
@@ -168,6 +168,19 @@ impl Repository {
 
         let cache = tempfile::tempdir()?;
         self.write(|| self.call(&arguments, Some(cache.path())), &|_| {}).await.map(drop)
+    }
+
+    /// Forgets the snapshots that have the [tag](backup_tag) of one of these backups.
+    pub async fn forget_backups(&self, ids: &[String]) -> Result<(), Error> {
+        let mut snapshots = match self.snapshots().await {
+            // The backups have failed before they could create the repository.
+            Err(error) if error.kind == ErrorKind::NotFound => return Ok(()),
+            result => result?,
+        };
+
+        snapshots.retain(|snapshot| ids.iter().any(|id| snapshot.has_tag(&backup_tag(id))));
+        let doomed = Vec::from_iter(snapshots.iter().map(|snapshot| snapshot.id.as_str()));
+        self.forget(&doomed).await
     }
 
     /// Makes a call that locks the repository, and clears stale locks if they are in its way.
