@@ -14,6 +14,7 @@ pub(crate) mod at_most_one;
 pub mod convergence;
 pub mod count;
 pub(crate) mod dependencies;
+pub(crate) mod future_task;
 pub(crate) mod global;
 pub(crate) mod job;
 pub(crate) mod pending_task;

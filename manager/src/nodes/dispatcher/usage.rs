@@ -4,17 +4,14 @@
 //! be scaled up, moved or rolled back at any time. The node names what it has, so it learns nothing about other services.
 
 use std::collections::{BTreeMap, HashMap};
-use std::sync::Arc;
-use std::time::SystemTime;
 
 use proto::model::MountType;
 use proto::model::template::Context;
-use proto::model::{
-    Annotations, Meta, Mode, Node, NodeId, Registry, Service, ServiceSpec, Slot, Task, TaskState, TaskStatus,
-};
+use proto::model::{Node, NodeId, Registry, Slot, Task};
 use proto::wire::{GetUsageRequest, GetUsageResponse};
 use raft_store::Tables;
 
+use crate::tasks::future_task::future_task;
 use crate::volumes::affinity::has_placeholder;
 use crate::volumes::slot_names;
 
@@ -56,7 +53,7 @@ impl<'a> Needs<'a> {
         let mut needs = Self::default();
         for service in view.services().iter() {
             for spec in std::iter::once(&service.spec).chain(&service.previous_spec) {
-                needs.add(view, node, &future_task(service, spec), service.name());
+                needs.add(view, node, &future_task(service, spec, ANY_SLOT), service.name());
             }
             for unnamed in view.volumes().by_service(service.name()) {
                 needs.volumes.insert(unnamed.id.to_string(), service.name());
@@ -107,33 +104,6 @@ impl<'a> Needs<'a> {
     }
 }
 
-/// Stands for all tasks that may be made from `spec`.
-fn future_task(service: &Service, spec: &ServiceSpec) -> Task {
-    let is_global = matches!(spec.mode, Mode::Global | Mode::GlobalJob);
-    Task {
-        // No volume can have this in its name, and no later task mounts a volume that has the id of an earlier one.
-        id: "?".into(),
-        annotations: Annotations { name: "?".into(), ..Annotations::default() },
-        meta: Meta::default(),
-        spec: Arc::clone(&spec.task),
-        spec_version: service.spec_version,
-        service: service.id.clone(),
-        slot: if is_global { Slot(0) } else { ANY_SLOT },
-        node: None,
-        service_annotations: spec.annotations.clone(),
-        status: TaskStatus::new(TaskState::New, "", SystemTime::UNIX_EPOCH),
-        desired: TaskState::Running,
-        attachments: Vec::new(),
-        endpoint: None,
-        log_driver: None,
-        generic_resources: Vec::new(),
-        job_iteration: 0,
-        network_owner: None,
-        swarm_image: None,
-        healthy_dependencies: Vec::new(),
-    }
-}
-
 fn expand(task: &Task, node: &Node, source: &str) -> Option<String> {
     Context { task, node: &node.id, description: node.description.as_ref()? }.expand("source", source).ok()
 }
@@ -158,7 +128,9 @@ fn image_key(image: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use proto::model::Mount;
+    use std::sync::Arc;
+
+    use proto::model::{Mode, Mount, Service, ServiceSpec};
 
     use super::*;
     use crate::fixtures::{node, node_id, put, service, store};
