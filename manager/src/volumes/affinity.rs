@@ -76,19 +76,24 @@ pub fn of(view: &Tables, task: &Task) -> Vec<Claim> {
     claims
 }
 
-/// The volumes of a service's stack that it mounts by name, and whose data are on the disk of one node.
+/// The volumes that a service mounts by name, and that are pinned, or are its stack's and have data on one node.
 pub fn filled_volumes_of<'a>(
     view: &'a Tables,
     service: &'a Annotations,
     spec: &'a TaskSpec,
 ) -> impl Iterator<Item = &'a Volume> {
-    let mounts = spec.container.mounts_of(MountType::Volume);
-    let plain = mounts.filter(|mount| mount.is_on_disk_of_node() && mount.affinity_label().is_none());
-    plain.filter_map(|mount| {
-        let stack = service.stack()?;
-        let volume = view.volumes().get(&mount.source.as_str().into())?;
-        (volume.is_owned_by(stack) && volume.has_data()).then_some(&**volume)
+    plain_names(spec).filter_map(|name| {
+        let volume = view.volumes().get(&name)?;
+        let is_of_stack = service.stack().is_some_and(|stack| volume.is_owned_by(stack));
+        (volume.is_pinned || (is_of_stack && volume.has_data())).then_some(&**volume)
     })
+}
+
+/// The volumes on a node's disk that the spec mounts by a fixed name, without asking for an affinity.
+pub fn plain_names(spec: &TaskSpec) -> impl Iterator<Item = VolumeName> {
+    let named = spec.container.mounts_of(MountType::Volume).filter(|mount| mount.has_plain_name());
+    let plain = named.filter(|mount| mount.is_on_disk_of_node() && mount.affinity_label().is_none());
+    plain.map(|mount| mount.source.as_str().into())
 }
 
 /// The volumes that the task may write to. Unlike [`of`], this does not need its service.

@@ -21,7 +21,10 @@ pub fn check(view: &Tables, service: &ServiceSpec) -> Result<(), Error> {
         slot_names::of(service).into_iter().map(|(name, _)| name).chain(service.volume_group.iter().cloned());
     let named = names.filter_map(|name| view.volumes().get(&name)).map(|volume| &**volume);
 
-    of_slots.chain(named).try_for_each(|volume| check_volume(view, service, volume))?;
+    let filled = affinity::filled_volumes_of(view, &service.annotations, &service.task);
+    let pinned = filled.filter(|volume| volume.is_pinned && !service.mode.is_global());
+
+    of_slots.chain(named).chain(pinned).try_for_each(|volume| check_volume(view, service, volume))?;
     check_new_mode(view, service)
 }
 
@@ -46,8 +49,8 @@ fn check_volume(view: &Tables, service: &ServiceSpec, volume: &Volume) -> Result
 
 pub fn out_of_reach(volume: &Volume, node: &Node) -> Error {
     Error::Precondition(format!(
-        "{} is on node {}, which the constraints or the platform rule out: allow that node, or copy the data to another \
-         one and name it with \"swarmctl volume place\"; \"swarmctl volume release {}\" starts without the data",
+        "{} is on node {}, which the constraints or the platform rule out: allow that node until \
+         \"swarmctl volume move\" has taken the data to another one; \"swarmctl volume release {}\" starts without the data",
         listing::subject(volume),
         node.hostname(),
         volume.id
