@@ -95,5 +95,8 @@ pub fn follow(view: &Tables, volume: &Volume) -> Option<Volume> {
             followed.former.push(copy);
         }
     }
+    for copy in &mut followed.side_copies {
+        copy.place = moved(&copy.place);
+    }
     (followed != *volume).then_some(followed)
 }

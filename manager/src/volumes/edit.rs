@@ -5,7 +5,7 @@
 use std::path::Path;
 
 use proto::capabilities::Capability;
-use proto::model::{CopySettings, Node, NodeId, Volume, VolumeKind, VolumeName};
+use proto::model::{CopySettings, Node, NodeId, Volume, VolumeCopy, VolumeKind, VolumeName};
 use raft_store::{Tables, Transaction};
 
 use crate::error::Error;
@@ -41,16 +41,35 @@ pub fn save(tx: &mut Transaction, volume: Volume) {
     }
 }
 
+/// Does nothing if the store lacks the volume.
+pub fn change(tx: &mut Transaction, name: &VolumeName, change: impl FnOnce(&mut Volume)) {
+    if let Some(mut volume) = tx.volumes().get(name).map(|stored| Volume::clone(stored)) {
+        change(&mut volume);
+        save(tx, volume);
+    }
+}
+
+/// Removes the record. If the volume has side copies, which must keep an owner, it only loses its places.
+pub fn forget(tx: &mut Transaction, name: &VolumeName) {
+    if tx.volumes().get(name).is_none_or(|volume| volume.side_copies.is_empty()) {
+        return tx.remove(name);
+    }
+    change(tx, name, |volume| {
+        volume.current = None;
+        volume.former.clear();
+    });
+}
+
 /// Lets the next task with this volume choose any node. A volume that has no current copy is forgotten.
 pub fn release(tx: &mut Transaction, name: &VolumeName) -> Result<(), Error> {
     let stored = tx.volumes().get(name).ok_or_else(|| Error::not_found("placement of volume", name))?;
     let mut volume = Volume::clone(stored);
     for folder in folders_of_project(tx, &volume) {
-        tx.remove(folder);
+        forget(tx, &folder);
     }
 
     if volume.current.is_none() || volume.owner.is_none() || !is_supported(tx) {
-        tx.remove(name);
+        forget(tx, name);
         return Ok(());
     }
     volume.release();
@@ -79,7 +98,7 @@ pub fn drop_copy(tx: &mut Transaction, name: &VolumeName, node: &NodeId) -> bool
     volume.former.retain(|copy| copy.node != *node);
 
     if volume.copies().next().is_none() || (volume.current.is_none() && !is_supported(tx)) {
-        tx.remove(name);
+        forget(tx, name);
     } else {
         tx.update(volume);
     }
@@ -89,10 +108,16 @@ pub fn drop_copy(tx: &mut Transaction, name: &VolumeName, node: &NodeId) -> bool
 /// Gives the copies of a node to the one that takes its place. They keep their disk, by which they move on if that node turns
 /// out to be another machine.
 pub fn pass_on(tx: &mut Transaction, from: &NodeId, to: &Node) {
-    for mut volume in Vec::from_iter(tx.volumes().by_node(from).map(|volume| Volume::clone(volume))) {
-        for copy in volume.current.iter_mut().chain(&mut volume.former).filter(|copy| copy.node == *from) {
-            copy.node = to.id.clone();
-        }
-        tx.update(volume);
+    let volumes = tx.volumes().by_node(from).chain(tx.volumes().with_side_copies());
+    for name in Vec::from_iter(volumes.map(|volume| volume.id.clone())) {
+        change(tx, &name, |volume| {
+            places_mut(volume).filter(|copy| copy.node == *from).for_each(|copy| copy.node = to.id.clone());
+        });
     }
+}
+
+/// The places of all copies: the current one, former ones and side copies.
+pub(super) fn places_mut(volume: &mut Volume) -> impl Iterator<Item = &mut VolumeCopy> {
+    let of_side_copies = volume.side_copies.iter_mut().map(|copy| &mut copy.place);
+    volume.current.iter_mut().chain(&mut volume.former).chain(of_side_copies)
 }

@@ -73,7 +73,8 @@ fn changes(view: &Tables, work: &Work) -> Vec<Volume> {
     }
     let Work::Service(id) = work else {
         let placed = view.volumes().node_ids().flat_map(|node| view.volumes().by_node(node));
-        return once_each(placed.filter_map(|volume| disks::follow(view, volume)));
+        let with_copies = placed.chain(view.volumes().with_side_copies());
+        return once_each(with_copies.filter_map(|volume| disks::follow(view, volume)));
     };
     let Some(service) = view.service(id) else { return Vec::new() };
 

@@ -84,7 +84,7 @@ fn record_path(tx: &mut Transaction, context: &mut Context<'_>, path: &str, user
     if let Some(stored) = tx.volumes().get(&name) {
         let holding = context.survey().copy(tx, stored);
         if !stored.kind.is_in_place() && holding.is_some_and(|holding| holding.storage() != Storage::Disk) {
-            tx.remove(&name);
+            edit::forget(tx, &name);
         }
         return;
     }
@@ -125,7 +125,7 @@ fn record_path(tx: &mut Transaction, context: &mut Context<'_>, path: &str, user
         volume.find_on(node);
     }
     edit::save(tx, volume);
-    of_slots.iter().for_each(|name| tx.remove(name));
+    of_slots.iter().for_each(|name| edit::forget(tx, name));
 }
 
 fn new_path(stack: &str, path: &str) -> Volume {

@@ -86,7 +86,7 @@ pub(in crate::stacks) fn forget_unused(tx: &mut Transaction, stack: &Stack) {
     let unused =
         tx.volumes().by_owner(stack.id.as_str()).filter(|it| is_unused(it) && grouped.contains(&it.id));
     for name in Vec::from_iter(unused.map(|volume| volume.id.clone())) {
-        tx.remove(name);
+        edit::forget(tx, &name);
     }
 }
 

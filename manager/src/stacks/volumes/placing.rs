@@ -121,7 +121,9 @@ fn locate_recorded(view: &Tables, context: &mut Context<'_>, volume: &Volume) ->
     };
 
     let holding = context.survey().copy(view, volume).filter(|holding| holding.error.is_empty());
-    if copy.has_data && holding.is_some_and(|holding| !holding.exists) {
+    // The survey may have come before an operation has brought the data there.
+    let is_arriving = view.volume_operations().active_on(&volume.id).is_some();
+    if copy.has_data && !is_arriving && holding.is_some_and(|holding| !holding.exists) {
         let purpose = match volume.kind {
             VolumeKind::HostPath { project_path: Some(_), .. } => {
                 "if you have moved the project, and deploy it --in-place again"
@@ -284,8 +286,9 @@ fn scattered(view: &Tables, volumes: &[(&Volume, &Nodes)]) -> Error {
             .map(move |node| format!("{name} on {}", recorded.unwrap_or_else(|| hostname(view, node))))
     });
     Error::Precondition(format!(
-        "the service must run where its volumes are, but these are on several nodes ({}): to keep the data, copy them to \
-         one node and name it with \"swarmctl volume place\"; \"swarmctl volume release\" and the label \
+        "the service must run where its volumes are, but these are on several nodes ({}): to keep the data, bring them to \
+         one node with \"swarmctl volume move\", or choose a copy with \"swarmctl volume place\"; \
+         \"swarmctl volume release\" and the label \
          {AFFINITY_LABEL}=none part a service from its data",
         enumerate(&Vec::from_iter(places))
     ))
