@@ -15,7 +15,7 @@ mod volumes;
 
 use std::time::SystemTime;
 
-use proto::model::{GenericResource, NodeId, Task, TaskId, TaskState, VolumeName};
+use proto::model::{GenericResource, Node, NodeId, Task, TaskId, TaskState, VolumeName};
 use raft_store::{Change, Object, Tables, Transaction};
 
 use crate::loops::reconcile::{Plan, Reconciler, WorkItems, versions};
@@ -56,6 +56,7 @@ impl Reconciler for Scheduler {
             Object::Node(_) if node_matters(change) => vec![()],
             Object::Task(_) if task_matters(change) || network_owner::has_started(change, view) => vec![()],
             Object::Volume(_) if change.before.is_some() => vec![()],
+            Object::VolumeOperation(_) => vec![()],
             _ => Vec::new(),
         }
     }
@@ -67,10 +68,13 @@ impl Reconciler for Scheduler {
     fn apply(&self, action: &Action, now: SystemTime, tx: &mut Transaction) {
         match action {
             Action::Assign { task, node, ports, generic_resources } => {
-                let node = tx.node(node).filter(|node| placement::accepts_tasks(tx.base(), node)).cloned();
+                let node = tx.node(node).cloned();
                 let Some((mut task, node)) = pending_task::find(tx, task, INPUT_STATE).zip(node) else {
                     return;
                 };
+                if !accepts(tx.base(), &node, &task) {
+                    return;
+                }
                 let owner =
                     network_owner::of(tx.base(), &task).filter(|owner| owner.node.as_ref() == Some(&node.id));
                 let owner = owner.map(|owner| owner.id.clone());
@@ -96,6 +100,10 @@ impl Reconciler for Scheduler {
             Action::Release { volume } => _ = edit::release(tx, volume),
         }
     }
+}
+
+fn accepts(view: &Tables, node: &Node, task: &Task) -> bool {
+    placement::accepts_tasks(view, node) || volumes::draining_node(view, task) == Some(&node.id)
 }
 
 fn is_waiting(task: &Task) -> bool {

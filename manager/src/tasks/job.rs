@@ -15,6 +15,7 @@ use raft_store::Tables;
 use super::slot::{SlotId, SlotTasks, group, may_still_run};
 use super::status::job_status;
 use super::{dependencies, global, restart, wait_phrase};
+use crate::volumes::holds;
 
 /// Returns the number of tasks that should run now.
 pub(crate) fn desired_tasks(view: &Tables, service: &Service) -> usize {
@@ -94,7 +95,9 @@ impl<'a> Run<'a> {
         let stopping = self.stopping_task();
         let unmet = dependencies::unmet(self.view, self.service, now).map(|unmet| unmet.phrase);
         let reason = |slot: &BegunSlot<'a>| match slot.progress {
-            Progress::Held => unmet.clone().or_else(|| wait_phrase::for_stop(self.view, stopping?)),
+            Progress::Held => holds::wait_phrase(self.view, slot.last)
+                .or_else(|| unmet.clone())
+                .or_else(|| wait_phrase::for_stop(self.view, stopping?)),
             Progress::Released => match self.node_of(slot.last)? {
                 node if node.status.state == NodeState::Down => Some(format!(
                     "for node {0}, which is down and may still run it: start the node, or give it up with \

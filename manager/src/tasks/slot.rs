@@ -11,6 +11,7 @@ use proto::model::{Availability, Mode, Node, NodeId, NodeState, Service, Slot, T
 use raft_store::Tables;
 
 use crate::objects::placement;
+use crate::volumes::holds;
 
 /// The most tasks of a small service that are created ahead of the scheduler.
 const MAX_WAITING_TASKS: usize = 1000;
@@ -197,12 +198,13 @@ fn needs_disk_to_start(task: &Task) -> bool {
     }
 }
 
-/// A paused node keeps its tasks, whatever their constraints say.
+/// A paused node keeps its tasks, whatever their constraints say. A drained one keeps those whose volumes
+/// are about to move.
 fn may_keep(view: &Tables, node: &Node, task: &Task) -> bool {
     match view.nodes().availability(node) {
         Availability::Active => placement::may_stay(&task.spec, node),
         Availability::Pause => true,
-        Availability::Drain => false,
+        Availability::Drain => holds::draining_node(view, task).is_some_and(|own| own.id == node.id),
     }
 }
 

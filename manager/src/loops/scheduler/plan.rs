@@ -13,7 +13,7 @@ use crate::objects::placement::filter::{self, Requirements};
 use crate::objects::placement::node_set::{NodeInfo, NodeSet};
 use crate::objects::placement::rank::Ranking;
 use crate::objects::placement::{is_eligible, missing_paths, predecessor};
-use crate::volumes::{affinity, restored};
+use crate::volumes::{affinity, holds, restored};
 
 /// Places all waiting tasks. Takes O(groups × nodes + waiting tasks × log nodes) steps.
 pub fn plan(view: &Tables, now: SystemTime) -> Plan<(), Action> {
@@ -21,6 +21,8 @@ pub fn plan(view: &Tables, now: SystemTime) -> Plan<(), Action> {
     if waiting.is_empty() {
         return Plan::default();
     }
+    let (held, waiting): (Vec<_>, Vec<_>) =
+        waiting.into_iter().partition(|task| holds::holder(view, task).is_some());
     let groups = group_by_requirements(view, waiting);
     let services: HashSet<&ServiceId> = groups.iter().map(|tasks| &tasks[0].service).collect();
     let mut nodes = NodeSet::new(view, &services, now);
@@ -33,13 +35,14 @@ pub fn plan(view: &Tables, now: SystemTime) -> Plan<(), Action> {
         actions: Vec::new(),
         handovers: Vec::new(),
     };
+    // An error would count against an update, so `wait_reason` explains a hold instead.
+    held.iter().for_each(|task| planner.set_reason(task, ""));
+
     let mut groups: Vec<_> =
         groups.into_iter().map(|tasks| (Requirements::of(tasks[0], view, now), tasks)).collect();
     // Tasks that can run on one node only come first, so that no other task takes their room.
     for (requirements, tasks) in &mut groups {
-        tasks.retain(|task| {
-            !planner.place_on_own_node(task, requirements) && !planner.place_at_volumes(task, requirements)
-        });
+        tasks.retain(|task| !planner.place_if_bound(task, requirements));
     }
     for (requirements, tasks) in groups.iter().filter(|(_, tasks)| !tasks.is_empty()) {
         let first_action = planner.actions.len();
@@ -91,6 +94,18 @@ struct Planner<'a> {
 }
 
 impl<'a> Planner<'a> {
+    /// Decides about a task that can run on one node only. Returns false for others.
+    fn place_if_bound(&mut self, task: &'a Task, requirements: &Requirements<'_>) -> bool {
+        let draining = volumes::draining_node(self.view, task).and_then(|node| self.nodes.index_of(node));
+        let closed = draining.filter(|index| !self.nodes.info(*index).accepts_tasks);
+
+        closed.into_iter().for_each(|index| self.nodes.set_accepts_tasks(index, true));
+        let is_decided =
+            self.place_on_own_node(task, requirements) || self.place_at_volumes(task, requirements);
+        closed.into_iter().for_each(|index| self.nodes.set_accepts_tasks(index, false));
+        is_decided
+    }
+
     /// Decides about a task that was created for a node, as those of global services are, or that joins the network
     /// namespace of another task. Returns false for others.
     fn place_on_own_node(&mut self, task: &'a Task, requirements: &Requirements<'_>) -> bool {

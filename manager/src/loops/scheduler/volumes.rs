@@ -2,13 +2,15 @@
 
 use std::collections::HashMap;
 
-use proto::model::{Node, NodeId, ServiceSpec, Task, TaskState, Volume, VolumeCopy, VolumeKind, VolumeName};
+use proto::model::{
+    Node, NodeId, NodeState, ServiceSpec, Task, TaskState, Volume, VolumeCopy, VolumeKind, VolumeName,
+};
 use raft_store::{Tables, Transaction};
 
 use crate::objects::placement::accepts_tasks;
 use crate::objects::placement::filter::no_suitable_node;
 use crate::volumes::affinity::{self, Affinity, Claim};
-use crate::volumes::{disks, edit};
+use crate::volumes::{disks, edit, holds};
 
 /// The placements as they will be when the plan so far is committed.
 pub struct Placements<'a> {
@@ -49,7 +51,7 @@ impl<'a> Placements<'a> {
                         stored_node(self.view, &name).or_else(|| self.node_before_affinity(task, &name))?
                     }
                 };
-                Some(PlacedVolume { name, is_required: holds(self.view, affinity, node), node })
+                Some(PlacedVolume { is_required: holds(self.view, &name, affinity, node), name, node })
             });
         let mut placed = Vec::from_iter(placed);
         placed.sort_by_key(|volume| !volume.is_required);
@@ -160,12 +162,19 @@ fn node_until_deploy<'a>(view: &'a Tables, volume: &Volume) -> Option<&'a NodeId
 }
 
 /// Returns whether a volume on `node` keeps its task from running elsewhere.
-fn holds(view: &Tables, affinity: Affinity, node: &NodeId) -> bool {
+fn holds(view: &Tables, name: &VolumeName, affinity: Affinity, node: &NodeId) -> bool {
     match affinity {
         Affinity::Required => true,
+        _ if holds::awaits_move(view, name) => true,
         Affinity::UnlessLost => !disks::is_lost(view, view.node(node).map(|node| &**node)),
         Affinity::Preferred => false,
     }
+}
+
+/// The drained node that takes this task all the same, because its volumes still wait there for their move.
+pub fn draining_node<'a>(view: &'a Tables, task: &Task) -> Option<&'a NodeId> {
+    let node = holds::draining_node(view, task)?;
+    (node.status.state == NodeState::Ready && node.conditions().blocking().is_none()).then_some(&node.id)
 }
 
 /// Returns a task that is stopping on `node`, and still writes to a volume of `task`. It is that of the same slot after the node
@@ -211,14 +220,21 @@ fn is_unused(view: &Tables, volume: &Volume, waiting: &Task) -> bool {
         && view.tasks().by_node(&copy.node).all(|task| was_refused(task) || !has_volume(task))
 }
 
-/// Makes `node` the placement of the task's volumes. Writes nothing and returns false if one is required elsewhere.
+/// Makes `node` the placement of the task's volumes. Writes nothing and returns false if one is held, or
+/// required elsewhere.
 pub fn record(tx: &mut Transaction, task: &Task, node: &Node) -> bool {
     let claims = affinity::of(tx.base(), task);
     let is_required_elsewhere = |claim: &Claim| {
-        stored_node(tx, &claim.name).is_some_and(|own| *own != node.id && holds(tx, claim.affinity, own))
+        stored_node(tx, &claim.name)
+            .is_some_and(|own| *own != node.id && holds(tx, &claim.name, claim.affinity, own))
     };
-    if claims.iter().any(is_required_elsewhere) {
+    if claims.iter().any(is_required_elsewhere) || holds::holder(tx.base(), task).is_some() {
         return false;
+    }
+
+    // A hold may be imposed at this very moment.
+    for name in Vec::from_iter(holds::volumes_of(tx.base(), task).iter().map(|volume| volume.id.clone())) {
+        tx.expect_unchanged(name);
     }
 
     for Claim { name, .. } in claims {

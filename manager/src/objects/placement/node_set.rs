@@ -151,6 +151,11 @@ impl<'a> NodeSet<'a> {
         planned
     }
 
+    /// Overrides the node's availability, for a task that is exempt from it.
+    pub fn set_accepts_tasks(&mut self, index: usize, accepts_tasks: bool) {
+        self.nodes[index].accepts_tasks = accepts_tasks;
+    }
+
     /// Counts `task`, which the plan has placed on the node.
     pub fn place(&mut self, index: usize, task: &'a Task) {
         let info = &mut self.nodes[index];
