@@ -11,6 +11,9 @@
 //! inventory  the copies that nodes have and the store lacks
 //! restored   the nodes that owe an inventory after a restore; the loop `inventory_rounds` asks them
 //! edit       the changes that operators make; `service` serves them, and `listing` describes the result
+//! group      the volumes that are copied together; `destination` finds the nodes that could take them
+//! holds      the tasks that an operation keeps stopped, or on their node
+//! operations moves and other long work, which fills the `side_copies`
 //! ```
 //!
 //! The decisions of a deploy are in `stacks::volumes`, and the choice of a node in the scheduler.
@@ -18,17 +21,22 @@
 pub mod affinity;
 pub(crate) mod copies;
 pub(crate) mod declarations;
+pub(crate) mod destination;
 pub(crate) mod disks;
 pub mod edit;
+pub(crate) mod group;
+pub(crate) mod holds;
 pub(crate) mod inventory;
 pub(crate) mod inventory_rounds;
 pub(crate) mod listing;
+pub(crate) mod operations;
 pub(crate) mod reach;
 mod records;
 pub(crate) mod removal;
 pub mod reports;
 pub mod restored;
 mod service;
+pub(crate) mod side_copies;
 pub(crate) mod slot_names;
 pub mod survey;
 mod surveyor;

@@ -1,0 +1,33 @@
+//! Long work on groups of volumes. See `docs/internals/volume-operations.md`.
+//!
+//! ```text
+//! service    the calls of clients; `describe` words an operation, and `activity` has its live progress
+//! lifecycle  starts, retries and ends an operation in the store
+//! queue      the operations that may run now
+//! executor   runs them on the leader, each kind by its own function, and waits for the `startup` of services
+//! attempt    the steps that all kinds share; `switch` has the transactions that make a copy current
+//! link       the commands to nodes
+//! moving     a move, after its `preflight`; `drain` moves everything on a node
+//! reverting  the return to a side copy
+//! janitor    deletes expired copies, and finishes the `retirement` of data that is no longer current
+//! found      the side copies that a restored store lacks
+//! ```
+
+pub(crate) mod activity;
+pub(crate) mod attempt;
+pub(crate) mod describe;
+pub(crate) mod drain;
+pub(crate) mod executor;
+pub(crate) mod failure;
+pub(crate) mod found;
+pub(crate) mod janitor;
+pub(crate) mod lifecycle;
+pub(crate) mod link;
+pub(crate) mod moving;
+mod preflight;
+mod queue;
+mod retirement;
+pub(crate) mod reverting;
+pub(crate) mod service;
+mod startup;
+mod switch;

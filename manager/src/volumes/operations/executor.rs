@@ -1,0 +1,110 @@
+//! Runs the operations on volumes on the leader. This is the only module that knows all their kinds.
+
+use std::sync::Arc;
+
+use futures_util::FutureExt as _;
+use futures_util::future::BoxFuture;
+use proto::model::{OperationId, OperationKind, OperationState, VolumeOperation};
+use raft_store::{Kind, Store, Tables, Term, Transaction};
+
+use super::activity::Activities;
+use super::attempt::Attempt;
+use super::failure::Failure;
+use super::link::Link;
+use super::{lifecycle, moving, queue, reverting, startup};
+use crate::loops::operation::{self, Due, Executor, Progress};
+use crate::loops::reconcile::LeaderContext;
+
+/// What operations need besides the store.
+#[derive(Clone)]
+pub struct Tools {
+    pub link: Link,
+    pub activities: Activities,
+}
+
+impl Tools {
+    pub fn new(link: Link) -> Self {
+        Self { link, activities: Activities::default() }
+    }
+}
+
+pub async fn run(context: LeaderContext, tools: Tools) {
+    let executor = Operations { store: context.store.clone(), term: context.term, tools };
+    operation::run(context, executor).await;
+}
+
+struct Operations {
+    store: Store,
+    term: Term,
+    tools: Tools,
+}
+
+impl Operations {
+    fn steps<'a>(&'a self, attempt: &'a Attempt<'a>) -> BoxFuture<'a, Result<(), Failure>> {
+        match &attempt.operation.kind {
+            OperationKind::Move(order) => moving::run(attempt, order).boxed(),
+            OperationKind::Revert(revert) => reverting::run(attempt, revert).boxed(),
+        }
+    }
+}
+
+/// Writes what a kind records when it gives up before its switch.
+fn on_failure(_tx: &mut Transaction, operation: &VolumeOperation, _failure: &Failure) {
+    match &operation.kind {
+        OperationKind::Move(_) | OperationKind::Revert(_) => {}
+    }
+}
+
+impl Executor for Operations {
+    const NAME: &'static str = "volume operations";
+    /// The `queue` limits the work of each node.
+    const MAX_CONCURRENT: usize = 256;
+    const WATCHES: &'static [Kind] = &[Kind::VolumeOperation];
+
+    type Id = OperationId;
+    type State = Arc<VolumeOperation>;
+    type Output = ();
+    type Error = Failure;
+
+    fn list(&self, view: &Tables) -> Vec<(OperationId, Due)> {
+        queue::due(view, self.store.clock().now())
+    }
+
+    fn load(&self, view: &Tables, id: &OperationId) -> Option<Self::State> {
+        lifecycle::unfinished(view, id)
+    }
+
+    async fn attempt(&self, operation: &Self::State, progress: &Progress<'_>) -> Result<(), Failure> {
+        let reporter = Arc::new(self.tools.activities.reporter(&operation.id));
+        let link = self.tools.link.reporting_to(Arc::clone(&reporter));
+        let attempt = Attempt { operation, store: &self.store, term: self.term, link, reporter, progress };
+
+        if operation.state == OperationState::Queued {
+            attempt.save(|tx| lifecycle::activate(tx, &operation.id)).await?;
+        }
+        if operation.state != OperationState::Switched {
+            self.steps(&attempt).await?;
+        }
+
+        let Some(switched) = attempt.switched() else { return Ok(()) };
+        attempt.announce("starting the tasks");
+        startup::wait(&self.store, &switched).await
+    }
+
+    fn complete(&self, operation: &Self::State, (): &(), tx: &mut Transaction) {
+        lifecycle::end(tx, &operation.id, OperationState::Done, "");
+    }
+
+    fn fail(&self, operation: &Self::State, failure: &Failure, tx: &mut Transaction) {
+        let Some(operation) = lifecycle::unfinished(tx, &operation.id) else { return };
+        tracing::warn!(operation = %operation.id, %failure, "an attempt of a {} has failed", operation.kind.name());
+        if !lifecycle::gives_up(&operation, failure) {
+            return lifecycle::retry_later(tx, &operation, failure);
+        }
+
+        if operation.state != OperationState::Switched {
+            on_failure(tx, &operation, failure);
+        }
+        lifecycle::end(tx, &operation.id, OperationState::Failed, &failure.to_string());
+    }
+}

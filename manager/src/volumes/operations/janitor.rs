@@ -1,0 +1,154 @@
+//! Cleans up after operations, whenever the nodes are ready for it: retires data that is no longer current,
+//! and deletes the side copies that have expired.
+//!
+//! Invariant: only recorded copies are deleted, and none expires while it may be the only data left.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, SystemTime};
+
+use proto::Clock;
+use proto::copy::command::Kind as Command;
+use proto::copy::{Remove, SetAside};
+use proto::model::{CopyId, NodeState, OperationKind, OperationState, SideCopy, Volume};
+use raft_store::{Kind, Tables, Transaction};
+
+use super::failure::Failure;
+use super::link::Link;
+use super::retirement::Retirement;
+use crate::loops::operation::{self, Due, Executor, Progress};
+use crate::loops::reconcile::LeaderContext;
+use crate::volumes::listing;
+use crate::volumes::side_copies::{CopySet, DISCARDED};
+
+/// A failure is not worth an entry in the log, so the chore keeps its slot for this time instead.
+const RETRY_PAUSE: Duration = Duration::from_secs(3);
+const LONG_RETRY_PAUSE: Duration = Duration::from_mins(5);
+
+pub async fn run(context: LeaderContext, link: Link) {
+    let janitor = Janitor { link, clock: context.clock.clone() };
+    operation::run(context, janitor).await;
+}
+
+struct Janitor {
+    link: Link,
+    clock: Clock,
+}
+
+enum Chore {
+    Retire(Retirement),
+    Remove(CopySet, Remove),
+    /// The node was removed from the swarm.
+    Forget(CopySet),
+}
+
+impl Executor for Janitor {
+    const NAME: &'static str = "janitor of side copies";
+    const MAX_CONCURRENT: usize = 64;
+    const WATCHES: &'static [Kind] = &[Kind::Volume, Kind::VolumeOperation, Kind::Node];
+
+    type Id = CopyId;
+    type State = Chore;
+    type Output = SetAside;
+    type Error = Failure;
+
+    fn list(&self, view: &Tables) -> Vec<(CopyId, Due)> {
+        let mut times = BTreeMap::<&CopyId, SystemTime>::new();
+        for volume in view.volumes().with_side_copies() {
+            for copy in &volume.side_copies {
+                let Some(at) = due_at(view, volume, copy) else { continue };
+                times.entry(&copy.id).and_modify(|earliest| *earliest = at.min(*earliest)).or_insert(at);
+            }
+        }
+
+        let due = |at: SystemTime| at.duration_since(self.clock.now()).ok().filter(|left| !left.is_zero());
+        times.into_iter().map(|(id, at)| (id.clone(), due(at).map_or(Due::Now, Due::In))).collect()
+    }
+
+    fn load(&self, view: &Tables, id: &CopyId) -> Option<Chore> {
+        let mut copies = CopySet::by_id(view, id)?;
+        copies.volumes.retain(|name| {
+            let at = view.volumes().get(name).and_then(|volume| due_at(view, volume, volume.side_copy(id)?));
+            at.is_some_and(|at| at <= self.clock.now())
+        });
+
+        if copies.volumes.is_empty() {
+            None
+        } else if view.node(&copies.node).is_none() {
+            Some(Chore::Forget(copies))
+        } else if let Some(retirement) = Retirement::of(view, &copies.node, &copies.volumes, |it| it == id) {
+            Some(Chore::Retire(retirement))
+        } else {
+            let command = Remove { copies: copies.refs(view) };
+            Some(Chore::Remove(copies, command))
+        }
+    }
+
+    async fn attempt(&self, chore: &Chore, _: &Progress<'_>) -> Result<SetAside, Failure> {
+        let result = match chore {
+            Chore::Retire(retirement) => retirement.send(&self.link).await,
+            Chore::Remove(copies, command) => self
+                .link
+                .call(&copies.node, Command::Remove(command.clone()))
+                .await
+                .map(|_| SetAside::default()),
+            Chore::Forget(_) => Ok(SetAside::default()),
+        };
+
+        if let Err(failure) = &result {
+            tracing::warn!(%failure, "cannot clean up a side copy yet");
+            let is_lasting = matches!(failure, Failure::Permanent(_));
+            tokio::time::sleep(if is_lasting { LONG_RETRY_PAUSE } else { RETRY_PAUSE }).await;
+        }
+        result
+    }
+
+    fn complete(&self, chore: &Chore, answer: &SetAside, tx: &mut Transaction) {
+        match chore {
+            Chore::Retire(retirement) => retirement.record(tx, answer),
+            Chore::Remove(copies, _) | Chore::Forget(copies) => forget(tx, copies),
+        }
+    }
+
+    fn fail(&self, _: &Chore, _: &Failure, _: &mut Transaction) {}
+}
+
+/// The time at which the copy needs the janitor, unless something has to happen first.
+fn due_at(view: &Tables, volume: &Volume, copy: &SideCopy) -> Option<SystemTime> {
+    let node = view.node(copy.node());
+    if node.is_some_and(|node| node.status.state != NodeState::Ready) {
+        return None;
+    }
+
+    let mut operations = view.volume_operations().by_volume(&volume.id);
+    if copy.retire_before.is_some() && node.is_some() {
+        // Only a copy that an operation has tried to activate has a generation, and it may try again.
+        let may_activate = |state: OperationState| match state {
+            OperationState::Queued => copy.generation > 0,
+            state => state != OperationState::Switched,
+        };
+        return (!operations.any(|operation| may_activate(operation.state)))
+            .then_some(SystemTime::UNIX_EPOCH);
+    }
+
+    let is_needed = operations.any(|operation| {
+        operation.state.is_active()
+            || matches!(&operation.kind, OperationKind::Revert(it) if it.copy == copy.id)
+    });
+    let may_be_last =
+        copy.purpose.is_kept() && (listing::outage(view, volume).is_some() || !volume.has_data());
+    copy.expires_at.filter(|at| !is_needed && (*at == DISCARDED || !may_be_last))
+}
+
+/// Also removes the records of volumes that have stayed only for these copies.
+fn forget(tx: &mut Transaction, copies: &CopySet) {
+    copies.forget(tx);
+    for name in &copies.volumes {
+        let is_blank = |volume: &Volume| {
+            *volume == Volume { meta: volume.meta, ..Volume::new(name.clone(), volume.kind.clone()) }
+        };
+        let is_awaited = tx.volume_operations().by_volume(name).next().is_some();
+        if !is_awaited && tx.volumes().get(name).is_some_and(|volume| is_blank(volume)) {
+            tx.remove(name);
+        }
+    }
+}

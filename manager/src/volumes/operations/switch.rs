@@ -1,0 +1,201 @@
+//! The transactions before and after a node activates a side copy.
+//!
+//! Invariant: the store records each place where the data may end up before the node hears of it, and only
+//! [`Switch::commit`] changes which copy is current.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, SystemTime};
+
+use proto::copy::{Activate, Activation, SetAside, SideCopyRef};
+use proto::model::{
+    CopyId, CopyPurpose, Node, NodeId, NodeState, OperationState, STACK_LABEL, SideCopy, Volume, VolumeCopy,
+    VolumeKind, VolumeOperation,
+};
+use raft_store::{Tables, Transaction};
+use ring::digest::{SHA256, digest};
+
+use super::{describe, lifecycle};
+use crate::volumes::side_copies::{self, CopySet, OldData};
+use crate::volumes::{edit, group, holds};
+
+pub(super) struct Switch<'a> {
+    pub operation: &'a VolumeOperation,
+    pub copies: &'a CopySet,
+    pub generation: u64,
+    pub old: OldData,
+    /// The epoch for the nodes: the swarm's time in microseconds. Unlike a volume's epoch, it differs for each
+    /// attempt, and grows even if the volume is forgotten or the store is restored.
+    pub epoch: u64,
+}
+
+impl Switch<'_> {
+    /// Returns whether the activation itself replaces current data, and so cannot be ignored afterwards.
+    pub fn is_in_place(&self, view: &Tables) -> bool {
+        side_copies::stored(view, &self.copies.volumes).any(|volume| volume.node() == Some(&self.copies.node))
+    }
+
+    pub fn prepare(&self, tx: &mut Transaction) {
+        if self.is_in_place(tx) {
+            lifecycle::edit(tx, &self.operation.id, |operation| operation.state = OperationState::Switching);
+        }
+        self.displaced(tx).record(tx, CopyPurpose::Replaced);
+        self.copies.edit(tx, |copy| {
+            copy.generation = self.generation;
+            copy.retire_before = Some(self.epoch + 1);
+        });
+    }
+
+    pub fn command(&self, view: &Tables) -> Activate {
+        let displaced = self.displaced(view);
+        let activation = |volume: &Volume| Activation {
+            copy: Some(SideCopyRef::new(volume, &self.copies.id)),
+            generation: self.generation,
+            epoch: self.epoch,
+            set_aside_as: volume.side_copy(&displaced.id).map(|copy| copy.id.to_string()).unwrap_or_default(),
+            labels: labels(volume),
+        };
+        Activate { volumes: side_copies::stored(view, &self.copies.volumes).map(activation).collect() }
+    }
+
+    /// Takes [`prepare`](Self::prepare) back after the node has refused its first activation.
+    pub fn abandon(&self, tx: &mut Transaction) {
+        self.displaced(tx).forget(tx);
+        self.copies.edit(tx, |copy| copy.retire_before = None);
+    }
+
+    /// Writes nothing and returns false if a volume or the node was removed meanwhile.
+    pub fn commit(&self, tx: &mut Transaction, set_aside: &SetAside) -> bool {
+        let node = tx.node(&self.copies.node).filter(|_| holds::is_imposed(tx, self.operation)).cloned();
+        let Some(node) = node else { return false };
+        let outcome = self.outcome(tx, &node);
+
+        let group = self.copies.volumes.iter().find_map(|name| group::of_volume(tx, name).ok());
+        for name in
+            group.iter().flat_map(|group| &group.followers).filter(|it| !self.copies.volumes.contains(it))
+        {
+            edit::change(tx, name, |volume| {
+                volume.current.take_if(|copy| copy.node != node.id);
+                volume.place_on(&node);
+            });
+        }
+
+        let now = tx.now();
+        for mut volume in Vec::from_iter(side_copies::stored(tx, &self.copies.volumes).cloned()) {
+            self.make_current(tx, &mut volume, &node, set_aside, now);
+            edit::save(tx, volume);
+        }
+        holds::lift(tx, self.operation);
+        lifecycle::edit(tx, &self.operation.id, |operation| {
+            operation.state = OperationState::Switched;
+            operation.outcome = outcome;
+        });
+        true
+    }
+
+    fn make_current(
+        &self,
+        view: &Tables,
+        volume: &mut Volume,
+        node: &Node,
+        set_aside: &SetAside,
+        now: SystemTime,
+    ) {
+        let displaced = self.id_of_old_data(&node.id);
+        let reference = Some(SideCopyRef::new(volume, &displaced));
+        let was_displaced = set_aside.copies.iter().any(|state| state.copy == reference);
+        volume
+            .side_copies
+            .retain(|copy| copy.id != self.copies.id && (copy.id != displaced || was_displaced));
+
+        match volume.current.take() {
+            Some(old) if old.node == node.id => {
+                if let Some(record) = volume.side_copies.iter_mut().find(|copy| copy.id == displaced) {
+                    *record = self.kept(view, old, now);
+                }
+            }
+            // Other programs of the machine may need the folder.
+            Some(old) if volume.kind.host_path().is_some() => volume.former.push(old),
+            // The machine may belong to another swarm by now, as after a recovery.
+            Some(old) if view.node(&old.node).is_none() && self.old != OldData::Diverged => {
+                volume.former.push(old);
+            }
+            Some(old) => volume
+                .side_copies
+                .push(SideCopy { retire_before: Some(self.epoch), ..self.kept(view, old, now) }),
+            None => {}
+        }
+        volume.find_on(node);
+    }
+
+    fn kept(&self, view: &Tables, old: VolumeCopy, now: SystemTime) -> SideCopy {
+        let expires_at = self.keep_time(view, &old.node).map(|keep| now + keep);
+        let purpose = match self.old {
+            OldData::Replaced { .. } => CopyPurpose::Replaced,
+            OldData::Diverged => CopyPurpose::Diverged,
+        };
+        SideCopy {
+            taken_at: Some(now),
+            expires_at,
+            ..SideCopy::at(self.id_of_old_data(&old.node), old, purpose)
+        }
+    }
+
+    /// Data on a node that is down does not expire, since nobody has had a chance to look at it.
+    fn keep_time(&self, view: &Tables, node: &NodeId) -> Option<Duration> {
+        let OldData::Replaced { keep } = self.old else { return None };
+        (view.node(node)?.status.state != NodeState::Down).then_some(keep)
+    }
+
+    /// The current or former data that the activation sets aside. Former data gets no expiry.
+    fn displaced(&self, view: &Tables) -> CopySet {
+        let node = &self.copies.node;
+        let volumes = side_copies::stored(view, &self.copies.volumes);
+        let present = volumes.filter(|volume| volume.copies().any(|copy| copy.node == *node));
+        CopySet {
+            id: self.id_of_old_data(node),
+            node: node.clone(),
+            volumes: present.map(|volume| volume.id.clone()).collect(),
+        }
+    }
+
+    /// A repeated activation arrives at the same id.
+    fn id_of_old_data(&self, node: &NodeId) -> CopyId {
+        let hash = digest(&SHA256, format!("{}/{}/{node}", self.operation.id, self.generation).as_bytes());
+        CopyId::from_random(
+            hash.as_ref().iter().take(16).fold(0, |bits, byte| (bits << 8) | u128::from(*byte)),
+        )
+    }
+
+    fn outcome(&self, view: &Tables, node: &Node) -> String {
+        let names = describe::volume_names(&self.copies.volumes);
+        let done = format!(
+            "The {} is complete: the data of {names} is on {}.",
+            self.operation.kind.name(),
+            node.name()
+        );
+
+        let volumes = Vec::from_iter(side_copies::stored(view, &self.copies.volumes));
+        let Some(old) = volumes.iter().find_map(|volume| view.node(volume.node()?)) else { return done };
+        let paths =
+            Vec::from_iter(volumes.iter().filter_map(|it| it.kind.host_path()).filter(|_| old.id != node.id));
+
+        let mut sentences = vec![done];
+        if paths.len() < volumes.len() {
+            let time = match self.keep_time(view, &old.id) {
+                Some(keep) => format!("for {}", proto::units::duration(keep)),
+                None => "until you remove it".into(),
+            };
+            sentences.push(format!("{} keeps the previous data {time}.", old.name()));
+        }
+        if !paths.is_empty() {
+            sentences.push(format!("The old files in {} stay on {}.", paths.join(", "), old.name()));
+        }
+        sentences.join(" ")
+    }
+}
+
+/// The labels of a volume that has never had data. Any other one keeps its own.
+fn labels(volume: &Volume) -> BTreeMap<String, String> {
+    let owner = volume.owner.iter().filter(|_| volume.epoch == 0 && volume.kind == VolumeKind::Named);
+    owner.map(|stack| (STACK_LABEL.to_owned(), stack.to_string())).collect()
+}
