@@ -13,6 +13,8 @@ use proto::network::keys_server::KeysServer;
 use proto::network::policies_server::PoliciesServer;
 use proto::network::questions_server::QuestionsServer;
 use proto::notify::notifications_server::NotificationsServer;
+use proto::operation::activities_server::ActivitiesServer;
+use proto::operation::operations_server::OperationsServer;
 use proto::peer::peers_server::PeersServer;
 use proto::raft::liveness_server::LivenessServer;
 use proto::requests::node_requests_server::NodeRequestsServer;
@@ -65,6 +67,9 @@ use crate::security::accounts::{self, Accounts, DashboardLink};
 use crate::security::audit::Audit;
 use crate::security::ca::Ca;
 use crate::upgrades::{self, Link, Upgrades};
+use crate::volumes::operations::executor::{self, Tools};
+use crate::volumes::operations::service::Operations;
+use crate::volumes::operations::{janitor, link};
 use crate::volumes::{Surveyor, Volumes, inventory_rounds};
 use crate::{Config, images, loops, stacks};
 
@@ -105,6 +110,8 @@ struct Builder<'a> {
     bulk: Connections,
     registry: Arc<Registry>,
     tunnels: Arc<Tunnels>,
+    copies: link::Link,
+    operations: Tools,
     sessions: Arc<Sessions>,
     stats: Arc<Stats>,
     problems: Problems,
@@ -122,6 +129,8 @@ pub(crate) fn start(config: Config, tasks: &Tasks) -> Services {
     let registry = Arc::<Registry>::default();
     let tunnels =
         Tunnels::new(config.node.clone(), store.clone(), registry.clone(), bulk.clone(), tasks.stop.clone());
+    let tunnels = Arc::new(tunnels);
+    let copies = link::Link::new(store.clone(), tunnels.clone());
     let stats = Arc::<Stats>::default();
     let problems = Problems::new(store.clone(), Arc::clone(&stats));
     let mut builder = Builder {
@@ -130,7 +139,9 @@ pub(crate) fn start(config: Config, tasks: &Tasks) -> Services {
         connections: Connections::new(Arc::clone(&config.dial)),
         bulk,
         registry,
-        tunnels: Arc::new(tunnels),
+        tunnels,
+        operations: Tools::new(copies.clone()),
+        copies,
         sessions: Arc::default(),
         stats,
         problems: problems.clone(),
@@ -145,6 +156,7 @@ pub(crate) fn start(config: Config, tasks: &Tasks) -> Services {
     let (guard, dashboard) = builder.add_accounts();
     builder.add_images_and_peers();
     let (logs, diagnosis) = builder.add_services_for_clients();
+    builder.add_services_for_data();
     let middleware = Arc::new(Middleware { guard, store });
     let local = middleware.wrap(builder.routes.clone().routes());
     builder.routes.add_service(LogBrokerServer::new(logs)).add_service(QuestionsServer::new(diagnosis));
@@ -227,6 +239,20 @@ impl Builder<'_> {
         (logs, diagnosis)
     }
 
+    /// The services for copies of volumes.
+    fn add_services_for_data(&mut self) {
+        let activities = self.operations.activities.clone();
+        let operations = Operations {
+            store: self.config.store.clone(),
+            link: self.copies.clone(),
+            activities: activities.clone(),
+            connections: self.connections.clone(),
+        };
+        self.routes
+            .add_service(OperationsServer::new(operations).max_decoding_message_size(MAX_REQUEST_BYTES));
+        self.routes.add_service(ActivitiesServer::new(activities));
+    }
+
     fn with_services_for_nodes(self) -> Routes {
         let Self { config, tasks, mut routes, connections, bulk, sessions, stats, confirmations, ca, .. } =
             self;
@@ -289,6 +315,7 @@ fn control_loops(parts: &Builder<'_>) -> Vec<ControlLoop> {
     let confirmations = Arc::clone(&parts.confirmations);
     let surveyor = Surveyor::new(Arc::clone(&parts.tunnels));
     let link = Link(parts.tunnels.clone());
+    let copies = parts.copies.clone();
 
     let roles = ControlLoop::new(loops::rolemanager::NAME, move |context| {
         loops::rolemanager::run(context, store.membership())
@@ -309,8 +336,9 @@ fn control_loops(parts: &Builder<'_>) -> Vec<ControlLoop> {
     let orders = ControlLoop::new("ACME orders", move |context| {
         routes::orders::run(context, Arc::clone(&confirmations))
     });
-    let inventories =
-        ControlLoop::new("inventories", move |context| inventory_rounds::run(context, surveyor.clone()));
+    let inventories = ControlLoop::new("inventories", move |context| {
+        inventory_rounds::run(context, surveyor.clone(), copies.clone())
+    });
     let notifier = ControlLoop::new("notifier", move |context| notify::run(context, problems.clone()));
     let upgrader = ControlLoop::new("upgrade", move |context| upgrades::run(context, link.clone()));
 
@@ -318,5 +346,16 @@ fn control_loops(parts: &Builder<'_>) -> Vec<ControlLoop> {
         .into_iter()
         .chain([roles, rollouts, one_offs, holders, autoscaler, certificates])
         .chain([orders, inventories, notifier, upgrader])
+        .chain(loops_for_data(parts))
         .collect()
+}
+
+/// The leader's loops for copies of volumes.
+fn loops_for_data(parts: &Builder<'_>) -> Vec<ControlLoop> {
+    let tools = parts.operations.clone();
+    let link = parts.copies.clone();
+    vec![
+        ControlLoop::new("volume operations", move |context| executor::run(context, tools.clone())),
+        ControlLoop::new("janitor", move |context| janitor::run(context, link.clone())),
+    ]
 }

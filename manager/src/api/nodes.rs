@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use proto::convert::Within;
-use proto::model::{Membership, Node, NodeId, NodeSpec, NodeState, Reachability, Role};
+use proto::model::{Availability, Membership, Node, NodeId, NodeSpec, NodeState, Reachability, Role};
 use proto::wire::{
     self, GetNodeRequest, GetNodeResponse, ListNodesRequest, ListNodesResponse, ReadmitNodeRequest,
     ReadmitNodeResponse, RemoveNodeRequest, RemoveNodeResponse, UpdateNodeRequest, UpdateNodeResponse,
@@ -18,6 +18,7 @@ use crate::objects::capabilities;
 use crate::objects::orphaned_task::orphan_all;
 use crate::objects::validate::{self, limits};
 use crate::security::ca::Ca;
+use crate::volumes::operations::drain;
 
 pub(super) async fn get(api: &Control, request: GetNodeRequest) -> Result<GetNodeResponse, Status> {
     let members = api.managers.status().await;
@@ -87,6 +88,9 @@ pub(super) async fn update(api: &Control, request: UpdateNodeRequest) -> Result<
             // Otherwise two concurrent demotions could each count the other manager towards the quorum.
             managers(tx).for_each(|manager| tx.expect_unchanged(manager));
         }
+        if spec.availability != Availability::Drain {
+            drain::cancel(tx, &id, "the node is no longer drained");
+        }
         tx.update(node);
         Ok(())
     });
@@ -147,6 +151,7 @@ async fn remove_with(
         } else {
             check_removable(tx, &node, request.force, members)?;
         }
+        drain::cancel(tx, &node.id, "the node was removed");
         update_tasks(tx, &node.id);
         tx.remove(&node.id);
         Ok(())

@@ -5,7 +5,7 @@ use proto::local::{ListEventsResponse, ResolveImageRequest};
 use proto::network::{FlowsRequest, RotateRequest, SetDefaultRequest, TraceRequest};
 use proto::stats::{ConvergenceRequest, HistoryRequest, Query};
 use proto::wire::*;
-use proto::{image, notify, stack, upgrade, volume};
+use proto::{image, notify, operation, stack, upgrade, volume};
 
 use super::callers::Callers;
 use super::rule::{Call, LOG_IN, admin, internal, operator, viewer};
@@ -141,6 +141,14 @@ const TABLE: &[(&str, Peers, &[Call])] = &[
         viewer("List").in_stack::<volume::ListRequest>().named("volume ls"),
         admin("Place").on::<volume::PlaceRequest>().audited("volume place"),
     ]),
+    ("swarm.operation.v1.Operations", OPERATORS, &[
+        viewer("List").in_stack::<operation::ListRequest>().named("volume operation ls"),
+        operator("Cancel").on::<operation::CancelRequest>().audited("volume operation cancel"),
+        operator("MoveVolume").on::<operation::MoveRequest>().audited("volume move"),
+        operator("Drain").on::<operation::DrainRequest>().audited("node update --move-volumes"),
+        operator("Revert").on::<operation::RevertRequest>().audited("volume revert"),
+        operator("RemoveCopy").on::<operation::RemoveCopyRequest>().audited("volume copy rm"),
+    ]),
     ("swarm.image.v1.Images", OPERATORS, &[
         viewer("List").shared().redacts::<image::ListResponse>(),
         admin("Push").on::<image::PushRequest>().audited("image push"),
@@ -191,6 +199,7 @@ const TABLE: &[(&str, Peers, &[Call])] = &[
 
     ("swarm.network.v1.Confirmations", MANAGERS, &[internal("Tell")]),
     ("swarm.network.v1.Questions", MANAGERS, &[internal("Relay")]),
+    ("swarm.operation.v1.Activities", MANAGERS, &[internal("Read")]),
     ("swarm.stats.v1.Stats", MANAGERS, &[internal("Relay")]),
     ("docker.swarmkit.v1.RaftMembership", MANAGERS, &[internal("Join"), internal("Leave")]),
     ("swarm.raft.v1.Liveness", MANAGERS, &[internal("Beat")]),

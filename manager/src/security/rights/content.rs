@@ -241,7 +241,7 @@ impl<'a> Check<'a> {
         }
 
         let mut volumes = operation.volumes.iter().filter_map(|name| self.after.volumes().get(name));
-        match volumes.find_map(|volume| volume.kind.host_path()) {
+        match volumes.find_map(|volume| volume.kind.host_path()).filter(|_| !operation.state.has_ended()) {
             Some(path) => self.refuse(&format!("a {kind} of the host path {path}")),
             None => Ok(()),
         }

@@ -1,9 +1,9 @@
 //! Says for each kind of request which objects it names.
 
-use proto::model::{AccessRole, ImageReference, NameRule, SwarmImage};
+use proto::model::{AccessRole, ImageReference, NameRule, StackName, SwarmImage};
 use proto::stats::history_request::Subject;
 use proto::wire::update_service_request::Rollback;
-use proto::{account, image, local, network, notify, stack, stats, upgrade, volume, wire};
+use proto::{account, image, local, network, notify, operation, stack, stats, upgrade, volume, wire};
 use raft_store::Tables;
 
 use super::{Target, Targeted};
@@ -47,6 +47,22 @@ fn network(tables: &Tables, id: &str, name: &str) -> Target {
     } else {
         Target::stored(id, tables.networks().get(&id.into()).map(|network| &network.spec.annotations))
     }
+}
+
+fn owned(name: &str, stack: Option<&StackName>) -> Target {
+    match stack {
+        Some(stack) => Target { name: name.into(), ..Target::of_stack(stack.to_string()) },
+        None => Target::of_swarm(name),
+    }
+}
+
+/// A volume that the store lacks may still exist on a node, outside of all stacks.
+fn volume(tables: &Tables, name: &str) -> Target {
+    owned(name, tables.volumes().get(&name.into()).and_then(|volume| volume.owner.as_ref()))
+}
+
+fn operation(tables: &Tables, id: &str) -> Target {
+    owned(id, tables.volume_operations().get(&id.into()).and_then(|operation| operation.stack.as_ref()))
 }
 
 fn new_network(spec: wire::NetworkSpec) -> Target {
@@ -153,6 +169,14 @@ targets! { |request, tables|
     volume::PlaceRequest => Target::of_swarm(request.slot.map_or(request.name, |slot| slot.service));
     stats::HistoryRequest => history(tables, request);
     stats::ConvergenceRequest => service(tables, &request.service_id);
+
+    operation::ListRequest => Target::of_stacks(request.stack, request.more_stacks);
+    operation::CancelRequest => operation(tables, &request.id);
+    operation::MoveRequest =>
+        Target { arguments: node(tables, &request.node_id).name, ..volume(tables, &request.volume) };
+    operation::DrainRequest => node(tables, &request.node_id);
+    operation::RevertRequest, operation::RemoveCopyRequest =>
+        Target { arguments: request.copy_id, ..volume(tables, &request.volume) };
 
     notify::AddRequest, notify::TargetRequest => notify_target(request.name);
     upgrade::StartRequest =>

@@ -1,0 +1,119 @@
+//! Finds what would make a move fail or do harm, before any task stops.
+
+use proto::copy::Inspected;
+use proto::model::{CopyPurpose, NodeId, UpdateState};
+use proto::printable::abridged;
+use proto::units::rounded_bytes;
+use raft_store::Tables;
+
+use super::describe::node_name;
+use super::failure::Failure;
+use crate::tasks::slot::is_up_to_date;
+use crate::volumes::group::Group;
+use crate::volumes::holds;
+use crate::volumes::side_copies::CopySet;
+
+/// A task that is stopped comes back with the current spec, even if the update to that spec has failed.
+pub(super) fn check_services(view: &Tables, group: &Group) -> Result<(), Failure> {
+    for task in holds::users(view, &group.volumes) {
+        let Some(service) = view.service(&task.service) else { continue };
+        let state = service.update_status.as_ref().map(|status| status.state);
+        if matches!(state, Some(UpdateState::Paused | UpdateState::RollbackPaused))
+            && !is_up_to_date(service, task)
+        {
+            return Err(Failure::Permanent(format!(
+                "the update of service {} is paused, so its tasks would restart with the spec that has failed: \
+                 fix the update or roll it back first",
+                service.name()
+            )));
+        }
+    }
+    Ok(())
+}
+
+pub(super) fn check_source(view: &Tables, node: &NodeId, source: &Inspected) -> Result<(), Failure> {
+    for data in &source.volumes {
+        if !data.exists {
+            return Err(refusal(view, node, &format!("volume {} has disappeared", data.name)));
+        }
+        if !data.copy_refusal.is_empty() {
+            return Err(refusal(view, node, &data.copy_refusal));
+        }
+    }
+    check_no_containers(view, node, source)
+}
+
+/// The managers can stop only tasks.
+pub(super) fn check_no_containers(
+    view: &Tables,
+    node: &NodeId,
+    inspected: &Inspected,
+) -> Result<(), Failure> {
+    let is_task =
+        |container: &str| container.rsplit('.').next().is_some_and(|id| view.task(&id.into()).is_some());
+    for data in &inspected.volumes {
+        if let Some(container) = data.containers.iter().find(|name| !is_task(name)) {
+            return Err(refusal(
+                view,
+                node,
+                &format!("container {container} uses {}: stop it first", data.name),
+            ));
+        }
+    }
+    Ok(())
+}
+
+/// Checks the space only if `source` has sizes.
+pub(super) fn check_target(
+    view: &Tables,
+    group: &Group,
+    node: &NodeId,
+    source: &Inspected,
+    target: &Inspected,
+) -> Result<(), Failure> {
+    for (name, data) in group.volumes.iter().zip(&target.volumes) {
+        let volume = view.volumes().get(name);
+        let is_known = volume.is_some_and(|volume| {
+            volume.copies().any(|copy| copy.node == *node)
+                || volume.side_copies.iter().any(|copy| copy.node() == node && copy.retire_before.is_some())
+        });
+
+        let obstacle = match volume.and_then(|volume| volume.kind.host_path()) {
+            _ if !data.swap_refusal.is_empty() => data.swap_refusal.clone(),
+            _ if let Some(container) = data.containers.first() => {
+                format!("container {container} uses its own {name}: stop it first")
+            }
+            _ if is_known || !data.exists || data.is_empty => continue,
+            Some(path) => format!("{path} already has other data: move that away first"),
+            None => format!("a volume {name} with other data exists there: save and remove that first"),
+        };
+        return Err(refusal(view, node, &obstacle));
+    }
+
+    // Only the node can tell how much of the data an earlier copy has brought.
+    if base(view, group, node).is_some() {
+        return Ok(());
+    }
+    let needed = source.volumes.iter().map(|data| data.size_bytes).fold(0, u64::saturating_add);
+    match target.volumes.iter().map(|data| data.free_bytes).max() {
+        Some(free) if free < needed => {
+            let [needed, free] = [needed, free].map(|bytes| rounded_bytes(bytes as f32));
+            Err(refusal(view, node, &format!("the data needs {needed}, and only {free} are free")))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Copies on the node that a move can continue with, so that it sends only what they lack.
+pub(super) fn base(view: &Tables, group: &Group, node: &NodeId) -> Option<CopySet> {
+    CopySet::find(view, &group.volumes, node, CopyPurpose::Standby).or_else(|| {
+        // The group may have grown since.
+        let partial =
+            group.volumes.chunks(1).find_map(|one| CopySet::find(view, one, node, CopyPurpose::Incoming))?;
+        Some(CopySet { volumes: group.volumes.clone(), ..partial })
+    })
+}
+
+fn refusal(view: &Tables, node: &NodeId, obstacle: &str) -> Failure {
+    Failure::Permanent(format!("node {}: {}", node_name(view, node), abridged(obstacle)))
+}
