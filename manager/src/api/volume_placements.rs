@@ -11,6 +11,7 @@ use tonic::Status;
 use super::Control;
 use crate::error::{Error, status};
 use crate::volumes::affinity::{self, Affinity};
+use crate::volumes::operations::lifecycle;
 use crate::volumes::{disks, edit, listing};
 
 pub(super) async fn list(
@@ -34,6 +35,7 @@ pub(super) async fn remove(
     let volume = VolumeName::from(request.volume);
     let removed = api.store.update(&api.actor, |tx| {
         if request.node_id.is_empty() {
+            lifecycle::check_idle(tx, &volume)?;
             check_at_rest(tx, &volume)?;
             edit::release(tx, &volume)
         } else if edit::drop_copy(tx, &volume, &request.node_id.as_str().into()) {

@@ -52,6 +52,7 @@ pub fn replace_managers(tx: &mut Transaction, first: FirstNode, hostname: &str) 
     }
     tx.create(node);
     volumes::restored::demand_inventories(tx);
+    volumes::restored::cancel_operations(tx);
     record(tx, hostname, "swarm snapshot restore", "changes and entries since the snapshot are lost");
 }
 

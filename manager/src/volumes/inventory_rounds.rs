@@ -3,8 +3,11 @@
 use std::convert::Infallible;
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use raft_store::{Actor, Tables};
 
+use super::operations::found;
+use super::operations::link::Link;
 use super::restored::{due_nodes, questions, record};
 use super::survey::Questions;
 use super::surveyor::Surveyor;
@@ -14,18 +17,25 @@ use crate::loops::reconcile::LeaderContext;
 /// A node that was ready in the backup cannot answer until it has connected again.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
-pub(crate) async fn run(context: LeaderContext, surveyor: Surveyor) {
-    context.term_ended.run_until_cancelled(take_inventories(&context, &surveyor)).await;
+pub(crate) async fn run(context: LeaderContext, surveyor: Surveyor, link: Link) {
+    context.term_ended.run_until_cancelled(take_inventories(&context, &surveyor, &link)).await;
     // Only a restore demands inventories, and it begins a new term.
     context.term_ended.cancelled().await;
 }
 
-async fn take_inventories(context: &LeaderContext, surveyor: &Surveyor) {
+async fn take_inventories(context: &LeaderContext, surveyor: &Surveyor, link: &Link) {
     let store = &context.store;
     while let Round::Ask(questions) = until_found(store, |view| next_round(view)).await {
-        let survey = surveyor.ask(&store.view(), &questions).await;
+        let view = store.view();
+        let survey = surveyor.ask(&view, &questions).await;
+        let lists = Vec::from_iter(survey.reports.keys().map(|node| found::list(link, &view, node)));
+        let side_copies = join_all(lists).await;
+
         let written = store.update_as_leader(&Actor::System, context.term, |tx| {
             record(tx, &survey);
+            for (node, states) in survey.reports.keys().zip(&side_copies) {
+                found::record(tx, node, states);
+            }
             Ok::<_, Infallible>(())
         });
         if let Err(error) = written.await {

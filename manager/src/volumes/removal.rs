@@ -12,6 +12,8 @@ use raft_store::{Actor, Store, Tables, Transaction, View};
 use tokio::time::timeout;
 use tonic::Status;
 
+use super::operations::lifecycle;
+use super::side_copies::DISCARDED;
 use super::survey::{Questions, Survey};
 use super::{Surveyor, edit, inventory};
 use crate::cluster::store_wait::until_found;
@@ -53,6 +55,7 @@ pub async fn run(
         return Err(Error::Precondition(reason).into());
     };
 
+    store.update(&Actor::System, |tx| cancel_operations(tx, request)).await.map_err(status)?;
     take_inventory(store, actor, surveyor, &view, stack).await?;
 
     let view = store.view();
@@ -68,6 +71,13 @@ pub async fn run(
         );
         return Err(Error::Precondition(reason).into());
     }
+    Ok(())
+}
+
+/// A move or a restore would otherwise bring the data back.
+fn cancel_operations(tx: &mut Transaction, request: &RemoveStackRequest) -> Result<(), Error> {
+    let names = Vec::from_iter(removable(tx, request).iter().map(|volume| volume.id.clone()));
+    lifecycle::cancel_all(tx, &names, "its stack was removed with its volumes");
     Ok(())
 }
 
@@ -131,7 +141,7 @@ fn record(
         let is_kept = survey.volume(name).any(|(_, holding)| !holding.conflicts.is_empty());
 
         if obstacles.is_empty() && !is_kept {
-            tx.remove(name);
+            forget_with_side_copies(tx, &volume);
             continue;
         }
         for (node, reason) in obstacles {
@@ -146,4 +156,15 @@ fn record(
         }
     }
     reasons
+}
+
+/// A blank record stays until the janitor has deleted the side copies.
+fn forget_with_side_copies(tx: &mut Transaction, volume: &Volume) {
+    if volume.side_copies.is_empty() {
+        return tx.remove(&volume.id);
+    }
+
+    let mut side_copies = volume.side_copies.clone();
+    side_copies.iter_mut().for_each(|copy| copy.expires_at = Some(DISCARDED));
+    edit::save(tx, Volume { side_copies, ..Volume::new(volume.id.clone(), volume.kind.clone()) });
 }

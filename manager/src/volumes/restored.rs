@@ -9,6 +9,7 @@ use proto::model::{Mount, MountType, Node, NodeState, STACK_LABEL};
 use proto::volume as wire;
 use raft_store::{Tables, Transaction};
 
+use super::operations::lifecycle;
 use super::survey::{Questions, Survey};
 use super::{affinity, disks, edit, inventory, slot_names};
 
@@ -20,6 +21,16 @@ pub(crate) const NO_INVENTORY: &str = "has not listed its volumes yet";
 pub fn demand_inventories(tx: &mut Transaction) {
     for node in Vec::from_iter(tx.nodes().iter().cloned()) {
         tx.update(Node { owes_inventory: true, ..Node::clone(&node) });
+    }
+}
+
+/// The nodes have gone on since the backup, so a restore that it has caught must not swap their data again.
+pub fn cancel_operations(tx: &mut Transaction) {
+    for operation in Vec::from_iter(tx.volume_operations().unfinished().cloned()) {
+        // A drain checks everything anew, and its tasks depend on it.
+        if operation.drained_node().is_none() {
+            lifecycle::cancel(tx, &operation, "the swarm was restored from a backup");
+        }
     }
 }
 
@@ -74,7 +85,10 @@ fn placed_names(view: &Tables) -> BTreeMap<String, Vec<String>> {
         names.entry(stack.into()).or_default();
 
         let is_placed = |mount: &&Mount| {
-            affinity::of_mount(mount).is_some() || spec.volume_group.contains(&mount.source.as_str().into())
+            let name = mount.source.as_str().into();
+            affinity::of_mount(mount).is_some()
+                || spec.volume_group.contains(&name)
+                || view.volumes().get(&name).is_some_and(|volume| volume.is_pinned)
         };
         for mount in spec.task.container.mounts_of(MountType::Volume).filter(is_placed) {
             let owner = mount.volume_label(STACK_LABEL).filter(|owner| *owner == stack).unwrap_or_default();

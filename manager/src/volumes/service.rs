@@ -3,13 +3,14 @@
 use std::collections::BTreeSet;
 
 use proto::capabilities::Capability;
-use proto::model::{Node, NodeId, Slot, SlotMount, TaskState, Volume, VolumeKind, clean_path};
+use proto::model::{CopyOptions, Node, NodeId, Slot, SlotMount, TaskState, Volume, VolumeKind, clean_path};
 use proto::volume::{
     ListRequest, ListResponse, Listed, PlaceRequest, PlaceResponse, Question, SlotData, volumes_server,
 };
 use raft_store::{Store, Tables, Transaction};
 use tonic::{Request, Response, Status};
 
+use super::operations::lifecycle;
 use super::survey::Questions;
 use super::{Surveyor, affinity, disks, edit, listing};
 use crate::error::{Error, status};
@@ -90,7 +91,7 @@ impl Volumes {
         }
         if !survey.copy(view, volume).is_some_and(|holding| holding.exists) {
             return Err(Error::Precondition(format!(
-                "node {hostname} has no {subject}: copy the data there first"
+                "node {hostname} has no {subject}: \"swarmctl volume move\" takes the data there"
             )));
         }
         Ok(())
@@ -114,11 +115,16 @@ fn select<'a>(view: &'a Tables, request: &ListRequest) -> (Vec<&'a Volume>, u32)
     (volumes.into_iter().skip(request.offset as usize).take(limit).map(|volume| &**volume).collect(), total)
 }
 
-/// The options may hold a password, and the identity of a disk is only for managers. Nodes get their present names.
+/// Options and hooks may hold a password, and the identity of a disk is only for managers. Nodes get their present names.
 fn without_secrets(view: &Tables, volume: &Volume) -> Volume {
     let mut shown = volume.clone();
     shown.driver.iter_mut().flat_map(|driver| driver.options.values_mut()).for_each(String::clear);
-    for copy in shown.current.iter_mut().chain(&mut shown.former) {
+    if let CopyOptions::Freeze(options) = &mut shown.copy_settings.options {
+        for hook in options.before.iter_mut().chain(&mut options.after) {
+            hook.command = vec!["[hidden]".into()];
+        }
+    }
+    for copy in edit::places_mut(&mut shown) {
         copy.hostname = disks::hostname(view, copy).to_owned();
         copy.disk = None;
     }
@@ -136,12 +142,13 @@ fn of_slot(SlotData { stack, service, slot, path, is_host_path }: SlotData) -> V
 }
 
 fn place(tx: &mut Transaction, wanted: &Volume, node: &Node) -> Result<(), Error> {
+    lifecycle::check_idle(tx, &wanted.id)?;
     let mut volume = tx.volumes().get(&wanted.id).map_or(wanted, |stored| &**stored).clone();
     if let Some(before) = volume.node().filter(|before| **before != node.id) {
         check_unused(tx, &volume, before)?;
         check_may_return(tx, &volume, node)?;
         for folder in edit::folders_of_project(tx, &volume) {
-            tx.remove(folder);
+            edit::forget(tx, &folder);
         }
     }
     volume.find_on(node);

@@ -1,0 +1,72 @@
+//! Records the side copies that a node has and a restored store lacks. Any of them may be the only data left,
+//! so they never expire.
+
+use std::time::SystemTime;
+
+use proto::capabilities::Capability;
+use proto::copy::{Inspect, SideCopyState};
+use proto::model::{CopyId, CopyPurpose, NodeId, SideCopy, Volume, VolumeKind, VolumeName};
+use raft_store::{Tables, Transaction};
+
+use super::link::Link;
+use crate::objects::capabilities;
+use crate::volumes::edit;
+use crate::volumes::side_copies::CopySet;
+
+/// The most side copies of one node that count.
+const MAX_COPIES: usize = 1000;
+const MAX_NAME_BYTES: usize = 255;
+
+/// A node that does not answer keeps its copies, unrecorded.
+pub async fn list(link: &Link, view: &Tables, node: &NodeId) -> Vec<SideCopyState> {
+    let is_supported = view.node(node).is_some_and(|node| node.can(Capability::VolumeCopies))
+        && capabilities::check(view, Capability::VolumeCopies).is_ok();
+    if !is_supported {
+        return Vec::new();
+    }
+
+    match link.inspect_with(node, Inspect { all_side_copies: true, ..Inspect::default() }).await {
+        Ok(inspected) => inspected.side_copies,
+        Err(failure) => {
+            tracing::warn!(%failure, "cannot list the side copies of a node");
+            Vec::new()
+        }
+    }
+}
+
+pub fn record(tx: &mut Transaction, node: &NodeId, states: &[SideCopyState]) {
+    for state in states.iter().take(MAX_COPIES) {
+        if let Some(volume) = with_copy(tx, node, state, tx.now()) {
+            edit::save(tx, volume);
+        }
+    }
+}
+
+/// Returns `None` if the copy is known or malformed, or if its id belongs to another node.
+fn with_copy(view: &Tables, node: &NodeId, state: &SideCopyState, now: SystemTime) -> Option<Volume> {
+    let reference = state.copy.as_ref().filter(|reference| is_name(&reference.id))?;
+    let id = CopyId::from(reference.id.as_str());
+    let name = VolumeName::from(reference.volume_name());
+
+    let mut volume = match view.volumes().get(&name) {
+        Some(stored) => Volume::clone(stored),
+        None if is_name(name.as_str()) => Volume::new(name, VolumeKind::Named),
+        None => return None,
+    };
+    if volume.side_copy(&id).is_some() || CopySet::by_id(view, &id).is_some_and(|known| known.node != *node) {
+        return None;
+    }
+
+    let taken_at = state.taken_at.and_then(|at| SystemTime::try_from(at).ok());
+    volume.side_copies.push(SideCopy {
+        generation: state.generation,
+        taken_at: taken_at.filter(|at| (SystemTime::UNIX_EPOCH..=now).contains(at)),
+        ..SideCopy::new(id, view.node(node)?, CopyPurpose::Found)
+    });
+    Some(volume)
+}
+
+fn is_name(text: &str) -> bool {
+    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"_.-".contains(&byte);
+    (1..=MAX_NAME_BYTES).contains(&text.len()) && text.bytes().all(is_allowed)
+}
