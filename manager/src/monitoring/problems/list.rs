@@ -53,11 +53,28 @@ pub fn with_services(snapshot: &Snapshot, judged: Vec<Judged<'_>>) -> Vec<Proble
         let name = volume.id.as_str();
         let object = Object::new("volume", name, name).in_stack(volume.owner.as_ref().map(|it| it.as_str()));
         list.extend(object.with(volumes::left_behind(tables, volume)));
+        list.extend(object.with(volumes::found_copy(tables, volume)));
     }
+    list.extend(of_operations(snapshot));
 
     list.sort_by(|a, b| rank(a).cmp(&rank(b)));
     // The routes of one host share its certificate and its entry nodes.
     list.dedup();
+    list
+}
+
+fn of_operations(snapshot: &Snapshot) -> Vec<Problem> {
+    let tables = &snapshot.tables;
+    let mut list = Vec::new();
+    for operation in tables.volume_operations().iter() {
+        let Some(volume) = operation.volumes.iter().find_map(|name| tables.volumes().get(name)) else {
+            continue;
+        };
+        let name = volume.id.as_str();
+        let object =
+            Object::new("volume", name, name).in_stack(operation.stack.as_ref().map(|it| it.as_str()));
+        list.extend(object.with(volumes::failing_move(tables, operation, snapshot.now)));
+    }
     list
 }
 

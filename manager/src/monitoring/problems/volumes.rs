@@ -1,19 +1,25 @@
-//! Finds data that no task reads, because tasks use another copy of the volume.
+//! Finds data that no task reads, because tasks use another copy of the volume, and moves that fail.
 //!
 //! A service that waits for its volume has a problem of its own.
 
 use std::path::Path;
+use std::time::{Duration, SystemTime};
 
-use proto::model::{Volume, VolumeKind};
+use proto::model::{CopyPurpose, OperationKind, OperationState, Volume, VolumeKind, VolumeOperation};
 use proto::stats::{Condition, ProblemCode};
 use raft_store::Tables;
 
 use crate::monitoring::condition::{sentence, warning};
+use crate::volumes::operations::describe;
 use crate::volumes::{disks, listing};
 
 /// By the Filesystem Hierarchy Standard, programs must cope with the loss of what they keep here.
 const CACHE_ROOTS: [&str; 5] = ["/var/cache", "/tmp", "/var/tmp", "/run", "/var/run"];
 const CACHE_FOLDERS: [&str; 3] = ["cache", ".cache", "tmp"];
+
+/// An election or a daemon's restart causes fewer failures than this.
+const MIN_FAILURES: u32 = 4;
+const FAILURE_SHOWN_FOR: Duration = Duration::from_hours(24);
 
 pub(super) fn left_behind(view: &Tables, volume: &Volume) -> Option<Condition> {
     if volume.former.is_empty() {
@@ -44,4 +50,45 @@ fn other_copies(view: &Tables, volume: &Volume) -> Option<(String, String)> {
     let node = disks::hostname(view, volume.current.as_ref()?);
     let (fact, remedy) = listing::left_behind(view, volume)?;
     Some((format!("tasks use the copy on {node}, and {fact}"), remedy))
+}
+
+pub(super) fn found_copy(view: &Tables, volume: &Volume) -> Option<Condition> {
+    let copy =
+        volume.side_copies.iter().find(|it| it.purpose == CopyPurpose::Found && it.expires_at.is_none())?;
+    let node = disks::hostname(view, &copy.place);
+    let arguments = format!("{} {}", volume.id, copy.id);
+
+    let reason = format!("node {node} has a copy that the restored swarm did not know");
+    let remedy = format!(
+        "To use it: `swarmctl volume revert {arguments}`. To delete it: `swarmctl volume copy rm {arguments}`"
+    );
+    Some(warning(ProblemCode::DataLeftBehind, "copy found", &reason, &remedy))
+}
+
+/// Backups and standbys have problems of their own.
+pub(super) fn failing_move(view: &Tables, operation: &VolumeOperation, now: SystemTime) -> Option<Condition> {
+    let is_move = |it: &VolumeOperation| matches!(it.kind, OperationKind::Move(_) | OperationKind::Revert(_));
+    let supersedes = |later: &VolumeOperation| {
+        is_move(later)
+            && later.meta.created_at > operation.meta.created_at
+            && later.volumes == operation.volumes
+    };
+    if !is_move(operation) {
+        return None;
+    }
+
+    let (state, remedy) = match operation.state {
+        OperationState::Failed
+            if now < operation.meta.updated_at + FAILURE_SHOWN_FOR
+                && !view.volume_operations().iter().any(|later| supersedes(later)) =>
+        {
+            ("failed", "Fix the cause, and repeat the command.")
+        }
+        OperationState::Queued | OperationState::Switching if operation.failures >= MIN_FAILURES => {
+            ("keeps failing", "Fix the cause. The managers keep trying: `swarmctl volume operation ls`")
+        }
+        _ => return None,
+    };
+    let reason = format!("the {} {state}: {}", describe::title(view, operation), operation.error);
+    Some(warning(ProblemCode::MoveFailed, state, &reason, remedy))
 }
