@@ -144,8 +144,10 @@ impl Agent {
         tracing::info!(manager, "this node has registered with a manager");
         // Lists of managers are saved beside the session, which must not wait for the disk.
         let (lists, mut unsaved) = watch::channel(None);
+        let leases = context.leases.connect(session.channel());
         let mut on_message = |message: SessionMessage| {
             update_view(view, &message);
+            leases.announce(&message.leases);
             if managers.replace(message.managers) {
                 view.send_modify(|view| view.managers = managers.other_addresses());
                 lists.send_replace(Some(managers.all().to_vec()));

@@ -1,7 +1,7 @@
 //! The local database: what this node needs after a restart before a manager can be reached.
 //!
-//! It holds the node's tasks with their last statuses, the addresses of the managers, and the directory of the networks
-//! that the tasks use. It is read once at the start and written with each change. Changes that come together share a
+//! It holds the node's tasks with their last statuses, its leases, the managers' addresses, and the directory of the
+//! networks that the tasks use. It is read once at the start and written with each change. Changes that come together share a
 //! transaction, and a change is on disk once [`Database::write`] has returned without an error. What could not be
 //! written, since the disk was full for example, is written as soon as that is possible again.
 //!
@@ -23,7 +23,8 @@ use std::time::Duration;
 
 use backon::{BackoffBuilder, ExponentialBackoff, ExponentialBuilder};
 use proto::Payload;
-use proto::model::{TaskId, TaskStatus};
+use proto::lease::SavedLease;
+use proto::model::{LeaseId, TaskId, TaskStatus};
 use proto::wire;
 use redb::{ReadTransaction, ReadableDatabase, ReadableTable, TableDefinition, TableError};
 use tokio::sync::oneshot;
@@ -39,6 +40,7 @@ const TASKS: Table = TableDefinition::new("tasks");
 const STATUSES: Table = TableDefinition::new("statuses");
 const NODE: Table = TableDefinition::new("node");
 const DIRECTORY: Table = TableDefinition::new("directory");
+const LEASES: Table = TableDefinition::new("leases");
 
 const MANAGERS: &str = "managers";
 const UNDERLAY: &str = "underlay";
@@ -61,6 +63,7 @@ pub struct SavedState {
     pub underlay: Option<String>,
     /// Keys with their values, as [`Change::Directory`] wrote them.
     pub directory: Vec<(String, Vec<u8>)>,
+    pub leases: Vec<SavedLease>,
 }
 
 #[derive(Debug)]
@@ -72,6 +75,8 @@ pub enum Change {
     Underlay(String),
     /// Keys with their new values; a key without a value is removed.
     Directory(Vec<(String, Option<Vec<u8>>)>),
+    /// `None` removes the lease.
+    Lease(LeaseId, Option<Box<SavedLease>>),
     /// Removes everything.
     Clear,
 }
@@ -86,6 +91,7 @@ impl Change {
             Self::Managers(_) => "managers",
             Self::Underlay(_) => "underlay",
             Self::Directory(_) => "directory",
+            Self::Lease(..) => "lease",
             Self::Clear => "nothing",
         }
     }
@@ -188,6 +194,9 @@ fn read(file: &redb::Database) -> Result<SavedState, Error> {
     for (id, task) in records(&read, TASKS)? {
         let status = statuses.remove(&id).map(|status| decode(&id, status)).transpose()?;
         saved.tasks.push((decode(&id, task)?, status));
+    }
+    for (id, lease) in records(&read, LEASES)? {
+        saved.leases.push(decode(&id, lease)?);
     }
     for (key, value) in node {
         match key.as_str() {

@@ -24,6 +24,7 @@ mod database;
 pub mod description;
 mod diagnosis;
 mod draining;
+mod leases;
 pub mod local_address;
 mod log_publisher;
 mod manager_call;
@@ -62,6 +63,7 @@ use copies::Commands;
 use database::{Change, Database, SavedState};
 use description::NodeInfo;
 use draining::DrainingTasks;
+use leases::{Gate, Leases};
 use log_publisher::LogPublisher;
 use peers::Peers;
 use task::{Instruction, LocalTasks, RunnerContext, Supervisor};
@@ -149,6 +151,7 @@ pub struct Worker {
     statuses: TaskStatuses,
     networks: Networks,
     peers: Peers,
+    leases: Leases,
     draining: DrainingTasks,
     database: Database,
     instructions: mpsc::Sender<Instruction>,
@@ -180,13 +183,17 @@ impl Worker {
         let (instructions, instruction_receiver) = mpsc::channel(MAX_INSTRUCTIONS);
         let (session_sender, session) = watch::channel(SessionView::default());
         let (address_sender, tunnel_address) = watch::channel(TunnelAddress::default());
+        let peers = Peers::new(config.node_id.clone(), config.peer_endpoint.clone());
+        let gate = Gate::new(networks.clone());
+        let leases = Leases::new(config.node_id.clone(), gate, database.clone(), peers.clone());
         let worker = Self {
             session,
             tunnel_address,
             local_tasks,
             statuses: TaskStatuses::default(),
             networks,
-            peers: Peers::new(config.node_id.clone(), config.peer_endpoint.clone()),
+            peers,
+            leases,
             draining: DrainingTasks::default(),
             database,
             instructions,
@@ -197,6 +204,7 @@ impl Worker {
             stop,
             database_thread,
         };
+        worker.tracker.spawn(worker.leases.resume(saved.leases));
         let supervisor = Supervisor::new(worker.runner_context(&config, node.clone()), local_tasks_sender);
         let (adopted, is_adopted) = oneshot::channel();
         let supervision = supervisor.run(saved.tasks, instruction_receiver, adopted, worker.stop.clone());
@@ -230,6 +238,7 @@ impl Worker {
             draining: self.draining.clone(),
             statuses: self.statuses.clone(),
             database: self.database.clone(),
+            gate: Arc::clone(&self.leases.gate),
             data: Default::default(),
             node,
             starts: Arc::new(Semaphore::new(config.parallel_starts.max(1))),
@@ -268,6 +277,7 @@ impl Worker {
             networks: self.networks.clone(),
             draining: self.draining.clone(),
             logs,
+            leases: self.leases.clone(),
             peers: self.peers.clone(),
             tunnels: self.tunnels(config),
             tls: config.tls.clone(),
@@ -321,18 +331,20 @@ impl Worker {
 
     /// Stops the worker. Its tasks go on, and the next start adopts them.
     pub async fn stop(self) {
+        self.leases.stop().await;
         self.stop.cancel();
         self.tracker.close();
         self.tracker.wait().await;
         self.networks.release().await;
-        let Self { database, instructions, database_thread, .. } = self;
+        let Self { database, instructions, leases, database_thread, .. } = self;
         // The thread ends when all handles of the database are dropped and everything is written.
-        drop((database, instructions));
+        drop((database, instructions, leases));
         let _ = database_thread.await;
     }
 
     /// Ends all tasks because the machine shuts down, and has the managers replace them. Their records and output stay.
     pub async fn evacuate(&self) {
+        self.leases.stay_armed();
         self.report_shutdown.cancel();
         let mut session = self.session.clone();
         let by_managers = async {
@@ -359,6 +371,8 @@ impl Worker {
         // The session tells the managers that the addresses of users' containers are free.
         self.networks.claims().leave().await;
         let _ = tokio::time::timeout(LEAVE_TIMEOUT, self.statuses.until_all_acknowledged()).await;
+        self.leases.stay_armed();
+        self.leases.stop().await;
         self.leaves.cancel();
         self.stop_agent.cancel();
         let (removed, all_removed) = oneshot::channel();

@@ -45,6 +45,7 @@ use super::LocalManager;
 use crate::database::{Change, Database};
 use crate::description::{NodeInfo, with_routes};
 use crate::draining::DrainingTasks;
+use crate::leases::Leases;
 use crate::log_publisher::LogPublisher;
 use crate::manager_call::{self, next_message};
 use crate::peers::Peers;
@@ -159,6 +160,7 @@ pub(crate) struct SessionContext {
     pub conditions: Conditions,
     pub draining: DrainingTasks,
     pub logs: LogPublisher,
+    pub leases: Leases,
     pub peers: Peers,
     pub tunnels: Tunnels,
     pub tls: watch::Receiver<TlsInfo>,
@@ -200,6 +202,10 @@ impl<'a> Session<'a> {
             tokio::time::timeout(REGISTRATION_TIMEOUT, Self::connect(context, manager, dialed)).await;
         let timeout = manager_call::Error::Timeout { call: "Session", timeout: REGISTRATION_TIMEOUT };
         registration.map_err(|_| timeout)?
+    }
+
+    pub fn channel(&self) -> Channel {
+        self.channel.clone()
     }
 
     pub fn departure(&self) -> Departure {

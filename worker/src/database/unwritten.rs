@@ -7,7 +7,9 @@ use std::collections::BTreeMap;
 use proto::Payload as _;
 use proto::wire;
 
-use super::{Change, DIRECTORY, Error, FORMAT, FORMAT_VERSION, MANAGERS, NODE, STATUSES, TASKS, UNDERLAY};
+use super::{
+    Change, DIRECTORY, Error, FORMAT, FORMAT_VERSION, LEASES, MANAGERS, NODE, STATUSES, TASKS, UNDERLAY,
+};
 
 /// Keys with their new values; a key without a value is removed.
 type Records = BTreeMap<String, Option<Vec<u8>>>;
@@ -20,6 +22,7 @@ pub(super) struct Unwritten {
     statuses: Records,
     node: Records,
     directory: Records,
+    leases: Records,
 }
 
 impl Unwritten {
@@ -45,6 +48,9 @@ impl Unwritten {
                 self.node.insert(UNDERLAY.to_owned(), Some(text.into_bytes()));
             }
             Change::Directory(records) => self.directory.extend(records),
+            Change::Lease(id, lease) => {
+                self.leases.insert(id.to_string(), lease.map(|lease| lease.into_bytes().into()));
+            }
             Change::Clear => *self = Self { clear: true, ..Self::default() },
         }
     }
@@ -73,8 +79,14 @@ impl Unwritten {
         Ok(())
     }
 
-    fn tables(&self) -> [(super::Table, &Records); 4] {
-        [(TASKS, &self.tasks), (STATUSES, &self.statuses), (NODE, &self.node), (DIRECTORY, &self.directory)]
+    fn tables(&self) -> [(super::Table, &Records); 5] {
+        [
+            (TASKS, &self.tasks),
+            (STATUSES, &self.statuses),
+            (NODE, &self.node),
+            (DIRECTORY, &self.directory),
+            (LEASES, &self.leases),
+        ]
     }
 }
 

@@ -30,6 +30,12 @@ impl AssignedTask {
         self.has_sandbox() && self.network.attachments.is_empty() && self.network.has_outbound_access()
     }
 
+    /// Returns whether all of the task's traffic crosses devices that this node can fence.
+    pub fn can_be_fenced(&self) -> bool {
+        self.has_sandbox()
+            && self.network.attachments.iter().all(|attachment| attachment.network.is_overlay())
+    }
+
     pub fn goal(&self) -> Goal {
         Goal::new(self.task.desired, self.task.status.state)
     }

@@ -7,6 +7,7 @@
 mod data;
 mod dependencies;
 mod files;
+mod gate;
 mod health;
 mod prepare;
 mod status;
@@ -32,6 +33,7 @@ use super::step::{Container, ContainerHealth, Ending, Failure, Progress, TaskAct
 use crate::database::{Change, Database};
 use crate::description::NodeInfo;
 use crate::draining::DrainingTasks;
+use crate::leases::{Gate, Ticket};
 use crate::slot_failures::SlotFailures;
 use crate::task_network::sandbox_key;
 use crate::task_statuses::TaskStatuses;
@@ -45,6 +47,7 @@ pub struct RunnerContext {
     pub networks: Networks,
     pub disk: Option<Disk>,
     pub draining: DrainingTasks,
+    pub gate: Arc<Gate>,
     pub statuses: TaskStatuses,
     pub database: Database,
     pub data: DataStore,
@@ -72,6 +75,8 @@ pub struct Runner {
     failures: Arc<SlotFailures>,
     /// Known once the task has a container.
     kept_data: Vec<KeptData>,
+    /// `None` once the task has ended.
+    ticket: Option<Ticket>,
 }
 
 impl Runner {
@@ -85,6 +90,7 @@ impl Runner {
         context.data.collect(&assigned.task.spec.container, &mut data);
         Self {
             failures: SlotFailures::of(&assigned.task),
+            ticket: gate::register(&context, &assigned, &progress),
             context,
             assigned,
             goal,
@@ -197,6 +203,11 @@ impl Runner {
         tokio::select! {
             biased;
             () = dependencies::until_reachable(&self.context, &self.assigned) => {}
+            () = until_it_must_end(&mut goal) => return,
+        }
+        tokio::select! {
+            biased;
+            () = self.until_leased() => {}
             () = until_it_must_end(&mut goal) => return,
         }
         if self.permit.is_none() {
@@ -381,6 +392,7 @@ impl Runner {
         // The status is saved before the container is removed, which otherwise shows how the task ended.
         self.save(status).await;
         self.progress.state = state;
+        self.ticket = None;
     }
 
     async fn clean(&mut self) {

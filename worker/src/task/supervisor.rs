@@ -103,6 +103,7 @@ impl Supervisor {
     ) {
         let work = async {
             self.adopt(saved).await;
+            self.context.gate.adopted.cancel();
             // The receiver may be gone.
             let _ = adopted.send(());
             loop {
