@@ -31,6 +31,7 @@ use proto::network::diagnosis_client::DiagnosisClient;
 use proto::network::keys_client::KeysClient;
 use proto::network::policies_client::PoliciesClient;
 use proto::notify::notifications_client::NotificationsClient;
+use proto::operation::operations_client::OperationsClient;
 use proto::stats::summaries_client::SummariesClient;
 use proto::upgrade::upgrades_client::UpgradesClient;
 use proto::volume::volumes_client::VolumesClient;
@@ -117,6 +118,11 @@ impl Client {
 
     pub fn volumes(&self) -> VolumesClient<Transport> {
         VolumesClient::new(Transport::new(self.control.clone())).max_decoding_message_size(MAX_ANSWER_BYTES)
+    }
+
+    pub fn operations(&self) -> OperationsClient<Transport> {
+        OperationsClient::new(Transport::new(self.control.clone()))
+            .max_decoding_message_size(MAX_ANSWER_BYTES)
     }
 
     /// With https://, the name or address by which this client reaches its manager.

@@ -4,9 +4,13 @@ mod create;
 mod inspect;
 pub(super) mod known;
 mod ls;
+pub(super) mod moving;
+mod operation;
 mod placements;
+pub(crate) mod progress;
 mod prune;
 mod rm;
+mod side_copy;
 
 use anyhow::{Error, Result, anyhow};
 use clap::Subcommand;
@@ -32,6 +36,16 @@ pub enum Command {
     Release(placements::Release),
     /// Let tasks use the copy of a volume that a node has
     Place(known::Place),
+    /// Move a volume to another node, with its services
+    Move(moving::Move),
+    /// Return to a copy that was kept, such as the data before a move or a restore
+    Revert(side_copy::Revert),
+    /// Manage the copies that nodes keep beside the live data
+    #[command(subcommand)]
+    Copy(side_copy::Command),
+    /// Manage moves, backups and other long operations on volumes
+    #[command(subcommand)]
+    Operation(operation::Command),
 }
 
 impl Command {
@@ -44,6 +58,10 @@ impl Command {
             Self::Prune(command) => command.run(client).await,
             Self::Release(command) => command.run(client).await,
             Self::Place(command) => command.run(client).await,
+            Self::Move(command) => command.run(client).await,
+            Self::Revert(command) => command.run(client).await,
+            Self::Copy(command) => command.run(client).await,
+            Self::Operation(command) => command.run(client).await,
         }
     }
 }

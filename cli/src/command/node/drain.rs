@@ -1,13 +1,24 @@
-//! Warns about the services that cannot leave a drained node, because their data are there.
+//! Drains a node with its volumes, or warns about the services that cannot leave it without them.
 
 use std::collections::BTreeSet;
 
 use anyhow::Result;
 use proto::model::{NodeId, VolumeKind};
+use proto::operation::DrainRequest;
 use proto::volume::ListRequest;
 
-use crate::client::{Client, resolve};
+use crate::client::{Answer as _, Client, resolve};
 use crate::command::volume::known::{self, Known};
+use crate::command::volume::moving::MoveOptions;
+use crate::command::volume::progress;
+
+pub async fn with_volumes(client: &Client, name: &str, options: &MoveOptions) -> Result<()> {
+    let node = resolve::node(client, name).await?;
+    let request = DrainRequest { node_id: node.id.to_string(), options: Some(options.to_message()?) };
+    let started = client.operations().drain(request).await.answer()?;
+
+    if options.detach { Ok(()) } else { progress::follow(client, &started.operation_ids).await }
+}
 
 pub async fn warnings(client: &Client, name: &str) -> Result<Vec<String>> {
     let node = resolve::node(client, name).await?;
@@ -16,7 +27,8 @@ pub async fn warnings(client: &Client, name: &str) -> Result<Vec<String>> {
     let warning = |service| {
         format!(
             "service {service} has data on node {name}: tasks that need them stay down until \
-             \"swarmctl node update --availability active {name}\""
+             \"swarmctl node update --availability active {name}\", or until a drain with --move-volumes has \
+             moved them"
         )
     };
     Ok(services_with_data(volumes.values(), &node.id).into_iter().map(warning).collect())

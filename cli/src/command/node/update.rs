@@ -7,6 +7,7 @@ use proto::model;
 use super::{drain, spec};
 use crate::client::Client;
 use crate::command::swarm::Availability;
+use crate::command::volume::moving::MoveOptions;
 use crate::input::list_changes::change_map;
 use crate::output::warning::warn;
 use crate::units;
@@ -25,6 +26,11 @@ pub struct Update {
     /// Remove the label with this key
     #[arg(long, value_name = "KEY")]
     label_rm: Vec<String>,
+    /// With --availability drain: move the node's volumes to other nodes, with their services
+    #[arg(long, conflicts_with_all = ["role", "label_add", "label_rm"])]
+    move_volumes: bool,
+    #[command(flatten)]
+    move_options: MoveOptions,
     #[arg(value_name = "NODE")]
     node: String,
 }
@@ -37,6 +43,13 @@ enum Role {
 
 impl Update {
     pub async fn run(self, client: &Client) -> Result<()> {
+        let is_drain = matches!(self.availability, Some(Availability::Drain));
+        if self.move_volumes && !is_drain {
+            bail!("--move-volumes needs --availability drain");
+        }
+        if !self.move_volumes && self.move_options != MoveOptions::default() {
+            bail!("--rate-limit, --keep and --detach need --move-volumes");
+        }
         if self.availability.is_none()
             && self.role.is_none()
             && self.label_add.is_empty()
@@ -44,10 +57,15 @@ impl Update {
         {
             bail!("nothing to change: use --availability, --role, --label-add or --label-rm");
         }
-        spec::update(client, &self.node, |spec| self.apply(spec)).await?;
+
+        if self.move_volumes {
+            drain::with_volumes(client, &self.node, &self.move_options).await?;
+        } else {
+            spec::update(client, &self.node, |spec| self.apply(spec)).await?;
+        }
         try_println!("{}", self.node)?;
 
-        if matches!(self.availability, Some(Availability::Drain)) {
+        if is_drain && !self.move_options.detach {
             // The node is drained by now, so a manager that cannot list volumes must not fail the command.
             drain::warnings(client, &self.node).await.unwrap_or_default().iter().for_each(warn);
         }

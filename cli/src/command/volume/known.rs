@@ -4,13 +4,14 @@ use std::collections::BTreeMap;
 
 use anyhow::Result;
 use clap::Args;
-use proto::model::{Volume, VolumeName};
+use proto::model::{SideCopy, Volume, VolumeName};
 use proto::volume::{ListRequest, PlaceRequest, Size};
 use serde_json::{Value, json};
 use tonic::Code;
 
 use super::placements;
 use crate::client::{Answer as _, Client, resolve};
+use crate::units;
 
 pub type KnownVolumes = BTreeMap<VolumeName, Known>;
 
@@ -86,7 +87,19 @@ impl Known {
             "Users": self.users,
             "Epoch": volume.epoch,
             "FormerNodes": Vec::from_iter(volume.former.iter().map(|copy| &copy.hostname)),
+            "Copies": Vec::from_iter(volume.side_copies.iter().map(side_copy_json)),
             "Problem": self.problem,
         })
     }
+}
+
+fn side_copy_json(copy: &SideCopy) -> Value {
+    json!({
+        "ID": copy.id.as_str(),
+        "Node": copy.place.hostname,
+        "NodeID": copy.node().as_str(),
+        "Purpose": copy.purpose.to_string(),
+        "TakenAt": copy.taken_at.map(units::timestamp),
+        "ExpiresAt": copy.expires_at.map(units::timestamp),
+    })
 }

@@ -100,7 +100,13 @@ impl Ls {
     /// The nodes of one name keep their order.
     fn print(&self, columns: &[Column], mut rows: Vec<Value>) -> Result<()> {
         rows.sort_by_cached_key(|row| text(&row["Name"]));
-        self.format.print_with_id("Name", columns, &rows)
+        self.format.print_with_id("Name", columns, &rows)?;
+
+        let has_copies = rows.iter().any(|row| row["Copies"].as_u64() > Some(0));
+        if has_copies && std::io::stdout().is_terminal() && !self.format.is_quiet() {
+            note("Nodes keep further copies of some volumes: see \"swarmctl volume copy ls\".");
+        }
+        Ok(())
     }
 }
 
@@ -145,6 +151,7 @@ fn add_known(rows: &mut [Value], known: &KnownVolumes) {
         row["Kind"] = known.map_or("", |known| known.volume.kind.name()).into();
         row["Size"] = size.map(ToString::to_string).unwrap_or_default().into();
         row["Users"] = known.map(|known| known.users.join(",")).unwrap_or_default().into();
+        row["Copies"] = known.map_or(0, |known| known.volume.side_copies.len()).into();
     }
 }
 

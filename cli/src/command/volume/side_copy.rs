@@ -1,0 +1,175 @@
+//! `volume copy` and `volume revert`: the copies of volumes that no task mounts.
+
+use std::time::{Duration, SystemTime};
+
+use anyhow::{Context as _, Result, bail};
+use clap::{Args, Subcommand};
+use proto::model::{SideCopy, Volume};
+use proto::operation::{RemoveCopyRequest, RevertRequest};
+use proto::volume::ListRequest;
+use serde_json::{Value, json};
+
+use super::known::{self, KnownVolumes};
+use super::progress;
+use crate::client::{Answer as _, Client, resolve};
+use crate::input::confirm;
+use crate::output::format::{Column, ListFormat};
+use crate::units;
+
+const COLUMNS: [Column; 6] = [
+    ("VOLUME", "Volume"),
+    ("ID", "ID"),
+    ("NODE", "Node"),
+    ("PURPOSE", "Purpose"),
+    ("TAKEN", "Taken"),
+    ("EXPIRES", "Expires"),
+];
+
+#[derive(Debug, Subcommand)]
+pub enum Command {
+    /// List the copies that nodes keep beside the live data
+    #[command(visible_alias = "list")]
+    Ls(Ls),
+    /// Delete copies, for all volumes that were copied together
+    #[command(visible_alias = "remove")]
+    Rm(Rm),
+}
+
+#[derive(Debug, Args)]
+pub struct Ls {
+    /// Only list the copies of this stack's volumes
+    #[arg(long, value_name = "STACK")]
+    stack: Option<String>,
+    #[command(flatten)]
+    format: ListFormat,
+    /// Only list the copies of this volume
+    volume: Option<String>,
+}
+
+#[derive(Debug, Args)]
+pub struct Rm {
+    /// Name of the volume
+    volume: String,
+    /// IDs of the copies
+    #[arg(required = true, value_name = "COPY")]
+    copies: Vec<String>,
+}
+
+#[derive(Debug, Args)]
+pub struct Revert {
+    /// Time for which the present data is kept (default: the volume's setting, or 24h)
+    #[arg(long, value_name = "DURATION", value_parser = units::duration)]
+    keep: Option<Duration>,
+    /// Do not ask for confirmation
+    #[arg(short, long)]
+    force: bool,
+    /// Do not wait for the tasks to run
+    #[arg(short, long)]
+    detach: bool,
+    /// Name of the volume
+    volume: String,
+    /// ID of the copy, as "volume copy ls" shows it (default: the only one)
+    copy: Option<String>,
+}
+
+impl Command {
+    pub async fn run(self, client: &Client) -> Result<()> {
+        match self {
+            Self::Ls(command) => command.run(client).await,
+            Self::Rm(command) => command.run(client).await,
+        }
+    }
+}
+
+impl Ls {
+    async fn run(self, client: &Client) -> Result<()> {
+        let request = ListRequest { stack: self.stack.unwrap_or_default(), ..ListRequest::default() };
+        let known = known::list(client, request).await?;
+        let volumes = match &self.volume {
+            Some(name) => vec![find_volume(&known, name)?],
+            None => known.values().map(|known| &known.volume).collect(),
+        };
+
+        let rows = volumes
+            .into_iter()
+            .flat_map(|volume| volume.side_copies.iter().map(move |copy| row(volume, copy)));
+        self.format.print_with_id("ID", &COLUMNS, &Vec::from_iter(rows))
+    }
+}
+
+impl Rm {
+    async fn run(self, client: &Client) -> Result<()> {
+        let known = known::list(client, ListRequest::default()).await?;
+        let volume = find_volume(&known, &self.volume)?;
+        let remove = async |prefix: &str| {
+            let copy_id = find_copy(volume, Some(prefix))?.id.to_string();
+            let request = RemoveCopyRequest { volume: self.volume.clone(), copy_id };
+            client.operations().remove_copy(request).await.answer().map(drop)
+        };
+        resolve::for_each(&self.copies, remove).await
+    }
+}
+
+impl Revert {
+    pub async fn run(self, client: &Client) -> Result<()> {
+        let known = known::list(client, ListRequest::default()).await?;
+        let copy = find_copy(find_volume(&known, &self.volume)?, self.copy.as_deref())?;
+        if !self.force && !confirm::ask(&proto::printable::line(&announcement(&known, copy)))? {
+            bail!("nothing was reverted");
+        }
+
+        let keep = self.keep.map(prost_types::Duration::try_from).transpose()?;
+        let request = RevertRequest { volume: self.volume, copy_id: copy.id.to_string(), keep };
+        let started = client.operations().revert(request).await.answer()?;
+        progress::follow_unless(self.detach, client, started).await
+    }
+}
+
+fn announcement(known: &KnownVolumes, copy: &SideCopy) -> String {
+    let members = known.values().filter(|known| known.volume.side_copy(&copy.id).is_some());
+    let names = Vec::from_iter(members.map(|known| known.volume.id.as_str())).join(", ");
+    let time = copy.taken_at.map_or("an unknown time".into(), |at| units::ago(at, SystemTime::now()));
+    format!(
+        "This restarts the tasks of {names} on {} with the data from {time}, without any later writes. The \
+         present data is kept as a copy.",
+        copy.place.hostname
+    )
+}
+
+fn find_volume<'a>(known: &'a KnownVolumes, name: &str) -> Result<&'a Volume> {
+    known
+        .get(name)
+        .map(|known| &known.volume)
+        .with_context(|| format!("the managers know no volume {name:?}"))
+}
+
+/// Without a prefix, finds the only copy that is kept for the user.
+fn find_copy<'a>(volume: &'a Volume, prefix: Option<&str>) -> Result<&'a SideCopy> {
+    let is_meant = |copy: &&SideCopy| match prefix {
+        Some(prefix) => !prefix.is_empty() && copy.id.as_str().starts_with(prefix),
+        None => copy.purpose.is_kept(),
+    };
+
+    let name = &volume.id;
+    match Vec::from_iter(volume.side_copies.iter().filter(is_meant))[..] {
+        [copy] => Ok(copy),
+        [] => bail!("volume {name} has no such copy: see \"swarmctl volume copy ls {name}\""),
+        _ => bail!("volume {name} has several copies: choose an ID from \"swarmctl volume copy ls {name}\""),
+    }
+}
+
+fn row(volume: &Volume, copy: &SideCopy) -> Value {
+    let now = SystemTime::now();
+    let expiry = |at: SystemTime| match at.duration_since(now) {
+        Ok(left) => format!("in {}", units::age(left).to_lowercase()),
+        Err(_) => "expired".to_owned(),
+    };
+    json!({
+        "Volume": volume.id.as_str(),
+        "ID": copy.id.as_str(),
+        "Node": copy.place.hostname,
+        "Purpose": copy.purpose.to_string(),
+        "Taken": copy.taken_at.map(|at| units::ago(at, now)).unwrap_or_default(),
+        "Expires": copy.expires_at.map(expiry).unwrap_or_default(),
+    })
+}
