@@ -7,6 +7,7 @@
 
 mod auto_prune;
 mod busy_registry;
+mod copies;
 mod cost;
 mod crash;
 mod damage;
