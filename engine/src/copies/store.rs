@@ -79,7 +79,7 @@ impl Store {
 
     /// `None` unless the side copy has a folder.
     pub fn find(&self, copy: &SideCopyRef) -> Result<Option<Stored>, Error> {
-        Ok(self.load(&self.record_path(copy))?.filter(|stored| stored.folder.exists()))
+        Ok(self.load_or_assume(copy)?.filter(|stored| stored.folder.exists()))
     }
 
     /// Includes the remains of side copies, so that their owner removes those too.
@@ -108,7 +108,7 @@ impl Store {
     }
 
     pub fn remove(&self, copy: &SideCopyRef) -> Result<(), Error> {
-        let Some(stored) = self.load(&self.record_path(copy))? else { return Ok(()) };
+        let Some(stored) = self.load_or_assume(copy)? else { return Ok(()) };
         remove_tree(&stored.staging())?;
         remove_tree(&stored.trash())?;
 
@@ -149,6 +149,17 @@ impl Store {
         let stored = self.stored(Record { copy: copy.clone(), area, was_live: unsealed.is_some(), unsealed });
         stored.save()?;
         Ok(stored)
+    }
+
+    /// A damaged record must keep its side copy from neither a refresh nor its removal.
+    fn load_or_assume(&self, copy: &SideCopyRef) -> Result<Option<Stored>, Error> {
+        let path = self.record_path(copy);
+        if !records::is_damaged(&path) {
+            return self.load(&path);
+        }
+        let stored = self.stored(Record { copy: copy.clone(), area: None, was_live: false, unsealed: None });
+        stored.save()?;
+        Ok(Some(stored))
     }
 
     fn load(&self, path: &Path) -> Result<Option<Stored>, Error> {

@@ -181,6 +181,7 @@ async fn a_reader_blocks_no_other_copy_and_yields_to_a_newer_command() {
     site.copy(&shadow, frozen()).await.unwrap();
 
     let access = site.copies.read(&shadow[0]).await.unwrap();
+    fs::write(access.folder().with_extension("json"), "a damaged record is no obstacle").unwrap();
     site.write("a", "2").await;
     site.send(&site, &[side("a", "standby")], frozen(), ReceiveMode::Journalled).await;
 
