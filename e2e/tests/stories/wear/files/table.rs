@@ -45,6 +45,9 @@ pub const EXEMPT: &[&str] = &["netns/", "docker.sock", "proxy.sock", "upgrade.so
 pub const TESTED_ELSEWHERE: &[&str] = &[
     // `wear::identity`, which has a worker.
     "certificates.spare",
+    // `data::databases` with its power cuts, and the tests of `tree-copy` and of the engine's copies.
+    "volumes/.copies/",
+    "frozen/",
     // The tests of `swarmd::config`.
     "--config",
     // The tests of `swarmd::upgrade`.
@@ -196,11 +199,12 @@ pub const VOLUMES: &[Case] = &[
             "archive-digest",
             "previous-digest",
             "removed/",
+            "origin",
             "users-only",
             "lock",
             "filling*",
         ],
-        setup: "cd $DATA/volumes/kept; mkdir -p removed; touch removed/old filling previous-digest",
+        setup: "cd $DATA/volumes/kept; mkdir -p removed; touch removed/old filling previous-digest origin",
         files: "$DATA/volumes ! -path '*/_data/*' ! -name volume.json ! -name delivered ! -name adopted",
         writer: Some(DEPLOY),
         check: DEPLOY,
