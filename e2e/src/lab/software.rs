@@ -1,6 +1,6 @@
-//! Builds images of nginx, PostgreSQL and BuildKit from the files on this machine.
+//! Builds images of nginx, databases and BuildKit from the files on this machine.
 //!
-//! Like the official images, the first two have a user, a volume, a stop signal and a health check.
+//! Like the official images, those of nginx and PostgreSQL have a user, a volume, a stop signal and a health check.
 
 use std::fs;
 use std::time::Duration;
@@ -64,6 +64,14 @@ END
 chmod +x bin/start-postgres
 "#;
 
+const INSTALL_OTHER_DATABASES: &str = "
+programs='/usr/sbin/mariadbd /usr/bin/mariadb /usr/bin/sqlite3'
+cp $programs bin/
+copy_libraries $programs
+cp -RL --parents -t . $(ls -d /usr/share/mysql/english /usr/share/mariadb/english 2>/dev/null)
+install -d -o 999 -g 999 -m 700 data log ledger
+";
+
 const INSTALL_BUILDKIT: &str = "
 for program in buildkitd buildctl runc; do cp $(command -v $program) bin/; done
 copy_libraries bin/runc
@@ -96,6 +104,16 @@ impl Lab {
             "Healthcheck": health_check(&["pg_isready", "-h", "127.0.0.1"]),
         });
         self.publish_software("postgres", INSTALL_POSTGRES, &["PGDATA=/var/lib/postgresql/data"], config)
+    }
+
+    /// Adds PostgreSQL, MariaDB and SQLite with the script `bank`, which runs one of them under writes; returns
+    /// the image's reference.
+    pub fn bank_image(&self) -> String {
+        let script =
+            format!("cat >bin/bank <<'BANK'\n{}BANK\nchmod +x bin/bank", include_str!("software/bank"));
+        let install = [INSTALL_POSTGRES, INSTALL_OTHER_DATABASES, &script].concat();
+        let config = json!({ "Entrypoint": ["bank"], "User": "postgres" });
+        format!("{}:1", self.publish_software("bank", &install, &[], config))
     }
 
     /// Adds an image for buildx's builders, with the tags 1 and 2; returns its reference without a tag.
