@@ -31,3 +31,5 @@ pub(crate) mod reverting;
 pub(crate) mod service;
 mod startup;
 mod switch;
+#[cfg(test)]
+mod tests;

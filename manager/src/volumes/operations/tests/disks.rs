@@ -1,0 +1,125 @@
+//! The disks of fake nodes. The content of a volume is the number of its writes.
+
+use std::collections::BTreeMap;
+
+use proto::copy::command::Kind;
+use proto::copy::{
+    Activation, Copied, CopyGroup, Inspected, LiveData, Retirement, SetAside, SideCopyRef, SideCopyState,
+    outcome,
+};
+use proto::model::{NodeId, VolumeName};
+
+#[derive(Default)]
+pub struct Disks {
+    pub live: BTreeMap<(NodeId, String), Data>,
+    /// By node, volume and id.
+    pub side: BTreeMap<(NodeId, String, String), Data>,
+    /// The writes that tasks have made to each volume, on any node.
+    pub acknowledged: BTreeMap<VolumeName, u64>,
+    last_generation: u64,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Data {
+    pub writes: u64,
+    generation: u64,
+    epoch: u64,
+}
+
+impl Disks {
+    /// Fails the test if the node's data lacks an earlier write.
+    pub fn write(&mut self, node: &NodeId, volume: &VolumeName) {
+        let data = self.live.entry((node.clone(), volume.to_string())).or_default();
+        let acknowledged = self.acknowledged.entry(volume.clone()).or_default();
+        assert_eq!(data.writes, *acknowledged, "a task on {node} has the wrong data of {volume}");
+
+        data.writes += 1;
+        *acknowledged += 1;
+    }
+
+    pub fn execute(&mut self, node: &NodeId, command: Kind) -> Option<outcome::Kind> {
+        self.last_generation += 1;
+        match command {
+            Kind::Inspect(inspect) => {
+                let volumes =
+                    inspect.volumes.iter().map(|volume| self.describe(node, &volume.name)).collect();
+                Some(outcome::Kind::Inspected(Inspected { volumes, side_copies: self.states(node) }))
+            }
+            Kind::Copy(copy) => Some(outcome::Kind::Copied(self.copy(node, &copy))),
+            Kind::Activate(activate) => {
+                activate.volumes.iter().for_each(|activation| self.activate(node, activation));
+                Some(outcome::Kind::SetAside(SetAside { copies: self.states(node) }))
+            }
+            Kind::Retire(retire) => {
+                retire.volumes.iter().for_each(|retirement| self.retire(node, retirement));
+                Some(outcome::Kind::SetAside(SetAside { copies: self.states(node) }))
+            }
+            Kind::Remove(remove) => {
+                self.side.retain(|own, _| remove.copies.iter().all(|copy| key(node, copy) != *own));
+                None
+            }
+            _ => None,
+        }
+    }
+
+    fn describe(&self, node: &NodeId, name: &str) -> LiveData {
+        let exists = self.live.contains_key(&(node.clone(), name.into()));
+        LiveData { name: name.into(), exists, ..LiveData::default() }
+    }
+
+    pub fn states(&self, node: &NodeId) -> Vec<SideCopyState> {
+        let mut states = Vec::new();
+        for ((_, name, id), data) in self.side.iter().filter(|((own, ..), _)| own == node) {
+            let volume = Some(proto::copy::VolumeRef { name: name.clone(), host_path: String::new() });
+            let copy = Some(SideCopyRef { volume, id: id.clone() });
+            states.push(SideCopyState { copy, generation: data.generation, ..SideCopyState::default() });
+        }
+        states
+    }
+
+    fn copy(&mut self, source: &NodeId, command: &CopyGroup) -> Copied {
+        let target =
+            command.peer.as_ref().map_or_else(|| source.clone(), |peer| peer.peer_id.as_str().into());
+        let generation = self.last_generation;
+        for copy in &command.copies {
+            let data = self.live[&(source.clone(), copy.volume_name().into())];
+            self.side.insert(key(&target, copy), Data { generation, ..data });
+        }
+        Copied { generation, ..Copied::default() }
+    }
+
+    fn activate(&mut self, node: &NodeId, activation: &Activation) {
+        let copy = activation.copy.as_ref().unwrap();
+        let place = (node.clone(), copy.volume_name().to_owned());
+        if self.live.get(&place).is_some_and(|live| live.generation == activation.generation) {
+            return;
+        }
+
+        let data = self.side.remove(&key(node, copy)).expect("the side copy exists");
+        assert_eq!(data.generation, activation.generation);
+        if let Some(old) = self.live.insert(place, Data { epoch: activation.epoch, ..data }) {
+            assert_ne!(activation.set_aside_as, "", "the managers have lost track of data on {node}");
+            self.set_aside(node, &SideCopyRef { id: activation.set_aside_as.clone(), ..copy.clone() }, old);
+        }
+    }
+
+    fn retire(&mut self, node: &NodeId, retirement: &Retirement) {
+        let copy = retirement.copy.as_ref().unwrap();
+        let place = (node.clone(), copy.volume_name().to_owned());
+        let is_due = self.live.get(&place).is_some_and(|live| live.epoch < retirement.epoch);
+        if is_due && !self.side.contains_key(&key(node, copy)) {
+            let old = self.live.remove(&place).unwrap();
+            self.set_aside(node, copy, old);
+        }
+    }
+
+    fn set_aside(&mut self, node: &NodeId, copy: &SideCopyRef, data: Data) {
+        let overwritten =
+            self.side.insert(key(node, copy), Data { generation: self.last_generation, ..data });
+        assert!(overwritten.is_none());
+    }
+}
+
+fn key(node: &NodeId, copy: &SideCopyRef) -> (NodeId, String, String) {
+    (node.clone(), copy.volume_name().into(), copy.id.clone())
+}
