@@ -4,6 +4,7 @@
 
 mod clients;
 mod dashboard;
+mod data;
 mod demo;
 mod getting_started;
 mod golden;

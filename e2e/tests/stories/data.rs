@@ -1,0 +1,3 @@
+//! Data that survives its node: moves, backups and standbys.
+
+mod moves;

@@ -1,0 +1,172 @@
+//! Volumes move to other nodes, and their services follow.
+
+use e2e::{Host, Lab, TIMEOUT, quoted, wait};
+
+/// Logs its start and its stop, so that a move which copies too early loses a line.
+const LOGGER: &str =
+    "trap 'echo stop >>/data/log; exit 1' TERM; echo start >>/data/log; while :; do sleep 1000 & wait; done";
+
+#[track_caller]
+fn exec(manager: &Host, service: &str, script: &str) -> String {
+    let task = manager.wait_running(service, 1).remove(0);
+    manager.sh(&format!("swarmctl task exec {} sh -ec {}", task.id, quoted(script))).ok()
+}
+
+#[track_caller]
+fn node_of(manager: &Host, service: &str) -> String {
+    manager.wait_running(service, 1).remove(0).node
+}
+
+/// Waits until the newest task has logged its start, and has the lines of the `earlier` ones.
+#[track_caller]
+fn wait_for_log(manager: &Host, service: &str, earlier: usize) {
+    let expected = format!("{}start", "start\nstop\n".repeat(earlier));
+    wait(&format!("the log of {earlier} earlier tasks"), TIMEOUT, || {
+        let log = exec(manager, service, "cat /data/log || true");
+        if log.trim() == expected { Ok(()) } else { Err(log) }
+    });
+}
+
+/// Deploys the stack `shop` on h2, with each kind of volume.
+fn deploy_shop(manager: &Host) {
+    let project = format!(
+        "x-quick: &quick
+  image: $IMG
+  network_mode: none
+  entrypoint: [sh, -c, \"{LOGGER}\"]
+  deploy: {{update_config: {{monitor: 1s}}}}
+services:
+  db: {{<<: *quick, volumes: ['db:/data', './conf:/conf', '/srv/uploads:/uploads']}}
+  queue: {{<<: *quick, volumes: [/data]}}
+volumes: {{db: }}
+"
+    );
+    manager
+        .sh(&format!(
+            "mkdir -p /srv/shop/conf; cd /srv/shop; echo 1 >conf/version; printf %s {} >compose.yaml
+            swarmctl node update --availability pause h1
+            swarmctl stack deploy
+            swarmctl node update --availability active h1",
+            quoted(&project)
+        ))
+        .ok();
+    wait_for_log(manager, "shop_db", 0);
+    wait_for_log(manager, "shop_queue", 0);
+}
+
+#[test]
+fn a_stack_leaves_a_drained_node_with_all_its_data() {
+    let lab = Lab::swarm_with_own_folders("move-drain", 1, 1);
+    let manager = lab.host(1);
+    deploy_shop(manager);
+    exec(manager, "shop_db", "echo photo >/uploads/a; echo own >/conf/own");
+
+    manager
+        .sh("swarmctl node update --availability drain --move-volumes h2")
+        .prints("h2 keeps the previous data");
+    for service in ["shop_db", "shop_queue"] {
+        assert_eq!(node_of(manager, service), "h1");
+        wait_for_log(manager, service, 1);
+    }
+    lab.host(2).sh("cat /srv/uploads/a").prints("photo");
+
+    // The project's files still merge with what the task has written.
+    manager.sh("cd /srv/shop; echo 2 >conf/version; swarmctl stack deploy").ok();
+    assert_eq!(
+        exec(manager, "shop_db", "echo $(cat /uploads/a /conf/own /conf/version)").trim(),
+        "photo own 2"
+    );
+
+    manager.sh("swarmctl volume move shop_db h2").fails("node h2 is drained");
+    manager.sh("swarmctl node update --availability active h2").ok();
+    manager.sh("swarmctl volume move shop_db h2 2>&1").prints("These volumes move together");
+    assert_eq!(node_of(manager, "shop_db"), "h2");
+
+    manager.sh("swarmctl stack rm --volumes shop").ok();
+    manager.wait_output("swarmctl volume copy ls | grep -E 'shop_(db|queue)' || echo none left", "none left");
+}
+
+/// Creates the service `db` on the node, with the plain volume `data`.
+fn create_db(manager: &Host, node: &str) {
+    manager
+        .sh(&format!(
+            "swarmctl node update --label-add db=yes {node}
+            swarmctl service create --detach --name db --constraint node.labels.db==yes --restart-condition none \
+                --mount src=data,dst=/data --entrypoint sh $IMG -c {}",
+            quoted(LOGGER)
+        ))
+        .ok();
+    wait_for_log(manager, "db", 0);
+}
+
+#[test]
+fn a_move_is_refused_cancelled_repeated_and_reverted() {
+    let lab = Lab::swarm("move-plain", 1, 1);
+    let manager = lab.host(1);
+    create_db(manager, "h2");
+    exec(manager, "db", "head -c 16777216 /dev/urandom >/data/table; md5sum /data/table >/data/sum");
+
+    manager.sh("swarmctl volume move data h1").fails("(node.labels.db==yes) rule out node h1");
+    manager
+        .sh("swarmctl node update --label-add db=yes h1; swarmctl volume create data
+            touch $(swarmctl volume inspect --format '{{.Mountpoint}}' data)/foreign")
+        .ok();
+    manager.sh("swarmctl volume move data h1").fails("other data");
+    manager.sh("swarmctl volume rm --discard data").ok();
+
+    let id = manager.sh("swarmctl volume move --detach --rate-limit 32k data h1").ok();
+    manager.wait_output("swarmctl volume operation ls", "copying to h1 (");
+    manager.sh("swarmctl volume release data").fails("is under way");
+    manager.sh(&format!("swarmctl volume operation cancel {id}")).ok();
+    manager.sh(&format!("swarmctl volume operation watch {id}")).fails("was cancelled");
+
+    manager.sh("swarmctl volume move --keep 2h data h1").prints("h2 keeps the previous data for 2h");
+    assert_eq!(node_of(manager, "db"), "h1");
+    wait_for_log(manager, "db", 1);
+    exec(manager, "db", "md5sum -c /data/sum; rm /data/table");
+    assert_eq!(
+        manager.sh("swarmctl volume copy ls --format '{{.Purpose}} {{.Node}}'").ok().trim(),
+        "replaced h2"
+    );
+
+    manager.sh("swarmctl volume revert --force data").ok();
+    assert_eq!(node_of(manager, "db"), "h2");
+    exec(manager, "db", "md5sum -c /data/sum");
+    manager.sh("swarmctl volume copy rm data $(swarmctl volume copy ls --quiet)").ok();
+    manager.wait_output("swarmctl volume copy ls | grep replaced || echo none left", "none left");
+}
+
+#[test]
+fn a_move_survives_the_death_of_the_leader_and_of_either_node() {
+    let lab = Lab::swarm("move-deaths", 1, 2);
+    let manager = lab.host(1);
+    create_db(manager, "h2");
+    manager.sh("swarmctl node update --label-add db=yes h3").ok();
+
+    // The leader between activation and switch, the target in its activation, the source in its retirement.
+    for (victim, step, target) in
+        [(1, "operation: switch", "h3"), (2, "swap: done", "h2"), (2, "swap: rename", "h3")]
+    {
+        let victim = lab.host(victim);
+        victim.terminate();
+        victim.launch_with_failpoint(step);
+        victim.wait_ready();
+        manager.wait_output("swarmctl volume ls --all-nodes && echo all answer", "all answer");
+        manager.wait_nodes(3);
+        manager.wait_output("swarmctl task exec db true && echo answers", "answers");
+        exec(manager, "db", &format!("echo {step} >/data/last"));
+
+        std::thread::scope(|scope| {
+            scope.spawn(|| {
+                manager.sh_within(3 * TIMEOUT, &format!("swarmctl volume move data {target}")).ok()
+            });
+            victim.wait_exit();
+            victim.start();
+        });
+
+        assert_eq!(node_of(manager, "db"), target);
+        let nodes = "nodes=$(swarmctl volume ls --all-nodes --format '{{.Node}}'); echo only $nodes.";
+        manager.wait_output(nodes, &format!("only {target}."));
+        assert_eq!(exec(manager, "db", "cat /data/last").trim(), step);
+    }
+}
