@@ -13,6 +13,7 @@ pub(crate) mod allocation;
 pub(crate) mod at_most_one;
 pub mod convergence;
 pub mod count;
+pub(crate) mod cron;
 pub(crate) mod dependencies;
 pub(crate) mod future_task;
 pub(crate) mod global;

@@ -7,11 +7,10 @@ use std::time::{Duration, SystemTime};
 
 use proto::model::{JobState, JobStatus, Missed, Overlap, Schedule};
 
+use crate::tasks::cron::next_after;
+
 /// A time that was longer ago is missed. A new leader is elected much sooner.
 const MISSED_AFTER: Duration = Duration::from_secs(60);
-
-/// Two readings of the lead differ by less than this, which must not bring a time back that was dealt with.
-const LEAD_PRECISION: Duration = Duration::from_millis(200);
 
 pub(super) struct NextStep {
     pub(super) status: JobStatus,
@@ -52,16 +51,6 @@ pub(super) fn plan(
         status.next_run(now)
     };
     NextStep { status: JobStatus { scheduled_until: Some(now), ..status }, wake_up: next_after(now).ok() }
-}
-
-/// A schedule names times of the wall clock. `time` and the result are in the swarm's time, which is ahead by `lead`.
-fn next_after(
-    schedule: &Schedule,
-    time: SystemTime,
-    lead: Duration,
-) -> Result<SystemTime, proto::convert::Error> {
-    let margin = lead.min(LEAD_PRECISION);
-    Ok(schedule.next_after(time - lead + margin)? + lead)
 }
 
 fn skip(status: JobStatus, reason: &str) -> JobStatus {
