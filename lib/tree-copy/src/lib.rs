@@ -15,12 +15,16 @@ mod disk;
 mod entry;
 mod error;
 mod frame;
+#[cfg(any(test, feature = "fuzzing"))]
+pub mod fuzzing;
 mod path;
 mod progress;
 mod protocol;
 mod receive;
 mod send;
 mod spool;
+#[cfg(test)]
+mod tests;
 mod tree;
 
 pub use disk::available;

@@ -17,3 +17,5 @@ mod survey;
 pub use forecast::Prediction;
 pub use member::Source;
 pub use sender::{Report, Sender};
+#[cfg(test)]
+pub use stamp::{Stamp, Trust};

@@ -1,0 +1,9 @@
+//! Tests of whole sessions on real file systems, with rsync as the judge.
+
+mod crashes;
+mod disk;
+mod fidelity;
+mod live;
+mod pair;
+mod random;
+mod sessions;
