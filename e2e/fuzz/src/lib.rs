@@ -14,6 +14,7 @@ const TARGETS: &[&[Target]] = &[
     compose::fuzzing::TARGETS,
     translate::fuzzing::TARGETS,
     folder_copy::fuzzing::TARGETS,
+    tree_copy::fuzzing::TARGETS,
     docker_json::fuzzing::TARGETS,
     identity::fuzzing::TARGETS,
     manager::fuzzing::TARGETS,
