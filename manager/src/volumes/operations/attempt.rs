@@ -122,6 +122,7 @@ impl Attempt<'_> {
             CopyOptions::Freeze(_) => self.link.copy(&source, copies, Mode::Frozen).await?,
             CopyOptions::Stop => {
                 self.link.copy(&source, copies, Mode::Live).await?;
+                preflight::check_restartable(&self.view(), &copies.volumes)?;
                 self.hold().await?;
                 self.announce("copying the rest");
                 self.link.copy(&source, copies, Mode::Stopped).await?

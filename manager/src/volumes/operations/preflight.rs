@@ -1,7 +1,7 @@
 //! Finds what would make a move fail or do harm, before any task stops.
 
 use proto::copy::Inspected;
-use proto::model::{CopyPurpose, NodeId, UpdateState};
+use proto::model::{CopyPurpose, NodeId, Task, TaskState, UpdateState, VolumeName};
 use proto::printable::abridged;
 use proto::units::rounded_bytes;
 use raft_store::Tables;
@@ -10,12 +10,31 @@ use super::describe::node_name;
 use super::failure::Failure;
 use crate::tasks::slot::is_up_to_date;
 use crate::volumes::group::Group;
-use crate::volumes::holds;
 use crate::volumes::side_copies::CopySet;
+use crate::volumes::{affinity, holds};
+
+/// Checks that each task which the move stops comes back as it was, and with its data.
+pub(super) fn check_services(view: &Tables, group: &Group) -> Result<(), Failure> {
+    let stays = |task: &&Task| {
+        task.desired <= TaskState::Running
+            && task.job_iteration == 0
+            && !group.services.contains(&task.service)
+    };
+    for task in holds::users(view, &group.volumes).into_iter().filter(stays) {
+        if let Some(name) = group.volumes.iter().find(|name| affinity::has_mount(task, name)) {
+            return Err(Failure::Permanent(format!(
+                "service {} mounts {name} on whichever node it runs, so it would stay behind with an empty \
+                 volume: stop it or remove the mount first",
+                task.service_annotations.name
+            )));
+        }
+    }
+    check_restartable(view, &group.volumes)
+}
 
 /// A task that is stopped comes back with the current spec, even if the update to that spec has failed.
-pub(super) fn check_services(view: &Tables, group: &Group) -> Result<(), Failure> {
-    for task in holds::users(view, &group.volumes) {
+pub(super) fn check_restartable(view: &Tables, volumes: &[VolumeName]) -> Result<(), Failure> {
+    for task in holds::users(view, volumes) {
         let Some(service) = view.service(&task.service) else { continue };
         let state = service.update_status.as_ref().map(|status| status.state);
         if matches!(state, Some(UpdateState::Paused | UpdateState::RollbackPaused))

@@ -348,3 +348,24 @@ async fn replicas_on_several_nodes_are_not_pinned_to_one() {
     })
     .await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_service_that_would_stay_behind_prevents_the_move() {
+    Swarm::run(async |swarm| {
+        swarm.create(1, &["db"]).await;
+        let server = swarm.running_on(1, 1).await;
+
+        let mut agent = crate::fixtures::service(2, &[]);
+        let spec = Arc::make_mut(&mut agent.spec);
+        spec.mode = Mode::Global;
+        spec.task = swarm.store.view().task(&server).unwrap().spec.clone();
+        Arc::make_mut(&mut spec.task).placement.constraints = vec!["node.hostname==host1".into()];
+        put(&swarm.store, [agent]).await;
+        swarm.running_on(2, 1).await;
+
+        let failed = swarm.ended(&start_move(swarm, "db", 2).await).await;
+        assert!(failed.error.starts_with("service svc2 mounts db"), "{failed:?}");
+        assert_eq!(swarm.running_on(1, 1).await, server);
+    })
+    .await;
+}
