@@ -1,0 +1,56 @@
+//! A token sees and changes only the operations and copies of its stacks.
+
+use proto::operation::operations_client::OperationsClient;
+use proto::operation::{CancelRequest, DrainRequest, ListRequest, MoveRequest, RemoveCopyRequest};
+
+use super::*;
+use crate::fixtures::node;
+
+/// A volume with a kept copy, and an operation on it that has ended.
+async fn add_stack(swarm: &Swarm, stack: &str) {
+    let volume = Volume {
+        owner: Some(stack.into()),
+        side_copies: vec![SideCopy::new("shared".into(), &node(9), CopyPurpose::Replaced)],
+        ..Volume::new(format!("{stack}_db").into(), VolumeKind::Named)
+    };
+    let operation = VolumeOperation {
+        id: stack.into(),
+        meta: Meta::default(),
+        stack: Some(stack.into()),
+        volumes: vec![volume.id.clone()],
+        kind: OperationKind::Revert(Revert { copy: "shared".into(), keep: CopySettings::DEFAULT_KEEP }),
+        state: OperationState::Cancelled,
+        failures: 0,
+        error: String::new(),
+        retry_at: None,
+        outcome: String::new(),
+    };
+    put(&swarm.store, [volume]).await;
+    put(&swarm.store, [operation]).await;
+}
+
+#[tokio::test]
+async fn a_token_reaches_no_operation_or_copy_of_another_stack() {
+    let swarm = swarm().await;
+    add_stack(&swarm, "shop").await;
+    add_stack(&swarm, "bank").await;
+    let mut client = OperationsClient::new(with_token(&swarm, Role::Operator, "shop").await);
+
+    let both = ListRequest { ids: vec!["shop".into(), "bank".into()], ..ListRequest::default() };
+    let listed = client.list(both).await.unwrap().into_inner().operations;
+    assert_eq!(Vec::from_iter(listed.iter().map(|it| &it.title)), ["revert of shop_db"]);
+
+    assert_refused(client.cancel(CancelRequest { id: "bank".into() }).await, "bank");
+    assert_refused(client.drain(DrainRequest::default()).await, "shop");
+    for volume in ["bank_db", "unknown"] {
+        let request = MoveRequest { volume: volume.into(), ..MoveRequest::default() };
+        assert_refused(client.move_volume(request).await, volume);
+    }
+
+    client
+        .remove_copy(RemoveCopyRequest { volume: "shop_db".into(), copy_id: "shared".into() })
+        .await
+        .unwrap();
+    assert_eq!(swarm.store.view().volumes().get(&"bank_db".into()).unwrap().side_copies[0].expires_at, None);
+    swarm.stop().await;
+}
