@@ -6,7 +6,7 @@
 //! | [`security`] | decides who may do what, and records it |
 //! | [`objects`], [`tasks`] | hold the rules that the API and the loops share |
 //! | [`loops`] | brings the swarm to its desired state, on the leader |
-//! | [`stacks`], [`volumes`], [`images`], `upgrades` | hold one feature each, with its own loops |
+//! | [`stacks`], [`volumes`], [`images`], `standbys`, `upgrades` | hold one feature each, with its own loops |
 //! | `nodes`, `network` | send each node its tasks and networks |
 //! | [`cluster`] | creates the swarm, and keeps track of its managers |
 //! | `monitoring` | shows how the swarm is doing |
@@ -53,6 +53,7 @@ mod peers;
 pub mod security;
 mod services;
 pub mod stacks;
+mod standbys;
 pub mod tasks;
 mod upgrades;
 pub mod volumes;

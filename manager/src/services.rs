@@ -18,6 +18,7 @@ use proto::operation::operations_server::OperationsServer;
 use proto::peer::peers_server::PeersServer;
 use proto::raft::liveness_server::LivenessServer;
 use proto::requests::node_requests_server::NodeRequestsServer;
+use proto::standby::standbys_server::StandbysServer;
 use proto::stats::stats_server::StatsServer;
 use proto::stats::summaries_server::SummariesServer;
 use proto::underlay::underlay_server::UnderlayServer;
@@ -66,6 +67,9 @@ use crate::security::access::{self, Guard, MAX_REQUEST_BYTES, Tokens};
 use crate::security::accounts::{self, Accounts, DashboardLink};
 use crate::security::audit::Audit;
 use crate::security::ca::Ca;
+use crate::standbys::placer::Placer;
+use crate::standbys::refresher;
+use crate::standbys::service::Standbys;
 use crate::upgrades::{self, Link, Upgrades};
 use crate::volumes::operations::executor::{self, Tools};
 use crate::volumes::operations::service::Operations;
@@ -251,6 +255,9 @@ impl Builder<'_> {
         self.routes
             .add_service(OperationsServer::new(operations).max_decoding_message_size(MAX_REQUEST_BYTES));
         self.routes.add_service(ActivitiesServer::new(activities));
+
+        let standbys = Standbys { store: self.config.store.clone(), link: self.copies.clone() };
+        self.routes.add_service(StandbysServer::new(standbys).max_decoding_message_size(MAX_REQUEST_BYTES));
     }
 
     fn with_services_for_nodes(self) -> Routes {
@@ -347,6 +354,7 @@ fn control_loops(parts: &Builder<'_>) -> Vec<ControlLoop> {
         .chain([roles, rollouts, one_offs, holders, autoscaler, certificates])
         .chain([orders, inventories, notifier, upgrader])
         .chain(loops_for_data(parts))
+        .chain(loops_for_standbys(parts.copies.clone()))
         .collect()
 }
 
@@ -357,5 +365,12 @@ fn loops_for_data(parts: &Builder<'_>) -> Vec<ControlLoop> {
     vec![
         ControlLoop::new("volume operations", move |context| executor::run(context, tools.clone())),
         ControlLoop::new("janitor", move |context| janitor::run(context, link.clone())),
+    ]
+}
+
+fn loops_for_standbys(link: link::Link) -> [ControlLoop; 2] {
+    [
+        ControlLoop::new("standbys", |context| reconcile::run(context, Placer)),
+        ControlLoop::new("refreshes", move |context| refresher::run(context, link.clone())),
     ]
 }

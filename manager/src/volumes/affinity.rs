@@ -231,7 +231,7 @@ fn is_mounted_by(volume: &Volume, service: &Annotations, spec: &TaskSpec) -> boo
 pub fn slot_affinity(volume: &Volume, spec: &TaskSpec) -> Affinity {
     match &volume.kind {
         VolumeKind::Unnamed(mount) if spec.container.has_project_files_at(&mount.path) => Affinity::Preferred,
-        VolumeKind::Unnamed(_) => Affinity::UnlessLost,
+        VolumeKind::Unnamed(_) if !volume.has_standby() => Affinity::UnlessLost,
         _ => Affinity::Required,
     }
 }

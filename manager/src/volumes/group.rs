@@ -52,6 +52,10 @@ pub fn of_volume(view: &Tables, name: &VolumeName) -> Result<Group, Error> {
     Ties::read(view).group(name)?.ok_or_else(|| without_data(view, name))
 }
 
+pub fn of_volumes(view: &Tables, names: BTreeSet<VolumeName>) -> Result<Vec<Group>, Error> {
+    Ties::read(view).groups(names)
+}
+
 pub fn of_service(view: &Tables, service: &Service) -> Result<Vec<Group>, Error> {
     let ties = Ties::read(view);
     ties.groups(ties.volumes_of(|other| other.id == service.id))

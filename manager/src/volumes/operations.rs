@@ -8,13 +8,14 @@
 //! attempt    the steps that all kinds share; `switch` has the transactions that make a copy current
 //! link       the commands to nodes
 //! moving     a move, after its `preflight`; `drain` moves everything on a node
-//! reverting  the return to a side copy
+//! reverting  the return to a side copy, such as one that `checkpointing` has made
 //! janitor    deletes expired copies, and finishes the `retirement` of data that is no longer current
 //! found      the side copies that a restored store lacks
 //! ```
 
 pub(crate) mod activity;
 pub(crate) mod attempt;
+mod checkpointing;
 pub(crate) mod describe;
 pub(crate) mod drain;
 pub(crate) mod executor;

@@ -124,6 +124,9 @@ fn without_secrets(view: &Tables, volume: &Volume) -> Volume {
             hook.command = vec!["[hidden]".into()];
         }
     }
+    for copy in &mut shown.side_copies {
+        copy.taken_at = view.standbys().get(&copy.id).map_or(copy.taken_at, |standby| standby.as_of);
+    }
     for copy in edit::places_mut(&mut shown) {
         copy.hostname = disks::hostname(view, copy).to_owned();
         copy.disk = None;

@@ -9,6 +9,7 @@ use raft_store::{Tables, Transaction};
 
 use crate::objects::placement::accepts_tasks;
 use crate::objects::placement::filter::no_suitable_node;
+use crate::standbys::records::awaits_promotion;
 use crate::volumes::affinity::{self, Affinity, Claim};
 use crate::volumes::{disks, edit, holds};
 
@@ -127,6 +128,12 @@ impl<'a> Placements<'a> {
         let mut nodes = volumes.iter().filter_map(|volume| self.view.node(volume.node));
         if let Some(advice) = nodes.find_map(|node| disks::handover_advice(self.view, node)) {
             return format!("{}. {advice}", no_suitable_node(&reasons));
+        }
+
+        let mut stored = volumes.iter().filter_map(|volume| self.view.volumes().get(&volume.name));
+        if let Some(name) = stored.find(|volume| awaits_promotion(self.view, volume)).map(|it| &it.id) {
+            let advice = format!("\"swarmctl volume promote {name}\" starts the task on the standby");
+            return format!("{}: {advice}", no_suitable_node(&reasons));
         }
 
         let name = volumes.last().map_or("", |volume| volume.name.as_str());

@@ -11,9 +11,10 @@ use super::activity::Activities;
 use super::attempt::Attempt;
 use super::failure::Failure;
 use super::link::Link;
-use super::{lifecycle, moving, queue, reverting, startup};
+use super::{checkpointing, lifecycle, moving, queue, reverting, startup};
 use crate::loops::operation::{self, Due, Executor, Progress};
 use crate::loops::reconcile::LeaderContext;
+use crate::standbys::{promotion, stopped_refresh};
 
 /// What operations need besides the store.
 #[derive(Clone)]
@@ -44,6 +45,9 @@ impl Operations {
         match &attempt.operation.kind {
             OperationKind::Move(order) => moving::run(attempt, order).boxed(),
             OperationKind::Revert(revert) => reverting::run(attempt, revert).boxed(),
+            OperationKind::Checkpoint { keep } => checkpointing::run(attempt, *keep).boxed(),
+            OperationKind::Promotion(standby) => promotion::run(attempt, standby).boxed(),
+            OperationKind::Refresh(standby) => stopped_refresh::run(attempt, standby).boxed(),
         }
     }
 }
@@ -51,7 +55,11 @@ impl Operations {
 /// Writes what a kind records when it gives up before its switch.
 fn on_failure(_tx: &mut Transaction, operation: &VolumeOperation, _failure: &Failure) {
     match &operation.kind {
-        OperationKind::Move(_) | OperationKind::Revert(_) => {}
+        OperationKind::Move(_)
+        | OperationKind::Revert(_)
+        | OperationKind::Checkpoint { .. }
+        | OperationKind::Promotion(_)
+        | OperationKind::Refresh(_) => {}
     }
 }
 

@@ -157,7 +157,10 @@ impl Link {
 
         let options =
             (mode == Mode::Frozen).then(|| side_copies::options(&view, &copies.volumes)).transpose()?;
+        // A source that has lost its data must not empty the standby.
+        let filled = view.standbys().get(&copies.id).into_iter().flat_map(|standby| &standby.filled_volumes);
         Ok(CopyGroup {
+            expect_files: filled.map(ToString::to_string).collect(),
             copies: copies.refs(&view),
             mode: mode.into(),
             options: options.as_ref().map(Into::into),

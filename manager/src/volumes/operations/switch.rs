@@ -15,6 +15,7 @@ use raft_store::{Tables, Transaction};
 use ring::digest::{SHA256, digest};
 
 use super::{describe, lifecycle};
+use crate::standbys::records;
 use crate::volumes::side_copies::{self, CopySet, OldData};
 use crate::volumes::{edit, group, holds};
 
@@ -84,6 +85,7 @@ impl Switch<'_> {
             self.make_current(tx, &mut volume, &node, set_aside, now);
             edit::save(tx, volume);
         }
+        records::follow_switch(tx, self.operation);
         holds::lift(tx, self.operation);
         lifecycle::edit(tx, &self.operation.id, |operation| {
             operation.state = OperationState::Switched;

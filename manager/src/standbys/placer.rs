@@ -1,0 +1,181 @@
+//! The control loop that gives each group its standbys. Filling them is left to the `refresher`.
+//!
+//! Invariant: a standby is dropped only while its source is ready, and enough other standbys are whole.
+
+use std::collections::BTreeSet;
+use std::time::{Duration, SystemTime};
+
+use proto::model::{CopyId, CopyPurpose, Node, NodeId, NodeState, Standby, VolumeName};
+use raft_store::{Change, Object, Tables, Transaction};
+
+use super::groups::{self, Protected};
+use super::records;
+use crate::failover::obstacles;
+use crate::loops::reconcile::{Plan, Reconciler, WorkItems, versions};
+use crate::volumes::destination;
+use crate::volumes::side_copies::CopySet;
+
+/// The time for which a standby's node may be away. A reboot must not cost a whole new copy.
+pub const REPLACE_AFTER: Duration = Duration::from_mins(10);
+
+pub struct Placer;
+
+#[derive(Debug, PartialEq, Eq)]
+pub enum Action {
+    Add {
+        anchor: VolumeName,
+        node: NodeId,
+    },
+    /// The group has changed, so the next refresh should not wait.
+    Expedite(CopyId),
+    /// The standby's machine has joined the swarm again.
+    FollowDisk {
+        standby: CopyId,
+        node: NodeId,
+    },
+    Discard(CopyId),
+    SetAside(CopyId),
+}
+
+impl Reconciler for Placer {
+    const NAME: &'static str = "standbys";
+    /// Groups split and merge, so all are planned together.
+    type Item = ();
+    type Action = Action;
+
+    fn affected(&self, change: &Change, view: &Tables) -> Vec<()> {
+        let matters = match change.object() {
+            Object::Volume(_) | Object::VolumeOperation(_) | Object::Node(_) => true,
+            Object::Service(_) => {
+                let (before, after) = versions(change, Object::as_service);
+                before.map(|it| it.spec_version) != after.map(|it| it.spec_version)
+            }
+            Object::Standby(_) => {
+                let (before, after) = versions(change, Object::as_standby);
+                before.map(|it| &it.volumes) != after.map(|it| &it.volumes)
+            }
+            _ => false,
+        };
+        let is_used = || !view.standbys().is_empty() || view.volumes().with_standby_policy().next().is_some();
+        if matters && is_used() { vec![()] } else { Vec::new() }
+    }
+
+    fn plan(&self, view: &Tables, _: &WorkItems<()>, now: SystemTime) -> Plan<(), Action> {
+        let groups = groups::all(view);
+
+        let mut actions = Vec::from_iter(view.standbys().iter().filter_map(|it| tidy(view, &groups, it)));
+        if actions.is_empty() {
+            let settled = groups.iter().filter(|group| is_settled(view, group));
+            actions.extend(settled.flat_map(|group| plan_group(view, group, now)));
+        }
+        // The periodic pass is precise enough for `REPLACE_AFTER`.
+        Plan { actions, wake_ups: Vec::new() }
+    }
+
+    fn apply(&self, action: &Action, now: SystemTime, tx: &mut Transaction) {
+        match action {
+            Action::Add { anchor, node } => add(tx, anchor, node),
+            Action::Expedite(id) => records::edit(tx, id, |standby| standby.due_at = Some(now)),
+            Action::FollowDisk { standby, node } => records::edit(tx, standby, |it| it.node = node.clone()),
+            Action::Discard(id) => records::discard(tx, id),
+            Action::SetAside(id) => records::set_aside(tx, id),
+        }
+    }
+}
+
+/// Deals with a standby whose source, node or policy is gone.
+fn tidy(view: &Tables, groups: &[Protected], standby: &Standby) -> Option<Action> {
+    let id = standby.id.clone();
+    if !records::has_source(view, standby) {
+        return Some(Action::SetAside(id));
+    }
+
+    let node = records::side_copy(view, standby)?.node();
+    if *node != standby.node {
+        return Some(Action::FollowDisk { standby: id, node: node.clone() });
+    }
+    if view.volume_operations().active_on(&standby.anchor).is_some() {
+        return None;
+    }
+
+    let group = groups.iter().find(|group| group.volumes.contains(&standby.anchor));
+    match (group, records::is_reachable(view, &standby.anchor)) {
+        (None, true) => Some(Action::Discard(id)),
+        (None, false) => Some(Action::SetAside(id)),
+        (Some(group), true) if group.source == *node || view.node(node).is_none() => {
+            Some(Action::Discard(id))
+        }
+        (Some(_), _) => None,
+    }
+}
+
+/// An operation may be about to change the source, or to use a standby.
+fn is_settled(view: &Tables, group: &Protected) -> bool {
+    records::is_ready(view, &group.source) && view.volume_operations().active_on(&group.anchor).is_none()
+}
+
+fn plan_group(view: &Tables, group: &Protected, now: SystemTime) -> Vec<Action> {
+    let wanted = group.policy.count as usize;
+    let standbys = group.standbys(view);
+
+    // Groups that have merged may have two standbys on one node.
+    let mut taken = BTreeSet::new();
+    let mut kept = standbys.clone();
+    kept.retain(|standby| taken.insert(standby.node.clone()) && may_stay(view, group, standby, now));
+    kept.truncate(wanted);
+
+    let mut actions = Vec::new();
+    if kept.len() < wanted {
+        let free = candidates(view, group, now).into_iter().filter(|node| !taken.contains(&node.id));
+        let add = |node: &Node| Action::Add { anchor: group.anchor.clone(), node: node.id.clone() };
+        actions.extend(free.take(wanted - kept.len()).map(add));
+    } else if kept.iter().all(|standby| group.missing_in(standby).is_none()) {
+        // An older standby may have the data that its source has lost.
+        let surplus = standbys.iter().filter(|standby| !kept.contains(standby));
+        actions.extend(surplus.map(|standby| {
+            let end = if has_more_data(standby, &kept) { Action::SetAside } else { Action::Discard };
+            end(standby.id.clone())
+        }));
+    }
+
+    let outdated = kept.iter().filter(|it| it.due_at.is_none() && !it.volumes.keys().eq(&group.volumes));
+    actions.extend(outdated.map(|standby| Action::Expedite(standby.id.clone())));
+    actions
+}
+
+fn has_more_data(standby: &Standby, others: &[&Standby]) -> bool {
+    standby.filled_volumes.iter().any(|name| others.iter().all(|other| !other.filled_volumes.contains(name)))
+}
+
+fn may_stay(view: &Tables, group: &Protected, standby: &Standby, now: SystemTime) -> bool {
+    let Some(node) = view.node(&standby.node).filter(|node| group.allows(node)) else { return false };
+    if node.status.state != NodeState::Ready || node.is_shutting_down() {
+        return now < node.meta.updated_at + REPLACE_AFTER;
+    }
+    destination::check(view, &group.group, node, now).is_ok()
+}
+
+/// The best first: healthy nodes, those that can renew a lease, and those with the fewest standbys.
+fn candidates<'a>(view: &'a Tables, group: &Protected, now: SystemTime) -> Vec<&'a Node> {
+    let mut nodes = destination::candidates(view, &group.group, now);
+    nodes.retain(|node| group.allows(node));
+    nodes.sort_by_cached_key(|node| {
+        let standbys = view.standbys().iter().filter(|standby| standby.node == node.id).count();
+        (
+            !node.conditions().is_empty(),
+            !obstacles::can_grant(view, &node.id),
+            node.manager.is_some(),
+            standbys,
+        )
+    });
+    nodes
+}
+
+fn add(tx: &mut Transaction, anchor: &VolumeName, node: &NodeId) {
+    let Some(Protected { group, .. }) = groups::of(tx, anchor) else { return };
+    group.pin(tx);
+
+    let copies = CopySet::new(node, &group.volumes);
+    copies.record(tx, CopyPurpose::Standby);
+    tx.create(Standby::new(copies.id, node.clone(), anchor.clone()));
+}

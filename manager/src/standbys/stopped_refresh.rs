@@ -1,0 +1,65 @@
+//! Refreshes a standby whose volumes ask to stop their tasks. Only an operation can hold them.
+
+use proto::copy::copy_group::Mode;
+use proto::model::{CopyId, OperationId, OperationKind, OperationState};
+use raft_store::{Store, Tables, Transaction, View};
+
+use super::records;
+use crate::cluster::store_wait::until_found;
+use crate::loops::operation::Progress;
+use crate::volumes::group::Group;
+use crate::volumes::operations::attempt::Attempt;
+use crate::volumes::operations::failure::Failure;
+use crate::volumes::operations::lifecycle;
+use crate::volumes::side_copies::CopySet;
+
+/// Starts the operation, unless an earlier leader has, and waits for its end.
+pub(super) async fn request(
+    store: &Store,
+    progress: &Progress<'_>,
+    group: &Group,
+    standby: &CopyId,
+) -> Result<(), Failure> {
+    let kind = OperationKind::Refresh(standby.clone());
+    let start = |tx: &mut Transaction| {
+        let own = Vec::from_iter(tx.volume_operations().iter().filter(|it| it.kind == kind).cloned());
+        if own.iter().all(|operation| operation.state.has_ended()) {
+            // Refreshes would otherwise push all other operations out of the history.
+            own.iter().for_each(|operation| tx.remove(&operation.id));
+            _ = lifecycle::start_on(tx, group, kind.clone());
+        }
+    };
+    progress.save(start).await?;
+
+    let id = store.view().volume_operations().iter().find(|it| it.kind == kind).map(|it| it.id.clone());
+    let id = id.ok_or_else(|| Failure::Transient("the volume has too many unfinished operations".into()))?;
+    until_found(store, |view: &View| result(view, &id)).await
+}
+
+fn result(view: &Tables, id: &OperationId) -> Option<Result<(), Failure>> {
+    match view.volume_operations().get(id) {
+        Some(operation) if !operation.state.has_ended() => None,
+        Some(operation) if operation.state != OperationState::Done => {
+            Some(Err(Failure::Permanent(operation.error.clone())))
+        }
+        _ => Some(Ok(())),
+    }
+}
+
+pub async fn run(attempt: &Attempt<'_>, id: &CopyId) -> Result<(), Failure> {
+    let view = attempt.view();
+    let standby = view.standbys().get(id).filter(|standby| records::has_source(&view, standby));
+    let standby = standby.ok_or_else(|| Failure::Permanent("the standby was removed".into()))?;
+    let copies =
+        CopySet { id: id.clone(), node: standby.node.clone(), volumes: attempt.operation.volumes.clone() };
+    let source = attempt.source()?;
+
+    // No task stops for a node that does not answer.
+    attempt.link.inspect(&copies.node, &copies.volumes).await?;
+    attempt.hold().await?;
+    attempt.announce("copying the changes");
+    let copied = attempt.link.copy(&source, &copies, Mode::Stopped).await?;
+
+    let record = |tx: &mut Transaction| records::record_refresh(tx, &copies, &copied, tx.now());
+    attempt.finish("The standby is up to date.", record).await
+}
