@@ -11,6 +11,7 @@ mod ownership;
 pub(crate) mod policy_limits;
 mod refusal;
 pub(crate) mod uploads;
+mod volume_settings;
 
 pub(crate) use content::Check;
 pub(crate) use fields::power_over_node;

@@ -6,7 +6,7 @@
 use prost::bytes::Bytes;
 use proto::model::{Grant, STACK_LABEL};
 use proto::stats::history_request::Subject;
-use proto::{Payload, account, operation, stats, volume, wire};
+use proto::{Payload, account, operation, standby, stats, volume, wire};
 
 /// Returns `None` for a malformed request.
 pub(super) type Completer = fn(Bytes, &Grant) -> Option<Bytes>;
@@ -49,6 +49,12 @@ impl Complete for volume::ListRequest {
 }
 
 impl Complete for operation::ListRequest {
+    fn complete(&mut self, grant: &Grant) {
+        select_stacks(&mut self.stack, &mut self.more_stacks, grant);
+    }
+}
+
+impl Complete for standby::ListRequest {
     fn complete(&mut self, grant: &Grant) {
         select_stacks(&mut self.stack, &mut self.more_stacks, grant);
     }

@@ -5,7 +5,7 @@ use proto::local::{ListEventsResponse, ResolveImageRequest};
 use proto::network::{FlowsRequest, RotateRequest, SetDefaultRequest, TraceRequest};
 use proto::stats::{ConvergenceRequest, HistoryRequest, Query};
 use proto::wire::*;
-use proto::{image, notify, operation, stack, upgrade, volume};
+use proto::{image, notify, operation, stack, standby, upgrade, volume};
 
 use super::callers::Callers;
 use super::rule::{Call, LOG_IN, admin, internal, operator, viewer};
@@ -86,6 +86,7 @@ const TABLE: &[(&str, Peers, &[Call])] = &[
         viewer("ListStacks").on::<stack::ListStacksRequest>().redacts::<stack::ListStacksResponse>(),
         operator("DeployStack").on::<stack::DeployStackRequest>().redacts::<stack::RolloutResponse>().audited("stack deploy"),
         operator("RollBackStack").on::<stack::RollBackStackRequest>().redacts::<stack::RolloutResponse>().audited("stack rollback"),
+        operator("RollBackStackWithData").on::<stack::DataRollbackRequest>().redacts::<stack::RolloutResponse>().audited("stack rollback --with-data"),
         operator("RemoveStack").on::<stack::RemoveStackRequest>().audited("stack rm"),
         operator("StopStack").on::<stack::StackServicesRequest>().audited("stack stop"),
         operator("StartStack").on::<stack::StackServicesRequest>().audited("stack start"),
@@ -148,6 +149,12 @@ const TABLE: &[(&str, Peers, &[Call])] = &[
         operator("Drain").on::<operation::DrainRequest>().audited("node update --move-volumes"),
         operator("Revert").on::<operation::RevertRequest>().audited("volume revert"),
         operator("RemoveCopy").on::<operation::RemoveCopyRequest>().audited("volume copy rm"),
+    ]),
+    ("swarm.standby.v1.Standbys", OPERATORS, &[
+        viewer("List").in_stack::<standby::ListRequest>().named("volume standby ls"),
+        operator("GetSettings").on::<standby::GetSettingsRequest>().named("volume update"),
+        operator("UpdateSettings").on::<standby::UpdateSettingsRequest>().audited("volume update"),
+        operator("Promote").on::<standby::PromoteRequest>().audited("volume promote"),
     ]),
     ("swarm.image.v1.Images", OPERATORS, &[
         viewer("List").shared().redacts::<image::ListResponse>(),

@@ -6,6 +6,7 @@ use proto::model::{
 use raft_store::{Change, Object};
 
 use crate::stacks;
+use crate::standbys::settings;
 
 /// All changes of a deploy, or else the first change that says more than the name of the call.
 pub(crate) fn describe(changes: &[Change]) -> String {
@@ -28,6 +29,7 @@ fn member(change: &Change) -> Option<String> {
         Object::Service(service) => service.name().to_owned(),
         Object::Network(network) => format!("network {}", network.name()),
         Object::DataObject(data) if !data.is_retired => format!("{} {}", data.spec.kind.name(), data.name()),
+        Object::Volume(volume) if one(change).is_some() => format!("volume {}", volume.id),
         _ => return None,
     };
     let effect = match (&change.before, &change.after) {
@@ -59,6 +61,9 @@ fn one(change: &Change) -> Option<String> {
         (Some(Object::Cluster(old)), Object::Cluster(new)) => cluster(old, new),
         (None, Object::DataObject(new)) if new.revision > 1 => format!("version {}", new.revision),
         (_, Object::Stack(new)) => format!("revision {}", new.revision()),
+        (Some(Object::Volume(old)), Object::Volume(new)) => {
+            Some(settings::differences(old, new).join(", ")).filter(|names| !names.is_empty())?
+        }
         (None, Object::Upgrade(new)) => packages(new),
         (None, Object::Token(new)) => format!("{} as {}", new.name, grant(&new.grant)),
         (None, Object::Network(new)) if new.spec.has_policy() => default_policy(&new.spec),

@@ -16,7 +16,7 @@ use super::fields::{foreign_resources, power_over_node};
 use super::foreign::ForeignResource;
 use super::ownership::Ownership;
 use super::refusal::{needs_role, outside_of_stack};
-use super::{policy_limits, uploads};
+use super::{policy_limits, uploads, volume_settings};
 
 pub(crate) struct Check<'a> {
     before: &'a Tables,
@@ -45,7 +45,10 @@ impl<'a> Check<'a> {
             Object::SwarmImage(_) => self.image_names(before, after),
 
             Object::Volume(volume) if is_removal => self.volume_removal(volume),
-            Object::Volume(volume) => self.volume_owner(before, volume),
+            Object::Volume(volume) => {
+                self.volume_owner(before, volume)?;
+                volume_settings::check(&self.ownership, before.and_then(Object::as_volume), volume)
+            }
             Object::VolumeOperation(operation) => self.volume_operation(operation),
 
             Object::Revision(_) if is_removal => Ok(()),

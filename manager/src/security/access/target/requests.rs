@@ -3,7 +3,9 @@
 use proto::model::{AccessRole, ImageReference, NameRule, StackName, SwarmImage};
 use proto::stats::history_request::Subject;
 use proto::wire::update_service_request::Rollback;
-use proto::{account, image, local, network, notify, operation, stack, stats, upgrade, volume, wire};
+use proto::{
+    account, image, local, network, notify, operation, stack, standby, stats, upgrade, volume, wire,
+};
 use raft_store::Tables;
 
 use super::{Target, Targeted};
@@ -155,7 +157,7 @@ targets! { |request, tables|
 
     stack::DeployStackRequest, stack::RollBackStackRequest, stack::RemoveStackRequest =>
         Target::of_stack(request.name);
-    stack::StackProgressRequest => Target::of_stack(request.name);
+    stack::DataRollbackRequest, stack::StackProgressRequest => Target::of_stack(request.name);
     stack::StackServicesRequest =>
         Target { arguments: request.services.join(", "), ..Target::of_stack(request.name) };
     stack::CreateOneOffRequest => one_off(request);
@@ -177,6 +179,10 @@ targets! { |request, tables|
     operation::DrainRequest => node(tables, &request.node_id);
     operation::RevertRequest, operation::RemoveCopyRequest =>
         Target { arguments: request.copy_id, ..volume(tables, &request.volume) };
+
+    standby::ListRequest => Target::of_stacks(request.stack, request.more_stacks);
+    standby::GetSettingsRequest, standby::UpdateSettingsRequest, standby::PromoteRequest =>
+        volume(tables, &request.volume);
 
     notify::AddRequest, notify::TargetRequest => notify_target(request.name);
     upgrade::StartRequest =>
