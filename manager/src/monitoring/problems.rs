@@ -15,6 +15,7 @@ pub(crate) mod routes;
 pub(crate) mod services;
 mod snapshot;
 pub(crate) mod stacks;
+mod standbys;
 mod swarm;
 #[cfg(test)]
 mod tests;

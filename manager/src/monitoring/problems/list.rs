@@ -8,8 +8,9 @@ use proto::stats::{Condition, Problem, Severity};
 
 use super::services::{self, Judged};
 use super::snapshot::Snapshot;
-use super::{networks, nodes, routes, stacks, swarm, volumes};
+use super::{networks, nodes, routes, stacks, standbys, swarm, volumes};
 use crate::network::routes::status::RouteJudge;
+use crate::standbys::groups;
 
 pub fn all(snapshot: &Snapshot) -> Vec<Problem> {
     let judged = snapshot.tables.services().iter().map(|service| services::judge(snapshot, service));
@@ -54,12 +55,25 @@ pub fn with_services(snapshot: &Snapshot, judged: Vec<Judged<'_>>) -> Vec<Proble
         let object = Object::new("volume", name, name).in_stack(volume.owner.as_ref().map(|it| it.as_str()));
         list.extend(object.with(volumes::left_behind(tables, volume)));
         list.extend(object.with(volumes::found_copy(tables, volume)));
+        list.extend(object.with(standbys::diverged(tables, volume)));
     }
     list.extend(of_operations(snapshot));
+    list.extend(of_standbys(snapshot));
 
     list.sort_by(|a, b| rank(a).cmp(&rank(b)));
     // The routes of one host share its certificate and its entry nodes.
     list.dedup();
+    list
+}
+
+fn of_standbys(snapshot: &Snapshot) -> Vec<Problem> {
+    let mut list = Vec::new();
+    for group in groups::all(&snapshot.tables) {
+        let name = group.anchor.as_str();
+        let owner = snapshot.tables.volumes().get(&group.anchor).and_then(|volume| volume.owner.as_ref());
+        let object = Object::new("volume", name, name).in_stack(owner.map(|it| it.as_str()));
+        list.extend(object.with(standbys::problems(&snapshot.tables, &group, snapshot.now)));
+    }
     list
 }
 

@@ -6,6 +6,7 @@ use raft_store::Tables;
 
 use crate::monitoring::condition::{condition, explained, warning};
 use crate::objects::placement::filter::{REPLICA_LIMIT, UNMET_CONSTRAINTS};
+use crate::standbys::records::awaits_promotion;
 use crate::tasks::global;
 use crate::volumes::affinity::{self, Affinity};
 use crate::volumes::{disks, restored};
@@ -80,7 +81,13 @@ fn remedy_for_data(view: &Tables, task: &Task) -> Option<String> {
         }
         node if disks::is_lost(view, node) => {
             let handover = node.and_then(|node| disks::handover_advice(view, node));
-            Some(handover.unwrap_or_else(|| "Bring back the node that has its data.".into()))
+            let promotion = awaits_promotion(view, volume).then(|| {
+                format!(
+                    "Bring back its node, or start on the standby: `swarmctl volume promote {}`",
+                    volume.id
+                )
+            });
+            Some(handover.or(promotion).unwrap_or_else(|| "Bring back the node that has its data.".into()))
         }
         _ => None,
     })
