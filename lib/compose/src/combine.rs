@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::path::{Path, PathBuf};
 
 use crate::diagnostic::{Place, Result, suggestion};
-use crate::merge::merge;
+use crate::merge::{SECTION, merge};
 use crate::node::{NODE_BYTES, Node, Value};
 use crate::normalize::Normalizer;
 use crate::paths::{self, Scope};
@@ -74,6 +74,12 @@ impl Combiner<'_, '_> {
         let scope = &self.scope_of(include, first)?;
         let mut included = Combiner { reader: self.reader, scope, including: &chain, bases: HashMap::new() }
             .project(documents, &include.place)?;
+
+        if let Some(section) = included.get(SECTION) {
+            return Err(section
+                .place
+                .says("an included file has no settings for the whole stack: move them"));
+        }
 
         for (section, kind) in schema::sections() {
             let Some(mut objects) = included.remove(section) else { continue };

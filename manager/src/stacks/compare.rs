@@ -85,6 +85,7 @@ pub(super) fn is_same_stack(old: &StackSpec, new: &StackSpec) -> bool {
             && without_task(&old.spec) == without_task(&new.spec)
     };
     old.networks.iter().map(as_attachable).eq(new.networks.iter().map(as_attachable))
+        && old.storage == new.storage
         && old.services.len() == new.services.len()
         && old.services.iter().zip(&new.services).all(is_same)
 }
