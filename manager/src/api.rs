@@ -171,6 +171,7 @@ control! {
     stacks {
         deploy_stack(DeployStackRequest) -> RolloutResponse = stacks::deploy;
         roll_back_stack(RollBackStackRequest) -> RolloutResponse = stacks::roll_back;
+        roll_back_stack_with_data(DataRollbackRequest) -> RolloutResponse = stacks::roll_back_with_data;
         remove_stack(RemoveStackRequest) -> RemoveStackResponse = stacks::remove;
         list_stacks(ListStacksRequest) -> ListStacksResponse = stacks::list;
         get_stack_progress(StackProgressRequest) -> StackProgressResponse = stack_commands::progress;

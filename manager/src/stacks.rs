@@ -8,6 +8,7 @@
 
 mod begin;
 mod compare;
+mod data_step;
 mod default_policies;
 mod fallback;
 mod forecast;
@@ -28,12 +29,14 @@ mod rollouts;
 mod service;
 mod service_progress;
 mod steps;
+mod storage;
 mod trial;
 mod volume_labels;
 pub mod volumes;
 
-pub use begin::{Options, Outcome, deploy, remove, roll_back, roll_back_automatically};
+pub use begin::{Options, Outcome, deploy, remove, roll_back, roll_back_automatically, roll_back_with_data};
 pub(crate) use compare::differences;
+pub(crate) use data_step::check_data_is_settled;
 pub(crate) use forecast::{begun_rollout, forecast};
 pub use lifecycle::{restart, start, stop};
 pub use name_check::check_name;

@@ -25,6 +25,7 @@ use crate::error::{Error, status};
 use crate::objects::edit::service::warnings;
 use crate::objects::edit::{self};
 use crate::objects::validate::{self, limits};
+use crate::stacks::check_data_is_settled;
 use crate::tasks::count;
 
 /// The only runtime of tasks. Filters may ask for it.
@@ -108,6 +109,9 @@ pub(super) async fn update(
         let current = &Arc::clone(find(tx, id.as_str())?);
         if !current.has_spec_of_version(version) {
             return Err(Error::OutOfSequence { kind: "service", id: id.to_string() });
+        }
+        if let Some(stack) = current.member_of() {
+            check_data_is_settled(tx, stack)?;
         }
         replaced = Some(Arc::clone(&current.spec));
 

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use proto::model::{DataSpec, StackSpec, clean_path};
 use proto::stack::{
-    DeployStackRequest, FoundVolume, ListStacksRequest, ListStacksResponse, RemoveStackRequest,
-    RemoveStackResponse, RollBackStackRequest, RolloutResponse,
+    DataRollbackRequest, DeployStackRequest, FoundVolume, ListStacksRequest, ListStacksResponse,
+    RemoveStackRequest, RemoveStackResponse, RollBackStackRequest, RolloutResponse,
 };
 use proto::volume::Holding;
 use raft_store::{Transaction, View};
@@ -29,7 +29,7 @@ pub(super) struct Examined {
 pub(super) async fn deploy(api: &Control, request: DeployStackRequest) -> Result<RolloutResponse, Status> {
     let name = request.name.clone();
     let project = request.project.clone();
-    let options = Options { prune: request.prune, atomic: request.atomic };
+    let options = Options { prune: request.prune, atomic: request.atomic, checkpoint: request.checkpoint };
     let deploy = |tx: &mut Transaction, Examined { spec, data, premises }: &Examined| {
         stacks::check_name(tx, &name, spec, project.as_ref())?;
         stacks::deploy(tx, &name, spec, data, options, premises)
@@ -91,22 +91,52 @@ pub(super) async fn roll_back(
     let RollBackStackRequest { name, revision: number } = request;
     let roll_back =
         |tx: &mut Transaction, premises: &Premises| stacks::roll_back(tx, &name, number, premises);
+
+    let premises = examine_revision(api, &name, number, &roll_back).await?;
+    begin(api, &|tx| roll_back(tx, &premises)).await
+}
+
+pub(super) async fn roll_back_with_data(
+    api: &Control,
+    request: DataRollbackRequest,
+) -> Result<RolloutResponse, Status> {
+    let DataRollbackRequest { name, revision: number, dry_run } = request;
+    let roll_back =
+        |tx: &mut Transaction, premises: &Premises| stacks::roll_back_with_data(tx, &name, number, premises);
+
+    let premises = examine_revision(api, &name, number, &roll_back).await?;
+    if dry_run {
+        let mut tx = trial(api);
+        let outcome = roll_back(&mut tx, &premises)?;
+        api.actor.review(&mut tx).map_err(Error::Denied)?;
+        return Ok(response(outcome));
+    }
+    begin(api, &|tx| roll_back(tx, &premises)).await
+}
+
+/// Like [`examine`], for the target of a rollback.
+async fn examine_revision(
+    api: &Control,
+    name: &str,
+    number: u64,
+    roll_back: &(dyn Fn(&mut Transaction, &Premises) -> Result<Outcome, Error> + Sync),
+) -> Result<Premises, Status> {
     let mut premises = Premises::default();
 
     let view = current_view(api).await?;
     if let Some(revision) =
-        view.stacks().by_name(&name).and_then(|stack| view.revisions().get(&stack.revision_id(number)))
+        view.stacks().by_name(name).and_then(|stack| view.revisions().get(&stack.revision_id(number)))
     {
         let versions = revision.data.iter().filter_map(|id| view.data_objects().get(id));
         let data = versions.map(|version| version.spec.clone()).collect();
         let mut spec = revision.spec.clone();
-        stacks::volumes::keep_in_rollback(&view, &name, &mut spec);
+        stacks::volumes::keep_in_rollback(&view, name, &mut spec);
 
-        let Settled { spec, indexes, .. } = settle(&view, &name, spec, data, &premises).await?;
-        let questions = stacks::volumes::questions(&view, &name, &spec, &premises, &indexes);
+        let Settled { spec, indexes, .. } = settle(&view, name, spec, data, &premises).await?;
+        let questions = stacks::volumes::questions(&view, name, &spec, &premises, &indexes);
         premises.survey = survey(api, &view, &questions, &|tx| roll_back(tx, &premises).map(drop)).await;
     }
-    begin(api, &|tx| roll_back(tx, &premises)).await
+    Ok(premises)
 }
 
 pub(super) async fn remove(

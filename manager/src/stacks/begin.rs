@@ -14,7 +14,10 @@ mod target;
 mod verdict;
 
 use proto::capabilities::Capability;
-use proto::model::{DataSpec, Failure, Revision, RolloutState, Stack, StackSpec};
+use proto::model::{
+    DataSpec, DataStepKind, Effect, Failure, Revision, RolloutState, Service, Stack, StackSpec,
+};
+use proto::stack::Change;
 use raft_store::{Tables, Transaction};
 
 use self::draft::Draft;
@@ -22,10 +25,13 @@ pub use self::draft::Outcome;
 pub use self::target::Options;
 use self::target::Target;
 use self::verdict::Verdict;
+use super::data_step::{self, checkpoint, revert};
 use super::kind::TargetRevision;
 use super::members::Members;
+use super::trial::change;
 use super::volumes::{self, Premises};
 use super::{history, obsolete, resources};
+use crate::backups::schedules;
 use crate::error::Error;
 use crate::objects::{capabilities, validate};
 use crate::volumes::listing;
@@ -64,6 +70,49 @@ pub fn roll_back(
     Ok(outcome)
 }
 
+/// Like [`roll_back`], but stops the services first, and takes their volumes back to the revision's checkpoint.
+pub fn roll_back_with_data(
+    tx: &mut Transaction,
+    name: &str,
+    number: u64,
+    premises: &Premises,
+) -> Result<Outcome, Error> {
+    data_step::check_not_reverting(tx, name)?;
+    let stack = tx.stacks().by_name(name).cloned().ok_or_else(|| Error::not_found("stack", name))?;
+    let mut target = Target::rollback(tx, name, number)?;
+    let started = revert::start(tx, &stack, number)?;
+    target.revert = Some(started.step);
+
+    // A service without volumes stops too, because it may reach the data through a database.
+    let wanted = target.names();
+    let mut one_offs = Vec::new();
+    for service in Members::with_one_offs(tx, name).services {
+        let name = service.name();
+        if service.one_off.is_some() {
+            tx.remove(&service.id);
+            one_offs.push(service.id.clone());
+        } else if !service.is_stopped()
+            && (wanted.has("service", name) || target.request.prunes("service", name))
+        {
+            tx.update(Service { stopped_at: Some(tx.now()), ..Service::clone(&service) });
+        }
+    }
+
+    let mut draft = Draft::prepare(tx, name, target, premises)?;
+    // The history shows that the data has gone back, even if the code already had. A retry adds nothing.
+    let is_retry = stack
+        .rollout
+        .data_step
+        .as_ref()
+        .is_some_and(|last| last.revision == number && last.kind != DataStepKind::Checkpoint);
+    if !is_retry {
+        draft.revision = TargetRevision::New;
+    }
+    draft.rollout.displaced.extend(one_offs);
+    draft.outcome.decisions = started.consequences;
+    start(tx, draft)
+}
+
 /// Takes back an atomic deploy that has failed. Revision 0 stands for no services at all.
 pub fn roll_back_automatically(
     tx: &mut Transaction,
@@ -93,6 +142,9 @@ pub fn remove(tx: &mut Transaction, name: &str) -> Result<(), Error> {
         volumes::disown_external(tx, name, &revision.spec);
     }
 
+    checkpoint::abandon(tx, &stack);
+    schedules::set_owned(tx, &stack.id, Vec::new(), tx.now())?;
+
     stack.rollout = history::next_rollout(tx, &stack, RolloutState::Removing);
     stack.rollout.obsolete = obsolete::ids(&members);
     history::save(tx, stack);
@@ -102,9 +154,10 @@ pub fn remove(tx: &mut Transaction, name: &str) -> Result<(), Error> {
 fn begin(tx: &mut Transaction, name: &str, target: Target, premises: &Premises) -> Result<Outcome, Error> {
     let mut draft = Draft::prepare(tx, name, target, premises)?;
     draft.outcome.warnings.extend(verdict::wait_warnings(tx, &draft));
+    draft.outcome.warnings.extend(data_step::mixed_data(tx, name));
 
     match Verdict::of(tx, &draft) {
-        Verdict::RollOut => Ok(start(tx, draft)),
+        Verdict::RollOut => start(tx, draft),
         Verdict::UnderWay | Verdict::UpToDate => {
             let mut outcome = draft.outcome;
             if !premises.is_dry_run {
@@ -116,8 +169,9 @@ fn begin(tx: &mut Transaction, name: &str, target: Target, premises: &Premises) 
 }
 
 /// Stores the revision and its rollout, which the leader then carries out.
-fn start(tx: &mut Transaction, draft: Draft) -> Outcome {
-    let Draft { target, mut revision, resources, snapshot, mut rollout, mut outcome } = draft;
+fn start(tx: &mut Transaction, draft: Draft) -> Result<Outcome, Error> {
+    let Draft { target, mut revision, resources, snapshot, checkpoint: groups, mut rollout, mut outcome } =
+        draft;
     let stack = &mut outcome.stack;
 
     // The rollback may replace the failed rollout before the leader has recorded its end.
@@ -131,13 +185,27 @@ fn start(tx: &mut Transaction, draft: Draft) -> Outcome {
         revision = TargetRevision::New;
     }
 
+    checkpoint::abandon(tx, stack);
+    if target.takes_checkpoint() {
+        outcome.warnings.extend(checkpoint::omissions(tx, &target.spec, &groups));
+    }
+    rollout.data_step.clone_from(&target.revert);
+    if !groups.is_empty() {
+        let started = checkpoint::start(tx, stack, &target.spec, &groups)?;
+        let creation =
+            change("checkpoint", &format!("of revision {}", started.step.revision), Effect::Create);
+        outcome.changes.insert(0, Change { reasons: started.descriptions, ..creation });
+        rollout.data_step = Some(started.step);
+    }
+
+    let description = target.description();
     if revision == TargetRevision::Current
         && let Some(current) = history::current(tx, stack).cloned()
     {
         // The logins for registries may have changed.
         tx.update(Revision { spec: target.spec, ..Revision::clone(&current) });
     } else {
-        history::add(tx, stack, target.spec, resources.versions, target.request.description());
+        history::add(tx, stack, target.spec, resources.versions, description);
     }
 
     // A revision cannot fall back to itself.
@@ -148,7 +216,7 @@ fn start(tx: &mut Transaction, draft: Draft) -> Outcome {
     stack.rollout = rollout;
     history::set_state(stack, RolloutState::Deploying);
     history::save(tx, stack.clone());
-    outcome
+    Ok(outcome)
 }
 
 /// A rollback skips this check, since nobody can correct the labels that an earlier release has stored.

@@ -7,7 +7,7 @@ use proto::model::{RolloutState, Stack};
 use raft_store::{Change, Object, ObjectId, Transaction};
 
 use super::kind::Kind;
-use super::service;
+use super::{obsolete, service};
 use crate::error::Error;
 
 /// Returns the stack whose rollout this change begins.
@@ -30,7 +30,7 @@ pub(crate) fn forecast(tx: &Transaction, stack: &Stack) -> Result<Vec<Change>, E
     if rollout.state == RolloutState::Deploying
         && let Some(revision) = tx.revisions().get(&stack.revision_id(stack.revision()))
     {
-        let mut trial = tx.trial();
+        let mut trial = obsolete::trial_without_displaced(tx, rollout);
         for wanted in &revision.spec.services {
             let name = wanted.name();
             let step = rollout.steps.get(name).ok_or_else(|| Error::not_found("service", name))?;

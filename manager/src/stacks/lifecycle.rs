@@ -10,6 +10,7 @@ use proto::capabilities::Capability;
 use proto::model::{Failure, JobState, RolloutState, Service, ServiceSpec, Stack, StepState};
 use raft_store::{Tables, Transaction};
 
+use super::data_step::check_data_is_settled;
 use super::members::{self, Members};
 use crate::error::Error;
 use crate::objects::published_ports::Attempt;
@@ -85,6 +86,7 @@ pub(super) fn start_dependencies(
 }
 
 fn select(tables: &Tables, stack: &str, names: &[String]) -> Result<Selection, Error> {
+    check_data_is_settled(tables, stack)?;
     let services = if names.is_empty() {
         Members::of(tables, stack).services
     } else {

@@ -129,6 +129,13 @@ pub(super) fn displaced(
     competing.chain(changing).map(|service| service.id.clone()).collect()
 }
 
+/// Returns a copy of the store as the steps of the rollout will find it.
+pub(super) fn trial_without_displaced(tx: &Transaction, rollout: &Rollout) -> Transaction {
+    let mut trial = tx.trial();
+    rollout.displaced.iter().for_each(|service| trial.remove(service));
+    trial
+}
+
 fn claims(spec: &ServiceSpec) -> impl Iterator<Item = String> {
     let ports = spec.ports.iter().filter_map(|config| config.port()).map(|port| port.to_string());
     let addresses = spec.task.networks.iter().flat_map(|config| config.addresses.clone());

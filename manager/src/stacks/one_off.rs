@@ -16,6 +16,7 @@ use proto::model::{
 use proto::stack::CreateOneOffRequest;
 use raft_store::Transaction;
 
+use super::data_step::check_data_is_settled;
 use super::{lifecycle, members};
 use crate::error::Error;
 use crate::objects::published_ports::Attempt;
@@ -54,6 +55,7 @@ fn create_job(
     request: &CreateOneOffRequest,
     origin: &ServiceSpec,
 ) -> Result<(), Error> {
+    check_data_is_settled(tx, &request.name)?;
     let mut spec = job_spec(origin, id, request);
     files::borrow(tx, &origin.annotations, &mut spec);
     let spec = validate::service(Some((&spec).into()))?;

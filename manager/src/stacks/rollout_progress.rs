@@ -20,6 +20,7 @@ pub fn progress(view: &Tables, stack: &Stack, now: SystemTime) -> BTreeMap<Strin
     for entry in steps.entries() {
         let name = entry.wanted.name();
         let phrase = match entry.step.state {
+            StepState::Waiting if stack.rollout.data_step.is_some() => "waits for the volumes".into(),
             StepState::Waiting if is_stopping => "waits for old tasks to stop".into(),
             StepState::Waiting => match steps.awaited(entry) {
                 Some(dependency) if has_begun => format!("waits for {}", dependency.service),

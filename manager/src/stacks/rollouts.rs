@@ -41,6 +41,7 @@ impl Reconciler for Rollouts {
         let member = match change.object() {
             Object::Stack(stack) => return vec![stack.id.clone()],
             Object::Node(_) => return affected_by_node(change, view),
+            Object::VolumeOperation(_) => return with_data_step(view),
             Object::Task(task) => &task.service_annotations,
             Object::Service(service) => &service.spec.annotations,
             Object::Network(network) => &network.spec.annotations,
@@ -98,4 +99,9 @@ fn affected_by_node(change: &Change, view: &Tables) -> Vec<StackName> {
 
     let in_progress = view.stacks().iter().filter(|stack| stack.rollout.is_in_progress());
     in_progress.map(|stack| stack.id.clone()).collect()
+}
+
+fn with_data_step(view: &Tables) -> Vec<StackName> {
+    let waiting = view.stacks().iter().filter(|stack| stack.rollout.data_step.is_some());
+    waiting.map(|stack| stack.id.clone()).collect()
 }

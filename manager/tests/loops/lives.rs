@@ -117,7 +117,7 @@ impl Life {
     async fn deploy(&self, prune: bool) -> bool {
         let spec = self.project.spec();
         let premises = self.premises(&spec);
-        let options = Options { prune, atomic: false };
+        let options = Options { prune, ..Options::default() };
         let Some(outcome) =
             self.begin(|tx| stacks::deploy(tx, STACK, &spec, &[], options, &premises).ok()).await
         else {

@@ -2,7 +2,7 @@
 
 use std::time::SystemTime;
 
-use proto::model::{Failure, RolloutState, Stack};
+use proto::model::{DataStepKind, Failure, RolloutState, Stack};
 use proto::stats::{Condition, Problem, ProblemCode, Severity};
 use raft_store::Tables;
 
@@ -21,6 +21,16 @@ pub fn judge_rollout(view: &Tables, stack: &Stack, now: SystemTime) -> Option<Co
     match rollout.state {
         RolloutState::Deploying => Some(condition(Severity::Changing, "deploying")),
         RolloutState::Removing => Some(condition(Severity::Changing, "removing")),
+        RolloutState::Failed if let Some(step) = &rollout.data_step => {
+            let remedy = match step.kind {
+                DataStepKind::Checkpoint => "Fix the cause and deploy it again.".into(),
+                DataStepKind::Revert | DataStepKind::PartialRevert => format!(
+                    "Fix the cause and try again: `swarmctl stack rollback --with-data {} {}`",
+                    stack.id, step.revision
+                ),
+            };
+            Some(warning(ProblemCode::DeployFailed, FAILED, rollout.data_failure()?, &remedy))
+        }
         // The project is not at fault, and a rollback would undo a good deploy. The services list their own
         // trouble, for as long as it lasts.
         RolloutState::Failed if has_run_before => None,

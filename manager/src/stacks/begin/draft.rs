@@ -21,7 +21,8 @@ use crate::stacks::members::Members;
 use crate::stacks::obsolete::{self, Names};
 use crate::stacks::trial::{Trial, change};
 use crate::stacks::volumes::{self, Premises};
-use crate::stacks::{compare, default_policies, history, relabelling, resources};
+use crate::stacks::{compare, data_step, default_policies, history, relabelling, resources, storage};
+use crate::volumes::group::{self, Group};
 
 /// A rollout that is not stored yet.
 pub(super) struct Draft {
@@ -31,6 +32,8 @@ pub(super) struct Draft {
     pub resources: Resources,
     /// The changes made by hand, to which an atomic deploy returns if it fails.
     pub snapshot: Option<Snapshot>,
+    /// The volumes to copy first.
+    pub checkpoint: Vec<Group>,
     pub rollout: Rollout,
     /// Its stack still has the last rollout.
     pub outcome: Outcome,
@@ -71,10 +74,7 @@ impl Draft {
         let members = Members::of(tx, name);
         let policies = default_policies::plan(tx, name, &target.spec.networks);
         let mut stack = open(tx, name, &members)?;
-        let snapshot = match target.request {
-            Request::Deploy(Options { atomic: true, .. }) => Snapshot::take(tx, &stack, &target.spec),
-            _ => None,
-        };
+        let snapshot = take_snapshot(tx, &stack, &target);
         let members = obsolete::without_inactive(tx, members, premises);
         let current = history::current(tx, &stack).cloned();
 
@@ -82,12 +82,16 @@ impl Draft {
         if let Some(current) = &current {
             inherit_images(&mut target.spec, &current.spec);
         }
-        let resources = ensure_resources(tx, &target.data, &policies)?;
+        let mut resources = ensure_resources(tx, &target.data, &policies)?;
         stack.replaced_policies = policies.replaced;
         let mut placement = volumes::Context::new(name, premises, kind);
         volumes::place(tx, &mut placement, &mut target.spec)?;
         relabelling::drop_needless(tx, &mut target.spec);
         let revision = choose_revision(current.as_deref(), &target, &resources.versions);
+
+        let storage = storage::apply(tx, name, current.as_ref().map(|it| &it.spec), &target.spec, kind)?;
+        resources.changes.extend(storage.changes);
+        let checkpoint = if target.takes_checkpoint() { group::of_stack(tx, name)? } else { Vec::new() };
 
         // Obsolete objects are removed at the end, unless they hold something that the target needs.
         let wanted = target.names();
@@ -98,16 +102,18 @@ impl Draft {
         let mut displaced = BTreeSet::from_iter(obsolete::displaced(tx, name, &target.spec, &obsolete));
         displaced.extend(volumes::predecessors(tx, &mut placement, &target.spec, &obsolete)?);
         let volumes = volumes::report(tx, &placement, &target.spec);
-        for service in displaced {
-            tx.remove(&service);
-            rollout.displaced.push(service);
-        }
+        rollout.displaced.extend(displaced);
 
-        let trial = Trial::new(tx.trial(), &stack, kind, revision).run(&target.spec)?;
+        // A data step may fail, so the displaced services stay until it has ended.
+        if checkpoint.is_empty() && target.revert.is_none() {
+            rollout.displaced.iter().for_each(|service| tx.remove(service));
+        }
+        let trial = Trial::new(obsolete::trial_without_displaced(tx, &rollout), &stack, kind, revision)
+            .run(&target.spec)?;
         rollout.steps = trial.steps;
 
         // Nobody reads the outcome of an automatic rollback, so its rollout keeps these warnings.
-        let lost_protections = [policies.warnings, trial.lost_protections].concat();
+        let lost_protections = [policies.warnings, storage.warnings, trial.lost_protections].concat();
         if kind == Kind::AutomaticRollback {
             rollout.warnings.extend_from_slice(&lost_protections);
         }
@@ -125,18 +131,26 @@ impl Draft {
         outcome.warnings.extend(resources::opened_networks(tx, &target.spec.networks));
         outcome.warnings.extend(leftovers);
 
-        Ok(Self { target, revision, resources, snapshot, rollout, outcome })
+        Ok(Self { target, revision, resources, snapshot, checkpoint, rollout, outcome })
     }
 }
 
 fn open(tx: &mut Transaction, name: &str, members: &Members) -> Result<Stack, Error> {
     capabilities::check(tx, Capability::Stacks)?;
+    data_step::check_not_reverting(tx, name)?;
     match tx.stacks().by_name(name) {
         Some(stack) if stack.rollout.state == RolloutState::Removing => Err(Error::Precondition(format!(
             "stack {name} is being removed: try again when its tasks have stopped"
         ))),
         Some(stack) => Ok(Stack::clone(stack)),
         None => Ok(history::take_over(tx, name, members)),
+    }
+}
+
+fn take_snapshot(tx: &Transaction, stack: &Stack, target: &Target) -> Option<Snapshot> {
+    match target.request {
+        Request::Deploy(Options { atomic: true, .. }) => Snapshot::take(tx, stack, &target.spec),
+        _ => None,
     }
 }
 

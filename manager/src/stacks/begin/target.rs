@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use proto::model::{DataId, DataObject, DataSpec, Failure, Revision, Stack, StackSpec};
+use proto::model::{DataId, DataObject, DataSpec, DataStep, Failure, Revision, Stack, StackSpec};
 use raft_store::Tables;
 
 use crate::error::{Error, enumerate};
@@ -19,12 +19,16 @@ pub struct Options {
     pub prune: bool,
     /// The first failure rolls the whole stack back.
     pub atomic: bool,
+    /// Copies the volumes before any service changes. `None`: as the spec says.
+    pub checkpoint: Option<bool>,
 }
 
 pub(super) struct Target {
     pub request: Request,
     pub spec: StackSpec,
     pub data: Vec<Data>,
+    /// Set if the volumes go back too.
+    pub revert: Option<DataStep>,
 }
 
 pub(super) enum Request {
@@ -57,6 +61,7 @@ impl Target {
             request: Request::Deploy(options),
             spec: spec.clone(),
             data: data.iter().map(|spec| Data { spec: spec.clone(), earlier_version: None }).collect(),
+            revert: None,
         }
     }
 
@@ -66,7 +71,7 @@ impl Target {
         volumes::keep_in_rollback(tables, name, &mut spec);
 
         let rollback = Rollback::to(tables, stack, number);
-        Ok(Self { request: Request::Rollback(rollback), spec, data })
+        Ok(Self { request: Request::Rollback(rollback), spec, data, revert: None })
     }
 
     pub fn automatic_rollback(
@@ -81,11 +86,36 @@ impl Target {
             _ => read_revision(tables, stack, number)?,
         };
         volumes::keep_in_rollback(tables, name, &mut spec);
-        let warnings = on_behalf::confine_fallback(tables, stack, &mut spec);
+        let mut warnings = on_behalf::confine_fallback(tables, stack, &mut spec);
+        if stack.checkpoint(number).is_some() {
+            warnings.push(format!(
+                "only the code is rolled back: \"swarmctl stack rollback --with-data {name} {number}\" also \
+                 returns to the checkpoint"
+            ));
+        }
 
         let rollback = Rollback::to(tables, stack, number);
         let request = Request::AutomaticRollback { rollback, cause: cause.clone(), warnings };
-        Ok(Self { request, spec, data })
+        Ok(Self { request, spec, data, revert: None })
+    }
+
+    pub fn takes_checkpoint(&self) -> bool {
+        let Request::Deploy(options) = &self.request else { return false };
+        options.checkpoint.unwrap_or(self.spec.storage.takes_checkpoints)
+    }
+
+    /// Describes the new revision in the stack's history.
+    pub fn description(&self) -> String {
+        match &self.request {
+            Request::Deploy(_) => "deploy".into(),
+            Request::Rollback(rollback) | Request::AutomaticRollback { rollback, .. } => {
+                match rollback.revision {
+                    EMPTY_REVISION => "rollback to nothing".into(),
+                    number if self.revert.is_some() => format!("rollback to {number} with data"),
+                    number => format!("rollback to {number}"),
+                }
+            }
+        }
     }
 
     pub fn names(&self) -> Names {
@@ -111,17 +141,6 @@ impl Request {
             Self::Rollback(rollback) | Self::AutomaticRollback { rollback, .. } => {
                 rollback.declared_later.has(kind, name)
             }
-        }
-    }
-
-    /// Describes the new revision in the stack's history.
-    pub fn description(&self) -> String {
-        match self {
-            Self::Deploy(_) => "deploy".into(),
-            Self::Rollback(rollback) | Self::AutomaticRollback { rollback, .. } => match rollback.revision {
-                EMPTY_REVISION => "rollback to nothing".into(),
-                number => format!("rollback to {number}"),
-            },
         }
     }
 }

@@ -4,13 +4,13 @@
 
 use std::time::{Duration, SystemTime};
 
-use proto::model::{Effect, Failure, Revision, Rollout, RolloutState, Stack, StepState};
+use proto::model::{DataStep, Effect, Failure, Revision, Rollout, RolloutState, Stack, StepState};
 use raft_store::Tables;
 
 use super::work::{StepEnd, Work};
 use crate::stacks::kind::Kind;
 use crate::stacks::steps::{Entry, Steps};
-use crate::stacks::{history, obsolete};
+use crate::stacks::{data_step, history, obsolete};
 use crate::tasks::convergence::{Convergence, convergence};
 
 /// An automatic rollback waits this long before it removes services, so that the client can read the output
@@ -30,6 +30,9 @@ pub(super) fn plan(view: &Tables, stack: &Stack, now: SystemTime) -> Next {
     let mut planner = Planner { view, stack, now, steps: Steps::of(view, stack), next: Next::default() };
 
     match Phase::of(&stack.rollout) {
+        Phase::Copying(step) => {
+            planner.next.work.extend(data_step::result(view, &stack.rollout, step).map(Work::EndDataStep));
+        }
         Phase::Applying => planner.plan_steps(),
         Phase::FallingBack { revision, cause } => {
             planner.add(Work::RollBack { revision, cause: cause.clone() });
@@ -42,6 +45,8 @@ pub(super) fn plan(view: &Tables, stack: &Stack, now: SystemTime) -> Next {
 }
 
 enum Phase<'a> {
+    /// No service changes before the data step has succeeded.
+    Copying(&'a DataStep),
     /// Some steps have not ended.
     Applying,
     /// A step of an atomic deploy has failed. The other steps no longer matter.
@@ -60,6 +65,9 @@ impl<'a> Phase<'a> {
     fn of(rollout: &'a Rollout) -> Self {
         if !rollout.is_in_progress() {
             return Self::Ended;
+        }
+        if let Some(step) = &rollout.data_step {
+            return Self::Copying(step);
         }
 
         let failure = rollout.failures().next();

@@ -1,16 +1,19 @@
 //! The changes that advance a rollout, and how each is written to the store.
 
-use proto::model::{Effect, Failure, RolloutState, Stack, StepState};
+use proto::model::{DataStep, DataStepKind, Effect, Failure, RolloutState, Stack, StepState};
 use raft_store::Transaction;
 
 use crate::error::Error;
 use crate::security::audit::rollout_results;
 use crate::security::rights::policy_limits::replaced;
+use crate::stacks::data_step::{checkpoint, revert};
 use crate::stacks::kind::Kind;
 use crate::stacks::{begin, history, obsolete, on_behalf, service, volumes};
 
 #[derive(Debug)]
 pub(super) enum Work {
+    /// Records the result of a checkpoint or a revert.
+    EndDataStep(Result<(), String>),
     /// Creates or updates the service at this position of the current revision.
     ApplyService { index: usize },
     /// Records the result of a service's step.
@@ -49,6 +52,14 @@ impl StepEnd {
 impl Work {
     pub fn apply(&self, tx: &mut Transaction, mut stack: Stack) {
         match self {
+            Self::EndDataStep(result) => {
+                let Some(step) = stack.rollout.data_step.clone() else { return };
+                match result {
+                    Ok(()) => finish_data_step(tx, &mut stack, step),
+                    Err(cause) => fail_data_step(tx, &mut stack, step, cause),
+                }
+                save(tx, stack);
+            }
             Self::ApplyService { index } => {
                 apply_service(tx, &mut stack, *index);
                 save(tx, stack);
@@ -74,6 +85,48 @@ impl Work {
             Self::Forget => forget(tx, &stack),
         }
     }
+}
+
+fn finish_data_step(tx: &mut Transaction, stack: &mut Stack, mut step: DataStep) {
+    stack.rollout.data_step = None;
+    stack.rollout.displaced.iter().for_each(|service| tx.remove(service));
+    if step.kind == DataStepKind::Checkpoint {
+        return checkpoint::record(tx, stack, &step);
+    }
+
+    // All newer code goes at once, so that no command can start it. Tasks still wait for their dependencies.
+    revert::consume(tx, stack, &mut step);
+    stack.rollout.obsolete.services.iter().for_each(|service| tx.remove(service));
+
+    let Some(revision) = history::current(tx, stack).cloned() else { return };
+    for (index, wanted) in revision.spec.services.iter().enumerate() {
+        apply_service(tx, stack, index);
+        service::forget_failed_spec(tx, wanted.name());
+    }
+}
+
+fn fail_data_step(tx: &mut Transaction, stack: &mut Stack, mut step: DataStep, cause: &str) {
+    if step.kind != DataStepKind::Checkpoint {
+        revert::consume(tx, stack, &mut step);
+    }
+    let consequence = match step.kind {
+        DataStepKind::Checkpoint => {
+            checkpoint::abandon(tx, stack);
+            "the checkpoint has failed, so no service has changed"
+        }
+        DataStepKind::Revert => {
+            revert::resume(tx, stack);
+            "no data has gone back, so the services start as they were"
+        }
+        DataStepKind::PartialRevert => "only a part of the data has gone back, so the services stay stopped",
+    };
+    let failure = format!("{consequence}: {cause}");
+
+    rollout_results::record_deploy(tx, stack, &failure);
+    replaced::restore_stack(tx, stack.id.as_str());
+    stack.rollout.steps.values_mut().for_each(|step| step.state = StepState::Skipped);
+    stack.rollout.data_step = Some(DataStep { failure: Some(failure), ..step });
+    history::set_state(stack, RolloutState::Failed);
 }
 
 fn apply_service(tx: &mut Transaction, stack: &mut Stack, index: usize) {
