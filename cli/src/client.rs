@@ -32,6 +32,7 @@ use proto::network::keys_client::KeysClient;
 use proto::network::policies_client::PoliciesClient;
 use proto::notify::notifications_client::NotificationsClient;
 use proto::operation::operations_client::OperationsClient;
+use proto::standby::standbys_client::StandbysClient;
 use proto::stats::summaries_client::SummariesClient;
 use proto::upgrade::upgrades_client::UpgradesClient;
 use proto::volume::volumes_client::VolumesClient;
@@ -118,6 +119,10 @@ impl Client {
 
     pub fn volumes(&self) -> VolumesClient<Transport> {
         VolumesClient::new(Transport::new(self.control.clone())).max_decoding_message_size(MAX_ANSWER_BYTES)
+    }
+
+    pub fn standbys(&self) -> StandbysClient<Transport> {
+        StandbysClient::new(Transport::new(self.control.clone())).max_decoding_message_size(MAX_ANSWER_BYTES)
     }
 
     pub fn operations(&self) -> OperationsClient<Transport> {

@@ -11,6 +11,8 @@ pub(crate) mod progress;
 mod prune;
 mod rm;
 mod side_copy;
+mod standby;
+mod update;
 
 use anyhow::{Error, Result, anyhow};
 use clap::Subcommand;
@@ -36,8 +38,15 @@ pub enum Command {
     Release(placements::Release),
     /// Let tasks use the copy of a volume that a node has
     Place(known::Place),
+    /// Change the standbys of a volume, and the way in which it is copied
+    Update(Box<update::Update>),
     /// Move a volume to another node, with its services
     Move(moving::Move),
+    /// Start a volume's services on its standby
+    Promote(standby::Promote),
+    /// Show the copies that other nodes keep ready
+    #[command(subcommand)]
+    Standby(standby::Command),
     /// Return to a copy that was kept, such as the data before a move or a restore
     Revert(side_copy::Revert),
     /// Manage the copies that nodes keep beside the live data
@@ -58,6 +67,9 @@ impl Command {
             Self::Prune(command) => command.run(client).await,
             Self::Release(command) => command.run(client).await,
             Self::Place(command) => command.run(client).await,
+            Self::Update(command) => command.run(client).await,
+            Self::Promote(command) => command.run(client).await,
+            Self::Standby(command) => command.run(client).await,
             Self::Move(command) => command.run(client).await,
             Self::Revert(command) => command.run(client).await,
             Self::Copy(command) => command.run(client).await,

@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 
 use anyhow::Result;
 use clap::Args;
-use proto::model::{SideCopy, Volume, VolumeName};
+use proto::model::{CopySettings, Hook, SideCopy, Volume, VolumeName};
+use proto::units::duration;
 use proto::volume::{ListRequest, PlaceRequest, Size};
 use serde_json::{Value, json};
 use tonic::Code;
@@ -78,7 +79,7 @@ impl Known {
     pub fn to_json(&self) -> Value {
         let volume = &self.volume;
         let size = volume.node().and_then(|node| self.sizes.get(node.as_str()));
-        json!({
+        let mut shown = json!({
             "Owner": self.owner(),
             "Kind": volume.kind.name(),
             "Node": volume.current.as_ref().map_or("", |copy| &copy.hostname),
@@ -89,8 +90,36 @@ impl Known {
             "FormerNodes": Vec::from_iter(volume.former.iter().map(|copy| &copy.hostname)),
             "Copies": Vec::from_iter(volume.side_copies.iter().map(side_copy_json)),
             "Problem": self.problem,
-        })
+        });
+        if volume.standby.is_some() || volume.copy_settings != CopySettings::default() {
+            shown["Settings"] = settings(volume);
+        }
+        shown
     }
+}
+
+/// The managers hide the commands, so this shows only their services.
+fn settings(volume: &Volume) -> Value {
+    let CopySettings { options, keep, bytes_per_second } = &volume.copy_settings;
+    let freeze = options.as_freeze();
+    let standby = volume.standby.as_deref();
+    let failover = standby.and_then(|policy| policy.failover);
+    let services = |hooks: &[Hook]| Vec::from_iter(hooks.iter().map(|hook| hook.service.clone()));
+
+    json!({
+        "Standby": standby.map_or(0, |policy| policy.count),
+        "Every": standby.map(|policy| duration(policy.interval)),
+        "StandbyNodes": standby.map(|policy| &policy.nodes),
+        "Failover": if failover.is_some() { "auto" } else { "manual" },
+        "MaxAge": failover.map(|failover| duration(failover.max_age)),
+        "Lease": failover.map(|failover| duration(failover.lease)),
+        "CopyMode": if freeze.is_some() { "freeze" } else { "stop" },
+        "MaxPause": freeze.map(|options| duration(options.pause_limit())),
+        "BeforeCopy": freeze.map(|options| services(&options.before)),
+        "AfterCopy": freeze.map(|options| services(&options.after)),
+        "RateLimit": bytes_per_second,
+        "Keep": duration(keep.unwrap_or(CopySettings::DEFAULT_KEEP)),
+    })
 }
 
 fn side_copy_json(copy: &SideCopy) -> Value {
