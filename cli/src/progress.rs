@@ -75,6 +75,10 @@ impl WaitOptions {
         self.quiet
     }
 
+    pub const fn shows_progress(self) -> bool {
+        !self.quiet && !self.detach.detach
+    }
+
     /// Waits for the present update of the service, unless `--detach` is set. A job has none.
     pub async fn wait_for(self, client: &Client, service: &str) -> Result<()> {
         if self.detach.detach {

@@ -2,6 +2,7 @@
 
 mod changes;
 mod config;
+mod data_step;
 pub mod deploy;
 mod exec;
 mod folders;

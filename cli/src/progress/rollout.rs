@@ -83,6 +83,9 @@ pub(super) async fn until_ended(client: &Client, begun: &Stack, display: &mut Di
     };
     display.end();
     stack.rollout.warnings.iter().for_each(warn);
+    if let Some(failure) = stack.rollout.data_failure() {
+        bail!("{failure}");
+    }
     if cause.is_none() && stack.rollout.state == RolloutState::Deployed {
         return Ok(format!("stack {name} is at revision {}", stack.revision()));
     }
@@ -137,6 +140,9 @@ async fn report(client: &Client, stack: &Stack, cause: Option<Failure>) -> Lines
         _ if rollout.is_rollback => format!("the rollback of stack {name} has failed"),
         (_, _, Some(last)) if last.state == RolloutState::Deployed => {
             format!("stack {name} stays at revision {}, which has run before", last.number)
+        }
+        _ if stack.deployed_revisions().next().is_some_and(|it| stack.checkpoint(it).is_some()) => {
+            format!("\"swarmctl stack rollback {name}\" takes the code back, and --with-data the data too")
         }
         _ if stack.deployed_revisions().next().is_some() => {
             format!("\"swarmctl stack rollback {name}\" takes the stack back")

@@ -1,18 +1,20 @@
 //! `stack deploy` and `stack diff`, which sends the same request as a dry run.
 
-use anyhow::{Result, ensure};
+use anyhow::{Context as _, Result, ensure};
 use clap::Args;
+use clap::builder::BoolishValueParser;
 use compose::Project;
 use proto::model::RolloutState;
-use proto::stack::{DeployStackRequest, Effect, RolloutResponse};
+use proto::stack::{Change, DeployStackRequest, Effect, RolloutResponse};
+use proto::standby;
 use translate::{Folders, Translation};
 
 use super::images::deployed::Deployed;
 use super::images::{self, Building};
-use super::{changes, folders};
+use super::{changes, data_step, folders};
 use crate::client::host::HostOptions;
 use crate::client::refusal::Refusal;
-use crate::client::{Client, idempotent};
+use crate::client::{Answer as _, Client, idempotent};
 use crate::command::service::image::ImageOptions;
 use crate::exit;
 use crate::input::compose_files::{ComposeFiles, LocalFiles};
@@ -43,6 +45,9 @@ pub struct Deploy {
     /// Roll the whole stack back if a service fails
     #[arg(long)]
     atomic: bool,
+    /// Copy the stack's volumes before any service changes, for "stack rollback --with-data"
+    #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "BOOL", value_parser = BoolishValueParser::new())]
+    checkpoint: Option<bool>,
     /// Build the images even if their files have not changed
     #[arg(long, conflicts_with = "no_build")]
     build: bool,
@@ -69,9 +74,12 @@ impl Deploy {
             note(format_args!("waiting until stack {name} is removed"));
             WaitOptions::wait_for_removal(&client, name).await?;
         }
-        let answer = send(&client, &project, DeployStackRequest { atomic: self.atomic, ..request }).await?;
+
+        let request = DeployStackRequest { atomic: self.atomic, checkpoint: self.checkpoint, ..request };
+        let answer = send(&client, &project, request).await?;
         if !self.wait_options.is_quiet() {
-            if answer.is_first || answer.changes.iter().any(|change| change.effect() == Effect::Create) {
+            let is_new = |change: &Change| change.effect() == Effect::Create && change.kind != "checkpoint";
+            if answer.is_first || answer.changes.iter().any(is_new) {
                 decisions.iter().chain(&answer.decisions).try_for_each(|line| try_println!("{line}"))?;
             }
             if answer.is_first || !answer.changes.is_empty() {
@@ -79,6 +87,7 @@ impl Deploy {
             }
             changes::print(&answer.changes)?;
         }
+        data_step::follow(&client, self.wait_options, &answer).await?;
         self.wait_options.wait_for_rollout(&client, answer.stack).await
     }
 }
@@ -185,6 +194,7 @@ pub async fn send(
 
 /// Sends a request. A refusal names its place in the project.
 pub async fn ask(client: &Client, project: &Project, request: DeployStackRequest) -> Result<RolloutResponse> {
+    check_copies_are_supported(client, &request).await?;
     let answer =
         idempotent::send(request, async |request| client.control().deploy_stack(request).await).await;
     answer.map_err(|error| {
@@ -192,4 +202,15 @@ pub async fn ask(client: &Client, project: &Project, request: DeployStackRequest
             error.downcast_ref::<Refusal>().and_then(|refusal| translate::locate(project, &refusal.cause));
         located.map_or(error, Into::into)
     })
+}
+
+/// A manager of an earlier release would skip these fields, and deploy without the protection.
+async fn check_copies_are_supported(client: &Client, request: &DeployStackRequest) -> Result<()> {
+    let has_settings = request.spec.as_ref().is_some_and(|spec| spec.storage.is_some());
+    if has_settings || request.checkpoint == Some(true) {
+        let probe = standby::ListRequest { stack: request.name.clone(), more_stacks: Vec::new() };
+        let answer = client.standbys().list(probe).await.answer();
+        answer.context("cannot use checkpoints, standbys or backups")?;
+    }
+    Ok(())
 }

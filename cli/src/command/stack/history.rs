@@ -4,7 +4,7 @@ use std::time::SystemTime;
 
 use anyhow::Result;
 use clap::Args;
-use proto::model::{RevisionStatus, RolloutState};
+use proto::model::{Checkpoint, RevisionStatus, RolloutState};
 use serde_json::json;
 
 use super::{members, selection};
@@ -13,11 +13,12 @@ use crate::client::consistency::ReadOptions;
 use crate::output::format::{Column, ListFormat};
 use crate::units;
 
-const COLUMNS: [Column; 4] = [
+const COLUMNS: [Column; 5] = [
     ("REVISION", "Revision"),
     ("CREATED", "CreatedSince"),
     ("STATUS", "Status"),
     ("DESCRIPTION", "Description"),
+    ("CHECKPOINT", "Checkpoint"),
 ];
 
 #[derive(Debug, Args)]
@@ -35,7 +36,7 @@ impl History {
         let name = selection::stack_or_project(self.stack)?;
         let stack = members::with_history(&client.for_reads(self.read_options), &name).await?;
 
-        let row = |RevisionStatus { number, created_at, state, description, .. }: &RevisionStatus| {
+        let row = |RevisionStatus { number, created_at, state, description, checkpoint }: &RevisionStatus| {
             let status = match state {
                 RolloutState::Deploying if *number == stack.revision() => "Deploying",
                 RolloutState::Deploying | RolloutState::Removing => "Interrupted",
@@ -48,8 +49,19 @@ impl History {
                 "CreatedSince": units::ago(*created_at, SystemTime::now()),
                 "Status": status,
                 "Description": description,
+                "Checkpoint": checkpoint.as_ref().map(describe).unwrap_or_default(),
             })
         };
-        self.format.print(&COLUMNS, &Vec::from_iter(stack.history.iter().map(row)))
+
+        let has_checkpoints = stack.history.iter().any(|status| status.checkpoint.is_some());
+        let columns = if has_checkpoints { &COLUMNS[..] } else { &COLUMNS[..COLUMNS.len() - 1] };
+        self.format.print(columns, &Vec::from_iter(stack.history.iter().map(row)))
+    }
+}
+
+fn describe(checkpoint: &Checkpoint) -> String {
+    match checkpoint.expires_at.duration_since(SystemTime::now()) {
+        Ok(left) => format!("expires in {}", units::age(left).to_lowercase()),
+        Err(_) => "expired".into(),
     }
 }

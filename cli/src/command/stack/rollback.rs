@@ -1,17 +1,24 @@
 //! `stack rollback`: brings a stack back to an earlier revision.
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, ensure};
 use clap::Args;
-use proto::stack::RollBackStackRequest;
+use proto::stack::{DataRollbackRequest, RollBackStackRequest, RolloutResponse};
 
 use super::members::{self, Members};
-use super::{changes, selection};
-use crate::client::{Client, idempotent};
+use super::{changes, data_step, selection};
+use crate::client::{Answer as _, Client, idempotent};
+use crate::input::confirm;
 use crate::output::warning::warn;
 use crate::progress::WaitOptions;
 
 #[derive(Debug, Args)]
 pub struct Rollback {
+    /// Also take the volumes back to the revision's checkpoint; all later writes are lost
+    #[arg(long)]
+    with_data: bool,
+    /// Do not ask for confirmation
+    #[arg(short, long, requires = "with_data")]
+    force: bool,
     #[command(flatten)]
     wait_options: WaitOptions,
     /// Name of the stack [default: the project in the current directory]
@@ -28,16 +35,31 @@ impl Rollback {
         let revision =
             revision.with_context(|| format!("stack {name} has no earlier revision that was deployed"))?;
 
-        let request = RollBackStackRequest { name, revision };
-        let answer =
-            idempotent::send(request, async |request| client.control().roll_back_stack(request).await)
-                .await?;
+        let answer = if self.with_data {
+            self.begin_with_data(client, name, revision).await?
+        } else {
+            let request = RollBackStackRequest { name, revision };
+            idempotent::send(request, async |request| client.control().roll_back_stack(request).await).await?
+        };
         answer.warnings.iter().for_each(warn);
         if !self.wait_options.is_quiet() {
             changes::print_volumes(&answer.volumes)?;
             changes::print(&answer.changes)?;
         }
+        data_step::follow(client, self.wait_options, &answer).await?;
         self.wait_options.wait_for_rollout(client, answer.stack).await
+    }
+
+    async fn begin_with_data(&self, client: &Client, name: String, revision: u64) -> Result<RolloutResponse> {
+        let question = format!("This stops stack {name}, and starts revision {revision} on its checkpoint.");
+        let request = DataRollbackRequest { name, revision, dry_run: true };
+        let plan = client.control().roll_back_stack_with_data(request.clone()).await.answer()?;
+
+        plan.decisions.iter().for_each(warn);
+        ensure!(self.force || confirm::ask(&question)?, "nothing was rolled back");
+
+        let request = DataRollbackRequest { dry_run: false, ..request };
+        client.control().roll_back_stack_with_data(request).await.answer()
     }
 
     /// A number alone is a revision of the project's stack, unless a stack has that name.
