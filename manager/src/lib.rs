@@ -39,6 +39,7 @@
 pub mod api;
 pub mod cluster;
 mod error;
+mod failover;
 #[cfg(test)]
 mod fixtures;
 #[cfg(any(test, feature = "fuzzing"))]

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use proto::account::accounts_server::AccountsServer;
 use proto::image::images_server::ImagesServer;
+use proto::lease::leases_server::LeasesServer;
 use proto::network::confirmations_server::ConfirmationsServer;
 use proto::network::diagnosis_server::DiagnosisServer;
 use proto::network::directory_server::DirectoryServer;
@@ -45,6 +46,8 @@ use self::middleware::Middleware;
 use crate::api::Control;
 use crate::cluster::managers::Connections;
 use crate::cluster::membership::Membership;
+use crate::failover::planner::Planner;
+use crate::failover::service::Leases;
 use crate::loops::autoscaler::Autoscaler;
 use crate::loops::leader::ControlLoop;
 use crate::loops::reconcile;
@@ -271,11 +274,13 @@ impl Builder<'_> {
         let peers = Arc::clone(&underlay.fanout);
         let (directory, directory_tasks) =
             Directory::new(store.clone(), sessions, node.clone(), connections.clone(), confirmations);
+        let leases = Leases::new(store.clone());
         let reports = stats::Receiver::new(store.clone(), Arc::clone(&stats));
         routes
             .add_service(DispatcherServer::new(dispatcher).max_decoding_message_size(MAX_REQUEST_BYTES))
             .add_service(DirectoryServer::new(directory))
             .add_service(UnderlayServer::new(underlay).max_decoding_message_size(Underlay::MAX_MESSAGE_BYTES))
+            .add_service(LeasesServer::new(leases).max_decoding_message_size(Leases::MAX_MESSAGE_BYTES))
             .add_service(ConfirmationsServer::new(directory_tasks.receiver))
             .add_service(
                 StatsServer::from_arc(Arc::clone(&reports))
@@ -368,9 +373,10 @@ fn loops_for_data(parts: &Builder<'_>) -> Vec<ControlLoop> {
     ]
 }
 
-fn loops_for_standbys(link: link::Link) -> [ControlLoop; 2] {
+fn loops_for_standbys(link: link::Link) -> [ControlLoop; 3] {
     [
         ControlLoop::new("standbys", |context| reconcile::run(context, Placer)),
         ControlLoop::new("refreshes", move |context| refresher::run(context, link.clone())),
+        ControlLoop::new("failover", |context| reconcile::run(context, Planner)),
     ]
 }

@@ -19,6 +19,7 @@ pub fn demote_other_managers(tx: &mut Transaction, survivor: &NodeId) {
     record(tx, &name, "swarm init", "forced a new cluster with this node as its only manager");
     demote_all_but(tx, survivor);
     forget_upgrade(tx);
+    end_leases(tx);
 }
 
 fn demote_all_but(tx: &mut Transaction, survivor: &NodeId) {
@@ -41,6 +42,7 @@ pub fn replace_managers(tx: &mut Transaction, first: FirstNode, hostname: &str) 
     let former = predecessors(tx, &first.addr, hostname);
     demote_all_but(tx, &first.id);
     forget_upgrade(tx);
+    end_leases(tx);
     let mut node = first_node(first);
     if let Some(former) = former.first() {
         node.spec.annotations.clone_from(&former.spec.annotations);
@@ -54,6 +56,13 @@ pub fn replace_managers(tx: &mut Transaction, first: FirstNode, hostname: &str) 
     volumes::restored::demand_inventories(tx);
     volumes::restored::cancel_operations(tx);
     record(tx, hostname, "swarm snapshot restore", "changes and entries since the snapshot are lost");
+}
+
+/// The lost entries may have waived a fence, so each failover must be armed anew.
+fn end_leases(tx: &mut Transaction) {
+    for lease in Vec::from_iter(tx.leases().iter().cloned()) {
+        tx.remove(&lease.id);
+    }
 }
 
 /// A recovered swarm must not resume the upgrade that may have broken it.

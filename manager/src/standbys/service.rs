@@ -167,7 +167,7 @@ fn rows(view: &Tables, group: &Protected, now: SystemTime) -> Vec<Listed> {
         interval: group.policy.interval.try_into().ok(),
         state: state.name().into(),
         reason: state.reason().into(),
-        failover: failover::status::describe(view, group).unwrap_or_else(|| "manual".into()),
+        failover: failover::status::of(view, group, now).map_or_else(|| "manual".into(), |it| it.to_string()),
         ..Listed::default()
     };
 

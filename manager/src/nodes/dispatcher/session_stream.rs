@@ -10,6 +10,7 @@ use raft_store::{Commit, Object, Tables};
 use tonic::Status;
 
 use crate::cluster::managers::Managers;
+use crate::failover::service::{assignments, partner};
 use crate::network::underlay;
 use crate::nodes::fanout::{NoHistory, PendingChanges, Subscription};
 use crate::nodes::sessions::Session;
@@ -83,7 +84,7 @@ fn message(tables: &Tables, session: &Session, node: &Node, managers: &Managers)
         network_bootstrap_keys: Vec::new(),
         held_images,
         can_stream_heartbeats: true,
-        leases: Vec::new(),
+        leases: assignments(tables, session.node()),
         root_ca: tables.cluster().map(|cluster| cluster.root_ca.cert.clone()).unwrap_or_default(),
     }
 }
@@ -106,7 +107,13 @@ impl PendingChanges for NodeChanged {
         let mut affected = AffectedNodes { nodes: BTreeSet::new(), all: false };
         for change in &commit.changes {
             match change.object() {
-                Object::Node(node) => _ = affected.nodes.insert(node.id.clone()),
+                Object::Node(node) => {
+                    affected.nodes.insert(node.id.clone());
+                    // Their grants have the node's addresses.
+                    let partners = commit.view.leases().iter().filter_map(|lease| partner(lease, &node.id));
+                    affected.nodes.extend(partners.cloned());
+                }
+                Object::Lease(lease) => affected.nodes.extend([lease.holder.clone(), lease.standby.clone()]),
                 Object::SwarmImage(image) => {
                     affected.nodes.extend(image.holders.keys().cloned());
                     if let Some(Object::SwarmImage(before)) = &change.before {

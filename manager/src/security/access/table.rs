@@ -196,6 +196,7 @@ const TABLE: &[(&str, Peers, &[Call])] = &[
         internal("Watch"), internal("Confirm"), internal("Drain"), internal("ReportKeys"), internal("ReportPorts"),
         internal("FindAttachable"), internal("AttachContainers"),
     ]),
+    ("swarm.lease.v1.Leases", NODES, &[internal("List"), internal("Renew"), internal("ReportExpiry")]),
     ("swarm.underlay.v1.Underlay", NODES, &[internal("Watch"), internal("Report")]),
     ("swarm.network.v1.Questions", NODES, &[internal("Watch"), internal("Answer")]),
     ("swarm.requests.v1.NodeRequests", NODES, &[internal("Watch"), internal("Accept")]),

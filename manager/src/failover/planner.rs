@@ -1,0 +1,150 @@
+//! The control loop that issues leases, revokes those of lost nodes, and promotes standbys once they expire.
+//!
+//! Invariant: a lease outlasts the promotion that relies on it, because its end lifts the holder's fence.
+
+use std::time::SystemTime;
+
+use lease::promotion::{Presence, Step};
+use lease::{Grantor, Timing};
+use proto::model::{Lease, LeaseId, Meta, NodeId};
+use raft_store::{Change, Object, Tables, Transaction};
+
+use super::status::{grantor, lease_of, presence, successor};
+use crate::loops::reconcile::{Plan, Reconciler, WorkItems, versions};
+use crate::standbys::groups::{self, Protected};
+use crate::standbys::promotion::{self, Loss};
+
+pub struct Planner;
+
+/// Each action has the lease in the version from which it was planned.
+#[derive(Debug)]
+pub enum Action {
+    Issue(Lease),
+    Update(Lease),
+    End(Lease),
+    Promote(Lease, NodeId),
+}
+
+impl Reconciler for Planner {
+    const NAME: &'static str = "failover";
+    type Item = ();
+    type Action = Action;
+
+    fn affected(&self, change: &Change, view: &Tables) -> Vec<()> {
+        if view.standbys().is_empty() && view.leases().is_empty() {
+            return Vec::new();
+        }
+
+        let matters = match change.object() {
+            Object::Lease(_) | Object::Volume(_) | Object::Node(_) | Object::Service(_) => true,
+            // A refresh that only makes a standby younger changes nothing here.
+            Object::Standby(_) => {
+                let (before, after) = versions(change, Object::as_standby);
+                before.map(|it| &it.volumes) != after.map(|it| &it.volumes)
+            }
+            _ => false,
+        };
+        Vec::from_iter(matters.then_some(()))
+    }
+
+    fn plan(&self, view: &Tables, _: &WorkItems<()>, now: SystemTime) -> Plan<(), Action> {
+        let mut groups = groups::all(view);
+        groups.retain(|group| group.policy.failover.is_some());
+
+        let needed = Vec::from_iter(groups.iter().filter_map(|group| Some(&lease_of(view, group)?.id)));
+        let obsolete = view.leases().iter().filter(|lease| !needed.contains(&&lease.id));
+        let mut actions = Vec::from_iter(obsolete.map(|lease| Action::End(Lease::clone(lease))));
+        actions.extend(groups.iter().filter_map(|group| plan_group(view, group, now)));
+
+        actions.retain(|action| action.applies_to(view));
+        Plan { actions, wake_ups: Vec::new() }
+    }
+
+    fn apply(&self, action: &Action, _: SystemTime, tx: &mut Transaction) {
+        if !action.applies_to(tx) {
+            return;
+        }
+        // A promotion that starts meanwhile writes its hold into the volumes.
+        action.lease().volumes.iter().for_each(|name| tx.expect_unchanged(name));
+
+        match action {
+            Action::Issue(lease) => {
+                tx.create(Lease { id: LeaseId::from_random(rand::random()), ..lease.clone() });
+            }
+            Action::Update(lease) => tx.update(lease.clone()),
+            Action::End(lease) => tx.remove(&lease.id),
+            Action::Promote(lease, node) => promote(tx, lease, node),
+        }
+    }
+}
+
+impl Action {
+    const fn lease(&self) -> &Lease {
+        let (Self::Issue(lease) | Self::Update(lease) | Self::End(lease) | Self::Promote(lease, _)) = self;
+        lease
+    }
+
+    fn applies_to(&self, view: &Tables) -> bool {
+        let lease = self.lease();
+        let is_current = match self {
+            Self::Issue(_) => view.leases().iter().all(|other| other.volumes.is_disjoint(&lease.volumes)),
+            _ => view.leases().get(&lease.id).is_some_and(|stored| stored.meta.version == lease.meta.version),
+        };
+        is_current && lease.volumes.iter().all(|name| promotion::under_way(view, name).is_none())
+    }
+}
+
+fn plan_group(view: &Tables, group: &Protected, now: SystemTime) -> Option<Action> {
+    let holder = presence(view, &group.source);
+    let Some(lease) = lease_of(view, group) else {
+        return wanted_lease(view, group).filter(|_| holder == Presence::Present).map(Action::Issue);
+    };
+
+    let lost_at = (holder == Presence::Lost).then(|| lease.lost_at.unwrap_or(now));
+    if lost_at != lease.lost_at {
+        return Some(Action::Update(Lease { lost_at, ..lease.clone() }));
+    }
+
+    // A holder that nobody can replace keeps its lease, since it may still serve some clients.
+    let next_node = || successor(view, group, lease, now).ok().map(|standby| standby.node.clone());
+    match lease::promotion::plan(lease.managers, lease.has_expired, holder) {
+        Some(Step::Revoke) => {
+            next_node().map(|_| Action::Update(Lease { managers: lease.managers.revoked(), ..lease.clone() }))
+        }
+        Some(Step::Promote) => next_node().map(|node| Action::Promote(lease.clone(), node)),
+        Some(Step::Replace) => Some(Action::End(lease.clone())),
+        None if holder == Presence::Lost => None,
+        None => {
+            let fits = |wanted: Lease| wanted.standby == lease.standby && wanted.timing == lease.timing;
+            (!wanted_lease(view, group).is_some_and(fits)).then(|| Action::End(lease.clone()))
+        }
+    }
+}
+
+/// The lease gets its id when it is issued.
+fn wanted_lease(view: &Tables, group: &Protected) -> Option<Lease> {
+    Some(Lease {
+        id: LeaseId::from(""),
+        meta: Meta::default(),
+        volumes: group.volumes.clone(),
+        holder: group.source.clone(),
+        standby: grantor(view, group).ok()?.clone(),
+        timing: Timing { length: group.policy.failover?.lease },
+        managers: Grantor::default(),
+        lost_at: None,
+        has_expired: false,
+    })
+}
+
+fn promote(tx: &mut Transaction, lease: &Lease, node: &NodeId) {
+    let Some(volume) = lease.volumes.first() else { return };
+    if presence(tx, &lease.holder) == Presence::Present {
+        return;
+    }
+
+    tx.expect_unchanged(&lease.id);
+    match promotion::start(tx, volume, Some(node), Loss::Accepted) {
+        Ok(_) => tracing::warn!(%volume, from = %lease.holder, to = %node, "failing over to a standby"),
+        Err(error) => tracing::error!(%volume, %error, "cannot fail over to a standby"),
+    }
+}
