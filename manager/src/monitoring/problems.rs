@@ -6,6 +6,7 @@
 
 mod cause;
 mod certificates;
+mod failover;
 mod gauges;
 pub(crate) mod list;
 pub(crate) mod networks;

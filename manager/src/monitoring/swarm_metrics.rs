@@ -2,18 +2,22 @@
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;
+use std::time::SystemTime;
 
 use metrics::Scrape;
 use proto::model::{JobState, Reachability, Task, TaskState};
 use raft_store::{Store, Tables};
 
 use crate::api::service_status;
+use crate::failover::status::{self, Status};
+use crate::standbys::groups;
 
 /// Reads every task, so it must not run on a thread of the async runtime.
 pub fn collect_metrics(scrape: &Scrape, store: &Store) {
     let view = store.view();
     services(scrape, &view);
     jobs(scrape, &view);
+    failovers(scrape, &view, store.clock().now());
     tasks(scrape, &view);
     nodes(scrape, &view);
     networks(scrape, &view);
@@ -49,6 +53,16 @@ fn jobs(scrape: &Scrape, view: &Tables) {
 
         let labels = [service.name(), service.spec.annotations.stack().unwrap_or_default()];
         last_success.add(labels, time.map_or(0.0, metrics::timestamp));
+    }
+}
+
+fn failovers(scrape: &Scrape, view: &Tables, now: SystemTime) {
+    let armed =
+        scrape.gauge("swarm_volume_failover_armed", "1 if the automatic failover is armed.", ["volume"]);
+    for group in groups::all(view) {
+        if let Some(status) = status::of(view, &group, now) {
+            armed.add([group.anchor.as_str()], f64::from(status == Status::Armed));
+        }
     }
 }
 

@@ -8,7 +8,7 @@ use proto::stats::{Condition, Problem, Severity};
 
 use super::services::{self, Judged};
 use super::snapshot::Snapshot;
-use super::{networks, nodes, routes, stacks, standbys, swarm, volumes};
+use super::{failover, networks, nodes, routes, stacks, standbys, swarm, volumes};
 use crate::network::routes::status::RouteJudge;
 use crate::standbys::groups;
 
@@ -73,6 +73,7 @@ fn of_standbys(snapshot: &Snapshot) -> Vec<Problem> {
         let owner = snapshot.tables.volumes().get(&group.anchor).and_then(|volume| volume.owner.as_ref());
         let object = Object::new("volume", name, name).in_stack(owner.map(|it| it.as_str()));
         list.extend(object.with(standbys::problems(&snapshot.tables, &group, snapshot.now)));
+        list.extend(object.with(failover::judge(&snapshot.tables, &group, snapshot.now)));
     }
     list
 }
