@@ -18,6 +18,7 @@ SLOW_TESTS := binary(churn) | test(/(^|::)in_a_guest$$/) | test(/^(kill_points|s
 	| package(tree-copy) & test(/_at_each_step$$/) \
 	| package(manager) & test(/_lives_lose_no_data$$/) \
 	| package(e2e) & test(/^data::moves::a_move_survives/) \
+	| package(e2e) & test(/^data::failover::/) | package(lease) & test(each_rule_is_needed) \
 	| package(e2e) & test(/^(wear|stacks::settings|swarm::(adding|conditions|notifications|remote_upgrade))::/) \
 	| package(e2e) & test(/^(services::(endurance|real_software)|stacks::(data::second_day|example|import|lives|postgres)|swarm::(histories|role_changes))::/)
 

@@ -1,3 +1,4 @@
 //! Data that survives its node: moves, backups and standbys.
 
+mod failover;
 mod moves;

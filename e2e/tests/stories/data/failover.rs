@@ -1,0 +1,211 @@
+//! Automatic failover. h1 is the manager, h2 has the volume, and h3 its standby.
+
+use std::time::Duration;
+
+use e2e::{Host, Lab, wait};
+
+/// A failover waits for the node to be down, for the lease, and for the new task.
+const BOUND: Duration = Duration::from_secs(120);
+
+/// A server that appends each query to a file in its volume, and answers with the whole file.
+const DATABASE: &str = r#"
+mkdir -p /tmp/cgi-bin
+cat >/tmp/cgi-bin/add <<'END'
+#!/bin/sh
+echo "$QUERY_STRING" >>/data/rows
+printf 'Content-Type: text/plain\r\n\r\n'
+cat /data/rows
+END
+chmod +x /tmp/cgi-bin/add
+exec httpd -f -h /tmp"#;
+
+/// The standby has the row "copied", and is not refreshed again.
+fn armed_swarm(story: &str) -> Lab {
+    let lab = Lab::swarm(story, 1, 2);
+    let manager = lab.host(1);
+    manager
+        .sh(&format!(
+            "swarmctl node update --availability pause h3
+        swarmctl network create --driver overlay back
+        swarmctl service create --detach --name db --network back --mount src=rows,dst=/data --at-most-one \
+            --constraint node.role==worker --publish mode=host,published=8080,target=80 \
+            --stop-grace-period 0s --restart-delay 0s $IMG sh -c {}",
+            e2e::quoted(DATABASE)
+        ))
+        .ok();
+    manager.wait_running("db", 1);
+    wait_write(&lab, 2, "copied");
+
+    manager
+        .sh("swarmctl node update --availability active h3
+        swarmctl volume update --standby 1 --every 1h --failover auto --max-age 3h --lease 8s rows")
+        .ok();
+    wait_armed(&lab);
+    lab
+}
+
+/// Adds a row through the port of this host, and returns all rows.
+fn write(lab: &Lab, host: usize, row: &str) -> Result<String, e2e::Output> {
+    let address = lab.host(host).addr();
+    let output =
+        lab.host(1).sh(&format!("curl -fsS -m 2 --noproxy '*' 'http://{address}:8080/cgi-bin/add?{row}'"));
+    if output.code == 0 { Ok(output.stdout) } else { Err(output) }
+}
+
+#[track_caller]
+fn wait_write(lab: &Lab, host: usize, row: &str) -> String {
+    wait(&format!("a write on h{host}"), BOUND, || write(lab, host, row))
+}
+
+fn has_fence(host: &Host) -> bool {
+    host.sh("nft list tables").ok().contains("swarmd_fence")
+}
+
+#[track_caller]
+fn wait_armed(lab: &Lab) {
+    wait("an armed failover", BOUND, || {
+        let list = lab.host(1).sh("swarmctl volume standby ls");
+        if list.stdout.contains(" armed") && has_fence(lab.host(2)) { Ok(()) } else { Err(list) }
+    });
+}
+
+#[track_caller]
+fn wait_lifted(host: &Host) {
+    wait("a lifted fence", BOUND, || if has_fence(host) { Err("it is still up") } else { Ok(()) });
+}
+
+/// Drops the packets for the host itself that match. Those for its tasks still pass.
+fn block(host: &Host, packets: &str) {
+    let chain = format!("type filter hook input priority -10; {packets} drop;");
+    host.sh(&format!("echo 'table inet story {{ chain input {{ {chain} }}; }}' | nft -f -")).ok();
+}
+
+fn unblock(host: &Host) {
+    host.sh("nft delete table inet story").ok();
+}
+
+/// Keeps writing to the old task until the new one answers.
+fn assert_fenced_failover(lab: &Lab) {
+    let rows = wait("the new task", BOUND, || {
+        let new = write(lab, 3, "new");
+        let old = write(lab, 2, "lost");
+        assert!(new.is_err() || old.is_err(), "the old task accepts writes beside the new one");
+        new
+    });
+    assert!(rows.contains("copied") && !rows.contains("lost"), "{rows}");
+}
+
+fn assert_old_node_steps_back(lab: &Lab) {
+    wait_lifted(lab.host(2));
+    lab.host(1).wait_status("h2", "Ready", BOUND);
+    lab.host(1).wait_output("swarmctl status", "diverged");
+    assert!(write(lab, 2, "late").is_err());
+    assert_eq!(lab.host(1).wait_running("db", 1)[0].node, "h3");
+}
+
+#[test]
+fn the_task_of_a_frozen_daemon_is_cut_off_before_its_successor_starts() {
+    let lab = armed_swarm("failover from a frozen daemon");
+    let writer = lab.host(2);
+    let old_task = lab.enter(&lab.host(1).wait_running("db", 1)[0]);
+
+    writer.freeze();
+    // The managers would wait a minute for a machine that answers.
+    block(writer, "icmp type echo-request");
+    assert_fenced_failover(&lab);
+    // Only the fence has silenced the old task.
+    old_task.sh("wget -qO- http://127.0.0.1/cgi-bin/add?local").prints("copied");
+
+    unblock(writer);
+    writer.resume();
+    assert_old_node_steps_back(&lab);
+}
+
+#[test]
+fn a_node_that_reaches_only_its_standby_and_its_clients_is_cut_off() {
+    let lab = armed_swarm("failover in a partition");
+    let writer = lab.host(2);
+
+    block(lab.host(1), &format!("ip saddr {} th sport != 8080", writer.addr()));
+    assert_fenced_failover(&lab);
+
+    unblock(lab.host(1));
+    assert_old_node_steps_back(&lab);
+}
+
+#[test]
+fn a_power_cut_of_all_nodes_loses_nothing_and_one_of_the_writer_fails_over() {
+    let lab = armed_swarm("failover after power cuts");
+    let writer = lab.host(2);
+    wait_write(&lab, 2, "recent");
+
+    lab.hosts().iter().for_each(Host::power_off);
+    // The standby comes last, so that a slow start of the writer causes no failover.
+    for host in [writer, lab.host(1)] {
+        host.power_on();
+        host.start();
+    }
+    assert!(wait_write(&lab, 2, "rebooted").contains("recent"));
+    lab.host(1).wait_output("swarmctl volume standby ls", "disarmed");
+    lab.host(3).power_on();
+    lab.host(3).start();
+    wait_armed(&lab);
+
+    writer.power_off();
+    assert_fenced_failover(&lab);
+
+    writer.power_on();
+    writer.start();
+    assert_old_node_steps_back(&lab);
+}
+
+#[test]
+fn a_database_outlives_all_managers_and_the_restarts_of_both_daemons() {
+    let lab = armed_swarm("leases without managers");
+    let [manager, writer, standby] = [1, 2, 3].map(|number| lab.host(number));
+
+    // Without either grantor the lease expires, but the task lives on.
+    manager.kill();
+    standby.kill();
+    writer.wait_log("the lease has expired");
+    assert!(write(&lab, 2, "refused").is_err());
+
+    writer.kill();
+    writer.start();
+    standby.start();
+    wait_write(&lab, 2, "renewed");
+
+    wait_lifted(writer);
+    standby.kill();
+    writer.kill();
+    wait_write(&lab, 2, "alone");
+
+    [writer, standby, manager].into_iter().for_each(Host::start);
+    wait_armed(&lab);
+}
+
+#[test]
+fn a_stopped_daemon_or_a_blocked_path_disarms_the_failover() {
+    let lab = armed_swarm("disarmed failover");
+    let [manager, writer, standby] = [1, 2, 3].map(|number| lab.host(number));
+
+    // A daemon waits only briefly for its waiver, which a busy machine may miss.
+    wait("a stop that lifts the fence", BOUND, || {
+        writer.terminate();
+        let is_lifted = !has_fence(writer);
+        writer.start();
+        wait_armed(&lab);
+        is_lifted.then_some(()).ok_or("the fence was still up")
+    });
+
+    block(standby, &format!("ip saddr {}", writer.addr()));
+    manager.wait_output("swarmctl status", "h2 does not reach the standby on h3 directly");
+    wait_lifted(writer);
+    unblock(standby);
+    wait_armed(&lab);
+
+    manager.sh("swarmctl volume update --failover manual rows").ok();
+    wait_lifted(writer);
+    wait_write(&lab, 2, "unfenced");
+    assert_eq!(manager.tasks("db").len(), 1);
+}
