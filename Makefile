@@ -17,6 +17,7 @@ TARGET := $(or $(CARGO_TARGET_DIR),target)
 SLOW_TESTS := binary(churn) | test(/(^|::)in_a_guest$$/) | test(/^(kill_points|simulation::tests|size)::/) \
 	| package(tree-copy) & test(/_at_each_step$$/) \
 	| package(manager) & test(/_lives_lose_no_data$$/) \
+	| package(e2e) & test(/^data::(databases|freezes)::/) \
 	| package(e2e) & test(/^data::moves::a_move_survives/) \
 	| package(e2e) & test(/^data::failover::/) | package(lease) & test(each_rule_is_needed) \
 	| package(e2e) & test(/^(wear|stacks::settings|swarm::(adding|conditions|notifications|remote_upgrade))::/) \
@@ -61,6 +62,12 @@ test-install: ## Test the packages and install.sh with dpkg, apt, rpm and dnf (N
 story: build ## Run the stories whose name contains NAME, each in a lab of its own, and show their output
 	@scripts/setup run demo test slow
 	cargo test --locked --workspace --test stories -- --include-ignored --nocapture $(or $(NAME),$(error give NAME=<part of a story's name>))
+
+.PHONY: durability
+durability: build ## Move, restore and fail over real databases, with kills and power cuts (ROUNDS=100 SEED=<number>)
+	@scripts/setup run demo test slow
+	ROUNDS=$(or $(ROUNDS),100) SEED=$(or $(SEED),$$(date +%s)) \
+		cargo test --locked --workspace --test stories -- --nocapture data::databases::
 
 .PHONY: golden
 golden: build ## Rewrite the golden files and the generated reference from what the binaries print

@@ -125,8 +125,10 @@ fn the_metrics_are_valid_and_documented(lab: &Lab) {
     // These depend on the kernel.
     served.extend(["swarm_encryption_key_epoch".into(), "swarm_encryption_errors_total".into()]);
     // These exist only while their feature is in use, and its stories read them.
-    served
-        .extend(names(r"\| `(swarm_(?:job|route|proxy|policy|wireguard|network_multicast)_\w+)`", REFERENCE));
+    served.extend(names(
+        r"\| `(swarm_(?:job|route|proxy|policy|volume_copy|wireguard|network_multicast)_\w+)`",
+        REFERENCE,
+    ));
     served.insert("swarm_problem".into());
     assert_eq!(served, names(r"\| `(swarm_\w+)`", REFERENCE));
     assert!(names(r"(swarm_\w+)", ALERTS).is_subset(&served));
