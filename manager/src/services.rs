@@ -373,7 +373,7 @@ fn loops_for_data(parts: &Builder<'_>) -> Vec<ControlLoop> {
     ]
 }
 
-fn loops_for_standbys(link: link::Link) -> [ControlLoop; 3] {
+pub(crate) fn loops_for_standbys(link: link::Link) -> [ControlLoop; 3] {
     [
         ControlLoop::new("standbys", |context| reconcile::run(context, Placer)),
         ControlLoop::new("refreshes", move |context| refresher::run(context, link.clone())),

@@ -1,4 +1,6 @@
+mod checkpoints;
 mod disks;
+mod standbys;
 mod swarm;
 
 use std::collections::BTreeSet;

@@ -16,6 +16,8 @@ pub struct Disks {
     pub side: BTreeMap<(NodeId, String, String), Data>,
     /// The writes that tasks have made to each volume, on any node.
     pub acknowledged: BTreeMap<VolumeName, u64>,
+    /// An activation may take writes back.
+    pub accepts_loss: bool,
     last_generation: u64,
 }
 
@@ -97,6 +99,9 @@ impl Disks {
 
         let data = self.side.remove(&key(node, copy)).expect("the side copy exists");
         assert_eq!(data.generation, activation.generation);
+        if self.accepts_loss {
+            self.acknowledged.insert(copy.volume_name().into(), data.writes);
+        }
         if let Some(old) = self.live.insert(place, Data { epoch: activation.epoch, ..data }) {
             assert_ne!(activation.set_aside_as, "", "the managers have lost track of data on {node}");
             self.set_aside(node, &SideCopyRef { id: activation.set_aside_as.clone(), ..copy.clone() }, old);

@@ -22,7 +22,10 @@ use crate::cluster::store_wait::until_found;
 use crate::error::Error;
 use crate::fixtures::{cluster, node, node_id, put, service, service_id};
 use crate::loops::leader::{self, ControlLoop};
+use crate::loops::reconcile;
 use crate::nodes::requests::Events;
+use crate::services::loops_for_standbys;
+use crate::stacks::Rollouts;
 use crate::volumes::operations::executor::{self, Tools};
 use crate::volumes::operations::janitor;
 use crate::volumes::operations::link::{Link, Transport};
@@ -65,6 +68,8 @@ impl Swarm {
         let link = Link::new(store.clone(), swarm.clone());
         let tools = Tools::new(link.clone());
         let mut loops = leader::control_loops();
+        loops.extend(loops_for_standbys(link.clone()));
+        loops.push(ControlLoop::new("rollouts", |context| reconcile::run(context, Rollouts)));
         loops.push(ControlLoop::new("operations", move |context| executor::run(context, tools.clone())));
         loops.push(ControlLoop::new("janitor", move |context| janitor::run(context, link.clone())));
 
@@ -93,8 +98,8 @@ impl Swarm {
     pub async fn report(&self, task: &TaskId, state: TaskState) {
         let report = |tx: &mut Transaction| {
             let task = Task::clone(tx.task(task).unwrap());
-            let status =
-                TaskStatus { container: Some(Default::default()), ..TaskStatus::new(state, "", tx.now()) };
+            let container = ContainerStatus { pid: 1, ..Default::default() };
+            let status = TaskStatus { container: Some(container), ..TaskStatus::new(state, "", tx.now()) };
             reports::record(tx, &task, &status);
             tx.update(Task { status, ..task });
             Ok(())
