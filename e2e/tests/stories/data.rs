@@ -1,6 +1,8 @@
 //! Data that survives its node: moves, backups and standbys.
 
+mod checkpoints;
 mod databases;
 mod failover;
 mod freezes;
 mod moves;
+mod standbys;

@@ -7,13 +7,13 @@ const LOGGER: &str =
     "trap 'echo stop >>/data/log; exit 1' TERM; echo start >>/data/log; while :; do sleep 1000 & wait; done";
 
 #[track_caller]
-fn exec(manager: &Host, service: &str, script: &str) -> String {
+pub(super) fn exec(manager: &Host, service: &str, script: &str) -> String {
     let task = manager.wait_running(service, 1).remove(0);
     manager.sh(&format!("swarmctl task exec {} sh -ec {}", task.id, quoted(script))).ok()
 }
 
 #[track_caller]
-fn node_of(manager: &Host, service: &str) -> String {
+pub(super) fn node_of(manager: &Host, service: &str) -> String {
     manager.wait_running(service, 1).remove(0).node
 }
 

@@ -1,0 +1,93 @@
+//! A standby follows its volume, and takes over from a node that has died or lost its data.
+
+use e2e::{Host, Lab, TIMEOUT, quoted, wait};
+
+use super::moves::{exec, node_of};
+
+const PROJECT: &str = "
+services:
+  db:
+    image: $IMG
+    network_mode: none
+    volumes: ['db:/data', /wal]
+    stop_grace_period: 0s
+    deploy: {update_config: {monitor: 1s}}
+volumes:
+  db:
+    x-swarmd: {standby: 1, every: 1s}
+";
+
+/// Deploys the stack `shop` on h2, and waits until h1 has the row `copied`.
+fn deploy(manager: &Host) {
+    manager
+        .sh(&format!(
+            "mkdir -p /srv/shop; cd /srv/shop; printf %s {} >compose.yaml
+            swarmctl node update --availability pause h1
+            swarmctl stack deploy",
+            quoted(PROJECT)
+        ))
+        .prints("update volume shop_db: standby, every");
+    exec(
+        manager,
+        "shop_db",
+        "echo copied | tee /data/rows >/wal/log; head -c 4000000 /dev/urandom >/data/table",
+    );
+    manager.wait_output("swarmctl status || true", "standby missing");
+
+    manager.sh("swarmctl node update --availability active h1").ok();
+    wait_for_standby(manager, "h2 h1 fresh");
+}
+
+#[track_caller]
+fn wait_for_standby(manager: &Host, expected: &str) {
+    manager.wait_output("swarmctl volume standby ls --format '{{.Source}} {{.Node}} {{.State}}'", expected);
+}
+
+#[test]
+fn a_standby_takes_over_and_the_old_node_keeps_its_data_aside() {
+    let lab = Lab::swarm_with_own_folders("standby-promote", 1, 1);
+    let manager = lab.host(1);
+    deploy(manager);
+    wait("a refresh that sends only changes", TIMEOUT, || {
+        let sent = manager.sh("swarmctl volume standby ls --format '{{.SentBytes}}'").ok();
+        if sent.trim().parse().is_ok_and(|bytes: u64| bytes < 40_000) { Ok(()) } else { Err(sent) }
+    });
+
+    // No refresh is under way once one has failed.
+    manager.sh("swarmctl volume update --before-copy shop_db:false shop_db").ok();
+    wait_for_standby(manager, "h2 h1 failing");
+    exec(manager, "shop_db", "echo lost >>/data/rows");
+    lab.host(2).power_off();
+    manager.wait_output("swarmctl service ps --no-trunc shop_db", "swarmctl volume promote");
+
+    manager.sh("swarmctl volume update --before-copy '' --every 1h shop_db").ok();
+    manager.sh("swarmctl volume promote shop_db </dev/null 2>&1 || true").prints("all later writes");
+    manager.sh("swarmctl volume promote --force shop_db").ok();
+    assert_eq!(node_of(manager, "shop_db"), "h1");
+    assert_eq!(exec(manager, "shop_db", "echo $(cat /data/rows /wal/log)").trim(), "copied copied");
+
+    lab.host(2).power_on();
+    lab.host(2).start();
+    manager.wait_output("swarmctl status || true", "swarmctl volume revert shop_db");
+    let diverged = format!("cat {}/volumes/.copies/*/data/rows || true", lab.host(2).data_root().display());
+    lab.host(2).wait_output(&diverged, "lost");
+
+    // The way back needs no confirmation, since it loses nothing.
+    wait_for_standby(manager, "h1 h2 fresh");
+    exec(manager, "shop_db", "echo later >>/data/rows");
+    manager.sh("swarmctl volume promote shop_db").ok();
+    assert_eq!(node_of(manager, "shop_db"), "h2");
+    assert_eq!(exec(manager, "shop_db", "echo $(cat /data/rows)").trim(), "copied later");
+}
+
+#[test]
+fn an_emptied_volume_comes_back_from_its_standby() {
+    let lab = Lab::swarm_with_own_folders("standby-emptied", 1, 1);
+    let manager = lab.host(1);
+    deploy(manager);
+
+    exec(manager, "shop_db", "rm /data/table /data/rows");
+    wait_for_standby(manager, "h2 h1 failing");
+    manager.sh("swarmctl volume promote --force shop_db 2>&1").prints("has lost the data of shop_db");
+    assert_eq!(exec(manager, "shop_db", "cat /data/rows").trim(), "copied");
+}
