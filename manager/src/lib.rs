@@ -6,7 +6,7 @@
 //! | [`security`] | decides who may do what, and records it |
 //! | [`objects`], [`tasks`] | hold the rules that the API and the loops share |
 //! | [`loops`] | brings the swarm to its desired state, on the leader |
-//! | [`stacks`], [`volumes`], [`images`], `standbys`, `upgrades` | hold one feature each, with its own loops |
+//! | [`stacks`], [`volumes`], [`images`], `standbys`, `backups`, `upgrades` | hold one feature each, with its own loops |
 //! | `nodes`, `network` | send each node its tasks and networks |
 //! | [`cluster`] | creates the swarm, and keeps track of its managers |
 //! | `monitoring` | shows how the swarm is doing |
@@ -37,6 +37,7 @@
 //! Invariant: nothing runs after `stop` has returned, and each call is checked against the access table.
 
 pub mod api;
+mod backups;
 pub mod cluster;
 mod error;
 mod failover;

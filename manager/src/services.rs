@@ -5,6 +5,7 @@ mod middleware;
 use std::sync::Arc;
 
 use proto::account::accounts_server::AccountsServer;
+use proto::backup::backups_server::BackupsServer;
 use proto::image::images_server::ImagesServer;
 use proto::lease::leases_server::LeasesServer;
 use proto::network::confirmations_server::ConfirmationsServer;
@@ -44,6 +45,10 @@ use tower::ServiceExt as _;
 
 use self::middleware::Middleware;
 use crate::api::Control;
+use crate::backups::finisher::Finisher;
+use crate::backups::pruner::Pruner;
+use crate::backups::service::Backups;
+use crate::backups::timetable::Timetable;
 use crate::cluster::managers::Connections;
 use crate::cluster::membership::Membership;
 use crate::failover::planner::Planner;
@@ -248,6 +253,10 @@ impl Builder<'_> {
 
     /// The services for copies of volumes.
     fn add_services_for_data(&mut self) {
+        let backups = Backups { store: self.config.store.clone(), link: self.copies.clone() };
+        self.routes
+            .add_service(BackupsServer::new(backups).max_decoding_message_size(Backups::MAX_MESSAGE_BYTES));
+
         let activities = self.operations.activities.clone();
         let operations = Operations {
             store: self.config.store.clone(),
@@ -359,6 +368,7 @@ fn control_loops(parts: &Builder<'_>) -> Vec<ControlLoop> {
         .chain([roles, rollouts, one_offs, holders, autoscaler, certificates])
         .chain([orders, inventories, notifier, upgrader])
         .chain(loops_for_data(parts))
+        .chain(loops_for_backups(parts))
         .chain(loops_for_standbys(parts.copies.clone()))
         .collect()
 }
@@ -378,5 +388,18 @@ pub(crate) fn loops_for_standbys(link: link::Link) -> [ControlLoop; 3] {
         ControlLoop::new("standbys", |context| reconcile::run(context, Placer)),
         ControlLoop::new("refreshes", move |context| refresher::run(context, link.clone())),
         ControlLoop::new("failover", |context| reconcile::run(context, Planner)),
+    ]
+}
+
+fn loops_for_backups(parts: &Builder<'_>) -> Vec<ControlLoop> {
+    let store = &parts.config.store;
+    let locks = &parts.operations.repository_locks;
+    let finisher = Finisher { store: store.clone(), locks: locks.clone() };
+    let pruner = Pruner { store: store.clone(), link: parts.copies.clone(), locks: locks.clone() };
+
+    vec![
+        ControlLoop::new("backups", |context| reconcile::run(context, Timetable)),
+        ControlLoop::new("backup finisher", move |context| loops::operation::run(context, finisher.clone())),
+        ControlLoop::new("backup pruner", move |context| loops::operation::run(context, pruner.clone())),
     ]
 }

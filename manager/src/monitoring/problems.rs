@@ -4,6 +4,7 @@
 //!
 //! Invariant: the list is a function of a [`Snapshot`], and is computed only when somebody reads it.
 
+mod backups;
 mod cause;
 mod certificates;
 mod failover;

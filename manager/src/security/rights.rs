@@ -3,6 +3,7 @@
 //! `access` asks about the transaction of each call, and `stacks` about each step of a token's rollout.
 //! `fields` gives each setting its class, and `content` compares an object before and after the change.
 
+mod backups;
 mod content;
 mod fields;
 mod foreign;

@@ -232,7 +232,7 @@ fn stored_or_new(view: &Tables, name: &VolumeName) -> Volume {
 }
 
 /// Returns whether the volume is a folder with data on its node's disk. A whole project only marks a node.
-fn is_folder(volume: &Volume) -> bool {
+pub fn is_folder(volume: &Volume) -> bool {
     let is_local = volume.driver.as_ref().is_none_or(|driver| {
         matches!(driver.name.as_str(), "" | "local") && !driver.options.contains_key("device")
     });

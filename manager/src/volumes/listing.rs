@@ -21,7 +21,7 @@ pub fn users(view: &Tables) -> BTreeMap<VolumeName, BTreeSet<&str>> {
     users
 }
 
-fn used_by(view: &Tables, service: &Service) -> Vec<VolumeName> {
+pub fn used_by(view: &Tables, service: &Service) -> Vec<VolumeName> {
     let spec = &service.spec;
     let mounts = spec.task.container.mounts_of(MountType::Volume);
     let mut used =

@@ -8,7 +8,8 @@ use proto::stats::{Condition, Problem, Severity};
 
 use super::services::{self, Judged};
 use super::snapshot::Snapshot;
-use super::{failover, networks, nodes, routes, stacks, standbys, swarm, volumes};
+use super::{backups, failover, networks, nodes, routes, stacks, standbys, swarm, volumes};
+use crate::backups::coverage;
 use crate::network::routes::status::RouteJudge;
 use crate::standbys::groups;
 
@@ -59,6 +60,7 @@ pub fn with_services(snapshot: &Snapshot, judged: Vec<Judged<'_>>) -> Vec<Proble
     }
     list.extend(of_operations(snapshot));
     list.extend(of_standbys(snapshot));
+    list.extend(of_backups(snapshot));
 
     list.sort_by(|a, b| rank(a).cmp(&rank(b)));
     // The routes of one host share its certificate and its entry nodes.
@@ -89,6 +91,24 @@ fn of_operations(snapshot: &Snapshot) -> Vec<Problem> {
         let object =
             Object::new("volume", name, name).in_stack(operation.stack.as_ref().map(|it| it.as_str()));
         list.extend(object.with(volumes::failing_move(tables, operation, snapshot.now)));
+    }
+    list
+}
+
+fn of_backups(snapshot: &Snapshot) -> Vec<Problem> {
+    let tables = &snapshot.tables;
+    let mut list = Vec::new();
+
+    for (name, series) in backups::series(tables) {
+        let object = Object::new("backup", name.as_str(), name.as_str());
+        list.extend(
+            object.in_stack(coverage::stack_of(tables, series.scope)).with(series.problems(snapshot.now)),
+        );
+    }
+    for target in tables.backup_targets().iter() {
+        list.extend(
+            Object::new("backup", target.id.as_str(), &target.name).with(backups::failed_prune(target)),
+        );
     }
     list
 }

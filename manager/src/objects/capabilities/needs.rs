@@ -74,6 +74,7 @@ pub(crate) fn to_manage(tables: &Tables) -> Capabilities {
         (tables.count(Kind::DataObject) > 0, Capability::Data),
         (tables.count(Kind::Volume) > 0, Capability::VolumePlacements),
         (tables.volumes().iter().any(|volume| !edit::is_plain_placement(volume)), Capability::VolumeObjects),
+        (tables.count(Kind::BackupTarget) > 0, Capability::VolumeCopies),
         (tables.count(Kind::VolumeOperation) > 0, Capability::VolumeCopies),
         (tables.volumes().iter().any(|volume| edit::uses_copies(volume)), Capability::VolumeCopies),
         (tables.count(Kind::Lease) > 0, Capability::VolumeCopies),

@@ -7,6 +7,7 @@ use proto::model::{DataId, DataKind, DataObject, DataSpec, DataTarget, Service, 
 use raft_store::{Tables, Transaction};
 
 use super::service::unproven_since;
+use crate::backups::credentials;
 use crate::error::{Error, enumerate};
 use crate::objects::validate;
 
@@ -47,6 +48,7 @@ pub(crate) fn replace(
     new: DataObject,
     except: Option<&str>,
 ) -> Result<Vec<String>, Error> {
+    credentials::check_version(tx, &new)?;
     let mut followers = followers(tx, current, &new)?;
     followers.retain(|service| except.is_none() || service.spec.annotations.stack() != except);
     let ids = followers.iter().map(|service| service.id.to_string()).collect();
@@ -101,6 +103,7 @@ fn followers(tables: &Tables, current: &DataObject, new: &DataObject) -> Result<
 }
 
 pub(crate) fn remove(tx: &mut Transaction, current: &DataObject) -> Result<(), Error> {
+    credentials::check_unused(tx, current)?;
     if current.spec.kind == DataKind::Secret
         && let Some((service, route)) =
             tx.routes().iter().find(|(_, route)| route.secret() == Some(current.name()))

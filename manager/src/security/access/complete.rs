@@ -6,7 +6,7 @@
 use prost::bytes::Bytes;
 use proto::model::{Grant, STACK_LABEL};
 use proto::stats::history_request::Subject;
-use proto::{Payload, account, operation, standby, stats, volume, wire};
+use proto::{Payload, account, backup, operation, standby, stats, volume, wire};
 
 /// Returns `None` for a malformed request.
 pub(super) type Completer = fn(Bytes, &Grant) -> Option<Bytes>;
@@ -55,6 +55,12 @@ impl Complete for operation::ListRequest {
 }
 
 impl Complete for standby::ListRequest {
+    fn complete(&mut self, grant: &Grant) {
+        select_stacks(&mut self.stack, &mut self.more_stacks, grant);
+    }
+}
+
+impl Complete for backup::ListRequest {
     fn complete(&mut self, grant: &Grant) {
         select_stacks(&mut self.stack, &mut self.more_stacks, grant);
     }

@@ -5,7 +5,7 @@ use proto::local::{ListEventsResponse, ResolveImageRequest};
 use proto::network::{FlowsRequest, RotateRequest, SetDefaultRequest, TraceRequest};
 use proto::stats::{ConvergenceRequest, HistoryRequest, Query};
 use proto::wire::*;
-use proto::{image, notify, operation, stack, standby, upgrade, volume};
+use proto::{backup, image, notify, operation, stack, standby, upgrade, volume};
 
 use super::callers::Callers;
 use super::rule::{Call, LOG_IN, admin, internal, operator, viewer};
@@ -108,6 +108,20 @@ const TABLE: &[(&str, Peers, &[Call])] = &[
         viewer("ListRoutes").in_stack::<Query>(),
         viewer("GetHistory").in_stack::<HistoryRequest>(),
         viewer("GetConvergence").on::<ConvergenceRequest>(),
+    ]),
+    ("swarm.backup.v1.Backups", OPERATORS, &[
+        admin("AddTarget").on::<backup::AddTargetRequest>().audited("backup target add"),
+        viewer("ListTargets").named("backup target ls"),
+        admin("GetRecoveryKey").on::<backup::NameRequest>().named("backup target key").discloses("backup target key"),
+        admin("UpdateTarget").on::<backup::UpdateTargetRequest>().audited("backup target update"),
+        admin("RemoveTarget").on::<backup::NameRequest>().audited("backup target rm"),
+        admin("SetSchedule").on::<backup::SetScheduleRequest>().audited("backup create --schedule"),
+        viewer("ListSchedules").in_stack::<backup::ListRequest>().named("backup schedule ls"),
+        admin("RemoveSchedule").on::<backup::NameRequest>().audited("backup schedule rm"),
+        operator("Create").on::<backup::CreateRequest>().audited("backup create"),
+        viewer("List").in_stack::<backup::ListRequest>().named("backup ls"),
+        admin("Remove").on::<backup::RemoveRequest>().audited("backup rm"),
+        operator("Restore").on::<backup::RestoreRequest>().audited("backup restore"),
     ]),
     ("swarm.notify.v1.Notifications", OPERATORS, &[
         admin("Add").on::<notify::AddRequest>().audited("notify add"),

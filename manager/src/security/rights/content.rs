@@ -7,8 +7,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use proto::model::{
-    AccessRole, Annotations, DataObject, Grant, ImageDigest, NetworkSpec, Node, NodeSpec, Revision, Service,
-    ServiceSpec, SwarmImage, Volume, VolumeOperation,
+    AccessRole, Annotations, DataObject, Grant, ImageDigest, NetworkSpec, Node, NodeSpec, OperationKind,
+    Revision, Service, ServiceSpec, SwarmImage, Volume, VolumeOperation,
 };
 use raft_store::{Change, Object, Tables, Transaction};
 
@@ -16,7 +16,7 @@ use super::fields::{foreign_resources, power_over_node};
 use super::foreign::ForeignResource;
 use super::ownership::Ownership;
 use super::refusal::{needs_role, outside_of_stack};
-use super::{policy_limits, uploads, volume_settings};
+use super::{backups, policy_limits, uploads, volume_settings};
 
 pub(crate) struct Check<'a> {
     before: &'a Tables,
@@ -51,6 +51,11 @@ impl<'a> Check<'a> {
             }
             Object::VolumeOperation(operation) => self.volume_operation(operation),
 
+            Object::BackupSchedule(_) => backups::check_schedule(&self.ownership, change),
+            // The operations that save its volumes are checked.
+            Object::Backup(_) if before.is_none() => Ok(()),
+            Object::Backup(_) => self.refuse("a change to a backup"),
+
             Object::Revision(_) if is_removal => Ok(()),
             Object::Revision(revision) => self.revision(revision),
 
@@ -62,6 +67,7 @@ impl<'a> Check<'a> {
             Object::PolicyLimit(_) => self.refuse("a change to the limits of a policy"),
             Object::Cluster(_)
             | Object::Dashboard(_)
+            | Object::BackupTarget(_)
             | Object::NotifyTarget(_)
             | Object::Upgrade(_)
             | Object::Issuer(_)
@@ -241,6 +247,10 @@ impl<'a> Check<'a> {
         let kind = operation.kind.name();
         if !self.grant.covers(operation.stack.as_ref().map(|stack| stack.as_str())) {
             return Err(outside_of_stack(&format!("a volume or service of this {kind}"), self.grant));
+        }
+
+        if let OperationKind::Restore(restore) = &operation.kind {
+            backups::check_restore(&Ownership::of(self.before, self.grant), restore)?;
         }
 
         let mut volumes = operation.volumes.iter().filter_map(|name| self.after.volumes().get(name));

@@ -12,6 +12,8 @@ use super::attempt::Attempt;
 use super::failure::Failure;
 use super::link::Link;
 use super::{checkpointing, lifecycle, moving, queue, reverting, startup};
+use crate::backups::repositories::Locks;
+use crate::backups::{restoring, saving};
 use crate::loops::operation::{self, Due, Executor, Progress};
 use crate::loops::reconcile::LeaderContext;
 use crate::standbys::{promotion, stopped_refresh};
@@ -21,11 +23,12 @@ use crate::standbys::{promotion, stopped_refresh};
 pub struct Tools {
     pub link: Link,
     pub activities: Activities,
+    pub repository_locks: Locks,
 }
 
 impl Tools {
     pub fn new(link: Link) -> Self {
-        Self { link, activities: Activities::default() }
+        Self { link, activities: Activities::default(), repository_locks: Locks::default() }
     }
 }
 
@@ -45,6 +48,12 @@ impl Operations {
         match &attempt.operation.kind {
             OperationKind::Move(order) => moving::run(attempt, order).boxed(),
             OperationKind::Revert(revert) => reverting::run(attempt, revert).boxed(),
+            OperationKind::Backup(backup) => {
+                saving::run(attempt, &self.tools.repository_locks, backup).boxed()
+            }
+            OperationKind::Restore(restore) => {
+                restoring::run(attempt, &self.tools.repository_locks, restore).boxed()
+            }
             OperationKind::Checkpoint { keep } => checkpointing::run(attempt, *keep).boxed(),
             OperationKind::Promotion(standby) => promotion::run(attempt, standby).boxed(),
             OperationKind::Refresh(standby) => stopped_refresh::run(attempt, standby).boxed(),
@@ -57,6 +66,8 @@ fn on_failure(_tx: &mut Transaction, operation: &VolumeOperation, _failure: &Fai
     match &operation.kind {
         OperationKind::Move(_)
         | OperationKind::Revert(_)
+        | OperationKind::Backup(_)
+        | OperationKind::Restore(_)
         | OperationKind::Checkpoint { .. }
         | OperationKind::Promotion(_)
         | OperationKind::Refresh(_) => {}

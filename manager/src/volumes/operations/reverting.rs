@@ -71,7 +71,7 @@ fn arriving_groups(view: &Tables, copies: &CopySet, now: SystemTime) -> Result<V
     Ok(groups)
 }
 
-fn stack_of(view: &Tables, copies: &CopySet) -> Option<StackName> {
+pub fn stack_of(view: &Tables, copies: &CopySet) -> Option<StackName> {
     let mut stacks = side_copies::stored(view, &copies.volumes).map(|volume| {
         group::of_volume(view, &volume.id).map_or_else(|_| volume.owner.clone(), |group| group.stack)
     });

@@ -1,14 +1,15 @@
 //! Says for each kind of request which objects it names.
 
-use proto::model::{AccessRole, ImageReference, NameRule, StackName, SwarmImage};
+use proto::model::{AccessRole, BackupScope, ImageReference, NameRule, StackName, SwarmImage};
 use proto::stats::history_request::Subject;
 use proto::wire::update_service_request::Rollback;
 use proto::{
-    account, image, local, network, notify, operation, stack, standby, stats, upgrade, volume, wire,
+    account, backup, image, local, network, notify, operation, stack, standby, stats, upgrade, volume, wire,
 };
 use raft_store::Tables;
 
 use super::{Target, Targeted};
+use crate::backups::coverage;
 
 fn node(tables: &Tables, id: &str) -> Target {
     Target::of_swarm(tables.node(&id.into()).map_or(id, |node| node.name()))
@@ -96,8 +97,22 @@ fn trace(tables: &Tables, request: &network::TraceRequest) -> Target {
 }
 
 /// A caller who mixes up the arguments must not get a URL into the audit log.
-fn notify_target(name: String) -> Target {
+fn named_target(name: String) -> Target {
     Target::of_swarm(if NameRule::SERVICE.check(&name).is_ok() { name } else { String::new() })
+}
+
+fn backup_scope(tables: &Tables, scope: &BackupScope) -> Target {
+    let stack = coverage::stack_of(tables, scope).map(|stack| Target::of_stack(stack.into()));
+    Target { name: scope.to_string(), ..stack.unwrap_or_else(Target::whole_swarm) }
+}
+
+/// The volumes may be gone, so their stacks are taken from the backup: by the handler, and again by the review.
+fn restore(request: backup::RestoreRequest) -> Target {
+    Target {
+        name: BackupScope::from(request.scope).to_string(),
+        arguments: request.backup,
+        ..Target::shared()
+    }
 }
 
 fn history(tables: &Tables, request: stats::HistoryRequest) -> Target {
@@ -184,7 +199,14 @@ targets! { |request, tables|
     standby::GetSettingsRequest, standby::UpdateSettingsRequest, standby::PromoteRequest =>
         volume(tables, &request.volume);
 
-    notify::AddRequest, notify::TargetRequest => notify_target(request.name);
+    backup::AddTargetRequest, backup::UpdateTargetRequest => named_target(request.name);
+    backup::NameRequest => Target::of_swarm(request.name);
+    backup::RemoveRequest => Target::of_swarm(request.backup);
+    backup::ListRequest => Target::of_stacks(request.stack, request.more_stacks);
+    backup::CreateRequest, backup::SetScheduleRequest => backup_scope(tables, &request.scope.into());
+    backup::RestoreRequest => restore(request);
+
+    notify::AddRequest, notify::TargetRequest => named_target(request.name);
     upgrade::StartRequest =>
         Target::of_swarm(request.index.parse::<release::Index>().map_or(String::new(), |it| it.version().to_string()));
     image::PushRequest, image::RemoveRequest, account::CreateTokenRequest => Target::of_swarm(request.name);

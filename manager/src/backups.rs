@@ -1,0 +1,31 @@
+//! Backs volumes up with restic, and restores them. See `docs/internals/backups.md`.
+//!
+//! | Topic | Pure | With effects |
+//! |---|---|---|
+//! | targets | `targets`, `credentials` | `target_setup`, `repositories`, `catalog` |
+//! | making a backup | `coverage`, `records` | `saving`, `finisher` |
+//! | schedules | `schedules`, `timetable`, `shadows` | |
+//! | removing backups | `retention` | `pruner` |
+//! | restoring | `restore_plan` | `restoring` |
+
+mod catalog;
+pub(crate) mod coverage;
+pub(crate) mod credentials;
+pub(crate) mod finisher;
+#[cfg(test)]
+pub(crate) mod fixtures;
+pub(crate) mod pruner;
+pub(crate) mod records;
+pub(crate) mod repositories;
+mod restore_plan;
+pub(crate) mod restoring;
+mod retention;
+pub(crate) mod saving;
+pub(crate) mod schedules;
+pub(crate) mod service;
+mod shadows;
+mod target_setup;
+pub(crate) mod targets;
+#[cfg(test)]
+mod tests;
+pub(crate) mod timetable;

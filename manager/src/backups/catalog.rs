@@ -1,0 +1,71 @@
+//! The list of backups that a target holds, so that another swarm can find them.
+//!
+//! Each swarm lists only its own backups, and tags its catalog with its own id of the target.
+
+use std::collections::BTreeSet;
+
+use prost::Message as _;
+use proto::backup::Catalog;
+use proto::model::{Backup, BackupOrigin, BackupState, BackupTarget, Meta, PartState};
+use raft_store::Tables;
+use restic::{Repository, Snapshot};
+
+use crate::error::Error;
+
+const FILE: &str = "catalog";
+const TAG_PREFIX: &str = "catalog=";
+
+/// A backup counts as soon as all its parts have ended, because writing the catalog is its last step.
+pub(super) fn of(view: &Tables, target: &BackupTarget) -> Catalog {
+    let is_listed = |backup: &&Backup| {
+        backup.target == target.name
+            && backup.origin != BackupOrigin::Imported
+            && backup.state != BackupState::Removing
+            && backup.parts.iter().all(|part| part.state != PartState::Pending)
+    };
+    Catalog { backups: view.backups().newest_first().into_iter().filter(is_listed).map(Into::into).collect() }
+}
+
+pub(super) async fn write(
+    repository: &Repository,
+    target: &BackupTarget,
+    catalog: &Catalog,
+) -> Result<(), restic::Error> {
+    Box::pin(repository.backup_bytes(FILE, &catalog.encode_to_vec(), &[&tag(target)])).await?;
+    Ok(())
+}
+
+/// Reads the newest catalog of each swarm.
+pub(super) async fn import(repository: &Repository, target: &BackupTarget) -> Result<Vec<Backup>, Error> {
+    let mut writers = BTreeSet::new();
+    let mut snapshots = repository.snapshots().await?;
+    snapshots.retain(|snapshot| {
+        snapshot.tags.iter().any(|tag| tag.starts_with(TAG_PREFIX) && writers.insert(tag.clone()))
+    });
+
+    let mut backups = Vec::new();
+    for snapshot in snapshots {
+        let catalog = Catalog::decode(&*repository.dump(&snapshot.id, FILE).await?).map_err(|error| {
+            Error::Precondition(format!("cannot read the target's list of backups: {error}"))
+        })?;
+
+        for backup in catalog.backups {
+            backups.push(Backup {
+                meta: Meta::default(),
+                target: target.name.clone(),
+                origin: BackupOrigin::Imported,
+                state: BackupState::Finished,
+                ..Backup::try_from(backup)?
+            });
+        }
+    }
+    Ok(backups)
+}
+
+pub(super) fn is_own(snapshot: &Snapshot, target: &BackupTarget) -> bool {
+    snapshot.has_tag(&tag(target))
+}
+
+fn tag(target: &BackupTarget) -> String {
+    format!("{TAG_PREFIX}{}", target.id)
+}

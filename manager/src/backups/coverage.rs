@@ -1,0 +1,157 @@
+//! Decides what a backup of a scope saves, and says why it cannot save the rest.
+//!
+//! Invariant: each volume and each writable mount of the scope ends up in a group or in an omission.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use proto::model::{
+    BackupPart, BackupScope, Mount, MountType, PartState, Service, StackName, Volume, VolumeKind, VolumeName,
+};
+use raft_store::Tables;
+
+use crate::error::Error;
+use crate::volumes::group::{self, Group};
+use crate::volumes::{affinity, listing};
+
+const NOT_ON_A_DISK: &str = "it is on a file server, on a device or in memory";
+
+pub(super) struct Coverage {
+    pub groups: Vec<Group>,
+    /// The parts that have failed or are left out before the backup begins.
+    pub omissions: Vec<BackupPart>,
+}
+
+pub(super) fn plan(view: &Tables, scope: &BackupScope) -> Result<Coverage, Error> {
+    let mut omissions = BTreeMap::new();
+    for service in services(view, scope) {
+        omissions.extend(uncopied_mounts(view, service).map(|part| (part.volume.clone(), part)));
+    }
+
+    let mut groups: Vec<Group> = Vec::new();
+    for name in volumes(view, scope) {
+        if groups.iter().any(|group| saves(view, group, &name)) {
+            continue;
+        }
+        match group::of_volume(view, &name) {
+            Ok(group) if saves(view, &group, &name) => groups.push(group),
+            other => {
+                let state = why_not(view, &name, other.err());
+                omissions.entry(name.clone()).or_insert_with(|| part(view, &name, state));
+            }
+        }
+    }
+
+    omissions.retain(|name, _| !groups.iter().any(|group| group.volumes.contains(name)));
+    let omissions = Vec::from_iter(omissions.into_values());
+    if groups.is_empty() && *scope != BackupScope::Everything {
+        return Err(nothing_to_save(view, scope, &omissions));
+    }
+    Ok(Coverage { groups, omissions })
+}
+
+/// The volumes that the scope owns or mounts. Their groups may have more.
+pub fn volumes(view: &Tables, scope: &BackupScope) -> BTreeSet<VolumeName> {
+    let owned = match scope {
+        BackupScope::Volume(name) => return BTreeSet::from([name.clone()]),
+        BackupScope::Service(_) => Vec::new(),
+        BackupScope::Stack(stack) => view.volumes().by_owner(stack.as_str()).collect(),
+        BackupScope::Everything => view.volumes().iter().collect(),
+    };
+
+    // A host path that no service mounts any more belongs to its machine again.
+    let owned = owned.into_iter().filter(|volume| volume.has_data() && volume.kind.host_path().is_none());
+    let mounted = services(view, scope).flat_map(|service| listing::used_by(view, service));
+    owned.map(|volume| volume.id.clone()).chain(mounted).collect()
+}
+
+pub fn stack_of<'a>(view: &'a Tables, scope: &'a BackupScope) -> Option<&'a str> {
+    match scope {
+        BackupScope::Everything => None,
+        BackupScope::Stack(name) => Some(name.as_str()),
+        BackupScope::Service(name) => view.services().by_name(name)?.spec.annotations.stack(),
+        BackupScope::Volume(name) => view.volumes().get(name)?.owner.as_ref().map(StackName::as_str),
+    }
+}
+
+pub(super) fn part(view: &Tables, name: &VolumeName, state: PartState) -> BackupPart {
+    let volume = view.volumes().get(name);
+    BackupPart {
+        volume: name.clone(),
+        stack: volume.and_then(|volume| volume.owner.clone()),
+        kind: volume.map(|volume| volume.kind.clone()).unwrap_or_default(),
+        operation: None,
+        state,
+    }
+}
+
+fn services<'a>(view: &'a Tables, scope: &'a BackupScope) -> impl Iterator<Item = &'a Service> {
+    let lasting =
+        view.services().iter().filter(|service| service.one_off.is_none() && !service.id.is_sandboxed());
+    lasting.map(|service| &**service).filter(move |service| match scope {
+        BackupScope::Everything => true,
+        BackupScope::Stack(stack) => service.spec.annotations.stack() == Some(stack.as_str()),
+        BackupScope::Service(name) => service.name() == name,
+        BackupScope::Volume(_) => false,
+    })
+}
+
+/// A host path within another one is saved with it.
+fn saves(view: &Tables, group: &Group, name: &VolumeName) -> bool {
+    let is_filled_path = |volume: &Volume| volume.has_data() && volume.kind.host_path().is_some();
+    group.volumes.contains(name)
+        || (group.followers.contains(name) && view.volumes().get(name).is_some_and(|it| is_filled_path(it)))
+}
+
+fn why_not(view: &Tables, name: &VolumeName, refusal: Option<Error>) -> PartState {
+    let reason = match (view.volumes().get(name), refusal) {
+        (None, Some(refusal)) => return PartState::Failed(refusal.to_string()),
+        (Some(volume), _) if volume.released_copy().is_some() => {
+            return PartState::Failed("it was released, and has no current copy".into());
+        }
+        (Some(volume), _) if volume.kind.is_whole_project() => "it is the directory of a project",
+        (Some(volume), _) if !group::is_folder(volume) => NOT_ON_A_DISK,
+        _ => "it has no data yet",
+    };
+    PartState::LeftOut(reason.into())
+}
+
+/// The mounts whose data the managers do not keep on one node.
+fn uncopied_mounts<'a>(view: &'a Tables, service: &'a Service) -> impl Iterator<Item = BackupPart> {
+    service.spec.task.container.mounts.iter().filter_map(move |mount| {
+        let state = PartState::LeftOut(obstacle(view, service, mount)?.into());
+        let name = match mount.source.as_str() {
+            "" => format!("{}:{}", service.name(), mount.target),
+            source => source.into(),
+        };
+        let stack = service.spec.annotations.stack().map(Into::into);
+        Some(BackupPart { volume: name.into(), stack, kind: VolumeKind::Named, operation: None, state })
+    })
+}
+
+fn obstacle(view: &Tables, service: &Service, mount: &Mount) -> Option<&'static str> {
+    if let Some(path) = mount.host_path() {
+        let known = listing::used_by(view, service);
+        let mut paths = known.iter().filter_map(|name| view.volumes().get(name)?.kind.host_path());
+        let is_unknown = !mount.read_only && !paths.any(|known| affinity::overlap(known, path));
+        return is_unknown.then_some("the swarm does not keep data at this host path");
+    }
+
+    let has_one_node = mount.source.is_empty()
+        || affinity::of_mount(mount).is_some()
+        || (mount.has_plain_name() && mount.affinity_label().is_none());
+    match mount.kind {
+        MountType::Volume if !mount.is_on_disk_of_node() => Some(NOT_ON_A_DISK),
+        MountType::Volume if service.spec.mode.is_global() || !has_one_node => Some("each node has its own"),
+        _ => None,
+    }
+}
+
+fn nothing_to_save(view: &Tables, scope: &BackupScope, omissions: &[BackupPart]) -> Error {
+    Error::Precondition(match omissions.first().map(|part| (&part.volume, &part.state)) {
+        Some((name, PartState::Failed(reason) | PartState::LeftOut(reason))) => {
+            format!("{scope} has nothing to back up ({name}: {reason})")
+        }
+        _ if services(view, scope).next().is_some() => format!("{scope} has no volumes to back up"),
+        _ => format!("{scope} was not found"),
+    })
+}

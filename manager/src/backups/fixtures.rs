@@ -1,0 +1,76 @@
+//! Backups, targets and schedules for tests.
+
+use std::time::{Duration, SystemTime};
+
+use proto::backup::Storage;
+use proto::model::*;
+
+use super::saving;
+
+pub fn day(number: u64) -> SystemTime {
+    SystemTime::UNIX_EPOCH + Duration::from_hours(24 * (40_000 + number))
+}
+
+pub fn shop() -> BackupScope {
+    BackupScope::Stack("shop".into())
+}
+
+pub fn target() -> BackupTarget {
+    BackupTarget {
+        id: "t1".into(),
+        meta: Meta::default(),
+        name: "offsite".into(),
+        storage: Storage { url: "/nonexistent".into(), ..Storage::default() },
+        secret: None,
+        recovery_key: Sensitive::new(restic::RecoveryKey::generate().expose().into()),
+        is_read_only: false,
+        prune_failure: None,
+    }
+}
+
+/// It runs at midnight, keeps one backup, and has last run on day 1.
+pub fn schedule() -> BackupSchedule {
+    BackupSchedule {
+        id: BackupScheduleId::of(&shop(), "offsite"),
+        meta: Meta::default(),
+        scope: shop(),
+        spec: BackupScheduleSpec {
+            target: "offsite".into(),
+            cron: "@daily".into(),
+            keep: "1".parse().ok(),
+            ..BackupScheduleSpec::default()
+        },
+        owner: None,
+        scheduled_until: day(1),
+        verified_until: day(1),
+    }
+}
+
+/// The schedule's backup of one day, whose number is its id. With `Ab`, `shop_a` is saved and `shop_b` has failed.
+pub fn backup(number: u64, parts: &str) -> Backup {
+    let snapshot = BackupSnapshot {
+        id: "0123abcd".into(),
+        taken_at: day(number),
+        size_bytes: 1,
+        files: 1,
+        added_bytes: 1,
+    };
+    let part = |letter: char| BackupPart {
+        volume: format!("shop_{}", letter.to_lowercase()).into(),
+        stack: Some("shop".into()),
+        kind: VolumeKind::Named,
+        operation: Some("group".into()),
+        state: if letter.is_uppercase() {
+            PartState::Saved(snapshot.clone())
+        } else {
+            PartState::Failed("no luck".into())
+        },
+    };
+
+    Backup {
+        origin: BackupOrigin::Schedule(schedule().id),
+        state: BackupState::Finished,
+        parts: parts.chars().map(part).collect(),
+        ..saving::draft(number.to_string().into(), shop(), "offsite", day(number))
+    }
+}

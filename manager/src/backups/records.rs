@@ -1,0 +1,71 @@
+//! Finds and edits the records of backups.
+
+use std::sync::Arc;
+
+use proto::model::{Backup, BackupId, BackupOrigin, BackupScope, BackupState, OperationKind, StackName};
+use raft_store::{Tables, Transaction};
+
+use crate::error::Error;
+
+/// Finds a backup by its id, or by the beginning of it.
+pub fn find<'a>(view: &'a Tables, prefix: &str) -> Result<&'a Backup, Error> {
+    let mut found =
+        view.backups().iter().filter(|backup| !prefix.is_empty() && backup.id.as_str().starts_with(prefix));
+    match (found.next(), found.next()) {
+        (Some(only), None) => Ok(only),
+        (Some(_), Some(_)) => Err(Error::invalid("backup", prefix, "several ids begin so: give more of it")),
+        (None, _) => Err(Error::not_found("backup", prefix)),
+    }
+}
+
+/// Does nothing if the backup is gone.
+pub fn edit(tx: &mut Transaction, id: &BackupId, change: impl FnOnce(&mut Backup)) {
+    if let Some(mut backup) = tx.backups().get(id).cloned().map(Arc::unwrap_or_clone) {
+        change(&mut backup);
+        tx.update(backup);
+    }
+}
+
+/// The part of a backup that concerns these stacks, or all of it if there are none.
+pub(super) fn within(backup: &Backup, stacks: &[String]) -> Option<Backup> {
+    let mut backup = backup.clone();
+    if stacks.is_empty() {
+        return Some(backup);
+    }
+
+    let is_chosen = |stack: &StackName| stacks.iter().any(|name| name == stack.as_str());
+    backup.parts.retain(|part| part.stack.as_ref().is_some_and(is_chosen));
+    // Another swarm's stack may merely have the same name.
+    if backup.origin == BackupOrigin::Imported {
+        return None;
+    }
+    if matches!(&backup.scope, BackupScope::Stack(stack) if is_chosen(stack)) {
+        return Some(backup);
+    }
+
+    // The message may quote the services of other stacks.
+    backup.verification.iter_mut().for_each(|verification| verification.message.clear());
+    Some(backup).filter(|backup| !backup.parts.is_empty())
+}
+
+/// Returns whether an unfinished operation writes or reads the backup.
+pub(super) fn is_in_use(view: &Tables, id: &BackupId) -> bool {
+    view.volume_operations().unfinished().any(|operation| match &operation.kind {
+        OperationKind::Backup(backup) => backup == id,
+        OperationKind::Restore(restore) => restore.backup == *id,
+        OperationKind::Verify(verify) => verify.backup == *id,
+        _ => false,
+    })
+}
+
+/// Has the pruner delete the backup.
+pub(super) fn mark_for_removal(tx: &mut Transaction, id: &BackupId) {
+    edit(tx, id, |backup| backup.state = BackupState::Removing);
+}
+
+pub(super) fn busy(backup: &Backup) -> Error {
+    Error::Precondition(format!(
+        "backup {} is being written or read: wait, or see \"swarmctl volume operation ls\"",
+        backup.id.short()
+    ))
+}

@@ -1,0 +1,253 @@
+//! Decides what a restore takes from which backup and where it goes, and says what that replaces.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, SystemTime};
+
+use proto::capabilities::Capability;
+use proto::model::{
+    Backup, BackupPart, BackupScope, BackupState, Node, NodeId, NodeState, PartState, VolumeName,
+};
+use proto::units;
+use raft_store::Tables;
+
+use super::{coverage, records, restoring};
+use crate::error::{Error, enumerate};
+use crate::objects::placement;
+use crate::volumes::operations::describe::{node_name, volume_names};
+use crate::volumes::{destination, disks, group, listing, side_copies};
+
+const MAX_NAME_BYTES: usize = 128;
+
+#[derive(Default)]
+pub(super) struct Order {
+    /// The beginning of an id. `None`: the newest backup that has all of the scope.
+    pub backup: Option<String>,
+    pub scope: BackupScope,
+    pub into: Option<VolumeName>,
+    pub node: Option<NodeId>,
+    pub keep: Option<Duration>,
+    /// The stacks to which the caller is limited, if it is.
+    pub stacks: Vec<String>,
+}
+
+pub(super) struct Plan {
+    pub backup: Backup,
+    pub steps: Vec<Step>,
+    /// Sentences for the user.
+    pub effects: Vec<String>,
+    pub replaces_data: bool,
+}
+
+/// The volumes that one operation restores.
+pub(super) struct Step {
+    pub node: NodeId,
+    /// Each volume's name in the backup, and the name that it gets.
+    pub names: Vec<(VolumeName, VolumeName)>,
+}
+
+pub(super) fn plan(view: &Tables, order: &Order, now: SystemTime) -> Result<Plan, Error> {
+    let backup = choose_backup(view, order)?;
+    let (saved, unsaved): (Vec<_>, Vec<_>) = select(view, &backup, &order.scope)
+        .into_iter()
+        .partition(|part| matches!(part.state, PartState::Saved(_)));
+    check_selection(view, order, &backup, &saved)?;
+
+    let mut groups = BTreeMap::<_, Vec<_>>::new();
+    for part in &saved {
+        let node = choose_node(view, order, &backup, part)?;
+        let name = order.into.as_ref().unwrap_or(&part.volume);
+        groups
+            .entry((&part.operation, node.id.clone()))
+            .or_default()
+            .push((part.volume.clone(), name.clone()));
+    }
+    let steps = Vec::from_iter(groups.into_iter().map(|((_, node), names)| Step { node, names }));
+    steps.iter().try_for_each(|step| step.check(view, now))?;
+
+    let time = humantime::format_rfc3339_seconds(backup.started_at);
+    let mut effects = vec![format!("Backup {} in {} is from {time}.", backup.id.short(), backup.target)];
+    effects.extend(steps.iter().flat_map(|step| step.effects(view, order.keep)));
+    effects.extend(
+        unsaved.iter().map(|part| format!("The backup lacks {}, which stays as it is.", part.volume)),
+    );
+
+    let replaces_data = steps.iter().any(|step| !restoring::groups(view, &step.volumes()).is_empty());
+    Ok(Plan { backup, steps, effects, replaces_data })
+}
+
+fn choose_backup(view: &Tables, order: &Order) -> Result<Backup, Error> {
+    if let Some(id) = &order.backup {
+        let backup = records::within(records::find(view, id)?, &order.stacks)
+            .ok_or_else(|| Error::not_found("backup", id))?;
+        return match backup.state {
+            BackupState::Finished => Ok(backup),
+            BackupState::Running => Err(records::busy(&backup)),
+            BackupState::Removing => Err(Error::Precondition(format!("backup {id} is being removed"))),
+        };
+    }
+
+    let mut visible =
+        view.backups().newest_first().into_iter().filter_map(|it| records::within(it, &order.stacks));
+    visible.find(|backup| has_all_of(view, backup, &order.scope)).ok_or_else(|| {
+        Error::Precondition(format!(
+            "no backup has all of {}: choose one from \"swarmctl backup ls\"",
+            order.scope
+        ))
+    })
+}
+
+fn has_all_of(view: &Tables, backup: &Backup, scope: &BackupScope) -> bool {
+    let is_wide_enough = match (&backup.scope, scope) {
+        (BackupScope::Everything, _) | (_, BackupScope::Volume(_)) => true,
+        (BackupScope::Stack(stack), _) => coverage::stack_of(view, scope) == Some(stack.as_str()),
+        (own, wanted) => own == wanted,
+    };
+    if backup.state != BackupState::Finished || !is_wide_enough {
+        return false;
+    }
+
+    let parts = select(view, backup, scope);
+    parts.iter().any(|part| matches!(part.state, PartState::Saved(_)))
+        && !parts.iter().any(|part| matches!(part.state, PartState::Failed(_)))
+}
+
+/// The scope may have been removed, so the backup's own account of it counts too.
+fn select<'a>(view: &Tables, backup: &'a Backup, scope: &BackupScope) -> Vec<&'a BackupPart> {
+    let present = coverage::volumes(view, scope);
+    let is_selected = |part: &&BackupPart| match scope {
+        BackupScope::Everything => true,
+        BackupScope::Stack(stack) if part.stack.as_ref() == Some(stack) => true,
+        _ if present.is_empty() => backup.scope == *scope,
+        _ => present.contains(&part.volume),
+    };
+    backup.parts.iter().filter(is_selected).collect()
+}
+
+fn check_selection(
+    view: &Tables,
+    order: &Order,
+    backup: &Backup,
+    saved: &[&BackupPart],
+) -> Result<(), Error> {
+    if saved.is_empty() {
+        let id = backup.id.short();
+        return Err(Error::Precondition(format!(
+            "backup {id} has no such data: see \"swarmctl backup ls {id}\""
+        )));
+    }
+    let Some(name) = &order.into else { return Ok(()) };
+
+    if saved.len() > 1 {
+        let names = volume_names(&Vec::from_iter(saved.iter().map(|part| part.volume.clone())));
+        return Err(Error::Precondition(format!(
+            "--into takes one volume: choose among {names} with --volume"
+        )));
+    }
+    if !is_volume_name(name.as_str()) {
+        return Err(Error::invalid("--into", name, "use 2 to 128 letters, digits, '_', '.' and '-'"));
+    }
+    if view.volumes().get(name).is_some_and(|it| it.copies().next().is_some())
+        || group::of_volume(view, name).is_ok()
+    {
+        return Err(Error::Exists { kind: "volume", name: name.to_string() });
+    }
+    Ok(())
+}
+
+fn is_volume_name(name: &str) -> bool {
+    (2..=MAX_NAME_BYTES).contains(&name.len())
+        && name.starts_with(|first: char| first.is_ascii_alphanumeric())
+        && name.chars().all(|it| it.is_ascii_alphanumeric() || "_.-".contains(it))
+}
+
+/// A volume stays on its node. One without a node joins its group, or else goes to the node with the fewest tasks.
+fn choose_node<'a>(
+    view: &'a Tables,
+    order: &Order,
+    backup: &Backup,
+    part: &BackupPart,
+) -> Result<&'a Node, Error> {
+    if let Some(id) = &order.node {
+        return view.node(id).map(|node| &**node).ok_or_else(|| Error::not_found("node", id));
+    }
+
+    let outage = view.volumes().get(&part.volume).and_then(|volume| listing::outage(view, volume));
+    if let Some(outage) = outage.filter(|_| order.into.is_none()) {
+        return Err(Error::Precondition(format!(
+            "volume {}: {outage}; choose another one with --node",
+            part.volume
+        )));
+    }
+
+    let node_of = |part: &BackupPart| match view.volumes().get(&part.volume) {
+        Some(volume) => disks::last_node_of(view, volume),
+        None => view.node(&group::of_volume(view, &part.volume).ok()?.node).map(|node| &**node),
+    };
+    let mates = backup.parts.iter().filter(|mate| mate.operation == part.operation);
+    let home =
+        [part].into_iter().chain(mates).filter_map(node_of).find(|node| node.status.state != NodeState::Down);
+
+    let able = view
+        .nodes()
+        .iter()
+        .map(|node| &**node)
+        .filter(|node| placement::accepts_tasks(view, node) && node.can(Capability::VolumeCopies));
+    home.or_else(|| able.min_by_key(|node| view.tasks().load().on_node(&node.id).live_tasks))
+        .ok_or_else(|| Error::Precondition("no active node can take the data: choose one with --node".into()))
+}
+
+impl Step {
+    fn volumes(&self) -> Vec<VolumeName> {
+        self.names.iter().map(|(_, name)| name.clone()).collect()
+    }
+
+    /// Refuses to part a group, or to take its services to a node on which they cannot run.
+    fn check(&self, view: &Tables, now: SystemTime) -> Result<(), Error> {
+        let node = view.node(&self.node).ok_or_else(|| Error::not_found("node", &self.node))?;
+        if node.status.state == NodeState::Down {
+            return Err(Error::Precondition(format!("node {} is down", node.name())));
+        }
+
+        let volumes = self.volumes();
+        for group in restoring::groups(view, &volumes).iter().filter(|group| group.node != node.id) {
+            if let Some(missing) = group.volumes.iter().find(|name| !volumes.contains(name)) {
+                return Err(Error::Precondition(format!(
+                    "the services also need {missing}, which would stay on {}: restore it too, move it first, or \
+                     let them start without it with \"swarmctl volume release {missing}\"",
+                    node_name(view, &group.node)
+                )));
+            }
+            destination::check(view, group, node, now)?;
+        }
+        Ok(())
+    }
+
+    fn effects(&self, view: &Tables, keep: Option<Duration>) -> Vec<String> {
+        let volumes = self.volumes();
+        let names = Vec::from_iter(volumes.iter().map(VolumeName::as_str)).join(", ");
+        let node = node_name(view, &self.node);
+        let groups = restoring::groups(view, &volumes);
+        if groups.is_empty() {
+            return vec![format!("It creates {names} on {node}.")];
+        }
+
+        let keep = units::duration(keep.unwrap_or_else(|| side_copies::keep_time(view, &volumes)));
+        let mut effects = vec![match restoring::outage(view, &volumes, &self.node) {
+            Some(outage) => format!(
+                "It puts {names} on {node}. The present data is out of reach ({outage}), and is kept until you \
+                 remove it. Make sure that its tasks no longer run."
+            ),
+            None => format!("It replaces {names} on {node}. The present data is kept for {keep}."),
+        }];
+
+        let services = groups.iter().flat_map(|group| &group.services).filter_map(|id| view.service(id));
+        let services = Vec::from_iter(BTreeSet::from_iter(services.map(|service| service.name().to_owned())));
+        if !services.is_empty() {
+            effects.push(format!("The tasks of {} restart.", enumerate(&services)));
+        }
+
+        let mates = groups.iter().flat_map(|group| &group.volumes).filter(|name| !volumes.contains(name));
+        effects.extend(mates.map(|name| format!("They also use {name}, which may then not match.")));
+        effects
+    }
+}

@@ -1,0 +1,166 @@
+//! Restores one group: restic fills incoming copies while the tasks run, and a switch makes them current.
+//!
+//! Invariant: nothing stops and nothing is replaced until all copies are complete.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use proto::backup::{Download, restic_command};
+use proto::model::{
+    Backup, BackupId, BackupPart, CopyId, CopyPurpose, NodeId, OperationId, OperationKind, Restore, Volume,
+    VolumeKind, VolumeName,
+};
+use raft_store::{Tables, Transaction};
+
+use super::repositories::{Access, Locks};
+use super::{records, targets};
+use crate::error::Error;
+use crate::volumes::group::{self, Group};
+use crate::volumes::operations::attempt::Attempt;
+use crate::volumes::operations::failure::Failure;
+use crate::volumes::operations::{lifecycle, reverting};
+use crate::volumes::side_copies::{self, CopySet, OldData};
+use crate::volumes::{edit, listing};
+
+/// Each of `names` is a volume's name in the backup, and the name that it gets.
+pub fn start(
+    tx: &mut Transaction,
+    backup: &Backup,
+    names: &[(VolumeName, VolumeName)],
+    node: &NodeId,
+    keep: Option<Duration>,
+) -> Result<OperationId, Error> {
+    let sources = BTreeMap::from_iter(names.iter().map(|(source, name)| (name.clone(), source.clone())));
+    let volumes = Vec::from_iter(sources.keys().cloned());
+    groups(tx, &volumes).iter().for_each(|group| group.pin(tx));
+
+    for (source, name) in names {
+        let (part, _) =
+            backup.saved().find(|(part, _)| part.volume == *source).ok_or_else(|| lacks(backup, source))?;
+        if tx.volumes().get(name).is_none() {
+            tx.create(new_volume(part, name));
+        }
+    }
+
+    // The pruner spares a backup only once it sees this operation.
+    tx.expect_unchanged(&backup.id);
+    let keep = keep.unwrap_or_else(|| side_copies::keep_time(tx, &volumes));
+    let stack = reverting::stack_of(tx, &CopySet::new(node, &volumes));
+    let restore = Restore { backup: backup.id.clone(), node: node.clone(), sources, keep };
+    lifecycle::start(tx, stack, volumes, OperationKind::Restore(restore))
+}
+
+/// Under a new name, any part becomes a named volume, which stays in the stack if its name says so.
+fn new_volume(part: &BackupPart, name: &VolumeName) -> Volume {
+    if *name == part.volume {
+        return Volume { owner: part.stack.clone(), ..Volume::new(name.clone(), part.kind.clone()) };
+    }
+    let owner = part.stack.clone().filter(|stack| name.as_str().starts_with(&format!("{stack}_")));
+    Volume { owner, ..Volume::new(name.clone(), VolumeKind::Named) }
+}
+
+/// The groups in which the volumes are now.
+pub(super) fn groups(view: &Tables, volumes: &[VolumeName]) -> Vec<Group> {
+    let mut groups = Vec::from_iter(volumes.iter().filter_map(|name| group::of_volume(view, name).ok()));
+    groups.dedup();
+    groups
+}
+
+/// Says why the present data of the volumes is out of reach, if they go to another node for that reason.
+pub(super) fn outage(view: &Tables, volumes: &[VolumeName], node: &NodeId) -> Option<String> {
+    let mut elsewhere = side_copies::stored(view, volumes).filter(|volume| volume.node() != Some(node));
+    elsewhere.find_map(|volume| listing::outage(view, volume))
+}
+
+pub async fn run(attempt: &Attempt<'_>, locks: &Locks, restore: &Restore) -> Result<(), Failure> {
+    let copies = attempt.side_copies(&restore.node, CopyPurpose::Incoming).await?;
+    let may_be_live = copies.records(&attempt.view()).any(|copy| copy.retire_before.is_some());
+    if !may_be_live {
+        let prepared = Box::pin(prepare(attempt, locks, restore, &copies)).await;
+        if let Err(Failure::Permanent(_)) = prepared {
+            attempt.save(|tx| copies.discard(tx)).await?;
+        }
+        prepared?;
+    }
+
+    failpoint::reached("restore: downloaded");
+    let is_lost = outage(&attempt.view(), &copies.volumes, &restore.node).is_some();
+    let old = if is_lost {
+        // The lost node may have newer data than the backup, which must never expire unseen.
+        attempt.hold_without_waiting().await?;
+        OldData::Diverged
+    } else {
+        attempt.hold().await?;
+        OldData::Replaced { keep: restore.keep }
+    };
+    attempt.switch_with(&copies, generation(&copies.id), old, |tx| pin(tx, restore)).await
+}
+
+async fn prepare(
+    attempt: &Attempt<'_>,
+    locks: &Locks,
+    restore: &Restore,
+    copies: &CopySet,
+) -> Result<(), Failure> {
+    let mut arriving = groups(&attempt.view(), &copies.volumes);
+    arriving.retain(|group| group.node != restore.node);
+
+    // Tasks that still run should not stop for an image that the new node cannot get.
+    let is_lost = outage(&attempt.view(), &copies.volumes, &restore.node).is_some();
+    if !is_lost {
+        for group in arriving {
+            attempt.announce("pulling the images");
+            attempt.link.pull_images(&restore.node, &group.services).await?;
+        }
+    }
+    download(attempt, locks, &restore.backup, &restore.sources, copies).await.map(drop)
+}
+
+/// Fills the copies, and returns their generation. `sources` has each volume's name in the backup.
+pub async fn download(
+    attempt: &Attempt<'_>,
+    locks: &Locks,
+    backup: &BackupId,
+    sources: &BTreeMap<VolumeName, VolumeName>,
+    copies: &CopySet,
+) -> Result<u64, Failure> {
+    let backup = records::find(&attempt.view(), backup.as_str())?.clone();
+    let access = Access::of(&attempt.view(), targets::find(&attempt.view(), &backup.target)?)?;
+    let generation = generation(&copies.id);
+
+    let references = copies.refs(&attempt.view());
+    for copy in references {
+        let source =
+            sources.get(copy.volume_name()).ok_or_else(|| Error::not_found("volume", copy.volume_name()))?;
+        let snapshot = backup.snapshot(source).ok_or_else(|| lacks(&backup, source))?;
+        attempt.announce(format!("downloading {source} from {}", backup.target));
+
+        let repository = restic::volume_repository(source.as_str());
+        let download = Download { copy: Some(copy), generation, snapshot: Some(snapshot.into()) };
+        let _lock = locks.lock(&backup.target, &repository).await;
+        attempt
+            .link
+            .call(&copies.node, access.command(&repository, restic_command::Kind::Download(download)))
+            .await?;
+    }
+    Ok(generation)
+}
+
+/// Each attempt arrives at the same one, so a node skips the volumes that it has downloaded already.
+fn generation(copy: &CopyId) -> u64 {
+    copy.as_str().bytes().fold(0_u64, |bits, digit| bits.rotate_left(5) ^ u64::from(digit)).max(1)
+}
+
+/// Brings tasks to a restored volume that no stack would place for them.
+fn pin(tx: &mut Transaction, restore: &Restore) {
+    for (name, source) in &restore.sources {
+        edit::change(tx, name, |volume| {
+            volume.is_pinned |=
+                volume.kind == VolumeKind::Named && (volume.owner.is_none() || name != source);
+        });
+    }
+}
+
+fn lacks(backup: &Backup, volume: &VolumeName) -> Error {
+    Error::Precondition(format!("backup {} lacks the volume {volume}", backup.id.short()))
+}

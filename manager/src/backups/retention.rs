@@ -1,0 +1,82 @@
+//! Chooses the backups of a schedule that have expired.
+//!
+//! Invariant: only a good backup makes a good one expire.
+
+use std::collections::BTreeSet;
+
+use proto::model::{Backup, BackupId, BackupOrigin, BackupScheduleSpec, BackupState, BackupStatus};
+use raft_store::Tables;
+
+/// The backups that expire now that `finished` has ended.
+pub(super) fn expired_after(view: &Tables, finished: &Backup) -> Vec<BackupId> {
+    let BackupOrigin::Schedule(id) = &finished.origin else { return Vec::new() };
+    let is_writable =
+        view.backup_targets().by_name(&finished.target).is_some_and(|target| !target.is_read_only);
+    let Some(schedule) = view.backup_schedules().get(id).filter(|_| is_writable) else { return Vec::new() };
+
+    let mut backups = view.backups().newest_first();
+    backups.retain(|backup| backup.is_from(id) && backup.state == BackupState::Finished);
+    expired(&backups, &schedule.spec)
+}
+
+fn expired(newest_first: &[&Backup], spec: &BackupScheduleSpec) -> Vec<BackupId> {
+    let select = |counts: &dyn Fn(&Backup) -> bool| -> Vec<&BackupId> {
+        let series = Vec::from_iter(newest_first.iter().copied().filter(|backup| counts(backup)));
+        let times = Vec::from_iter(series.iter().map(|backup| backup.started_at));
+        let kept = match &spec.keep {
+            Some(keep) => keep.select(&times, &spec.timezone),
+            None => (0..series.len()).collect(),
+        };
+        kept.into_iter().map(|index| &series[index].id).collect()
+    };
+    let has_data = |backup: &Backup| backup.status() != BackupStatus::Failed;
+
+    // The newest backup stays even if it has failed, since it says why.
+    let mut kept = BTreeSet::from_iter(newest_first.first().map(|backup| &backup.id));
+    kept.extend(select(&Backup::is_good));
+    kept.extend(select(&has_data));
+
+    // A volume that has left the scope keeps no backup alive, but one that has merely lost its data does.
+    let present = newest_first.iter().find(|backup| has_data(backup));
+    for part in present.iter().flat_map(|backup| &backup.parts) {
+        kept.extend(select(&|backup| backup.snapshot(&part.volume).is_some()));
+    }
+
+    newest_first.iter().map(|backup| &backup.id).filter(|id| !kept.contains(id)).cloned().collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::backups::fixtures::backup;
+
+    /// `history` has a word for each day, the oldest first. Returns the days whose backups expire.
+    fn expired_days(keep: &str, history: &str) -> String {
+        let backups = Vec::from_iter((1..).zip(history.split(' ')).map(|(day, parts)| backup(day, parts)));
+        let spec = BackupScheduleSpec { keep: keep.parse().ok(), ..BackupScheduleSpec::default() };
+        let expired = expired(&Vec::from_iter(backups.iter().rev()), &spec);
+        expired.iter().rev().map(BackupId::as_str).collect()
+    }
+
+    #[test]
+    fn whole_backups_expire_by_the_rules() {
+        assert_eq!(expired_days("daily=2", "AB AB AB AB"), "12");
+        assert_eq!(expired_days("daily=2", "AB AB A A"), "12");
+    }
+
+    #[test]
+    fn failures_displace_no_good_backup() {
+        assert_eq!(expired_days("daily=2", "AB AB ab ab ab"), "34");
+        assert_eq!(expired_days("daily=2", "AB AB Ab Ab Ab"), "3");
+    }
+
+    #[test]
+    fn each_volume_keeps_its_history_while_others_fail() {
+        assert_eq!(expired_days("last=1", "AB aB Ab Ab"), "3");
+    }
+
+    #[test]
+    fn without_rules_only_backups_without_data_expire() {
+        assert_eq!(expired_days("", "AB Ab ab AB"), "3");
+    }
+}

@@ -1,0 +1,202 @@
+//! Serves the calls about backups. Only those that test a target run restic.
+
+use proto::backup::*;
+use proto::convert;
+use proto::model::{
+    BackupId, BackupOrigin, BackupScheduleId, BackupScope, BackupState, BackupTarget, PartState,
+};
+use raft_store::{Actor, Store, Transaction};
+use tonic::{Request, Response, Status};
+
+use super::restore_plan::{self, Order};
+use super::target_setup::Setup;
+use super::{coverage, records, restoring, saving, schedules, targets};
+use crate::error::{Error, status};
+use crate::security::access::caller;
+use crate::volumes::operations::link::Link;
+
+type Answer<T> = Result<Response<T>, Status>;
+
+pub struct Backups {
+    pub store: Store,
+    pub link: Link,
+}
+
+impl Backups {
+    pub const MAX_MESSAGE_BYTES: usize = 256 << 10;
+
+    fn setup(&self, actor: Actor) -> Setup<'_> {
+        Setup { store: &self.store, link: &self.link, actor }
+    }
+
+    async fn write<R: Send + Sync, T: Send>(
+        &self,
+        request: Request<R>,
+        change: impl Fn(&mut Transaction, &R) -> Result<T, Error> + Send + Sync,
+    ) -> Answer<T> {
+        let actor = caller::actor(&request);
+        let written = self.store.update(&actor, |tx| change(tx, request.get_ref()));
+        written.await.map(Response::new).map_err(status)
+    }
+}
+
+#[compile_once::async_trait]
+impl backups_server::Backups for Backups {
+    async fn add_target(&self, request: Request<AddTargetRequest>) -> Answer<AddTargetResponse> {
+        let setup = self.setup(caller::actor(&request));
+        Box::pin(setup.add(request.into_inner())).await.map(Response::new)
+    }
+
+    async fn list_targets(&self, _: Request<ListRequest>) -> Answer<ListTargetsResponse> {
+        let view = self.store.view();
+        let targets = view
+            .backup_targets()
+            .iter()
+            .map(|it| Target { recovery_key: String::new(), ..Target::from(&**it) });
+        let mut targets = Vec::from_iter(targets);
+        targets.sort_by(|a, b| a.name.cmp(&b.name));
+        Ok(Response::new(ListTargetsResponse { targets }))
+    }
+
+    async fn get_recovery_key(&self, request: Request<NameRequest>) -> Answer<RecoveryKey> {
+        let key = targets::find(&self.store.view(), &request.get_ref().name)?.recovery_key.expose().clone();
+        Ok(Response::new(RecoveryKey { key }))
+    }
+
+    async fn update_target(&self, request: Request<UpdateTargetRequest>) -> Answer<Done> {
+        let setup = self.setup(caller::actor(&request));
+        Box::pin(setup.update(request.into_inner())).await?;
+        Ok(Response::new(Done {}))
+    }
+
+    async fn remove_target(&self, request: Request<NameRequest>) -> Answer<Done> {
+        self.write(request, |tx, request| targets::remove(tx, &request.name).map(|()| Done {})).await
+    }
+
+    async fn set_schedule(&self, request: Request<SetScheduleRequest>) -> Answer<SetScheduleResponse> {
+        self.write(request, set_schedule).await
+    }
+
+    async fn list_schedules(&self, request: Request<ListRequest>) -> Answer<ListSchedulesResponse> {
+        let view = self.store.view();
+        let stacks = chosen_stacks(request.get_ref());
+        let is_chosen = |scope: &BackupScope| {
+            stacks.is_empty()
+                || coverage::stack_of(&view, scope).is_some_and(|stack| stacks.iter().any(|it| it == stack))
+        };
+
+        let schedules = view.backup_schedules().iter().filter(|schedule| is_chosen(&schedule.scope));
+        Ok(Response::new(ListSchedulesResponse {
+            schedules: schedules.map(|it| Schedule::from(&**it)).collect(),
+        }))
+    }
+
+    async fn remove_schedule(&self, request: Request<NameRequest>) -> Answer<Done> {
+        self.write(request, remove_schedule).await
+    }
+
+    async fn create(&self, request: Request<CreateRequest>) -> Answer<Backup> {
+        self.write(request, create).await
+    }
+
+    async fn list(&self, request: Request<ListRequest>) -> Answer<Catalog> {
+        let view = self.store.view();
+        let stacks = chosen_stacks(request.get_ref());
+
+        let mut backups = view.backups().newest_first();
+        backups.retain(|backup| backup.id.as_str().starts_with(&request.get_ref().id_prefix));
+        let visible = backups.into_iter().filter_map(|backup| records::within(backup, &stacks));
+        Ok(Response::new(Catalog { backups: visible.map(|backup| Backup::from(&backup)).collect() }))
+    }
+
+    async fn remove(&self, request: Request<RemoveRequest>) -> Answer<Done> {
+        self.write(request, remove).await
+    }
+
+    async fn restore(&self, request: Request<RestoreRequest>) -> Answer<RestoreResponse> {
+        let stacks = Vec::from_iter(caller::grant(&request).stacks);
+        self.write(request, |tx, request| restore(tx, request, &stacks)).await
+    }
+}
+
+fn set_schedule(tx: &mut Transaction, request: &SetScheduleRequest) -> Result<SetScheduleResponse, Error> {
+    let scope = BackupScope::from(request.scope.clone());
+    let spec = request.spec.clone().unwrap_or_default();
+    targets::find_writable(tx, &spec.target)?;
+
+    let omissions = coverage::plan(tx, &scope)?.omissions;
+    let warnings = omissions.iter().filter_map(|part| match &part.state {
+        PartState::Failed(reason) => Some(format!("{} will fail: {reason}", part.volume)),
+        _ => part.omission(),
+    });
+
+    let now = tx.now();
+    let id = schedules::set(tx, scope, spec.try_into()?, None, now)?;
+    let schedule = tx.backup_schedules().get(&id).map(|schedule| Schedule::from(&**schedule));
+    Ok(SetScheduleResponse { schedule, warnings: warnings.collect() })
+}
+
+fn remove_schedule(tx: &mut Transaction, request: &NameRequest) -> Result<Done, Error> {
+    let id = BackupScheduleId::from(request.name.as_str());
+    tx.backup_schedules().get(&id).ok_or_else(|| Error::not_found("backup schedule", &id))?;
+    tx.remove(&id);
+    Ok(Done {})
+}
+
+fn create(tx: &mut Transaction, request: &CreateRequest) -> Result<Backup, Error> {
+    let id = BackupId::from_random(rand::random());
+    let draft = saving::draft(id, request.scope.clone().into(), &request.target, tx.now());
+    Ok(Backup::from(&saving::start(tx, draft)?))
+}
+
+fn remove(tx: &mut Transaction, request: &RemoveRequest) -> Result<Done, Error> {
+    let backup = records::find(tx, &request.backup)?.clone();
+    let target = targets::find_writable(tx, &backup.target)?.clone();
+    if backup.state == BackupState::Running || records::is_in_use(tx, &backup.id) {
+        return Err(records::busy(&backup));
+    }
+    if backup.origin == BackupOrigin::Imported && !request.force {
+        let reason = "it came with its target, and another swarm may rely on it: add --force";
+        return Err(Error::Precondition(format!("backup {}: {reason}", backup.id.short())));
+    }
+
+    records::mark_for_removal(tx, &backup.id);
+    // The user need not wait out the backoff of an earlier failure.
+    tx.update(BackupTarget { prune_failure: None, ..target });
+    Ok(Done {})
+}
+
+fn restore(
+    tx: &mut Transaction,
+    request: &RestoreRequest,
+    stacks: &[String],
+) -> Result<RestoreResponse, Error> {
+    let given = |value: &str| (!value.is_empty()).then(|| value.to_owned());
+    let order = Order {
+        backup: given(&request.backup),
+        scope: request.scope.clone().into(),
+        into: given(&request.into).map(Into::into),
+        node: given(&request.node).map(Into::into),
+        keep: convert::duration("keep", request.keep)?,
+        stacks: stacks.to_vec(),
+    };
+    let plan = restore_plan::plan(tx, &order, tx.now())?;
+
+    let mut operation_ids = Vec::new();
+    if !request.dry_run {
+        for step in &plan.steps {
+            operation_ids
+                .push(restoring::start(tx, &plan.backup, &step.names, &step.node, order.keep)?.into());
+        }
+    }
+    Ok(RestoreResponse {
+        backup_id: plan.backup.id.into(),
+        effects: plan.effects,
+        replaces_data: plan.replaces_data,
+        operation_ids,
+    })
+}
+
+fn chosen_stacks(request: &ListRequest) -> Vec<String> {
+    request.more_stacks.iter().chain([&request.stack]).filter(|name| !name.is_empty()).cloned().collect()
+}

@@ -1,0 +1,176 @@
+//! The decisions about backups, on a store without nodes behind it.
+
+use proto::model::*;
+use raft_store::{Store, Transaction};
+
+use super::finisher::Finisher;
+use super::fixtures::{backup, day, schedule, shop, target};
+use super::repositories::Locks;
+use super::restore_plan::{self, Order};
+use super::timetable::Timetable;
+use super::{coverage, restoring, retention, saving, schedules, shadows, targets};
+use crate::fixtures::{node, node_id, put, store};
+use crate::loops::operation::Executor as _;
+use crate::loops::reconcile::{Reconciler as _, WorkItems};
+use crate::security::rights::Check;
+use crate::volumes::operations::lifecycle;
+
+fn volume(name: &str, host: u8) -> Volume {
+    let mut volume = Volume { owner: Some("shop".into()), ..Volume::new(name.into(), VolumeKind::Named) };
+    volume.find_on(&node(host));
+    volume
+}
+
+/// `shop_a` is on a ready node, and `shop_b` on one that is down.
+async fn swarm() -> Store {
+    let store = store().await;
+    let mut down = node(2);
+    down.status.state = NodeState::Down;
+
+    put(&store, [node(1), down]).await;
+    put(&store, [volume("shop_a", 1), volume("shop_b", 2)]).await;
+    put(&store, [target()]).await;
+    put(&store, [schedule()]).await;
+    store
+}
+
+fn trial(store: &Store) -> Transaction {
+    Transaction::trial_on(store.view(), day(9))
+}
+
+/// Returns the number of actions.
+fn run_timetable(tx: &mut Transaction, today: u64) -> usize {
+    let actions = Timetable.plan(tx, &WorkItems::All, day(today)).actions;
+    actions.iter().for_each(|action| Timetable.apply(action, day(today), tx));
+    actions.len()
+}
+
+#[tokio::test]
+async fn a_backup_names_what_it_cannot_save_and_saves_the_rest() {
+    let store = swarm().await;
+    let driver = Some(Driver { name: "plugin".into(), ..Driver::default() });
+    put(&store, [Volume { driver, ..volume("shop_c", 1) }]).await;
+
+    let backup = saving::start(&mut trial(&store), saving::draft("1".into(), shop(), "", day(9))).unwrap();
+    let states = Vec::from_iter(backup.parts.iter().map(|part| &part.state));
+    assert!(
+        matches!(states[..], [PartState::Pending, PartState::Failed(_), PartState::LeftOut(_)]),
+        "{states:?}"
+    );
+
+    for scope in [BackupScope::Stack("shpo".into()), BackupScope::Volume("shop_c".into())] {
+        assert!(coverage::plan(&store.view(), &scope).is_err(), "{scope}");
+    }
+}
+
+#[tokio::test]
+async fn missed_times_lead_to_one_backup_and_backups_never_overlap() {
+    let store = swarm().await;
+    let mut tx = trial(&store);
+    assert_eq!([1, 5, 5, 6].map(|today| run_timetable(&mut tx, today)), [0, 1, 0, 0]);
+
+    let finisher = Finisher { store, locks: Locks::default() };
+    assert!(finisher.list(&tx).is_empty());
+    lifecycle::cancel_all(&mut tx, &["shop_a".into(), "shop_b".into()], "cancelled");
+    let id = finisher.list(&tx).remove(0).0;
+    finisher.complete(&finisher.load(&tx, &id).unwrap(), &(), &mut tx);
+
+    assert_eq!(tx.backups().get(&id).unwrap().status(), BackupStatus::Failed);
+    assert_eq!(run_timetable(&mut tx, 6), 1);
+}
+
+#[tokio::test]
+async fn retention_touches_only_its_own_schedule_and_no_read_only_target() {
+    let store = swarm().await;
+    let others = [BackupOrigin::Manual, BackupOrigin::Imported, BackupOrigin::Schedule("other".into())];
+    put(&store, (1..).zip(others).map(|(day, origin)| Backup { origin, ..backup(day, "A") })).await;
+    put(&store, [backup(4, "A"), backup(5, "A")]).await;
+    assert_eq!(retention::expired_after(&store.view(), &backup(5, "A")), [BackupId::from("4")]);
+
+    put(&store, [BackupTarget { is_read_only: true, ..target() }]).await;
+    assert!(retention::expired_after(&store.view(), &backup(5, "A")).is_empty());
+    assert_eq!(run_timetable(&mut trial(&store), 9), 0);
+}
+
+#[tokio::test]
+async fn a_shadow_stays_only_on_its_volumes_node_and_while_it_is_scheduled() {
+    let store = swarm().await;
+    let shadow = |id: &str, host| SideCopy {
+        generation: 1,
+        ..SideCopy::new(id.into(), &node(host), CopyPurpose::Shadow)
+    };
+    put(&store, [Volume { side_copies: vec![shadow("here", 1), shadow("moved", 2)], ..volume("shop_a", 1) }])
+        .await;
+    let unneeded =
+        |tx: &Transaction| Vec::from_iter(shadows::unneeded(tx).iter().map(|it| it.id.to_string()));
+
+    let mut tx = trial(&store);
+    assert_eq!(unneeded(&tx), ["moved"]);
+    assert!(targets::remove(&mut tx, "offsite").is_err());
+    tx.remove(schedule().id);
+    assert_eq!(unneeded(&tx), ["here", "moved"]);
+}
+
+#[tokio::test]
+async fn a_restore_takes_the_newest_backup_with_all_of_its_scope() {
+    let store = swarm().await;
+    put(&store, [backup(1, "AB"), backup(2, "Ab"), backup(3, "ab")]).await;
+    let outcome = |order| match restore_plan::plan(&store.view(), &order, day(9)) {
+        Ok(plan) => plan.effects.join(" "),
+        Err(error) => error.to_string(),
+    };
+    let of = |name: &str| Order { scope: BackupScope::Volume(name.into()), ..Order::default() };
+
+    for (order, expected) in [
+        (of("shop_a"), "Backup 2 "),
+        (of("shop_b"), "choose another one with --node"),
+        (Order { into: Some("old".into()), ..of("shop_b") }, "It creates old on host1."),
+        (Order { into: Some("shop_b".into()), ..of("shop_a") }, "exists already"),
+        (Order { into: Some("../a".into()), ..of("shop_a") }, "letters"),
+        (Order { backup: Some("2".into()), ..Order::default() }, "lacks shop_b"),
+        (Order { stacks: vec!["blog".into()], ..of("shop_a") }, "no backup has"),
+    ] {
+        let outcome = outcome(order);
+        assert!(outcome.contains(expected), "{outcome}");
+    }
+}
+
+fn allows(tx: &Transaction, stack: &str) -> bool {
+    let grant = Grant { role: AccessRole::Operator, stacks: [stack.to_owned()].into(), may_exec: false };
+    let check = Check::new(tx, &grant);
+    tx.changes().all(|change| check.change(&change).is_ok())
+}
+
+#[tokio::test]
+async fn a_token_restores_only_its_own_data_and_only_into_its_own_stack() {
+    let store = swarm().await;
+    put(&store, [backup(1, "A")]).await;
+    put(&store, [Volume { owner: Some("blog".into()), ..volume("blog_a", 1) }]).await;
+
+    for (stack, into, is_allowed) in [
+        ("shop", "shop_a", true),
+        ("shop", "shop_old", true),
+        ("shop", "blog_a", false),
+        ("blog", "blog_a", false),
+    ] {
+        let mut tx = trial(&store);
+        restoring::start(&mut tx, &backup(1, "A"), &[("shop_a".into(), into.into())], &node_id(1), None)
+            .unwrap();
+        assert_eq!(allows(&tx, stack), is_allowed, "{stack} {into}");
+    }
+}
+
+#[tokio::test]
+async fn a_token_takes_over_no_schedule_of_an_admin() {
+    let store = swarm().await;
+    for (scope, is_allowed) in [
+        (BackupScope::Volume("shop_a".into()), true),
+        (BackupScope::Volume("blog_a".into()), false),
+        (shop(), false),
+    ] {
+        let mut tx = trial(&store);
+        schedules::set_owned(&mut tx, &"shop".into(), vec![(scope.clone(), schedule().spec)], day(9))
+            .unwrap();
+        assert_eq!(allows(&tx, "shop"), is_allowed, "{scope}");
+    }
+}

@@ -1,0 +1,129 @@
+//! Judges each *series* of backups: those of one scope in one target, whether scheduled or not.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, SystemTime};
+
+use proto::model::{
+    Backup, BackupOrigin, BackupSchedule, BackupScheduleId, BackupScope, BackupState, BackupStatus,
+    BackupTarget,
+};
+use proto::stats::{Condition, ProblemCode};
+use raft_store::Tables;
+
+use crate::monitoring::condition::{critical, warning};
+
+/// The least and the most time that a scheduled backup may take. Between them, it has until the next one is due.
+const MIN_GRACE: Duration = Duration::from_mins(15);
+const MAX_GRACE: Duration = Duration::from_hours(24);
+/// Fewer failures are usual when a node restarts.
+const PRUNE_ATTEMPTS: u32 = 3;
+
+pub(super) struct Series<'a> {
+    pub scope: &'a BackupScope,
+    target: &'a str,
+    schedule: Option<&'a BackupSchedule>,
+    newest_first: Vec<&'a Backup>,
+}
+
+pub(super) fn series(view: &Tables) -> BTreeMap<BackupScheduleId, Series<'_>> {
+    let mut all = BTreeMap::new();
+    for schedule in view.backup_schedules().iter() {
+        let series =
+            Series { schedule: Some(schedule), ..Series::new(&schedule.scope, &schedule.spec.target) };
+        all.insert(schedule.id.clone(), series);
+    }
+
+    for backup in view.backups().newest_first() {
+        if backup.state == BackupState::Finished && backup.origin != BackupOrigin::Imported {
+            let entry = all.entry(BackupScheduleId::of(&backup.scope, &backup.target));
+            entry.or_insert_with(|| Series::new(&backup.scope, &backup.target)).newest_first.push(backup);
+        }
+    }
+    all
+}
+
+impl<'a> Series<'a> {
+    const fn new(scope: &'a BackupScope, target: &'a str) -> Self {
+        Self { scope, target, schedule: None, newest_first: Vec::new() }
+    }
+
+    pub fn problems(&self, now: SystemTime) -> Vec<Condition> {
+        self.last_failure().into_iter().chain(self.too_old(now)).collect()
+    }
+
+    fn last_failure(&self) -> Option<Condition> {
+        let backup = self.newest_first.first()?;
+        let reason = backup.failures().next()?;
+        let remedy = format!(
+            "See `swarmctl backup ls {}`, fix the cause, and run `{}`.",
+            backup.id.short(),
+            self.command()
+        );
+
+        Some(match backup.status() {
+            BackupStatus::Incomplete => {
+                warning(ProblemCode::BackupIncomplete, "incomplete", &reason, &remedy)
+            }
+            _ => warning(ProblemCode::BackupFailed, "failed", &reason, &remedy),
+        })
+    }
+
+    fn too_old(&self, now: SystemTime) -> Option<Condition> {
+        let schedule = self.schedule?;
+        let last_good =
+            self.newest_first.iter().find(|backup| backup.is_good()).map(|backup| backup.started_at);
+        let since = last_good.unwrap_or(SystemTime::UNIX_EPOCH).max(schedule.meta.created_at);
+        if deadline(schedule, since).is_some_and(|deadline| now < deadline) {
+            return None;
+        }
+
+        let reason = match last_good {
+            Some(time) => format!("the last good backup is from {}", humantime::format_rfc3339_seconds(time)),
+            None => "the schedule has made no good backup".into(),
+        };
+        let remedy = format!("Run `{}`, which shows the cause.", self.command());
+        Some(critical(ProblemCode::BackupTooOld, "too old", &reason, &remedy))
+    }
+
+    fn command(&self) -> String {
+        match self.scope {
+            BackupScope::Everything => format!("swarmctl backup create --target {}", self.target),
+            scope => format!("swarmctl backup create --target {} --{scope}", self.target),
+        }
+    }
+}
+
+/// The time by which the first backup after `since` should be there. `None` if no time of the schedule will come.
+fn deadline(schedule: &BackupSchedule, since: SystemTime) -> Option<SystemTime> {
+    let times = schedule.spec.times();
+    let due = times.next_after(since).ok()?;
+    Some(times.next_after(due).unwrap_or(due).clamp(due + MIN_GRACE, due + MAX_GRACE))
+}
+
+pub(super) fn failed_prune(target: &BackupTarget) -> Option<Condition> {
+    let failure = target.prune_failure.as_ref().filter(|failure| failure.attempts >= PRUNE_ATTEMPTS)?;
+    let remedy =
+        format!("Fix the cause, and try again with `swarmctl backup target update {}`.", target.name);
+    Some(warning(ProblemCode::PruneFailed, "not pruned", &failure.reason, &remedy))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::backups::fixtures::{backup, day, schedule};
+    use crate::fixtures::{put, store};
+
+    #[tokio::test]
+    async fn the_age_counts_from_the_last_good_backup() {
+        let store = store().await;
+        put(&store, [schedule()]).await;
+
+        for (today, parts, expected) in
+            [(1, "AB", ""), (2, "Ab", "incomplete"), (3, "ab", "failed, too old"), (4, "AB", "")]
+        {
+            put(&store, [backup(today, parts)]).await;
+            let problems = series(&store.view())[&schedule().id].problems(day(today));
+            assert_eq!(Vec::from_iter(problems.into_iter().map(|it| it.state)).join(", "), expected);
+        }
+    }
+}

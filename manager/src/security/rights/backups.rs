@@ -1,0 +1,58 @@
+//! Checks what a token below admin does with backups.
+//!
+//! Invariant: data goes back only to a stack that the token covers, and only if it came from such a stack.
+
+use proto::model::{AccessRole, BackupOrigin, BackupSchedule, BackupScope, Restore, StackName};
+use raft_store::{Change, Object};
+
+use super::ownership::Ownership;
+use super::refusal::{needs_role, outside_of_stack};
+
+/// A schedule's retention deletes backups, so a token may write only the schedules in its stacks' files.
+pub(super) fn check_schedule(ownership: &Ownership<'_>, change: &Change) -> Result<(), String> {
+    for object in change.before.iter().chain(&change.after) {
+        if let Object::BackupSchedule(schedule) = object
+            && !is_own(ownership, schedule)
+        {
+            return Err(needs_role(
+                &format!("the backup schedule {}", schedule.id),
+                AccessRole::Admin,
+                ownership.grant,
+            ));
+        }
+    }
+    Ok(())
+}
+
+fn is_own(ownership: &Ownership<'_>, schedule: &BackupSchedule) -> bool {
+    let Some(owner) = schedule.owner.as_ref().map(StackName::as_str) else { return false };
+    let is_within_stack = match &schedule.scope {
+        BackupScope::Stack(stack) => stack.as_str() == owner,
+        BackupScope::Volume(name) => ownership.is_own_volume(Some(owner), name.as_str()),
+        BackupScope::Service(_) | BackupScope::Everything => false,
+    };
+    ownership.grant.is_for_whole_swarm() || (is_within_stack && ownership.grant.covers(Some(owner)))
+}
+
+/// `before` is the ownership before the restore has recorded its new volumes.
+pub(super) fn check_restore(before: &Ownership<'_>, restore: &Restore) -> Result<(), String> {
+    let grant = before.grant;
+    let backup =
+        before.tables.backups().get(&restore.backup).filter(|it| it.origin != BackupOrigin::Imported);
+    let backup =
+        backup.ok_or_else(|| needs_role("restoring an imported backup", AccessRole::Admin, grant))?;
+
+    for (name, source) in &restore.sources {
+        let part = backup.parts.iter().find(|part| part.volume == *source && part.kind.host_path().is_none());
+        let part = part.ok_or_else(|| needs_role("restoring a host path", AccessRole::Admin, grant))?;
+        let stack = part.stack.as_ref().map(StackName::as_str);
+
+        if !grant.covers(stack) {
+            return Err(outside_of_stack(source.as_str(), grant));
+        }
+        if !grant.is_for_whole_swarm() && !before.is_own_volume(stack, name.as_str()) {
+            return Err(outside_of_stack(name.as_str(), grant));
+        }
+    }
+    Ok(())
+}
