@@ -22,6 +22,7 @@ use std::sync::Arc;
 use anyhow::{Result, anyhow};
 use nix::unistd::{Gid, Group};
 use proto::account::accounts_client::AccountsClient;
+use proto::backup::backups_client::BackupsClient;
 use proto::field::FieldError;
 use proto::image::images_client::ImagesClient;
 use proto::local::InfoRequest;
@@ -189,6 +190,10 @@ impl Client {
     pub fn summaries(&self) -> SummariesClient<Transport> {
         let reads = self.control.for_reads(ReadOptions::default());
         SummariesClient::new(Transport::new(reads)).max_decoding_message_size(MAX_ANSWER_BYTES)
+    }
+
+    pub fn backups(&self) -> BackupsClient<Transport> {
+        BackupsClient::new(Transport::new(self.control.clone())).max_decoding_message_size(MAX_ANSWER_BYTES)
     }
 
     pub fn notifications(&self) -> NotificationsClient<Transport> {

@@ -1,6 +1,7 @@
 //! The commands of `swarmctl`.
 
 mod audit;
+mod backup;
 mod completion;
 mod container;
 mod context;
@@ -85,6 +86,9 @@ pub enum Command {
     Context(context::Command),
     /// List the swarm's problems, and exit with 1 if there are any
     Status(status::Status),
+    /// Back up and restore volumes
+    #[command(subcommand)]
+    Backup(backup::Command),
     /// Send the swarm's problems to a chat, a phone or a mailbox
     #[command(subcommand)]
     Notify(notify::Command),
@@ -130,6 +134,7 @@ impl Command {
             Self::Route(command) => command.run(&Client::connect(host).await?).await,
             Self::Token(command) => command.run(&Client::connect(host).await?).await,
             Self::Status(command) => command.run(&Client::connect(host).await?).await,
+            Self::Backup(command) => Box::pin(command.run(&Client::connect(host).await?)).await,
             Self::Notify(command) => command.run(&Client::connect(host).await?).await,
             Self::Audit(command) => command.run(&Client::connect(host).await?).await,
             Self::Dashboard(command) => command.run(&Client::connect(host).await?).await,

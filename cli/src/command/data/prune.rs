@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use anyhow::Result;
 use futures_util::{StreamExt as _, stream};
+use proto::backup::ListRequest;
 use proto::model::{DataKind, Service};
 
 use super::control;
@@ -23,7 +24,13 @@ pub async fn run(options: &Prune, client: &Client, kind: DataKind) -> Result<()>
     let services = Service::list(client, vec![], vec![]).await?;
     // A service with an earlier version has the same name.
     let references = services.iter().flat_map(|service| &service.spec.task.container.data_references);
-    let used = BTreeSet::from_iter(references.filter(|it| it.kind == kind).map(|it| it.name.as_str()));
+    let mut used = BTreeSet::from_iter(references.filter(|it| it.kind == kind).map(|it| it.name.as_str()));
+    // Earlier managers have no targets, and a stack's token sees neither them nor their secrets.
+    let targets =
+        client.backups().list_targets(ListRequest::default()).await.map(|it| it.into_inner().targets);
+    if kind == DataKind::Secret {
+        used.extend(targets.iter().flatten().map(|target| target.secret.as_str()));
+    }
     unused.retain(|object| {
         !used.contains(object.name())
             && conditions.has_prune_labels(&object.spec.annotations.labels)
