@@ -30,7 +30,7 @@ Requires: nftables, ca-certificates
 Requires: (container-selinux if selinux-policy)
 Requires(pre): shadow-utils
 # RHEL has tini only in EPEL.
-Recommends: tini-static, bzip2, crun >= 1.21, lz4, procps-ng, xz, zstd
+Recommends: tini-static, bzip2, crun >= 1.21, lz4, procps-ng, restic >= 0.14, xz, zstd
 Suggests: buildah
 
 %description
