@@ -2,12 +2,15 @@
 //!
 //! A viewer gets no buttons, but it is the API that refuses a viewer's request.
 
+pub mod backup;
 pub mod node;
+pub mod operation;
 pub mod service;
 pub mod stack;
+pub mod volume;
 
 use maud::{Markup, html};
-use proto::model::AccessRole;
+use proto::model::{AccessRole, BackupScope};
 use swarm_client::shell_word;
 use tonic::Status;
 
@@ -44,6 +47,11 @@ pub enum Field {
         label: &'static str,
         value: String,
     },
+    Choice {
+        label: &'static str,
+        options: Vec<String>,
+        value: String,
+    },
     /// Ties the request to the state that the dialog has shown.
     Hidden(u64),
 }
@@ -78,6 +86,10 @@ impl Dialog {
                     p.muted { (text(&self.effect)) }
                     @match &self.field {
                         Field::Text { label, value } => label { (label) input name="value" value=(value) required autocomplete="off" spellcheck="false"; },
+                        Field::Choice { label, options, value } => label {
+                            (label)
+                            select name="value" { @for choice in options { option selected[choice == value] { (choice) } } }
+                        },
                         Field::Hidden(value) => { input type="hidden" name="value" value=(value); },
                         Field::None => {},
                     }
@@ -100,6 +112,16 @@ pub async fn perform(api: &Api, address: &Address) -> Result<String> {
         ["services", id, name] => Box::pin(find::<service::Action>(name)?.perform(api, id, value)).await,
         ["nodes", id, name] => find::<node::Action>(name)?.perform(api, id).await,
         ["stacks", id, name] => find::<stack::Action>(name)?.perform(api, id, value).await,
+        ["volumes", name, "move"] => volume::Move::perform(api, name, value).await,
+        ["volumes", name, "backup"] => {
+            backup::BackUp::perform(api, BackupScope::Volume(name.into()), value).await
+        }
+        ["swarm", "everything", "backup"] => {
+            backup::BackUp::perform(api, BackupScope::Everything, value).await
+        }
+        ["backups", id, "verify"] => backup::Verify::perform(api, id).await,
+        ["standbys", id, "promote"] => volume::Promote::perform(api, id, value).await,
+        ["operations", id, "cancel"] => operation::Cancel::perform(api, id).await,
         _ => Err(unknown()),
     }
 }

@@ -7,9 +7,13 @@ use http::{HeaderValue, Request};
 use identity::{Connection, Peer};
 use proto::account::WhoAmIRequest;
 use proto::account::accounts_client::AccountsClient;
+use proto::backup::backups_client::BackupsClient;
 use proto::capabilities;
 use proto::local::node_client::NodeClient;
 use proto::model::Grant;
+use proto::operation::operations_client::OperationsClient;
+use proto::recovery::verifications_client::VerificationsClient;
+use proto::standby::standbys_client::StandbysClient;
 use proto::stats::summaries_client::SummariesClient;
 use proto::volume::volumes_client::VolumesClient;
 use proto::wire::control_client::ControlClient;
@@ -68,6 +72,22 @@ impl Api {
 
     pub fn volumes(&self) -> VolumesClient<Transport> {
         VolumesClient::new(self.transport())
+    }
+
+    pub fn backups(&self) -> BackupsClient<Transport> {
+        BackupsClient::new(self.transport()).max_decoding_message_size(MAX_ANSWER_BYTES)
+    }
+
+    pub fn operations(&self) -> OperationsClient<Transport> {
+        OperationsClient::new(self.transport())
+    }
+
+    pub fn standbys(&self) -> StandbysClient<Transport> {
+        StandbysClient::new(self.transport())
+    }
+
+    pub fn verifications(&self) -> VerificationsClient<Transport> {
+        VerificationsClient::new(self.transport())
     }
 
     pub async fn user(&self) -> Result<User> {

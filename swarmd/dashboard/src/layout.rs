@@ -9,13 +9,15 @@ use crate::parts::{icon, text};
 use crate::visit::Visit;
 
 /// Path, title, and the outline of the icon.
-const SECTIONS: [(&str, &str, &str); 10] = [
+const SECTIONS: [(&str, &str, &str); 12] = [
     ("", "Overview", "M2 10h4l2-6 4 12 2-6h4"),
     ("nodes", "Nodes", "M3 3.5h14v5H3zM3 11.5h14v5H3zM6 6h.5M6 14h.5"),
     ("stacks", "Stacks", "M10 3l7 3.5-7 3.5-7-3.5zM3 10l7 3.5 7-3.5M3 13.5l7 3.5 7-3.5"),
     ("services", "Services", "M10 2.5l6.5 3.5v8L10 17.5 3.5 14V6zM3.5 6L10 9.5 16.5 6M10 9.5v8"),
     ("routes", "Routes", "M2 10h6l4-5h6M8 10l4 5h6M15.5 2.5L18 5l-2.5 2.5M15.5 12.5L18 15l-2.5 2.5"),
     ("volumes", "Volumes", "M4 5c0-3 12-3 12 0s-12 3-12 0v10c0 3 12 3 12 0V5M4 10c0 3 12 3 12 0"),
+    ("backups", "Backups", "M2.5 4h15v4h-15zM4 8v8.5h12V8M8 11.5h4"),
+    ("operations", "Operations", "M3 6.5h13M13 3.5l3 3-3 3M17 13.5H4M7 10.5l-3 3 3 3"),
     ("networks", "Networks", "M8 3h4v4H8zM2 13h4v4H2zM14 13h4v4h-4zM10 7v3M4 13v-3h12v3"),
     ("logs", "Logs", "M3 5h14M3 10h9M3 15h12"),
     ("events", "Events", "M11 2L4 11h5v7l7-9h-5z"),

@@ -15,6 +15,7 @@ mod actions;
 mod address;
 mod api;
 mod assets;
+mod data;
 mod layout;
 mod log_stream;
 mod pages;

@@ -1,17 +1,20 @@
 //! The pages. Each asks the API for what it shows, and renders it.
 
 mod audit;
+mod backups;
 mod events;
 mod flows;
 mod logs;
 mod networks;
 mod nodes;
+mod operations;
 mod overview;
 mod routes;
 mod service;
 mod services;
 mod stacks;
 pub mod trace;
+mod volume;
 mod volumes;
 
 use maud::{Markup, html};
@@ -37,8 +40,12 @@ pub async fn render(visit: &Visit) -> Result<Page> {
         ["stacks", name] => stacks::one(visit, name).await,
         ["services"] => services::page(visit).await,
         ["services", name] => service::page(visit, name).await,
-        ["volumes"] => volumes::page(visit, None).await,
-        ["volumes", name] => volumes::page(visit, Some(name)).await,
+        ["volumes"] => volumes::page(visit).await,
+        ["volumes", name] => volume::page(visit, name).await,
+        ["backups"] => backups::list(visit).await,
+        ["backups", id] => backups::one(visit, id).await,
+        ["operations"] => operations::list(visit).await,
+        ["operations", id] => operations::one(visit, id).await,
         ["routes"] => routes::page(visit, None).await,
         ["routes", host] => routes::page(visit, Some(host)).await,
         ["networks"] => networks::page(visit, None).await,

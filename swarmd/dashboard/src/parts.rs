@@ -1,15 +1,19 @@
 //! The pieces that several pages share.
 
+pub mod backups;
 pub mod charts;
 pub mod list;
 pub mod network_map;
+pub mod operations;
+pub mod standbys;
 pub mod tasks;
 
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use maud::{Markup, html};
 use proto::printable;
 use proto::stats::{Condition, Count, Severity};
+use proto::units::rounded_bytes;
 use swarm_client::image_name;
 
 use crate::address::Address;
@@ -117,6 +121,10 @@ pub fn number(number: u64) -> String {
     }
 }
 
+pub fn size(bytes: u64) -> String {
+    rounded_bytes(bytes as f32)
+}
+
 pub fn count(count: Option<Count>) -> Markup {
     let Count { healthy, total } = count.unwrap_or_default();
     html! { (number(healthy)) span.muted { " / " (number(total)) } }
@@ -129,11 +137,16 @@ pub fn image(image: &str) -> Markup {
 
 pub fn ago(time: impl Into<prost_types::Timestamp>) -> Markup {
     let time = prost_types::Timestamp { nanos: 0, ..time.into() };
-    let age =
-        SystemTime::try_from(time).ok().and_then(|time| time.elapsed().ok()).unwrap_or_default().as_secs();
+    let age = SystemTime::try_from(time).ok().and_then(|time| time.elapsed().ok()).unwrap_or_default();
+    html! { time.muted datetime=(time) title=(time) { (rough_duration(age)) " ago" } }
+}
+
+/// In its largest unit, rounded down.
+pub fn rough_duration(duration: Duration) -> String {
+    let seconds = duration.as_secs();
     let (size, unit) = [(86_400, "d"), (3600, "h"), (60, "min")]
         .into_iter()
-        .find(|(size, _)| age >= *size)
+        .find(|(size, _)| seconds >= *size)
         .unwrap_or((1, "s"));
-    html! { time.muted datetime=(time) title=(time) { (age / size) " " (unit) " ago" } }
+    format!("{} {unit}", seconds / size)
 }

@@ -42,6 +42,16 @@ impl Visit {
         }
     }
 
+    /// For lists that the manager does not search.
+    pub fn searches_for(&self, text: &str) -> bool {
+        text.to_lowercase().contains(&self.address.get("q").to_lowercase())
+    }
+
+    /// For lists that the manager does not page.
+    pub fn page_of<'a, T>(&self, all: &'a [T], size: u32) -> impl Iterator<Item = &'a T> {
+        all.iter().skip(self.query(size).offset as usize).take(size as usize)
+    }
+
     /// Selects one object by its id or name.
     pub fn only(&self, id: &str) -> Query {
         Query { ids: vec![id.into()], limit: 1, ..self.scope() }

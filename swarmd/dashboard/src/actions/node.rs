@@ -24,7 +24,8 @@ impl super::Action for Action {
         let (verb, effect) = match self.0 {
             Availability::Drain => (
                 "Drain",
-                "Its tasks stop, and start on other nodes. A task whose volume is here waits for this node.",
+                "Its tasks stop, and start on other nodes. A task whose volume is here waits for this node, \
+                 so move its volume first.",
             ),
             _ => ("Activate", "It gets new tasks again. Running tasks stay where they are."),
         };

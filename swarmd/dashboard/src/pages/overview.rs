@@ -61,6 +61,7 @@ fn problem(problem: &Problem) -> Markup {
     let Problem { kind, id, name, condition, .. } = problem;
     let object = match kind.as_str() {
         "swarm" | "notification" => html! { strong { (text(name)) } },
+        "backup" => html! { a href="/backups" { (text(name)) } },
         "node" => link("nodes", id, name),
         _ => link(&format!("{kind}s"), name, name),
     };

@@ -1,42 +1,49 @@
-//! The volumes that the managers know, with the nodes that have their data.
+//! The volumes that the managers know, with the nodes that have their data and the copies that protect it.
 
 use maud::{Markup, html};
-use proto::model::Volume;
-use proto::volume::{ListRequest, Listed};
+use proto::model::{Backup, Volume};
+use proto::standby;
+use proto::volume::Listed;
 
 use super::Page;
 use crate::api::{Result, model};
+use crate::data;
 use crate::parts::list::{ROWS, paged, search, table};
-use crate::parts::{link, sentence, text};
+use crate::parts::{NONE, backups, link, operations, section, sentence, standbys};
 use crate::visit::Visit;
 
-pub async fn page(visit: &Visit, name: Option<&str>) -> Result<Page> {
-    let query = visit.query(ROWS);
-    let request = ListRequest {
-        stack: query.stack,
-        more_stacks: query.more_stacks,
-        search: name.map_or(query.search, Into::into),
-        offset: query.offset,
-        limit: query.limit,
-        measure: true,
-    };
-    let list = visit.api.volumes().list(request).await?.into_inner();
+const MAX_OPERATIONS: usize = 5;
 
-    let rows = list.volumes.iter().map(row).collect::<Result<Vec<_>>>()?;
-    let table = table(["Volume", "Owner", "Node", "Size", "Users"], rows);
+pub async fn page(visit: &Visit) -> Result<Page> {
+    let list = data::volumes(visit, visit.query(ROWS)).await?;
+    let standbys = data::standbys(visit).await?;
+    let backups = data::backups(visit, "").await?;
+    let mut running = data::operations(visit).await?;
+    running.retain(|operation| operation.stored.state.is_active());
+
+    let rows =
+        list.volumes.iter().map(|listed| row(listed, &standbys, &backups)).collect::<Result<Vec<_>>>()?;
+    let table = table(["Volume", "Owner", "Node", "Size", "Users", "Standby", "Last good backup"], rows);
     let nothing = ("No volumes yet", "The volumes of a stack appear here after `swarmctl stack deploy`.");
-    Ok(Page {
-        title: name.unwrap_or("Volumes").into(),
-        tools: search(visit, "Search volumes"),
-        body: paged(visit, ROWS, list.total, &table, nothing),
-    })
+    let body = html! {
+        (paged(visit, ROWS, list.total, &table, nothing))
+        @if !running.is_empty() { (section("Under way", &operations::list(running.iter().take(MAX_OPERATIONS)))) }
+    };
+    Ok(Page { title: "Volumes".into(), tools: search(visit, "Search volumes"), body })
 }
 
-fn row(listed: &Listed) -> Result<[Markup; 5]> {
+fn row(listed: &Listed, standbys: &[standby::Listed], backups: &[Backup]) -> Result<[Markup; 7]> {
     let volume: Volume = model(listed.volume.clone().unwrap_or_default())?;
     let name = volume.kind.host_path().unwrap_or(volume.id.as_str());
+    let standbys = standbys::of(standbys, &volume.id);
+    let copies = match volume.side_copies.len() {
+        0 => String::new(),
+        1 => " · 1 other copy".into(),
+        count => format!(" · {count} other copies"),
+    };
+
     Ok([
-        html! { (text(name)) small { (volume.kind.name()) } },
+        html! { (link("volumes", volume.id.as_str(), name)) small { (volume.kind.name()) (copies) } },
         html! { @if let Some(owner) = &volume.owner { (link("stacks", owner.as_str(), owner.as_str())) } },
         html! {
             @if let Some(copy) = &volume.current { (link("nodes", copy.node.as_str(), &copy.hostname)) }
@@ -44,5 +51,10 @@ fn row(listed: &Listed) -> Result<[Markup; 5]> {
         },
         html! { @if let Some(size) = listed.size { (size) } },
         html! { @for user in &listed.users { div { (link("services", user, user)) } } },
+        html! {
+            @for standby in &standbys { (standbys::summary(standby)) }
+            @if standbys.is_empty() { span.muted { (NONE) } }
+        },
+        backups::last_good(backups, &volume.id),
     ])
 }

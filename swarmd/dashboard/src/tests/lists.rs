@@ -20,6 +20,8 @@ async fn each_page_of_an_empty_swarm_says_so() {
         ("/services?q=web", "Nothing matches your search"),
         ("/routes", "No routes yet"),
         ("/volumes", "No volumes yet"),
+        ("/backups", "swarmctl backup target add"),
+        ("/operations", "No operations yet"),
         ("/networks", "No overlay networks yet"),
         ("/logs", "No logs yet"),
         ("/events", "No events yet"),
