@@ -1,5 +1,7 @@
 //! Reports the swarm and Raft as this manager's replica knows them.
 
+mod volumes;
+
 use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::time::SystemTime;
@@ -23,6 +25,7 @@ pub fn collect_metrics(scrape: &Scrape, store: &Store) {
     networks(scrape, &view);
     routes(scrape, &view);
     multicast(scrape, &view);
+    volumes::collect(scrape, &view, store.clock().now());
     raft(scrape, store);
 }
 
