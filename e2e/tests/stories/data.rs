@@ -5,4 +5,5 @@ mod databases;
 mod failover;
 mod freezes;
 mod moves;
+pub mod peers;
 mod standbys;
