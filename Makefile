@@ -15,6 +15,7 @@ TARGET := $(or $(CARGO_TARGET_DIR),target)
 
 # The proofs that keep a core busy for a long time: guests, crashes at every step, worn machines, churn, real databases, and Docker Compose.
 SLOW_TESTS := binary(churn) | test(/(^|::)in_a_guest$$/) | test(/^(kill_points|simulation::tests|size)::/) \
+	| package(e2e) & test(/^dashboard::data::/) \
 	| package(tree-copy) & test(/_at_each_step$$/) \
 	| package(manager) & test(/_lives_lose_no_data$$/) \
 	| package(e2e) & test(/^data::(databases|freezes)::/) \

@@ -1,5 +1,6 @@
 //! People use the dashboard in a real browser.
 
+mod data;
 mod guards;
 mod pages;
 mod screenshots;

@@ -79,7 +79,7 @@ fn scale_by_keyboard(browser: &Browser<'_>, manager: &Host) {
 }
 
 /// Confirms the open dialog, once it shows the command.
-fn confirm(browser: &Browser<'_>, command: &str) {
+pub(super) fn confirm(browser: &Browser<'_>, command: &str) {
     browser.wait_text("dialog pre", command);
     browser.click("dialog button", "");
     browser.wait_no_text("dialog", "");
