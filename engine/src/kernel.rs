@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
+use std::sync::Arc;
 
 use compile_once::async_trait;
 use futures_util::StreamExt;
@@ -158,7 +159,7 @@ pub trait Kernel: Send + Sync + 'static {
     }
 
     /// `None` without a real kernel.
-    fn fences(&self) -> Option<&Fences> {
+    fn fences(&self) -> Option<Arc<Fences>> {
         None
     }
 
@@ -365,8 +366,8 @@ impl Kernel for Netdriver {
         self.wireguard.as_ref()
     }
 
-    fn fences(&self) -> Option<&Fences> {
-        Some(&self.sandboxes.fences)
+    fn fences(&self) -> Option<Arc<Fences>> {
+        Some(Arc::clone(&self.sandboxes.fences))
     }
 
     fn has_ipv6_egress(&self) -> bool {

@@ -143,7 +143,7 @@ impl Netdriver {
             cache: Default::default(),
         };
         let sandboxes = Sandboxes {
-            fences: Fences::new(namespaces.clone(), ports.clone(), Arc::clone(&sandbox_caches)),
+            fences: Arc::new(Fences::new(namespaces.clone(), ports.clone(), Arc::clone(&sandbox_caches))),
             namespaces: namespaces.clone(),
             host: host.clone(),
             gateway: gateway.clone(),

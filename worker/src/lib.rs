@@ -184,7 +184,7 @@ impl Worker {
         let (session_sender, session) = watch::channel(SessionView::default());
         let (address_sender, tunnel_address) = watch::channel(TunnelAddress::default());
         let peers = Peers::new(config.node_id.clone(), config.peer_endpoint.clone());
-        let gate = Gate::new(networks.clone());
+        let gate = Gate::new(networks.kernel().fences());
         let leases = Leases::new(config.node_id.clone(), gate, database.clone(), peers.clone());
         let worker = Self {
             session,

@@ -52,7 +52,7 @@ pub struct LocalSandboxCache {
 
 #[derive(Debug)]
 pub struct Sandboxes {
-    pub fences: Fences,
+    pub fences: Arc<Fences>,
     pub(crate) namespaces: Arc<Namespaces>,
     pub(crate) host: Arc<Host>,
     pub(crate) gateway: Arc<NatGateway>,

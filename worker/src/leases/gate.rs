@@ -8,13 +8,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Instant;
 
-use engine::network::Networks;
 use lease::Fence;
+use netdriver::Fences;
 use proto::model::{Lease, LeaseId, Task, TaskId, VolumeName};
 use tokio::sync::{Notify, watch};
 use tokio_util::sync::CancellationToken;
 
 use crate::task_network::sandbox_key;
+
+type Volumes = BTreeSet<VolumeName>;
 
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
@@ -25,7 +27,7 @@ pub enum Error {
 }
 
 pub struct Gate {
-    networks: Networks,
+    fences: Option<Arc<Fences>>,
     state: watch::Sender<State>,
     /// Cancelled once all tasks that an earlier process has started have their tickets.
     pub adopted: CancellationToken,
@@ -35,7 +37,7 @@ pub struct Gate {
 
 #[derive(Default)]
 struct State {
-    leases: BTreeMap<LeaseId, BTreeSet<VolumeName>>,
+    leases: BTreeMap<LeaseId, Volumes>,
     tasks: BTreeMap<TaskId, Entry>,
 }
 
@@ -64,9 +66,9 @@ pub struct Ticket {
 }
 
 impl Gate {
-    pub fn new(networks: Networks) -> Self {
+    pub fn new(fences: Option<Arc<Fences>>) -> Self {
         Self {
-            networks,
+            fences,
             state: watch::Sender::default(),
             adopted: CancellationToken::new(),
             arrivals: Notify::new(),
@@ -84,10 +86,10 @@ impl Gate {
         self.state.send_modify(|state| _ = state.leases.insert(lease.id.clone(), lease.volumes.clone()));
     }
 
-    /// Gives all of the lease's tasks this fence, and starts those that wait if it is open.
-    pub(super) async fn set_fence(&self, lease: &Lease, fence: Fence) -> Result<(), Error> {
+    /// Gives all tasks of the volumes this fence, and starts those that wait if it is open.
+    pub(super) async fn set_fence(&self, volumes: &Volumes, fence: Fence) -> Result<(), Error> {
         let mut result = Ok(());
-        for entry in self.entries_of(lease) {
+        for entry in self.entries_of(volumes) {
             let is_lifted_already = fence == Fence::Lifted && entry.fence == Some(fence);
             if matches!(entry.stage, Stage::Preparing | Stage::Superseded) || is_lifted_already {
                 continue;
@@ -108,7 +110,7 @@ impl Gate {
     /// Lets the tasks of a lease that has ended do without one.
     pub(super) async fn release(&self, lease: &Lease) -> Result<(), Error> {
         // A task that is still preparing may have the fence of an earlier process.
-        for entry in self.entries_of(lease) {
+        for entry in self.entries_of(&lease.volumes) {
             if entry.stage != Stage::Superseded {
                 self.write(&entry, Fence::Lifted).await?;
             }
@@ -117,10 +119,12 @@ impl Gate {
         Ok(())
     }
 
-    /// Cuts the lease's present tasks off for good.
-    pub(super) async fn supersede(&self, lease: &Lease) -> Result<(), Error> {
-        self.set_fence(lease, Fence::OpenUntil(Instant::now())).await?;
-        for entry in self.entries_of(lease) {
+    /// Cuts off the present tasks of these volumes for good.
+    pub(super) async fn supersede(&self, volumes: &Volumes) -> Result<(), Error> {
+        for entry in self.entries_of(volumes) {
+            if entry.stage == Stage::Started && entry.can_be_fenced {
+                self.write(&entry, Fence::OpenUntil(Instant::now())).await?;
+            }
             self.update(&entry.task.id, |entry| entry.stage = Stage::Superseded);
         }
         Ok(())
@@ -128,7 +132,7 @@ impl Gate {
 
     async fn write(&self, entry: &Entry, fence: Fence) -> Result<(), Error> {
         let sandbox = sandbox_key(&entry.task.id);
-        match (self.networks.kernel().fences().filter(|_| entry.can_be_fenced), fence) {
+        match (self.fences.as_ref().filter(|_| entry.can_be_fenced), fence) {
             (Some(fences), Fence::OpenUntil(deadline)) => Ok(fences.open_until(&sandbox, deadline).await?),
             (Some(fences), Fence::Lifted) => Ok(fences.lift(&sandbox).await?),
             (None, Fence::OpenUntil(_)) => Err(Error::Unfenceable(entry.task.id.clone())),
@@ -136,14 +140,8 @@ impl Gate {
         }
     }
 
-    fn entries_of(&self, lease: &Lease) -> Vec<Entry> {
-        self.state
-            .borrow()
-            .tasks
-            .values()
-            .filter(|entry| entry.task.uses_any(&lease.volumes))
-            .cloned()
-            .collect()
+    fn entries_of(&self, volumes: &Volumes) -> Vec<Entry> {
+        self.state.borrow().tasks.values().filter(|entry| entry.task.uses_any(volumes)).cloned().collect()
     }
 
     fn update(&self, task: &TaskId, change: impl FnOnce(&mut Entry)) {
@@ -184,5 +182,63 @@ impl Ticket {
 impl Drop for Ticket {
     fn drop(&mut self) {
         self.gate.state.send_modify(|state| _ = state.tasks.remove(&self.task));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use lease::{Grantor, Timing};
+    use proto::model::{Meta, Slot};
+
+    use super::*;
+    use crate::task::samples;
+
+    /// Returns a gate without a kernel, which requires a lease for the volumes of the slots 1 and 2.
+    fn gate() -> (Arc<Gate>, Lease) {
+        let lease = Lease {
+            id: "lease".into(),
+            meta: Meta::default(),
+            volumes: ["web.1:/srv".into(), "web.2:/srv".into()].into(),
+            holder: "n1".into(),
+            standby: "n2".into(),
+            timing: Timing { length: Duration::from_hours(1) },
+            managers: Grantor::default(),
+            lost_at: None,
+            has_expired: false,
+        };
+        let gate = Arc::new(Gate::new(None));
+        gate.require(&lease);
+        (gate, lease)
+    }
+
+    fn ticket(gate: &Arc<Gate>, slot: u64) -> Ticket {
+        let task = Task::try_from(samples::wire_task(&format!("task{slot}"))).unwrap();
+        gate.register(&Task { slot: Slot(slot), ..task }, true)
+    }
+
+    #[tokio::test]
+    async fn a_task_that_gets_no_fence_waits_for_a_waiver() {
+        let (gate, lease) = gate();
+        let tickets = [1, 3].map(|slot| ticket(&gate, slot));
+        assert_eq!(tickets.each_ref().map(Ticket::try_pass), [false, true]);
+
+        let renewal = Fence::OpenUntil(Instant::now() + lease.timing.length);
+        gate.set_fence(&lease.volumes, renewal).await.unwrap_err();
+        assert!(!tickets[0].try_pass());
+
+        gate.set_fence(&lease.volumes, Fence::Lifted).await.unwrap();
+        assert!(tickets[0].try_pass());
+    }
+
+    #[tokio::test]
+    async fn the_end_of_a_lease_frees_only_the_tasks_whose_data_are_still_live() {
+        let (gate, lease) = gate();
+        let tickets = [1, 2].map(|slot| ticket(&gate, slot));
+
+        gate.supersede(&["web.1:/srv".into()].into()).await.unwrap();
+        gate.release(&lease).await.unwrap();
+        assert_eq!(tickets.each_ref().map(Ticket::try_pass), [false, true]);
     }
 }

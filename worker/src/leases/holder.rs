@@ -111,7 +111,7 @@ impl Renewals<'_> {
     async fn apply(&mut self, answers: Both<Option<Answer>>) {
         let Some(fence) = self.holder.conclude(answers) else { return };
         failpoint::reached("lease: write the fence");
-        let written = self.leases.gate.set_fence(&self.record.lease, fence).await;
+        let written = self.leases.gate.set_fence(&self.record.lease.volumes, fence).await;
         if written.is_ok() {
             self.holder.confirm();
         }

@@ -123,9 +123,9 @@ impl Keeper {
 
         let lease = &role.record.lease;
         if lease.holder == self.leases.own {
-            if moved_volumes.iter().any(|name| lease.volumes.contains(name.as_str())) {
-                self.leases.gate.supersede(lease).await?;
-            }
+            let moved = moved_volumes.iter().filter_map(|name| lease.volumes.get(name.as_str()));
+            let moved = moved.cloned().collect();
+            self.leases.gate.supersede(&moved).await?;
             self.leases.gate.release(lease).await?;
         }
 
