@@ -76,6 +76,6 @@ impl S3 {
 
         let ca = self.ca().map(|path| format!("--ca-file {}", path.display())).unwrap_or_default();
         let add = format!("swarmctl backup target add {name} {} --secret s3-keys {ca}", self.url());
-        manager.sh(&add).ok().trim().into()
+        manager.sh_within(4 * TIMEOUT, &add).ok().trim().into()
     }
 }

@@ -1,5 +1,6 @@
 //! Data that survives its node: moves, backups and standbys.
 
+mod backups;
 mod checkpoints;
 mod databases;
 mod failover;
