@@ -15,6 +15,7 @@ use proto::with_causes;
 use serde::{Deserialize, Serialize};
 
 use super::live::Live;
+use super::metadata;
 use super::{Error, SideCopyRef};
 use crate::records;
 
@@ -232,6 +233,7 @@ impl Stored {
     /// A side copy that cannot be read counts as incomplete.
     pub fn state(&self) -> SideCopyState {
         let generation = self.generation().unwrap_or_default();
+        let description = metadata::describe(&self.folder.join(META)).unwrap_or_default();
         SideCopyState {
             copy: Some(self.copy().into()),
             generation: generation.map_or(0, |generation| generation.number),
@@ -239,6 +241,7 @@ impl Stored {
             size_bytes: 0,
             was_live: self.record.was_live,
             path: self.folder.join(DATA).display().to_string(),
+            is_file: description.is_some_and(|description| description.is_file),
         }
     }
 
