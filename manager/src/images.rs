@@ -139,7 +139,7 @@ fn untag(tx: &mut Transaction, tag: &str) -> bool {
 }
 
 /// The holders from which the image can be read.
-fn sources<'a>(tables: &'a Tables, image: &'a SwarmImage) -> impl Iterator<Item = &'a Arc<Node>> {
+pub(crate) fn sources<'a>(tables: &'a Tables, image: &'a SwarmImage) -> impl Iterator<Item = &'a Arc<Node>> {
     let having = image.holders.iter().filter(|(_, holder)| **holder == Holder::Has);
     having.filter_map(|(node, _)| tables.node(node)).filter(|node| is_up(node))
 }

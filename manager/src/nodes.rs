@@ -6,6 +6,8 @@
 
 pub(crate) mod dispatcher;
 pub(crate) mod fanout;
+#[cfg(test)]
+pub(crate) mod fixtures;
 pub(crate) mod grants;
 pub(crate) mod heartbeat;
 pub(crate) mod liveness;

@@ -102,10 +102,19 @@ impl Backup {
     /// # Errors
     /// Writing to `out` fails.
     pub fn write(store: &Store, passphrase: &str, out: &mut dyn Write) -> io::Result<()> {
-        let (view, term, now) = (store.view(), store.term(), store.now());
+        Self::write_view(store, &store.view(), passphrase, out)
+    }
+
+    /// Like [`write`](Self::write), for an earlier view of the store.
+    ///
+    /// # Errors
+    /// Writing to `out` fails.
+    pub fn write_view(store: &Store, view: &View, passphrase: &str, out: &mut dyn Write) -> io::Result<()> {
+        let term = store.term();
+        let now = store.now();
         let head = head(passphrase, now);
         let derived = DerivedKey::of(&head, passphrase);
-        let state = ReplicatedState { tables: Tables::clone(&view), ..ReplicatedState::default() };
+        let state = ReplicatedState { tables: Tables::clone(view), ..ReplicatedState::default() };
         let last_log_id = Some(log_id(term, view.index()));
         let meta = SnapshotMeta { last_log_id, ..SnapshotMeta::default() };
         out.write_all(&head)?;

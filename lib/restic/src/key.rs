@@ -11,6 +11,9 @@ use crate::error::Invalid;
 
 /// The repository that only managers open. Every target has it from the start.
 pub const SWARM_REPOSITORY: &str = "swarm";
+/// The tag of its snapshots that hold the swarm's state, and the only file in them.
+pub const STATE_TAG: &str = "state";
+pub const STATE_FILE: &str = "swarm.snapshot";
 
 const PREFIX: &str = "SWMBAK-1-";
 const KEY_BYTES: usize = 32;

@@ -10,6 +10,8 @@ use restic::SWARM_REPOSITORY;
 use super::repositories::{Access, Locks};
 use super::{catalog, records, retention, targets};
 use crate::loops::operation::{Due, Executor, Progress};
+use crate::nodes::requests::Tunnels;
+use crate::recovery::saving::Saver;
 use crate::volumes::operations::failure::Failure;
 
 /// A short outage must not spoil a backup whose volumes are all saved.
@@ -19,6 +21,7 @@ const RETRY_PAUSES: [Duration; 3] = [Duration::from_secs(1), Duration::from_secs
 pub struct Finisher {
     pub store: Store,
     pub locks: Locks,
+    pub tunnels: Arc<Tunnels>,
 }
 
 impl Executor for Finisher {
@@ -71,7 +74,7 @@ impl Executor for Finisher {
 }
 
 impl Finisher {
-    /// Writes what another swarm needs to find the backup.
+    /// Writes what another swarm needs to find the backup, or to take this one's place.
     async fn publish(&self, backup: &Backup) -> Result<(), Failure> {
         let _lock = self.locks.lock(&backup.target, SWARM_REPOSITORY).await;
         let view = self.store.view();
@@ -82,8 +85,12 @@ impl Finisher {
         }
 
         let repository = Access::of(&view, target)?.open(SWARM_REPOSITORY);
-        catalog::write(&repository, target, &catalog::of(&view, target)).await?;
-        Ok(())
+        let catalog = catalog::of(&view, target);
+        let saver = Saver { store: &self.store, tunnels: &self.tunnels, target, repository: &repository };
+
+        let (listed, saved) = tokio::join!(catalog::write(&repository, target, &catalog), saver.save(backup));
+        listed?;
+        saved
     }
 }
 

@@ -16,6 +16,7 @@ use restic::{SWARM_REPOSITORY, Snapshot};
 use super::repositories::{Access, Locks};
 use super::{catalog, records};
 use crate::loops::operation::{Due, Executor, Progress};
+use crate::recovery::saving::unneeded_images;
 use crate::volumes::disks;
 use crate::volumes::operations::failure::Failure;
 use crate::volumes::operations::link::Link;
@@ -106,8 +107,10 @@ impl Pruner {
             catalog::is_own(snapshot, target)
                 || backups.iter().any(|backup| snapshot.has_tag(&restic::backup_tag(backup.id.as_str())))
         };
-        let obsolete =
-            Vec::from_iter(snapshots.iter().filter(is_obsolete).map(|snapshot| snapshot.id.as_str()));
+        let (mut obsolete, kept): (Vec<_>, Vec<_>) = snapshots.iter().partition(is_obsolete);
+        obsolete.extend(unneeded_images(&kept));
+
+        let obsolete = Vec::from_iter(obsolete.iter().map(|snapshot| snapshot.id.as_str()));
         Ok(repository.forget(&obsolete).await?)
     }
 

@@ -69,7 +69,8 @@ async fn missed_times_lead_to_one_backup_and_backups_never_overlap() {
     let mut tx = trial(&store);
     assert_eq!([1, 5, 5, 6].map(|today| run_timetable(&mut tx, today)), [0, 1, 0, 0]);
 
-    let finisher = Finisher { store, locks: Locks::default() };
+    let finisher =
+        Finisher { tunnels: crate::nodes::fixtures::tunnels(&store), store, locks: Locks::default() };
     assert!(finisher.list(&tx).is_empty());
     lifecycle::cancel_all(&mut tx, &["shop_a".into(), "shop_b".into()], "cancelled");
     let id = finisher.list(&tx).remove(0).0;

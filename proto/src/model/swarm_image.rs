@@ -30,6 +30,11 @@ impl SwarmImage {
     /// Marks, in its metadata, the failure of a lookup that the registry has refused.
     pub const DENIED_BY_REGISTRY: &str = "swarm-registry-denied";
 
+    /// One of its names, for messages.
+    pub fn name(&self) -> &str {
+        self.tags.keys().next().unwrap_or(&self.repository)
+    }
+
     /// Returns the stack's own name for an image. The stack is the tag, since a repository allows fewer characters.
     pub fn name_in_stack(stack: &str, name: &str) -> String {
         let words = name.split(|c: char| !c.is_ascii_alphanumeric()).filter(|word| !word.is_empty());
