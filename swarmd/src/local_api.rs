@@ -171,8 +171,9 @@ impl Node for LocalApi {
     ) -> Result<Response<InspectSnapshotResponse>, Status> {
         let mut rest = request.into_inner();
         let first = rest.message().await?.ok_or_else(nothing_sent)?;
-        let backup = self.snapshots.read(first.passphrase.into(), first.data, rest).await?;
-        Ok(Response::new(snapshot::describe(&backup)))
+        let passphrase = zeroize::Zeroizing::new(first.passphrase);
+        let backup = self.snapshots.read(passphrase.clone(), first.data, rest).await?;
+        Ok(Response::new(snapshot::describe(&backup, &passphrase)))
     }
 
     async fn restore_snapshot(
@@ -181,8 +182,13 @@ impl Node for LocalApi {
     ) -> Result<Response<RestoreSnapshotResponse>, Status> {
         let mut rest = request.into_inner();
         let first = rest.message().await?.ok_or_else(nothing_sent)?;
-        let settings = RestoreSettings::read(&first, &self.netdriver).await?;
-        let backup = self.snapshots.read(first.passphrase.into(), first.data, rest).await?;
+        let mut settings = RestoreSettings::read(&first, &self.netdriver).await?;
+        let purpose = first.purpose();
+
+        let passphrase = zeroize::Zeroizing::new(first.passphrase);
+        let backup = self.snapshots.read(passphrase.clone(), first.data, rest).await?;
+        settings.recovery = manager::recovery::plan(&backup.view(), &passphrase, purpose)?;
+
         let node_id = self.membership.restore(settings, backup).await?;
         Ok(Response::new(RestoreSnapshotResponse { node_id: node_id.into() }))
     }

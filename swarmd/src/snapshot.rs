@@ -109,7 +109,7 @@ impl Snapshots {
     }
 }
 
-pub fn describe(backup: &Backup) -> InspectSnapshotResponse {
+pub fn describe(backup: &Backup, passphrase: &str) -> InspectSnapshotResponse {
     let view = backup.view();
     let count = |count: usize| u64::try_from(count).unwrap_or(u64::MAX);
     InspectSnapshotResponse {
@@ -122,6 +122,7 @@ pub fn describe(backup: &Backup) -> InspectSnapshotResponse {
         services: count(view.services().len()),
         tasks: count(view.tasks().len()),
         networks: count(view.networks().len()),
+        contents: manager::recovery::contents(view, passphrase),
     }
 }
 

@@ -11,6 +11,7 @@ use raft_store::Transaction;
 
 use super::init::{FirstNode, first_node};
 use crate::objects::orphaned_task::orphan_all;
+use crate::recovery::leftovers;
 use crate::volumes;
 
 /// Demotes all managers but `survivor`. They are lost; one that comes back becomes a worker.
@@ -40,9 +41,6 @@ fn demote_all_but(tx: &mut Transaction, survivor: &NodeId) {
 /// is left behind whose tasks would count as running. `hostname` names its machine.
 pub fn replace_managers(tx: &mut Transaction, first: FirstNode, hostname: &str) {
     let former = predecessors(tx, &first.addr, hostname);
-    demote_all_but(tx, &first.id);
-    forget_upgrade(tx);
-    end_leases(tx);
     let mut node = first_node(first);
     if let Some(former) = former.first() {
         node.spec.annotations.clone_from(&former.spec.annotations);
@@ -52,10 +50,24 @@ pub fn replace_managers(tx: &mut Transaction, first: FirstNode, hostname: &str) 
         tx.remove(&former.id);
         volumes::edit::pass_on(tx, &former.id, &node);
     }
+    install_manager(tx, node, hostname, "swarm snapshot restore");
+}
+
+/// Like [`replace_managers`], but the new node takes no other one's place.
+pub(crate) fn replace_managers_for_recovery(tx: &mut Transaction, first: FirstNode, hostname: &str) {
+    install_manager(tx, first_node(first), hostname, "backup recover");
+}
+
+fn install_manager(tx: &mut Transaction, node: Node, hostname: &str, action: &str) {
+    demote_all_but(tx, &node.id);
+    forget_upgrade(tx);
+    end_leases(tx);
     tx.create(node);
+
     volumes::restored::demand_inventories(tx);
     volumes::restored::cancel_operations(tx);
-    record(tx, hostname, "swarm snapshot restore", "changes and entries since the snapshot are lost");
+    leftovers::clear(tx);
+    record(tx, hostname, action, "changes and entries since the snapshot are lost");
 }
 
 /// The lost entries may have waived a fence, so each failover must be armed anew.

@@ -57,6 +57,7 @@ impl Reconciler for Scheduler {
             Object::Task(_) if task_matters(change) || network_owner::has_started(change, view) => vec![()],
             Object::Volume(_) if change.before.is_some() => vec![()],
             Object::VolumeOperation(_) => vec![()],
+            Object::Cluster(cluster) if cluster.recovery.is_some() => vec![()],
             _ => Vec::new(),
         }
     }

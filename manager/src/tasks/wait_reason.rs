@@ -12,6 +12,7 @@ use raft_store::Tables;
 use super::slot::{SlotTasks, group, may_still_run, node_to_leave};
 use super::wait_phrase::{for_node, for_restart, for_stop};
 use super::{at_most_one, dependencies, job, restart};
+use crate::recovery::losses;
 use crate::volumes::holds;
 
 /// Returns a message for the newest task of each slot that waits.
@@ -76,6 +77,8 @@ fn of_slot<'a>(
         for_restart(restart::creation_delayed_until(service, slot).filter(|_| is_restarted)?, now)
     } else if let Some(for_operation) = holds::wait_phrase(view, task) {
         Some(for_operation)
+    } else if let Some(for_recovery) = losses::wait_phrase(view, task) {
+        Some(for_recovery)
     } else if task.desired == TaskState::Ready {
         at_most_one::wait_phrase(view, service, slot)
             .or(for_dependency)

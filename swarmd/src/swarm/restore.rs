@@ -12,7 +12,7 @@ use manager::manager_certificate;
 use netdriver::Netdriver;
 use proto::Clock;
 use proto::local::RestoreSnapshotRequest;
-use proto::model::{Availability, NodeId};
+use proto::model::{Availability, NodeId, Recovery};
 use raft_store::Store;
 use raft_store::backup::Backup;
 
@@ -38,6 +38,8 @@ impl Swarm {
 pub struct RestoreSettings {
     record: Record,
     availability: Availability,
+    /// Set if the volumes and images come back too.
+    pub recovery: Option<Recovery>,
 }
 
 impl RestoreSettings {
@@ -48,12 +50,12 @@ impl RestoreSettings {
             None,
             &locals,
         )?;
-        Ok(Self { record, availability: begin::availability(request.availability)? })
+        Ok(Self { record, availability: begin::availability(request.availability)?, recovery: None })
     }
 }
 
 async fn restore(context: &Arc<Context>, settings: RestoreSettings, backup: Backup) -> Result<Swarm, Error> {
-    let RestoreSettings { record, availability } = settings;
+    let RestoreSettings { record, availability, recovery } = settings;
     let listener = bind(record.listen).await?;
     let (view, now) = (backup.view(), SystemTime::now());
     let cluster = view.cluster().ok_or(raft_store::backup::Error::Empty)?;
@@ -70,11 +72,11 @@ async fn restore(context: &Arc<Context>, settings: RestoreSettings, backup: Back
     let (addr, certificate) = (record.advertise.to_string(), identity.certificate().pem().into());
     let hostname = context.settings.hostname.clone();
     Store::restore(&store_options(&local_node), backup, move |tx, raft_id| {
-        force_new_cluster::replace_managers(
-            tx,
-            FirstNode { id: node, availability, raft_id, addr, certificate },
-            &hostname,
-        );
+        let first = FirstNode { id: node, availability, raft_id, addr, certificate };
+        match recovery {
+            Some(recovery) => manager::recovery::begin(tx, first, &hostname, recovery),
+            None => force_new_cluster::replace_managers(tx, first, &hostname),
+        }
     })?;
     record::save(&context.settings.data_root, &record)?;
     context.certificates.save(&identity, &root)?;

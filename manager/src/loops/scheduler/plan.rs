@@ -13,6 +13,7 @@ use crate::objects::placement::filter::{self, Requirements};
 use crate::objects::placement::node_set::{NodeInfo, NodeSet};
 use crate::objects::placement::rank::Ranking;
 use crate::objects::placement::{is_eligible, missing_paths, predecessor};
+use crate::recovery::losses;
 use crate::volumes::{affinity, holds, restored};
 
 /// Places all waiting tasks. Takes O(groups × nodes + waiting tasks × log nodes) steps.
@@ -21,8 +22,9 @@ pub fn plan(view: &Tables, now: SystemTime) -> Plan<(), Action> {
     if waiting.is_empty() {
         return Plan::default();
     }
-    let (held, waiting): (Vec<_>, Vec<_>) =
-        waiting.into_iter().partition(|task| holds::holder(view, task).is_some());
+    let (held, waiting): (Vec<_>, Vec<_>) = waiting
+        .into_iter()
+        .partition(|task| holds::holder(view, task).is_some() || losses::wait_phrase(view, task).is_some());
     let groups = group_by_requirements(view, waiting);
     let services: HashSet<&ServiceId> = groups.iter().map(|tasks| &tasks[0].service).collect();
     let mut nodes = NodeSet::new(view, &services, now);

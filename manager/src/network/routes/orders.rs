@@ -71,6 +71,10 @@ impl Executor for Orders {
     type Error = Error;
 
     fn list(&self, view: &Tables) -> Vec<(OrderId, Due)> {
+        // Its failed validations would use up the original swarm's rate limits.
+        if view.cluster().is_some_and(|cluster| cluster.is_rehearsal()) {
+            return Vec::new();
+        }
         view.host_certificates()
             .iter()
             .filter_map(|certificate| Some((OrderId::of(certificate)?, self.due(view, certificate))))

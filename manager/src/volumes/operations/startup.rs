@@ -27,6 +27,11 @@ enum Startup {
 
 /// `operation` is as its switch has left it.
 pub(super) async fn wait(store: &Store, operation: &VolumeOperation) -> Result<(), Failure> {
+    // The tasks may need other lost volumes too, so a recovery waits for them itself.
+    if store.view().cluster().is_some_and(|cluster| cluster.recovery.is_some()) {
+        return Ok(());
+    }
+
     let group = operation.volumes.iter().find_map(|name| group::of_volume(&store.view(), name).ok());
     let slots = group.map(|group| group.slots).unwrap_or_default();
     let judge = |view: &View| {
