@@ -7,6 +7,7 @@
 //! | [`objects`], [`tasks`] | hold the rules that the API and the loops share |
 //! | [`loops`] | brings the swarm to its desired state, on the leader |
 //! | [`stacks`], [`volumes`], [`images`], `standbys`, `backups`, `upgrades` | hold one feature each, with its own loops |
+//! | [`recovery`], `verification` | bring a swarm back from its backups, and test them |
 //! | `nodes`, `network` | send each node its tasks and networks |
 //! | [`cluster`] | creates the swarm, and keeps track of its managers |
 //! | `monitoring` | shows how the swarm is doing |
@@ -52,12 +53,14 @@ mod network;
 mod nodes;
 pub mod objects;
 mod peers;
+pub mod recovery;
 pub mod security;
 mod services;
 pub mod stacks;
 mod standbys;
 pub mod tasks;
 mod upgrades;
+mod verification;
 pub mod volumes;
 
 use std::sync::Arc;

@@ -19,6 +19,8 @@ use proto::operation::activities_server::ActivitiesServer;
 use proto::operation::operations_server::OperationsServer;
 use proto::peer::peers_server::PeersServer;
 use proto::raft::liveness_server::LivenessServer;
+use proto::recovery::recoveries_server::RecoveriesServer;
+use proto::recovery::verifications_server::VerificationsServer;
 use proto::requests::node_requests_server::NodeRequestsServer;
 use proto::standby::standbys_server::StandbysServer;
 use proto::stats::stats_server::StatsServer;
@@ -71,6 +73,7 @@ use crate::nodes::requests::{NodeRequests, Registry, Tunnels};
 use crate::nodes::sessions::Sessions;
 use crate::nodes::{liveness, requests};
 use crate::peers::Peers;
+use crate::recovery::service::Recoveries;
 use crate::security::access::{self, Guard, MAX_REQUEST_BYTES, Tokens};
 use crate::security::accounts::{self, Accounts, DashboardLink};
 use crate::security::audit::Audit;
@@ -79,6 +82,9 @@ use crate::standbys::placer::Placer;
 use crate::standbys::refresher;
 use crate::standbys::service::Standbys;
 use crate::upgrades::{self, Link, Upgrades};
+use crate::verification::request::Verifications;
+use crate::verification::schedule::VerificationSchedules;
+use crate::verification::sweeper::Sweeper;
 use crate::volumes::operations::executor::{self, Tools};
 use crate::volumes::operations::service::Operations;
 use crate::volumes::operations::{janitor, link};
@@ -143,6 +149,8 @@ pub(crate) fn start(config: Config, tasks: &Tasks) -> Services {
         Tunnels::new(config.node.clone(), store.clone(), registry.clone(), bulk.clone(), tasks.stop.clone());
     let tunnels = Arc::new(tunnels);
     let copies = link::Link::new(store.clone(), tunnels.clone());
+    let logs =
+        Logs::new(config.node.clone(), store.clone(), registry.clone(), bulk.clone(), tasks.stop.clone());
     let stats = Arc::<Stats>::default();
     let problems = Problems::new(store.clone(), Arc::clone(&stats));
     let mut builder = Builder {
@@ -152,7 +160,7 @@ pub(crate) fn start(config: Config, tasks: &Tasks) -> Services {
         bulk,
         registry,
         tunnels,
-        operations: Tools::new(copies.clone()),
+        operations: Tools::new(copies.clone(), logs),
         copies,
         sessions: Arc::default(),
         stats,
@@ -204,16 +212,19 @@ impl Builder<'_> {
             own_images: self.config.own_images.take(),
         });
         let peers = Peers { store: store.clone(), tunnels: self.tunnels.clone(), images: images.clone() };
+        let recoveries = Recoveries { store: store.clone(), images: images.clone() };
 
         self.routes
             .add_service(ImagesServer::from_arc(images))
+            .add_service(RecoveriesServer::new(recoveries))
             .add_service(PeersServer::new(peers).max_decoding_message_size(requests::MAX_MESSAGE_BYTES));
     }
 
     /// Returns the two that nodes call as well.
     fn add_services_for_clients(&mut self) -> (Logs, Diagnosis) {
         let Config { store, node, clock, signers, .. } = &self.config;
-        let (registry, sessions, stop) = (self.registry.clone(), self.sessions.clone(), &self.tasks.stop);
+        let registry = self.registry.clone();
+        let sessions = self.sessions.clone();
         let control = Control::new(store.clone(), clock.clone(), Arc::clone(signers));
         let diagnosis = Diagnosis::new(
             node.clone(),
@@ -222,7 +233,7 @@ impl Builder<'_> {
             registry.clone(),
             self.connections.clone(),
         );
-        let logs = Logs::new(node.clone(), store.clone(), registry.clone(), self.bulk.clone(), stop.clone());
+        let logs = self.operations.logs.clone();
         let tunnels = self.tunnels.clone();
         let surveyor = Surveyor::new(tunnels.clone());
         let control = control.with_surveyor(surveyor.clone());
@@ -256,6 +267,7 @@ impl Builder<'_> {
         let backups = Backups { store: self.config.store.clone(), link: self.copies.clone() };
         self.routes
             .add_service(BackupsServer::new(backups).max_decoding_message_size(Backups::MAX_MESSAGE_BYTES));
+        self.routes.add_service(VerificationsServer::new(Verifications(self.config.store.clone())));
 
         let activities = self.operations.activities.clone();
         let operations = Operations {
@@ -394,12 +406,14 @@ pub(crate) fn loops_for_standbys(link: link::Link) -> [ControlLoop; 3] {
 fn loops_for_backups(parts: &Builder<'_>) -> Vec<ControlLoop> {
     let store = &parts.config.store;
     let locks = &parts.operations.repository_locks;
-    let finisher = Finisher { store: store.clone(), locks: locks.clone() };
+    let finisher = Finisher { store: store.clone(), locks: locks.clone(), tunnels: parts.tunnels.clone() };
     let pruner = Pruner { store: store.clone(), link: parts.copies.clone(), locks: locks.clone() };
 
     vec![
         ControlLoop::new("backups", |context| reconcile::run(context, Timetable)),
         ControlLoop::new("backup finisher", move |context| loops::operation::run(context, finisher.clone())),
         ControlLoop::new("backup pruner", move |context| loops::operation::run(context, pruner.clone())),
+        ControlLoop::new("verifications", |context| reconcile::run(context, VerificationSchedules)),
+        ControlLoop::new("sandbox sweeper", |context| reconcile::run(context, Sweeper)),
     ]
 }

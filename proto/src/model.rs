@@ -136,7 +136,7 @@ pub use stack_data::{Checkpoint, DataStep, DataStepKind, StorageSpec};
 pub use standby::{Failover, Standby, StandbyPolicy, VolumeSettings};
 pub use state::TaskState;
 pub use swarm_image::{Holder, SwarmImage};
-pub use task::{ContainerStatus, Slot, Task, TaskStatus};
+pub use task::{ContainerStatus, SLOW_START_LIMIT, Slot, Task, TaskStatus};
 pub use text::Text;
 pub use upgrade::Upgrade;
 pub use volume::{

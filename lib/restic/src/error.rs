@@ -53,6 +53,11 @@ impl From<io::Error> for Error {
 }
 
 impl ErrorKind {
+    /// Recognises an error that has reached the caller as text.
+    pub fn is_reported_in(self, message: &str) -> bool {
+        message.contains(self.advice())
+    }
+
     const fn advice(self) -> &'static str {
         match self {
             Self::NotInstalled => "a program is missing: install restic 0.14 or later, and ssh for SFTP",

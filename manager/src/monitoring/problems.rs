@@ -13,6 +13,7 @@ pub(crate) mod list;
 pub(crate) mod networks;
 pub(crate) mod nodes;
 mod placement;
+mod recovery;
 pub(crate) mod routes;
 pub(crate) mod services;
 mod snapshot;

@@ -49,7 +49,9 @@ fn jobs(scrape: &Scrape, view: &Tables) {
         "When a run of the job last completed, or 0.",
         ["service", "stack"],
     );
-    for service in view.services().iter().filter(|service| service.one_off.is_none()) {
+    for service in
+        view.services().iter().filter(|service| service.one_off.is_none() && !service.id.is_sandboxed())
+    {
         let Some(job) = &service.job_status else { continue };
         // Managers up to 0.3 have recorded only the start of a run.
         let time = job.completed_at.or(job.started_at.filter(|_| job.state == JobState::Complete));

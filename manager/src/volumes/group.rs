@@ -216,7 +216,7 @@ fn may_have_volumes(view: &Tables, service: &Service) -> bool {
         || affinity::plain_names(&spec.task).next().is_some()
         || view.volumes().by_service(service.name()).next().is_some()
         || spec.task.network_owner.is_some();
-    has_any && !spec.mode.is_global() && service.one_off.is_none()
+    has_any && !spec.mode.is_global() && service.one_off.is_none() && !service.id.is_sandboxed()
 }
 
 /// Includes the slots that the service has given up, if the store still knows their volumes.

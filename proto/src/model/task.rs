@@ -9,7 +9,7 @@ use super::{
 };
 
 /// Compose never gives up on a container that is slow to become healthy. A swarm must, to replace a task that hangs.
-const SLOW_START_LIMIT: Duration = Duration::from_secs(120);
+pub const SLOW_START_LIMIT: Duration = Duration::from_secs(120);
 
 /// A task never changes its node; a replacement is another task in the same slot.
 #[derive(Clone, Debug, PartialEq)]

@@ -8,7 +8,7 @@ use proto::stats::{Condition, Problem, Severity};
 
 use super::services::{self, Judged};
 use super::snapshot::Snapshot;
-use super::{backups, failover, networks, nodes, routes, stacks, standbys, swarm, volumes};
+use super::{backups, failover, networks, nodes, recovery, routes, stacks, standbys, swarm, volumes};
 use crate::backups::coverage;
 use crate::network::routes::status::RouteJudge;
 use crate::standbys::groups;
@@ -26,6 +26,7 @@ pub fn with_services(snapshot: &Snapshot, judged: Vec<Judged<'_>>) -> Vec<Proble
     if let Some(cluster) = tables.cluster() {
         let object = Object::new("swarm", cluster.id.as_str(), &cluster.spec.annotations.name);
         list.extend(object.with(swarm::problems(snapshot, cluster)));
+        list.extend(object.with(recovery::unfinished(cluster)));
     }
     for target in tables.notify_targets().iter() {
         let object = Object::new("notification", target.id.as_str(), &target.name);
@@ -105,6 +106,10 @@ fn of_backups(snapshot: &Snapshot) -> Vec<Problem> {
             object.in_stack(coverage::stack_of(tables, series.scope)).with(series.problems(snapshot.now)),
         );
     }
+    for (series, backup, condition) in recovery::failed_verifications(tables) {
+        let object = Object::new("backup", series.as_str(), series.as_str());
+        list.extend(object.in_stack(coverage::stack_of(tables, &backup.scope)).with([condition]));
+    }
     for target in tables.backup_targets().iter() {
         list.extend(
             Object::new("backup", target.id.as_str(), &target.name).with(backups::failed_prune(target)),
@@ -124,7 +129,7 @@ fn of_services_and_stacks(snapshot: &Snapshot, judged: Vec<Judged<'_>>) -> Vec<P
         })
         .collect();
 
-    for Judged { service, condition, .. } in judged {
+    for Judged { service, condition, .. } in judged.into_iter().filter(|it| !it.service.id.is_sandboxed()) {
         let object = Object::annotated("service", service.id.as_str(), &service.spec.annotations);
         let rollback = services::recent_rollback(&snapshot.tables, service, snapshot.now);
         for condition in [condition].into_iter().chain(rollback) {

@@ -5,7 +5,7 @@ use proto::local::{ListEventsResponse, ResolveImageRequest};
 use proto::network::{FlowsRequest, RotateRequest, SetDefaultRequest, TraceRequest};
 use proto::stats::{ConvergenceRequest, HistoryRequest, Query};
 use proto::wire::*;
-use proto::{backup, image, notify, operation, stack, standby, upgrade, volume};
+use proto::{backup, image, notify, operation, recovery, stack, standby, upgrade, volume};
 
 use super::callers::Callers;
 use super::rule::{Call, LOG_IN, admin, internal, operator, viewer};
@@ -122,6 +122,16 @@ const TABLE: &[(&str, Peers, &[Call])] = &[
         viewer("List").in_stack::<backup::ListRequest>().named("backup ls"),
         admin("Remove").on::<backup::RemoveRequest>().audited("backup rm"),
         operator("Restore").on::<backup::RestoreRequest>().audited("backup restore"),
+    ]),
+    ("swarm.recovery.v1.Recoveries", LOCALS, &[
+        admin("UseStorage").audited("backup recover: storage"),
+        admin("ReplaceNodes").audited("backup recover: nodes"),
+        admin("LoadImage").audited("backup recover: image"),
+        admin("RestoreVolumes").audited("backup recover: volumes"),
+        admin("Finish").audited("backup recover: finish"),
+    ]),
+    ("swarm.recovery.v1.Verifications", OPERATORS, &[
+        operator("Start").on::<recovery::VerifyRequest>().audited("backup verify"),
     ]),
     ("swarm.notify.v1.Notifications", OPERATORS, &[
         admin("Add").on::<notify::AddRequest>().audited("notify add"),

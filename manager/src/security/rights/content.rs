@@ -253,6 +253,12 @@ impl<'a> Check<'a> {
             backups::check_restore(&Ownership::of(self.before, self.grant), restore)?;
         }
 
+        // It would take data and secrets to a node that the service's constraints may rule out.
+        let chooses_node = matches!(&operation.kind, OperationKind::Verify(verify) if verify.node.is_some());
+        if chooses_node && !operation.state.has_ended() {
+            return self.refuse("a verification on a chosen node");
+        }
+
         let mut volumes = operation.volumes.iter().filter_map(|name| self.after.volumes().get(name));
         match volumes.find_map(|volume| volume.kind.host_path()).filter(|_| !operation.state.has_ended()) {
             Some(path) => self.refuse(&format!("a {kind} of the host path {path}")),

@@ -24,6 +24,7 @@ pub fn title(view: &Tables, operation: &VolumeOperation) -> String {
             format!("move of {volumes} to {}", node_name(view, to))
         }
         OperationKind::Move(Move { from, .. }) => format!("move of {volumes} from {}", node_name(view, from)),
+        OperationKind::Verify(verify) => format!("{kind} of backup {}", verify.backup.short()),
         _ if volumes.is_empty() => kind.to_owned(),
         _ => format!("{kind} of {volumes}"),
     }

@@ -16,7 +16,9 @@ use crate::backups::repositories::Locks;
 use crate::backups::{restoring, saving};
 use crate::loops::operation::{self, Due, Executor, Progress};
 use crate::loops::reconcile::LeaderContext;
+use crate::nodes::logbroker::Logs;
 use crate::standbys::{promotion, stopped_refresh};
+use crate::verification::steps::Verifier;
 
 /// What operations need besides the store.
 #[derive(Clone)]
@@ -24,11 +26,12 @@ pub struct Tools {
     pub link: Link,
     pub activities: Activities,
     pub repository_locks: Locks,
+    pub logs: Logs,
 }
 
 impl Tools {
-    pub fn new(link: Link) -> Self {
-        Self { link, activities: Activities::default(), repository_locks: Locks::default() }
+    pub fn new(link: Link, logs: Logs) -> Self {
+        Self { link, activities: Activities::default(), repository_locks: Locks::default(), logs }
     }
 }
 
@@ -54,6 +57,11 @@ impl Operations {
             OperationKind::Restore(restore) => {
                 restoring::run(attempt, &self.tools.repository_locks, restore).boxed()
             }
+            OperationKind::Verify(verify) => {
+                Verifier { attempt, verify, locks: &self.tools.repository_locks, logs: &self.tools.logs }
+                    .run()
+                    .boxed()
+            }
             OperationKind::Checkpoint { keep } => checkpointing::run(attempt, *keep).boxed(),
             OperationKind::Promotion(standby) => promotion::run(attempt, standby).boxed(),
             OperationKind::Refresh(standby) => stopped_refresh::run(attempt, standby).boxed(),
@@ -68,6 +76,7 @@ fn on_failure(_tx: &mut Transaction, operation: &VolumeOperation, _failure: &Fai
         | OperationKind::Revert(_)
         | OperationKind::Backup(_)
         | OperationKind::Restore(_)
+        | OperationKind::Verify(_)
         | OperationKind::Checkpoint { .. }
         | OperationKind::Promotion(_)
         | OperationKind::Refresh(_) => {}

@@ -4,7 +4,8 @@ use proto::model::{AccessRole, BackupScope, ImageReference, NameRule, StackName,
 use proto::stats::history_request::Subject;
 use proto::wire::update_service_request::Rollback;
 use proto::{
-    account, backup, image, local, network, notify, operation, stack, standby, stats, upgrade, volume, wire,
+    account, backup, image, local, network, notify, operation, recovery, stack, standby, stats, upgrade,
+    volume, wire,
 };
 use raft_store::Tables;
 
@@ -205,6 +206,7 @@ targets! { |request, tables|
     backup::ListRequest => Target::of_stacks(request.stack, request.more_stacks);
     backup::CreateRequest, backup::SetScheduleRequest => backup_scope(tables, &request.scope.into());
     backup::RestoreRequest => restore(request);
+    recovery::VerifyRequest => Target { name: request.backup, ..Target::shared() };
 
     notify::AddRequest, notify::TargetRequest => named_target(request.name);
     upgrade::StartRequest =>

@@ -66,7 +66,7 @@ impl Swarm {
 
         let swarm = Arc::new(Self { store: store.clone(), disks: Mutex::default(), fault: Mutex::default() });
         let link = Link::new(store.clone(), swarm.clone());
-        let tools = Tools::new(link.clone());
+        let tools = Tools::new(link.clone(), crate::nodes::fixtures::logs(&store));
         let mut loops = leader::control_loops();
         loops.extend(loops_for_standbys(link.clone()));
         loops.push(ControlLoop::new("rollouts", |context| reconcile::run(context, Rollouts)));

@@ -1,0 +1,54 @@
+//! Finds the specs that services had at the time of a backup, as far as the store still knows them.
+
+use std::sync::Arc;
+use std::time::SystemTime;
+
+use proto::model::{Revision, Service, ServiceSpec, UpdateState};
+use raft_store::Tables;
+
+/// `None` stands for the services outside of stacks.
+pub(super) fn of_stack(view: &Tables, stack: Option<&str>, time: SystemTime) -> Vec<ServiceSpec> {
+    if let Some(revision) = stack.and_then(|stack| replaced_revision(view, stack, time)) {
+        return revision.spec.services.iter().map(|it| with_data_of(view, revision, &it.spec)).collect();
+    }
+
+    view.services()
+        .iter()
+        .filter(|service| service.member_of() == stack && service.one_off.is_none())
+        .filter(|service| !service.id.is_sandboxed())
+        .map(|service| spec_at(service, time).clone())
+        .collect()
+}
+
+/// The revision that ran at that time, if another one has replaced it since.
+fn replaced_revision<'a>(view: &'a Tables, stack: &str, time: SystemTime) -> Option<&'a Revision> {
+    let stack = view.stacks().by_name(stack)?;
+    let number = stack.history.iter().rfind(|revision| revision.created_at <= time)?.number;
+
+    let revision = view.revisions().get(&stack.revision_id(number))?;
+    (number != stack.revision()).then_some(&**revision)
+}
+
+/// A revision's specs only name their secrets and configs.
+fn with_data_of(view: &Tables, revision: &Revision, spec: &ServiceSpec) -> ServiceSpec {
+    let mut spec = spec.clone();
+    for reference in &mut Arc::make_mut(&mut spec.task).container.data_references {
+        let mut versions = revision.data.iter().filter_map(|id| view.data_objects().get(id));
+        let own = versions.find(|it| it.spec.kind == reference.kind && it.name() == reference.name);
+
+        if let Some(version) = own.or_else(|| view.data_objects().by_name(reference.kind, &reference.name)) {
+            reference.id = version.id.clone();
+            reference.file = reference.written_target().into();
+        }
+    }
+    spec
+}
+
+/// After a rollback, the previous spec is the one that has failed.
+fn spec_at(service: &Service, time: SystemTime) -> &ServiceSpec {
+    let is_newer = service.update_status.as_ref().is_some_and(|update| {
+        update.started_at > Some(time)
+            && matches!(update.state, UpdateState::Updating | UpdateState::Paused | UpdateState::Completed)
+    });
+    service.previous_spec.as_ref().filter(|_| is_newer).unwrap_or(&service.spec)
+}

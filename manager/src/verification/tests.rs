@@ -1,0 +1,130 @@
+//! The pure parts of a verification.
+
+use std::sync::Arc;
+
+use proto::backup::verification::Verdict;
+use proto::copy::LiveData;
+use proto::model::*;
+use raft_store::Transaction;
+
+use super::judge::{self, Finding, FindingKind, Observer};
+use super::request;
+use super::sandbox::{Member, Sandbox};
+use super::schedule::VerificationSchedules;
+use crate::backups::fixtures::{backup, day, schedule};
+use crate::fixtures::{in_state, node, node_id, service, store, task};
+use crate::loops::reconcile::{Reconciler as _, WorkItems};
+
+async fn swarm() -> Transaction {
+    let mut tx = Transaction::trial_on(store().await.view(), day(9));
+    tx.create(node(1));
+    tx
+}
+
+/// Adds a privileged service in its node's network to the stack `shop`. A mount is `SOURCE` or `SOURCE:ro`.
+fn deploy(tx: &mut Transaction, number: u8, mounts: &[&str]) {
+    let mut service = service(number, &[]);
+    let spec = Arc::make_mut(&mut service.spec);
+    spec.annotations.labels.insert(STACK_LABEL.into(), "shop".into());
+
+    let task = Arc::make_mut(&mut spec.task);
+    task.network_mode = NetworkMode::Host;
+    task.container.privileged = true;
+    task.container.mounts.extend(mounts.iter().enumerate().map(|(index, text)| Mount {
+        kind: if text.starts_with('/') { MountType::Bind } else { MountType::Volume },
+        source: text.trim_end_matches(":ro").into(),
+        target: format!("/{index}"),
+        read_only: text.ends_with(":ro"),
+        ..Mount::default()
+    }));
+    tx.create(service);
+}
+
+fn members(tx: &Transaction, backup: &Backup) -> Vec<Member> {
+    let parts = Vec::from_iter(&backup.parts);
+    Sandbox::plan(tx, backup, Some("shop"), &parts, Some(&node_id(1))).unwrap().members()
+}
+
+#[tokio::test]
+async fn a_clone_shares_only_files_to_read_with_production() {
+    let mut tx = swarm().await;
+    deploy(&mut tx, 1, &["shop_a", "shop_other", "/srv/uploads", "/run/app:ro", "/:ro", "/etc/shop:ro"]);
+    let clone = members(&tx, &backup(1, "A")).remove(0);
+
+    let task = &clone.spec.task;
+    let mounts = Vec::from_iter(task.container.mounts.iter().map(|it| (&*it.target, &*it.source)));
+    assert_eq!(mounts, [("/1", ""), ("/5", "/etc/shop"), ("/0", clone.volumes[0].as_str())]);
+    assert_eq!(clone.lacks.as_deref(), Some("shop_other"));
+
+    assert_eq!(task.network_mode, NetworkMode::Attached);
+    assert!(SandboxId::of_network(&task.networks[0].network).is_some());
+    assert!(!task.container.privileged && clone.spec.annotations.stack().is_none());
+    assert!(clone.id.is_sandboxed() && !ServiceId::from_random(u128::MAX).is_sandboxed());
+}
+
+#[tokio::test]
+async fn each_replica_with_data_of_its_own_gets_a_clone() {
+    let mut tx = swarm().await;
+    deploy(&mut tx, 1, &["shop_{{.Task.Slot}}"]);
+    deploy(&mut tx, 2, &[]);
+    let mut backup = backup(1, "AB");
+    backup.parts[0].volume = "shop_1".into();
+    backup.parts[1].volume = "shop_2".into();
+
+    let members = members(&tx, &backup);
+    let mut clones = Vec::from_iter(members.iter().map(|it| (it.original.as_str(), it.volumes.len())));
+    clones.sort_unstable();
+    assert_eq!(clones, [("svc1", 1), ("svc1", 1), ("svc2", 0)]);
+}
+
+#[tokio::test]
+async fn failures_count_only_once_the_other_services_have_started() {
+    let mut tx = swarm().await;
+    deploy(&mut tx, 1, &["shop_a"]);
+    deploy(&mut tx, 2, &["shop_b"]);
+    let members = members(&tx, &backup(1, "AB"));
+    let [app, db] = [0, 1].map(|index| Service { id: members[index].id.clone(), ..service(1, &[]) });
+
+    let mut observer = Observer::new(&members[0]);
+    let mut fail = |tx: &mut Transaction, number| {
+        tx.create(in_state(task(number, &app, 1, &[]), TaskState::Failed));
+        observer.observe(tx, &members, day(9)).map(|finding| finding.kind)
+    };
+
+    tx.create(in_state(task(9, &db, 1, &[]), TaskState::Starting));
+    assert_eq!([1, 2, 3].map(|number| fail(&mut tx, number)), [None; 3]);
+
+    tx.update(in_state(task(9, &db, 1, &[]), TaskState::Running));
+    assert_eq!([4, 5, 6].map(|number| fail(&mut tx, number)), [None, None, Some(FindingKind::Failure)]);
+}
+
+#[test]
+fn a_service_that_has_initialised_its_volume_does_not_pass() {
+    let data = |size_bytes| LiveData { size_bytes, is_empty: size_bytes == 0, ..LiveData::default() };
+    for (before, after, verdict) in [
+        (0, 40 << 20, Verdict::Failed),
+        (4096, 40 << 20, Verdict::Unchecked),
+        (40 << 20, 56 << 20, Verdict::Passed),
+    ] {
+        let mut findings = vec![Finding::new(FindingKind::Healthy, String::new())];
+        findings.extend(judge::growth(&"db".into(), &data(before), &data(after)));
+        assert_eq!(judge::verdict(&findings), Some(verdict));
+    }
+}
+
+#[tokio::test]
+async fn a_schedule_verifies_its_newest_complete_backup_once() {
+    let mut tx = swarm().await;
+    let mut schedule = schedule();
+    schedule.spec.verify_cron = Some("@daily".into());
+    tx.create(schedule);
+    for (number, parts) in [(1, "AB"), (2, "AB"), (3, "Ab")] {
+        tx.create(backup(number, parts));
+    }
+
+    let due = |tx: &Transaction| VerificationSchedules.plan(tx, &WorkItems::All, day(9)).actions;
+    VerificationSchedules.apply(&due(&tx)[0], day(9), &mut tx);
+
+    assert_eq!(Vec::from_iter(request::running(&tx).map(|(_, verify)| verify.backup.as_str())), ["2"]);
+    assert!(due(&tx).is_empty());
+}
