@@ -33,6 +33,8 @@ use proto::network::keys_client::KeysClient;
 use proto::network::policies_client::PoliciesClient;
 use proto::notify::notifications_client::NotificationsClient;
 use proto::operation::operations_client::OperationsClient;
+use proto::recovery::recoveries_client::RecoveriesClient;
+use proto::recovery::verifications_client::VerificationsClient;
 use proto::standby::standbys_client::StandbysClient;
 use proto::stats::summaries_client::SummariesClient;
 use proto::upgrade::upgrades_client::UpgradesClient;
@@ -190,6 +192,14 @@ impl Client {
     pub fn summaries(&self) -> SummariesClient<Transport> {
         let reads = self.control.for_reads(ReadOptions::default());
         SummariesClient::new(Transport::new(reads)).max_decoding_message_size(MAX_ANSWER_BYTES)
+    }
+
+    pub fn recoveries(&self) -> RecoveriesClient<Transport> {
+        RecoveriesClient::new(self.channel.clone()).max_decoding_message_size(MAX_ANSWER_BYTES)
+    }
+
+    pub fn verifications(&self) -> VerificationsClient<Transport> {
+        VerificationsClient::new(self.channel.clone())
     }
 
     pub fn backups(&self) -> BackupsClient<Transport> {

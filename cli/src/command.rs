@@ -134,7 +134,7 @@ impl Command {
             Self::Route(command) => command.run(&Client::connect(host).await?).await,
             Self::Token(command) => command.run(&Client::connect(host).await?).await,
             Self::Status(command) => command.run(&Client::connect(host).await?).await,
-            Self::Backup(command) => Box::pin(command.run(&Client::connect(host).await?)).await,
+            Self::Backup(command) => Box::pin(command.run(host)).await,
             Self::Notify(command) => command.run(&Client::connect(host).await?).await,
             Self::Audit(command) => command.run(&Client::connect(host).await?).await,
             Self::Dashboard(command) => command.run(&Client::connect(host).await?).await,

@@ -1,6 +1,6 @@
 //! The `node` commands.
 
-mod add;
+pub(super) mod add;
 mod demote;
 mod drain;
 mod former_entries;

@@ -27,7 +27,7 @@ use crate::units;
 const INTERRUPTED: &str =
     "Installations that have begun will finish. Run the same command again to continue.";
 
-#[derive(Debug, Args)]
+#[derive(Debug, Default, Args)]
 pub struct Add {
     /// Create a swarm on the first machine, and a context for it
     #[arg(long)]
@@ -56,6 +56,11 @@ pub struct Add {
 }
 
 impl Add {
+    /// The command without other flags than `--release`.
+    pub fn workers(machines: Vec<Destination>, release: Option<String>) -> Self {
+        Self { release, machines, ..Self::default() }
+    }
+
     pub async fn run(self, host: &HostOptions) -> Result<()> {
         self.check_flags(host)?;
 
@@ -114,7 +119,9 @@ impl Add {
             unlock_key::print(&swarm, false).await?;
         }
 
-        let entries = resolve::nodes(&swarm).await?;
+        // A recovery decides by itself which entries the machines replace.
+        let is_recovering = resolve::cluster(&swarm).await?.recovery.is_some_and(|it| it.holds_all_tasks);
+        let entries = if is_recovering { Vec::new() } else { resolve::nodes(&swarm).await? };
         for node in nodes {
             Box::pin(former_entries::replace(&swarm, &node, &entries)).await;
             if !self.label.is_empty() {

@@ -2,7 +2,7 @@
 
 use clap::Args;
 
-#[derive(Debug, Args)]
+#[derive(Debug, Default, Args)]
 pub struct Addresses {
     /// Address at which other nodes reach this one: <ip|interface>[:port] [default: the machine's address if
     /// it has only one; for "swarm join", the address from which it reaches the manager]

@@ -19,6 +19,16 @@ pub struct NetworkDefaults {
     default_addr_pool_mask_length: u32,
 }
 
+impl Default for NetworkDefaults {
+    fn default() -> Self {
+        Self {
+            data_path_port: None,
+            default_addr_pool: Vec::new(),
+            default_addr_pool_mask_length: DEFAULT_MASK_LENGTH,
+        }
+    }
+}
+
 impl NetworkDefaults {
     pub fn is_default(&self) -> bool {
         self.data_path_port.is_none()

@@ -7,10 +7,12 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, Result, anyhow, bail};
 use clap::{Args, Subcommand};
 use futures_util::{Stream, StreamExt as _, stream};
+use proto::backup::ListRequest;
 use proto::local::{
     InspectSnapshotRequest, InspectSnapshotResponse, RestoreSnapshotRequest, SaveSnapshotRequest,
 };
 use proto::model::{Node, Role};
+use proto::recovery::Purpose;
 use proto::wire::node_spec;
 use serde_json::{Value, json};
 
@@ -212,6 +214,7 @@ impl Restore {
                 listen_addr: self.addresses.listen.clone(),
                 data_path_addr: self.addresses.data_path.clone(),
                 availability: node_spec::Availability::from(self.availability).into(),
+                purpose: Purpose::StateOnly.into(),
             };
             let next = |data| RestoreSnapshotRequest { data, ..RestoreSnapshotRequest::default() };
             let requests = request_stream(self.file.clone(), first, next).await?;
@@ -220,6 +223,7 @@ impl Restore {
         let node_id = self.passphrase.unseal(restore).await?.node_id;
         try_println!("Swarm restored: current node ({node_id}) is now its only manager.")?;
         note("If volumes have moved since the snapshot, \"swarmctl status\" names their newer copies.");
+        warn_of_paused_backups(client).await;
 
         match resolve::nodes(client).await {
             Ok(nodes) => split_warning(&nodes).into_iter().for_each(warn),
@@ -228,6 +232,17 @@ impl Restore {
             }
         }
         Ok(())
+    }
+}
+
+async fn warn_of_paused_backups(client: &Client) {
+    // The daemon of an earlier release has no targets.
+    let Ok(listed) = client.backups().list_targets(ListRequest::default()).await else { return };
+    for name in listed.into_inner().targets.into_iter().map(|target| target.name) {
+        warn(format_args!(
+            "backups to {name} are paused: once the old swarm is gone for good, run \"swarmctl backup target \
+             update {name} --read-only=false\""
+        ));
     }
 }
 

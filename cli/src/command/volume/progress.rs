@@ -109,7 +109,7 @@ async fn until_ended(client: &Client, ids: &[String], line: &mut StatusLine) -> 
         let reports = poll(client, &pending).await?;
         for report in &reports {
             match report.failure() {
-                Some(failure) => failures.push(failure),
+                Some(failure) => failures.extend(failure.lines().map(String::from)),
                 None if report.operation.state == OperationState::Done => line.print_outcome(report)?,
                 None => continue,
             }
