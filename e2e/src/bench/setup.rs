@@ -19,7 +19,7 @@ const SOURCES: [&str; 12] = [
 ];
 
 /// Each peer or runtime, with the command that prints its version.
-const PEERS: [(&str, &str); 9] = [
+const PEERS: [(&str, &str); 11] = [
     ("Docker", "dockerd --version"),
     ("etcd", "etcd --version"),
     ("containerd", "containerd --version"),
@@ -29,6 +29,8 @@ const PEERS: [(&str, &str); 9] = [
     ("HAProxy", "haproxy -v"),
     ("Caddy", "caddy version"),
     ("Traefik", "traefik version"),
+    ("rsync", "rsync --version"),
+    ("restic", "restic version"),
 ];
 
 /// Returns the last commit that changed the binaries' sources in the current directory, which must be the
