@@ -6,6 +6,7 @@ use std::str::FromStr;
 use endpoint_batch::{Decoder, Encoder};
 use fuzz_target::{Target, texts};
 use prost::Message;
+use proto::frames;
 use proto::model::{self, Device, ScaleTarget, Signal, template};
 use proto::network::{Endpoint, EndpointBatch};
 use proto::wire::{ContainerSpec, Mount};
@@ -36,6 +37,7 @@ pub const TARGETS: &[Target] = &[
     Target { name: "routes", seeds: || texts(ROUTES), check: round_trip::<model::Route> },
     Target { name: "exec-requests", seeds: || texts(EXEC_REQUESTS), check: rewritten_exec },
     Target { name: "tunnel-requests", seeds: || texts(REQUESTS), check: tunnel_request },
+    Target { name: "frames", seeds: frame_seeds, check: frame },
 ];
 
 const DEVICES: &[&str] = &["/dev/fuse", "/dev/sda:/dev/xvda:rw", "/dev/dri:r", "nvidia.com/gpu=0:1"];
@@ -57,6 +59,22 @@ fn round_trip<T: FromStr + Display + Debug + PartialEq>(input: &[u8]) -> Option<
     let text = value.to_string();
     assert!(!text.contains(char::is_whitespace), "{text:?}");
     assert_eq!(text.parse().ok(), Some(value));
+    Some(())
+}
+
+fn frame_seeds() -> Vec<Vec<u8>> {
+    vec![[&frames::KEEPALIVE[..], &frames::encode(&"message".to_owned())].concat()]
+}
+
+/// A message survives a round trip, and the reader leaves the bytes after it.
+fn frame(mut input: &[u8]) -> Option<()> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().ok()?;
+    let message: String = runtime.block_on(frames::read(&mut input, 512)).ok()??;
+
+    let rewritten = [&frames::encode(&message)[..], input].concat();
+    let mut rest = &rewritten[..];
+    assert_eq!(runtime.block_on(frames::read::<String>(&mut rest, 512)).ok(), Some(Some(message)));
+    assert_eq!(rest, input);
     Some(())
 }
 
