@@ -56,11 +56,6 @@ pub fn of_volumes(view: &Tables, names: BTreeSet<VolumeName>) -> Result<Vec<Grou
     Ties::read(view).groups(names)
 }
 
-pub fn of_service(view: &Tables, service: &Service) -> Result<Vec<Group>, Error> {
-    let ties = Ties::read(view);
-    ties.groups(ties.volumes_of(|other| other.id == service.id))
-}
-
 pub fn of_stack(view: &Tables, stack: &str) -> Result<Vec<Group>, Error> {
     let ties = Ties::read(view);
     let mut names = ties.volumes_of(|service| service.spec.annotations.stack() == Some(stack));

@@ -69,20 +69,6 @@ impl Operations {
     }
 }
 
-/// Writes what a kind records when it gives up before its switch.
-fn on_failure(_tx: &mut Transaction, operation: &VolumeOperation, _failure: &Failure) {
-    match &operation.kind {
-        OperationKind::Move(_)
-        | OperationKind::Revert(_)
-        | OperationKind::Backup(_)
-        | OperationKind::Restore(_)
-        | OperationKind::Verify(_)
-        | OperationKind::Checkpoint { .. }
-        | OperationKind::Promotion(_)
-        | OperationKind::Refresh(_) => {}
-    }
-}
-
 impl Executor for Operations {
     const NAME: &'static str = "volume operations";
     /// The `queue` limits the work of each node.
@@ -128,10 +114,6 @@ impl Executor for Operations {
         tracing::warn!(operation = %operation.id, %failure, "an attempt of a {} has failed", operation.kind.name());
         if !lifecycle::gives_up(&operation, failure) {
             return lifecycle::retry_later(tx, &operation, failure);
-        }
-
-        if operation.state != OperationState::Switched {
-            on_failure(tx, &operation, failure);
         }
         lifecycle::end(tx, &operation.id, OperationState::Failed, &failure.to_string());
     }
