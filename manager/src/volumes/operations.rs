@@ -26,7 +26,7 @@ pub(crate) mod lifecycle;
 pub(crate) mod link;
 pub(crate) mod moving;
 mod preflight;
-mod queue;
+pub(crate) mod queue;
 mod retirement;
 pub(crate) mod reverting;
 pub(crate) mod service;

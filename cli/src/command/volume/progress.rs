@@ -65,7 +65,7 @@ impl Report {
         let verdict = match operation.state {
             OperationState::Failed => "has failed",
             OperationState::Cancelled => "was cancelled",
-            OperationState::Queued if is_stuck => "keeps failing, so its tasks stay while the managers retry",
+            OperationState::Queued if is_stuck => "is stuck, so its tasks stay on the node",
             _ => return None,
         };
         Some(format!("the {title} {verdict}: {}", operation.error))

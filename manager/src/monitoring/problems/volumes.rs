@@ -10,7 +10,7 @@ use proto::stats::{Condition, ProblemCode};
 use raft_store::Tables;
 
 use crate::monitoring::condition::{sentence, warning};
-use crate::volumes::operations::describe;
+use crate::volumes::operations::{describe, queue};
 use crate::volumes::{disks, listing};
 
 /// By the Filesystem Hierarchy Standard, programs must cope with the loss of what they keep here.
@@ -84,6 +84,7 @@ pub(super) fn failing_move(view: &Tables, operation: &VolumeOperation, now: Syst
         {
             ("failed", "Fix the cause, and repeat the command.")
         }
+        _ if queue::is_paused(operation) => ("is paused", "Fix the cause, and repeat the drain."),
         OperationState::Queued | OperationState::Switching if operation.failures >= MIN_FAILURES => {
             ("keeps failing", "Fix the cause. The managers keep trying: `swarmctl volume operation ls`")
         }

@@ -5,6 +5,7 @@ use std::time::SystemTime;
 use proto::model::{Move, NodeId, OperationKind, OperationState, VolumeName, VolumeOperation};
 use raft_store::Tables;
 
+use super::queue;
 use crate::error::enumerate;
 
 pub fn node_name(view: &Tables, id: &NodeId) -> String {
@@ -32,6 +33,9 @@ pub fn title(view: &Tables, operation: &VolumeOperation) -> String {
 
 /// The step of an unfinished operation that reports no activity.
 pub fn idle_step(view: &Tables, operation: &VolumeOperation, now: SystemTime) -> String {
+    if queue::is_paused(operation) {
+        return format!("paused until you repeat the drain: {}", operation.error);
+    }
     if operation.retry_at.is_some_and(|at| at > now) {
         return format!("waiting to try again: {}", operation.error);
     }

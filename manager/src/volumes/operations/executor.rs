@@ -112,9 +112,6 @@ impl Executor for Operations {
     fn fail(&self, operation: &Self::State, failure: &Failure, tx: &mut Transaction) {
         let Some(operation) = lifecycle::unfinished(tx, &operation.id) else { return };
         tracing::warn!(operation = %operation.id, %failure, "an attempt of a {} has failed", operation.kind.name());
-        if !lifecycle::gives_up(&operation, failure) {
-            return lifecycle::retry_later(tx, &operation, failure);
-        }
-        lifecycle::end(tx, &operation.id, OperationState::Failed, &failure.to_string());
+        lifecycle::fail(tx, &operation, failure);
     }
 }

@@ -116,24 +116,41 @@ pub(super) fn requeue(tx: &mut Transaction, operation: &VolumeOperation) {
     edit(tx, &operation.id, |operation| operation.state = OperationState::Queued);
 }
 
-pub(super) fn gives_up(operation: &VolumeOperation, failure: &Failure) -> bool {
-    match (operation.state, failure) {
-        (OperationState::Switching | OperationState::Switched, _) => matches!(failure, Failure::Permanent(_)),
-        // Its tasks would have to leave the node without their data.
-        _ if operation.drained_node().is_some() => false,
-        (_, Failure::Transient(_)) => operation.failures + 1 >= MAX_FAILURES,
-        (_, Failure::Permanent(_)) => true,
+/// Decides what follows a failed attempt.
+pub(super) fn fail(tx: &mut Transaction, operation: &VolumeOperation, failure: &Failure) {
+    let is_permanent = matches!(failure, Failure::Permanent(_));
+    let is_hopeless = is_permanent || operation.failures + 1 >= MAX_FAILURES;
+    let is_drain = operation.drained_node().is_some();
+
+    match operation.state {
+        OperationState::Switching | OperationState::Switched if !is_permanent => {
+            retry_later(tx, operation, failure, MAX_URGENT_BACKOFF);
+        }
+        OperationState::Running if is_drain && is_hopeless && holds::is_imposed(tx, operation) => {
+            pause(tx, operation, failure);
+        }
+        // A drain never ends by failing, because its tasks would then leave the node without their data.
+        OperationState::Queued | OperationState::Running if is_drain || !is_hopeless => {
+            requeue(tx, operation);
+            retry_later(tx, operation, failure, MAX_BACKOFF);
+        }
+        _ => end(tx, &operation.id, OperationState::Failed, &failure.to_string()),
     }
 }
 
-pub(super) fn retry_later(tx: &mut Transaction, operation: &VolumeOperation, failure: &Failure) {
-    let is_urgent = matches!(operation.state, OperationState::Switching | OperationState::Switched);
-    if !is_urgent {
-        requeue(tx, operation);
-    }
+/// Uses up the attempts of an operation that would stop its tasks in vain with each further one.
+fn pause(tx: &mut Transaction, operation: &VolumeOperation, failure: &Failure) {
+    requeue(tx, operation);
+    edit(tx, &operation.id, |operation| {
+        operation.failures = MAX_FAILURES;
+        operation.error = failure.to_string();
+        operation.retry_at = None;
+    });
+}
 
+fn retry_later(tx: &mut Transaction, operation: &VolumeOperation, failure: &Failure, longest: Duration) {
     let backoff = Duration::from_secs(2_u64.saturating_pow(operation.failures));
-    let retry_at = tx.now() + backoff.min(if is_urgent { MAX_URGENT_BACKOFF } else { MAX_BACKOFF });
+    let retry_at = tx.now() + backoff.min(longest);
     edit(tx, &operation.id, |operation| {
         operation.failures += 1;
         operation.error = failure.to_string();

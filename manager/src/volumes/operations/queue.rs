@@ -24,7 +24,7 @@ pub(super) fn due(view: &Tables, now: SystemTime) -> Vec<(OperationId, Due)> {
         due.push((operation.id.clone(), backoff(operation, now)));
     }
 
-    for operation in queued {
+    for operation in queued.into_iter().filter(|operation| !is_paused(operation)) {
         let backoff = backoff(operation, now);
         if backoff == Due::Now {
             if busy.blocks(view, operation) {
@@ -35,6 +35,11 @@ pub(super) fn due(view: &Tables, now: SystemTime) -> Vec<(OperationId, Due)> {
         due.push((operation.id.clone(), backoff));
     }
     due
+}
+
+/// Returns whether the operation gets no further attempt until the user repeats the request.
+pub fn is_paused(operation: &VolumeOperation) -> bool {
+    operation.state == OperationState::Queued && operation.failures > 0 && operation.retry_at.is_none()
 }
 
 fn backoff(operation: &VolumeOperation, now: SystemTime) -> Due {

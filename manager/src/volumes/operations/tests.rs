@@ -371,3 +371,18 @@ async fn a_service_that_would_stay_behind_prevents_the_move() {
     })
     .await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_drain_does_not_stop_a_task_in_vain_again_and_again() {
+    Swarm::run(async |swarm| {
+        swarm.create(1, &["db"]).await;
+        swarm.inject(Fault::Refusal, is_last_pass);
+        let ids = swarm.update(|tx| drain::start(tx, &node_id(1), OPTIONS)).await;
+        sleep(KEEP).await;
+        swarm.running_on(1, 1).await;
+
+        assert_eq!(swarm.update(|tx| drain::start(tx, &node_id(1), OPTIONS)).await, ids);
+        succeeds(swarm, &ids[0]).await;
+    })
+    .await;
+}
