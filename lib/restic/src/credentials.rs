@@ -26,7 +26,7 @@ pub(crate) fn s3_keys(secret: &[u8]) -> Result<Zeroizing<String>, Invalid> {
     let lines = profile(&text)?;
     let pairs: Vec<(&str, &str)> = match lines[..] {
         [header, row] if !header.contains(['=', ':']) => {
-            header.split([',', ';']).zip(row.split([',', ';'])).collect()
+            header.split([',', ';', '\t']).zip(row.split([',', ';', '\t'])).collect()
         }
         _ => lines.iter().filter_map(|line| line.split_once(['=', ':'])).collect(),
     };

@@ -38,6 +38,8 @@ pub(crate) struct Call {
     /// The program gets this signal if the call is abandoned.
     pub(crate) stop_signal: Signal,
     files: Vec<File>,
+    /// The path of a memory file with more complaints, which count if the program fails.
+    pub(crate) log: Option<String>,
     /// Keeps an unfinished input open until the program has ended.
     open_input: Arc<Mutex<Option<PipeWriter>>>,
 }
@@ -48,7 +50,7 @@ impl Call {
         command.env_clear().envs(INHERITED.iter().filter_map(|name| Some((name, env::var_os(name)?))));
         command.stdin(Stdio::null());
         bind_to_parent(&mut command);
-        Self { command, stop_signal: Signal::KILL, files: Vec::new(), open_input: Arc::default() }
+        Self { command, stop_signal: Signal::KILL, files: Vec::new(), log: None, open_input: Arc::default() }
     }
 
     /// Returns the path of a file that exists only in memory, and only during the call.
@@ -115,7 +117,7 @@ impl Call {
         self,
         read_output: impl FnOnce(Receiver) -> F,
     ) -> Result<(), Error> {
-        let Self { mut command, stop_signal, files: _files, open_input } = self;
+        let Self { mut command, stop_signal, files: _files, log, open_input } = self;
         let (stdout, stdout_writer) = io::pipe()?;
         let (stderr, stderr_writer) = io::pipe()?;
         command.stdout(stdout_writer).stderr(stderr_writer);
@@ -138,7 +140,13 @@ impl Call {
 
         let _ = output_ended.send(());
         let status = status.await.map_err(io::Error::other)??;
-        if status.success() { Ok(()) } else { Err(complaints.into_error(status.code())) }
+        if status.success() {
+            return Ok(());
+        }
+
+        let log = log.map(fs::read).transpose()?.unwrap_or_default();
+        String::from_utf8_lossy(&log).lines().try_for_each(|line| complaints.note(line))?;
+        Err(complaints.into_error(status.code()))
     }
 }
 

@@ -84,19 +84,26 @@ impl Storage {
                 self.location.to_string()
             }
             Location::Sftp { user, host, port, path } => {
-                let key = call.memory_file(self.credentials.as_bytes())?;
-                let known = String::from_iter(self.host_keys.iter().map(|key| format!("storage {key}\n")));
-                let known = call.memory_file(known.as_bytes())?;
-                let ssh = format!(
-                    "{SSH} -o UserKnownHostsFile={known} -i {key} -p {port} -l {user} {host} -s sftp"
-                );
-                call.command.arg(format!("--option=sftp.command={ssh}"));
+                self.configure_ssh(call, &format!("-p {port} -l {user} {host}"))?;
                 format!("sftp:storage:{path}")
             }
             Location::Folder(_) => format!("local:{}", self.location),
         };
 
         call.command.arg(format!("--repo={root}/{path}"));
+        Ok(())
+    }
+
+    fn configure_ssh(&self, call: &mut Call, server: &str) -> io::Result<()> {
+        let key = call.memory_file(self.credentials.as_bytes())?;
+        let known = String::from_iter(self.host_keys.iter().map(|key| format!("storage {key}\n")));
+        let known = call.memory_file(known.as_bytes())?;
+        // restic often exits before it has passed on why ssh has failed.
+        let log = call.memory_file(b"")?;
+
+        let ssh = format!("{SSH} -E {log} -o UserKnownHostsFile={known} -i {key} {server} -s sftp");
+        call.command.arg(format!("--option=sftp.command={ssh}"));
+        call.log = Some(log);
         Ok(())
     }
 
