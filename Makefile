@@ -23,6 +23,7 @@ SLOW_TESTS := binary(churn) | test(/(^|::)in_a_guest$$/) | test(/^(kill_points|s
 	| package(e2e) & test(/^data::(standbys::a_standby_takes_over|checkpoints::(a_project_declares|an_atomic))/) \
 	| package(e2e) & test(/^data::failover::/) | package(lease) & test(each_rule_is_needed) \
 	| package(e2e) & test(/^data::backups::backups_/) \
+	| package(e2e) & test(/^data::(recovery::|verification::sandboxes_)/) \
 	| package(e2e) & test(/^(wear|stacks::settings|swarm::(adding|conditions|notifications|remote_upgrade))::/) \
 	| package(e2e) & test(/^(services::(endurance|real_software)|stacks::(data::second_day|example|import|lives|postgres)|swarm::(histories|role_changes))::/)
 
@@ -71,6 +72,7 @@ durability: build ## Move, restore and fail over real databases, with kills and 
 	@scripts/setup run demo test slow
 	ROUNDS=$(or $(ROUNDS),100) SEED=$(or $(SEED),$$(date +%s)) \
 		cargo test --locked --workspace --test stories -- --nocapture data::databases::
+	cargo test --locked --workspace --test stories -- --ignored data::recovery::
 
 .PHONY: golden
 golden: build ## Rewrite the golden files and the generated reference from what the binaries print

@@ -7,4 +7,6 @@ mod failover;
 mod freezes;
 mod moves;
 pub mod peers;
+mod recovery;
 mod standbys;
+mod verification;

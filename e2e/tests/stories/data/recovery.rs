@@ -1,0 +1,175 @@
+//! Empty machines, the bucket and the recovery key bring a swarm back.
+
+use std::time::Duration;
+
+use e2e::s3::S3;
+use e2e::{Host, Lab, Output, quoted};
+
+const PATIENCE: Duration = Duration::from_secs(300);
+
+/// Only the swarm has the image, and `assets` is too large for a config.
+const PROJECT: &str = "services:
+  db:
+    image: shop.invalid/db
+    restart: 'no'
+    stop_signal: SIGKILL
+    volumes: ['db:/data', '/unnamed', './assets:/assets:ro']
+    deploy: {update_config: {monitor: 1s}, placement: {constraints: [node.labels.disk==ssd]}}
+volumes: {db: }
+";
+
+const BUCKET_FILES: &str = "find s3/backups -type f -printf '%p %T@\n' | sort";
+const REACH_OUTSIDE: &str = "wget -O- http://192.168.77.1:9000/minio/health/live";
+
+/// Leaves the files `key` and `credentials` in the lab's folder.
+fn deploy_shop(lab: &Lab, s3: &S3) {
+    let manager = lab.host(1);
+    let key = s3.add_target(manager, "offsite");
+    let script = format!(
+        "printf '%s\\r\\n' {key} >key; printf '# new\n{}' >credentials
+         swarmctl image load -i {}; swarmctl image push --swarm shop.invalid/db
+         swarmctl node update --label-add disk=ssd h1
+         mkdir -p /srv/shop/assets; cd /srv/shop; head -c 3000000 /dev/urandom >assets/video
+         printf %s {} >compose.yaml; swarmctl stack deploy",
+        S3::CREDENTIALS,
+        lab.archive("shop.invalid/db:latest").display(),
+        quoted(PROJECT)
+    );
+    manager.sh_within(PATIENCE, &script).ok();
+    exec(manager, "shop_db", "echo orders >/data/file; echo carts >/unnamed/file").ok();
+}
+
+fn exec(manager: &Host, service: &str, script: &str) -> Output {
+    let task = manager.wait_running(service, 1).remove(0);
+    manager.sh(&format!("swarmctl task exec {} sh -ec {}", task.id, quoted(script)))
+}
+
+#[track_caller]
+fn assert_shop_is_back(manager: &Host) {
+    exec(manager, "shop_db", "cat /data/file /unnamed/file; wc -c </assets/video")
+        .prints("orders\ncarts\n3000000");
+}
+
+/// Creates a service with a volume of the same name.
+fn create_on(manager: &Host, name: &str, constraint: &str) {
+    let flags = format!("--name {name} --constraint {constraint} --mount src={name},dst=/data");
+    manager.sh(&format!("swarmctl service create -d --stop-signal KILL {flags} $IMG")).ok();
+    exec(manager, name, "echo old >/data/file").ok();
+}
+
+fn command(host: &Host, s3: &S3) -> String {
+    let files = "--recovery-key-file key --credentials-file credentials";
+    format!("swarmctl backup recover {} {files} --wait 0s --advertise-addr {}", s3.url(), host.addr())
+}
+
+fn recover(host: &Host, s3: &S3, flags: &str) -> Output {
+    host.sh_within(PATIENCE, &format!("{} {flags}", command(host, s3)))
+}
+
+#[test]
+fn a_swarm_is_rehearsed_lost_and_recovered() {
+    let lab = Lab::with_own_folders("recover", 4);
+    let [manager, survivor, new, spare] = [1, 2, 3, 4].map(|number| lab.host(number));
+    lab.hosts().iter().for_each(Host::start);
+    manager.init("--autolock");
+    survivor.join(&manager.token("worker"), manager).ok();
+
+    let s3 = S3::start(&lab);
+    deploy_shop(&lab, &s3);
+    create_on(manager, "notes", "node.hostname==h2");
+    create_on(manager, "unsaved", "node.role==manager");
+    manager
+        .sh_within(PATIENCE, "swarmctl backup create --stack shop; swarmctl backup create --service notes")
+        .ok();
+    exec(manager, "notes", "echo newer >/data/file").ok();
+    exec(manager, "shop_db", REACH_OUTSIDE).ok();
+
+    let bucket = manager.sh(BUCKET_FILES).ok();
+    looking_changes_nothing(spare, &s3);
+    a_rehearsal_is_cut_off(spare, &s3);
+    assert_eq!(manager.sh(BUCKET_FILES).ok(), bucket);
+
+    let unlock_key = manager.sh("swarmctl swarm unlock-key -q").ok();
+    manager.power_off();
+    an_interrupted_recovery_holds_the_tasks(new, &s3, &unlock_key);
+
+    survivor.sh(&format!("swarmctl swarm change-addr --manager {}", new.addr())).ok();
+    recover(new, &s3, "--nodes 2").fails("unsaved of the lost node h1 has no backup");
+    assert_shop_is_back(new);
+    exec(new, "notes", "cat /data/file").prints("newer");
+    new.sh("swarmctl service ps --no-trunc unsaved").prints("to bring back volume unsaved");
+
+    new.sh("swarmctl volume release unsaved").ok();
+    recover(new, &s3, "").prints("The swarm is recovered");
+    new.sh_within(PATIENCE, "swarmctl backup target update offsite --read-only=false").ok();
+    new.sh_within(PATIENCE, "swarmctl backup create --service notes").ok();
+}
+
+fn looking_changes_nothing(spare: &Host, s3: &S3) {
+    let listing = recover(spare, s3, "--dry-run").ok();
+    for part in ["Stacks: shop", "Nodes: h1, h2", "shop.invalid/db", "shop_db", "none"] {
+        assert!(listing.contains(part), "{listing}");
+    }
+
+    let with_typo = command(spare, s3).replace("file key", "file -");
+    spare.sh(&format!("tr 2-7 3-72 <key | {with_typo}")).fails("recovery key");
+    recover(spare, s3, "").fails("the swarm may still run");
+    spare.sh("swarmctl info").prints("inactive");
+}
+
+fn a_rehearsal_is_cut_off(spare: &Host, s3: &S3) {
+    recover(spare, s3, "--rehearsal").fails("service notes (node.hostname==h2)");
+    assert_shop_is_back(spare);
+
+    exec(spare, "shop_db", &format!("timeout 1 {REACH_OUTSIDE} || [ $? = 127 ] || echo closed"))
+        .prints("closed");
+    spare.sh("swarmctl backup create --stack shop").fails("read-only");
+    spare.power_off();
+}
+
+fn an_interrupted_recovery_holds_the_tasks(new: &Host, s3: &S3, unlock_key: &str) {
+    let script = format!(
+        "{} --nodes 2 >screen 2>&1 &
+         until grep -qs 'Waiting for nodes' screen; do kill -0 $!; sleep 0.1; done; kill $!; cat screen",
+        command(new, s3)
+    );
+    new.sh_within(PATIENCE, &script).prints(unlock_key);
+
+    new.kill();
+    new.start();
+    new.sh(&format!("echo {unlock_key} | swarmctl swarm unlock")).ok();
+    new.wait_output("swarmctl status", "recovery unfinished");
+    assert_eq!(new.sh("swarmctl ps -aq").ok(), "");
+}
+
+#[test]
+#[ignore = "it builds and installs a package: see make durability"]
+fn one_command_installs_the_machines_and_recovers_onto_them() {
+    let lab = Lab::with_own_folders("recover-ssh", 3);
+    let [lost, bare, new] = [1, 2, 3].map(|number| lab.host(number));
+    lost.start();
+    lost.init("");
+
+    let s3 = S3::start(&lab);
+    deploy_shop(&lab, &s3);
+    // Pruning the first backup must leave the images that it has uploaded.
+    let script = "swarmctl backup create; first=$(swarmctl backup ls -q); swarmctl backup create
+        swarmctl backup rm $first; while swarmctl backup ls -q | grep $first; do sleep 0.2; done";
+    lost.sh_within(PATIENCE, script).ok();
+    lost.power_off();
+
+    let _sshd = bare.serve_ssh();
+    new.start();
+    let script = format!(
+        r#"mkdir bin; export PATH=$PWD/bin:$PATH
+        printf '#!/bin/sh\nexec /usr/bin/ssh -F none -i id -o UserKnownHostsFile=known_hosts "$@"' >bin/ssh
+        chmod +x bin/ssh; {} --release {} root@{}"#,
+        command(new, &s3),
+        lab.release(env!("CARGO_PKG_VERSION")).display(),
+        bare.addr()
+    );
+    new.sh_within(PATIENCE, &script).prints("The swarm is recovered");
+
+    assert_shop_is_back(new);
+    assert_eq!(new.running("shop_db")[0].node, "h2");
+}

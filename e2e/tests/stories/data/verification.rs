@@ -1,0 +1,120 @@
+//! Services run on their backup in a sandbox, which touches nothing else and always goes away.
+
+use std::time::Duration;
+
+use e2e::s3::S3;
+use e2e::{Host, Lab, Output, quoted};
+
+const PATIENCE: Duration = Duration::from_secs(240);
+
+/// Like a database image, `db` initialises an empty volume. It is healthy only if it reaches `cache`, and a file
+/// in its data can make it hang or crash.
+const PROJECT: &str = "x-base: &base
+  image: $IMG
+  stop_signal: SIGKILL
+  deploy: {update_config: {monitor: 1s}}
+services:
+  cache: *base
+  db:
+    <<: *base
+    depends_on: [cache]
+    secrets: [password]
+    ports: ['8080:80']
+    volumes: ['db:/data']
+    entrypoint: [sh, -c]
+    command: ['cat /data/crash && exit 3; echo start >>/data/starts; ls /data/hang || touch /up; sleep 1000']
+    healthcheck:
+      test: ping -c1 cache && grep first /run/secrets/password && test -e /up
+      interval: 1s
+      start_interval: 200ms
+      retries: 1000
+secrets: {password: {file: password}}
+volumes: {db: }
+";
+
+fn backup(host: &Host, arguments: &str) -> Output {
+    host.sh_within(PATIENCE, &format!("swarmctl backup {arguments}"))
+}
+
+fn in_db(manager: &Host, script: &str) -> String {
+    let task = manager.wait_running("shop_db", 1).remove(0);
+    manager.sh(&format!("swarmctl task exec {} sh -ec {}", task.id, quoted(script))).ok()
+}
+
+fn deploy_shop(manager: &Host, s3: &S3) {
+    s3.add_target(manager, "offsite");
+    let files = format!(
+        "mkdir /srv/shop; cd /srv/shop; echo first >password; printf %s {} >compose.yaml",
+        quoted(PROJECT)
+    );
+    manager.sh_within(PATIENCE, &format!("{files}; swarmctl stack deploy")).ok();
+}
+
+fn wait_until_swept(manager: &Host) {
+    let lists = "swarmctl service ls; swarmctl network ls; swarmctl volume ls; swarmctl volume copy ls";
+    let files =
+        format!("find {}/volumes -maxdepth 3 -name 'verify*' -printf %f", manager.data_root().display());
+    manager.wait_output(&format!("({lists}; {files}) >left; grep verify left || echo swept"), "swept");
+}
+
+#[test]
+fn a_good_backup_passes_with_the_services_of_its_time_and_an_empty_one_fails() {
+    let lab = Lab::swarm_with_own_folders("sandbox", 1, 0);
+    let manager = lab.host(1);
+    let s3 = S3::start(&lab);
+    deploy_shop(manager, &s3);
+    backup(manager, "verify").fails("no complete backup");
+    backup(manager, "create --stack shop").ok();
+    let good = backup(manager, "ls -q").ok();
+
+    in_db(manager, "rm /data/starts");
+    backup(manager, "create --stack shop").ok();
+    backup(manager, "verify --stack shop")
+        .fails("shop_db is empty in the backup, and its service has initialised");
+    backup(manager, "ls").prints("failed");
+    manager.wait_output("swarmctl status", "verification failed");
+
+    // Neither the new check nor the new password would do for the old backup.
+    let update = "cd /srv/shop; echo second >password; sed -i 's|grep first|ls /data/new|' compose.yaml";
+    in_db(manager, "touch /data/new");
+    manager.sh_within(PATIENCE, &format!("{update}; swarmctl stack deploy")).ok();
+
+    backup(manager, &format!("verify {good}")).prints("has passed: service shop_db is healthy");
+    assert!(!manager.sh("swarmctl status").stdout.contains("verif"));
+    assert_eq!(in_db(manager, "cat /data/starts"), "start");
+    wait_until_swept(manager);
+}
+
+#[test]
+fn sandboxes_are_closed_and_go_away_after_a_new_leader_a_cancellation_or_a_crash() {
+    let lab = Lab::swarm_with_own_folders("sandbox-ends", 1, 0);
+    let manager = lab.host(1);
+    let s3 = S3::start(&lab);
+    deploy_shop(manager, &s3);
+    in_db(manager, "touch /data/hang");
+    backup(manager, "create --stack shop").ok();
+
+    let operation = backup(manager, "verify --detach").ok();
+    let first = wait_for_clone(manager, "none");
+    for address in [format!("{} 8080", manager.addr()), "192.168.77.1 9000".into()] {
+        manager.sh(&format!("swarmctl exec {first} nc -w 1 {address}")).fails("unreachable");
+    }
+    assert!(!manager.sh("swarmctl status").stdout.contains("verif"));
+
+    manager.kill();
+    manager.start();
+    wait_for_clone(manager, &first);
+    manager.sh(&format!("swarmctl volume operation cancel {operation}")).ok();
+    wait_until_swept(manager);
+
+    in_db(manager, "echo 'invalid page in block 7' >/data/crash");
+    backup(manager, "create --stack shop").ok();
+    backup(manager, "verify").fails("invalid page in block 7");
+    wait_until_swept(manager);
+}
+
+/// Returns the container of a clone of `db`.
+fn wait_for_clone(manager: &Host, except: &str) -> String {
+    let find = format!("swarmctl ps -q --filter name=verify-shop-db | grep -v {except}");
+    manager.sh_within(PATIENCE, &format!("until {find}; do sleep 0.2; done")).ok()
+}
