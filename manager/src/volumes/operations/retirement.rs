@@ -62,7 +62,8 @@ impl Retirement {
 
                 volume.side_copies[index].retire_before = None;
                 volume.side_copies[index].generation = state.map_or(0, |state| state.generation);
-                if is_missing {
+                // The janitor forgets a discarded copy, together with a record that exists only for it.
+                if is_missing && volume.side_copies[index].expires_at != Some(side_copies::DISCARDED) {
                     volume.side_copies.remove(index);
                 }
             });
