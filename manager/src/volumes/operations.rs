@@ -6,7 +6,7 @@
 //! queue      the operations that may run now
 //! executor   runs them on the leader, each kind by its own function, and waits for the `startup` of services
 //! attempt    the steps that all kinds share; `switch` has the transactions that make a copy current
-//! link       the commands to nodes
+//! link       the commands to nodes, which `tunnels` delivers
 //! moving     a move, after its `preflight`; `drain` moves everything on a node
 //! reverting  the return to a side copy, such as one that `checkpointing` has made
 //! janitor    deletes expired copies, and finishes the `retirement` of data that is no longer current
@@ -34,3 +34,4 @@ mod startup;
 mod switch;
 #[cfg(test)]
 mod tests;
+mod tunnels;

@@ -4,11 +4,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::StreamExt as _;
+use futures_util::stream::BoxStream;
 use proto::copy::command::Kind;
 use proto::copy::copy_group::Mode;
 use proto::copy::{
-    Command, Copied, CopyGroup, Inspect, Inspected, Pull, Receive, SetAside, SideCopyRef, VolumeRef, event,
-    outcome,
+    Command, Copied, CopyGroup, Event, Inspect, Inspected, Pull, Receive, SetAside, SideCopyRef, VolumeRef,
+    event, outcome,
 };
 use proto::model::{CopyPurpose, FILES_IMAGE_LABEL, Node, NodeId, NodeState, Service, ServiceId, VolumeName};
 use proto::printable::abridged_to;
@@ -22,7 +23,6 @@ use super::describe::{node_name, volume_names};
 use super::failure::Failure;
 use crate::cluster::store_wait::until_found;
 use crate::nodes::grants;
-use crate::nodes::requests::{Events, Tunnels};
 use crate::volumes::side_copies::{self, CopySet};
 
 /// Limits a node's text before it is stored.
@@ -31,19 +31,13 @@ const MAX_ERROR_BYTES: usize = 1500;
 /// When one end of a copy reports a broken stream, the other end has this long to report the cause.
 const CAUSE_TIMEOUT: Duration = Duration::from_millis(500);
 
+type Events = BoxStream<'static, Result<Event, Status>>;
 type Answer = Result<Option<outcome::Kind>, Failure>;
 
 /// Delivers one command. Tests replace it.
 #[compile_once::async_trait]
 pub trait Transport: Send + Sync {
     async fn command(&self, node: &NodeId, command: &Command) -> Result<Events, Status>;
-}
-
-#[compile_once::async_trait]
-impl Transport for Tunnels {
-    async fn command(&self, node: &NodeId, command: &Command) -> Result<Events, Status> {
-        Tunnels::command(self, node, command).await
-    }
 }
 
 #[derive(Clone)]
