@@ -132,7 +132,8 @@ fn is_permanent(error: &Error) -> bool {
             source.kind(),
             NotFound | NotADirectory | InvalidInput | InvalidFilename | FileTooLarge | TooManyLinks
         ),
-        _ => true,
+        Error::Damaged { .. } | Error::Protocol(_) => true,
+        _ => false,
     }
 }
 
