@@ -76,6 +76,8 @@ pub use monitoring::problems::Problems;
 pub use monitoring::swarm_metrics::collect_metrics;
 pub use network::underlay::conflicts::shared_tunnel_address;
 #[cfg(feature = "fake")]
+pub use nodes::grants::pair as grant_pair;
+#[cfg(feature = "fake")]
 pub use nodes::liveness::ping::NoPing;
 pub use nodes::liveness::ping::{Icmp, Ping};
 pub use security::accounts::{DashboardLink, Served};

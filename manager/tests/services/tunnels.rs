@@ -5,9 +5,11 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use prost::Message as _;
 use proto::account::{Grant, Role};
+use proto::frames;
 use proto::model::{NodeState, TaskState};
 use proto::network::TraceRequest;
 use proto::network::diagnosis_client::DiagnosisClient;
+use proto::peer::Hello;
 use proto::peer::peers_client::PeersClient;
 use proto::requests::node_request::Kind;
 use proto::requests::node_requests_client::NodeRequestsClient;
@@ -54,8 +56,10 @@ impl Node {
     }
 
     async fn next_tunnel(&mut self) -> String {
-        let Kind::Tunnel(id) = self.next().await else { panic!("the request is not for a tunnel") };
-        id
+        match self.next().await {
+            Kind::Tunnel(id) | Kind::Internal(InternalTunnel { id, .. }) => id,
+            _ => panic!("the request is not for a tunnel"),
+        }
     }
 
     /// A manager that has waited too long for the node gives the tunnel up, and asks for another one.
@@ -400,4 +404,26 @@ async fn nothing_is_relayed_without_a_grant() {
         let refusal = PeersClient::new(client).relay(tokio_stream::iter([first])).await.unwrap_err();
         assert_eq!(refusal.code(), Code::PermissionDenied);
     }
+}
+
+#[tokio::test]
+async fn a_granted_stream_crosses_two_managers_and_names_its_caller() {
+    let swarms = three_managers().await;
+    let mut peer = Node::join(&swarms[2], 1).await;
+    let (grant, _) = manager::grant_pair(&swarms[0].store.view(), &node(2), &node(1));
+
+    let mut client = PeersClient::new(swarms[0].worker(&node_id(2)));
+    let first = Chunk { data: grant.encode_to_vec().into(), ..Chunk::default() };
+    let opening = Tunnel::open_with(first, |chunks| client.relay(chunks));
+    let (caller, mut callee) = tokio::join!(Box::pin(opening), Box::pin(peer.accept_next()));
+    let mut caller = caller.unwrap();
+
+    let hello = Hello { grant_id: grant.id, caller_id: "node2".into() };
+    assert_eq!(frames::read::<Hello>(&mut callee, 512).await.unwrap(), Some(hello));
+
+    let data = vec![7; 6 << 20];
+    let ((), received) = tokio::join!(send_all(&mut caller, &data), read_all(&mut callee));
+    assert!(received.unwrap() == data);
+    send_all(&mut callee, b"done").await;
+    assert_eq!(read_all(&mut caller).await.unwrap(), b"done");
 }
