@@ -1,5 +1,6 @@
-//! Automatic failover. h1 is the manager, h2 has the volume, and h3 its standby.
+//! Automatic failover. h1 is a manager, h2 has the volume, and h3 its standby.
 
+use std::path::PathBuf;
 use std::time::Duration;
 
 use e2e::{Host, Lab, wait};
@@ -20,15 +21,14 @@ chmod +x /tmp/cgi-bin/add
 exec httpd -f -h /tmp"#;
 
 /// The standby has the row "copied", and is not refreshed again.
-fn armed_swarm(story: &str) -> Lab {
-    let lab = Lab::swarm(story, 1, 2);
+fn armed(lab: Lab) -> Lab {
     let manager = lab.host(1);
     manager
         .sh(&format!(
             "swarmctl node update --availability pause h3
         swarmctl network create --driver overlay back
         swarmctl service create --detach --name db --network back --mount src=rows,dst=/data --at-most-one \
-            --constraint node.role==worker --publish mode=host,published=8080,target=80 \
+            --constraint node.hostname!=h1 --publish mode=host,published=8080,target=80 \
             --stop-grace-period 0s --restart-delay 0s $IMG sh -c {}",
             e2e::quoted(DATABASE)
         ))
@@ -105,7 +105,7 @@ fn assert_old_node_steps_back(lab: &Lab) {
 
 #[test]
 fn the_task_of_a_frozen_daemon_is_cut_off_before_its_successor_starts() {
-    let lab = armed_swarm("failover from a frozen daemon");
+    let lab = armed(Lab::swarm("failover from a frozen daemon", 1, 2));
     let writer = lab.host(2);
     let old_task = lab.enter(&lab.host(1).wait_running("db", 1)[0]);
 
@@ -115,6 +115,14 @@ fn the_task_of_a_frozen_daemon_is_cut_off_before_its_successor_starts() {
     assert_fenced_failover(&lab);
     // Only the fence has silenced the old task.
     old_task.sh("wget -qO- http://127.0.0.1/cgi-bin/add?local").prints("copied");
+    // A paused machine would outlive its lease, so its peers have dropped the task too.
+    wait("h3 to forget the old task", BOUND, || {
+        let script = |netns: &PathBuf| format!("nsenter --net={} bridge fdb show\n", netns.display());
+        let entries = lab.host(3).sh(&String::from_iter(lab.host(3).namespaces().iter().map(script)));
+        let has_forgotten =
+            entries.stdout.contains("vx0") && !entries.stdout.contains(&writer.addr().to_string());
+        if has_forgotten { Ok(()) } else { Err(entries) }
+    });
 
     unblock(writer);
     writer.resume();
@@ -123,7 +131,7 @@ fn the_task_of_a_frozen_daemon_is_cut_off_before_its_successor_starts() {
 
 #[test]
 fn a_node_that_reaches_only_its_standby_and_its_clients_is_cut_off() {
-    let lab = armed_swarm("failover in a partition");
+    let lab = armed(Lab::swarm("failover in a partition", 1, 2));
     let writer = lab.host(2);
 
     block(lab.host(1), &format!("ip saddr {} th sport != 8080", writer.addr()));
@@ -135,7 +143,7 @@ fn a_node_that_reaches_only_its_standby_and_its_clients_is_cut_off() {
 
 #[test]
 fn a_power_cut_of_all_nodes_loses_nothing_and_one_of_the_writer_fails_over() {
-    let lab = armed_swarm("failover after power cuts");
+    let lab = armed(Lab::swarm("failover after power cuts", 1, 2));
     let writer = lab.host(2);
     wait_write(&lab, 2, "recent");
 
@@ -160,8 +168,39 @@ fn a_power_cut_of_all_nodes_loses_nothing_and_one_of_the_writer_fails_over() {
 }
 
 #[test]
+fn three_managers_fail_over_among_themselves() {
+    let lab = armed(Lab::swarm("failover among managers", 3, 0));
+    lab.host(2).power_off();
+    assert_fenced_failover(&lab);
+}
+
+#[test]
+fn a_standby_that_stops_as_the_last_grantor_waives_the_fence() {
+    let lab = armed(Lab::swarm("the last grantor stops", 1, 2));
+    let [manager, writer, standby] = [1, 2, 3].map(|number| lab.host(number));
+
+    // A daemon waits only briefly for the holder's next request, which a busy machine may delay.
+    wait("a stop that lifts the fence", BOUND, || {
+        manager.kill();
+        standby.terminate();
+        while has_fence(writer) {
+            if let Err(refusal) = write(&lab, 2, "fenced") {
+                [standby, manager].into_iter().for_each(Host::start);
+                wait_armed(&lab);
+                return Err(refusal);
+            }
+        }
+        Ok(())
+    });
+
+    wait_write(&lab, 2, "alone");
+    [standby, manager].into_iter().for_each(Host::start);
+    wait_armed(&lab);
+}
+
+#[test]
 fn a_database_outlives_all_managers_and_the_restarts_of_both_daemons() {
-    let lab = armed_swarm("leases without managers");
+    let lab = armed(Lab::swarm("leases without managers", 1, 2));
     let [manager, writer, standby] = [1, 2, 3].map(|number| lab.host(number));
 
     // Without either grantor the lease expires, but the task lives on.
@@ -186,7 +225,7 @@ fn a_database_outlives_all_managers_and_the_restarts_of_both_daemons() {
 
 #[test]
 fn a_stopped_daemon_or_a_blocked_path_disarms_the_failover() {
-    let lab = armed_swarm("disarmed failover");
+    let lab = armed(Lab::swarm("disarmed failover", 1, 2));
     let [manager, writer, standby] = [1, 2, 3].map(|number| lab.host(number));
 
     // A daemon waits only briefly for its waiver, which a busy machine may miss.
