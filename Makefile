@@ -21,7 +21,7 @@ SLOW_TESTS := binary(churn) | test(/(^|::)in_a_guest$$/) | test(/^(kill_points|s
 	| package(e2e) & test(/^data::(databases|freezes)::/) \
 	| package(e2e) & test(/^data::moves::a_move_survives/) \
 	| package(e2e) & test(/^data::(standbys::a_standby_takes_over|checkpoints::(a_project_declares|an_atomic))/) \
-	| package(e2e) & test(/^data::failover::/) | package(lease) & test(each_rule_is_needed) \
+	| package(e2e) & test(/^data::failover::/) \
 	| package(e2e) & test(/^data::backups::backups_/) \
 	| package(e2e) & test(/^data::(recovery::|verification::sandboxes_)/) \
 	| package(e2e) & test(/^(wear|stacks::settings|swarm::(adding|conditions|notifications|remote_upgrade))::/) \

@@ -83,7 +83,6 @@ fn each_rule_is_needed() {
         (Rule::CountFromRequest, &[Freeze(Writer)]),
         (Rule::AbsoluteDeadline, &[Freeze(Writer)]),
         (Rule::FenceBeforeArming, &[FailWrites(Writer), Isolate(Writer)]),
-        (Rule::QuoteWaivers, &[Delay(Writer, Standby), Cut(Writer, Managers), Stop(Writer)]),
         (Rule::ConfirmQuorum, &[DeposeLeader]),
         (Rule::RefuseOldEpochs, &[Delay(Standby, Managers), Isolate(Writer)]),
         (Rule::DurableRevocation, &[Cut(Writer, Managers), Kill(Standby)]),
@@ -93,12 +92,27 @@ fn each_rule_is_needed() {
     ];
 
     for (rule, faults) in rules {
-        let fails = |seed, omitted| chaos(World::new(seed, omitted), faults).had_two_writers;
-        let seed = (0..10_000).find(|seed| fails(*seed, Some(rule)));
-        let seed = seed.unwrap_or_else(|| panic!("no run fails without {rule:?}"));
-        println!("without {rule:?}, seed {seed} has two writers");
-        assert!(!fails(seed, None), "seed {seed} fails with {rule:?} too");
+        assert_needed(rule, |world| chaos(world, faults));
     }
+
+    // Random faults rarely let a request to arm arrive after the last waiver.
+    assert_needed(Rule::QuoteWaivers, |mut world| {
+        world.managers.patience = PATIENCE_WITH_PINGS;
+        world.inject(Delay(Writer, Managers));
+        world.run(LEASE / 2);
+        world.inject(Cut(Writer, Standby));
+        world.inject(Stop(Writer));
+        world.run(8 * LEASE);
+        world
+    });
+}
+
+fn assert_needed(rule: Rule, run: impl Fn(World) -> World) {
+    let fails = |seed, omitted| run(World::new(seed, omitted)).had_two_writers;
+    let seed = (0..10_000).find(|seed| fails(*seed, Some(rule)));
+    let seed = seed.unwrap_or_else(|| panic!("no run fails without {rule:?}"));
+    println!("without {rule:?}, seed {seed} has two writers");
+    assert!(!fails(seed, None), "seed {seed} fails with {rule:?} too");
 }
 
 #[test]
