@@ -13,10 +13,13 @@ use crate::state::tables::services::{data_versions, networks, ports};
 use crate::state::violation::Violation;
 
 /// A version that is new to the service must be the present one: no later update would bring the service along.
+/// Only a clone that runs on a backup gets the versions of an earlier time.
 fn check_data(service: &Service, before: Option<&Service>, tables: &Tables) -> Check {
     let old: BTreeSet<DataId> = before.into_iter().flat_map(data_versions).collect();
-    let is_present = |id: &DataId| tables.data_objects().get(id).is_some_and(|version| !version.is_retired);
-    match data_versions(service).find(|id| !old.contains(id) && !is_present(id)) {
+    let is_usable = |id: &DataId| {
+        tables.data_objects().get(id).is_some_and(|version| !version.is_retired || service.id.is_sandboxed())
+    };
+    match data_versions(service).find(|id| !old.contains(id) && !is_usable(id)) {
         Some(missing) => Err(Violation::Missing { missing: missing.into(), by: ObjectId::from(&service.id) }),
         None => Ok(()),
     }
