@@ -160,7 +160,7 @@ fn is_volume_name(name: &str) -> bool {
         && name.chars().all(|it| it.is_ascii_alphanumeric() || "_.-".contains(it))
 }
 
-/// A volume stays on its node. One without a node joins its group, or else goes to the node with the fewest tasks.
+/// A volume stays on its node. One without a node joins its group or its stack, or else the least busy node.
 fn choose_node<'a>(
     view: &'a Tables,
     order: &Order,
@@ -184,8 +184,13 @@ fn choose_node<'a>(
         None => view.node(&group::of_volume(view, &part.volume).ok()?.node).map(|node| &**node),
     };
     let mates = backup.parts.iter().filter(|mate| mate.operation == part.operation);
-    let home =
-        [part].into_iter().chain(mates).filter_map(node_of).find(|node| node.status.state != NodeState::Down);
+    let of_stack = backup.parts.iter().filter(|other| other.stack.is_some() && other.stack == part.stack);
+    let home = [part]
+        .into_iter()
+        .chain(mates)
+        .chain(of_stack)
+        .filter_map(node_of)
+        .find(|node| node.status.state != NodeState::Down);
 
     let able = view
         .nodes()
