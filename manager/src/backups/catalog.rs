@@ -31,7 +31,9 @@ pub(super) async fn write(
     target: &BackupTarget,
     catalog: &Catalog,
 ) -> Result<(), restic::Error> {
-    Box::pin(repository.backup_bytes(FILE, &catalog.encode_to_vec(), &[&tag(target)])).await?;
+    // restic refuses empty input, which a catalog without backups would be but for its length.
+    let bytes = catalog.encode_length_delimited_to_vec();
+    Box::pin(repository.backup_bytes(FILE, &bytes, &[&tag(target)])).await?;
     Ok(())
 }
 
@@ -45,9 +47,10 @@ pub(super) async fn import(repository: &Repository, target: &BackupTarget) -> Re
 
     let mut backups = Vec::new();
     for snapshot in snapshots {
-        let catalog = Catalog::decode(&*repository.dump(&snapshot.id, FILE).await?).map_err(|error| {
-            Error::Precondition(format!("cannot read the target's list of backups: {error}"))
-        })?;
+        let catalog = Catalog::decode_length_delimited(&*repository.dump(&snapshot.id, FILE).await?)
+            .map_err(|error| {
+                Error::Precondition(format!("cannot read the target's list of backups: {error}"))
+            })?;
 
         for backup in catalog.backups {
             backups.push(Backup {

@@ -144,6 +144,7 @@ fn backups_in_a_folder_survive_damage_kills_and_a_dead_node() {
 
     worker.power_off();
     manager.wait_status("h2", "Down", TIMEOUT);
+    worker.power_on();
     backup(manager, "restore --stack shop --force").fails("choose another one with --node");
     backup(manager, "restore --stack shop --force --node h1").prints("until you remove it");
     assert_eq!(in_db(manager, "cat /data/row"), "one");
@@ -238,7 +239,9 @@ fn backups_over_sftp_follow_a_schedule_and_reach_another_swarm() {
 
     second.sh(&format!("echo {key} >/srv/key; echo SWMBAK-1-{} >/srv/wrong", "0".repeat(64))).ok();
     backup(second, &format!("{add} --key-file /srv/wrong")).fails("check the URL and the recovery key");
-    backup(second, &format!("{add} --key-file /srv/key --read-only")).ok();
+    backup(second, &format!("{add} --key-file /srv/key")).ok();
+    backup(second, "rm $(swarmctl backup ls --quiet)").fails("another swarm may rely on it");
+    backup(second, "target update nas --read-only").ok();
     backup(second, "rm $(swarmctl backup ls --quiet)").fails("read-only");
     backup(second, "restore --volume shop_db --into yesterday").ok();
     second.sh(&format!("cat {}/volumes/yesterday/_data/row", second.data_root().display())).prints("one");
