@@ -29,6 +29,12 @@ impl<'a> DataDisk<'a> {
 
     /// Cuts the host's power, and boots it with `swarmd` not yet started.
     pub fn cut_power(&self) {
+        self.power_off();
+        self.host.power_on();
+    }
+
+    /// Cuts the host's power, and leaves it off.
+    pub fn power_off(&self) {
         // The daemon must not report the errors of a disk that has failed before it.
         if self.host.is_started() {
             self.host.freeze();
@@ -42,7 +48,6 @@ impl<'a> DataDisk<'a> {
         run("cp", &["--sparse=always", &self.image, &copy]).ok();
         run("mv", &[&copy, &self.image]).ok();
         self.mount();
-        self.host.power_on();
     }
 
     /// Puts the names of all files on the disk, but not their unsynced contents, as any program's sync does.

@@ -85,12 +85,15 @@ fn fail_over(bank: &Bank<'_>, delay: Duration) -> String {
     wait_for_newer_standby(bank);
 
     std::thread::sleep(delay);
-    source.disk.cut_power();
+    // The managers wait a minute for a machine that still answers.
+    source.host.disconnect();
+    source.disk.power_off();
 
     let after = bank.witness.wait_for_restart(&before);
     for (before, after) in before.iter().zip(after) {
         assert!(after.found >= before.committed, "the standby was older than shown: {before:?} {after:?}");
     }
+    source.host.power_on();
     source.host.start();
     bank.manager.wait_nodes(3);
     assert_eq!(bank.source_and_other().0.host.name(), standby.host.name());
