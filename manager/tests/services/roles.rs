@@ -29,10 +29,11 @@ use crate::swarm::{Client, Swarm};
 const VIEWER: &str = "Control/GetNode Control/ListNodes Control/GetTask Control/ListTasks Control/GetService Control/ListService \
     Control/GetNetwork Control/ListNetworks Control/GetCluster Control/ListClusters Control/ListVolumePlacements Control/ListStacks \
     .Logs/ Summaries/ WhoAmI GetDashboard CreateLogin LogIn LogOut Images/List Operations/List Volumes/List Node/Info Node/ListEvents ListFlows \
-    Backups/List";
+    Backups/List Standbys/List";
 /// A viewer may trace only between two services.
 const OPERATOR: &str = "Control/UpdateNode RemoveTask Service Control/CreateNetwork Control/RemoveNetwork Secret Config Stack \
-    OneOff Keys/Rotate Operations/ Diagnosis/Trace ResolveImage Policies/ Images/Upload Backups/Create Backups/Restore";
+    OneOff Keys/Rotate Operations/ Diagnosis/Trace ResolveImage Policies/ Images/Upload Backups/Create Backups/Restore \
+    Standbys/ Verifications/";
 const ADMIN: &str = "Control/ Token SetDashboard Notifications/ ListAudit NodeRequests/Open Images/Push Images/Remove Volumes/Place GetUnlockKey \
     Upgrades/ SaveSnapshot CheckOverlay Backups/";
 
