@@ -39,6 +39,11 @@ pub enum Error {
     )]
     Needed { name: String, service: String },
     #[error(
+        "remove {name}: volume is in use by a standby or a volume operation; to delete its data anyway, run \
+         \"swarmctl volume rm --discard {name}\""
+    )]
+    Copied { name: String },
+    #[error(
         "remove {name}: volume may be in use: {reason}; try again, or delete its data anyway with \"swarmctl volume rm \
          --discard {name}\""
     )]

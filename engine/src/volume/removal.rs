@@ -86,6 +86,7 @@ impl Volumes {
     async fn refusal(&self, name: &str, usage: &Result<Usage, Unanswered>) -> Result<Option<Error>, Error> {
         let name = name.to_owned();
         match usage {
+            Ok(usage) if is_copied(&name, usage) => Ok(Some(Error::Copied { name })),
             Ok(usage) => Ok(usage.volumes.get(&name).cloned().map(|service| Error::Needed { name, service })),
             Err(reason) => {
                 let directory = Directory::new(&self.root, &name)?;
@@ -157,4 +158,9 @@ impl Volumes {
 
 fn is_needed(volume: &Volume, usage: &Result<Usage, Unanswered>) -> bool {
     usage.as_ref().map_or(!volume.is_anonymous, |usage| usage.volumes.contains_key(&volume.name))
+}
+
+/// The managers name no service for a volume that a standby or an operation needs.
+fn is_copied(name: &str, usage: &Usage) -> bool {
+    usage.volumes.get(name).is_some_and(String::is_empty)
 }

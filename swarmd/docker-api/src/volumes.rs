@@ -124,7 +124,7 @@ impl From<volume::Error> for Error {
             // With 404 a client that creates a container would look for a missing image.
             Name { .. } | Option { .. } | Driver { .. } => StatusCode::BAD_REQUEST,
             OtherOptions { .. } | OtherDriver { .. } | InUse { .. } | Mounted { .. } => StatusCode::CONFLICT,
-            Needed { .. } | MayBeNeeded { .. } | Lost { .. } => StatusCode::CONFLICT,
+            Needed { .. } | Copied { .. } | MayBeNeeded { .. } | Lost { .. } => StatusCode::CONFLICT,
             Mount { .. } | Plugin { .. } | Io { .. } => StatusCode::INTERNAL_SERVER_ERROR,
         };
         Self::new(status, proto::with_causes(&error))

@@ -2,6 +2,8 @@
 //!
 //! A service needs what its spec or its previous spec names, on every node and in every slot, even while it has no task: it may
 //! be scaled up, moved or rolled back at any time. The node names what it has, so it learns nothing about other services.
+//!
+//! The swarm itself needs the volumes that it copies, even if no service does.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -17,6 +19,9 @@ use crate::volumes::slot_names;
 
 /// Stands for all slots in the name of a volume. No service has so many replicas.
 const ANY_SLOT: Slot = Slot(u64::MAX);
+
+/// Takes the place of a service's name if the swarm itself needs something.
+const SWARM: &str = "";
 
 /// The names that services need, each with the name of a service.
 #[derive(Default)]
@@ -36,9 +41,21 @@ pub fn find(view: &Tables, node: &NodeId, request: GetUsageRequest) -> GetUsageR
     };
     GetUsageResponse {
         created_volumes: request.volumes.iter().filter(is_created).cloned().collect(),
-        volumes: with_services(request.volumes, |name| needs.volume(name)),
+        volumes: with_services(request.volumes, |name| {
+            if is_copied(view, node, name) { Some(SWARM) } else { needs.volume(name) }
+        }),
         images: with_services(request.images, |name| needs.images.get(&image_key(name)).copied()),
     }
+}
+
+/// Returns whether a standby or an operation depends on the node's live data.
+fn is_copied(view: &Tables, node: &NodeId, name: &str) -> bool {
+    let Some(volume) = view.volumes().get(&name.into()) else { return false };
+    if volume.has_data_on(node) {
+        return volume.has_standby() || view.volume_operations().by_volume(&volume.id).next().is_some();
+    }
+    // Such data is about to become current, or to be set aside.
+    volume.side_copies.iter().any(|copy| copy.node() == node && copy.retire_before.is_some())
 }
 
 fn with_services<'a>(
@@ -66,7 +83,7 @@ impl<'a> Needs<'a> {
             }
         }
         for image in view.swarm_images().by_holder(node) {
-            needs.images.entry(image.id.to_string()).or_insert("");
+            needs.images.entry(image.id.to_string()).or_insert(SWARM);
         }
         needs
     }
@@ -130,7 +147,7 @@ fn image_key(image: &str) -> String {
 mod tests {
     use std::sync::Arc;
 
-    use proto::model::{Mode, Mount, Service, ServiceSpec};
+    use proto::model::{Mode, Mount, Service, ServiceSpec, StandbyPolicy, Volume, VolumeKind};
 
     use super::*;
     use crate::fixtures::{node, node_id, put, service, store};
@@ -168,6 +185,24 @@ mod tests {
         assert_eq!(usage.volumes["plain"], "svc1");
         assert_eq!(Vec::from_iter(usage.volumes.into_keys()), words(volumes));
         assert_eq!(Vec::from_iter(usage.images.into_keys()), words(images));
+    }
+
+    #[tokio::test]
+    async fn the_swarm_needs_the_source_of_a_standby() {
+        let store = store().await;
+        let mut volume = Volume::new("db".into(), VolumeKind::Named);
+        volume.find_on(&node(1));
+        put(&store, [node(1), node(2)]).await;
+        put(&store, [volume.clone()]).await;
+
+        let request = GetUsageRequest { volumes: vec!["db".into()], ..GetUsageRequest::default() };
+        let needed_on = |node| find(&store.view(), &node_id(node), request.clone()).volumes;
+        assert!(needed_on(1).is_empty());
+
+        volume.standby = Some(Box::new(StandbyPolicy { count: 1, ..StandbyPolicy::default() }));
+        put(&store, [volume]).await;
+        assert_eq!(needed_on(1)["db"], SWARM);
+        assert!(needed_on(2).is_empty());
     }
 
     #[test]
