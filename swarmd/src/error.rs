@@ -7,6 +7,17 @@ use tonic::{Code, Status};
 use crate::{addr, record};
 
 #[derive(Debug, thiserror::Error)]
+#[error(
+    "only this node has the latest writes to {}, and a standby or another copy would take over without them: \
+     first run \"swarmctl node update --availability drain --move-volumes NODE\" or \"swarmctl volume promote \
+     VOLUME\" on a manager",
+    volumes.join(", ")
+)]
+pub struct UnsentWrites {
+    pub volumes: Vec<String>,
+}
+
+#[derive(Debug, thiserror::Error)]
 pub enum Error {
     #[error(
         "this node is already part of a swarm; use \"swarmctl swarm leave\" to leave it and join another one, \
@@ -41,6 +52,10 @@ pub enum Error {
          manager, which deletes all services, networks, secrets and configs; demote it first with \"swarmctl node demote\", or use --force"
     )]
     ManagerLeaves,
+    #[error("{0}, or use --force")]
+    LeavesWithWrites(UnsentWrites),
+    #[error("{0}; besides, {quorum}", quorum = Self::ManagerLeaves)]
+    ManagerLeavesWithWrites(UnsentWrites),
     #[error("{}: use \"swarmctl swarm unlock\" to unlock it", proto::LOCKED)]
     Locked,
     #[error("this node is not locked")]
@@ -166,6 +181,8 @@ impl From<Error> for Status {
             | Error::NoManager
             | Error::HasLeader
             | Error::ManagerLeaves
+            | Error::LeavesWithWrites(_)
+            | Error::ManagerLeavesWithWrites(_)
             | Error::Removed
             | Error::Copy(_)
             | Error::Locked

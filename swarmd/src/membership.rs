@@ -350,7 +350,7 @@ impl Actor {
     async fn leave(&mut self, force: bool) -> Result<(), Error> {
         let broken = self.status.borrow().has_idle_data();
         match &self.swarm {
-            Some(swarm) if swarm.role() == Role::Manager && !force => return Err(Error::ManagerLeaves),
+            Some(swarm) if !force => swarm.check_may_leave().await?,
             None if !broken => return Err(Error::NotAMember),
             None if self.status.borrow().is_locked() && !force => return Err(Error::Locked),
             _ => {}

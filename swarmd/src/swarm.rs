@@ -10,6 +10,7 @@ mod begin;
 mod follow;
 mod force_new_cluster;
 mod issuer;
+mod leaving;
 mod locked;
 mod restore;
 mod retry;

@@ -329,6 +329,11 @@ impl Worker {
         self.networks.clone()
     }
 
+    /// The names of the volumes that fail over if this node is lost.
+    pub fn leased_volumes(&self) -> Vec<String> {
+        self.leases.gate.leased_volumes().iter().map(ToString::to_string).collect()
+    }
+
     /// Stops the worker. Its tasks go on, and the next start adopts them.
     pub async fn stop(self) {
         self.leases.stop().await;

@@ -77,6 +77,14 @@ impl Volumes {
         volumes.iter().filter(|volume| is_needed(volume, &usage)).map(|volume| volume.name.clone()).collect()
     }
 
+    /// The names of the volumes that are current on this node, and have a standby or an unfinished operation.
+    /// Returns `None` if no manager can tell.
+    pub async fn copied_by_swarm(&self) -> Option<Vec<String>> {
+        let (volumes, _) = self.recorded().await.ok()?;
+        let usage = self.usage(&volumes).await.ok()?;
+        Some(usage.created_volumes.iter().filter(|name| is_copied(name, &usage)).cloned().collect())
+    }
+
     async fn usage(&self, volumes: &[Volume]) -> Result<Usage, Unanswered> {
         let names = Vec::from_iter(volumes.iter().map(|volume| volume.name.clone()));
         self.services().of_volumes(names).await

@@ -82,6 +82,10 @@ impl Gate {
         Ticket { gate: Arc::clone(self), task: task.id.clone() }
     }
 
+    pub fn leased_volumes(&self) -> Volumes {
+        self.state.borrow().leases.values().flatten().cloned().collect()
+    }
+
     pub(super) fn require(&self, lease: &Lease) {
         self.state.send_modify(|state| _ = state.leases.insert(lease.id.clone(), lease.volumes.clone()));
     }

@@ -8,7 +8,7 @@ use crate::client::{Answer as _, Client};
 
 #[derive(Debug, Args)]
 pub struct Leave {
-    /// Leave even if this node is a manager
+    /// Leave even if this node is a manager, or has writes that a standby lacks
     #[arg(short, long)]
     force: bool,
 }

@@ -107,6 +107,7 @@ fn assert_old_node_steps_back(lab: &Lab) {
 fn the_task_of_a_frozen_daemon_is_cut_off_before_its_successor_starts() {
     let lab = armed(Lab::swarm("failover from a frozen daemon", 1, 2));
     let writer = lab.host(2);
+    writer.sh("swarmctl swarm leave").fails("--move-volumes");
     let old_task = lab.enter(&lab.host(1).wait_running("db", 1)[0]);
 
     writer.freeze();

@@ -53,6 +53,8 @@ fn a_standby_takes_over_and_the_old_node_keeps_its_data_aside() {
         if sent.trim().parse().is_ok_and(|bytes: u64| bytes < 40_000) { Ok(()) } else { Err(sent) }
     });
 
+    lab.host(2).sh("swarmctl swarm leave").fails("latest writes to shop_db");
+
     // No refresh is under way once one has failed.
     manager.sh("swarmctl volume update --before-copy shop_db:false shop_db").ok();
     wait_for_standby(manager, "h2 h1 failing");
