@@ -5,6 +5,7 @@ mod demote;
 mod drain;
 mod former_entries;
 mod inspect;
+mod last_writes;
 mod ls;
 mod promote;
 mod ps;

@@ -7,6 +7,7 @@ use proto::model::{NodeId, VolumeKind};
 use proto::operation::DrainRequest;
 use proto::volume::ListRequest;
 
+use super::last_writes;
 use crate::client::{Answer as _, Client, resolve};
 use crate::command::volume::known::{self, Known};
 use crate::command::volume::moving::MoveOptions;
@@ -31,7 +32,8 @@ pub async fn warnings(client: &Client, name: &str) -> Result<Vec<String>> {
              moved them"
         )
     };
-    Ok(services_with_data(volumes.values(), &node.id).into_iter().map(warning).collect())
+    let of_services = services_with_data(volumes.values(), &node.id).into_iter().map(warning);
+    Ok(of_services.chain(last_writes::warnings(&volumes, &node)).collect())
 }
 
 /// Unnamed volumes do not count, since a task leaves them behind on a drained node.

@@ -2,9 +2,13 @@
 
 use anyhow::Result;
 use clap::Args;
+use proto::volume::ListRequest;
 use proto::wire::RemoveNodeRequest;
 
+use super::last_writes;
 use crate::client::{Client, idempotent, resolve};
+use crate::command::volume::known;
+use crate::output::warning::warn;
 
 #[derive(Debug, Args)]
 pub struct Rm {
@@ -17,8 +21,12 @@ pub struct Rm {
 
 impl Rm {
     pub async fn run(self, client: &Client) -> Result<()> {
+        // A manager that cannot list volumes must not fail the command.
+        let volumes = known::list(client, ListRequest::default()).await.unwrap_or_default();
         let remove = async |name: &str| {
             let node = resolve::node(client, name).await?;
+            last_writes::warnings(&volumes, &node).iter().for_each(warn);
+
             let request = RemoveNodeRequest { node_id: node.id.to_string(), force: self.force };
             idempotent::remove(request, async |request| client.control().remove_node(request).await).await
         };
