@@ -146,7 +146,10 @@ impl Rm {
     async fn run(self, client: &Client) -> Result<()> {
         let announcement = "The swarm forgets the recovery key, without which nobody can read the backups. \
                             \"swarmctl backup target key\" shows it.";
-        ensure!(self.force || confirm::ask(announcement)?, "nothing was removed");
+        if !self.force {
+            note(announcement);
+            ensure!(confirm::ask("This removes the target.")?, "nothing was removed");
+        }
 
         let remove = async |name: &str| {
             client.backups().remove_target(NameRequest { name: name.into() }).await.answer().map(drop)

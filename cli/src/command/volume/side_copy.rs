@@ -14,6 +14,7 @@ use super::progress;
 use crate::client::{Answer as _, Client, resolve};
 use crate::input::confirm;
 use crate::output::format::{Column, ListFormat};
+use crate::output::warning::note;
 use crate::units;
 
 const COLUMNS: [Column; 6] = [
@@ -114,7 +115,8 @@ impl Revert {
     pub async fn run(self, client: &Client) -> Result<()> {
         let known = known::list(client, ListRequest::default()).await?;
         let copy = find_copy(find_volume(&known, &self.volume)?, self.copy.as_deref())?;
-        if !self.force && !confirm::ask(&proto::printable::line(&announcement(&known, copy)))? {
+        note(announcement(&known, copy));
+        if !self.force && !confirm::ask("This takes the data back to that time.")? {
             bail!("nothing was reverted");
         }
 
@@ -130,9 +132,9 @@ fn announcement(known: &KnownVolumes, copy: &SideCopy) -> String {
     let names = Vec::from_iter(members.map(|known| known.volume.id.as_str())).join(", ");
     let time = copy.taken_at.map_or("an unknown time".into(), |at| units::ago(at, SystemTime::now()));
     format!(
-        "This restarts the tasks of {names} on {} with the data from {time}, without any later writes. The \
-         present data is kept as a copy.",
-        copy.place.hostname
+        "The {} copy on {} from {time} replaces the data of {names}, without any later writes. The tasks restart \
+         there, and any present data is kept as a copy.",
+        copy.purpose, copy.place.hostname
     )
 }
 
