@@ -136,7 +136,7 @@ impl Switch<'_> {
             OldData::Diverged => CopyPurpose::Diverged,
         };
         SideCopy {
-            taken_at: Some(now),
+            taken_at: Some(lost_at(view, &old.node).unwrap_or(now)),
             expires_at,
             ..SideCopy::at(self.id_of_old_data(&old.node), old, purpose)
         }
@@ -194,6 +194,13 @@ impl Switch<'_> {
         }
         sentences.join(" ")
     }
+}
+
+/// The time at which the managers gave up the node. Without a lease, its last change comes closest.
+fn lost_at(view: &Tables, node: &NodeId) -> Option<SystemTime> {
+    let leases = view.leases().iter().filter(|lease| lease.holder == *node);
+    let down = view.node(node).filter(|node| node.status.state == NodeState::Down);
+    leases.filter_map(|lease| lease.lost_at).chain(down.map(|node| node.meta.updated_at)).min()
 }
 
 /// The labels of a volume that has never had data. Any other one keeps its own.

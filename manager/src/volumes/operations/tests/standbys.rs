@@ -146,6 +146,7 @@ async fn a_forced_promotion_survives_faults_and_keeps_the_diverged_data() {
         Swarm::run(async |swarm| {
             protect(swarm).await;
             set_state(swarm, 1, NodeState::Down).await;
+            let lost_at = swarm.store.view().node(&node_id(1)).unwrap().meta.updated_at;
             sleep(2 * REPLACE_AFTER).await;
 
             swarm.inject(fault, is_activation);
@@ -156,6 +157,7 @@ async fn a_forced_promotion_survives_faults_and_keeps_the_diverged_data() {
             set_state(swarm, 1, NodeState::Ready).await;
             assert_tidy(swarm).await;
             assert_eq!(nodes_with(swarm, CopyPurpose::Diverged), [node_id(1)], "{fault:?}");
+            assert!(swarm.volume("db").side_copies.iter().any(|copy| copy.taken_at == Some(lost_at)));
         })
         .await;
     }
