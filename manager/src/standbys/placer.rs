@@ -150,7 +150,7 @@ fn has_more_data(standby: &Standby, others: &[&Standby]) -> bool {
 fn may_stay(view: &Tables, group: &Protected, standby: &Standby, now: SystemTime) -> bool {
     let Some(node) = view.node(&standby.node).filter(|node| group.allows(node)) else { return false };
     if node.status.state != NodeState::Ready || node.is_shutting_down() {
-        return now < node.meta.updated_at + REPLACE_AFTER;
+        return !node.has_left() && now < node.meta.updated_at + REPLACE_AFTER;
     }
     destination::check(view, &group.group, node, now).is_ok()
 }

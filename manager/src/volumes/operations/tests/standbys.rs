@@ -128,6 +128,19 @@ async fn a_standby_outlasts_a_reboot_and_a_move_but_not_a_long_outage() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_standby_whose_node_has_left_is_replaced_at_once() {
+    Swarm::run(async |swarm| {
+        protect(swarm).await;
+        set_state(swarm, 2, NodeState::Down).await;
+        swarm.change_node(2, |node| node.status.message = Node::LEFT.into()).await;
+
+        sleep(MINUTE).await;
+        assert_eq!(states(swarm), ["fresh"]);
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_promotion_loses_nothing_while_the_source_answers() {
     Swarm::run(async |swarm| {
         protect(swarm).await;
