@@ -7,6 +7,7 @@
 mod backups;
 mod cause;
 mod certificates;
+mod diverged;
 mod failover;
 mod gauges;
 pub(crate) mod list;

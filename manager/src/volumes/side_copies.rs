@@ -101,6 +101,21 @@ pub fn stored<'a>(view: &'a Tables, names: &[VolumeName]) -> impl Iterator<Item 
     names.iter().filter_map(|name| view.volumes().get(name)).map(|volume| &**volume)
 }
 
+/// The copies to which a user can return.
+pub fn kept(volume: &Volume) -> impl Iterator<Item = &SideCopy> {
+    volume.side_copies.iter().filter(|copy| copy.purpose.is_kept() && copy.expires_at != Some(DISCARDED))
+}
+
+pub fn newest_kept(volume: &Volume) -> Option<&SideCopy> {
+    kept(volume).max_by_key(|copy| copy.taken_at)
+}
+
+/// The instant that the copy shows, for messages.
+pub fn time_of(copy: &SideCopy) -> String {
+    copy.taken_at
+        .map_or_else(|| "an unknown time".into(), |at| humantime::format_rfc3339_seconds(at).to_string())
+}
+
 pub fn options(view: &Tables, volumes: &[VolumeName]) -> Result<CopyOptions, Error> {
     CopyOptions::of_group(stored(view, volumes).map(|volume| &volume.copy_settings.options))
         .map_err(|conflict| Error::Precondition(conflict.to_string()))

@@ -68,6 +68,8 @@ fn a_standby_takes_over_and_the_old_node_keeps_its_data_aside() {
     assert_eq!(node_of(manager, "shop_db"), "h1");
     assert_eq!(exec(manager, "shop_db", "echo $(cat /data/rows /wal/log)").trim(), "copied copied");
 
+    manager.sh("swarmctl status || true").prints("later writes are only on h2, which is down");
+
     lab.host(2).power_on();
     lab.host(2).start();
     manager.wait_output("swarmctl status || true", "swarmctl volume revert shop_db");

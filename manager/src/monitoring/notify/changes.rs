@@ -25,6 +25,8 @@ const MAX_OUTBOX: usize = 16;
 struct Key {
     id: String,
     code: ProblemCode,
+    /// Tells the diverged copies of a volume apart, so that each failover is announced.
+    state: Option<String>,
 }
 
 impl Key {
@@ -39,7 +41,8 @@ impl Key {
             CertificateExpiring => CertificateInvalid,
             other => other,
         };
-        Self { id: problem.id.clone(), code }
+        let state = (code == DataDiverged).then(|| problem.state().to_owned());
+        Self { id: problem.id.clone(), code, state }
     }
 }
 

@@ -53,6 +53,17 @@ fn a_dead_node_with_a_hundred_services_is_one_message_and_so_is_its_return() {
 }
 
 #[test]
+fn a_second_failover_is_announced_while_the_first_is_still_listed() {
+    let diverged = |state| Problem {
+        condition: Some(condition::warning(DataDiverged, state, "", "")),
+        ..problem("db", DataDiverged)
+    };
+    let problems = [(diverged("diverged copy a"), 0..600), (diverged("diverged copy b"), 300..600)];
+
+    assert_eq!(messages(&problems), ["60s +1 -0", "360s +1 -0", "660s +0 -2"]);
+}
+
+#[test]
 fn a_short_problem_is_not_sent_and_a_flapping_one_is_sent_once() {
     assert_eq!(messages(&[(problem("web", TasksFailing), 0..50)]), [""; 0]);
 

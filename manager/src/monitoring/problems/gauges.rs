@@ -1,5 +1,7 @@
 //! Shows the list of problems as metrics.
 
+use std::collections::HashSet;
+
 use metrics::Scrape;
 use proto::stats::{Problem, Severity};
 
@@ -15,7 +17,11 @@ pub(super) fn add(scrape: &Scrape, problems: &[Problem]) {
 
     let labels = ["code", "severity", "kind", "name", "stack"];
     let each = scrape.gauge("swarm_problem", "1 while an object has this problem.", labels);
-    for problem in problems.iter().take(MAX_SERIES) {
+    // A volume has a problem for each diverged copy, but a series must not repeat.
+    let mut seen = HashSet::new();
+    let distinct =
+        problems.iter().filter(|&it| seen.insert((it.code(), it.severity(), &it.kind, &it.name, &it.stack)));
+    for problem in distinct.take(MAX_SERIES) {
         let code = problem.code().name();
         each.add([&code, problem.severity().name(), &problem.kind, &problem.name, &problem.stack], 1.0);
     }

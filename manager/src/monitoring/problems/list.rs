@@ -8,7 +8,9 @@ use proto::stats::{Condition, Problem, Severity};
 
 use super::services::{self, Judged};
 use super::snapshot::Snapshot;
-use super::{backups, failover, networks, nodes, recovery, routes, stacks, standbys, swarm, volumes};
+use super::{
+    backups, diverged, failover, networks, nodes, recovery, routes, stacks, standbys, swarm, volumes,
+};
 use crate::backups::coverage;
 use crate::network::routes::status::RouteJudge;
 use crate::standbys::groups;
@@ -57,7 +59,7 @@ pub fn with_services(snapshot: &Snapshot, judged: Vec<Judged<'_>>) -> Vec<Proble
         let object = Object::new("volume", name, name).in_stack(volume.owner.as_ref().map(|it| it.as_str()));
         list.extend(object.with(volumes::left_behind(tables, volume)));
         list.extend(object.with(volumes::found_copy(tables, volume)));
-        list.extend(object.with(standbys::diverged(tables, volume)));
+        list.extend(object.with(diverged::problems(tables, volume, snapshot.now)));
     }
     list.extend(of_operations(snapshot));
     list.extend(of_standbys(snapshot));

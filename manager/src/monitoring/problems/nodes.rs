@@ -4,6 +4,7 @@ use proto::model::{Availability, Node, NodeCondition, NodeConditions, NodeState,
 use proto::stats::{Condition, ProblemCode, Severity};
 use raft_store::Tables;
 
+use super::diverged;
 use super::snapshot::Snapshot;
 use crate::monitoring::condition::{condition, critical, problem, sentence, warning, worst};
 use crate::monitoring::stats::Subject;
@@ -67,7 +68,7 @@ fn remedy_for_absence(view: &Tables, node: &Node) -> String {
     let remove = format!("`swarmctl node rm --force {}`", node.id);
     let was_manager = node.certificate.role == Role::Manager && node.manager.is_none();
 
-    if node.has_left() {
+    let remedy = if node.has_left() {
         format!("Remove its entry, which deletes no data: {remove}")
     } else if let Some(advice) = disks::handover_advice(view, node) {
         advice
@@ -81,7 +82,8 @@ fn remedy_for_absence(view: &Tables, node: &Node) -> String {
         "Check its daemon: `systemctl status swarmd`".into()
     } else {
         format!("Check its power, network and daemon. If it is gone for good: {remove}")
-    }
+    };
+    Vec::from_iter(diverged::caution(view, node).into_iter().chain([remedy])).join(" ")
 }
 
 /// A store whose disk is full or stalls cannot record its own node's report about that.

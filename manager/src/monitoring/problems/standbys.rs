@@ -1,8 +1,7 @@
-//! Finds volumes that lack the standbys that they ask for, and data that a promotion has left behind.
+//! Finds volumes that lack the standbys that they ask for.
 
 use std::time::SystemTime;
 
-use proto::model::{CopyPurpose, SideCopy, Volume};
 use proto::stats::{Condition, ProblemCode};
 use raft_store::Tables;
 
@@ -10,7 +9,6 @@ use crate::monitoring::condition::warning;
 use crate::standbys::groups::Protected;
 use crate::standbys::status::{self, State};
 use crate::standbys::{promotion, records};
-use crate::volumes::disks;
 use crate::volumes::operations::describe::node_name;
 
 pub(super) fn problems(view: &Tables, group: &Protected, now: SystemTime) -> Vec<Condition> {
@@ -45,24 +43,4 @@ fn stale(view: &Tables, group: &Protected, now: SystemTime) -> Option<Condition>
         standby.age(now).map_or_else(|| "incomplete".into(), |age| format!("{} old", status::rounded(age)));
     let reason = format!("its standby on {} is {age}: {}", node_name(view, &standby.node), state.reason());
     Some(warning(ProblemCode::StandbyStale, &format!("standby {}", state.name()), &reason, &remedy))
-}
-
-/// Nothing can be done about the data while its node is away.
-pub(super) fn diverged(view: &Tables, volume: &Volume) -> Option<Condition> {
-    let is_waiting = |copy: &&SideCopy| {
-        copy.purpose == CopyPurpose::Diverged
-            && copy.expires_at.is_none()
-            && records::is_ready(view, copy.node())
-    };
-    let SideCopy { id, place, .. } = volume.side_copies.iter().rfind(is_waiting)?;
-    let name = &volume.id;
-
-    let node = disks::hostname(view, place);
-    let reason =
-        format!("{node} keeps earlier data aside, which may have writes that the current copy lacks");
-    let remedy = format!(
-        "Look at it in the data root of {node}: `ls volumes/.copies/{id}-*/data`. Return to it: `swarmctl volume \
-         revert {name} {id}`. Delete it: `swarmctl volume copy rm {name} {id}`"
-    );
-    Some(warning(ProblemCode::DataDiverged, "diverged", &reason, &remedy))
 }

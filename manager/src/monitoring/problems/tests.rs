@@ -1,3 +1,4 @@
+mod copies;
 mod remedies;
 
 use std::time::{Duration, SystemTime};

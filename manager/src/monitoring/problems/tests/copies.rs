@@ -1,0 +1,45 @@
+//! The problems of diverged copies and standbys.
+
+use super::*;
+use crate::fixtures::{node_id, remove};
+
+/// Stores a volume on node 1 that has failed over from node 2 twice.
+async fn failed_over(store: &Store) -> Volume {
+    let mut volume = Volume::new("db".into(), VolumeKind::Named);
+    volume.find_on(&node(1));
+    for (id, day) in [("first", 1), ("second", 2)] {
+        let mut copy = SideCopy::new(id.into(), &node(2), CopyPurpose::Diverged);
+        copy.place.has_data = true;
+        copy.taken_at = Some(SystemTime::UNIX_EPOCH + Duration::from_secs(day * DAY));
+        volume.side_copies.push(copy);
+    }
+    put(store, [node(1), node(2)]).await;
+    put(store, [volume.clone()]).await;
+    volume
+}
+
+#[tokio::test]
+async fn each_diverged_copy_is_listed_whatever_becomes_of_its_node() {
+    let store = store().await;
+    failed_over(&store).await;
+    let problem = |code| find(&snapshot(&store, 0), code);
+    let cause = || problem(ProblemCode::DataDiverged).cause().to_owned();
+    assert_eq!(listed(&snapshot(&store, 0)), ["warning data_diverged"; 2]);
+
+    put(&store, [down(node(2))]).await;
+    assert!(cause().contains("1970-01-02T00:00:00Z; later writes are only on host2, which is down"));
+    assert!(problem(ProblemCode::NodeDown).remedy().starts_with("Keep its disk"));
+
+    remove(&store, node_id(2)).await;
+    assert!(cause().contains("host2, which was removed"));
+}
+
+#[tokio::test]
+async fn the_newest_copy_of_a_removed_volume_is_its_last_state() {
+    let store = store().await;
+    let volume = failed_over(&store).await;
+    put(&store, [Volume { current: None, ..volume }]).await;
+
+    let headlines = Vec::from_iter(list::all(&snapshot(&store, 0)).iter().map(Problem::headline));
+    assert_eq!(headlines, ["volume db: diverged copy first", "volume db: last copy second"]);
+}
