@@ -7,6 +7,7 @@ use std::time::Duration;
 use lease::{Cause, Request, Verdict};
 use proto::capabilities::{self, Capabilities};
 use proto::model::*;
+use proto::stats::Problem;
 use raft_store::{Actor, Store};
 
 use super::planner::Planner;
@@ -14,6 +15,7 @@ use super::service::{Leases, assignments};
 use super::{fence, obstacles, status};
 use crate::fixtures::{self, node_id, put, task_id};
 use crate::loops::reconcile::{Reconciler as _, WorkItems};
+use crate::monitoring::problems::{Problems, list};
 use crate::standbys::{groups, promotion};
 
 const MAX_AGE: Duration = Duration::from_mins(5);
@@ -234,4 +236,17 @@ fn a_lease_covers_the_tasks_that_mount_its_volumes() {
     for name in ["log-2", "svc1.10-data-b9979e13", "shop:/srv/db2", "wiki:/srv/db"] {
         assert!(!task.uses_any(&[name.into()].into()), "{name}");
     }
+}
+
+#[tokio::test]
+async fn no_remedy_advises_a_promotion_during_a_failover() {
+    let swarm = Swarm::armed(&[1], Duration::ZERO).await;
+    swarm.set_state(2, NodeState::Down).await;
+
+    let snapshot = Problems::new(swarm.store.clone(), Arc::default()).snapshot(Vec::new());
+    let remedies = String::from_iter(list::all(&snapshot).iter().map(Problem::remedy));
+    assert!(
+        remedies.contains("a failover is under way") && !remedies.contains("volume promote"),
+        "{remedies}"
+    );
 }

@@ -92,6 +92,7 @@ fn an_emptied_volume_comes_back_from_its_standby() {
 
     exec(manager, "shop_db", "rm /data/table /data/rows");
     wait_for_standby(manager, "h2 h1 failing");
+    manager.wait_output("swarmctl status || true", "If the volume has lost its data");
     manager.sh("swarmctl volume promote --force shop_db 2>&1").prints("has lost the data of shop_db");
     assert_eq!(exec(manager, "shop_db", "cat /data/rows").trim(), "copied");
 }

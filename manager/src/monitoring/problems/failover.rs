@@ -2,12 +2,14 @@
 
 use std::time::SystemTime;
 
+use proto::model::VolumeName;
 use proto::stats::{Condition, ProblemCode};
 use raft_store::Tables;
 
 use crate::failover::status::{self, Obstacle, Status};
 use crate::monitoring::condition::{critical, warning};
-use crate::standbys::groups::Protected;
+use crate::standbys::groups::{self, Protected};
+use crate::standbys::promotion;
 use crate::volumes::operations::describe::node_name;
 
 pub(super) fn judge(view: &Tables, group: &Protected, now: SystemTime) -> Option<Condition> {
@@ -41,4 +43,16 @@ pub(super) fn judge(view: &Tables, group: &Protected, now: SystemTime) -> Option
         Obstacle::Unconfirmed(_) => format!("Read the log of swarmd on {node}, and on the standby's node."),
     };
     Some(warning(ProblemCode::FailoverDisarmed, "failover disarmed", &obstacle.to_string(), &remedy))
+}
+
+/// Advises on a volume whose node is away, and that has a standby.
+pub(super) fn remedy_for_lost_source(view: &Tables, volume: &VolumeName, now: SystemTime) -> String {
+    match groups::of(view, volume).and_then(|group| status::of(view, &group, now)) {
+        Some(Status::FailingOver) => "Wait: a failover is under way. See `swarmctl volume standby ls`".into(),
+        Some(Status::Armed) => "Bring back its node. The failover begins once that counts as down.".into(),
+        _ if promotion::under_way(view, volume).is_some() => {
+            "Wait: a promotion is under way. See `swarmctl volume operation ls`".into()
+        }
+        _ => format!("Bring back its node, or start on the standby: `swarmctl volume promote {volume}`"),
+    }
 }

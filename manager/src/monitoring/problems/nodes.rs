@@ -8,7 +8,7 @@ use super::diverged;
 use super::snapshot::Snapshot;
 use crate::monitoring::condition::{condition, critical, problem, sentence, warning, worst};
 use crate::monitoring::stats::Subject;
-use crate::volumes::disks;
+use crate::volumes::{disks, side_copies};
 
 /// Beyond this share of a machine's memory, the kernel may soon kill tasks.
 const MEMORY_WARNING: f32 = 0.95;
@@ -26,7 +26,7 @@ pub fn judge(snapshot: &Snapshot, node: &Node) -> Condition {
 
 pub(super) fn problems(snapshot: &Snapshot, node: &Node) -> Vec<Condition> {
     let mut problems = Vec::from_iter(outage(snapshot, node));
-    problems.extend(conditions(snapshot, node).to_show().map(|it| of_condition(node, it)));
+    problems.extend(conditions(snapshot, node).to_show().map(|it| of_condition(&snapshot.tables, node, it)));
 
     // The reports of any other node are outdated.
     if node.status.state == NodeState::Ready {
@@ -93,7 +93,7 @@ fn conditions(snapshot: &Snapshot, node: &Node) -> NodeConditions {
     reported.chain(of_store).collect()
 }
 
-fn of_condition(node: &Node, condition: NodeCondition) -> Condition {
+fn of_condition(view: &Tables, node: &Node, condition: NodeCondition) -> Condition {
     let (code, state, reason) = match condition {
         NodeCondition::DiskStalled => {
             (ProblemCode::DiskStalled, "disk stalled", "writes to its data root hang, so it starts no tasks")
@@ -134,7 +134,22 @@ fn of_condition(node: &Node, condition: NodeCondition) -> Condition {
     let is_critical = condition.blocks_tasks() || condition == NodeCondition::DiskFull;
     let severity = if is_critical { Severity::Critical } else { Severity::Warning };
 
-    problem(code, severity, state, reason, &sentence(condition.remedy()))
+    problem(code, severity, state, reason, &remedy_for_condition(view, node, condition))
+}
+
+fn remedy_for_condition(view: &Tables, node: &Node, condition: NodeCondition) -> String {
+    let lacks_room =
+        matches!(condition, NodeCondition::DiskFull | NodeCondition::LowDiskSpace | NodeCondition::LowInodes);
+    let mut kept = view.volumes().with_side_copies().flat_map(|volume| side_copies::kept(volume));
+
+    let mut remedy = sentence(condition.remedy());
+    if lacks_room && kept.any(|copy| *copy.node() == node.id) {
+        remedy.push_str(
+            " It also keeps earlier data of volumes, which `swarmctl volume copy ls` lists and \
+             `swarmctl volume copy rm` deletes.",
+        );
+    }
+    remedy
 }
 
 fn lost_tunnel(node: &Node) -> Option<Condition> {

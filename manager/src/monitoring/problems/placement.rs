@@ -1,9 +1,12 @@
 //! Finds the remedy for a service whose tasks have nowhere to run.
 
+use std::time::SystemTime;
+
 use proto::model::{Availability, NodeState, Service, Task, TaskState};
 use proto::stats::{Condition, ProblemCode, Severity};
 use raft_store::Tables;
 
+use super::failover;
 use crate::monitoring::condition::{condition, explained, warning};
 use crate::objects::placement::filter::{REPLICA_LIMIT, UNMET_CONSTRAINTS};
 use crate::standbys::records::awaits_promotion;
@@ -31,7 +34,11 @@ pub(super) fn without_tasks(view: &Tables, service: &Service) -> Condition {
 }
 
 /// The reason why a task gets no address or no node, and the remedy.
-pub(super) fn unplaced<'a>(view: &'a Tables, service: &Service) -> Option<(&'a str, String)> {
+pub(super) fn unplaced<'a>(
+    view: &'a Tables,
+    service: &Service,
+    now: SystemTime,
+) -> Option<(&'a str, String)> {
     let refused_in = |state| {
         view.tasks()
             .waiting()
@@ -47,7 +54,7 @@ pub(super) fn unplaced<'a>(view: &'a Tables, service: &Service) -> Option<(&'a s
 
     let task = refused_in(TaskState::Pending)?;
     let remedy = remedy_for_inventory(view, task)
-        .or_else(|| remedy_for_data(view, task))
+        .or_else(|| remedy_for_data(view, task, now))
         .unwrap_or_else(|| remedy_for_spec(service, task));
     Some((&task.status.err, remedy))
 }
@@ -67,7 +74,7 @@ fn remedy_for_inventory(view: &Tables, task: &Task) -> Option<String> {
 }
 
 /// Another node does not help a task whose data are on an unavailable node.
-fn remedy_for_data(view: &Tables, task: &Task) -> Option<String> {
+fn remedy_for_data(view: &Tables, task: &Task, now: SystemTime) -> Option<String> {
     let required = affinity::of(view, task).into_iter().filter(|claim| claim.affinity == Affinity::Required);
     let mut volumes =
         required.filter_map(|claim| view.volumes().get(&claim.name)).filter(|volume| volume.has_data());
@@ -81,12 +88,8 @@ fn remedy_for_data(view: &Tables, task: &Task) -> Option<String> {
         }
         node if disks::is_lost(view, node) => {
             let handover = node.and_then(|node| disks::handover_advice(view, node));
-            let promotion = awaits_promotion(view, volume).then(|| {
-                format!(
-                    "Bring back its node, or start on the standby: `swarmctl volume promote {}`",
-                    volume.id
-                )
-            });
+            let promotion = awaits_promotion(view, volume)
+                .then(|| failover::remedy_for_lost_source(view, &volume.id, now));
             Some(handover.or(promotion).unwrap_or_else(|| "Bring back the node that has its data.".into()))
         }
         _ => None,

@@ -80,7 +80,7 @@ fn of_job(snapshot: &Snapshot, service: &Service, job: &JobStatus) -> Condition 
 
 /// A run whose restarts have no limit never fails, however often its tasks do.
 fn of_run(snapshot: &Snapshot, service: &Service, job: &JobStatus) -> Condition {
-    if let Some((reason, remedy)) = placement::unplaced(&snapshot.tables, service) {
+    if let Some((reason, remedy)) = placement::unplaced(&snapshot.tables, service, snapshot.now) {
         return warning(ProblemCode::TasksUnplaced, "waiting", reason, &remedy);
     }
 
@@ -114,7 +114,7 @@ fn of_replicas(
         let remedy = sentence(fault.remedy());
         return problem(ProblemCode::UpdateBlocked, severity, "update blocked", &reason, &remedy);
     }
-    if let Some((reason, remedy)) = placement::unplaced(&snapshot.tables, service) {
+    if let Some((reason, remedy)) = placement::unplaced(&snapshot.tables, service, snapshot.now) {
         return problem(ProblemCode::TasksUnplaced, severity, state, reason, &remedy);
     }
     if let Some(task) = current_failure(snapshot, service, running < total) {

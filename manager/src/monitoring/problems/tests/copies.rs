@@ -43,3 +43,33 @@ async fn the_newest_copy_of_a_removed_volume_is_its_last_state() {
     let headlines = Vec::from_iter(list::all(&snapshot(&store, 0)).iter().map(Problem::headline));
     assert_eq!(headlines, ["volume db: diverged copy first", "volume db: last copy second"]);
 }
+
+#[tokio::test]
+async fn the_remedy_for_a_full_disk_names_only_its_own_copies() {
+    let store = store().await;
+    let mut volume = failed_over(&store).await;
+    put(&store, [node_with(&[NodeCondition::DiskFull])]).await;
+    let remedy = || find(&snapshot(&store, 0), ProblemCode::DiskFull).remedy();
+    assert!(!remedy().contains("volume copy rm"));
+
+    volume.side_copies.push(SideCopy::new("old".into(), &node(1), CopyPurpose::Replaced));
+    put(&store, [volume]).await;
+    assert!(remedy().contains("volume copy rm"));
+}
+
+#[tokio::test]
+async fn a_promotion_is_no_remedy_for_trouble_on_the_node_of_the_standby() {
+    let store = store().await;
+    let mut volume = failed_over(&store).await;
+    volume.standby = Some(Box::new(StandbyPolicy { count: 1, ..StandbyPolicy::default() }));
+    volume.side_copies = vec![SideCopy::new("spare".into(), &node(2), CopyPurpose::Standby)];
+    let standby = Standby::new("spare".into(), node_id(2), volume.id.clone());
+    put(&store, [volume]).await;
+    put(&store, [Standby { failure: Some("No space left on device".into()), ..standby }]).await;
+
+    let remedy = || find(&snapshot(&store, 0), ProblemCode::StandbyStale).remedy();
+    assert!(remedy().contains("--standby-node") && !remedy().contains("promote"));
+
+    put(&store, [down(node(2))]).await;
+    assert!(remedy().starts_with("Bring host2 back"));
+}
