@@ -12,11 +12,13 @@
 //! placing      on which node
 //! writers      who must stop before another one starts
 //! report       the plan's line for each volume
+//! earlier_data where the data of a volume that starts empty still is
 //! ```
 //!
 //! Invariant: each decision follows from the store, the request and the survey, so it is the same for every client.
 
 mod context;
+mod earlier_data;
 pub mod folders;
 pub(super) mod groups;
 mod host_paths;
@@ -78,6 +80,7 @@ pub(super) fn place(
                 .map_err(|error| error.about("service", service.name()))?;
         }
     }
+    earlier_data::warn(tx, context, spec);
     context.warn_of_silent_nodes(tx);
     Ok(())
 }

@@ -96,3 +96,21 @@ fn an_emptied_volume_comes_back_from_its_standby() {
     manager.sh("swarmctl volume promote --force shop_db 2>&1").prints("has lost the data of shop_db");
     assert_eq!(exec(manager, "shop_db", "cat /data/rows").trim(), "copied");
 }
+
+#[test]
+fn a_removed_volume_comes_back_from_its_last_copy() {
+    let lab = Lab::swarm_with_own_folders("standby-removed", 1, 1);
+    let manager = lab.host(1);
+    let source = lab.host(2);
+    deploy(manager);
+
+    manager.sh("swarmctl stack rm shop").ok();
+    source.wait_output("swarmctl volume rm shop_db 2>&1 || true", "in use by a standby");
+    source.sh("swarmctl volume prune --all --force && swarmctl volume rm --discard shop_db").ok();
+    manager.wait_output("swarmctl status || true", "volume shop_db: last copy");
+
+    manager.sh("cd /srv/shop; swarmctl stack diff 2>&1 || true").prints("swarmctl volume revert shop_db");
+    manager.sh("swarmctl volume revert shop_db </dev/null").fails("replaces the data of shop_db");
+    manager.sh("swarmctl volume revert --force shop_db && cd /srv/shop && swarmctl stack deploy").ok();
+    assert_eq!(exec(manager, "shop_db", "cat /data/rows").trim(), "copied");
+}

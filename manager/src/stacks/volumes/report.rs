@@ -54,6 +54,22 @@ pub(in crate::stacks) fn report(view: &Tables, context: &Context<'_>, spec: &Sta
     lines
 }
 
+/// The volumes that the plan calls new.
+pub(super) fn starting_empty(view: &Tables, context: &Context<'_>, spec: &StackSpec) -> Vec<Volume> {
+    let mut empty = Vec::new();
+    for wanted in &spec.services {
+        let service = &*as_scaled(view, &wanted.spec);
+        for volume in volumes_of(view, service) {
+            let is_new =
+                in_use(view, context, service, &volume).is_some_and(|line| line.state() == State::New);
+            if is_new && !empty.contains(&volume) {
+                empty.push(volume);
+            }
+        }
+    }
+    empty
+}
+
 /// Warns of what no plan can know: replicas that have failed over, and new volumes that only an image asks for.
 pub(in crate::stacks) fn after_rollout(view: &Tables, stack: &Stack) -> Vec<String> {
     let owned = || view.volumes().by_owner(stack.id.as_str());
