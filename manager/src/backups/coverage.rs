@@ -79,6 +79,7 @@ pub(super) fn part(view: &Tables, name: &VolumeName, state: PartState) -> Backup
         volume: name.clone(),
         stack: volume.and_then(|volume| volume.owner.clone()),
         kind: volume.map(|volume| volume.kind.clone()).unwrap_or_default(),
+        place: volume.and_then(|volume| volume.current.clone()),
         operation: None,
         state,
     }
@@ -124,7 +125,14 @@ fn uncopied_mounts<'a>(view: &'a Tables, service: &'a Service) -> impl Iterator<
             source => source.into(),
         };
         let stack = service.spec.annotations.stack().map(Into::into);
-        Some(BackupPart { volume: name.into(), stack, kind: VolumeKind::Named, operation: None, state })
+        Some(BackupPart {
+            volume: name.into(),
+            stack,
+            kind: VolumeKind::Named,
+            place: None,
+            operation: None,
+            state,
+        })
     })
 }
 

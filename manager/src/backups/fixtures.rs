@@ -59,6 +59,7 @@ pub fn backup(number: u64, parts: &str) -> Backup {
         volume: format!("shop_{}", letter.to_lowercase()).into(),
         stack: Some("shop".into()),
         kind: VolumeKind::Named,
+        place: None,
         operation: Some("group".into()),
         state: if letter.is_uppercase() {
             PartState::Saved(snapshot.clone())

@@ -207,11 +207,22 @@ fn part_in(part: wire::Part) -> Result<BackupPart, Error> {
     };
 
     let operation = optional_id(part.operation_id);
-    Ok(BackupPart { volume: volume.id, stack: volume.owner, kind: volume.kind, operation, state })
+    Ok(BackupPart {
+        volume: volume.id,
+        stack: volume.owner,
+        kind: volume.kind,
+        place: volume.current,
+        operation,
+        state,
+    })
 }
 
 fn part_out(part: &BackupPart) -> wire::Part {
-    let volume = Volume { owner: part.stack.clone(), ..Volume::new(part.volume.clone(), part.kind.clone()) };
+    let volume = Volume {
+        owner: part.stack.clone(),
+        current: part.place.clone(),
+        ..Volume::new(part.volume.clone(), part.kind.clone())
+    };
     let state = match &part.state {
         PartState::Pending => None,
         PartState::Saved(snapshot) => Some(wire::part::State::Saved(snapshot.into())),

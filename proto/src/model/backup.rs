@@ -10,8 +10,8 @@ use std::time::{Duration, SystemTime};
 pub use self::retention::Retention;
 pub use self::schedule::{BackupSchedule, BackupScheduleSpec};
 use super::{
-    BackupId, BackupScheduleId, BackupTargetId, Meta, NodeId, OperationId, Sensitive, StackName, VolumeKind,
-    VolumeName,
+    BackupId, BackupScheduleId, BackupTargetId, Meta, NodeId, OperationId, Sensitive, StackName, VolumeCopy,
+    VolumeKind, VolumeName,
 };
 use crate::backup::Storage;
 use crate::backup::verification::Verdict;
@@ -97,6 +97,8 @@ pub struct BackupPart {
     /// The owner of the volume at the time of the backup.
     pub stack: Option<StackName>,
     pub kind: VolumeKind,
+    /// Where the volume was at that time.
+    pub place: Option<VolumeCopy>,
     /// The operation that saves its group. Parts with the same operation show the same instant.
     pub operation: Option<OperationId>,
     pub state: PartState,
