@@ -42,6 +42,11 @@ impl Retention {
         }
         kept
     }
+
+    /// Returns whether no count is lower than in `other`.
+    pub fn covers(&self, other: &Self) -> bool {
+        other.0.iter().all(|(period, count)| self.0.get(period) >= Some(count))
+    }
 }
 
 impl Period {
