@@ -100,6 +100,22 @@ fn deadline(schedule: &BackupSchedule, since: SystemTime) -> Option<SystemTime> 
     Some(times.next_after(due).unwrap_or(due).clamp(due + MIN_GRACE, due + MAX_GRACE))
 }
 
+/// A rehearsal must never write to the original's target.
+pub(super) fn paused(view: &Tables, target: &BackupTarget) -> Option<Condition> {
+    let is_rehearsal = view.cluster().is_some_and(|cluster| cluster.is_rehearsal());
+    let has_schedule = view.backup_schedules().iter().any(|schedule| schedule.spec.target == target.name);
+    if !target.is_read_only || !has_schedule || is_rehearsal {
+        return None;
+    }
+
+    let reason = "the target is read-only, so its schedules make no backups";
+    let remedy = format!(
+        "Once no other swarm writes to it, run `swarmctl backup target update {} --read-only=false`.",
+        target.name
+    );
+    Some(warning(ProblemCode::BackupsPaused, "paused", reason, &remedy))
+}
+
 pub(super) fn failed_prune(target: &BackupTarget) -> Option<Condition> {
     let failure = target.prune_failure.as_ref().filter(|failure| failure.attempts >= PRUNE_ATTEMPTS)?;
     let remedy =
@@ -110,7 +126,7 @@ pub(super) fn failed_prune(target: &BackupTarget) -> Option<Condition> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::backups::fixtures::{backup, day, schedule};
+    use crate::backups::fixtures::{backup, day, schedule, target};
     use crate::fixtures::{put, store};
 
     #[tokio::test]
@@ -125,5 +141,16 @@ mod tests {
             let problems = series(&store.view())[&schedule().id].problems(day(today));
             assert_eq!(Vec::from_iter(problems.into_iter().map(|it| it.state)).join(", "), expected);
         }
+    }
+
+    #[tokio::test]
+    async fn a_read_only_target_is_a_problem_only_with_a_schedule() {
+        let store = store().await;
+        let read_only = BackupTarget { is_read_only: true, ..target() };
+        assert!(paused(&store.view(), &read_only).is_none());
+
+        put(&store, [schedule()]).await;
+        assert!(paused(&store.view(), &read_only).is_some());
+        assert!(paused(&store.view(), &target()).is_none());
     }
 }

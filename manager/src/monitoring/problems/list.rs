@@ -113,9 +113,9 @@ fn of_backups(snapshot: &Snapshot) -> Vec<Problem> {
         list.extend(object.in_stack(coverage::stack_of(tables, &backup.scope)).with([condition]));
     }
     for target in tables.backup_targets().iter() {
-        list.extend(
-            Object::new("backup", target.id.as_str(), &target.name).with(backups::failed_prune(target)),
-        );
+        let object = Object::new("backup", target.id.as_str(), &target.name);
+        list.extend(object.with(backups::paused(tables, target)));
+        list.extend(object.with(backups::failed_prune(target)));
     }
     list
 }
