@@ -100,6 +100,12 @@ impl Sandbox {
         replicas.iter().enumerate().map(member).collect()
     }
 
+    /// Creates everything in a trial, to find the refusals that no download could change.
+    pub fn check(&self, mut trial: Transaction) -> Result<(), Error> {
+        self.create(&mut trial)?;
+        self.members().iter().try_for_each(|member| member.start(&mut trial))
+    }
+
     /// Creates the network, and records the scratch volumes before any node has them.
     pub fn create(&self, tx: &mut Transaction) -> Result<(), Error> {
         let spec = NetworkSpec {
@@ -120,6 +126,12 @@ impl Sandbox {
 
 impl Member {
     pub fn start(&self, tx: &mut Transaction) -> Result<(), Error> {
+        self.create(tx).map_err(|error| {
+            Error::Precondition(format!("service {} cannot run on the backup: {error}", self.original))
+        })
+    }
+
+    fn create(&self, tx: &mut Transaction) -> Result<(), Error> {
         // A new service may not name replaced versions of secrets, but the backup needs the passwords of its time.
         let mut spec = self.spec.clone();
         let references = std::mem::take(&mut Arc::make_mut(&mut spec.task).container.data_references);

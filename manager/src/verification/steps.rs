@@ -2,14 +2,14 @@
 //!
 //! Nothing here cleans up. A sandbox is swept away as soon as the operation no longer names it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures_util::{StreamExt as _, stream};
 use proto::backup::verification::Verdict;
 use proto::copy::command::Kind;
 use proto::copy::{Activate, Activation, LiveData};
-use proto::model::{OperationKind, TaskId, Verification, Verify};
+use proto::model::{Backup, OperationKind, TaskId, Verification, Verify};
 use proto::printable;
 use proto::wire::logs_server::Logs as _;
 use proto::wire::{LogSelector, LogSubscriptionOptions, SubscribeLogsRequest};
@@ -18,6 +18,7 @@ use tokio::time::{Instant, sleep};
 
 use super::clones::Scratch;
 use super::judge::{self, Finding, FindingKind, Observer};
+use super::originals;
 use super::sandbox::{self, Member, SCRATCH_EPOCH, Sandbox};
 use crate::backups::repositories::Locks;
 use crate::backups::{records, restoring};
@@ -53,6 +54,8 @@ impl Verifier<'_> {
         for (stack, parts) in shares {
             let node = self.verify.node.as_ref();
             let sandbox = Sandbox::plan(&self.attempt.view(), &backup, stack.as_deref(), &parts, node)?;
+            sandbox.check(self.trial())?;
+            findings.extend(self.substitutes(&sandbox, &backup));
             let found = Box::pin(self.examine(sandbox)).await?;
 
             if let Some(task) = found.iter().find_map(|it| it.task.as_ref()).filter(|_| output.is_empty()) {
@@ -61,6 +64,17 @@ impl Verifier<'_> {
             findings.extend(found);
         }
         self.conclude(findings, &output).await
+    }
+
+    fn trial(&self) -> Transaction {
+        Transaction::trial_on(self.attempt.view(), self.attempt.store.clock().now())
+    }
+
+    fn substitutes(&self, sandbox: &Sandbox, backup: &Backup) -> Vec<Finding> {
+        let view = self.attempt.view();
+        let members = sandbox.members();
+        let texts = members.iter().flat_map(|it| originals::substitutes(&view, &it.spec, backup.started_at));
+        BTreeSet::from_iter(texts).into_iter().map(|text| Finding::new(FindingKind::Remark, text)).collect()
     }
 
     async fn examine(&self, mut sandbox: Sandbox) -> Result<Vec<Finding>, Failure> {
@@ -83,8 +97,7 @@ impl Verifier<'_> {
         self.attempt.announce("waiting for the services");
         let members = sandbox.members();
         for member in &members {
-            self.save(&|tx| member.start(tx).map_err(|error| error.about("service", &member.original)))
-                .await?;
+            self.save(&|tx| member.start(tx)).await?;
         }
 
         let mut findings = Vec::new();
@@ -108,7 +121,7 @@ impl Verifier<'_> {
         &self,
         write: &(dyn Fn(&mut Transaction) -> Result<(), Error> + Sync),
     ) -> Result<(), Failure> {
-        write(&mut Transaction::trial_on(self.attempt.view(), self.attempt.store.clock().now()))?;
+        write(&mut self.trial())?;
         // If it fails only now, the objects that are missing make a later step fail.
         self.attempt.save(|tx| _ = write(tx)).await
     }

@@ -8,9 +8,9 @@ use proto::model::*;
 use raft_store::Transaction;
 
 use super::judge::{self, Finding, FindingKind, Observer};
-use super::request;
 use super::sandbox::{Member, Sandbox};
 use super::schedule::VerificationSchedules;
+use super::{originals, request};
 use crate::backups::fixtures::{backup, day, schedule};
 use crate::fixtures::{in_state, node, node_id, service, store, task};
 use crate::loops::reconcile::{Reconciler as _, WorkItems};
@@ -75,6 +75,49 @@ async fn each_replica_with_data_of_its_own_gets_a_clone() {
     let mut clones = Vec::from_iter(members.iter().map(|it| (it.original.as_str(), it.volumes.len())));
     clones.sort_unstable();
     assert_eq!(clones, [("svc1", 1), ("svc1", 1), ("svc2", 0)]);
+}
+
+fn password(id: &str, created_on: u64) -> DataObject {
+    let annotations = Annotations { name: "password".into(), ..Annotations::default() };
+    DataObject {
+        id: id.into(),
+        meta: Meta { created_at: day(created_on), ..Meta::default() },
+        spec: DataSpec { kind: DataKind::Secret, annotations, data: Arc::default(), is_template: false },
+        origin: id.into(),
+        revision: 1,
+        is_retired: false,
+    }
+}
+
+#[tokio::test]
+async fn a_clone_gets_the_secret_of_its_time_or_else_the_present_one() {
+    let mut tx = swarm().await;
+    deploy(&mut tx, 1, &["shop_a"]);
+    let mut db = Service::clone(tx.services().by_name("svc1").unwrap());
+    Arc::make_mut(&mut Arc::make_mut(&mut db.spec).task).container.data_references.push(DataReference {
+        kind: DataKind::Secret,
+        id: "old".into(),
+        name: "password".into(),
+        file: String::new(),
+        uid: 0,
+        gid: 0,
+        mode: 0o400,
+        is_pinned: false,
+    });
+    tx.update(db);
+
+    let backup = backup(2, "A");
+    let refusal = members(&tx, &backup)[0].start(&mut tx.trial()).unwrap_err().to_string();
+    assert!(refusal.contains("service svc1") && refusal.contains("password"), "{refusal}");
+
+    for (version, remarks) in
+        [(password("new", 3), 1), (DataObject { is_retired: true, ..password("old", 1) }, 0)]
+    {
+        tx.create(version.clone());
+        let spec = members(&tx, &backup).remove(0).spec;
+        assert_eq!(spec.task.container.data_references[0].id, version.id);
+        assert_eq!(originals::substitutes(&tx, &spec, backup.started_at).len(), remarks);
+    }
 }
 
 #[tokio::test]
