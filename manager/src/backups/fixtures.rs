@@ -46,6 +46,17 @@ pub fn schedule() -> BackupSchedule {
     }
 }
 
+/// Like [`backup`], but its volumes are empty.
+pub fn empty_backup(number: u64, parts: &str) -> Backup {
+    let mut backup = backup(number, parts);
+    for part in &mut backup.parts {
+        if let PartState::Saved(snapshot) = &mut part.state {
+            snapshot.size_bytes = 0;
+        }
+    }
+    backup
+}
+
 /// The schedule's backup of one day, whose number is its id. With `Ab`, `shop_a` is saved and `shop_b` has failed.
 pub fn backup(number: u64, parts: &str) -> Backup {
     let snapshot = BackupSnapshot {

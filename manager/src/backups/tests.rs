@@ -4,7 +4,7 @@ use proto::model::*;
 use raft_store::{Store, Transaction};
 
 use super::finisher::Finisher;
-use super::fixtures::{backup, day, schedule, shop, target};
+use super::fixtures::{backup, day, empty_backup, schedule, shop, target};
 use super::repositories::Locks;
 use super::restore_plan::{self, Order};
 use super::timetable::Timetable;
@@ -91,6 +91,28 @@ async fn retention_touches_only_its_own_schedule_and_no_read_only_target() {
     put(&store, [BackupTarget { is_read_only: true, ..target() }]).await;
     assert!(retention::expired_after(&store.view(), &backup(5, "A")).is_empty());
     assert_eq!(run_timetable(&mut trial(&store), 9), 0);
+}
+
+#[tokio::test]
+async fn the_last_data_of_a_deleted_emptied_or_recreated_volume_stays() {
+    let store = store().await;
+    let since = |created_at| Meta { created_at, ..Meta::default() };
+
+    for (volume_created_on, newest, expected) in [
+        (1, backup(3, "AB"), "21"),
+        (1, backup(3, "A"), "1"),
+        (1, empty_backup(3, "AB"), "1"),
+        (3, backup(3, "AB"), "1"),
+    ] {
+        let mut tx = trial(&store);
+        tx.create(Volume { meta: since(day(volume_created_on)), ..volume("shop_a", 1) });
+        for backup in [backup(1, "AB"), backup(2, "AB"), newest] {
+            tx.create(Backup { meta: since(backup.started_at), ..backup });
+        }
+
+        let expired = retention::expired_under(&tx, &schedule().id, &schedule().spec);
+        assert_eq!(String::from_iter(expired.iter().map(BackupId::as_str)), expected);
+    }
 }
 
 #[tokio::test]
