@@ -19,7 +19,7 @@ pub(crate) mod records;
 pub(crate) mod repositories;
 mod restore_plan;
 pub(crate) mod restoring;
-mod retention;
+pub(crate) mod retention;
 pub(crate) mod saving;
 pub(crate) mod schedules;
 pub(crate) mod service;

@@ -28,6 +28,44 @@ pub fn expired_under(view: &Tables, id: &BackupScheduleId, spec: &BackupSchedule
     expired(&backups, spec).into_iter().filter(|id| !spared.contains(id)).collect()
 }
 
+/// Says how `new` could make the schedule's present backups expire sooner than they would in `view`.
+///
+/// Any other times count, since each further backup may displace an old one.
+pub fn shortening(view: &Tables, id: &BackupScheduleId, new: &BackupScheduleSpec) -> Option<String> {
+    let keep = new.keep.as_ref()?;
+    let is_at_stake = |backup: &Backup| {
+        backup.is_from(id) && backup.state != BackupState::Removing && backup.saved().next().is_some()
+    };
+    if !view.backups().iter().any(|backup| is_at_stake(backup)) {
+        return None;
+    }
+
+    let Some(old) = view.backup_schedules().get(id).map(|schedule| &schedule.spec) else {
+        return Some(format!("applying the retention {keep} to the backups of a removed schedule"));
+    };
+    let times = |spec: &BackupScheduleSpec| format!("{} {}", spec.cron, spec.timezone).trim_end().to_owned();
+    match &old.keep {
+        None => Some(format!("lowering the retention from all backups to {keep}")),
+        Some(kept) if !keep.covers(kept) => Some(format!("lowering the retention from {kept} to {keep}")),
+        Some(_) if old.times() != new.times() => Some(format!(
+            "changing the times from {:?} to {:?} under the retention {keep}",
+            times(old),
+            times(new)
+        )),
+        Some(_) => None,
+    }
+}
+
+/// Tells the user what a [`shortening`] costs.
+pub fn warning(view: &Tables, id: &BackupScheduleId, new: &BackupScheduleSpec) -> Option<String> {
+    let change = shortening(view, id, new)?;
+    let effect = match expired_under(view, id, new).len() {
+        0 => "may let its backups expire sooner".into(),
+        count => format!("deletes at least {count} of its backups after its next run"),
+    };
+    Some(format!("backup schedule {id}: {change} {effect}"))
+}
+
 /// The last backup in which each volume is not empty, preferably one that has failed no verification.
 ///
 /// A volume that was deleted and created again counts as two, since a database fills the new one at once.

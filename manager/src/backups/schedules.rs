@@ -5,7 +5,7 @@ use std::time::SystemTime;
 use proto::model::{BackupSchedule, BackupScheduleId, BackupScheduleSpec, BackupScope, Meta, StackName};
 use raft_store::Transaction;
 
-use super::targets;
+use super::{retention, targets};
 use crate::error::Error;
 
 /// Creates or replaces the scope's schedule for a target. The scope need not exist yet.
@@ -81,4 +81,19 @@ pub fn set_owned(
 
     obsolete.iter().for_each(|schedule| tx.remove(&schedule.id));
     Ok(())
+}
+
+/// Takes back those changes to the stack's schedules that could delete backups, for a write that nobody has reviewed.
+pub fn undo_shortenings(tx: &mut Transaction, stack: &str) {
+    let owned =
+        tx.backup_schedules().iter().filter(|it| it.owner.as_ref().map(StackName::as_str) == Some(stack));
+    let shortened = owned.filter(|it| retention::shortening(tx.base(), &it.id, &it.spec).is_some());
+
+    for mut schedule in Vec::from_iter(shortened.map(|it| BackupSchedule::clone(it))) {
+        match tx.base().backup_schedules().get(&schedule.id) {
+            Some(before) => schedule.clone_from(before),
+            None => schedule.spec.keep = None,
+        }
+        tx.update(schedule);
+    }
 }

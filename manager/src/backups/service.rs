@@ -10,7 +10,7 @@ use tonic::{Request, Response, Status};
 
 use super::restore_plan::{self, Order};
 use super::target_setup::Setup;
-use super::{coverage, records, restoring, saving, schedules, targets};
+use super::{coverage, records, restoring, retention, saving, schedules, targets};
 use crate::error::{Error, status};
 use crate::security::access::caller;
 use crate::volumes::operations::link::Link;
@@ -132,8 +132,12 @@ fn set_schedule(tx: &mut Transaction, request: &SetScheduleRequest) -> Result<Se
 
     let now = tx.now();
     let id = schedules::set(tx, scope, spec.try_into()?, None, now)?;
-    let schedule = tx.backup_schedules().get(&id).map(|schedule| Schedule::from(&**schedule));
-    Ok(SetScheduleResponse { schedule, warnings: warnings.collect() })
+    let stored = tx.backup_schedules().get(&id);
+    let loss = stored.and_then(|schedule| retention::warning(tx.base(), &id, &schedule.spec));
+    Ok(SetScheduleResponse {
+        schedule: stored.map(|schedule| Schedule::from(&**schedule)),
+        warnings: warnings.chain(loss).collect(),
+    })
 }
 
 fn remove_schedule(tx: &mut Transaction, request: &NameRequest) -> Result<Done, Error> {

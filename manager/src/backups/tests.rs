@@ -9,7 +9,7 @@ use super::repositories::Locks;
 use super::restore_plan::{self, Order};
 use super::timetable::Timetable;
 use super::{coverage, restoring, retention, saving, schedules, shadows, targets};
-use crate::fixtures::{node, node_id, put, store};
+use crate::fixtures::{node, node_id, put, remove, store};
 use crate::loops::operation::Executor as _;
 use crate::loops::reconcile::{Reconciler as _, WorkItems};
 use crate::security::rights::Check;
@@ -196,4 +196,41 @@ async fn a_token_takes_over_no_schedule_of_an_admin() {
             .unwrap();
         assert_eq!(allows(&tx, "shop"), is_allowed, "{scope}");
     }
+}
+
+/// Returns a deploy of `shop` with this schedule.
+fn deploy(store: &Store, cron: &str, keep: &str) -> Transaction {
+    let spec = BackupScheduleSpec { cron: cron.into(), keep: keep.parse().ok(), ..schedule().spec };
+    let mut tx = trial(store);
+    schedules::set_owned(&mut tx, &"shop".into(), vec![(shop(), spec)], day(9)).unwrap();
+    tx
+}
+
+#[tokio::test]
+async fn only_an_admin_shortens_the_life_of_backups() {
+    let store = swarm().await;
+    let spec = BackupScheduleSpec { keep: "3".parse().ok(), ..schedule().spec };
+    put(&store, [BackupSchedule { owner: Some("shop".into()), spec, ..schedule() }]).await;
+    assert!(allows(&deploy(&store, "@hourly", "1"), "shop"));
+
+    put(&store, [1, 2, 3].map(|number| backup(number, "A"))).await;
+    for (cron, keep, is_allowed) in [
+        ("@daily", "4,weekly=1", true),
+        ("@hourly", "", true),
+        ("@daily", "2", false),
+        ("@daily", "yearly=9", false),
+        ("@hourly", "3", false),
+    ] {
+        let mut tx = deploy(&store, cron, keep);
+        assert_eq!(allows(&tx, "shop"), is_allowed, "{cron} {keep}");
+
+        schedules::undo_shortenings(&mut tx, "shop");
+        assert!(allows(&tx, "shop"), "{cron} {keep}");
+    }
+
+    let warning = retention::warning(&store.view(), &schedule().id, &schedule().spec).unwrap();
+    assert!(warning.contains("from last=3 to last=1 deletes at least 2 "), "{warning}");
+
+    remove(&store, schedule().id).await;
+    assert!(!allows(&deploy(&store, "@daily", "1"), "shop"));
 }

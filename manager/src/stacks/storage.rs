@@ -15,7 +15,7 @@ use raft_store::{Tables, Transaction};
 use super::kind::Kind;
 use super::service::as_scaled;
 use super::trial::change;
-use crate::backups::schedules;
+use crate::backups::{retention, schedules};
 use crate::error::Error;
 use crate::objects::capabilities;
 use crate::standbys::settings;
@@ -145,8 +145,12 @@ impl Writer<'_> {
         if let Err(error) = schedules::set_owned(tx, &self.stack.into(), wanted, tx.now()) {
             self.refuse(Error::Precondition(format!("the backup schedule in x-swarmd: {error}")))?;
         }
+        if self.kind == Kind::AutomaticRollback {
+            schedules::undo_shortenings(tx, self.stack);
+        }
 
         for (id, new) in all_schedules(tx) {
+            self.findings.warnings.extend(retention::warning(tx.base(), &id, &new));
             match before.remove(&id) {
                 None => self.note_schedule(&id, Effect::Create, None),
                 Some(old) if old != new => self.note_schedule(&id, Effect::Update, weakening(&old, &new)),
@@ -221,11 +225,5 @@ fn all_schedules(view: &Tables) -> BTreeMap<BackupScheduleId, BackupScheduleSpec
 }
 
 fn weakening(old: &BackupScheduleSpec, new: &BackupScheduleSpec) -> Option<&'static str> {
-    if new.keep.is_some() && new.keep != old.keep {
-        Some("gets another retention, which also applies to the backups that it has made")
-    } else if old.verify_cron.is_some() && new.verify_cron.is_none() {
-        Some("no longer verifies its backups")
-    } else {
-        None
-    }
+    (old.verify_cron.is_some() && new.verify_cron.is_none()).then_some("no longer verifies its backups")
 }

@@ -3,13 +3,19 @@
 //! Invariant: data goes back only to a stack that the token covers, and only if it came from such a stack.
 
 use proto::model::{AccessRole, BackupOrigin, BackupSchedule, BackupScope, Restore, StackName};
-use raft_store::{Change, Object};
+use raft_store::{Change, Object, Tables};
 
 use super::ownership::Ownership;
 use super::refusal::{needs_role, outside_of_stack};
+use crate::backups::retention;
 
-/// A schedule's retention deletes backups, so a token may write only the schedules in its stacks' files.
-pub(super) fn check_schedule(ownership: &Ownership<'_>, change: &Change) -> Result<(), String> {
+/// A schedule's retention deletes backups, so a token may write only the schedules in its stacks' files, and
+/// may not shorten the life of any backup.
+pub(super) fn check_schedule(
+    before: &Tables,
+    ownership: &Ownership<'_>,
+    change: &Change,
+) -> Result<(), String> {
     for object in change.before.iter().chain(&change.after) {
         if let Object::BackupSchedule(schedule) = object
             && !is_own(ownership, schedule)
@@ -20,6 +26,14 @@ pub(super) fn check_schedule(ownership: &Ownership<'_>, change: &Change) -> Resu
                 ownership.grant,
             ));
         }
+    }
+
+    if let Some(Object::BackupSchedule(schedule)) = &change.after
+        && let Some(shortening) = retention::shortening(before, &schedule.id, &schedule.spec)
+    {
+        let what = format!("backup schedule {}: {shortening} can delete backups, so it", schedule.id);
+        let refusal = needs_role(&what, AccessRole::Admin, ownership.grant);
+        return Err(format!("{refusal}: ask an admin, or deploy without that change or without backup-keep"));
     }
     Ok(())
 }

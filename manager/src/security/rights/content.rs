@@ -51,7 +51,7 @@ impl<'a> Check<'a> {
             }
             Object::VolumeOperation(operation) => self.volume_operation(operation),
 
-            Object::BackupSchedule(_) => backups::check_schedule(&self.ownership, change),
+            Object::BackupSchedule(_) => backups::check_schedule(self.before, &self.ownership, change),
             // The operations that save its volumes are checked.
             Object::Backup(_) if before.is_none() => Ok(()),
             Object::Backup(_) => self.refuse("a change to a backup"),
