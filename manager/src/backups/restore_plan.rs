@@ -66,6 +66,7 @@ pub(super) fn plan(view: &Tables, order: &Order, now: SystemTime) -> Result<Plan
 
     let time = humantime::format_rfc3339_seconds(backup.started_at);
     let mut effects = vec![format!("Backup {} in {} is from {time}.", backup.id.short(), backup.target)];
+    effects.extend(saved.iter().map(|part| contents(view, order, &backup, &part.volume)));
     effects.extend(steps.iter().flat_map(|step| step.effects(view, order.keep)));
     effects.extend(
         unsaved.iter().map(|part| format!("The backup lacks {}, which stays as it is.", part.volume)),
@@ -73,6 +74,25 @@ pub(super) fn plan(view: &Tables, order: &Order, now: SystemTime) -> Result<Plan
 
     let replaces_data = steps.iter().any(|step| !restoring::groups(view, &step.volumes()).is_empty());
     Ok(Plan { backup, steps, effects, replaces_data })
+}
+
+/// Gives the volume's size in the backup. If it is empty, the user probably wants another backup.
+fn contents(view: &Tables, order: &Order, backup: &Backup, volume: &VolumeName) -> String {
+    let size = |backup: &Backup| {
+        backup
+            .snapshot(volume)
+            .filter(|it| it.size_bytes > 0)
+            .map(|it| units::rounded_bytes(it.size_bytes as f32))
+    };
+    if let Some(size) = size(backup) {
+        return format!("It has {size} of {volume}.");
+    }
+
+    let finished = view.backups().newest_first().into_iter().filter(|it| it.state == BackupState::Finished);
+    let alternative = finished
+        .filter_map(|it| records::within(it, &order.stacks))
+        .find_map(|other| Some(format!(" Backup {} has {} of it.", other.id.short(), size(&other)?)));
+    format!("Warning: {volume} is empty in this backup.{}", alternative.unwrap_or_default())
 }
 
 fn choose_backup(view: &Tables, order: &Order) -> Result<Backup, Error> {

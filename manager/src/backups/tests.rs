@@ -158,6 +158,16 @@ async fn a_restore_takes_the_newest_backup_with_all_of_its_scope() {
     }
 }
 
+#[tokio::test]
+async fn a_restore_warns_of_an_empty_volume_and_names_a_backup_with_data() {
+    let store = swarm().await;
+    put(&store, [backup(1, "A"), empty_backup(2, "A")]).await;
+
+    let plan =
+        restore_plan::plan(&store.view(), &Order { scope: shop(), ..Order::default() }, day(9)).unwrap();
+    assert!(plan.effects[1].contains("shop_a is empty in this backup. Backup 1 has 1"), "{:?}", plan.effects);
+}
+
 fn allows(tx: &Transaction, stack: &str) -> bool {
     let grant = Grant { role: AccessRole::Operator, stacks: [stack.to_owned()].into(), may_exec: false };
     let check = Check::new(tx, &grant);
