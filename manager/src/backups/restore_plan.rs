@@ -180,7 +180,8 @@ fn is_volume_name(name: &str) -> bool {
         && name.chars().all(|it| it.is_ascii_alphanumeric() || "_.-".contains(it))
 }
 
-/// A volume stays on its node. One without a node joins its group or its stack, or else the least busy node.
+/// A volume stays on its node. One without a node joins its group, or returns to the node that it came from.
+/// Failing that, it goes to its stack, or else to the least busy node.
 fn choose_node<'a>(
     view: &'a Tables,
     order: &Order,
@@ -191,25 +192,24 @@ fn choose_node<'a>(
         return view.node(id).map(|node| &**node).ok_or_else(|| Error::not_found("node", id));
     }
 
-    let outage = view.volumes().get(&part.volume).and_then(|volume| listing::outage(view, volume));
-    if let Some(outage) = outage.filter(|_| order.into.is_none()) {
-        return Err(Error::Precondition(format!(
-            "volume {}: {outage}; choose another one with --node",
-            part.volume
-        )));
+    let name = order.into.as_ref().unwrap_or(&part.volume);
+    if let Some(outage) = view.volumes().get(name).and_then(|volume| listing::outage(view, volume)) {
+        return Err(Error::Precondition(format!("volume {name}: {outage}; choose another one with --node")));
     }
 
-    let node_of = |part: &BackupPart| match view.volumes().get(&part.volume) {
+    let node_of = |name: &VolumeName| match view.volumes().get(name) {
         Some(volume) => disks::last_node_of(view, volume),
-        None => view.node(&group::of_volume(view, &part.volume).ok()?.node).map(|node| &**node),
+        None => view.node(&group::of_volume(view, name).ok()?.node).map(|node| &**node),
     };
     let mates = backup.parts.iter().filter(|mate| mate.operation == part.operation);
+    let origin = part.place.as_ref().and_then(|place| disks::holder(view, place));
     let of_stack = backup.parts.iter().filter(|other| other.stack.is_some() && other.stack == part.stack);
-    let home = [part]
+    let home = [name, &part.volume]
         .into_iter()
-        .chain(mates)
-        .chain(of_stack)
+        .chain(mates.map(|mate| &mate.volume))
         .filter_map(node_of)
+        .chain(origin.filter(|node| placement::accepts_tasks(view, node)))
+        .chain(of_stack.filter_map(|other| node_of(&other.volume)))
         .find(|node| node.status.state != NodeState::Down);
 
     let able = view

@@ -168,6 +168,23 @@ async fn a_restore_warns_of_an_empty_volume_and_names_a_backup_with_data() {
     assert!(plan.effects[1].contains("shop_a is empty in this backup. Backup 1 has 1"), "{:?}", plan.effects);
 }
 
+#[tokio::test]
+async fn a_deleted_volume_returns_to_its_node_unless_that_is_down() {
+    let store = swarm().await;
+    put(&store, [node(3)]).await;
+    let order = Order { scope: BackupScope::Volume("shop_c".into()), ..Order::default() };
+
+    for (origin, expected) in [(3, 3), (2, 1)] {
+        let mut backup = backup(1, "AC");
+        backup.parts[1].operation = Some("another group".into());
+        backup.parts[1].place = volume("shop_c", origin).current;
+        put(&store, [backup]).await;
+
+        let plan = restore_plan::plan(&store.view(), &order, day(9)).unwrap();
+        assert_eq!(plan.steps[0].node, node_id(expected));
+    }
+}
+
 fn allows(tx: &Transaction, stack: &str) -> bool {
     let grant = Grant { role: AccessRole::Operator, stacks: [stack.to_owned()].into(), may_exec: false };
     let check = Check::new(tx, &grant);
