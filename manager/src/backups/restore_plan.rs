@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime};
 
 use proto::capabilities::Capability;
 use proto::model::{
-    Backup, BackupPart, BackupScope, BackupState, Node, NodeId, NodeState, PartState, VolumeName,
+    Backup, BackupPart, BackupScope, BackupState, Node, NodeId, NodeState, PartState, VolumeKind, VolumeName,
 };
 use proto::units;
 use raft_store::Tables;
@@ -166,12 +166,22 @@ fn check_selection(
     if !is_volume_name(name.as_str()) {
         return Err(Error::invalid("--into", name, "use 2 to 128 letters, digits, '_', '.' and '-'"));
     }
-    if view.volumes().get(name).is_some_and(|it| it.copies().next().is_some())
-        || group::of_volume(view, name).is_ok()
-    {
+    if !may_fill(view, order, name) {
         return Err(Error::Exists { kind: "volume", name: name.to_string() });
     }
     Ok(())
+}
+
+/// Another volume's data may replace only a plain named volume within the caller's stacks.
+fn may_fill(view: &Tables, order: &Order, name: &VolumeName) -> bool {
+    match view.volumes().get(name).filter(|volume| volume.copies().next().is_some()) {
+        Some(volume) => {
+            let is_own =
+                order.stacks.is_empty() || order.stacks.iter().any(|stack| volume.is_owned_by(stack));
+            is_own && volume.kind == VolumeKind::Named && group::is_folder(volume)
+        }
+        None => order.stacks.is_empty() || group::of_volume(view, name).is_err(),
+    }
 }
 
 fn is_volume_name(name: &str) -> bool {

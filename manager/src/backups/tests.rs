@@ -138,6 +138,7 @@ async fn a_shadow_stays_only_on_its_volumes_node_and_while_it_is_scheduled() {
 async fn a_restore_takes_the_newest_backup_with_all_of_its_scope() {
     let store = swarm().await;
     put(&store, [backup(1, "AB"), backup(2, "Ab"), backup(3, "ab")]).await;
+    put(&store, [Volume { owner: Some("blog".into()), ..volume("blog_a", 1) }]).await;
     let outcome = |order| match restore_plan::plan(&store.view(), &order, day(9)) {
         Ok(plan) => plan.effects.join(" "),
         Err(error) => error.to_string(),
@@ -148,7 +149,11 @@ async fn a_restore_takes_the_newest_backup_with_all_of_its_scope() {
         (of("shop_a"), "Backup 2 "),
         (of("shop_b"), "choose another one with --node"),
         (Order { into: Some("old".into()), ..of("shop_b") }, "It creates old on host1."),
-        (Order { into: Some("shop_b".into()), ..of("shop_a") }, "exists already"),
+        (Order { into: Some("shop_a".into()), ..of("shop_b") }, "It replaces shop_a on host1."),
+        (
+            Order { into: Some("blog_a".into()), stacks: vec!["shop".into()], ..of("shop_a") },
+            "exists already",
+        ),
         (Order { into: Some("../a".into()), ..of("shop_a") }, "letters"),
         (Order { backup: Some("2".into()), ..Order::default() }, "lacks shop_b"),
         (Order { stacks: vec!["blog".into()], ..of("shop_a") }, "no backup has"),

@@ -19,14 +19,14 @@ use crate::units;
 pub struct Restore {
     #[command(flatten)]
     volumes: ScopeFlags,
-    /// Restore one volume under this new name, and replace nothing
+    /// Restore one volume into this other one, which is created or replaced
     #[arg(long, value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
     into: Option<String>,
     /// Put the data on this node [default: the node of each volume]
     #[arg(long)]
     node: Option<String>,
     /// How long to keep the data that is replaced [default: as for a move]
-    #[arg(long, value_name = "DURATION", value_parser = units::duration, conflicts_with = "into")]
+    #[arg(long, value_name = "DURATION", value_parser = units::duration)]
     keep: Option<Duration>,
     /// Do not ask for confirmation
     #[arg(short, long, alias = "yes")]
