@@ -17,6 +17,7 @@ use crate::error::{Error, status};
 use crate::objects::capabilities;
 use crate::objects::orphaned_task::orphan_all;
 use crate::objects::validate::{self, limits};
+use crate::recovery::losses;
 use crate::security::ca::Ca;
 use crate::volumes::operations::drain;
 
@@ -144,6 +145,7 @@ async fn remove_with(
 ) -> Result<(), UpdateError<Error>> {
     let removed = api.store.update(&api.actor, |tx| {
         let node = Arc::clone(find(tx, &request.node_id)?);
+        losses::check_removal(tx, &node)?;
         if node.spec.desired_role == Role::Manager {
             check_manager_removable(tx, &node, request.force, members)?;
             // As for a demotion: two removals must not count on each other's manager.

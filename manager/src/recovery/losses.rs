@@ -28,7 +28,7 @@ impl<'a> Losses<'a> {
     }
 
     /// A node of the snapshot lists its volumes as soon as it returns.
-    pub(super) fn has_node(self, id: &NodeId) -> bool {
+    pub fn has_node(self, id: &NodeId) -> bool {
         self.recovery.former_nodes.contains_key(id)
             && self.view.node(id).is_none_or(|it| it.owes_inventory && it.status.state != NodeState::Ready)
     }
@@ -84,6 +84,17 @@ pub fn wait_phrase(view: &Tables, task: &Task) -> Option<String> {
         listing::subject(losses.volume_of(task)?)
     };
     Some(format!("for \"swarmctl backup recover\" to bring back {awaited}"))
+}
+
+/// Refuses to remove a lost node before the new machines could inherit its labels.
+pub fn check_removal(view: &Tables, node: &Node) -> Result<(), Error> {
+    if Losses::of(view).is_some_and(|losses| losses.recovery.holds_all_tasks && losses.has_node(&node.id)) {
+        return Err(Error::Precondition(format!(
+            "a new machine may take the place and the labels of node {}: let \"swarmctl backup recover\" finish first",
+            node.name()
+        )));
+    }
+    Ok(())
 }
 
 /// Replaces the record of the recovery.

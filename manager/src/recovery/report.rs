@@ -105,7 +105,11 @@ fn runnable_services(losses: Losses<'_>) -> Vec<&Service> {
 fn last_notes(losses: Losses<'_>) -> Vec<String> {
     let Losses { view, recovery } = losses;
     let mut notes = Vec::from_iter(losses.nodes().map(|node| {
-        format!("Node {} is down. If it is lost for good, run \"swarmctl node rm {}\".", node.name(), node.id)
+        format!(
+            "Node {} is down. If no machine is to take its place, run \"swarmctl node rm {}\".",
+            node.name(),
+            node.id
+        )
     }));
 
     if recovery.is_rehearsal {

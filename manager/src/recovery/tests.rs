@@ -84,6 +84,18 @@ async fn new_machines_succeed_by_name_and_otherwise_take_the_data() {
 }
 
 #[tokio::test]
+async fn a_lost_node_cannot_be_removed_while_the_machines_are_awaited() {
+    let mut tx = snapshot().await;
+    recover(&mut tx, Purpose::Recovery, &["host1"]);
+    assert!(losses::check_removal(&tx, &node(2)).is_ok());
+
+    let waiting = Recovery { holds_all_tasks: true, ..Losses::of(&tx).unwrap().recovery.clone() };
+    losses::record(&mut tx, Some(waiting));
+    assert!(losses::check_removal(&tx, &node(2)).is_err());
+    assert!(losses::check_removal(&tx, &node(7)).is_ok());
+}
+
+#[tokio::test]
 async fn a_constraint_that_no_machine_meets_is_named() {
     let mut tx = snapshot().await;
     let mut slow = Node::clone(tx.node(&node_id(1)).unwrap());

@@ -8,6 +8,7 @@ use super::diverged;
 use super::snapshot::Snapshot;
 use crate::monitoring::condition::{condition, critical, problem, sentence, warning, worst};
 use crate::monitoring::stats::Subject;
+use crate::recovery::losses::Losses;
 use crate::volumes::{disks, side_copies};
 
 /// Beyond this share of a machine's memory, the kernel may soon kill tasks.
@@ -68,7 +69,9 @@ fn remedy_for_absence(view: &Tables, node: &Node) -> String {
     let remove = format!("`swarmctl node rm --force {}`", node.id);
     let was_manager = node.certificate.role == Role::Manager && node.manager.is_none();
 
-    let remedy = if node.has_left() {
+    let remedy = if Losses::of(view).is_some_and(|losses| losses.has_node(&node.id)) {
+        "Keep its entry: `swarmctl backup recover` passes its labels and volumes on to a new machine.".into()
+    } else if node.has_left() {
         format!("Remove its entry, which deletes no data: {remove}")
     } else if let Some(advice) = disks::handover_advice(view, node) {
         advice
