@@ -39,6 +39,14 @@ pub struct Judged<'a> {
     pub condition: Condition,
 }
 
+impl Judged<'_> {
+    /// A service that waits for its first task has no problem yet, but serves nobody.
+    pub fn is_healthy(&self) -> bool {
+        let is_down = !self.service.spec.mode.is_job() && self.tasks.total > 0 && self.tasks.healthy == 0;
+        self.condition.severity() < Severity::Warning && !is_down
+    }
+}
+
 pub fn judge<'a>(snapshot: &Snapshot, service: &'a Service) -> Judged<'a> {
     let status = service_status(&snapshot.tables, service.id.to_string());
     let tasks = Count { healthy: status.running_tasks, total: status.desired_tasks };

@@ -46,6 +46,23 @@ fn snapshot(store: &Store, seconds_later: u64) -> Snapshot {
 }
 
 #[tokio::test]
+async fn a_service_is_not_healthy_until_a_task_runs() {
+    let store = store().await;
+    let web = service(1, &[]);
+    put(&store, [node(1)]).await;
+    put(&store, [web.clone()]).await;
+
+    for (state, is_healthy) in [(TaskState::Starting, false), (TaskState::Running, true)] {
+        let mut tasks = [1, 2].map(|number| in_state(task(number, &web, 1, &[]), state));
+        for task in &mut tasks {
+            task.status.timestamp = store.clock().now();
+        }
+        put(&store, tasks).await;
+        assert_eq!(services::judge(&snapshot(&store, 0), &web).is_healthy(), is_healthy);
+    }
+}
+
+#[tokio::test]
 async fn only_present_trouble_counts_against_a_service() {
     use TaskState::{Assigned, Failed, Pending, Running};
     assert_eq!(condition_after(0, &[Failed, Running]).await, "Healthy healthy ");

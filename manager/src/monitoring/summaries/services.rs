@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use proto::model::Service;
-use proto::stats::{Count, Query, ServiceList, ServiceSummary, Severity};
+use proto::stats::{Count, Query, ServiceList, ServiceSummary};
 
 use super::query::Selection;
 use super::resources;
@@ -35,9 +35,9 @@ pub(super) fn of_stack<'a>(
         .filter(|service| selection.has_stack_of(&service.spec.annotations))
 }
 
-/// Counts the services without a problem, and the running tasks. Jobs have no tasks that should run.
+/// Counts the healthy services, and the running tasks. Jobs have no tasks that should run.
 pub(super) fn count(all: &[Judged<'_>]) -> (Count, Count) {
-    let healthy = all.iter().filter(|it| it.condition.severity() < Severity::Warning).count();
+    let healthy = all.iter().filter(|it| it.is_healthy()).count();
     let tasks = || all.iter().filter(|it| !it.service.spec.mode.is_job()).map(|it| it.tasks);
     let tasks =
         Count { healthy: tasks().map(|it| it.healthy).sum(), total: tasks().map(|it| it.total).sum() };
