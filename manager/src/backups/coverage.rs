@@ -64,6 +64,15 @@ pub fn volumes(view: &Tables, scope: &BackupScope) -> BTreeSet<VolumeName> {
     owned.map(|volume| volume.id.clone()).chain(mounted).collect()
 }
 
+/// Returns whether the scope has neither services nor volumes any more.
+pub fn is_gone(view: &Tables, scope: &BackupScope) -> bool {
+    let exists =
+        |name: &VolumeName| view.volumes().get(name).is_some() || group::of_volume(view, name).is_ok();
+    *scope != BackupScope::Everything
+        && services(view, scope).next().is_none()
+        && !volumes(view, scope).iter().any(exists)
+}
+
 pub fn stack_of<'a>(view: &'a Tables, scope: &'a BackupScope) -> Option<&'a str> {
     match scope {
         BackupScope::Everything => None,

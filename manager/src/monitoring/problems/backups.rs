@@ -10,6 +10,7 @@ use proto::model::{
 use proto::stats::{Condition, ProblemCode};
 use raft_store::Tables;
 
+use crate::backups::coverage;
 use crate::monitoring::condition::{critical, warning};
 
 /// The least and the most time that a scheduled backup may take. Between them, it has until the next one is due.
@@ -47,13 +48,27 @@ impl<'a> Series<'a> {
         Self { scope, target, schedule: None, newest_first: Vec::new() }
     }
 
-    pub fn problems(&self, now: SystemTime) -> Vec<Condition> {
-        self.last_failure().into_iter().chain(self.too_old(now)).collect()
+    pub fn problems(&self, view: &Tables, now: SystemTime) -> Vec<Condition> {
+        let problems = Vec::from_iter(self.last_failure(view).into_iter().chain(self.too_old(now)));
+        if problems.is_empty() || !coverage::is_gone(view, self.scope) {
+            return problems;
+        }
+        Vec::from_iter(self.schedule.map(orphaned))
     }
 
-    fn last_failure(&self) -> Option<Condition> {
+    /// A later backup of everything makes up for a failure, unless a schedule may repeat that.
+    fn is_made_up_for(&self, view: &Tables, failed: &Backup) -> bool {
+        let mut later = view.backups().iter().filter(|it| {
+            it.target == self.target
+                && it.started_at > failed.started_at
+                && it.origin != BackupOrigin::Imported
+        });
+        self.schedule.is_none() && later.any(|it| it.scope == BackupScope::Everything && it.is_good())
+    }
+
+    fn last_failure(&self, view: &Tables) -> Option<Condition> {
         let backup = self.newest_first.first()?;
-        let reason = backup.failures().next()?;
+        let reason = backup.failures().next().filter(|_| !self.is_made_up_for(view, backup))?;
         let remedy = format!(
             "See `swarmctl backup ls {}`, fix the cause, and run `{}`.",
             backup.id.short(),
@@ -93,6 +108,15 @@ impl<'a> Series<'a> {
     }
 }
 
+fn orphaned(schedule: &BackupSchedule) -> Condition {
+    let reason = format!("{} no longer exists", schedule.scope);
+    let remedy = format!(
+        "If it is gone for good, run `swarmctl backup schedule rm {}`, which keeps its backups.",
+        schedule.id
+    );
+    warning(ProblemCode::BackupFailed, "failed", &reason, &remedy)
+}
+
 /// The time by which the first backup after `since` should be there. `None` if no time of the schedule will come.
 fn deadline(schedule: &BackupSchedule, since: SystemTime) -> Option<SystemTime> {
     let times = schedule.spec.times();
@@ -125,20 +149,37 @@ pub(super) fn failed_prune(target: &BackupTarget) -> Option<Condition> {
 
 #[cfg(test)]
 mod tests {
+    use proto::model::{Volume, VolumeKind};
+    use raft_store::Store;
+
     use super::*;
     use crate::backups::fixtures::{backup, day, schedule, target};
-    use crate::fixtures::{put, store};
+    use crate::fixtures::{node, put, remove, store};
+
+    async fn store_with_shop() -> Store {
+        let store = store().await;
+        let mut volume =
+            Volume { owner: Some("shop".into()), ..Volume::new("shop_a".into(), VolumeKind::Named) };
+        volume.find_on(&node(1));
+        put(&store, [node(1)]).await;
+        put(&store, [volume]).await;
+        store
+    }
+
+    fn problems(store: &Store, today: u64) -> Vec<Condition> {
+        series(&store.view())[&schedule().id].problems(&store.view(), day(today))
+    }
 
     #[tokio::test]
     async fn the_age_counts_from_the_last_good_backup() {
-        let store = store().await;
+        let store = store_with_shop().await;
         put(&store, [schedule()]).await;
 
         for (today, parts, expected) in
             [(1, "AB", ""), (2, "Ab", "incomplete"), (3, "ab", "failed, too old"), (4, "AB", "")]
         {
             put(&store, [backup(today, parts)]).await;
-            let problems = series(&store.view())[&schedule().id].problems(day(today));
+            let problems = problems(&store, today);
             assert_eq!(Vec::from_iter(problems.into_iter().map(|it| it.state)).join(", "), expected);
         }
     }
@@ -152,5 +193,28 @@ mod tests {
         put(&store, [schedule()]).await;
         assert!(paused(&store.view(), &read_only).is_some());
         assert!(paused(&store.view(), &target()).is_none());
+    }
+
+    #[tokio::test]
+    async fn the_failures_of_a_removed_stack_end_with_its_schedule() {
+        let store = store().await;
+        put(&store, [schedule()]).await;
+        put(&store, [backup(1, "a")]).await;
+        assert!(
+            matches!(&problems(&store, 9)[..], [only] if only.remedy.contains("schedule rm stack/shop@"))
+        );
+
+        remove(&store, schedule().id).await;
+        assert!(problems(&store, 9).is_empty());
+    }
+
+    #[tokio::test]
+    async fn a_backup_of_everything_makes_up_for_a_failure() {
+        let store = store_with_shop().await;
+        put(&store, [backup(1, "a")]).await;
+        assert_eq!(problems(&store, 1).len(), 1);
+
+        put(&store, [Backup { scope: BackupScope::Everything, ..backup(2, "A") }]).await;
+        assert!(problems(&store, 2).is_empty());
     }
 }

@@ -105,7 +105,9 @@ fn of_backups(snapshot: &Snapshot) -> Vec<Problem> {
     for (name, series) in backups::series(tables) {
         let object = Object::new("backup", name.as_str(), name.as_str());
         list.extend(
-            object.in_stack(coverage::stack_of(tables, series.scope)).with(series.problems(snapshot.now)),
+            object
+                .in_stack(coverage::stack_of(tables, series.scope))
+                .with(series.problems(tables, snapshot.now)),
         );
     }
     for (series, backup, condition) in recovery::failed_verifications(tables) {
