@@ -103,6 +103,7 @@ fn a_token_sees_only_its_own_stack(manager: &Host) {
     };
 
     by("shop", "ls").prints("stack shop");
+    by("shop", "create").fails("add --stack shop");
     by("shop", "target key offsite").fails("needs the role admin");
     by("shop", "restore --volume shop_db --into blog_db").fails("outside of stack shop");
     assert_eq!(by("blog", "ls --quiet").ok(), "");

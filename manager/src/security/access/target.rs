@@ -46,6 +46,8 @@ enum Owner {
     Swarm,
     /// The request creates the object, and names no stack for it.
     Unspecified,
+    /// The request is about everything, but could be limited to a stack.
+    All,
 }
 
 /// This request needs more than its call usually does.
@@ -59,7 +61,7 @@ impl Owner {
     fn stack(&self) -> Option<&str> {
         match self {
             Self::Stack(name) => Some(name),
-            Self::Swarm | Self::Unspecified => None,
+            Self::Swarm | Self::Unspecified | Self::All => None,
         }
     }
 }
@@ -81,12 +83,16 @@ impl Target {
     fn refusal(&self, owner: &Owner, grant: &Grant) -> String {
         let what = if self.name.is_empty() { "this request" } else { &self.name };
         let refusal = outside_of_stack(what, grant);
-        if *owner != Owner::Unspecified {
-            return refusal;
-        }
+        let choices =
+            |choice: fn(&String) -> String| Vec::from_iter(grant.stacks.iter().map(choice)).join(" or ");
 
-        let prefixes = Vec::from_iter(grant.stacks.iter().map(|stack| format!("{stack}_")));
-        format!("{refusal}: choose a name that begins with {}", prefixes.join(" or "))
+        match owner {
+            Owner::Stack(_) | Owner::Swarm => refusal,
+            Owner::Unspecified => {
+                format!("{refusal}: choose a name that begins with {}", choices(|it| format!("{it}_")))
+            }
+            Owner::All => format!("{refusal}: add {}", choices(|it| format!("--stack {it}"))),
+        }
     }
 
     fn new(name: impl Into<String>, owners: Vec<Owner>) -> Self {

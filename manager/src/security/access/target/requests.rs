@@ -9,7 +9,7 @@ use proto::{
 };
 use raft_store::Tables;
 
-use super::{Target, Targeted};
+use super::{Owner, Target, Targeted};
 use crate::backups::coverage;
 
 fn node(tables: &Tables, id: &str) -> Target {
@@ -103,6 +103,9 @@ fn named_target(name: String) -> Target {
 }
 
 fn backup_scope(tables: &Tables, scope: &BackupScope) -> Target {
+    if *scope == BackupScope::Everything {
+        return Target::new(scope.to_string(), vec![Owner::All]);
+    }
     let stack = coverage::stack_of(tables, scope).map(|stack| Target::of_stack(stack.into()));
     Target { name: scope.to_string(), ..stack.unwrap_or_else(Target::whole_swarm) }
 }
