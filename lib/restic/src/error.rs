@@ -1,6 +1,6 @@
 //! The errors of this crate, each with its remedy.
 
-use std::io;
+use std::{fmt, io};
 
 /// A setting or a secret that cannot be used.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -8,7 +8,6 @@ use std::io;
 pub struct Invalid(pub(crate) String);
 
 #[derive(Clone, Debug, thiserror::Error)]
-#[error("{} ({detail})", kind.advice())]
 pub struct Error {
     pub kind: ErrorKind,
     /// Usually restic's own words.
@@ -41,6 +40,14 @@ impl Error {
     /// Returns whether the same call may succeed later, without anybody's help.
     pub const fn is_transient(&self) -> bool {
         matches!(self.kind, ErrorKind::Unreachable | ErrorKind::Locked)
+    }
+}
+
+impl fmt::Display for Error {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        // S3 calls a file's name its key, which readers would take for their access key.
+        let detail = self.detail.replace("The specified key does not exist", "no such file");
+        write!(f, "{} ({detail})", self.kind.advice())
     }
 }
 
@@ -82,5 +89,16 @@ impl ErrorKind {
             Self::Incomplete => "restic could not read all files",
             Self::Other => "restic has failed",
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_missing_file_is_not_called_a_key() {
+        let error = Error::new(ErrorKind::NotFound, "Stat: The specified key does not exist.");
+        assert!(error.to_string().ends_with("the recovery key (Stat: no such file.)"), "{error}");
     }
 }
