@@ -21,7 +21,7 @@ use crate::client::host::HostOptions;
 use crate::client::{Answer as _, Client, resolve};
 use crate::command::node::add::Add;
 use crate::command::swarm::addresses::Addresses;
-use crate::command::swarm::unlock_key;
+use crate::command::swarm::{join_command, unlock_key};
 use crate::command::volume::progress;
 use crate::output::warning::{note, warn};
 use crate::progress::{Change, WaitOptions, unless_interrupted};
@@ -141,17 +141,19 @@ impl Recover {
         if !obstacles.is_empty() {
             obstacles.push(CONTINUE.into());
         }
+
+        let failures = [Box::pin(wait_for_services(client, &service_ids)).await, obstacles].concat();
+        if failures.is_empty() {
+            try_println!("The swarm is recovered, and its services run.")?;
+        }
         if !self.rehearsal {
-            note(format_args!(
-                "Backups are paused. Once the old swarm is gone for good, run \"swarmctl backup target update {} \
-                 --read-only=false\".",
+            warn(format_args!(
+                "backups are paused: once the old swarm is gone for good, run \"swarmctl backup target update {} \
+                 --read-only=false\"",
                 recovery.target
             ));
         }
-
-        let failures = Box::pin(wait_for_services(client, &service_ids)).await;
-        resolve::fail_with(&[failures, obstacles].concat())?;
-        Ok(try_println!("The swarm is recovered, and its services run.")?)
+        resolve::fail_with(&failures)
     }
 
     /// Adds the named machines, and waits for those that join or return by themselves.
@@ -166,16 +168,16 @@ impl Recover {
             let nodes = resolve::nodes(client).await?;
             let ready = nodes.iter().filter(|node| node.status.state == NodeState::Ready).count();
             let step = if ready < self.nodes {
-                format!(
-                    "Waiting for nodes: {ready} of {} are ready. \"swarmctl swarm join-token worker\" says how to join.",
-                    self.nodes
-                )
+                format!("Waiting for nodes: {ready} of {} are ready.", self.nodes)
             } else if ready < nodes.len() && !self.rehearsal && began.elapsed() < self.wait {
                 "Waiting for surviving nodes to reconnect…".into()
             } else {
                 return Ok(());
             };
 
+            if shown.is_empty() && ready < self.nodes {
+                show_join_command(client).await?;
+            }
             if step != shown {
                 note(&step);
                 shown = step;
@@ -183,6 +185,16 @@ impl Recover {
             sleep(POLL_PERIOD).await;
         }
     }
+}
+
+async fn show_join_command(client: &Client) -> Result<()> {
+    let cluster = resolve::cluster_with_join_tokens(client).await?;
+    let info = client.node().info(InfoRequest::QUICK).await.answer()?;
+    let manager = info.manager_addrs.first().map_or("", String::as_str);
+
+    note("To add a machine, run this on it:");
+    note(join_command(cluster.root_ca.join_tokens.worker.expose(), manager));
+    Ok(())
 }
 
 fn show(report: Report) -> Report {

@@ -134,6 +134,8 @@ fn an_interrupted_recovery_holds_the_tasks(new: &Host, s3: &S3, unlock_key: &str
         command(new, s3)
     );
     new.sh_within(PATIENCE, &script).prints(unlock_key);
+    new.sh("cat screen").prints("swarmctl swarm join --token");
+    new.sh("swarmctl node rm --force h1").fails("finish first");
 
     new.kill();
     new.start();

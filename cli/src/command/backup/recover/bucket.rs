@@ -8,6 +8,7 @@ use clap::Args;
 use futures_util::{Stream, stream};
 use proto::local::{InspectSnapshotRequest, InspectSnapshotResponse, RestoreSnapshotRequest};
 use proto::recovery::{SavedVolume, UseStorageRequest};
+use proto::units::rounded_bytes;
 use restic::{RecoveryKey, Repository, STATE_FILE, STATE_TAG, SWARM_REPOSITORY, Settings, Storage};
 
 use crate::client::{Answer as _, Client};
@@ -145,7 +146,7 @@ fn volume_row(volume: SavedVolume) -> Vec<String> {
     if backup_id.is_empty() {
         return vec![name, node, "none".into()];
     }
-    vec![name, node, backup_id, age(taken_at), units::size(size_bytes)]
+    vec![name, node, backup_id, age(taken_at), rounded_bytes(size_bytes as f32)]
 }
 
 pub fn age(time: Option<impl TryInto<SystemTime>>) -> String {
