@@ -13,7 +13,7 @@ use proto::model::{Backup, OperationKind, TaskId, Verification, Verify};
 use proto::printable;
 use proto::wire::logs_server::Logs as _;
 use proto::wire::{LogSelector, LogSubscriptionOptions, SubscribeLogsRequest};
-use raft_store::Transaction;
+use raft_store::{Transaction, UpdateError};
 use tokio::time::{Instant, sleep};
 
 use super::clones::Scratch;
@@ -123,7 +123,10 @@ impl Verifier<'_> {
     ) -> Result<(), Failure> {
         write(&mut self.trial())?;
         // If it fails only now, the objects that are missing make a later step fail.
-        self.attempt.save(|tx| _ = write(tx)).await
+        self.attempt.commit(|tx| _ = write(tx)).await.map_err(|error| match error {
+            UpdateError::Violated(rule) => Failure::Permanent(format!("cannot set up the sandbox: {rule}")),
+            error => error.into(),
+        })
     }
 
     async fn restore(&self, scratch: &mut Scratch) -> Result<(), Failure> {

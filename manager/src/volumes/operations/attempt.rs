@@ -21,7 +21,7 @@ use super::retirement::Retirement;
 use super::switch::Switch;
 use super::{lifecycle, preflight};
 use crate::cluster::store_wait::until_found;
-use crate::loops::operation::Progress;
+use crate::loops::operation::{Progress, SaveError};
 use crate::objects::placement;
 use crate::tasks::restart;
 use crate::volumes::holds;
@@ -52,12 +52,17 @@ impl Attempt<'_> {
     }
 
     pub async fn save(&self, write: impl Fn(&mut Transaction) + Send + Sync) -> Result<(), Failure> {
+        Ok(self.commit(write).await?)
+    }
+
+    /// Like [`Self::save`], for a caller that tells the store's errors apart.
+    pub async fn commit(&self, write: impl Fn(&mut Transaction) + Send + Sync) -> Result<(), SaveError> {
         let guarded = |tx: &mut Transaction| {
             // A client may be cancelling the operation at this very moment.
             tx.expect_unchanged(&self.operation.id);
             write(tx);
         };
-        Ok(Box::pin(self.progress.save(guarded)).await?)
+        Box::pin(self.progress.save(guarded)).await
     }
 
     pub async fn save_kind(&self, kind: OperationKind) -> Result<(), Failure> {
