@@ -47,7 +47,7 @@ pub struct Add {
     /// The kind of receiver [default: inferred from the URL, or else json]
     #[arg(long = "type", value_name = "TYPE", ignore_case = true, value_parser = kind())]
     kind: Option<TargetKind>,
-    /// How long a problem, or its end, must last before it is sent [default: 1m]
+    /// Time that a problem, or its end, must last before it is sent [default: 1m]
     #[arg(long, value_name = "DURATION", value_parser = units::duration)]
     delay: Option<Duration>,
     /// The time between two heartbeats [default: 1m]

@@ -1,6 +1,6 @@
 //! Builds images of nginx, databases and BuildKit from the files on this machine.
 //!
-//! Like the official images, those of nginx and PostgreSQL have a user, a volume, a stop signal and a health check.
+//! Like the official ones, the nginx and PostgreSQL images have a user, a volume, a stop signal and a health check.
 
 use std::fs;
 use std::time::Duration;

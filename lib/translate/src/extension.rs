@@ -211,7 +211,7 @@ pub(super) fn of_volume(root: &Node, volume: &Node) -> Result<VolumeSection> {
     })
 }
 
-/// Returns the settings of the whole stack, without those of its volumes.
+/// Returns the settings of the whole stack, without its volumes' settings.
 pub(super) fn of_stack(root: &Node) -> Result<StorageSpec> {
     let mut spec = StorageSpec::default();
     let mut backup = backup::Draft::default();

@@ -138,7 +138,7 @@ pub struct Restore {
     pub node: NodeId,
     /// For each volume of the operation, its name in the backup.
     pub sources: BTreeMap<VolumeName, VolumeName>,
-    /// How long the replaced data is kept.
+    /// The time for which the replaced data is kept.
     pub keep: Duration,
 }
 

@@ -109,7 +109,7 @@ fn a_viewer_of_the_stack_gets_no_buttons(browser: &Browser<'_>, manager: &Host) 
     }
 }
 
-/// Also leaves pictures beside those of `make screenshots`, whose swarm has no backups.
+/// Also saves pictures, because the swarm of `make screenshots` has no backups.
 fn check_layout(browser: &Browser<'_>, name: &str) {
     let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join("screenshots");
     std::fs::create_dir_all(&folder).unwrap();

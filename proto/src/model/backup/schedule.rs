@@ -28,7 +28,7 @@ pub struct BackupScheduleSpec {
     pub timezone: String,
     /// `None` keeps all backups.
     pub keep: Option<Retention>,
-    /// When the newest backup is verified.
+    /// The times at which the newest backup is verified.
     pub verify_cron: Option<String>,
 }
 

@@ -33,7 +33,7 @@ pub fn state(operation: &VolumeOperation) -> Markup {
     badge(severity, &operation.state.to_string())
 }
 
-/// What the operation is doing, or how it has ended.
+/// The operation's present step, or its outcome.
 pub fn progress(Operation { stored, activity, .. }: &Operation) -> Markup {
     match stored.state {
         OperationState::Done => html! { (sentence(&stored.outcome)) },
