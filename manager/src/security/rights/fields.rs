@@ -51,7 +51,7 @@ classes! {
     }
     VolumeOptions {
         driver, subpath => Nested;
-        labels => OtherStacks(foreign::files_images);
+        labels => OtherStacks(foreign::files_images), OtherStacks(foreign::claimed_volumes);
         no_copy => Harmless;
     }
     TaskSpec {

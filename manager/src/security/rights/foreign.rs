@@ -8,7 +8,7 @@ use std::fmt;
 
 use proto::model::{
     AttachmentConfig, DataKind, Driver, HostName, ImageDigest, ImageReference, Labels, MountType, Network,
-    ServiceSpec, SwarmImage, Tls,
+    STACK_LABEL, ServiceSpec, SwarmImage, Tls,
 };
 use raft_store::Tables;
 
@@ -39,6 +39,7 @@ pub(super) enum ForeignResource {
         subpath: String,
     },
     PlacedVolume(String),
+    ClaimedVolume(String),
     Route {
         host: HostName,
         path: String,
@@ -79,6 +80,7 @@ impl fmt::Display for ForeignResource {
             Self::Data { kind, name } => write!(f, "the external {} {name}", kind.name()),
             Self::MountedVolume { source, .. } => write!(f, "the external volume {}", source.text),
             Self::PlacedVolume(name) => write!(f, "the external volume {name}"),
+            Self::ClaimedVolume(name) => write!(f, "the external volume {name} declared as its stack's own"),
             Self::Route { host, .. } => write!(f, "another stack's host name {host}"),
             Self::Certificate { secret, .. } => write!(f, "the external certificate {secret}"),
             Self::LogDestination(_) => f.write_str("a log driver with a destination of its own"),
@@ -238,6 +240,18 @@ pub(super) fn mounted_volumes(ownership: &Ownership<'_>, spec: &ServiceSpec) -> 
         }
     }
     found
+}
+
+/// The stack's label on a mount makes the stack the volume's owner, whose tokens may copy and revert it.
+pub(super) fn claimed_volumes(ownership: &Ownership<'_>, spec: &ServiceSpec) -> Vec<ForeignResource> {
+    let Some(stack) = spec.annotations.stack() else { return Vec::new() };
+
+    let mounts = spec.task.container.mounts_of(MountType::Volume);
+    mounts
+        .filter(|mount| mount.volume_label(STACK_LABEL) == Some(stack))
+        .filter(|mount| !is_private_volume(ownership, spec, &mount.source))
+        .map(|mount| ForeignResource::ClaimedVolume(mount.source.clone()))
+        .collect()
 }
 
 pub(super) fn placed_volumes(ownership: &Ownership<'_>, spec: &ServiceSpec) -> Vec<ForeignResource> {

@@ -36,8 +36,8 @@ impl<'a> Ownership<'a> {
         !longer.any(|other| may_be_equal(name, &format!("{other}_{PLACEHOLDER}")))
     }
 
-    /// An owner follows from a label of the mount, which a token could put on a volume that an admin has only
-    /// lent it. So the volume's name must begin with the stack's name too.
+    /// An owner follows from a label of the mount, which earlier releases let a token put on a volume that an
+    /// admin had only lent it. So the volume's name must begin with the stack's name too.
     pub fn is_own_volume(&self, stack: Option<&str>, name: &str) -> bool {
         match self.tables.volumes().get(&name.into()).and_then(|volume| volume.owner.as_ref()) {
             Some(owner) => stack == Some(owner.as_str()) && name.starts_with(&format!("{owner}_")),

@@ -54,3 +54,23 @@ async fn a_token_reaches_no_operation_or_copy_of_another_stack() {
     assert_eq!(swarm.store.view().volumes().get(&"bank_db".into()).unwrap().side_copies[0].expires_at, None);
     swarm.stop().await;
 }
+
+#[tokio::test]
+async fn a_token_does_not_become_the_owner_of_a_lent_volume() {
+    let swarm = swarm().await;
+    let operator = with_token(&swarm, Role::Operator, "shop").await;
+    let lent = spec("shop", |task| mount(task, MountType::Volume, "archive", &[]));
+    let claimed = spec("shop", |task| {
+        mount(task, MountType::Volume, "archive", &[]);
+        task.container.mounts[0].volume.get_or_insert_default().labels = in_stack("shop", "").labels;
+    });
+
+    let web = create(&swarm.local(), &lent).await.unwrap();
+    assert_refused(update(&operator, &web, Some(claimed.clone())).await, "archive declared as");
+    assert_refused(deploy(&operator, &claimed).await, "the external volume archive");
+
+    let web = update(&swarm.local(), &web, Some(claimed.clone())).await.unwrap();
+    let scaled = ServiceSpec { mode: Mode::Replicated { replicas: 1 }, ..claimed };
+    update(&operator, &web, Some(scaled)).await.unwrap();
+    swarm.stop().await;
+}
