@@ -1,5 +1,7 @@
 //! The decisions about backups, on a store without nodes behind it.
 
+use std::sync::Arc;
+
 use proto::model::*;
 use raft_store::{Store, Transaction};
 
@@ -9,7 +11,7 @@ use super::repositories::Locks;
 use super::restore_plan::{self, Order};
 use super::timetable::Timetable;
 use super::{coverage, restoring, retention, saving, schedules, shadows, targets};
-use crate::fixtures::{node, node_id, put, remove, store};
+use crate::fixtures::{node, node_id, put, remove, service, store};
 use crate::loops::operation::Executor as _;
 use crate::loops::reconcile::{Reconciler as _, WorkItems};
 use crate::security::rights::Check;
@@ -265,4 +267,33 @@ async fn only_an_admin_shortens_the_life_of_backups() {
 
     remove(&store, schedule().id).await;
     assert!(!allows(&deploy(&store, "@daily", "1"), "shop"));
+}
+
+fn host_path() -> VolumeKind {
+    VolumeKind::HostPath { path: "/srv".into(), project_path: None }
+}
+
+/// A service of `stack` that is placed with these volumes.
+fn user(stack: &str, volumes: &[&str]) -> Service {
+    let mut service = service(1, &[]);
+    let spec = Arc::make_mut(&mut service.spec);
+    spec.annotations.labels.insert(STACK_LABEL.into(), stack.into());
+    spec.volume_group = volumes.iter().map(|&name| name.into()).collect();
+    service
+}
+
+#[tokio::test]
+async fn a_token_schedules_no_backup_of_a_host_path_or_of_another_stack() {
+    for (service, is_allowed) in [
+        (user("shop", &["shop_a"]), true),
+        (user("shop", &["shop_a", "shop:/srv"]), false),
+        (user("blog", &["shop_a"]), false),
+    ] {
+        let store = swarm().await;
+        remove(&store, schedule().id).await;
+        put(&store, [Volume { kind: host_path(), ..volume("shop:/srv", 1) }]).await;
+        put(&store, [service]).await;
+
+        assert_eq!(allows(&deploy(&store, "@daily", ""), "shop"), is_allowed);
+    }
 }

@@ -7,7 +7,8 @@ use raft_store::{Change, Object, Tables};
 
 use super::ownership::Ownership;
 use super::refusal::{needs_role, outside_of_stack};
-use crate::backups::retention;
+use crate::backups::{coverage, retention};
+use crate::volumes::{group, side_copies};
 
 /// A schedule's retention deletes backups, so a token may write only the schedules in its stacks' files, and
 /// may not shorten the life of any backup.
@@ -28,12 +29,32 @@ pub(super) fn check_schedule(
         }
     }
 
-    if let Some(Object::BackupSchedule(schedule)) = &change.after
-        && let Some(shortening) = retention::shortening(before, &schedule.id, &schedule.spec)
-    {
+    let Some(Object::BackupSchedule(schedule)) = &change.after else { return Ok(()) };
+    check_coverage(ownership, schedule)?;
+
+    if let Some(shortening) = retention::shortening(before, &schedule.id, &schedule.spec) {
         let what = format!("backup schedule {}: {shortening} can delete backups, so it", schedule.id);
         let refusal = needs_role(&what, AccessRole::Admin, ownership.grant);
         return Err(format!("{refusal}: ask an admin, or deploy without that change or without backup-keep"));
+    }
+    Ok(())
+}
+
+/// The leader starts scheduled backups with its own rights, so the limits of a manual backup apply here.
+fn check_coverage(ownership: &Ownership<'_>, schedule: &BackupSchedule) -> Result<(), String> {
+    let Ownership { tables, grant, .. } = *ownership;
+    let mut names = Vec::from_iter(coverage::volumes(tables, &schedule.scope));
+    let groups = Vec::from_iter(names.iter().filter_map(|name| group::of_volume(tables, name).ok()));
+
+    if groups.iter().any(|group| !grant.covers(group.stack.as_ref().map(StackName::as_str))) {
+        let what = format!("a volume or service of the backup schedule {}", schedule.id);
+        return Err(outside_of_stack(&what, grant));
+    }
+
+    names.extend(groups.into_iter().flat_map(|group| group.volumes));
+    if let Some(path) = side_copies::stored(tables, &names).find_map(|volume| volume.kind.host_path()) {
+        let what = format!("the backup schedule {}, which includes the host path {path},", schedule.id);
+        return Err(needs_role(&what, AccessRole::Admin, grant));
     }
     Ok(())
 }
