@@ -2,7 +2,7 @@
 
 use std::time::{Duration, SystemTime};
 
-use proto::model::{BackupSchedule, BackupScheduleId, Verify};
+use proto::model::{BackupOrigin, BackupSchedule, BackupScheduleId, Verify};
 use raft_store::{Change, Object, Tables, Transaction};
 
 use super::request;
@@ -60,7 +60,9 @@ impl Reconciler for VerificationSchedules {
 
         // A schedule without a complete backup has a problem of its own.
         let newest = request::newest_complete(tx, |it| {
-            it.scope == schedule.scope && it.target == schedule.spec.target
+            it.scope == schedule.scope
+                && it.target == schedule.spec.target
+                && it.origin != BackupOrigin::Imported
         });
         let Some(backup) = newest.map(|backup| backup.id.clone()) else { return };
 

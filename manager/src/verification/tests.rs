@@ -12,8 +12,9 @@ use super::sandbox::{Member, Sandbox};
 use super::schedule::VerificationSchedules;
 use super::{originals, request};
 use crate::backups::fixtures::{backup, day, schedule};
-use crate::fixtures::{in_state, node, node_id, service, store, task};
+use crate::fixtures::{in_state, node, node_id, put, service, store, task};
 use crate::loops::reconcile::{Reconciler as _, WorkItems};
+use crate::security::rights::{Check, power_over_node};
 
 async fn swarm() -> Transaction {
     let mut tx = Transaction::trial_on(store().await.view(), day(9));
@@ -164,10 +165,52 @@ async fn a_schedule_verifies_its_newest_complete_backup_once() {
     for (number, parts) in [(1, "AB"), (2, "AB"), (3, "Ab")] {
         tx.create(backup(number, parts));
     }
+    tx.create(Backup { origin: BackupOrigin::Imported, ..backup(4, "AB") });
 
     let due = |tx: &Transaction| VerificationSchedules.plan(tx, &WorkItems::All, day(9)).actions;
     VerificationSchedules.apply(&due(&tx)[0], day(9), &mut tx);
 
     assert_eq!(Vec::from_iter(request::running(&tx).map(|(_, verify)| verify.backup.as_str())), ["2"]);
     assert!(due(&tx).is_empty());
+}
+
+fn allows_operator(tx: &Transaction) -> bool {
+    let grant = Grant { role: AccessRole::Operator, ..Grant::FULL };
+    let check = Check::new(tx, &grant);
+    tx.changes().all(|change| check.change(&change).is_ok())
+}
+
+#[tokio::test]
+async fn an_operator_verifies_only_what_it_may_restore() {
+    let store = store().await;
+    let mut of_host = backup(2, "A");
+    of_host.parts[0].kind = VolumeKind::HostPath { path: "/srv".into(), project_path: None };
+    put(&store, [backup(1, "A"), of_host, Backup { origin: BackupOrigin::Imported, ..backup(3, "A") }]).await;
+
+    for (id, is_allowed) in [("1", true), ("2", false), ("3", false)] {
+        let mut tx = Transaction::trial_on(store.view(), day(9));
+        let verify =
+            Verify { backup: id.into(), node: None, timeout: Verify::DEFAULT_TIMEOUT, sandbox: None };
+        request::start(&mut tx, verify).unwrap();
+        assert_eq!(allows_operator(&tx), is_allowed, "{id}");
+    }
+}
+
+#[tokio::test]
+async fn each_way_into_a_sandbox_needs_an_admin() {
+    let mut tx = swarm().await;
+    deploy(&mut tx, 1, &["shop_a"]);
+    let backup = backup(1, "A");
+    let sandbox = Sandbox::plan(&tx, &backup, Some("shop"), &[&backup.parts[0]], Some(&node_id(1))).unwrap();
+    let clone = sandbox.members().remove(0);
+
+    let [named, mut attached, mut mounting] = [2, 3, 4].map(|it| ServiceSpec::clone(&service(it, &[]).spec));
+    Arc::make_mut(&mut attached.task).networks.clone_from(&clone.spec.task.networks);
+    Arc::make_mut(&mut mounting.task).container.mounts.clone_from(&clone.spec.task.container.mounts);
+    tx.create(Service { id: clone.id, ..service(2, &[]) });
+    sandbox.create(&mut tx).unwrap();
+
+    for spec in [named, attached, mounting] {
+        assert!(power_over_node(&tx, &spec).is_some_and(|power| power.contains("sandbox")), "{spec:?}");
+    }
 }

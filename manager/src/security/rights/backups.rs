@@ -2,7 +2,7 @@
 //!
 //! Invariant: data goes back only to a stack that the token covers, and only if it came from such a stack.
 
-use proto::model::{AccessRole, BackupOrigin, BackupSchedule, BackupScope, Restore, StackName};
+use proto::model::{AccessRole, BackupOrigin, BackupSchedule, BackupScope, Restore, StackName, Verify};
 use raft_store::{Change, Object, Tables};
 
 use super::ownership::Ownership;
@@ -88,6 +88,25 @@ pub(super) fn check_restore(before: &Ownership<'_>, restore: &Restore) -> Result
         if !grant.is_for_whole_swarm() && !before.is_own_volume(stack, name.as_str()) {
             return Err(outside_of_stack(name.as_str(), grant));
         }
+    }
+    Ok(())
+}
+
+/// A verification restores all of its backup.
+pub(super) fn check_verification(ownership: &Ownership<'_>, verify: &Verify) -> Result<(), String> {
+    let refuse = |what: &str| Err(needs_role(what, AccessRole::Admin, ownership.grant));
+
+    // It would take data and secrets to a node that the service's constraints may rule out.
+    if verify.node.is_some() {
+        return refuse("a verification on a chosen node");
+    }
+
+    let backup = ownership.tables.backups().get(&verify.backup);
+    let Some(backup) = backup.filter(|it| it.origin != BackupOrigin::Imported) else {
+        return refuse("verifying an imported backup");
+    };
+    if backup.saved().any(|(part, _)| part.kind.host_path().is_some()) {
+        return refuse("verifying a backup with a host path");
     }
     Ok(())
 }

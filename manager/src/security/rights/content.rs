@@ -38,6 +38,9 @@ impl<'a> Check<'a> {
         let is_removal = after.is_none();
 
         match change.object() {
+            Object::Service(service) if service.id.is_sandboxed() => {
+                self.refuse("a change to a service in the sandbox of a verification")
+            }
             Object::Service(service) => self.service_or_one_off(before, service),
             Object::Network(network) => self.network(before, &network.spec),
             Object::DataObject(version) => self.data(before, version),
@@ -253,10 +256,10 @@ impl<'a> Check<'a> {
             backups::check_restore(&Ownership::of(self.before, self.grant), restore)?;
         }
 
-        // It would take data and secrets to a node that the service's constraints may rule out.
-        let chooses_node = matches!(&operation.kind, OperationKind::Verify(verify) if verify.node.is_some());
-        if chooses_node && !operation.state.has_ended() {
-            return self.refuse("a verification on a chosen node");
+        if let OperationKind::Verify(verify) = &operation.kind
+            && !operation.state.has_ended()
+        {
+            backups::check_verification(&self.ownership, verify)?;
         }
 
         let mut volumes = operation.volumes.iter().filter_map(|name| self.after.volumes().get(name));

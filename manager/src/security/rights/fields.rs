@@ -55,7 +55,7 @@ classes! {
         no_copy => Harmless;
     }
     TaskSpec {
-        container, networks => Nested;
+        container, networks => Nested, PowerOverNode(host_access::sandbox);
         network_mode => PowerOverNode(host_access::network_mode);
         network_owner => PowerOverNode(shared_network), OtherStacks(foreign::network_owner);
         log_driver => OtherStacks(foreign::log_destination);

@@ -3,11 +3,12 @@
 //! Each function judges one row of `fields`, and describes the setting if it gives that power.
 
 use proto::model::{
-    AppArmorMode, DEFAULT_CAPABILITIES, Driver, Mount, MountType, NetworkMode, Privileges, SeccompMode,
-    ServiceSpec, capability,
+    AppArmorMode, DEFAULT_CAPABILITIES, Driver, Mount, MountType, NetworkMode, Privileges, SandboxId,
+    SeccompMode, ServiceSpec, Volume, capability,
 };
 use raft_store::Tables;
 
+use super::foreign::find_network;
 use super::ownership::{may_be_equal, other_mounts_of, volume_name};
 use crate::objects::validate::LOCAL_VOLUME_DRIVER;
 
@@ -54,6 +55,25 @@ pub(super) fn priority(_: &Tables, spec: &ServiceSpec) -> Option<String> {
     let is_raised =
         spec.task.container.ulimits.iter().any(|limit| ["rtprio", "nice"].contains(&&*limit.name));
     is_raised.then(|| "a higher scheduling priority".into())
+}
+
+/// The sandbox of a verification may hold the files of a host, or the data of another swarm.
+pub(super) fn sandbox(tables: &Tables, spec: &ServiceSpec) -> Option<String> {
+    let is_clone = tables.services().by_name(&spec.annotations.name).is_some_and(|it| it.id.is_sandboxed());
+
+    let mut networks = spec.task.networks.iter().filter_map(|config| find_network(tables, config));
+    let is_attached = networks.any(|network| SandboxId::of_network(&network.id).is_some());
+
+    let mounts_scratch = spec.task.container.mounts_of(MountType::Volume).any(|mount| {
+        let name = volume_name(spec, &mount.source);
+        tables.volumes().with_side_copies().any(|it| is_scratch(it) && may_be_equal(&name, it.id.as_str()))
+    });
+    (is_clone || is_attached || mounts_scratch).then(|| "access to the sandbox of a verification".into())
+}
+
+/// A scratch volume has a side copy of its own name until its node has deleted it.
+fn is_scratch(volume: &Volume) -> bool {
+    volume.side_copies.iter().any(|copy| copy.id.as_str() == volume.id.as_str())
 }
 
 fn weakens_confinement(Privileges { selinux, seccomp, apparmor, no_new_privileges: _ }: &Privileges) -> bool {
