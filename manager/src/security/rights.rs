@@ -16,4 +16,5 @@ mod volume_settings;
 
 pub(crate) use content::Check;
 pub(crate) use fields::power_over_node;
+pub(crate) use host_access::confine;
 pub(crate) use refusal::{needs_role, outside_of_stack};

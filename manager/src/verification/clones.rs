@@ -15,6 +15,7 @@ use proto::model::{
 };
 
 use crate::objects::placement::stable_hash;
+use crate::security::rights;
 use crate::volumes::{affinity, slot_names};
 
 /// A mount of a socket or a device gives access even if it is read-only.
@@ -220,11 +221,10 @@ impl Cloner<'_> {
             hostname: replica.fill(&original.hostname),
             hosts: Vec::new(),
             mounts: others.chain(restored.iter().cloned()).collect(),
-            privileged: false,
-            devices: Vec::new(),
             stop_grace_period: Some(Duration::ZERO),
             ..original.clone()
         };
+        rights::confine(&mut container);
 
         // A project's files must not fill the gaps of a backup.
         container

@@ -31,6 +31,9 @@ fn deploy(tx: &mut Transaction, number: u8, mounts: &[&str]) {
     let task = Arc::make_mut(&mut spec.task);
     task.network_mode = NetworkMode::Host;
     task.container.privileged = true;
+    task.container.capability_add = vec!["CAP_CHOWN".into(), "CAP_SYS_ADMIN".into()];
+    task.container.privileges.get_or_insert_default().apparmor = Some(AppArmorMode::Disabled);
+    task.container.oom_score_adj = -500;
     task.container.mounts.extend(mounts.iter().enumerate().map(|(index, text)| Mount {
         kind: if text.starts_with('/') { MountType::Bind } else { MountType::Volume },
         source: text.trim_end_matches(":ro").into(),
@@ -213,4 +216,14 @@ async fn each_way_into_a_sandbox_needs_an_admin() {
     for spec in [named, attached, mounting] {
         assert!(power_over_node(&tx, &spec).is_some_and(|power| power.contains("sandbox")), "{spec:?}");
     }
+}
+
+#[tokio::test]
+async fn a_clone_has_no_privileges() {
+    let mut tx = swarm().await;
+    deploy(&mut tx, 1, &["shop_a"]);
+    let spec = members(&tx, &backup(1, "A")).remove(0).spec;
+
+    assert_eq!(power_over_node(&tx, &spec), None);
+    assert_eq!(spec.task.container.capability_add, ["CAP_CHOWN"]);
 }

@@ -1,16 +1,34 @@
 //! Finds the settings that give a task power over its node.
 //!
-//! Each function judges one row of `fields`, and describes the setting if it gives that power.
+//! `confine` drops them. Each other public function judges one row of `fields`, and describes the setting if
+//! it gives that power.
 
 use proto::model::{
-    AppArmorMode, DEFAULT_CAPABILITIES, Driver, Mount, MountType, NetworkMode, Privileges, SandboxId,
-    SeccompMode, ServiceSpec, Volume, capability,
+    AppArmorMode, ContainerSpec, DEFAULT_CAPABILITIES, Driver, Mount, MountType, NetworkMode, Privileges,
+    SandboxId, SeccompMode, ServiceSpec, Volume, capability,
 };
 use raft_store::Tables;
 
 use super::foreign::find_network;
 use super::ownership::{may_be_equal, other_mounts_of, volume_name};
 use crate::objects::validate::LOCAL_VOLUME_DRIVER;
+
+const PRIORITY_LIMITS: [&str; 2] = ["rtprio", "nice"];
+
+/// Drops the settings that give a container power over its node, except for its mounts.
+pub(crate) fn confine(container: &mut ContainerSpec) {
+    container.privileged = false;
+    container.devices.clear();
+    container.capability_add.retain(|name| is_default_capability(name));
+    container.oom_score_adj = container.oom_score_adj.max(0);
+    container.ulimits.retain(|limit| !PRIORITY_LIMITS.contains(&&*limit.name));
+
+    if let Some(privileges) = &mut container.privileges {
+        privileges.selinux = None;
+        privileges.seccomp = None;
+        privileges.apparmor = None;
+    }
+}
 
 pub(super) fn mounts(tables: &Tables, spec: &ServiceSpec) -> Option<String> {
     // A volume keeps the options with which it was created, even for a task that mounts it by name alone.
@@ -39,8 +57,12 @@ pub(super) fn network_mode(_: &Tables, spec: &ServiceSpec) -> Option<String> {
 }
 
 pub(super) fn capabilities(_: &Tables, spec: &ServiceSpec) -> Option<String> {
-    let is_added = |name: &String| capability(name).is_none_or(|name| !DEFAULT_CAPABILITIES.contains(&name));
-    spec.task.container.capability_add.iter().any(is_added).then(|| "added capabilities".into())
+    spec.task
+        .container
+        .capability_add
+        .iter()
+        .any(|name| !is_default_capability(name))
+        .then(|| "added capabilities".into())
 }
 
 pub(super) fn security_profile(_: &Tables, spec: &ServiceSpec) -> Option<String> {
@@ -52,8 +74,7 @@ pub(super) fn oom_score(_: &Tables, spec: &ServiceSpec) -> Option<String> {
 }
 
 pub(super) fn priority(_: &Tables, spec: &ServiceSpec) -> Option<String> {
-    let is_raised =
-        spec.task.container.ulimits.iter().any(|limit| ["rtprio", "nice"].contains(&&*limit.name));
+    let is_raised = spec.task.container.ulimits.iter().any(|limit| PRIORITY_LIMITS.contains(&&*limit.name));
     is_raised.then(|| "a higher scheduling priority".into())
 }
 
@@ -74,6 +95,10 @@ pub(super) fn sandbox(tables: &Tables, spec: &ServiceSpec) -> Option<String> {
 /// A scratch volume has a side copy of its own name until its node has deleted it.
 fn is_scratch(volume: &Volume) -> bool {
     volume.side_copies.iter().any(|copy| copy.id.as_str() == volume.id.as_str())
+}
+
+fn is_default_capability(name: &str) -> bool {
+    capability(name).is_some_and(|name| DEFAULT_CAPABILITIES.contains(&name))
 }
 
 fn weakens_confinement(Privileges { selinux, seccomp, apparmor, no_new_privileges: _ }: &Privileges) -> bool {
