@@ -18,3 +18,4 @@ pub(crate) use content::Check;
 pub(crate) use fields::power_over_node;
 pub(crate) use host_access::confine;
 pub(crate) use refusal::{needs_role, outside_of_stack};
+pub(crate) use volume_settings::check_inherited_hooks;

@@ -13,7 +13,7 @@ use raft_store::{Change, Object, Reviewer, Tables, Transaction};
 use crate::loops::reconcile::versions;
 use crate::objects::capabilities;
 use crate::security::audit::{self, Attempt, rollout_results};
-use crate::security::rights::{Check, policy_limits, power_over_node};
+use crate::security::rights::{Check, check_inherited_hooks, policy_limits, power_over_node};
 use crate::stacks;
 
 pub(super) struct CallReview {
@@ -78,6 +78,10 @@ impl Reviewer for CallReview {
             self.check(tx, &changes, &coming)?;
         }
         changes.extend(coming);
+        for service in changes.iter().filter_map(|change| change.after.as_ref()?.as_service()) {
+            check_inherited_hooks(tx, &service.spec, begun.as_ref())?;
+        }
+
         for change in &changes {
             policy_limits::replaced::forget_if_final(tx, change.object());
         }

@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-use proto::model::{AccessRole, Hook, Volume};
+use proto::model::{AccessRole, Hook, ServiceSpec, Stack, Volume};
+use raft_store::Transaction;
 
 use super::fields::power_over_node;
 use super::ownership::Ownership;
@@ -53,4 +54,33 @@ fn check_hook(ownership: &Ownership<'_>, hook: &Hook) -> Result<(), String> {
         Some(power) => Err(needs_role(&format!("{what}, which has {power},"), AccessRole::Admin, grant)),
         None => Ok(()),
     }
+}
+
+/// A hook does not record its author, who may be an operator. So a service gains power over its node only with
+/// the hooks that the same request declares, in the file of the `deployed` stack. This binds admins too.
+pub(crate) fn check_inherited_hooks(
+    tx: &Transaction,
+    spec: &ServiceSpec,
+    deployed: Option<&Stack>,
+) -> Result<(), String> {
+    let name = &spec.annotations.name;
+    let revision = deployed.and_then(|stack| tx.revisions().get(&stack.revision_id(stack.revision())));
+    let settings = revision.into_iter().flat_map(|revision| revision.spec.storage.volumes.values());
+    let declared = Vec::from_iter(settings.flat_map(|it| &it.copies).flat_map(|it| it.options.hooks()));
+
+    let is_inherited = |hook: &Hook| hook.service == *name && !declared.contains(&hook);
+    let current = tx.base().services().by_name(name);
+
+    if let Some(volume) = tx.volumes().iter().find(|it| it.copy_settings.options.hooks().any(is_inherited))
+        && let Some(power) = power_over_node(tx, spec)
+        && current.is_none_or(|service| power_over_node(tx.base(), &service.spec).is_none())
+    {
+        return Err(format!(
+            "service {name} would get {power}, and so would the commands around the copies of volume {}, which \
+             an operator may have set: declare them in the stack's file, or remove them with \"swarmctl volume \
+             update\" and set them again afterwards",
+            volume.id
+        ));
+    }
+    Ok(())
 }

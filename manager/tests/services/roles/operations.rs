@@ -74,3 +74,29 @@ async fn a_token_does_not_become_the_owner_of_a_lent_volume() {
     update(&operator, &web, Some(scaled)).await.unwrap();
     swarm.stop().await;
 }
+
+#[tokio::test]
+async fn a_hook_does_not_gain_privileges_with_its_service() {
+    let swarm = swarm().await;
+    let admin = swarm.local();
+    let privileged = spec("shop", |task| task.container.privileged = true);
+    let web = create(&admin, &spec("shop", |_| {})).await.unwrap();
+
+    let plain = Volume::new("shop_db".into(), VolumeKind::Named);
+    let hook = Hook { service: "shop_web".into(), command: vec!["sync".into()], timeout: None };
+    let mut with_hook = plain.clone();
+    with_hook.copy_settings.options =
+        CopyOptions::Freeze(FreezeOptions { before: vec![hook], ..FreezeOptions::default() });
+
+    put(&swarm.store, [with_hook.clone()]).await;
+    assert_refused(update(&admin, &web, Some(privileged.clone())).await, "copies of volume shop_db");
+    assert_refused(deploy(&admin, &privileged).await, "copies of volume shop_db");
+
+    put(&swarm.store, [plain]).await;
+    let web = update(&admin, &web, Some(privileged.clone())).await.unwrap();
+
+    put(&swarm.store, [with_hook]).await;
+    let scaled = ServiceSpec { mode: Mode::Replicated { replicas: 1 }, ..privileged };
+    update(&admin, &web, Some(scaled)).await.unwrap();
+    swarm.stop().await;
+}
