@@ -198,11 +198,12 @@ fn choose_node<'a>(
     backup: &Backup,
     part: &BackupPart,
 ) -> Result<&'a Node, Error> {
+    let name = order.into.as_ref().unwrap_or(&part.volume);
     if let Some(id) = &order.node {
+        check_choice(view, order, name)?;
         return view.node(id).map(|node| &**node).ok_or_else(|| Error::not_found("node", id));
     }
 
-    let name = order.into.as_ref().unwrap_or(&part.volume);
     if let Some(outage) = view.volumes().get(name).and_then(|volume| listing::outage(view, volume)) {
         return Err(Error::Precondition(format!("volume {name}: {outage}; choose another one with --node")));
     }
@@ -229,6 +230,16 @@ fn choose_node<'a>(
         .filter(|node| placement::accepts_tasks(view, node) && node.can(Capability::VolumeCopies));
     home.or_else(|| able.min_by_key(|node| view.tasks().load().on_node(&node.id).live_tasks))
         .ok_or_else(|| Error::Precondition("no active node can take the data: choose one with --node".into()))
+}
+
+/// The node gets the data and the target's keys, and only the constraints of services could rule it out.
+fn check_choice(view: &Tables, order: &Order, name: &VolumeName) -> Result<(), Error> {
+    if order.stacks.is_empty() || group::of_volume(view, name).is_ok_and(|group| !group.services.is_empty()) {
+        return Ok(());
+    }
+    Err(Error::Denied(format!(
+        "no service uses data in {name}, so a stack's token cannot choose its node: leave out --node, or ask an admin"
+    )))
 }
 
 impl Step {

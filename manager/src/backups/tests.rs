@@ -297,3 +297,23 @@ async fn a_token_schedules_no_backup_of_a_host_path_or_of_another_stack() {
         assert_eq!(allows(&deploy(&store, "@daily", ""), "shop"), is_allowed);
     }
 }
+
+#[tokio::test]
+async fn a_stacks_token_chooses_a_node_only_for_the_volume_of_a_service() {
+    let store = swarm().await;
+    put(&store, [backup(1, "A")]).await;
+    put(&store, [user("shop", &["shop_a"])]).await;
+
+    for (into, node, is_allowed) in
+        [("shop_a", Some(1), true), ("shop_old", None, true), ("shop_old", Some(1), false)]
+    {
+        let order = Order {
+            scope: shop(),
+            into: Some(into.into()),
+            node: node.map(node_id),
+            stacks: vec!["shop".into()],
+            ..Order::default()
+        };
+        assert_eq!(restore_plan::plan(&store.view(), &order, day(9)).is_ok(), is_allowed, "{into} {node:?}");
+    }
+}
