@@ -26,6 +26,13 @@ pub fn edit(tx: &mut Transaction, id: &BackupId, change: impl FnOnce(&mut Backup
     }
 }
 
+/// The stack that owns all of the saved data. Another swarm's stack may merely have the same name.
+pub fn only_stack(backup: &Backup) -> Option<&StackName> {
+    let mut stacks = backup.saved().map(|(part, _)| part.stack.as_ref());
+    let first = stacks.next()??;
+    (backup.origin != BackupOrigin::Imported && stacks.all(|other| other == Some(first))).then_some(first)
+}
+
 /// The part of a backup that concerns these stacks, or all of it if there are none.
 pub(super) fn within(backup: &Backup, stacks: &[String]) -> Option<Backup> {
     let mut backup = backup.clone();
@@ -34,18 +41,19 @@ pub(super) fn within(backup: &Backup, stacks: &[String]) -> Option<Backup> {
     }
 
     let is_chosen = |stack: &StackName| stacks.iter().any(|name| name == stack.as_str());
+    let is_shared = !only_stack(&backup).is_some_and(is_chosen);
     backup.parts.retain(|part| part.stack.as_ref().is_some_and(is_chosen));
     // Another swarm's stack may merely have the same name.
     if backup.origin == BackupOrigin::Imported {
         return None;
     }
-    if matches!(&backup.scope, BackupScope::Stack(stack) if is_chosen(stack)) {
-        return Some(backup);
-    }
 
-    // The message may quote the services of other stacks.
-    backup.verification.iter_mut().for_each(|verification| verification.message.clear());
-    Some(backup).filter(|backup| !backup.parts.is_empty())
+    let is_own = matches!(&backup.scope, BackupScope::Stack(stack) if is_chosen(stack));
+    if is_shared || !is_own {
+        // The message may quote the services of other stacks.
+        backup.verification.iter_mut().for_each(|verification| verification.message.clear());
+    }
+    Some(backup).filter(|backup| is_own || !backup.parts.is_empty())
 }
 
 /// Returns whether an unfinished operation writes or reads the backup.

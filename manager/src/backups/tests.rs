@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use proto::backup::verification::Verdict;
 use proto::model::*;
 use raft_store::{Store, Transaction};
 
@@ -10,7 +11,7 @@ use super::fixtures::{backup, day, empty_backup, schedule, shop, target};
 use super::repositories::Locks;
 use super::restore_plan::{self, Order};
 use super::timetable::Timetable;
-use super::{coverage, restoring, retention, saving, schedules, shadows, targets};
+use super::{coverage, records, restoring, retention, saving, schedules, shadows, targets};
 use crate::fixtures::{node, node_id, put, remove, service, store};
 use crate::loops::operation::Executor as _;
 use crate::loops::reconcile::{Reconciler as _, WorkItems};
@@ -315,5 +316,18 @@ async fn a_stacks_token_chooses_a_node_only_for_the_volume_of_a_service() {
             ..Order::default()
         };
         assert_eq!(restore_plan::plan(&store.view(), &order, day(9)).is_ok(), is_allowed, "{into} {node:?}");
+    }
+}
+
+#[test]
+fn a_stack_does_not_read_the_verification_of_another_one() {
+    for (owner, visible) in [("shop", "a log"), ("blog", "")] {
+        let mut backup = backup(1, "AB");
+        backup.parts[1].stack = Some(owner.into());
+        backup.verification =
+            Some(Verification { at: day(2), verdict: Verdict::Failed, message: "a log".into() });
+
+        let seen = records::within(&backup, &["shop".into()]).unwrap();
+        assert_eq!(seen.verification.unwrap().message, visible);
     }
 }

@@ -1,11 +1,8 @@
 //! Starts verifications.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
-use proto::model::{
-    Backup, BackupOrigin, BackupScope, BackupStatus, OperationId, OperationKind, Verify, VolumeOperation,
-};
+use proto::model::{Backup, BackupScope, BackupStatus, OperationId, OperationKind, Verify, VolumeOperation};
 use proto::recovery::{VerifyRequest, VerifyResponse, verifications_server};
 use raft_store::{Store, Tables, Transaction};
 use tonic::{Request, Response, Status};
@@ -89,11 +86,7 @@ pub(super) fn start(tx: &mut Transaction, verify: Verify) -> Result<OperationId,
         )));
     }
 
-    let mut stacks = BTreeSet::from_iter(backup.saved().map(|(part, _)| part.stack.clone()));
-    // Another swarm's stack may merely have the same name.
-    let is_own = backup.origin != BackupOrigin::Imported;
-    let only_stack = stacks.pop_first().flatten().filter(|_| is_own && stacks.is_empty());
-
+    let only_stack = records::only_stack(backup).cloned();
     tx.expect_unchanged(&verify.backup);
     lifecycle::start(tx, only_stack, Vec::new(), OperationKind::Verify(verify))
 }

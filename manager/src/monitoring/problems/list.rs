@@ -11,7 +11,7 @@ use super::snapshot::Snapshot;
 use super::{
     backups, diverged, failover, networks, nodes, recovery, routes, stacks, standbys, swarm, volumes,
 };
-use crate::backups::coverage;
+use crate::backups::{coverage, records};
 use crate::network::routes::status::RouteJudge;
 use crate::standbys::groups;
 
@@ -112,7 +112,10 @@ fn of_backups(snapshot: &Snapshot) -> Vec<Problem> {
     }
     for (series, backup, condition) in recovery::failed_verifications(tables) {
         let object = Object::new("backup", series.as_str(), series.as_str());
-        list.extend(object.in_stack(coverage::stack_of(tables, &backup.scope)).with([condition]));
+        // The reason may quote the services of each stack in the backup.
+        let stack =
+            coverage::stack_of(tables, &backup.scope).and(records::only_stack(backup)).map(|it| it.as_str());
+        list.extend(object.in_stack(stack).with([condition]));
     }
     for target in tables.backup_targets().iter() {
         let object = Object::new("backup", target.id.as_str(), &target.name);
