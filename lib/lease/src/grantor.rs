@@ -1,4 +1,4 @@
-//! What the managers and the standby each record about a lease, and how they answer its holder.
+//! The state that the managers and the standby each keep for a lease, and their answers to its holder.
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Request {

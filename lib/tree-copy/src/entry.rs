@@ -1,4 +1,4 @@
-//! What a copy keeps of a file, a folder or any other entry of a tree.
+//! The attributes that a copy keeps for a file, a folder or any other entry of a tree.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! Why a copy fails. Paths are quoted and escaped, because tasks choose them.
+//! The errors of a copy. Paths are quoted and escaped, because tasks choose them.
 
 use std::io::{self, ErrorKind};
 use std::path::PathBuf;
@@ -49,7 +49,7 @@ impl Error {
         }
     }
 
-    /// Whether a new session may succeed without anybody's help.
+    /// Returns whether a new session may succeed without anybody's help.
     pub fn is_transient(&self) -> bool {
         matches!(self, Self::Stream(_) | Self::Busy { .. })
     }

@@ -1,4 +1,4 @@
-//! What a sender asks of the side copies, as calls and as messages.
+//! A sender's requests to the side copies, as calls and as messages.
 //!
 //! The encoding depends on the order of fields and variants, and journals outlive upgrades. So only append
 //! variants, here and in `entry`.
@@ -33,7 +33,7 @@ impl Revision {
     }
 }
 
-/// What a side copy durably holds.
+/// The durable state of a side copy.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct State {
     pub revision: Revision,

@@ -1,4 +1,4 @@
-//! What this node knows about a lease, and keeps on its disk.
+//! This node's record of a lease, which it keeps on disk.
 
 use std::io;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! What the simulated parties have in common: a clock, a daemon, a disk, and messages.
+//! The parts that all simulated parties have: a clock, a daemon, a disk, and messages.
 
 use std::time::{Duration, Instant};
 

@@ -35,7 +35,7 @@ impl Journal {
         self.folder.join("state")
     }
 
-    /// The random number of the commit keeps its markers apart from those of any other.
+    /// Each commit has a random number, which makes its markers unique.
     pub fn marker(&self, commit: u128) -> PathBuf {
         self.folder.join(format!("{commit:032x}.marker"))
     }
@@ -90,7 +90,7 @@ impl Journal {
         Ok(())
     }
 
-    /// Whether the group has committed, and this copy has yet to take its next state.
+    /// Returns whether the group has committed, and this copy has yet to take its next state.
     pub fn is_due(&self) -> Result<bool> {
         if !self.next_state().try_exists().context("inspect", &self.folder)? {
             return Ok(false);

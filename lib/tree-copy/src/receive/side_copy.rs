@@ -123,7 +123,7 @@ impl SideCopy {
     }
 }
 
-/// Whether a journal is damaged or does not fit its tree, so that no later replay can succeed.
+/// Returns whether a journal is damaged or does not fit its tree, so that no later replay can succeed.
 fn is_permanent(error: &Error) -> bool {
     use ErrorKind::{FileTooLarge, InvalidFilename, InvalidInput, NotADirectory, NotFound, TooManyLinks};
 

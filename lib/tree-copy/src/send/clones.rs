@@ -11,7 +11,7 @@ use super::survey::{Finding, Survey};
 use crate::error::{Context, Result};
 use crate::progress::Meter;
 
-/// Whether the files of `tree` can have clones in `folder`.
+/// Returns whether the files of `tree` can have clones in `folder`.
 pub fn are_possible(tree: &Path, folder: &Path) -> bool {
     let device = |path: &Path| path.metadata().map(|metadata| metadata.dev()).ok();
     device(tree) == device(folder)

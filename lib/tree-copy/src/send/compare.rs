@@ -18,7 +18,7 @@ use crate::progress::Meter;
 use crate::protocol::{Data, Sink};
 use crate::tree::blocks::{BLOCK_BYTES, Chunk, Reader};
 
-/// Where a pass finds the contents of files.
+/// The source from which a pass reads the contents of files.
 pub enum Input {
     Tree(Contents),
     /// Large files are read through a temporary clone, whose blocks a local copy then shares.
@@ -76,7 +76,7 @@ struct Comparison<'a, 'm> {
     records: Records,
     old_hashes: HashReader,
     draft: Draft,
-    /// Whether the draft has a new hash file, because most of the old one is no longer in use.
+    /// The draft has a new hash file, because most of the old one is no longer in use.
     compacts: bool,
     trust: Trust,
     emitter: Emitter<'a>,

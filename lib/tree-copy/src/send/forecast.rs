@@ -21,7 +21,7 @@ pub struct Prediction {
     pub entries: u64,
     /// The size of the files that may have changed.
     pub read_bytes: u64,
-    /// Whether all trees are on a file system with reflinks.
+    /// All trees are on a file system with reflinks.
     pub reflinks: bool,
 }
 

@@ -67,7 +67,7 @@ impl Origin {
     }
 }
 
-/// Which stamps of a pass the index may keep.
+/// The stamps of a pass that the index may keep.
 #[derive(Clone, Copy, Debug)]
 pub enum Trust {
     Nothing,

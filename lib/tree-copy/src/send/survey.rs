@@ -55,7 +55,7 @@ pub struct Totals {
     pub findings: u64,
     /// The files to read.
     pub unread: Usage,
-    /// How many of them need a sync, because their stamps will be kept.
+    /// The number of unread files that need a sync, because their stamps will be kept.
     pub syncs: usize,
     /// An estimate of the space by which the copy grows.
     pub growth: u64,
@@ -128,7 +128,7 @@ impl Survey {
     }
 }
 
-/// What the pass does to an inode of the copy. Once it is replaced, its other names must be linked again.
+/// The pass's effect on an inode of the copy. Once it is replaced, its other names must be linked again.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Fate {
     Kept,

@@ -1,4 +1,4 @@
-//! What a copy keeps, and what it refuses.
+//! The attributes that a copy keeps, and the trees that it refuses.
 
 use std::os::unix::net::UnixListener;
 

@@ -1,4 +1,4 @@
-//! What a session reads, sends and stores.
+//! The data that a session reads, sends and stores.
 
 use std::fs::{self, File};
 use std::os::unix::fs::FileExt;
