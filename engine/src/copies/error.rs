@@ -45,6 +45,8 @@ pub enum Error {
     Freeze(#[source] io::Error),
     #[error("the command {moment} the copy has failed in service {service}: {reason}")]
     Hook { moment: &'static str, service: String, reason: String },
+    #[error("a task has started or ended during the copy, so --before-copy has not prepared it: try again")]
+    TasksChanged,
     #[error("the copy was cancelled, or a newer command has replaced it")]
     Cancelled,
     #[error(transparent)]
@@ -61,7 +63,7 @@ impl Error {
     /// Returns whether the same command may succeed later.
     pub fn is_transient(&self) -> bool {
         match self {
-            Self::InUse { .. } | Self::Busy | Self::Freeze(_) | Self::Cancelled => true,
+            Self::InUse { .. } | Self::Busy | Self::Freeze(_) | Self::TasksChanged | Self::Cancelled => true,
             Self::Tree(tree_copy::Error::Cancelled | tree_copy::Error::NotStill { .. }) => true,
             Self::Tree(error) => error.is_transient(),
             Self::Runtime(error) => error.verdict() == Verdict::Retry,

@@ -63,6 +63,8 @@ impl Hooks {
     }
 
     /// Runs `work` between the hooks, or without them if no container of the group runs.
+    ///
+    /// Fails if `work` may have seen a task that the opening hooks have not prepared.
     pub fn around<T>(
         &self,
         group: &Group<'_>,
@@ -74,7 +76,8 @@ impl Hooks {
         let _lock =
             block_on(job.cancel.run_until_cancelled(self.locks.lock(&key))).ok_or(Error::Cancelled)?;
         if group.running_users()?.is_empty() {
-            return work();
+            let value = work()?;
+            return group.running_users()?.is_empty().then_some(value).ok_or(Error::TasksChanged);
         }
 
         let pending = Pending {
@@ -86,9 +89,13 @@ impl Hooks {
         write_json(&file, &pending)?;
 
         job.enter(Phase::Hook);
-        let mut opening = options.before.iter().map(HookCommand::from);
-        let opened = opening.try_for_each(|command| self.run(group, &command, "before", &job.cancel));
-        let outcome = opened.and_then(|()| work());
+        let opening = options.before.iter().map(|hook| self.run(group, &hook.into(), "before", &job.cancel));
+        let outcome = opening.collect::<Result<BTreeSet<_>, _>>().and_then(|prepared| {
+            let value = work()?;
+            // A task never starts twice, so one that still runs has run all along.
+            let running = BTreeSet::from_iter(group.running_users()?.into_iter().map(|user| user.id));
+            prepared.is_subset(&running).then_some(value).ok_or(Error::TasksChanged)
+        });
 
         job.enter(Phase::Hook);
         let closed = self.close(group, pending, &file, &CancellationToken::new());
@@ -175,13 +182,14 @@ impl Hooks {
         }
     }
 
+    /// Returns the id of the container in which the command has run.
     fn run(
         &self,
         group: &Group<'_>,
         command: &HookCommand,
         moment: &'static str,
         cancel: &CancellationToken,
-    ) -> Result<(), Error> {
+    ) -> Result<String, Error> {
         let failed = |reason| Error::Hook { moment, service: command.service.clone(), reason };
         let tasks = group.running_users()?.into_iter().filter(|user| is_task_of(user, &command.service));
         let Some(task) = tasks.min_by_key(DataUser::name) else {
@@ -196,7 +204,7 @@ impl Hooks {
 
         let output = abridged_to(&output, MAX_OUTPUT_BYTES);
         match exit_code {
-            Some(0) => Ok(()),
+            Some(0) => Ok(task.id),
             _ if cancel.is_cancelled() => Err(Error::Cancelled),
             Some(code) => Err(failed(format!("exit code {code}, output {output:?}"))),
             None => Err(failed(output.escape_debug().to_string())),
