@@ -101,13 +101,6 @@ fn check_nesting(outer: &Live, inner: &Live) -> Result<(), Error> {
     if inner.area.starts_with(&outer.files) {
         return Err(refusal(&outer.volume, &format!("it would contain the copies of {}", inner.volume.name)));
     }
-    // A task that writes to the outer path can replace the inner one.
-    if let (Some(outer_path), Some(inner_path)) = (&outer.volume.host_path, &inner.volume.host_path)
-        && inner_path.starts_with(outer_path)
-        && !inner.files.starts_with(&outer.files)
-    {
-        return Err(refusal(&inner.volume, &format!("a symlink leads out of {}", outer_path.display())));
-    }
     Ok(())
 }
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::os::unix::fs::MetadataExt as _;
-use std::path::{Path, PathBuf};
+use std::path::{Component, Path, PathBuf};
 
 use proto::volume::holding::Storage;
 use serde::{Deserialize, Serialize};
@@ -92,7 +92,7 @@ impl Live {
         path: &Path,
         mounts: &[PathBuf],
     ) -> Result<Self, Error> {
-        let files = resolve(path);
+        let files = resolve_host_path(volume, path)?;
         match paths::locate(&files).unwrap_or_else(|| paths::storage(&files)) {
             Storage::Shared => {
                 return Err(refusal(volume, "it is on a file server, so use that server's tools"));
@@ -174,6 +174,28 @@ pub(super) fn refusal(volume: &VolumeRef, reason: &str) -> Error {
 
 fn identity(path: &Path) -> Option<(u64, u64)> {
     path.symlink_metadata().ok().map(|metadata| (metadata.dev(), metadata.ino()))
+}
+
+/// Follows only a symlink in the root directory, such as `/home`. Any other may come from a task that has mounted
+/// a folder above it, and that task may be long gone.
+fn resolve_host_path(volume: &VolumeRef, path: &Path) -> Result<PathBuf, Error> {
+    let mut rest = path.components();
+    let first = PathBuf::from_iter(rest.by_ref().take(2));
+    let first = first.read_link().map_or(first, |target| Path::new("/").join(target));
+
+    let mut files = PathBuf::new();
+    for component in first.components().chain(rest) {
+        match component {
+            Component::ParentDir => _ = files.pop(),
+            name => files.push(name),
+        }
+        if files.is_symlink() {
+            let reason =
+                format!("{} is a symlink; if it is yours, mount the path that it leads to", files.display());
+            return Err(refusal(volume, &reason));
+        }
+    }
+    Ok(files)
 }
 
 /// Follows the symlinks in the part of the path that exists.

@@ -163,8 +163,9 @@ async fn data_that_cannot_be_copied_is_refused() {
 
     fs::create_dir(root.join("outer")).unwrap();
     std::os::unix::fs::symlink(site.second_disk(), root.join("outer/inner")).unwrap();
-    let nested = ["outer", "outer/inner"].map(|path| of_path(&root.join(path), "x"));
-    assert_fails(site.copy(&nested, frozen()).await, "a symlink leads out of");
+    for path in ["outer/inner", "outer/inner/below"] {
+        assert_fails(site.copy(&[of_path(&root.join(path), "x")], frozen()).await, "inner is a symlink");
+    }
 
     site.write("a", "1").await;
     fs::remove_file(site.live("a", "row")).unwrap();

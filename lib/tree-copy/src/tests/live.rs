@@ -76,6 +76,17 @@ fn entries_that_are_swapped_in_mid_pass_lead_nowhere() {
 }
 
 #[test]
+fn a_tree_that_is_swapped_for_a_symlink_is_not_read() {
+    let disk = Disk::new("tmpfs");
+    let pair = Pair::new(&disk, &disk);
+    pair.sh("mkdir ../outside; echo secret > ../outside/file; echo public > file");
+
+    let swap = after_survey(&pair, "cd ..; mv tree old; ln -s outside tree");
+    assert!(pair.local(Mode::InPlace, swap).pass().is_err());
+    assert!(!pair.data().join("file").exists());
+}
+
+#[test]
 fn only_a_last_pass_over_a_still_tree_makes_a_generation() {
     let disk = Disk::new("ext4");
     let pair = Pair::new(&disk, &disk);

@@ -8,7 +8,7 @@ use std::fs::File;
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
 use std::path::{Path, PathBuf};
 
-use rustix::fs::{AtFlags, FileType, Mode, OFlags, Statx, StatxFlags};
+use rustix::fs::{AtFlags, CWD, FileType, Mode, OFlags, ResolveFlags, Statx, StatxFlags};
 use rustix::io::{self, Errno};
 
 use crate::error::{Context, Result};
@@ -24,12 +24,14 @@ pub struct Root {
 }
 
 impl Root {
+    /// Refuses a path with a symlink, since a task may be able to replace the tree or a folder above it.
     pub fn open(path: &Path) -> Result<Self> {
         let is_file = path.symlink_metadata().context("open", path)?.is_file();
         let single_file = path.file_name().filter(|_| is_file).map(OsString::from);
         let folder = path.parent().filter(|_| is_file).unwrap_or(path);
 
-        let top = rustix::fs::open(folder, OFlags::DIRECTORY | OFlags::CLOEXEC, Mode::empty());
+        let flags = OFlags::DIRECTORY | OFlags::CLOEXEC;
+        let top = rustix::fs::openat2(CWD, folder, flags, Mode::empty(), ResolveFlags::NO_SYMLINKS);
         Ok(Self { path: path.to_owned(), top: top.context("open", path)?.into(), single_file, parent: None })
     }
 
