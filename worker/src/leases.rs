@@ -7,6 +7,7 @@
 
 mod frames;
 mod gate;
+mod handover;
 mod holder;
 mod keeper;
 mod record;
@@ -35,7 +36,7 @@ pub struct Leases {
     session: watch::Sender<Option<Session>>,
     /// Cancelled when the daemon stops.
     stopping: CancellationToken,
-    /// Cancelled once this node ends its tasks, which then need no waiver.
+    /// Cancelled once the tasks have ended, and the standbys may take over.
     ending_tasks: CancellationToken,
     stopped: CancellationToken,
 }

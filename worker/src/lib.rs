@@ -349,7 +349,6 @@ impl Worker {
 
     /// Ends all tasks because the machine shuts down, and has the managers replace them. Their records and output stay.
     pub async fn evacuate(&self) {
-        self.leases.stay_armed();
         self.report_shutdown.cancel();
         let mut session = self.session.clone();
         let by_managers = async {
@@ -364,6 +363,7 @@ impl Worker {
         let _ = self.instructions.send(Instruction::EndAll(ended)).await;
         let _ = all_ended.await;
         let _ = tokio::time::timeout(LEAVE_TIMEOUT, self.statuses.until_all_acknowledged()).await;
+        self.leases.hand_over().await;
     }
 
     /// Ends all tasks of a node that leaves the swarm, reports that to a manager if there is a session, and removes

@@ -6,13 +6,15 @@ use std::time::SystemTime;
 
 use lease::promotion::{Presence, Step};
 use lease::{Grantor, Timing};
-use proto::model::{Lease, LeaseId, Meta, NodeId};
+use proto::model::{CopyId, Lease, LeaseId, Meta, NodeId};
 use raft_store::{Change, Object, Tables, Transaction};
 
+use super::handover;
 use super::status::{grantor, lease_of, presence, successor};
 use crate::loops::reconcile::{Plan, Reconciler, WorkItems, versions};
 use crate::standbys::groups::{self, Protected};
 use crate::standbys::promotion::{self, Loss};
+use crate::standbys::records;
 
 pub struct Planner;
 
@@ -23,6 +25,7 @@ pub enum Action {
     Update(Lease),
     End(Lease),
     Promote(Lease, NodeId),
+    Refresh { lease: Lease, standby: CopyId, due_at: SystemTime },
 }
 
 impl Reconciler for Planner {
@@ -35,8 +38,12 @@ impl Reconciler for Planner {
             return Vec::new();
         }
 
+        let has_handover = || {
+            view.leases().iter().any(|lease| !lease.managers.is_revoked && handover::is_needed(view, lease))
+        };
         let matters = match change.object() {
             Object::Lease(_) | Object::Volume(_) | Object::Node(_) | Object::Service(_) => true,
+            Object::Task(_) | Object::Standby(_) if has_handover() => true,
             // A refresh that only makes a standby younger changes nothing here.
             Object::Standby(_) => {
                 let (before, after) = versions(change, Object::as_standby);
@@ -74,13 +81,20 @@ impl Reconciler for Planner {
             Action::Update(lease) => tx.update(lease.clone()),
             Action::End(lease) => tx.remove(&lease.id),
             Action::Promote(lease, node) => promote(tx, lease, node),
+            Action::Refresh { standby, due_at, .. } => {
+                records::edit(tx, standby, |it| it.due_at = Some(*due_at));
+            }
         }
     }
 }
 
 impl Action {
     const fn lease(&self) -> &Lease {
-        let (Self::Issue(lease) | Self::Update(lease) | Self::End(lease) | Self::Promote(lease, _)) = self;
+        let (Self::Issue(lease)
+        | Self::Update(lease)
+        | Self::End(lease)
+        | Self::Promote(lease, _)
+        | Self::Refresh { lease, .. }) = self;
         lease
     }
 
@@ -100,9 +114,14 @@ fn plan_group(view: &Tables, group: &Protected, now: SystemTime) -> Option<Actio
         return wanted_lease(view, group).filter(|_| holder == Presence::Present).map(Action::Issue);
     };
 
-    let lost_at = (holder == Presence::Lost).then(|| lease.lost_at.unwrap_or(now));
+    let is_handing_over = handover::can_begin(view, lease);
+    let lost_at = (holder == Presence::Lost || is_handing_over).then(|| lease.lost_at.unwrap_or(now));
     if lost_at != lease.lost_at {
         return Some(Action::Update(Lease { lost_at, ..lease.clone() }));
+    }
+
+    if is_handing_over && holder == Presence::Present {
+        return plan_handover(view, group, lease);
     }
 
     // A holder that nobody can replace keeps its lease, since it may still serve some clients.
@@ -119,6 +138,24 @@ fn plan_group(view: &Tables, group: &Protected, now: SystemTime) -> Option<Actio
             (!wanted_lease(view, group).is_some_and(fits)).then(|| Action::End(lease.clone()))
         }
     }
+}
+
+/// The machine waits until its lease is revoked or has ended.
+fn plan_handover(view: &Tables, group: &Protected, lease: &Lease) -> Option<Action> {
+    if lease.managers.is_revoked {
+        return None;
+    }
+    if handover::is_complete(view, group, lease) {
+        return Some(Action::Update(Lease { managers: lease.managers.revoked(), ..lease.clone() }));
+    }
+    if grantor(view, group).is_err() {
+        return Some(Action::End(lease.clone()));
+    }
+
+    group.standbys(view).into_iter().find_map(|standby| {
+        let due_at = handover::earlier_refresh(standby, lease)?;
+        Some(Action::Refresh { lease: lease.clone(), standby: standby.id.clone(), due_at })
+    })
 }
 
 /// The lease gets its id when it is issued.

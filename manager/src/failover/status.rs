@@ -8,13 +8,15 @@ use lease::{Arming, Cause};
 use proto::model::{Lease, NodeId, NodeState, Standby};
 use raft_store::Tables;
 
-use super::obstacles;
+use super::{handover, obstacles};
 use crate::standbys::groups::Protected;
 use crate::standbys::promotion;
 use crate::volumes::operations::describe::node_name;
 
 /// The time that a node gets to confirm its fence or an expiry, before that is a problem.
 const PATIENCE: Duration = Duration::from_secs(30);
+
+const NO_LAST_REFRESH: &str = "the machine was shut down before the standby had its last writes";
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Status {
@@ -60,6 +62,9 @@ pub fn of(view: &Tables, group: &Protected, now: SystemTime) -> Option<Status> {
     Some(match (presence(view, &group.source), status, lease) {
         (Presence::Present, status, _) => status,
         (Presence::Lost, Status::Armed, Some(lease)) => progress(view, group, lease, now),
+        (Presence::Lost, _, Some(lease)) if handover::has_failed(view, group, lease) => {
+            Status::Blocked(NO_LAST_REFRESH.into())
+        }
         (Presence::Lost, Status::Disarmed(obstacle), _) => Status::Blocked(obstacle.to_string()),
         (Presence::Lost, ..) => Status::Blocked("the failover was not armed".into()),
     })
@@ -133,6 +138,9 @@ pub(super) fn successor<'a>(
 ) -> Result<&'a Standby, String> {
     let standby = promotion::candidate(view, group, None, now).map_err(|error| error.to_string())?;
     promotion::check_unattended(view, standby, now).map_err(|error| error.to_string())?;
+    if handover::is_needed(view, lease) && !handover::has_reached(standby, lease) {
+        return Err(NO_LAST_REFRESH.into());
+    }
 
     let age = standby.age(lease.lost_at.unwrap_or(now)).unwrap_or_default();
     let max_age = group.policy.failover.map(|failover| failover.max_age).unwrap_or_default();

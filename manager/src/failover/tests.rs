@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use lease::{Cause, Request, Verdict};
 use proto::capabilities::{self, Capabilities};
@@ -105,6 +105,29 @@ impl Swarm {
         self.settle().await;
     }
 
+    async fn announce_shutdown(&self) {
+        let mut node = Node::clone(self.store.view().node(&node_id(2)).unwrap());
+        node.description.as_mut().unwrap().engine.labels.insert(SHUTDOWN_LABEL.into(), "true".into());
+        put(&self.store, [node]).await;
+        self.settle().await;
+    }
+
+    async fn end_task(&self) {
+        let mut task = Task::clone(self.store.view().task(&task_id(1)).unwrap());
+        task.status.state = TaskState::Shutdown;
+        put(&self.store, [task]).await;
+        self.settle().await;
+    }
+
+    async fn refresh(&self, as_of: SystemTime) {
+        put(&self.store, [Standby { as_of: Some(as_of), due_at: None, ..self.standby() }]).await;
+        self.settle().await;
+    }
+
+    fn standby(&self) -> Standby {
+        Standby::clone(self.store.view().standbys().iter().next().unwrap())
+    }
+
     async fn ask(&self, request: Request) -> Verdict {
         self.leases.answer(&node_id(2), &self.lease(), request).await.unwrap().verdict
     }
@@ -153,6 +176,40 @@ async fn a_holder_that_returns_in_time_gets_a_new_lease() {
     assert_eq!(swarm.status(), "arming");
     assert!(swarm.leases.record_expiry(&node_id(3), &old).await.is_err());
     assert!(swarm.leases.answer(&node_id(2), &old, Request::Renew).await.is_err());
+}
+
+#[tokio::test]
+async fn a_shutdown_fails_over_after_a_refresh_that_follows_the_end_of_the_tasks() {
+    let swarm = Swarm::armed(&[1], Duration::ZERO).await;
+    swarm.announce_shutdown().await;
+    swarm.refresh(swarm.store.clock().now()).await;
+    assert_eq!(swarm.standby().due_at, None);
+
+    swarm.end_task().await;
+    assert!(swarm.standby().due_at.is_some());
+    assert_eq!(swarm.ask(Request::Renew).await, Verdict::Renewed);
+
+    swarm.refresh(swarm.store.clock().now() + Duration::from_secs(1)).await;
+    swarm.leases.record_expiry(&node_id(3), &swarm.lease()).await.unwrap();
+    swarm.set_state(2, NodeState::Down).await;
+    assert!(swarm.is_promoting());
+}
+
+#[tokio::test]
+async fn a_shutdown_without_a_last_refresh_blocks_the_failover() {
+    for request in [Request::Renew, Request::Disarm(Cause::DaemonStopped)] {
+        let swarm = Swarm::armed(&[1], Duration::ZERO).await;
+        swarm.announce_shutdown().await;
+        swarm.end_task().await;
+        swarm.ask(request).await;
+        swarm.set_state(2, NodeState::Down).await;
+
+        assert_eq!(
+            swarm.status(),
+            "blocked: the machine was shut down before the standby had its last writes"
+        );
+        assert_eq!(swarm.ask(Request::Renew).await, Verdict::Renewed);
+    }
 }
 
 #[tokio::test]

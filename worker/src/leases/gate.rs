@@ -86,6 +86,10 @@ impl Gate {
         self.state.borrow().leases.values().flatten().cloned().collect()
     }
 
+    pub(super) fn lease_ids(&self) -> Vec<LeaseId> {
+        self.state.borrow().leases.keys().cloned().collect()
+    }
+
     pub(super) fn require(&self, lease: &Lease) {
         self.state.send_modify(|state| _ = state.leases.insert(lease.id.clone(), lease.volumes.clone()));
     }
