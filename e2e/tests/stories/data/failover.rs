@@ -169,6 +169,21 @@ fn a_power_cut_of_all_nodes_loses_nothing_and_one_of_the_writer_fails_over() {
 }
 
 #[test]
+fn a_machine_that_shuts_down_hands_over_its_last_writes() {
+    let lab = armed(Lab::swarm("failover after a shutdown", 1, 2));
+    let writer = lab.host(2);
+    wait_write(&lab, 2, "recent");
+
+    // Without systemd, a shutdown takes a new process. A clean stop of the old one would disarm the failover.
+    writer.kill();
+    writer.launch_with_more(&["shutdown"]);
+    assert!(writer.wait_exit().success());
+    writer.power_off();
+
+    assert!(wait_write(&lab, 3, "new").contains("recent"));
+}
+
+#[test]
 fn three_managers_fail_over_among_themselves() {
     let lab = armed(Lab::swarm("failover among managers", 3, 0));
     lab.host(2).power_off();
