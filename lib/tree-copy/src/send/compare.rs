@@ -43,6 +43,7 @@ pub fn compare(
     let header = Header {
         key: index.header.key.clone(),
         origin: Some(survey.origin.clone()),
+        recheck: survey.recheck,
         hash_file: if compacts { rand::random() } else { index.header.hash_file },
     };
     let mut comparison = Comparison {

@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use serde::{Deserialize, Serialize};
 
 use super::hashes::{HashReader, HashWriter};
-use super::stamp::{Origin, Stamp};
+use super::stamp::{Origin, Recheck, Stamp};
 use crate::entry::Entry;
 use crate::error::{Context, Result};
 use crate::frame::Frames;
@@ -24,6 +24,7 @@ const DRAFT: &str = "draft.index";
 pub struct Header {
     pub key: Key,
     pub origin: Option<Origin>,
+    pub recheck: Recheck,
     /// The random name of the file with the block hashes.
     pub hash_file: u64,
 }

@@ -9,6 +9,7 @@ use super::contents::Contents;
 use super::forecast::Forecast;
 use super::hashes::RECORD_BYTES;
 use super::index::{Draft, Header, Index, Record};
+use super::stamp::Recheck;
 use super::survey::{Phase, Survey};
 use crate::disk::{self, Budget, Lock};
 use crate::error::{Context, Error, Result};
@@ -162,8 +163,9 @@ fn fetch_index(
     meter: &mut Meter<'_>,
 ) -> Result<Index> {
     let key = Key::random();
-    let mut draft =
-        Draft::create(work, Header { key: key.clone(), origin: None, hash_file: rand::random() })?;
+    let header =
+        Header { key: key.clone(), origin: None, recheck: Recheck::default(), hash_file: rand::random() };
+    let mut draft = Draft::create(work, header)?;
     let mut budget = Budget::new(work, UNCHECKED_INDEX_BYTES);
     let mut previous = None;
 

@@ -17,6 +17,9 @@ use crate::tree::root::{self, Inode};
 /// Covers timestamps of whole seconds, a step of the clock that [`Origin`] misses, and writes in progress.
 pub const SETTLING_TIME: Duration = Duration::from_millis(if cfg!(test) { 20 } else { 3000 });
 
+/// The longest time for which a stalled disk is expected to hold back a write.
+const MAX_STALL_SECONDS: i64 = 300;
+
 /// ext4, XFS and btrfs change the ctime at the first write to a clean mapped page. tmpfs, for one, does not.
 const TRUSTED_FILE_SYSTEMS: [u32; 3] = [0xEF53, 0x5846_5342, 0x9123_683E];
 
@@ -96,9 +99,51 @@ impl Trust {
     }
 }
 
+/// The ctimes, in seconds, of the files that a pass reads again although their stamps match.
+///
+/// An asynchronous direct write sets the ctime when it is submitted, and a sync does not wait for it. So an earlier
+/// pass may have read the old block under the new stamp.
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+pub struct Recheck {
+    start: i64,
+    end: i64,
+}
+
+impl Recheck {
+    /// Continues with the stamps that have become older than any stall.
+    pub fn advance(self, trust: Trust) -> Self {
+        match trust {
+            Trust::Nothing => self.postpone(),
+            Trust::SettledAt(now) => Self { start: self.end, end: now.seconds - MAX_STALL_SECONDS },
+        }
+    }
+
+    pub fn postpone(self) -> Self {
+        Self { start: self.end, ..self }
+    }
+
+    pub fn includes(self, stamp: &Stamp) -> bool {
+        (self.start..self.end).contains(&stamp.changed.seconds)
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_stamp_is_rechecked_once_and_never_in_a_last_pass() {
+        let time = |seconds| Time { seconds, nanoseconds: 0 };
+        let live = |seconds| Trust::SettledAt(time(seconds));
+        let stamp = Stamp { inode: (1, 1), size: 0, changed: time(1000) };
+
+        let mut recheck = Recheck::default();
+        let verdicts = [live(1010), Trust::Nothing, live(1400), Trust::Nothing, live(1500)].map(|trust| {
+            recheck = recheck.advance(trust);
+            recheck.includes(&stamp)
+        });
+        assert_eq!(verdicts, [false, false, true, false, false]);
+    }
 
     #[test]
     fn recent_and_future_stamps_are_distrusted() {

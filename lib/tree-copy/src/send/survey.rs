@@ -9,7 +9,7 @@ use rustix::fs::Statx;
 use serde::{Deserialize, Serialize};
 
 use super::index::{Index, Record, Records};
-use super::stamp::{Origin, Stamp, Trust};
+use super::stamp::{Origin, Recheck, Stamp, Trust};
 use crate::disk::ENTRY_BYTES;
 use crate::entry::Entry;
 use crate::error::Result;
@@ -69,6 +69,7 @@ pub struct Survey {
     pub phase: Phase,
     pub origin: Origin,
     pub trust: Trust,
+    pub recheck: Recheck,
     pub totals: Totals,
     findings: Frames<File>,
 }
@@ -80,13 +81,19 @@ impl Survey {
             Phase::Live => Trust::observe(tree, &index.folder)?,
             Phase::Last => Trust::Nothing,
         };
+        // Later passes must be short, because they decide how much is left for the last one.
+        let recheck = match meter.progress.pass {
+            1 => index.header.recheck.advance(trust),
+            _ => index.header.recheck.postpone(),
+        };
+
         let findings = Frames::temporary(&index.folder)?;
         let mut surveyor = Surveyor {
             walk: Walk::new(tree)?,
             records: index.records()?,
             links: Links::new(&index.folder)?,
             has_same_origin: index.header.origin.as_ref() == Some(&origin),
-            survey: Self { phase, origin, trust, totals: Totals::default(), findings },
+            survey: Self { phase, origin, trust, recheck, totals: Totals::default(), findings },
         };
 
         while let Some((path, stat)) = surveyor.walk.next()? {
@@ -173,7 +180,8 @@ impl Surveyor {
             let is_linked = fate == Fate::Kept && old.is_some_and(|old| old.entry.kind == link.kind);
             return if is_linked { Ok(()) } else { self.note_new(link, stamp) };
         }
-        if self.has_same_origin && old.as_ref().is_some_and(|old| old.stamp == Some(stamp)) {
+        let is_known = self.has_same_origin && old.as_ref().is_some_and(|old| old.stamp == Some(stamp));
+        if is_known && !self.survey.recheck.includes(&stamp) {
             return self.links.remember(&path, stat, Fate::Kept);
         }
 
