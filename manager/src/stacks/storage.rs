@@ -1,4 +1,4 @@
-//! Applies a project's settings for its data: those of volumes, and the schedules of backups.
+//! Applies a project's settings for its data: the volumes' options, and the schedules of backups.
 //!
 //! Invariant: a setting that no revision names stays as it is, and each lost protection gets a warning.
 

@@ -21,7 +21,7 @@ use crate::volumes::side_copies::{CopySet, OldData};
 /// The time for which automatic failover leaves a standby alone after its promotion has failed.
 const PAUSE_AFTER_FAILURE: Duration = Duration::from_mins(1);
 
-/// What becomes of the writes since the standby's last refresh.
+/// The fate of the writes since the standby's last refresh.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Loss {
     /// The source sends them first.

@@ -22,7 +22,7 @@ pub struct CopySet {
     pub volumes: Vec<VolumeName>,
 }
 
-/// What becomes of the current data when a side copy takes its place.
+/// The fate of the current data when a side copy takes its place.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OldData {
     Replaced { keep: Duration },

@@ -25,7 +25,7 @@ pub struct Restore {
     /// Put the data on this node [default: the node of each volume]
     #[arg(long)]
     node: Option<String>,
-    /// How long to keep the data that is replaced [default: as for a move]
+    /// Time to keep the data that is replaced [default: as for a move]
     #[arg(long, value_name = "DURATION", value_parser = units::duration)]
     keep: Option<Duration>,
     /// Do not ask for confirmation

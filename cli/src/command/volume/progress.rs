@@ -49,7 +49,7 @@ impl TryFrom<Listed> for Report {
 }
 
 impl Report {
-    /// What the operation is doing, or how it has ended.
+    /// The operation's present step, or its outcome.
     pub fn phrase(&self) -> String {
         match (self.operation.state, self.activity.progress.as_ref().and_then(amounts)) {
             (OperationState::Done, _) => self.operation.outcome.clone(),

@@ -1,4 +1,4 @@
-//! Judges each *series* of backups: those of one scope in one target, whether scheduled or not.
+//! Judges each *series*: the backups of one scope in one target, whether scheduled or not.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};

@@ -189,7 +189,7 @@ impl Attempt<'_> {
         Err(Failure::Transient(format!("task {} may still use the data: {reason}", task.annotations.name)))
     }
 
-    /// Has the node set aside those of the chosen copies that may still be live there.
+    /// Asks the node to set aside each chosen copy that may still be live there.
     pub(super) async fn retire(
         &self,
         node: &NodeId,

@@ -20,7 +20,7 @@ use crate::nodes::logbroker::Logs;
 use crate::standbys::{promotion, stopped_refresh};
 use crate::verification::steps::Verifier;
 
-/// What operations need besides the store.
+/// The parts that operations need besides the store.
 #[derive(Clone)]
 pub struct Tools {
     pub link: Link,
