@@ -151,7 +151,11 @@ impl Refresher {
 
         // A source with a wrong clock must not make the standby look fresher than it is.
         let reported = copied.taken_at.and_then(|time| SystemTime::try_from(time).ok());
-        let as_of = reported.filter(|time| (start..=end).contains(time)).unwrap_or(start);
+        // In a shutdown, even a small error could pass an earlier refresh off as the last one.
+        let is_shutting_down =
+            self.store.view().node(&group.node).is_some_and(|node| node.is_shutting_down());
+        let as_of =
+            reported.filter(|time| !is_shutting_down && (start..=end).contains(time)).unwrap_or(start);
         Ok(Generation { copies, copied, as_of })
     }
 
