@@ -35,7 +35,7 @@ const OPERATOR: &str = "Control/UpdateNode RemoveTask Service Control/CreateNetw
     OneOff Keys/Rotate Operations/ Diagnosis/Trace ResolveImage Policies/ Images/Upload Backups/Create Backups/Restore \
     Standbys/ Verifications/";
 const ADMIN: &str = "Control/ Token SetDashboard Notifications/ ListAudit NodeRequests/Open Images/Push Images/Remove Volumes/Place GetUnlockKey \
-    Upgrades/ SaveSnapshot CheckOverlay Backups/";
+    Upgrades/ SaveSnapshot CheckOverlay Backups/ Recoveries/";
 
 async fn with_token(swarm: &Swarm, role: Role, stack: &str) -> Client {
     with_grant(swarm, Grant { role: role.into(), stack: stack.into(), ..Grant::default() }).await
