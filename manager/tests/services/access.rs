@@ -69,6 +69,8 @@ fn workers_may_call_only_the_services_for_nodes() {
         ".LogBroker/",
         ".Directory/",
         ".Underlay/",
+        ".Leases/",
+        ".Peers/",
         ".CA/GetRoot",
         ".NodeCA/",
         ".Questions/Watch",

@@ -126,7 +126,7 @@ fn the_metrics_are_valid_and_documented(lab: &Lab) {
     served.extend(["swarm_encryption_key_epoch".into(), "swarm_encryption_errors_total".into()]);
     // These exist only while their feature is in use, and its stories read them.
     served.extend(names(
-        r"\| `(swarm_(?:job|volume|route|proxy|policy|volume_copy|wireguard|network_multicast)_\w+)`",
+        r"\| `(swarm_(?:job|volume|lease|route|proxy|policy|wireguard|network_multicast)_\w+)`",
         REFERENCE,
     ));
     served.insert("swarm_problem".into());
