@@ -14,6 +14,7 @@ mod record;
 mod standby;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use proto::lease::leases_client::LeasesClient;
 use proto::lease::{Assignment, SavedLease};
@@ -26,6 +27,9 @@ pub use self::gate::{Gate, Ticket};
 use self::keeper::Keeper;
 use crate::database::Database;
 use crate::peers::Peers;
+
+/// The time for which a daemon that stops keeps trying to disarm a failover.
+const DISARM_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[derive(Clone)]
 pub struct Leases {
@@ -84,8 +88,8 @@ impl Leases {
         self.ending_tasks.cancel();
     }
 
-    /// Disarms the failovers, so that no task is cut off while the daemon is away. This takes a few seconds at
-    /// most, and needs the session and the peers.
+    /// Disarms the failovers, so that no task is cut off while the daemon is away. This needs the session and
+    /// the peers.
     pub async fn stop(&self) {
         self.stopping.cancel();
         self.stopped.cancelled().await;

@@ -11,7 +11,7 @@ use tokio::time::{sleep_until, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::record::Record;
-use super::{Leases, frames};
+use super::{DISARM_TIMEOUT, Leases, frames};
 use crate::peers::PeerStream;
 
 static REQUESTS: LazyLock<Counter<2>> = LazyLock::new(|| {
@@ -125,16 +125,21 @@ impl Renewals<'_> {
     }
 
     async fn disarm(&mut self) {
-        if self.traffic == Some(Traffic::Unfenced) {
-            return;
-        }
         self.holder.stop();
-        let answers = self.ask().await;
-        self.apply(answers).await;
+        let mut due = Instant::now();
+        let deadline = due + DISARM_TIMEOUT;
 
-        if self.traffic != Some(Traffic::Unfenced) {
-            let volumes = &self.record.lease.volumes;
-            tracing::warn!(?volumes, "cannot disarm the failover: start swarmd before the lease expires");
+        while self.traffic != Some(Traffic::Unfenced) {
+            if Instant::now() >= deadline {
+                let volumes = &self.record.lease.volumes;
+                tracing::warn!(?volumes, "cannot disarm the failover: start swarmd before the lease expires");
+                return;
+            }
+            sleep_until(due.into()).await;
+            due = Instant::now() + self.record.lease.timing.interval();
+
+            let answers = self.ask().await;
+            self.apply(answers).await;
         }
     }
 

@@ -13,7 +13,7 @@ use tokio::time::{sleep, sleep_until, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::record::Record;
-use super::{Leases, frames};
+use super::{DISARM_TIMEOUT, Leases, frames};
 use crate::peers::PeerStream;
 
 const REPORT_PAUSE: Duration = Duration::from_millis(500);
@@ -60,8 +60,7 @@ impl Standby<'_> {
 
     async fn serve_stream(&self, mut stream: PeerStream) -> io::Result<()> {
         loop {
-            let request: RenewRequest = timeout(self.max_silence(), frames::receive(&mut stream)).await??;
-            let request = Request::try_from(request).map_err(io::Error::other)?;
+            let request = self.next_request(&mut stream).await?;
 
             // The managers may lose their quorum with this node, and then nobody would renew the lease.
             let is_stopping = self.leases.stopping.is_cancelled();
@@ -70,9 +69,15 @@ impl Standby<'_> {
 
             frames::send(&mut stream, RenewResponse::from(answer)).await?;
             if is_stopping && answer.verdict == Verdict::Waived {
-                return Ok(());
+                // The holder reuses a stream only if the answer has reached it in time.
+                return self.next_request(&mut stream).await.map(drop);
             }
         }
+    }
+
+    async fn next_request(&self, stream: &mut PeerStream) -> io::Result<Request> {
+        let request: RenewRequest = timeout(self.max_silence(), frames::receive(stream)).await??;
+        Request::try_from(request).map_err(io::Error::other)
     }
 
     async fn answer(&self, request: Request) -> Answer {
@@ -95,7 +100,7 @@ impl Standby<'_> {
         self.leases.stopping.cancelled().await;
         let grantor = self.grantor();
         if grantor.is_armed() && !grantor.is_revoked {
-            sleep(self.max_silence()).await;
+            sleep(DISARM_TIMEOUT).await;
         }
     }
 

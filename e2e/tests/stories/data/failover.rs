@@ -8,6 +8,9 @@ use e2e::{Host, Lab, wait};
 /// A failover waits for the node to be down, for the lease, and for the new task.
 const BOUND: Duration = Duration::from_secs(120);
 
+const METRICS: [&str; 2] = ["--metrics-addr", "127.0.0.1:9323"];
+const SCRAPE: &str = "curl -fsS --noproxy '*' 127.0.0.1:9323/metrics";
+
 /// A server that appends each query to a file in its volume, and answers with the whole file.
 const DATABASE: &str = r#"
 mkdir -p /tmp/cgi-bin
@@ -195,23 +198,15 @@ fn a_standby_that_stops_as_the_last_grantor_waives_the_fence() {
     let lab = armed(Lab::swarm("the last grantor stops", 1, 2));
     let [manager, writer, standby] = [1, 2, 3].map(|number| lab.host(number));
 
-    // A daemon waits only briefly for the holder's next request, which a busy machine may delay.
-    wait("a stop that lifts the fence", BOUND, || {
-        manager.kill();
-        standby.terminate();
-        while has_fence(writer) {
-            if let Err(refusal) = write(&lab, 2, "fenced") {
-                [standby, manager].into_iter().for_each(Host::start);
-                wait_armed(&lab);
-                return Err(refusal);
-            }
-        }
-        Ok(())
-    });
+    manager.kill();
+    standby.terminate();
+    wait_lifted(writer);
 
     wait_write(&lab, 2, "alone");
-    [standby, manager].into_iter().for_each(Host::start);
+    standby.start();
+    manager.launch_with_more(&METRICS);
     wait_armed(&lab);
+    manager.wait_output(SCRAPE, r#"swarm_volume_failover_armed{volume="rows"} 1"#);
 }
 
 #[test]
@@ -244,14 +239,11 @@ fn a_stopped_daemon_or_a_blocked_path_disarms_the_failover() {
     let lab = armed(Lab::swarm("disarmed failover", 1, 2));
     let [manager, writer, standby] = [1, 2, 3].map(|number| lab.host(number));
 
-    // A daemon waits only briefly for its waiver, which a busy machine may miss.
-    wait("a stop that lifts the fence", BOUND, || {
-        writer.terminate();
-        let is_lifted = !has_fence(writer);
-        writer.start();
-        wait_armed(&lab);
-        is_lifted.then_some(()).ok_or("the fence was still up")
-    });
+    writer.terminate();
+    assert!(!has_fence(writer));
+    writer.launch_with_more(&METRICS);
+    wait_armed(&lab);
+    writer.wait_output(SCRAPE, r#"swarm_lease_requests_total{grantor="standby",result="answered"}"#);
 
     block(standby, &format!("ip saddr {}", writer.addr()));
     manager.wait_output("swarmctl status", "h2 does not reach the standby on h3 directly");
