@@ -56,9 +56,13 @@ pub async fn run(attempt: &Attempt<'_>, id: &CopyId) -> Result<(), Failure> {
 
     // No task stops for a node that does not answer.
     attempt.link.inspect(&copies.node, &copies.volumes).await?;
-    attempt.hold().await?;
-    attempt.announce("copying the changes");
-    let copied = attempt.link.copy(&source, &copies, Mode::Stopped).await?;
+
+    // Only a copy without a generation keeps a live pass, and only that one has much to receive.
+    if copies.volumes.iter().any(|name| !standby.volumes.contains_key(name)) {
+        attempt.announce("copying");
+        attempt.link.copy(&source, &copies, Mode::Live).await?;
+    }
+    let copied = attempt.stop_and_copy(&source, &copies).await?;
 
     let record = |tx: &mut Transaction| records::record_refresh(tx, &copies, &copied, tx.now());
     attempt.finish("The standby is up to date.", record).await

@@ -127,10 +127,7 @@ impl Attempt<'_> {
             CopyOptions::Freeze(_) => self.link.copy(&source, copies, Mode::Frozen).await?,
             CopyOptions::Stop => {
                 self.link.copy(&source, copies, Mode::Live).await?;
-                preflight::check_restartable(&self.view(), &copies.volumes)?;
-                self.hold().await?;
-                self.announce("copying the rest");
-                self.link.copy(&source, copies, Mode::Stopped).await?
+                self.stop_and_copy(&source, copies).await?
             }
         };
 
@@ -144,6 +141,15 @@ impl Attempt<'_> {
         };
         self.save(record).await?;
         Ok(copied)
+    }
+
+    /// Completes a generation under a hold, which the caller ends.
+    pub async fn stop_and_copy(&self, source: &NodeId, copies: &CopySet) -> Result<Copied, Failure> {
+        preflight::check_restartable(&self.view(), &copies.volumes)?;
+        self.hold().await?;
+
+        self.announce("copying the rest");
+        self.link.copy(source, copies, Mode::Stopped).await
     }
 
     /// Stops the tasks of the volumes, and returns when their nodes have reported their end.
