@@ -1,4 +1,4 @@
-//! The control loop that issues leases, revokes those of lost nodes, and promotes standbys once they expire.
+//! The control loop that issues leases, revokes them from lost nodes, and then promotes standbys.
 //!
 //! Invariant: a lease outlasts the promotion that relies on it, because its end lifts the holder's fence.
 
