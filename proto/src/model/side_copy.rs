@@ -31,7 +31,8 @@ pub enum CopyPurpose {
     Standby,
     /// It was current until a move, a restore or a revert.
     Replaced,
-    /// It was current until a failover, and may have writes that no other copy has.
+    /// It was current until a standby or a backup stood in for its lost node. It may have writes that no other
+    /// copy has.
     Diverged,
     /// Its node had it when the store was restored from a backup that lacked it.
     Found,
