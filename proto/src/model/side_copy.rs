@@ -13,7 +13,7 @@ pub struct SideCopy {
     pub purpose: CopyPurpose,
     /// The last generation that the managers have recorded, or 0.
     pub generation: u64,
-    /// The instant that the copy shows.
+    /// The instant that the copy shows. It is unknown for the data of a node that was lost with its swarm.
     pub taken_at: Option<SystemTime>,
     pub expires_at: Option<SystemTime>,
     /// Set while the data may still be live on its node. The node then has to retire what it has activated

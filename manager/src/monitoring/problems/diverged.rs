@@ -1,6 +1,7 @@
-//! Finds the writes that a failover, a release or a removal has left on only one node.
+//! Finds the writes that a failover, a restore, a release or a removal has left on only one node.
 //!
 //! Invariant: a diverged copy is listed whatever becomes of its node, since its disk must not be wiped unseen.
+//! Only the machines that the user has written off in a recovery are left out, until they return.
 
 use std::time::{Duration, SystemTime};
 
@@ -16,7 +17,8 @@ use crate::volumes::{disks, side_copies};
 const HOST_PATH_SHOWN_FOR: Duration = Duration::from_hours(24);
 
 pub(super) fn problems(view: &Tables, volume: &Volume, now: SystemTime) -> Vec<Condition> {
-    copies(volume).map(|copy| judge(view, volume, copy)).chain(of_host_path(view, volume, now)).collect()
+    let listed = copies(volume).filter(|copy| !is_written_off(view, copy));
+    listed.map(|copy| judge(view, volume, copy)).chain(of_host_path(view, volume, now)).collect()
 }
 
 /// Advises against giving up a machine with writes that the swarm does without, or is about to.
@@ -34,6 +36,16 @@ pub(super) fn caution(view: &Tables, node: &Node) -> Option<String> {
 
 fn copies(volume: &Volume) -> impl Iterator<Item = &SideCopy> {
     side_copies::kept(volume).filter(|copy| copy.purpose == CopyPurpose::Diverged)
+}
+
+fn was_lost_with_swarm(copy: &SideCopy) -> bool {
+    copy.place.has_data && copy.taken_at.is_none()
+}
+
+/// A node that returns sets its data aside at once.
+fn is_written_off(view: &Tables, copy: &SideCopy) -> bool {
+    let is_ready = disks::holder(view, &copy.place).is_some_and(|node| node.status.state == NodeState::Ready);
+    was_lost_with_swarm(copy) && copy.retire_before.is_some() && !is_ready
 }
 
 fn judge(view: &Tables, volume: &Volume, copy: &SideCopy) -> Condition {
@@ -60,8 +72,11 @@ fn judge(view: &Tables, volume: &Volume, copy: &SideCopy) -> Condition {
             "last",
             format!("the volume was removed or released, and its last state, from {time}, is on {place}"),
         )
+    } else if was_lost_with_swarm(copy) {
+        ("diverged", format!("it was recovered from a backup; later writes are only on {place}"))
     } else if was_current {
-        ("diverged", format!("it failed over to older data after {time}; later writes are only on {place}"))
+        let cause = format!("it has used older data since its node was given up at {time}");
+        ("diverged", format!("{cause}; later writes are only on {place}"))
     } else {
         ("diverged", format!("a former standby has its data from {time}, which no task uses, on {place}"))
     };

@@ -117,7 +117,7 @@ impl Switch<'_> {
             }
             // Other programs of the machine may need the folder.
             Some(old) if volume.kind.host_path().is_some() => volume.former.push(old),
-            // The machine may belong to another swarm by now, as after a recovery.
+            // The machine may belong to another swarm by now.
             Some(old) if view.node(&old.node).is_none() && self.old != OldData::Diverged => {
                 volume.former.push(old);
             }
@@ -135,11 +135,12 @@ impl Switch<'_> {
             OldData::Replaced { .. } => CopyPurpose::Replaced,
             OldData::Diverged => CopyPurpose::Diverged,
         };
-        SideCopy {
-            taken_at: Some(lost_at(view, &old.node).unwrap_or(now)),
-            expires_at,
-            ..SideCopy::at(self.id_of_old_data(&old.node), old, purpose)
-        }
+        let taken_at = match self.old {
+            // Nobody knows how long the machine has outlived the backup.
+            OldData::Diverged if is_of_lost_swarm(view, &old.node) => None,
+            _ => Some(lost_at(view, &old.node).unwrap_or(now)),
+        };
+        SideCopy { taken_at, expires_at, ..SideCopy::at(self.id_of_old_data(&old.node), old, purpose) }
     }
 
     /// Data on a node that is down does not expire, since nobody has had a chance to look at it.
@@ -201,6 +202,11 @@ fn lost_at(view: &Tables, node: &NodeId) -> Option<SystemTime> {
     let leases = view.leases().iter().filter(|lease| lease.holder == *node);
     let down = view.node(node).filter(|node| node.status.state == NodeState::Down);
     leases.filter_map(|lease| lease.lost_at).chain(down.map(|node| node.meta.updated_at)).min()
+}
+
+fn is_of_lost_swarm(view: &Tables, node: &NodeId) -> bool {
+    let recovery = view.cluster().and_then(|cluster| cluster.recovery.as_ref());
+    recovery.is_some_and(|recovery| recovery.former_nodes.contains_key(node))
 }
 
 /// The labels of a volume that has never had data. Any other one keeps its own.

@@ -35,6 +35,21 @@ async fn each_diverged_copy_is_listed_whatever_becomes_of_its_node() {
 }
 
 #[tokio::test]
+async fn the_data_of_a_lost_swarm_is_listed_once_its_machine_returns() {
+    let store = store().await;
+    let mut volume = failed_over(&store).await;
+    volume.side_copies =
+        vec![SideCopy { taken_at: None, retire_before: Some(1), ..volume.side_copies.remove(0) }];
+    put(&store, [volume]).await;
+    remove(&store, node_id(2)).await;
+    assert!(listed(&snapshot(&store, 0)).is_empty());
+
+    put(&store, [node(2)]).await;
+    let problem = find(&snapshot(&store, 0), ProblemCode::DataDiverged);
+    assert!(problem.cause().contains("recovered from a backup; later writes are only on host2"));
+}
+
+#[tokio::test]
 async fn the_newest_copy_of_a_removed_volume_is_its_last_state() {
     let store = store().await;
     let volume = failed_over(&store).await;
