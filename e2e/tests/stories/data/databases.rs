@@ -19,23 +19,47 @@ use witness::PATIENCE;
 
 #[test]
 fn three_databases_survive_moves_restores_and_failovers() {
-    let seed = setting("SEED");
-    let mut random = StdRng::seed_from_u64(seed);
-    let lab = Lab::new("databases", 3);
+    prove("databases", &[moves, backups, failovers]);
+}
+
+/// Many rounds mostly wait, so each kind gets its own lab.
+#[test]
+#[ignore = "run by `make durability`"]
+fn three_labs_repeat_one_kind_each() {
+    std::thread::scope(|scope| {
+        scope.spawn(|| prove("many moves", &[moves]));
+        scope.spawn(|| prove("many backups", &[backups]));
+        scope.spawn(|| prove("many failovers", &[failovers]));
+    });
+}
+
+fn prove(name: &str, parts: &[fn(&Lab, &Bank<'_>)]) {
+    let lab = Lab::new(name, 3);
     let bank = Bank::open(&lab);
-    println!("seed {seed}");
+    println!("{name}: seed {}", setting("SEED"));
 
-    repeat(&bank, "move", || move_with(&bank, Fault::random(&mut random)));
+    for part in parts {
+        part(&lab, &bank);
+    }
+}
 
-    let s3 = S3::start(&lab);
+fn moves(_: &Lab, bank: &Bank<'_>) {
+    let mut random = StdRng::seed_from_u64(setting("SEED"));
+    repeat(bank, "move", || move_with(bank, Fault::random(&mut random)));
+}
+
+fn backups(lab: &Lab, bank: &Bank<'_>) {
+    let s3 = S3::start(lab);
     s3.add_target(bank.manager, "offsite");
-    repeat(&bank, "backup", || back_up_and_restore(&bank));
-    drop(s3);
+    repeat(bank, "backup", || back_up_and_restore(bank));
+}
 
+fn failovers(_: &Lab, bank: &Bank<'_>) {
+    let mut random = StdRng::seed_from_u64(setting("SEED"));
     bank.run(&format!(
         "volume update --standby 1 --every 1s --failover auto --max-age 1h --lease 4s {VOLUME}"
     ));
-    repeat(&bank, "failover", || fail_over(&bank, Duration::from_millis(random.random_range(0..1000))));
+    repeat(bank, "failover", || fail_over(bank, Duration::from_millis(random.random_range(0..1000))));
 }
 
 fn setting(name: &str) -> u64 {

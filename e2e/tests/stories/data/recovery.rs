@@ -22,16 +22,20 @@ const BUCKET_FILES: &str = "find s3/backups -type f -printf '%p %T@\n' | sort";
 const REACH_OUTSIDE: &str = "wget -O- http://192.168.77.1:9000/minio/health/live";
 
 /// Leaves the files `key` and `credentials` in the lab's folder.
-fn deploy_shop(lab: &Lab, s3: &S3) {
-    let manager = lab.host(1);
+fn add_target(manager: &Host, s3: &S3) {
     let key = s3.add_target(manager, "offsite");
+    manager
+        .sh(&format!("printf '%s\\r\\n' {key} >key; printf '# new\n{}' >credentials", S3::CREDENTIALS))
+        .ok();
+}
+
+fn deploy_shop(lab: &Lab) {
+    let manager = lab.host(1);
     let script = format!(
-        "printf '%s\\r\\n' {key} >key; printf '# new\n{}' >credentials
-         swarmctl image load -i {}; swarmctl image push --swarm shop.invalid/db
+        "swarmctl image load -i {}; swarmctl image push --swarm shop.invalid/db
          swarmctl node update --label-add disk=ssd h1
          mkdir -p /srv/shop/assets; cd /srv/shop; head -c 3000000 /dev/urandom >assets/video
          printf %s {} >compose.yaml; swarmctl stack deploy",
-        S3::CREDENTIALS,
         lab.archive("shop.invalid/db:latest").display(),
         quoted(PROJECT)
     );
@@ -75,7 +79,8 @@ fn a_swarm_is_rehearsed_lost_and_recovered() {
     survivor.join(&manager.token("worker"), manager).ok();
 
     let s3 = S3::start(&lab);
-    deploy_shop(&lab, &s3);
+    add_target(manager, &s3);
+    deploy_shop(&lab);
     create_on(manager, "notes", "node.hostname==h2");
     create_on(manager, "unsaved", "node.role==manager");
     manager
@@ -101,6 +106,7 @@ fn a_swarm_is_rehearsed_lost_and_recovered() {
 
     new.sh("swarmctl volume release unsaved").ok();
     recover(new, &s3, "").prints("The swarm is recovered");
+    assert!(!new.sh("swarmctl status").stdout.contains("volume shop_"));
     new.sh_within(PATIENCE, "swarmctl backup target update offsite --read-only=false").ok();
     new.sh_within(PATIENCE, "swarmctl backup create --service notes").ok();
 }
@@ -153,7 +159,8 @@ fn one_command_installs_the_machines_and_recovers_onto_them() {
     lost.init("");
 
     let s3 = S3::start(&lab);
-    deploy_shop(&lab, &s3);
+    add_target(lost, &s3);
+    deploy_shop(&lab);
     // Pruning the first backup must leave the images that it has uploaded.
     let script = "swarmctl backup create; first=$(swarmctl backup ls -q); swarmctl backup create
         swarmctl backup rm $first; while swarmctl backup ls -q | grep $first; do sleep 0.2; done";
@@ -174,4 +181,31 @@ fn one_command_installs_the_machines_and_recovers_onto_them() {
 
     assert_shop_is_back(new);
     assert_eq!(new.running("shop_db")[0].node, "h2");
+}
+
+#[test]
+#[ignore = "CI recovers only from S3: see make durability"]
+fn a_swarm_is_recovered_over_sftp_and_from_a_folder() {
+    let lab = Lab::with_own_folders("recover-sftp", 3);
+    let [lost, new, server] = [1, 2, 3].map(|number| lab.host(number));
+    let _sshd = server.serve_ssh();
+    lab.hosts().iter().for_each(Host::start);
+    lost.init("");
+    deploy_shop(&lab);
+
+    let url = format!("sftp:root@{}:/srv/backups", server.addr());
+    let add = format!("swarmctl backup target add nas {url} --secret ssh-key");
+    lost.sh_within(
+        PATIENCE,
+        &format!("swarmctl secret create ssh-key id; {add} >key; swarmctl backup create"),
+    )
+    .ok();
+    lost.power_off();
+
+    for (host, storage) in [(new, format!("{url} --credentials-file id")), (server, "/srv/backups".into())] {
+        let flags = format!("--recovery-key-file key --wait 0s --advertise-addr {}", host.addr());
+        host.sh_within(PATIENCE, &format!("swarmctl backup recover {storage} {flags}"))
+            .prints("is recovered");
+        assert_shop_is_back(host);
+    }
 }

@@ -113,6 +113,21 @@ fn sandboxes_are_closed_and_go_away_after_a_new_leader_a_cancellation_or_a_crash
     wait_until_swept(manager);
 }
 
+#[test]
+#[ignore = "CI verifies only on request: see make durability"]
+fn a_schedule_verifies_its_backups() {
+    let lab = Lab::swarm_with_own_folders("sandbox-schedule", 1, 0);
+    let manager = lab.host(1);
+    let s3 = S3::start(&lab);
+    deploy_shop(manager, &s3);
+
+    backup(manager, "create --stack shop --schedule '*/20 * * * * *' --verify '*/5 * * * * *'").ok();
+    manager.sh_within(PATIENCE, "until swarmctl backup ls | grep passed; do sleep 0.5; done").ok();
+
+    backup(manager, "schedule rm stack/shop@offsite").ok();
+    wait_until_swept(manager);
+}
+
 /// Returns the container of a clone of `db`.
 fn wait_for_clone(manager: &Host, except: &str) -> String {
     let find = format!("swarmctl ps -q --filter name=verify-shop-db | grep -v {except}");
