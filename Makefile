@@ -71,8 +71,8 @@ story: build ## Run the stories whose name contains NAME, each in a lab of its o
 durability: build ## Move, restore and fail over real databases, with kills and power cuts (ROUNDS=100 SEED=<number>)
 	@scripts/setup run demo test slow
 	ROUNDS=$(or $(ROUNDS),100) SEED=$(or $(SEED),$$(date +%s)) \
-		cargo test --locked --workspace --test stories -- --nocapture data::databases::
-	cargo test --locked --workspace --test stories -- --ignored data::recovery::
+		cargo test --locked --workspace --test stories -- --ignored --nocapture data::databases::
+	cargo test --locked --workspace --test stories -- --ignored data::recovery:: data::verification::
 
 .PHONY: golden
 golden: build ## Rewrite the golden files and the generated reference from what the binaries print
@@ -157,7 +157,7 @@ machine: build ## Install, upgrade and remove the shipped files on emulated serv
 	@scripts/setup run demo test slow package machine
 	$(if $(filter file,$(origin RELEASE)),$(MAKE) dist ARCH=amd64)
 	scripts/machine/prepare $(lastword $(FROM)) "$(RELEASE)"
-	scripts/machine/run $(if $(filter-out 0,$(KEEP)),playground::start,$(or $(PARTS),first_swarm by_hand server))
+	scripts/machine/run $(if $(filter-out 0,$(KEEP)),playground::start,$(or $(PARTS),first_swarm by_hand server standby))
 
 .PHONY: machine-clean
 machine-clean: ## Remove what `make machine KEEP=1` left running

@@ -90,7 +90,14 @@ impl Guest {
 
     /// Shuts the machine down, and boots it again without options. Returns the console's output until then.
     pub fn reboot(&self) -> String {
-        // The connection may end before the command does.
+        let console = self.shut_down();
+        self.power_on("");
+        console
+    }
+
+    /// Returns the console's output.
+    pub fn shut_down(&self) -> String {
+        // QEMU exits instead of rebooting. The connection may end before the command does.
         self.sh("systemctl reboot");
         wait("the guest to shut down", TIMEOUT, || {
             let ended = self.qemu.lock().as_mut().and_then(|qemu| qemu.try_wait().ok()?);
@@ -99,7 +106,6 @@ impl Guest {
 
         let console = self.console();
         self.cut_power();
-        self.power_on("");
         console
     }
 

@@ -1,5 +1,5 @@
-//! The shipped files on whole servers with systemd. `make machine` runs the parts `first_swarm`, `by_hand` and
-//! `server`.
+//! The shipped files on whole servers with systemd. `make machine` runs the parts `first_swarm`, `by_hand`,
+//! `server` and `standby`.
 
 #![allow(clippy::unwrap_used, reason = "a story that cannot go on has failed")]
 
@@ -9,6 +9,7 @@ mod playground;
 mod requests;
 mod server;
 mod site;
+mod standby;
 mod upgrade;
 
 use std::path::PathBuf;
