@@ -113,8 +113,7 @@ fn send_all(lab: &Lab, host: &Host, socket: &Path, requests: &[Request<'_>]) -> 
         let answer = wait(&format!("{line} on {}", host.name()), TIMEOUT, || {
             let answer = Answer::parse(&exchange(socket, &line, &body));
             let is_whole = request.kept.iter().all(|(_, pointer)| answer.json.pointer(pointer).is_some());
-            let is_final = request.method != "GET" || (is_whole && !answer.shows_running_check());
-            if is_final { Ok(answer) } else { Err(answer.text) }
+            if is_whole || request.method != "GET" { Ok(answer) } else { Err(answer.text) }
         });
         for (name, pointer) in &request.kept {
             let part = answer.json.pointer(pointer).unwrap_or_else(|| panic!("{line}: {}", answer.text));
@@ -179,12 +178,13 @@ impl Answer {
     fn parse(whole: &str) -> Self {
         let (head, text) = whole.split_once("\r\n\r\n").unwrap();
         let status = head.split(' ').nth(1).unwrap().parse().unwrap();
-        Self { status, text: text.to_owned(), json: serde_json::from_str(text).unwrap_or_default() }
-    }
 
-    /// dockerd lists a health check among a container's execs while it runs.
-    fn shows_running_check(&self) -> bool {
-        self.json["State"]["Health"].is_object() && self.json["ExecIDs"].is_array()
+        let mut json: Value = serde_json::from_str(text).unwrap_or_default();
+        // dockerd lists a health check among the execs if it happens to be running.
+        if json["State"]["Health"].is_object() {
+            json["ExecIDs"] = Value::Null;
+        }
+        Self { status, text: text.to_owned(), json }
     }
 }
 
