@@ -100,8 +100,9 @@ fn tidy(view: &Tables, groups: &[Protected], standby: &Standby) -> Option<Action
 
     let group = groups.iter().find(|group| group.volumes.contains(&standby.anchor));
     match (group, records::is_reachable(view, &standby.anchor)) {
-        (None, true) => Some(Action::Discard(id)),
-        (None, false) => Some(Action::SetAside(id)),
+        (None, true) if standby.failure.is_none() => Some(Action::Discard(id)),
+        // A refresh also fails if the source has lost its data.
+        (None, _) => Some(Action::SetAside(id)),
         (Some(group), true) if group.source == *node || view.node(node).is_none() => {
             Some(Action::Discard(id))
         }

@@ -21,6 +21,9 @@ use crate::volumes::side_copies::{CopySet, OldData};
 /// The time for which automatic failover leaves a standby alone after its promotion has failed.
 const PAUSE_AFTER_FAILURE: Duration = Duration::from_mins(1);
 
+/// A move that has failed this often is not expected to succeed.
+const HOPELESS_FAILURES: u32 = 5;
+
 /// The fate of the writes since the standby's last refresh.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Loss {
@@ -93,6 +96,35 @@ pub fn check_unattended(view: &Tables, standby: &Standby, now: SystemTime) -> Re
     }
 }
 
+/// The error of a move to the standby since its last refresh. A dying disk may still list its files.
+pub fn failed_handover<'a>(view: &'a Tables, standby: &Standby) -> Option<&'a str> {
+    let moves = view.volume_operations().iter().filter(|operation| {
+        matches!(&operation.kind, OperationKind::Move(it) if it.to.as_ref() == Some(&standby.node))
+            && operation.volumes.contains(&standby.anchor)
+            && Some(operation.meta.updated_at) >= standby.as_of
+    });
+
+    let last = moves.max_by_key(|operation| operation.meta.created_at)?;
+    let is_hopeless = !last.state.has_ended() && last.failures >= HOPELESS_FAILURES;
+    (last.state == OperationState::Failed || is_hopeless).then_some(last.error.as_str())
+}
+
+/// Refuses to join a promotion that goes to another node than the user has named.
+pub fn check_joining(view: &Tables, id: &OperationId, wanted: Option<&NodeId>) -> Result<(), Error> {
+    let operation = view.volume_operations().get(id);
+    let Some(OperationKind::Promotion(standby)) = operation.map(|it| &it.kind) else { return Ok(()) };
+
+    match view.standbys().get(standby) {
+        Some(standby) if wanted.is_some_and(|node| *node != standby.node) => {
+            Err(Error::Precondition(format!(
+                "the standby on {} is already being promoted: move the volume afterwards",
+                node_name(view, &standby.node)
+            )))
+        }
+        _ => Ok(()),
+    }
+}
+
 /// The forced promotion of the volume that has not ended yet.
 pub fn under_way(view: &Tables, volume: &VolumeName) -> Option<OperationId> {
     let operation = view.volume_operations().active_on(volume)?;
@@ -107,6 +139,7 @@ pub fn start(
     loss: Loss,
 ) -> Result<OperationId, Error> {
     if let Some(id) = under_way(tx, volume) {
+        check_joining(tx, &id, node)?;
         return Ok(id);
     }
 

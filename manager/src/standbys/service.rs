@@ -73,13 +73,14 @@ impl standbys_server::Standbys for Standbys {
         let name = VolumeName::from(request.volume);
 
         let view = self.fresh_view().await?;
+        let node = find_node(&view, &request.node)?;
         if let Some(id) = promotion::under_way(&view, &name) {
+            promotion::check_joining(&view, &id, node)?;
             return Ok(Response::new(PromoteResponse { operation_id: id.to_string(), ..Default::default() }));
         }
 
         let now = self.store.clock().now();
         let group = promotion::group_of(&view, &name)?;
-        let node = find_node(&view, &request.node)?;
         let standby = promotion::candidate(&view, &group, node, now)?;
         let mut answer = PromoteResponse { node_id: standby.node.to_string(), ..Default::default() };
 
@@ -115,9 +116,16 @@ impl Standbys {
         let Ok(Ok(inspected)) = answer else { return Some("does not answer".into()) };
 
         let mut volumes = group.volumes.iter().zip(&inspected.volumes);
-        let (name, _) = volumes
-            .find(|(name, live)| !live.exists || (live.is_empty && standby.filled_volumes.contains(name)))?;
-        Some(format!("has lost the data of {name}"))
+        match volumes
+            .find(|(name, live)| !live.exists || (live.is_empty && standby.filled_volumes.contains(name)))
+        {
+            Some((name, _)) => Some(format!("has lost the data of {name}")),
+            None => promotion::failed_handover(view, standby).map(|error| {
+                format!(
+                    "could not send its latest writes ({error}); \"swarmctl volume move\" tries that again"
+                )
+            }),
+        }
     }
 }
 

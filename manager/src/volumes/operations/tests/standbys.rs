@@ -14,7 +14,7 @@ use crate::fixtures::{node_id, remove};
 use crate::security::rights::Check;
 use crate::standbys::placer::REPLACE_AFTER;
 use crate::standbys::promotion::{self, Loss};
-use crate::standbys::{groups, settings, status};
+use crate::standbys::{groups, records, settings, status};
 use crate::volumes::affinity::{self, Affinity};
 use crate::volumes::edit;
 
@@ -205,6 +205,52 @@ async fn a_promotion_lets_go_if_the_standby_dies_too() {
         swarm.running_on(1, 1).await;
         set_state(swarm, 2, NodeState::Ready).await;
         assert_tidy(swarm).await;
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_failed_handover_is_remembered_until_the_next_refresh() {
+    Swarm::run(async |swarm| {
+        let standby = protect(swarm).await;
+        swarm.inject(Fault::Refusal, is_activation);
+        swarm.ended(&promote(swarm, Loss::Refused).await).await;
+        let view = swarm.store.view();
+        assert!(promotion::failed_handover(&view, &standby).is_some());
+
+        let refreshed =
+            Standby { as_of: Some(swarm.store.clock().now() + MINUTE), ..Standby::clone(&standby) };
+        assert_eq!(promotion::failed_handover(&view, &refreshed), None);
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_promotion_is_joined_only_for_its_own_node() {
+    Swarm::run(async |swarm| {
+        protect(swarm).await;
+        let mut tx = Transaction::trial_on(swarm.store.view(), swarm.store.clock().now());
+        let mut start = |node| promotion::start(&mut tx, &"db".into(), Some(&node_id(node)), Loss::Accepted);
+
+        assert_eq!(start(2).unwrap(), start(2).unwrap());
+        assert!(start(3).unwrap_err().to_string().contains("already being promoted"));
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_failing_standby_outlives_its_policy() {
+    Swarm::run(async |swarm| {
+        let id = protect(swarm).await.id.clone();
+        swarm
+            .update(|tx| {
+                records::edit(tx, &id, |standby| standby.failure = Some("the volume is empty".into()));
+                settings::update(tx, &"db".into(), &asking_for(0))
+            })
+            .await;
+
+        sleep(SETTLING).await;
+        assert_eq!(nodes_with(swarm, CopyPurpose::Diverged), [node_id(2)]);
     })
     .await;
 }
