@@ -57,7 +57,17 @@ impl operations_server::Operations for Operations {
     async fn cancel(&self, request: Request<CancelRequest>) -> Result<Response<Empty>, Status> {
         let actor = caller::actor(&request);
         let id = OperationId::from(request.into_inner().id);
-        self.store.update(&actor, |tx| cancel(tx, &id)).await.map_err(status)?;
+        let cancelling = |tx: &mut Transaction| {
+            cancel(tx, &id)?;
+            Ok(tx.volume_operations().get(&id).map(|operation| operation.state))
+        };
+
+        if self.store.update(&actor, cancelling).await.map_err(status)? == Some(OperationState::Done) {
+            return Err(Status::failed_precondition(
+                "the operation has already replaced the data, and now no longer waits for its services; \
+                 \"swarmctl volume revert\" returns to the previous data",
+            ));
+        }
         Ok(Response::new(Empty {}))
     }
 
