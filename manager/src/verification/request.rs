@@ -67,7 +67,15 @@ pub(super) fn newest_complete(view: &Tables, is_wanted: impl Fn(&Backup) -> bool
 
 /// Joins the verification of the same backup, if one is under way.
 pub(super) fn start(tx: &mut Transaction, verify: Verify) -> Result<OperationId, Error> {
-    if let Some((operation, _)) = running(tx).find(|(_, other)| other.backup == verify.backup) {
+    if let Some((operation, other)) = running(tx).find(|(_, other)| other.backup == verify.backup) {
+        let has_options = verify.node.is_some() || verify.timeout != Verify::DEFAULT_TIMEOUT;
+        if has_options && (verify.node != other.node || verify.timeout != other.timeout) {
+            return Err(Error::Precondition(format!(
+                "backup {} is being verified with other options: wait, or run \"swarmctl volume operation cancel {}\"",
+                verify.backup.short(),
+                operation.id
+            )));
+        }
         return Ok(operation.id.clone());
     }
     if !has_room(tx) {

@@ -177,6 +177,17 @@ async fn a_schedule_verifies_its_newest_complete_backup_once() {
     assert!(due(&tx).is_empty());
 }
 
+#[tokio::test]
+async fn a_verification_is_joined_unless_its_options_differ() {
+    let mut tx = swarm().await;
+    tx.create(backup(1, "AB"));
+    let mut start =
+        |timeout| request::start(&mut tx, Verify { backup: "1".into(), node: None, timeout, sandbox: None });
+
+    assert_eq!(start(2 * Verify::DEFAULT_TIMEOUT).unwrap(), start(Verify::DEFAULT_TIMEOUT).unwrap());
+    assert!(start(3 * Verify::DEFAULT_TIMEOUT).unwrap_err().to_string().contains("other options"));
+}
+
 fn allows_operator(tx: &Transaction) -> bool {
     let grant = Grant { role: AccessRole::Operator, ..Grant::FULL };
     let check = Check::new(tx, &grant);
