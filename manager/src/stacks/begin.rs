@@ -156,7 +156,15 @@ fn begin(tx: &mut Transaction, name: &str, target: Target, premises: &Premises) 
     draft.outcome.warnings.extend(verdict::wait_warnings(tx, &draft));
     draft.outcome.warnings.extend(data_step::mixed_data(tx, name));
 
-    match Verdict::of(tx, &draft) {
+    let verdict = Verdict::of(tx, &draft);
+    let lacks_checkpoint =
+        draft.target.demands_checkpoint() && draft.outcome.stack.rollout.data_step.is_none();
+    if lacks_checkpoint && !matches!(verdict, Verdict::RollOut) {
+        let warning = "--checkpoint copies nothing, since this revision was already deployed without one";
+        draft.outcome.warnings.push(warning.into());
+    }
+
+    match verdict {
         Verdict::RollOut => start(tx, draft),
         Verdict::UnderWay | Verdict::UpToDate => {
             let mut outcome = draft.outcome;

@@ -39,15 +39,23 @@ impl Rollback {
             self.begin_with_data(client, name, revision).await?
         } else {
             let request = RollBackStackRequest { name, revision };
-            idempotent::send(request, async |request| client.control().roll_back_stack(request).await).await?
+            let answer =
+                idempotent::send(request, async |request| client.control().roll_back_stack(request).await)
+                    .await?;
+            self.show(&answer)?;
+            answer
         };
-        answer.warnings.iter().for_each(warn);
-        if !self.wait_options.is_quiet() {
-            changes::print_volumes(&answer.volumes)?;
-            changes::print(&answer.changes)?;
-        }
         data_step::follow(client, self.wait_options, &answer).await?;
         self.wait_options.wait_for_rollout(client, answer.stack).await
+    }
+
+    fn show(&self, plan: &RolloutResponse) -> Result<()> {
+        plan.warnings.iter().for_each(warn);
+        if !self.wait_options.is_quiet() {
+            changes::print_volumes(&plan.volumes)?;
+            changes::print(&plan.changes)?;
+        }
+        Ok(())
     }
 
     async fn begin_with_data(&self, client: &Client, name: String, revision: u64) -> Result<RolloutResponse> {
@@ -55,11 +63,14 @@ impl Rollback {
         let request = DataRollbackRequest { name, revision, dry_run: true };
         let plan = client.control().roll_back_stack_with_data(request.clone()).await.answer()?;
 
+        self.show(&plan)?;
         plan.decisions.iter().for_each(warn);
         ensure!(self.force || confirm::ask(&question)?, "nothing was rolled back");
 
         let request = DataRollbackRequest { dry_run: false, ..request };
-        client.control().roll_back_stack_with_data(request).await.answer()
+        let answer = client.control().roll_back_stack_with_data(request).await.answer()?;
+        answer.warnings.iter().filter(|warning| !plan.warnings.contains(warning)).for_each(warn);
+        Ok(answer)
     }
 
     /// A number alone is a revision of the project's stack, unless a stack has that name.

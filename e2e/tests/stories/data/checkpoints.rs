@@ -30,6 +30,7 @@ fn code_and_data_go_back_together() {
 
     manager.sh(&format!("mkdir -p /srv/shop; printf %s {} >/srv/shop/compose.yaml", quoted(PROJECT))).ok();
     manager.sh("cd /srv/shop; VERSION=1 swarmctl stack deploy").ok();
+    manager.sh("cd /srv/shop; VERSION=1 swarmctl stack deploy --checkpoint 2>&1").prints("copies nothing");
 
     exec(manager, "shop_db", "touch /data/busy");
     migrate().fails("no service has changed");

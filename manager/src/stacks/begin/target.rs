@@ -104,6 +104,11 @@ impl Target {
         options.checkpoint.unwrap_or(self.spec.storage.takes_checkpoints)
     }
 
+    /// Returns whether the command asks for a checkpoint, and not only the file.
+    pub fn demands_checkpoint(&self) -> bool {
+        matches!(&self.request, Request::Deploy(options) if options.checkpoint == Some(true))
+    }
+
     /// Describes the new revision in the stack's history.
     pub fn description(&self) -> String {
         match &self.request {
