@@ -43,13 +43,14 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(60);
 struct HeadStart {
     /// Spares the managers the request for a relay if the peer answers at once.
     before_relay: Duration,
-    /// Counts from the moment at which the relay proves that the peer is waiting too.
+    /// Counts from the moment at which the relay proves that the peer is waiting too. It covers the peer's longest
+    /// pause between two dials, and a slow handshake.
     after_relay: Duration,
 }
 
 impl HeadStart {
     const USUAL: Self =
-        Self { before_relay: Duration::from_millis(200), after_relay: Duration::from_secs(1) };
+        Self { before_relay: Duration::from_millis(200), after_relay: Duration::from_secs(2) };
     /// For a peer whose last stream was relayed.
     const BLOCKED: Self = Self { before_relay: Duration::ZERO, after_relay: Duration::from_millis(100) };
 }
