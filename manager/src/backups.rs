@@ -8,7 +8,7 @@
 //! | removing backups | `retention` | `pruner` |
 //! | restoring | `restore_plan` | `restoring` |
 
-mod catalog;
+pub(crate) mod catalog;
 pub(crate) mod coverage;
 pub(crate) mod credentials;
 pub(crate) mod finisher;

@@ -12,6 +12,7 @@
 //! ```
 
 mod begin;
+mod hindsight;
 mod image_archive;
 pub(crate) mod leftovers;
 pub(crate) mod losses;

@@ -7,9 +7,11 @@ use std::collections::BTreeSet;
 use prost::Message as _;
 use proto::backup::Catalog;
 use proto::model::{Backup, BackupOrigin, BackupState, BackupTarget, Meta, PartState};
-use raft_store::Tables;
-use restic::{Repository, Snapshot};
+use raft_store::{Store, Tables};
+use restic::{Repository, SWARM_REPOSITORY, Snapshot};
 
+use super::repositories::{Access, Locks};
+use super::targets;
 use crate::error::Error;
 
 const FILE: &str = "catalog";
@@ -37,6 +39,29 @@ pub(super) async fn write(
     Ok(())
 }
 
+/// Rewrites the catalog between two backups, unless the target is read-only.
+pub async fn refresh(store: &Store, locks: &Locks, target: &str) -> Result<(), Error> {
+    let _lock = locks.lock(target, SWARM_REPOSITORY).await;
+    let view = store.view();
+    let target = targets::find(&view, target)?;
+    if !target.is_read_only {
+        write(&Access::of(&view, target)?.open(SWARM_REPOSITORY), target, &of(&view, target)).await?;
+    }
+    Ok(())
+}
+
+/// Reads this swarm's newest catalog, which may know more than a recovered state.
+pub async fn read_own(view: &Tables, target: &str) -> Result<Vec<Backup>, Error> {
+    let target = targets::find(view, target)?;
+    let repository = Access::of(view, target)?.open(SWARM_REPOSITORY);
+    let newest = repository.snapshots().await?.into_iter().find(|snapshot| is_own(snapshot, target));
+
+    match newest {
+        Some(snapshot) => read(&repository, &snapshot, target).await,
+        None => Ok(Vec::new()),
+    }
+}
+
 /// Reads the newest catalog of each swarm.
 pub(super) async fn import(repository: &Repository, target: &BackupTarget) -> Result<Vec<Backup>, Error> {
     let mut writers = BTreeSet::new();
@@ -47,22 +72,29 @@ pub(super) async fn import(repository: &Repository, target: &BackupTarget) -> Re
 
     let mut backups = Vec::new();
     for snapshot in snapshots {
-        let catalog = Catalog::decode_length_delimited(&*repository.dump(&snapshot.id, FILE).await?)
-            .map_err(|error| {
-                Error::Precondition(format!("cannot read the target's list of backups: {error}"))
-            })?;
-
-        for backup in catalog.backups {
-            backups.push(Backup {
-                meta: Meta::default(),
-                target: target.name.clone(),
-                origin: BackupOrigin::Imported,
-                state: BackupState::Finished,
-                ..Backup::try_from(backup)?
-            });
-        }
+        let listed = read(repository, &snapshot, target).await?;
+        backups.extend(listed.into_iter().map(|backup| Backup { origin: BackupOrigin::Imported, ..backup }));
     }
     Ok(backups)
+}
+
+async fn read(
+    repository: &Repository,
+    snapshot: &Snapshot,
+    target: &BackupTarget,
+) -> Result<Vec<Backup>, Error> {
+    let catalog = Catalog::decode_length_delimited(&*repository.dump(&snapshot.id, FILE).await?)
+        .map_err(|error| Error::Precondition(format!("cannot read the target's list of backups: {error}")))?;
+
+    let record = |listed| {
+        Ok(Backup {
+            meta: Meta::default(),
+            target: target.name.clone(),
+            state: BackupState::Finished,
+            ..Backup::try_from(listed)?
+        })
+    };
+    catalog.backups.into_iter().map(record).collect()
 }
 
 pub(super) fn is_own(snapshot: &Snapshot, target: &BackupTarget) -> bool {

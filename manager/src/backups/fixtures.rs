@@ -3,6 +3,7 @@
 use std::time::{Duration, SystemTime};
 
 use proto::backup::Storage;
+use proto::backup::verification::Verdict;
 use proto::model::*;
 
 use super::saving;
@@ -55,6 +56,12 @@ pub fn empty_backup(number: u64, parts: &str) -> Backup {
         }
     }
     backup
+}
+
+/// Like [`backup`], but it has failed its verification.
+pub fn bad_backup(number: u64, parts: &str) -> Backup {
+    let failed = Verification { at: day(number), verdict: Verdict::Failed, message: String::new() };
+    Backup { verification: Some(failed), ..backup(number, parts) }
 }
 
 /// The schedule's backup of one day, whose number is its id. With `Ab`, `shop_a` is saved and `shop_b` has failed.

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use proto::backup::verification::Verdict;
 use proto::model::{Backup, BackupId, BackupOrigin, BackupScope, BackupState, OperationKind, StackName};
 use raft_store::{Tables, Transaction};
 
@@ -24,6 +25,10 @@ pub fn edit(tx: &mut Transaction, id: &BackupId, change: impl FnOnce(&mut Backup
         change(&mut backup);
         tx.update(backup);
     }
+}
+
+pub fn has_failed_verification(backup: &Backup) -> bool {
+    backup.verification.as_ref().is_some_and(|verification| verification.verdict == Verdict::Failed)
 }
 
 /// The stack that owns all of the saved data. Another swarm's stack may merely have the same name.

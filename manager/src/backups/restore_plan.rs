@@ -66,6 +66,7 @@ pub(super) fn plan(view: &Tables, order: &Order, now: SystemTime) -> Result<Plan
 
     let time = humantime::format_rfc3339_seconds(backup.started_at);
     let mut effects = vec![format!("Backup {} in {} is from {time}.", backup.id.short(), backup.target)];
+    effects.extend(failed_verification(view, order, &backup));
     effects.extend(saved.iter().map(|part| contents(view, order, &backup, &part.volume)));
     effects.extend(steps.iter().flat_map(|step| step.effects(view, order.keep)));
     effects.extend(
@@ -74,6 +75,14 @@ pub(super) fn plan(view: &Tables, order: &Order, now: SystemTime) -> Result<Plan
 
     let replaces_data = steps.iter().any(|step| !restoring::groups(view, &step.volumes()).is_empty());
     Ok(Plan { backup, steps, effects, replaces_data })
+}
+
+fn failed_verification(view: &Tables, order: &Order, backup: &Backup) -> Option<String> {
+    records::has_failed_verification(backup).then(|| {
+        let alternative = candidates(view, order).find(|other| !records::has_failed_verification(other));
+        let advice = alternative.map(|other| format!(" Backup {} has not.", other.id.short()));
+        format!("Warning: this backup has failed its verification.{}", advice.unwrap_or_default())
+    })
 }
 
 /// Gives the volume's size in the backup. If it is empty, the user probably wants another backup.
@@ -106,14 +115,19 @@ fn choose_backup(view: &Tables, order: &Order) -> Result<Backup, Error> {
         };
     }
 
-    let mut visible =
-        view.backups().newest_first().into_iter().filter_map(|it| records::within(it, &order.stacks));
-    visible.find(|backup| has_all_of(view, backup, &order.scope)).ok_or_else(|| {
+    candidates(view, order).next().ok_or_else(|| {
         Error::Precondition(format!(
             "no backup has all of {}: choose one from \"swarmctl backup ls\"",
             order.scope
         ))
     })
+}
+
+/// The backups with all of the order's scope, the newest first.
+fn candidates(view: &Tables, order: &Order) -> impl Iterator<Item = Backup> {
+    let visible =
+        view.backups().newest_first().into_iter().filter_map(|it| records::within(it, &order.stacks));
+    visible.filter(|backup| has_all_of(view, backup, &order.scope))
 }
 
 fn has_all_of(view: &Tables, backup: &Backup, scope: &BackupScope) -> bool {

@@ -7,7 +7,7 @@ use proto::model::*;
 use raft_store::{Store, Transaction};
 
 use super::finisher::Finisher;
-use super::fixtures::{backup, day, empty_backup, schedule, shop, target};
+use super::fixtures::{backup, bad_backup, day, empty_backup, schedule, shop, target};
 use super::repositories::Locks;
 use super::restore_plan::{self, Order};
 use super::timetable::Timetable;
@@ -174,6 +174,16 @@ async fn a_restore_warns_of_an_empty_volume_and_names_a_backup_with_data() {
     let plan =
         restore_plan::plan(&store.view(), &Order { scope: shop(), ..Order::default() }, day(9)).unwrap();
     assert!(plan.effects[1].contains("shop_a is empty in this backup. Backup 1 has 1"), "{:?}", plan.effects);
+}
+
+#[tokio::test]
+async fn a_restore_warns_of_a_failed_verification_and_names_another_backup() {
+    let store = swarm().await;
+    put(&store, [backup(1, "A"), bad_backup(2, "A")]).await;
+
+    let plan =
+        restore_plan::plan(&store.view(), &Order { scope: shop(), ..Order::default() }, day(9)).unwrap();
+    assert_eq!(plan.effects[1], "Warning: this backup has failed its verification. Backup 1 has not.");
 }
 
 #[tokio::test]

@@ -2,7 +2,6 @@
 //!
 //! Invariant: the volumes of a group come from one backup, and never replace data that a node still has.
 
-use proto::backup::verification::Verdict;
 use proto::model::{
     Backup, BackupState, CopyPurpose, Node, NodeState, PartState, Recovery, Volume, VolumeCopy, VolumeName,
 };
@@ -10,7 +9,7 @@ use raft_store::{Tables, Transaction};
 
 use super::losses::{self, Losses};
 use super::succession::usable_nodes;
-use crate::backups::restoring;
+use crate::backups::{records, restoring};
 use crate::error::Error;
 use crate::objects::placement::is_eligible;
 use crate::volumes::group::{self, Group};
@@ -81,11 +80,11 @@ pub(super) fn source<'a>(view: &'a Tables, target: &str, volume: &Volume) -> Opt
         parts.all(|part| matches!(part.state, PartState::Saved(_) | PartState::LeftOut(_)))
             && group.volumes.iter().any(|name| backup.snapshot(name).is_some())
     };
-    let has_failed =
-        |backup: &Backup| backup.verification.as_ref().is_some_and(|it| it.verdict == Verdict::Failed);
 
     let usable = view.backups().iter().filter(|it| it.target == target && it.state != BackupState::Removing);
-    let backup = usable.filter(|it| has_group(it)).max_by_key(|it| (!has_failed(it), it.started_at))?;
+    let backup = usable
+        .filter(|it| has_group(it))
+        .max_by_key(|it| (!records::has_failed_verification(it), it.started_at))?;
 
     let is_included = backup.snapshot(&volume.id).is_some() || group.followers.contains(&volume.id);
     is_included.then_some((&**backup, group))

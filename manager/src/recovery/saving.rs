@@ -96,7 +96,7 @@ impl Saver<'_> {
 fn changed_images<'a>(view: &'a Tables, target: &str) -> Vec<&'a SwarmImage> {
     let own = view.backups().iter().filter(|it| it.target == target && it.origin != BackupOrigin::Imported);
     let complete = own.filter(|backup| backup.status() == BackupStatus::Complete);
-    let saved_until = complete.map(|backup| backup.meta.created_at).max();
+    let saved_until = complete.map(|backup| backup.started_at).max();
 
     let images = view.swarm_images().iter().map(|image| &**image);
     images.filter(|image| Some(image.meta.updated_at) >= saved_until).collect()

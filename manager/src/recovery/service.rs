@@ -6,8 +6,8 @@ use std::time::Duration;
 use futures_util::StreamExt as _;
 use proto::capabilities::Capability;
 use proto::model::{
-    Annotations, BackupTarget, DataId, DataKind, DataObject, DataSpec, Holder, Meta, NodeState, Sensitive,
-    SwarmImage,
+    Annotations, Backup, BackupTarget, DataId, DataKind, DataObject, DataSpec, Holder, Meta, NodeState,
+    Sensitive, SwarmImage,
 };
 use proto::recovery::{LoadImageRequest, Report, StepRequest, UseStorageRequest, recoveries_server};
 use raft_store::{Actor, Store, Tables, Transaction};
@@ -16,9 +16,9 @@ use tokio_util::io::ReaderStream;
 use tonic::{Request, Response, Status};
 
 use super::losses::{self, Losses};
-use super::{report, restores, saving, succession};
+use super::{hindsight, report, restores, saving, succession};
 use crate::backups::repositories::Access;
-use crate::backups::targets;
+use crate::backups::{catalog, targets};
 use crate::cluster::store_wait::until_found;
 use crate::error::{Error, status};
 use crate::images::Images;
@@ -79,15 +79,26 @@ impl recoveries_server::Recoveries for Recoveries {
         if timeout(INVENTORY_TIMEOUT, listed).await.is_err() {
             check_inventories(&self.store.view())?;
         }
-        self.step(&caller::actor(&request), &restores::start).await
+
+        // A damaged catalog must not keep the volumes away. The last step reports it.
+        let catalog = self.catalog().await.unwrap_or_default();
+        let start = |tx: &mut Transaction| {
+            Ok([hindsight::adopt_verdicts(tx, &catalog), restores::start(tx)?].concat())
+        };
+        self.step(&caller::actor(&request), &start).await
     }
 
     async fn finish(&self, request: Request<StepRequest>) -> Result<Response<Report>, Status> {
+        let catalog = self.catalog().await;
         let finish = |tx: &mut Transaction| {
             let losses = Losses::require(tx)?;
-            let report = report::result(losses);
+            let mut report = report::result(losses);
             if report.obstacles.is_empty() && !losses.recovery.is_rehearsal {
                 losses::record(tx, None);
+                report.notes.extend(match &catalog {
+                    Ok(catalog) => hindsight::adopt_later_backups(tx, catalog),
+                    Err(error) => Some(format!("Later backups and verifications are unknown: {error}")),
+                });
             }
             Ok(report)
         };
@@ -102,6 +113,11 @@ impl Recoveries {
     async fn step(&self, actor: &Actor, step: &Step<'_>) -> Result<Response<Report>, Status> {
         let notes = self.store.update(actor, step).await.map_err(status)?;
         Ok(Response::new(report::progress(Losses::require(&self.store.view())?, notes)))
+    }
+
+    async fn catalog(&self) -> Result<Vec<Backup>, Error> {
+        let view = self.store.view();
+        Box::pin(catalog::read_own(&view, &Losses::require(&view)?.recovery.target)).await
     }
 
     async fn load(&self, view: &Tables, image: &SwarmImage) -> Result<(), Error> {

@@ -2,14 +2,13 @@
 
 use std::sync::Arc;
 
-use proto::backup::verification::Verdict;
 use proto::model::*;
 use proto::recovery::Purpose;
 use raft_store::Transaction;
 
 use super::losses::{self, Losses};
-use super::{begin, leftovers, report, restores, saving, succession};
-use crate::backups::fixtures::{backup, day, target};
+use super::{begin, hindsight, leftovers, report, restores, saving, succession};
+use crate::backups::fixtures::{backup, bad_backup, day, target};
 use crate::cluster::FirstNode;
 use crate::fixtures::{in_state, node, node_id, service, service_id, store, task};
 use crate::volumes::edit;
@@ -114,8 +113,7 @@ async fn a_group_comes_from_its_newest_backup_that_is_whole_and_not_known_to_be_
     recover(&mut tx, Purpose::Recovery, &["host2"]);
     assert!(plan(&tx, "shop_a").unwrap_err().contains("has no backup"));
 
-    let failed = Verification { at: day(4), verdict: Verdict::Failed, message: String::new() };
-    tx.create(Backup { verification: Some(failed), ..backup(3, "AB") });
+    tx.create(bad_backup(3, "AB"));
     assert_eq!(plan(&tx, "shop_a").unwrap(), "backup 3 on host2");
 
     tx.create(backup(1, "AB"));
@@ -123,6 +121,22 @@ async fn a_group_comes_from_its_newest_backup_that_is_whole_and_not_known_to_be_
     tx.create(backup(4, "Ab"));
     tx.create(Backup { state: BackupState::Removing, ..backup(5, "AB") });
     assert_eq!(plan(&tx, "shop_a").unwrap(), "backup 2 on host2");
+}
+
+#[tokio::test]
+async fn the_catalog_adds_later_verdicts_before_the_restores_and_later_backups_after_them() {
+    let mut tx = snapshot().await;
+    tx.create(backup(1, "AB"));
+    tx.create(backup(2, "AB"));
+    recover(&mut tx, Purpose::Recovery, &["host2"]);
+    let catalog = [backup(3, "AB"), bad_backup(2, "AB"), backup(1, "AB")];
+
+    assert!(hindsight::adopt_verdicts(&mut tx, &catalog).concat().starts_with("Backup 2 has failed"));
+    assert_eq!(plan(&tx, "shop_a").unwrap(), "backup 1 on host2");
+
+    assert!(hindsight::adopt_later_backups(&mut tx, &catalog).is_some());
+    assert_eq!(tx.backups().get(&"3".into()).unwrap().origin, BackupOrigin::Manual);
+    assert_eq!(hindsight::adopt_later_backups(&mut tx, &catalog), None);
 }
 
 #[tokio::test]

@@ -21,7 +21,7 @@ use super::judge::{self, Finding, FindingKind, Observer};
 use super::originals;
 use super::sandbox::{self, Member, SCRATCH_EPOCH, Sandbox};
 use crate::backups::repositories::Locks;
-use crate::backups::{records, restoring};
+use crate::backups::{catalog, records, restoring};
 use crate::error::Error;
 use crate::nodes::logbroker::Logs;
 use crate::objects::placement::accepts_tasks;
@@ -63,7 +63,7 @@ impl Verifier<'_> {
             }
             findings.extend(found);
         }
-        self.conclude(findings, &output).await
+        self.conclude(&backup, findings, &output).await
     }
 
     fn trial(&self) -> Transaction {
@@ -213,7 +213,12 @@ impl Verifier<'_> {
         lines.boxed().collect().await
     }
 
-    async fn conclude(&self, mut findings: Vec<Finding>, output: &str) -> Result<(), Failure> {
+    async fn conclude(
+        &self,
+        backup: &Backup,
+        mut findings: Vec<Finding>,
+        output: &str,
+    ) -> Result<(), Failure> {
         findings.sort_by_key(|finding| std::cmp::Reverse(finding.kind));
         let texts = Vec::from_iter(findings.iter().map(|finding| finding.text.as_str()));
         let message = if texts.is_empty() { "it has no volumes".into() } else { texts.join("; ") };
@@ -226,10 +231,20 @@ impl Verifier<'_> {
             records::edit(tx, &self.verify.backup, |backup| backup.verification = verification);
         };
 
+        // A recovery must know which backups to avoid, and their states were saved before any verification.
+        if verdict == Verdict::Failed || records::has_failed_verification(backup) {
+            self.attempt.save(record).await?;
+            if let Err(error) =
+                Box::pin(catalog::refresh(self.attempt.store, self.locks, &backup.target)).await
+            {
+                tracing::warn!(%error, "the target learns of this verification only with the next backup");
+            }
+        }
+
         let result = match verdict {
             Verdict::Passed => "has passed",
             Verdict::Unchecked => "can be restored, but nothing has checked its data",
-            Verdict::Failed => return self.attempt.save(record).await.and(Err(failure)),
+            Verdict::Failed => return Err(failure),
         };
         self.attempt
             .finish(&format!("Backup {} {result}: {message}.", self.verify.backup.short()), record)

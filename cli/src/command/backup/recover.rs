@@ -99,7 +99,15 @@ impl Recover {
         match info.state() {
             State::Inactive => {}
             State::Locked => bail!("this manager is locked: run \"swarmctl swarm unlock\" first"),
-            _ if info.control_available && info.cluster_id == snapshot.cluster_id => return Ok(()),
+            _ if info.control_available && info.cluster_id == snapshot.cluster_id => {
+                if let Some(id) = &self.bucket.backup {
+                    warn(format_args!(
+                        "this node keeps the state that it has: if that is not from backup {id}, begin again on \
+                         empty machines, or take only the volumes with \"swarmctl backup restore {id}\""
+                    ));
+                }
+                return Ok(());
+            }
             _ => bail!(
                 "this node is already in a swarm: use an empty machine, or run \"swarmctl swarm leave\""
             ),

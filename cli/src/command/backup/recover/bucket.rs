@@ -33,7 +33,7 @@ pub struct Bucket {
     storage: StorageFlags,
     /// Recover the swarm as it was at this backup [default: the newest]
     #[arg(long, value_name = "ID")]
-    backup: Option<String>,
+    pub backup: Option<String>,
     /// The storage, as for "backup target add"
     url: String,
 }
