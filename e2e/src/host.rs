@@ -25,6 +25,8 @@ use crate::wait::wait;
 use crate::{clean, netns};
 
 const READY: Duration = Duration::from_secs(30);
+/// A daemon may reach its failpoint only at the end of a move or a backup.
+const EXIT: Duration = Duration::from_secs(240);
 
 #[derive(Debug)]
 pub struct Host {
@@ -360,6 +362,8 @@ impl Host {
     /// Waits until `swarmd` ends by itself.
     #[track_caller]
     pub fn wait_exit(&self) -> ExitStatus {
+        wait("swarmd to exit by itself", EXIT, || self.has_exited().then_some(()).ok_or("it runs"));
+
         let daemon = self.daemon().take();
         let mut daemon = daemon.unwrap_or_else(|| panic!("swarmd of {} does not run", self.name));
         self.reap(&mut daemon)

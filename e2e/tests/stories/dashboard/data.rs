@@ -4,7 +4,7 @@ use std::path::Path;
 
 use e2e::browser::{Browser, ENTER};
 use e2e::s3::S3;
-use e2e::{Host, Lab};
+use e2e::{Host, Lab, TIMEOUT, wait};
 
 use super::pages::confirm;
 use super::{log_in, visit};
@@ -65,15 +65,26 @@ fn abort_a_move_and_repeat_it(browser: &Browser<'_>, manager: &Host) {
     wait_metric(manager, r#"operations{kind="move",state="done"} 1"#);
 }
 
+/// restic has a low priority, so it is slow beside a browser.
+#[track_caller]
+fn wait_for_backup(manager: &Host, expected: &str) {
+    wait(expected, 4 * TIMEOUT, || {
+        let listed = manager.sh("swarmctl backup ls --format '{{.Status}} {{.Verified}}'");
+        if listed.stdout.trim() == expected { Ok(()) } else { Err(listed) }
+    });
+}
+
 fn back_up_and_verify(browser: &Browser<'_>, manager: &Host) {
     browser.click("a.button", "Back up now");
     confirm(browser, "swarmctl backup create --target offsite --volume shop_data");
+    wait_for_backup(manager, "complete");
     visit(browser, "/backups", "tr", "volume shop_datacomplete");
     check_layout(browser, "backups");
 
     browser.click("td a", "");
     browser.click("a.button", "Verify");
     confirm(browser, "swarmctl backup verify");
+    wait_for_backup(manager, "complete passed");
     browser.wait_text("dd .badge", "passed");
     check_layout(browser, "backup");
     for event in ["backup", "verification"] {

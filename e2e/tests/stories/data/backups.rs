@@ -135,7 +135,6 @@ fn backups_in_a_folder_survive_damage_kills_and_a_dead_node() {
     in_db(manager, "echo one >/data/row; head -c 3000000 /dev/urandom >/data/large");
 
     backup(manager, "create --stack shop --detach").ok();
-    wait("the leader's death", PATIENCE, || manager.has_exited().then_some(()).ok_or("it runs"));
     manager.wait_exit();
     manager.start();
     wait_for_backups(manager, "complete");

@@ -105,6 +105,11 @@ fn a_removed_volume_comes_back_from_its_last_copy() {
     deploy(manager);
 
     manager.sh("swarmctl stack rm shop").ok();
+    // Without the service, the next refresh drops the unnamed volume, which the prune must then remove.
+    wait("a standby of shop_db alone", TIMEOUT, || {
+        let copied = manager.sh("swarmctl volume copy ls --format '{{.Volume}}'").ok();
+        if copied == "shop_db" { Ok(()) } else { Err(copied) }
+    });
     source.wait_output("swarmctl volume rm shop_db 2>&1 || true", "in use by a standby");
     source.sh("swarmctl volume prune --all --force && swarmctl volume rm --discard shop_db").ok();
     manager.wait_output("swarmctl status || true", "volume shop_db: last copy");
@@ -138,5 +143,6 @@ fn a_task_that_stops_for_copies_runs_during_the_bulk_of_the_first_one() {
     manager.sh("swarmctl volume operation cancel $(swarmctl volume operation ls --quiet)").ok();
     manager.sh("swarmctl volume update --every 5s rows").ok();
     wait_for_standby(manager, "h2 h1 fresh");
+    manager.sh("swarmctl volume update --every 1h rows").ok();
     assert_ne!(manager.wait_running("db", 1)[0].id, first.id);
 }

@@ -2,12 +2,11 @@
 
 use std::time::Duration;
 
-use e2e::{Host, wait};
+use e2e::Host;
 use rand::RngExt as _;
 use rand::rngs::StdRng;
 
 use super::bank::{Bank, VOLUME, Worker};
-use super::witness::PATIENCE;
 
 /// Failpoints, each with a number of times that every move passes it.
 type Steps = &'static [(&'static str, u32)];
@@ -97,10 +96,7 @@ impl Moment {
     fn wait(&self, victim: &Host) {
         match self {
             Self::After(delay) => std::thread::sleep(*delay),
-            Self::At(step) => {
-                wait(step, PATIENCE, || victim.has_exited().then_some(()).ok_or("swarmd still runs"));
-                victim.wait_exit();
-            }
+            Self::At(_) => _ = victim.wait_exit(),
         }
     }
 }
