@@ -50,7 +50,23 @@ pub fn update(
     edit::save(tx, after);
     check_group(tx, name)?;
 
-    Ok(warnings(tx, name, tx.now()))
+    Ok(warnings(tx, name, tx.now()).into_iter().chain(conflict_with_file(tx, name)).collect())
+}
+
+fn conflict_with_file(view: &Tables, name: &VolumeName) -> Option<String> {
+    let volume = view.volumes().get(name)?;
+    let stack = view.stacks().get(volume.owner.as_ref()?)?;
+    let revision = view.revisions().get(&stack.revision_id(stack.revision()))?;
+    let declared = revision.spec.storage.volumes.get(volume.kind.host_path().unwrap_or(name.as_str()))?;
+
+    let settings = differences(volume, &applied(volume, declared));
+    (!settings.is_empty()).then(|| {
+        format!(
+            "the next deploy or rollback of stack {} resets {}: change the volume's x-swarmd in the file too",
+            stack.id,
+            enumerate(&settings)
+        )
+    })
 }
 
 /// Only new names count, since a node or a service may have been removed since it was named.
