@@ -40,13 +40,11 @@ pub use tree_copy::Mode as ReceiveMode;
 
 use crate::blocking::blocking;
 use crate::runtime::containerd::Containerd;
+use crate::volume::COPIES;
 use claims::Claims;
 use hooks::Hooks;
 use renames::RenameLog;
 use store::Store;
-
-/// The directory among the volumes. No name of a volume begins with a dot.
-const DIRECTORY: &str = ".copies";
 
 /// A handle; all clones share the same side copies.
 #[derive(Clone)]
@@ -61,7 +59,7 @@ pub struct Copies {
 impl Copies {
     /// Finishes a swap that a crash has interrupted, so it must return before any container starts.
     pub async fn open(runtime: Arc<Containerd>) -> Self {
-        let root = runtime.volumes().root().join(DIRECTORY);
+        let root = runtime.volumes().root().join(COPIES);
         let copies = Self {
             hooks: Arc::new(Hooks::new(runtime.clone(), root.join("hooks"))),
             renames: Arc::new(RenameLog::new(root.join("renames"))),

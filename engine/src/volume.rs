@@ -14,6 +14,7 @@ mod plugin;
 mod removal;
 mod slots;
 mod swapping;
+pub(crate) mod wipes;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::path::{Path, PathBuf};
@@ -44,6 +45,8 @@ use plugin::VolumePlugin;
 pub const DRIVER: &str = "local";
 /// Docker's label for a volume whose name was generated.
 const ANONYMOUS: &str = "com.docker.volume.anonymous";
+/// The directory with the side copies. No name of a volume begins with a dot.
+pub(crate) const COPIES: &str = ".copies";
 /// The limit of file names.
 const MAX_NAME_BYTES: usize = 255;
 

@@ -7,10 +7,10 @@ use std::path::{Component, Path, PathBuf};
 use proto::volume::holding::Storage;
 use serde::{Deserialize, Serialize};
 
-use super::{DIRECTORY, Error, VolumeRef};
+use super::{Error, VolumeRef};
 use crate::disk::paths;
 use crate::runtime::selinux::system_paths;
-use crate::volume::{Volumes, mount_table};
+use crate::volume::{COPIES, Volumes, mount_table};
 
 /// The directory for side copies at the top of a file system that does not have the volumes.
 const OTHER_AREA: &str = ".swarmd-copies";
@@ -78,7 +78,7 @@ impl Live {
         Ok(Self {
             volume: volume.clone(),
             state: volumes.root().join(&volume.name),
-            area: volumes.root().join(DIRECTORY),
+            area: volumes.root().join(COPIES),
             swap_obstacle: (!is_plain).then_some("its directory is a symlink or a mount point"),
             identity: identity(&files),
             files,
@@ -115,7 +115,7 @@ impl Live {
             system_paths::is_listed(&files).then_some("the node itself needs this path")
         };
         let area = if swap_obstacle.is_some() || top == top_of(volumes.root(), mounts) {
-            volumes.root().join(DIRECTORY)
+            volumes.root().join(COPIES)
         } else {
             top.join(OTHER_AREA)
         };

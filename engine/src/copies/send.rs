@@ -20,6 +20,7 @@ use super::store::Generation;
 use super::stream::BlockingStream;
 use super::{Copies, Error, Job, SideCopyRef, Stream, metadata};
 use crate::runtime::containerd::MountFilter;
+use crate::volume::wipes;
 
 /// The tree in a sender's folder with the volume's current metadata.
 const METADATA: &str = "metadata";
@@ -94,9 +95,12 @@ impl Copies {
 
 impl Session<'_> {
     fn open_remote(&mut self, stream: Box<dyn Stream>) -> Result<Sender, Error> {
-        for copy in &self.request.copies {
-            self.folders.push(self.copies.store.outgoing(copy)?);
+        for (copy, live) in self.request.copies.iter().zip(&self.group.members) {
+            let folder = self.copies.store.outgoing(copy)?;
+            wipes::watch(&folder, &live.files).map_err(Error::io("write to", &folder))?;
+            self.folders.push(folder);
         }
+        self.check_not_wiped()?;
         self.export_metadata()?;
 
         let stream = BlockingStream::new(stream, self.job.cancel.clone());
@@ -140,6 +144,7 @@ impl Session<'_> {
         };
         // A pass would take the removal of a volume for the removal of its files.
         self.check_sources()?;
+        self.check_not_wiped()?;
 
         let names = self.group.members.iter().map(|live| live.volume.name.clone());
         let size_bytes = names.zip(sender.usage().iter().step_by(2).map(|files| files.bytes)).collect();
@@ -234,6 +239,19 @@ impl Session<'_> {
             if self.request.expect_files.contains(&live.volume.name) && live.is_empty() {
                 return Err(Error::Emptied { volume: live.volume.name.clone() });
             }
+        }
+        Ok(())
+    }
+
+    /// An empty start does no harm while the copy has no files to lose.
+    fn check_not_wiped(&self) -> Result<(), Error> {
+        for (live, folder) in
+            self.group.members.iter().zip(&self.folders).filter(|(_, it)| wipes::is_marked(it))
+        {
+            if self.request.expect_files.contains(&live.volume.name) {
+                return Err(Error::StartedEmpty { volume: live.volume.name.clone() });
+            }
+            wipes::unmark(folder).map_err(Error::io("write to", folder))?;
         }
         Ok(())
     }

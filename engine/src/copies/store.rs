@@ -18,15 +18,14 @@ use super::live::Live;
 use super::metadata;
 use super::{Error, SideCopyRef};
 use crate::records;
+use crate::volume::wipes::OUTGOING;
 
 /// The volume's files, within the folder of a side copy.
 pub(super) const DATA: &str = "data";
 /// The folder of the tree with the volume's metadata, and that tree.
 pub(super) const META_FOLDER: &str = "meta";
 pub(super) const META: &str = "meta/data";
-/// The directory with the indexes of side copies on other nodes.
-const OUTGOING: &str = "outgoing";
-/// Nobody tells the source that such a copy is gone. An index is only a cache, so it simply expires.
+/// Nobody tells the source that a copy on another node is gone. An index is only a cache, so it simply expires.
 const INDEX_LIFETIME: Duration = Duration::from_hours(8 * 24);
 
 #[derive(Clone)]

@@ -18,6 +18,8 @@ use crate::volumes::side_copies::{self, CopySet};
 /// A volume that only belongs to the group may be a spool folder, which is often empty. Below this size,
 /// that does not count as a loss of data.
 const SCRATCH_BYTES: u64 = 1 << 20;
+/// The words in which a node refuses to copy a volume that has lost its data.
+const SIGNS_OF_LOSS: [&str; 2] = ["is missing on this node", "although it had files"];
 
 /// Returns `None` once the copy was promoted or discarded.
 pub fn side_copy<'a>(view: &'a Tables, standby: &Standby) -> Option<&'a SideCopy> {
@@ -31,6 +33,11 @@ pub fn has_source(view: &Tables, standby: &Standby) -> bool {
         view.volumes().get(name).is_none_or(|volume| volume.has_data() && volume.epoch == *epoch)
     };
     side_copy(view, standby).is_some() && standby.volumes.iter().all(is_unchanged)
+}
+
+/// Returns whether the last refresh has found that the source lacks data that the standby has.
+pub fn has_seen_loss(standby: &Standby) -> bool {
+    standby.failure.as_ref().is_some_and(|cause| SIGNS_OF_LOSS.iter().any(|sign| cause.contains(sign)))
 }
 
 pub fn is_ready(view: &Tables, node: &NodeId) -> bool {
@@ -86,9 +93,10 @@ pub fn follow_switch(tx: &mut Transaction, operation: &VolumeOperation) {
             && has_source(tx.base(), standby)
     };
     // A restore that makes up for lost data may bring older data than the standby has.
-    let may_follow = |standby: &&Arc<Standby>| {
-        matches!(operation.kind, OperationKind::Move(_) | OperationKind::Promotion(_))
-            || (standby.failure.is_none() && is_reachable(tx.base(), &standby.anchor))
+    let may_follow = |standby: &&Arc<Standby>| match operation.kind {
+        OperationKind::Promotion(_) => true,
+        OperationKind::Move(_) => !has_seen_loss(standby) || side_copy(tx, standby).is_none(),
+        _ => standby.failure.is_none() && is_reachable(tx.base(), &standby.anchor),
     };
     let following = Vec::from_iter(tx.standbys().iter().filter(is_concerned).filter(may_follow).cloned());
 

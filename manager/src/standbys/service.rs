@@ -120,6 +120,7 @@ impl Standbys {
             .find(|(name, live)| !live.exists || (live.is_empty && standby.filled_volumes.contains(name)))
         {
             Some((name, _)) => Some(format!("has lost the data of {name}")),
+            None if records::has_seen_loss(standby) => Some("has lost the data that the standby has".into()),
             None => promotion::failed_handover(view, standby).map(|error| {
                 format!(
                     "could not send its latest writes ({error}); \"swarmctl volume move\" tries that again"

@@ -98,6 +98,23 @@ fn an_emptied_volume_comes_back_from_its_standby() {
 }
 
 #[test]
+fn a_task_that_starts_on_a_wiped_volume_never_overwrites_the_standby() {
+    let lab = Lab::swarm_with_own_folders("standby-refilled", 1, 1);
+    let manager = lab.host(1);
+    deploy(manager);
+    manager.sh("swarmctl volume update --every 1h shop_db 2>&1").prints("stack shop resets every");
+
+    exec(manager, "shop_db", "rm /data/table /data/rows");
+    manager.sh("swarmctl service update --force shop_db").ok();
+    exec(manager, "shop_db", "echo initialised >/data/rows");
+
+    manager.sh("swarmctl volume update --every 1s shop_db").ok();
+    manager.wait_output("swarmctl status || true", "was empty when a container started");
+    manager.sh("swarmctl volume promote --force shop_db 2>&1").prints("has lost the data");
+    assert_eq!(exec(manager, "shop_db", "cat /data/rows").trim(), "copied");
+}
+
+#[test]
 fn a_removed_volume_comes_back_from_its_last_copy() {
     let lab = Lab::swarm_with_own_folders("standby-removed", 1, 1);
     let manager = lab.host(1);

@@ -13,9 +13,6 @@ use crate::standbys::status::{self, State};
 use crate::standbys::{promotion, records};
 use crate::volumes::operations::describe::node_name;
 
-/// The words in which a node refuses to copy a volume that has lost its data.
-const SIGNS_OF_LOSS: [&str; 2] = ["is missing on this node", "is empty although"];
-
 pub(super) fn problems(view: &Tables, group: &Protected, now: SystemTime) -> Vec<Condition> {
     let missing = status::shortage(view, group, now).map(|state| {
         let remedy = format!(
@@ -55,7 +52,7 @@ fn remedy(view: &Tables, group: &Protected, standby: &Standby, state: &State, no
     }
 
     match state {
-        State::Failing(cause) if SIGNS_OF_LOSS.iter().any(|sign| cause.contains(sign)) => format!(
+        State::Failing(_) if records::has_seen_loss(standby) => format!(
             "If the volume has lost its data: `swarmctl volume promote {name}`. If it was emptied on purpose, run \
              `swarmctl volume update --standby 0 {name}` and ask for a new standby."
         ),
