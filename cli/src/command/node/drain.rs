@@ -14,7 +14,7 @@ use crate::command::volume::moving::MoveOptions;
 use crate::command::volume::progress;
 
 pub async fn with_volumes(client: &Client, name: &str, options: &MoveOptions) -> Result<()> {
-    let node = resolve::node(client, name).await?;
+    let node = resolve::machine(client, name).await?;
     let request = DrainRequest { node_id: node.id.to_string(), options: Some(options.to_message()?) };
     let started = client.operations().drain(request).await.answer()?;
 
@@ -22,7 +22,7 @@ pub async fn with_volumes(client: &Client, name: &str, options: &MoveOptions) ->
 }
 
 pub async fn warnings(client: &Client, name: &str) -> Result<Vec<String>> {
-    let node = resolve::node(client, name).await?;
+    let node = resolve::machine(client, name).await?;
     let volumes = known::list(client, ListRequest::default()).await?;
 
     let warning = |service| {

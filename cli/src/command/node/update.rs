@@ -5,7 +5,7 @@ use clap::{Args, ValueEnum};
 use proto::model;
 
 use super::{drain, spec};
-use crate::client::Client;
+use crate::client::{Client, resolve};
 use crate::command::swarm::Availability;
 use crate::command::volume::moving::MoveOptions;
 use crate::input::list_changes::change_map;
@@ -61,7 +61,12 @@ impl Update {
         if self.move_volumes {
             drain::with_volumes(client, &self.node, &self.move_options).await?;
         } else {
-            spec::update(client, &self.node, |spec| self.apply(spec)).await?;
+            // A change of role may be meant for the machine's former entry.
+            let node = match self.role {
+                None => resolve::machine(client, &self.node).await?.id.to_string(),
+                Some(_) => self.node.clone(),
+            };
+            spec::update(client, &node, |spec| self.apply(spec)).await?;
         }
         try_println!("{}", self.node)?;
 
