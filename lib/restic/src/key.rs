@@ -14,6 +14,9 @@ pub const SWARM_REPOSITORY: &str = "swarm";
 /// The tag of its snapshots that hold the swarm's state, and the only file in them.
 pub const STATE_TAG: &str = "state";
 pub const STATE_FILE: &str = "swarm.snapshot";
+/// The same for its lists of backups. The tag ends with the writer's id of the target.
+pub const CATALOG_TAG_PREFIX: &str = "catalog=";
+pub const CATALOG_FILE: &str = "catalog";
 
 const PREFIX: &str = "SWMBAK-1-";
 const KEY_BYTES: usize = 32;

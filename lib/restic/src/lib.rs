@@ -21,7 +21,10 @@ mod storage;
 mod version;
 
 pub use error::{Error, ErrorKind, Invalid};
-pub use key::{RecoveryKey, STATE_FILE, STATE_TAG, SWARM_REPOSITORY, backup_tag, volume_repository};
+pub use key::{
+    CATALOG_FILE, CATALOG_TAG_PREFIX, RecoveryKey, STATE_FILE, STATE_TAG, SWARM_REPOSITORY, backup_tag,
+    volume_repository,
+};
 pub use location::Location;
 pub use messages::{OnProgress, Progress, Snapshot, Summary};
 pub use repository::Repository;

@@ -8,14 +8,11 @@ use prost::Message as _;
 use proto::backup::Catalog;
 use proto::model::{Backup, BackupOrigin, BackupState, BackupTarget, Meta, PartState};
 use raft_store::{Store, Tables};
-use restic::{Repository, SWARM_REPOSITORY, Snapshot};
+use restic::{CATALOG_FILE, CATALOG_TAG_PREFIX, Repository, SWARM_REPOSITORY, Snapshot};
 
 use super::repositories::{Access, Locks};
 use super::targets;
 use crate::error::Error;
-
-const FILE: &str = "catalog";
-const TAG_PREFIX: &str = "catalog=";
 
 /// A backup counts as soon as all its parts have ended, because writing the catalog is its last step.
 pub(super) fn of(view: &Tables, target: &BackupTarget) -> Catalog {
@@ -35,7 +32,7 @@ pub(super) async fn write(
 ) -> Result<(), restic::Error> {
     // restic refuses empty input, which a catalog without backups would be but for its length.
     let bytes = catalog.encode_length_delimited_to_vec();
-    Box::pin(repository.backup_bytes(FILE, &bytes, &[&tag(target)])).await?;
+    Box::pin(repository.backup_bytes(CATALOG_FILE, &bytes, &[&tag(target)])).await?;
     Ok(())
 }
 
@@ -67,7 +64,7 @@ pub(super) async fn import(repository: &Repository, target: &BackupTarget) -> Re
     let mut writers = BTreeSet::new();
     let mut snapshots = repository.snapshots().await?;
     snapshots.retain(|snapshot| {
-        snapshot.tags.iter().any(|tag| tag.starts_with(TAG_PREFIX) && writers.insert(tag.clone()))
+        snapshot.tags.iter().any(|tag| tag.starts_with(CATALOG_TAG_PREFIX) && writers.insert(tag.clone()))
     });
 
     let mut backups = Vec::new();
@@ -83,7 +80,7 @@ async fn read(
     snapshot: &Snapshot,
     target: &BackupTarget,
 ) -> Result<Vec<Backup>, Error> {
-    let catalog = Catalog::decode_length_delimited(&*repository.dump(&snapshot.id, FILE).await?)
+    let catalog = Catalog::decode_length_delimited(&*repository.dump(&snapshot.id, CATALOG_FILE).await?)
         .map_err(|error| Error::Precondition(format!("cannot read the target's list of backups: {error}")))?;
 
     let record = |listed| {
@@ -102,5 +99,5 @@ pub(super) fn is_own(snapshot: &Snapshot, target: &BackupTarget) -> bool {
 }
 
 fn tag(target: &BackupTarget) -> String {
-    format!("{TAG_PREFIX}{}", target.id)
+    format!("{CATALOG_TAG_PREFIX}{}", target.id)
 }

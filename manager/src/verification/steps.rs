@@ -230,15 +230,11 @@ impl Verifier<'_> {
             let verification = Some(Verification { at: tx.now(), verdict, message: message.clone() });
             records::edit(tx, &self.verify.backup, |backup| backup.verification = verification);
         };
+        self.attempt.save(record).await?;
 
         // A recovery must know which backups to avoid, and their states were saved before any verification.
-        if verdict == Verdict::Failed || records::has_failed_verification(backup) {
-            self.attempt.save(record).await?;
-            if let Err(error) =
-                Box::pin(catalog::refresh(self.attempt.store, self.locks, &backup.target)).await
-            {
-                tracing::warn!(%error, "the target learns of this verification only with the next backup");
-            }
+        if let Err(error) = Box::pin(catalog::refresh(self.attempt.store, self.locks, &backup.target)).await {
+            tracing::warn!(%error, "the target learns of this verification only with the next backup");
         }
 
         let result = match verdict {
@@ -246,8 +242,6 @@ impl Verifier<'_> {
             Verdict::Unchecked => "can be restored, but nothing has checked its data",
             Verdict::Failed => return Err(failure),
         };
-        self.attempt
-            .finish(&format!("Backup {} {result}: {message}.", self.verify.backup.short()), record)
-            .await
+        self.attempt.finish(&format!("Backup {} {result}: {message}.", backup.id.short()), |_| ()).await
     }
 }

@@ -67,7 +67,7 @@ impl Recover {
         let state = self.bucket.download().await?;
         let snapshot = state.inspect(client).await?;
         if self.dry_run {
-            return state.print(snapshot);
+            return state.print(snapshot).await;
         }
 
         self.ensure_swarm(client, &state, &snapshot).await?;

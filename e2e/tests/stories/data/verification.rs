@@ -74,13 +74,18 @@ fn a_good_backup_passes_with_the_services_of_its_time_and_an_empty_one_fails() {
     backup(manager, "ls").prints("failed");
     manager.wait_output("swarmctl status", "verification failed");
 
+    manager.sh(&format!("swarmctl backup target key offsite >key; printf '{}' >keys", S3::CREDENTIALS)).ok();
+    backup(manager, &format!("recover --dry-run --key-file key --credentials-file keys {} 2>&1", s3.url()))
+        .prints("has failed its verification");
+
     // Neither the new check nor the new password would do for the old backup.
     let update = "cd /srv/shop; echo second >password; sed -i 's|grep first|ls /data/new|' compose.yaml";
     in_db(manager, "touch /data/new");
     manager.sh_within(PATIENCE, &format!("{update}; swarmctl stack deploy")).ok();
 
     backup(manager, &format!("verify {good}")).prints("has passed: service shop_db is healthy");
-    assert!(!manager.sh("swarmctl status").stdout.contains("verif"));
+    // An older backup says nothing about the newer one.
+    manager.sh("swarmctl status || true").prints("verification failed");
     assert_eq!(in_db(manager, "cat /data/starts"), "start");
     wait_until_swept(manager);
 }

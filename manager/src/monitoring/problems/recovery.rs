@@ -27,10 +27,10 @@ struct Ending<'a> {
     failure: Option<&'a str>,
 }
 
-/// Only the last verification of each scope and target counts.
+/// Only the last verification of the newest verified backup counts, for each scope and target.
 pub(super) fn failed_verifications(view: &Tables) -> Vec<(BackupScheduleId, &Backup, Condition)> {
     let mut endings = Vec::from_iter(verdicts(view).chain(failed_operations(view)));
-    endings.sort_by_key(|ending| ending.at);
+    endings.sort_by_key(|ending| (ending.backup.started_at, ending.at));
     let series = |backup: &Backup| BackupScheduleId::of(&backup.scope, &backup.target);
     let last = BTreeMap::from_iter(endings.into_iter().map(|ending| (series(ending.backup), ending)));
 

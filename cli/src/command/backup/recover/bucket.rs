@@ -1,21 +1,30 @@
 //! Reads a swarm's state from the storage of its backups, before there is a swarm that could do so.
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::SystemTime;
 
 use anyhow::{Context as _, Result};
 use clap::Args;
 use futures_util::{Stream, stream};
+use prost::Message as _;
+use proto::backup::Catalog;
+use proto::backup::verification::Verdict;
 use proto::local::{InspectSnapshotRequest, InspectSnapshotResponse, RestoreSnapshotRequest};
+use proto::model::{Backup, BackupId};
 use proto::recovery::{SavedVolume, UseStorageRequest};
 use proto::units::rounded_bytes;
-use restic::{RecoveryKey, Repository, STATE_FILE, STATE_TAG, SWARM_REPOSITORY, Settings, Storage};
+use restic::{
+    CATALOG_FILE, CATALOG_TAG_PREFIX, RecoveryKey, Repository, STATE_FILE, STATE_TAG, SWARM_REPOSITORY,
+    Settings, Storage,
+};
 
-use crate::client::{Answer as _, Client};
+use crate::client::{Answer as _, Client, resolve};
 use crate::command::backup::storage::{StorageFlags, read_recovery_key};
 use crate::input::text_file;
 use crate::output::format::aligned_table;
 use crate::output::stdout;
+use crate::output::warning::warn;
 use crate::units;
 
 const MAX_CREDENTIALS_BYTES: u64 = 64 << 10;
@@ -40,6 +49,7 @@ pub struct Bucket {
 
 pub struct SavedState {
     pub access: UseStorageRequest,
+    repository: Repository,
     key: RecoveryKey,
     /// A snapshot, sealed with the key.
     file: Vec<u8>,
@@ -71,7 +81,7 @@ impl Bucket {
             let others = Vec::from_iter(backups.iter().take(5).map(|backup| backup.id.as_str())).join(", ");
             format!("cannot read backup {} (for --backup, the newest ones are {others})", backup.id)
         })?;
-        Ok(SavedState { access, key, file, backups })
+        Ok(SavedState { access, repository, key, file, backups })
     }
 
     async fn connect(&self) -> Result<(Storage, UseStorageRequest)> {
@@ -120,8 +130,34 @@ impl SavedState {
         stream::iter(Vec::from_iter([first].into_iter().chain(parts)))
     }
 
-    pub fn print(&self, snapshot: InspectSnapshotResponse) -> Result<()> {
+    /// Reads the verdicts from the newest catalog, since a backup is verified after its state was saved.
+    async fn verdicts(&self) -> Result<BTreeMap<String, Verdict>> {
+        let snapshots = self.repository.snapshots().await?;
+        let newest =
+            snapshots.iter().find(|it| it.tags.iter().any(|tag| tag.starts_with(CATALOG_TAG_PREFIX)));
+        let file = self.repository.dump(&newest.context("there is no catalog")?.id, CATALOG_FILE).await?;
+
+        let backups: Vec<Backup> = resolve::model(Catalog::decode_length_delimited(&*file)?.backups)?;
+        Ok(backups
+            .into_iter()
+            .filter_map(|it| Some((it.id.short().into(), it.verification?.verdict)))
+            .collect())
+    }
+
+    pub async fn print(&self, snapshot: InspectSnapshotResponse) -> Result<()> {
         let contents = snapshot.contents.unwrap_or_default();
+        let verdicts = self.verdicts().await.unwrap_or_else(|error| {
+            warn(format_args!("cannot read the results of verifications: {error}"));
+            BTreeMap::new()
+        });
+        for (id, _) in verdicts.iter().filter(|(_, verdict)| **verdict == Verdict::Failed) {
+            if contents.volumes.iter().any(|volume| volume.backup_id == *id) {
+                warn(format_args!(
+                    "backup {id} has failed its verification, so a recovery prefers an older one"
+                ));
+            }
+        }
+
         try_println!("Cluster ID: {}", snapshot.cluster_id)?;
         try_println!("Saved: {}", age(snapshot.taken_at))?;
         try_println!("Services: {}", snapshot.services)?;
@@ -136,8 +172,12 @@ impl SavedState {
             &["VOLUME", "NODE", "BACKUP", "SAVED", "SIZE"],
             contents.volumes.into_iter().map(volume_row),
         )?;
-        let backups = self.backups.iter().map(|it| vec![it.id.clone(), age(Some(it.snapshot.time))]);
-        print_table(&["BACKUP", "SAVED"], backups)
+        let backups = self.backups.iter().map(|SavedBackup { id, snapshot }| {
+            let verdict =
+                verdicts.get(BackupId::from(id.as_str()).short()).map_or("", |verdict| verdict.name());
+            vec![id.clone(), age(Some(snapshot.time)), verdict.into()]
+        });
+        print_table(&["BACKUP", "SAVED", "VERIFIED"], backups)
     }
 }
 
