@@ -11,14 +11,19 @@ use super::losses::{self, Losses};
 use crate::error::Error;
 use crate::objects::placement::{accepts_tasks, is_eligible};
 use crate::volumes::edit;
+use crate::volumes::side_copies::{self, CopySet};
 
 /// The signs that a new node is meant to replace a lost one, the strongest first.
 const SIGNS: [fn(&Node, &Node) -> bool; 4] = [
-    |new, lost| new.disk().is_some() && new.disk() == lost.disk(),
+    has_same_disk,
     |new, lost| new.hostname().eq_ignore_ascii_case(lost.hostname()),
     |new, lost| new.status.addr == lost.status.addr,
     |_, lost| !lost.has_left(),
 ];
+
+fn has_same_disk(new: &Node, lost: &Node) -> bool {
+    new.disk().is_some() && new.disk() == lost.disk()
+}
 
 /// Marks a node as down, and removes its tasks, so that even services that never restart get new ones.
 pub(super) fn give_up(tx: &mut Transaction, id: &NodeId) {
@@ -47,6 +52,11 @@ pub(super) fn replace_nodes(tx: &mut Transaction) -> Result<Vec<String>, Error> 
 
     for (new, lost) in pairs(losses) {
         notes.push(format!("{} takes the place of the lost node {}.", new.name(), lost.name()));
+        if has_same_disk(&new, &lost) {
+            notes.push(
+                "It has that node's disk, so it keeps its volumes, and no backup replaces them.".into(),
+            );
+        }
         tx.remove(&lost.id);
         tx.update(with_labels_of(&new, &lost));
         recovery.former_nodes.insert(lost.id, Some(new.id));
@@ -61,6 +71,7 @@ pub(super) fn replace_nodes(tx: &mut Transaction) -> Result<Vec<String>, Error> 
     for volume in without_lost_places(Losses::require(tx)?) {
         edit::save(tx, volume);
     }
+    side_copies::expire_checkpoints(tx, |view, id| CopySet::by_id(view, id).is_none());
     Ok(notes)
 }
 

@@ -5,7 +5,9 @@
 use std::time::{Duration, SystemTime};
 
 use proto::copy::SideCopyRef;
-use proto::model::{CopyId, CopyOptions, CopyPurpose, CopySettings, NodeId, SideCopy, Volume, VolumeName};
+use proto::model::{
+    CopyId, CopyOptions, CopyPurpose, CopySettings, NodeId, SideCopy, Stack, Volume, VolumeName,
+};
 use raft_store::{Tables, Transaction};
 
 use super::edit;
@@ -114,6 +116,27 @@ pub fn newest_kept(volume: &Volume) -> Option<&SideCopy> {
 pub fn time_of(copy: &SideCopy) -> String {
     copy.taken_at
         .map_or_else(|| "an unknown time".into(), |at| humantime::format_rfc3339_seconds(at).to_string())
+}
+
+/// Returns whether the copy is the data that a recovery has replaced with a backup.
+pub fn was_lost_with_swarm(copy: &SideCopy) -> bool {
+    copy.purpose == CopyPurpose::Diverged && copy.place.has_data && copy.taken_at.is_none()
+}
+
+/// Keeps the histories of stacks from offering a checkpoint that has lost one of its copies.
+pub fn expire_checkpoints(tx: &mut Transaction, is_lost: impl Fn(&Tables, &CopyId) -> bool) {
+    let now = tx.now();
+    for stored in Vec::from_iter(tx.stacks().iter().cloned()) {
+        let mut stack = Stack::clone(&stored);
+        for checkpoint in stack.history.iter_mut().filter_map(|status| status.checkpoint.as_mut()) {
+            if checkpoint.copies.iter().any(|id| is_lost(tx, id)) {
+                checkpoint.expires_at = checkpoint.expires_at.min(now);
+            }
+        }
+        if stack != *stored {
+            tx.update(stack);
+        }
+    }
 }
 
 pub fn options(view: &Tables, volumes: &[VolumeName]) -> Result<CopyOptions, Error> {

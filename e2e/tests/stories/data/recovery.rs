@@ -209,3 +209,26 @@ fn a_swarm_is_recovered_over_sftp_and_from_a_folder() {
         assert_shop_is_back(host);
     }
 }
+
+#[test]
+#[ignore = "CI recovers only once: see make durability"]
+fn a_lost_machine_returns_with_its_later_writes_and_its_copies() {
+    let lab = Lab::with_own_folders("recover-return", 2);
+    let [lost, new] = [1, 2].map(|number| lab.host(number));
+    lab.hosts().iter().for_each(Host::start);
+    lost.init("");
+
+    let s3 = S3::start(&lab);
+    add_target(lost, &s3);
+    deploy_shop(&lab);
+    let migrate = "cd /srv/shop; sed -i s/SIGKILL/KILL/ compose.yaml; swarmctl stack deploy --checkpoint";
+    lost.sh_within(PATIENCE, &format!("{migrate}; swarmctl backup create; swarmctl swarm leave --force"))
+        .ok();
+
+    recover(new, &s3, "").prints("The swarm is recovered");
+    new.sh("swarmctl stack history shop").prints("expired");
+
+    lost.join(&new.token("worker"), new).ok();
+    new.wait_output("swarmctl status", "recovered from a backup; later writes are only on h1");
+    new.wait_output("swarmctl volume copy ls shop_db", "found");
+}

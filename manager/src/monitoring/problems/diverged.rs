@@ -38,14 +38,10 @@ fn copies(volume: &Volume) -> impl Iterator<Item = &SideCopy> {
     side_copies::kept(volume).filter(|copy| copy.purpose == CopyPurpose::Diverged)
 }
 
-fn was_lost_with_swarm(copy: &SideCopy) -> bool {
-    copy.place.has_data && copy.taken_at.is_none()
-}
-
 /// A node that returns sets its data aside at once.
 fn is_written_off(view: &Tables, copy: &SideCopy) -> bool {
     let is_ready = disks::holder(view, &copy.place).is_some_and(|node| node.status.state == NodeState::Ready);
-    was_lost_with_swarm(copy) && copy.retire_before.is_some() && !is_ready
+    side_copies::was_lost_with_swarm(copy) && copy.retire_before.is_some() && !is_ready
 }
 
 fn judge(view: &Tables, volume: &Volume, copy: &SideCopy) -> Condition {
@@ -72,7 +68,7 @@ fn judge(view: &Tables, volume: &Volume, copy: &SideCopy) -> Condition {
             "last",
             format!("the volume was removed or released, and its last state, from {time}, is on {place}"),
         )
-    } else if was_lost_with_swarm(copy) {
+    } else if side_copies::was_lost_with_swarm(copy) {
         ("diverged", format!("it was recovered from a backup; later writes are only on {place}"))
     } else if was_current {
         let cause = format!("it has used older data since its node was given up at {time}");

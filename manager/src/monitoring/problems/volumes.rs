@@ -11,7 +11,7 @@ use raft_store::Tables;
 
 use crate::monitoring::condition::{sentence, warning};
 use crate::volumes::operations::{describe, queue};
-use crate::volumes::{disks, listing};
+use crate::volumes::{disks, listing, side_copies};
 
 /// By the Filesystem Hierarchy Standard, programs must cope with the loss of what they keep here.
 const CACHE_ROOTS: [&str; 5] = ["/var/cache", "/tmp", "/var/tmp", "/run", "/var/run"];
@@ -53,14 +53,18 @@ fn other_copies(view: &Tables, volume: &Volume) -> Option<(String, String)> {
 }
 
 pub(super) fn found_copy(view: &Tables, volume: &Volume) -> Option<Condition> {
-    let copy =
-        volume.side_copies.iter().find(|it| it.purpose == CopyPurpose::Found && it.expires_at.is_none())?;
+    let found =
+        volume.side_copies.iter().filter(|it| it.purpose == CopyPurpose::Found && it.expires_at.is_none());
+    let copy = found.max_by_key(|copy| copy.taken_at)?;
+    let name = &volume.id;
+    let time = side_copies::time_of(copy);
     let node = disks::hostname(view, &copy.place);
-    let arguments = format!("{} {}", volume.id, copy.id);
+    let arguments = format!("{name} {}", copy.id);
 
-    let reason = format!("node {node} has a copy that the restored swarm did not know");
+    let reason = format!("node {node} has a copy from {time} that the restored swarm did not know");
     let remedy = format!(
-        "To use it: `swarmctl volume revert {arguments}`. To delete it: `swarmctl volume copy rm {arguments}`"
+        "See `swarmctl volume copy ls {name}` for others. To use it: `swarmctl volume revert {arguments}`. \
+         To delete it: `swarmctl volume copy rm {arguments}`"
     );
     Some(warning(ProblemCode::DataLeftBehind, "copy found", &reason, &remedy))
 }

@@ -9,33 +9,37 @@ use std::time::{Duration, SystemTime};
 use proto::Clock;
 use proto::copy::command::Kind as Command;
 use proto::copy::{Remove, SetAside};
-use proto::model::{CopyId, NodeState, OperationKind, OperationState, SideCopy, Volume};
-use raft_store::{Kind, Tables, Transaction};
+use proto::model::{CopyId, CopyPurpose, NodeId, NodeState, OperationKind, OperationState, SideCopy, Volume};
+use raft_store::{Kind, Store, Tables, Transaction};
 
 use super::failure::Failure;
+use super::found;
 use super::link::Link;
 use super::retirement::Retirement;
 use crate::loops::operation::{self, Due, Executor, Progress};
 use crate::loops::reconcile::LeaderContext;
 use crate::volumes::listing;
-use crate::volumes::side_copies::{CopySet, DISCARDED};
+use crate::volumes::side_copies::{self, CopySet, DISCARDED};
 
 /// A failure is not worth an entry in the log, so the chore keeps its slot for this time instead.
 const RETRY_PAUSE: Duration = Duration::from_secs(3);
 const LONG_RETRY_PAUSE: Duration = Duration::from_mins(5);
 
 pub async fn run(context: LeaderContext, link: Link) {
-    let janitor = Janitor { link, clock: context.clock.clone() };
+    let janitor = Janitor { store: context.store.clone(), link, clock: context.clock.clone() };
     operation::run(context, janitor).await;
 }
 
 struct Janitor {
+    store: Store,
     link: Link,
     clock: Clock,
 }
 
 enum Chore {
     Retire(Retirement),
+    /// The node was lost with its swarm, whose recovery has dropped the records of its side copies.
+    ListAndRetire(NodeId, Retirement),
     Remove(CopySet, Remove),
     /// The node was removed from the swarm.
     Forget(CopySet),
@@ -76,16 +80,26 @@ impl Executor for Janitor {
         } else if view.node(&copies.node).is_none() {
             Some(Chore::Forget(copies))
         } else if let Some(retirement) = Retirement::of(view, &copies.node, &copies.volumes, |it| it == id) {
-            Some(Chore::Retire(retirement))
+            let has_returned = copies.records(view).any(side_copies::was_lost_with_swarm);
+            Some(if has_returned {
+                Chore::ListAndRetire(copies.node, retirement)
+            } else {
+                Chore::Retire(retirement)
+            })
         } else {
             let command = Remove { copies: copies.refs(view) };
             Some(Chore::Remove(copies, command))
         }
     }
 
-    async fn attempt(&self, chore: &Chore, _: &Progress<'_>) -> Result<SetAside, Failure> {
+    async fn attempt(&self, chore: &Chore, progress: &Progress<'_>) -> Result<SetAside, Failure> {
         let result = match chore {
             Chore::Retire(retirement) => retirement.send(&self.link).await,
+            Chore::ListAndRetire(node, retirement) => {
+                let states = found::list(&self.link, &self.store.view(), node).await;
+                progress.save(|tx| found::record(tx, node, &states)).await?;
+                retirement.send(&self.link).await
+            }
             Chore::Remove(copies, command) => self
                 .link
                 .call(&copies.node, Command::Remove(command.clone()))
@@ -104,7 +118,7 @@ impl Executor for Janitor {
 
     fn complete(&self, chore: &Chore, answer: &SetAside, tx: &mut Transaction) {
         match chore {
-            Chore::Retire(retirement) => retirement.record(tx, answer),
+            Chore::Retire(retirement) | Chore::ListAndRetire(_, retirement) => retirement.record(tx, answer),
             Chore::Remove(copies, _) | Chore::Forget(copies) => forget(tx, copies),
         }
     }
@@ -141,7 +155,11 @@ fn due_at(view: &Tables, volume: &Volume, copy: &SideCopy) -> Option<SystemTime>
 
 /// Also removes the records of volumes that have stayed only for these copies.
 fn forget(tx: &mut Transaction, copies: &CopySet) {
+    if copies.has_purpose(tx, CopyPurpose::Checkpoint) {
+        side_copies::expire_checkpoints(tx, |_, id| *id == copies.id);
+    }
     copies.forget(tx);
+
     for name in &copies.volumes {
         let is_blank = |volume: &Volume| {
             *volume == Volume { meta: volume.meta, ..Volume::new(name.clone(), volume.kind.clone()) }
