@@ -102,6 +102,8 @@ fn classify(text: &str) -> (usize, Error) {
     };
 
     let kind = match SIGNS[rank].0 {
+        // Another restic has removed its lock since this one has listed it.
+        ErrorKind::NotFound if lower.contains("load(<lock/") => ErrorKind::Locked,
         // Only a missing config means that there is no repository.
         ErrorKind::NotFound if !lower.contains("config file") && !lower.contains("<config/") => {
             ErrorKind::Damaged
@@ -170,6 +172,7 @@ mod tests {
             ("Save(<data/43>)", "11.09s", "unexpected EOF", None),
             ("Save(<data/43>)", "1m2.5s", "dial tcp: refused", Some(ErrorKind::Unreachable)),
             ("Save(<lock/43>)", "1.2s", "Access Denied.", Some(ErrorKind::WrongCredentials)),
+            ("Load(<lock/43>, 0, 0)", "1.2s", "The specified key does not exist.", Some(ErrorKind::Locked)),
             ("Stat(<config/>)", "1.2s", "dial tcp: refused", Some(ErrorKind::Unreachable)),
             ("Stat(<config/>)", "1.2s", "The specified bucket does not exist", Some(ErrorKind::NotFound)),
             ("Load(<data/80>)", "1.2s", "no such file or directory", Some(ErrorKind::Damaged)),
