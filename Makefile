@@ -71,7 +71,7 @@ story: build ## Run the stories whose name contains NAME, each in a lab of its o
 durability: build ## Move, restore and fail over real databases, with kills and power cuts (ROUNDS=100 SEED=<number>)
 	@scripts/setup run demo test slow
 	ROUNDS=$(or $(ROUNDS),100) SEED=$(or $(SEED),$$(date +%s)) \
-		cargo test --locked --workspace --bins --tests --quiet -- --ignored --nocapture data::databases::
+		cargo test --locked --workspace --bins --tests --quiet -- --ignored --nocapture --test-threads=3 data::databases::
 	cargo test --locked --workspace --bins --tests --quiet -- --ignored data::recovery:: data::verification::
 
 .PHONY: golden

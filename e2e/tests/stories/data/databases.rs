@@ -22,15 +22,22 @@ fn three_databases_survive_moves_restores_and_failovers() {
     prove("databases", &[moves, backups, failovers]);
 }
 
-/// Many rounds mostly wait, so each kind gets its own lab.
 #[test]
 #[ignore = "run by `make durability`"]
-fn three_labs_repeat_one_kind_each() {
-    std::thread::scope(|scope| {
-        scope.spawn(|| prove("many moves", &[moves]));
-        scope.spawn(|| prove("many backups", &[backups]));
-        scope.spawn(|| prove("many failovers", &[failovers]));
-    });
+fn many_moves() {
+    prove("many moves", &[moves]);
+}
+
+#[test]
+#[ignore = "run by `make durability`"]
+fn many_backups() {
+    prove("many backups", &[backups]);
+}
+
+#[test]
+#[ignore = "run by `make durability`"]
+fn many_failovers() {
+    prove("many failovers", &[failovers]);
 }
 
 fn prove(name: &str, parts: &[fn(&Lab, &Bank<'_>)]) {
