@@ -42,7 +42,7 @@ fn join(guest: &Guest, manager: &Host) {
 
     let script = format!(
         r#"DEBIAN_FRONTEND=noninteractive dpkg --install swarmd.deb
-        sed -i 's|"$| --insecure-registry {}"|' /etc/default/swarmd
+        echo 'SWARMD_OPTIONS="--insecure-registry {}"' >/etc/default/swarmd
         systemctl restart swarmd
         swarmctl swarm join --token {} {}:2377"#,
         registry::ADDRESS,
