@@ -1,4 +1,4 @@
-//! The part of a volume that travels beside its files: its labels, and the state of its filling and merging.
+//! The part of a volume that travels beside its files: its labels, its marks and the state of its merging.
 //!
 //! It is a small tree of its own, so that it shares the generation of the files.
 
@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 use super::live::Live;
 use crate::records;
 use crate::runtime::FILLING_MARK;
+use crate::volume::wipes;
 
 const DESCRIPTION: &str = "description";
 /// Other nodes and backups supply these files, and each is read at once.
@@ -34,9 +35,11 @@ pub(super) fn export(live: &Live, tree: &Path) -> io::Result<()> {
         is_file: live.files.is_file(),
     };
     let mut wanted = BTreeMap::from([(DESCRIPTION.to_owned(), serde_json::to_vec(&description)?)]);
-    if !live.is_host_path() {
-        let marks = file_names(&live.state)?.into_iter().filter(|name| name.starts_with(FILLING_MARK));
+    if live.state.exists() {
+        let marks = file_names(&live.state)?.into_iter().filter(|name| is_mark(name));
         wanted.extend(marks.map(|name| (name, Vec::new())));
+    }
+    if !live.is_host_path() {
         wanted.extend(Delivery { files: &live.files, state: &live.state }.export_state()?);
     }
 
@@ -60,14 +63,18 @@ pub(super) fn describe(tree: &Path) -> io::Result<Option<Description>> {
     }
 }
 
-/// Writes the state of filling and merging into the directory of a volume.
+/// Writes the marks and the state of merging into the directory with a volume's state.
 pub(super) fn import(tree: &Path, state: &Path) -> io::Result<()> {
     for name in file_names(tree)? {
-        if name.starts_with(FILLING_MARK) || folder_copy::STATE_FILES.contains(&name.as_str()) {
+        if is_mark(&name) || folder_copy::STATE_FILES.contains(&name.as_str()) {
             records::write_atomically(&state.join(&name), &read(&tree.join(&name))?)?;
         }
     }
     Ok(())
+}
+
+fn is_mark(name: &str) -> bool {
+    name.starts_with(FILLING_MARK) || name.starts_with(wipes::MARK)
 }
 
 fn read(path: &Path) -> io::Result<Vec<u8>> {

@@ -97,7 +97,7 @@ impl Session<'_> {
     fn open_remote(&mut self, stream: Box<dyn Stream>) -> Result<Sender, Error> {
         for (copy, live) in self.request.copies.iter().zip(&self.group.members) {
             let folder = self.copies.store.outgoing(copy)?;
-            wipes::watch(&folder, &live.files).map_err(Error::io("write to", &folder))?;
+            wipes::watch(&folder, &live.files, &live.state).map_err(Error::io("write to", &folder))?;
             self.folders.push(folder);
         }
         self.check_not_wiped()?;

@@ -227,8 +227,9 @@ impl Swap<'_> {
                 _ => live.labels.clone(),
             };
             self.volumes.stage(&live.volume.name, labels, state)?;
-            metadata::import(&tree, state).map_err(Error::io("write to", state))?;
         }
+        metadata::import(&tree, state).map_err(Error::io("write to", state))?;
+
         if files.is_symlink() {
             return Err(activation.copy.missing());
         }

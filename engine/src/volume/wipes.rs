@@ -1,10 +1,11 @@
 //! Remembers that a container has started on an empty volume that is copied to another node.
 //!
 //! A database fills an empty volume within seconds, so the next refresh would take it for ordinary changes.
+//! The mark is part of the volume's state, so it stays with the data when the volume moves.
 
-use std::fs;
+use std::fs::{self, DirBuilder};
 use std::io::{self, ErrorKind};
-use std::os::unix::fs::symlink;
+use std::os::unix::fs::{DirBuilderExt as _, symlink};
 use std::path::{Path, PathBuf};
 
 use proto::with_causes;
@@ -18,7 +19,10 @@ use crate::records;
 pub(crate) const OUTGOING: &str = "outgoing";
 /// The symlink in such a folder that leads to the live data.
 const SOURCE: &str = "source";
-const MARK: &str = "started-empty";
+/// The symlink in such a folder that leads to the directory with the volume's state.
+const STATE: &str = "state";
+/// The start of a mark's name. The name of the side copy's folder follows.
+pub(crate) const MARK: &str = "started-empty.";
 
 impl Volumes {
     /// Call this before anything fills the volume or host path. A failure must not stop the container.
@@ -39,25 +43,35 @@ fn mark_if_empty(outgoing: &Path, files: &Path) -> io::Result<()> {
     }
 
     let is_watching = |folder: &PathBuf| folder.join(SOURCE).read_link().is_ok_and(|source| source == files);
-    let mut folders = entries.flatten().map(|entry| entry.path()).filter(is_watching);
-    folders.try_for_each(|folder| records::write_atomically(&folder.join(MARK), b""))
+    for folder in entries.flatten().map(|entry| entry.path()).filter(is_watching) {
+        // A host path has no state until it needs some.
+        DirBuilder::new().recursive(true).mode(0o700).create(folder.join(STATE).read_link()?)?;
+        records::write_atomically(&mark(&folder), b"")?;
+    }
+    Ok(())
 }
 
-/// Has later mounts of `files` reported to this folder of [`OUTGOING`].
-pub(crate) fn watch(folder: &Path, files: &Path) -> io::Result<()> {
-    match symlink(files, folder.join(SOURCE)) {
+/// Has later mounts of `files` marked in `state`, for this folder of [`OUTGOING`].
+pub(crate) fn watch(folder: &Path, files: &Path, state: &Path) -> io::Result<()> {
+    let ensure_link = |name, target| match symlink(target, folder.join(name)) {
         Err(error) if error.kind() == ErrorKind::AlreadyExists => Ok(()),
         linked => linked,
-    }
+    };
+    ensure_link(STATE, state)?;
+    ensure_link(SOURCE, files)
 }
 
 pub(crate) fn is_marked(folder: &Path) -> bool {
-    folder.join(MARK).exists()
+    mark(folder).exists()
 }
 
 pub(crate) fn unmark(folder: &Path) -> io::Result<()> {
-    let mark = folder.join(MARK);
+    let mark = mark(folder);
     fs::remove_file(&mark).and_then(|()| records::sync_name(&mark))
+}
+
+fn mark(folder: &Path) -> PathBuf {
+    folder.join(STATE).join(format!("{MARK}{}", folder.file_name().unwrap_or_default().display()))
 }
 
 #[cfg(test)]
@@ -72,7 +86,8 @@ mod tests {
             root.path().join(name).canonicalize().unwrap()
         });
         let marks = |mounted: &Path| mark_if_empty(&outgoing, mounted).map(|()| is_marked(&folder)).unwrap();
-        watch(&folder, &files).unwrap();
+        let state = root.path().join("state");
+        watch(&folder, &files, &state).unwrap();
 
         fs::write(files.join("table"), "old").unwrap();
         assert!(!marks(&files) && !marks(&other));
@@ -82,6 +97,12 @@ mod tests {
 
         fs::write(files.join("table"), "new").unwrap();
         assert!(marks(&files));
+
+        // The folder expires, and the next refresh creates it again.
+        fs::remove_dir_all(&folder).unwrap();
+        fs::create_dir(&folder).unwrap();
+        watch(&folder, &files, &state).unwrap();
+        assert!(is_marked(&folder));
 
         unmark(&folder).unwrap();
         assert!(!marks(&files));

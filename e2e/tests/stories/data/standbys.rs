@@ -99,14 +99,17 @@ fn an_emptied_volume_comes_back_from_its_standby() {
 
 #[test]
 fn a_task_that_starts_on_a_wiped_volume_never_overwrites_the_standby() {
-    let lab = Lab::swarm_with_own_folders("standby-refilled", 1, 1);
+    let lab = Lab::swarm_with_own_folders("standby-refilled", 1, 2);
     let manager = lab.host(1);
+    manager.sh("swarmctl node update --availability pause h3").ok();
     deploy(manager);
     manager.sh("swarmctl volume update --every 1h shop_db 2>&1").prints("stack shop resets every");
 
     exec(manager, "shop_db", "rm /data/table /data/rows");
     manager.sh("swarmctl service update --force shop_db").ok();
     exec(manager, "shop_db", "echo initialised >/data/rows");
+    // The new node has not seen the empty volume.
+    manager.sh("swarmctl node update --availability active h3 && swarmctl volume move shop_db h3").ok();
 
     manager.sh("swarmctl volume update --every 1s shop_db").ok();
     manager.wait_output("swarmctl status || true", "was empty when a container started");
