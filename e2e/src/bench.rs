@@ -11,6 +11,7 @@ pub(crate) mod orchestrator;
 pub mod page;
 pub mod poll;
 pub mod setup;
+pub mod site;
 mod table;
 pub mod turns;
 pub mod web;

@@ -74,7 +74,7 @@ impl Server {
         self
     }
 
-    fn nginx(lab: &Lab, netns: &str, port: u16, blocks: &str) -> Self {
+    pub(super) fn nginx(lab: &Lab, netns: &str, port: u16, blocks: &str) -> Self {
         let name = format!("nginx-{}-{port}", netns.replace('/', "-"));
         let pid = lab.folder().join(format!("{name}.pid")).display().to_string();
         let config = format!(
@@ -121,14 +121,17 @@ pub struct Requests {
 ///
 /// Panics if a request fails.
 pub fn requests(lab: &Lab, client: &str, to: SocketAddr, keep_alive: bool) -> Requests {
-    requests_for(lab, client, &format!("http://{to}/"), keep_alive)
+    let header = if keep_alive { "Connection: keep-alive" } else { "Connection: close" };
+    requests_for(lab, client, &format!("http://{to}/"), &[header])
 }
 
 /// Like [`requests`], for a URL.
-pub fn requests_for(lab: &Lab, client: &str, url: &str, keep_alive: bool) -> Requests {
+pub(super) fn requests_for(lab: &Lab, client: &str, url: &str, headers: &[&str]) -> Requests {
     let script = write(lab, "report.lua", REPORT).display().to_string();
-    let header = if keep_alive { "Connection: keep-alive" } else { "Connection: close" };
-    let arguments = ["-t1", "-c", &CONNECTIONS.to_string(), "-d", DURATION, "-H", header, "-s", &script, url];
+    let connections = CONNECTIONS.to_string();
+    let mut arguments = vec!["-t1", "-c", &connections, "-d", DURATION, "-s", &script, url];
+    arguments.extend(headers.iter().flat_map(|header| ["-H", header]));
+
     let output = run_in_netns(client, "wrk", &arguments).ok();
     let figures = output
         .lines()
