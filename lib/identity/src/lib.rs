@@ -34,6 +34,7 @@ pub mod server;
 mod socket;
 pub mod tls;
 pub mod token;
+pub mod trust;
 pub mod unlock_key;
 pub mod verifier;
 pub mod web;

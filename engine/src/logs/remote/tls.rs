@@ -4,31 +4,14 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
+use identity::trust::{Verifier, system_cas};
 use proto::log_driver::Tls;
-use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::client::{WebPkiServerVerifier, verify_server_name};
-use rustls::crypto::{
-    CryptoProvider, WebPkiSupportedAlgorithms, ring, verify_tls12_signature, verify_tls13_signature,
-};
+use rustls::ClientConfig;
 use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
-use rustls::server::ParsedCertificate;
-use rustls::{CertificateError, ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme};
-
-/// The places at which the distributions have the CAs that the machine trusts.
-const SYSTEM_CAS: [&str; 4] = [
-    "/etc/ssl/certs/ca-certificates.crt",
-    "/etc/pki/tls/certs/ca-bundle.crt",
-    "/etc/ssl/ca-bundle.pem",
-    "/etc/ssl/cert.pem",
-];
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 
 pub(super) fn config(tls: &Tls) -> io::Result<Arc<ClientConfig>> {
-    let provider = Arc::new(ring::default_provider());
-    let trusted = (!tls.skip_verify).then(|| Trusted::read(tls.ca.as_deref(), &provider)).transpose()?;
-    let verifier = Arc::new(Verifier { trusted, algorithms: provider.signature_verification_algorithms });
-    let builder = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
-    let builder = builder.map_err(io::Error::other)?.dangerous().with_custom_certificate_verifier(verifier);
+    let builder = verifier(tls)?.client();
     let Some((certificate, path)) = &tls.identity else { return Ok(Arc::new(builder.with_no_client_auth())) };
     let chain = certificates("syslog-tls-cert", certificate)?;
     let unusable_key = |reason| unusable("syslog-tls-key", path, reason);
@@ -43,24 +26,17 @@ pub(super) fn config(tls: &Tls) -> io::Result<Arc<ClientConfig>> {
     })
 }
 
-#[derive(Debug)]
-struct Trusted {
-    certificates: Vec<CertificateDer<'static>>,
-    chains: Arc<WebPkiServerVerifier>,
-}
-
-impl Trusted {
-    fn read(ca: Option<&Path>, provider: &Arc<CryptoProvider>) -> io::Result<Self> {
-        let system = || SYSTEM_CAS.into_iter().map(Path::new).find(|path| path.exists());
-        let missing = || io::Error::other("this node trusts no CA: install the package ca-certificates");
-        let path = ca.or_else(system).ok_or_else(missing)?;
-        let (certificates, mut roots) = (certificates("syslog-tls-ca-cert", path)?, RootCertStore::empty());
-        roots.add_parsable_certificates(certificates.iter().cloned());
-        let chains = WebPkiServerVerifier::builder_with_provider(roots.into(), provider.clone()).build();
-        let chains =
-            chains.map_err(|_| unusable("syslog-tls-ca-cert", path, "it has no usable certificate"))?;
-        Ok(Self { certificates, chains })
+fn verifier(tls: &Tls) -> io::Result<Arc<Verifier>> {
+    if tls.skip_verify {
+        return Ok(Verifier::insecure());
     }
+
+    let path = match tls.ca.as_deref() {
+        Some(path) => path,
+        None => system_cas()?,
+    };
+    Verifier::trusting(certificates("syslog-tls-ca-cert", path)?)
+        .ok_or_else(|| unusable("syslog-tls-ca-cert", path, "it has no usable certificate"))
 }
 
 fn certificates(option: &str, path: &Path) -> io::Result<Vec<CertificateDer<'static>>> {
@@ -79,57 +55,4 @@ fn read(option: &str, path: &Path) -> io::Result<Vec<u8>> {
 
 fn unusable(option: &str, path: &Path, reason: &str) -> io::Error {
     io::Error::other(format!("{option} {path:?}: {reason}"))
-}
-
-#[derive(Debug)]
-struct Verifier {
-    /// `None` with `syslog-tls-skip-verify`. The server still has to own the key of its certificate.
-    trusted: Option<Trusted>,
-    algorithms: WebPkiSupportedAlgorithms,
-}
-
-impl ServerCertVerifier for Verifier {
-    fn verify_server_cert(
-        &self,
-        certificate: &CertificateDer<'_>,
-        intermediates: &[CertificateDer<'_>],
-        name: &ServerName<'_>,
-        ocsp: &[u8],
-        now: UnixTime,
-    ) -> Result<ServerCertVerified, rustls::Error> {
-        let Some(trusted) = &self.trusted else { return Ok(ServerCertVerified::assertion()) };
-        match trusted.chains.verify_server_cert(certificate, intermediates, name, ocsp, now) {
-            // `openssl req -x509` marks a self-signed certificate as a CA, and webpki refuses that for a server. It has
-            // checked the dates before, which have errors of their own.
-            Err(rustls::Error::InvalidCertificate(CertificateError::Other(_)))
-                if trusted.certificates.iter().any(|known| known == certificate) =>
-            {
-                verify_server_name(&ParsedCertificate::try_from(certificate)?, name)?;
-                Ok(ServerCertVerified::assertion())
-            }
-            verdict => verdict,
-        }
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        verify_tls12_signature(message, certificate, signature, &self.algorithms)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        verify_tls13_signature(message, certificate, signature, &self.algorithms)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.algorithms.supported_schemes()
-    }
 }
