@@ -16,6 +16,7 @@ const TARGETS: &[&[Target]] = &[
     folder_copy::fuzzing::TARGETS,
     tree_copy::fuzzing::TARGETS,
     docker_json::fuzzing::TARGETS,
+    htpasswd::fuzzing::TARGETS,
     identity::fuzzing::TARGETS,
     manager::fuzzing::TARGETS,
     proxy::fuzzing::TARGETS,

@@ -23,7 +23,6 @@ pub fn decode(bytes: &[u8]) -> Result<String, String> {
     Ok(lines.join("\n"))
 }
 
-
 fn utf8(bytes: &[u8]) -> Result<String, String> {
     str::from_utf8(bytes).map(str::to_owned).map_err(|error| {
         let before = &bytes[..error.valid_up_to()];
