@@ -1,6 +1,7 @@
 // Handles links, forms and keys. They change the address or send an action, and the server renders the result.
 
-import { reasonOf, showError, showNotice } from "./dom.js";
+import { parse, reasonOf, showError, showNotice } from "./dom.js";
+import { privateFields, withFields } from "./forms.js";
 import { logIn, logOut, request, textOf } from "./session.js";
 import { navigate, refresh } from "./view.js";
 
@@ -69,8 +70,7 @@ async function submit(form) {
       await logIn(String(new FormData(form).get("token")), "This token is unknown, revoked or expired.");
       return refresh();
     case "act":
-      showNotice(await textOf(await request(withFields(form.action, form), { method: "POST" })));
-      return closeDialog();
+      return act(form);
     case "reload":
       document.querySelector("[data-load]")?.remove();
       return navigate(withFields(location.href, form));
@@ -79,10 +79,26 @@ async function submit(form) {
   }
 }
 
+/** @param {HTMLFormElement} form */
+async function act(form) {
+  showError(form, "");
+  const response = await request(withFields(form.action, form), { method: "POST", body: await privateFields(form) });
+  const result = await textOf(response);
+
+  if (response.headers.get("Content-Type")?.startsWith("text/html")) {
+    form.querySelector(".output")?.replaceChildren(parse(result));
+    form.querySelector("[data-cancel]")?.replaceChildren("Close");
+    return;
+  }
+  showNotice(result);
+  await (form.dataset.next ? navigate(form.dataset.next, "replaceState") : closeDialog());
+}
+
 /** @param {KeyboardEvent} event */
 function onKey(event) {
   const search = document.querySelector("input[type=search]");
-  if (event.key !== "/" || event.target instanceof HTMLInputElement || !(search instanceof HTMLInputElement)) return;
+  const isTyping = event.target instanceof HTMLInputElement || event.target instanceof HTMLTextAreaElement;
+  if (event.key !== "/" || isTyping || !(search instanceof HTMLInputElement)) return;
   event.preventDefault();
   search.focus();
 }
@@ -92,18 +108,4 @@ async function closeDialog() {
   clearTimeout(typingTimer);
   document.querySelector("dialog")?.close();
   if (cancel instanceof HTMLAnchorElement) await navigate(cancel.href, "replaceState");
-}
-
-/**
- * @param {string} base
- * @param {HTMLFormElement} form
- */
-function withFields(base, form) {
-  const address = new URL(base);
-  address.searchParams.delete("page");
-  for (const [name, value] of new FormData(form)) {
-    if (value) address.searchParams.set(name, String(value));
-    else address.searchParams.delete(name);
-  }
-  return address.href;
 }

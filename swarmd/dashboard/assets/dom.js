@@ -1,6 +1,7 @@
 // Changes the document. HTML comes only from the server, which has escaped all text in it.
 
 const NOTICE_MS = 6000;
+const READING_MS_PER_CHARACTER = 70;
 
 /** @typedef {{ createHTML(html: string): string }} Policy */
 /** @type {Policy} */
@@ -73,7 +74,8 @@ function identity(node) {
 export function showNotice(text) {
   byId("notice").textContent = text;
   clearTimeout(noticeTimer);
-  noticeTimer = setTimeout(() => byId("notice").replaceChildren(), NOTICE_MS);
+  const duration = Math.max(NOTICE_MS, text.length * READING_MS_PER_CHARACTER);
+  noticeTimer = setTimeout(() => byId("notice").replaceChildren(), duration);
 }
 
 /**

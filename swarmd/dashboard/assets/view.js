@@ -71,7 +71,7 @@ function openDialog() {
   const dialog = document.querySelector("dialog");
   if (!dialog || dialog.open) return;
   dialog.showModal();
-  dialog.querySelector("input")?.select();
+  if (document.activeElement instanceof HTMLInputElement) document.activeElement.select();
 }
 
 /** @param {unknown} error */

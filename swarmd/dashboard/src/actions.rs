@@ -3,6 +3,8 @@
 //! A viewer gets no buttons, but it is the API that refuses a viewer's request.
 
 pub mod backup;
+mod dialog;
+mod form;
 pub mod node;
 pub mod operation;
 pub mod service;
@@ -10,13 +12,14 @@ pub mod stack;
 pub mod volume;
 
 use maud::{Markup, html};
-use proto::model::{AccessRole, BackupScope};
+use proto::model::{AccessRole, BackupScope, Grant};
 use swarm_client::shell_word;
 use tonic::Status;
 
+pub use self::dialog::{Dialog, Field};
+pub use self::form::Form;
 use crate::address::Address;
 use crate::api::{Api, Result};
-use crate::parts::text;
 use crate::visit::Visit;
 
 pub trait Action: Copy + 'static {
@@ -27,88 +30,56 @@ pub trait Action: Copy + 'static {
     /// The section and the id in the address to which the dialog posts.
     fn target(object: &Self::Object) -> [&str; 2];
 
-    /// `None` if the action does not apply. `value` is what the user has typed so far.
-    fn dialog(self, object: &Self::Object, value: &str) -> Option<Dialog>;
+    /// `None` if the action does not apply. `input` has what the user has typed so far.
+    fn dialog(self, object: &Self::Object, input: &Address) -> Option<Dialog>;
+
+    fn is_offered_to(grant: &Grant) -> bool {
+        grant.role >= AccessRole::Operator
+    }
 }
 
-pub struct Dialog {
-    pub question: String,
-    pub effect: String,
-    pub field: Field,
-    /// The arguments of `swarmctl`.
-    pub command: Vec<String>,
-    /// It stops tasks.
-    pub is_destructive: bool,
-}
-
-pub enum Field {
-    None,
-    Text {
-        label: &'static str,
-        value: String,
-    },
-    Choice {
-        label: &'static str,
-        options: Vec<String>,
-        value: String,
-    },
-    /// Ties the request to the state that the dialog has shown.
-    Hidden(u64),
+pub enum Outcome {
+    /// The dialog closes, and this sentence appears for a moment.
+    Notice(String),
+    /// The dialog stays open, and shows this.
+    Output(Markup),
 }
 
 fn words(words: &[&str]) -> Vec<String> {
     words.iter().map(|word| shell_word(word)).collect()
 }
 
-/// The buttons for an object, and the dialog that the address asks for.
+/// The buttons for the page's object, and the dialog that the address asks for.
 pub fn controls<A: Action>(visit: &Visit, object: &A::Object) -> Markup {
-    let (address, may_act) = (&visit.address, visit.user.grant.role >= AccessRole::Operator);
-    let closed = address.with("action", "").with("value", "");
+    buttons::<A>(visit, object, "")
+}
+
+/// Like [`controls`], for one of several objects on a page.
+pub fn row_controls<A: Action>(visit: &Visit, object: &A::Object) -> Markup {
+    let [_, id] = A::target(object);
+    html! { div.tools { (buttons::<A>(visit, object, id)) } }
+}
+
+fn buttons<A: Action>(visit: &Visit, object: &A::Object, row: &str) -> Markup {
+    let address = &visit.address;
     let [section, id] = A::target(object);
+    let no_input = Address::default();
+
     html! {
-        @for (action, name, label) in A::ALL.iter().filter(|_| may_act) {
-            @if let Some(dialog) = action.dialog(object, address.get("value")) {
-                a.button data-key=(name) href=(closed.with("action", name)) { (label) }
-                @if address.get("action") == *name {
-                    (dialog.render(label, &Address::new(&["act", section, id, name]), &closed))
-                }
+        @for (action, name, label) in A::ALL.iter().filter(|_| A::is_offered_to(&visit.user.grant)) {
+            @let is_open = address.get("action") == *name && address.get("on") == row;
+            @let input = if is_open { address } else { &no_input };
+            @if let Some(dialog) = action.dialog(object, input) {
+                a.button data-key=(name) href=(address.with("action", name).with("on", row)) { (label) }
+                @if is_open { (dialog.render(label, &Address::new(&["act", section, id, name]), address)) }
             }
         }
     }
 }
 
-impl Dialog {
-    fn render(&self, label: &str, target: &Address, closed: &Address) -> Markup {
-        html! {
-            dialog.card data-key=(target) aria-labelledby="question" {
-                form data-submit="act" data-live action=(target) {
-                    h2 #question { (text(&self.question)) }
-                    p.muted { (text(&self.effect)) }
-                    @match &self.field {
-                        Field::Text { label, value } => label { (label) input name="value" value=(value) required autocomplete="off" spellcheck="false"; },
-                        Field::Choice { label, options, value } => label {
-                            (label)
-                            select name="value" { @for choice in options { option selected[choice == value] { (choice) } } }
-                        },
-                        Field::Hidden(value) => { input type="hidden" name="value" value=(value); },
-                        Field::None => {},
-                    }
-                    div { small { "The same on the command line" } pre { "swarmctl " (text(&self.command.join(" "))) } }
-                    p.error role="alert" data-keep {}
-                    div.tools {
-                        a.button data-cancel href=(closed) { "Cancel" }
-                        button.primary.destructive[self.is_destructive] { (label) }
-                    }
-                }
-            }
-        }
-    }
-}
-
-/// Returns a sentence about the result.
-pub async fn perform(api: &Api, address: &Address) -> Result<String> {
-    let value = address.get("value");
-    match address.segments()[..] {
+pub async fn perform(api: &Api, form: &Form) -> Result<Outcome> {
+    let value = form.get("value");
+    let notice = match form.address.segments()[..] {
         ["services", id, name] => Box::pin(find::<service::Action>(name)?.perform(api, id, value)).await,
         ["nodes", id, name] => find::<node::Action>(name)?.perform(api, id).await,
         ["stacks", id, name] => find::<stack::Action>(name)?.perform(api, id, value).await,
@@ -123,7 +94,8 @@ pub async fn perform(api: &Api, address: &Address) -> Result<String> {
         ["standbys", id, "promote"] => volume::Promote::perform(api, id, value).await,
         ["operations", id, "cancel"] => operation::Cancel::perform(api, id).await,
         _ => Err(unknown()),
-    }
+    };
+    notice.map(Outcome::Notice)
 }
 
 fn find<A: Action>(wanted: &str) -> Result<A> {

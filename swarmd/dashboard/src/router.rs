@@ -3,11 +3,12 @@
 use std::net::SocketAddr;
 
 use http::header::{AUTHORIZATION, HOST, ORIGIN};
-use http::request::Parts;
-use http::{HeaderMap, HeaderValue};
+use http::{HeaderMap, HeaderValue, Request};
 use proto::account::{LogInRequest, LogOutRequest};
+use tonic::body::Body;
 use tonic::{Code, Status};
 
+use crate::actions::{Form, Outcome};
 use crate::address::Address;
 use crate::api::Api;
 use crate::pages;
@@ -15,7 +16,8 @@ use crate::response::{self, Response, TEXT};
 use crate::visit::Visit;
 use crate::{Site, actions, assets, layout, log_stream};
 
-pub async fn answer(site: Site, remote: SocketAddr, request: Parts) -> Response {
+pub async fn answer(site: Site, remote: SocketAddr, request: Request<Body>) -> Response {
+    let (request, body) = request.into_parts();
     let (token, origin) = (request.headers.get(AUTHORIZATION).cloned(), foreign_origin(&request.headers));
     let is_visitor = token.is_none() && origin.is_none();
     let api = Api::new(site.api, remote, token, origin);
@@ -31,7 +33,7 @@ pub async fn answer(site: Site, remote: SocketAddr, request: Parts) -> Response 
             let others = (site.other_origins)().join(" ");
             Ok(response::with_origins(response::html(layout::document(&others)), &others))
         }
-        ("POST", "act") => actions::perform(&api, &address).await.map(text),
+        ("POST", "act") => act(&api, address, body).await,
         ("POST", "session") => {
             api.accounts().log_in(LogInRequest {}).await.map(|it| text(it.into_inner().secret))
         }
@@ -59,6 +61,14 @@ async fn view(api: Api, address: Address) -> Result<Response, Status> {
         }
         Err(error) => Err(error),
     }
+}
+
+async fn act(api: &Api, address: Address, body: Body) -> Result<Response, Status> {
+    let form = Form::read(api, address, body).await?;
+    Ok(match Box::pin(actions::perform(api, &form)).await? {
+        Outcome::Notice(sentence) => response::ok(TEXT, sentence),
+        Outcome::Output(markup) => response::html(markup),
+    })
 }
 
 /// The origin of a request that another site has made the browser send.

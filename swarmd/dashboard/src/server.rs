@@ -7,6 +7,7 @@ use std::pin::pin;
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
+use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
@@ -19,6 +20,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 use tokio_rustls::TlsAcceptor;
+use tonic::body::Body;
 
 use crate::{Site, router};
 
@@ -91,8 +93,8 @@ impl Server {
 
 async fn serve_connection(stream: TcpStream, remote: SocketAddr, tls: Option<TlsAcceptor>, site: Site) {
     let Ok(Ok(stream)) = timeout(IDLE_TIMEOUT, handshake(stream, tls)).await else { return };
-    let service = service_fn(|request: http::Request<_>| {
-        router::answer(site.clone(), remote, request.into_parts().0).map(Ok::<_, Infallible>).boxed()
+    let service = service_fn(|request: http::Request<Incoming>| {
+        router::answer(site.clone(), remote, request.map(Body::new)).map(Ok::<_, Infallible>).boxed()
     });
     let mut connection = pin!(
         http1::Builder::new()

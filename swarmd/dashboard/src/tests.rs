@@ -57,7 +57,7 @@ impl Answers {
     }
 
     async fn request(&self, request: http::request::Builder) -> Rendered {
-        let (request, ()) = request.body(()).unwrap().into_parts();
+        let request = request.body(Body::empty()).unwrap();
         let response = router::answer(self.clone().into_site(), ([127, 0, 0, 1], 1).into(), request).await;
 
         let (head, body) = response.into_parts();

@@ -7,6 +7,7 @@ use proto::model::{Backup, BackupScope, BackupStatus};
 use proto::recovery::VerifyRequest;
 
 use super::{Action, Dialog, Field, words};
+use crate::address::Address;
 use crate::api::{Api, Result};
 
 /// The data to back up, and the names of the targets that can take it.
@@ -30,7 +31,8 @@ impl Action for BackUp {
         }
     }
 
-    fn dialog(self, Selection { scope, targets }: &Selection, choice: &str) -> Option<Dialog> {
+    fn dialog(self, Selection { scope, targets }: &Selection, input: &Address) -> Option<Dialog> {
+        let choice = input.get("value");
         let target = targets.get(choice).or(targets.first())?;
         let mut command = vec!["backup", "create", "--target", target];
         if let BackupScope::Volume(name) = scope {
@@ -41,9 +43,9 @@ impl Action for BackUp {
             question: format!("Back up {scope}?"),
             effect: "Tasks are frozen for a moment, or stopped if their volume asks for that. No schedule removes \
                      this backup.".into(),
-            field: Field::Choice { label: "Target", options: targets.iter().cloned().collect(), value: target.clone() },
+            fields: vec![Field::choice("value", "Target", targets.iter().cloned().collect(), target)],
             command: words(&command),
-            is_destructive: false,
+            ..Dialog::default()
         })
     }
 }
@@ -66,14 +68,13 @@ impl Action for Verify {
         ["backups", backup.id.as_str()]
     }
 
-    fn dialog(self, backup: &Backup, _: &str) -> Option<Dialog> {
+    fn dialog(self, backup: &Backup, _: &Address) -> Option<Dialog> {
         (backup.status() == BackupStatus::Complete).then(|| Dialog {
             question: format!("Verify backup {}?", backup.id.short()),
             effect: "Copies of its services start on its data, in a closed network, and must pass their health checks. \
                      The running services are not touched.".into(),
-            field: Field::None,
             command: words(&["backup", "verify", backup.id.short()]),
-            is_destructive: false,
+            ..Dialog::default()
         })
     }
 }

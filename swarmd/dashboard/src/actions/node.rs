@@ -3,7 +3,8 @@
 use proto::model::{Availability, Node, NodeSpec};
 use proto::wire::{UpdateNodeRequest, Version};
 
-use super::{Dialog, Field, words};
+use super::{Dialog, words};
+use crate::address::Address;
 use crate::api::{Api, Result};
 
 #[derive(Clone, Copy)]
@@ -20,7 +21,7 @@ impl super::Action for Action {
         ["nodes", node.id.as_str()]
     }
 
-    fn dialog(self, node: &Node, _: &str) -> Option<Dialog> {
+    fn dialog(self, node: &Node, _: &Address) -> Option<Dialog> {
         let (verb, effect) = match self.0 {
             Availability::Drain => (
                 "Drain",
@@ -32,7 +33,6 @@ impl super::Action for Action {
         (node.spec.availability != self.0).then(|| Dialog {
             question: format!("{verb} {}?", node.name()),
             effect: effect.into(),
-            field: Field::None,
             command: words(&[
                 "node",
                 "update",
@@ -41,6 +41,7 @@ impl super::Action for Action {
                 node.name(),
             ]),
             is_destructive: self.0 == Availability::Drain,
+            ..Dialog::default()
         })
     }
 }

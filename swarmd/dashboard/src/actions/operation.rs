@@ -3,7 +3,8 @@
 use proto::model::OperationState;
 use proto::operation::CancelRequest;
 
-use super::{Action, Dialog, Field, words};
+use super::{Action, Dialog, words};
+use crate::address::Address;
 use crate::api::{Api, Result};
 use crate::data::Operation;
 
@@ -19,13 +20,12 @@ impl Action for Cancel {
         ["operations", operation.stored.id.as_str()]
     }
 
-    fn dialog(self, Operation { stored, title, .. }: &Operation, _: &str) -> Option<Dialog> {
+    fn dialog(self, Operation { stored, title, .. }: &Operation, _: &Address) -> Option<Dialog> {
         matches!(stored.state, OperationState::Queued | OperationState::Running).then(|| Dialog {
             question: format!("Abort the {title}?"),
             effect: "The volumes stay as they are. Tasks that were stopped for it start again.".into(),
-            field: Field::None,
             command: words(&["volume", "operation", "cancel", stored.id.as_str()]),
-            is_destructive: false,
+            ..Dialog::default()
         })
     }
 }

@@ -10,6 +10,7 @@ use swarm_client::service_image;
 use tonic::{Code, Status};
 
 use super::{Dialog, Field, number, with_warnings, words};
+use crate::address::Address;
 use crate::api::{Api, Result};
 
 #[derive(Clone, Copy)]
@@ -33,45 +34,50 @@ impl super::Action for Action {
         ["services", service.id.as_str()]
     }
 
-    fn dialog(self, service: &Service, value: &str) -> Option<Dialog> {
-        let (name, image) = (service.name(), without_digest(&service.spec.task.container.image));
+    fn dialog(self, service: &Service, input: &Address) -> Option<Dialog> {
+        let value = input.get("value");
+        let name = service.name();
         let replacement = match service.spec.update.parallelism {
             _ if service.spec.mode.is_job() => "The job runs again.".into(),
             0 => "All its tasks are replaced at once.".into(),
             parallelism => format!("Its tasks are replaced, {parallelism} at a time."),
         };
-        let (question, effect, field, command) = match self {
-            Self::Scale => return scale_dialog(service, value),
+
+        Some(match self {
+            Self::Scale => scale_dialog(service, value)?,
             Self::UpdateImage => {
-                let image = if value.is_empty() { image } else { value };
-                let field = Field::Text { label: "Image", value: image.into() };
-                (
-                    format!("Update the image of {name}"),
-                    replacement,
-                    field,
-                    words(&["service", "update", "--image", image, name]),
-                )
+                let current = without_digest(&service.spec.task.container.image);
+                let image = if value.is_empty() { current } else { value };
+                Dialog {
+                    question: format!("Update the image of {name}"),
+                    effect: replacement,
+                    fields: vec![Field::text("value", "Image", image)],
+                    command: words(&["service", "update", "--image", image, name]),
+                    ..Dialog::default()
+                }
             }
-            Self::Restart => (
-                format!("Restart {name}?"),
-                replacement,
-                Field::None,
-                words(&["service", "update", "--force", name]),
-            ),
+            Self::Restart => Dialog {
+                question: format!("Restart {name}?"),
+                effect: replacement,
+                command: words(&["service", "update", "--force", name]),
+                is_destructive: true,
+                ..Dialog::default()
+            },
             Self::RollBack if service.automatic_rollback().is_some() => return None,
             Self::RollBack => {
                 let image = without_digest(&service.previous_spec.as_ref()?.task.container.image);
-                let effect =
-                    format!("It gets the settings from before its last change, with the image {image}.");
-                (
-                    format!("Roll {name} back?"),
-                    effect,
-                    Field::Hidden(service.meta.version),
-                    words(&["service", "rollback", name]),
-                )
+                Dialog {
+                    question: format!("Roll {name} back?"),
+                    effect: format!(
+                        "It gets the settings from before its last change, with the image {image}."
+                    ),
+                    fields: vec![Field::hidden("value", service.meta.version)],
+                    command: words(&["service", "rollback", name]),
+                    is_destructive: true,
+                    ..Dialog::default()
+                }
             }
-        };
-        Some(Dialog { question, effect, field, command, is_destructive: !matches!(self, Self::UpdateImage) })
+        })
     }
 }
 
@@ -94,9 +100,10 @@ fn scale_dialog(service: &Service, value: &str) -> Option<Dialog> {
     Some(Dialog {
         question: format!("Scale {name}"),
         effect: if stopped > 0 { format!("{effect} This stops {stopped} of its tasks.") } else { effect },
-        field: Field::Text { label: "Replicas", value },
+        fields: vec![Field::text("value", "Replicas", &value)],
         command,
         is_destructive: stopped > 0,
+        ..Dialog::default()
     })
 }
 

@@ -4,6 +4,7 @@ use proto::model::Stack;
 use proto::stack::RollBackStackRequest;
 
 use super::{Dialog, Field, number, with_warnings, words};
+use crate::address::Address;
 use crate::api::{Api, Result};
 
 #[derive(Clone, Copy)]
@@ -17,14 +18,15 @@ impl super::Action for Action {
         ["stacks", stack.id.as_str()]
     }
 
-    fn dialog(self, stack: &Stack, _: &str) -> Option<Dialog> {
+    fn dialog(self, stack: &Stack, _: &Address) -> Option<Dialog> {
         let revision = stack.deployed_revisions().find(|number| *number < stack.revision())?;
         Some(Dialog {
             question: format!("Roll {} back to revision {revision}?", stack.id),
             effect: "Changed services are replaced, and those added since are removed. The data in volumes stay as they are.".into(),
-            field: Field::Hidden(revision),
+            fields: vec![Field::hidden("value", revision)],
             command: words(&["stack", "rollback", stack.id.as_str(), &revision.to_string()]),
             is_destructive: true,
+            ..Dialog::default()
         })
     }
 }

@@ -8,6 +8,7 @@ use proto::stats::Query;
 use tonic::Status;
 
 use super::{Action, Dialog, Field, words};
+use crate::address::Address;
 use crate::api::{Api, Result, missing};
 use crate::parts::standbys;
 
@@ -25,15 +26,17 @@ impl Action for Move {
         ["volumes", volume.id.as_str()]
     }
 
-    fn dialog(self, volume: &Volume, node: &str) -> Option<Dialog> {
+    fn dialog(self, volume: &Volume, input: &Address) -> Option<Dialog> {
+        let node = input.get("value");
         let current = volume.current.as_ref().filter(|copy| copy.has_data)?;
         Some(Dialog {
             question: format!("Move {} away from {}", volume.id, current.hostname),
             effect: "Its services keep running during the copy, stop for the last changes, and start on the new node. \
                      Their other volumes move too.".into(),
-            field: Field::Text { label: "New node", value: node.into() },
+            fields: vec![Field::text("value", "New node", node)],
             command: words(&["volume", "move", volume.id.as_str(), if node.is_empty() { "NODE" } else { node }]),
             is_destructive: true,
+            ..Dialog::default()
         })
     }
 }
@@ -69,7 +72,8 @@ impl Action for Promote {
         ["standbys", &standby.id]
     }
 
-    fn dialog(self, standby: &Listed, choice: &str) -> Option<Dialog> {
+    fn dialog(self, standby: &Listed, input: &Address) -> Option<Dialog> {
+        let choice = input.get("value");
         let Listed { volumes, source, node, .. } = standby;
         let age = standbys::age(standby)?;
         let mut command = vec!["volume", "promote", "--node", node];
@@ -83,13 +87,15 @@ impl Action for Promote {
                  {source} sends first.",
                 volumes.join(", ")
             ),
-            field: Field::Choice {
-                label: "If these writes cannot be sent",
-                options: vec![REFUSE_LOSS.into(), ACCEPT_LOSS.into()],
-                value: choice.into(),
-            },
+            fields: vec![Field::choice(
+                "value",
+                "If these writes cannot be sent",
+                vec![REFUSE_LOSS.into(), ACCEPT_LOSS.into()],
+                choice,
+            )],
             command: words(&command),
             is_destructive: true,
+            ..Dialog::default()
         })
     }
 }
