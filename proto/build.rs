@@ -28,6 +28,7 @@ const FILES: &[&str] = &[
     "swarm/standby.proto",
     "swarm/stack.proto",
     "swarm/account.proto",
+    "swarm/oidc.proto",
     "swarm/route.proto",
     "swarm/underlay.proto",
     "swarm/lease.proto",

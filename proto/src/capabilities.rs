@@ -92,6 +92,7 @@ capabilities! {
     DesiredStates = "desired-states", "assignments that contain only a desired state";
     Accounts = "accounts", "access tokens and the dashboard";
     StackRights = "stack-rights", "finer rights for the tokens of stacks";
+    Oidc = "oidc", "sign-in through OIDC";
     Autoscaling = "autoscaling", "autoscaling";
     Notifications = "notifications", "notifications";
     Upgrades = "upgrades", "upgrades through the managers";

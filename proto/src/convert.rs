@@ -23,6 +23,7 @@ mod lease;
 mod network;
 mod node;
 mod notify_target;
+mod oidc;
 mod policy;
 mod port;
 mod recovery;

@@ -28,6 +28,7 @@ mod generated {
 pub use generated::docker::swarmkit::v1 as wire;
 /// Access tokens and the audit log.
 pub use generated::swarm::account::v1 as account;
+pub use generated::swarm::oidc::v1 as oidc;
 /// Backups of volumes.
 pub use generated::swarm::backup::v1 as backup;
 /// The commands with which nodes copy volumes.

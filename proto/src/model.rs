@@ -30,6 +30,7 @@ mod network;
 mod node;
 mod node_condition;
 mod notify_target;
+mod oidc;
 mod one_off;
 mod policy;
 mod port;
@@ -54,7 +55,7 @@ mod volume;
 mod volume_operation;
 mod wireguard;
 
-pub use account::{AccessRole, Dashboard, Grant, PolicyLimit, Token, TokenKind};
+pub use account::{AccessRole, Dashboard, Grant, Person, PolicyLimit, Token, TokenKind};
 pub use autoscale::{Autoscale, ReplicaRange, ScaleMetric, ScaleTarget, Scaling};
 pub use backup::{
     Backup, BackupOrigin, BackupPart, BackupSchedule, BackupScheduleSpec, BackupScope, BackupSnapshot,
@@ -81,7 +82,7 @@ pub use host_certificate::{
 pub use hosts::{Family, Hosts, Usage, number};
 pub use id::{
     BackupId, BackupScheduleId, BackupTargetId, ClusterId, ContainerId, CopyId, DashboardId, DataId, DiskId,
-    HostName, ImageDigest, IssuerId, KeyringId, LeaseId, NetworkId, NodeId, NotifyTargetId, OperationId,
+    HostName, ImageDigest, IssuerId, KeyringId, LeaseId, NetworkId, NodeId, NotifyTargetId, OidcProviderId, OperationId,
     PolicyLimitId, RevisionId, ServiceId, StackName, TaskId, TokenId, UpgradeId, VolumeName,
 };
 pub use image::{ImageReference, InvalidReference};
@@ -108,6 +109,7 @@ pub use node::{
 };
 pub use node_condition::{CONDITIONS_LABEL, NodeCondition, NodeConditions};
 pub use notify_target::NotifyTarget;
+pub use oidc::OidcProvider;
 pub use one_off::{ONE_OFF_LABEL, OneOff};
 pub use policy::{DefaultPolicy, POLICY_OPTION, Party, Policy, PolicyRule, PortRange, Selector};
 pub use port::{

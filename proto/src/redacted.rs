@@ -5,7 +5,7 @@
 
 use std::fmt::{Debug, Formatter, Result};
 
-use crate::{account, backup, local, network, notify, raft, recovery, requests, route, store, volume, wire};
+use crate::{account, backup, local, network, notify, oidc, raft, recovery, requests, route, store, volume, wire};
 
 /// Replaces a secret. Its length shows whether there is one, and helps to debug the replication.
 struct Redacted(usize);
@@ -48,6 +48,16 @@ redacted! {
     account::IssuedToken { token; secret }
     account::Dashboard { id, meta, listen_addr; tls_pem }
     account::SetDashboardRequest { listen_addr; tls_pem }
+    oidc::Provider {
+        id, meta, issuer, client_id, ca_pem, dashboard_urls, scopes, name_claim, groups_claim, session_lifetime,
+        groups; client_secret
+    }
+    oidc::SetRequest {
+        issuer, client_id, is_public, ca_pem, dashboard_urls, scopes, name_claim, groups_claim, session_lifetime;
+        client_secret
+    }
+    oidc::BeginResponse { url; verifier }
+    oidc::FinishRequest { origin; verifier, callback_query }
     backup::Target { id, meta, name, storage, secret, is_read_only, prune_failure; recovery_key }
     backup::Repository { storage, folder, name; credentials, password }
     backup::RecoveryKey { ; key }

@@ -4,7 +4,7 @@ use super::enums::enum_in;
 use super::scalar::{id, meta_in, meta_out, optional_id, parse, required, time_in, time_out};
 use super::{Error, Within};
 use crate::account as wire;
-use crate::model::{Dashboard, Grant, Policy, PolicyLimit, Sensitive, Token};
+use crate::model::{Dashboard, Grant, Person, Policy, PolicyLimit, Sensitive, Token};
 
 impl TryFrom<wire::Grant> for Grant {
     type Error = Error;
@@ -66,6 +66,7 @@ impl TryFrom<wire::Token> for Token {
             grant: required("grant", token.grant)?.try_into().within("grant")?,
             expires_at: time_in("expires_at", token.expires_at)?,
             parent: optional_id(token.parent_id),
+person: token.person.map(Person::from),
         })
     }
 }
@@ -80,7 +81,20 @@ impl From<&Token> for wire::Token {
             grant: Some((&token.grant).into()),
             expires_at: token.expires_at.and_then(time_out),
             parent_id: token.parent.as_ref().map(ToString::to_string).unwrap_or_default(),
+person: token.person.clone().map(wire::Person::from),
         }
+    }
+}
+
+impl From<wire::Person> for Person {
+    fn from(wire::Person { issuer, subject, groups }: wire::Person) -> Self {
+        Self { issuer, subject, groups }
+    }
+}
+
+impl From<Person> for wire::Person {
+    fn from(Person { issuer, subject, groups }: Person) -> Self {
+        Self { issuer, subject, groups }
     }
 }
 

@@ -1,6 +1,7 @@
 //! Access tokens and their rights, and the settings of the dashboard. See `docs/internals/access.md`.
 
 use std::collections::BTreeSet;
+use std::fmt;
 use std::net::SocketAddr;
 use std::time::SystemTime;
 
@@ -48,6 +49,11 @@ impl Grant {
         self.is_for_whole_swarm() || stack.is_some_and(|stack| self.stacks.contains(stack))
     }
 
+    /// Returns whether the grant allows commands in at least some tasks.
+    pub fn allows_exec(&self) -> bool {
+        self.may_exec || self.role == AccessRole::Admin
+    }
+
     /// The stacks, separated by commas.
     pub fn stack_list(&self) -> String {
         Vec::from_iter(self.stacks.iter().map(String::as_str)).join(",")
@@ -56,6 +62,20 @@ impl Grant {
     /// Returns whether managers without [`StackRights`](crate::capabilities::Capability) would drop a part.
     pub fn needs_stack_rights(&self) -> bool {
         self.may_exec || self.stacks.len() > 1
+    }
+}
+
+/// Such as "operator of stack shop with exec".
+impl fmt::Display for Grant {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.role.name())?;
+        if !self.is_for_whole_swarm() {
+            write!(f, " of stack {}", self.stack_list())?;
+        }
+        if self.may_exec {
+            f.write_str(" with exec")?;
+        }
+        Ok(())
     }
 }
 
@@ -81,12 +101,28 @@ pub struct Token {
     pub expires_at: Option<SystemTime>,
     /// The API token with which a login or a session was made.
     pub parent: Option<TokenId>,
+    /// Set for a session from a sign-in through OIDC.
+    pub person: Option<Person>,
 }
 
 impl Token {
+    /// The word in front of the name in the audit log.
+    pub const fn kind_name(&self) -> &'static str {
+        if self.person.is_some() { "user" } else { self.kind.name() }
+    }
+
     pub fn has_expired(&self, now: SystemTime) -> bool {
         self.expires_at.is_some_and(|end| end <= now)
     }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Person {
+    pub issuer: String,
+    /// The provider's lasting id for the person, whose name may change.
+    pub subject: String,
+    /// Only the groups that had a role at the time of the sign-in.
+    pub groups: Vec<String>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -91,6 +91,7 @@ ids! {
     /// A side copy of a volume.
     CopyId,
     DashboardId,
+    OidcProviderId,
     /// The kind and the name of the object that has the limit.
     PolicyLimitId,
     /// One version of a secret or config.

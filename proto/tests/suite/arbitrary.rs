@@ -13,7 +13,7 @@ mod stack;
 mod swarm_image;
 mod task;
 
-pub use account::{dashboard, policy_limit, token};
+pub use account::{dashboard, oidc_provider, policy_limit, token};
 pub use cluster::cluster;
 pub use data::{data_object, volume};
 pub use keyring::keyring;

@@ -4,6 +4,7 @@
 
 mod arbitrary;
 mod conversion;
+mod groups;
 mod interface;
 mod round_trip;
 mod routes_and_rules;

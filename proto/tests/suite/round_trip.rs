@@ -74,6 +74,11 @@ proptest! {
     }
 
     #[test]
+    fn an_oidc_provider_comes_back(provider in arbitrary::oidc_provider()) {
+        comes_back::<proto::oidc::Provider, _>(provider);
+    }
+
+    #[test]
     fn policy_limits_come_back(limit in arbitrary::policy_limit()) {
         comes_back::<proto::account::PolicyLimit, _>(limit);
     }

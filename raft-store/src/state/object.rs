@@ -11,7 +11,7 @@ use proto::model::{
     Backup, BackupId, BackupSchedule, BackupScheduleId, BackupTarget, BackupTargetId, Cluster, ClusterId,
     CopyId, Dashboard, DashboardId, DataId, DataObject, HostCertificate, HostName, ImageDigest, Issuer,
     IssuerId, Keyring, KeyringId, Lease, LeaseId, Meta, Network, NetworkId, Node, NodeId, NotifyTarget,
-    NotifyTargetId, OperationId, PolicyLimit, PolicyLimitId, Revision, RevisionId, Service, ServiceId, Stack,
+    NotifyTargetId, OidcProvider, OidcProviderId, OperationId, PolicyLimit, PolicyLimitId, Revision, RevisionId, Service, ServiceId, Stack,
     StackName, Standby, SwarmImage, Task, TaskId, Token, TokenId, Upgrade, UpgradeId, Volume, VolumeName,
     VolumeOperation,
 };
@@ -39,6 +39,7 @@ macro_rules! for_all_kinds {
             Token, TokenId, tokens;
             PolicyLimit, PolicyLimitId, policy_limits;
             Dashboard, DashboardId, dashboards;
+            OidcProvider, OidcProviderId, oidc_providers;
             Issuer, IssuerId, issuers;
             HostCertificate, HostName, host_certificates;
             NotifyTarget, NotifyTargetId, notify_targets;
@@ -209,6 +210,7 @@ impl fmt::Display for Kind {
             Self::DataObject => f.write_str("secret or config"),
             Self::HostCertificate => f.write_str("certificate"),
             Self::NotifyTarget => f.write_str("notification target"),
+            Self::OidcProvider => f.write_str("OIDC provider"),
             Self::SwarmImage => f.write_str("image"),
             Self::VolumeOperation => f.write_str("operation"),
             _ => f.write_str(&format!("{self:?}").to_lowercase()),

@@ -40,7 +40,7 @@ use std::sync::Arc;
 
 use proto::model::{
     Backup, BackupSchedule, BackupTarget, Cluster, Dashboard, HostCertificate, Issuer, Keyring, Lease, Node,
-    NodeId, NotifyTarget, PolicyLimit, Service, ServiceId, Stack, Standby, Task, TaskId, Token, Upgrade,
+    NodeId, NotifyTarget, OidcProvider, PolicyLimit, Service, ServiceId, Stack, Standby, Task, TaskId, Token, Upgrade,
 };
 
 pub use self::addresses::Addresses;
@@ -98,6 +98,7 @@ pub struct Tables {
     tokens: Table<Token>,
     policy_limits: Table<PolicyLimit>,
     dashboards: Table<Dashboard>,
+    oidc_providers: Table<OidcProvider>,
     issuers: Table<Issuer>,
     host_certificates: Table<HostCertificate>,
     notify_targets: Table<NotifyTarget>,
@@ -129,6 +130,10 @@ impl Tables {
     /// `None` while the dashboard is switched off.
     pub fn dashboard(&self) -> Option<&Arc<Dashboard>> {
         self.dashboards.iter().next()
+    }
+
+    pub fn oidc_provider(&self) -> Option<&Arc<OidcProvider>> {
+        self.oidc_providers.iter().next()
     }
 
     pub fn nodes(&self) -> &Nodes {

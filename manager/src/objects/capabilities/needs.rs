@@ -85,6 +85,7 @@ pub(crate) fn to_manage(tables: &Tables) -> Capabilities {
         (uses_stack_rights(tables), Capability::StackRights),
         (tables.tasks().exceeds_old_limit(), Capability::ManyTasks),
         (tables.count(Kind::Token) + tables.count(Kind::Dashboard) > 0, Capability::Accounts),
+        (tables.oidc_provider().is_some(), Capability::Oidc),
         (tables.count(Kind::NotifyTarget) > 0, Capability::Notifications),
         (tables.upgrade().is_some(), Capability::Upgrades),
         (

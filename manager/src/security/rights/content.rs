@@ -70,6 +70,7 @@ impl<'a> Check<'a> {
             Object::PolicyLimit(_) => self.refuse("a change to the limits of a policy"),
             Object::Cluster(_)
             | Object::Dashboard(_)
+            | Object::OidcProvider(_)
             | Object::BackupTarget(_)
             | Object::NotifyTarget(_)
             | Object::Upgrade(_)

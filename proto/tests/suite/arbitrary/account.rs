@@ -1,6 +1,7 @@
 use std::net::{IpAddr, SocketAddr};
+use std::time::Duration;
 
-use proptest::collection::btree_set;
+use proptest::collection::{btree_map, btree_set, vec};
 use proptest::option;
 use proptest::prelude::*;
 use proptest::sample::select;
@@ -15,8 +16,9 @@ prop_compose! {
         (id, meta, name, expires_at) in (id(), meta(), text(), option::of(time())),
         kind in select(&[TokenKind::Api, TokenKind::Login, TokenKind::Session]),
         grant in grant(),
+        person in option::of(person()),
     ) -> Token {
-        Token { id, meta, name, kind, grant, expires_at, parent }
+        Token { id, meta, name, kind, grant, expires_at, parent, person }
     }
 }
 
@@ -35,5 +37,28 @@ prop_compose! {
 prop_compose! {
     pub fn policy_limit()(id in id(), meta in meta(), inbound in policy(), egress in policy()) -> PolicyLimit {
         PolicyLimit { id, meta, inbound, egress }
+    }
+}
+
+prop_compose! {
+    fn person()(issuer in text(), subject in text(), groups in vec(text(), 0..3)) -> Person {
+        Person { issuer, subject, groups }
+    }
+}
+
+prop_compose! {
+    pub fn oidc_provider()(
+        (id, meta, issuer, client_id, secret, ca_pem) in (id(), meta(), text(), text(), text(), text()),
+        (dashboard_urls, scopes) in (vec(text(), 0..3), vec(text(), 0..3)),
+        (name_claim, groups_claim) in (option::of("[a-z]{1,8}"), text()),
+        seconds in 0..1_000_000_u64,
+        groups in btree_map(text(), grant(), 0..5),
+    ) -> OidcProvider {
+        let client_secret = Sensitive::new(secret);
+        let session_lifetime = Duration::from_secs(seconds);
+        OidcProvider {
+            id, meta, issuer, client_id, client_secret, ca_pem, dashboard_urls, scopes, name_claim, groups_claim,
+            session_lifetime, groups,
+        }
     }
 }

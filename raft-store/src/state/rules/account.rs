@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use proto::model::{Dashboard, PolicyLimit, Token, TokenKind};
+use proto::model::{Dashboard, OidcProvider, PolicyLimit, Token, TokenKind};
 
 use super::{Check, Rules};
 use crate::state::object::Kind;
@@ -30,6 +30,12 @@ impl Rules for Token {
 }
 
 impl Rules for Dashboard {
+    fn limit(&self, _tables: &Tables) -> usize {
+        1
+    }
+}
+
+impl Rules for OidcProvider {
     fn limit(&self, _tables: &Tables) -> usize {
         1
     }
