@@ -28,7 +28,6 @@ mod generated {
 pub use generated::docker::swarmkit::v1 as wire;
 /// Access tokens and the audit log.
 pub use generated::swarm::account::v1 as account;
-pub use generated::swarm::oidc::v1 as oidc;
 /// Backups of volumes.
 pub use generated::swarm::backup::v1 as backup;
 /// The commands with which nodes copy volumes.
@@ -45,6 +44,7 @@ pub use generated::swarm::network::v1 as network;
 pub use generated::swarm::node::v1 as local;
 /// The targets of notifications.
 pub use generated::swarm::notify::v1 as notify;
+pub use generated::swarm::oidc::v1 as oidc;
 /// Operations on volumes, such as moves.
 pub use generated::swarm::operation::v1 as operation;
 /// Streams between nodes.

@@ -82,8 +82,8 @@ pub use host_certificate::{
 pub use hosts::{Family, Hosts, Usage, number};
 pub use id::{
     BackupId, BackupScheduleId, BackupTargetId, ClusterId, ContainerId, CopyId, DashboardId, DataId, DiskId,
-    HostName, ImageDigest, IssuerId, KeyringId, LeaseId, NetworkId, NodeId, NotifyTargetId, OidcProviderId, OperationId,
-    PolicyLimitId, RevisionId, ServiceId, StackName, TaskId, TokenId, UpgradeId, VolumeName,
+    HostName, ImageDigest, IssuerId, KeyringId, LeaseId, NetworkId, NodeId, NotifyTargetId, OidcProviderId,
+    OperationId, PolicyLimitId, RevisionId, ServiceId, StackName, TaskId, TokenId, UpgradeId, VolumeName,
 };
 pub use image::{ImageReference, InvalidReference};
 pub use job::{JobState, JobStatus, Missed, Overlap, Schedule};

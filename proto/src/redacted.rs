@@ -5,7 +5,9 @@
 
 use std::fmt::{Debug, Formatter, Result};
 
-use crate::{account, backup, local, network, notify, oidc, raft, recovery, requests, route, store, volume, wire};
+use crate::{
+    account, backup, local, network, notify, oidc, raft, recovery, requests, route, store, volume, wire,
+};
 
 /// Replaces a secret. Its length shows whether there is one, and helps to debug the replication.
 struct Redacted(usize);

@@ -66,7 +66,7 @@ impl TryFrom<wire::Token> for Token {
             grant: required("grant", token.grant)?.try_into().within("grant")?,
             expires_at: time_in("expires_at", token.expires_at)?,
             parent: optional_id(token.parent_id),
-person: token.person.map(Person::from),
+            person: token.person.map(Person::from),
         })
     }
 }
@@ -81,7 +81,7 @@ impl From<&Token> for wire::Token {
             grant: Some((&token.grant).into()),
             expires_at: token.expires_at.and_then(time_out),
             parent_id: token.parent.as_ref().map(ToString::to_string).unwrap_or_default(),
-person: token.person.clone().map(wire::Person::from),
+            person: token.person.clone().map(wire::Person::from),
         }
     }
 }

@@ -11,9 +11,9 @@ use proto::model::{
     Backup, BackupId, BackupSchedule, BackupScheduleId, BackupTarget, BackupTargetId, Cluster, ClusterId,
     CopyId, Dashboard, DashboardId, DataId, DataObject, HostCertificate, HostName, ImageDigest, Issuer,
     IssuerId, Keyring, KeyringId, Lease, LeaseId, Meta, Network, NetworkId, Node, NodeId, NotifyTarget,
-    NotifyTargetId, OidcProvider, OidcProviderId, OperationId, PolicyLimit, PolicyLimitId, Revision, RevisionId, Service, ServiceId, Stack,
-    StackName, Standby, SwarmImage, Task, TaskId, Token, TokenId, Upgrade, UpgradeId, Volume, VolumeName,
-    VolumeOperation,
+    NotifyTargetId, OidcProvider, OidcProviderId, OperationId, PolicyLimit, PolicyLimitId, Revision,
+    RevisionId, Service, ServiceId, Stack, StackName, Standby, SwarmImage, Task, TaskId, Token, TokenId,
+    Upgrade, UpgradeId, Volume, VolumeName, VolumeOperation,
 };
 
 /// Passes the kinds of objects to the macro `$generate`: the type of the objects, the type of their ids, and the name

@@ -40,7 +40,8 @@ use std::sync::Arc;
 
 use proto::model::{
     Backup, BackupSchedule, BackupTarget, Cluster, Dashboard, HostCertificate, Issuer, Keyring, Lease, Node,
-    NodeId, NotifyTarget, OidcProvider, PolicyLimit, Service, ServiceId, Stack, Standby, Task, TaskId, Token, Upgrade,
+    NodeId, NotifyTarget, OidcProvider, PolicyLimit, Service, ServiceId, Stack, Standby, Task, TaskId, Token,
+    Upgrade,
 };
 
 pub use self::addresses::Addresses;

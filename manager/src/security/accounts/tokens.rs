@@ -196,7 +196,7 @@ impl Draft<'_> {
             grant: self.grant.clone(),
             expires_at,
             parent,
-person: None,
+            person: None,
         })
     }
 }

@@ -1,0 +1,37 @@
+//! The ways in which a sign-in fails. No message contains a code, a token or the client secret.
+
+use std::iter::successors;
+
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    #[error("cannot reach the provider at {url}: {cause}")]
+    Unreachable { url: String, cause: String },
+    #[error("the provider's address {0} does not use HTTPS")]
+    Insecure(String),
+    #[error("cannot use {what}: {cause}")]
+    Unusable { what: &'static str, cause: String },
+    #[error("the provider has refused the sign-in: {0}")]
+    Refused(String),
+    #[error("the provider does not accept the swarm's client id or secret: an admin must check them")]
+    ClientRefused,
+    #[error("this sign-in has not begun in this tab: sign in again")]
+    ForeignCallback,
+    #[error("the provider's ID token is not valid: {0}")]
+    InvalidToken(String),
+    #[error("the provider has sent no usable claim {0:?} for the name: an admin must check the scopes")]
+    NoName(String),
+}
+
+impl Error {
+    pub(crate) fn unusable(what: &'static str, error: &dyn std::error::Error) -> Self {
+        Self::Unusable { what, cause: root_cause(error) }
+    }
+}
+
+/// The outer errors of the libraries say little more than "request failed".
+pub(crate) fn root_cause(error: &dyn std::error::Error) -> String {
+    match successors(error.source(), |cause| cause.source()).last() {
+        Some(cause) => cause.to_string(),
+        None => error.to_string(),
+    }
+}
