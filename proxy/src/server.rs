@@ -10,13 +10,16 @@ mod backend;
 mod body;
 mod client;
 mod connection;
+mod dedicated;
 mod delivery;
+mod dial;
 mod error;
 mod error_log;
 mod forward;
 #[cfg(any(test, feature = "fuzzing"))]
 pub mod fuzzing;
 mod headers;
+mod pool;
 mod protocol;
 mod refusal;
 mod request;
@@ -26,6 +29,7 @@ mod shared;
 mod table;
 #[cfg(test)]
 mod tests;
+mod transport;
 mod upload;
 
 use std::sync::Arc;

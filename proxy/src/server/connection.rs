@@ -3,7 +3,7 @@
 //! Each request is an `Exchange`, which moves the connection's deadline as it progresses. The watchdog
 //! sleeps until that deadline, and leaves closing the connection to `protocol`.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -12,6 +12,7 @@ use tokio::time::{Instant, timeout_at};
 
 use super::admission::Ticket;
 use super::client::Client;
+use super::dedicated::Dedicated;
 use super::shared::Shared;
 
 /// The time from a response until the head of the next request is complete. It outlasts the 60 s of most
@@ -24,6 +25,8 @@ const MAX_CANCELLATIONS: u32 = 500;
 pub struct Connection {
     pub shared: Arc<Shared>,
     pub client: Client,
+    /// Empty for most clients.
+    pub dedicated: OnceLock<Arc<Dedicated>>,
     _ticket: Ticket,
     activity: Mutex<Activity>,
     /// Wakes the watchdog before its alarm.
@@ -48,6 +51,7 @@ impl Connection {
         Arc::new(Self {
             shared,
             client: Client::new(ticket.address, has_tls),
+            dedicated: OnceLock::new(),
             _ticket: ticket,
             activity: Mutex::new(activity),
             attention: Notify::new(),

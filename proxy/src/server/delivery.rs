@@ -9,11 +9,12 @@ use http_body_util::{BodyExt, Either};
 use hyper::body::{Body, Incoming};
 use tokio::time::{Instant, timeout_at};
 
-use super::backend::{Answer, TaskFailure, Transport};
+use super::backend::{Answer, TaskFailure};
 use super::error_log::ErrorLog;
 use super::refusal::Refusal;
 use super::retry::{Attempts, Verdict};
 use super::table::Target;
+use super::transport::Transport;
 use super::upload::{Progress, RequestBody, Upload};
 
 /// A body up to this size is kept in memory, so that it can be sent again.
@@ -22,8 +23,8 @@ const MAX_BUFFERED_BYTES: u64 = 32 << 10;
 pub struct Delivery<'a> {
     pub target: &'a Target,
     pub head: &'a Parts,
-    pub transport: Transport,
-    /// The value of the client's sticky cookie.
+    pub transport: &'a Transport,
+    /// The session of the task with which the client stays.
     pub session: Option<&'a [u8]>,
     pub progress: Arc<Progress>,
     pub errors: &'a ErrorLog,
@@ -76,14 +77,14 @@ impl Delivery<'_> {
     pub fn report(&self, failure: &TaskFailure) {
         let task = &failure.backend.task;
         let service = &self.target.service.name;
-        let address = SocketAddr::new(failure.backend.address, self.transport.port);
+        let address = SocketAddr::new(failure.backend.address, self.transport.profile.port);
         self.errors.record(format_args!("task {task} of {service} at {address}"), &failure.error);
     }
 
     async fn send_with_retries(&self, body: Incoming) -> Result<Answer, Unanswered> {
         let service = &self.target.service;
         let mut body = self.buffer_if_small(body).await?;
-        let mut attempts = Attempts::new(&self.head.method, &body);
+        let mut attempts = Attempts::new(&self.head.method, &body, self.transport);
 
         while let Some(backend) = service.choose(self.session, &mut attempts.failed).await {
             let error = match backend.send(self.head, body, self.transport, attempts.reuse).await {

@@ -12,14 +12,16 @@ use hyper::body::{Body, Incoming};
 use hyper::upgrade::{self, OnUpgrade};
 use hyper_util::rt::TokioIo;
 
-use super::backend::{Answer, TaskFailure, Transport};
+use super::backend::{Answer, TaskFailure};
 use super::body::Content;
 use super::connection::Connection;
+use super::dedicated::authenticates_connection;
 use super::delivery::{Delivery, Unanswered, fits_buffer};
 use super::error::Error;
 use super::headers;
 use super::refusal::Refusal;
 use super::table::Target;
+use super::transport::Transport;
 use super::upload::Progress;
 
 pub async fn forward(
@@ -33,30 +35,34 @@ pub async fn forward(
     let (mut head, body) = request.into_parts();
 
     let websocket = take_websocket(&mut head);
-    let transport = Transport {
-        port: route.port,
-        is_http2: websocket.is_none() && (route.is_h2c || headers::is_grpc(&head.headers)),
-        is_streaming: websocket.is_some() || !fits_buffer(&body),
-    };
+    let transport = choose_transport(connection, target, &head, &body, websocket.is_some());
+    let is_http2 = transport.profile.is_http2;
 
-    let version = if transport.is_http2 { Version::HTTP_2 } else { Version::HTTP_11 };
+    let version = if is_http2 { Version::HTTP_2 } else { Version::HTTP_11 };
     headers::rewrite(&mut head, client, route, authority, version).map_err(|_| Refusal::Path)?;
     if websocket.is_some() {
         headers::add_websocket(&mut head.headers);
     }
     // hyper would take a GET of unknown length for one without a body.
-    if !transport.is_http2 && body.size_hint().exact().is_none() {
+    if !is_http2 && body.size_hint().exact().is_none() {
         head.headers.insert(TRANSFER_ENCODING, HeaderValue::from_static("chunked"));
     }
 
-    let session = if route.is_sticky { headers::cookie(&head.headers, &service.cookie) } else { None };
+    let cookie = if route.is_sticky { headers::cookie(&head.headers, &service.cookie) } else { None };
+    let last_session = transport.dedicated.as_ref().and_then(|dedicated| dedicated.session(&service.name));
+    let session = cookie.or(last_session.as_ref().map(String::as_bytes));
+
     let progress = Progress::new(&body);
-    let delivery = Delivery { target, head: &head, transport, session, progress, errors: &shared.errors };
+    let delivery =
+        Delivery { target, head: &head, transport: &transport, session, progress, errors: &shared.errors };
     let Answer { mut response, lease } = delivery.run(body).await?;
 
     *response.version_mut() = Version::HTTP_11;
     headers::remove_hop_by_hop(response.headers_mut());
-    if route.is_sticky && session != Some(lease.backend.session.as_bytes()) {
+    if let Some(dedicated) = &transport.dedicated {
+        dedicated.set_session(&service.name, &lease.backend.session);
+    }
+    if route.is_sticky && cookie != Some(lease.backend.session.as_bytes()) {
         response.headers_mut().append(SET_COOKIE, service.session_cookie(&lease.backend, client.has_tls));
     }
 
@@ -71,6 +77,29 @@ pub async fn forward(
     }
 
     Ok(response.map(|body| Content::of_task(body, lease, delivery.progress)))
+}
+
+fn choose_transport(
+    connection: &Connection,
+    target: &Target,
+    head: &Parts,
+    body: &Incoming,
+    is_upgrade: bool,
+) -> Transport {
+    let route = &target.route;
+    let mut transport = Transport::plain(route.port);
+    transport.profile.is_http2 = !is_upgrade && (route.is_h2c || headers::is_grpc(&head.headers));
+    transport.profile.is_streaming = is_upgrade || !fits_buffer(body);
+
+    if authenticates_connection(&head.headers) {
+        connection.dedicated.get_or_init(Arc::default).note_login();
+    }
+    if let Some(dedicated) = connection.dedicated.get().filter(|dedicated| dedicated.has_login()) {
+        transport.dedicated = Some(dedicated.clone());
+        // Requests of all sizes need the one connection that has the login.
+        transport.profile.is_streaming = true;
+    }
+    transport
 }
 
 /// Other upgrades are ignored: a tunnel for h2c would carry requests past the proxy's checks.

@@ -6,7 +6,9 @@ use bytes::Bytes;
 use http::Method;
 use http_body_util::{Either, Full};
 
-use super::backend::{Origin, Outcome, Reuse, SendError, TaskFailure};
+use super::backend::{Origin, Outcome, SendError, TaskFailure};
+use super::pool::Reuse;
+use super::transport::Transport;
 use super::upload::RequestBody;
 
 /// A request that crashes its task must not crash all of them.
@@ -33,7 +35,7 @@ pub enum Verdict {
 }
 
 impl Attempts {
-    pub fn new(method: &Method, body: &RequestBody) -> Self {
+    pub fn new(method: &Method, body: &RequestBody, transport: &Transport) -> Self {
         let replay = match body {
             Either::Left(buffered) if method.is_idempotent() => {
                 Replay::Safe { body: buffered.clone(), deliveries: 0 }
@@ -42,6 +44,8 @@ impl Attempts {
         };
         let reuse = match replay {
             Replay::Safe { .. } => Reuse::Any,
+            // A new connection would lose the login.
+            Replay::Unsafe if transport.has_login() => Reuse::Any,
             Replay::Unsafe => Reuse::Recent,
         };
         Self { failed: Vec::new(), reuse, replay }

@@ -2,10 +2,12 @@
 
 #![expect(clippy::disallowed_methods, reason = "spawned tasks end with the runtime of their test")]
 
+mod connection_logins;
 mod limits;
 mod logs;
 mod retries;
 mod routing;
+mod scripted;
 mod setup;
 mod streams;
 mod tasks;

@@ -1,0 +1,87 @@
+//! Opens connections to tasks.
+
+use std::io;
+use std::net::{IpAddr, SocketAddr};
+use std::time::Duration;
+
+use hyper::client::conn::{http1, http2};
+use hyper_util::rt::{TokioExecutor, TokioIo};
+use socket2::{SockRef, TcpKeepalive};
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::TcpStream;
+use tokio::time::timeout;
+
+use super::error::Error;
+use super::upload::RequestBody;
+
+/// It allows for two lost SYNs.
+const CONNECT_TIMEOUT: Duration = Duration::from_millis(3500);
+
+/// The silence after which the task's node counts as dead.
+const DEAD_NODE_TIMEOUT: Duration = Duration::from_secs(5);
+const KEEPALIVE: TcpKeepalive =
+    TcpKeepalive::new().with_time(Duration::from_secs(3)).with_interval(Duration::from_secs(1));
+
+/// The kind of connection that a request needs. Only requests with equal profiles share a connection.
+#[derive(Clone, PartialEq)]
+pub struct Profile {
+    pub port: u16,
+    pub is_http2: bool,
+    /// The task may pause its reading, which the kernel's timeout would take for a dead node.
+    pub is_streaming: bool,
+}
+
+pub enum Sender {
+    Http1(http1::SendRequest<RequestBody>),
+    Http2(http2::SendRequest<RequestBody>),
+}
+
+pub async fn tcp(address: SocketAddr) -> io::Result<TcpStream> {
+    let stream = timeout(CONNECT_TIMEOUT, TcpStream::connect(address)).await??;
+
+    let socket = SockRef::from(&stream);
+    socket.set_tcp_nodelay(true)?;
+    socket.set_tcp_keepalive(&KEEPALIVE)?;
+    Ok(stream)
+}
+
+pub async fn http(address: IpAddr, profile: &Profile) -> Result<Sender, Error> {
+    let stream = tcp(SocketAddr::new(address, profile.port)).await.map_err(Error::Connect)?;
+    // HTTP/2 has its own flow control, so its tasks always read.
+    if profile.is_http2 || !profile.is_streaming {
+        SockRef::from(&stream).set_tcp_user_timeout(Some(DEAD_NODE_TIMEOUT)).map_err(Error::Connect)?;
+    }
+
+    let sender = Sender::new(stream, profile).await;
+    sender.map_err(|error| Error::Connect(io::Error::other(error)))
+}
+
+impl Sender {
+    #[expect(
+        clippy::disallowed_methods,
+        reason = "the task ends when its sender and its response are dropped"
+    )]
+    async fn new(
+        stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
+        profile: &Profile,
+    ) -> hyper::Result<Self> {
+        let stream = TokioIo::new(stream);
+
+        if profile.is_http2 {
+            let (sender, connection) = http2::handshake(TokioExecutor::new(), stream).await?;
+            tokio::spawn(connection);
+            return Ok(Self::Http2(sender));
+        }
+
+        let (sender, connection) = http1::Builder::new().title_case_headers(true).handshake(stream).await?;
+        tokio::spawn(connection.with_upgrades());
+        Ok(Self::Http1(sender))
+    }
+
+    pub async fn ready(&mut self) -> hyper::Result<()> {
+        match self {
+            Self::Http1(sender) => sender.ready().await,
+            Self::Http2(sender) => sender.ready().await,
+        }
+    }
+}
