@@ -30,6 +30,7 @@ mod table;
 #[cfg(test)]
 mod tests;
 mod transport;
+mod upgrade;
 mod upload;
 
 use std::sync::Arc;

@@ -14,7 +14,7 @@ pub enum Error {
     Connect(#[source] io::Error),
     #[error("the request got no valid response")]
     Send(#[source] hyper::Error),
-    #[error("the response switches protocols, but the request was not for a WebSocket")]
+    #[error("the response switches to a protocol that the request did not offer")]
     UnexpectedUpgrade,
 }
 

@@ -9,8 +9,6 @@ use http::request::Parts;
 use http::uri::Authority;
 use http::{HeaderValue, Request, Response, StatusCode, Version};
 use hyper::body::{Body, Incoming};
-use hyper::upgrade::{self, OnUpgrade};
-use hyper_util::rt::TokioIo;
 
 use super::backend::{Answer, TaskFailure};
 use super::body::Content;
@@ -22,6 +20,7 @@ use super::headers;
 use super::refusal::Refusal;
 use super::table::Target;
 use super::transport::Transport;
+use super::upgrade::Upgrade;
 use super::upload::Progress;
 
 pub async fn forward(
@@ -34,14 +33,14 @@ pub async fn forward(
     let Target { route, service } = target;
     let (mut head, body) = request.into_parts();
 
-    let websocket = take_websocket(&mut head);
-    let transport = choose_transport(connection, target, &head, &body, websocket.is_some());
+    let upgrade = Upgrade::take(&mut head).await;
+    let transport = choose_transport(connection, target, &head, &body, upgrade.is_some());
     let is_http2 = transport.profile.is_http2;
 
     let version = if is_http2 { Version::HTTP_2 } else { Version::HTTP_11 };
     headers::rewrite(&mut head, client, route, authority, version).map_err(|_| Refusal::Path)?;
-    if websocket.is_some() {
-        headers::add_websocket(&mut head.headers);
+    if let Some(upgrade) = &upgrade {
+        upgrade.offer(&mut head);
     }
     // hyper would take a GET of unknown length for one without a body.
     if !is_http2 && body.size_hint().exact().is_none() {
@@ -57,23 +56,16 @@ pub async fn forward(
         Delivery { target, head: &head, transport: &transport, session, progress, errors: &shared.errors };
     let Answer { mut response, lease } = delivery.run(body).await?;
 
-    *response.version_mut() = Version::HTTP_11;
-    headers::remove_hop_by_hop(response.headers_mut());
+    if let Err(error) = translate_response(connection, &mut response, upgrade) {
+        let failure = TaskFailure { backend: lease.backend, error };
+        delivery.report(&failure);
+        return Err(Unanswered::Failed(failure));
+    }
     if let Some(dedicated) = &transport.dedicated {
         dedicated.set_session(&service.name, &lease.backend.session);
     }
     if route.is_sticky && cookie != Some(lease.backend.session.as_bytes()) {
         response.headers_mut().append(SET_COOKIE, service.session_cookie(&lease.backend, client.has_tls));
-    }
-
-    if response.status() == StatusCode::SWITCHING_PROTOCOLS {
-        let Some(websocket) = websocket else {
-            let failure = TaskFailure { backend: lease.backend, error: Error::UnexpectedUpgrade };
-            delivery.report(&failure);
-            return Err(Unanswered::Failed(failure));
-        };
-        headers::add_websocket(response.headers_mut());
-        shared.connections.spawn(tunnel(connection.clone(), websocket, upgrade::on(&mut response)));
     }
 
     Ok(response.map(|body| Content::of_task(body, lease, delivery.progress)))
@@ -102,15 +94,16 @@ fn choose_transport(
     transport
 }
 
-/// Other upgrades are ignored: a tunnel for h2c would carry requests past the proxy's checks.
-fn take_websocket(head: &mut Parts) -> Option<OnUpgrade> {
-    let upgrade = head.extensions.remove::<OnUpgrade>()?;
-    headers::is_websocket(&head.headers).then_some(upgrade)
-}
-
-/// `_connection` still counts against the limits.
-async fn tunnel(_connection: Arc<Connection>, client: OnUpgrade, task: OnUpgrade) {
-    if let Ok((client, task)) = tokio::try_join!(client, task) {
-        let _ = tokio::io::copy_bidirectional(&mut TokioIo::new(client), &mut TokioIo::new(task)).await;
+fn translate_response(
+    connection: &Arc<Connection>,
+    response: &mut Response<Incoming>,
+    upgrade: Option<Box<Upgrade>>,
+) -> Result<(), Error> {
+    *response.version_mut() = Version::HTTP_11;
+    if response.status() == StatusCode::SWITCHING_PROTOCOLS {
+        return upgrade.ok_or(Error::UnexpectedUpgrade)?.switch(connection, response);
     }
+
+    headers::remove_hop_by_hop(response.headers_mut());
+    Ok(())
 }

@@ -4,9 +4,7 @@
 
 use std::borrow::Cow;
 
-use http::header::{
-    CONNECTION, CONTENT_LENGTH, CONTENT_TYPE, COOKIE, EXPECT, HOST, TE, TRANSFER_ENCODING, UPGRADE,
-};
+use http::header::{CONNECTION, CONTENT_LENGTH, CONTENT_TYPE, COOKIE, EXPECT, HOST, TE, TRANSFER_ENCODING};
 use http::request::Parts;
 use http::uri::{Authority, PathAndQuery, Scheme};
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Uri, Version};
@@ -52,10 +50,6 @@ pub fn check<B>(request: &Request<B>) -> Result<Authority, Refusal> {
 fn has_dot_segment(path: &str) -> bool {
     let decoded = Cow::from(percent_encoding::percent_decode_str(path));
     decoded.split(|byte| b"/\\;".contains(byte)).any(|segment| matches!(segment, b"." | b".."))
-}
-
-pub fn is_websocket(headers: &HeaderMap) -> bool {
-    has_token(headers, &UPGRADE, "websocket")
 }
 
 /// gRPC-Web works over HTTP/1.1, and does not count.
@@ -174,11 +168,6 @@ pub fn remove_hop_by_hop(headers: &mut HeaderMap) {
     });
 }
 
-pub fn add_websocket(headers: &mut HeaderMap) {
-    headers.insert(CONNECTION, HeaderValue::from_static("Upgrade"));
-    headers.insert(UPGRADE, HeaderValue::from_static("websocket"));
-}
-
 fn remove_if(headers: &mut HeaderMap, is_unwanted: impl Fn(&str) -> bool) {
     for name in Vec::from_iter(headers.keys().filter(|name| is_unwanted(name.as_str())).cloned()) {
         headers.remove(name);
@@ -198,7 +187,7 @@ fn has_token(headers: &HeaderMap, name: &HeaderName, token: &str) -> bool {
     items(headers, name, b',').any(|item| item.eq_ignore_ascii_case(token.as_bytes()))
 }
 
-fn items<'a>(
+pub fn items<'a>(
     headers: &'a HeaderMap,
     name: &HeaderName,
     separator: u8,

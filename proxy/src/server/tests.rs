@@ -12,3 +12,4 @@ mod setup;
 mod streams;
 mod tasks;
 mod tls;
+mod upgrades;

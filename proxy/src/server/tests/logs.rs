@@ -27,7 +27,7 @@ async fn the_task_and_cause_of_a_502_are_logged_but_hidden_from_the_client() {
         (REFUSING, "GET /", "connect_refused", "Connection refused"),
         (CRASHING, "POST /", "send", "connection closed"),
         (NOT_HTTP, "GET /", "bad_response", "invalid HTTP"),
-        (WORKING[0], "GET /switch", "bad_response", "switches protocols"),
+        (WORKING[0], "GET /switch", "bad_response", "did not offer"),
     ] {
         let setup = Setup::with_tasks(",log", &[task]).await;
         let answer = setup.ask(line, "").await;
