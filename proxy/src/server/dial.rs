@@ -22,6 +22,10 @@ const DEAD_NODE_TIMEOUT: Duration = Duration::from_secs(5);
 const KEEPALIVE: TcpKeepalive =
     TcpKeepalive::new().with_time(Duration::from_secs(3)).with_interval(Duration::from_secs(1));
 
+/// Browsers keep about 180 cookies for a domain, and one response may set them all.
+const MAX_RESPONSE_HEADERS: usize = 500;
+const MAX_RESPONSE_HEAD_BYTES: u32 = 400 << 10;
+
 /// The kind of connection that a request needs. Only requests with equal profiles share a connection.
 #[derive(Clone, PartialEq)]
 pub struct Profile {
@@ -68,12 +72,20 @@ impl Sender {
         let stream = TokioIo::new(stream);
 
         if profile.is_http2 {
-            let (sender, connection) = http2::handshake(TokioExecutor::new(), stream).await?;
+            let (sender, connection) = http2::Builder::new(TokioExecutor::new())
+                .max_header_list_size(MAX_RESPONSE_HEAD_BYTES)
+                .handshake(stream)
+                .await?;
             tokio::spawn(connection);
             return Ok(Self::Http2(sender));
         }
 
-        let (sender, connection) = http1::Builder::new().title_case_headers(true).handshake(stream).await?;
+        let (sender, connection) = http1::Builder::new()
+            .title_case_headers(true)
+            .max_headers(MAX_RESPONSE_HEADERS)
+            .max_header_size(MAX_RESPONSE_HEAD_BYTES as usize)
+            .handshake(stream)
+            .await?;
         tokio::spawn(connection.with_upgrades());
         Ok(Self::Http1(sender))
     }

@@ -2,6 +2,7 @@
 
 use tokio::io::AsyncWriteExt;
 
+use super::scripted::{GET, ScriptedTask, answer, read_head};
 use super::setup::{Setup, assert_has, read_until, status, until_closed};
 
 #[tokio::test]
@@ -73,4 +74,40 @@ async fn a_response_that_stalls_is_cut_off() {
     let setup = Setup::new(",idle-timeout=1s").await;
     let answer = setup.ask("POST /", "Transfer-Encoding: chunked\n\n1\nx").await;
     assert!(answer.ends_with("x\r\n"), "{answer}");
+}
+
+#[tokio::test]
+async fn a_response_may_have_500_headers() {
+    for (cookies, expected) in [(500, "204"), (501, "502")] {
+        let (setup, task) = ScriptedTask::behind_proxy("").await;
+        let mut client = setup.open(GET).await;
+
+        let response = format!("HTTP/1.1 204 No Content\n{}\n", "Set-Cookie: a=1\n".repeat(cookies));
+        answer(&mut task.accept().await, &response).await;
+        assert_eq!(status(&read_head(&mut client).await), expected);
+    }
+}
+
+#[tokio::test]
+async fn a_response_over_http2_may_have_a_large_head() {
+    let setup = Setup::new(",h2c").await;
+    // The task repeats the request's headers, and spells each of these bytes with four.
+    let answer = setup.ask("GET /", &format!("Large: {}\n", "é".repeat(4000))).await;
+
+    assert_eq!(status(&answer), "200");
+    assert!(answer.len() > 32_000);
+}
+
+#[tokio::test]
+async fn only_the_documented_characters_must_be_encoded() {
+    let setup = Setup::new("").await;
+    for (start, expected) in [("/a", "<>`"), ("/?q=", "\"<>")] {
+        let mut refused = String::new();
+        for character in ('!'..='~').filter(char::is_ascii_punctuation).chain(['é']) {
+            if status(&setup.ask(&format!("GET {start}{character}"), "").await) != "200" {
+                refused.push(character);
+            }
+        }
+        assert_eq!(refused, expected);
+    }
 }
