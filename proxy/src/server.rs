@@ -15,6 +15,7 @@ mod delivery;
 mod dial;
 mod error;
 mod error_log;
+mod expect;
 mod forward;
 #[cfg(any(test, feature = "fuzzing"))]
 pub mod fuzzing;

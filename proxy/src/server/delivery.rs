@@ -11,6 +11,7 @@ use tokio::time::{Instant, timeout_at};
 
 use super::backend::{Answer, TaskFailure};
 use super::error_log::ErrorLog;
+use super::expect::Expectation;
 use super::refusal::Refusal;
 use super::retry::{Attempts, Verdict};
 use super::table::Target;
@@ -26,6 +27,7 @@ pub struct Delivery<'a> {
     pub transport: &'a Transport,
     /// The session of the task with which the client stays.
     pub session: Option<&'a [u8]>,
+    pub expectation: Option<&'a Expectation>,
     pub progress: Arc<Progress>,
     pub errors: &'a ErrorLog,
 }
@@ -107,8 +109,9 @@ impl Delivery<'_> {
     }
 
     async fn buffer_if_small(&self, body: Incoming) -> Result<RequestBody, Refusal> {
-        let upload = Upload::new(body, self.progress.clone());
-        if !fits_buffer(&upload) {
+        let mut upload = Upload::new(body, self.progress.clone());
+        upload.permission = self.expectation.map(Expectation::permission);
+        if upload.permission.is_some() || !fits_buffer(&upload) {
             return Ok(Either::Right(upload));
         }
 

@@ -16,6 +16,7 @@ use super::connection::Connection;
 use super::dedicated::authenticates_connection;
 use super::delivery::{Delivery, Unanswered, fits_buffer};
 use super::error::Error;
+use super::expect::Expectation;
 use super::headers;
 use super::refusal::Refusal;
 use super::table::Target;
@@ -36,11 +37,15 @@ pub async fn forward(
     let upgrade = Upgrade::take(&mut head).await;
     let transport = choose_transport(connection, target, &head, &body, upgrade.is_some());
     let is_http2 = transport.profile.is_http2;
+    let expectation = Expectation::of(&head, &body).filter(|_| !is_http2);
 
     let version = if is_http2 { Version::HTTP_2 } else { Version::HTTP_11 };
     headers::rewrite(&mut head, client, route, authority, version).map_err(|_| Refusal::Path)?;
     if let Some(upgrade) = &upgrade {
         upgrade.offer(&mut head);
+    }
+    if let Some(expectation) = &expectation {
+        expectation.forward(&mut head);
     }
     // hyper would take a GET of unknown length for one without a body.
     if !is_http2 && body.size_hint().exact().is_none() {
@@ -52,14 +57,24 @@ pub async fn forward(
     let session = cookie.or(last_session.as_ref().map(String::as_bytes));
 
     let progress = Progress::new(&body);
-    let delivery =
-        Delivery { target, head: &head, transport: &transport, session, progress, errors: &shared.errors };
+    let delivery = Delivery {
+        target,
+        head: &head,
+        transport: &transport,
+        session,
+        expectation: expectation.as_ref(),
+        progress,
+        errors: &shared.errors,
+    };
     let Answer { mut response, lease } = delivery.run(body).await?;
 
     if let Err(error) = translate_response(connection, &mut response, upgrade) {
         let failure = TaskFailure { backend: lease.backend, error };
         delivery.report(&failure);
         return Err(Unanswered::Failed(failure));
+    }
+    if let Some(expectation) = &expectation {
+        expectation.conclude(&mut response);
     }
     if let Some(dedicated) = &transport.dedicated {
         dedicated.set_session(&service.name, &lease.backend.session);

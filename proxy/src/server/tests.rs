@@ -3,6 +3,7 @@
 #![expect(clippy::disallowed_methods, reason = "spawned tasks end with the runtime of their test")]
 
 mod connection_logins;
+mod expectations;
 mod limits;
 mod logs;
 mod retries;

@@ -11,6 +11,8 @@ use hyper::body::{Body, Frame, Incoming, SizeHint};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
+use super::expect::Permission;
+
 pub type RequestBody = Either<Full<Bytes>, Upload>;
 
 pub struct Progress {
@@ -37,11 +39,13 @@ impl Progress {
 pub struct Upload {
     body: Incoming,
     progress: Arc<Progress>,
+    /// The body is not read until this completes.
+    pub permission: Option<Permission>,
 }
 
 impl Upload {
     pub const fn new(body: Incoming, progress: Arc<Progress>) -> Self {
-        Self { body, progress }
+        Self { body, progress, permission: None }
     }
 }
 
@@ -53,6 +57,11 @@ impl Body for Upload {
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
     ) -> Poll<Option<hyper::Result<Frame<Bytes>>>> {
+        if let Some(permission) = &mut self.permission {
+            ready!(permission.as_mut().poll(context));
+            self.permission = None;
+        }
+
         let frame = ready!(Pin::new(&mut self.body).poll_frame(context));
         if frame.is_some() {
             *self.progress.last.lock() = Instant::now();
