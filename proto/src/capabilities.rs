@@ -94,6 +94,7 @@ capabilities! {
     StackRights = "stack-rights", "finer rights for the tokens of stacks";
     Oidc = "oidc", "sign-in through OIDC";
     Autoscaling = "autoscaling", "autoscaling";
+    RouteTraffic = "route-traffic", "scaling on requests and the logs of routes";
     Notifications = "notifications", "notifications";
     Upgrades = "upgrades", "upgrades through the managers";
     Routes = "routes", "HTTPS routes";

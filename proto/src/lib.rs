@@ -83,6 +83,7 @@ pub mod field;
 pub mod frames;
 mod grpc;
 mod heartbeats;
+pub mod latency;
 pub mod log_driver;
 pub mod log_order;
 pub mod long_lines;

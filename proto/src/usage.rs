@@ -20,6 +20,7 @@ impl Usage {
             received_bytes: combine(self.received_bytes, other.received_bytes),
             sent_bytes: combine(self.sent_bytes, other.sent_bytes),
             connections: combine(self.connections, other.connections),
+            requests: combine(self.requests, other.requests),
         }
     }
 }

@@ -20,6 +20,8 @@ mod forward;
 #[cfg(any(test, feature = "fuzzing"))]
 pub mod fuzzing;
 mod headers;
+mod meter;
+mod observation;
 mod pool;
 mod protocol;
 mod refusal;

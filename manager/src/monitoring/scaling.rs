@@ -148,6 +148,7 @@ impl Situation<'_> {
                 }
                 ScaleMetric::MemoryBytes => usage.memory_bytes,
                 ScaleMetric::Connections => usage.connections,
+                ScaleMetric::Requests => usage.requests,
             };
             Some(Demand { replicas: total / target.value as f32, target, tasks: *tasks })
         });
@@ -172,7 +173,7 @@ impl fmt::Display for Demand {
             |amount| match metric {
                 ScaleMetric::CpuPercent | ScaleMetric::MemoryPercent => format!("{amount:.0}%"),
                 ScaleMetric::MemoryBytes => units::rounded_bytes(amount),
-                ScaleMetric::Connections => format!("{}/s", units::rounded(amount)),
+                ScaleMetric::Connections | ScaleMetric::Requests => format!("{}/s", units::rounded(amount)),
             },
         );
         write!(f, "{} at {average} per task (target {target})", metric.name())

@@ -201,7 +201,7 @@ mod tests {
                         node_id: node_id(*number).into(),
                         machine: usage,
                         services: services.clone(),
-                        routes: Vec::new(),
+                        ..NodeReport::default()
                     },
                     now,
                 );

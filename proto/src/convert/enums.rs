@@ -58,6 +58,7 @@ same!(AccessRole, account::Role, { Viewer = Viewer, Operator = Operator, Admin =
 same!(TokenKind, account::token::Kind, { Api = Api, Login = Login, Session = Session });
 same!(ScaleMetric, wire::autoscale::Metric, {
     CpuPercent = CpuPercent, MemoryPercent = MemoryPercent, MemoryBytes = MemoryBytes, Connections = Connections,
+    Requests = Requests,
 });
 same!(Role, wire::NodeRole, { Worker = Worker, Manager = Manager });
 same!(Membership, wire::node_spec::Membership, { Pending = Pending, Accepted = Accepted });

@@ -17,6 +17,10 @@ pub struct Autoscale {
 
 impl Autoscale {
     pub const DEFAULT_DOWN_DELAY: Duration = Duration::from_secs(5 * 60);
+
+    pub fn uses(&self, metric: ScaleMetric) -> bool {
+        self.targets.iter().any(|target| target.metric == metric)
+    }
 }
 
 /// `2..20`, including both ends.
@@ -69,6 +73,8 @@ pub enum ScaleMetric {
     MemoryBytes,
     /// Accepted TCP connections per second.
     Connections,
+    /// The requests per second that routes forward.
+    Requests,
 }
 
 impl ScaleMetric {
@@ -77,6 +83,7 @@ impl ScaleMetric {
             Self::CpuPercent => "cpu",
             Self::MemoryPercent | Self::MemoryBytes => "memory",
             Self::Connections => "connections",
+            Self::Requests => "requests",
         }
     }
 }
@@ -111,10 +118,11 @@ impl FromStr for ScaleTarget {
             ("connections", None) => {
                 target(ScaleMetric::Connections, value.trim_end_matches("/s").parse().ok())
             }
+            ("requests", None) => target(ScaleMetric::Requests, value.trim_end_matches("/s").parse().ok()),
             _ => None,
         };
         parsed.ok_or_else(|| {
-            format!("{text:?} is not a target such as cpu=70%, memory=80%, memory=512m or connections=100")
+            format!("{text:?} is not a target such as cpu=70%, memory=80%, memory=512m, connections=100 or requests=100")
         })
     }
 }
@@ -128,7 +136,7 @@ impl fmt::Display for ScaleTarget {
                 write!(f, "{name}={}MiB", value >> 20)
             }
             ScaleMetric::MemoryBytes => write!(f, "{name}={value}B"),
-            ScaleMetric::Connections => write!(f, "{name}={value}/s"),
+            ScaleMetric::Connections | ScaleMetric::Requests => write!(f, "{name}={value}/s"),
         }
     }
 }
@@ -148,8 +156,12 @@ mod tests {
 
     #[test]
     fn targets_are_read_in_any_order_case_and_spacing() {
-        let targets = ScaleTarget::parse_list("Connections = 100, MEMORY=0.5G ,cpu=70 %").unwrap();
-        assert_eq!(ScaleTarget::format_list(&targets), "cpu=70%,memory=512MiB,connections=100/s");
+        let targets =
+            ScaleTarget::parse_list("requests=5/s,Connections = 100, MEMORY=0.5G ,cpu=70 %").unwrap();
+        assert_eq!(
+            ScaleTarget::format_list(&targets),
+            "cpu=70%,memory=512MiB,connections=100/s,requests=5/s"
+        );
     }
 
     #[test]

@@ -14,12 +14,14 @@ pub enum Error {
     Connect(#[source] io::Error),
     #[error("the request got no valid response")]
     Send(#[source] hyper::Error),
+    #[error("the task did not answer within the route's timeout")]
+    Timeout,
     #[error("the response switches to a protocol that the request did not offer")]
     UnexpectedUpgrade,
 }
 
 /// The classes by which errors are counted and rate-limited.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Cause {
     Accept,
     Certificate,
@@ -29,7 +31,12 @@ pub enum Cause {
     ConnectTimeout,
     Connect,
     Send,
+    Timeout,
     BadResponse,
+    // The following causes explain a response, but are no `Error` of the proxy. They must stay last.
+    Application,
+    NoTask,
+    Maintenance,
 }
 
 impl Error {
@@ -49,13 +56,15 @@ impl Error {
             },
             Self::Send(error) if error.is_parse() => Cause::BadResponse,
             Self::Send(_) => Cause::Send,
+            Self::Timeout => Cause::Timeout,
             Self::UnexpectedUpgrade => Cause::BadResponse,
         }
     }
 }
 
 impl Cause {
-    pub const ALL: [Self; 9] = [
+    /// The causes that an [`Error`] can have.
+    pub const ALL: [Self; 10] = [
         Self::Accept,
         Self::Certificate,
         Self::Tls,
@@ -64,6 +73,7 @@ impl Cause {
         Self::ConnectTimeout,
         Self::Connect,
         Self::Send,
+        Self::Timeout,
         Self::BadResponse,
     ];
 
@@ -78,7 +88,11 @@ impl Cause {
             Self::ConnectTimeout => "connect_timeout",
             Self::Connect => "connect",
             Self::Send => "send",
+            Self::Timeout => "timeout",
             Self::BadResponse => "bad_response",
+            Self::Application => "application",
+            Self::NoTask => "no_task",
+            Self::Maintenance => "maintenance",
         }
     }
 }

@@ -7,15 +7,13 @@ use http::uri::{Authority, PathAndQuery};
 use http::{HeaderValue, Request, Response, StatusCode, Version};
 use hyper::body::Incoming;
 use proto::model::Tls;
-use tokio::time::Instant;
 
-use super::access_log::Entry;
 use super::body::{Content, ResponseBody};
 use super::client::Client;
 use super::connection::{Connection, Exchange};
-use super::delivery::Unanswered;
 use super::forward::forward;
 use super::headers;
+use super::observation::Observation;
 use super::refusal::Refusal;
 use super::table::{Table, Target};
 
@@ -37,21 +35,17 @@ pub async fn handle(mut exchange: Exchange, request: Request<Incoming>) -> Respo
         if exchange.is_flood() { Err(Refusal::Flood) } else { decide(&shared.table, client, &request) };
     let mut response = match decision {
         Ok(Decision::Forward(target, authority)) => {
-            let start = Instant::now();
             idle_timeout = Some(target.route.idle_timeout);
-            if target.route.is_logged {
-                log = Some(Entry::begin(&shared.access_log, client, &target, &authority, &request));
-            }
+            let mut observation =
+                Observation::begin(&shared.access_log, &target, client.address, &authority, &request);
+            observation.forwarding();
 
-            let result = forward(connection, &target, authority, request).await;
-            if let Some(entry) = &mut log
-                && let Err(Unanswered::Failed(failure)) = &result
-            {
-                entry.failed(failure);
-            }
-
-            let response = result.unwrap_or_else(|unanswered| refuse(unanswered.refusal()));
-            target.service.count(response.status(), start.elapsed());
+            let response =
+                forward(connection, &target, authority, request).await.unwrap_or_else(|unanswered| {
+                    observation.unanswered(&unanswered);
+                    refuse(unanswered.refusal())
+                });
+            log = observation.finish(response.status(), response.body().task());
             response
         }
         Ok(Decision::Answer(response)) => response,
@@ -60,9 +54,6 @@ pub async fn handle(mut exchange: Exchange, request: Request<Incoming>) -> Respo
 
     if version <= Version::HTTP_11 && shared.retiring.is_cancelled() {
         response.headers_mut().entry(CONNECTION).or_insert(HeaderValue::from_static("close"));
-    }
-    if let Some(entry) = &mut log {
-        entry.answered(response.status(), response.body().task());
     }
 
     exchange.begin_response(idle_timeout);

@@ -6,13 +6,14 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicU64, AtomicUsize};
 use std::time::Duration;
 
-use http::{HeaderValue, StatusCode};
+use http::HeaderValue;
 use parking_lot::RwLock;
 use proto::route::{RoutedService, ServiceTraffic};
 use ring::digest::{SHA256, digest};
 use tokio::time::{Instant, sleep};
 
 use super::backend::{Backend, TaskFailure};
+use super::meter::Meters;
 
 /// After a ready task has gone, requests wait so long for a replacement.
 const REPLACEMENT_TIMEOUT: Duration = Duration::from_secs(20);
@@ -27,9 +28,8 @@ pub struct Service {
     pub cookie: String,
     tasks: RwLock<Tasks>,
     turn: AtomicUsize,
-    responses: [AtomicU64; 5],
+    pub meters: Meters,
     retries: AtomicU64,
-    latency_us: AtomicU64,
 }
 
 #[derive(Default)]
@@ -105,11 +105,6 @@ impl Service {
         cookie.try_into().expect("pseudonyms are printable")
     }
 
-    pub fn count(&self, status: StatusCode, latency: Duration) {
-        self.responses[usize::from(status.as_u16() / 100).min(5) - 1].fetch_add(1, Relaxed);
-        self.latency_us.fetch_add(latency.as_micros() as u64, Relaxed);
-    }
-
     pub fn count_retry(&self) {
         self.retries.fetch_add(1, Relaxed);
     }
@@ -117,9 +112,8 @@ impl Service {
     pub fn traffic(&self) -> ServiceTraffic {
         ServiceTraffic {
             service_name: self.name.clone(),
-            responses: self.responses.iter().map(|count| count.load(Relaxed)).collect(),
             retries: self.retries.load(Relaxed),
-            latency_us: self.latency_us.load(Relaxed),
+            ..self.meters.read()
         }
     }
 }

@@ -14,6 +14,7 @@ use rustls::sign::CertifiedKey;
 
 use super::error::Error;
 use super::error_log::ErrorLog;
+use super::meter::Meter;
 use super::service::Service;
 
 #[derive(Default)]
@@ -39,6 +40,7 @@ struct Host {
 pub struct Target {
     pub route: Route,
     pub service: Arc<Service>,
+    pub meter: Arc<Meter>,
 }
 
 impl Table {
@@ -108,8 +110,9 @@ impl Maps {
             eprintln!("skipped a route of {}: {}", routing.service_name, error.clone().within("route"));
         };
         let routes = routing.read_routes().into_iter().filter_map(|route| route.inspect_err(report).ok());
-        let targets =
-            Vec::from_iter(routes.map(|route| Arc::new(Target { route, service: service.clone() })));
+        let targets = Vec::from_iter(routes.map(|route| {
+            Arc::new(Target { meter: service.meters.of(id, &route), route, service: service.clone() })
+        }));
         for target in &targets {
             let host = self.hosts.entry(target.route.host.to_string()).or_default();
             host.max_path_bytes = host.max_path_bytes.max(target.route.path.len());

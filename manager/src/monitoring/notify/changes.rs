@@ -175,6 +175,7 @@ impl Batch {
 
 fn without_details(problem: &Problem) -> Problem {
     let condition = problem.condition.clone();
-    let condition = condition.map(|it| Condition { reason: String::new(), remedy: String::new(), ..it });
+    let condition =
+        condition.map(|it| Condition { reason: String::new(), remedy: String::new(), incident: None, ..it });
     Problem { condition, ..problem.clone() }
 }

@@ -83,7 +83,7 @@ mod tests {
         let web = service(1, &[]);
         let routes = RouteResponses::default();
         let at = |seconds| SystemTime::UNIX_EPOCH + Duration::from_secs(seconds);
-        let report = |responses, errors| RouteReport { service_name: String::new(), responses, errors };
+        let report = |responses, errors| RouteReport { responses, errors, ..RouteReport::default() };
 
         routes.record(&web, &report(2, 2), at(0));
         routes.record(&web, &report(3, u64::MAX), at(60));

@@ -44,6 +44,7 @@ impl Sample {
             time: self.seconds.into(),
             usage: Some(self.usage.map(|sum| sum / count)),
             tasks: self.tasks as f32 / count,
+            traffic: None,
         }
     }
 }

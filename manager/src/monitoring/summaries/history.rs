@@ -30,7 +30,7 @@ pub(super) fn get(snapshot: &Snapshot, request: &HistoryRequest) -> Result<Histo
     };
     // All series are sampled at the same moments.
     let mut sums = BTreeMap::new();
-    for Point { time, usage, tasks } in
+    for Point { time, usage, tasks, .. } in
         subjects.iter().flat_map(|it| snapshot.stats.points(it, period, snapshot.now))
     {
         let sum = sums.entry(time).or_insert(Point { time, ..Point::default() });

@@ -40,6 +40,7 @@ pub(super) fn list(snapshot: &Snapshot, query: &Query) -> Result<RouteList, Erro
             tls: tls.to_string(),
             expires_at: expiry.map(Into::into),
             ready_tasks: ready_tasks(tables, service) as u64,
+            traffic: None,
         }
     });
     let internal_root =

@@ -12,7 +12,7 @@ use crate::objects::validate::limits;
 
 /// Refuses a selector that names nothing, or something that does not exist.
 pub fn check(tables: &Tables, selector: &LogSelector) -> Result<(), Error> {
-    let LogSelector { service_ids, node_ids, task_ids } = selector;
+    let LogSelector { service_ids, node_ids, task_ids, access_log: _ } = selector;
     limits::count("selector", service_ids.len() + node_ids.len() + task_ids.len())?;
     if service_ids.is_empty() && node_ids.is_empty() && task_ids.is_empty() {
         return Err(Error::invalid("selector", "", "a service, a node or a task is needed"));

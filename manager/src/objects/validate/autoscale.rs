@@ -66,7 +66,7 @@ fn obstacle(target: ScaleTarget, task: &TaskSpec) -> Option<&'static str> {
         ScaleMetric::Connections if task.network_mode == NetworkMode::Host => {
             return Some("connections cannot be counted on the host's network: scale on cpu or memory");
         }
-        ScaleMetric::Connections => return None,
+        ScaleMetric::Connections | ScaleMetric::Requests => return None,
         ScaleMetric::MemoryPercent if reserved.memory_bytes == 0 && limit.memory_bytes == 0 => {
             return Some(
                 "a percentage needs a memory reservation or limit: set one, or give a size such as memory=512m",

@@ -1,6 +1,7 @@
 //! Reports the resources that this node and its tasks use. See `docs/internals/metrics.md`.
 
-use std::cmp::Reverse;
+mod routes;
+
 use std::collections::{BTreeMap, HashMap};
 use std::convert::Infallible;
 use std::time::{Duration, Instant, SystemTime};
@@ -11,14 +12,12 @@ use engine::network::Networks;
 use engine::runtime::Counters;
 use proto::route::ServiceTraffic;
 use proto::stats::stats_client::StatsClient;
-use proto::stats::{NodeReport, RouteReport, ServiceReport, Usage};
+use proto::stats::{NodeReport, ServiceReport, Usage};
 use tonic::Code;
 use tonic::transport::Channel;
 
 /// Until the manager sets it.
 const DEFAULT_INTERVAL: Duration = Duration::from_secs(10);
-/// Keeps a report within the size that managers accept.
-const MAX_ROUTE_REPORTS: usize = 500;
 
 struct Reading {
     time: Instant,
@@ -69,34 +68,15 @@ fn rates(before: &Reading, now: &Reading) -> NodeReport {
     }
     let services =
         services.into_iter().map(|(id, report)| ServiceReport { service_id: id.clone(), ..report });
-    let routes = match (&before.traffic, &now.traffic) {
-        (Some(before), Some(now)) => responses(before, now),
-        _ => Vec::new(),
-    };
-    NodeReport { node_id: String::new(), machine: Some(machine), services: services.collect(), routes }
-}
 
-/// The responses between two readings, of the services that have had some.
-fn responses(before: &[ServiceTraffic], now: &[ServiceTraffic]) -> Vec<RouteReport> {
-    let all = |traffic: &ServiceTraffic| traffic.responses.iter().sum::<u64>();
-    let errors = |traffic: &ServiceTraffic| traffic.responses.get(4).copied().unwrap_or_default();
-    let earlier: HashMap<_, _> = before.iter().map(|traffic| (&traffic.service_name, traffic)).collect();
-
-    let reports = now.iter().map(|traffic| {
-        // A new proxy counts from zero.
-        let earlier =
-            earlier.get(&traffic.service_name).copied().filter(|earlier| all(earlier) <= all(traffic));
-        RouteReport {
-            service_name: traffic.service_name.clone(),
-            responses: all(traffic) - earlier.map_or(0, all),
-            errors: errors(traffic).saturating_sub(earlier.map_or(0, errors)),
-        }
-    });
-
-    let mut reports = Vec::from_iter(reports.filter(|report| report.responses > 0));
-    reports.sort_by_key(|report| Reverse(report.errors));
-    reports.truncate(MAX_ROUTE_REPORTS);
-    reports
+    let traffic = before.traffic.as_deref().zip(now.traffic.as_deref());
+    NodeReport {
+        node_id: String::new(),
+        machine: Some(machine),
+        services: services.collect(),
+        routes: traffic.map(|(before, now)| routes::reports(before, now)).unwrap_or_default(),
+        routes_seconds: if traffic.is_some() { seconds } else { 0.0 },
+    }
 }
 
 fn usage(before: &Counters, now: &Counters, seconds: f32) -> Usage {
@@ -107,5 +87,7 @@ fn usage(before: &Counters, now: &Counters, seconds: f32) -> Usage {
         received_bytes: rate(|it| it.received_bytes),
         sent_bytes: rate(|it| it.sent_bytes),
         connections: rate(|it| it.connections),
+        // The managers add up the requests from all entry nodes.
+        requests: 0.0,
     }
 }
