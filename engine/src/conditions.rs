@@ -19,6 +19,7 @@ use netdriver::conntrack_table;
 use parking_lot::Mutex;
 use procfs::{Current as _, Meminfo};
 use proto::model::{NodeCondition, NodeConditions};
+use proto::stats::DiskSpace;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
@@ -64,6 +65,14 @@ impl Conditions {
     pub fn warnings(&self) -> Vec<String> {
         let state = self.state.lock();
         state.conditions().to_show().map(|condition| state.warning(condition)).collect()
+    }
+
+    /// The last measurement, so that a stalled disk does not block the caller.
+    pub fn disk_space(&self) -> Option<DiskSpace> {
+        let Reading::Supply { free, total } = self.state.lock().reading(NodeCondition::LowDiskSpace)? else {
+            return None;
+        };
+        Some(DiskSpace { total_bytes: total, free_bytes: free, ..DiskSpace::default() })
     }
 
     /// Takes the time that the leader's clock shows now, or `None` if the node has no leader to compare with.

@@ -13,7 +13,7 @@ use std::time::{Duration, SystemTime};
 use parking_lot::Mutex;
 use proto::model::{NodeId, ServiceId};
 use proto::stats::history::Point;
-use proto::stats::{NodeReport, RouteReport, Usage};
+use proto::stats::{DiskSpace, NodeReport, RouteReport, Usage};
 use raft_store::{Store, Tables};
 
 pub use self::responses::{Responses, RouteResponses};
@@ -66,6 +66,7 @@ struct Report {
     received_at: SystemTime,
     interval: Duration,
     machine: Usage,
+    disk: Option<DiskSpace>,
     /// Each with the number of tasks in its sum.
     services: Box<[(ServiceId, u32, Usage)]>,
 }
@@ -80,6 +81,11 @@ impl Stats {
     pub fn current(&self, subject: &Subject, tables: &Tables, now: SystemTime) -> Option<Usage> {
         let last = *self.history.lock().get(subject)?.recent().next_back()?;
         is_fresh(last.time(), now, interval(tables)).then_some(last.usage)
+    }
+
+    /// `None` if nothing was reported lately.
+    pub fn disk(&self, node: &NodeId) -> Option<DiskSpace> {
+        self.reports.lock().get(node)?.disk
     }
 
     pub fn points(&self, subject: &Subject, period: Duration, now: SystemTime) -> Vec<Point> {
@@ -118,6 +124,7 @@ impl Stats {
             received_at: now,
             interval,
             machine: plausible(report.machine),
+            disk: report.disk.filter(|disk| disk.total_bytes > 0 && disk.free_bytes <= disk.total_bytes),
             services: services.into(),
         };
         self.reports.lock().insert(node, Arc::new(report));

@@ -298,7 +298,9 @@ impl<'a> Session<'a> {
         let networks = &context.networks;
         let messages = follow_session(&mut stream, &containers, &held_images, on_message);
         let images = held_images::keep(&context.containers, channel.clone(), held_images.subscribe()).map(Ok);
-        let stats = Box::pin(stats::report(&context.containers, networks, channel.clone())).map(Ok);
+        let stats =
+            Box::pin(stats::report(&context.containers, networks, &context.conditions, channel.clone()))
+                .map(Ok);
         let heartbeats = send_heartbeats(heartbeats, reconnect_window, &context.conditions);
         let conditions = Box::pin(conditions::report(conditions, channel.clone(), &id))
             .map(|()| Err::<Infallible, _>(Error::NewConditions));

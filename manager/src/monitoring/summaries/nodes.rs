@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use proto::model::{self, Node, Role, TunnelNames};
-use proto::stats::{NodeList, NodeSummary, Query, Resources};
+use proto::model::{self, Node, NodeCondition, Role, TunnelNames};
+use proto::stats::{DiskSpace, NodeList, NodeSummary, Query, Resources, Severity};
 
 use super::query::Selection;
 use super::{resources, sum};
@@ -42,10 +42,24 @@ fn summary(snapshot: &Snapshot, node: &Node, names: &TunnelNames<'_>) -> NodeSum
         paths: names.paths(node),
         tasks: snapshot.tables.tasks().load().on_node(&node.id).live_tasks,
         usage: snapshot.usage(&Subject::Node(node.id.clone())),
+        disk: disk(snapshot, node),
         capacity: Some(capacity(node)),
         reserved: Some(sum(tasks().map(|task| resources(task.spec.reservations, 1)))),
         limit: Some(sum(tasks().map(|task| resources(task.spec.limits, 1)))),
     }
+}
+
+fn disk(snapshot: &Snapshot, node: &Node) -> Option<DiskSpace> {
+    let conditions = node.conditions();
+    let severity = if conditions.has(NodeCondition::DiskFull) {
+        Severity::Critical
+    } else if conditions.has(NodeCondition::LowDiskSpace) {
+        Severity::Warning
+    } else {
+        Severity::Healthy
+    };
+
+    Some(DiskSpace { severity: severity.into(), ..snapshot.stats.disk(&node.id)? })
 }
 
 pub(super) fn address(node: &Node) -> &str {

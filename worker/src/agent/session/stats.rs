@@ -7,6 +7,7 @@ use std::convert::Infallible;
 use std::time::{Duration, Instant, SystemTime};
 
 use engine::Containers;
+use engine::conditions::Conditions;
 use engine::container::RunningTask;
 use engine::network::Networks;
 use engine::runtime::Counters;
@@ -28,7 +29,12 @@ struct Reading {
 }
 
 /// A lost report is only a gap in a graph, so no failure ends the session.
-pub(super) async fn report(containers: &Containers, networks: &Networks, channel: Channel) -> Infallible {
+pub(super) async fn report(
+    containers: &Containers,
+    networks: &Networks,
+    conditions: &Conditions,
+    channel: Channel,
+) -> Infallible {
     let (mut client, mut interval, mut last) = (StatsClient::new(channel), DEFAULT_INTERVAL, None);
     loop {
         let reading = Reading {
@@ -40,7 +46,7 @@ pub(super) async fn report(containers: &Containers, networks: &Networks, channel
         };
         let report = last.as_ref().map(|last| rates(last, &reading)).unwrap_or_default();
         last = Some(reading);
-        match client.report(report).await {
+        match client.report(NodeReport { disk: conditions.disk_space(), ..report }).await {
             Ok(answer) => {
                 interval = answer.into_inner().interval.and_then(|it| it.try_into().ok()).unwrap_or(interval);
             }
@@ -71,11 +77,11 @@ fn rates(before: &Reading, now: &Reading) -> NodeReport {
 
     let traffic = before.traffic.as_deref().zip(now.traffic.as_deref());
     NodeReport {
-        node_id: String::new(),
         machine: Some(machine),
         services: services.collect(),
         routes: traffic.map(|(before, now)| routes::reports(before, now)).unwrap_or_default(),
         routes_seconds: if traffic.is_some() { seconds } else { 0.0 },
+        ..NodeReport::default()
     }
 }
 
