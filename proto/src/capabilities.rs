@@ -100,6 +100,7 @@ capabilities! {
     Routes = "routes", "HTTPS routes";
     Policy = "policy", "network policy";
     RuleMessages = "rule-messages", "routes and rules as messages";
+    RouteOptions = "route-options", "these options of routes";
     StoppedServices = "stopped-services", "stopped services";
     OneOffTasks = "one-off-tasks", "one-off tasks";
     Handover = "handover", "preparing a task while its predecessor holds its ports and volumes";

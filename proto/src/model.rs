@@ -63,7 +63,7 @@ pub use backup::{
 };
 pub use cluster::{
     CaConfig, Cluster, ClusterSpec, DispatcherConfig, ExternalCa, JoinTokens, OrchestrationConfig,
-    RaftConfig, RootCa, RootRotation, TaskPolicy,
+    ProxyConfig, RaftConfig, RootCa, RootRotation, TaskPolicy,
 };
 pub use container::{
     AFFINITY_LABEL, AppArmorMode, BindOptions, Consistency, ContainerSpec, Device, DnsConfig,
@@ -119,7 +119,10 @@ pub use port::{
 };
 pub use recovery::Recovery;
 pub use registry::Registry;
-pub use route::{HTTP_PORT, HTTPS_PORT, Route, Tls};
+pub use route::{
+    AuthUrl, ForwardAuth, HTTP_PORT, HTTPS_PORT, HeaderEdit, Hsts, Maintenance, ProxyProtocol, RateLimit,
+    Redirect, Route, RouteAccess, RouteFileRole, RouteOption, TaskRoots, TaskTls, Tls,
+};
 pub use sandbox::{SandboxId, Verify};
 pub use secret::Sensitive;
 pub use service::{

@@ -47,6 +47,8 @@ redacted! {
     route::CertificateOrder { directory, url, key_authorization; key_pem }
     route::Issuer { id, meta, identity; key_pem }
     route::HostKeys { host, key_authorization; pem }
+    route::RouteFile { name, is_secret; data }
+    route::ProxySettings { proxy_protocol_from; default_certificate }
     account::IssuedToken { token; secret }
     account::Dashboard { id, meta, listen_addr; tls_pem }
     account::SetDashboardRequest { listen_addr; tls_pem }

@@ -85,7 +85,7 @@ pub(crate) fn warnings(tables: &Tables, spec: &ServiceSpec) -> impl Iterator<Ite
 }
 
 fn warning(tables: &Tables, route: &Route) -> Option<String> {
-    if route.tls == Tls::None {
+    if !route.tls.has_own_certificate() {
         return None;
     }
     let chosen = tables.routes().certifying(&route.host)?;

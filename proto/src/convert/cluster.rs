@@ -4,12 +4,12 @@ use ipnet::IpNet;
 
 use super::scalar::{
     amount, amount_out, annotations_in, annotations_out, duration, duration_out, each, id, meta_in, meta_out,
-    narrow, parse, required,
+    narrow, optional_id, parse, required, subnet,
 };
 use super::{Error, Within};
 use crate::model::{
     CaConfig, Cluster, ClusterSpec, DispatcherConfig, ExternalCa, JoinTokens, OrchestrationConfig,
-    RaftConfig, RootCa, RootRotation, Sensitive, TaskPolicy,
+    ProxyConfig, RaftConfig, RootCa, RootRotation, Sensitive, TaskPolicy,
 };
 use crate::wire;
 use crate::wire::external_ca::CaProtocol;
@@ -82,6 +82,7 @@ impl TryFrom<wire::ClusterSpec> for ClusterSpec {
             auto_lock_managers: spec.encryption_config.is_some_and(|config| config.auto_lock_managers),
             task_policy: spec.task_policy.map(Into::into).unwrap_or_default(),
             acme: spec.acme.map(Into::into).unwrap_or_default(),
+            proxy: spec.proxy.unwrap_or_default().try_into().within("proxy")?,
             wireguard_underlay: spec.wireguard_underlay,
         })
     }
@@ -109,7 +110,30 @@ impl From<&ClusterSpec> for wire::ClusterSpec {
             encryption_config: Some(wire::EncryptionConfig { auto_lock_managers: spec.auto_lock_managers }),
             task_policy: Some(spec.task_policy.into()),
             acme: (spec.acme != Default::default()).then(|| spec.acme.clone().into()),
+            proxy: (spec.proxy != ProxyConfig::default()).then(|| (&spec.proxy).into()),
             wireguard_underlay: spec.wireguard_underlay,
+        }
+    }
+}
+
+impl TryFrom<wire::ProxyConfig> for ProxyConfig {
+    type Error = Error;
+
+    fn try_from(config: wire::ProxyConfig) -> Result<Self, Error> {
+        Ok(Self {
+            proxy_protocol_from: each("proxy_protocol_from", config.proxy_protocol_from, |text| {
+                subnet("", &text)
+            })?,
+            default_certificate: optional_id(config.default_certificate),
+        })
+    }
+}
+
+impl From<&ProxyConfig> for wire::ProxyConfig {
+    fn from(config: &ProxyConfig) -> Self {
+        Self {
+            proxy_protocol_from: config.proxy_protocol_from.iter().map(ToString::to_string).collect(),
+            default_certificate: config.default_certificate.clone().unwrap_or_default(),
         }
     }
 }

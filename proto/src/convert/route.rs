@@ -1,11 +1,14 @@
 //! Converts HTTPS routes. They are written both as messages and as the texts of release 0.3.
 
+mod options;
+mod routing;
+
+use self::options::{optional, proxy_protocol_in, proxy_protocol_out, subnets_in, subnets_out};
 use super::Error;
 use super::enums::enum_in;
-use super::scalar::{duration, duration_out, each, parse_each, subnet};
+use super::scalar::{duration, duration_out, each, narrow, parse_each};
 use crate::field::Expected;
 use crate::model::{Route, Tls};
-use crate::route::Routing;
 use crate::wire::route_spec::{self, Mode};
 use crate::wire::{self, RouteSpec};
 
@@ -24,52 +27,45 @@ impl wire::ServiceSpec {
     }
 }
 
-impl Routing {
-    /// Reads each route by itself, so that a proxy can serve those that it understands.
-    pub fn read_routes(&self) -> Vec<Result<Route, Error>> {
-        if !self.route_specs.is_empty() {
-            return self.route_specs.iter().cloned().map(Route::try_from).collect();
-        }
-
-        let parse = |text: &String| text.parse().map_err(|Expected(what)| Error::invalid("", text, what));
-        self.routes.iter().map(parse).collect()
-    }
-}
-
 impl TryFrom<RouteSpec> for Route {
     type Error = Error;
 
     fn try_from(spec: RouteSpec) -> Result<Self, Error> {
-        let RouteSpec {
-            host,
-            path,
-            port,
-            tls,
-            h2c,
-            sticky,
-            strip_prefix,
-            log,
-            timeout,
-            idle_timeout,
-            trusted,
-        } = spec;
+        let RouteSpec { host, path, port, .. } = spec;
         let invalid = |Expected(what)| Error::invalid("", format!("{host}{path}:{port}"), what);
 
         let default = Self::new(&host, &path, port).map_err(invalid)?;
         let route = Self {
-            tls: tls.map(tls_in).transpose()?.unwrap_or(default.tls),
-            is_h2c: h2c,
-            is_sticky: sticky,
-            strips_prefix: strip_prefix,
-            is_logged: log,
-            timeout: duration("timeout", timeout)?.unwrap_or(default.timeout),
-            idle_timeout: duration("idle_timeout", idle_timeout)?.unwrap_or(default.idle_timeout),
-            trusted: each("trusted", trusted, |text| subnet("", &text))?,
-            ..default
+            host: default.host,
+            path: default.path,
+            port: default.port,
+            tls: spec.tls.map(tls_in).transpose()?.unwrap_or(default.tls),
+            is_h2c: spec.h2c,
+            is_sticky: spec.sticky,
+            strips_prefix: spec.strip_prefix,
+            is_logged: spec.log,
+            timeout: duration("timeout", spec.timeout)?.unwrap_or(default.timeout),
+            idle_timeout: duration("idle_timeout", spec.idle_timeout)?.unwrap_or(default.idle_timeout),
+            trusted: subnets_in("trusted", spec.trusted)?,
+            access: optional("access", spec.access)?.unwrap_or_default(),
+            redirect: optional("redirect", spec.redirect)?,
+            request_headers: spec.request_headers.into_iter().map(Into::into).collect(),
+            response_headers: spec.response_headers.into_iter().map(Into::into).collect(),
+            hsts: optional("hsts", spec.hsts)?,
+            compresses: spec.compress,
+            maintenance: optional("maintenance", spec.maintenance)?,
+            task_tls: spec.task_tls.map(Into::into),
+            proxy_protocol: spec.proxy_protocol.map(proxy_protocol_in).transpose()?,
+            http_port: spec.http_port.map(|port| narrow("http_port", port, "a port")).transpose()?,
+            weight: spec.weight.map(|weight| narrow("weight", weight, "0 to 1000")).transpose()?,
         };
-
         route.check_options().map_err(invalid)?;
-        Ok(route)
+
+        let is_missing = |name: &&String| !route.options().iter().any(|option| option.name == name.as_str());
+        match spec.required_options.iter().find(is_missing) {
+            Some(name) => Err(Error::invalid("required_options", name, "an option that this version knows")),
+            None => Ok(route),
+        }
     }
 }
 
@@ -78,6 +74,9 @@ impl From<&Route> for RouteSpec {
         let tls = match &route.tls {
             Tls::Acme => route_spec::Tls::Mode(Mode::Acme.into()),
             Tls::Internal => route_spec::Tls::Mode(Mode::Internal.into()),
+            Tls::AcmeDns => route_spec::Tls::Mode(Mode::AcmeDns.into()),
+            Tls::Default => route_spec::Tls::Mode(Mode::Default.into()),
+            Tls::Passthrough => route_spec::Tls::Mode(Mode::Passthrough.into()),
             Tls::None => route_spec::Tls::Mode(Mode::None.into()),
             Tls::Secret(name) => route_spec::Tls::Secret(name.clone()),
         };
@@ -93,7 +92,19 @@ impl From<&Route> for RouteSpec {
             log: route.is_logged,
             timeout: duration_out(route.timeout),
             idle_timeout: duration_out(route.idle_timeout),
-            trusted: route.trusted.iter().map(ToString::to_string).collect(),
+            trusted: subnets_out(&route.trusted),
+            access: (!route.access.is_open()).then(|| (&route.access).into()),
+            redirect: route.redirect.as_ref().map(Into::into),
+            request_headers: route.request_headers.iter().map(Into::into).collect(),
+            response_headers: route.response_headers.iter().map(Into::into).collect(),
+            hsts: route.hsts.map(Into::into),
+            compress: route.compresses,
+            maintenance: route.maintenance.as_ref().map(Into::into),
+            task_tls: route.task_tls.as_ref().map(Into::into),
+            proxy_protocol: route.proxy_protocol.map(proxy_protocol_out),
+            http_port: route.http_port.map(Into::into),
+            weight: route.weight.map(Into::into),
+            required_options: Vec::new(),
         }
     }
 }
@@ -104,6 +115,9 @@ fn tls_in(tls: route_spec::Tls) -> Result<Tls, Error> {
         route_spec::Tls::Mode(mode) => match enum_in::<Mode, Mode>("mode", mode)? {
             Mode::Acme => Tls::Acme,
             Mode::Internal => Tls::Internal,
+            Mode::AcmeDns => Tls::AcmeDns,
+            Mode::Default => Tls::Default,
+            Mode::Passthrough => Tls::Passthrough,
             Mode::None => Tls::None,
         },
     })

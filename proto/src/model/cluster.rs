@@ -37,7 +37,17 @@ pub struct ClusterSpec {
     pub auto_lock_managers: bool,
     pub task_policy: TaskPolicy,
     pub acme: AcmeConfig,
+    pub proxy: ProxyConfig,
     pub wireguard_underlay: bool,
+}
+
+/// The settings of the proxy that apply before a connection's route is known.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ProxyConfig {
+    /// The load balancers whose PROXY header is accepted.
+    pub proxy_protocol_from: Vec<IpNet>,
+    /// The name of a secret with a chain and its key, for host names without a certificate.
+    pub default_certificate: Option<String>,
 }
 
 /// The settings that give a task power over its node, and that services may therefore have only on request.

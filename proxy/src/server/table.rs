@@ -106,10 +106,10 @@ impl Table {
 
 impl Maps {
     fn insert(&mut self, id: &str, service: Arc<Service>, routing: &Routing, errors: &ErrorLog) {
-        let report = |error: &proto::field::Error| {
-            eprintln!("skipped a route of {}: {}", routing.service_name, error.clone().within("route"));
+        let report = |error: proto::field::Error| {
+            eprintln!("closed a route of {}: {}", routing.service_name, error.within("route"));
         };
-        let routes = routing.read_routes().into_iter().filter_map(|route| route.inspect_err(report).ok());
+        let routes = routing.read_routes(report).into_iter();
         let targets = Vec::from_iter(routes.map(|route| {
             Arc::new(Target { meter: service.meters.of(id, &route), route, service: service.clone() })
         }));

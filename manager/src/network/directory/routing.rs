@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use proto::capabilities::Capability;
-use proto::model::{NetworkId, NodeId, Service, Tls};
+use proto::model::{NetworkId, NodeId, Service};
 use proto::network::ServicePorts;
 use proto::route::{HostKeys, Routing};
 use raft_store::Tables;
@@ -19,8 +19,9 @@ pub fn of(tables: &Tables, network: &NetworkId, service: &Service, recipient: &N
     if routes.is_empty() || !is_entry(tables, network, recipient) {
         return None;
     }
-    let hosts =
-        BTreeSet::from_iter(routes.iter().filter(|route| route.tls != Tls::None).map(|route| &route.host));
+    let hosts = BTreeSet::from_iter(
+        routes.iter().filter(|route| route.tls.has_own_certificate()).map(|route| &route.host),
+    );
     let keys = hosts.into_iter().filter_map(|host| tables.host_certificates().get(host)).map(|certificate| {
         HostKeys {
             host: certificate.id.to_string(),
@@ -34,10 +35,9 @@ pub fn of(tables: &Tables, network: &NetworkId, service: &Service, recipient: &N
     });
     Some(Routing {
         service_name: service.name().into(),
-        route_specs: routes.iter().map(Into::into).collect(),
-        routes: routes.iter().map(ToString::to_string).collect(),
         hosts: keys.collect(),
         wants_tasks: wants_tasks(service),
+        ..Routing::of(routes)
     })
 }
 

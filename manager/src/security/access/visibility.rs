@@ -73,7 +73,7 @@ visibility! {
     }
     ClusterSpec {
         visible: annotations, orchestration, raft, dispatcher, encryption_config, task_policy,
-            wireguard_underlay;
+            proxy, wireguard_underlay;
         hidden: ca_config by Hide::hide, task_defaults by Hide::hide, acme by Hide::hide;
     }
     CaConfig {

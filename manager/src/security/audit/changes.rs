@@ -137,7 +137,7 @@ fn cluster(old: &Cluster, new: &Cluster) -> String {
     #[rustfmt::skip]
     let ClusterSpec {
         annotations, orchestration, raft, dispatcher, ca, default_log_driver, auto_lock_managers, task_policy,
-        acme, wireguard_underlay,
+        acme, proxy, wireguard_underlay,
     } = &new.spec;
 
     list([
@@ -151,6 +151,8 @@ fn cluster(old: &Cluster, new: &Cluster) -> String {
         (old.spec.acme.email != acme.email, "ACME email"),
         (old.spec.acme.directory != acme.directory, "ACME directory"),
         (old.spec.acme.directory_roots != acme.directory_roots, "ACME roots"),
+        (old.spec.proxy.proxy_protocol_from != proxy.proxy_protocol_from, "PROXY protocol"),
+        (old.spec.proxy.default_certificate != proxy.default_certificate, "default certificate"),
         (old.spec.wireguard_underlay != *wireguard_underlay, "underlay"),
         (old.spec.ca != *ca || old.root_ca.rotation != new.root_ca.rotation, "certificates"),
         (old.root_ca.join_tokens != new.root_ca.join_tokens, "join tokens"),

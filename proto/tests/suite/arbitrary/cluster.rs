@@ -41,6 +41,7 @@ prop_compose! {
             auto_lock_managers,
             task_policy: TaskPolicy { allow_privileged, allow_devices },
             acme: Default::default(),
+            proxy: Default::default(),
             wireguard_underlay: !auto_lock_managers,
         }
     }

@@ -67,7 +67,7 @@ impl Setup {
         let backends = tasks.iter().enumerate().map(|(n, task)| (format!("{n}@{task}"), task.to_string()));
         let id = routing.service_name.clone();
         let set = vec![RoutedService { id, routing: Some(routing), backends: backends.collect() }];
-        self.server.update(ProxyCommand { kind: Kind::Update.into(), set, removed: Vec::new() });
+        self.server.update(ProxyCommand { kind: Kind::Update.into(), set, ..ProxyCommand::default() });
     }
 
     pub fn errors(&self, cause: &str) -> u64 {

@@ -1,6 +1,6 @@
 //! The HTTP routes of all services, by host name. A route is no object: it is part of its service's spec.
 
-use proto::model::{HostName, Route, Service, ServiceId, Tls};
+use proto::model::{HostName, Route, Service, ServiceId};
 
 use super::index::Index;
 use super::table::Table;
@@ -35,6 +35,8 @@ impl<'a> Routes<'a> {
     /// The route that chooses the certificate of a host name: the one with TLS and the shortest path.
     pub fn certifying(self, host: &HostName) -> Option<&'a Route> {
         let routes = self.by_host(host).map(|(_, route)| route);
-        routes.filter(|route| route.tls != Tls::None).min_by_key(|route| (route.path.len(), &route.path))
+        routes
+            .filter(|route| route.tls.has_own_certificate())
+            .min_by_key(|route| (route.path.len(), &route.path))
     }
 }

@@ -54,9 +54,9 @@ pub(super) fn next_step(tables: &Tables, host: &HostName, now: SystemTime) -> St
 
 fn wanted(tables: &Tables, host: &HostName) -> Wanted {
     let source = match tables.routes().certifying(host).map(|route| &route.tls) {
-        None | Some(Tls::None) => return Wanted::Nothing,
+        None | Some(Tls::None | Tls::Default | Tls::Passthrough) => return Wanted::Nothing,
         Some(Tls::Internal) => Some(Source::Internal),
-        Some(Tls::Acme) => acme_directory(tables).map(|url| Source::Acme(url.into())),
+        Some(Tls::Acme | Tls::AcmeDns) => acme_directory(tables).map(|url| Source::Acme(url.into())),
         Some(Tls::Secret(name)) => tables
             .data_objects()
             .by_name(DataKind::Secret, name)

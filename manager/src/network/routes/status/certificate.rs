@@ -38,7 +38,7 @@ enum State<'a> {
 impl<'a> Served<'a> {
     /// Returns `None` for a route with plain HTTP.
     pub fn find(tables: &'a Tables, route: &'a Route) -> Option<Self> {
-        if route.tls == Tls::None {
+        if !route.tls.has_own_certificate() {
             return None;
         }
 
@@ -105,7 +105,7 @@ impl<'a> Served<'a> {
         match self.tls {
             Tls::Acme => format!("The CA must reach port 80 of a node at {}", self.host),
             Tls::Secret(name) => format!("Replace the certificate: `swarmctl secret update {name} FILE`"),
-            Tls::Internal | Tls::None => "See the leader's log".into(),
+            _ => "See the leader's log".into(),
         }
     }
 }
