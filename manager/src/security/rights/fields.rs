@@ -4,8 +4,8 @@
 //! The compiler then suggests `..` in the macro, which would defeat that.
 
 use proto::model::{
-    AttachmentConfig, ContainerSpec, DataReference, Mount, PortConfig, Route, ServiceSpec, TaskSpec,
-    VolumeOptions,
+    AttachmentConfig, ContainerSpec, DataReference, Mount, PortConfig, Route, RouteAccess, ServiceSpec,
+    TaskSpec, VolumeOptions,
 };
 use raft_store::Tables;
 
@@ -88,8 +88,19 @@ classes! {
         file, uid, gid, mode, is_pinned => Harmless;
     }
     Route {
-        host, path, tls => OtherStacks(foreign::routes);
-        port, is_h2c, is_sticky, strips_prefix, is_logged, timeout, idle_timeout, trusted => Harmless;
+        host, path, tls, weight => OtherStacks(foreign::routes::locations);
+        maintenance, task_tls => OtherStacks(foreign::routes::data);
+        access => Nested;
+        port, is_h2c, is_sticky, strips_prefix, is_logged, timeout, idle_timeout, trusted, proxy_protocol,
+            http_port => Harmless;
+        // The tasks could do the same.
+        redirect, request_headers, response_headers, hsts, compresses => Harmless;
+    }
+    RouteAccess {
+        // `foreign::routes::data` lists all secrets and configs of a route.
+        basic_auth => Nested;
+        forward_auth => OtherStacks(foreign::routes::auth_servers);
+        allowed, rate_limit, max_body_bytes => Harmless;
     }
     PortConfig {
         // The store refuses a port that another service has.

@@ -3,12 +3,14 @@
 //! A token may keep a resource that is equal before and after its change, so a value holds everything that
 //! decides how far the use reaches.
 
+pub(super) mod routes;
+
 use std::collections::BTreeMap;
 use std::fmt;
 
 use proto::model::{
-    AttachmentConfig, DataKind, Driver, HostName, ImageDigest, ImageReference, Labels, MountType, Network,
-    STACK_LABEL, ServiceSpec, SwarmImage, Tls,
+    AttachmentConfig, DataKind, Driver, ForwardAuth, HostName, ImageDigest, ImageReference, Labels,
+    MountType, Network, RouteFileRole, STACK_LABEL, ServiceSpec, SwarmImage, Tls,
 };
 use raft_store::Tables;
 
@@ -44,11 +46,20 @@ pub(super) enum ForeignResource {
         host: HostName,
         path: String,
         tls: Tls,
+        weight: Option<u16>,
     },
     Certificate {
         secret: String,
         host: HostName,
     },
+    DefaultCertificate(HostName),
+    /// It differs from `Data`, since the right to check passwords is no right to read their hashes.
+    RouteFile {
+        role: RouteFileRole,
+        kind: DataKind,
+        name: String,
+    },
+    AuthServer(ForwardAuth),
     LogDestination(Driver),
     Image(ImageDigest),
     /// The name under which another stack uploads its builds.
@@ -77,12 +88,17 @@ impl fmt::Display for ForeignResource {
                 write!(f, "the name {} on the shared network {network}", name.text)
             }
             Self::NetworkOfService(name) => write!(f, "the network of the external service {name}"),
-            Self::Data { kind, name } => write!(f, "the external {} {name}", kind.name()),
+            Self::Data { kind, name } | Self::RouteFile { kind, name, .. } => {
+                write!(f, "the external {} {name}", kind.name())
+            }
             Self::MountedVolume { source, .. } => write!(f, "the external volume {}", source.text),
             Self::PlacedVolume(name) => write!(f, "the external volume {name}"),
             Self::ClaimedVolume(name) => write!(f, "the external volume {name} declared as its stack's own"),
+            Self::Route { host, .. } if host.is_catch_all() => f.write_str("the catch-all route"),
             Self::Route { host, .. } => write!(f, "another stack's host name {host}"),
             Self::Certificate { secret, .. } => write!(f, "the external certificate {secret}"),
+            Self::DefaultCertificate(_) => f.write_str("the swarm's default certificate"),
+            Self::AuthServer(auth) => write!(f, "forward-auth through the external server {}", auth.url.host),
             Self::LogDestination(_) => f.write_str("a log driver with a destination of its own"),
             Self::Image(digest) => write!(f, "another stack's image {digest}"),
             Self::UploadName(name) => write!(f, "another stack's image name {name}"),
@@ -157,13 +173,19 @@ fn has_guests(tables: &Tables, network: &Network) -> bool {
 
 pub(super) fn network_owner(ownership: &Ownership<'_>, spec: &ServiceSpec) -> Vec<ForeignResource> {
     let Some(name) = &spec.task.network_owner else { return Vec::new() };
-    let stack = spec.annotations.stack();
+    if is_own_service(ownership, spec, name) {
+        Vec::new()
+    } else {
+        vec![ForeignResource::NetworkOfService(name.clone())]
+    }
+}
 
-    let is_own = match ownership.tables.services().by_name(name) {
-        Some(owner) => owner.spec.annotations.stack() == stack,
+fn is_own_service(ownership: &Ownership<'_>, spec: &ServiceSpec, name: &str) -> bool {
+    let stack = spec.annotations.stack();
+    match ownership.tables.services().by_name(name) {
+        Some(service) => service.spec.annotations.stack() == stack,
         None => ownership.is_own_name(stack, name),
-    };
-    if is_own { Vec::new() } else { vec![ForeignResource::NetworkOfService(name.clone())] }
+    }
 }
 
 pub(super) fn data(ownership: &Ownership<'_>, spec: &ServiceSpec) -> Vec<ForeignResource> {
@@ -192,35 +214,6 @@ pub(super) fn log_destination(_: &Ownership<'_>, spec: &ServiceSpec) -> Vec<Fore
         _ => false,
     };
     if is_local { Vec::new() } else { vec![ForeignResource::LogDestination(driver.clone())] }
-}
-
-/// A longer path, or a name below a wildcard, would take requests and cookies from the other stack.
-pub(super) fn routes(ownership: &Ownership<'_>, spec: &ServiceSpec) -> Vec<ForeignResource> {
-    let tables = ownership.tables;
-    let stack = spec.annotations.stack();
-    let is_own_secret = |name: &str| {
-        tables
-            .data_objects()
-            .by_name(DataKind::Secret, name)
-            .is_some_and(|it| it.spec.annotations.stack() == stack)
-    };
-
-    let mut found = Vec::new();
-    for route in &spec.routes {
-        let hosts = tables.routes().hosts().filter(|host| host.overlaps(&route.host));
-        let mut sharing = hosts.flat_map(|host| tables.routes().by_host(host));
-        if sharing.any(|(other, _)| other.spec.annotations.stack() != stack) {
-            found.push(ForeignResource::Route {
-                host: route.host.clone(),
-                path: route.path.clone(),
-                tls: route.tls.clone(),
-            });
-        }
-        if let Some(secret) = route.secret().filter(|name| !is_own_secret(name)) {
-            found.push(ForeignResource::Certificate { secret: secret.into(), host: route.host.clone() });
-        }
-    }
-    found
 }
 
 pub(super) fn mounted_volumes(ownership: &Ownership<'_>, spec: &ServiceSpec) -> Vec<ForeignResource> {
