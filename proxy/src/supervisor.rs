@@ -28,6 +28,9 @@ const RETRY_PAUSE: Duration = Duration::from_secs(1);
 /// The kernel does not announce that a port has become free.
 const BIND_PERIOD: Duration = Duration::from_secs(3);
 
+/// The proxy sends nothing unasked, so it is polled while tasks wait for their open requests.
+const BUSY_PERIOD: Duration = Duration::from_millis(100);
+
 /// A handle; all clones refer to the same proxy.
 #[derive(Clone, Default)]
 pub struct Proxy {
@@ -36,6 +39,7 @@ pub struct Proxy {
     /// The services of the last attempt, whether that has succeeded or not.
     handled: watch::Sender<RoutedServices>,
     taken_ports: watch::Sender<Vec<u16>>,
+    busy_tasks: watch::Sender<Vec<String>>,
     report_requested: Arc<Notify>,
     report: watch::Sender<Option<ProxyStatus>>,
 }
@@ -53,6 +57,11 @@ impl Proxy {
     /// The ports that the proxy needs, and other programs have.
     pub fn taken_ports(&self) -> watch::Receiver<Vec<u16>> {
         self.taken_ports.subscribe()
+    }
+
+    /// The ids of the removed tasks that still have open requests. They are current when `apply` returns.
+    pub fn busy_tasks(&self) -> watch::Receiver<Vec<String>> {
+        self.busy_tasks.subscribe()
     }
 
     /// Returns whether routes are served on the TCP port.
@@ -122,11 +131,20 @@ impl Proxy {
         if *self.taken_ports.borrow() != taken {
             self.taken_ports.send_replace(taken.clone());
         }
+
+        let busy = supervisor.instance.as_ref().map(|instance| instance.busy_tasks.clone()).unwrap_or_default();
+        if *self.busy_tasks.borrow() != busy {
+            self.busy_tasks.send_replace(busy.clone());
+        }
+
         self.handled.send_replace(services);
         if let Err(error) = result {
             let log = supervisor.config.directory.join(instance::ERROR_LOG);
             tracing::error!(%error, log = %log.display(), "cannot run the proxy for routes");
             return Some(RETRY_PAUSE);
+        }
+        if !busy.is_empty() {
+            return Some(BUSY_PERIOD);
         }
         (!taken.is_empty()).then_some(BIND_PERIOD)
     }

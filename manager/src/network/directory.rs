@@ -57,7 +57,7 @@ use crate::nodes::sessions::Sessions;
 use crate::security::access::caller;
 pub use confirmation_relay::{ConfirmationReceiver, ConfirmationSender};
 pub use confirmations::Confirmations;
-use confirmations::Confirmed;
+use confirmations::News;
 pub use entry::{is_ready, mac};
 pub use handover::is_over;
 pub use members::{members, networks};
@@ -68,6 +68,8 @@ const BATCH_WINDOW: Duration = Duration::from_millis(25);
 
 /// The number of networks that a node can name in one call.
 const MAX_NETWORKS: usize = 10_000;
+/// Further tasks stop without waiting for the open requests of a node.
+const MAX_BUSY_TASKS: usize = 1000;
 /// A manager with a leader lags by much less. The exception is a swarm that was restored from a backup: its store may
 /// stay behind the index of a node for long.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(10);
@@ -79,7 +81,7 @@ pub struct Directory {
     confirmations: Arc<Confirmations>,
     report_limit: RateLimit,
     attach_limit: RateLimit,
-    to_relay: mpsc::UnboundedSender<Confirmed>,
+    to_relay: mpsc::UnboundedSender<News>,
 }
 
 /// The parts that run beside the directory: they follow the store and exchange confirmations with the other managers.
@@ -99,10 +101,10 @@ impl Directory {
         confirmations: Arc<Confirmations>,
     ) -> (Self, DirectoryTasks) {
         let fanout = Fanout::new(store.clone());
-        let (to_relay, confirmed) = mpsc::unbounded_channel();
+        let (to_relay, news) = mpsc::unbounded_channel();
         let tasks = DirectoryTasks {
             fanout: Arc::clone(&fanout),
-            sender: ConfirmationSender { own, store: store.clone(), connections, confirmed },
+            sender: ConfirmationSender { own, store: store.clone(), connections, news },
             receiver: ConfirmationReceiver {
                 store: store.clone(),
                 confirmations: Arc::clone(&confirmations),
@@ -139,17 +141,22 @@ impl directory_server::Directory for Directory {
 
     async fn confirm(&self, request: Request<ConfirmRequest>) -> Result<Response<ConfirmResponse>, Status> {
         let node = caller::node_id(&request)?;
-        let ConfirmRequest { session_id, confirmed } = request.into_inner();
+        let ConfirmRequest { session_id, confirmed, busy_task_ids } = request.into_inner();
         self.sessions.find(&node, &session_id)?;
         if confirmed.len() > MAX_NETWORKS {
             return Err(Status::invalid_argument(format!("confirmed: at most {MAX_NETWORKS} are allowed")));
         }
+
         let entries = confirmed.into_iter();
         let entries = entries.map(|entry| ((node.clone(), entry.network_id.into()), entry.index));
-        let confirmed: Confirmed = entries.collect();
-        self.confirmations.add(&self.store.view(), &confirmed);
+        let view = self.store.view();
+        let busy = busy_task_ids.into_iter().filter_map(|id| Some(view.task(&id.into())?.id.clone()));
+        let busy = busy.take(MAX_BUSY_TASKS).collect();
+        let news = News { confirmed: entries.collect(), busy: [(node, busy)].into() };
+
+        self.confirmations.record(&view, &news);
         // This fails only while the manager stops.
-        let _ = self.to_relay.send(confirmed);
+        let _ = self.to_relay.send(news);
         Ok(Response::new(ConfirmResponse {}))
     }
 
@@ -169,7 +176,7 @@ impl directory_server::Directory for Directory {
                 None => return Err(Status::unavailable("the session has ended: register again")),
             }
         }
-        Ok(Response::new(DrainResponse {}))
+        Ok(Response::new(DrainResponse { is_busy: self.confirmations.is_busy(&self.store.view(), &task) }))
     }
 
     async fn report_keys(

@@ -33,6 +33,8 @@ const OWN_BINARY: &str = "/proc/self/exe";
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(20);
 
 pub struct Instance {
+    /// The removed tasks that had open requests at the last update.
+    pub busy_tasks: Vec<String>,
     control: Control,
     pidfd: OwnedFd,
     runs_own_binary: bool,
@@ -93,6 +95,7 @@ impl Instance {
         let process = i32::try_from(pid).ok().and_then(Pid::from_raw).ok_or(io::ErrorKind::InvalidData)?;
         let binary = |path: &str| fs::metadata(path).map(|file| (file.dev(), file.ino()));
         let instance = Self {
+            busy_tasks: Vec::new(),
             control,
             pidfd: pidfd_open(process, PidfdFlags::empty())?,
             runs_own_binary: binary(&format!("/proc/{pid}/exe")).ok() == Some(binary(OWN_BINARY)?)
@@ -119,7 +122,8 @@ impl Instance {
                 DiffItem::Remove(id, _) => command.removed.push(id.to_string()),
             }
         }
-        self.call(&command).await.map(drop)
+        self.busy_tasks = self.call(&command).await?.busy_task_ids;
+        Ok(())
     }
 
     pub async fn ask(&mut self, kind: Kind) -> io::Result<ProxyStatus> {

@@ -307,7 +307,7 @@ impl<'a> Session<'a> {
         let assignments = follow_assignments(context, dispatcher.clone(), &id);
         let statuses = status_reporter::report(&context.statuses, dispatcher, &id);
         let directory = directory::follow(networks, channel.clone(), &id, MESSAGE_BYTES);
-        let confirmations = directory::confirm_updates(networks.applied_updates(), channel.clone(), &id);
+        let confirmations = directory::confirm_updates(networks, channel.clone(), &id);
         let keys = directory::report_keys(networks, channel.clone(), &id);
         let ports = directory::report_ports(networks.taken_ports(), channel.clone(), &id);
         let peers = Box::pin(underlay::serve(networks, tunnel_end.local, channel.clone(), &id));

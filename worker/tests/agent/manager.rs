@@ -377,7 +377,7 @@ impl Directory for ManagerState {
     async fn drain(&self, request: Request<DrainRequest>) -> Result<Response<DrainResponse>, Status> {
         self.drain_requests.send_modify(|requests| requests.push(request.into_inner().task_id));
         self.delays_drains.subscribe().wait_for(|delays| !delays).await.unwrap();
-        Ok(Response::new(DrainResponse {}))
+        Ok(Response::new(DrainResponse::default()))
     }
 
     async fn report_ports(

@@ -10,14 +10,14 @@ use std::time::Duration;
 
 use proto::model::NodeId;
 use proto::network::confirmations_client::ConfirmationsClient;
-use proto::network::{ConfirmedBy, TellRequest, TellResponse, confirmations_server};
+use proto::network::{BusyTasks, ConfirmedBy, TellRequest, TellResponse, confirmations_server};
 use raft_store::Store;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status};
 
-use super::confirmations::{Confirmations, Confirmed};
+use super::confirmations::{Confirmations, News};
 use crate::cluster::managers::{Connections, Managers};
 
 /// A manager in the same swarm answers within milliseconds. Confirmations that are older than this are of little use.
@@ -29,13 +29,13 @@ pub struct ConfirmationSender {
     pub own: NodeId,
     pub store: Store,
     pub connections: Connections,
-    pub confirmed: mpsc::UnboundedReceiver<Confirmed>,
+    pub news: mpsc::UnboundedReceiver<News>,
 }
 
 /// The confirmations for one manager.
 #[derive(Default)]
 struct Outbox {
-    unsent: Confirmed,
+    unsent: News,
     is_sending: bool,
 }
 
@@ -51,12 +51,12 @@ impl ConfirmationSender {
         let mut calls = JoinSet::new();
         loop {
             tokio::select! {
-                confirmed = self.confirmed.recv() => {
-                    let Some(confirmed) = confirmed else { return };
+                news = self.news.recv() => {
+                    let Some(news) = news else { return };
                     let others = managers.other_addrs(&self.own);
                     outboxes.retain(|addr, _| others.contains(addr));
                     for addr in others {
-                        outboxes.entry(addr).or_default().unsent.extend(confirmed.clone());
+                        outboxes.entry(addr).or_default().unsent.extend(news.clone());
                     }
                 }
                 Some(sent) = calls.join_next() => {
@@ -77,13 +77,18 @@ impl ConfirmationSender {
 }
 
 /// Returns the address once the call is over, whether or not it succeeded.
-async fn send(connections: Connections, addr: String, confirmed: Confirmed) -> String {
-    let entries = confirmed.into_iter().map(|((node, network), index)| ConfirmedBy {
+async fn send(connections: Connections, addr: String, news: News) -> String {
+    let entries = news.confirmed.into_iter().map(|((node, network), index)| ConfirmedBy {
         node_id: node.to_string(),
         network_id: network.to_string(),
         index,
     });
-    let request = TellRequest { confirmed: entries.collect() };
+    let busy = news.busy.into_iter().map(|(node, tasks)| BusyTasks {
+        node_id: node.to_string(),
+        task_ids: tasks.iter().map(ToString::to_string).collect(),
+    });
+    let request = TellRequest { confirmed: entries.collect(), busy: busy.collect() };
+
     let call = async { ConfirmationsClient::new(connections.channel(&addr)).tell(request).await };
     match tokio::time::timeout(CALL_TIMEOUT, call).await {
         Ok(Ok(_)) => {}
@@ -102,9 +107,12 @@ pub struct ConfirmationReceiver {
 #[compile_once::async_trait]
 impl confirmations_server::Confirmations for ConfirmationReceiver {
     async fn tell(&self, request: Request<TellRequest>) -> Result<Response<TellResponse>, Status> {
-        let entries = request.into_inner().confirmed.into_iter();
-        let entries = entries.map(|entry| ((entry.node_id.into(), entry.network_id.into()), entry.index));
-        self.confirmations.add(&self.store.view(), &entries.collect());
+        let TellRequest { confirmed, busy } = request.into_inner();
+        let confirmed = confirmed.into_iter().map(|entry| ((entry.node_id.into(), entry.network_id.into()), entry.index));
+        let busy = busy.into_iter().map(|it| (it.node_id.into(), it.task_ids.into_iter().map(Into::into).collect()));
+
+        let news = News { confirmed: confirmed.collect(), busy: busy.collect() };
+        self.confirmations.record(&self.store.view(), &news);
         Ok(Response::new(TellResponse {}))
     }
 }

@@ -5,7 +5,8 @@
 //! (`confirmation_relay`). They are not written to the store: a lost confirmation only delays a stopping task by some
 //! seconds.
 //!
-//! Invariant: a stopping task waits at most [`DRAIN_TIMEOUT`].
+//! Invariant: a stopping task waits at most [`DRAIN_TIMEOUT`] for confirmations. Its node decides how long it then
+//! waits for the open requests of proxies.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::time::Duration;
@@ -29,19 +30,56 @@ const MAX_REMOVED_NODES: usize = 64;
 /// The index of the last update that a node has applied, by node and network.
 pub type Confirmed = BTreeMap<(NodeId, NetworkId), u64>;
 
+/// The tasks to which the proxy of each node still has open requests, although it sends them no new ones.
+pub type Busy = BTreeMap<NodeId, BTreeSet<TaskId>>;
+
+/// The reports of some nodes.
+#[derive(Clone, Default)]
+pub struct News {
+    pub confirmed: Confirmed,
+    pub busy: Busy,
+}
+
+impl News {
+    pub fn is_empty(&self) -> bool {
+        self.confirmed.is_empty() && self.busy.is_empty()
+    }
+
+    pub fn extend(&mut self, later: Self) {
+        self.confirmed.extend(later.confirmed);
+        self.busy.extend(later.busy);
+    }
+}
+
 pub struct Confirmations {
+    busy: Mutex<Busy>,
     confirmed: Mutex<HashMap<NodeId, BTreeMap<NetworkId, u64>>>,
     changed: watch::Sender<()>,
 }
 
 impl Default for Confirmations {
     fn default() -> Self {
-        Self { confirmed: Mutex::default(), changed: watch::Sender::new(()) }
+        Self { busy: Mutex::default(), confirmed: Mutex::default(), changed: watch::Sender::new(()) }
     }
 }
 
 impl Confirmations {
-    pub fn add(&self, tables: &Tables, news: &Confirmed) {
+    pub fn record(&self, tables: &Tables, news: &News) {
+        // The busy tasks come first, because a confirmation lets a task stop that is not among them.
+        let mut busy = self.busy.lock();
+        busy.extend(news.busy.clone());
+        busy.retain(|node, tasks| !tasks.is_empty() && tables.node(node).is_some());
+        drop(busy);
+
+        self.add(tables, &news.confirmed);
+    }
+
+    /// Returns whether the proxy of a node that is up waits for a response of the task.
+    pub fn is_busy(&self, tables: &Tables, task: &TaskId) -> bool {
+        self.busy.lock().iter().any(|(node, tasks)| tasks.contains(task) && is_up(tables, node))
+    }
+
+    fn add(&self, tables: &Tables, news: &Confirmed) {
         let mut confirmed = self.confirmed.lock();
         for ((node, network), index) in news {
             let known = confirmed.entry(node.clone()).or_default();
@@ -99,18 +137,24 @@ impl Confirmations {
 /// they stop. None if the task does not have to wait: it is not about to stop, or its service was removed.
 fn possible_senders(tables: &Tables, task: &TaskId) -> Option<(u64, BTreeSet<(NodeId, NetworkId)>)> {
     let task = tables.task(task).filter(|task| is_ending(task) && task.is_placed())?;
-    tables.service(&task.service)?;
+
+    // The routes of a removed service may have just moved to another one.
+    let is_on_ingress = task.endpoint.as_ref().is_some_and(|endpoint| endpoint.ingress.is_some());
+    let may_be_routed = is_on_ingress && tables.routes().hosts().next().is_some();
+    if tables.service(&task.service).is_none() && !may_be_routed {
+        return None;
+    }
+
     let mut senders = BTreeSet::new();
     for attachment in &task.attachments {
-        let is_up = |node: &&NodeId| {
-            tables
-                .node(node)
-                .is_some_and(|node| !matches!(node.status.state, NodeState::Down | NodeState::Disconnected))
-        };
-        let up = tables.network_usage().nodes_on(&attachment.network).filter(is_up);
+        let up = tables.network_usage().nodes_on(&attachment.network).filter(|node| is_up(tables, node));
         senders.extend(up.map(|node| (node.clone(), attachment.network.clone())));
     }
     Some((task.meta.version, senders))
+}
+
+fn is_up(tables: &Tables, node: &NodeId) -> bool {
+    tables.node(node).is_some_and(|node| !matches!(node.status.state, NodeState::Down | NodeState::Disconnected))
 }
 
 /// Includes the nodes that the allocator has yet to attach, as after the swarm's first route.
@@ -182,6 +226,27 @@ mod tests {
         let (store, confirmations) = (stopping().await, Confirmations::default());
         remove(&store, crate::fixtures::service_id(1)).await;
         assert!(!waits(&confirmations, &store).await);
+    }
+
+    #[tokio::test]
+    async fn a_task_is_busy_until_each_node_has_finished_its_requests_or_is_down() {
+        let store = stopping().await;
+        let confirmations = Confirmations::default();
+        let is_busy = |task| confirmations.is_busy(&store.view(), &task_id(task));
+        let report = |node, task: Option<TaskId>| {
+            let busy = [(node_id(node), BTreeSet::from_iter(task))].into();
+            confirmations.record(&store.view(), &News { busy, ..News::default() });
+        };
+
+        report(1, Some(task_id(1)));
+        report(2, Some(task_id(1)));
+        report(1, None);
+        assert!(is_busy(1) && !is_busy(2));
+
+        let mut down = node(2);
+        down.status.state = NodeState::Down;
+        put(&store, [down]).await;
+        assert!(!is_busy(1));
     }
 
     #[tokio::test]

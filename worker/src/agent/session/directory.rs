@@ -40,20 +40,28 @@ pub(super) async fn follow(
 }
 
 /// Confirms the updates that the kernel has applied, among those for which the manager has asked for a confirmation.
+/// It also names the removed tasks to which the proxy still has open requests.
 pub(super) async fn confirm_updates(
-    mut applied: watch::Receiver<AppliedUpdates>,
+    networks: &Networks,
     channel: Channel,
     session_id: &str,
 ) -> Result<Infallible, Error> {
     let mut directory = DirectoryClient::new(channel);
+    let mut applied = networks.applied_updates();
+    let mut busy_tasks = networks.proxy().busy_tasks();
     let mut confirmed = AppliedUpdates::new();
+    let mut reported_busy = Vec::new();
+
     loop {
+        // In this order, the busy tasks are at least as recent as the updates.
         let latest = applied.borrow_and_update().clone();
+        let busy = busy_tasks.borrow_and_update().clone();
+
         let unconfirmed = latest.iter().filter(|(network, index)| confirmed.get(*network) != Some(*index));
         let unconfirmed =
             unconfirmed.map(|(id, index)| Confirmed { network_id: id.to_string(), index: *index });
-        let request = ConfirmRequest { session_id: session_id.to_owned(), confirmed: unconfirmed.collect() };
-        if !request.confirmed.is_empty() {
+        let request = ConfirmRequest { session_id: session_id.to_owned(), confirmed: unconfirmed.collect(), busy_task_ids: busy.clone() };
+        if !request.confirmed.is_empty() || busy != reported_busy {
             match directory.confirm(request).await {
                 Err(status) if status.code() != Code::Unimplemented => {
                     return Err(manager_call::Error::failed("Directory.Confirm", status).into());
@@ -62,7 +70,13 @@ pub(super) async fn confirm_updates(
             }
         }
         confirmed = latest;
-        if applied.changed().await.is_err() {
+        reported_busy = busy;
+
+        let changed = tokio::select! {
+            changed = applied.changed() => changed,
+            changed = busy_tasks.changed() => changed,
+        };
+        if changed.is_err() {
             // The worker stops, and with it this session.
             return pending().await;
         }

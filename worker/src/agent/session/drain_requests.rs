@@ -14,7 +14,7 @@ use tonic::transport::Channel;
 
 use crate::draining::DrainingTasks;
 
-/// The pause before a request that a manager could not answer is sent again.
+/// The pause before a request is sent again, because the task was busy or the manager could not answer.
 const RETRY: Duration = Duration::from_millis(200);
 
 /// Sends a request for each waiting task, all at the same time, until the session ends.
@@ -27,7 +27,7 @@ pub(super) async fn serve(draining: &DrainingTasks, channel: Channel, session_id
         let tasks = waiting.borrow_and_update().tasks.clone();
         for task in tasks {
             if requested.insert(task.clone()) {
-                answers.push(request_drain(directory.clone(), session_id, task));
+                answers.push(request_drain(draining, directory.clone(), session_id, task));
             }
         }
         tokio::select! {
@@ -44,12 +44,18 @@ pub(super) async fn serve(draining: &DrainingTasks, channel: Channel, session_id
 
 /// The task, and whether the manager says that it is drained; false if the manager could not answer.
 async fn request_drain(
+    draining: &DrainingTasks,
     mut directory: DirectoryClient<Channel>,
     session_id: &str,
     task: TaskId,
 ) -> (TaskId, bool) {
     let request = DrainRequest { session_id: session_id.to_owned(), task_id: task.to_string() };
     let is_drained = match directory.drain(request).await {
+        Ok(response) if response.get_ref().is_busy => {
+            draining.mark_busy(&task);
+            tokio::time::sleep(RETRY).await;
+            false
+        }
         Ok(_) => true,
         // Managers of other implementations do not have this call.
         Err(status) if status.code() == Code::Unimplemented => true,

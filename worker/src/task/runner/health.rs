@@ -85,15 +85,19 @@ impl Runner {
         }
     }
 
-    /// Waits until other nodes do not send the task new connections any more.
+    /// Waits until other nodes do not send the task new connections any more, and their proxies have its responses.
     pub(super) async fn drain(&self) {
+        let mut request_grace = self.stop_grace_period();
+
         // Managers know when a task has to stop, but not that it is unhealthy until they have acknowledged that.
         if self.progress.health == ContainerHealth::Unhealthy {
             let acknowledged = self.context.statuses.until_acknowledged(self.id());
             if tokio::time::timeout(ACKNOWLEDGE_TIMEOUT, acknowledged).await.is_err() {
                 return;
             }
+            // The task may never answer its open requests.
+            request_grace = Duration::ZERO;
         }
-        self.context.draining.wait_until_drained(self.id()).await;
+        self.context.draining.wait_until_drained(self.id(), request_grace).await;
     }
 }
