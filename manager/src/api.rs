@@ -18,6 +18,7 @@ mod nodes;
 mod page;
 mod quorum;
 mod request_id;
+mod route_weights;
 mod services;
 mod stack_commands;
 mod stacks;
@@ -141,6 +142,7 @@ control! {
         get_cluster(GetClusterRequest) -> GetClusterResponse = clusters::get;
         list_clusters(ListClustersRequest) -> ListClustersResponse = clusters::list;
         rebalance_service(RebalanceServiceRequest) -> RebalanceServiceResponse = services::rebalance;
+        set_route_weights(SetRouteWeightsRequest) -> SetRouteWeightsResponse = route_weights::set;
         get_secret(GetSecretRequest) -> GetSecretResponse = data::secrets::get;
         list_secrets(ListSecretsRequest) -> ListSecretsResponse = data::secrets::list;
         update_secret(UpdateSecretRequest) -> UpdateSecretResponse = data::secrets::update;

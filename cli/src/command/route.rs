@@ -1,5 +1,7 @@
 //! `route`: shows the HTTPS routes. `service create` and `service update` change them.
 
+mod weight;
+
 use anyhow::{Result, ensure};
 use clap::Subcommand;
 use proto::stats::{Query, RouteSummary};
@@ -31,6 +33,8 @@ pub enum Command {
         #[command(flatten)]
         format: ListFormat,
     },
+    /// Shift requests among the services that split a route, all at once
+    Weight(weight::Weight),
     /// Print the root certificate that clients of internal names must trust
     Ca,
 }
@@ -43,6 +47,7 @@ impl Command {
                 let routes = client.summaries().list_routes(query).await.answer()?.routes;
                 format.print(&COLUMNS, &Vec::from_iter(routes.into_iter().map(row)))
             }
+            Self::Weight(command) => command.run(client).await,
             Self::Ca => {
                 let root = client
                     .summaries()

@@ -10,6 +10,7 @@ mod fixtures;
 pub(crate) mod orders;
 mod retry;
 mod settings;
+pub(crate) mod shares;
 pub(crate) mod status;
 
 use proto::model::{
@@ -33,11 +34,7 @@ pub(crate) const PORTS: [Port; 2] = [
 pub(crate) fn check(tables: &Tables, id: &ServiceId, spec: &ServiceSpec) -> Result<(), Error> {
     check_ports(tables, id, spec)?;
     for route in &spec.routes {
-        if let Some((other, _)) = tables.routes().conflict(id, route) {
-            let remedy =
-                format!("service {:?} has this route: choose another host name or path", other.name());
-            return Err(route_refusal(route, remedy));
-        }
+        shares::check(tables, id, spec, route)?;
         let Some(name) = route.secret() else { continue };
         let secret = tables
             .data_objects()
@@ -81,7 +78,7 @@ fn check_ports(tables: &Tables, id: &ServiceId, spec: &ServiceSpec) -> Result<()
 
 /// Warns about routes that are accepted, but do not get the certificate that they ask for.
 pub(crate) fn warnings(tables: &Tables, spec: &ServiceSpec) -> impl Iterator<Item = String> {
-    spec.routes.iter().filter_map(|route| warning(tables, route))
+    spec.routes.iter().flat_map(|route| [warning(tables, route), shares::warning(tables, route)]).flatten()
 }
 
 fn warning(tables: &Tables, route: &Route) -> Option<String> {

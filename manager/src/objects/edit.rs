@@ -5,5 +5,6 @@
 pub(crate) mod data;
 pub(crate) mod network;
 pub(crate) mod policy;
+pub(crate) mod route;
 pub(crate) mod service;
 pub(crate) mod task_policy;

@@ -31,7 +31,7 @@ const VIEWER: &str = "Control/GetNode Control/ListNodes Control/GetTask Control/
     .Logs/ Summaries/ WhoAmI GetDashboard CreateLogin LogIn LogOut Images/List Operations/List Volumes/List Node/Info Node/ListEvents ListFlows \
     Backups/List Standbys/List";
 /// A viewer may trace only between two services.
-const OPERATOR: &str = "Control/UpdateNode RemoveTask Service Control/CreateNetwork Control/RemoveNetwork Secret Config Stack \
+const OPERATOR: &str = "Control/UpdateNode RouteWeights RemoveTask Service Control/CreateNetwork Control/RemoveNetwork Secret Config Stack \
     OneOff Keys/Rotate Operations/ Diagnosis/Trace ResolveImage Policies/ Images/Upload Backups/Create Backups/Restore \
     Standbys/ Verifications/";
 const ADMIN: &str = "Control/ Token SetDashboard Notifications/ ListAudit NodeRequests/Open Images/Push Images/Remove Volumes/Place GetUnlockKey \

@@ -112,6 +112,11 @@ impl Route {
         format!("{}{}", self.host, self.path)
     }
 
+    /// The weight against other services with the same location. A route without one counts as 100.
+    pub fn effective_weight(&self) -> u16 {
+        self.weight.unwrap_or(100)
+    }
+
     pub fn url(&self) -> String {
         format!("{}://{}", if self.tls == Tls::None { "http" } else { "https" }, self.location())
     }

@@ -57,6 +57,7 @@ const TABLE: &[(&str, Peers, &[Call])] = &[
         operator("CreateService").in_stack::<CreateServiceRequest>().redacts::<CreateServiceResponse>().audited("service create"),
         operator("UpdateService").on::<UpdateServiceRequest>().audited("service update"),
         operator("RebalanceService").on::<RebalanceServiceRequest>().audited("service rebalance"),
+        operator("SetRouteWeights").on::<SetRouteWeightsRequest>().audited("route weight"),
         operator("RemoveService").on::<RemoveServiceRequest>().audited("service rm"),
 
         viewer("GetNetwork").shared(),

@@ -27,9 +27,23 @@ impl<'a> Routes<'a> {
         })
     }
 
-    /// Finds a route with the same host name and path in a service other than `own`.
+    /// The routes with the same host name and path. There are several if weights split the route.
+    pub fn shares<'r>(self, route: &'r Route) -> impl Iterator<Item = (&'a Service, &'a Route)> + use<'a, 'r> {
+        self.by_host(&route.host).filter(|(_, other)| other.path == route.path)
+    }
+
+    /// Like [`shares`](Self::shares), for a [location](Route::location).
+    pub fn at<'l>(self, location: &'l str) -> impl Iterator<Item = (&'a Service, &'a Route)> + use<'a, 'l> {
+        let (host, path) = location.split_at(location.find('/').unwrap_or(location.len()));
+        self.by_host(&host.into()).filter(move |(_, route)| route.path == path)
+    }
+
+    /// Finds a route of a service other than `own` that rules this one out: only one share may lack a weight.
     pub fn conflict(self, own: &ServiceId, route: &Route) -> Option<(&'a Service, &'a Route)> {
-        self.by_host(&route.host).find(|(service, other)| service.id != *own && other.path == route.path)
+        if route.weight.is_some() {
+            return None;
+        }
+        self.shares(route).find(|(service, other)| service.id != *own && other.weight.is_none())
     }
 
     /// The route that chooses the certificate of a host name: the one with TLS and the shortest path.

@@ -1,6 +1,6 @@
 //! Says for each kind of request which objects it names.
 
-use proto::model::{AccessRole, BackupScope, ImageReference, NameRule, StackName, SwarmImage};
+use proto::model::{AccessRole, BackupScope, ImageReference, NameRule, Route, StackName, SwarmImage};
 use proto::stats::history_request::Subject;
 use proto::wire::update_service_request::Rollback;
 use proto::{
@@ -26,6 +26,16 @@ fn service_update(tables: &Tables, request: &wire::UpdateServiceRequest) -> Targ
         Rollback::None => "",
     };
     Target { arguments: arguments.into(), ..service(tables, &request.service_id) }
+}
+
+/// One weight changes the part of every service, so a token must cover them all.
+fn route_weights(tables: &Tables, request: &wire::SetRouteWeightsRequest) -> Target {
+    let location = Route::parse_location(&request.route).unwrap_or_default();
+    let services = Vec::from_iter(tables.routes().at(&location).map(|(service, _)| service));
+
+    let weights = services.iter().filter_map(|it| request.weights.get_key_value(it.name()));
+    let arguments = Vec::from_iter(weights.map(|(name, weight)| format!("{name}={weight}"))).join(" ");
+    Target { name: location, arguments, ..Target::several(services.iter().map(|it| service(tables, it.id.as_str()))) }
 }
 
 /// The service's own command is left out, since the project may have put a password into it.
@@ -151,6 +161,7 @@ targets! { |request, tables|
     wire::GetTaskRequest, wire::RemoveTaskRequest => task(tables, &request.task_id);
     wire::CreateServiceRequest, wire::CreateSecretRequest, wire::CreateConfigRequest =>
         Target::created(request.spec.and_then(|spec| spec.annotations));
+    wire::SetRouteWeightsRequest => route_weights(tables, &request);
     wire::GetServiceRequest, wire::RebalanceServiceRequest, wire::RemoveServiceRequest =>
         service(tables, &request.service_id);
     wire::UpdateServiceRequest => service_update(tables, &request);
