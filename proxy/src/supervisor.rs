@@ -132,7 +132,8 @@ impl Proxy {
             self.taken_ports.send_replace(taken.clone());
         }
 
-        let busy = supervisor.instance.as_ref().map(|instance| instance.busy_tasks.clone()).unwrap_or_default();
+        let busy =
+            supervisor.instance.as_ref().map(|instance| instance.busy_tasks.clone()).unwrap_or_default();
         if *self.busy_tasks.borrow() != busy {
             self.busy_tasks.send_replace(busy.clone());
         }

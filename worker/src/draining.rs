@@ -70,7 +70,8 @@ impl DrainingTasks {
 
     /// Notes that a task gets no new connections, but has open requests.
     pub fn mark_busy(&self, task: &TaskId) {
-        self.waiting.send_if_modified(|waiting| waiting.tasks.contains(task) && waiting.busy.insert(task.clone()));
+        self.waiting
+            .send_if_modified(|waiting| waiting.tasks.contains(task) && waiting.busy.insert(task.clone()));
     }
 
     /// The tasks that wait, with every change.

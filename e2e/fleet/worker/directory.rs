@@ -60,7 +60,11 @@ pub async fn confirm(session: &Session<'_>) -> Result<Infallible, Error> {
         if !unconfirmed.is_empty() {
             let confirmed =
                 unconfirmed.into_iter().map(|(network_id, index)| Confirmed { network_id, index });
-            let request = ConfirmRequest { session_id: session.id.clone(), confirmed: confirmed.collect(), busy_task_ids: Vec::new() };
+            let request = ConfirmRequest {
+                session_id: session.id.clone(),
+                confirmed: confirmed.collect(),
+                busy_task_ids: Vec::new(),
+            };
             DirectoryClient::new(session.channel.clone()).confirm(request).await?;
         }
     }

@@ -15,7 +15,10 @@ use crate::network::routes::status::ready_tasks;
 use crate::objects::edit;
 use crate::objects::validate::limits;
 
-pub(super) async fn set(api: &Control, request: SetRouteWeightsRequest) -> Result<SetRouteWeightsResponse, Status> {
+pub(super) async fn set(
+    api: &Control,
+    request: SetRouteWeightsRequest,
+) -> Result<SetRouteWeightsResponse, Status> {
     limits::length("route", &request.route)?;
     limits::count("weights", request.weights.len())?;
     let location = Route::parse_location(&request.route)
@@ -23,7 +26,8 @@ pub(super) async fn set(api: &Control, request: SetRouteWeightsRequest) -> Resul
 
     // An outdated view could make the change look unnecessary.
     api.store.linearize().await.map_err(|error| Status::unavailable(error.to_string()))?;
-    let shares = api.store.update(&api.actor, |tx| shift(tx, &location, &request.weights)).await.map_err(status)?;
+    let shares =
+        api.store.update(&api.actor, |tx| shift(tx, &location, &request.weights)).await.map_err(status)?;
     Ok(SetRouteWeightsResponse { shares })
 }
 
@@ -44,16 +48,26 @@ fn shift(tx: &mut Transaction, location: &str, weights: &BTreeMap<String, u32>) 
     for (name, weight) in weights {
         let Some(service) = services.iter().find(|service| service.name() == name) else {
             let names = Vec::from_iter(services.iter().map(|service| service.name().to_owned()));
-            return Err(Error::invalid("service", name, format!("{location} is split among {}", enumerate(&names))));
+            return Err(Error::invalid(
+                "service",
+                name,
+                format!("{location} is split among {}", enumerate(&names)),
+            ));
         };
         let Some(weight) = u16::try_from(*weight).ok().filter(|weight| *weight <= Route::MAX_WEIGHT) else {
-            return Err(Error::invalid("weight", weight, format!("at most {} is allowed", Route::MAX_WEIGHT)));
+            return Err(Error::invalid(
+                "weight",
+                weight,
+                format!("at most {} is allowed", Route::MAX_WEIGHT),
+            ));
         };
         edit::route::set_weight(tx, service, location, weight)?;
     }
 
     if tx.routes().at(location).all(|(_, route)| route.effective_weight() == 0) {
-        return Err(Error::Precondition(format!("all weights of {location} would be 0: give one service a higher weight")));
+        return Err(Error::Precondition(format!(
+            "all weights of {location} would be 0: give one service a higher weight"
+        )));
     }
     if was_served && !is_served(tx, location) {
         return Err(Error::Precondition(format!(
@@ -64,7 +78,10 @@ fn shift(tx: &mut Transaction, location: &str, weights: &BTreeMap<String, u32>) 
 }
 
 fn is_served(tables: &Tables, location: &str) -> bool {
-    tables.routes().at(location).any(|(service, route)| fraction(tables, route) > 0.0 && ready_tasks(tables, service) > 0)
+    tables
+        .routes()
+        .at(location)
+        .any(|(service, route)| fraction(tables, route) > 0.0 && ready_tasks(tables, service) > 0)
 }
 
 fn describe(tables: &Tables, location: &str) -> Vec<Share> {

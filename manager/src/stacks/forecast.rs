@@ -7,7 +7,7 @@ use proto::model::{RolloutState, Stack};
 use raft_store::{Change, Object, ObjectId, Transaction};
 
 use super::kind::Kind;
-use super::{obsolete, service};
+use super::scratch;
 use crate::error::Error;
 
 /// Returns the stack whose rollout this change begins.
@@ -30,11 +30,11 @@ pub(crate) fn forecast(tx: &Transaction, stack: &Stack) -> Result<Vec<Change>, E
     if rollout.state == RolloutState::Deploying
         && let Some(revision) = tx.revisions().get(&stack.revision_id(stack.revision()))
     {
-        let mut trial = obsolete::trial_without_displaced(tx, rollout);
+        let mut trial = scratch::copy(tx, rollout, &revision.spec.services);
         for wanted in &revision.spec.services {
             let name = wanted.name();
             let step = rollout.steps.get(name).ok_or_else(|| Error::not_found("service", name))?;
-            let before = service::apply(&mut trial, wanted, step, Kind::of(rollout))?;
+            let before = scratch::apply(&mut trial, wanted, step, Kind::of(rollout))?;
             let after = trial.services().by_name(name).ok_or_else(|| Error::not_found("service", name))?;
             changes.push(Change {
                 before: before.map(Object::Service),

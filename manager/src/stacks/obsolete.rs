@@ -106,7 +106,7 @@ pub(super) fn changes(members: &Members) -> impl Iterator<Item = Change> {
     services.chain(networks).chain(data).map(|(kind, name)| change(kind, name, Effect::Remove))
 }
 
-/// Returns the services that must go before `spec` is applied: obsolete ones that hold a port, a route, an
+/// Returns the services that must go before `spec` is applied: obsolete ones that hold a port, an
 /// address or a volume of it, as after a change of name, and those whose mode changes.
 pub(super) fn displaced(
     tables: &Tables,
@@ -129,19 +129,12 @@ pub(super) fn displaced(
     competing.chain(changing).map(|service| service.id.clone()).collect()
 }
 
-/// Returns a copy of the store as the steps of the rollout will find it.
-pub(super) fn trial_without_displaced(tx: &Transaction, rollout: &Rollout) -> Transaction {
-    let mut trial = tx.trial();
-    rollout.displaced.iter().for_each(|service| trial.remove(service));
-    trial
-}
-
-fn claims(spec: &ServiceSpec) -> impl Iterator<Item = String> {
+/// The ports, addresses and volumes that another service may have to wait for.
+pub(super) fn claims(spec: &ServiceSpec) -> impl Iterator<Item = String> {
     let ports = spec.ports.iter().filter_map(|config| config.port()).map(|port| port.to_string());
     let addresses = spec.task.networks.iter().flat_map(|config| config.addresses.clone());
     let volumes = spec.task.container.mounts_of(MountType::Volume).map(|mount| mount.source.clone());
-    let routes = spec.routes.iter().map(|route| route.location());
-    ports.chain(routes).chain(addresses).chain(volumes).filter(|claim| !claim.is_empty())
+    ports.chain(addresses).chain(volumes).filter(|claim| !claim.is_empty())
 }
 
 /// Returns whether a task of these services may still run.

@@ -7,16 +7,21 @@ use proto::model::{POLICY_OPTION, Rollout, Stack, StackService, StackSpec};
 use raft_store::{Object, Tables, Transaction};
 
 use super::kind::Kind;
-use super::{default_policies, service};
+use super::{default_policies, scratch};
 use crate::error::Error;
 use crate::security::rights::{Check, policy_limits};
 
-pub(super) fn check_step(tx: &Transaction, rollout: &Rollout, wanted: &StackService) -> Result<(), Error> {
+pub(super) fn check_step(
+    tx: &Transaction,
+    rollout: &Rollout,
+    services: &[StackService],
+    wanted: &StackService,
+) -> Result<(), Error> {
     let Some(grant) = &rollout.grant else { return Ok(()) };
     let Some(step) = rollout.steps.get(wanted.name()) else { return Ok(()) };
 
-    let mut trial = tx.trial();
-    let before = service::apply(&mut trial, wanted, step, Kind::of(rollout))?;
+    let mut trial = scratch::copy(tx, rollout, services);
+    let before = scratch::apply(&mut trial, wanted, step, Kind::of(rollout))?;
     let current = before.as_ref().map(|service| &*service.spec);
     let after =
         trial.services().by_name(wanted.name()).ok_or_else(|| Error::not_found("service", wanted.name()))?;

@@ -23,7 +23,7 @@ pub fn progress(view: &Tables, stack: &Stack, now: SystemTime) -> BTreeMap<Strin
             StepState::Waiting if stack.rollout.data_step.is_some() => "waits for the volumes".into(),
             StepState::Waiting if is_stopping => "waits for old tasks to stop".into(),
             StepState::Waiting => match steps.awaited(entry) {
-                Some(dependency) if has_begun => format!("waits for {}", dependency.service),
+                Some(service) if has_begun => format!("waits for {service}"),
                 _ => "pending".into(),
             },
             StepState::Applied => {

@@ -94,6 +94,9 @@ fn merge(
     if spec.ports != stored.ports && compare::canonical(&spec).ports == compare::canonical(stored).ports {
         spec.ports.clone_from(&stored.ports);
     }
+    if spec.routes != stored.routes && compare::canonical(&spec).routes == compare::canonical(stored).routes {
+        spec.routes.clone_from(&stored.routes);
+    }
 
     let task = Arc::make_mut(&mut spec.task);
     compare::inherit_image(task, &stored.task);

@@ -10,7 +10,7 @@ use proto::stack::{self, Change};
 use raft_store::Transaction;
 
 use super::kind::{Kind, TargetRevision};
-use super::{compare, hand_changes, service, volume_labels};
+use super::{compare, hand_changes, scratch, service, volume_labels};
 use crate::error::Error;
 use crate::objects::edit::service::warnings::{self, Neighbours};
 
@@ -79,7 +79,7 @@ impl<'a> Trial<'a> {
             failure: None,
         };
 
-        let before = service::apply(&mut self.tx, wanted, &step, self.kind)?;
+        let before = scratch::apply(&mut self.tx, wanted, &step, self.kind)?;
         let after =
             self.tx.services().by_name(name).cloned().ok_or_else(|| Error::not_found("service", name))?;
         let change = match before {

@@ -1,5 +1,7 @@
 //! Rollouts of stacks, with simulated workers.
 
+mod switches;
+
 use manager::stacks::{self, Options, Outcome, Premises, Rollouts};
 use proto::model::*;
 use raft_store::Transaction;

@@ -129,8 +129,11 @@ async fn a_task_may_stop_once_the_nodes_have_confirmed_the_update() {
     let drained = async { draining.drain(request(&session_id)).await.unwrap() };
     let confirm = async {
         let confirmed = Confirmed { network_id: update.network_id.clone(), index: update.index };
-        let request =
-            |session: &str| ConfirmRequest { session_id: session.into(), confirmed: vec![confirmed.clone()], busy_task_ids: Vec::new() };
+        let request = |session: &str| ConfirmRequest {
+            session_id: session.into(),
+            confirmed: vec![confirmed.clone()],
+            busy_task_ids: Vec::new(),
+        };
         assert_eq!(client.confirm(request("x")).await.unwrap_err().code(), Code::NotFound);
         client.confirm(request(&session_id)).await.unwrap();
     };

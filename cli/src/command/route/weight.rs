@@ -45,6 +45,9 @@ impl Weight {
 }
 
 fn parse_weight(text: &str) -> Result<(String, u32), String> {
-    let parsed = text.split_once('=').and_then(|(service, weight)| Some((service.into(), weight.parse().ok()?)));
-    parsed.ok_or_else(|| format!("expected a service and a number from 0 to {}, as in green=10", Route::MAX_WEIGHT))
+    let parsed =
+        text.split_once('=').and_then(|(service, weight)| Some((service.into(), weight.parse().ok()?)));
+    parsed.ok_or_else(|| {
+        format!("expected a service and a number from 0 to {}, as in green=10", Route::MAX_WEIGHT)
+    })
 }

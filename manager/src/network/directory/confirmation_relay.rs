@@ -108,8 +108,10 @@ pub struct ConfirmationReceiver {
 impl confirmations_server::Confirmations for ConfirmationReceiver {
     async fn tell(&self, request: Request<TellRequest>) -> Result<Response<TellResponse>, Status> {
         let TellRequest { confirmed, busy } = request.into_inner();
-        let confirmed = confirmed.into_iter().map(|entry| ((entry.node_id.into(), entry.network_id.into()), entry.index));
-        let busy = busy.into_iter().map(|it| (it.node_id.into(), it.task_ids.into_iter().map(Into::into).collect()));
+        let confirmed =
+            confirmed.into_iter().map(|entry| ((entry.node_id.into(), entry.network_id.into()), entry.index));
+        let busy =
+            busy.into_iter().map(|it| (it.node_id.into(), it.task_ids.into_iter().map(Into::into).collect()));
 
         let news = News { confirmed: confirmed.collect(), busy: busy.collect() };
         self.confirmations.record(&self.store.view(), &news);

@@ -154,7 +154,9 @@ fn possible_senders(tables: &Tables, task: &TaskId) -> Option<(u64, BTreeSet<(No
 }
 
 fn is_up(tables: &Tables, node: &NodeId) -> bool {
-    tables.node(node).is_some_and(|node| !matches!(node.status.state, NodeState::Down | NodeState::Disconnected))
+    tables
+        .node(node)
+        .is_some_and(|node| !matches!(node.status.state, NodeState::Down | NodeState::Disconnected))
 }
 
 /// Includes the nodes that the allocator has yet to attach, as after the swarm's first route.

@@ -33,7 +33,8 @@ pub(super) fn check(tables: &Tables, id: &ServiceId, spec: &ServiceSpec, route: 
 /// Warns that the protections of one share also apply to the requests for the others.
 pub(super) fn warning(tables: &Tables, route: &Route) -> Option<String> {
     let mut shares = tables.routes().shares(route);
-    let (service, _) = shares.find(|(_, other)| other.access != route.access || other.maintenance != route.maintenance)?;
+    let (service, _) =
+        shares.find(|(_, other)| other.access != route.access || other.maintenance != route.maintenance)?;
     Some(format!(
         "service {} has other protections for {}: while they differ, every request must pass those of both services",
         service.name(),

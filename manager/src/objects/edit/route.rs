@@ -29,7 +29,12 @@ pub(crate) fn add(tx: &mut Transaction, service: &Service, route: &Route) -> Res
     Ok(())
 }
 
-pub(crate) fn set_weight(tx: &mut Transaction, service: &Service, location: &str, weight: u16) -> Result<(), Error> {
+pub(crate) fn set_weight(
+    tx: &mut Transaction,
+    service: &Service,
+    location: &str,
+    weight: u16,
+) -> Result<(), Error> {
     let next = rewritten(service, |routes| {
         for route in routes.iter_mut().filter(|route| route.location() == location) {
             route.weight = route.redirect.is_none().then_some(weight);

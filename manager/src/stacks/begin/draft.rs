@@ -21,7 +21,9 @@ use crate::stacks::members::Members;
 use crate::stacks::obsolete::{self, Names};
 use crate::stacks::trial::{Trial, change};
 use crate::stacks::volumes::{self, Premises};
-use crate::stacks::{compare, data_step, default_policies, history, relabelling, resources, storage};
+use crate::stacks::{
+    compare, data_step, default_policies, history, relabelling, resources, scratch, storage, switches,
+};
 use crate::volumes::group::{self, Group};
 
 /// A rollout that is not stored yet.
@@ -103,17 +105,19 @@ impl Draft {
         displaced.extend(volumes::predecessors(tx, &mut placement, &target.spec, &obsolete)?);
         let volumes = volumes::report(tx, &placement, &target.spec);
         rollout.displaced.extend(displaced);
+        let weakened = switches::lost_protections(tx, &rollout, &target.spec.services);
 
         // A data step may fail, so the displaced services stay until it has ended.
         if checkpoint.is_empty() && target.revert.is_none() {
             rollout.displaced.iter().for_each(|service| tx.remove(service));
         }
-        let trial = Trial::new(obsolete::trial_without_displaced(tx, &rollout), &stack, kind, revision)
+        let trial = Trial::new(scratch::copy(tx, &rollout, &target.spec.services), &stack, kind, revision)
             .run(&target.spec)?;
         rollout.steps = trial.steps;
 
         // Nobody reads the outcome of an automatic rollback, so its rollout keeps these warnings.
-        let lost_protections = [policies.warnings, storage.warnings, trial.lost_protections].concat();
+        let lost_protections =
+            [policies.warnings, storage.warnings, trial.lost_protections, weakened].concat();
         if kind == Kind::AutomaticRollback {
             rollout.warnings.extend_from_slice(&lost_protections);
         }

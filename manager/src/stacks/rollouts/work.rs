@@ -1,6 +1,8 @@
 //! The changes that advance a rollout, and how each is written to the store.
 
-use proto::model::{DataStep, DataStepKind, Effect, Failure, RolloutState, Stack, StepState};
+use proto::model::{
+    DataStep, DataStepKind, Effect, Failure, RolloutState, Stack, StackService, Step, StepState,
+};
 use raft_store::Transaction;
 
 use crate::error::Error;
@@ -8,7 +10,8 @@ use crate::security::audit::rollout_results;
 use crate::security::rights::policy_limits::replaced;
 use crate::stacks::data_step::{checkpoint, revert};
 use crate::stacks::kind::Kind;
-use crate::stacks::{begin, history, obsolete, on_behalf, service, volumes};
+use crate::stacks::switches::Switch;
+use crate::stacks::{begin, history, moved_ports, obsolete, on_behalf, service, switches, volumes};
 
 #[derive(Debug)]
 pub(super) enum Work {
@@ -131,9 +134,11 @@ fn fail_data_step(tx: &mut Transaction, stack: &mut Stack, mut step: DataStep, c
 
 fn apply_service(tx: &mut Transaction, stack: &mut Stack, index: usize) {
     let Some(revision) = history::current(tx, stack).cloned() else { return };
-    let wanted = &revision.spec.services[index];
+    let services = &revision.spec.services;
+    let wanted = &services[index];
     let kind = Kind::of(&stack.rollout);
-    let allowed = on_behalf::check_step(tx, &stack.rollout, wanted);
+    let allowed = on_behalf::check_step(tx, &stack.rollout, services, wanted);
+    let switches = switches::pending(tx, &stack.rollout, services);
 
     let Some(step) = stack.rollout.steps.get_mut(wanted.name()) else { return };
     if step.state != StepState::Waiting {
@@ -141,8 +146,12 @@ fn apply_service(tx: &mut Transaction, stack: &mut Stack, index: usize) {
     }
 
     step.since = tx.now();
-    match allowed.and_then(|()| service::apply(tx, wanted, step, kind)) {
-        Ok(_) => {
+    let applied = allowed.and_then(|()| {
+        moved_ports::release(tx, services, &wanted.spec);
+        apply_until_switch(tx, &switches, wanted, step, kind)
+    });
+    match applied {
+        Ok(()) => {
             step.state = StepState::Applied;
             step.replicas = service::replicas(&wanted.spec);
         }
@@ -154,7 +163,29 @@ fn apply_service(tx: &mut Transaction, stack: &mut Stack, index: usize) {
     }
 }
 
+fn apply_until_switch(
+    tx: &mut Transaction,
+    switches: &[Switch],
+    wanted: &StackService,
+    step: &Step,
+    kind: Kind,
+) -> Result<(), Error> {
+    let before = service::apply(tx, &switches::interim(switches, wanted), step, kind)?;
+    if switches.iter().any(|switch| switch.is_taker(wanted.name())) {
+        switches::join_ingress(tx, wanted.name(), before.as_deref());
+    }
+    Ok(())
+}
+
 fn end_step(tx: &mut Transaction, mut stack: Stack, name: &str, end: &StepEnd) {
+    if matches!(end, StepEnd::Done)
+        && let Some(revision) = history::current(tx, &stack).cloned()
+        && let Err(error) = switches::make_due(tx, &stack.rollout, &revision.spec.services, name)
+    {
+        let failure = Failure { service: name.into(), reason: error.to_string(), task: None };
+        return end_step(tx, stack, name, &StepEnd::Failed(failure));
+    }
+
     let kind = Kind::of(&stack.rollout);
     let Some(step) = stack.rollout.steps.get_mut(name) else { return };
 

@@ -28,7 +28,10 @@ impl<'a> Routes<'a> {
     }
 
     /// The routes with the same host name and path. There are several if weights split the route.
-    pub fn shares<'r>(self, route: &'r Route) -> impl Iterator<Item = (&'a Service, &'a Route)> + use<'a, 'r> {
+    pub fn shares<'r>(
+        self,
+        route: &'r Route,
+    ) -> impl Iterator<Item = (&'a Service, &'a Route)> + use<'a, 'r> {
         self.by_host(&route.host).filter(|(_, other)| other.path == route.path)
     }
 

@@ -60,7 +60,11 @@ pub(super) async fn confirm_updates(
         let unconfirmed = latest.iter().filter(|(network, index)| confirmed.get(*network) != Some(*index));
         let unconfirmed =
             unconfirmed.map(|(id, index)| Confirmed { network_id: id.to_string(), index: *index });
-        let request = ConfirmRequest { session_id: session_id.to_owned(), confirmed: unconfirmed.collect(), busy_task_ids: busy.clone() };
+        let request = ConfirmRequest {
+            session_id: session_id.to_owned(),
+            confirmed: unconfirmed.collect(),
+            busy_task_ids: busy.clone(),
+        };
         if !request.confirmed.is_empty() || busy != reported_busy {
             match directory.confirm(request).await {
                 Err(status) if status.code() != Code::Unimplemented => {

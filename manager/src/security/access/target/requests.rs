@@ -35,7 +35,11 @@ fn route_weights(tables: &Tables, request: &wire::SetRouteWeightsRequest) -> Tar
 
     let weights = services.iter().filter_map(|it| request.weights.get_key_value(it.name()));
     let arguments = Vec::from_iter(weights.map(|(name, weight)| format!("{name}={weight}"))).join(" ");
-    Target { name: location, arguments, ..Target::several(services.iter().map(|it| service(tables, it.id.as_str()))) }
+    Target {
+        name: location,
+        arguments,
+        ..Target::several(services.iter().map(|it| service(tables, it.id.as_str())))
+    }
 }
 
 /// The service's own command is left out, since the project may have put a password into it.

@@ -1,0 +1,149 @@
+//! Routes and ports that move between the services of a stack.
+
+use super::*;
+
+/// Each service is `<name>=<image>`, followed by its routes. None depends on another.
+fn routed(services: &[&str]) -> StackSpec {
+    let mut spec = StackSpec::default();
+    for mut words in services.iter().map(|service| service.split(' ')) {
+        let mut service = stack(words.next().unwrap()).services.remove(0);
+        service.spec.routes = words.map(|route| route.parse().unwrap()).collect();
+        spec.services.push(service);
+    }
+    spec
+}
+
+impl World {
+    /// Deploys, and checks at each step that a running task is behind every route.
+    async fn switch_to(&self, spec: &StackSpec) {
+        self.write(|tx| drop(stacks::deploy(tx, "shop", spec, &[], PRUNE, &Premises::default()).unwrap()))
+            .await;
+
+        for second in 0..60 {
+            self.step(&Rollouts).await;
+            for route in spec.services.iter().flat_map(|service| &service.spec.routes) {
+                assert!(self.is_served(route), "{route} after {second} s: {:?}", self.shares());
+            }
+            self.roll_out_for(1).await;
+        }
+    }
+
+    fn is_served(&self, route: &Route) -> bool {
+        let view = self.store.view();
+        let weighted = view.routes().shares(route).filter(|(_, share)| share.effective_weight() > 0);
+        let mut tasks = weighted.flat_map(|(service, _)| view.tasks().by_service(&service.id));
+
+        tasks.any(|task| {
+            let is_on_ingress = task.endpoint.as_ref().is_some_and(|endpoint| endpoint.ingress.is_some());
+            is_on_ingress && task.status.state == TaskState::Running && task.desired == TaskState::Running
+        })
+    }
+
+    fn shares(&self) -> Vec<String> {
+        let view = self.store.view();
+        Vec::from_iter(view.routes().iter().map(|(service, route)| format!("{} {route}", service.name())))
+    }
+
+    fn assert_deployed(&self, spec: &StackSpec) {
+        let rollout = self.store.view().stacks().by_name("shop").unwrap().rollout.clone();
+        assert_eq!(rollout.state, RolloutState::Deployed, "{rollout:?}");
+        assert_eq!(self.try_deploy(spec).changes, []);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_route_moves_both_ways_and_is_served_throughout() {
+    let cases: [[&[&str]; 2]; 5] = [
+        [&["blue=1 www:80", "green=1"], &["blue=1", "green=1 www:80"]],
+        [&["blue=1 www:80"], &["green=1 www:80"]],
+        [&["blue=1 www:80", "green=1 next:80"], &["blue=1 next:80", "green=2 www:80"]],
+        [&["blue=1 www:80"], &["blue=1 www:80,weight=0", "green=1 www:80"]],
+        [&["blue=1 www:80,weight=5", "green=1 www:80"], &["blue=1 www:80", "green=1 www:80,weight=5"]],
+    ];
+    for [first, second] in cases.map(|case| case.map(routed)) {
+        let world = World::for_stacks().await;
+        world.deploy_spec(&first).await;
+
+        for spec in [&second, &first] {
+            world.switch_to(spec).await;
+            world.assert_deployed(spec);
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_taker_that_fails_leaves_the_route_and_its_service_alone() {
+    let world = World::for_stacks().await;
+    world.deploy_spec(&routed(&["blue=1 www:80"])).await;
+
+    world.switch_to(&routed(&["blue=2", "green=broken www:80"])).await;
+
+    assert_eq!(world.history().last(), Some(&(2, RolloutState::Failed)));
+    assert_eq!(world.shares(), ["blue www:80"]);
+    assert_eq!(world.service("blue").spec.task.container.image, "1");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_taker_may_depend_on_the_giver() {
+    let world = World::for_stacks().await;
+    world.deploy_spec(&routed(&["app=1 www:80"])).await;
+    let mut cached = stack("app=2 cache=1");
+    cached.services[1].spec.routes = vec!["www:80".parse().unwrap()];
+
+    world.switch_to(&cached).await;
+
+    world.assert_deployed(&cached);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_route_does_not_lose_a_protection_silently_by_moving() {
+    let world = World::for_stacks().await;
+    world.deploy_spec(&routed(&["blue=1 www:80,allow=10.0.0.0/8"])).await;
+
+    let warnings = world.try_deploy(&routed(&["green=1 www:80"])).warnings;
+
+    assert!(warnings.concat().contains("loses a protection"), "{warnings:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_port_moves_to_another_service_or_to_routes_in_any_order() {
+    let world = World::for_stacks().await;
+    let publishing = |index: usize| {
+        let mut spec = routed(&["blue=1", "green=1"]);
+        spec.services[index].spec.ports =
+            vec![PortConfig { published: Some(80), target: 80, ..PortConfig::default() }];
+        spec
+    };
+
+    for spec in [publishing(1), publishing(0), publishing(1), routed(&["blue=1 www:80", "green=1"])] {
+        world.deploy_spec(&spec).await;
+        world.assert_deployed(&spec);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_giver_that_is_updated_first_keeps_its_protected_paths() {
+    let world = World::for_stacks().await;
+    world.deploy_spec(&routed(&["app=1 www:80 www/admin:80,allow=::1"])).await;
+    let mut gated = stack("app=1 gate=broken");
+    gated.services[1].spec.routes = vec!["www:80,allow=::1".parse().unwrap()];
+
+    world.switch_to(&gated).await;
+
+    assert_eq!(world.shares(), ["app www:80", "app www/admin:80,allow=::1"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_giver_keeps_its_tasks_and_leaves_the_ingress_network_with_its_next_update() {
+    let world = World::for_stacks().await;
+    let tasks =
+        || Vec::from_iter(world.live(world.service("blue").id.as_str()).iter().map(|task| task.id.clone()));
+    world.deploy_spec(&routed(&["blue=1 www:80"])).await;
+    let before = tasks();
+
+    world.switch_to(&routed(&["blue=1", "green=1 www:80"])).await;
+    assert_eq!((before.len(), tasks()), (2, before));
+
+    world.switch_to(&routed(&["blue=2", "green=1 www:80"])).await;
+    assert_eq!(world.service("blue").endpoint.ingress, None);
+}
