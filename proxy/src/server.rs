@@ -32,6 +32,7 @@ mod shared;
 mod table;
 #[cfg(test)]
 mod tests;
+mod timeouts;
 mod transport;
 mod upgrade;
 mod upload;

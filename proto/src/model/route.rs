@@ -26,8 +26,6 @@ use crate::field::Expected;
 pub const HTTP_PORT: u16 = 80;
 pub const HTTPS_PORT: u16 = 443;
 
-const DEFAULT_TIMEOUT: Duration = Duration::from_secs(60);
-const DEFAULT_IDLE_TIMEOUT: Duration = Duration::from_secs(10 * 60);
 
 const PORT: Expected = Expected("the port of the tasks, from 1 to 65535, as in shop.example.com:8000");
 const TIMEOUT: Expected = Expected("a timeout in whole seconds, from 1s to 24h");
@@ -77,6 +75,9 @@ pub enum RouteFileRole {
 
 impl Route {
     pub const MAX_WEIGHT: u16 = 1000;
+    pub const DEFAULT_TIMEOUT: Duration = Duration::from_mins(1);
+    pub const DEFAULT_IDLE_TIMEOUT: Duration = Duration::from_mins(10);
+    pub const MAX_TIMEOUT: Duration = Duration::from_hours(24);
 
     /// A route with the default options.
     pub(crate) fn new(host: &str, path: &str, port: u32) -> Result<Self, Expected> {
@@ -90,8 +91,8 @@ impl Route {
             is_sticky: false,
             strips_prefix: false,
             is_logged: false,
-            timeout: DEFAULT_TIMEOUT,
-            idle_timeout: DEFAULT_IDLE_TIMEOUT,
+            timeout: Self::DEFAULT_TIMEOUT,
+            idle_timeout: Self::DEFAULT_IDLE_TIMEOUT,
             trusted: Vec::new(),
             access: RouteAccess::default(),
             redirect: None,

@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 use std::pin::pin;
 use std::sync::Arc;
+use std::time::Duration;
 
 use http::request::Parts;
 use http_body_util::{BodyExt, Either};
@@ -25,6 +26,7 @@ pub struct Delivery<'a> {
     pub target: &'a Target,
     pub head: &'a Parts,
     pub transport: &'a Transport,
+    pub timeout: Duration,
     /// The session of the task with which the client stays.
     pub session: Option<&'a [u8]>,
     pub expectation: Option<&'a Expectation>,
@@ -60,9 +62,9 @@ pub fn fits_buffer(body: &impl Body) -> bool {
 }
 
 impl Delivery<'_> {
-    /// All attempts share the route's timeout, which starts again with each part of the body.
+    /// All attempts share the timeout, which starts again with each part of the body.
     pub async fn run(&self, body: Incoming) -> Result<Answer, Unanswered> {
-        let deadline = || self.progress.last() + self.target.route.timeout;
+        let deadline = || self.progress.last() + self.timeout;
         let mut sending = pin!(self.send_with_retries(body));
 
         loop {

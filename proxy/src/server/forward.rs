@@ -20,6 +20,7 @@ use super::expect::Expectation;
 use super::headers;
 use super::refusal::Refusal;
 use super::table::Target;
+use super::timeouts;
 use super::transport::Transport;
 use super::upgrade::Upgrade;
 use super::upload::Progress;
@@ -32,6 +33,7 @@ pub async fn forward(
 ) -> Result<Response<Content>, Unanswered> {
     let Connection { shared, client, .. } = &**connection;
     let Target { route, service } = target;
+    let timeout = timeouts::before_response(route, &request);
     let (mut head, body) = request.into_parts();
 
     let upgrade = Upgrade::take(&mut head).await;
@@ -61,6 +63,7 @@ pub async fn forward(
         target,
         head: &head,
         transport: &transport,
+        timeout,
         session,
         expectation: expectation.as_ref(),
         progress,

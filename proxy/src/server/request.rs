@@ -16,6 +16,7 @@ use super::headers;
 use super::observation::Observation;
 use super::refusal::Refusal;
 use super::table::{Table, Target};
+use super::timeouts;
 
 const CHALLENGE_PATH: &str = "/.well-known/acme-challenge/";
 
@@ -35,7 +36,7 @@ pub async fn handle(mut exchange: Exchange, request: Request<Incoming>) -> Respo
         if exchange.is_flood() { Err(Refusal::Flood) } else { decide(&shared.table, client, &request) };
     let mut response = match decision {
         Ok(Decision::Forward(target, authority)) => {
-            idle_timeout = Some(target.route.idle_timeout);
+            idle_timeout = Some(timeouts::within_response(&target.route, &request));
             let mut observation =
                 Observation::begin(&shared.access_log, &target, client.address, &authority, &request);
             observation.forwarding();

@@ -6,7 +6,6 @@ use super::location::is_server_name;
 use super::{HeaderEdit, Hsts, PORT, Redirect, Route, TIMEOUT, Tls, is_data_name, require};
 use crate::field::Expected;
 
-const MAX_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
 const MAX_ROUTE_BYTES: usize = 8192;
 
 pub(super) const WEIGHT: Expected = Expected("a number from 0 to 1000 after weight=");
@@ -107,5 +106,5 @@ impl Route {
 }
 
 fn is_timeout(time: Duration) -> bool {
-    !time.is_zero() && time.subsec_nanos() == 0 && time <= MAX_TIMEOUT
+    !time.is_zero() && time.subsec_nanos() == 0 && time <= Route::MAX_TIMEOUT
 }

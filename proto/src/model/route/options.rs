@@ -9,7 +9,7 @@ use ipnet::IpNet;
 
 use super::answers::DAY_SECONDS;
 use super::{
-    DEFAULT_IDLE_TIMEOUT, DEFAULT_TIMEOUT, Hsts, ProxyProtocol, Redirect, Route, RouteAccess, TaskRoots,
+    Hsts, ProxyProtocol, Redirect, Route, RouteAccess, TaskRoots,
     TaskTls, Tls,
 };
 use crate::model::address_or_subnet;
@@ -76,8 +76,8 @@ impl List {
         self.switch("strip-prefix", route.strips_prefix);
         self.switch("h2c", route.is_h2c);
         self.switch("log", route.is_logged);
-        self.values("timeout", unless(route.timeout, DEFAULT_TIMEOUT).map(units::duration));
-        self.values("idle-timeout", unless(route.idle_timeout, DEFAULT_IDLE_TIMEOUT).map(units::duration));
+        self.values("timeout", unless(route.timeout, Route::DEFAULT_TIMEOUT).map(units::duration));
+        self.values("idle-timeout", unless(route.idle_timeout, Route::DEFAULT_IDLE_TIMEOUT).map(units::duration));
         self.subnets("trust", &route.trusted);
     }
 

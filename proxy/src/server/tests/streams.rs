@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use futures_util::stream;
 use http::{HeaderMap, Request};
-use http_body_util::{BodyExt, StreamBody};
+use http_body_util::{BodyExt, Empty, StreamBody};
 use hyper::body::Frame;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use tokio::io::AsyncWriteExt;
@@ -48,4 +48,19 @@ async fn grpc_reaches_the_task_over_http2_and_keeps_its_trailers() {
         assert_has(response.headers()["seen"].to_str().unwrap(), part);
     }
     assert_eq!(response.collect().await.unwrap().trailers(), Some(&trailers));
+}
+
+#[tokio::test]
+async fn a_grpc_call_ends_at_its_own_deadline() {
+    let setup = Setup::new(",timeout=24h").await;
+    let stream = TokioIo::new(setup.open("").await);
+    let (mut client, connection) =
+        hyper::client::conn::http2::handshake(TokioExecutor::new(), stream).await.unwrap();
+    tokio::spawn(connection);
+
+    let call = Request::post("http://web/never")
+        .header("content-type", "application/grpc")
+        .header("grpc-timeout", "1m");
+    let response = client.send_request(call.body(Empty::<Bytes>::new()).unwrap()).await.unwrap();
+    assert_eq!(response.status(), 504);
 }
