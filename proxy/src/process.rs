@@ -19,7 +19,7 @@ use proto::route::{ProxyCommand, ProxyStatus, RoutedService};
 use tokio::net::UnixListener;
 
 use crate::control::Control;
-use crate::server::{AccessLog, ErrorLog, Server};
+use crate::server::{AccessLog, ErrorLog, Server, load_system_cas};
 
 pub const NAME: &str = "swarm-proxy";
 
@@ -44,6 +44,7 @@ fn run() -> io::Result<()> {
     socket.set_nonblocking(true)?;
     let threads = std::thread::available_parallelism()?.get();
     std::env::set_current_dir(std::env::args_os().nth(1).unwrap_or_default())?;
+    load_system_cas();
     confine()?;
 
     let (access_log, access_writer) = AccessLog::start("/".into());

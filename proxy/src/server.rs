@@ -30,10 +30,12 @@ mod retry;
 mod service;
 mod shared;
 mod table;
+mod task_tls;
 #[cfg(test)]
 mod tests;
 mod timeouts;
 mod transport;
+mod trust;
 mod upgrade;
 mod upload;
 
@@ -51,6 +53,7 @@ use self::error::Error;
 pub use self::error_log::ErrorLog;
 use self::shared::Shared;
 use self::table::Table;
+pub use self::trust::load_system_cas;
 
 /// An error of `accept` usually means that there is no file descriptor left.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);

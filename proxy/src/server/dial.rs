@@ -2,6 +2,7 @@
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
 use std::time::Duration;
 
 use hyper::client::conn::{http1, http2};
@@ -12,6 +13,7 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use super::error::Error;
+use super::task_tls::TlsPeer;
 use super::upload::RequestBody;
 
 /// It allows for two lost SYNs.
@@ -33,6 +35,7 @@ pub struct Profile {
     pub is_http2: bool,
     /// The task may pause its reading, which the kernel's timeout would take for a dead node.
     pub is_streaming: bool,
+    pub tls: Option<Arc<TlsPeer>>,
 }
 
 pub enum Sender {
@@ -56,7 +59,13 @@ pub async fn http(address: IpAddr, profile: &Profile) -> Result<Sender, Error> {
         SockRef::from(&stream).set_tcp_user_timeout(Some(DEAD_NODE_TIMEOUT)).map_err(Error::Connect)?;
     }
 
-    let sender = Sender::new(stream, profile).await;
+    let sender = match &profile.tls {
+        None => Sender::new(stream, profile).await,
+        Some(peer) => {
+            let stream = Box::pin(peer.handshake(stream, profile.is_http2)).await.map_err(Error::TaskTls)?;
+            Sender::new(Box::new(stream), profile).await
+        }
+    };
     sender.map_err(|error| Error::Connect(io::Error::other(error)))
 }
 

@@ -12,6 +12,8 @@ pub enum Error {
     Handshake(#[source] io::Error),
     #[error("cannot connect")]
     Connect(#[source] io::Error),
+    #[error("the TLS handshake with the task failed")]
+    TaskTls(#[source] io::Error),
     #[error("the request got no valid response")]
     Send(#[source] hyper::Error),
     #[error("the task did not answer within the route's timeout")]
@@ -30,6 +32,7 @@ pub enum Cause {
     ConnectRefused,
     ConnectTimeout,
     Connect,
+    TaskTls,
     Send,
     Timeout,
     BadResponse,
@@ -54,6 +57,7 @@ impl Error {
                 ErrorKind::TimedOut => Cause::ConnectTimeout,
                 _ => Cause::Connect,
             },
+            Self::TaskTls(_) => Cause::TaskTls,
             Self::Send(error) if error.is_parse() => Cause::BadResponse,
             Self::Send(_) => Cause::Send,
             Self::Timeout => Cause::Timeout,
@@ -64,7 +68,7 @@ impl Error {
 
 impl Cause {
     /// The causes that an [`Error`] can have.
-    pub const ALL: [Self; 10] = [
+    pub const ALL: [Self; 11] = [
         Self::Accept,
         Self::Certificate,
         Self::Tls,
@@ -72,6 +76,7 @@ impl Cause {
         Self::ConnectRefused,
         Self::ConnectTimeout,
         Self::Connect,
+        Self::TaskTls,
         Self::Send,
         Self::Timeout,
         Self::BadResponse,
@@ -87,6 +92,7 @@ impl Cause {
             Self::ConnectRefused => "connect_refused",
             Self::ConnectTimeout => "connect_timeout",
             Self::Connect => "connect",
+            Self::TaskTls => "task_tls",
             Self::Send => "send",
             Self::Timeout => "timeout",
             Self::BadResponse => "bad_response",

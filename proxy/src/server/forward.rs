@@ -37,7 +37,7 @@ pub async fn forward(
     let (mut head, body) = request.into_parts();
 
     let upgrade = Upgrade::take(&mut head).await;
-    let transport = choose_transport(connection, target, &head, &body, upgrade.is_some());
+    let transport = choose_transport(connection, target, &authority, &head, &body, upgrade.is_some())?;
     let is_http2 = transport.profile.is_http2;
     let expectation = Expectation::of(&head, &body).filter(|_| !is_http2);
 
@@ -92,14 +92,18 @@ pub async fn forward(
 fn choose_transport(
     connection: &Connection,
     target: &Target,
+    authority: &Authority,
     head: &Parts,
     body: &Incoming,
     is_upgrade: bool,
-) -> Transport {
+) -> Result<Transport, Refusal> {
     let route = &target.route;
     let mut transport = Transport::plain(route.port);
     transport.profile.is_http2 = !is_upgrade && (route.is_h2c || headers::is_grpc(&head.headers));
     transport.profile.is_streaming = is_upgrade || !fits_buffer(body);
+    if let Some(tls) = &target.task_tls {
+        transport.profile.tls = Some(tls.peer(authority.host()).ok_or(Refusal::Host)?);
+    }
 
     if authenticates_connection(&head.headers) {
         connection.dedicated.get_or_init(Arc::default).note_login();
@@ -109,7 +113,7 @@ fn choose_transport(
         // Requests of all sizes need the one connection that has the login.
         transport.profile.is_streaming = true;
     }
-    transport
+    Ok(transport)
 }
 
 fn translate_response(

@@ -98,7 +98,8 @@ pub fn rewrite(
     head.version = version;
     if version == Version::HTTP_2 {
         headers.remove(HOST);
-        head.uri = Uri::builder().scheme(Scheme::HTTP).authority(authority).path_and_query(path).build()?;
+        let scheme = if route.task_tls.is_some() { Scheme::HTTPS } else { Scheme::HTTP };
+        head.uri = Uri::builder().scheme(scheme).authority(authority).path_and_query(path).build()?;
     } else {
         headers.insert(HOST, host);
         join_cookies(headers)?;

@@ -2,11 +2,14 @@
 //!
 //! Invariant: a request that may have reached a task is repeated only if its method is idempotent.
 
+use std::io::ErrorKind;
+
 use bytes::Bytes;
 use http::Method;
 use http_body_util::{Either, Full};
 
 use super::backend::{Origin, Outcome, SendError, TaskFailure};
+use super::error::Error;
 use super::pool::Reuse;
 use super::transport::Transport;
 use super::upload::RequestBody;
@@ -72,7 +75,9 @@ impl Attempts {
 
         // A pooled connection may only have been closed for being idle, so its task stays a candidate.
         if origin == Origin::New {
-            failure.backend.suspend();
+            if !is_refused_handshake(&failure.error) {
+                failure.backend.suspend();
+            }
             self.failed.push(failure);
         }
 
@@ -80,4 +85,9 @@ impl Attempts {
         self.reuse = Reuse::Never;
         Verdict::Retry(body)
     }
+}
+
+/// A client can cause this error by asking for a name that the task's certificate lacks.
+fn is_refused_handshake(error: &Error) -> bool {
+    matches!(error, Error::TaskTls(error) if error.kind() == ErrorKind::InvalidData)
 }

@@ -16,6 +16,7 @@ use super::error::Error;
 use super::error_log::ErrorLog;
 use super::meter::Meter;
 use super::service::Service;
+use super::task_tls::TlsClient;
 
 #[derive(Default)]
 pub struct Table(RwLock<Maps>);
@@ -41,6 +42,7 @@ pub struct Target {
     pub route: Route,
     pub service: Arc<Service>,
     pub meter: Arc<Meter>,
+    pub task_tls: Option<Arc<TlsClient>>,
 }
 
 impl Table {
@@ -111,7 +113,13 @@ impl Maps {
         };
         let routes = routing.read_routes(report).into_iter();
         let targets = Vec::from_iter(routes.map(|route| {
-            Arc::new(Target { meter: service.meters.of(id, &route), route, service: service.clone() })
+            let task_tls = route.task_tls.as_ref().map(|tls| TlsClient::new(tls, routing));
+            Arc::new(Target {
+                task_tls,
+                meter: service.meters.of(id, &route),
+                route,
+                service: service.clone(),
+            })
         }));
         for target in &targets {
             let host = self.hosts.entry(target.route.host.to_string()).or_default();

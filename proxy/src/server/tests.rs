@@ -2,6 +2,7 @@
 
 #![expect(clippy::disallowed_methods, reason = "spawned tasks end with the runtime of their test")]
 
+mod certificates;
 mod connection_logins;
 mod expectations;
 mod limits;
@@ -11,6 +12,7 @@ mod routing;
 mod scripted;
 mod setup;
 mod streams;
+mod task_tls;
 mod tasks;
 mod tls;
 mod upgrades;

@@ -15,7 +15,8 @@ pub struct Transport {
 impl Transport {
     /// Shared connections with HTTP/1.1, for a small request.
     pub const fn plain(port: u16) -> Self {
-        Self { profile: Profile { port, is_http2: false, is_streaming: false }, dedicated: None }
+        let profile = Profile { port, is_http2: false, is_streaming: false, tls: None };
+        Self { profile, dedicated: None }
     }
 
     /// Returns whether the task may have tied a login to the connection.

@@ -2,9 +2,7 @@
 
 use std::io;
 use std::sync::Arc;
-use std::time::SystemTime;
 
-use identity::{PrivateKey, web};
 use proto::route::{HostKeys, Routing};
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
@@ -15,6 +13,7 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
+use super::certificates::Certificate;
 use super::setup::{Setup, assert_has, status, until_closed};
 use super::tasks::WORKING;
 
@@ -26,10 +25,8 @@ fn install(setup: &Setup, keys: HostKeys) {
 
 /// Gives the host a certificate from a new CA, and returns a client that trusts only that CA.
 fn certify(setup: &Setup, host: &str, version: &'static SupportedProtocolVersion) -> ClientConfig {
-    let key = PrivateKey::generate().unwrap();
-    let root = web::new_root(&key, "root", SystemTime::now()).unwrap();
-    let pem = web::sign(&root, &key, host, SystemTime::now()).unwrap();
-    install(setup, HostKeys { host: host.into(), pem: pem.as_bytes().into(), ..HostKeys::default() });
+    let Certificate { root, keys } = Certificate::new(host);
+    install(setup, keys);
 
     let mut roots = RootCertStore::empty();
     roots.add(CertificateDer::from_pem_slice(root.as_bytes()).unwrap()).unwrap();
