@@ -24,6 +24,7 @@ mod meter;
 mod observation;
 mod pool;
 mod protocol;
+mod proxy_protocol;
 mod refusal;
 mod request;
 mod retry;
@@ -51,6 +52,7 @@ pub use self::access_log::AccessLog;
 use self::admission::Admission;
 use self::error::Error;
 pub use self::error_log::ErrorLog;
+use self::proxy_protocol::Balancers;
 use self::shared::Shared;
 use self::table::Table;
 pub use self::trust::load_system_cas;
@@ -70,6 +72,7 @@ impl Server {
         let shared = Arc::new(Shared {
             tls: protocol::tls_acceptor(table.clone()),
             table,
+            balancers: Balancers::default(),
             access_log,
             errors,
             retiring: CancellationToken::new(),
@@ -79,6 +82,9 @@ impl Server {
     }
 
     pub fn update(&self, command: ProxyCommand) {
+        if let Some(settings) = &command.settings {
+            self.shared.balancers.set(&settings.proxy_protocol_from);
+        }
         self.shared.table.update(command, &self.shared.errors);
     }
 
@@ -117,7 +123,7 @@ impl Server {
             };
 
             if let Some(ticket) = self.admission.admit(peer.ip().to_canonical()) {
-                let serving = protocol::serve(self.shared.clone(), stream, ticket, has_tls);
+                let serving = protocol::serve(self.shared.clone(), stream, peer, ticket, has_tls);
                 self.shared.connections.spawn(serving);
             }
         }

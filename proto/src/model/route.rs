@@ -26,7 +26,6 @@ use crate::field::Expected;
 pub const HTTP_PORT: u16 = 80;
 pub const HTTPS_PORT: u16 = 443;
 
-
 const PORT: Expected = Expected("the port of the tasks, from 1 to 65535, as in shop.example.com:8000");
 const TIMEOUT: Expected = Expected("a timeout in whole seconds, from 1s to 24h");
 

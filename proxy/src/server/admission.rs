@@ -41,6 +41,15 @@ impl Admission {
     }
 }
 
+impl Ticket {
+    /// Counts the connection for the client that a load balancer has named.
+    pub fn transfer(self, address: IpAddr) -> Option<Self> {
+        let admission = self.admission.clone();
+        drop(self);
+        admission.admit(address)
+    }
+}
+
 impl Drop for Ticket {
     fn drop(&mut self) {
         let mut counts = self.admission.0.lock();

@@ -13,6 +13,7 @@ use tokio::time::{Instant, timeout_at};
 use super::admission::Ticket;
 use super::client::Client;
 use super::dedicated::Dedicated;
+use super::proxy_protocol::Endpoints;
 use super::shared::Shared;
 
 /// The time from a response until the head of the next request is complete. It outlasts the 60 s of most
@@ -25,6 +26,7 @@ const MAX_CANCELLATIONS: u32 = 500;
 pub struct Connection {
     pub shared: Arc<Shared>,
     pub client: Client,
+    pub endpoints: Endpoints,
     /// Empty for most clients.
     pub dedicated: OnceLock<Arc<Dedicated>>,
     _ticket: Ticket,
@@ -45,12 +47,19 @@ struct Activity {
 
 impl Connection {
     /// The head of the first request must arrive by `deadline`.
-    pub fn new(shared: Arc<Shared>, ticket: Ticket, has_tls: bool, deadline: Instant) -> Arc<Self> {
+    pub fn new(
+        shared: Arc<Shared>,
+        ticket: Ticket,
+        endpoints: Endpoints,
+        has_tls: bool,
+        deadline: Instant,
+    ) -> Arc<Self> {
         let activity =
             Activity { open_requests: 0, waiting_requests: 0, cancellations: 0, deadline, alarm: deadline };
         Arc::new(Self {
             shared,
             client: Client::new(ticket.address, has_tls),
+            endpoints,
             dedicated: OnceLock::new(),
             _ticket: ticket,
             activity: Mutex::new(activity),

@@ -8,7 +8,7 @@ use std::time::Duration;
 use hyper::client::conn::{http1, http2};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use socket2::{SockRef, TcpKeepalive};
-use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
@@ -35,6 +35,7 @@ pub struct Profile {
     pub is_http2: bool,
     /// The task may pause its reading, which the kernel's timeout would take for a dead node.
     pub is_streaming: bool,
+    pub proxy_header: Option<Arc<[u8]>>,
     pub tls: Option<Arc<TlsPeer>>,
 }
 
@@ -43,17 +44,21 @@ pub enum Sender {
     Http2(http2::SendRequest<RequestBody>),
 }
 
-pub async fn tcp(address: SocketAddr) -> io::Result<TcpStream> {
-    let stream = timeout(CONNECT_TIMEOUT, TcpStream::connect(address)).await??;
+/// Connects, and sends `preface`, which may be empty.
+pub async fn tcp(address: SocketAddr, preface: &[u8]) -> io::Result<TcpStream> {
+    let mut stream = timeout(CONNECT_TIMEOUT, TcpStream::connect(address)).await??;
 
     let socket = SockRef::from(&stream);
     socket.set_tcp_nodelay(true)?;
     socket.set_tcp_keepalive(&KEEPALIVE)?;
+
+    stream.write_all(preface).await?;
     Ok(stream)
 }
 
 pub async fn http(address: IpAddr, profile: &Profile) -> Result<Sender, Error> {
-    let stream = tcp(SocketAddr::new(address, profile.port)).await.map_err(Error::Connect)?;
+    let preface = profile.proxy_header.as_deref().unwrap_or_default();
+    let stream = tcp(SocketAddr::new(address, profile.port), preface).await.map_err(Error::Connect)?;
     // HTTP/2 has its own flow control, so its tasks always read.
     if profile.is_http2 || !profile.is_streaming {
         SockRef::from(&stream).set_tcp_user_timeout(Some(DEAD_NODE_TIMEOUT)).map_err(Error::Connect)?;

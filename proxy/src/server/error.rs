@@ -14,6 +14,8 @@ pub enum Error {
     Connect(#[source] io::Error),
     #[error("the TLS handshake with the task failed")]
     TaskTls(#[source] io::Error),
+    #[error("no valid PROXY header has come, although --proxy-protocol-from lists this address")]
+    ProxyHeader(#[source] io::Error),
     #[error("the request got no valid response")]
     Send(#[source] hyper::Error),
     #[error("the task did not answer within the route's timeout")]
@@ -33,6 +35,7 @@ pub enum Cause {
     ConnectTimeout,
     Connect,
     TaskTls,
+    ProxyHeader,
     Send,
     Timeout,
     BadResponse,
@@ -58,6 +61,7 @@ impl Error {
                 _ => Cause::Connect,
             },
             Self::TaskTls(_) => Cause::TaskTls,
+            Self::ProxyHeader(_) => Cause::ProxyHeader,
             Self::Send(error) if error.is_parse() => Cause::BadResponse,
             Self::Send(_) => Cause::Send,
             Self::Timeout => Cause::Timeout,
@@ -68,7 +72,7 @@ impl Error {
 
 impl Cause {
     /// The causes that an [`Error`] can have.
-    pub const ALL: [Self; 11] = [
+    pub const ALL: [Self; 12] = [
         Self::Accept,
         Self::Certificate,
         Self::Tls,
@@ -77,6 +81,7 @@ impl Cause {
         Self::ConnectTimeout,
         Self::Connect,
         Self::TaskTls,
+        Self::ProxyHeader,
         Self::Send,
         Self::Timeout,
         Self::BadResponse,
@@ -93,6 +98,7 @@ impl Cause {
             Self::ConnectTimeout => "connect_timeout",
             Self::Connect => "connect",
             Self::TaskTls => "task_tls",
+            Self::ProxyHeader => "proxy_header",
             Self::Send => "send",
             Self::Timeout => "timeout",
             Self::BadResponse => "bad_response",

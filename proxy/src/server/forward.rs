@@ -105,6 +105,11 @@ fn choose_transport(
         transport.profile.tls = Some(tls.peer(authority.host()).ok_or(Refusal::Host)?);
     }
 
+    if let Some(version) = route.proxy_protocol {
+        transport.profile.proxy_header = Some(connection.endpoints.header(version).into());
+        transport.dedicated = Some(connection.dedicated.get_or_init(Arc::default).clone());
+    }
+
     if authenticates_connection(&head.headers) {
         connection.dedicated.get_or_init(Arc::default).note_login();
     }

@@ -1,6 +1,8 @@
 //! Speaks TLS and HTTP with one client, until it leaves, its watchdog fires or the server retires.
 
 use std::convert::Infallible;
+use std::io;
+use std::net::SocketAddr;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,10 +22,11 @@ use super::admission::Ticket;
 use super::connection::{Connection, Exchange};
 use super::error::Error;
 use super::headers::MAX_HEAD_BYTES;
+use super::proxy_protocol::{self, Endpoints};
 use super::request;
 use super::shared::Shared;
 
-/// The time for the TLS handshake and the head of the first request.
+/// The time for the PROXY header, the TLS handshake and the head of the first request.
 const FIRST_REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Closing an idle connection races with its next request. So a busy client first gets the time to see
@@ -44,9 +47,19 @@ pub fn tls_acceptor(certificates: Arc<dyn ResolvesServerCert>) -> TlsAcceptor {
     Arc::new(tls).into()
 }
 
-pub async fn serve(shared: Arc<Shared>, stream: TcpStream, ticket: Ticket, has_tls: bool) {
+pub async fn serve(
+    shared: Arc<Shared>,
+    mut stream: TcpStream,
+    peer: SocketAddr,
+    ticket: Ticket,
+    has_tls: bool,
+) {
     let deadline = Instant::now() + FIRST_REQUEST_TIMEOUT;
-    let connection = Connection::new(shared, ticket, has_tls, deadline);
+    let Some((ticket, endpoints)) = identify(&shared, &mut stream, peer, ticket, deadline).await else {
+        return;
+    };
+
+    let connection = Connection::new(shared, ticket, endpoints, has_tls, deadline);
     if !has_tls {
         return serve_http(&connection, stream).await;
     }
@@ -61,6 +74,32 @@ pub async fn serve(shared: Arc<Shared>, stream: TcpStream, ticket: Ticket, has_t
         }
     };
     serve_http(&connection, stream).await;
+}
+
+/// Finds the client, which is the peer unless a load balancer names another. `None` closes the connection.
+async fn identify(
+    shared: &Shared,
+    stream: &mut TcpStream,
+    peer: SocketAddr,
+    ticket: Ticket,
+    deadline: Instant,
+) -> Option<(Ticket, Endpoints)> {
+    if shared.balancers.contains(ticket.address) {
+        match before(deadline, proxy_protocol::read(stream)).await {
+            Ok(Some(endpoints)) => return Some((ticket.transfer(endpoints.client())?, endpoints)),
+            Ok(None) => {}
+            Err(error) => {
+                shared.errors.record(format_args!("balancer {}", ticket.address), &Error::ProxyHeader(error));
+                return None;
+            }
+        }
+    }
+
+    Some((ticket, Endpoints::new(peer, stream.local_addr().ok()?)))
+}
+
+async fn before<T>(deadline: Instant, step: impl Future<Output = io::Result<T>>) -> io::Result<T> {
+    timeout_at(deadline, step).await?
 }
 
 async fn serve_http(

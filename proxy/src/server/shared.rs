@@ -8,11 +8,13 @@ use tokio_util::task::TaskTracker;
 
 use super::access_log::AccessLog;
 use super::error_log::ErrorLog;
+use super::proxy_protocol::Balancers;
 use super::table::Table;
 
 pub struct Shared {
     pub table: Arc<Table>,
     pub tls: TlsAcceptor,
+    pub balancers: Balancers,
     pub access_log: AccessLog,
     pub errors: ErrorLog,
     /// Cancelled when the server stops accepting.

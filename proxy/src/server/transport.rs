@@ -15,7 +15,7 @@ pub struct Transport {
 impl Transport {
     /// Shared connections with HTTP/1.1, for a small request.
     pub const fn plain(port: u16) -> Self {
-        let profile = Profile { port, is_http2: false, is_streaming: false, tls: None };
+        let profile = Profile { port, is_http2: false, is_streaming: false, proxy_header: None, tls: None };
         Self { profile, dedicated: None }
     }
 

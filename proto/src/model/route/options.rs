@@ -8,10 +8,7 @@ use std::time::Duration;
 use ipnet::IpNet;
 
 use super::answers::DAY_SECONDS;
-use super::{
-    Hsts, ProxyProtocol, Redirect, Route, RouteAccess, TaskRoots,
-    TaskTls, Tls,
-};
+use super::{Hsts, ProxyProtocol, Redirect, Route, RouteAccess, TaskRoots, TaskTls, Tls};
 use crate::model::address_or_subnet;
 use crate::units;
 
@@ -77,7 +74,10 @@ impl List {
         self.switch("h2c", route.is_h2c);
         self.switch("log", route.is_logged);
         self.values("timeout", unless(route.timeout, Route::DEFAULT_TIMEOUT).map(units::duration));
-        self.values("idle-timeout", unless(route.idle_timeout, Route::DEFAULT_IDLE_TIMEOUT).map(units::duration));
+        self.values(
+            "idle-timeout",
+            unless(route.idle_timeout, Route::DEFAULT_IDLE_TIMEOUT).map(units::duration),
+        );
         self.subnets("trust", &route.trusted);
     }
 

@@ -6,7 +6,7 @@ use std::sync::mpsc::Receiver;
 use std::time::Duration;
 
 use proto::route::proxy_command::Kind;
-use proto::route::{ProxyCommand, RoutedService, Routing};
+use proto::route::{ProxyCommand, ProxySettings, RoutedService, Routing};
 use serde_json::Value;
 use tempfile::TempDir;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
@@ -68,6 +68,11 @@ impl Setup {
         let id = routing.service_name.clone();
         let set = vec![RoutedService { id, routing: Some(routing), backends: backends.collect() }];
         self.server.update(ProxyCommand { kind: Kind::Update.into(), set, ..ProxyCommand::default() });
+    }
+
+    pub fn configure(&self, settings: ProxySettings) {
+        let kind = Kind::Update.into();
+        self.server.update(ProxyCommand { kind, settings: Some(settings), ..ProxyCommand::default() });
     }
 
     pub fn errors(&self, cause: &str) -> u64 {
