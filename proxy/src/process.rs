@@ -116,6 +116,7 @@ impl Process {
                 Kind::Update | Kind::Replace => {
                     self.remember(&command);
                     self.server.update(command);
+                    status.busy_task_ids = self.server.busy_tasks();
                     offered.drain(..).try_for_each(|listener| self.listen(listener))?;
                 }
                 kind @ (Kind::Retire | Kind::Stop) => {

@@ -13,6 +13,7 @@ mod connection;
 mod dedicated;
 mod delivery;
 mod dial;
+mod draining;
 mod error;
 mod error_log;
 mod expect;
@@ -30,7 +31,9 @@ mod request;
 mod retry;
 mod service;
 mod shared;
+mod split;
 mod table;
+mod target;
 mod task_tls;
 #[cfg(test)]
 mod tests;
@@ -86,6 +89,11 @@ impl Server {
             self.shared.balancers.set(&settings.proxy_protocol_from);
         }
         self.shared.table.update(command, &self.shared.errors);
+    }
+
+    /// The ids of the removed tasks that still have open requests.
+    pub fn busy_tasks(&self) -> Vec<String> {
+        self.shared.table.busy_tasks()
     }
 
     pub fn report(&self, status: &mut ProxyStatus) {

@@ -8,9 +8,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use http::header::CONTENT_TYPE;
 use http::request::Parts;
-use http::{Request, Response};
-use hyper::body::Incoming;
+use http::{HeaderValue, Request, Response};
+use hyper::body::{Body, Incoming};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
@@ -29,6 +30,8 @@ pub struct Backend {
     pub session: String,
     pub address: IpAddr,
     idle: Pool,
+    /// Each open request holds a reference.
+    requests: Arc<()>,
     suspended_until: Mutex<Option<Instant>>,
     has_answered: AtomicBool,
 }
@@ -38,6 +41,8 @@ pub struct Lease {
     pub backend: Arc<Backend>,
     transport: Transport,
     sender: Sender,
+    /// Keeps the task from being stopped.
+    _request: Option<Arc<()>>,
 }
 
 /// A response, and the connection on which its body arrives.
@@ -80,6 +85,7 @@ impl Backend {
             session,
             address,
             idle: Pool::new(MAX_IDLE_CONNECTIONS),
+            requests: Arc::default(),
             suspended_until: Mutex::default(),
             has_answered: false.into(),
         }
@@ -98,6 +104,10 @@ impl Backend {
         self.has_answered.load(Ordering::Relaxed)
     }
 
+    pub fn has_open_requests(&self) -> bool {
+        Arc::strong_count(&self.requests) > 1
+    }
+
     /// Sends a request once, and waits for the head of the response.
     pub async fn send(
         self: Arc<Self>,
@@ -106,6 +116,7 @@ impl Backend {
         transport: &Transport,
         reuse: Reuse,
     ) -> Result<Answer, SendError> {
+        let open = self.requests.clone();
         let (mut sender, origin) = match self.reuse_or_connect(transport, reuse).await {
             Ok(connection) => connection,
             Err(error) => {
@@ -126,7 +137,10 @@ impl Backend {
                 if origin == Origin::New {
                     self.has_answered.store(true, Ordering::Relaxed);
                 }
-                Ok(Answer { response, lease: Lease { backend: self, transport: transport.clone(), sender } })
+
+                let open = (!may_be_endless(&response)).then_some(open);
+                let lease = Lease { backend: self, transport: transport.clone(), sender, _request: open };
+                Ok(Answer { response, lease })
             }
             Err(mut error) => {
                 let outcome = match error.take_message() {
@@ -152,6 +166,15 @@ impl Backend {
         let sender = Box::pin(dial::http(self.address, &transport.profile)).await?;
         Ok((sender, Origin::New))
     }
+}
+
+/// Such a stream often ends only when its task is told to stop.
+fn may_be_endless(response: &Response<Incoming>) -> bool {
+    const STREAMS: [&[u8]; 3] = [b"text/event-stream", b"application/grpc", b"multipart/x-mixed-replace"];
+
+    let is_stream = |kind: &HeaderValue| STREAMS.iter().any(|stream| kind.as_bytes().starts_with(stream));
+    response.body().size_hint().exact().is_none()
+        && response.headers().get(CONTENT_TYPE).is_some_and(is_stream)
 }
 
 impl Lease {

@@ -15,7 +15,7 @@ use super::error_log::ErrorLog;
 use super::expect::Expectation;
 use super::refusal::Refusal;
 use super::retry::{Attempts, Verdict};
-use super::table::Target;
+use super::target::Target;
 use super::transport::Transport;
 use super::upload::{Progress, RequestBody, Upload};
 

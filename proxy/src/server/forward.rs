@@ -19,7 +19,7 @@ use super::error::Error;
 use super::expect::Expectation;
 use super::headers;
 use super::refusal::Refusal;
-use super::table::Target;
+use super::target::Target;
 use super::timeouts;
 use super::transport::Transport;
 use super::upgrade::Upgrade;

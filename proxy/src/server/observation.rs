@@ -18,7 +18,7 @@ use super::delivery::Unanswered;
 use super::error::{Cause, Error};
 use super::meter::Failure;
 use super::refusal::Refusal;
-use super::table::Target;
+use super::target::Target;
 
 const MAX_FIELD_BYTES: usize = 500;
 

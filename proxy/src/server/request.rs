@@ -15,7 +15,8 @@ use super::forward::forward;
 use super::headers;
 use super::observation::Observation;
 use super::refusal::Refusal;
-use super::table::{Table, Target};
+use super::table::Table;
+use super::target::Target;
 use super::timeouts;
 
 const CHALLENGE_PATH: &str = "/.well-known/acme-challenge/";
@@ -72,7 +73,7 @@ pub fn decide<B>(table: &Table, client: &Client, request: &Request<B>) -> Result
         return Ok(Decision::Answer(text(StatusCode::OK, answer)));
     }
 
-    let target = table.find(&host, path).ok_or(Refusal::NoRoute)?;
+    let target = table.find(&host, path, request.headers()).ok_or(Refusal::NoRoute)?;
     if client.has_tls
         || target.route.tls == Tls::None
         || headers::was_https(client, &target.route, request.headers())

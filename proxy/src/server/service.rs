@@ -45,8 +45,8 @@ impl Service {
         Self { cookie: format!("swarm_{}", pseudonym(&name)), name, ..Self::default() }
     }
 
-    /// Tasks that stay keep their connections.
-    pub fn update(&self, service: &RoutedService) {
+    /// Tasks that stay keep their connections. Returns the tasks that have gone.
+    pub fn update(&self, service: &RoutedService) -> Vec<Arc<Backend>> {
         let mut tasks = self.tasks.write();
         let mut earlier: HashMap<_, _> =
             tasks.ready.drain(..).map(|backend| (backend.task.clone(), backend)).collect();
@@ -58,6 +58,21 @@ impl Service {
             tasks.replacing_until = Some(Instant::now() + REPLACEMENT_TIMEOUT);
         }
         tasks.is_wanted = service.routing.as_ref().is_some_and(|routing| routing.wants_tasks);
+        earlier.into_values().collect()
+    }
+
+    pub fn ready_tasks(&self) -> Vec<Arc<Backend>> {
+        self.tasks.read().ready.clone()
+    }
+
+    pub fn has_working_task(&self) -> bool {
+        self.tasks.read().ready.iter().any(|backend| !backend.is_suspended())
+    }
+
+    /// Returns whether new requests have to wait for a task.
+    pub fn is_stalled(&self) -> bool {
+        let tasks = self.tasks.read();
+        tasks.is_wanted && tasks.ready.is_empty()
     }
 
     /// Returns a task that has not `failed`. While tasks are being replaced, it waits for one, and gives the
@@ -94,7 +109,7 @@ impl Service {
         healthy.or_else(|| candidates.next()).cloned()
     }
 
-    fn is_replacing(&self) -> bool {
+    pub fn is_replacing(&self) -> bool {
         let tasks = self.tasks.read();
         tasks.is_wanted && tasks.replacing_until > Some(Instant::now())
     }

@@ -4,18 +4,21 @@ use std::collections::{HashMap, HashSet};
 use std::fmt;
 use std::sync::Arc;
 
+use http::HeaderMap;
 use identity::web::Bundle;
 use parking_lot::RwLock;
-use proto::model::{HostName, Route, Sensitive};
+use proto::model::{HostName, Sensitive};
 use proto::route::proxy_command::Kind;
 use proto::route::{HostKeys, ProxyCommand, Routing, ServiceTraffic};
 use rustls::server::{ClientHello, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
 
+use super::draining::Draining;
 use super::error::Error;
 use super::error_log::ErrorLog;
-use super::meter::Meter;
 use super::service::Service;
+use super::split::Split;
+use super::target::Target;
 use super::task_tls::TlsClient;
 
 #[derive(Default)]
@@ -26,11 +29,12 @@ struct Maps {
     hosts: HashMap<String, Host>,
     /// The services by their ids, each with its routes.
     services: HashMap<String, (Arc<Service>, Vec<Arc<Target>>)>,
+    draining: Draining,
 }
 
 #[derive(Default)]
 struct Host {
-    by_path: HashMap<String, Arc<Target>>,
+    by_path: HashMap<String, Split>,
     /// No route of the host has a longer path.
     max_path_bytes: usize,
     pem: Sensitive<Vec<u8>>,
@@ -38,22 +42,15 @@ struct Host {
     key_authorization: String,
 }
 
-pub struct Target {
-    pub route: Route,
-    pub service: Arc<Service>,
-    pub meter: Arc<Meter>,
-    pub task_tls: Option<Arc<TlsClient>>,
-}
-
 impl Table {
-    /// An exact host name comes before a wildcard, and a longer path before a shorter one.
-    pub fn find(&self, host: &str, path: &str) -> Option<Arc<Target>> {
+    /// An exact host name comes before a wildcard and the catch-all, and a longer path before a shorter one.
+    pub fn find(&self, host: &str, path: &str, headers: &HeaderMap) -> Option<Arc<Target>> {
         self.of_host(host, |host| {
             let reachable = &path[..path.floor_char_boundary(host.max_path_bytes + 1)];
             let ends =
                 std::iter::once(reachable.len()).chain(reachable.rmatch_indices('/').map(|(end, _)| end));
             let mut prefixes = ends.filter(|end| matches!(path.as_bytes().get(*end), None | Some(b'/')));
-            prefixes.find_map(|end| host.by_path.get(&path[..end])).cloned()
+            prefixes.find_map(|end| host.by_path.get(&path[..end]))?.choose(headers).cloned()
         })
     }
 
@@ -69,7 +66,12 @@ impl Table {
 
     fn of_host<T>(&self, host: &str, get: impl Fn(&Host) -> Option<T>) -> Option<T> {
         let hosts = &self.0.read().hosts;
-        hosts.get(host).and_then(&get).or_else(|| get(hosts.get(HostName::wildcard_for(host)?.as_str())?))
+        let get = |name: &str| get(hosts.get(name)?);
+        get(host).or_else(|| get(HostName::wildcard_for(host)?.as_str())).or_else(|| get(HostName::CATCH_ALL))
+    }
+
+    pub fn busy_tasks(&self) -> Vec<String> {
+        self.0.write().draining.busy_tasks()
     }
 
     pub fn traffic(&self) -> Vec<ServiceTraffic> {
@@ -82,21 +84,28 @@ impl Table {
             Kind::Replace => Vec::from_iter(maps.services.keys().cloned()),
             _ => command.set.iter().map(|service| service.id.clone()).chain(command.removed).collect(),
         };
+
         // All removals come first, since a route may have moved to another service.
         let earlier: HashMap<_, _> =
             outdated.iter().filter_map(|id| maps.services.remove_entry(id)).collect();
         let mut touched = HashSet::new();
-        for Target { route, .. } in earlier.values().flat_map(|(_, targets)| targets).map(|target| &**target)
-        {
-            maps.hosts.entry(route.host.to_string()).or_default().by_path.remove(&route.path);
-            touched.insert(route.host.as_str());
+        for target in earlier.values().flat_map(|(_, targets)| targets) {
+            maps.hosts.entry(target.route.host.to_string()).or_default().remove(target);
+            touched.insert(target.route.host.as_str());
         }
+
         for routed in &command.set {
             let Some(routing) = &routed.routing else { continue };
             let new = || Arc::new(Service::new(routing.service_name.clone()));
             let service = earlier.get(&routed.id).map_or_else(new, |(service, _)| service.clone());
-            service.update(routed);
+            maps.draining.add(&service, service.update(routed));
             maps.insert(&routed.id, service, routing, errors);
+        }
+
+        for (id, (service, _)) in &earlier {
+            if !maps.services.contains_key(id) {
+                maps.draining.add(service, service.ready_tasks());
+            }
         }
         for host in touched {
             if maps.hosts.get(host).is_some_and(|host| host.by_path.is_empty()) {
@@ -124,7 +133,7 @@ impl Maps {
         for target in &targets {
             let host = self.hosts.entry(target.route.host.to_string()).or_default();
             host.max_path_bytes = host.max_path_bytes.max(target.route.path.len());
-            host.by_path.insert(target.route.path.clone(), target.clone());
+            host.by_path.entry(target.route.path.clone()).or_default().add(target.clone());
         }
         for keys in &routing.hosts {
             if let Some(host) = self.hosts.get_mut(&keys.host)
@@ -138,6 +147,14 @@ impl Maps {
 }
 
 impl Host {
+    fn remove(&mut self, target: &Arc<Target>) {
+        let Some(split) = self.by_path.get_mut(&target.route.path) else { return };
+        split.remove(target);
+        if split.is_empty() {
+            self.by_path.remove(&target.route.path);
+        }
+    }
+
     fn set_keys(&mut self, keys: &HostKeys) -> Result<(), Error> {
         self.key_authorization.clone_from(&keys.key_authorization);
         if *self.pem.expose() == keys.pem {

@@ -18,7 +18,13 @@ async fn the_most_specific_route_wins() {
         ("a.test", "/", None),
     ] {
         assert_eq!(
-            setup.server.shared.table.find(host, path).map(|it| it.route.location()).as_deref(),
+            setup
+                .server
+                .shared
+                .table
+                .find(host, path, &http::HeaderMap::new())
+                .map(|it| it.route.location())
+                .as_deref(),
             expected,
             "{host}{path}"
         );
