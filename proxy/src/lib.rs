@@ -13,4 +13,4 @@ mod supervisor;
 pub use process::run_if_invoked;
 #[cfg(any(test, feature = "fuzzing"))]
 pub use server::fuzzing;
-pub use supervisor::{Config, Proxy, RoutedServices, stop};
+pub use supervisor::{Config, Proxy, Routes, stop};

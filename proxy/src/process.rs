@@ -15,7 +15,7 @@ use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use nix::unistd::{chroot, setgid, setgroups, setuid};
 use proto::model::HTTPS_PORT;
 use proto::route::proxy_command::Kind;
-use proto::route::{ProxyCommand, ProxyStatus, RoutedService};
+use proto::route::{ProxyCommand, ProxySettings, ProxyStatus, RoutedService};
 use tokio::net::UnixListener;
 
 use crate::control::Control;
@@ -51,9 +51,14 @@ fn run() -> io::Result<()> {
     let (errors, error_writer) = ErrorLog::start(io::stderr().as_fd().try_clone_to_owned()?.into());
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(threads).enable_all().build()?;
     runtime.block_on(async {
-        Process { server: Server::new(access_log, errors), listeners: Vec::new(), services: BTreeMap::new() }
-            .run(UnixListener::from_std(socket)?)
-            .await
+        Process {
+            server: Server::new(access_log, errors),
+            listeners: Vec::new(),
+            services: BTreeMap::new(),
+            settings: None,
+        }
+        .run(UnixListener::from_std(socket)?)
+        .await
     })?;
 
     // This drops the logs, which lets their writers finish.
@@ -84,6 +89,7 @@ struct Process {
     listeners: Vec<TcpListener>,
     /// The services by their ids, for the next daemon. Their keys must not be on disk.
     services: BTreeMap<String, RoutedService>,
+    settings: Option<ProxySettings>,
 }
 
 impl Process {
@@ -112,7 +118,10 @@ impl Process {
             let mut status = ProxyStatus { pid: std::process::id(), ..ProxyStatus::default() };
             match command.kind() {
                 Kind::Report => self.server.report(&mut status),
-                Kind::Export => status.services = self.services.values().cloned().collect(),
+                Kind::Export => {
+                    status.services = self.services.values().cloned().collect();
+                    status.settings.clone_from(&self.settings);
+                }
                 Kind::Update | Kind::Replace => {
                     self.remember(&command);
                     self.server.update(command);
@@ -131,6 +140,10 @@ impl Process {
     }
 
     fn remember(&mut self, command: &ProxyCommand) {
+        if command.settings.is_some() {
+            self.settings.clone_from(&command.settings);
+        }
+
         if command.kind() == Kind::Replace {
             self.services.clear();
         }

@@ -17,7 +17,7 @@ use proto::route::{ProxyStatus, ServiceTraffic};
 use tokio::sync::{Notify, watch};
 use tokio::time::{sleep, timeout};
 
-pub use self::config::{Config, RoutedServices};
+pub use self::config::{Config, Routes};
 use self::instance::Instance;
 use self::listeners::Listeners;
 
@@ -35,9 +35,9 @@ const BUSY_PERIOD: Duration = Duration::from_millis(100);
 #[derive(Clone, Default)]
 pub struct Proxy {
     /// `None` until the routes are known.
-    wanted: watch::Sender<Option<RoutedServices>>,
-    /// The services of the last attempt, whether that has succeeded or not.
-    handled: watch::Sender<RoutedServices>,
+    wanted: watch::Sender<Option<Routes>>,
+    /// The routes of the last attempt, whether that has succeeded or not.
+    handled: watch::Sender<Routes>,
     taken_ports: watch::Sender<Vec<u16>>,
     busy_tasks: watch::Sender<Vec<String>>,
     report_requested: Arc<Notify>,
@@ -46,11 +46,10 @@ pub struct Proxy {
 
 impl Proxy {
     /// Returns when the proxy sends new requests only to these tasks.
-    pub async fn apply(&self, services: RoutedServices) {
-        if self.wanted.borrow().as_ref() != Some(&services) {
-            self.wanted.send_replace(Some(services.clone()));
-            let _ =
-                timeout(PATIENCE, self.handled.subscribe().wait_for(|handled| *handled == services)).await;
+    pub async fn apply(&self, routes: Routes) {
+        if self.wanted.borrow().as_ref() != Some(&routes) {
+            self.wanted.send_replace(Some(routes.clone()));
+            let _ = timeout(PATIENCE, self.handled.subscribe().wait_for(|handled| *handled == routes)).await;
         }
     }
 
@@ -104,11 +103,11 @@ impl Proxy {
         let mut wanted = self.wanted.subscribe();
 
         loop {
-            let services = wanted.borrow_and_update().clone();
-            let pause = match services {
-                Some(services) => {
-                    inherited.clear();
-                    self.attempt(&mut supervisor, services).await
+            let routes = wanted.borrow_and_update().clone();
+            let pause = match routes {
+                Some(routes) => {
+                    inherited = Routes::default();
+                    self.attempt(&mut supervisor, routes).await
                 }
                 None if supervisor.instance.is_none() && !inherited.is_empty() => {
                     self.attempt(&mut supervisor, inherited.clone()).await
@@ -125,8 +124,8 @@ impl Proxy {
     }
 
     /// Returns the pause before another attempt, if one is needed.
-    async fn attempt(&self, supervisor: &mut Supervisor, services: RoutedServices) -> Option<Duration> {
-        let result = supervisor.ensure(&services).await;
+    async fn attempt(&self, supervisor: &mut Supervisor, routes: Routes) -> Option<Duration> {
+        let result = supervisor.ensure(&routes).await;
         let taken = supervisor.listeners.taken();
         if *self.taken_ports.borrow() != taken {
             self.taken_ports.send_replace(taken.clone());
@@ -138,7 +137,7 @@ impl Proxy {
             self.busy_tasks.send_replace(busy.clone());
         }
 
-        self.handled.send_replace(services);
+        self.handled.send_replace(routes);
         if let Err(error) = result {
             let log = supervisor.config.directory.join(instance::ERROR_LOG);
             tracing::error!(%error, log = %log.display(), "cannot run the proxy for routes");
@@ -165,8 +164,8 @@ struct Supervisor {
 }
 
 impl Supervisor {
-    async fn ensure(&mut self, services: &RoutedServices) -> io::Result<()> {
-        if services.is_empty() {
+    async fn ensure(&mut self, routes: &Routes) -> io::Result<()> {
+        if routes.is_empty() {
             self.listeners = Listeners::default();
             if let Some(instance) = self.instance.take() {
                 instance.end(Kind::Stop).await;
@@ -175,7 +174,7 @@ impl Supervisor {
             return Ok(());
         }
         if let Some(mut instance) = self.instance.take() {
-            instance.update(services).await?;
+            instance.update(routes).await?;
             self.instance = Some(instance);
         }
         let listeners = self.listeners.ensure()?;
@@ -184,19 +183,19 @@ impl Supervisor {
         {
             return Ok(());
         }
-        let successor = Instance::start(&self.config, listeners, services).await?;
+        let successor = Instance::start(&self.config, listeners, routes).await?;
         instance::promote_successor(&self.config, self.instance.replace(successor)).await
     }
 
-    /// The services of the running proxy; none if it does not tell.
-    async fn export(&mut self) -> RoutedServices {
-        let Some(instance) = &mut self.instance else { return RoutedServices::new() };
-        let services = instance.ask(Kind::Export).await.unwrap_or_default().services;
+    /// The routes of the running proxy; none if it does not tell.
+    async fn export(&mut self) -> Routes {
+        let Some(instance) = &mut self.instance else { return Routes::default() };
+        let ProxyStatus { services, settings, .. } = instance.ask(Kind::Export).await.unwrap_or_default();
         tracing::info!(services = services.len(), "adopted the proxy for routes");
-        services
-            .into_iter()
-            .map(|service| (ServiceId::from(service.id.as_str()), Arc::new(service)))
-            .collect()
+
+        let by_id =
+            services.into_iter().map(|service| (ServiceId::from(service.id.as_str()), Arc::new(service)));
+        Routes { services: by_id.collect(), settings: Arc::new(settings.unwrap_or_default()) }
     }
 
     async fn report(&mut self) -> Option<ProxyStatus> {

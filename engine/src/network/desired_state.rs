@@ -12,7 +12,7 @@ use netdriver::{
     Desired, Encryption, LocalNetwork, LocalNetworks, Mesh, MeshMember, NetworkKey, Overlay, SandboxKey,
 };
 use proto::model::{NetworkId, NodeId};
-use proxy::RoutedServices;
+use proxy::Routes;
 
 use super::directory::Directory;
 use super::encryption::Memberships;
@@ -221,7 +221,7 @@ impl DesiredState {
     }
 
     /// `None` while it is not known whether this node is an entry node.
-    pub fn routes(&self) -> Option<RoutedServices> {
+    pub fn routes(&self) -> Option<Routes> {
         (self.mesh() != Mesh::Unknown)
             .then(|| self.directory.mesh().map(|(_, mesh)| mesh.routes().clone()).unwrap_or_default())
     }

@@ -169,6 +169,7 @@ impl Directory {
                     set_policies: directory.policies,
                     default_policy: Some(directory.default_policy),
                     network: directory.network,
+                    proxy_settings: directory.proxy_settings,
                     ..NetworkDifference::default()
                 };
                 let entry = self.networks.entry(id.clone()).or_default();

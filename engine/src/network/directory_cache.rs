@@ -206,6 +206,7 @@ mod tests {
             network: None,
             nodes: Vec::new(),
             ports: Vec::new(),
+            proxy_settings: None,
             default_policy: Default::default(),
             policies: Default::default(),
         })

@@ -10,7 +10,7 @@ use netdriver::{Frontend, MeshPorts};
 use proto::model::{PortConfig, PortIndex, ServiceId};
 use proto::network::NetworkDifference;
 use proto::route::RoutedService;
-use proxy::RoutedServices;
+use proxy::Routes;
 
 use super::published_ports;
 use crate::endpoints::{Endpoint, NetworkEndpoints};
@@ -23,7 +23,7 @@ pub struct MeshDirectory {
     /// The endpoints for which `ports` was updated.
     endpoints: NetworkEndpoints,
     ports: MeshPorts,
-    routes: RoutedServices,
+    routes: Routes,
 }
 
 impl MeshDirectory {
@@ -31,7 +31,7 @@ impl MeshDirectory {
         &self.ports
     }
 
-    pub fn routes(&self) -> &RoutedServices {
+    pub fn routes(&self) -> &Routes {
         &self.routes
     }
 
@@ -41,10 +41,14 @@ impl MeshDirectory {
 
     /// Takes over the ports of services. A port that cannot be read is skipped and logged.
     pub fn change(&mut self, difference: &NetworkDifference) {
+        if let Some(settings) = &difference.proxy_settings {
+            self.routes.settings = Arc::new(settings.clone());
+        }
+
         // All removals come first, since a port that one service has lost may belong to another one now.
         let set = difference.set_ports.iter().map(|ports| &ports.service_id);
         for service in difference.removed_ports.iter().chain(set) {
-            self.routes.remove(service.as_str());
+            self.routes.services.remove(service.as_str());
             let removed = self.services.remove(service.as_str()).unwrap_or_default();
             for config in removed {
                 let Some(port) = config.port() else { continue };
@@ -66,7 +70,7 @@ impl MeshDirectory {
                     routing: wire.routing.clone(),
                     ..Default::default()
                 };
-                self.routes.insert(service.clone(), Arc::new(routed));
+                self.routes.services.insert(service.clone(), Arc::new(routed));
             }
             self.changed.insert(service);
         }
@@ -84,7 +88,7 @@ impl MeshDirectory {
             self.ports.tasks.extend(new.peer.addresses.iter().copied().filter(|_| !new.lost));
         }
         for service in std::mem::take(&mut self.changed) {
-            if let Some(routed) = self.routes.get_mut(&service) {
+            if let Some(routed) = self.routes.services.get_mut(&service) {
                 Arc::make_mut(routed).backends = proxy_backends(endpoints, &service);
             }
             let ready = endpoints.of_service(&service).map(|(_, task)| &**task).filter(|task| task.ready);

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use ipnet::IpNet;
 
-use super::{AcmeConfig, Annotations, ClusterId, Driver, Meta, Recovery, Sensitive};
+use super::{AcmeConfig, Annotations, ClusterId, DataKind, DataObject, Driver, Meta, Recovery, Sensitive};
 
 #[derive(Clone, Debug, PartialEq)]
 pub struct Cluster {
@@ -48,6 +48,13 @@ pub struct ProxyConfig {
     pub proxy_protocol_from: Vec<IpNet>,
     /// The name of a secret with a chain and its key, for host names without a certificate.
     pub default_certificate: Option<String>,
+}
+
+impl ProxyConfig {
+    /// Returns whether this is a version of the default certificate.
+    pub fn uses(&self, version: &DataObject) -> bool {
+        self.default_certificate.as_ref().is_some_and(|name| version.is_named(DataKind::Secret, name))
+    }
 }
 
 /// The settings that give a task power over its node, and that services may therefore have only on request.

@@ -131,6 +131,26 @@ impl Route {
         !self.access.is_open() || self.maintenance.is_some()
     }
 
+    /// The route without the values that may be credentials: request headers, and the query of `forward-auth`.
+    pub fn redacted(&self) -> Self {
+        let mut route = self.clone();
+        for value in route.request_headers.iter_mut().filter_map(|edit| edit.value.as_mut()) {
+            *value = "[hidden]".into();
+        }
+
+        if let Some(auth) = &mut route.access.forward_auth
+            && let Some(start) = auth.url.path.find('?')
+        {
+            auth.url.path.replace_range(start.., "?hidden");
+        }
+        route
+    }
+
+    /// Returns whether the route's path is a prefix of `path`, in whole segments.
+    pub fn matches_path(&self, path: &str) -> bool {
+        path.strip_prefix(&self.path).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+    }
+
     /// The name of the swarm's service that `forward-auth` asks.
     pub fn auth_service(&self) -> Option<&str> {
         self.access.forward_auth.as_ref()?.url.service()

@@ -5,10 +5,21 @@ use std::sync::Arc;
 
 use imbl::OrdMap;
 use proto::model::ServiceId;
-use proto::route::RoutedService;
+use proto::route::{ProxySettings, RoutedService};
 
-/// A persistent map, so that comparing two versions costs as much as their difference.
-pub type RoutedServices = OrdMap<ServiceId, Arc<RoutedService>>;
+/// Everything that the proxy gets from the managers.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Routes {
+    /// A persistent map, so that comparing two versions costs as much as their difference.
+    pub services: OrdMap<ServiceId, Arc<RoutedService>>,
+    pub settings: Arc<ProxySettings>,
+}
+
+impl Routes {
+    pub(super) fn is_empty(&self) -> bool {
+        self.services.is_empty()
+    }
+}
 
 #[derive(Clone, Debug)]
 pub struct Config {

@@ -14,13 +14,13 @@ use std::time::Duration;
 
 use imbl::ordmap::DiffItem;
 use proto::route::proxy_command::Kind;
-use proto::route::{ProxyCommand, ProxyStatus, RoutedService};
+use proto::route::{ProxyCommand, ProxySettings, ProxyStatus, RoutedService};
 use rustix::process::{Pid, PidfdFlags, Signal, pidfd_open, pidfd_send_signal};
 use tokio::net::UnixStream;
 use tokio::process::Command;
 use tokio::time::timeout;
 
-use super::config::{Config, RoutedServices};
+use super::config::{Config, Routes};
 use crate::control::Control;
 use crate::process::NAME;
 
@@ -39,8 +39,8 @@ pub struct Instance {
     pidfd: OwnedFd,
     runs_own_binary: bool,
     listeners: usize,
-    /// `None` until this daemon has sent the services.
-    services: Option<RoutedServices>,
+    /// `None` until this daemon has sent the routes.
+    routes: Option<Routes>,
 }
 
 impl Instance {
@@ -53,11 +53,7 @@ impl Instance {
     }
 
     /// Returns once the new process serves requests.
-    pub async fn start(
-        config: &Config,
-        listeners: &[TcpListener],
-        services: &RoutedServices,
-    ) -> io::Result<Self> {
+    pub async fn start(config: &Config, listeners: &[TcpListener], routes: &Routes) -> io::Result<Self> {
         let (path, logs) = (successor_socket(config), config.directory.join(ACCESS_LOG_DIRECTORY));
         DirBuilder::new().recursive(true).mode(0o700).create(&logs)?;
         let _ = fs::remove_file(&path);
@@ -78,7 +74,7 @@ impl Instance {
             fs::write(cgroup.join("cgroup.procs"), pid.to_string())?;
         }
         let (mut instance, _) = timeout(ANSWER_TIMEOUT, Self::greet(Control(stream), listeners)).await??;
-        instance.update(services).await?;
+        instance.update(routes).await?;
         tracing::info!(pid = child.id(), "started the proxy for routes");
         Ok(instance)
     }
@@ -101,7 +97,7 @@ impl Instance {
             runs_own_binary: binary(&format!("/proc/{pid}/exe")).ok() == Some(binary(OWN_BINARY)?)
                 || !offered.is_empty(),
             listeners: offered.len() + received.len(),
-            services: None,
+            routes: None,
         };
         Ok((instance, received))
     }
@@ -110,11 +106,15 @@ impl Instance {
         self.runs_own_binary && self.listeners == listeners.len()
     }
 
-    pub async fn update(&mut self, services: &RoutedServices) -> io::Result<()> {
-        let before = self.services.replace(services.clone());
+    pub async fn update(&mut self, routes: &Routes) -> io::Result<()> {
+        let before = self.routes.replace(routes.clone());
         let mut command = ProxyCommand::default();
         command.set_kind(if before.is_some() { Kind::Update } else { Kind::Replace });
-        for difference in before.unwrap_or_default().diff(services) {
+
+        if before.as_ref().is_none_or(|before| before.settings != routes.settings) {
+            command.settings = Some(ProxySettings::clone(&routes.settings));
+        }
+        for difference in before.unwrap_or_default().services.diff(&routes.services) {
             match difference {
                 DiffItem::Add(_, new) | DiffItem::Update { new: (_, new), .. } => {
                     command.set.push(RoutedService::clone(new));

@@ -61,6 +61,7 @@ pub(super) fn only_sets_endpoints(update: &NetworkUpdate) -> bool {
         set_policies,
         removed_policies,
         default_policy: None,
+        proxy_settings: None,
     } = difference
     else {
         return false;

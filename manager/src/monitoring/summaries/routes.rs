@@ -34,6 +34,7 @@ pub(super) fn list(snapshot: &Snapshot, query: &Query) -> Result<RouteList, Erro
         let (tls, expiry) = judge.certificate(route);
         RouteSummary {
             url: route.url(),
+            spec: Some((&route.redacted()).into()),
             service_name: service.name().into(),
             port: route.port.into(),
             condition: Some(condition),

@@ -33,6 +33,7 @@ pub struct Entries {
     pub encryption: Recipients,
     pub policies: BTreeSet<ServiceId>,
     pub has_default_policy: bool,
+    pub has_proxy_settings: bool,
 }
 
 impl Entries {
@@ -49,6 +50,7 @@ impl Entries {
         }
         self.policies.extend(other.policies.iter().cloned());
         self.has_default_policy |= other.has_default_policy;
+        self.has_proxy_settings |= other.has_proxy_settings;
         let policy = other.has_default_policy || !other.policies.is_empty();
         let encryption = other.encryption.has(node);
         if encryption {
@@ -56,6 +58,7 @@ impl Entries {
         }
         encryption
             || policy
+            || other.has_proxy_settings
             || !other.tasks.is_empty()
             || !other.services.is_empty()
             || !self.nodes.is_empty()
@@ -68,6 +71,7 @@ impl AffectedEntries {
         for change in &commit.changes {
             affected.add(change, &commit.view);
             affected.add_policy(change, &commit.view);
+            affected.add_proxy_inputs(change, &commit.view);
         }
         affected.add_members(commit);
         affected.can_wait =
@@ -213,6 +217,17 @@ impl AffectedEntries {
             && let Some(ingress) = tables.networks().ingress()
         {
             self.networks.entry(ingress.id.clone()).or_default().has_default_policy = true;
+        }
+    }
+
+    fn add_proxy_inputs(&mut self, change: &Change, tables: &Tables) {
+        let Some(ingress) = tables.networks().ingress() else { return };
+
+        for service in routing::dependents(change, tables) {
+            self.networks.entry(ingress.id.clone()).or_default().services.insert(service);
+        }
+        if routing::changes_settings(change, tables) {
+            self.networks.entry(ingress.id.clone()).or_default().has_proxy_settings = true;
         }
     }
 

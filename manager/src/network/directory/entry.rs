@@ -63,6 +63,7 @@ pub fn complete(tables: &Tables, network: &NetworkId, recipient: &NodeId, scope:
         network: attached_network(tables, network, recipient),
         policies: tables.services().protected_on(network).map(|it| policy(tables, network, it)).collect(),
         default_policy: default_policy(tables, network).into(),
+        proxy_settings: routing::settings(tables, network, recipient),
         ports: tables
             .services()
             .by_network(network)

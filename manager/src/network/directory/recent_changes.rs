@@ -44,6 +44,7 @@ enum ChangedEntry {
     Encryption,
     Policy(ServiceId),
     DefaultPolicy,
+    ProxySettings,
 }
 
 pub fn moment(tables: &Tables) -> Moment {
@@ -81,6 +82,7 @@ impl RecentChanges {
                 ChangedEntry::Node(node) => _ = entries.nodes.insert(node.clone()),
                 ChangedEntry::Policy(service) => _ = entries.policies.insert(service.clone()),
                 ChangedEntry::DefaultPolicy => entries.has_default_policy = true,
+                ChangedEntry::ProxySettings => entries.has_proxy_settings = true,
                 ChangedEntry::Encryption => entries.encryption = Recipients::All,
             }
         }
@@ -125,6 +127,7 @@ fn changed_entries(affected: &AffectedEntries) -> impl Iterator<Item = (NetworkI
             .chain(encryption)
             .chain(entries.policies.iter().cloned().map(ChangedEntry::Policy))
             .chain(entries.has_default_policy.then_some(ChangedEntry::DefaultPolicy))
+            .chain(entries.has_proxy_settings.then_some(ChangedEntry::ProxySettings))
             .map(|what| (network.clone(), what))
     })
 }

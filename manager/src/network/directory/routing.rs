@@ -1,12 +1,14 @@
-//! Builds the routes of a service for the directory. Only entry nodes get them, since they contain private keys.
+//! Builds routes and the proxy's settings for the directory. Only entry nodes get them, since they contain secrets.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use proto::capabilities::Capability;
-use proto::model::{NetworkId, NodeId, Service};
+use proto::model::{DataKind, NetworkId, NodeId, Route, Service, ServiceId};
 use proto::network::ServicePorts;
-use proto::route::{HostKeys, Routing};
-use raft_store::Tables;
+use proto::route::{HostKeys, ProxySettings, RouteFile, Routing};
+use raft_store::{Change, Object, Tables};
+
+use crate::loops::reconcile::versions;
 
 pub fn is_entry(tables: &Tables, network: &NetworkId, node: &NodeId) -> bool {
     tables
@@ -37,8 +39,74 @@ pub fn of(tables: &Tables, network: &NetworkId, service: &Service, recipient: &N
         service_name: service.name().into(),
         hosts: keys.collect(),
         wants_tasks: wants_tasks(service),
+        files: files(tables, routes),
+        auth_services: auth_services(tables, routes),
         ..Routing::of(routes)
     })
+}
+
+fn files(tables: &Tables, routes: &[Route]) -> Vec<RouteFile> {
+    let names = BTreeSet::from_iter(routes.iter().flat_map(Route::files).map(|(_, kind, name)| (kind, name)));
+    names
+        .into_iter()
+        .filter_map(|(kind, name)| Some(RouteFile::new(kind, name, content(tables, kind, name)?)))
+        .collect()
+}
+
+fn content(tables: &Tables, kind: DataKind, name: &str) -> Option<Vec<u8>> {
+    Some(tables.data_objects().by_name(kind, name)?.spec.data.expose().clone())
+}
+
+fn auth_services(tables: &Tables, routes: &[Route]) -> BTreeMap<String, String> {
+    let names = routes.iter().filter_map(Route::auth_service);
+    names.filter_map(|name| Some((name.into(), tables.services().by_name(name)?.id.to_string()))).collect()
+}
+
+pub fn settings(tables: &Tables, network: &NetworkId, recipient: &NodeId) -> Option<ProxySettings> {
+    if !is_entry(tables, network, recipient) {
+        return None;
+    }
+
+    let config = &tables.cluster()?.spec.proxy;
+    let pem = config.default_certificate.as_ref().and_then(|name| content(tables, DataKind::Secret, name));
+    Some(ProxySettings {
+        proxy_protocol_from: config.proxy_protocol_from.iter().map(ToString::to_string).collect(),
+        default_certificate: pem.unwrap_or_default(),
+    })
+}
+
+pub fn changes_settings(change: &Change, tables: &Tables) -> bool {
+    match (&change.before, &change.after) {
+        (Some(Object::Cluster(before)), Some(Object::Cluster(after))) => {
+            before.spec.proxy != after.spec.proxy
+        }
+        (_, Some(Object::DataObject(version))) => {
+            tables.cluster().is_some_and(|cluster| cluster.spec.proxy.uses(version))
+        }
+        _ => false,
+    }
+}
+
+/// The services whose routes name the changed secret, config or service.
+pub fn dependents(change: &Change, tables: &Tables) -> Vec<ServiceId> {
+    let with_route = |depends: &dyn Fn(&Route) -> bool| {
+        let routes = tables.routes().iter().filter(|(_, route)| depends(route));
+        Vec::from_iter(routes.map(|(service, _)| service.id.clone()))
+    };
+
+    if let Some(Object::DataObject(version)) = &change.after {
+        return with_route(&|route| route.files().any(|(_, kind, name)| version.is_named(kind, name)));
+    }
+
+    // Only a service with routes can be asked, which spares all others the search.
+    let (before, after) = versions(change, Object::as_service);
+    let names =
+        [before, after].map(|service| service.filter(|it| !it.spec.routes.is_empty()).map(|it| it.name()));
+    if names[0] == names[1] {
+        return Vec::new();
+    }
+    let is_changed = |asked: &str| names.iter().flatten().any(|name| name.eq_ignore_ascii_case(asked));
+    with_route(&|route| route.auth_service().is_some_and(is_changed))
 }
 
 /// Returns whether requests should wait for the replacement of a task.

@@ -107,6 +107,9 @@ fn difference(tables: &Tables, network: &NetworkId, entries: &Entries, node: &No
     if entries.nodes.contains(node) {
         difference.network = entry::attached_network(tables, network, node);
     }
+    if entries.has_proxy_settings {
+        difference.proxy_settings = routing::settings(tables, network, node);
+    }
     if entries.encryption.has(node) {
         difference.encryption = entry::encryption(tables, network, node);
     }

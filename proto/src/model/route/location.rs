@@ -20,6 +20,11 @@ impl HostName {
         host.split_once('.').map(|(_, domain)| format!("*.{domain}").into())
     }
 
+    /// The names whose routes may get a request for `host`, in the order in which the proxy tries them.
+    pub fn candidates(host: &str) -> impl Iterator<Item = Self> + use<> {
+        [Some(host.into()), Self::wildcard_for(host), Some(Self::CATCH_ALL.into())].into_iter().flatten()
+    }
+
     /// Returns whether some request matches both names. The catch-all overlaps only itself.
     pub fn overlaps(&self, other: &Self) -> bool {
         let covers =

@@ -114,6 +114,7 @@ async fn a_route_shows_the_last_day_of_its_certificate() {
         tls: "acme".into(),
         expires_at: Some("2030-05-06T07:08:09Z".parse().unwrap()),
         ready_tasks: 2,
+        spec: None,
     };
     let list = RouteList { routes: vec![route], total: 1, ..RouteList::default() };
 
