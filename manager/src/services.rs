@@ -5,6 +5,8 @@ mod middleware;
 use std::sync::Arc;
 
 use proto::account::accounts_server::AccountsServer;
+use proto::oidc::providers_server::ProvidersServer;
+use proto::oidc::sign_in_server::SignInServer;
 use proto::backup::backups_server::BackupsServer;
 use proto::image::images_server::ImagesServer;
 use proto::lease::leases_server::LeasesServer;
@@ -76,6 +78,7 @@ use crate::peers::Peers;
 use crate::recovery::service::Recoveries;
 use crate::security::access::{self, Guard, MAX_REQUEST_BYTES, Tokens};
 use crate::security::accounts::{self, Accounts, DashboardLink};
+use crate::security::sign_in::{Providers, SignIn};
 use crate::security::audit::Audit;
 use crate::security::ca::Ca;
 use crate::standbys::placer::Placer;
@@ -96,6 +99,8 @@ const MAX_ANONYMOUS_REQUEST_BYTES: usize = 64 << 10;
 
 /// The largest request about accounts has a certificate chain.
 const MAX_ACCOUNT_REQUEST_BYTES: usize = 128 << 10;
+/// Some providers' authorization codes have a few kilobytes.
+const MAX_SIGN_IN_REQUEST_BYTES: usize = 16 << 10;
 
 pub(crate) struct Services {
     pub tcp: Routes,
@@ -197,8 +202,12 @@ impl Builder<'_> {
         self.tasks.spawn(accounts::announce_changes(store.clone(), revoked, changed));
         let dashboard = DashboardLink { settings, served: watch::Sender::default() };
         let accounts = Accounts::new(store.clone(), self.audit.clone(), dashboard.served.subscribe());
+let providers = Providers { store: store.clone() };
+let sign_in = SignIn::new(store.clone(), self.audit.clone());
+
         self.routes
-            .add_service(AccountsServer::new(accounts).max_decoding_message_size(MAX_ACCOUNT_REQUEST_BYTES));
+            .add_service(AccountsServer::new(accounts).max_decoding_message_size(MAX_ACCOUNT_REQUEST_BYTES)).add_service(ProvidersServer::new(providers).max_decoding_message_size(MAX_ACCOUNT_REQUEST_BYTES)).add_service(SignInServer::new(sign_in).max_decoding_message_size(MAX_SIGN_IN_REQUEST_BYTES));
+
         let tokens = Tokens { store: store.clone(), revocations };
         (Guard::new(self.config.cluster.clone(), tokens, self.audit.clone()), dashboard)
     }

@@ -2,7 +2,7 @@
 
 mod audit_log;
 mod dashboard;
-mod tokens;
+pub(super) mod tokens;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -52,7 +52,7 @@ pub async fn announce_changes(
             && !commit
                 .changes
                 .iter()
-                .any(|change| matches!(change.object().kind(), Kind::Token | Kind::Dashboard))
+                .any(|change| matches!(change.object().kind(), Kind::Token | Kind::Dashboard | Kind::OidcProvider))
         {}
     }
 }

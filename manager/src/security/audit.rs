@@ -98,7 +98,7 @@ impl Audit {
         let name = |id: &NodeId| view.node(id).map_or(id.as_str(), |node| node.name()).to_owned();
         let who =
             match (extensions.get::<Arc<Token>>(), Peer::of(extensions), connection.and_then(|it| it.uid)) {
-                (Some(token), ..) => format!("{} {}", token.kind.name(), token.name),
+                (Some(token), ..) => format!("{} {}", token.kind_name(), token.name),
                 (_, Peer::Node { id, .. }, _) => format!("node {}", name(id)),
                 (_, Peer::Local, Some(uid)) => user(uid),
                 (_, Peer::Local, None) => match extensions.get() {

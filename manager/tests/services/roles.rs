@@ -4,6 +4,7 @@ mod audit;
 mod images;
 mod operations;
 mod policy_limits;
+mod sign_in;
 mod stacks;
 
 use std::sync::Arc;
@@ -34,7 +35,7 @@ const VIEWER: &str = "Control/GetNode Control/ListNodes Control/GetTask Control/
 const OPERATOR: &str = "Control/UpdateNode RouteWeights RemoveTask Service Control/CreateNetwork Control/RemoveNetwork Secret Config Stack \
     OneOff Keys/Rotate Operations/ Diagnosis/Trace ResolveImage Policies/ Images/Upload Backups/Create Backups/Restore \
     Standbys/ Verifications/";
-const ADMIN: &str = "Control/ Token SetDashboard Notifications/ ListAudit NodeRequests/Open Images/Push Images/Remove Volumes/Place GetUnlockKey \
+const ADMIN: &str = "Control/ Token SetDashboard Providers/ Notifications/ ListAudit NodeRequests/Open Images/Push Images/Remove Volumes/Place GetUnlockKey \
     Upgrades/ SaveSnapshot CheckOverlay Backups/ Recoveries/";
 
 async fn with_token(swarm: &Swarm, role: Role, stack: &str) -> Client {

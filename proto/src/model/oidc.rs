@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use super::{Grant, Meta, OidcProviderId, Person, Sensitive};
+use super::{Grant, Meta, OidcProviderId, Person, Sensitive, Token};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OidcProvider {
@@ -52,5 +52,13 @@ impl OidcProvider {
         let stacks = BTreeSet::from_iter(highest.iter().flat_map(|grant| &grant.stacks).cloned());
         let may_exec = stacks.iter().all(|stack| may_exec_in(Some(stack)));
         Some(Grant { role, stacks, may_exec })
+    }
+}
+
+impl Token {
+    /// Returns false for a person's session whose rights the provider's settings no longer give.
+    pub fn agrees_with(&self, provider: Option<&OidcProvider>) -> bool {
+        let Some(person) = &self.person else { return true };
+        provider.and_then(|provider| provider.grant_for(person)).is_some_and(|grant| grant == self.grant)
     }
 }

@@ -69,11 +69,11 @@ impl Tokens {
             return None;
         }
 
-        // A session may have been made on another manager just while its token was revoked.
+        // A session may have been made on another manager just while its token or its group was revoked.
         if token.parent.as_ref().is_some_and(|parent| view.tokens().get(parent).is_none()) {
             return None;
         }
-        Some(Arc::clone(token))
+        token.agrees_with(view.oidc_provider().map(Arc::as_ref)).then(|| Arc::clone(token))
     }
 
     /// Ends `body` with an error as soon as the token is no longer valid. `permit` is dropped with the body.

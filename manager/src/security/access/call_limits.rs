@@ -31,6 +31,8 @@ pub const ANONYMOUS_CALL_TIMEOUT: Duration = Duration::from_secs(30);
 enum Account {
     Worker(NodeId),
     Token(TokenId),
+    /// The sessions of the person with this subject.
+    Person(String),
     /// All clients without a certificate.
     Anonymous,
     /// The clients without a certificate at this address.
@@ -62,7 +64,11 @@ impl CallLimits {
     }
 
     pub fn begin_with_token(&self, token: &Token) -> Result<Permit, Status> {
-        self.count(vec![(Account::Token(token.parent.as_ref().unwrap_or(&token.id).clone()), MAX_OF_TOKEN)])
+        let account = match &token.person {
+Some(person) => Account::Person(person.subject.clone()),
+None => Account::Token(token.parent.as_ref().unwrap_or(&token.id).clone()),
+};
+self.count(vec![(account, MAX_OF_TOKEN)])
     }
 
     fn count(&self, accounts: Vec<(Account, usize)>) -> Result<Permit, Status> {

@@ -3,6 +3,7 @@
 use proto::account::{CreateTokenRequest, RevokeTokenRequest, SetDashboardRequest};
 use proto::local::{ListEventsResponse, ResolveImageRequest};
 use proto::network::{FlowsRequest, RotateRequest, SetDefaultRequest, TraceRequest};
+use proto::oidc::{GrantGroupRequest, RevokeGroupRequest};
 use proto::stats::{ConvergenceRequest, HistoryRequest, Query};
 use proto::wire::*;
 use proto::{backup, image, notify, operation, recovery, stack, standby, upgrade, volume};
@@ -33,6 +34,7 @@ const MANAGERS: Peers = (Callers::MANAGER, Membership::Required);
 const EVERYONE: Peers =
     (Callers::LOCAL.and(Callers::MANAGER).and(Callers::WORKER).and(Callers::ANONYMOUS), Membership::Required);
 const LOCALS: Peers = (Callers::LOCAL, Membership::Required);
+const VISITORS: Peers = (Callers::ANONYMOUS, Membership::Required);
 /// Replication fills the replica. A manager that is new, or was away while another joined, must accept calls
 /// of the leader before the leader is in its replica. Raft's own membership decides whom it follows. Other
 /// calls between managers go to the leader, which has every manager in its replica.
@@ -152,6 +154,13 @@ const TABLE: &[(&str, Peers, &[Call])] = &[
         viewer("LogOut").shared().audited("dashboard logout"),
         admin("ListAudit").named("audit"),
     ]),
+    ("swarm.oidc.v1.Providers", OPERATORS, &[
+        admin("Get").named("oidc inspect"),
+        admin("Set").audited("oidc set"),
+        admin("Remove").audited("oidc rm"),
+        admin("GrantGroup").on::<GrantGroupRequest>().audited("oidc grant"),
+        admin("RevokeGroup").on::<RevokeGroupRequest>().audited("oidc revoke"),
+    ]),
     ("swarm.network.v1.Keys", OPERATORS, &[operator("Rotate").on::<RotateRequest>().audited("network rotate-key")]),
     ("swarm.network.v1.Diagnosis", OPERATORS, &[
         viewer("Trace").on::<TraceRequest>().named("network trace"),
@@ -207,6 +216,8 @@ const TABLE: &[(&str, Peers, &[Call])] = &[
         internal("PruneImages"), internal("InspectSnapshot"), internal("RestoreSnapshot"),
     ]),
 
+    // The handler records each `Finish`, under the person's name.
+    ("swarm.oidc.v1.SignIn", VISITORS, &[internal("GetOffer"), internal("Begin"), internal("Finish")]),
     ("docker.swarmkit.v1.CA", EVERYONE, &[internal("GetRootCACertificate")]),
     ("docker.swarmkit.v1.NodeCA", EVERYONE, &[
         internal("IssueNodeCertificate").audited("swarm join"), internal("NodeCertificateStatus"),

@@ -6,10 +6,10 @@ use std::cmp::Reverse;
 use std::time::{Duration, SystemTime};
 
 use identity::{AccessToken, RootDigest};
-use proto::account::{CreateTokenRequest, IssuedToken, RevokeTokenResponse};
+use proto::account::{self, CreateTokenRequest, IssuedToken, RevokeTokenResponse};
 use proto::capabilities::Capability;
 use proto::convert::{self, Within as _};
-use proto::model::{AccessRole, Grant, Token, TokenId, TokenKind};
+use proto::model::{AccessRole, Grant, Person, Token, TokenId, TokenKind};
 use raft_store::{Actor, Store, Transaction};
 use tonic::Status;
 
@@ -18,20 +18,21 @@ use crate::objects::{capabilities, validate};
 use crate::security::rights;
 
 const LOGIN_LIFETIME: Duration = Duration::from_secs(15 * 60);
-const SESSION_LIFETIME: Duration = Duration::from_secs(12 * 3600);
+pub const SESSION_LIFETIME: Duration = Duration::from_secs(12 * 3600);
 const MAX_LIFETIME: Duration = Duration::from_secs(100 * 365 * 24 * 3600);
-/// The most logins and sessions of one token. A further one ends the oldest.
+/// The most logins and sessions of one token or person. A further one ends the oldest.
 const MAX_SESSIONS: usize = 64;
 const ID_DIGITS_IN_NAME: usize = 6;
 
 /// A token that has no secret yet.
-struct Draft<'a> {
+pub struct Draft<'a> {
     name: String,
     kind: TokenKind,
     grant: Grant,
     lifetime: Option<Duration>,
     /// The caller's token, for a login or a session.
     source: Option<&'a Token>,
+person: Option<Person>,
 }
 
 pub(super) async fn create(
@@ -58,29 +59,15 @@ pub(super) async fn create_login(
         return Err(Status::permission_denied(rights::needs_role("such a login", role, &own)));
     }
     let grant = Grant { role, may_exec: own.may_exec && role == own.role, ..own };
-    issue(
-        store,
-        actor,
-        Draft { name, kind: TokenKind::Login, grant, lifetime: Some(LOGIN_LIFETIME), source: caller },
-    )
-    .await
+    let lifetime = Some(LOGIN_LIFETIME);
+    issue(store, actor, Draft { name, kind: TokenKind::Login, grant, lifetime, source: caller, person: None }).await
 }
 
 pub(super) async fn log_in(store: &Store, actor: &Actor, caller: &Token) -> Result<IssuedToken, Status> {
     refuse_session(Some(caller))?;
-    let (name, grant) = (caller.name.clone(), caller.grant.clone());
-    issue(
-        store,
-        actor,
-        Draft {
-            name,
-            kind: TokenKind::Session,
-            grant,
-            lifetime: Some(SESSION_LIFETIME),
-            source: Some(caller),
-        },
-    )
-    .await
+
+    let session = Draft { name: caller.name.clone(), kind: TokenKind::Session, grant: caller.grant.clone(), lifetime: Some(SESSION_LIFETIME), source: Some(caller), person: None };
+    issue(store, actor, session).await
 }
 
 pub(super) async fn revoke(
@@ -96,7 +83,7 @@ pub(super) async fn revoke(
     revoked.await.map_err(status)
 }
 
-pub(super) fn remove_where(tx: &mut Transaction, is_removed: impl Fn(&Token) -> bool) {
+pub fn remove_where(tx: &mut Transaction, is_removed: impl Fn(&Token) -> bool) {
     let removed = Vec::from_iter(
         tx.base().tokens().iter().filter(|token| is_removed(token)).map(|token| token.id.clone()),
     );
@@ -113,8 +100,8 @@ fn refuse_session(caller: Option<&Token>) -> Result<(), Error> {
     }
 }
 
-fn check(request: &CreateTokenRequest) -> Result<Draft<'static>, Error> {
-    let grant = request.grant.clone().ok_or_else(|| convert::Error::missing("grant"))?;
+pub fn check_grant(grant: Option<account::Grant>) -> Result<Grant, Error> {
+    let grant = grant.ok_or_else(|| convert::Error::missing("grant"))?;
     let grant = Grant::try_from(grant).within("grant")?;
     validate::limits::count("grant.stack", grant.stacks.len())?;
     if grant.may_exec && grant.role != AccessRole::Operator {
@@ -130,6 +117,11 @@ fn check(request: &CreateTokenRequest) -> Result<Draft<'static>, Error> {
             return Err(Error::invalid("grant.stack", stack, remedy));
         }
     }
+    Ok(grant)
+}
+
+fn check(request: &CreateTokenRequest) -> Result<Draft<'static>, Error> {
+    let grant = check_grant(request.grant.clone())?;
     if !request.name.is_empty() {
         validate::object_name("name", &request.name)?;
     }
@@ -141,29 +133,35 @@ fn check(request: &CreateTokenRequest) -> Result<Draft<'static>, Error> {
             "it must be above 0 and below 100 years",
         ));
     }
-    Ok(Draft { name: request.name.clone(), kind: TokenKind::Api, grant, lifetime, source: None })
+    Ok(Draft { name: request.name.clone(), kind: TokenKind::Api, grant, lifetime, source: None, person: None })
 }
 
 async fn issue(store: &Store, actor: &Actor, draft: Draft<'_>) -> Result<IssuedToken, Status> {
-    let issued = store.update(actor, |tx| {
-        capabilities::check(tx, Capability::Accounts)?;
-        if draft.grant.needs_stack_rights() {
-            capabilities::check(tx, Capability::StackRights)?;
-        }
-        let cluster = tx.cluster().ok_or_else(|| Error::Unavailable("this manager is starting".into()))?;
-        let secret = AccessToken::generate(RootDigest::of(&cluster.root_ca.cert));
-        let secret = secret.map_err(|error| Error::Internal(error.to_string()))?;
-        let now = store.wall_clock().now();
-        let token = draft.complete(secret.id(), now, tx)?;
-        let issued = IssuedToken { token: Some((&token).into()), secret: secret.to_string() };
-        remove_old_sessions(tx, token.parent.as_ref(), now);
-        tx.create(token);
-        Ok(issued)
-    });
-    issued.await.map_err(status)
+    store.update(actor, |tx| draft.issue(tx, store.wall_clock().now())).await.map_err(status)
 }
 
 impl Draft<'_> {
+    pub fn of_person(name: String, person: Person, grant: Grant, lifetime: Duration) -> Self {
+        Self { name, kind: TokenKind::Session, grant, lifetime: Some(lifetime), source: None, person: Some(person) }
+    }
+
+    pub fn issue(&self, tx: &mut Transaction, now: SystemTime) -> Result<IssuedToken, Error> {
+        capabilities::check(tx, Capability::Accounts)?;
+        if self.grant.needs_stack_rights() {
+            capabilities::check(tx, Capability::StackRights)?;
+        }
+
+        let cluster = tx.cluster().ok_or_else(|| Error::Unavailable("this manager is starting".into()))?;
+        let secret = AccessToken::generate(RootDigest::of(&cluster.root_ca.cert));
+        let secret = secret.map_err(|error| Error::Internal(error.to_string()))?;
+
+        let token = self.complete(secret.id(), now, tx)?;
+        let issued = IssuedToken { token: Some((&token).into()), secret: secret.to_string() };
+        remove_old_sessions(tx, &token, now);
+        tx.create(token);
+        Ok(issued)
+    }
+
     /// Uses up the source, if that is a login.
     fn complete(&self, id: TokenId, now: SystemTime, tx: &mut Transaction) -> Result<Token, Error> {
         if self.kind != TokenKind::Api && tx.dashboard().is_none() {
@@ -196,20 +194,28 @@ impl Draft<'_> {
             grant: self.grant.clone(),
             expires_at,
             parent,
-            person: None,
+person: self.person.clone(),
         })
     }
 }
 
 /// Expired API tokens stay, so that their owners can see why they no longer work.
-fn remove_old_sessions(tx: &mut Transaction, parent: Option<&TokenId>, now: SystemTime) {
-    let is_sibling = |token: &Token| token.kind != TokenKind::Api && token.parent.as_ref() == parent;
+fn remove_old_sessions(tx: &mut Transaction, new: &Token, now: SystemTime) {
+    let is_sibling = |token: &Token| token.kind != TokenKind::Api && token.parent == new.parent && subject(token) == subject(new);
+
     let mut versions =
         Vec::from_iter(tx.base().tokens().iter().filter(|it| is_sibling(it)).map(|it| it.meta.version));
     versions.sort_unstable_by_key(|version| Reverse(*version));
     let newest_surplus = versions.get(MAX_SESSIONS - 1).copied();
+
+    // A person's earlier sessions may rest on a group that the person has left since.
+    let is_outdated = |token: &Token| Some(token.meta.version) <= newest_surplus || token.person != new.person;
     remove_where(tx, |token| {
         (token.kind != TokenKind::Api && token.has_expired(now))
-            || (is_sibling(token) && Some(token.meta.version) <= newest_surplus)
+            || (is_sibling(token) && is_outdated(token))
     });
+}
+
+fn subject(token: &Token) -> Option<&str> {
+    token.person.as_ref().map(|person| person.subject.as_str())
 }

@@ -1,7 +1,7 @@
 //! Says in a few words what a transaction changes.
 
 use proto::model::{
-    Cluster, ClusterSpec, Grant, NetworkSpec, Node, Policy, RolloutState, ServiceSpec, Stack, Upgrade,
+    Cluster, ClusterSpec, OidcProvider, NetworkSpec, Node, Policy, RolloutState, ServiceSpec, Stack, Upgrade,
 };
 use raft_store::{Change, Object};
 
@@ -65,7 +65,9 @@ fn one(change: &Change) -> Option<String> {
             Some(settings::differences(old, new).join(", ")).filter(|names| !names.is_empty())?
         }
         (None, Object::Upgrade(new)) => packages(new),
-        (None, Object::Token(new)) => format!("{} as {}", new.name, grant(&new.grant)),
+        (None, Object::Token(new)) => format!("{} as {}", new.name, new.grant),
+(None, Object::OidcProvider(new)) => format!("issuer {}", new.issuer),
+(Some(Object::OidcProvider(old)), Object::OidcProvider(new)) => oidc_provider(old, new),
         (None, Object::Network(new)) if new.spec.has_policy() => default_policy(&new.spec),
         (Some(Object::Network(old)), Object::Network(new)) => list([
             (old.spec.driver != new.spec.driver, &default_policy(&new.spec)),
@@ -81,10 +83,22 @@ fn packages(upgrade: &Upgrade) -> String {
     Vec::from_iter(files.map(|file| format!("{} sha256:{}", file.name, file.sha256))).join(", ")
 }
 
-fn grant(grant: &Grant) -> String {
-    let stacks =
-        if grant.is_for_whole_swarm() { String::new() } else { format!(" of stack {}", grant.stack_list()) };
-    format!("{}{stacks}{}", grant.role.name(), if grant.may_exec { " with exec" } else { "" })
+fn oidc_provider(old: &OidcProvider, new: &OidcProvider) -> String {
+    if let Some((_, grant)) = new.groups.iter().find(|&(group, grant)| old.groups.get(group) != Some(grant)) {
+        return grant.to_string();
+    }
+
+    list([
+        (old.issuer != new.issuer, &format!("issuer {}", new.issuer)),
+        (old.client_id != new.client_id, "client id"),
+        (old.client_secret != new.client_secret, "client secret"),
+        (old.ca_pem != new.ca_pem, "CA"),
+        (old.dashboard_urls != new.dashboard_urls, "dashboard URLs"),
+        (old.scopes != new.scopes, "scopes"),
+        (old.name_claim != new.name_claim, "name claim"),
+        (old.groups_claim != new.groups_claim, "groups claim"),
+        (old.session_lifetime != new.session_lifetime, "session lifetime"),
+    ])
 }
 
 fn default_policy(network: &NetworkSpec) -> String {

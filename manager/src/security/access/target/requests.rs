@@ -4,7 +4,7 @@ use proto::model::{AccessRole, BackupScope, ImageReference, NameRule, Route, Sta
 use proto::stats::history_request::Subject;
 use proto::wire::update_service_request::Rollback;
 use proto::{
-    account, backup, image, local, network, notify, operation, recovery, stack, standby, stats, upgrade,
+    account, backup, image, local, network, notify, oidc, operation, recovery, stack, standby, stats, upgrade,
     volume, wire,
 };
 use raft_store::Tables;
@@ -232,6 +232,7 @@ targets! { |request, tables|
     image::PushRequest, image::RemoveRequest, account::CreateTokenRequest => Target::of_swarm(request.name);
     account::RevokeTokenRequest =>
         Target::of_swarm(tables.tokens().get(&request.id.as_str().into()).map_or(&request.id, |token| &token.name));
+    oidc::GrantGroupRequest, oidc::RevokeGroupRequest => Target::of_swarm(request.group);
     account::SetDashboardRequest =>
         Target::of_swarm(if request.listen_addr.is_empty() { "off" } else { &request.listen_addr });
 }

@@ -1,0 +1,10 @@
+//! Lets people sign in to the dashboard through OIDC. See `docs/internals/oidc.md`.
+//!
+//! `providers` serves the admins' calls, whose input `settings` checks. `flow` serves the browsers' calls.
+
+mod flow;
+mod providers;
+mod settings;
+
+pub use self::flow::SignIn;
+pub use self::providers::Providers;
