@@ -32,6 +32,7 @@ use proto::network::diagnosis_client::DiagnosisClient;
 use proto::network::keys_client::KeysClient;
 use proto::network::policies_client::PoliciesClient;
 use proto::notify::notifications_client::NotificationsClient;
+use proto::oidc::providers_client::ProvidersClient;
 use proto::operation::operations_client::OperationsClient;
 use proto::recovery::recoveries_client::RecoveriesClient;
 use proto::recovery::verifications_client::VerificationsClient;
@@ -187,6 +188,10 @@ impl Client {
 
     pub fn accounts(&self) -> AccountsClient<Transport> {
         AccountsClient::new(Transport::new(self.control.clone())).max_decoding_message_size(MAX_ANSWER_BYTES)
+    }
+
+    pub fn oidc_providers(&self) -> ProvidersClient<Transport> {
+        ProvidersClient::new(Transport::new(self.control.clone()))
     }
 
     pub fn summaries(&self) -> SummariesClient<Transport> {

@@ -17,6 +17,7 @@ mod man;
 mod network;
 mod node;
 mod notify;
+mod oidc;
 mod prune;
 mod route;
 pub(crate) mod service;
@@ -81,6 +82,9 @@ pub enum Command {
     /// Manage access tokens
     #[command(subcommand)]
     Token(token::Command),
+    /// Let people sign in to the dashboard through OpenID Connect
+    #[command(subcommand)]
+    Oidc(oidc::Command),
     /// Manage the swarms that this client knows
     #[command(subcommand)]
     Context(context::Command),
@@ -133,6 +137,7 @@ impl Command {
             Self::Context(command) => command.run(host).await,
             Self::Route(command) => command.run(&Client::connect(host).await?).await,
             Self::Token(command) => command.run(&Client::connect(host).await?).await,
+            Self::Oidc(command) => command.run(&Client::connect(host).await?).await,
             Self::Status(command) => command.run(&Client::connect(host).await?).await,
             Self::Backup(command) => Box::pin(command.run(host)).await,
             Self::Notify(command) => command.run(&Client::connect(host).await?).await,

@@ -5,8 +5,6 @@ mod middleware;
 use std::sync::Arc;
 
 use proto::account::accounts_server::AccountsServer;
-use proto::oidc::providers_server::ProvidersServer;
-use proto::oidc::sign_in_server::SignInServer;
 use proto::backup::backups_server::BackupsServer;
 use proto::image::images_server::ImagesServer;
 use proto::lease::leases_server::LeasesServer;
@@ -17,6 +15,8 @@ use proto::network::keys_server::KeysServer;
 use proto::network::policies_server::PoliciesServer;
 use proto::network::questions_server::QuestionsServer;
 use proto::notify::notifications_server::NotificationsServer;
+use proto::oidc::providers_server::ProvidersServer;
+use proto::oidc::sign_in_server::SignInServer;
 use proto::operation::activities_server::ActivitiesServer;
 use proto::operation::operations_server::OperationsServer;
 use proto::peer::peers_server::PeersServer;
@@ -78,9 +78,9 @@ use crate::peers::Peers;
 use crate::recovery::service::Recoveries;
 use crate::security::access::{self, Guard, MAX_REQUEST_BYTES, Tokens};
 use crate::security::accounts::{self, Accounts, DashboardLink};
-use crate::security::sign_in::{Providers, SignIn};
 use crate::security::audit::Audit;
 use crate::security::ca::Ca;
+use crate::security::sign_in::{Providers, SignIn};
 use crate::standbys::placer::Placer;
 use crate::standbys::refresher;
 use crate::standbys::service::Standbys;
@@ -202,11 +202,13 @@ impl Builder<'_> {
         self.tasks.spawn(accounts::announce_changes(store.clone(), revoked, changed));
         let dashboard = DashboardLink { settings, served: watch::Sender::default() };
         let accounts = Accounts::new(store.clone(), self.audit.clone(), dashboard.served.subscribe());
-let providers = Providers { store: store.clone() };
-let sign_in = SignIn::new(store.clone(), self.audit.clone());
+        let providers = Providers { store: store.clone() };
+        let sign_in = SignIn::new(store.clone(), self.audit.clone());
 
         self.routes
-            .add_service(AccountsServer::new(accounts).max_decoding_message_size(MAX_ACCOUNT_REQUEST_BYTES)).add_service(ProvidersServer::new(providers).max_decoding_message_size(MAX_ACCOUNT_REQUEST_BYTES)).add_service(SignInServer::new(sign_in).max_decoding_message_size(MAX_SIGN_IN_REQUEST_BYTES));
+            .add_service(AccountsServer::new(accounts).max_decoding_message_size(MAX_ACCOUNT_REQUEST_BYTES))
+            .add_service(ProvidersServer::new(providers).max_decoding_message_size(MAX_ACCOUNT_REQUEST_BYTES))
+            .add_service(SignInServer::new(sign_in).max_decoding_message_size(MAX_SIGN_IN_REQUEST_BYTES));
 
         let tokens = Tokens { store: store.clone(), revocations };
         (Guard::new(self.config.cluster.clone(), tokens, self.audit.clone()), dashboard)

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, SystemTime};
 
-use anyhow::{Context as _, Result, bail};
+use anyhow::{Context as _, Result, bail, ensure};
 use clap::builder::{NonEmptyStringValueParser, PossibleValuesParser, TypedValueParser};
 use clap::{Args, Subcommand};
 use proto::account::{CreateTokenRequest, ListTokensRequest, RevokeTokenRequest};
@@ -25,23 +25,35 @@ pub enum Command {
     /// Revoke tokens, and end their streams and sessions
     #[command(visible_alias = "rm")]
     Revoke {
-        /// The name or id of a token, or the id of a session
+        /// The name or id of a token, the id of a session, or user:NAME for all sessions of a person
         #[arg(required = true, value_name = "TOKEN")]
         tokens: Vec<String>,
     },
 }
 
 #[derive(Debug, Args)]
-pub struct Create {
+pub struct Rights {
     /// A viewer reads, an operator runs services, and an admin can do everything
     #[arg(long, ignore_case = true, value_parser = role())]
     role: AccessRole,
-    /// Limit the token to this stack, which need not exist yet (repeatable)
+    /// Limit the role to this stack, which need not exist yet (repeatable)
     #[arg(long, value_name = "NAME", value_delimiter = ',', value_parser = NonEmptyStringValueParser::new())]
     stack: Vec<String>,
     /// Let an operator use "task exec" in its tasks, except those with power over their node
     #[arg(long)]
     allow_exec: bool,
+}
+
+impl Rights {
+    pub fn into_grant(self) -> Grant {
+        Grant { role: self.role, stacks: self.stack.into_iter().collect(), may_exec: self.allow_exec }
+    }
+}
+
+#[derive(Debug, Args)]
+pub struct Create {
+    #[command(flatten)]
+    rights: Rights,
     /// Lifetime, such as 30d or 12h [default: unlimited]
     #[arg(long, value_name = "DURATION", value_parser = units::duration)]
     expires: Option<Duration>,
@@ -71,8 +83,7 @@ impl Command {
 
 impl Create {
     async fn run(self, client: &Client) -> Result<()> {
-        let grant =
-            Grant { role: self.role, stacks: self.stack.into_iter().collect(), may_exec: self.allow_exec };
+        let grant = self.rights.into_grant();
         let request = CreateTokenRequest {
             name: self.name.unwrap_or_default(),
             grant: Some((&grant).into()),
@@ -113,7 +124,7 @@ fn print(mut tokens: Vec<Token>, format: &ListFormat) -> Result<()> {
         json!({
             "ID": token.id.as_str(),
             "Name": token.name,
-            "Kind": token.kind.name(),
+            "Kind": token.kind_name(),
             "Role": role,
             "Stack": token.grant.stack_list(),
             "Created": units::ago(token.meta.created_at, now),
@@ -133,6 +144,10 @@ fn print(mut tokens: Vec<Token>, format: &ListFormat) -> Result<()> {
 }
 
 async fn revoke(client: &Client, known: &[Token], wanted: &str) -> Result<()> {
+    if let Some(name) = wanted.strip_prefix("user:") {
+        return end_sessions(client, known, name).await;
+    }
+
     let select = |names: Vec<String>, prefixes: Vec<String>| {
         let matches = |token: &&Token| {
             (token.kind == TokenKind::Api && names.contains(&token.name))
@@ -141,8 +156,22 @@ async fn revoke(client: &Client, known: &[Token], wanted: &str) -> Result<()> {
         std::future::ready(Ok(Vec::from_iter(known.iter().filter(matches).cloned())))
     };
     let token = resolve::find_with("token", wanted, |token: &Token| token.id.as_str(), select).await?;
-    let id = token.with_context(|| format!("no such token: {wanted}; see \"swarmctl token ls\""))?.id.into();
-    idempotent::remove(RevokeTokenRequest { id }, async |request| {
+    let token = token.with_context(|| format!("no such token: {wanted}; see \"swarmctl token ls\""))?;
+    remove(client, &token).await
+}
+
+async fn end_sessions(client: &Client, known: &[Token], name: &str) -> Result<()> {
+    let sessions = Vec::from_iter(known.iter().filter(|token| token.person.is_some() && token.name == name));
+    ensure!(!sessions.is_empty(), "user {name} has no session; see \"swarmctl token ls\"");
+
+    for session in sessions {
+        remove(client, session).await?;
+    }
+    Ok(())
+}
+
+async fn remove(client: &Client, token: &Token) -> Result<()> {
+    idempotent::remove(RevokeTokenRequest { id: token.id.to_string() }, async |request| {
         client.accounts().revoke_token(request).await
     })
     .await

@@ -49,10 +49,9 @@ pub async fn announce_changes(
         settings.send_if_modified(|known| std::mem::replace(known, current) != *known);
         revocations.send_replace(());
         while let Ok(commit) = watch.next().await
-            && !commit
-                .changes
-                .iter()
-                .any(|change| matches!(change.object().kind(), Kind::Token | Kind::Dashboard | Kind::OidcProvider))
+            && !commit.changes.iter().any(|change| {
+                matches!(change.object().kind(), Kind::Token | Kind::Dashboard | Kind::OidcProvider)
+            })
         {}
     }
 }

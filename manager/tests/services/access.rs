@@ -31,7 +31,7 @@ fn all_calls() -> BTreeSet<String> {
         "swarm/raft.proto",
         "swarm/node.proto",
         "swarm/account.proto",
-"swarm/oidc.proto",
+        "swarm/oidc.proto",
         "swarm/stats.proto",
         "swarm/notify.proto",
         "swarm/underlay.proto",
@@ -59,7 +59,11 @@ fn the_table_names_every_call_and_no_other() {
 fn clients_without_a_certificate_may_only_join_and_sign_in() {
     for path in paths() {
         let open = rule(&path).unwrap().callers.contains(Callers::ANONYMOUS);
-        assert_eq!(open, [".CA/GetRoot", ".NodeCA/", ".SignIn/"].iter().any(|part| path.contains(part)), "{path}");
+        assert_eq!(
+            open,
+            [".CA/GetRoot", ".NodeCA/", ".SignIn/"].iter().any(|part| path.contains(part)),
+            "{path}"
+        );
     }
 }
 

@@ -65,10 +65,10 @@ impl CallLimits {
 
     pub fn begin_with_token(&self, token: &Token) -> Result<Permit, Status> {
         let account = match &token.person {
-Some(person) => Account::Person(person.subject.clone()),
-None => Account::Token(token.parent.as_ref().unwrap_or(&token.id).clone()),
-};
-self.count(vec![(account, MAX_OF_TOKEN)])
+            Some(person) => Account::Person(person.subject.clone()),
+            None => Account::Token(token.parent.as_ref().unwrap_or(&token.id).clone()),
+        };
+        self.count(vec![(account, MAX_OF_TOKEN)])
     }
 
     fn count(&self, accounts: Vec<(Account, usize)>) -> Result<Permit, Status> {

@@ -32,7 +32,7 @@ pub struct Draft<'a> {
     lifetime: Option<Duration>,
     /// The caller's token, for a login or a session.
     source: Option<&'a Token>,
-person: Option<Person>,
+    person: Option<Person>,
 }
 
 pub(super) async fn create(
@@ -60,13 +60,21 @@ pub(super) async fn create_login(
     }
     let grant = Grant { role, may_exec: own.may_exec && role == own.role, ..own };
     let lifetime = Some(LOGIN_LIFETIME);
-    issue(store, actor, Draft { name, kind: TokenKind::Login, grant, lifetime, source: caller, person: None }).await
+    issue(store, actor, Draft { name, kind: TokenKind::Login, grant, lifetime, source: caller, person: None })
+        .await
 }
 
 pub(super) async fn log_in(store: &Store, actor: &Actor, caller: &Token) -> Result<IssuedToken, Status> {
     refuse_session(Some(caller))?;
 
-    let session = Draft { name: caller.name.clone(), kind: TokenKind::Session, grant: caller.grant.clone(), lifetime: Some(SESSION_LIFETIME), source: Some(caller), person: None };
+    let session = Draft {
+        name: caller.name.clone(),
+        kind: TokenKind::Session,
+        grant: caller.grant.clone(),
+        lifetime: Some(SESSION_LIFETIME),
+        source: Some(caller),
+        person: None,
+    };
     issue(store, actor, session).await
 }
 
@@ -133,7 +141,14 @@ fn check(request: &CreateTokenRequest) -> Result<Draft<'static>, Error> {
             "it must be above 0 and below 100 years",
         ));
     }
-    Ok(Draft { name: request.name.clone(), kind: TokenKind::Api, grant, lifetime, source: None, person: None })
+    Ok(Draft {
+        name: request.name.clone(),
+        kind: TokenKind::Api,
+        grant,
+        lifetime,
+        source: None,
+        person: None,
+    })
 }
 
 async fn issue(store: &Store, actor: &Actor, draft: Draft<'_>) -> Result<IssuedToken, Status> {
@@ -142,7 +157,14 @@ async fn issue(store: &Store, actor: &Actor, draft: Draft<'_>) -> Result<IssuedT
 
 impl Draft<'_> {
     pub fn of_person(name: String, person: Person, grant: Grant, lifetime: Duration) -> Self {
-        Self { name, kind: TokenKind::Session, grant, lifetime: Some(lifetime), source: None, person: Some(person) }
+        Self {
+            name,
+            kind: TokenKind::Session,
+            grant,
+            lifetime: Some(lifetime),
+            source: None,
+            person: Some(person),
+        }
     }
 
     pub fn issue(&self, tx: &mut Transaction, now: SystemTime) -> Result<IssuedToken, Error> {
@@ -194,14 +216,16 @@ impl Draft<'_> {
             grant: self.grant.clone(),
             expires_at,
             parent,
-person: self.person.clone(),
+            person: self.person.clone(),
         })
     }
 }
 
 /// Expired API tokens stay, so that their owners can see why they no longer work.
 fn remove_old_sessions(tx: &mut Transaction, new: &Token, now: SystemTime) {
-    let is_sibling = |token: &Token| token.kind != TokenKind::Api && token.parent == new.parent && subject(token) == subject(new);
+    let is_sibling = |token: &Token| {
+        token.kind != TokenKind::Api && token.parent == new.parent && subject(token) == subject(new)
+    };
 
     let mut versions =
         Vec::from_iter(tx.base().tokens().iter().filter(|it| is_sibling(it)).map(|it| it.meta.version));
@@ -209,10 +233,10 @@ fn remove_old_sessions(tx: &mut Transaction, new: &Token, now: SystemTime) {
     let newest_surplus = versions.get(MAX_SESSIONS - 1).copied();
 
     // A person's earlier sessions may rest on a group that the person has left since.
-    let is_outdated = |token: &Token| Some(token.meta.version) <= newest_surplus || token.person != new.person;
+    let is_outdated =
+        |token: &Token| Some(token.meta.version) <= newest_surplus || token.person != new.person;
     remove_where(tx, |token| {
-        (token.kind != TokenKind::Api && token.has_expired(now))
-            || (is_sibling(token) && is_outdated(token))
+        (token.kind != TokenKind::Api && token.has_expired(now)) || (is_sibling(token) && is_outdated(token))
     });
 }
 

@@ -1,7 +1,7 @@
 //! Says in a few words what a transaction changes.
 
 use proto::model::{
-    Cluster, ClusterSpec, OidcProvider, NetworkSpec, Node, Policy, RolloutState, ServiceSpec, Stack, Upgrade,
+    Cluster, ClusterSpec, NetworkSpec, Node, OidcProvider, Policy, RolloutState, ServiceSpec, Stack, Upgrade,
 };
 use raft_store::{Change, Object};
 
@@ -66,8 +66,8 @@ fn one(change: &Change) -> Option<String> {
         }
         (None, Object::Upgrade(new)) => packages(new),
         (None, Object::Token(new)) => format!("{} as {}", new.name, new.grant),
-(None, Object::OidcProvider(new)) => format!("issuer {}", new.issuer),
-(Some(Object::OidcProvider(old)), Object::OidcProvider(new)) => oidc_provider(old, new),
+        (None, Object::OidcProvider(new)) => format!("issuer {}", new.issuer),
+        (Some(Object::OidcProvider(old)), Object::OidcProvider(new)) => oidc_provider(old, new),
         (None, Object::Network(new)) if new.spec.has_policy() => default_policy(&new.spec),
         (Some(Object::Network(old)), Object::Network(new)) => list([
             (old.spec.driver != new.spec.driver, &default_policy(&new.spec)),

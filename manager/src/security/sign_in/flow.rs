@@ -122,7 +122,12 @@ impl SignIn {
             let person = Person {
                 issuer: settings.issuer.clone(),
                 subject: identity.subject.clone(),
-                groups: current.groups.keys().filter(|group| identity.groups.contains(group)).cloned().collect(),
+                groups: current
+                    .groups
+                    .keys()
+                    .filter(|group| identity.groups.contains(group))
+                    .cloned()
+                    .collect(),
             };
             let grant = current.grant_for(&person).ok_or_else(|| no_role(&current, &identity))?;
 

@@ -41,11 +41,13 @@ impl providers_server::Providers for Providers {
 
         let dashboard_url = next.dashboard_urls.first().map_or("", String::as_str);
         if let Err(error) = settings::discover(&next, dashboard_url).await {
-            let remedy = "nothing was changed: check --issuer, and give --ca if the provider has a private CA";
+            let remedy =
+                "nothing was changed: check --issuer, and give --ca if the provider has a private CA";
             return Err(Error::Precondition(format!("{error}; {remedy}")).into());
         }
 
-        self.change(&caller::actor(&request), |stored| settings::merge(stored, request.get_ref()).map(Some)).await
+        self.change(&caller::actor(&request), |stored| settings::merge(stored, request.get_ref()).map(Some))
+            .await
     }
 
     async fn remove(&self, request: Request<RemoveRequest>) -> Result<Response<Settings>, Status> {

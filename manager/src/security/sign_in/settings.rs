@@ -23,7 +23,10 @@ const MAX_SECRET_BYTES: usize = 4096;
 const MAX_CA_BYTES: usize = 64 << 10;
 
 /// Reads the provider's metadata and keys, for a sign-in at `dashboard_url`.
-pub(super) async fn discover(settings: &OidcProvider, dashboard_url: &str) -> Result<oidc::Provider, oidc::Error> {
+pub(super) async fn discover(
+    settings: &OidcProvider,
+    dashboard_url: &str,
+) -> Result<oidc::Provider, oidc::Error> {
     let registration = Registration {
         issuer: &settings.issuer,
         client_id: &settings.client_id,
@@ -45,7 +48,8 @@ pub(super) fn merge(stored: Option<&OidcProvider>, request: &SetRequest) -> Resu
 
     if !request.dashboard_urls.is_empty() {
         limits::count("dashboard_urls", request.dashboard_urls.len())?;
-        settings.dashboard_urls = request.dashboard_urls.iter().map(|url| origin(url)).collect::<Result<_, _>>()?;
+        settings.dashboard_urls =
+            request.dashboard_urls.iter().map(|url| origin(url)).collect::<Result<_, _>>()?;
     }
 
     if let Some(lifetime) = convert::duration("session_lifetime", request.session_lifetime)? {
@@ -123,7 +127,8 @@ fn merge_client(settings: &mut OidcProvider, request: &SetRequest) -> Result<(),
 fn merge_claims(settings: &mut OidcProvider, request: &SetRequest) -> Result<(), Error> {
     if !request.scopes.is_empty() {
         limits::count("scopes", request.scopes.len())?;
-        settings.scopes = request.scopes.iter().map(|scope| name("scopes", scope)).collect::<Result<_, _>>()?;
+        settings.scopes =
+            request.scopes.iter().map(|scope| name("scopes", scope)).collect::<Result<_, _>>()?;
     }
 
     match request.name_claim.as_deref() {
@@ -150,7 +155,11 @@ fn origin(text: &str) -> Result<String, Error> {
     let origin = url.origin().ascii_serialization();
 
     if url.path() != "/" && url.as_str() != OidcProvider::redirect_uri(&origin) {
-        return Err(Error::invalid("dashboard_urls", text, format!("the dashboard has no path: use {origin}")));
+        return Err(Error::invalid(
+            "dashboard_urls",
+            text,
+            format!("the dashboard has no path: use {origin}"),
+        ));
     }
     Ok(origin)
 }
@@ -158,7 +167,11 @@ fn origin(text: &str) -> Result<String, Error> {
 fn secure_url(field: &str, text: &str) -> Result<Url, Error> {
     limits::length(field, text)?;
     let Some(url) = Url::parse(text).ok().filter(oidc::is_secure) else {
-        return Err(Error::invalid(field, text, "it must begin with https://, or http:// on a loopback address"));
+        return Err(Error::invalid(
+            field,
+            text,
+            "it must begin with https://, or http:// on a loopback address",
+        ));
     };
 
     let has_login = !url.username().is_empty() || url.password().is_some();
@@ -191,7 +204,10 @@ mod tests {
             issuer: Some(format!("https://id.test/realm{METADATA_PATH}")),
             client_id: Some("swarm".into()),
             client_secret: "hunter2".into(),
-            dashboard_urls: vec!["HTTPS://Swarm.Test:443/".into(), "http://localhost:2378/oidc/callback".into()],
+            dashboard_urls: vec![
+                "HTTPS://Swarm.Test:443/".into(),
+                "http://localhost:2378/oidc/callback".into(),
+            ],
             ..SetRequest::default()
         };
         merge(None, &request).unwrap()
@@ -205,9 +221,15 @@ mod tests {
 
     #[test]
     fn a_change_keeps_the_other_settings() {
-        let request =
-            SetRequest { issuer: Some(stored().issuer), groups_claim: Some("roles".into()), ..SetRequest::default() };
-        assert_eq!(merge(Some(&stored()), &request), Ok(OidcProvider { groups_claim: "roles".into(), ..stored() }));
+        let request = SetRequest {
+            issuer: Some(stored().issuer),
+            groups_claim: Some("roles".into()),
+            ..SetRequest::default()
+        };
+        assert_eq!(
+            merge(Some(&stored()), &request),
+            Ok(OidcProvider { groups_claim: "roles".into(), ..stored() })
+        );
     }
 
     #[test]

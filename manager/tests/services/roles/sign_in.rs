@@ -98,9 +98,13 @@ async fn groups_decide_the_rights_and_the_audit_log_names_the_person() {
     create(&ada, &spec("shop", |_| {})).await.unwrap();
 
     let request = ListAuditRequest { search: "user ada".into(), ..Default::default() };
-    let log = AccountsClient::new(company.swarm.local()).list_audit(request).await.unwrap().into_inner().entries;
+    let log =
+        AccountsClient::new(company.swarm.local()).list_audit(request).await.unwrap().into_inner().entries;
     assert_eq!(Vec::from_iter(log.iter().map(|entry| &*entry.action)), ["service create", "dashboard login"]);
-    assert_eq!(log[1].detail, "subject id-ada; operator of stack bank,shop, as a member of bank, shop, staff");
+    assert_eq!(
+        log[1].detail,
+        "subject id-ada; operator of stack bank,shop, as a member of bank, shop, staff"
+    );
 
     assert_refused(create(&ada, &spec("mail", |_| {})).await, "outside of stack");
     company.swarm.stop().await;
@@ -172,7 +176,9 @@ async fn sessions_and_tokens_work_while_sign_ins_wait_for_a_hanging_provider() {
     let company = Company::start().await;
     let ada = company.sign_in("ada", &["shop"]).await.unwrap();
     let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    company.provider.set(METADATA, &json!({ "jwks_uri": format!("http://{}", silent.local_addr().unwrap()) }));
+    company
+        .provider
+        .set(METADATA, &json!({ "jwks_uri": format!("http://{}", silent.local_addr().unwrap()) }));
 
     let mut waiting = JoinSet::new();
     for _ in 0..40 {

@@ -4,8 +4,8 @@ use proto::model::{AccessRole, BackupScope, ImageReference, NameRule, Route, Sta
 use proto::stats::history_request::Subject;
 use proto::wire::update_service_request::Rollback;
 use proto::{
-    account, backup, image, local, network, notify, oidc, operation, recovery, stack, standby, stats, upgrade,
-    volume, wire,
+    account, backup, image, local, network, notify, oidc, operation, recovery, stack, standby, stats,
+    upgrade, volume, wire,
 };
 use raft_store::Tables;
 
