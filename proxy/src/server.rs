@@ -2,7 +2,7 @@
 //!
 //! A request passes these modules: `protocol` reads it, `request` finds its route in the `table`, and
 //! `forward` rewrites its `headers`. Then `delivery` sends it to a `backend` of the `service`, and to
-//! another one if `retry` allows that.
+//! another one if `retry` allows that. A connection whose `hello` names a `passthrough` route skips all of this.
 
 mod access_log;
 mod admission;
@@ -21,8 +21,10 @@ mod forward;
 #[cfg(any(test, feature = "fuzzing"))]
 pub mod fuzzing;
 mod headers;
+mod hello;
 mod meter;
 mod observation;
+mod passthrough;
 mod pool;
 mod protocol;
 mod proxy_protocol;
@@ -87,6 +89,9 @@ impl Server {
     pub fn update(&self, command: ProxyCommand) {
         if let Some(settings) = &command.settings {
             self.shared.balancers.set(&settings.proxy_protocol_from);
+            if let Err(error) = self.shared.table.set_default_certificate(&settings.default_certificate) {
+                self.shared.errors.record("the default certificate", &error);
+            }
         }
         self.shared.table.update(command, &self.shared.errors);
     }

@@ -15,6 +15,7 @@ use super::error_log::ErrorLog;
 use super::expect::Expectation;
 use super::refusal::Refusal;
 use super::retry::{Attempts, Verdict};
+use super::service::Service;
 use super::target::Target;
 use super::transport::Transport;
 use super::upload::{Progress, RequestBody, Upload};
@@ -61,6 +62,12 @@ pub fn fits_buffer(body: &impl Body) -> bool {
     body.size_hint().upper().is_some_and(|bytes| bytes <= MAX_BUFFERED_BYTES)
 }
 
+pub fn report(errors: &ErrorLog, service: &Service, port: u16, failure: &TaskFailure) {
+    let task = &failure.backend.task;
+    let address = SocketAddr::new(failure.backend.address, port);
+    errors.record(format_args!("task {task} of {} at {address}", service.name), &failure.error);
+}
+
 impl Delivery<'_> {
     /// All attempts share the timeout, which starts again with each part of the body.
     pub async fn run(&self, body: Incoming) -> Result<Answer, Unanswered> {
@@ -79,10 +86,7 @@ impl Delivery<'_> {
     }
 
     pub fn report(&self, failure: &TaskFailure) {
-        let task = &failure.backend.task;
-        let service = &self.target.service.name;
-        let address = SocketAddr::new(failure.backend.address, self.transport.profile.port);
-        self.errors.record(format_args!("task {task} of {service} at {address}"), &failure.error);
+        report(self.errors, &self.target.service, self.transport.profile.port, failure);
     }
 
     async fn send_with_retries(&self, body: Incoming) -> Result<Answer, Unanswered> {

@@ -98,7 +98,7 @@ fn choose_transport(
     is_upgrade: bool,
 ) -> Result<Transport, Refusal> {
     let route = &target.route;
-    let mut transport = Transport::plain(route.port);
+    let mut transport = Transport::plain(route.http_port.unwrap_or(route.port));
     transport.profile.is_http2 = !is_upgrade && (route.is_h2c || headers::is_grpc(&head.headers));
     transport.profile.is_streaming = is_upgrade || !fits_buffer(body);
     if let Some(tls) = &target.task_tls {

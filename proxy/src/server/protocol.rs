@@ -22,9 +22,10 @@ use super::admission::Ticket;
 use super::connection::{Connection, Exchange};
 use super::error::Error;
 use super::headers::MAX_HEAD_BYTES;
+use super::hello::{Hello, server_name};
 use super::proxy_protocol::{self, Endpoints};
-use super::request;
 use super::shared::Shared;
+use super::{passthrough, request};
 
 /// The time for the PROXY header, the TLS handshake and the head of the first request.
 const FIRST_REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
@@ -64,16 +65,10 @@ pub async fn serve(
         return serve_http(&connection, stream).await;
     }
 
-    let Connection { shared, client, .. } = &*connection;
-    let handshake = timeout_at(deadline, shared.tls.accept(stream));
-    let stream = match handshake.await.unwrap_or_else(|elapsed| Err(elapsed.into())) {
-        Ok(stream) => Box::new(stream),
-        Err(error) => {
-            shared.errors.record(format_args!("client {}", client.address), &Error::Handshake(error));
-            return;
-        }
-    };
-    serve_http(&connection, stream).await;
+    if let Err(error) = serve_tls(&connection, stream, deadline).await {
+        let Connection { shared, client, .. } = &*connection;
+        shared.errors.record(format_args!("client {}", client.address), &Error::Handshake(error));
+    }
 }
 
 /// Finds the client, which is the peer unless a load balancer names another. `None` closes the connection.
@@ -100,6 +95,22 @@ async fn identify(
 
 async fn before<T>(deadline: Instant, step: impl Future<Output = io::Result<T>>) -> io::Result<T> {
     timeout_at(deadline, step).await?
+}
+
+/// Fails only during the handshake.
+async fn serve_tls(connection: &Arc<Connection>, mut stream: TcpStream, deadline: Instant) -> io::Result<()> {
+    let shared = &connection.shared;
+    let hello = before(deadline, Box::pin(Hello::read(&mut stream))).await?;
+
+    let relayed = shared.table.passthrough(server_name(&hello.accepted.client_hello()));
+    if let Some(target) = relayed {
+        Box::pin(passthrough::relay(connection, &target, stream, hello)).await;
+        return Ok(());
+    }
+
+    let stream = Box::new(before(deadline, Box::pin(hello.answer(stream, &shared.tls))).await?);
+    serve_http(connection, stream).await;
+    Ok(())
 }
 
 async fn serve_http(

@@ -16,6 +16,8 @@ pub enum Refusal {
     Flood,
     #[error("No route matches this host name and path.")]
     NoRoute,
+    #[error("This host name needs a connection of its own.")]
+    Misdirected,
     #[error("The request's body did not arrive in time.")]
     SlowBody,
     #[error("The certificate for this host name has not been issued yet.")]
@@ -35,6 +37,7 @@ impl Refusal {
             Self::HeadTooLarge => StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE,
             Self::Flood => StatusCode::TOO_MANY_REQUESTS,
             Self::NoRoute => StatusCode::NOT_FOUND,
+            Self::Misdirected => StatusCode::MISDIRECTED_REQUEST,
             Self::SlowBody => StatusCode::REQUEST_TIMEOUT,
             Self::NoCertificate | Self::NoTask => StatusCode::SERVICE_UNAVAILABLE,
             Self::TaskFailed => StatusCode::BAD_GATEWAY,

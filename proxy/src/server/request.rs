@@ -74,15 +74,24 @@ pub fn decide<B>(table: &Table, client: &Client, request: &Request<B>) -> Result
     }
 
     let target = table.find(&host, path, request.headers()).ok_or(Refusal::NoRoute)?;
-    if client.has_tls
-        || target.route.tls == Tls::None
-        || headers::was_https(client, &target.route, request.headers())
-    {
+    let route = &target.route;
+    let is_forwarded = match route.tls {
+        Tls::Passthrough if client.has_tls => {
+            // A browser repeats a misdirected request on a new connection, which is then passed through.
+            return Err(table.passthrough(&host).map_or(Refusal::NoRoute, |_| Refusal::Misdirected));
+        }
+        Tls::Passthrough => route.http_port.is_some(),
+        Tls::None => true,
+        _ => client.has_tls || headers::was_https(client, route, request.headers()),
+    };
+    if is_forwarded {
         return Ok(Decision::Forward(target, authority));
     }
 
     // Without a certificate, the redirect would end in a failed handshake.
-    table.certificate(&host).ok_or(Refusal::NoCertificate)?;
+    if table.certificate(&host).is_none() && table.passthrough(&host).is_none() {
+        return Err(Refusal::NoCertificate);
+    }
     let location =
         format!("https://{host}{}", request.uri().path_and_query().map_or("/", PathAndQuery::as_str));
     let mut redirect = text(StatusCode::PERMANENT_REDIRECT, String::new());

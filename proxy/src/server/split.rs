@@ -7,7 +7,7 @@ use std::sync::atomic::AtomicU32;
 use std::sync::atomic::Ordering::Relaxed;
 
 use http::HeaderMap;
-use proto::model::Tls;
+use proto::model::{Route, Tls};
 
 use super::headers;
 use super::target::Target;
@@ -38,6 +38,10 @@ impl Split {
 
     pub fn is_empty(&self) -> bool {
         self.declared.is_empty()
+    }
+
+    pub fn routes(&self) -> impl Iterator<Item = &Route> {
+        self.declared.iter().map(|share| &share.route)
     }
 
     pub fn choose(&self, headers: &HeaderMap) -> Option<&Arc<Target>> {

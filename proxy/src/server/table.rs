@@ -7,7 +7,7 @@ use std::sync::Arc;
 use http::HeaderMap;
 use identity::web::Bundle;
 use parking_lot::RwLock;
-use proto::model::{HostName, Sensitive};
+use proto::model::{HostName, Route, Sensitive, Tls};
 use proto::route::proxy_command::Kind;
 use proto::route::{HostKeys, ProxyCommand, Routing, ServiceTraffic};
 use rustls::server::{ClientHello, ResolvesServerCert};
@@ -16,6 +16,7 @@ use rustls::sign::CertifiedKey;
 use super::draining::Draining;
 use super::error::Error;
 use super::error_log::ErrorLog;
+use super::hello::server_name;
 use super::service::Service;
 use super::split::Split;
 use super::target::Target;
@@ -27,6 +28,7 @@ pub struct Table(RwLock<Maps>);
 #[derive(Default)]
 struct Maps {
     hosts: HashMap<String, Host>,
+    default_certificate: Option<Arc<CertifiedKey>>,
     /// The services by their ids, each with its routes.
     services: HashMap<String, (Arc<Service>, Vec<Arc<Target>>)>,
     draining: Draining,
@@ -55,7 +57,28 @@ impl Table {
     }
 
     pub fn certificate(&self, host: &str) -> Option<Arc<CertifiedKey>> {
-        self.of_host(host, |host| host.key.clone())
+        let default = self.default_certificate();
+        self.of_host(
+            host,
+            |host| if host.uses_default_certificate() { default.clone() } else { host.key.clone() },
+        )
+    }
+
+    fn default_certificate(&self) -> Option<Arc<CertifiedKey>> {
+        self.0.read().default_certificate.clone()
+    }
+
+    /// An empty `pem` removes the certificate, and a damaged one keeps the previous certificate.
+    pub fn set_default_certificate(&self, pem: &[u8]) -> Result<(), Error> {
+        let bundle =
+            (!pem.is_empty()).then(|| Bundle::from_pem(pem)).transpose().map_err(Error::Certificate)?;
+        self.0.write().default_certificate = bundle.map(|bundle| bundle.key);
+        Ok(())
+    }
+
+    /// Returns the route that gets the TLS connections for this name, unless the proxy terminates them.
+    pub fn passthrough(&self, host: &str) -> Option<Arc<Target>> {
+        self.of_host(host, |host| (!host.is_moving_in()).then(|| host.passthrough())).flatten()
     }
 
     pub fn key_authorization(&self, host: &str, token: &str) -> Option<String> {
@@ -155,6 +178,29 @@ impl Host {
         }
     }
 
+    fn routes(&self) -> impl Iterator<Item = &Route> {
+        self.by_path.values().flat_map(Split::routes)
+    }
+
+    fn uses_default_certificate(&self) -> bool {
+        !self.routes().any(|route| route.tls.has_own_certificate())
+            && self.routes().any(|route| route.tls == Tls::Default)
+    }
+
+    /// Until its first certificate is issued, a site without protections stays with the proxy that has served it.
+    fn is_moving_in(&self) -> bool {
+        self.key.is_none()
+            && self.routes().all(|route| route.tls.has_own_certificate() && !route.is_protected())
+    }
+
+    /// A connection that is passed through would skip the routes of all other paths.
+    fn passthrough(&self) -> Option<Arc<Target>> {
+        if self.routes().any(|route| route.tls != Tls::Passthrough) {
+            return None;
+        }
+        self.by_path.get("")?.choose(&HeaderMap::new()).cloned()
+    }
+
     fn set_keys(&mut self, keys: &HostKeys) -> Result<(), Error> {
         self.key_authorization.clone_from(&keys.key_authorization);
         if *self.pem.expose() == keys.pem {
@@ -173,7 +219,7 @@ impl Host {
 
 impl ResolvesServerCert for Table {
     fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
-        self.certificate(hello.server_name()?.trim_end_matches('.'))
+        self.certificate(server_name(&hello)).or_else(|| self.default_certificate())
     }
 }
 

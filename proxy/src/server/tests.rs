@@ -7,6 +7,7 @@ mod connection_logins;
 mod expectations;
 mod limits;
 mod logs;
+mod passthrough;
 mod proxy_protocol;
 mod retries;
 mod routing;

@@ -73,3 +73,15 @@ async fn an_unknown_host_is_not_found() {
     let setup = Setup::new("").await;
     assert_has(&setup.raw("GET / HTTP/1.0\nHost: other\n\n").await, "404 Not Found");
 }
+
+#[tokio::test]
+async fn the_catch_all_takes_what_no_other_route_matches() {
+    let setup = Setup::new("").await;
+    setup.route("*.a.test/api", "", &[WORKING[1]]);
+    setup.route("*", "", &[WORKING[2]]);
+
+    for (url, task) in [("web/", 0), ("x.a.test/api", 1), ("x.a.test/", 2), ("other/", 2), ("[::1]/", 2)] {
+        let answer = setup.raw(&format!("GET http://{url} HTTP/1.0\n\n")).await;
+        assert_has(&answer, &format!("Seen: {}", WORKING[task]));
+    }
+}

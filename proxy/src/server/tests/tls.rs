@@ -3,7 +3,7 @@
 use std::io;
 use std::sync::Arc;
 
-use proto::route::{HostKeys, Routing};
+use proto::route::{HostKeys, ProxySettings, Routing};
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 use rustls::version::{TLS12, TLS13};
@@ -24,10 +24,13 @@ fn install(setup: &Setup, keys: HostKeys) {
 }
 
 /// Gives the host a certificate from a new CA, and returns a client that trusts only that CA.
-fn certify(setup: &Setup, host: &str, version: &'static SupportedProtocolVersion) -> ClientConfig {
+pub fn certify(setup: &Setup, host: &str, version: &'static SupportedProtocolVersion) -> ClientConfig {
     let Certificate { root, keys } = Certificate::new(host);
     install(setup, keys);
+    trusting(&root, version)
+}
 
+pub fn trusting(root: &str, version: &'static SupportedProtocolVersion) -> ClientConfig {
     let mut roots = RootCertStore::empty();
     roots.add(CertificateDer::from_pem_slice(root.as_bytes()).unwrap()).unwrap();
     ClientConfig::builder_with_provider(rustls::crypto::ring::default_provider().into())
@@ -37,7 +40,7 @@ fn certify(setup: &Setup, host: &str, version: &'static SupportedProtocolVersion
         .with_no_client_auth()
 }
 
-async fn connect(
+pub async fn connect(
     setup: &Setup,
     client: ClientConfig,
     host: &'static str,
@@ -116,4 +119,26 @@ async fn a_damaged_certificate_is_an_error_but_a_missing_one_is_not() {
 
     assert_has(&setup.next_error_line().await, "web: cannot load the certificate: expected a private key");
     assert_eq!(setup.errors("certificate"), 1);
+}
+
+#[tokio::test]
+async fn the_default_certificate_serves_names_without_their_own() {
+    let setup = Setup::new("").await;
+    let trusts_own = certify(&setup, "own.shop.test", &TLS13);
+    let default = Certificate::new("*.shop.test");
+    let trusts_default = trusting(&default.root, &TLS13);
+    setup.configure(ProxySettings { default_certificate: default.keys.pem, ..ProxySettings::default() });
+
+    connect(&setup, trusts_own, "own.shop.test").await.unwrap();
+    connect(&setup, trusts_default.clone(), "other.shop.test").await.unwrap();
+
+    let mut nameless = trusts_default.clone();
+    nameless.enable_sni = false;
+    connect(&setup, nameless, "nameless.shop.test").await.unwrap();
+
+    setup.route("own.shop.test", ",tls=default", &WORKING);
+    connect(&setup, trusts_default.clone(), "own.shop.test").await.unwrap();
+
+    setup.configure(ProxySettings::default());
+    connect(&setup, trusts_default, "last.shop.test").await.unwrap_err();
 }
