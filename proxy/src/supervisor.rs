@@ -6,6 +6,7 @@
 mod config;
 mod instance;
 mod listeners;
+mod proxy_metrics;
 
 use std::io;
 use std::sync::Arc;
@@ -91,7 +92,7 @@ impl Proxy {
                 .gauge("swarm_proxy_up", "1 if the proxy of this entry node has answered.", [])
                 .add([], status.is_some().into());
         }
-        status.iter().for_each(|status| add_metrics(scrape, status));
+        status.iter().for_each(|status| proxy_metrics::add(scrape, status));
     }
 
     /// Runs until it is dropped, which leaves the proxy running.
@@ -207,37 +208,5 @@ impl Supervisor {
         instance.exited().await;
         tracing::error!("the proxy for routes has exited");
         self.instance = None;
-    }
-}
-
-fn add_metrics(scrape: &metrics::Scrape, status: &ProxyStatus) {
-    scrape
-        .gauge("swarm_proxy_connections", "Open connections of clients.", [])
-        .add([], status.connections as f64);
-
-    let errors = scrape.counter("swarm_proxy_errors_total", "Errors of the proxy, by cause.", ["cause"]);
-    for (cause, count) in &status.errors {
-        errors.add([cause.as_str()], *count as f64);
-    }
-
-    let responses = scrape.counter(
-        "swarm_route_responses_total",
-        "Responses, by the class of their status.",
-        ["service", "code"],
-    );
-    let latency =
-        scrape.counter("swarm_route_latency_seconds_total", "The time until responses began.", ["service"]);
-    let retries = scrape.counter(
-        "swarm_route_retries_total",
-        "Requests that were repeated after a task had failed.",
-        ["service"],
-    );
-    for traffic in &status.traffic {
-        let service = traffic.service_name.as_str();
-        for (class, count) in (1..).zip(&traffic.responses) {
-            responses.add([service, &format!("{class}xx")], *count as f64);
-        }
-        latency.add([service], traffic.latency_us as f64 / 1e6);
-        retries.add([service], traffic.retries as f64);
     }
 }

@@ -8,12 +8,17 @@
 //! assert!(scrape.encode().contains(r#"replicas{service="a \"name\"\n"} 3"#));
 //! ```
 
+mod distribution;
+
 use std::time::{Duration, SystemTime};
 
 use prometheus::core::Collector;
 use prometheus::{
     CounterVec, GaugeVec, HistogramOpts, HistogramVec, Opts, Registry, TextEncoder, default_registry,
 };
+
+pub use self::distribution::Distribution;
+use self::distribution::Family;
 
 pub const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 
@@ -29,6 +34,17 @@ impl Scrape {
     /// For a total that is kept elsewhere, such as in the kernel.
     pub fn counter<const N: usize>(&self, name: &str, help: &str, labels: [&str; N]) -> Counter<N> {
         Counter(register(&self.0, CounterVec::new(Opts::new(name, help), &labels)))
+    }
+
+    /// For a histogram that is kept elsewhere. No two series may have the same labels.
+    pub fn histogram<'a, const N: usize>(
+        &self,
+        name: &str,
+        help: &str,
+        labels: [&str; N],
+        series: impl Iterator<Item = ([&'a str; N], Distribution)>,
+    ) {
+        register(&self.0, Family::new(name, help, labels, series));
     }
 
     /// Includes the global metrics.
