@@ -4,7 +4,9 @@
 
 mod responses;
 mod series;
+mod routes;
 mod service;
+mod traffic;
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -13,12 +15,14 @@ use std::time::{Duration, SystemTime};
 use parking_lot::Mutex;
 use proto::model::{NodeId, ServiceId};
 use proto::stats::history::Point;
-use proto::stats::{DiskSpace, NodeReport, RouteReport, Usage};
+use proto::stats::{DiskSpace, NodeReport, Usage};
 use raft_store::{Store, Tables};
 
-pub use self::responses::{Responses, RouteResponses};
+pub use self::responses::{LastError, Responses, RouteResponses};
 pub use self::series::{RECENT, Sample, Series};
 pub use self::service::Receiver;
+pub use self::traffic::RouteKey;
+use self::traffic::{Rates, TrafficHistory};
 use crate::nodes::heartbeat;
 
 const MIN_INTERVAL: Duration = Duration::from_secs(1);
@@ -60,6 +64,7 @@ pub struct Stats {
     reports: Mutex<HashMap<NodeId, Arc<Report>>>,
     history: Mutex<HashMap<Subject, Series>>,
     pub routes: RouteResponses,
+    pub traffic: TrafficHistory,
 }
 
 struct Report {
@@ -69,6 +74,8 @@ struct Report {
     disk: Option<DiskSpace>,
     /// Each with the number of tasks in its sum.
     services: Box<[(ServiceId, u32, Usage)]>,
+    /// `None` if the node does not know the traffic of its routes.
+    routes: Option<Vec<(RouteKey, Rates)>>,
 }
 
 impl Stats {
@@ -104,12 +111,13 @@ impl Stats {
     }
 
     /// Returns the time until the next report is due.
-    fn record(&self, tables: &Tables, report: &NodeReport, now: SystemTime) -> Duration {
+    pub(super) fn record(&self, tables: &Tables, report: &NodeReport, now: SystemTime) -> Duration {
         let node = NodeId::from(report.node_id.as_str());
-        self.record_routes(tables, &node, &report.routes, now);
+        let routes = routes::record(&self.routes, tables, report, now);
 
         let plausible = |usage: Option<Usage>| {
-            usage.unwrap_or_default().map(|it| if it > 0.0 { it.min(MAX_FIGURE) } else { 0.0 })
+            let usage = Usage { requests: 0.0, ..usage.unwrap_or_default() };
+usage.map(|it| if it > 0.0 { it.min(MAX_FIGURE) } else { 0.0 })
         };
         let mut services = Vec::from_iter(report.services.iter().filter_map(|reported| {
             let id = ServiceId::from(reported.service_id.as_str());
@@ -119,51 +127,45 @@ impl Stats {
         }));
         services.sort_unstable_by(|a, b| a.0.cmp(&b.0));
         services.dedup_by(|a, b| a.0 == b.0);
-        let interval = report_interval(tables, services.iter().map(|(id, ..)| id));
+        
+let routed = routes.iter().flatten().map(|(route, _)| &route.service);
+let interval = report_interval(tables, services.iter().map(|(id, ..)| id).chain(routed));
         let report = Report {
             received_at: now,
             interval,
             machine: plausible(report.machine),
             disk: report.disk.filter(|disk| disk.total_bytes > 0 && disk.free_bytes <= disk.total_bytes),
             services: services.into(),
+routes,
         };
         self.reports.lock().insert(node, Arc::new(report));
         interval
     }
 
-    fn record_routes(&self, tables: &Tables, node: &NodeId, reports: &[RouteReport], now: SystemTime) {
-        if reports.is_empty() || tables.node(node).is_none_or(|node| node.stays_out_of_mesh()) {
-            return;
-        }
-        for report in reports {
-            let service = tables.services().by_name(&report.service_name);
-            if let Some(service) = service.filter(|service| !service.spec.routes.is_empty()) {
-                self.routes.record(service, report, now);
-            }
-        }
-    }
-
     fn sample(&self, tables: &Tables, now: SystemTime) {
         self.routes.expire(now);
 
+let reports = self.fresh_reports(now);
         let mut samples = HashMap::new();
         let mut add = |subject, tasks, usage| {
             samples.entry(subject).or_insert_with(|| Sample::empty(now)).add(tasks, usage);
         };
-        for (node, report) in self.fresh_reports(now) {
+        for (node, report) in &reports {
             let tasks = report.services.iter().map(|(_, tasks, _)| tasks).sum();
-            add(Subject::Node(node), tasks, report.machine);
+            add(Subject::Node(node.clone()), tasks, report.machine);
             add(Subject::Swarm, tasks, report.machine);
             report
                 .services
                 .iter()
                 .for_each(|(id, tasks, usage)| add(Subject::Service(id.clone()), *tasks, *usage));
         }
+routes::sample(&self.traffic, tables, &reports, &mut samples, now);
+
         let mut history = self.history.lock();
         for (subject, mut sample) in samples {
             if let Subject::Service(id) = &subject {
                 let load = tables.tasks().load().of_service(id);
-                sample.is_complete = u64::from(sample.tasks) >= load.live - load.starting;
+                sample.is_complete &= u64::from(sample.tasks) >= load.live - load.starting;
             }
             history.entry(subject).or_default().push(sample);
         }

@@ -17,10 +17,6 @@ pub struct Autoscale {
 
 impl Autoscale {
     pub const DEFAULT_DOWN_DELAY: Duration = Duration::from_secs(5 * 60);
-
-    pub fn uses(&self, metric: ScaleMetric) -> bool {
-        self.targets.iter().any(|target| target.metric == metric)
-    }
 }
 
 /// `2..20`, including both ends.

@@ -6,7 +6,7 @@ use std::time::{Duration, SystemTime};
 
 use ipnet::IpNet;
 
-use super::{
+use super::{ScaleMetric, 
     Annotations, Autoscale, ContainerSpec, Driver, JobStatus, Meta, Mount, NetworkId, OneOff, Platform,
     Policy, PortConfig, PortIndex, Route, Scaling, Schedule, ServiceId, VolumeName,
 };
@@ -121,6 +121,12 @@ pub struct ServiceSpec {
     pub routes: Vec<Route>,
     /// The rules for clients on the service's overlay networks.
     pub inbound: Policy,
+}
+
+impl ServiceSpec {
+    pub fn scales_on(&self, metric: ScaleMetric) -> bool {
+        self.autoscale.iter().flat_map(|autoscale| &autoscale.targets).any(|target| target.metric == metric)
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]

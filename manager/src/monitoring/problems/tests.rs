@@ -1,4 +1,5 @@
 mod copies;
+mod incidents;
 mod remedies;
 
 use std::time::{Duration, SystemTime};

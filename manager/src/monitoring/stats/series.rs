@@ -18,7 +18,7 @@ pub struct Sample {
     seconds: u32,
     pub usage: Usage,
     pub tasks: u32,
-    /// Every running task is in the sum.
+    /// Every running task is in the sum, and so is every entry node if the service scales on requests.
     pub is_complete: bool,
 }
 

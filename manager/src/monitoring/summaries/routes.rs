@@ -6,6 +6,7 @@ use proto::stats::{Condition, Query, RouteList, RouteSummary};
 use super::query::Selection;
 use crate::error::Error;
 use crate::monitoring::problems::{self, Snapshot};
+use crate::monitoring::stats::RouteKey;
 use crate::network::routes::status::{RouteJudge, ready_tasks};
 
 fn judged<'a>(
@@ -41,7 +42,7 @@ pub(super) fn list(snapshot: &Snapshot, query: &Query) -> Result<RouteList, Erro
             tls: tls.to_string(),
             expires_at: expiry.map(Into::into),
             ready_tasks: ready_tasks(tables, service) as u64,
-            traffic: None,
+            traffic: snapshot.stats.traffic.current(RouteKey::new(service, route)),
         }
     });
     let internal_root =

@@ -87,6 +87,10 @@ fn entry_problem(tables: &Tables) -> Option<Condition> {
     Some(warning(ProblemCode::RouteNotServed, "not on all nodes", &reason, remedy))
 }
 
+pub(crate) fn runs_proxy(node: &Node) -> bool {
+    is_entry_node(node) && obstacle(node).is_none()
+}
+
 fn is_entry_node(node: &Node) -> bool {
     node.status.state != NodeState::Down && node.can(Capability::RoutingMesh) && !node.stays_out_of_mesh()
 }
