@@ -10,6 +10,7 @@ mod certificates;
 mod diverged;
 mod failover;
 mod gauges;
+mod incident;
 pub(crate) mod list;
 pub(crate) mod networks;
 pub(crate) mod nodes;

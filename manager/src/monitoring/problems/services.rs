@@ -13,7 +13,7 @@ use proto::stats::{Condition, Count, ProblemCode, Severity};
 use raft_store::Tables;
 
 use super::snapshot::Snapshot;
-use super::{cause, placement};
+use super::{cause, incident, placement};
 use crate::api::service_status;
 use crate::monitoring::condition::{condition, explained, problem, sentence, warning};
 use crate::tasks::slot::may_still_run;
@@ -54,7 +54,7 @@ pub fn judge<'a>(snapshot: &Snapshot, service: &'a Service) -> Judged<'a> {
         Some(job) => of_job(snapshot, service, job),
         None => of_replicas(snapshot, service, tasks),
     };
-    Judged { service, tasks, condition }
+    Judged { service, tasks, condition: incident::add(&snapshot.tables, service, condition) }
 }
 
 pub(super) fn recent_rollback(view: &Tables, service: &Service, now: SystemTime) -> Option<Condition> {
@@ -65,7 +65,7 @@ pub(super) fn recent_rollback(view: &Tables, service: &Service, now: SystemTime)
 
     let reason = cause::of_status(view, service, &status.message);
     let remedy = "The previous version runs. Fix the cause and update the service again.";
-    Some(warning(ProblemCode::UpdateRolledBack, "rolled back", &reason, remedy))
+    Some(incident::add(view, service, warning(ProblemCode::UpdateRolledBack, "rolled back", &reason, remedy)))
 }
 
 /// A failure counts until a run completes, so that a schedule does not end the problem with each attempt.

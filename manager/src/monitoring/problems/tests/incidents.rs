@@ -38,3 +38,17 @@ async fn a_busy_route_neither_hides_a_dead_port_nor_shares_the_blame() {
     assert!(failing.remedy.contains("listens on port 81"), "{failing:?}");
     assert_eq!(failing.incident.unwrap().route, "shop/admin");
 }
+
+#[tokio::test]
+async fn a_failing_service_points_to_its_task_if_that_has_output() {
+    for (state, expected) in [(TaskState::Failed, Some("task1")), (TaskState::Rejected, None)] {
+        let web = service(1, &[]);
+        let store = store().await;
+        put(&store, [node(1)]).await;
+        put(&store, [web.clone()]).await;
+        put(&store, [in_state(task(1, &web, 1, &[]), state)]).await;
+
+        let incident = find(&snapshot(&store, 0), ProblemCode::TasksFailing).condition.unwrap().incident;
+        assert_eq!(incident.map(|incident| incident.task_id).as_deref(), expected);
+    }
+}
