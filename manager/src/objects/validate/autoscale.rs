@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use proto::model::{NetworkMode, ScaleMetric, ScaleTarget, ServiceSpec, TaskSpec};
+use proto::model::{NetworkMode, ScaleMetric, ScaleTarget, ServiceSpec};
 use proto::units;
 
 use super::limits::MAX_REPLICAS;
@@ -40,7 +40,7 @@ pub(super) fn check(spec: &ServiceSpec) -> Result<(), Error> {
         let is_repeated =
             autoscale.targets[..i].iter().any(|other| other.metric.name() == target.metric.name());
         if let Some(remedy) =
-            is_repeated.then_some("give each metric once").or_else(|| obstacle(*target, &spec.task))
+            is_repeated.then_some("give each metric once").or_else(|| obstacle(*target, spec))
         {
             return Err(Error::invalid("spec.autoscale.targets", target, remedy));
         }
@@ -56,7 +56,8 @@ pub(super) fn check(spec: &ServiceSpec) -> Result<(), Error> {
     Ok(())
 }
 
-fn obstacle(target: ScaleTarget, task: &TaskSpec) -> Option<&'static str> {
+fn obstacle(target: ScaleTarget, spec: &ServiceSpec) -> Option<&'static str> {
+let task = &spec.task;
     let (reserved, limit) = (task.reservations, task.limits);
     let share = |reserved: u64, limit: u64| {
         (if reserved > 0 { reserved } else { limit } as f64 * target.value as f64 / 100.0, limit)
@@ -66,6 +67,9 @@ fn obstacle(target: ScaleTarget, task: &TaskSpec) -> Option<&'static str> {
         ScaleMetric::Connections if task.network_mode == NetworkMode::Host => {
             return Some("connections cannot be counted on the host's network: scale on cpu or memory");
         }
+ScaleMetric::Requests if spec.routes.iter().all(|route| route.redirect.is_some()) => {
+return Some("only a route to the tasks counts requests: add one, or scale on connections");
+}
         ScaleMetric::Connections | ScaleMetric::Requests => return None,
         ScaleMetric::MemoryPercent if reserved.memory_bytes == 0 && limit.memory_bytes == 0 => {
             return Some(

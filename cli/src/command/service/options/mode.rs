@@ -15,7 +15,7 @@ pub struct Scaling {
     /// Number of tasks, or a range such as 2..20 with --scale-on; for a replicated job, the number that must complete
     #[arg(long, value_name = "N")]
     replicas: Option<String>,
-    /// Scale to keep each task at this load: cpu=70%, memory=80%, memory=512m or connections=100 (per second); repeatable
+    /// Scale to keep each task at this load: cpu=70%, memory=80%, memory=512m, requests=100 or connections=100 (both per second); repeatable
     #[arg(long, value_name = "TARGET", value_delimiter = ',')]
     scale_on: Vec<ScaleTarget>,
     /// Time for which the load must be low before replicas are removed [default: 5m]

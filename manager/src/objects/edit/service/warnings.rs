@@ -3,12 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use proto::model::{
+use proto::capabilities::Capability;
+use proto::model::{ScaleMetric, Tls, 
     AttachmentConfig, DataTarget, FailureAction, INGRESS_LABEL, MAX_MESH_NODES, MountType, NetworkId, Node,
     Preference, Service, ServiceId, ServiceSpec,
 };
 use raft_store::Tables;
 
+use crate::network::routes::status::runs_proxy;
 use crate::error::enumerate;
 use crate::network::routes;
 use crate::objects::edit::policy;
@@ -39,10 +41,29 @@ pub(crate) fn among(tables: &Tables, service: &ServiceId, neighbours: &mut Neigh
         .chain(names)
         .chain(policy::warnings(tables, &service.spec))
         .chain(routes::warnings(tables, &service.spec))
+.chain(unseen_load(tables, service))
         .chain(line_breaks(tables, service))
         .chain(without_effect(service))
         .take(MAX_WARNINGS)
         .collect()
+}
+
+/// Warns about a target of the autoscaler that cannot see the load from routes.
+fn unseen_load(tables: &Tables, service: &Service) -> Option<String> {
+    let spec = &service.spec;
+    if spec.scales_on(ScaleMetric::Requests) {
+        let old = tables.nodes().iter().find(|node| runs_proxy(node) && !node.can(Capability::RouteTraffic))?;
+        return Some(format!("{} does not scale until node {} reports its requests: upgrade that node", service.name(), old.name()));
+    }
+
+    let reuses_connections = spec.routes.iter().any(|route| route.redirect.is_none() && route.tls != Tls::Passthrough);
+    (reuses_connections && spec.scales_on(ScaleMetric::Connections)).then(|| {
+        format!(
+            "routes reuse their connections to {}, so their load does not count as connections: \
+             scale on requests, as in requests=100",
+            service.name()
+        )
+    })
 }
 
 fn full_mesh<'a>(nodes: impl Iterator<Item = &'a Arc<Node>>, service: &Service) -> Option<String> {
