@@ -38,7 +38,7 @@ pub use store::Logs;
 use tokio::task::JoinHandle;
 
 pub use attributes::attributes;
-use changes::Changes;
+pub use changes::Changes;
 pub use origin::Origin;
 use reader::{ReadResult, Reader};
 

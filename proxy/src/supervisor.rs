@@ -9,7 +9,8 @@ mod listeners;
 mod proxy_metrics;
 
 use std::io;
-use std::sync::Arc;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use proto::model::ServiceId;
@@ -41,6 +42,7 @@ pub struct Proxy {
     handled: watch::Sender<Routes>,
     taken_ports: watch::Sender<Vec<u16>>,
     busy_tasks: watch::Sender<Vec<String>>,
+    access_log_directory: Arc<OnceLock<PathBuf>>,
     report_requested: Arc<Notify>,
     report: watch::Sender<Option<ProxyStatus>>,
 }
@@ -71,6 +73,11 @@ impl Proxy {
             && !self.taken_ports.borrow().contains(&port)
     }
 
+    /// Returns `None` until the proxy is supervised.
+    pub fn access_log_directory(&self) -> Option<&Path> {
+        self.access_log_directory.get().map(PathBuf::as_path)
+    }
+
     /// The counters of the routed services. Returns `None` if they are not known.
     pub async fn traffic(&self) -> Option<Vec<ServiceTraffic>> {
         if self.wanted.borrow().as_ref()?.is_empty() {
@@ -97,6 +104,8 @@ impl Proxy {
 
     /// Runs until it is dropped, which leaves the proxy running.
     pub async fn supervise(self, config: Config) {
+self.access_log_directory.get_or_init(|| config.access_log_directory());
+
         let (instance, listeners) = Instance::adopt(&config).await.unzip();
         let mut supervisor =
             Supervisor { config, instance, listeners: Listeners::new(listeners.unwrap_or_default()) };

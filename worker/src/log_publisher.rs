@@ -1,8 +1,10 @@
-//! Sends the output of this node's tasks to a manager that has subscribed to it for a client.
+//! Sends the output of this node's tasks, or its access log, to a manager that has subscribed to it for a client.
 //!
 //! Decides which tasks a subscription selects, brings their output into the order of time, and limits what is sent at
 //! the same time. A subscription ends with the session, with its client, or when everything is sent. Only in the last
 //! case the manager is told that it is complete.
+
+mod requests;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
@@ -14,6 +16,7 @@ use std::time::{Duration, SystemTime};
 
 use engine::Containers;
 use engine::logs::{LogLine, LogQuery, LogSource};
+use engine::network::Networks;
 use futures_util::stream::BoxStream;
 use futures_util::{FutureExt, StreamExt};
 use proto::log_order::{MAX_LINES, Merged, limit_attributes};
@@ -50,6 +53,7 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 pub(crate) struct LogPublisher {
     pub node: NodeId,
     pub containers: Containers,
+    pub networks: Networks,
     pub local_tasks: watch::Receiver<LocalTasks>,
 }
 
@@ -128,6 +132,11 @@ impl LogPublisher {
     async fn read(&self, subscription: SubscriptionMessage, sender: mpsc::Sender<PublishLogsMessage>) {
         let selector = subscription.selector.unwrap_or_default();
         let options = subscription.options.unwrap_or_default();
+if let Some(selector) = selector.access_log {
+let directory = self.networks.proxy().access_log_directory();
+return requests::publish(subscription.id, directory, selector, query(&options), sender).await;
+}
+
         let mut local_tasks = self.local_tasks.clone();
         let mut joined = BTreeSet::new();
         let mut lines = Lines::new(if options.follow { FOLLOW_IDLE_TIMEOUT } else { IDLE_TIMEOUT });

@@ -1,4 +1,4 @@
-//! Wakes the followers of a container's output when its files change.
+//! Wakes the followers of a log when its files change.
 //!
 //! The process has one instance of inotify, since a user may have only 128 and containers that run as root count too.
 //! Its thread starts with the first follower and lasts as long as the process. If the kernel grants no watch, followers
@@ -25,7 +25,7 @@ const AFTER_CLOSE: [Duration; 3] =
 static INOTIFY: LazyLock<Option<Arc<Inotify>>> = LazyLock::new(Inotify::start);
 
 /// The changes in a directory and in its parent. The directory may not exist yet.
-pub(super) struct Changes {
+pub struct Changes {
     directory: PathBuf,
     own: Option<Watch>,
     parent: Option<Watch>,
@@ -34,12 +34,12 @@ pub(super) struct Changes {
 }
 
 impl Changes {
-    pub(super) fn new(directory: PathBuf) -> Self {
+    pub fn new(directory: PathBuf) -> Self {
         Self { directory, own: None, parent: None, pauses: 0 }
     }
 
     /// Returns when something may have changed since the last call has returned. It can be cancelled.
-    pub(super) async fn next(&mut self) {
+    pub async fn next(&mut self) {
         let parent = self.directory.parent().unwrap_or(&self.directory);
         match (ensure(&mut self.parent, parent), ensure(&mut self.own, &self.directory)) {
             // A new watch has missed the changes before it.

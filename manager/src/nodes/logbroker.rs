@@ -2,11 +2,12 @@
 //!
 //! A node learns of subscriptions from the manager to which it is connected, and that need not be the client's. So the
 //! client's manager subscribes at the other managers as well. A node can publish only for its own tasks, and only for
-//! those that the subscription selects.
+//! those that the subscription selects. The `access_logs` of entry nodes travel the same way.
 //!
 //! Invariant: buffers are bounded. A client that reads slowly slows the nodes down; when it goes, the nodes stop
 //! sending.
 
+mod access_logs;
 mod publish;
 mod selection;
 mod subscribe;
@@ -75,8 +76,10 @@ impl logs_server::Logs for Logs {
     ) -> Result<Response<Self::SubscribeLogsStream>, Status> {
         let relayed = caller::is_relayed(&request, RELAYED);
         let SubscribeLogsRequest { selector, options } = request.into_inner();
-        let (selector, mut options) = (selector.unwrap_or_default(), options.unwrap_or_default());
-        selection::check(&self.store.view(), &selector)?;
+        let mut selector = selector.unwrap_or_default();
+let mut options = options.unwrap_or_default();
+        selection::resolve(&self.store.view(), &mut selector)?;
+
         let time = |until: prost_types::Timestamp| {
             SystemTime::try_from(until)
                 .map_err(|_| Error::invalid("options.until", until.seconds, "a time is needed"))

@@ -29,3 +29,10 @@ pub struct Config {
     /// The directory of a cgroup that outlives the daemon's own.
     pub cgroup: Option<PathBuf>,
 }
+
+impl Config {
+    /// This is also the proxy's root.
+    pub fn access_log_directory(&self) -> PathBuf {
+        self.directory.join("logs")
+    }
+}

@@ -25,7 +25,6 @@ use crate::control::Control;
 use crate::process::NAME;
 
 pub const ERROR_LOG: &str = "error.log";
-const ACCESS_LOG_DIRECTORY: &str = "logs";
 
 /// It also names a binary that an upgrade has replaced.
 const OWN_BINARY: &str = "/proc/self/exe";
@@ -54,7 +53,8 @@ impl Instance {
 
     /// Returns once the new process serves requests.
     pub async fn start(config: &Config, listeners: &[TcpListener], routes: &Routes) -> io::Result<Self> {
-        let (path, logs) = (successor_socket(config), config.directory.join(ACCESS_LOG_DIRECTORY));
+        let path = successor_socket(config);
+let logs = config.access_log_directory();
         DirBuilder::new().recursive(true).mode(0o700).create(&logs)?;
         let _ = fs::remove_file(&path);
         let socket = UnixListener::bind(&path)?;

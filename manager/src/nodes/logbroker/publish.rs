@@ -11,7 +11,7 @@ use raft_store::{Store, Tables};
 use tokio::sync::mpsc;
 use tonic::Status;
 
-use super::selection;
+use super::{access_logs, selection};
 use crate::nodes::requests::Pending;
 
 pub enum Published {
@@ -61,6 +61,10 @@ fn admitted(
     selector: &LogSelector,
     mut messages: Vec<LogMessage>,
 ) -> Result<Vec<LogMessage>, Status> {
+if selector.access_log.is_some() {
+return Ok(messages.into_iter().map(|line| access_logs::attribute(node, line)).collect());
+}
+
     for lines in messages.chunk_by_mut(|line, next| line.context == next.context) {
         let id = lines[0].context.as_ref().map_or("", |context| &context.task_id);
         let Some(task) = tables.task(&id.into()) else {

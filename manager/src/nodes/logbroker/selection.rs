@@ -3,20 +3,25 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use proto::model::{NodeId, Task};
+use proto::model::{Node, NodeId, Task};
 use proto::wire::LogSelector;
 use raft_store::Tables;
 
+use super::access_logs;
 use crate::error::Error;
 use crate::objects::validate::limits;
 
 /// Refuses a selector that names nothing, or something that does not exist.
-pub fn check(tables: &Tables, selector: &LogSelector) -> Result<(), Error> {
-    let LogSelector { service_ids, node_ids, task_ids, access_log: _ } = selector;
-    limits::count("selector", service_ids.len() + node_ids.len() + task_ids.len())?;
-    if service_ids.is_empty() && node_ids.is_empty() && task_ids.is_empty() {
-        return Err(Error::invalid("selector", "", "a service, a node or a task is needed"));
+pub fn resolve(tables: &Tables, selector: &mut LogSelector) -> Result<(), Error> {
+    let LogSelector { service_ids, node_ids, task_ids, access_log } = selector;
+    let ids = service_ids.len() + node_ids.len() + task_ids.len();
+    match (access_log, ids) {
+        (Some(requests), 0) => return access_logs::resolve(tables, requests),
+        (Some(_), _) => return Err(Error::invalid("selector", "", "select either tasks or the access log")),
+        (None, 0) => return Err(Error::invalid("selector", "", "a service, a node or a task is needed")),
+        (None, _) => limits::count("selector", ids)?,
     }
+
     let service = service_ids.iter().find(|id| tables.service(&id.as_str().into()).is_none());
     let node = node_ids.iter().find(|id| tables.node(&id.as_str().into()).is_none());
     let task = task_ids.iter().find(|id| tables.task(&id.as_str().into()).is_none());
@@ -35,8 +40,17 @@ pub fn selects(selector: &LogSelector, task: &Task) -> bool {
         || task.node.as_ref().is_some_and(|node| names(&selector.node_ids, node.as_str()))
 }
 
-/// The nodes that have output of the selected tasks.
+pub fn selects_access_log(selector: &LogSelector, node: &Node) -> bool {
+    selector.access_log.is_some() && access_logs::is_sent_by(node)
+}
+
+/// The nodes that have some of the selected output.
 pub fn nodes(tables: &Tables, selector: &LogSelector) -> BTreeSet<NodeId> {
+if selector.access_log.is_some() {
+let entry_nodes = tables.nodes().iter().filter(|node| access_logs::is_sent_by(node));
+return entry_nodes.map(|node| node.id.clone()).collect();
+}
+
     let by_service =
         selector.service_ids.iter().flat_map(|id| tables.tasks().by_service(&id.as_str().into()));
     let by_node = selector.node_ids.iter().flat_map(|id| tables.tasks().by_node(&id.as_str().into()));

@@ -42,6 +42,14 @@ impl Complete for stats::Query {
     }
 }
 
+impl Complete for wire::SubscribeLogsRequest {
+    fn complete(&mut self, grant: &Grant) {
+        if let Some(requests) = self.selector.as_mut().and_then(|selector| selector.access_log.as_mut()) {
+            select_stacks(&mut requests.stack, &mut requests.more_stacks, grant);
+        }
+    }
+}
+
 impl Complete for volume::ListRequest {
     fn complete(&mut self, grant: &Grant) {
         select_stacks(&mut self.stack, &mut self.more_stacks, grant);

@@ -99,7 +99,7 @@ const TABLE: &[(&str, Peers, &[Call])] = &[
         operator("RenewOneOff").on::<stack::RenewOneOffRequest>().named("stack run"),
     ]),
     ("docker.swarmkit.v1.Logs", OPERATORS, &[
-        viewer("SubscribeLogs").on::<SubscribeLogsRequest>().redacts::<SubscribeLogsMessage>(),
+        viewer("SubscribeLogs").in_stack::<SubscribeLogsRequest>().redacts::<SubscribeLogsMessage>(),
     ]),
     ("swarm.stats.v1.Summaries", OPERATORS, &[
         viewer("GetOverview").in_stack::<Query>(),

@@ -92,7 +92,8 @@ fn logs(tables: &Tables, selector: &wire::LogSelector) -> Target {
     let services = selector.service_ids.iter().map(|id| service(tables, id));
     let tasks = selector.task_ids.iter().map(|id| task(tables, id));
     let nodes = selector.node_ids.iter().map(|id| node(tables, id));
-    Target::several(services.chain(tasks).chain(nodes))
+    let stacks = selector.access_log.clone().map(|log| Target::of_stacks(log.stack, log.more_stacks));
+Target::several(services.chain(tasks).chain(nodes).chain(stacks))
 }
 
 /// A trace sends packets from inside a task, which must not let a viewer scan other machines.
