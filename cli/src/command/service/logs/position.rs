@@ -11,11 +11,12 @@ use tokio::time::Instant;
 /// for a while before that was noticed.
 const OVERLAP: Duration = Duration::from_secs(60);
 
-/// One of the two streams of a task. Its lines come in the order in which they were written.
+/// One of the two streams of a task, or the access log of a node. Its lines come in the order in which they were written.
 pub type Source = (String, i32);
 
 pub fn source(message: &LogMessage) -> Source {
-    (message.context.as_ref().map_or_else(String::new, |context| context.task_id.clone()), message.stream)
+    let writer = message.context.as_ref().map(|context| if context.task_id.is_empty() { &context.node_id } else { &context.task_id });
+(writer.cloned().unwrap_or_default(), message.stream)
 }
 
 pub fn time(message: &LogMessage) -> SystemTime {

@@ -11,6 +11,7 @@ use proto::wire::list_tasks_request::Filters;
 use proto::wire::{LogMessage, LogStream};
 
 use super::position;
+use super::subscription::Print;
 use crate::client::engine_api::short_id;
 use crate::client::{Client, resolve};
 use crate::units;
@@ -87,8 +88,10 @@ impl Printer {
     pub fn verbatim() -> Self {
         Self { is_verbatim: true, ..Self::new(LineFormat::raw(), Vec::new()) }
     }
+}
 
-    pub async fn read_names(&mut self, client: &Client) -> Result<()> {
+impl Print for Printer {
+    async fn read_names(&mut self, client: &Client) -> Result<()> {
         if self.format.raw {
             return Ok(());
         }
@@ -104,8 +107,7 @@ impl Printer {
         Ok(())
     }
 
-    /// Finds the names of tasks that were created after the command had started.
-    pub async fn name_new_tasks(&mut self, client: &Client, messages: &[LogMessage]) {
+    async fn name_new_sources(&mut self, client: &Client, messages: &[LogMessage]) {
         if self.format.raw || messages.iter().all(|message| self.names.contains_key(task_id(message))) {
             return;
         }
@@ -117,7 +119,7 @@ impl Printer {
         }
     }
 
-    pub fn push(&mut self, message: &LogMessage) -> io::Result<()> {
+    fn push(&mut self, message: &LogMessage) -> io::Result<()> {
         let is_stderr = message.stream() == LogStream::Stderr;
         if is_stderr != self.is_stderr {
             self.flush()?;
@@ -145,7 +147,7 @@ impl Printer {
         Ok(())
     }
 
-    pub fn flush(&mut self) -> io::Result<()> {
+    fn flush(&mut self) -> io::Result<()> {
         let written = if self.is_stderr {
             io::stderr().write_all(&self.buffer)
         } else {
