@@ -92,6 +92,7 @@ mod payload;
 pub mod printable;
 mod problem;
 mod redacted;
+mod traffic;
 pub mod tunnel;
 pub mod units;
 mod usage;

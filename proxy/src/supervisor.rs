@@ -104,7 +104,7 @@ impl Proxy {
 
     /// Runs until it is dropped, which leaves the proxy running.
     pub async fn supervise(self, config: Config) {
-self.access_log_directory.get_or_init(|| config.access_log_directory());
+        self.access_log_directory.get_or_init(|| config.access_log_directory());
 
         let (instance, listeners) = Instance::adopt(&config).await.unzip();
         let mut supervisor =

@@ -254,7 +254,7 @@ impl Worker {
         address_sender: watch::Sender<TunnelAddress>,
     ) -> SessionContext {
         let logs = LogPublisher {
-networks: self.networks.clone(),
+            networks: self.networks.clone(),
             node: config.node_id.clone(),
             containers: config.engine.containers.clone(),
             local_tasks: self.local_tasks.clone(),

@@ -132,10 +132,10 @@ impl LogPublisher {
     async fn read(&self, subscription: SubscriptionMessage, sender: mpsc::Sender<PublishLogsMessage>) {
         let selector = subscription.selector.unwrap_or_default();
         let options = subscription.options.unwrap_or_default();
-if let Some(selector) = selector.access_log {
-let directory = self.networks.proxy().access_log_directory();
-return requests::publish(subscription.id, directory, selector, query(&options), sender).await;
-}
+        if let Some(selector) = selector.access_log {
+            let directory = self.networks.proxy().access_log_directory();
+            return requests::publish(subscription.id, directory, selector, query(&options), sender).await;
+        }
 
         let mut local_tasks = self.local_tasks.clone();
         let mut joined = BTreeSet::new();

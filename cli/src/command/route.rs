@@ -1,5 +1,8 @@
 //! `route`: shows the HTTPS routes. `service create` and `service update` change them.
 
+mod logs;
+mod selection;
+mod stats;
 mod weight;
 
 use anyhow::{Result, ensure};
@@ -33,6 +36,10 @@ pub enum Command {
         #[command(flatten)]
         format: ListFormat,
     },
+    /// Print the access logs of all entry nodes
+    Logs(logs::Logs),
+    /// Show the requests, errors and latencies of the last minute
+    Stats(stats::Stats),
     /// Shift requests among the services that split a route, all at once
     Weight(weight::Weight),
     /// Print the root certificate that clients of internal names must trust
@@ -47,6 +54,8 @@ impl Command {
                 let routes = client.summaries().list_routes(query).await.answer()?.routes;
                 format.print(&COLUMNS, &Vec::from_iter(routes.into_iter().map(row)))
             }
+Self::Logs(command) => command.run(client).await,
+Self::Stats(command) => command.run(client).await,
             Self::Weight(command) => command.run(client).await,
             Self::Ca => {
                 let root = client

@@ -159,6 +159,7 @@ impl Row {
                 "ReceivedBytes": it.received_bytes,
                 "SentBytes": it.sent_bytes,
                 "Connections": it.connections,
+                "Requests": it.requests,
             })),
         })
     }

@@ -36,7 +36,8 @@ impl Family {
             metrics.mut_metric().push(metric);
         }
 
-        let description = Desc::new(name.into(), help.into(), labels.map(String::from).into(), HashMap::new())?;
+        let description =
+            Desc::new(name.into(), help.into(), labels.map(String::from).into(), HashMap::new())?;
         Ok(Self { description, metrics })
     }
 }

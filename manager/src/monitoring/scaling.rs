@@ -95,8 +95,8 @@ fn plan(situation: &Situation<'_>) -> Decision {
     let demands = Vec::from_iter(samples.iter().filter_map(|sample| situation.demand(sample)));
     let Some(latest) = demands.first_chunk::<MIN_SAMPLES>() else {
         let counts_requests = settings.targets.iter().any(|target| target.metric == ScaleMetric::Requests);
-let sources = if counts_requests { "tasks and entry nodes" } else { "tasks" };
-return keep(format!("it waits for recent measurements of all {sources}"));
+        let sources = if counts_requests { "tasks and entry nodes" } else { "tasks" };
+        return keep(format!("it waits for recent measurements of all {sources}"));
     };
     let (current, range) = (latest[0], settings.replicas);
 

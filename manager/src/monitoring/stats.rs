@@ -3,8 +3,8 @@
 //! Invariant: a node's report counts only for itself, its own tasks, and the routes that it serves.
 
 mod responses;
-mod series;
 mod routes;
+mod series;
 mod service;
 mod traffic;
 
@@ -117,7 +117,7 @@ impl Stats {
 
         let plausible = |usage: Option<Usage>| {
             let usage = Usage { requests: 0.0, ..usage.unwrap_or_default() };
-usage.map(|it| if it > 0.0 { it.min(MAX_FIGURE) } else { 0.0 })
+            usage.map(|it| if it > 0.0 { it.min(MAX_FIGURE) } else { 0.0 })
         };
         let mut services = Vec::from_iter(report.services.iter().filter_map(|reported| {
             let id = ServiceId::from(reported.service_id.as_str());
@@ -127,16 +127,16 @@ usage.map(|it| if it > 0.0 { it.min(MAX_FIGURE) } else { 0.0 })
         }));
         services.sort_unstable_by(|a, b| a.0.cmp(&b.0));
         services.dedup_by(|a, b| a.0 == b.0);
-        
-let routed = routes.iter().flatten().map(|(route, _)| &route.service);
-let interval = report_interval(tables, services.iter().map(|(id, ..)| id).chain(routed));
+
+        let routed = routes.iter().flatten().map(|(route, _)| &route.service);
+        let interval = report_interval(tables, services.iter().map(|(id, ..)| id).chain(routed));
         let report = Report {
             received_at: now,
             interval,
             machine: plausible(report.machine),
             disk: report.disk.filter(|disk| disk.total_bytes > 0 && disk.free_bytes <= disk.total_bytes),
             services: services.into(),
-routes,
+            routes,
         };
         self.reports.lock().insert(node, Arc::new(report));
         interval
@@ -145,7 +145,7 @@ routes,
     fn sample(&self, tables: &Tables, now: SystemTime) {
         self.routes.expire(now);
 
-let reports = self.fresh_reports(now);
+        let reports = self.fresh_reports(now);
         let mut samples = HashMap::new();
         let mut add = |subject, tasks, usage| {
             samples.entry(subject).or_insert_with(|| Sample::empty(now)).add(tasks, usage);
@@ -159,7 +159,7 @@ let reports = self.fresh_reports(now);
                 .iter()
                 .for_each(|(id, tasks, usage)| add(Subject::Service(id.clone()), *tasks, *usage));
         }
-routes::sample(&self.traffic, tables, &reports, &mut samples, now);
+        routes::sample(&self.traffic, tables, &reports, &mut samples, now);
 
         let mut history = self.history.lock();
         for (subject, mut sample) in samples {

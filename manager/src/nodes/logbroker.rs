@@ -77,7 +77,7 @@ impl logs_server::Logs for Logs {
         let relayed = caller::is_relayed(&request, RELAYED);
         let SubscribeLogsRequest { selector, options } = request.into_inner();
         let mut selector = selector.unwrap_or_default();
-let mut options = options.unwrap_or_default();
+        let mut options = options.unwrap_or_default();
         selection::resolve(&self.store.view(), &mut selector)?;
 
         let time = |until: prost_types::Timestamp| {

@@ -6,9 +6,9 @@ use std::time::{Duration, SystemTime};
 
 use ipnet::IpNet;
 
-use super::{ScaleMetric, 
+use super::{
     Annotations, Autoscale, ContainerSpec, Driver, JobStatus, Meta, Mount, NetworkId, OneOff, Platform,
-    Policy, PortConfig, PortIndex, Route, Scaling, Schedule, ServiceId, VolumeName,
+    Policy, PortConfig, PortIndex, Route, ScaleMetric, Scaling, Schedule, ServiceId, VolumeName,
 };
 
 #[derive(Clone, Debug, PartialEq)]

@@ -54,7 +54,7 @@ impl Instance {
     /// Returns once the new process serves requests.
     pub async fn start(config: &Config, listeners: &[TcpListener], routes: &Routes) -> io::Result<Self> {
         let path = successor_socket(config);
-let logs = config.access_log_directory();
+        let logs = config.access_log_directory();
         DirBuilder::new().recursive(true).mode(0o700).create(&logs)?;
         let _ = fs::remove_file(&path);
         let socket = UnixListener::bind(&path)?;

@@ -21,9 +21,18 @@ pub fn add(scrape: &Scrape, status: &ProxyStatus) {
 }
 
 fn add_services(scrape: &Scrape, services: &[ServiceTraffic]) {
-    let responses = scrape.counter("swarm_route_responses_total", "Responses, by the class of their status.", ["service", "code"]);
-    let latency = scrape.counter("swarm_route_latency_seconds_total", "The time until responses began.", ["service"]);
-    let retries = scrape.counter("swarm_route_retries_total", "Requests that were repeated after a task had failed.", ["service"]);
+    let responses = scrape.counter(
+        "swarm_route_responses_total",
+        "Responses, by the class of their status.",
+        ["service", "code"],
+    );
+    let latency =
+        scrape.counter("swarm_route_latency_seconds_total", "The time until responses began.", ["service"]);
+    let retries = scrape.counter(
+        "swarm_route_retries_total",
+        "Requests that were repeated after a task had failed.",
+        ["service"],
+    );
 
     for traffic in services {
         let service = traffic.service_name.as_str();
@@ -36,9 +45,15 @@ fn add_services(scrape: &Scrape, services: &[ServiceTraffic]) {
 }
 
 fn add_routes(scrape: &Scrape, services: &[ServiceTraffic]) {
-    let routes = services.iter().flat_map(|service| service.routes.iter().map(|route| (service.service_name.as_str(), route)));
+    let routes = services
+        .iter()
+        .flat_map(|service| service.routes.iter().map(|route| (service.service_name.as_str(), route)));
 
-    let requests = scrape.counter("swarm_route_requests_total", "Answered requests of a route, by the class of their status.", ["route", "service", "code"]);
+    let requests = scrape.counter(
+        "swarm_route_requests_total",
+        "Answered requests of a route, by the class of their status.",
+        ["route", "service", "code"],
+    );
     for (service, route) in routes.clone() {
         for (class, count) in (1..).zip(&route.responses) {
             requests.add([route.location.as_str(), service, &format!("{class}xx")], *count as f64);
@@ -54,7 +69,8 @@ fn add_routes(scrape: &Scrape, services: &[ServiceTraffic]) {
 }
 
 fn latencies(route: &RouteCounters) -> Distribution {
-    let count_up_to = |bound_ms: u64| route.latencies.iter().take(latency::bucket(bound_ms * 1000) + 1).sum::<u64>();
+    let count_up_to =
+        |bound_ms: u64| route.latencies.iter().take(latency::bucket(bound_ms * 1000) + 1).sum::<u64>();
     Distribution {
         buckets: BOUNDS_MS.map(|bound_ms| (bound_ms as f64 / 1e3, count_up_to(bound_ms))).into(),
         count: route.latencies.iter().sum(),
@@ -70,8 +86,13 @@ mod tests {
     fn the_histogram_adds_up_the_finer_buckets_of_the_proxy() {
         assert!(BOUNDS_MS.iter().all(|bound| latency::BOUNDS_US.contains(&(bound * 1000))));
 
-        let route = RouteCounters { location: "shop".into(), latencies: vec![1; latency::BUCKETS], ..RouteCounters::default() };
-        let service = ServiceTraffic { service_name: "web".into(), routes: vec![route], ..ServiceTraffic::default() };
+        let route = RouteCounters {
+            location: "shop".into(),
+            latencies: vec![1; latency::BUCKETS],
+            ..RouteCounters::default()
+        };
+        let service =
+            ServiceTraffic { service_name: "web".into(), routes: vec![route], ..ServiceTraffic::default() };
         let scrape = Scrape::default();
         add_routes(&scrape, &[service]);
 

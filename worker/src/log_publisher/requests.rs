@@ -32,7 +32,8 @@ pub(super) async fn publish(
     }
 
     // The client may be gone.
-    let _ = sender.send(PublishLogsMessage { subscription_id, messages: Vec::new(), close: sent.is_ok() }).await;
+    let _ =
+        sender.send(PublishLogsMessage { subscription_id, messages: Vec::new(), close: sent.is_ok() }).await;
 }
 
 async fn send_records(
@@ -63,7 +64,8 @@ async fn send_records(
 
         for batch in records.chunks(MAX_LINES) {
             let messages = batch.iter().map(message).collect();
-            let publication = PublishLogsMessage { subscription_id: subscription_id.into(), messages, close: false };
+            let publication =
+                PublishLogsMessage { subscription_id: subscription_id.into(), messages, close: false };
             if sender.send(publication).await.is_err() {
                 return Ok(());
             }

@@ -58,8 +58,8 @@ impl LogOptions {
                 ..Default::default()
             },
         };
-self.range.print(client, selector, &mut Printer::new(self.format, services)).await
-}
+        self.range.print(client, selector, &mut Printer::new(self.format, services)).await
+    }
 }
 
 /// Prints all lines of a task without its name, and returns the result of `end`, which waits until the task has ended.
@@ -68,6 +68,6 @@ pub async fn follow_to_end<T>(
     task: &TaskId,
     end: impl Future<Output = Result<T>>,
 ) -> Result<T> {
-let selector = LogSelector { task_ids: vec![task.to_string()], ..Default::default() };
-subscription::follow_until(client, selector, &mut Printer::verbatim(), end).await
+    let selector = LogSelector { task_ids: vec![task.to_string()], ..Default::default() };
+    subscription::follow_until(client, selector, &mut Printer::verbatim(), end).await
 }

@@ -57,12 +57,17 @@ pub(super) fn errors(snapshot: &Snapshot, service: &Service, route: &Route) -> O
 
     let incident = Incident {
         // Logs have the time of the nodes' clocks, from which the swarm's time may differ.
-        time: Some((snapshot.wall_time - snapshot.now.duration_since(reported_at).unwrap_or_default()).into()),
+        time: Some(
+            (snapshot.wall_time - snapshot.now.duration_since(reported_at).unwrap_or_default()).into(),
+        ),
         service_name: name.into(),
         task_id: task.map(|task| task.id.to_string()).unwrap_or_default(),
         route: location,
     };
-    Some(Condition { incident: Some(incident), ..warning(ProblemCode::RouteErrors, "failing", &reason, &remedy) })
+    Some(Condition {
+        incident: Some(incident),
+        ..warning(ProblemCode::RouteErrors, "failing", &reason, &remedy)
+    })
 }
 
 fn advice(cause: &str, service: &str, route: &Route) -> Option<String> {

@@ -6,8 +6,8 @@ use proto::model::{DataStepKind, Failure, RolloutState, Stack};
 use proto::stats::{Condition, Problem, ProblemCode, Severity};
 use raft_store::Tables;
 
-use super::{cause, incident};
 use super::services::{ROLLBACK_NOTICE, read_logs};
+use super::{cause, incident};
 use crate::monitoring::condition::{condition, problem, warning};
 
 const FAILED: &str = "deploy failed";
@@ -40,14 +40,14 @@ pub fn judge_rollout(view: &Tables, stack: &Stack, now: SystemTime) -> Option<Co
             let remedy =
                 format!("Fix the cause and deploy it again, or go back: `swarmctl stack rollback {name}`");
             let incident = rollout.failures().next().and_then(|failure| incident::of_deploy(view, failure));
-Some(Condition { incident, ..warning(ProblemCode::DeployFailed, FAILED, &reason, &remedy) })
+            Some(Condition { incident, ..warning(ProblemCode::DeployFailed, FAILED, &reason, &remedy) })
         }
         RolloutState::Deployed if rollout.started_at + ROLLBACK_NOTICE > now => {
             let failure = rollout.cause.as_ref()?;
-let reason = describe(failure);
+            let reason = describe(failure);
             let remedy = "The deploy was taken back. Fix the cause and deploy again.";
             let incident = incident::of_deploy(view, failure);
-Some(Condition { incident, ..warning(ProblemCode::DeployFailed, "rolled back", &reason, remedy) })
+            Some(Condition { incident, ..warning(ProblemCode::DeployFailed, "rolled back", &reason, remedy) })
         }
         RolloutState::Deployed => None,
     }
@@ -83,7 +83,10 @@ pub(super) fn merge(deploy: &Condition, service: &str, trouble: &Condition) -> O
         _ => trouble.remedy.trim_end_matches('.').into(),
     };
     let remedy = format!("{remedy}. {}", deploy.remedy);
-    Some(Condition { incident: trouble.incident.clone().or_else(|| deploy.incident.clone()), ..problem(ProblemCode::DeployFailed, trouble.severity(), FAILED, &reason, &remedy) })
+    Some(Condition {
+        incident: trouble.incident.clone().or_else(|| deploy.incident.clone()),
+        ..problem(ProblemCode::DeployFailed, trouble.severity(), FAILED, &reason, &remedy)
+    })
 }
 
 /// The reason of a failed deploy begins with the service's name, which cannot contain a colon.

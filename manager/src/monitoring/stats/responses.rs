@@ -66,12 +66,12 @@ struct Bucket {
 pub struct RouteResponses(Mutex<HashMap<RouteKey, VecDeque<Bucket>>>);
 
 impl RouteResponses {
-pub(super) fn record(&self, service: &Service, route: &Route, report: &RouteReport, now: SystemTime) {
-let responses = Responses::new(report, now);
-let spec_version = service.spec_version;
+    pub(super) fn record(&self, service: &Service, route: &Route, report: &RouteReport, now: SystemTime) {
+        let responses = Responses::new(report, now);
+        let spec_version = service.spec_version;
 
-let mut routes = self.0.lock();
-let buckets = routes.entry(RouteKey::new(service, route)).or_default();
+        let mut routes = self.0.lock();
+        let buckets = routes.entry(RouteKey::new(service, route)).or_default();
         match buckets.back_mut().filter(|last| last.start + BUCKET > now && last.spec_version == spec_version)
         {
             Some(last) => last.responses = responses.with_earlier(&last.responses),
@@ -112,20 +112,20 @@ mod tests {
         let routes = RouteResponses::default();
         let at = |seconds| SystemTime::UNIX_EPOCH + Duration::from_secs(seconds);
         let report = |responses, errors| RouteReport { responses, errors, ..RouteReport::default() };
-let route: Route = "shop:80".parse().unwrap();
-let recent = |service: &Service, seconds| {
-let Responses { all, errors, .. } = routes.recent(service, &route, at(seconds));
-(all, errors)
-};
+        let route: Route = "shop:80".parse().unwrap();
+        let recent = |service: &Service, seconds| {
+            let Responses { all, errors, .. } = routes.recent(service, &route, at(seconds));
+            (all, errors)
+        };
 
-routes.record(&web, &route, &report(2, 2), at(0));
-routes.record(&web, &route, &report(3, u64::MAX), at(60));
-assert_eq!(recent(&web, 60), (5, 5));
-assert_eq!(recent(&web, 601), (3, 3));
-assert_eq!(recent(&Service { spec_version: 99, ..web.clone() }, 60), (0, 0));
+        routes.record(&web, &route, &report(2, 2), at(0));
+        routes.record(&web, &route, &report(3, u64::MAX), at(60));
+        assert_eq!(recent(&web, 60), (5, 5));
+        assert_eq!(recent(&web, 601), (3, 3));
+        assert_eq!(recent(&Service { spec_version: 99, ..web.clone() }, 60), (0, 0));
 
-routes.record(&web, &route, &report(20, 0), at(70));
-assert_eq!(recent(&web, 70), (20, 0));
+        routes.record(&web, &route, &report(20, 0), at(70));
+        assert_eq!(recent(&web, 70), (20, 0));
 
         routes.expire(at(700));
         assert!(routes.0.lock().is_empty());

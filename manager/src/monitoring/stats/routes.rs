@@ -42,7 +42,8 @@ pub(super) fn record(
 
 fn find<'a>(tables: &'a Tables, reported: &RouteReport) -> Option<(&'a Service, &'a Route)> {
     let service: &Service = tables.services().by_name(&reported.service_name)?;
-    let is_reported = |route: &&Route| reported.location.strip_prefix(route.host.as_str()) == Some(route.path.as_str());
+    let is_reported =
+        |route: &&Route| reported.location.strip_prefix(route.host.as_str()) == Some(route.path.as_str());
     Some((service, service.spec.routes.iter().find(is_reported)?))
 }
 
@@ -63,7 +64,8 @@ pub(super) fn sample(
     }
 
     let has_reported = |node: &Node| reports.get(&node.id).is_some_and(|report| report.routes.is_some());
-    let is_complete = LazyCell::new(|| tables.nodes().iter().all(|node| has_reported(node) || !runs_proxy(node)));
+    let is_complete =
+        LazyCell::new(|| tables.nodes().iter().all(|node| has_reported(node) || !runs_proxy(node)));
     for (subject, sample) in samples {
         if let Subject::Service(id) = subject
             && tables.service(id).is_some_and(|service| service.spec.scales_on(ScaleMetric::Requests))
@@ -110,7 +112,11 @@ mod tests {
         for (number, expected) in [(1, (3.0, false)), (2, (6.0, true))] {
             let report = NodeReport {
                 node_id: node_id(number).into(),
-                services: vec![ServiceReport { service_id: web.id.to_string(), tasks: 1, ..ServiceReport::default() }],
+                services: vec![ServiceReport {
+                    service_id: web.id.to_string(),
+                    tasks: 1,
+                    ..ServiceReport::default()
+                }],
                 routes: vec![route("shop"), route("invented")],
                 routes_seconds: 10.0,
                 ..NodeReport::default()

@@ -119,7 +119,11 @@ impl TrafficHistory {
         let periods = if period <= RECENT { self.recent.read() } else { self.day.read() };
         let start = unix_seconds(now).saturating_sub(period.as_secs());
 
-        let point = |sum: &Sum| Point { time: sum.seconds, traffic: Some(average([sum], routes)), ..Point::default() };
+        let point = |sum: &Sum| Point {
+            time: sum.seconds,
+            traffic: Some(average([sum], routes)),
+            ..Point::default()
+        };
         periods.sums.iter().filter(|sum| sum.seconds >= start).map(point).collect()
     }
 }

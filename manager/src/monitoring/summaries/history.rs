@@ -4,10 +4,10 @@ use std::collections::{BTreeMap, HashSet};
 use std::time::Duration;
 
 use access_log::names_route;
-use raft_store::Tables;
 use proto::stats::history::Point;
 use proto::stats::history_request::Subject as Wanted;
 use proto::stats::{History, HistoryRequest};
+use raft_store::Tables;
 
 use crate::error::Error;
 use crate::monitoring::problems::Snapshot;
@@ -18,9 +18,9 @@ pub(super) fn get(snapshot: &Snapshot, request: &HistoryRequest) -> Result<Histo
     limits::count("more_stacks", request.more_stacks.len())?;
     let period = proto::convert::duration("period", request.period)?.unwrap_or(RECENT);
     let subjects = match &request.subject {
-Some(Wanted::NodeId(id)) if request.route.is_some() => {
-return Err(Error::invalid("node_id", id, "the traffic of routes is not kept for single nodes"));
-}
+        Some(Wanted::NodeId(id)) if request.route.is_some() => {
+            return Err(Error::invalid("node_id", id, "the traffic of routes is not kept for single nodes"));
+        }
         Some(Wanted::NodeId(id)) => vec![Subject::Node(id.as_str().into())],
         Some(Wanted::ServiceId(id)) => vec![Subject::Service(id.as_str().into())],
         Some(Wanted::Stack(name)) if !name.is_empty() => {
@@ -64,7 +64,8 @@ fn routes(tables: &Tables, subjects: &[Subject], name: &str) -> Vec<RouteKey> {
     let subjects: HashSet<_> = subjects.iter().collect();
     let is_wanted = |route: &RouteKey| {
         (name.is_empty() || names_route(name, &route.location))
-            && (subjects.contains(&Subject::Swarm) || subjects.contains(&Subject::Service(route.service.clone())))
+            && (subjects.contains(&Subject::Swarm)
+                || subjects.contains(&Subject::Service(route.service.clone())))
     };
     tables.routes().iter().map(|(service, route)| RouteKey::new(service, route)).filter(is_wanted).collect()
 }

@@ -31,7 +31,9 @@ pub fn resolve(tables: &Tables, selector: &mut AccessLogSelector) -> Result<(), 
     }
     // This also keeps an empty stack from becoming an empty list, which would select all services.
     if locations.is_empty() {
-        return Err(Error::Precondition("the selected services have no routes: see \"swarmctl route ls\"".into()));
+        return Err(Error::Precondition(
+            "the selected services have no routes: see \"swarmctl route ls\"".into(),
+        ));
     }
 
     if !stack.is_empty() {

@@ -61,9 +61,9 @@ fn admitted(
     selector: &LogSelector,
     mut messages: Vec<LogMessage>,
 ) -> Result<Vec<LogMessage>, Status> {
-if selector.access_log.is_some() {
-return Ok(messages.into_iter().map(|line| access_logs::attribute(node, line)).collect());
-}
+    if selector.access_log.is_some() {
+        return Ok(messages.into_iter().map(|line| access_logs::attribute(node, line)).collect());
+    }
 
     for lines in messages.chunk_by_mut(|line, next| line.context == next.context) {
         let id = lines[0].context.as_ref().map_or("", |context| &context.task_id);

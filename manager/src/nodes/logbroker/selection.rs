@@ -46,10 +46,10 @@ pub fn selects_access_log(selector: &LogSelector, node: &Node) -> bool {
 
 /// The nodes that have some of the selected output.
 pub fn nodes(tables: &Tables, selector: &LogSelector) -> BTreeSet<NodeId> {
-if selector.access_log.is_some() {
-let entry_nodes = tables.nodes().iter().filter(|node| access_logs::is_sent_by(node));
-return entry_nodes.map(|node| node.id.clone()).collect();
-}
+    if selector.access_log.is_some() {
+        let entry_nodes = tables.nodes().iter().filter(|node| access_logs::is_sent_by(node));
+        return entry_nodes.map(|node| node.id.clone()).collect();
+    }
 
     let by_service =
         selector.service_ids.iter().flat_map(|id| tables.tasks().by_service(&id.as_str().into()));

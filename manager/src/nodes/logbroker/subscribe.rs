@@ -120,9 +120,11 @@ async fn from_others(
     let mut lines: Vec<Lines> = relays.into_iter().map(|relay| relay.lines).collect();
     if !options.follow {
         missing.into_iter().for_each(|node| _ = gaps.send(Gap::Node(node)));
-if selector.access_log.is_some() && let Some(reason) = access_logs::unsupported(tables) {
-let _ = gaps.send(Gap::Other(reason));
-}
+        if selector.access_log.is_some()
+            && let Some(reason) = access_logs::unsupported(tables)
+        {
+            let _ = gaps.send(Gap::Other(reason));
+        }
     } else if options.can_resubscribe {
         lines.push(until_another_manager_answers(logs.clone(), selector.clone(), answered, gaps.clone()));
     }
@@ -136,18 +138,19 @@ fn idle_timeout(follow: bool, relayed: bool) -> Duration {
 
 /// The node, if it has output that the selector names.
 fn if_selected(tables: &Tables, node: NodeId, selector: &LogSelector) -> Vec<NodeId> {
-    let has_output = tables.tasks().by_node(&node).any(|task| selection::selects(selector, task)) || tables.node(&node).is_some_and(|node| selection::selects_access_log(selector, node));
+    let has_output = tables.tasks().by_node(&node).any(|task| selection::selects(selector, task))
+        || tables.node(&node).is_some_and(|node| selection::selects_access_log(selector, node));
     Vec::from_iter(has_output.then_some(node))
 }
 
 /// The nodes to which this commit brought output that the selector names.
 fn new_nodes(commit: &Commit, selector: &LogSelector) -> Vec<NodeId> {
-let nodes = commit.changes.iter().filter_map(|change| match change.after.as_ref()? {
-Object::Task(task) if selection::selects(selector, task) => task.node.clone(),
-Object::Node(node) if selection::selects_access_log(selector, node) => Some(node.id.clone()),
-_ => None,
-});
-nodes.collect()
+    let nodes = commit.changes.iter().filter_map(|change| match change.after.as_ref()? {
+        Object::Task(task) if selection::selects(selector, task) => task.node.clone(),
+        Object::Node(node) if selection::selects_access_log(selector, node) => Some(node.id.clone()),
+        _ => None,
+    });
+    nodes.collect()
 }
 
 /// The output from the nodes at another manager.

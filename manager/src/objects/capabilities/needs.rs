@@ -3,9 +3,9 @@
 //! The specs are destructured in full, so a new field does not compile until it is listed here.
 
 use proto::capabilities::{Capabilities, Capability};
-use proto::model::{ScaleMetric, 
-    ContainerSpec, DataTarget, MountType, Network, NetworkMode, PortConfig, PortIndex, SeLinuxContext,
-    SeccompMode, ServiceId, ServiceSpec, Task, TaskPolicy, TaskSpec,
+use proto::model::{
+    ContainerSpec, DataTarget, MountType, Network, NetworkMode, PortConfig, PortIndex, ScaleMetric,
+    SeLinuxContext, SeccompMode, ServiceId, ServiceSpec, Task, TaskPolicy, TaskSpec,
 };
 use raft_store::{Kind, Tables};
 
@@ -27,7 +27,7 @@ pub(crate) fn to_store_service(spec: &ServiceSpec) -> Capabilities {
         (*at_most_one, Capability::AtMostOne),
         (task.container.relabels(), Capability::SeLinux),
         (autoscale.is_some(), Capability::Autoscaling),
-(spec.scales_on(ScaleMetric::Requests), Capability::RouteTraffic),
+        (spec.scales_on(ScaleMetric::Requests), Capability::RouteTraffic),
         (!routes.is_empty(), Capability::Routes),
         (inbound.is_set(), Capability::Policy),
         (!ports.is_empty(), Capability::PublishedPorts),

@@ -57,7 +57,7 @@ pub(super) fn check(spec: &ServiceSpec) -> Result<(), Error> {
 }
 
 fn obstacle(target: ScaleTarget, spec: &ServiceSpec) -> Option<&'static str> {
-let task = &spec.task;
+    let task = &spec.task;
     let (reserved, limit) = (task.reservations, task.limits);
     let share = |reserved: u64, limit: u64| {
         (if reserved > 0 { reserved } else { limit } as f64 * target.value as f64 / 100.0, limit)
@@ -67,9 +67,9 @@ let task = &spec.task;
         ScaleMetric::Connections if task.network_mode == NetworkMode::Host => {
             return Some("connections cannot be counted on the host's network: scale on cpu or memory");
         }
-ScaleMetric::Requests if spec.routes.iter().all(|route| route.redirect.is_some()) => {
-return Some("only a route to the tasks counts requests: add one, or scale on connections");
-}
+        ScaleMetric::Requests if spec.routes.iter().all(|route| route.redirect.is_some()) => {
+            return Some("only a route to the tasks counts requests: add one, or scale on connections");
+        }
         ScaleMetric::Connections | ScaleMetric::Requests => return None,
         ScaleMetric::MemoryPercent if reserved.memory_bytes == 0 && limit.memory_bytes == 0 => {
             return Some(

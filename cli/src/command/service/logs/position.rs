@@ -15,8 +15,11 @@ const OVERLAP: Duration = Duration::from_secs(60);
 pub type Source = (String, i32);
 
 pub fn source(message: &LogMessage) -> Source {
-    let writer = message.context.as_ref().map(|context| if context.task_id.is_empty() { &context.node_id } else { &context.task_id });
-(writer.cloned().unwrap_or_default(), message.stream)
+    let writer = message
+        .context
+        .as_ref()
+        .map(|context| if context.task_id.is_empty() { &context.node_id } else { &context.task_id });
+    (writer.cloned().unwrap_or_default(), message.stream)
 }
 
 pub fn time(message: &LogMessage) -> SystemTime {

@@ -10,7 +10,9 @@ use anyhow::{Result, bail};
 use backon::{BackoffBuilder as _, ExponentialBuilder};
 use clap::Args;
 use proto::long_lines::LongLines;
-use proto::wire::{LogMessage, LogSelector, LogSubscriptionOptions, SubscribeLogsMessage, SubscribeLogsRequest};
+use proto::wire::{
+    LogMessage, LogSelector, LogSubscriptionOptions, SubscribeLogsMessage, SubscribeLogsRequest,
+};
 use swarm_client::time;
 use tokio::time::Instant;
 use tonic::{Code, Status, Streaming};
@@ -101,7 +103,12 @@ impl LogRange {
     }
 
     /// Prints this range of the selected logs.
-    pub(crate) async fn print(&self, client: &Client, selector: LogSelector, printer: &mut impl Print) -> Result<()> {
+    pub(crate) async fn print(
+        &self,
+        client: &Client,
+        selector: LogSelector,
+        printer: &mut impl Print,
+    ) -> Result<()> {
         if self.tail == 0 && !self.follow {
             return Ok(());
         }

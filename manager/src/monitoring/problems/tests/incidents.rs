@@ -8,7 +8,8 @@ use crate::fixtures::node_id;
 #[tokio::test]
 async fn a_busy_route_neither_hides_a_dead_port_nor_shares_the_blame() {
     let mut web = service(1, &[]);
-    Arc::make_mut(&mut web.spec).routes = ["shop:80", "shop/admin:81"].map(|route| route.parse().unwrap()).into();
+    Arc::make_mut(&mut web.spec).routes =
+        ["shop:80", "shop/admin:81"].map(|route| route.parse().unwrap()).into();
     let store = store().await;
     put(&store, [node(1)]).await;
     put(&store, [web.clone()]).await;

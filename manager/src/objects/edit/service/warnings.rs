@@ -4,15 +4,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use proto::capabilities::Capability;
-use proto::model::{ScaleMetric, Tls, 
+use proto::model::{
     AttachmentConfig, DataTarget, FailureAction, INGRESS_LABEL, MAX_MESH_NODES, MountType, NetworkId, Node,
-    Preference, Service, ServiceId, ServiceSpec,
+    Preference, ScaleMetric, Service, ServiceId, ServiceSpec, Tls,
 };
 use raft_store::Tables;
 
-use crate::network::routes::status::runs_proxy;
 use crate::error::enumerate;
 use crate::network::routes;
+use crate::network::routes::status::runs_proxy;
 use crate::objects::edit::policy;
 use crate::objects::placement::constraint::Key;
 use crate::objects::validate;
@@ -41,7 +41,7 @@ pub(crate) fn among(tables: &Tables, service: &ServiceId, neighbours: &mut Neigh
         .chain(names)
         .chain(policy::warnings(tables, &service.spec))
         .chain(routes::warnings(tables, &service.spec))
-.chain(unseen_load(tables, service))
+        .chain(unseen_load(tables, service))
         .chain(line_breaks(tables, service))
         .chain(without_effect(service))
         .take(MAX_WARNINGS)
@@ -52,11 +52,17 @@ pub(crate) fn among(tables: &Tables, service: &ServiceId, neighbours: &mut Neigh
 fn unseen_load(tables: &Tables, service: &Service) -> Option<String> {
     let spec = &service.spec;
     if spec.scales_on(ScaleMetric::Requests) {
-        let old = tables.nodes().iter().find(|node| runs_proxy(node) && !node.can(Capability::RouteTraffic))?;
-        return Some(format!("{} does not scale until node {} reports its requests: upgrade that node", service.name(), old.name()));
+        let old =
+            tables.nodes().iter().find(|node| runs_proxy(node) && !node.can(Capability::RouteTraffic))?;
+        return Some(format!(
+            "{} does not scale until node {} reports its requests: upgrade that node",
+            service.name(),
+            old.name()
+        ));
     }
 
-    let reuses_connections = spec.routes.iter().any(|route| route.redirect.is_none() && route.tls != Tls::Passthrough);
+    let reuses_connections =
+        spec.routes.iter().any(|route| route.redirect.is_none() && route.tls != Tls::Passthrough);
     (reuses_connections && spec.scales_on(ScaleMetric::Connections)).then(|| {
         format!(
             "routes reuse their connections to {}, so their load does not count as connections: \
