@@ -4,6 +4,8 @@
 //! `forward` rewrites its `headers`. Then `delivery` sends it to a `backend` of the `service`, and to
 //! another one if `retry` allows that. A connection whose `hello` names a `passthrough` route skips all of this.
 
+mod fields;
+mod forwarding;
 mod access_log;
 mod admission;
 mod backend;

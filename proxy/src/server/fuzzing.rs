@@ -49,7 +49,7 @@ fn seeds() -> Vec<Vec<u8>> {
         "/\nHost: web\nTransfer-Encoding: chunked\nTE: gzip, trailers\nKeep-Alive: 5",
         "/\nHost: web\nConnection: hop, host, x-real-ip\nHop: 1\nUpgrade: h2c",
         "/\nHost: web\nX-Forwarded-For: a, b\nX-Forwarded-Proto: https\nX-Forwarded-Prefix: /a",
-        "/api\nHost: web\nX_Real_IP: a\nX_Forwarded-Host: a\nForwarded: for=a\nProxy: a",
+        "/api\nHost: web\nX_Real.IP: a\nX_Forwarded-Host: a\nForwarded: for=a\nProxy: a",
     ])
 }
 
@@ -135,10 +135,10 @@ fn check_hop_by_hop(received: &HeaderMap, sent: &HeaderMap) {
     }
 }
 
-/// Reads the names as CGI does, for which an underscore is a hyphen.
+/// Reads the names as CGI does, for which underscores and dots are hyphens.
 fn check_nothing_is_forged(sent: &HeaderMap, host: &str, route: &Route) {
     for (name, value) in sent {
-        match name.as_str().replace('_', "-").as_str() {
+        match name.as_str().replace(['_', '.'], "-").as_str() {
             "x-forwarded-for" | "x-real-ip" => assert_eq!(value, STRANGER),
             "x-forwarded-host" => assert_eq!(value, host),
             "x-forwarded-proto" => assert_eq!(value, "http"),

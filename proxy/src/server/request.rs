@@ -12,6 +12,7 @@ use super::body::{Content, ResponseBody};
 use super::client::Client;
 use super::connection::{Connection, Exchange};
 use super::forward::forward;
+use super::forwarding;
 use super::headers;
 use super::observation::Observation;
 use super::refusal::Refusal;
@@ -38,8 +39,9 @@ pub async fn handle(mut exchange: Exchange, request: Request<Incoming>) -> Respo
     let mut response = match decision {
         Ok(Decision::Forward(target, authority)) => {
             idle_timeout = Some(timeouts::within_response(&target.route, &request));
+            let origin = forwarding::origin(client, &target.route.trusted, request.headers());
             let mut observation =
-                Observation::begin(&shared.access_log, &target, client.address, &authority, &request);
+                Observation::begin(&shared.access_log, &target, origin, &authority, &request);
             observation.forwarding();
 
             let response =
@@ -82,7 +84,7 @@ pub fn decide<B>(table: &Table, client: &Client, request: &Request<B>) -> Result
         }
         Tls::Passthrough => route.http_port.is_some(),
         Tls::None => true,
-        _ => client.has_tls || headers::was_https(client, route, request.headers()),
+        _ => forwarding::is_https(client, &route.trusted, request.headers()),
     };
     if is_forwarded {
         return Ok(Decision::Forward(target, authority));

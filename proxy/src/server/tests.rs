@@ -2,6 +2,7 @@
 
 #![expect(clippy::disallowed_methods, reason = "spawned tasks end with the runtime of their test")]
 
+mod forwarding;
 mod certificates;
 mod connection_logins;
 mod expectations;

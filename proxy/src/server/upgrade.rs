@@ -19,7 +19,8 @@ use tokio::io;
 
 use super::connection::Connection;
 use super::error::Error;
-use super::headers::{items, remove_hop_by_hop};
+use super::fields::items;
+use super::headers::remove_hop_by_hop;
 
 /// A request with the headers of RFC 6455. Some servers and clients know them only in this spelling.
 const SPELLING_SAMPLE: &[u8] = b"GET / HTTP/1.0\r\n\

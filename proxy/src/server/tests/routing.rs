@@ -1,4 +1,4 @@
-//! Which task gets a request, and with which headers.
+//! Which task gets a request.
 
 use super::setup::{Setup, assert_has};
 use super::tasks::WORKING;
@@ -35,24 +35,6 @@ async fn the_most_specific_route_wins() {
     );
     setup.route("web/api", ",strip-prefix", &WORKING);
     assert_has(&setup.ask("GET /api?q=1", "").await, " /?q=1 ");
-}
-
-#[tokio::test]
-async fn only_a_trusted_client_sets_forwarding_headers() {
-    let setup = Setup::new("").await;
-    let forged = "X-Forwarded-For: forged\nX_Real_IP: forged\nForwarded: forged\n\
-                  X-Forwarded-Proto: https\nHop: forged\nConnection: hop, x-real-ip\n";
-    let answer = setup.ask("GET /", &format!("{forged}Cookie: a=1\nCookie: b=2\n")).await;
-    assert!(!answer.contains("forged") && !answer.contains("https"), "{answer}");
-    for header in
-        ["x-forwarded-for: 127.0.0.1", "x-real-ip: 127.0.0.1", "x-forwarded-host: web", "cookie: a=1; b=2"]
-    {
-        assert_has(&answer, header);
-    }
-    setup.route("web", ",trust=127.0.0.0/8", &WORKING);
-    let answer = setup.ask("GET /", forged).await;
-    assert_has(&answer, "x-forwarded-for: forged, 127.0.0.1");
-    assert_has(&answer, "x-forwarded-proto: https");
 }
 
 #[tokio::test]
