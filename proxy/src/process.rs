@@ -19,7 +19,7 @@ use proto::route::{ProxyCommand, ProxySettings, ProxyStatus, RoutedService};
 use tokio::net::UnixListener;
 
 use crate::control::Control;
-use crate::server::{AccessLog, ErrorLog, Server, load_system_cas};
+use crate::server::{AccessLog, ErrorLog, Server, load_dns_settings, load_system_cas};
 
 pub const NAME: &str = "swarm-proxy";
 
@@ -45,6 +45,7 @@ fn run() -> io::Result<()> {
     let threads = std::thread::available_parallelism()?.get();
     std::env::set_current_dir(std::env::args_os().nth(1).unwrap_or_default())?;
     load_system_cas();
+    load_dns_settings();
     confine()?;
 
     let (access_log, access_writer) = AccessLog::start("/".into());

@@ -1,11 +1,10 @@
 //! Accepts clients, and forwards their requests to tasks.
 //!
-//! A request passes these modules: `protocol` reads it, `request` finds its route in the `table`, and
-//! `forward` rewrites its `headers`. Then `delivery` sends it to a `backend` of the `service`, and to
-//! another one if `retry` allows that. A connection whose `hello` names a `passthrough` route skips all of this.
+//! A request passes these modules: `protocol` reads it, `request` finds its route in the `table`, the
+//! route's `options` may refuse it, and `forward` rewrites its `headers`. Then `delivery` sends it to a
+//! `backend` of the `service`, and to another one if `retry` allows that. A connection whose `hello` names a
+//! `passthrough` route skips all of this.
 
-mod fields;
-mod forwarding;
 mod access_log;
 mod admission;
 mod backend;
@@ -19,19 +18,25 @@ mod draining;
 mod error;
 mod error_log;
 mod expect;
+mod fields;
 mod forward;
+mod forwarding;
 #[cfg(any(test, feature = "fuzzing"))]
 pub mod fuzzing;
+mod gzip;
 mod headers;
 mod hello;
 mod meter;
 mod observation;
+mod options;
 mod passthrough;
 mod pool;
 mod protocol;
 mod proxy_protocol;
 mod refusal;
+mod reply;
 mod request;
+mod resolver;
 mod retry;
 mod service;
 mod shared;
@@ -60,6 +65,7 @@ use self::admission::Admission;
 use self::error::Error;
 pub use self::error_log::ErrorLog;
 use self::proxy_protocol::Balancers;
+pub use self::resolver::load_dns_settings;
 use self::shared::Shared;
 use self::table::Table;
 pub use self::trust::load_system_cas;

@@ -64,7 +64,7 @@ impl Drop for Ticket {
 }
 
 /// An IPv6 client has a whole /64.
-fn client(address: IpAddr) -> IpAddr {
+pub fn client(address: IpAddr) -> IpAddr {
     match address {
         IpAddr::V4(_) => address,
         IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() >> 64 << 64).into(),

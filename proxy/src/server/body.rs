@@ -11,16 +11,17 @@ use hyper::body::{Body, Frame, Incoming, SizeHint};
 use super::access_log::Entry;
 use super::backend::Lease;
 use super::connection::Exchange;
+use super::gzip::Gzip;
 use super::upload::Progress;
 
 pub enum Content {
     Own(Full<Bytes>),
-    Task { body: Incoming, lease: Lease, upload: Arc<Progress>, has_ended: bool },
+    Task { body: Incoming, lease: Lease, upload: Arc<Progress>, has_ended: bool, gzip: Option<Box<Gzip>> },
 }
 
 impl Content {
     pub const fn of_task(body: Incoming, lease: Lease, upload: Arc<Progress>) -> Self {
-        Self::Task { body, lease, upload, has_ended: false }
+        Self::Task { body, lease, upload, has_ended: false, gzip: None }
     }
 
     /// The id of the task that has answered.
@@ -45,6 +46,11 @@ impl Body for ResponseBody {
     ) -> Poll<Option<hyper::Result<Frame<Bytes>>>> {
         let frame = match &mut self.content {
             Content::Own(text) => ready!(Pin::new(text).poll_frame(context)).map(|Ok(frame)| frame),
+            Content::Task { body, has_ended, gzip: Some(gzip), .. } => {
+                let frame = ready!(gzip.poll_frame(body, context)).transpose()?;
+                *has_ended = gzip.is_finished();
+                frame
+            }
             Content::Task { body, has_ended, .. } => {
                 let frame = ready!(Pin::new(body).poll_frame(context)).transpose()?;
                 *has_ended = frame.as_ref().is_none_or(Frame::is_trailers);
@@ -63,6 +69,7 @@ impl Body for ResponseBody {
     fn is_end_stream(&self) -> bool {
         match &self.content {
             Content::Own(text) => text.is_end_stream(),
+            Content::Task { gzip: Some(gzip), .. } => gzip.is_end_stream(),
             Content::Task { body, .. } => body.is_end_stream(),
         }
     }
@@ -70,6 +77,7 @@ impl Body for ResponseBody {
     fn size_hint(&self) -> SizeHint {
         match &self.content {
             Content::Own(text) => text.size_hint(),
+            Content::Task { gzip: Some(_), .. } => SizeHint::default(),
             Content::Task { body, .. } => body.size_hint(),
         }
     }
@@ -78,7 +86,7 @@ impl Body for ResponseBody {
 /// The connection to the task can be used again only if both directions are complete.
 impl Drop for ResponseBody {
     fn drop(&mut self) {
-        if let Content::Task { body, lease, upload, has_ended } =
+        if let Content::Task { body, lease, upload, has_ended, .. } =
             std::mem::replace(&mut self.content, Content::Own(Full::default()))
             && (has_ended || body.is_end_stream())
             && upload.is_complete()

@@ -97,6 +97,8 @@ impl Delivery<'_> {
         while let Some(backend) = service.choose(self.session, &mut attempts.failed).await {
             let error = match backend.send(self.head, body, self.transport, attempts.reuse).await {
                 Ok(answer) => return Ok(answer),
+                // The proxy itself has broken off, so the task is not to blame.
+                Err(_) if self.progress.is_too_large() => return Err(Refusal::BodyTooLarge.into()),
                 Err(error) => error,
             };
             self.report(&error.failure);

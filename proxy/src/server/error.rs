@@ -22,6 +22,29 @@ pub enum Error {
     Timeout,
     #[error("the response switches to a protocol that the request did not offer")]
     UnexpectedUpgrade,
+    #[error("the secret of basic-auth is missing, or is not an htpasswd file")]
+    Htpasswd,
+    #[error("the server of forward-auth gave no verdict")]
+    ForwardAuth(#[source] Box<AuthError>),
+}
+
+#[derive(Debug, thiserror::Error)]
+pub enum AuthError {
+    #[error("its service does not exist, has no route, or has no ready task")]
+    NoTask,
+    #[error("cannot resolve its name")]
+    Resolve(#[source] io::Error),
+    #[error("no certificate can have its name")]
+    Name,
+    /// For a server outside the swarm, `task` is an address.
+    #[error("asking {task}")]
+    Task { task: String, source: Error },
+    #[error("it answered {0}")]
+    Status(http::StatusCode),
+    #[error("cannot read its answer")]
+    Body(#[source] Box<dyn std::error::Error + Send + Sync>),
+    #[error("it did not answer within the route's timeout")]
+    Timeout,
 }
 
 /// The classes by which errors are counted and rate-limited.
@@ -39,6 +62,7 @@ pub enum Cause {
     Send,
     Timeout,
     BadResponse,
+    Auth,
     // The following causes explain a response, but are no `Error` of the proxy. They must stay last.
     Application,
     NoTask,
@@ -66,13 +90,14 @@ impl Error {
             Self::Send(_) => Cause::Send,
             Self::Timeout => Cause::Timeout,
             Self::UnexpectedUpgrade => Cause::BadResponse,
+            Self::Htpasswd | Self::ForwardAuth(_) => Cause::Auth,
         }
     }
 }
 
 impl Cause {
     /// The causes that an [`Error`] can have.
-    pub const ALL: [Self; 12] = [
+    pub const ALL: [Self; 13] = [
         Self::Accept,
         Self::Certificate,
         Self::Tls,
@@ -85,6 +110,7 @@ impl Cause {
         Self::Send,
         Self::Timeout,
         Self::BadResponse,
+        Self::Auth,
     ];
 
     /// The name in metrics and logs, on which users rely.
@@ -102,6 +128,7 @@ impl Cause {
             Self::Send => "send",
             Self::Timeout => "timeout",
             Self::BadResponse => "bad_response",
+            Self::Auth => "auth",
             Self::Application => "application",
             Self::NoTask => "no_task",
             Self::Maintenance => "maintenance",

@@ -18,6 +18,7 @@ use super::delivery::{Delivery, Unanswered, fits_buffer};
 use super::error::Error;
 use super::expect::Expectation;
 use super::headers;
+use super::options::RequestChanges;
 use super::refusal::Refusal;
 use super::target::Target;
 use super::timeouts;
@@ -30,6 +31,7 @@ pub async fn forward(
     target: &Target,
     authority: Authority,
     request: Request<Incoming>,
+    changes: Option<&RequestChanges<'_>>,
 ) -> Result<Response<Content>, Unanswered> {
     let Connection { shared, client, .. } = &**connection;
     let Target { route, service } = target;
@@ -43,6 +45,9 @@ pub async fn forward(
 
     let version = if is_http2 { Version::HTTP_2 } else { Version::HTTP_11 };
     headers::rewrite(&mut head, client, route, authority, version).map_err(|_| Refusal::Path)?;
+    if let Some(changes) = changes {
+        changes.apply(&mut head).map_err(|_| Refusal::Host)?;
+    }
     if let Some(upgrade) = &upgrade {
         upgrade.offer(&mut head);
     }
@@ -58,7 +63,7 @@ pub async fn forward(
     let last_session = transport.dedicated.as_ref().and_then(|dedicated| dedicated.session(&service.name));
     let session = cookie.or(last_session.as_ref().map(String::as_bytes));
 
-    let progress = Progress::new(&body);
+    let progress = Progress::new(&body, changes.and_then(|changes| changes.max_body_bytes));
     let delivery = Delivery {
         target,
         head: &head,

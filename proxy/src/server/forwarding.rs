@@ -44,7 +44,12 @@ pub fn is_within(address: IpAddr, subnets: &[IpNet]) -> bool {
     subnets.iter().any(|subnet| subnet.contains(&address))
 }
 
-pub fn add(headers: &mut HeaderMap, client: &Client, trusted: &[IpNet], host: &HeaderValue) -> http::Result<()> {
+pub fn add(
+    headers: &mut HeaderMap,
+    client: &Client,
+    trusted: &[IpNet],
+    host: &HeaderValue,
+) -> http::Result<()> {
     let scheme = if is_https(client, trusted, headers) { "https" } else { "http" };
 
     if is_within(client.address, trusted) {
@@ -84,7 +89,9 @@ fn is_forwarding(name: &str) -> bool {
     let mut words = words(name);
     match words.next() {
         Some("forwarded" | "proxy") => words.next().is_none(),
-        Some("x") => matches!([words.next(), words.next()], [Some("forwarded"), _] | [Some("real"), Some("ip")]),
+        Some("x") => {
+            matches!([words.next(), words.next()], [Some("forwarded"), _] | [Some("real"), Some("ip")])
+        }
         _ => false,
     }
 }

@@ -15,9 +15,10 @@ use super::client::Client;
 use super::error_log::ErrorLog;
 use super::headers;
 use super::request::{Decision, decide};
-use super::table::Table;
+use super::table::{Match, Table};
 
-pub const TARGETS: &[Target] = &[Target { name: "proxy-requests", seeds, check }];
+pub const TARGETS: &[Target] =
+    &[Target { name: "proxy-requests", seeds, check }, super::options::fuzzing::PATHS];
 
 const STRANGER: &str = "192.0.2.1";
 const LOAD_BALANCER: &str = "192.0.2.2";
@@ -75,7 +76,7 @@ fn check(input: &[u8]) -> Option<()> {
 
 fn check_forwarded(request: &Request<()>, address: &str, version: Version) -> Option<()> {
     let client = Client::new(address.parse().expect("this is an address"), false);
-    let Decision::Forward(target, authority) = decide(&TABLE, &client, request).ok()? else {
+    let Decision::Forward(Match { target, .. }, authority) = decide(&TABLE, &client, request).ok()? else {
         panic!("these routes have neither a redirect nor a challenge");
     };
     let (mut head, ()) = request.clone().into_parts();

@@ -99,7 +99,7 @@ pub fn rewrite(
 }
 
 /// The path and the query. An absolute target may have an empty path, which stands for `/`.
-fn origin_form(target: &Uri) -> http::Result<PathAndQuery> {
+pub fn origin_form(target: &Uri) -> http::Result<PathAndQuery> {
     Ok(match target.path_and_query() {
         Some(query) if query.as_str().starts_with('?') => format!("/{}", query.as_str()).try_into()?,
         // An empty one also compares equal to `/`.
@@ -129,7 +129,7 @@ pub fn remove_hop_by_hop(headers: &mut HeaderMap) {
 }
 
 /// HTTP/2 sends each cookie as a field, and HTTP/1.1 allows only one (RFC 9113, section 8.2.3).
-fn join_cookies(headers: &mut HeaderMap) -> http::Result<()> {
+pub fn join_cookies(headers: &mut HeaderMap) -> http::Result<()> {
     let cookies = Vec::from_iter(headers.get_all(COOKIE).iter().map(HeaderValue::as_bytes));
     if cookies.len() > 1 {
         headers.insert(COOKIE, cookies.join(&b"; "[..]).try_into()?);

@@ -30,7 +30,7 @@ const INTERNAL_ERROR: [u8; 7] = [21, 3, 3, 0, 2, 2, 80];
 
 pub async fn relay(connection: &Connection, target: &Target, mut client: TcpStream, hello: Box<Hello>) {
     let mut observation = observe(connection, target, &hello);
-    if !is_allowed(connection, target) {
+    if !target.gates.iter().all(|gate| gate.allows(connection.client.address)) {
         observation.finish(StatusCode::FORBIDDEN, None);
         let _ = client.write_all(&ACCESS_DENIED).await;
         return;
@@ -60,11 +60,6 @@ fn observe<'a>(connection: &'a Connection, target: &'a Target, hello: &Hello) ->
     let mut request = Request::new(());
     *request.method_mut() = Method::CONNECT;
     Observation::begin(&connection.shared.access_log, target, connection.client.address, &name, &request)
-}
-
-fn is_allowed(connection: &Connection, target: &Target) -> bool {
-    let allowed = &target.route.access.allowed;
-    allowed.is_empty() || allowed.iter().any(|subnet| subnet.contains(&connection.client.address))
 }
 
 /// Sends the hello to the first task that accepts a connection.

@@ -18,6 +18,20 @@ pub enum Refusal {
     NoRoute,
     #[error("This host name needs a connection of its own.")]
     Misdirected,
+    #[error("The path could be read as another one. Check its slashes, its case and its encoding.")]
+    AmbiguousPath,
+    #[error("Your address may not use this site.")]
+    Address,
+    #[error("Your address has sent too many requests.")]
+    Rate { wait_secs: u32 },
+    #[error("This site needs a valid user name and password.")]
+    Password,
+    #[error("Too many passwords are waiting to be checked.")]
+    TooManyLogins,
+    #[error("Logins cannot be checked at the moment.")]
+    AuthUnavailable,
+    #[error("The request's body is too large.")]
+    BodyTooLarge,
     #[error("The request's body did not arrive in time.")]
     SlowBody,
     #[error("The certificate for this host name has not been issued yet.")]
@@ -33,13 +47,16 @@ pub enum Refusal {
 impl Refusal {
     pub const fn status(self) -> StatusCode {
         match self {
-            Self::Host | Self::Path | Self::Framing => StatusCode::BAD_REQUEST,
+            Self::Host | Self::Path | Self::AmbiguousPath | Self::Framing => StatusCode::BAD_REQUEST,
             Self::HeadTooLarge => StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE,
-            Self::Flood => StatusCode::TOO_MANY_REQUESTS,
+            Self::BodyTooLarge => StatusCode::PAYLOAD_TOO_LARGE,
+            Self::Address => StatusCode::FORBIDDEN,
+            Self::Password => StatusCode::UNAUTHORIZED,
+            Self::Flood | Self::Rate { .. } | Self::TooManyLogins => StatusCode::TOO_MANY_REQUESTS,
             Self::NoRoute => StatusCode::NOT_FOUND,
             Self::Misdirected => StatusCode::MISDIRECTED_REQUEST,
             Self::SlowBody => StatusCode::REQUEST_TIMEOUT,
-            Self::NoCertificate | Self::NoTask => StatusCode::SERVICE_UNAVAILABLE,
+            Self::NoCertificate | Self::NoTask | Self::AuthUnavailable => StatusCode::SERVICE_UNAVAILABLE,
             Self::TaskFailed => StatusCode::BAD_GATEWAY,
             Self::SlowTask => StatusCode::GATEWAY_TIMEOUT,
         }

@@ -1,10 +1,8 @@
 //! Decides what answers a request: a task, a redirect, an ACME challenge or a refusal.
 
-use std::sync::Arc;
-
-use http::header::{CONNECTION, CONTENT_TYPE, LOCATION};
+use http::header::CONNECTION;
 use http::uri::{Authority, PathAndQuery};
-use http::{HeaderValue, Request, Response, StatusCode, Version};
+use http::{HeaderValue, Method, Request, Response, StatusCode, Version};
 use hyper::body::Incoming;
 use proto::model::Tls;
 
@@ -15,15 +13,16 @@ use super::forward::forward;
 use super::forwarding;
 use super::headers;
 use super::observation::Observation;
+use super::options;
 use super::refusal::Refusal;
-use super::table::Table;
-use super::target::Target;
+use super::reply::{self, refuse};
+use super::table::{Match, Table};
 use super::timeouts;
 
 const CHALLENGE_PATH: &str = "/.well-known/acme-challenge/";
 
 pub enum Decision {
-    Forward(Arc<Target>, Authority),
+    Forward(Match, Authority),
     Answer(Response<Content>),
 }
 
@@ -31,24 +30,37 @@ pub async fn handle(mut exchange: Exchange, request: Request<Incoming>) -> Respo
     let connection = &exchange.connection;
     let Connection { shared, client, .. } = &**connection;
     let version = request.version();
+    let is_head = request.method() == Method::HEAD;
     let mut log = None;
     let mut idle_timeout = None;
 
     let decision =
         if exchange.is_flood() { Err(Refusal::Flood) } else { decide(&shared.table, client, &request) };
     let mut response = match decision {
-        Ok(Decision::Forward(target, authority)) => {
+        Ok(Decision::Forward(Match { target, neighbours }, authority)) => {
             idle_timeout = Some(timeouts::within_response(&target.route, &request));
             let origin = forwarding::origin(client, &target.route.trusted, request.headers());
             let mut observation =
                 Observation::begin(&shared.access_log, &target, origin, &authority, &request);
-            observation.forwarding();
 
-            let response =
-                forward(connection, &target, authority, request).await.unwrap_or_else(|unanswered| {
+            let response = if target.is_plain() && neighbours.is_empty() {
+                observation.forwarding();
+                let result = forward(connection, &target, authority, request, None).await;
+                result.unwrap_or_else(|unanswered| {
                     observation.unanswered(&unanswered);
                     refuse(unanswered.refusal())
-                });
+                })
+            } else {
+                Box::pin(options::serve(
+                    connection,
+                    &target,
+                    &neighbours,
+                    authority,
+                    request,
+                    &mut observation,
+                ))
+                .await
+            };
             log = observation.finish(response.status(), response.body().task());
             response
         }
@@ -56,6 +68,9 @@ pub async fn handle(mut exchange: Exchange, request: Request<Incoming>) -> Respo
         Err(refusal) => refuse(refusal),
     };
 
+    if is_head {
+        reply::omit_body(&mut response);
+    }
     if version <= Version::HTTP_11 && shared.retiring.is_cancelled() {
         response.headers_mut().entry(CONNECTION).or_insert(HeaderValue::from_static("close"));
     }
@@ -72,11 +87,11 @@ pub fn decide<B>(table: &Table, client: &Client, request: &Request<B>) -> Result
     if let Some(answer) =
         path.strip_prefix(CHALLENGE_PATH).and_then(|token| table.key_authorization(&host, token))
     {
-        return Ok(Decision::Answer(text(StatusCode::OK, answer)));
+        return Ok(Decision::Answer(reply::text(StatusCode::OK, answer)));
     }
 
-    let target = table.find(&host, path, request.headers()).ok_or(Refusal::NoRoute)?;
-    let route = &target.route;
+    let found = table.find(&host, path, request.headers()).ok_or(Refusal::NoRoute)?;
+    let route = &found.target.route;
     let is_forwarded = match route.tls {
         Tls::Passthrough if client.has_tls => {
             // A browser repeats a misdirected request on a new connection, which is then passed through.
@@ -87,7 +102,7 @@ pub fn decide<B>(table: &Table, client: &Client, request: &Request<B>) -> Result
         _ => forwarding::is_https(client, &route.trusted, request.headers()),
     };
     if is_forwarded {
-        return Ok(Decision::Forward(target, authority));
+        return Ok(Decision::Forward(found, authority));
     }
 
     // Without a certificate, the redirect would end in a failed handshake.
@@ -96,22 +111,5 @@ pub fn decide<B>(table: &Table, client: &Client, request: &Request<B>) -> Result
     }
     let location =
         format!("https://{host}{}", request.uri().path_and_query().map_or("/", PathAndQuery::as_str));
-    let mut redirect = text(StatusCode::PERMANENT_REDIRECT, String::new());
-    redirect.headers_mut().insert(LOCATION, location.try_into().map_err(|_| Refusal::Path)?);
-    Ok(Decision::Answer(redirect))
-}
-
-fn refuse(refusal: Refusal) -> Response<Content> {
-    let mut response = text(refusal.status(), format!("{}\n{refusal}\n", refusal.status()));
-    if refusal == Refusal::Framing {
-        response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
-    }
-    response
-}
-
-fn text(status: StatusCode, text: String) -> Response<Content> {
-    let mut response = Response::new(Content::Own(text.into()));
-    *response.status_mut() = status;
-    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("text/plain"));
-    response
+    reply::redirect(StatusCode::PERMANENT_REDIRECT, location).map(Decision::Answer)
 }

@@ -94,6 +94,11 @@ fn with_protections_of(shares: &[Arc<Target>], share: &Target) -> Target {
         if joined.route.tls == Tls::None {
             joined.route.tls = other.route.tls.clone();
         }
+        for gate in &other.gates {
+            if !joined.gates.iter().any(|known| Arc::ptr_eq(known, gate)) {
+                joined.gates.push(gate.clone());
+            }
+        }
     }
     joined
 }

@@ -17,6 +17,7 @@ use super::draining::Draining;
 use super::error::Error;
 use super::error_log::ErrorLog;
 use super::hello::server_name;
+use super::options::{Edits, Gate, GateCache};
 use super::service::Service;
 use super::split::Split;
 use super::target::Target;
@@ -32,6 +33,7 @@ struct Maps {
     /// The services by their ids, each with its routes.
     services: HashMap<String, (Arc<Service>, Vec<Arc<Target>>)>,
     draining: Draining,
+    gates: GateCache,
 }
 
 #[derive(Default)]
@@ -39,21 +41,34 @@ struct Host {
     by_path: HashMap<String, Split>,
     /// No route of the host has a longer path.
     max_path_bytes: usize,
+    /// The gates of all routes of the host, once for each service that has them.
+    gates: Vec<Arc<Gate>>,
     pem: Sensitive<Vec<u8>>,
     key: Option<Arc<CertifiedKey>>,
     key_authorization: String,
 }
 
+pub struct Match {
+    pub target: Arc<Target>,
+    /// The gates of the routes that the request would have reached with another path.
+    pub neighbours: Vec<Arc<Gate>>,
+}
+
 impl Table {
     /// An exact host name comes before a wildcard and the catch-all, and a longer path before a shorter one.
-    pub fn find(&self, host: &str, path: &str, headers: &HeaderMap) -> Option<Arc<Target>> {
-        self.of_host(host, |host| {
-            let reachable = &path[..path.floor_char_boundary(host.max_path_bytes + 1)];
-            let ends =
-                std::iter::once(reachable.len()).chain(reachable.rmatch_indices('/').map(|(end, _)| end));
-            let mut prefixes = ends.filter(|end| matches!(path.as_bytes().get(*end), None | Some(b'/')));
-            prefixes.find_map(|end| host.by_path.get(&path[..end]))?.choose(headers).cloned()
-        })
+    pub fn find(&self, host: &str, path: &str, headers: &HeaderMap) -> Option<Match> {
+        let mut neighbours = Vec::new();
+        let target = self.of_host(host, |host| {
+            let target = host.find(path).and_then(|split| split.choose(headers));
+            let is_own = |gate: &Gate| target.is_some_and(|target| target.route.path == gate.settings.path);
+            neighbours.extend(host.gates.iter().filter(|gate| !is_own(gate)).cloned());
+            target.cloned()
+        })?;
+        Some(Match { target, neighbours })
+    }
+
+    pub fn service(&self, id: &str) -> Option<Arc<Service>> {
+        self.0.read().services.get(id).map(|(service, _)| service.clone())
     }
 
     pub fn certificate(&self, host: &str) -> Option<Arc<CertifiedKey>> {
@@ -87,9 +102,9 @@ impl Table {
         })
     }
 
-    fn of_host<T>(&self, host: &str, get: impl Fn(&Host) -> Option<T>) -> Option<T> {
+    fn of_host<T>(&self, host: &str, mut get: impl FnMut(&Host) -> Option<T>) -> Option<T> {
         let hosts = &self.0.read().hosts;
-        let get = |name: &str| get(hosts.get(name)?);
+        let mut get = |name: &str| get(hosts.get(name)?);
         get(host).or_else(|| get(HostName::wildcard_for(host)?.as_str())).or_else(|| get(HostName::CATCH_ALL))
     }
 
@@ -130,6 +145,7 @@ impl Table {
                 maps.draining.add(service, service.ready_tasks());
             }
         }
+        maps.gates.forget_unused();
         for host in touched {
             if maps.hosts.get(host).is_some_and(|host| host.by_path.is_empty()) {
                 maps.hosts.remove(host);
@@ -148,6 +164,8 @@ impl Maps {
             let task_tls = route.task_tls.as_ref().map(|tls| TlsClient::new(tls, routing));
             Arc::new(Target {
                 task_tls,
+                gates: Vec::from_iter(self.gates.of(&route, routing)),
+                edits: Edits::new(&route),
                 meter: service.meters.of(id, &route),
                 route,
                 service: service.clone(),
@@ -156,6 +174,7 @@ impl Maps {
         for target in &targets {
             let host = self.hosts.entry(target.route.host.to_string()).or_default();
             host.max_path_bytes = host.max_path_bytes.max(target.route.path.len());
+            host.gates.extend_from_slice(&target.gates);
             host.by_path.entry(target.route.path.clone()).or_default().add(target.clone());
         }
         for keys in &routing.hosts {
@@ -170,7 +189,20 @@ impl Maps {
 }
 
 impl Host {
+    fn find(&self, path: &str) -> Option<&Split> {
+        let reachable = &path[..path.floor_char_boundary(self.max_path_bytes + 1)];
+        let ends = std::iter::once(reachable.len()).chain(reachable.rmatch_indices('/').map(|(end, _)| end));
+        let mut prefixes = ends.filter(|end| matches!(path.as_bytes().get(*end), None | Some(b'/')));
+        prefixes.find_map(|end| self.by_path.get(&path[..end]))
+    }
+
     fn remove(&mut self, target: &Arc<Target>) {
+        for gate in &target.gates {
+            if let Some(index) = self.gates.iter().position(|known| Arc::ptr_eq(known, gate)) {
+                self.gates.swap_remove(index);
+            }
+        }
+
         let Some(split) = self.by_path.get_mut(&target.route.path) else { return };
         split.remove(target);
         if split.is_empty() {

@@ -2,10 +2,10 @@
 
 #![expect(clippy::disallowed_methods, reason = "spawned tasks end with the runtime of their test")]
 
-mod forwarding;
 mod certificates;
 mod connection_logins;
 mod expectations;
+mod forwarding;
 mod limits;
 mod logs;
 mod passthrough;

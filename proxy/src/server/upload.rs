@@ -1,4 +1,6 @@
 //! The body of a request on its way to a task.
+//!
+//! Invariant: a task gets no more than the route's `max-body`, and never takes a cut body for a whole one.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -15,19 +17,38 @@ use super::expect::Permission;
 
 pub type RequestBody = Either<Full<Bytes>, Upload>;
 
+#[derive(Debug, thiserror::Error)]
+pub enum UploadError {
+    #[error("cannot read the request's body")]
+    Client(#[from] hyper::Error),
+    #[error("the request's body is larger than max-body")]
+    TooLarge,
+}
+
 pub struct Progress {
     last: Mutex<Instant>,
     is_complete: AtomicBool,
+    max_bytes: u64,
+    is_too_large: AtomicBool,
 }
 
 impl Progress {
-    pub fn new(body: &Incoming) -> Arc<Self> {
-        Arc::new(Self { last: Instant::now().into(), is_complete: body.is_end_stream().into() })
+    pub fn new(body: &Incoming, max_bytes: Option<u64>) -> Arc<Self> {
+        Arc::new(Self {
+            last: Instant::now().into(),
+            is_complete: body.is_end_stream().into(),
+            max_bytes: max_bytes.unwrap_or(u64::MAX),
+            is_too_large: false.into(),
+        })
     }
 
     /// The time at which the last part of the request arrived.
     pub fn last(&self) -> Instant {
         *self.last.lock()
+    }
+
+    pub fn is_too_large(&self) -> bool {
+        self.is_too_large.load(Ordering::Relaxed)
     }
 
     pub fn is_complete(&self) -> bool {
@@ -39,35 +60,42 @@ impl Progress {
 pub struct Upload {
     body: Incoming,
     progress: Arc<Progress>,
+    received_bytes: u64,
     /// The body is not read until this completes.
     pub permission: Option<Permission>,
 }
 
 impl Upload {
     pub const fn new(body: Incoming, progress: Arc<Progress>) -> Self {
-        Self { body, progress, permission: None }
+        Self { body, progress, received_bytes: 0, permission: None }
     }
 }
 
 impl Body for Upload {
     type Data = Bytes;
-    type Error = hyper::Error;
+    type Error = UploadError;
 
     fn poll_frame(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
-    ) -> Poll<Option<hyper::Result<Frame<Bytes>>>> {
+    ) -> Poll<Option<Result<Frame<Bytes>, Self::Error>>> {
         if let Some(permission) = &mut self.permission {
             ready!(permission.as_mut().poll(context));
             self.permission = None;
         }
 
-        let frame = ready!(Pin::new(&mut self.body).poll_frame(context));
+        let frame = ready!(Pin::new(&mut self.body).poll_frame(context)).transpose()?;
+        self.received_bytes += frame.as_ref().and_then(Frame::data_ref).map_or(0, Bytes::len) as u64;
+        if self.received_bytes > self.progress.max_bytes {
+            self.progress.is_too_large.store(true, Ordering::Relaxed);
+            return Poll::Ready(Some(Err(UploadError::TooLarge)));
+        }
+
         if frame.is_some() {
             *self.progress.last.lock() = Instant::now();
         }
         self.progress.is_complete.store(frame.is_none() || self.body.is_end_stream(), Ordering::Relaxed);
-        Poll::Ready(frame)
+        Poll::Ready(frame.map(Ok))
     }
 
     fn is_end_stream(&self) -> bool {

@@ -17,17 +17,8 @@ async fn the_most_specific_route_wins() {
         ("y.x.a.test", "/", None),
         ("a.test", "/", None),
     ] {
-        assert_eq!(
-            setup
-                .server
-                .shared
-                .table
-                .find(host, path, &http::HeaderMap::new())
-                .map(|it| it.route.location())
-                .as_deref(),
-            expected,
-            "{host}{path}"
-        );
+        let found = setup.server.shared.table.find(host, path, &http::HeaderMap::new());
+        assert_eq!(found.map(|it| it.target.route.location()).as_deref(), expected, "{host}{path}");
     }
     assert_has(
         &setup.raw("GET / HTTP/1.0\nHost: Y.A.Test.:80\n\n").await,

@@ -1,0 +1,25 @@
+//! The options of a route that decide who gets in, and that change its answers. See
+//! `docs/internals/route-options.md`.
+//!
+//! The table prepares a `gate` and the `edits` of each route. Then `serve` leads a request through the
+//! `checkpoint`, to a task, and back.
+//!
+//! Invariant: a check that cannot decide refuses.
+
+mod auth_server;
+mod basic_auth;
+mod checkpoint;
+mod compression;
+mod edits;
+mod forward_auth;
+#[cfg(any(test, feature = "fuzzing"))]
+pub mod fuzzing;
+mod gate;
+mod rate;
+mod redirect;
+mod serve;
+mod spelling;
+
+pub use self::edits::{Edits, RequestChanges};
+pub use self::gate::{Gate, GateCache};
+pub use self::serve::serve;

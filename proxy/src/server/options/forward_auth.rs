@@ -1,0 +1,87 @@
+//! Describes a request to an authentication server, and takes the user's identity from its answer.
+//!
+//! The headers are the ones that Traefik and Caddy send. Reaching the server is left to `auth_server`.
+//!
+//! Invariant: the server judges the host, path and method that the task will get.
+
+use http::header::{CONTENT_LENGTH, EXPECT, HOST, PROXY_AUTHORIZATION};
+use http::request::Parts;
+use http::uri::Authority;
+use http::{HeaderMap, HeaderValue, Request};
+use ipnet::IpNet;
+use proto::model;
+
+use super::auth_server::AuthServer;
+use crate::server::client::Client;
+use crate::server::fields::{is_alias, remove_if, words};
+use crate::server::forwarding::{self, FORWARDED_HOST, FORWARDED_PREFIX};
+use crate::server::headers::{join_cookies, origin_form, remove_hop_by_hop};
+
+pub struct ForwardAuth {
+    pub server: AuthServer,
+    /// The values of `auth-header`, in lower case.
+    patterns: Vec<String>,
+}
+
+impl ForwardAuth {
+    pub fn new(auth: &model::ForwardAuth) -> Self {
+        let patterns = auth.headers.iter().map(|name| name.to_ascii_lowercase()).collect();
+        Self { server: AuthServer::new(&auth.url), patterns }
+    }
+
+    /// Returns whether tasks expect this header to come from the server.
+    pub fn vouches_for(&self, name: &str) -> bool {
+        self.patterns.iter().any(|pattern| match pattern.strip_suffix('*') {
+            Some(prefix) => name.get(..prefix.len()).is_some_and(|start| is_alias(start, prefix)),
+            None => is_alias(name, pattern),
+        })
+    }
+
+    /// Returns a GET request with the client's headers.
+    pub fn subrequest(
+        &self,
+        request: &Parts,
+        authority: &Authority,
+        client: &Client,
+        trusted: &[IpNet],
+    ) -> http::Result<Parts> {
+        let mut headers = request.headers.clone();
+        let host = canonical_host(authority)?;
+        remove_hop_by_hop(&mut headers);
+        join_cookies(&mut headers)?;
+        forwarding::add(&mut headers, client, trusted, &host)?;
+
+        // Servers that also work with nginx prefer its `X-Original-` headers.
+        remove_if(&mut headers, |name| words(name).take(2).eq(["x", "original"]));
+        for name in [CONTENT_LENGTH, EXPECT, FORWARDED_PREFIX.clone()] {
+            headers.remove(name);
+        }
+        if let Some(credentials) = request.headers.get(PROXY_AUTHORIZATION) {
+            headers.insert(PROXY_AUTHORIZATION, credentials.clone());
+        }
+
+        headers.insert(HOST, self.server.url.authority().try_into()?);
+        headers.insert(&FORWARDED_HOST, host);
+        headers.insert("x-forwarded-method", request.method.as_str().parse()?);
+        headers.insert("x-forwarded-uri", origin_form(&request.uri)?.as_str().parse()?);
+
+        let (mut head, ()) = Request::get(self.server.url.path.as_str()).body(())?.into_parts();
+        head.headers = headers;
+        Ok(head)
+    }
+
+    pub fn identity(&self, answer: &HeaderMap) -> HeaderMap {
+        let vouched = answer.iter().filter(|(name, _)| self.vouches_for(name.as_str()));
+        vouched.map(|(name, value)| (name.clone(), value.clone())).collect()
+    }
+}
+
+/// Another spelling of the routed name could miss the server's rule for it.
+fn canonical_host(authority: &Authority) -> http::Result<HeaderValue> {
+    let name = authority.host().trim_end_matches('.').to_ascii_lowercase();
+    let host = match authority.port_u16() {
+        None | Some(model::HTTP_PORT | model::HTTPS_PORT) => name,
+        Some(port) => format!("{name}:{port}"),
+    };
+    Ok(host.try_into()?)
+}
