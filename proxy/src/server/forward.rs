@@ -34,12 +34,12 @@ pub async fn forward(
     changes: Option<&RequestChanges<'_>>,
 ) -> Result<Response<Content>, Unanswered> {
     let Connection { shared, client, .. } = &**connection;
-    let Target { route, service } = target;
+    let Target { route, service, .. } = target;
     let timeout = timeouts::before_response(route, &request);
     let (mut head, body) = request.into_parts();
 
     let upgrade = Upgrade::take(&mut head).await;
-    let transport = choose_transport(connection, target, &authority, &head, &body, upgrade.is_some())?;
+    let mut transport = choose_transport(connection, target, &authority, &head, &body, upgrade.is_some())?;
     let is_http2 = transport.profile.is_http2;
     let expectation = Expectation::of(&head, &body).filter(|_| !is_http2);
 
@@ -59,6 +59,7 @@ pub async fn forward(
         head.headers.insert(TRANSFER_ENCODING, HeaderValue::from_static("chunked"));
     }
 
+    dedicate_after_login(connection, &head, &mut transport);
     let cookie = if route.is_sticky { headers::cookie(&head.headers, &service.cookie) } else { None };
     let last_session = transport.dedicated.as_ref().and_then(|dedicated| dedicated.session(&service.name));
     let session = cookie.or(last_session.as_ref().map(String::as_bytes));
@@ -114,7 +115,11 @@ fn choose_transport(
         transport.profile.proxy_header = Some(connection.endpoints.header(version).into());
         transport.dedicated = Some(connection.dedicated.get_or_init(Arc::default).clone());
     }
+    Ok(transport)
+}
 
+/// `head` is the request as the task gets it, since forward auth can add a login too.
+fn dedicate_after_login(connection: &Connection, head: &Parts, transport: &mut Transport) {
     if authenticates_connection(&head.headers) {
         connection.dedicated.get_or_init(Arc::default).note_login();
     }
@@ -123,7 +128,6 @@ fn choose_transport(
         // Requests of all sizes need the one connection that has the login.
         transport.profile.is_streaming = true;
     }
-    Ok(transport)
 }
 
 fn translate_response(
