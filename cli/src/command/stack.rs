@@ -2,6 +2,7 @@
 
 mod changes;
 mod config;
+mod convert_labels;
 mod data_step;
 pub mod deploy;
 mod exec;
@@ -40,6 +41,8 @@ pub enum Command {
     Pull(pull::Pull),
     /// Check a Compose project, and print it with its files merged and its variables replaced
     Config(config::Config),
+    /// Print the routes that replace a project's labels for Traefik, as a Compose file
+    ConvertLabels(convert_labels::ConvertLabels),
     /// List stacks
     #[command(visible_alias = "list")]
     Ls(ls::Ls),
@@ -75,6 +78,7 @@ impl Command {
             Self::Diff(command) => Box::pin(command.run(host)).await,
             Self::Pull(command) => Box::pin(command.run(host)).await,
             Self::Config(command) => command.run(),
+            Self::ConvertLabels(command) => command.run(),
             Self::Ls(command) => command.run(&Client::connect(host).await?).await,
             Self::Services(command) => command.run(&Client::connect(host).await?).await,
             Self::Ps(command) => command.run(&Client::connect(host).await?).await,

@@ -84,6 +84,12 @@ pub fn load_with_service(
     Ok(compose::load(&options, &LocalFiles, &mut |warning| warn(warning))?)
 }
 
+/// Loads another project than the command's own, and prints its warnings.
+pub fn load_file(file: &Path) -> Result<Project> {
+    let options = compose::Options { files: vec![file.into()], name: Some("other".into()), ..options_of_process()? };
+    Ok(compose::load(&options, &LocalFiles, &mut |warning| warn(warning))?)
+}
+
 /// Loads the project in or above the current directory, without its warnings.
 pub fn load_quietly() -> Result<Project> {
     Ok(compose::load(&options_of_process()?, &LocalFiles, &mut |_| {})?)

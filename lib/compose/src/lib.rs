@@ -34,6 +34,7 @@ mod consistency;
 mod diagnostic;
 mod discover;
 mod env_file;
+mod flat;
 #[cfg(any(test, feature = "fuzzing"))]
 pub mod fuzzing;
 mod interpolate;
@@ -53,6 +54,7 @@ mod yaml;
 
 pub use diagnostic::{Diagnostic, suggestion};
 pub use discover::{Options, STANDARD_INPUT};
+pub use flat::load_flat;
 pub use keys::{Extension, all_keys, extensions, used_keys};
 pub use merge::SECTION;
 pub use node::Node;

@@ -1,14 +1,14 @@
-//! The property of the reader of `x-swarmd` sections. See `docs/internals/testing.md`.
+//! The properties of the readers of `x-swarmd` sections and Traefik's labels. See `docs/internals/testing.md`.
 
 use std::collections::BTreeMap;
 
 use fuzz_target::{Target, texts};
-use proto::model::{Policy, Route};
+use proto::model::{Policy, Route, Tls};
 use proto::wire;
 
-use crate::extension;
+use crate::{extension, traefik};
 
-pub const TARGETS: &[Target] = &[Target { name: "x-swarmd", seeds: || texts(&[PROJECT]), check: settings }];
+pub const TARGETS: &[Target] = &[Target { name: "x-swarmd", seeds: || texts(&[PROJECT]), check: settings }, Target { name: "traefik-labels", seeds: || texts(&[LABELS]), check: labels }];
 
 const PROJECT: &str = "
 services:
@@ -47,6 +47,38 @@ fn settings(input: &[u8]) -> Option<()> {
         }
     }
     Some(())
+}
+
+const LABELS: &str = r"routers.a.rule=(Host(`a.org`, `www.a.org`) || Host(`b.org`) && PathPrefix(`/x`)) && ClientIP(`::1`)
+routers.b.rule=Host(`c.org`) && !Path(`/y`)
+middlewares.more.chain.middlewares=safe,www
+middlewares.safe.headers.customResponseHeaders.X-A=b, c
+middlewares.www.redirectregex.regex=^https://www\.(.*)
+middlewares.www.redirectregex.replacement=https://$$1
+services.a.loadbalancer.server.port=80";
+
+/// Whatever else the labels say, a router with a login gets only HTTPS routes with that login.
+fn labels(input: &[u8]) -> Option<()> {
+    let text = str::from_utf8(input).ok()?.to_lowercase();
+    let pairs = text.lines().filter_map(|line| line.split_once('='));
+    let mut labels = BTreeMap::from_iter(pairs.map(|(key, value)| (format!("traefik.http.{}", key.trim()), value)));
+
+    labels.insert("traefik.http.middlewares.login.basicauth.users".into(), "a:b");
+    for router in labels.clone().keys().filter_map(|key| key.strip_suffix(".rule")) {
+        labels.insert(format!("{router}.middlewares"), "more,login");
+    }
+
+    let file = serde_json::json!({ "services": { "a": { "image": "a", "labels": labels } } });
+    let files = BTreeMap::from([("/shop/compose.yaml", file.to_string())]);
+    let options = compose::Options { working_directory: "/shop".into(), ..Default::default() };
+    let project = compose::load(&options, &files, &mut |_| {}).ok()?;
+
+    let routes = traefik::convert(&project, traefik::Setup::default()).remove("a")?.routes;
+    for route in &routes {
+        assert!(route.tls != Tls::None && route.access.basic_auth.is_some(), "{route}");
+        assert_eq!(route.to_string().parse::<Route>().as_ref(), Ok(route));
+    }
+    (!routes.is_empty()).then_some(())
 }
 
 #[cfg(test)]

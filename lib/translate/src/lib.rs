@@ -24,7 +24,7 @@ mod packing;
 mod places;
 mod project_files;
 mod storage;
-mod traefik;
+pub mod traefik;
 mod tree;
 mod volumes_from;
 
@@ -101,6 +101,9 @@ pub fn translate(
         let mut service = service.translate(&mut context, &files, &links, &dependencies)?;
         affinity::declare(&mut context, key, &mut service.spec);
         services.insert(key.as_str(), service);
+    }
+    for (key, conversion) in traefik::convert(project, traefik::Setup::default()) {
+        context.decide(&key, "its labels need a running Traefik", &conversion.advice());
     }
 
     let Shipment { configs, large_folders, folders } = files.into_shipment(&context);

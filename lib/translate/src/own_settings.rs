@@ -4,11 +4,10 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use proto::model::setting_labels::ROUTES;
 use proto::model::{ContainerSpec, DataKind, PolicyRule, Route, Selector, ServiceSpec, Tls};
 use settings::ServiceSettings;
 
-use super::{Context, Service, names, traefik};
+use super::{Context, Service, names};
 
 pub(super) fn apply<'a>(
     context: &mut Context<'a>,
@@ -40,9 +39,6 @@ pub(super) fn apply<'a>(
 
     spec.routes = routes;
     spec.routes.iter_mut().for_each(|route| name_certificate(context, route));
-    if spec.routes.is_empty() {
-        offer_routes(context, service, spec);
-    }
 
     let task = Arc::make_mut(&mut spec.task);
     task.egress = egress;
@@ -92,14 +88,5 @@ fn pin(
             (context.warn)(service.node.says(warning));
         }
         pinned.into_iter().for_each(|reference| reference.is_pinned = true);
-    }
-}
-
-fn offer_routes(context: &mut Context<'_>, service: &Service<'_>, spec: &ServiceSpec) {
-    let labels = service.node.pairs_of("labels").into_iter().chain(spec.annotations.labels.to_map());
-    if let Some(routes) = traefik::routes(labels) {
-        let list = Vec::from_iter(routes.iter().map(Route::to_string)).join(" ");
-        let alternative = format!("the deploy label \"{ROUTES}={list}\" does the same without it");
-        context.decide(service.key, "its labels need a running Traefik", &alternative);
     }
 }

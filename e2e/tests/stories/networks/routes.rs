@@ -110,7 +110,7 @@ fn a_stack_brings_its_own_certificate(lab: &Lab) {
     let h1 = lab.host(1);
     std::fs::write(lab.folder().join("compose.yaml"), STACK).unwrap();
 
-    for expected in ["swarmd.routes=old.test:80,tls=none", "update secret shop_certificate"] {
+    for expected in ["swarmd.routes=old.test:80\" replaces", "update secret shop_certificate"] {
         h1.sh("openssl req -x509 -newkey rsa:2048 -nodes -keyout key.pem -out root.pem \
                  -subj /CN=shop -addext 'subjectAltName=DNS:*.shop.test' 2>/dev/null
                cat key.pem root.pem >bundle.pem

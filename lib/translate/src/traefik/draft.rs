@@ -1,0 +1,98 @@
+//! Collects what the parts of a router ask for, and builds its routes from that.
+
+use proto::model::Route;
+
+use super::redirect::Redirect;
+use super::rule::Alternative;
+
+/// These options have no meaning for a request that is redirected.
+const FOR_TASKS: [&str; 7] = ["sticky", "strip-prefix", "h2c", "auth-header", "request-header", "compress", "task-tls"];
+
+#[derive(Clone, Default)]
+pub(super) struct Draft {
+    options: Vec<(&'static str, String)>,
+    pub port: u16,
+    pub stripped_prefixes: Vec<String>,
+    pub redirects: Vec<Redirect>,
+    /// The differences from Traefik, and the steps that are left to the user.
+    pub notes: Vec<String>,
+}
+
+impl Draft {
+    pub fn set(&mut self, name: &'static str, value: impl Into<String>) {
+        let option = (name, value.into());
+        if !self.options.contains(&option) {
+            self.options.push(option);
+        }
+    }
+
+    pub fn values(&self, name: &'static str) -> impl Iterator<Item = &str> {
+        self.options.iter().filter(move |(own, _)| *own == name).map(|(_, value)| value.as_str())
+    }
+
+    pub fn switch_on(&mut self, name: &'static str) {
+        self.set(name, "true");
+    }
+
+    pub fn note(&mut self, note: impl Into<String>) {
+        self.notes.push(note.into());
+    }
+
+    /// In Traefik a client must be in every list, but a route would accept it if it were in any.
+    pub fn allow(&mut self, subnets: &[&str]) -> Result<(), String> {
+        if subnets.is_empty() {
+            return Err("its list of addresses is empty".into());
+        }
+        if self.values("allow").next().is_some() {
+            return Err("a route has only one list of addresses".into());
+        }
+        subnets.iter().for_each(|subnet| self.set("allow", *subnet));
+        Ok(())
+    }
+
+    /// `clients` are the subnets of all alternatives with this host name and prefix.
+    pub fn into_routes(mut self, alternative: &Alternative, clients: Option<&[&str]>) -> Result<Vec<Route>, String> {
+        let host = alternative.host.as_deref().ok_or("its rule has no host name")?;
+        let path = alternative.prefix.as_deref().unwrap_or_default().trim_end_matches('/');
+        if host.contains(['/', ':']) || path.contains([':', '*']) || !(path.is_empty() || path.starts_with('/')) {
+            return Err(format!("{host}{path} is no plain host name and path"));
+        }
+
+        if let Some(clients) = clients {
+            self.allow(clients)?;
+        }
+        self.strip(path)?;
+
+        let mut routes = Vec::new();
+        for (from, target, status) in self.redirects.iter().flat_map(|redirect| redirect.for_host(host)) {
+            if !path.is_empty() {
+                return Err("redirectregex is converted only for a whole host name".into());
+            }
+            let mut redirect = self.clone();
+            redirect.options.retain(|(name, _)| !FOR_TASKS.contains(name));
+            redirect.set("redirect", target);
+            redirect.set("redirect-status", status);
+            routes.push(redirect.build(&format!("{host}{from}"))?);
+        }
+
+        if routes.iter().all(|redirect| !redirect.path.is_empty()) {
+            routes.push(self.build(&format!("{host}{path}:{}", self.port))?);
+        }
+        Ok(routes)
+    }
+
+    /// Traefik removes the first prefix that matches.
+    fn strip(&mut self, path: &str) -> Result<(), String> {
+        let mut prefixes = self.stripped_prefixes.iter().map(|prefix| prefix.trim_end_matches('/'));
+        match prefixes.find(|prefix| prefix.starts_with(path) || path.starts_with(prefix)) {
+            None | Some("") => {}
+            Some(prefix) if prefix == path => self.switch_on("strip-prefix"),
+            Some(prefix) => return Err(format!("it strips {prefix}, but a route strips only its own path")),
+        }
+        Ok(())
+    }
+
+    fn build(&self, target: &str) -> Result<Route, String> {
+        Route::with_options(target, self.options.iter().cloned()).map_err(|expected| format!("the route {target} needs {}", expected.0))
+    }
+}

@@ -1,0 +1,176 @@
+use std::path::Path;
+
+use serde_json::json;
+
+use super::*;
+
+fn load(files: &BTreeMap<&str, String>) -> Project {
+    let options = compose::Options { working_directory: "/shop".into(), ..Default::default() };
+    compose::load(&options, files, &mut |_| {}).unwrap()
+}
+
+/// The labels are separated by `; `, and override those of the router `a`. `r.` abbreviates the routers, `s.` the
+/// service, and `m.` a middleware of `a`.
+fn files(labels: &str) -> BTreeMap<&'static str, String> {
+    let uses = if labels.starts_with("m.") { "m" } else { "" };
+    let labels = format!("r.a.rule=Host(`a.org`); s.server.port=80; r.a.middlewares={uses}; {labels}");
+
+    let pairs = labels.split("; ").filter_map(|label| label.split_once('=')).map(|(key, value)| {
+        let key = match key.split_once('.') {
+            Some(("r", rest)) => format!("http.routers.{rest}"),
+            Some(("s", rest)) => format!("http.services.a.loadBalancer.{rest}"),
+            Some(("m", rest)) => format!("http.middlewares.m.{rest}"),
+            _ => key.into(),
+        };
+        (format!("traefik.{key}"), value.replace('$', "$$"))
+    });
+    let project = json!({ "services": { "web": { "image": "web", "labels": BTreeMap::from_iter(pairs) } } });
+    [("/shop/compose.yaml", project.to_string())].into()
+}
+
+fn converted(labels: &str, traefik_yaml: &str) -> Conversion {
+    let mut setup = Setup::default();
+    setup.add_file(compose::load_flat(Path::new("/t"), &BTreeMap::from([("/t", traefik_yaml)])).unwrap());
+    convert(&load(&files(labels)), setup).remove("web").unwrap()
+}
+
+#[track_caller]
+fn assert_routes(conversion: &Conversion, expected: &str) {
+    let routes = Vec::from_iter(conversion.routes.iter().map(ToString::to_string));
+    assert_eq!(routes.join(" "), expected, "{:?}", conversion.left_out);
+}
+
+#[track_caller]
+fn assert_refused(conversion: &Conversion, reason: &str) {
+    assert_routes(conversion, "");
+    assert!(conversion.left_out.concat().contains(reason), "no {reason:?} in {:?}", conversion.left_out);
+}
+
+#[test]
+fn routers_become_https_routes() {
+    for (labels, expected) in [
+        ("", "a.org:80"),
+        ("r.a.entrypoints=web", "a.org:80"),
+        ("r.a.rule=host(`A.org`, \"b.org\"); s.sticky.cookie=true", "a.org:80,sticky b.org:80,sticky"),
+        ("r.a.rule=Host(`a.org`) || PathPrefix(`/x`) && Host(`b.org`)", "a.org:80 b.org/x:80"),
+        ("r.a.rule=Host(`a.org`) && (ClientIP(`::1`) || ClientIP(`::2`))", "a.org:80,allow=::1,allow=::2"),
+        ("r.b.rule=Host(`a.org`); r.b.entrypoints=http; r.b.middlewares=redirect@file", "a.org:80"),
+        ("s.server.scheme=https", "a.org:80,task-tls"),
+        (
+            "tcp.routers.t.rule=HostSNI(`b.org`); tcp.routers.t.tls.passthrough=true; \
+             tcp.services.t.loadbalancer.server.port=443",
+            "a.org:80 b.org:443,tls=passthrough",
+        ),
+    ] {
+        assert_routes(&converted(labels, ""), expected);
+    }
+}
+
+#[test]
+fn middlewares_become_options() {
+    for (labels, expected) in [
+        ("m.basicAuth.users=a:$apr1$x", "a.org:80,basic-auth=secret:m"),
+        (
+            "m.forwardauth.address=http://auth:9091/v; m.forwardauth.authResponseHeaders=User, Mail",
+            "a.org:80,forward-auth=http://auth:9091/v,auth-header=User,auth-header=Mail",
+        ),
+        ("m.ipwhitelist.sourcerange=10.0.0.0/8, ::1", "a.org:80,allow=10.0.0.0/8,allow=::1"),
+        ("m.ratelimit.average=6; m.ratelimit.period=60", "a.org:80,rate-limit=6/m,burst=1"),
+        ("m.buffering.maxRequestBodyBytes=1048576", "a.org:80,max-body=1MiB"),
+        ("m.headers.sslRedirect=true; m.headers.hostsProxyHeaders=X-Forwarded-Host", "a.org:80"),
+        (
+            "m.headers.stsSeconds=9; m.headers.referrerPolicy=a; r.a.middlewares=m,n; \
+             http.middlewares.n.headers.stsSeconds=5; http.middlewares.n.headers.referrerPolicy=b",
+            "a.org:80,response-header=Referrer-Policy:a,hsts=9s",
+        ),
+        ("m.compress=true", "a.org:80,compress"),
+        ("m.headers.stsSeconds=31536000; m.headers.stsPreload=true", "a.org:80,hsts,hsts-preload"),
+        (
+            "m.headers.frameDeny=true; m.headers.customRequestHeaders.X-User=",
+            "a.org:80,request-header=-X-User,response-header=X-Frame-Options:DENY",
+        ),
+        ("m.stripprefix.prefixes=/v,/x; r.a.rule=Host(`a.org`) && PathPrefix(`/x`)", "a.org/x:80,strip-prefix"),
+        (
+            "m.redirectregex.regex=^https?://www\\.(.+); m.redirectregex.replacement=https://${1}; \
+             r.a.rule=Host(`a.org`, `www.a.org`)",
+            "a.org:80 www.a.org,redirect=https://a.org,redirect-status=307",
+        ),
+        (
+            "m.redirectregex.regex=https://(.*)/.well-known/(card|cal)dav; m.redirectregex.permanent=true; \
+             m.redirectregex.replacement=https://$1/dav/",
+            "a.org:80 a.org/.well-known/caldav,redirect=/dav/ a.org/.well-known/carddav,redirect=/dav/",
+        ),
+    ] {
+        assert_routes(&converted(labels, ""), expected);
+    }
+}
+
+#[test]
+fn a_router_that_would_become_weaker_is_left_out_with_its_reason() {
+    for (labels, reason) in [
+        ("r.a.entrypoints=vpn", "entry point vpn"),
+        ("m.compress=true; r.a.middlewares=m@file", "defined elsewhere"),
+        ("r.a.middleware=login", "nothing like middleware"),
+        ("r.a.tls.options=mutual@file", "client certificates"),
+        ("r.a.rule=Host(`a.org`) && !PathPrefix(`/admin`)", "negation"),
+        ("r.a.rule=Host(`a.org`) && Path(`/hook`)", "has Path"),
+        ("m.plugin.crowdsec.enabled=true", "plugin"),
+        ("m.basicauth.users=a:b; m.basicauth.headerField=User", "headerfield"),
+        ("m.ipallowlist.sourcerange=", "empty"),
+        ("m.ipallowlist.sourcerange=::1; m.ipallowlist.ipstrategy.depth=2", "ipstrategy"),
+        ("m.ipallowlist.sourcerange=::1; r.a.rule=Host(`a.org`) && ClientIP(`::/0`)", "one list"),
+        ("m.chain.middlewares=m", "more than 100"),
+    ] {
+        assert_refused(&converted(labels, ""), reason);
+    }
+}
+
+#[test]
+fn an_open_route_never_takes_requests_from_a_protected_router() {
+    let guarded = |rule: &str| {
+        let labels = "http.middlewares.lan.ipallowlist.sourcerange=::1; r.b.middlewares=lan";
+        converted(&format!("{labels}; r.b.rule={rule}"), "")
+    };
+
+    assert_routes(&guarded("Host(`a.org`) && PathPrefix(`/admin/`)"), "a.org:80 a.org/admin:80,allow=::1");
+    assert_routes(&guarded("'Host(`b.org`)'"), "a.org:80");
+    assert_routes(&guarded("Host(`b.org`) && Method(`POST`)"), "a.org:80");
+
+    assert_refused(&guarded("Host(`a.org`) && PathPrefix(`/admin`)"), "/admin.php");
+    assert_refused(&guarded("Host(`a.org`) && Method(`POST`)"), "from router b");
+    assert_refused(&guarded("PathPrefix(`/admin`)"), "from router b");
+    assert_refused(&guarded("Host(`a.org`)"), "also matches");
+    assert_refused(&guarded("Host(`a.org`); r.b.priority=99; r.a.rule=Host(`a.org`) && PathPrefix(`/x`)"), "longer path");
+}
+
+#[test]
+fn traefiks_own_files_supply_entry_points_and_middlewares() {
+    let file = "
+entryPoints:
+  outside: {address: ':443', http: {middlewares: [usual@file]}}
+  https: {address: '10.8.0.1:443'}
+http:
+  middlewares:
+    usual: {chain: {middlewares: [lan, zip]}}
+    lan: {ipAllowList: {sourceRange: [10.0.0.0/8]}}
+    zip: {compress: {}}
+";
+    assert_routes(&converted("", file), "a.org:80,allow=10.0.0.0/8,compress");
+    assert_refused(&converted("r.a.entrypoints=https", file), "only on 10.8.0.1");
+    assert_refused(&converted("", "tls: {options: {default: {clientAuth: {caFiles: [a]}}}}"), "client certificates");
+}
+
+#[test]
+fn the_printed_file_gives_the_project_its_routes() {
+    let mut files = files("m.basicauth.users=a:hash; m.headers.customResponseHeaders.X-A=\"$HOME\", #1");
+    let conversions = convert(&load(&files), Setup::default());
+    let printed = override_file(&conversions);
+    assert!(printed.contains("file: m.htpasswd") && !printed.contains("hash"), "{printed}");
+
+    files.insert("/shop/compose.override.yaml", printed);
+    let project = load(&files);
+
+    let (settings, _) = extension::of_service(project.root().at(&["services", "web"]).unwrap()).unwrap();
+    assert_eq!(settings.routes, conversions["web"].routes);
+    assert!(convert(&project, Setup::default()).is_empty());
+}
