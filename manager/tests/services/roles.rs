@@ -5,6 +5,7 @@ mod images;
 mod operations;
 mod policy_limits;
 mod sign_in;
+mod split_routes;
 mod stacks;
 
 use std::sync::Arc;

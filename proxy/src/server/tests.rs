@@ -15,6 +15,7 @@ mod routing;
 mod scripted;
 mod setup;
 mod streams;
+mod switching;
 mod task_tls;
 mod tasks;
 mod tls;

@@ -5,6 +5,7 @@
 
 mod acme;
 mod availability;
+mod switching;
 
 use std::net::TcpListener;
 
