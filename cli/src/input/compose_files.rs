@@ -86,7 +86,8 @@ pub fn load_with_service(
 
 /// Loads another project than the command's own, and prints its warnings.
 pub fn load_file(file: &Path) -> Result<Project> {
-    let options = compose::Options { files: vec![file.into()], name: Some("other".into()), ..options_of_process()? };
+    let options =
+        compose::Options { files: vec![file.into()], name: Some("other".into()), ..options_of_process()? };
     Ok(compose::load(&options, &LocalFiles, &mut |warning| warn(warning))?)
 }
 

@@ -8,7 +8,10 @@ use proto::wire;
 
 use crate::{extension, traefik};
 
-pub const TARGETS: &[Target] = &[Target { name: "x-swarmd", seeds: || texts(&[PROJECT]), check: settings }, Target { name: "traefik-labels", seeds: || texts(&[LABELS]), check: labels }];
+pub const TARGETS: &[Target] = &[
+    Target { name: "x-swarmd", seeds: || texts(&[PROJECT]), check: settings },
+    Target { name: "traefik-labels", seeds: || texts(&[LABELS]), check: labels },
+];
 
 const PROJECT: &str = "
 services:
@@ -61,7 +64,8 @@ services.a.loadbalancer.server.port=80";
 fn labels(input: &[u8]) -> Option<()> {
     let text = str::from_utf8(input).ok()?.to_lowercase();
     let pairs = text.lines().filter_map(|line| line.split_once('='));
-    let mut labels = BTreeMap::from_iter(pairs.map(|(key, value)| (format!("traefik.http.{}", key.trim()), value)));
+    let mut labels =
+        BTreeMap::from_iter(pairs.map(|(key, value)| (format!("traefik.http.{}", key.trim()), value)));
 
     labels.insert("traefik.http.middlewares.login.basicauth.users".into(), "a:b");
     for router in labels.clone().keys().filter_map(|key| key.strip_suffix(".rule")) {

@@ -34,7 +34,7 @@ use crate::extension;
 pub fn convert(project: &Project, mut setup: Setup) -> BTreeMap<String, Conversion> {
     setup.add_project(project);
 
-    let mut conversions = BTreeMap::<String, Conversion>::new();
+    let mut conversions = BTreeMap::new();
     let mut routers = Vec::new();
     for (key, node) in project.root().entries("services") {
         let labels = Values::of_service(node);
@@ -42,12 +42,10 @@ pub fn convert(project: &Project, mut setup: Setup) -> BTreeMap<String, Conversi
             continue;
         }
 
-        let own = Router::all(&setup, key, node, &labels);
+        routers.extend(Router::all(&setup, key, node, &labels));
         if extension::of_service(node).is_ok_and(|(settings, _)| settings.routes.is_empty()) {
-            let conversion = conversions.entry(key.clone()).or_default();
-            conversion.left_out.extend(own.is_empty().then(|| why_no_router(&labels).to_owned()));
+            conversions.insert(key.clone(), Conversion::default());
         }
-        routers.extend(own);
     }
 
     overlap::resolve(&mut routers);
@@ -56,12 +54,23 @@ pub fn convert(project: &Project, mut setup: Setup) -> BTreeMap<String, Conversi
             conversion.add(router);
         }
     }
+
+    for (key, node) in project.root().entries("services") {
+        if let Some(conversion) = conversions.get_mut(key)
+            && conversion.routes.is_empty()
+            && conversion.left_out.is_empty()
+        {
+            conversion.left_out.push(why_no_router(&Values::of_service(node)).into());
+        }
+    }
     conversions
 }
 
 fn why_no_router(labels: &Values) -> &'static str {
     if labels.iter().any(|(key, _)| key.contains("frontend.")) {
         "the labels are for Traefik 1, and only versions 2 and 3 are converted"
+    } else if labels.enables("http.routers") {
+        "its routers are only for plain HTTP, which a route redirects to HTTPS"
     } else {
         "no label has a router's rule, so the host name is unknown"
     }

@@ -36,7 +36,9 @@ impl ConvertLabels {
             conversion.left_out.iter().for_each(|reason| warn(format_args!("{service}: left out: {reason}")));
         }
         if !knows_entry_points {
-            warn("Traefik's entry points may add protections that the labels do not show: name their file with --traefik");
+            warn(
+                "Traefik's entry points may add protections that the labels do not show: name their file with --traefik",
+            );
         }
 
         let complete = conversions.values().filter(|conversion| conversion.left_out.is_empty()).count();
@@ -49,10 +51,16 @@ impl ConvertLabels {
 
 fn add_file(setup: &mut Setup, path: &Path) -> Result<()> {
     let name = path.display();
-    ensure!(path.extension().is_none_or(|it| !it.eq_ignore_ascii_case("toml")), "--traefik {name}: convert this file to YAML first");
+    ensure!(
+        path.extension().is_none_or(|it| !it.eq_ignore_ascii_case("toml")),
+        "--traefik {name}: convert this file to YAML first"
+    );
 
     let values = compose::load_flat(path, &LocalFiles)?;
-    ensure!(!values.contains_key(""), "--traefik {name}: expected a Compose file, or Traefik's configuration in YAML");
+    ensure!(
+        !values.contains_key(""),
+        "--traefik {name}: expected a Compose file, or Traefik's configuration in YAML"
+    );
 
     if values.keys().any(|key| key.starts_with("services.") || key == "include") {
         setup.add_project(&compose_files::load_file(path)?);

@@ -7,16 +7,29 @@ use super::setup::local_name;
 use super::values::Values;
 
 /// `services` are defined in the labels of `container`, and `name` is the router's choice.
-pub(super) fn convert(draft: &mut Draft, container: &Node, services: &Values, name: Option<&str>) -> Result<(), String> {
+pub(super) fn convert(
+    draft: &mut Draft,
+    container: &Node,
+    services: &Values,
+    name: Option<&str>,
+) -> Result<(), String> {
     let service = choose(services, name)?;
     service.only(&["loadbalancer"])?;
     let settings = service.section("loadbalancer");
-    settings.only(&["server.port", "server.scheme", "sticky", "passhostheader", "healthcheck", "proxyprotocol.version"])?;
+    settings.only(&[
+        "server.port",
+        "server.scheme",
+        "sticky",
+        "passhostheader",
+        "healthcheck",
+        "proxyprotocol.version",
+    ])?;
 
     if let Some(port) = settings.get("server.port") {
         draft.port = port.parse().map_err(|_| format!("{port:?} is no port"))?;
     } else {
-        draft.port = exposed_port(container).ok_or("the port is unknown, so add a label with loadbalancer.server.port")?;
+        draft.port = exposed_port(container)
+            .ok_or("the port is unknown, so add a label with loadbalancer.server.port")?;
     }
 
     match settings.get("server.scheme").unwrap_or("http").to_lowercase().as_str() {
@@ -30,7 +43,9 @@ pub(super) fn convert(draft: &mut Draft, container: &Node, services: &Values, na
     }
 
     if settings.switch("passhostheader") == Some(false) {
-        return Err("it hides the host name from the tasks, for which a route needs request-header=Host:NAME".into());
+        return Err(
+            "it hides the host name from the tasks, for which a route needs request-header=Host:NAME".into(),
+        );
     }
     if let Some(version) = settings.get("proxyprotocol.version") {
         draft.set("proxy-protocol", format!("v{version}"));
@@ -51,7 +66,9 @@ fn choose(services: &Values, name: Option<&str>) -> Result<Values, String> {
     let mut services = services.sections();
     match name {
         Some(name) if name.ends_with("@internal") => Err(format!("{name} is a part of Traefik itself")),
-        Some(name) => services.remove(&local_name(name)).ok_or_else(|| format!("it leads to {name}, which these labels do not define")),
+        Some(name) => services
+            .remove(&local_name(name))
+            .ok_or_else(|| format!("it leads to {name}, which these labels do not define")),
         None if services.len() > 1 => Err("it does not say to which of several services it leads".into()),
         None => Ok(services.into_values().next().unwrap_or_default()),
     }

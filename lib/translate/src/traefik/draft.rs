@@ -6,7 +6,8 @@ use super::redirect::Redirect;
 use super::rule::Alternative;
 
 /// These options have no meaning for a request that is redirected.
-const FOR_TASKS: [&str; 7] = ["sticky", "strip-prefix", "h2c", "auth-header", "request-header", "compress", "task-tls"];
+const FOR_TASKS: [&str; 7] =
+    ["sticky", "strip-prefix", "h2c", "auth-header", "request-header", "compress", "task-tls"];
 
 #[derive(Clone, Default)]
 pub(super) struct Draft {
@@ -51,10 +52,17 @@ impl Draft {
     }
 
     /// `clients` are the subnets of all alternatives with this host name and prefix.
-    pub fn into_routes(mut self, alternative: &Alternative, clients: Option<&[&str]>) -> Result<Vec<Route>, String> {
+    pub fn into_routes(
+        mut self,
+        alternative: &Alternative,
+        clients: Option<&[&str]>,
+    ) -> Result<Vec<Route>, String> {
         let host = alternative.host.as_deref().ok_or("its rule has no host name")?;
         let path = alternative.prefix.as_deref().unwrap_or_default().trim_end_matches('/');
-        if host.contains(['/', ':']) || path.contains([':', '*']) || !(path.is_empty() || path.starts_with('/')) {
+        if host.contains(['/', ':'])
+            || path.contains([':', '*'])
+            || !(path.is_empty() || path.starts_with('/'))
+        {
             return Err(format!("{host}{path} is no plain host name and path"));
         }
 
@@ -93,6 +101,7 @@ impl Draft {
     }
 
     fn build(&self, target: &str) -> Result<Route, String> {
-        Route::with_options(target, self.options.iter().cloned()).map_err(|expected| format!("the route {target} needs {}", expected.0))
+        Route::with_options(target, self.options.iter().cloned())
+            .map_err(|expected| format!("the route {target} needs {}", expected.0))
     }
 }

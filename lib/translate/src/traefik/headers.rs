@@ -23,13 +23,15 @@ const VALUES: [(&str, &str); 7] = [
     ("featurepolicy", "Feature-Policy"),
 ];
 
-const OTHERS: [&str; 5] = ["customrequestheaders", "customresponseheaders", "stsseconds", "stsincludesubdomains", "stspreload"];
+const OTHERS: [&str; 5] =
+    ["customrequestheaders", "customresponseheaders", "stsseconds", "stsincludesubdomains", "stspreload"];
 
 /// These only tune when Traefik redirects to HTTPS and sends HSTS, which a route does by itself.
 const IMPLIED: [&str; 4] = ["sslredirect", "forcestsheader", "sslproxyheaders", "hostsproxyheaders"];
 
 pub(super) fn convert(draft: &mut Draft, settings: &Values) -> Result<(), String> {
-    let known: [&[&str]; 4] = [&SWITCHES.map(|(key, ..)| key), &VALUES.map(|(key, _)| key), &OTHERS, &IMPLIED];
+    let known: [&[&str]; 4] =
+        [&SWITCHES.map(|(key, ..)| key), &VALUES.map(|(key, _)| key), &OTHERS, &IMPLIED];
     settings.only(&known.concat())?;
 
     for (name, value) in settings.section("customrequestheaders").iter() {
@@ -65,7 +67,8 @@ pub(super) fn convert(draft: &mut Draft, settings: &Values) -> Result<(), String
 
 fn response_headers(settings: &Values) -> BTreeMap<String, String> {
     let custom = settings.section("customresponseheaders");
-    let switched = SWITCHES.into_iter().filter_map(|(key, name, value)| settings.is_on(key).then_some((name, value)));
+    let switched =
+        SWITCHES.into_iter().filter_map(|(key, name, value)| settings.is_on(key).then_some((name, value)));
     let valued = VALUES.into_iter().filter_map(|(key, name)| Some((name, settings.get(key)?)));
 
     let mut headers = BTreeMap::new();

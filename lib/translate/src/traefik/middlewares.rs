@@ -23,7 +23,8 @@ pub(super) fn convert(draft: &mut Draft, setup: &Setup, mut names: Vec<String>) 
         for (kind, settings) in setup.middleware(&name).map_err(about)?.sections() {
             if kind == "chain" {
                 settings.only(&["middlewares"]).map_err(about)?;
-                names.extend(settings.list("middlewares").iter().rev().map(|member| qualified(member, &name)));
+                names
+                    .extend(settings.list("middlewares").iter().rev().map(|member| qualified(member, &name)));
             } else {
                 apply(draft, &name, &kind, &settings).map_err(about)?;
             }
@@ -68,7 +69,9 @@ fn apply(draft: &mut Draft, name: &str, kind: &str, settings: &Values) -> Result
 
         "compress" => draft.note(format!("{name} is left out, because the option compress has no settings")),
         "retry" | "circuitbreaker" => {
-            draft.note(format!("{name} is left out, because routes avoid failed tasks and retry by themselves"));
+            draft.note(format!(
+                "{name} is left out, because routes avoid failed tasks and retry by themselves"
+            ));
         }
         _ => return Err(format!("routes have nothing like this {kind}")),
     }
@@ -79,7 +82,8 @@ fn apply(draft: &mut Draft, name: &str, kind: &str, settings: &Values) -> Result
 fn basic_auth(draft: &mut Draft, name: &str, settings: &Values) -> Result<(), String> {
     settings.only(&["users", "usersfile", "realm", "removeheader"])?;
 
-    let secret = local_name(name).replace(|letter: char| !letter.is_ascii_alphanumeric() && letter != '_', "-");
+    let secret =
+        local_name(name).replace(|letter: char| !letter.is_ascii_alphanumeric() && letter != '_', "-");
     draft.set("basic-auth", format!("secret:{secret}"));
     draft.note(format!("copy the users of {name} into the file {secret}.htpasswd"));
 
@@ -105,7 +109,9 @@ fn forward_auth(draft: &mut Draft, settings: &Values) -> Result<(), String> {
     if let Ok(url) = address.parse::<AuthUrl>()
         && let Some(service) = url.service()
     {
-        draft.note(format!("forward-auth needs {service} to be a service of this project, or the full name of another"));
+        draft.note(format!(
+            "forward-auth needs {service} to be a service of this project, or the full name of another"
+        ));
     }
     Ok(())
 }

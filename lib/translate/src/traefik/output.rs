@@ -38,12 +38,14 @@ impl Conversion {
         if let Some(reason) = self.left_out.first() {
             return format!("{COMMAND} leaves out a part: {reason}");
         }
-        if self.routes.is_empty() || !self.notes.is_empty() || !self.routes.iter().all(Route::is_basic) {
+        if !self.notes.is_empty() || !self.routes.iter().all(Route::is_basic) {
             return format!("{COMMAND} prints routes that replace them");
         }
 
         let list = Vec::from_iter(self.routes.iter().map(Route::to_string)).join(" ");
-        format!("the deploy label \"{ROUTES}={list}\" replaces them, but not the middlewares of its entry points")
+        format!(
+            "the deploy label \"{ROUTES}={list}\" replaces them, but not the middlewares of its entry points"
+        )
     }
 }
 
@@ -57,7 +59,9 @@ pub fn override_file(conversions: &BTreeMap<String, Conversion>) -> String {
         for route in routes {
             // A JSON string is also a YAML string.
             services.push(format!("        - {}\n", Value::from(route.to_string().replace('$', "$$"))));
-            secrets.extend(route.access.basic_auth.iter().map(|name| format!("  {name}:\n    file: {name}.htpasswd\n")));
+            secrets.extend(
+                route.access.basic_auth.iter().map(|name| format!("  {name}:\n    file: {name}.htpasswd\n")),
+            );
         }
     }
 

@@ -18,7 +18,8 @@ pub(super) fn resolve(routers: &mut [Router]) {
 
 /// A route redirects HTTP to HTTPS by itself.
 fn drop_plain_twins(routers: &mut [Router]) {
-    let secure = Vec::from_iter(routers.iter().filter(|it| !it.is_plain).flat_map(|it| it.alternatives.clone()));
+    let secure =
+        Vec::from_iter(routers.iter().filter(|it| !it.is_plain).flat_map(|it| it.alternatives.clone()));
     let has_twin = |own: &Alternative| secure.iter().any(|it| it.host == own.host && it.prefix == own.prefix);
 
     for router in routers.iter_mut().filter(|router| router.is_plain && !router.alternatives.is_empty()) {
@@ -27,7 +28,10 @@ fn drop_plain_twins(routers: &mut [Router]) {
             if !router.alternatives.iter().all(has_twin) {
                 continue;
             }
-            notes.push(format!("router {} is not needed, because a route redirects HTTP to HTTPS", router.name));
+            notes.push(format!(
+                "router {} is not needed, because a route redirects HTTP to HTTPS",
+                router.name
+            ));
         }
         router.alternatives.clear();
         router.result = Ok(Converted { routes: Vec::new(), notes });
@@ -36,7 +40,10 @@ fn drop_plain_twins(routers: &mut [Router]) {
 
 fn first_conflict(routers: &[Router]) -> Option<(usize, String)> {
     routers.iter().enumerate().find_map(|(index, router)| {
-        let reason = router.routes().iter().find_map(|route| routers.iter().find_map(|other| conflict(router, route, other)))?;
+        let reason = router
+            .routes()
+            .iter()
+            .find_map(|route| routers.iter().find_map(|other| conflict(router, route, other)))?;
         Some((index, reason))
     })
 }
@@ -45,9 +52,12 @@ fn first_conflict(routers: &[Router]) -> Option<(usize, String)> {
 fn conflict(router: &Router, route: &Route, other: &Router) -> Option<String> {
     let host = route.host.as_str();
     let name = &other.name;
-    let mut alternatives = other.alternatives.iter().filter(|it| it.host.as_ref().is_none_or(|own| own == host));
+    let mut alternatives =
+        other.alternatives.iter().filter(|it| it.host.as_ref().is_none_or(|own| own == host));
     if other.result.is_err() {
-        return alternatives.next().map(|_| format!("its route could take requests for {host} from router {name}, which is left out"));
+        return alternatives.next().map(|_| {
+            format!("its route could take requests for {host} from router {name}, which is left out")
+        });
     }
 
     let is_same_service = router.service == other.service;
@@ -60,7 +70,9 @@ fn conflict(router: &Router, route: &Route, other: &Router) -> Option<String> {
         } else if route.path.starts_with(&rival.path) {
             let is_outranked = !is_same_router && other.priority >= router.priority;
             if is_outranked || router.is_plain != other.is_plain {
-                return Some(format!("router {name} may get its requests in Traefik, but among routes the longer path wins"));
+                return Some(format!(
+                    "router {name} may get its requests in Traefik, but among routes the longer path wins"
+                ));
             }
         } else if rival.path.starts_with(&route.path) && !is_same_router && guards_more(rival, route) {
             let path = &rival.path;

@@ -13,10 +13,16 @@ pub(super) struct Redirect {
 #[derive(Clone)]
 enum Form {
     /// Keeps the path.
-    Host { from: String, to: String },
+    Host {
+        from: String,
+        to: String,
+    },
     WithoutWww,
     /// The discovery of calendars and contacts (RFC 6764). `None` matches every host name.
-    Dav { host: Option<String>, target: String },
+    Dav {
+        host: Option<String>,
+        target: String,
+    },
 }
 
 impl Redirect {
@@ -37,7 +43,9 @@ impl Redirect {
             Form::Host { from, to } if from == host => vec![to_host(to)],
             Form::WithoutWww => Vec::from_iter(host.strip_prefix("www.").map(to_host)),
             Form::Dav { host: only, target } if only.as_ref().is_none_or(|only| only == host) => {
-                ["/.well-known/caldav", "/.well-known/carddav"].map(|path| (path, target.clone(), self.status)).into()
+                ["/.well-known/caldav", "/.well-known/carddav"]
+                    .map(|path| (path, target.clone(), self.status))
+                    .into()
             }
             Form::Host { .. } | Form::Dav { .. } => Vec::new(),
         }

@@ -9,8 +9,18 @@ use super::setup::{Scheme, Setup};
 use super::values::Values;
 use super::{backend, middlewares};
 
-const LABELS: [&str; 10] =
-    ["enable", "http.routers", "http.services", "http.middlewares", "tcp", "udp", "docker", "swarm", "constraint-label", "port"];
+const LABELS: [&str; 10] = [
+    "enable",
+    "http.routers",
+    "http.services",
+    "http.middlewares",
+    "tcp",
+    "udp",
+    "docker",
+    "swarm",
+    "constraint-label",
+    "port",
+];
 const NEEDS_PORT: &str = "a route carries only HTTP and TLS passthrough, so publish the port instead";
 
 pub(super) struct Router {
@@ -75,13 +85,21 @@ impl Source<'_> {
 
         // An unknown entry point of an HTTP router may be port 443 under another name.
         let is_other_port = self.protocol != "http" && self.public_entry_points().is_err();
-        if is_other_port { Vec::new() } else { rule::parse(rule).unwrap_or_else(|_| vec![Alternative::default()]) }
+        if is_other_port {
+            Vec::new()
+        } else {
+            rule::parse(rule).unwrap_or_else(|_| vec![Alternative::default()])
+        }
     }
 
     /// By default, the longer rule wins.
     fn priority(&self) -> i64 {
         let length = self.settings.get("rule").map_or(0, str::len).try_into().unwrap_or(i64::MAX);
-        self.settings.get("priority").and_then(|text| text.parse().ok()).filter(|number| *number != 0).unwrap_or(length)
+        self.settings
+            .get("priority")
+            .and_then(|text| text.parse().ok())
+            .filter(|number| *number != 0)
+            .unwrap_or(length)
     }
 
     fn entry_points(&self) -> Vec<String> {
@@ -105,11 +123,14 @@ impl Source<'_> {
 
     fn is_plain(&self) -> bool {
         let names = self.entry_points();
-        !self.settings.enables("tls") && !names.is_empty() && names.iter().all(|name| self.setup.scheme(name) == Ok(Scheme::Http))
+        !self.settings.enables("tls")
+            && !names.is_empty()
+            && names.iter().all(|name| self.setup.scheme(name) == Ok(Scheme::Http))
     }
 
     fn redirects_to_https(&self) -> bool {
-        let mut known = self.settings.list("middlewares").into_iter().filter_map(|name| self.setup.middleware(name).ok());
+        let mut known =
+            self.settings.list("middlewares").into_iter().filter_map(|name| self.setup.middleware(name).ok());
         known.any(|middleware| middleware.get("redirectscheme.scheme") == Some("https"))
     }
 
@@ -118,10 +139,13 @@ impl Source<'_> {
         self.check_keys()?;
         let alternatives = rule::parse(self.settings.get("rule").ok_or("it has no rule")?)?;
         if let Some(obstacle) = alternatives.iter().find_map(|it| it.obstacle.as_ref()) {
-            return Err(format!("its rule has {obstacle}, but routes match only host names and path prefixes"));
+            return Err(format!(
+                "its rule has {obstacle}, but routes match only host names and path prefixes"
+            ));
         }
 
-        let entry_points = Vec::from_iter(self.public_entry_points()?.iter().map(|name| self.setup.entry_point(name)));
+        let entry_points =
+            Vec::from_iter(self.public_entry_points()?.iter().map(|name| self.setup.entry_point(name)));
         let services = self.labels.section(self.protocol).section("services");
         backend::convert(&mut draft, self.container, &services, self.settings.get("service"))?;
 
@@ -136,7 +160,9 @@ impl Source<'_> {
 
         let mut routes = Vec::new();
         for alternative in &alternatives {
-            let same_place = alternatives.iter().filter(|it| it.host == alternative.host && it.prefix == alternative.prefix);
+            let same_place = alternatives
+                .iter()
+                .filter(|it| it.host == alternative.host && it.prefix == alternative.prefix);
             let clients: Option<Vec<&str>> = same_place.map(|it| it.clients.as_deref()).collect();
             routes.extend(draft.clone().into_routes(alternative, clients.as_deref())?);
         }
@@ -146,12 +172,24 @@ impl Source<'_> {
     fn check_keys(&self) -> Result<(), String> {
         self.labels.only(&LABELS)?;
         if let Some(instance) = self.labels.get("constraint-label").filter(|name| !name.contains("public")) {
-            return Err(format!("the Traefik for {instance} may be private, but a route is public unless it has allow="));
+            return Err(format!(
+                "the Traefik for {instance} may be private, but a route is public unless it has allow="
+            ));
         }
 
         match self.protocol {
-            "http" => self.settings.only(&["rule", "rulesyntax", "priority", "entrypoints", "service", "middlewares", "tls"]),
-            "tcp" if self.settings.is_on("tls.passthrough") => self.settings.only(&["rule", "priority", "entrypoints", "service", "tls"]),
+            "http" => self.settings.only(&[
+                "rule",
+                "rulesyntax",
+                "priority",
+                "entrypoints",
+                "service",
+                "middlewares",
+                "tls",
+            ]),
+            "tcp" if self.settings.is_on("tls.passthrough") => {
+                self.settings.only(&["rule", "priority", "entrypoints", "service", "tls"])
+            }
             _ => Err(NEEDS_PORT.into()),
         }
     }

@@ -26,8 +26,12 @@ impl Alternative {
     fn new(matcher: &str, argument: &str) -> Self {
         let mut new = Self::default();
         match matcher.to_lowercase().as_str() {
-            "host" | "hostheader" | "hostsni" if argument.contains('*') => new.obstacle = Some("a wildcard".into()),
-            "host" | "hostheader" | "hostsni" => new.host = Some(argument.trim_end_matches('.').to_lowercase()),
+            "host" | "hostheader" | "hostsni" if argument.contains('*') => {
+                new.obstacle = Some("a wildcard".into());
+            }
+            "host" | "hostheader" | "hostsni" => {
+                new.host = Some(argument.trim_end_matches('.').to_lowercase());
+            }
             "pathprefix" => new.prefix = Some(argument.into()),
             "clientip" => new.clients = Some(argument.into()),
             _ => new.obstacle = Some(matcher.into()),
@@ -38,7 +42,11 @@ impl Alternative {
     fn and(mut self, other: Self) -> Self {
         self.obstacle = self.obstacle.or(other.obstacle);
 
-        for (own, added) in [(&mut self.host, other.host), (&mut self.prefix, other.prefix), (&mut self.clients, other.clients)] {
+        for (own, added) in [
+            (&mut self.host, other.host),
+            (&mut self.prefix, other.prefix),
+            (&mut self.clients, other.clients),
+        ] {
             if own.is_none() {
                 *own = added;
             } else if added.is_some() && *own != added {

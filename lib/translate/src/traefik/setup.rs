@@ -73,7 +73,8 @@ impl Setup {
 
     /// Returns whether Traefik reads the labels of a service.
     pub(super) fn serves(&self, labels: &Values) -> bool {
-        let is_opt_in = |provider| self.settings.switch(&format!("providers.{provider}.exposedbydefault")) == Some(false);
+        let is_opt_in =
+            |provider| self.settings.switch(&format!("providers.{provider}.exposedbydefault")) == Some(false);
         let has_rule = labels.iter().any(|(key, _)| key.rsplit('.').next() == Some("rule"));
         labels.switch("enable").unwrap_or_else(|| has_rule && !is_opt_in("docker") && !is_opt_in("swarm"))
     }
@@ -106,13 +107,17 @@ impl Setup {
         let (host, port) = address.rsplit_once(':').unwrap_or_default();
 
         if !["", "0.0.0.0", "[::]"].contains(&host) {
-            Err(format!("the entry point {entry_point} listens only on {host}, but a route is public unless it has allow="))
+            Err(format!(
+                "the entry point {entry_point} listens only on {host}, but a route is public unless it has allow="
+            ))
         } else if port == "443" || HTTPS_NAMES.contains(&usual_name.as_str()) {
             Ok(Scheme::Https)
         } else if port == "80" || HTTP_NAMES.contains(&usual_name.as_str()) {
             Ok(Scheme::Http)
         } else {
-            Err(format!("the entry point {entry_point} may be private, but a route is public unless it has allow="))
+            Err(format!(
+                "the entry point {entry_point} may be private, but a route is public unless it has allow="
+            ))
         }
     }
 
@@ -126,9 +131,13 @@ impl Setup {
         let options = self.settings.section(&format!("tls.options.{key}"));
 
         if options.is_empty() && key != "default" {
-            Err(format!("the TLS options {name} may ask for client certificates, so name their file with --traefik"))
+            Err(format!(
+                "the TLS options {name} may ask for client certificates, so name their file with --traefik"
+            ))
         } else if options.enables("clientauth") || options.get("minversion") == Some("VersionTLS13") {
-            Err(format!("the TLS options {name} ask for client certificates or TLS 1.3, which a route cannot"))
+            Err(format!(
+                "the TLS options {name} ask for client certificates or TLS 1.3, which a route cannot"
+            ))
         } else {
             Ok(())
         }

@@ -89,7 +89,10 @@ fn middlewares_become_options() {
             "m.headers.frameDeny=true; m.headers.customRequestHeaders.X-User=",
             "a.org:80,request-header=-X-User,response-header=X-Frame-Options:DENY",
         ),
-        ("m.stripprefix.prefixes=/v,/x; r.a.rule=Host(`a.org`) && PathPrefix(`/x`)", "a.org/x:80,strip-prefix"),
+        (
+            "m.stripprefix.prefixes=/v,/x; r.a.rule=Host(`a.org`) && PathPrefix(`/x`)",
+            "a.org/x:80,strip-prefix",
+        ),
         (
             "m.redirectregex.regex=^https?://www\\.(.+); m.redirectregex.replacement=https://${1}; \
              r.a.rule=Host(`a.org`, `www.a.org`)",
@@ -140,7 +143,10 @@ fn an_open_route_never_takes_requests_from_a_protected_router() {
     assert_refused(&guarded("Host(`a.org`) && Method(`POST`)"), "from router b");
     assert_refused(&guarded("PathPrefix(`/admin`)"), "from router b");
     assert_refused(&guarded("Host(`a.org`)"), "also matches");
-    assert_refused(&guarded("Host(`a.org`); r.b.priority=99; r.a.rule=Host(`a.org`) && PathPrefix(`/x`)"), "longer path");
+    assert_refused(
+        &guarded("Host(`a.org`); r.b.priority=99; r.a.rule=Host(`a.org`) && PathPrefix(`/x`)"),
+        "longer path",
+    );
 }
 
 #[test]
@@ -157,7 +163,10 @@ http:
 ";
     assert_routes(&converted("", file), "a.org:80,allow=10.0.0.0/8,compress");
     assert_refused(&converted("r.a.entrypoints=https", file), "only on 10.8.0.1");
-    assert_refused(&converted("", "tls: {options: {default: {clientAuth: {caFiles: [a]}}}}"), "client certificates");
+    assert_refused(
+        &converted("", "tls: {options: {default: {clientAuth: {caFiles: [a]}}}}"),
+        "client certificates",
+    );
 }
 
 #[test]

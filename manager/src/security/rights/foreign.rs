@@ -10,7 +10,7 @@ use std::fmt;
 
 use proto::model::{
     AttachmentConfig, DataKind, Driver, ForwardAuth, HostName, ImageDigest, ImageReference, Labels,
-    MountType, Network, RouteFileRole, STACK_LABEL, ServiceSpec, SwarmImage, Tls,
+    Maintenance, MountType, Network, RouteAccess, RouteFileRole, STACK_LABEL, ServiceSpec, SwarmImage, Tls,
 };
 use raft_store::Tables;
 
@@ -47,6 +47,8 @@ pub(super) enum ForeignResource {
         path: String,
         tls: Tls,
         weight: Option<u16>,
+        /// The protections of a split route also judge the requests for the other services.
+        protections: Option<Box<(RouteAccess, Option<Maintenance>)>>,
     },
     Certificate {
         secret: String,

@@ -39,7 +39,9 @@ async fn weights_change_together_or_not_at_all() {
     assert!(unweighted.message().contains("add weight=N"), "{unweighted}");
     create(&admin, &share("shop", "www:80,weight=0")).await.unwrap();
 
-    for (second, reason) in [(("shop_web", 0), "would be 0"), (("shop_web", 1001), "at most"), (("web", 1), "split among")] {
+    for (second, reason) in
+        [(("shop_web", 0), "would be 0"), (("shop_web", 1001), "at most"), (("web", 1), "split among")]
+    {
         let refusal = shift(&admin, &[("blog_web", 0), second]).await.unwrap_err();
         assert!(refusal.message().contains(reason), "{refusal}");
     }

@@ -15,7 +15,11 @@ impl Setup {
     }
 
     fn remove_service(&self, id: &str) {
-        self.server.update(ProxyCommand { kind: Kind::Update.into(), removed: vec![id.into()], ..ProxyCommand::default() });
+        self.server.update(ProxyCommand {
+            kind: Kind::Update.into(),
+            removed: vec![id.into()],
+            ..ProxyCommand::default()
+        });
     }
 
     /// Sends 20 requests, and counts the answers of `green`.
@@ -76,12 +80,15 @@ async fn an_open_share_is_no_way_around_the_protections_of_another() {
 
 #[tokio::test]
 async fn a_removed_task_is_busy_until_its_response_has_ended() {
-    let removals: [fn(&Setup); 2] = [|setup| setup.route("web", "", GREEN), |setup| setup.remove_service("web")];
+    let removals: [fn(&Setup); 2] =
+        [|setup| setup.route("web", "", GREEN), |setup| setup.remove_service("web")];
     for remove in removals {
         let setup = Setup::new("").await;
-        let mut request = setup.open("POST / HTTP/1.1\nHost: web\nTransfer-Encoding: chunked\n\n4\nping\n").await;
+        let mut request =
+            setup.open("POST / HTTP/1.1\nHost: web\nTransfer-Encoding: chunked\n\n4\nping\n").await;
         read_until(&mut request, "ping").await;
-        let mut socket = setup.open("GET /socket HTTP/1.1\nHost: web\nConnection: upgrade\nUpgrade: websocket\n\n").await;
+        let mut socket =
+            setup.open("GET /socket HTTP/1.1\nHost: web\nConnection: upgrade\nUpgrade: websocket\n\n").await;
         assert_eq!(status(&read_until(&mut socket, "\r\n\r\n").await), "101");
 
         remove(&setup);

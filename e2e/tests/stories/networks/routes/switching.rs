@@ -39,7 +39,12 @@ fn under_load(lab: &Lab, service: &str, change: impl FnOnce() + Send) {
         let client = |entry| {
             let checked_post = || {
                 let answer = post(lab, lab.host(entry));
-                assert!(["blue", "green"].contains(&answer.stdout.trim()), "{}{}", answer.stdout, answer.stderr);
+                assert!(
+                    ["blue", "green"].contains(&answer.stdout.trim()),
+                    "{}{}",
+                    answer.stdout,
+                    answer.stderr
+                );
                 answer
             };
             while !change.is_finished() {

@@ -17,12 +17,16 @@ pub(in crate::security::rights) fn locations(
         let mut sharing = hosts.flat_map(|host| routes.by_host(host));
         sharing.any(|(other, _)| other.spec.annotations.stack() != spec.annotations.stack())
     };
+    let is_split = |route: &Route| {
+        routes.shares(route).any(|(other, _)| other.spec.annotations.stack() != spec.annotations.stack())
+    };
 
     let claim = |route: &Route| ForeignResource::Route {
         host: route.host.clone(),
         path: route.path.clone(),
         tls: route.tls.clone(),
         weight: route.weight,
+        protections: is_split(route).then(|| Box::new((route.access.clone(), route.maintenance.clone()))),
     };
     spec.routes.iter().filter(|route| route.host.is_catch_all() || is_shared(route)).map(claim).collect()
 }
