@@ -2,13 +2,17 @@
 
 #![expect(clippy::disallowed_methods, reason = "spawned tasks end with the runtime of their test")]
 
+mod answers;
 mod certificates;
+mod compression;
 mod connection_logins;
 mod expectations;
+mod forward_auth;
 mod forwarding;
 mod limits;
 mod logs;
 mod passthrough;
+mod protections;
 mod proxy_protocol;
 mod retries;
 mod routing;

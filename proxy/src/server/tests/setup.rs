@@ -5,6 +5,11 @@ use std::sync::Arc;
 use std::sync::mpsc::Receiver;
 use std::time::Duration;
 
+use http::Response;
+use http::request::Builder;
+use hyper::body::Incoming;
+use hyper::client::conn::http2;
+use hyper_util::rt::{TokioExecutor, TokioIo};
 use proto::route::proxy_command::Kind;
 use proto::route::{ProxyCommand, ProxySettings, RoutedService, Routing};
 use serde_json::Value;
@@ -97,6 +102,14 @@ impl Setup {
         let mut stream = TcpStream::connect(self.address).await.unwrap();
         let _ = stream.write_all(request.replace('\n', "\r\n").as_bytes()).await;
         stream
+    }
+
+    /// Sends a request over HTTP/2, on a connection of its own.
+    pub async fn ask_http2(&self, request: Builder) -> Response<Incoming> {
+        let stream = TokioIo::new(self.open("").await);
+        let (mut client, connection) = http2::handshake(TokioExecutor::new(), stream).await.unwrap();
+        tokio::spawn(connection);
+        client.send_request(request.body(String::new()).unwrap()).await.unwrap()
     }
 
     /// Returns all that the proxy sends until it closes the connection.

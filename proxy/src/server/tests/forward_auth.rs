@@ -1,0 +1,154 @@
+//! What an authentication server is asked, and what becomes of its answer.
+
+use proto::route::Routing;
+
+use super::certificates::Certificate;
+use super::scripted::{LOOPBACK, NO_CONTENT, ScriptedTask, answer};
+use super::setup::{Setup, assert_has, status, until_closed};
+use super::tasks::{REFUSING, WORKING};
+
+const IDENTITY: &str = ",auth-header=Remote-User,auth-header=X-Authentik-*,auth-header=Authorization";
+
+/// The host `web` asks the service `sso`.
+struct Site {
+    setup: Setup,
+    server: ScriptedTask,
+}
+
+impl Site {
+    async fn new(options: &str) -> Self {
+        let setup = Setup::new("").await;
+        let server = ScriptedTask::new().await;
+        setup.route("sso", "", LOOPBACK);
+
+        let options = format!(",forward-auth=http://sso:{}/verify?a=1{options}", server.port());
+        let auth_services = [("sso".into(), "sso".into())].into();
+        setup.update(Routing { auth_services, ..setup.routing("web", &options) }, &WORKING);
+        Self { setup, server }
+    }
+
+    /// Returns what the server and the client have received.
+    async fn exchange(&self, line: &str, headers: &str, verdict: &str) -> (String, String) {
+        let judging = async { answer(&mut self.server.accept().await, verdict).await };
+        tokio::join!(judging, self.setup.ask(line, headers))
+    }
+}
+
+#[tokio::test]
+async fn the_server_judges_the_real_request() {
+    let site = Site::new(",trust=127.0.0.1").await;
+    let headers = "X-Forwarded-Uri: forged\nX-Forwarded-Host: forged\nX-Forwarded-Method: forged\n\
+                   X-Original-Method: forged\nCookie: a=1\nCookie: b=2\nProxy-Authorization: Basic YTpi\n\
+                   Content-Length: 6\n\nbody";
+
+    let (subrequest, response) = site.exchange("PUT http://WEB.:443/a%2Fb?c", headers, NO_CONTENT).await;
+
+    for line in [
+        "GET /verify?a=1 HTTP/1.1",
+        &format!("Host: sso:{}", site.server.port()),
+        "X-Forwarded-Method: PUT",
+        "X-Forwarded-Proto: http",
+        "X-Forwarded-Host: web",
+        "X-Forwarded-Uri: /a%2Fb?c",
+        "X-Forwarded-For: 127.0.0.1",
+        "Cookie: a=1; b=2",
+        "Proxy-Authorization: Basic YTpi",
+    ] {
+        assert_has(&subrequest, &format!("{line}\r\n"));
+    }
+    assert!(!subrequest.contains("forged") && !subrequest.contains("Content-Length"), "{subrequest}");
+    assert!(response.ends_with("body\r\n"), "{response}");
+}
+
+#[tokio::test]
+async fn only_the_server_names_the_user() {
+    let site = Site::new(IDENTITY).await;
+    let forged = "Remote_User: forged\nRemote.User: forged\nX_Authentik_Groups: forged\n\
+                  Connection: remote-user\nAuthorization: token\n";
+    let verdict =
+        "HTTP/1.1 204 OK\nRemote-User: ann\nX-Authentik-Uid: 7\nOther: unlisted\nSet-Cookie: s=2\n\n";
+
+    let (subrequest, response) = site.exchange("GET /", forged, verdict).await;
+    assert_has(&subrequest, "Authorization: token");
+    for part in ["remote-user: ann", "x-authentik-uid: 7", "Set-Cookie: s=2", "Cache-Control: no-store"] {
+        assert_has(&response, part);
+    }
+    for part in ["forged", "unlisted", "token"] {
+        assert!(!response.contains(part), "{response}");
+    }
+
+    site.setup.route("web/api", "", &WORKING);
+    let response = site.setup.ask("GET /api", forged).await;
+    assert!(response.contains("authorization: token") && !response.contains("forged"), "{response}");
+}
+
+#[tokio::test]
+async fn a_denial_reaches_the_client() {
+    let site = Site::new("").await;
+    let verdict = "HTTP/1.1 302 Found\nLocation: /login\nSet-Cookie: csrf=1\nContent-Length: 7\n\nsign in";
+
+    let (_, response) = site.exchange("GET /", "", verdict).await;
+
+    for part in ["302 Found", "Location: /login", "Set-Cookie: csrf=1", "\r\n\r\nsign in"] {
+        assert_has(&response, part);
+    }
+}
+
+#[tokio::test]
+async fn nobody_gets_in_without_a_verdict() {
+    for verdict in ["", "garbage\n\n", "HTTP/1.1 500 Oops\n\n", "HTTP/1.1 200 OK\nContent-Length: 9\n\n"] {
+        let site = Site::new("").await;
+        let (_, response) = site.exchange("GET /", "", verdict).await;
+        assert_eq!(status(&response), "503", "{verdict}");
+        assert_eq!(site.setup.access_entry().await["cause"], "auth");
+    }
+
+    let silent = Site::new(",timeout=1s").await;
+    assert_eq!(status(&silent.setup.ask("GET /", "").await), "503");
+
+    let missing = Setup::new(",forward-auth=http://sso").await;
+    assert_eq!(status(&missing.ask("GET /", "").await), "503");
+    assert_has(&missing.next_error_line().await, "its service does not exist");
+}
+
+#[tokio::test]
+async fn another_task_of_the_server_takes_over() {
+    let site = Site::new("").await;
+    site.setup.route("sso", "", &[REFUSING, WORKING[0]]);
+
+    let (_, response) = site.exchange("GET /", "", NO_CONTENT).await;
+    assert_eq!(status(&response), "200");
+}
+
+#[tokio::test]
+async fn a_connection_to_the_server_is_reused_until_it_has_a_login() {
+    let Site { setup, server } = Site::new("").await;
+    let judging = async {
+        let mut stream = server.accept().await;
+        answer(&mut stream, NO_CONTENT).await;
+        answer(&mut stream, NO_CONTENT).await;
+        assert_eq!(until_closed(stream).await, "");
+    };
+    let asking = async {
+        for headers in ["", "Authorization: Negotiate YQ==\n"] {
+            assert_eq!(status(&setup.ask("GET /", headers).await), "200");
+        }
+    };
+    tokio::join!(judging, asking);
+}
+
+#[tokio::test]
+async fn a_server_outside_the_swarm_is_resolved_and_must_prove_its_name() {
+    let site = Site::new("").await;
+    let Site { setup, server } = &site;
+
+    setup.route("web", &format!(",forward-auth=http://localhost:{}", server.port()), &WORKING);
+    let (_, response) = site.exchange("GET /", "", NO_CONTENT).await;
+    assert_eq!(status(&response), "200");
+
+    setup.route("web", &format!(",forward-auth=https://localhost:{}", server.port()), &WORKING);
+    let untrusted = async { Certificate::new("localhost").acceptor().accept(server.accept().await).await };
+    let (handshake, response) = tokio::join!(untrusted, setup.ask("GET /", ""));
+    assert!(handshake.is_err());
+    assert_eq!(status(&response), "503");
+}
