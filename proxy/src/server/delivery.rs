@@ -10,7 +10,8 @@ use http_body_util::{BodyExt, Either};
 use hyper::body::{Body, Incoming};
 use tokio::time::{Instant, timeout_at};
 
-use super::backend::{Answer, TaskFailure};
+use super::backend::{Answer, Backend, TaskFailure};
+use super::error::Error;
 use super::error_log::ErrorLog;
 use super::expect::Expectation;
 use super::refusal::Refusal;
@@ -47,6 +48,7 @@ impl Unanswered {
     pub const fn refusal(&self) -> Refusal {
         match self {
             Self::Refused(refusal) => *refusal,
+Self::Failed(TaskFailure { error: Error::Timeout, .. }) => Refusal::SlowTask,
             Self::Failed(_) => Refusal::TaskFailed,
         }
     }
@@ -72,29 +74,45 @@ impl Delivery<'_> {
     /// All attempts share the timeout, which starts again with each part of the body.
     pub async fn run(&self, body: Incoming) -> Result<Answer, Unanswered> {
         let deadline = || self.progress.last() + self.timeout;
-        let mut sending = pin!(self.send_with_retries(body));
+let mut awaited = None;
 
-        loop {
-            match timeout_at(deadline(), &mut sending).await {
-                Ok(result) => return result,
-                // More of the body has arrived in the meantime.
-                Err(_) if deadline() > Instant::now() => {}
-                Err(_) if self.progress.is_complete() => return Err(Refusal::SlowTask.into()),
-                Err(_) => return Err(Refusal::SlowBody.into()),
-            }
-        }
-    }
+{
+let mut sending = pin!(self.send_with_retries(body, &mut awaited));
+loop {
+match timeout_at(deadline(), &mut sending).await {
+Ok(result) => return result,
+// More of the body has arrived in the meantime.
+Err(_) if deadline() > Instant::now() => {}
+Err(_) => break,
+}
+}
+}
+Err(self.timed_out(awaited))
+}
 
     pub fn report(&self, failure: &TaskFailure) {
         report(self.errors, &self.target.service, self.transport.profile.port, failure);
     }
 
-    async fn send_with_retries(&self, body: Incoming) -> Result<Answer, Unanswered> {
+    fn timed_out(&self, awaited: Option<Arc<Backend>>) -> Unanswered {
+        if !self.progress.is_complete() {
+            return Refusal::SlowBody.into();
+        }
+        let Some(backend) = awaited else { return Refusal::SlowTask.into() };
+
+        let failure = TaskFailure { backend, error: Error::Timeout };
+        self.report(&failure);
+        Unanswered::Failed(failure)
+    }
+
+    /// `awaited` receives the task of each attempt.
+    async fn send_with_retries(&self, body: Incoming, awaited: &mut Option<Arc<Backend>>) -> Result<Answer, Unanswered> {
         let service = &self.target.service;
         let mut body = self.buffer_if_small(body).await?;
         let mut attempts = Attempts::new(&self.head.method, &body, self.transport);
 
         while let Some(backend) = service.choose(self.session, &mut attempts.failed).await {
+let backend = &*awaited.insert(backend);
             let error = match backend.send(self.head, body, self.transport, attempts.reuse).await {
                 Ok(answer) => return Ok(answer),
                 // The proxy itself has broken off, so the task is not to blame.
