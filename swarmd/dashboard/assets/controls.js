@@ -2,6 +2,7 @@
 
 import { parse, reasonOf, showError, showNotice } from "./dom.js";
 import { privateFields, withFields } from "./forms.js";
+import { download } from "./logs.js";
 import { logIn, logOut, request, textOf } from "./session.js";
 import { navigate, refresh } from "./view.js";
 
@@ -32,11 +33,13 @@ function switchTheme() {
 function onClick(event) {
   if (!(event.target instanceof Element) || event.ctrlKey || event.metaKey || event.shiftKey) return;
   const link = event.target.closest("a");
-  const command = event.target.closest("button")?.dataset.command;
+  const { command, download: address, name } = event.target.closest("button")?.dataset ?? {};
   if (link?.origin === location.origin && !link.hash) {
     event.preventDefault();
     clearTimeout(typingTimer);
     navigate(link.href, "cancel" in link.dataset ? "replaceState" : "pushState");
+  } else if (address && name) {
+    download(address, name);
   } else if (command === "theme") {
     switchTheme();
   } else if (command === "log-out") {

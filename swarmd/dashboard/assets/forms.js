@@ -11,10 +11,21 @@ export function withFields(base, form) {
   // A dialog belongs to a row of the current page, while a new search begins on the first one.
   if (!form.closest("dialog")) address.searchParams.delete("page");
   for (const [name, value] of new FormData(form)) {
-    if (value && !isPrivate(form, name)) address.searchParams.set(name, String(value));
+    if (value && !isPrivate(form, name)) address.searchParams.set(name, portable(form, name, String(value)));
     else address.searchParams.delete(name);
   }
   return address.href;
+}
+
+/**
+ * Converts a time to UTC, so that the address means the same in another zone.
+ * @param {HTMLFormElement} form
+ * @param {string} name
+ * @param {string} value
+ */
+function portable(form, name, value) {
+  const isLocalTime = form.querySelector(`[name="${name}"][type="datetime-local"]`) !== null;
+  return (isLocalTime && new Date(value).toJSON()) || value;
 }
 
 /** @param {HTMLFormElement} form */

@@ -10,8 +10,8 @@ macro_rules! assets {
 }
 
 const ASSETS: &[(&str, &str, &str)] = assets! {
-    "text/javascript; charset=utf-8": "app.js", "controls.js", "dom.js", "forms.js", "regions.js", "session.js", "view.js";
-    "text/css; charset=utf-8": "base.css", "layout.css", "parts.css", "network.css";
+    "text/javascript; charset=utf-8": "app.js", "controls.js", "dom.js", "forms.js", "logs.js", "regions.js", "session.js", "view.js";
+    "text/css; charset=utf-8": "base.css", "layout.css", "parts.css", "logs.css", "network.css";
     "image/svg+xml": "icon.svg";
 };
 

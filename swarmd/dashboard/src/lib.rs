@@ -18,6 +18,7 @@ mod assets;
 mod data;
 mod layout;
 mod log_stream;
+mod log_view;
 mod pages;
 mod parts;
 mod response;

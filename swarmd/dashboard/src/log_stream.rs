@@ -1,108 +1,131 @@
-//! Streams the output of a service as HTML, with one element on each line.
+//! Sends logs to the browser: as HTML with one element on each line, or as a text file.
 
-use std::collections::HashMap;
+mod colours;
+mod line;
+mod subscription;
+
+use std::collections::VecDeque;
 use std::convert::Infallible;
-use std::time::Duration;
 
+use futures_util::{Stream, StreamExt as _};
 use http_body_util::{BodyExt as _, StreamBody};
 use hyper::body::{Bytes, Frame};
-use maud::{Markup, html};
-use proto::printable;
-use proto::stats::Query;
-use proto::wire::{LogMessage, LogSelector, LogStream, LogSubscriptionOptions, SubscribeLogsRequest};
+use maud::html;
 
+use self::line::Line;
+use self::subscription::{Extent, Subscription};
 use crate::address::Address;
 use crate::api::{Api, Result};
-use crate::parts::sentence;
+use crate::log_view::LogView;
+use crate::parts::{number, sentence};
 use crate::response::{self, Response, TEXT};
 use crate::visit::Visit;
 
-/// Of a larger service only so many tasks are followed.
-const MAX_TASKS: u32 = 100;
-/// The past lines that are shown, and those that are searched, of all tasks together.
+/// The past lines that a live view shows, and the lines that it searches.
 const SHOWN_LINES: usize = 500;
 const SEARCHED_LINES: usize = 20_000;
-/// Limits a stream to 20,000 lines a second, so that a search in a flood of output cannot keep the manager busy.
-const TIME_PER_LINE: Duration = Duration::from_micros(50);
-const SHORT_ID_DIGITS: usize = 8;
+/// The same for a time range.
+const SHOWN_LINES_OF_RANGE: usize = 1500;
+const SEARCHED_LINES_OF_RANGE: u64 = 200_000;
+/// The lines of a range wait in the manager's memory, and a download waits in the browser's.
+const MAX_RANGE_BYTES: usize = 2 << 20;
+const MAX_DOWNLOAD_BYTES: usize = 64 << 20;
 
 pub async fn open(api: Api, address: Address) -> Result<Response> {
-    let visit = Visit::new(api, address).await?;
-    let service = visit.service(visit.address.get("service")).await?.id;
-    let (task, search) = (visit.address.get("task"), visit.address.get("q").to_lowercase());
-    let (mut names, total) = task_names(&visit, &service).await?;
-    let is_partial = task.is_empty() && total > MAX_TASKS;
-    let (selector, tasks) = match task {
-        "" if is_partial => {
-            (LogSelector { task_ids: names.keys().cloned().collect(), ..Default::default() }, names.len())
-        }
-        "" => (LogSelector { service_ids: vec![service.clone()], ..Default::default() }, names.len()),
-        task => (LogSelector { task_ids: vec![task.into()], ..Default::default() }, 1),
-    };
-    let lines = if search.is_empty() { SHOWN_LINES } else { SEARCHED_LINES } / tasks.max(1);
-    let options = LogSubscriptionOptions {
-        follow: true,
-        tail: -1 - lines as i64,
-        can_resubscribe: true,
-        ..Default::default()
-    };
-    let request = SubscribeLogsRequest { selector: Some(selector), options: Some(options) };
-    let mut batches = swarm_client::logs::subscribe(visit.api.transport(), request).await?;
+    let visit = Visit::new(api, address.clone()).await?;
+    let view = LogView::parse(&address)?;
+    if !view.is_live() {
+        let subscription = Subscription::open(visit, view, Extent::Range).await?;
+        return Ok(response::ok(TEXT, range(subscription).await));
+    }
 
-    let frame = |lines: Markup| Ok::<_, Infallible>(Frame::data(Bytes::from(lines.into_string())));
-    let frames = async_stream::stream! {
-        if is_partial {
-            yield frame(remark(&format!("these are {MAX_TASKS} of its {total} tasks. The page of the service links to each one.")));
+    let past_lines = if view.search.is_empty() { SHOWN_LINES } else { SEARCHED_LINES };
+    let mut subscription = Subscription::open(visit, view, Extent::Live { past_lines }).await?;
+    Ok(streamed(async_stream::stream! {
+        if subscription.omits_tasks {
+            yield remark("these are only some of the tasks. The page of a service links to each one.");
         }
-        while let Some(batch) = batches.message().await.transpose() {
-            let messages = match batch {
-                Ok(batch) => batch.messages,
-                Err(error) => {
-                    yield frame(remark(error.message()));
-                    break;
-                }
+        while let Some(batch) = subscription.next().await {
+            yield match batch {
+                Ok(lines) => lines.iter().map(Line::html).collect(),
+                Err(error) => remark(error.message()),
             };
-            if let Some(new) = messages.iter().map(task_of).find(|task| !names.contains_key(*task)) {
-                names.insert(new.into(), new.chars().take(SHORT_ID_DIGITS).collect());
-                names.extend(task_names(&visit, &service).await.unwrap_or_default().0);
+        }
+    }))
+}
+
+/// If lines are missing, the file's last line says so.
+pub async fn download(api: Api, address: Address) -> Result<Response> {
+    let visit = Visit::new(api, address.clone()).await?;
+    let mut subscription = Subscription::open(visit, LogView::parse(&address)?, Extent::Range).await?;
+
+    Ok(streamed(async_stream::stream! {
+        let mut bytes = 0;
+        while let Some(batch) = subscription.next().await {
+            if bytes >= MAX_DOWNLOAD_BYTES {
+                let limit = MAX_DOWNLOAD_BYTES >> 20;
+                yield format!("A download ends after {limit} MiB. Choose a later range, or use swarmctl.\n");
+                break;
             }
-            yield frame(html! { @for message in &messages { (line(message, &names, &search)) } });
-            tokio::time::sleep(TIME_PER_LINE * messages.len() as u32).await;
+
+            let text: String = match batch {
+                Ok(lines) => lines.iter().map(Line::text).collect(),
+                Err(error) => sentence(error.message()) + "\n",
+            };
+            bytes += text.len();
+            yield text;
+        }
+    }))
+}
+
+/// Returns the last lines, which lead up to an incident. Nodes cannot select them, because `tail` counts from the end
+/// of the whole log.
+async fn range(mut subscription: Subscription) -> String {
+    let mut last = LastLines::default();
+    let end = loop {
+        match subscription.next().await {
+            Some(Ok(_)) if subscription.read_lines > SEARCHED_LINES_OF_RANGE => {
+                break "This range has too many lines, so the view stops here. Choose a later start.".into();
+            }
+            Some(Ok(lines)) => lines.iter().for_each(|line| last.push(line.html())),
+            Some(Err(error)) => break sentence(error.message()),
+            None if last.lines.is_empty() => break "No line matches in this time range".into(),
+            None => break "End of the time range".into(),
         }
     };
-    Ok(response::with_body(TEXT, StreamBody::new(frames).boxed_unsync()))
+
+    if last.dropped > 0 {
+        last.lines.push_front(remark(&format!("the download has {} earlier lines", number(last.dropped))));
+    }
+    last.lines.push_back(html! { p.muted data-end { (end) } "\n" }.into_string());
+    last.lines.into_iter().collect()
 }
 
-/// By id, and the number of all tasks.
-async fn task_names(visit: &Visit, service: &str) -> Result<(HashMap<String, String>, u32)> {
-    let list = visit
-        .api
-        .summaries()
-        .list_tasks(Query { limit: MAX_TASKS, ..visit.only(service) })
-        .await?
-        .into_inner();
-    Ok((list.tasks.into_iter().map(|task| (task.id, task.name)).collect(), list.total))
+#[derive(Default)]
+struct LastLines {
+    lines: VecDeque<String>,
+    bytes: usize,
+    dropped: u64,
 }
 
-fn task_of(message: &LogMessage) -> &str {
-    message.context.as_ref().map_or("", |context| &context.task_id)
-}
-
-/// It is empty unless the line contains `search`, which is in lower case.
-fn line(message: &LogMessage, names: &HashMap<String, String>, search: &str) -> Markup {
-    let (text, task) = (String::from_utf8_lossy(&message.data), task_of(message));
-    html! {
-        @if text.to_lowercase().contains(search) {
-            p.stderr[message.stream() == LogStream::Stderr] {
-                time datetime=(message.timestamp.unwrap_or_default()) {}
-                b { (printable::line(names.get(task).map_or(task, String::as_str))) }
-                span { (printable::line(text.trim_end_matches(['\n', '\r']))) }
-            }
-            "\n"
+impl LastLines {
+    fn push(&mut self, line: String) {
+        while (self.lines.len() >= SHOWN_LINES_OF_RANGE || self.bytes > MAX_RANGE_BYTES)
+            && let Some(oldest) = self.lines.pop_front()
+        {
+            self.bytes -= oldest.len();
+            self.dropped += 1;
         }
+        self.bytes += line.len();
+        self.lines.push_back(line);
     }
 }
 
-fn remark(message: &str) -> Markup {
-    html! { p.muted { (sentence(message)) } "\n" }
+fn streamed(texts: impl Stream<Item = String> + Send + 'static) -> Response {
+    let frames = texts.map(|text| Ok::<_, Infallible>(Frame::data(Bytes::from(text))));
+    response::with_body(TEXT, StreamBody::new(frames).boxed_unsync())
+}
+
+fn remark(message: &str) -> String {
+    html! { p.muted { (sentence(message)) } "\n" }.into_string()
 }

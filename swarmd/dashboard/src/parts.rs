@@ -3,6 +3,7 @@
 pub mod backups;
 pub mod charts;
 pub mod list;
+pub mod logs;
 pub mod network_map;
 pub mod operations;
 pub mod standbys;
@@ -74,6 +75,7 @@ pub fn callout(condition: Option<&Condition>) -> Markup {
             div.callout.(tone(condition.severity())) data-key="callout" {
                 strong { (sentence(&condition.reason)) }
                 p { (with_commands(&condition.remedy)) }
+                (logs::incident_links(condition))
             }
         }
     }

@@ -3,6 +3,7 @@
 //! The stories cover what needs a browser or a manager: scripts, accessibility, and the rights of tokens.
 
 mod lists;
+mod logs;
 mod service;
 mod site;
 

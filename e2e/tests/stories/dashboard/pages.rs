@@ -134,8 +134,8 @@ fn the_map_follows_a_drain(browser: &Browser<'_>, manager: &Host) {
 fn every_page_is_accessible_and_keeps_text_as_text(browser: &Browser<'_>, h1: &Host) {
     h1.sh(&format!("swarmctl service create -d --name odd --constraint node.hostname==none --label 'com.docker.stack.namespace={MARKUP}' $IMG")).ok();
     visit(browser, "/logs?service=shop_db", ".log", "serving as");
-    h1.sh(&format!(r#"swarmctl task exec shop_db sh -c 'printf "{MARKUP}\033[2J\n" > /proc/1/fd/1'"#)).ok();
-    browser.wait_text(".log span", &format!(r"{MARKUP}\u{{1b}}[2J"));
+    h1.sh(&format!(r#"swarmctl task exec shop_db sh -c 'printf "{MARKUP}\n" > /proc/1/fd/1'"#)).ok();
+    browser.wait_text(".log span", MARKUP);
     browser.press("/ONERROR");
     browser.wait_until("document.querySelectorAll('.log p').length == 1");
 

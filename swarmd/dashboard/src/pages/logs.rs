@@ -1,46 +1,119 @@
-//! The output of a service. `log_stream` sends the lines.
+//! The output of a stack, a service or a task, or the requests of a route. `log_stream` sends the lines.
 
-use maud::html;
+use std::collections::BTreeSet;
+use std::time::SystemTime;
 
-use super::{Page, services};
-use crate::address::Address;
+use maud::{Markup, html};
+use prost_types::Timestamp;
+use proto::stats::Query;
+
+use super::Page;
 use crate::api::Result;
-use crate::parts::{empty, link};
+use crate::log_view::{LogView, Source};
+use crate::parts::{empty, link, logs, text};
 use crate::visit::Visit;
 
+const MAX_CHOICES: u32 = 200;
+
 pub async fn page(visit: &Visit) -> Result<Page> {
-    let [service, task, search] = ["service", "task", "q"].map(|name| visit.address.get(name));
-    let mut names = services::names(visit).await?;
-    let service = if service.is_empty() {
-        names.iter().min().cloned()
-    } else {
-        Some(visit.service(service).await?.name)
-    };
-    let Some(service) = service else {
-        let body = empty("No logs yet", "The output of services appears here as they write it.");
-        return Ok(Page { title: "Logs".into(), tools: html! {}, body });
-    };
-    names.push(service.clone());
-    names.sort_unstable();
-    names.dedup();
-    let stream = Address::new(&["stream"]).with("service", &service).with("task", task).with("q", search);
-    let tools = html! {
-        form.tools role="search" data-live {
-            @if task.is_empty() {
-                select name="service" aria-label="Service" {
-                    @for name in &names { option data-key=(name) selected[*name == service] { (name) } }
-                }
-            } @else {
-                span.muted { "One task of " (link("services", &service, &service)) }
+    let view = LogView::parse(&visit.address)?;
+    match view.source {
+        Source::Route { name, only_errors } => Ok(render(visit, view, &route_controls(name, only_errors))),
+        Source::Task { service, .. } => {
+            let controls = html! {
+                span.muted { "One task of " (link("services", service, service)) }
                 a.button href=(visit.address.with("task", "")) { "All tasks" }
-            }
-            input type="search" name="q" value=(search) aria-label="Search the output" placeholder="Search the output" maxlength="200" autocomplete="off";
+            };
+            Ok(render(visit, view, &controls))
+        }
+        Source::Stack(_) | Source::Service(_) => of_services(visit, view).await,
+    }
+}
+
+async fn of_services(visit: &Visit, view: LogView<'_>) -> Result<Page> {
+    let stack = visit.address.get("stack");
+    let scope = if stack.is_empty() { visit.scope() } else { Query { stack: stack.into(), ..Query::default() } };
+    let mut summaries = visit.api.summaries();
+    let stacks = summaries.list_stacks(Query { limit: MAX_CHOICES, ..visit.scope() }).await?.into_inner().stacks;
+    let services = summaries.list_services(Query { limit: MAX_CHOICES, ..scope }).await?.into_inner().services;
+
+    // After the choice of another stack, the address still has the earlier service.
+    let service = match visit.address.get("service") {
+        "" if stack.is_empty() => services.iter().min_by_key(|service| &service.name).cloned(),
+        "" => None,
+        name => Some(visit.service(name).await?).filter(|service| stack.is_empty() || service.stack == stack),
+    };
+    let source = match &service {
+        Some(service) => Source::Service(&service.name),
+        None if !services.is_empty() => Source::Stack(stack),
+        None => {
+            let body = empty("No logs yet", "The output of services appears here as they write it.");
+            return Ok(Page { title: "Logs".into(), tools: html! {}, body });
         }
     };
-    let nothing =
-        if search.is_empty() { "Waiting for output" } else { "No recent line matches. Waiting for new ones" };
-    let body = html! {
-        div.card.log role="log" aria-live="off" aria-label="Output" tabindex="0" data-key=(stream) data-stream=(stream) data-keep data-empty=(nothing) {}
+
+    let service = service.as_ref().map_or("", |service| &service.name);
+    let controls = html! {
+        select name="stack" aria-label="Stack" {
+            option value="" { "Any stack" }
+            (options(stacks.iter().map(|stack| stack.name.as_str()), stack))
+        }
+        select name="service" aria-label="Service" data-key={ "services of " (stack) } {
+            @if !stack.is_empty() { option value="" { "All services" } }
+            (options(services.iter().map(|service| service.name.as_str()), service))
+        }
     };
-    Ok(Page { title: "Logs".into(), tools, body })
+    Ok(render(visit, LogView { source, ..view }, &controls))
+}
+
+fn options<'a>(names: impl Iterator<Item = &'a str>, chosen: &'a str) -> Markup {
+    let names = BTreeSet::from_iter(names.chain([chosen]).filter(|name| !name.is_empty()));
+    html! { @for name in names { option data-key=(name) value=(name) selected[name == chosen] { (text(name)) } } }
+}
+
+fn route_controls(name: &str, only_errors: bool) -> Markup {
+    html! {
+        span.muted { "Requests for " (link("routes", name, name)) }
+        select name="errors" aria-label="Status" {
+            option value="" { "Any status" }
+            option value="only" selected[only_errors] { "Server errors" }
+        }
+    }
+}
+
+fn render(visit: &Visit, view: LogView<'_>, controls: &Markup) -> Page {
+    let tools = html! {
+        form.tools role="search" data-live {
+            (controls)
+            input type="search" name="q" value=(view.search) aria-label="Search the output"
+                placeholder="Search the output" maxlength="200" autocomplete="off";
+        }
+    };
+
+    let live = visit.address.with("since", "").with("until", "");
+    let body = html! {
+        section.logs {
+            form.heading.range aria-label="Time range" data-live {
+                (time_field("since", "From", view.since))
+                (time_field("until", "To", view.until))
+                div.tools {
+                    @if !view.is_live() { a.button href=(live) { "Follow live" } }
+                    button type="button" data-download=(view.address("download")) data-name=(view.file_name()) { "Download" }
+                }
+            }
+            (logs::window(view))
+            small { "The same on the command line: " code { (text(&view.command())) } }
+        }
+    };
+    Page { title: "Logs".into(), tools, body }
+}
+
+/// The script converts between UTC and the browser's zone.
+fn time_field(name: &str, label: &str, time: Option<SystemTime>) -> Markup {
+    html! {
+        label {
+            (label)
+            input type="datetime-local" step="1" max="9999-01-01T00:00" name=(name) data-time=[time.map(Timestamp::from)];
+        }
+    }
 }

@@ -8,7 +8,7 @@ use super::Page;
 use crate::api::Result;
 use crate::parts::list::paged;
 use crate::parts::{
-    charts, count, empty, icon, link, meter, number, sentence, state, text, tone, with_commands,
+    charts, count, empty, icon, link, logs, meter, number, sentence, state, text, tone, with_commands,
 };
 use crate::visit::Visit;
 
@@ -71,7 +71,11 @@ fn problem(problem: &Problem) -> Markup {
             div { small { (kind) } (object) }
             div { (state(condition.as_ref())) }
             @if let Some(condition) = condition {
-                div { p { (sentence(&condition.reason)) } p.muted { (with_commands(&condition.remedy)) } }
+                div {
+                    p { (sentence(&condition.reason)) }
+                    p.muted { (with_commands(&condition.remedy)) }
+                    (logs::incident_links(condition))
+                }
             }
         }
     }
