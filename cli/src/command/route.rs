@@ -54,8 +54,8 @@ impl Command {
                 let routes = client.summaries().list_routes(query).await.answer()?.routes;
                 format.print(&COLUMNS, &Vec::from_iter(routes.into_iter().map(row)))
             }
-Self::Logs(command) => command.run(client).await,
-Self::Stats(command) => command.run(client).await,
+            Self::Logs(command) => command.run(client).await,
+            Self::Stats(command) => command.run(client).await,
             Self::Weight(command) => command.run(client).await,
             Self::Ca => {
                 let root = client

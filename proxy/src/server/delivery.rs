@@ -48,7 +48,7 @@ impl Unanswered {
     pub const fn refusal(&self) -> Refusal {
         match self {
             Self::Refused(refusal) => *refusal,
-Self::Failed(TaskFailure { error: Error::Timeout, .. }) => Refusal::SlowTask,
+            Self::Failed(TaskFailure { error: Error::Timeout, .. }) => Refusal::SlowTask,
             Self::Failed(_) => Refusal::TaskFailed,
         }
     }
@@ -74,21 +74,21 @@ impl Delivery<'_> {
     /// All attempts share the timeout, which starts again with each part of the body.
     pub async fn run(&self, body: Incoming) -> Result<Answer, Unanswered> {
         let deadline = || self.progress.last() + self.timeout;
-let mut awaited = None;
+        let mut awaited = None;
 
-{
-let mut sending = pin!(self.send_with_retries(body, &mut awaited));
-loop {
-match timeout_at(deadline(), &mut sending).await {
-Ok(result) => return result,
-// More of the body has arrived in the meantime.
-Err(_) if deadline() > Instant::now() => {}
-Err(_) => break,
-}
-}
-}
-Err(self.timed_out(awaited))
-}
+        {
+            let mut sending = pin!(self.send_with_retries(body, &mut awaited));
+            loop {
+                match timeout_at(deadline(), &mut sending).await {
+                    Ok(result) => return result,
+                    // More of the body has arrived in the meantime.
+                    Err(_) if deadline() > Instant::now() => {}
+                    Err(_) => break,
+                }
+            }
+        }
+        Err(self.timed_out(awaited))
+    }
 
     pub fn report(&self, failure: &TaskFailure) {
         report(self.errors, &self.target.service, self.transport.profile.port, failure);
@@ -106,13 +106,17 @@ Err(self.timed_out(awaited))
     }
 
     /// `awaited` receives the task of each attempt.
-    async fn send_with_retries(&self, body: Incoming, awaited: &mut Option<Arc<Backend>>) -> Result<Answer, Unanswered> {
+    async fn send_with_retries(
+        &self,
+        body: Incoming,
+        awaited: &mut Option<Arc<Backend>>,
+    ) -> Result<Answer, Unanswered> {
         let service = &self.target.service;
         let mut body = self.buffer_if_small(body).await?;
         let mut attempts = Attempts::new(&self.head.method, &body, self.transport);
 
         while let Some(backend) = service.choose(self.session, &mut attempts.failed).await {
-let backend = &*awaited.insert(backend);
+            *awaited = Some(backend.clone());
             let error = match backend.send(self.head, body, self.transport, attempts.reuse).await {
                 Ok(answer) => return Ok(answer),
                 // The proxy itself has broken off, so the task is not to blame.

@@ -44,7 +44,9 @@ impl<'a> LogView<'a> {
         };
         let time = |name| match address.get(name) {
             "" => Ok(None),
-            text => time::parse(text).map(Some).map_err(|error| Status::invalid_argument(format!("{name} {error}"))),
+            text => time::parse(text)
+                .map(Some)
+                .map_err(|error| Status::invalid_argument(format!("{name} {error}"))),
         };
         Ok(Self { source, search: address.get("q"), since: time("since")?, until: time("until")? })
     }

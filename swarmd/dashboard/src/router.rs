@@ -29,7 +29,7 @@ pub async fn answer(site: Site, remote: SocketAddr, request: Request<Body>) -> R
         ("GET", "view") => view(api, address).await,
         ("GET", "trace") => pages::trace::result(&api, &address).await.map(response::html),
         ("GET", "stream") => log_stream::open(api, address).await,
-("GET", "download") => log_stream::download(api, address).await,
+        ("GET", "download") => log_stream::download(api, address).await,
         ("GET" | "HEAD", _) => {
             let others = (site.other_origins)().join(" ");
             Ok(response::with_origins(response::html(layout::document(&others)), &others))

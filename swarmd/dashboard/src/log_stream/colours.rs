@@ -8,7 +8,8 @@ use maud::{Markup, Render, html};
 use proto::printable;
 
 /// The bits of an index are red, green and blue. Black and white keep the colour of the page's text.
-const HUES: [Option<&str>; 8] = [None, Some("red"), Some("green"), Some("yellow"), Some("blue"), Some("magenta"), Some("cyan"), None];
+const HUES: [Option<&str>; 8] =
+    [None, Some("red"), Some("green"), Some("yellow"), Some("blue"), Some("magenta"), Some("cyan"), None];
 /// A colour whose channels differ by less is grey.
 const MIN_CHROMA: u16 = 40;
 /// Further changes of style would only make the page slow.
@@ -101,7 +102,12 @@ impl Style {
     }
 
     fn classes(self) -> String {
-        let effects = [(self.is_bold, "bold"), (self.is_faint, "faint"), (self.is_italic, "italic"), (self.is_underlined, "underlined")];
+        let effects = [
+            (self.is_bold, "bold"),
+            (self.is_faint, "faint"),
+            (self.is_italic, "italic"),
+            (self.is_underlined, "underlined"),
+        ];
         let effects = effects.into_iter().filter_map(|(is_on, class)| is_on.then_some(class));
         Vec::from_iter(self.hue.into_iter().chain(effects)).join(" ")
     }

@@ -5,7 +5,10 @@ use std::time::Duration;
 
 use proto::long_lines::LongLines;
 use proto::stats::Query;
-use proto::wire::{AccessLogSelector, LogContext, LogMessage, LogSelector, LogSubscriptionOptions, SubscribeLogsMessage, SubscribeLogsRequest};
+use proto::wire::{
+    AccessLogSelector, LogContext, LogMessage, LogSelector, LogSubscriptionOptions, SubscribeLogsMessage,
+    SubscribeLogsRequest,
+};
 use tonic::{Status, Streaming};
 
 use super::line::Line;
@@ -71,7 +74,8 @@ impl Subscription {
         }
         let omits_tasks = options.follow && writers.total > writers.names.len();
         if omits_tasks {
-            selector = LogSelector { task_ids: writers.names.keys().cloned().collect(), ..Default::default() };
+            selector =
+                LogSelector { task_ids: writers.names.keys().cloned().collect(), ..Default::default() };
         }
 
         let request = SubscribeLogsRequest { selector: Some(selector), options: Some(options) };
@@ -104,7 +108,11 @@ impl Subscription {
         for mut message in messages {
             let context = message.context.take().unwrap_or_default();
             let writer = self.writers.name(&context).await;
-            let line = if context.task_id.is_empty() { Line::of_request(&message, writer) } else { Some(Line::of_output(&message, writer)) };
+            let line = if context.task_id.is_empty() {
+                Line::of_request(&message, writer)
+            } else {
+                Some(Line::of_output(&message, writer))
+            };
             lines.extend(line.filter(|line| line.contains(&self.search)));
         }
         Some(Ok(lines))
@@ -114,10 +122,13 @@ impl Subscription {
 impl Writers {
     async fn select(&mut self, source: Source<'_>) -> Result<LogSelector> {
         let services = match source {
-            Source::Task { id, .. } => return Ok(LogSelector { task_ids: vec![id.into()], ..Default::default() }),
+            Source::Task { id, .. } => {
+                return Ok(LogSelector { task_ids: vec![id.into()], ..Default::default() });
+            }
             Source::Route { name, only_errors } => {
                 self.read_nodes(Query { limit: MAX_TASKS, ..Query::default() }).await?;
-                let requests = AccessLogSelector { routes: vec![name.into()], only_errors, ..Default::default() };
+                let requests =
+                    AccessLogSelector { routes: vec![name.into()], only_errors, ..Default::default() };
                 return Ok(LogSelector { access_log: Some(requests), ..Default::default() });
             }
             Source::Service(name) => vec![self.visit.service(name).await?],
@@ -136,7 +147,10 @@ impl Writers {
             let tasks = self.read_tasks(&service.id, limit).await?;
             self.total += tasks as usize;
         }
-        Ok(LogSelector { service_ids: services.into_iter().map(|service| service.id).collect(), ..Default::default() })
+        Ok(LogSelector {
+            service_ids: services.into_iter().map(|service| service.id).collect(),
+            ..Default::default()
+        })
     }
 
     /// A writer whose name cannot be read is shown by its id.

@@ -32,10 +32,13 @@ pub async fn page(visit: &Visit) -> Result<Page> {
 
 async fn of_services(visit: &Visit, view: LogView<'_>) -> Result<Page> {
     let stack = visit.address.get("stack");
-    let scope = if stack.is_empty() { visit.scope() } else { Query { stack: stack.into(), ..Query::default() } };
+    let scope =
+        if stack.is_empty() { visit.scope() } else { Query { stack: stack.into(), ..Query::default() } };
     let mut summaries = visit.api.summaries();
-    let stacks = summaries.list_stacks(Query { limit: MAX_CHOICES, ..visit.scope() }).await?.into_inner().stacks;
-    let services = summaries.list_services(Query { limit: MAX_CHOICES, ..scope }).await?.into_inner().services;
+    let stacks =
+        summaries.list_stacks(Query { limit: MAX_CHOICES, ..visit.scope() }).await?.into_inner().stacks;
+    let services =
+        summaries.list_services(Query { limit: MAX_CHOICES, ..scope }).await?.into_inner().services;
 
     // After the choice of another stack, the address still has the earlier service.
     let service = match visit.address.get("service") {

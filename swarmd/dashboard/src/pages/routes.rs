@@ -1,37 +1,109 @@
-//! The HTTPS routes, with the state of their certificates.
+//! The routes with their traffic and certificates, and one host name or route with its options and its requests.
 
+use access_log::names_route;
 use maud::{Markup, html};
-use proto::stats::{Query, RouteSummary};
+use proto::latency;
+use proto::model::Route;
+use proto::stats::{Query, RouteSummary, Traffic};
 
 use super::Page;
-use crate::api::Result;
+use crate::api::{Result, missing};
+use crate::log_view::{LogView, Source};
 use crate::parts::list::{ROWS, paged, search, table};
-use crate::parts::{link, number, sentence, state};
+use crate::parts::{NONE, callout, charts, chips, link, logs, number, sentence, state, with_commands};
 use crate::visit::Visit;
 
-pub async fn page(visit: &Visit, host: Option<&str>) -> Result<Page> {
-    let query = Query { ids: Vec::from_iter(host.map(String::from)), ..visit.query(ROWS) };
-    let list = visit.api.summaries().list_routes(query).await?.into_inner();
-    let table =
-        table(["Route", "State", "Service", "Ready tasks", "Certificate"], list.routes.iter().map(row));
+const TITLES: [&str; 7] = ["Route", "State", "Service", "Ready tasks", "Requests", "Latency", "Certificate"];
+
+pub async fn list(visit: &Visit) -> Result<Page> {
+    let list = visit.api.summaries().list_routes(visit.query(ROWS)).await?.into_inner();
+    // The graphs cover all routes, so they would mislead below the result of a search.
+    let has_charts = list.total > 0 && visit.address.get("q").is_empty();
+    let charts = if has_charts {
+        charts::traffic(visit, "").await?
+    } else {
+        html! {}
+    };
+
+    let rows = list.routes.iter().map(|route| {
+        let reason = route.condition.as_ref().map_or("", |condition| &condition.reason);
+        row(route, &html! { (sentence(reason)) })
+    });
     let nothing = ("No routes yet", "Add one with `swarmctl service update --route-add HOST:PORT SERVICE`.");
     Ok(Page {
-        title: host.unwrap_or("Routes").into(),
+        title: "Routes".into(),
         tools: search(visit, "Search host names"),
-        body: paged(visit, ROWS, list.total, &table, nothing),
+        body: html! { (paged(visit, ROWS, list.total, &table(TITLES, rows), nothing)) (charts) },
     })
 }
 
-fn row(route: &RouteSummary) -> [Markup; 5] {
-    let (condition, service) = (route.condition.as_ref(), &route.service_name);
+/// `name` is a host name, maybe with a path.
+pub async fn one(visit: &Visit, name: &str) -> Result<Page> {
+    let host = name.split_once('/').map_or(name, |(host, _)| host);
+    let query = Query { ids: vec![host.into()], ..visit.scope() };
+    let mut routes = visit.api.summaries().list_routes(query).await?.into_inner().routes;
+    routes.retain(|route| names_route(name, route.location()));
+
+    let most_urgent = routes.first().ok_or_else(|| missing("route", name))?.condition.as_ref();
+    let charts = charts::traffic(visit, name).await?;
+    let rows = visit.page_of(&routes, ROWS).map(|route| row(route, &options(route)));
+
+    let body = html! {
+        (callout(most_urgent))
+        (paged(visit, ROWS, routes.len() as u32, &table(TITLES, rows), ("", "")))
+        (charts)
+        (requests(name, &routes))
+    };
+    Ok(Page { title: name.into(), tools: state(most_urgent), body })
+}
+
+fn row(route: &RouteSummary, details: &Markup) -> [Markup; 7] {
+    let service = &route.service_name;
+    let traffic = route.traffic.unwrap_or_default();
     [
-        html! { (route.url) small { (sentence(condition.map_or("", |it| &it.reason))) } },
-        state(condition),
-        html! { (link("services", service, service)) small { "port " (route.port) } },
+        html! { (link("routes", route.location(), &route.url)) small { (details) } },
+        state(route.condition.as_ref()),
+        html! {
+            (link("services", service, service))
+            small { @if route.port == 0 { "redirect" } @else { "port " (route.port) } }
+        },
         html! { (number(route.ready_tasks)) },
+        rate(traffic),
+        percentiles(traffic),
         html! {
             (route.tls)
             @if let Some(end) = route.expires_at { small { (format!("until {:.10}", end.to_string())) } }
         },
     ]
+}
+
+fn rate(traffic: Traffic) -> Markup {
+    let failed = traffic.percentage(traffic.errors).filter(|_| traffic.errors > 0.0);
+    html! { (charts::per_second(traffic.requests)) @if let Some(share) = failed { small { (share) " fail" } } }
+}
+
+fn percentiles(traffic: Traffic) -> Markup {
+    let Some(seconds) = traffic.latency else { return html! { (NONE) } };
+    html! { (latency::rounded(seconds.p50)) small { "p99 " (latency::rounded(seconds.p99)) } }
+}
+
+fn options(route: &RouteSummary) -> Markup {
+    let route = route.spec.clone().and_then(|spec| Route::try_from(spec).ok());
+    chips(route.iter().flat_map(Route::options).map(|option| option.to_string()))
+}
+
+fn requests(name: &str, routes: &[RouteSummary]) -> Markup {
+    let view = LogView::live(Source::Route { name, only_errors: false });
+    html! {
+        section.access-log data-key="access-log" {
+            div.heading {
+                h2 { "Access log" }
+                @if !routes.iter().all(RouteSummary::is_logged) {
+                    span.muted { (with_commands("Without the option `log`, a route logs only server errors.")) }
+                }
+                div.tools { a.button href=(view.address("logs")) { "Search and download" } }
+            }
+            (logs::window(view))
+        }
+    }
 }

@@ -3,9 +3,10 @@
 use std::time::{Duration, UNIX_EPOCH};
 
 use maud::{Markup, html};
+use proto::latency;
 use proto::stats::history::Point;
 use proto::stats::history_request::Subject;
-use proto::stats::{History, HistoryRequest, Resources, Usage};
+use proto::stats::{History, HistoryRequest, Resources};
 use proto::units::{rounded, rounded_bytes};
 
 use super::{NONE, empty};
@@ -20,34 +21,43 @@ const HEADROOM: f32 = 1.2;
 
 struct Chart {
     title: &'static str,
-    value: fn(Usage, f32) -> f32,
+    /// `None` leaves a gap.
+    value: fn(&Point) -> Option<f32>,
     format: fn(f32) -> String,
     /// Picks the reservation or limit that the value is compared with.
     bound: fn(Resources) -> f32,
 }
 
-const CHARTS: [Chart; 5] = [
-    Chart { title: "CPUs", value: |it, _| it.cpus, format: |cpus| format!("{cpus:.2}"), bound: |it| it.cpus },
+const LOAD: [Chart; 5] = [
     Chart {
-        title: "Memory",
-        value: |it, _| it.memory_bytes,
-        format: rounded_bytes,
+        bound: |it| it.cpus,
+        ..Chart::new("CPUs", |point| Some(point.usage?.cpus), |cpus| format!("{cpus:.2}"))
+    },
+    Chart {
         bound: |it| it.memory_bytes,
+        ..Chart::new("Memory", |point| Some(point.usage?.memory_bytes), rounded_bytes)
     },
-    Chart {
-        title: "Traffic",
-        value: |it, _| it.received_bytes + it.sent_bytes,
-        format: |it| rounded_bytes(it) + "/s",
-        bound: |_| 0.0,
-    },
-    Chart {
-        title: "New connections",
-        value: |it, _| it.connections,
-        format: |it| rounded(it) + "/s",
-        bound: |_| 0.0,
-    },
-    Chart { title: "Tasks", value: |_, tasks| tasks, format: rounded, bound: |_| 0.0 },
+    Chart::new(
+        "Traffic",
+        |point| point.usage.map(|usage| usage.received_bytes + usage.sent_bytes),
+        |bytes| rounded_bytes(bytes) + "/s",
+    ),
+    Chart::new("New connections", |point| Some(point.usage?.connections), per_second),
+    Chart::new("Tasks", |point| Some(point.tasks), rounded),
 ];
+
+const TRAFFIC: [Chart; 6] = [
+    Chart::new("Requests", |point| Some(point.traffic?.requests), per_second),
+    Chart::new("Client errors (4xx)", |point| Some(point.traffic?.client_errors), per_second),
+    Chart::new("Server errors (5xx)", |point| Some(point.traffic?.errors), per_second),
+    Chart::new("Median latency", |point| Some(point.traffic?.latency?.p50), latency::rounded),
+    Chart::new("95th percentile", |point| Some(point.traffic?.latency?.p95), latency::rounded),
+    Chart::new("99th percentile", |point| Some(point.traffic?.latency?.p99), latency::rounded),
+];
+
+pub fn per_second(rate: f32) -> String {
+    rounded(rate) + "/s"
+}
 
 /// The points with their time axis, which begins at the first one.
 struct Timeline<'a> {
@@ -63,18 +73,36 @@ pub async fn section(
     subject: Subject,
     bounds: &[(&str, Option<Resources>)],
 ) -> Result<Markup> {
-    let chosen =
-        PERIODS.into_iter().find(|(name, ..)| *name == visit.address.get("period")).unwrap_or(PERIODS[0]);
+    let request = HistoryRequest { subject: Some(subject), ..Default::default() };
+    draw(visit, "Load", request, &LOAD, bounds).await
+}
+
+/// `route` is a host name, maybe with a path. If it is empty, the graphs cover all routes that the user may see.
+pub async fn traffic(visit: &Visit, route: &str) -> Result<Markup> {
     let request = HistoryRequest {
-        subject: Some(subject),
-        period: Duration::from_secs(chosen.2).try_into().ok(),
+        subject: Some(Subject::Stack(String::new())),
+        route: Some(route.into()),
         ..Default::default()
     };
+    draw(visit, "Traffic", request, &TRAFFIC, &[]).await
+}
+
+async fn draw(
+    visit: &Visit,
+    heading: &str,
+    mut request: HistoryRequest,
+    charts: &[Chart],
+    bounds: &[(&str, Option<Resources>)],
+) -> Result<Markup> {
+    let chosen =
+        PERIODS.into_iter().find(|(name, ..)| *name == visit.address.get("period")).unwrap_or(PERIODS[0]);
+    request.period = Duration::from_secs(chosen.2).try_into().ok();
     let history = visit.api.summaries().get_history(request).await?.into_inner();
+
     Ok(html! {
-        section data-key="load" {
+        section data-key=(heading.to_lowercase()) {
             div.heading {
-                h2 { "Load" }
+                h2 { (heading) }
                 nav.tools.segments aria-label="Period" {
                     @for period @ (name, title, _) in PERIODS {
                         a href=(visit.address.with("period", name)) aria-current=[(period == chosen).then_some("true")] { (title) }
@@ -82,7 +110,7 @@ pub async fn section(
                 }
             }
             @match Timeline::of(&history) {
-                Some(timeline) => div.charts { @for chart in &CHARTS { (chart.render(&timeline, bounds)) } },
+                Some(timeline) => div.charts { @for chart in charts { (chart.render(&timeline, bounds)) } },
                 None => (empty("No measurements yet", "The graphs begin shortly after the first task runs.")),
             }
         }
@@ -117,24 +145,27 @@ impl<'a> Timeline<'a> {
 }
 
 impl Chart {
+    const fn new(title: &'static str, value: fn(&Point) -> Option<f32>, format: fn(f32) -> String) -> Self {
+        Self { title, value, format, bound: |_| 0.0 }
+    }
+
     fn render(&self, timeline: &Timeline<'_>, bounds: &[(&str, Option<Resources>)]) -> Markup {
-        let value = |point: &Point| (self.value)(point.usage.unwrap_or_default(), point.tasks);
+        let points =
+            Vec::from_iter(timeline.points.iter().copied().filter(|point| (self.value)(point).is_some()));
+        let value = |point: &Point| (self.value)(point).unwrap_or_default();
         let bounds = Vec::from_iter(
             bounds
                 .iter()
                 .filter_map(|(name, all)| Some((name, (self.bound)((*all)?))).filter(|it| it.1 > 0.0)),
         );
-        let peak = timeline.points.iter().map(|point| value(point)).fold(0.0, f32::max);
+        let peak = points.iter().map(|point| value(point)).fold(0.0, f32::max);
         // A bound far above the values would flatten the curve.
         let lines =
             Vec::from_iter(bounds.iter().map(|(_, amount)| *amount).filter(|amount| *amount < 4.0 * peak));
         let top = HEADROOM * lines.iter().copied().fold(peak.max(0.01), f32::max);
         let y = |amount: f32| 100.0 - 100.0 * amount / top;
-        let current = timeline
-            .points
-            .last()
-            .filter(|last| last.time == timeline.end)
-            .map(|last| (self.format)(value(last)));
+        let current =
+            points.last().filter(|last| last.time == timeline.end).map(|last| (self.format)(value(last)));
         let width = timeline.x(timeline.start + timeline.step);
         html! {
             figure.card.chart {
@@ -147,7 +178,7 @@ impl Chart {
                     }
                 }
                 svg viewBox="0 0 100 100" preserveAspectRatio="none" aria-hidden="true" {
-                    @for run in timeline.points.chunk_by(|a, b| b.time - a.time <= 2 * timeline.step) {
+                    @for run in points.chunk_by(|a, b| b.time - a.time <= 2 * timeline.step) {
                         @let left = timeline.x(run[0].time) - width;
                         @let curve = String::from_iter(run.iter().map(|it| format!("L{:.1} {:.1}", timeline.x(it.time), y(value(it)))));
                         @let curve = format!("M{left:.1} {:.1}{curve}", y(value(run[0])));
@@ -155,7 +186,7 @@ impl Chart {
                         path.line d=(curve) {}
                     }
                     @for amount in lines { path.bound d=(format!("M0 {:.1}H100", y(amount))) {} }
-                    @for point in &timeline.points {
+                    @for point in &points {
                         rect x=(format!("{:.1}", timeline.x(point.time) - width / 2.0)) width=(format!("{width:.1}")) height="100" {
                             title { ((self.format)(value(point))) ", " (timeline.age(point.time)) }
                         }

@@ -3,9 +3,10 @@
 use proto::account::audit_entry::Outcome;
 use proto::account::{AuditEntry, ListAuditResponse};
 use proto::network::{Flow, Flows};
+use proto::stats::traffic::Latency;
 use proto::stats::{
     Condition, Count, NetworkList, NetworkSummary, NodeList, NodeSummary, Overview, Problem, Resources,
-    RouteList, RouteSummary, ServiceList, ServiceSummary, Severity, StackList, StackSummary,
+    RouteList, RouteSummary, ServiceList, ServiceSummary, Severity, StackList, StackSummary, Traffic,
 };
 
 use super::{Answers, ESCAPED, MARKUP, condition};
@@ -105,7 +106,7 @@ async fn a_stack_lists_its_services() {
 }
 
 #[tokio::test]
-async fn a_route_shows_the_last_day_of_its_certificate() {
+async fn a_route_shows_its_traffic_and_the_last_day_of_its_certificate() {
     let route = RouteSummary {
         url: "https://shop.test".into(),
         service_name: "web".into(),
@@ -115,11 +116,20 @@ async fn a_route_shows_the_last_day_of_its_certificate() {
         expires_at: Some("2030-05-06T07:08:09Z".parse().unwrap()),
         ready_tasks: 2,
         spec: None,
+        traffic: Some(Traffic {
+            requests: 40.0,
+            client_errors: 0.0,
+            errors: 1.0,
+            latency: Some(Latency { p50: 0.012, p95: 0.1, p99: 1.5 }),
+        }),
     };
     let list = RouteList { routes: vec![route], total: 1, ..RouteList::default() };
 
     let page = Answers::default().with("ListRoutes", list).view("/routes").await;
-    assert_eq!(page.rows(), ["https://shop.test|ready|web|port 80|2|acme|until 2030-05-06"]);
+    assert_eq!(
+        page.rows(),
+        ["https://shop.test|ready|web|port 80|2|40/s|2.5% fail|12ms|p99 1.5s|acme|until 2030-05-06"]
+    );
 }
 
 #[tokio::test]

@@ -14,7 +14,8 @@ async fn get(area: &str, parameters: &str, lines: impl IntoIterator<Item = Strin
     };
     let batch = SubscribeLogsMessage { messages: lines.into_iter().map(message).collect() };
 
-    let request = Request::get(format!("/{area}?service=web&task=t1&{parameters}")).header(AUTHORIZATION, "Bearer token");
+    let request = Request::get(format!("/{area}?service=web&task=t1&{parameters}"))
+        .header(AUTHORIZATION, "Bearer token");
     Answers::default().with("SubscribeLogs", batch).request(request).await
 }
 
@@ -29,7 +30,8 @@ async fn a_search_and_a_download_ignore_colours() {
 
 #[tokio::test]
 async fn a_long_range_shows_its_end_and_says_what_is_missing() {
-    let range = get("stream", "until=2027-01-01", (1..=1600).map(|number| format!("{MARKUP} {number}."))).await;
+    let range =
+        get("stream", "until=2027-01-01", (1..=1600).map(|number| format!("{MARKUP} {number}."))).await;
 
     range.has("The download has 100 earlier lines").lacks(" 100.").has(" 101.").has(" 1600.").has("data-end");
 }
@@ -42,12 +44,18 @@ async fn a_wrong_range_is_refused() {
 
 #[tokio::test]
 async fn a_problem_links_to_the_minutes_before_its_incident() {
-    let incident = Incident { time: "2027-01-01T12:05:00.5Z".parse().ok(), route: "*.shop".into(), ..Incident::default() };
+    let incident = Incident {
+        time: "2027-01-01T12:05:00.5Z".parse().ok(),
+        route: "*.shop".into(),
+        ..Incident::default()
+    };
     let failing = Condition { incident: Some(incident), ..condition(Severity::Warning, "failing") };
     let problems = vec![Problem { condition: Some(failing), ..Problem::default() }];
-    let answers = Answers::default().with("GetOverview", Overview { problems, total_problems: 1, ..Overview::default() });
+    let answers = Answers::default()
+        .with("GetOverview", Overview { problems, total_problems: 1, ..Overview::default() });
 
-    let address = "/logs?errors=only&route=*.shop&since=2027-01-01T12%3A00%3A00Z&until=2027-01-01T12%3A05%3A30Z";
+    let address =
+        "/logs?errors=only&route=*.shop&since=2027-01-01T12%3A00%3A00Z&until=2027-01-01T12%3A05%3A30Z";
     answers.view("/").await.has(&address.replace('&', "&amp;")).lacks("Logs of that moment");
 
     let command = "route logs --errors --since 2027-01-01T12:00:00Z --until 2027-01-01T12:05:30Z '*.shop'";
