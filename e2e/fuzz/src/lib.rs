@@ -18,6 +18,7 @@ const TARGETS: &[&[Target]] = &[
     docker_json::fuzzing::TARGETS,
     htpasswd::fuzzing::TARGETS,
     identity::fuzzing::TARGETS,
+    lego::fuzzing::TARGETS,
     manager::fuzzing::TARGETS,
     proxy::fuzzing::TARGETS,
     proxy_env::fuzzing::TARGETS,
