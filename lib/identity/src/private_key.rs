@@ -36,6 +36,12 @@ impl PrivateKey {
         Ok(Self(Zeroizing::new(pem.to_owned())))
     }
 
+    /// Like `from_pem`, for PKCS#8 DER.
+    pub fn from_der(der: &[u8]) -> Result<Self, Error> {
+        let pair = KeyPair::from_pkcs8_der_and_sign_algo(&der.into(), &PKCS_ECDSA_P256_SHA256);
+        Ok(Self(Zeroizing::new(pair.map_err(Error::Unsupported)?.serialize_pem())))
+    }
+
     /// Returns the secret key as PKCS#8 PEM.
     pub fn expose_pem(&self) -> &str {
         &self.0

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use humantime::format_rfc3339_seconds;
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer,
     KeyUsagePurpose, SanType,
@@ -11,6 +12,7 @@ use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::sign::CertifiedKey;
 use x509_parser::extensions::GeneralName;
+use x509_parser::x509::X509Name;
 use zeroize::Zeroizing;
 
 use crate::chain::provider;
@@ -18,6 +20,8 @@ use crate::private_key::PrivateKey;
 use crate::root_ca::{ROOT_LIFETIME, params};
 
 const LIFETIME: Duration = Duration::from_secs(90 * 24 * 3600);
+/// A certificate that was made a moment ago may come from a machine whose clock is slightly ahead.
+const MAX_CLOCK_SKEW: Duration = Duration::from_secs(60);
 
 pub type Error = Box<dyn std::error::Error + Send + Sync>;
 
@@ -28,6 +32,11 @@ pub struct Bundle {
     pub names: Vec<String>,
     pub not_before: SystemTime,
     pub not_after: SystemTime,
+    /// The issuer's name, if the chain lacks its certificate.
+    pub missing_issuer: Option<String>,
+    /// The names of the chain's other certificates, except for roots.
+    pub intermediates: Vec<String>,
+    is_for_servers: bool,
 }
 
 impl Bundle {
@@ -55,13 +64,52 @@ impl Bundle {
             GeneralName::DNSName(name) => Some(name.to_ascii_lowercase()),
             _ => None,
         });
+        let usage = leaf.extended_key_usage()?;
+
+        let links = || chain.iter().filter_map(|der| Some(x509_parser::parse_x509_certificate(der).ok()?.1));
+        let has_issuer = links().any(|link| link.subject().to_string() == leaf.issuer().to_string());
+        let intermediates = links().skip(1).filter(|link| link.subject().as_raw() != link.issuer().as_raw());
+
         Ok(Self {
             names: names.collect(),
+            missing_issuer: (!has_issuer).then(|| short_name(leaf.issuer())),
+            intermediates: intermediates.map(|link| short_name(link.subject())).collect(),
+            is_for_servers: usage.is_none_or(|usage| usage.value.server_auth || usage.value.any),
             not_before: SystemTime::UNIX_EPOCH.max(leaf.validity.not_before.to_datetime().into()),
             not_after: SystemTime::UNIX_EPOCH.max(leaf.validity.not_after.to_datetime().into()),
             key: Arc::new(CertifiedKey::new(chain.clone(), key)),
         })
     }
+
+    /// Fails if clients reject the certificate at `now`, whichever roots they trust.
+    pub fn check_usable(&self, now: SystemTime) -> Result<(), Error> {
+        let flaw = if self.not_after <= now {
+            format!("expired at {}", format_rfc3339_seconds(self.not_after))
+        } else if now + MAX_CLOCK_SKEW < self.not_before {
+            format!("is not valid before {}", format_rfc3339_seconds(self.not_before))
+        } else if !self.is_for_servers {
+            "is not for servers: its extended key usage lacks serverAuth".into()
+        } else {
+            return Ok(());
+        };
+        Err(format!("the certificate {flaw}").into())
+    }
+
+    pub fn leaf(&self) -> &CertificateDer<'static> {
+        &self.key.cert[0]
+    }
+}
+
+/// Returns the name of the first certificate's issuer. For a root, that is its own name.
+pub fn issuer_name(pem: &[u8]) -> Result<String, Error> {
+    let der = CertificateDer::from_pem_slice(pem)?;
+    let (_, certificate) = x509_parser::parse_x509_certificate(&der)?;
+    Ok(short_name(certificate.issuer()))
+}
+
+fn short_name(name: &X509Name<'_>) -> String {
+    let common_name = name.iter_common_name().find_map(|part| part.as_str().ok());
+    common_name.map_or_else(|| name.to_string(), Into::into)
 }
 
 /// PEM is ASCII. Dropping all other bytes also reads UTF-16, and files that were joined together with their byte order marks.

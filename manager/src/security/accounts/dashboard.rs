@@ -2,8 +2,9 @@
 
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
+use identity::web::Bundle;
 use proto::account::{DashboardStatus, SetDashboardRequest};
 use proto::capabilities::Capability;
 use proto::model::{Dashboard, Sensitive, TokenKind};
@@ -72,6 +73,11 @@ fn check(
         return Ok(None);
     }
     limits::size("tls_pem", tls_pem.len(), MAX_PEM_BYTES)?;
+    // The daemon reports a file that it cannot load, but would serve a certificate that browsers reject.
+    if let Ok(bundle) = Bundle::from_pem(&tls_pem) {
+        bundle.check_usable(SystemTime::now()).map_err(|flaw| Error::Precondition(flaw.to_string()))?;
+    }
+
     let is_on_every_manager =
         |addr: &SocketAddr| addr.port() > 0 && (addr.ip().is_unspecified() || addr.ip().is_loopback());
     let Some(listen) = listen_addr.parse().ok().filter(is_on_every_manager) else {
