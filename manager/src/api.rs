@@ -18,6 +18,7 @@ mod nodes;
 mod page;
 mod quorum;
 mod request_id;
+mod route_certificates;
 mod route_weights;
 mod services;
 mod stack_commands;

@@ -24,6 +24,7 @@ use proto::raft::liveness_server::LivenessServer;
 use proto::recovery::recoveries_server::RecoveriesServer;
 use proto::recovery::verifications_server::VerificationsServer;
 use proto::requests::node_requests_server::NodeRequestsServer;
+use proto::route::certificates_server::CertificatesServer;
 use proto::standby::standbys_server::StandbysServer;
 use proto::stats::stats_server::StatsServer;
 use proto::stats::summaries_server::SummariesServer;
@@ -253,6 +254,7 @@ impl Builder<'_> {
         let requests = NodeRequests { sessions, registry, tunnels, audit: self.audit.clone() };
         self.routes
             .add_service(KeysServer::new(control.clone()))
+            .add_service(CertificatesServer::new(control.clone()))
             .add_service(PoliciesServer::new(control.clone()))
             .add_service(ControlServer::new(control).max_decoding_message_size(MAX_REQUEST_BYTES))
             .add_service(SummariesServer::new(Summaries::new(store.clone(), self.problems.clone())))
@@ -377,8 +379,14 @@ fn control_loops(parts: &Builder<'_>) -> Vec<ControlLoop> {
         let wall_clock = context.store.wall_clock();
         reconcile::run(context, routes::Certificates { wall_clock })
     });
-    let orders = ControlLoop::new("ACME orders", move |context| {
-        routes::orders::run(context, Arc::clone(&confirmations))
+    let acme = ControlLoop::new("ACME", move |context| {
+        let orders = Box::pin(routes::orders::run(context.clone(), Arc::clone(&confirmations)));
+        let renewal_info = Box::pin(routes::renewal_info::run(context.clone()));
+        let revocations = Box::pin(routes::revocations::run(context));
+        // As one task, they cost one wake-up for each commit.
+        async move {
+            tokio::join!(orders, renewal_info, revocations);
+        }
     });
     let inventories = ControlLoop::new("inventories", move |context| {
         inventory_rounds::run(context, surveyor.clone(), copies.clone())
@@ -389,7 +397,7 @@ fn control_loops(parts: &Builder<'_>) -> Vec<ControlLoop> {
     loops::leader::control_loops()
         .into_iter()
         .chain([roles, rollouts, one_offs, holders, autoscaler, certificates])
-        .chain([orders, inventories, notifier, upgrader])
+        .chain([acme, inventories, notifier, upgrader])
         .chain(loops_for_data(parts))
         .chain(loops_for_backups(parts))
         .chain(loops_for_standbys(parts.copies.clone()))

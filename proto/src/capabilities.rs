@@ -98,6 +98,7 @@ capabilities! {
     Notifications = "notifications", "notifications";
     Upgrades = "upgrades", "upgrades through the managers";
     Routes = "routes", "HTTPS routes";
+    CertificateControl = "certificate-control", "DNS challenges, external accounts and commands for certificates";
     Policy = "policy", "network policy";
     RuleMessages = "rule-messages", "routes and rules as messages";
     RouteOptions = "route-options", "these options of routes";

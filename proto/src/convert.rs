@@ -7,6 +7,7 @@
 //! Invariant: an object that is written and read again is unchanged.
 
 mod account;
+mod acme;
 mod autoscale;
 mod backup;
 mod cluster;

@@ -8,6 +8,7 @@ pub mod setting_labels;
 pub mod template;
 
 mod account;
+mod acme;
 mod autoscale;
 mod backup;
 mod cluster;
@@ -56,6 +57,7 @@ mod volume_operation;
 mod wireguard;
 
 pub use account::{AccessRole, Dashboard, Grant, Person, PolicyLimit, Token, TokenKind};
+pub use acme::{AcmeConfig, DnsProvider, ExternalAccount};
 pub use autoscale::{Autoscale, ReplicaRange, ScaleMetric, ScaleTarget, Scaling};
 pub use backup::{
     Backup, BackupOrigin, BackupPart, BackupSchedule, BackupScheduleSpec, BackupScope, BackupSnapshot,
@@ -76,8 +78,8 @@ pub use data::{ARCHIVE_TARGET, DataKind, DataObject, DataReference, DataSpec, Da
 pub use generic::GenericResource;
 pub use health::{Health, HealthState, Probe};
 pub use host_certificate::{
-    AcmeConfig, CertificateFailure, CertificateOrder, CertificateSource, HostCertificate, IssuedCertificate,
-    Issuer,
+    CertificateFailure, CertificateOrder, CertificateRenewal, CertificateSource, HostCertificate,
+    IssuedCertificate, Issuer, RetiredCertificate,
 };
 pub use hosts::{Family, Hosts, Usage, number};
 pub use id::{

@@ -43,9 +43,9 @@ redacted! {
     wire::RootCa { ca_cert, ca_cert_hash, join_tokens, root_rotation, last_forced_rotation, bridges; ca_key }
     wire::RootRotation { ca_cert, cross_signed_ca_cert; ca_key }
     wire::container_spec::PullOptions { ; registry_auth }
-    route::IssuedCertificate { source, not_before, not_after; pem }
-    route::CertificateOrder { directory, url, key_authorization; key_pem }
-    route::Issuer { id, meta, identity; key_pem }
+    route::IssuedCertificate { source, not_before, not_after, renew_at, renewal_requested, revoked, missing_issuer; pem }
+    route::CertificateOrder { directory, url, key_authorization, uses_dns; key_pem }
+    route::Issuer { id, meta, identity, eab_key_id; key_pem }
     route::HostKeys { host, key_authorization; pem }
     route::RouteFile { name, is_secret; data }
     route::ProxySettings { proxy_protocol_from; default_certificate }

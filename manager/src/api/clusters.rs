@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime};
 
 use identity::{RootCa, RootCertificate, RootDigest, UnlockKey, root_ca};
 use proto::capabilities::Capability;
-use proto::model::{Cluster, Sensitive};
+use proto::model::{AcmeConfig, Cluster, Sensitive};
 use proto::wire::{
     self, GetClusterRequest, GetClusterResponse, KeyRotation, ListClustersRequest, ListClustersResponse,
     UpdateClusterRequest, UpdateClusterResponse,
@@ -18,6 +18,7 @@ use super::clients::Client;
 use super::filter::common;
 use super::{Control, write};
 use crate::error::{Error, status};
+use crate::network::routes::acme_secrets;
 use crate::network::underlay;
 use crate::objects::capabilities;
 use crate::objects::edit::task_policy;
@@ -80,12 +81,7 @@ pub(super) async fn update(
     if !client.can(Capability::TaskPolicy) {
         spec.task_policy = cluster.spec.task_policy;
     }
-    if !client.can(Capability::Routes) {
-        spec.acme = cluster.spec.acme.clone();
-    }
-    if spec.acme != cluster.spec.acme {
-        capabilities::check(&api.store.view(), Capability::Routes)?;
-    }
+    spec.acme = next_acme(api, &client, &cluster.spec.acme, spec.acme).await?;
     if !client.can(Capability::Underlay) {
         spec.wireguard_underlay = cluster.spec.wireguard_underlay;
     }
@@ -95,6 +91,9 @@ pub(super) async fn update(
     let prepared = settings::prepare(&cluster, spec, next_root, &api.signers, now).await?;
     let updated = write::once(&api.store, &api.actor, rand::random(), |tx, _| {
         task_policy::check_change(tx, expected(tx)?.spec.task_policy, prepared.spec.task_policy)?;
+        if prepared.spec.acme != cluster.spec.acme {
+            acme_secrets::check_config(tx, &prepared.spec.acme)?;
+        }
         let mut cluster = prepared.clone();
         rotate_join_tokens(&mut cluster, rotation)?;
         update_unlock_key(&mut cluster, rotation)?;
@@ -104,6 +103,31 @@ pub(super) async fn update(
     updated.await.map_err(status)?;
     let view = api.store.view();
     Ok(UpdateClusterResponse { cluster: view.cluster().map(|cluster| without_secrets(cluster)) })
+}
+
+/// Keeps the settings that `client` does not know, and refuses the ones that the managers cannot carry out.
+async fn next_acme(
+    api: &Control,
+    client: &Client,
+    current: &AcmeConfig,
+    mut next: AcmeConfig,
+) -> Result<AcmeConfig, Error> {
+    if !client.can(Capability::CertificateControl) {
+        next.external_account.clone_from(&current.external_account);
+        next.dns_providers.clone_from(&current.dns_providers);
+    }
+    if !client.can(Capability::Routes) || next == *current {
+        return Ok(current.clone());
+    }
+
+    capabilities::check(&api.store.view(), Capability::Routes)?;
+    if next.secrets().next().is_some() {
+        capabilities::check(&api.store.view(), Capability::CertificateControl)?;
+    }
+    if next.dns_providers.iter().any(|provider| !current.dns_providers.contains(provider)) {
+        lego::check_installed().await.map_err(|error| Error::Precondition(error.to_string()))?;
+    }
+    Ok(next)
 }
 
 /// Reads the root CA that the operator gives with the settings; it is not kept there. Without its key, only an external

@@ -1,26 +1,35 @@
 //! HTTPS routes: checks them against the rest of the swarm, and gets their certificates.
 //!
-//! `certificates` decides what each host name needs, and `orders` talks to the CA. They meet in the store.
+//! `certificates` decides what each host name needs, and `renewals` records what users ask for. `orders`,
+//! `renewal_info` and `revocations` talk to the CA. They all meet in the store.
 //! `status` explains the result to users. See `docs/internals/routes.md`.
 
+mod acme;
+pub(crate) mod acme_secrets;
 mod bundle;
+pub(crate) mod certificate_secrets;
 mod certificates;
 #[cfg(test)]
 mod fixtures;
+pub(crate) mod internal_ca;
 pub(crate) mod orders;
+pub(crate) mod renewal_info;
+pub(crate) mod renewals;
+mod retirement;
 mod retry;
-mod settings;
+pub(crate) mod revocations;
+pub(crate) mod settings;
 pub(crate) mod shares;
 pub(crate) mod status;
 
 use proto::model::{
-    CertificateSource, DataKind, HTTP_PORT, HTTPS_PORT, Port, Protocol, Route, ServiceId, ServiceSpec, Tls,
+    CertificateSource, DataKind, HTTP_PORT, HTTPS_PORT, Port, Protocol, Route, ServiceId, ServiceSpec,
 };
 use raft_store::Tables;
 
 use self::bundle::read_certificate;
 pub(crate) use self::certificates::Certificates;
-use self::settings::acme_directory;
+use self::settings::MissingSetting;
 use crate::error::Error;
 use crate::objects::validate::{port_refusal, route_refusal};
 
@@ -95,10 +104,8 @@ fn warning(tables: &Tables, route: &Route) -> Option<String> {
             chosen.tls
         ));
     }
-    if route.tls == Tls::Acme && acme_directory(tables).is_none() {
-        return Some(format!(
-            "{location} gets no certificate until you run \"swarmctl swarm update --acme-email ADDRESS\""
-        ));
+    if let Some(missing) = MissingSetting::of(tables, route) {
+        return Some(format!("{location} gets no certificate until you run \"{}\"", missing.command()));
     }
-    None
+    certificate_secrets::warning(tables, route.secret()?)
 }

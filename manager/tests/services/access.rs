@@ -34,6 +34,7 @@ fn all_calls() -> BTreeSet<String> {
         "swarm/oidc.proto",
         "swarm/stats.proto",
         "swarm/notify.proto",
+        "swarm/route.proto",
         "swarm/underlay.proto",
         "swarm/upgrade.proto",
     ];

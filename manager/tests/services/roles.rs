@@ -35,9 +35,9 @@ const VIEWER: &str = "Control/GetNode Control/ListNodes Control/GetTask Control/
 /// A viewer may trace only between two services.
 const OPERATOR: &str = "Control/UpdateNode RouteWeights RemoveTask Service Control/CreateNetwork Control/RemoveNetwork Secret Config Stack \
     OneOff Keys/Rotate Operations/ Diagnosis/Trace ResolveImage Policies/ Images/Upload Backups/Create Backups/Restore \
-    Standbys/ Verifications/";
+    Standbys/ Verifications/ Certificates/Renew GetRenewals";
 const ADMIN: &str = "Control/ Token SetDashboard Providers/ Notifications/ ListAudit NodeRequests/Open Images/Push Images/Remove Volumes/Place GetUnlockKey \
-    Upgrades/ SaveSnapshot CheckOverlay Backups/ Recoveries/";
+    Upgrades/ SaveSnapshot CheckOverlay Backups/ Recoveries/ Certificates/";
 
 async fn with_token(swarm: &Swarm, role: Role, stack: &str) -> Client {
     with_grant(swarm, Grant { role: role.into(), stack: stack.into(), ..Grant::default() }).await

@@ -8,8 +8,8 @@ use super::scalar::{
 };
 use super::{Error, Within};
 use crate::model::{
-    CaConfig, Cluster, ClusterSpec, DispatcherConfig, ExternalCa, JoinTokens, OrchestrationConfig,
-    ProxyConfig, RaftConfig, RootCa, RootRotation, Sensitive, TaskPolicy,
+    AcmeConfig, CaConfig, Cluster, ClusterSpec, DispatcherConfig, ExternalCa, JoinTokens,
+    OrchestrationConfig, ProxyConfig, RaftConfig, RootCa, RootRotation, Sensitive, TaskPolicy,
 };
 use crate::wire;
 use crate::wire::external_ca::CaProtocol;
@@ -81,8 +81,8 @@ impl TryFrom<wire::ClusterSpec> for ClusterSpec {
             default_log_driver: spec.task_defaults.and_then(|defaults| defaults.log_driver).map(Into::into),
             auto_lock_managers: spec.encryption_config.is_some_and(|config| config.auto_lock_managers),
             task_policy: spec.task_policy.map(Into::into).unwrap_or_default(),
-            acme: spec.acme.map(Into::into).unwrap_or_default(),
             proxy: spec.proxy.unwrap_or_default().try_into().within("proxy")?,
+            acme: AcmeConfig::try_from(spec.acme.unwrap_or_default()).within("acme")?,
             wireguard_underlay: spec.wireguard_underlay,
         })
     }

@@ -1,24 +1,12 @@
-//! Converts the certificates of routes, their issuers and the ACME settings.
+//! Converts the certificates of routes and their issuers.
 
 use super::scalar::{id, meta_in, meta_out, required, time_in, time_out};
 use super::{Error, Within};
 use crate::model::{
-    AcmeConfig, CertificateFailure, CertificateOrder, CertificateSource, HostCertificate, IssuedCertificate,
-    Issuer, Sensitive,
+    CertificateFailure, CertificateOrder, CertificateRenewal, CertificateSource, HostCertificate,
+    IssuedCertificate, Issuer, RetiredCertificate, Sensitive,
 };
-use crate::{route, wire};
-
-impl From<wire::AcmeConfig> for AcmeConfig {
-    fn from(wire::AcmeConfig { email, directory, directory_roots }: wire::AcmeConfig) -> Self {
-        Self { email, directory, directory_roots }
-    }
-}
-
-impl From<AcmeConfig> for wire::AcmeConfig {
-    fn from(AcmeConfig { email, directory, directory_roots }: AcmeConfig) -> Self {
-        Self { email, directory, directory_roots }
-    }
-}
+use crate::route;
 
 impl TryFrom<route::Issuer> for Issuer {
     type Error = Error;
@@ -29,6 +17,7 @@ impl TryFrom<route::Issuer> for Issuer {
             meta: meta_in(issuer.meta)?,
             identity: issuer.identity,
             key_pem: Sensitive::new(issuer.key_pem),
+            eab_key_id: issuer.eab_key_id,
         })
     }
 }
@@ -40,6 +29,7 @@ impl From<&Issuer> for route::Issuer {
             meta: meta_out(&issuer.meta),
             identity: issuer.identity.clone(),
             key_pem: issuer.key_pem.expose().clone(),
+            eab_key_id: issuer.eab_key_id.clone(),
         }
     }
 }
@@ -48,57 +38,115 @@ impl TryFrom<route::HostCertificate> for HostCertificate {
     type Error = Error;
 
     fn try_from(certificate: route::HostCertificate) -> Result<Self, Error> {
-        let issued = |issued: route::IssuedCertificate| {
-            Ok(IssuedCertificate {
-                source: source_in(issued.source),
-                pem: Sensitive::new(issued.pem),
-                not_before: required("not_before", time_in("not_before", issued.not_before)?)?,
-                not_after: required("not_after", time_in("not_after", issued.not_after)?)?,
-            })
-        };
-        let order = |route::CertificateOrder { directory, key_pem, url, key_authorization }| {
-            CertificateOrder { directory, key_pem: Sensitive::new(key_pem), url, key_authorization }
-        };
-        let failure =
-            |route::CertificateFailure { source, reason, refusals, outages, retry_at, cluster_version }| {
-                let source = source_in(source);
-                let retry_at = time_in("retry_at", retry_at)?;
-                Ok(CertificateFailure { source, reason, refusals, outages, retry_at, cluster_version })
-            };
+        let retired: Result<_, Error> = certificate.retired.into_iter().map(retired_in).collect();
         Ok(Self {
             id: id("host", certificate.host)?,
             meta: meta_in(certificate.meta)?,
-            issued: certificate.issued.map(issued).transpose().within("issued")?,
-            order: certificate.order.map(order),
-            failure: certificate.failure.map(failure).transpose().within("failure")?,
+            issued: certificate.issued.map(issued_in).transpose().within("issued")?,
+            order: certificate.order.map(order_in),
+            failure: certificate.failure.map(failure_in).transpose().within("failure")?,
+            retired: retired.within("retired")?,
         })
     }
 }
 
 impl From<&HostCertificate> for route::HostCertificate {
     fn from(certificate: &HostCertificate) -> Self {
-        let issued = |issued: IssuedCertificate| route::IssuedCertificate {
-            source: source_out(issued.source),
-            pem: issued.pem.into_inner(),
-            not_before: time_out(issued.not_before),
-            not_after: time_out(issued.not_after),
-        };
-        let order = |CertificateOrder { directory, key_pem, url, key_authorization }| {
-            route::CertificateOrder { directory, key_pem: key_pem.into_inner(), url, key_authorization }
-        };
-        let failure =
-            |CertificateFailure { source, reason, refusals, outages, retry_at, cluster_version }| {
-                let source = source_out(source);
-                let retry_at = retry_at.and_then(time_out);
-                route::CertificateFailure { source, reason, refusals, outages, retry_at, cluster_version }
-            };
         Self {
             host: certificate.id.to_string(),
             meta: meta_out(&certificate.meta),
-            issued: certificate.issued.clone().map(issued),
-            order: certificate.order.clone().map(order),
-            failure: certificate.failure.clone().map(failure),
+            issued: certificate.issued.clone().map(issued_out),
+            order: certificate.order.clone().map(order_out),
+            failure: certificate.failure.clone().map(failure_out),
+            retired: certificate.retired.iter().cloned().map(retired_out).collect(),
         }
+    }
+}
+
+fn issued_in(issued: route::IssuedCertificate) -> Result<IssuedCertificate, Error> {
+    let renewal = match time_in("renew_at", issued.renew_at)? {
+        _ if issued.revoked => CertificateRenewal::Revoked,
+        _ if issued.renewal_requested => CertificateRenewal::Requested,
+        Some(time) => CertificateRenewal::Suggested(time),
+        None => CertificateRenewal::Regular,
+    };
+    Ok(IssuedCertificate {
+        source: source_in(issued.source),
+        pem: Sensitive::new(issued.pem),
+        not_before: required("not_before", time_in("not_before", issued.not_before)?)?,
+        not_after: required("not_after", time_in("not_after", issued.not_after)?)?,
+        renewal,
+        missing_issuer: issued.missing_issuer,
+    })
+}
+
+fn issued_out(issued: IssuedCertificate) -> route::IssuedCertificate {
+    route::IssuedCertificate {
+        source: source_out(issued.source),
+        pem: issued.pem.into_inner(),
+        not_before: time_out(issued.not_before),
+        not_after: time_out(issued.not_after),
+        renew_at: match issued.renewal {
+            CertificateRenewal::Suggested(time) => time_out(time),
+            _ => None,
+        },
+        renewal_requested: issued.renewal == CertificateRenewal::Requested,
+        revoked: issued.renewal == CertificateRenewal::Revoked,
+        missing_issuer: issued.missing_issuer,
+    }
+}
+
+fn order_in(order: route::CertificateOrder) -> CertificateOrder {
+    let route::CertificateOrder { directory, key_pem, url, key_authorization, uses_dns } = order;
+    CertificateOrder { directory, key_pem: Sensitive::new(key_pem), url, key_authorization, uses_dns }
+}
+
+fn order_out(order: CertificateOrder) -> route::CertificateOrder {
+    let CertificateOrder { directory, key_pem, url, key_authorization, uses_dns } = order;
+    route::CertificateOrder { directory, key_pem: key_pem.into_inner(), url, key_authorization, uses_dns }
+}
+
+fn failure_in(failure: route::CertificateFailure) -> Result<CertificateFailure, Error> {
+    Ok(CertificateFailure {
+        source: source_in(failure.source),
+        reason: failure.reason,
+        refusals: failure.refusals,
+        outages: failure.outages,
+        retry_at: time_in("retry_at", failure.retry_at)?,
+        cluster_version: failure.cluster_version,
+        uses_dns: failure.uses_dns,
+    })
+}
+
+fn failure_out(failure: CertificateFailure) -> route::CertificateFailure {
+    route::CertificateFailure {
+        source: source_out(failure.source),
+        reason: failure.reason,
+        refusals: failure.refusals,
+        outages: failure.outages,
+        retry_at: failure.retry_at.and_then(time_out),
+        cluster_version: failure.cluster_version,
+        uses_dns: failure.uses_dns,
+    }
+}
+
+fn retired_in(retired: route::RetiredCertificate) -> Result<RetiredCertificate, Error> {
+    Ok(RetiredCertificate {
+        directory: retired.directory,
+        der: retired.der,
+        not_after: required("not_after", time_in("not_after", retired.not_after)?)?,
+        must_revoke: retired.must_revoke,
+        failure: retired.failure.map(failure_in).transpose().within("failure")?,
+    })
+}
+
+fn retired_out(retired: RetiredCertificate) -> route::RetiredCertificate {
+    route::RetiredCertificate {
+        directory: retired.directory,
+        der: retired.der,
+        not_after: time_out(retired.not_after),
+        must_revoke: retired.must_revoke,
+        failure: retired.failure.map(failure_out),
     }
 }
 

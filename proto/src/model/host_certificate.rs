@@ -1,27 +1,8 @@
-//! The certificates of routes, and their issuers. See `docs/internals/routes.md`.
+//! The certificates of routes, and their issuers. See `docs/internals/route-certificates.md`.
 
 use std::time::SystemTime;
 
 use super::{DataId, HostName, IssuerId, Meta, Sensitive};
-
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct AcmeConfig {
-    /// Empty: nothing is ordered.
-    pub email: String,
-    /// Empty: Let's Encrypt.
-    pub directory: String,
-    /// PEM. Empty: the managers verify the directory with their machines' roots.
-    pub directory_roots: String,
-}
-
-impl AcmeConfig {
-    /// `None` while ACME is switched off.
-    pub fn directory_url(&self) -> Option<&str> {
-        const LETS_ENCRYPT: &str = "https://acme-v02.api.letsencrypt.org/directory";
-        let url = if self.directory.is_empty() { LETS_ENCRYPT } else { &self.directory };
-        (!self.email.is_empty()).then_some(url)
-    }
-}
 
 /// The internal CA, or an ACME account.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -31,11 +12,15 @@ pub struct Issuer {
     /// The root certificate in PEM, or the URL of the account.
     pub identity: String,
     pub key_pem: Sensitive<String>,
+    /// The key id of the external account to which an ACME account is bound, or empty.
+    pub eab_key_id: String,
 }
 
 impl Issuer {
     /// The id of the internal CA.
     pub const INTERNAL: &str = "internal";
+    /// The id of the root that will replace the internal CA. It signs nothing yet.
+    pub const NEXT_INTERNAL: &str = "internal-next";
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -46,11 +31,18 @@ pub struct HostCertificate {
     pub issued: Option<IssuedCertificate>,
     pub order: Option<CertificateOrder>,
     pub failure: Option<CertificateFailure>,
+    /// The oldest first.
+    pub retired: Vec<RetiredCertificate>,
 }
 
 impl HostCertificate {
     pub fn new(id: HostName) -> Self {
-        Self { id, meta: Meta::default(), issued: None, order: None, failure: None }
+        Self { id, meta: Meta::default(), issued: None, order: None, failure: None, retired: Vec::new() }
+    }
+
+    /// The certificates that the CA has yet to revoke.
+    pub fn revocations(&self, now: SystemTime) -> impl Iterator<Item = &RetiredCertificate> {
+        self.retired.iter().filter(move |retired| retired.must_revoke && now < retired.not_after)
     }
 
     /// The order, unless it waits for its next attempt.
@@ -76,12 +68,50 @@ pub struct IssuedCertificate {
     pub pem: Sensitive<Vec<u8>>,
     pub not_before: SystemTime,
     pub not_after: SystemTime,
+    pub renewal: CertificateRenewal,
+    /// The issuer's name, if the chain lacks its certificate.
+    pub missing_issuer: Option<String>,
 }
 
 impl IssuedCertificate {
     pub fn renew_at(&self) -> SystemTime {
-        self.not_after - self.not_after.duration_since(self.not_before).unwrap_or_default() / 3
+        let lifetime = self.not_after.duration_since(self.not_before).unwrap_or_default();
+        match self.renewal {
+            CertificateRenewal::Regular => self.not_after - lifetime / 3,
+            // An operator needs time to repair a renewal that fails.
+            CertificateRenewal::Suggested(time) => time.min(self.not_after - lifetime / 4),
+            CertificateRenewal::Requested | CertificateRenewal::Revoked => SystemTime::UNIX_EPOCH,
+        }
     }
+}
+
+/// Decides when a certificate is replaced.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum CertificateRenewal {
+    Regular,
+    /// A time in the CA's renewal window (RFC 9773).
+    Suggested(SystemTime),
+    /// A user has run `route renew`.
+    Requested,
+    /// A user has run `route revoke`.
+    Revoked,
+}
+
+impl CertificateRenewal {
+    pub fn is_manual(self) -> bool {
+        matches!(self, Self::Requested | Self::Revoked)
+    }
+}
+
+/// An earlier certificate from ACME, which can be revoked until it expires.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RetiredCertificate {
+    pub directory: String,
+    pub der: Vec<u8>,
+    pub not_after: SystemTime,
+    pub must_revoke: bool,
+    /// Why the last attempt to revoke it has failed.
+    pub failure: Option<CertificateFailure>,
 }
 
 /// An ACME order (RFC 8555).
@@ -93,6 +123,8 @@ pub struct CertificateOrder {
     pub url: String,
     /// The answer to the HTTP-01 challenge, once the CA has set one.
     pub key_authorization: String,
+    /// The challenge is DNS-01, and lego places the order.
+    pub uses_dns: bool,
 }
 
 impl CertificateOrder {
@@ -113,4 +145,6 @@ pub struct CertificateFailure {
     pub retry_at: Option<SystemTime>,
     /// The version of the swarm's settings. Newer ones are tried at once.
     pub cluster_version: u64,
+    /// The failed order has used DNS-01. The other challenge is tried at once.
+    pub uses_dns: bool,
 }

@@ -109,6 +109,7 @@ impl Settings {
             email: self.acme_email.clone().unwrap_or(acme.email),
             directory: self.acme_directory.clone().unwrap_or(acme.directory),
             directory_roots: self.acme_directory_ca.clone().unwrap_or(acme.directory_roots),
+            ..acme
         });
     }
 }

@@ -20,6 +20,7 @@ macro_rules! calls {
             use crate::api::data::{self, shown};
             use crate::api::filter::common;
             use crate::api::{Control, RequestId};
+            use crate::network::routes::certificate_secrets::update_warning;
             use crate::objects::validate;
 
             pub async fn get(api: &Control, request: $get) -> Result<$got, Status> {
@@ -44,7 +45,9 @@ macro_rules! calls {
                 let spec = validate::data_spec(request.spec)?;
                 let version = request.$version.unwrap_or_default().index;
                 let (present, service_ids) = data::update(api, &request.$id, version, spec).await?;
-                Ok($updated { $one: present.map(|version| shown(&version, true)), service_ids })
+                let warning = present.as_ref().and_then(|version| update_warning(&api.store.view(), version));
+                let warnings = Vec::from_iter(warning);
+                Ok($updated { $one: present.map(|version| shown(&version, true)), service_ids, warnings })
             }
 
             pub async fn remove(api: &Control, request: $remove) -> Result<$removed, Status> {

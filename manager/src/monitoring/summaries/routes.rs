@@ -1,12 +1,13 @@
 //! Lists the routes with their conditions and certificates.
 
-use proto::model::{Issuer, Route, Service};
+use proto::model::{Route, Service};
 use proto::stats::{Condition, Query, RouteList, RouteSummary};
 
 use super::query::Selection;
 use crate::error::Error;
 use crate::monitoring::problems::{self, Snapshot};
 use crate::monitoring::stats::RouteKey;
+use crate::network::routes::internal_ca;
 use crate::network::routes::status::{RouteJudge, ready_tasks};
 
 fn judged<'a>(
@@ -45,7 +46,6 @@ pub(super) fn list(snapshot: &Snapshot, query: &Query) -> Result<RouteList, Erro
             traffic: snapshot.stats.traffic.current(RouteKey::new(service, route)),
         }
     });
-    let internal_root =
-        tables.issuers().by_name(Issuer::INTERNAL).map(|ca| ca.identity.clone()).unwrap_or_default();
+    let internal_root = internal_ca::roots(tables);
     Ok(RouteList { routes: routes.collect(), total, internal_root })
 }

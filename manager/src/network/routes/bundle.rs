@@ -1,7 +1,8 @@
 //! Checks a certificate chain and its key before they are stored, wherever they come from.
 
 use identity::web::{self, Bundle};
-use proto::model::{CertificateSource, HostName, IssuedCertificate, Sensitive};
+use instant_acme::CertificateIdentifier;
+use proto::model::{CertificateRenewal, CertificateSource, HostName, IssuedCertificate, Sensitive};
 
 use crate::error::enumerate;
 
@@ -26,12 +27,28 @@ pub(super) fn read_certificate(
     if pem.len() > MAX_PEM_KIB * 1024 {
         return Err(Error::TooLarge);
     }
-    let Bundle { names, not_before, not_after, .. } = Bundle::from_pem(pem).map_err(Error::Malformed)?;
+    let Bundle { names, not_before, not_after, missing_issuer, .. } =
+        Bundle::from_pem(pem).map_err(Error::Malformed)?;
 
     let mut accepted = HostName::wildcard_for(host.as_str()).into_iter().chain([host.clone()]);
     if !accepted.any(|name| names.contains(&name.into())) {
         return Err(Error::WrongHost { host: host.clone(), names });
     }
 
-    Ok(IssuedCertificate { source, pem: Sensitive::new(pem.into()), not_before, not_after })
+    Ok(IssuedCertificate {
+        source,
+        pem: Sensitive::new(pem.into()),
+        not_before,
+        not_after,
+        renewal: CertificateRenewal::Regular,
+        missing_issuer,
+    })
+}
+
+/// The name under which its CA knows a certificate (RFC 9773, section 4.1).
+pub(super) fn ari_identifier(
+    issued: &IssuedCertificate,
+) -> Result<CertificateIdentifier<'static>, web::Error> {
+    let bundle = Bundle::from_pem(issued.pem.expose())?;
+    Ok(CertificateIdentifier::try_from(bundle.leaf())?.into_owned())
 }

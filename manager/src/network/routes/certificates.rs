@@ -16,6 +16,7 @@ use proto::model::{HostCertificate, HostName};
 use raft_store::{Change, Object, Tables, Transaction};
 
 use self::plan::{Step, next_step};
+use super::acme_secrets;
 use super::settings::wall_time;
 use crate::loops::reconcile::{Plan, Reconciler, WorkItems, versions};
 
@@ -38,11 +39,14 @@ impl Reconciler for Certificates {
                 routes.map(|route| route.host.clone()).collect()
             }
             Object::HostCertificate(certificate) => vec![certificate.id.clone()],
+            Object::DataObject(version) if acme_secrets::is_used(view, version) => {
+                view.routes().hosts().cloned().collect()
+            }
             Object::DataObject(version) => {
                 let users = view.routes().iter().filter(|(_, route)| route.secret() == Some(version.name()));
                 users.map(|(_, route)| route.host.clone()).collect()
             }
-            Object::Cluster(_) => view.routes().hosts().cloned().collect(),
+            Object::Cluster(_) | Object::Issuer(_) => view.routes().hosts().cloned().collect(),
             _ => Vec::new(),
         }
     }

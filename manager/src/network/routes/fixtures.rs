@@ -2,7 +2,10 @@
 
 use std::time::{Duration, SystemTime};
 
-use proto::model::{CertificateFailure, CertificateOrder, CertificateSource, IssuedCertificate, Sensitive};
+use identity::{PrivateKey, web};
+use proto::model::{
+    CertificateFailure, CertificateOrder, CertificateRenewal, CertificateSource, IssuedCertificate, Sensitive,
+};
 
 pub const HOST: &str = "shop.test";
 pub const CA: &str = "https://ca.test";
@@ -17,7 +20,22 @@ pub fn acme() -> CertificateSource {
 
 /// Valid from day 10 to day 100, so its renewal is due on day 70.
 pub fn issued(source: CertificateSource) -> IssuedCertificate {
-    IssuedCertificate { source, pem: Sensitive::default(), not_before: day(10), not_after: day(100) }
+    IssuedCertificate {
+        source,
+        pem: Sensitive::default(),
+        not_before: day(10),
+        not_after: day(100),
+        renewal: CertificateRenewal::Regular,
+        missing_issuer: None,
+    }
+}
+
+/// Like `issued`, with a real certificate and key.
+pub fn signed(source: CertificateSource) -> IssuedCertificate {
+    let key = PrivateKey::generate().unwrap();
+    let root = web::new_root(&key, "root", day(10)).unwrap();
+    let pem = web::sign(&root, &key, HOST, day(10)).unwrap();
+    IssuedCertificate { pem: Sensitive::new(pem.as_bytes().into()), ..issued(source) }
 }
 
 pub fn order() -> CertificateOrder {

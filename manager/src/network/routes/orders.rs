@@ -1,69 +1,96 @@
 //! Runs the stored ACME orders as [operations](crate::loops::operation) of the leader.
 //!
 //! `certificates` creates and cancels orders. This module says when an order is due and records how an
-//! attempt has ended, and `acme` talks to the CA in between.
+//! attempt has ended. In between, `http01` talks to the CA, or `dns01` has lego do so.
 
-mod acme;
-mod client;
-mod error;
+mod dns01;
+mod http01;
 mod stored;
 
 use std::sync::Arc;
-use std::time::SystemTime;
 
-use proto::Clock;
-use proto::model::{HostCertificate, IssuedCertificate};
-use proto::printable::abridged_to;
-use raft_store::{Kind, Tables, Transaction};
+use identity::{PrivateKey, web};
+use proto::model::{HostCertificate, IssuedCertificate, Sensitive};
+use raft_store::{Kind, Store, Tables, Transaction};
+use tokio::sync::Semaphore;
 
-use self::acme::Acme;
-use self::error::Error;
+use self::dns01::Dns01;
+use self::http01::Http01;
 use self::stored::{OrderId, StoredOrder};
-use super::retry::{self, FailureKind, Retry};
-use super::settings::{cluster_version, wall_time};
+use super::acme::Error;
+use super::acme::account::Session;
+use super::bundle::read_certificate;
+use super::retirement;
+use super::retry::{self, FailureKind};
+use super::settings::{Clocks, cluster_version, may_call_ca};
 use crate::loops::operation::{self, Due, Executor, Progress};
 use crate::loops::reconcile::LeaderContext;
 use crate::network::directory::Confirmations;
 
-/// A reason may quote the CA.
-const MAX_REASON_BYTES: usize = 500;
-
 pub async fn run(context: LeaderContext, confirmations: Arc<Confirmations>) {
-    let orders = Orders {
-        acme: Acme::new(context.store.clone(), confirmations),
-        wall_clock: context.store.wall_clock(),
-        swarm_clock: context.clock.clone(),
-    };
+    let orders = Orders::new(context.store.clone(), confirmations, Clocks::of(&context));
     operation::run(context, orders).await;
 }
 
 struct Orders {
-    acme: Acme,
-    wall_clock: Clock,
-    swarm_clock: Clock,
+    store: Store,
+    clocks: Clocks,
+    http01: Http01,
+    dns01: Dns01,
+    /// Orders that begin together must not each register an account.
+    registration: Semaphore,
 }
 
 impl Orders {
-    fn now(&self, view: &Tables) -> SystemTime {
-        wall_time(view, &self.wall_clock, self.swarm_clock.now())
+    fn new(store: Store, confirmations: Arc<Confirmations>, clocks: Clocks) -> Self {
+        Self {
+            http01: Http01 { store: store.clone(), confirmations },
+            dns01: Dns01::new(store.clone()),
+            registration: Semaphore::new(1),
+            store,
+            clocks,
+        }
     }
 
     fn due(&self, view: &Tables, certificate: &HostCertificate) -> Due {
-        let Some(failure) = &certificate.failure else { return Due::Now };
+        retry::due(certificate.failure.as_ref(), cluster_version(view), self.clocks.now(view))
+    }
 
-        let now = self.now(view);
-        match retry::when(failure, cluster_version(view), now) {
-            Retry::At(time) => Due::In(time.duration_since(now).unwrap_or_default()),
-            // Beside an order, a failure lacks a time only because its backoff is over.
-            Retry::Now | Retry::Unscheduled => Due::Now,
+    async fn obtain(
+        &self,
+        stored: &StoredOrder,
+        progress: &Progress<'_>,
+    ) -> Result<IssuedCertificate, Error> {
+        let session = self.ensure_account(stored, progress).await?;
+        let key = PrivateKey::from_pem(stored.order.key_pem.expose()).map_err(Error::crypto)?;
+        let request = web::signing_request(&key, stored.host.as_str()).map_err(Error::Crypto)?;
+
+        let chain = match stored.dns_provider() {
+            Some(provider) => self.dns01.obtain(&session, stored, &request, provider).await?,
+            None => self.http01.obtain(&session.account, stored, &request, progress).await?,
+        };
+        let pem = Sensitive::new(chain + key.expose_pem());
+        let issued = read_certificate(&stored.host, stored.order.source(), pem.expose().as_bytes())
+            .map_err(Error::crypto)?;
+
+        // Storing such a certificate would start the next order at once, and so on without end.
+        if issued.renew_at() <= self.clocks.wall.now() {
+            return Err(Error::AlreadyDue);
         }
+        Ok(issued)
+    }
+
+    async fn ensure_account(&self, stored: &StoredOrder, progress: &Progress<'_>) -> Result<Session, Error> {
+        let _only_one = self.registration.acquire().await;
+        Session::ensure(&self.store.view(), &stored.cluster.spec.acme, &stored.order.directory, progress)
+            .await
     }
 }
 
 impl Executor for Orders {
     const NAME: &'static str = "ACME orders";
     const MAX_CONCURRENT: usize = 4;
-    const WATCHES: &'static [Kind] = &[Kind::HostCertificate, Kind::Cluster];
+    const WATCHES: &'static [Kind] = &[Kind::HostCertificate, Kind::Cluster, Kind::DataObject];
 
     type Id = OrderId;
     type State = StoredOrder;
@@ -71,8 +98,7 @@ impl Executor for Orders {
     type Error = Error;
 
     fn list(&self, view: &Tables) -> Vec<(OrderId, Due)> {
-        // Its failed validations would use up the original swarm's rate limits.
-        if view.cluster().is_some_and(|cluster| cluster.is_rehearsal()) {
+        if !may_call_ca(view) {
             return Vec::new();
         }
         view.host_certificates()
@@ -92,7 +118,7 @@ impl Executor for Orders {
     ) -> Result<IssuedCertificate, Error> {
         progress.save(|tx| stored.end_backoff(tx)).await?;
 
-        let result = Box::pin(self.acme.obtain(stored, progress)).await;
+        let result = Box::pin(self.obtain(stored, progress)).await;
         match &result {
             Ok(_) => tracing::info!(host = %stored.host, "received a certificate"),
             Err(error) => {
@@ -104,27 +130,21 @@ impl Executor for Orders {
     }
 
     fn complete(&self, stored: &StoredOrder, issued: &IssuedCertificate, tx: &mut Transaction) {
-        stored.edit_certificate(tx, |certificate| {
-            certificate.issued = Some(issued.clone());
-            certificate.order = None;
-            certificate.failure = None;
-        });
+        let now = self.clocks.now(tx);
+        stored.edit_certificate(tx, |certificate| retirement::replace(certificate, issued.clone(), now));
     }
 
     fn fail(&self, stored: &StoredOrder, error: &Error, tx: &mut Transaction) {
-        let now = self.now(tx);
+        let now = self.clocks.now(tx);
         stored.edit_certificate(tx, |certificate| {
             if error.kind() == FailureKind::Refusal {
                 certificate.order = None;
             }
 
             let failure = certificate.failure.get_or_insert_default();
-            let pause = retry::count(failure, error.kind());
-            failure.retry_at = Some(now + pause);
             failure.source = stored.order.source();
-            failure.reason = abridged_to(&error.to_string(), MAX_REASON_BYTES).into();
-            // Settings that have changed during the attempt have not been tried yet.
-            failure.cluster_version = stored.cluster.meta.version;
+            failure.uses_dns = stored.order.uses_dns;
+            error.record(failure, stored.cluster_version, now);
         });
     }
 }

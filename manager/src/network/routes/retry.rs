@@ -2,7 +2,10 @@
 
 use std::time::{Duration, SystemTime};
 
+use humantime::format_rfc3339_seconds;
 use proto::model::CertificateFailure;
+
+use crate::loops::operation::Due;
 
 /// Let's Encrypt allows five failed validations of a name in an hour.
 const REFUSAL_PAUSES_MINUTES: [u64; 6] = [1, 5, 15, 45, 180, 360];
@@ -61,6 +64,22 @@ pub(super) fn when(failure: &CertificateFailure, cluster_version: u64, now: Syst
         // Only a clock that was ahead can have set such a time.
         Some(time) if time > now + 2 * MAX_RETRY_AFTER => Retry::Now,
         Some(time) => Retry::At(time),
+    }
+}
+
+/// Returns when the next attempt of an order or a revocation may start.
+pub(super) fn due(failure: Option<&CertificateFailure>, cluster_version: u64, now: SystemTime) -> Due {
+    match failure.map(|failure| when(failure, cluster_version, now)) {
+        Some(Retry::At(time)) => Due::In(time.duration_since(now).unwrap_or_default()),
+        // An operation's failure lacks a time only because its backoff is over.
+        None | Some(Retry::Now | Retry::Unscheduled) => Due::Now,
+    }
+}
+
+pub(super) fn describe(CertificateFailure { reason, retry_at, .. }: &CertificateFailure) -> String {
+    match retry_at {
+        Some(time) => format!("{reason}; next attempt at {}", format_rfc3339_seconds(*time)),
+        None => reason.clone(),
     }
 }
 

@@ -3,7 +3,10 @@
 use std::time::{Duration, SystemTime};
 
 use proto::Clock;
+use proto::model::{DataKind, HostName, Route, Tls};
 use raft_store::Tables;
+
+use crate::loops::reconcile::LeaderContext;
 
 /// The swarm itself may have been created on a clock that was set to local time.
 const MAX_ZONE_ERROR: Duration = Duration::from_secs(24 * 3600);
@@ -13,16 +16,77 @@ pub(super) fn acme_directory(tables: &Tables) -> Option<&str> {
     tables.cluster()?.spec.acme.directory_url()
 }
 
-/// Grows with each change of the swarm's settings.
+/// Returns whether the routes of `host` ask for the DNS-01 challenge.
+pub(super) fn uses_dns(tables: &Tables, host: &HostName) -> bool {
+    tables.routes().certifying(host).is_some_and(|route| route.tls == Tls::AcmeDns)
+}
+
+/// A setting without which a route's certificate cannot be ordered.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum MissingSetting {
+    Email,
+    DnsProvider,
+}
+
+impl MissingSetting {
+    pub fn of(tables: &Tables, route: &Route) -> Option<Self> {
+        let provider = || tables.cluster()?.spec.acme.dns_provider(&route.host);
+        match route.tls {
+            Tls::Acme | Tls::AcmeDns if acme_directory(tables).is_none() => Some(Self::Email),
+            Tls::AcmeDns if provider().is_none() => Some(Self::DnsProvider),
+            _ => None,
+        }
+    }
+
+    pub fn reason(self) -> &'static str {
+        match self {
+            Self::Email => "ACME is switched off",
+            Self::DnsProvider => "no DNS provider is set for this name",
+        }
+    }
+
+    pub fn command(self) -> &'static str {
+        match self {
+            Self::Email => "swarmctl swarm update --acme-email ADDRESS",
+            Self::DnsProvider => "swarmctl swarm update --acme-dns-add provider=NAME,secret=SECRET",
+        }
+    }
+}
+
+/// Grows with each change of the swarm's settings, or of a secret that the ACME settings name.
 pub(super) fn cluster_version(tables: &Tables) -> u64 {
-    tables.cluster().map_or(0, |cluster| cluster.meta.version)
+    let Some(cluster) = tables.cluster() else { return 0 };
+    let secrets =
+        cluster.spec.acme.secrets().filter_map(|name| tables.data_objects().by_name(DataKind::Secret, name));
+    secrets.map(|secret| secret.meta.version).fold(cluster.meta.version, u64::max)
+}
+
+/// A rehearsal must neither use up the original swarm's rate limits nor revoke its certificates.
+pub(super) fn may_call_ca(tables: &Tables) -> bool {
+    tables.cluster().is_some_and(|cluster| !cluster.is_rehearsal())
+}
+
+/// The two clocks that [`wall_time`] compares.
+pub(super) struct Clocks {
+    pub wall: Clock,
+    pub swarm: Clock,
+}
+
+impl Clocks {
+    pub fn of(context: &LeaderContext) -> Self {
+        Self { wall: context.store.wall_clock(), swarm: context.clock.clone() }
+    }
+
+    pub fn now(&self, tables: &Tables) -> SystemTime {
+        wall_time(tables, &self.wall, self.swarm.now())
+    }
 }
 
 /// The time by which certificates are judged. Clients go by their own clocks, whatever the swarm's time is.
 ///
 /// But a clock from before the swarm was created is wrong, as on a machine without a battery that has just
 /// started. Then the swarm's time is the better guess.
-pub(super) fn wall_time(tables: &Tables, wall_clock: &Clock, swarm_time: SystemTime) -> SystemTime {
+pub(crate) fn wall_time(tables: &Tables, wall_clock: &Clock, swarm_time: SystemTime) -> SystemTime {
     let time = wall_clock.now();
     let is_wrong = tables.cluster().is_some_and(|cluster| time + MAX_ZONE_ERROR < cluster.meta.created_at);
     if is_wrong { swarm_time } else { time }

@@ -4,8 +4,8 @@
 
 use proto::capabilities::{Capabilities, Capability};
 use proto::model::{
-    ContainerSpec, DataTarget, MountType, Network, NetworkMode, PortConfig, PortIndex, ScaleMetric,
-    SeLinuxContext, SeccompMode, ServiceId, ServiceSpec, Task, TaskPolicy, TaskSpec,
+    ContainerSpec, DataTarget, HostCertificate, Issuer, MountType, Network, NetworkMode, PortConfig,
+    PortIndex, ScaleMetric, SeLinuxContext, SeccompMode, ServiceId, ServiceSpec, Task, TaskPolicy, TaskSpec,
 };
 use raft_store::{Kind, Tables};
 
@@ -94,6 +94,7 @@ pub(crate) fn to_manage(tables: &Tables) -> Capabilities {
             Capability::Routes,
         ),
         (tables.cluster().is_some_and(|cluster| cluster.spec.wireguard_underlay), Capability::Underlay),
+        (uses_certificate_control(tables), Capability::CertificateControl),
         (has_policy, Capability::TaskPolicy),
         (tables.networks().iter().any(|network| network.spec.has_policy()), Capability::Policy),
         (tables.networks().ingress().is_some(), Capability::PublishedPorts),
@@ -107,6 +108,16 @@ pub(crate) fn to_manage(tables: &Tables) -> Capabilities {
         .iter()
         .flat_map(|service| std::iter::once(&service.spec).chain(&service.previous_spec));
     of_swarm.chain(specs.flat_map(|spec| to_store_service(spec).iter())).collect()
+}
+
+fn uses_certificate_control(tables: &Tables) -> bool {
+    let has_request = |certificate: &HostCertificate| {
+        certificate.issued.as_ref().is_some_and(|issued| issued.renewal.is_manual())
+            || certificate.retired.iter().any(|retired| retired.must_revoke)
+    };
+    tables.cluster().is_some_and(|cluster| cluster.spec.acme.secrets().next().is_some())
+        || tables.issuers().by_name(Issuer::NEXT_INTERNAL).is_some()
+        || tables.host_certificates().iter().any(|certificate| has_request(certificate))
 }
 
 fn uses_stack_rights(tables: &Tables) -> bool {

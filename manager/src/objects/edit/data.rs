@@ -9,6 +9,7 @@ use raft_store::{Tables, Transaction};
 use super::service::unproven_since;
 use crate::backups::credentials;
 use crate::error::{Error, enumerate};
+use crate::network::routes::{acme_secrets, certificate_secrets};
 use crate::objects::validate;
 
 /// Writes the labels of `spec`, and if it has other data, a version with the id `next`. Returns the id of the present
@@ -48,6 +49,8 @@ pub(crate) fn replace(
     new: DataObject,
     except: Option<&str>,
 ) -> Result<Vec<String>, Error> {
+    acme_secrets::check_version(tx, &new)?;
+    certificate_secrets::check_version(tx, &new, except)?;
     credentials::check_version(tx, &new)?;
     let mut followers = followers(tx, current, &new)?;
     followers.retain(|service| except.is_none() || service.spec.annotations.stack() != except);
@@ -103,6 +106,7 @@ fn followers(tables: &Tables, current: &DataObject, new: &DataObject) -> Result<
 }
 
 pub(crate) fn remove(tx: &mut Transaction, current: &DataObject) -> Result<(), Error> {
+    acme_secrets::check_unused(tx, current)?;
     credentials::check_unused(tx, current)?;
     if current.spec.kind == DataKind::Secret
         && let Some((service, route)) =

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use proto::model::{AcmeConfig, NetworkMode, Route, ServiceSpec};
+use proto::model::{AcmeConfig, DnsProvider, NetworkMode, Route, ServiceSpec};
 
 use super::limits;
 use crate::error::Error;
@@ -29,7 +29,13 @@ pub fn refusal(route: &Route, remedy: impl Into<String>) -> Error {
     Error::invalid("spec.routes", route, remedy)
 }
 
-pub(super) fn check_acme(AcmeConfig { email, directory, directory_roots }: &AcmeConfig) -> Result<(), Error> {
+pub(super) fn check_acme(config: &AcmeConfig) -> Result<(), Error> {
+    let AcmeConfig { email, directory, directory_roots, external_account, dns_providers } = config;
+    if let Some(account) = external_account {
+        limits::length("spec.acme.external_account.key_id", &account.key_id)?;
+    }
+    check_dns_providers(dns_providers)?;
+
     limits::length("spec.acme.email", email)?;
     limits::length("spec.acme.directory", directory)?;
     let is_address =
@@ -58,4 +64,26 @@ pub(super) fn check_acme(AcmeConfig { email, directory, directory_roots }: &Acme
         return Err(Error::Refused { field: "spec.acme.directory_roots".into(), reason });
     }
     Ok(())
+}
+
+fn check_dns_providers(providers: &[DnsProvider]) -> Result<(), Error> {
+    const FIELD: &str = "spec.acme.dns_providers";
+    limits::count(FIELD, providers.iter().map(|it| 1 + it.zones.len() + it.resolvers.len()).sum())?;
+
+    let mut zones = BTreeSet::new();
+    for DnsProvider { name, zones: own, .. } in providers {
+        limits::length(FIELD, name)?;
+        // The provider "manual" waits for a person at a terminal.
+        if name == "manual" || !name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-') {
+            return Err(Error::invalid(FIELD, name, "an automatic provider from \"lego dnshelp\" is needed"));
+        }
+        if let Some(zone) = own.iter().find(|zone| !zones.insert(zone.as_str())) {
+            return Err(Error::invalid(FIELD, zone, "a zone can have only one provider"));
+        }
+    }
+
+    match providers.iter().filter(|provider| provider.zones.is_empty()).nth(1) {
+        Some(second) => Err(Error::invalid(FIELD, &second.name, "only one provider can be without a zone")),
+        None => Ok(()),
+    }
 }

@@ -4,6 +4,7 @@ use proto::account::{CreateTokenRequest, RevokeTokenRequest, SetDashboardRequest
 use proto::local::{ListEventsResponse, ResolveImageRequest};
 use proto::network::{FlowsRequest, RotateRequest, SetDefaultRequest, TraceRequest};
 use proto::oidc::{GrantGroupRequest, RevokeGroupRequest};
+use proto::route::HostSelection;
 use proto::stats::{ConvergenceRequest, HistoryRequest, Query};
 use proto::wire::*;
 use proto::{backup, image, notify, operation, recovery, stack, standby, upgrade, volume};
@@ -160,6 +161,13 @@ const TABLE: &[(&str, Peers, &[Call])] = &[
         admin("Remove").audited("oidc rm"),
         admin("GrantGroup").on::<GrantGroupRequest>().audited("oidc grant"),
         admin("RevokeGroup").on::<RevokeGroupRequest>().audited("oidc revoke"),
+    ]),
+    ("swarm.route.v1.Certificates", OPERATORS, &[
+        operator("Renew").on::<HostSelection>().audited("route renew"),
+        operator("GetRenewals").on::<HostSelection>().named("route renew"),
+        admin("Revoke").on::<HostSelection>().audited("route revoke"),
+        admin("PrepareRoot").audited("route ca --prepare"),
+        admin("RotateRoot").audited("route ca --rotate"),
     ]),
     ("swarm.network.v1.Keys", OPERATORS, &[operator("Rotate").on::<RotateRequest>().audited("network rotate-key")]),
     ("swarm.network.v1.Diagnosis", OPERATORS, &[

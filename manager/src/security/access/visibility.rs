@@ -85,7 +85,7 @@ visibility! {
         hidden: log_driver by Hide::hide;
     }
     AcmeConfig {
-        visible: email, directory, directory_roots;
+        visible: email, directory, directory_roots, external_account, dns_providers;
     }
 
     // The first hidden field of these two also needs a redactor in the rows of their calls.

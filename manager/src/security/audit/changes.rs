@@ -165,6 +165,8 @@ fn cluster(old: &Cluster, new: &Cluster) -> String {
         (old.spec.acme.email != acme.email, "ACME email"),
         (old.spec.acme.directory != acme.directory, "ACME directory"),
         (old.spec.acme.directory_roots != acme.directory_roots, "ACME roots"),
+        (old.spec.acme.external_account != acme.external_account, "ACME external account"),
+        (old.spec.acme.dns_providers != acme.dns_providers, "ACME DNS providers"),
         (old.spec.proxy.proxy_protocol_from != proxy.proxy_protocol_from, "PROXY protocol"),
         (old.spec.proxy.default_certificate != proxy.default_certificate, "default certificate"),
         (old.spec.wireguard_underlay != *wireguard_underlay, "underlay"),

@@ -17,6 +17,7 @@ use super::foreign::ForeignResource;
 use super::ownership::Ownership;
 use super::refusal::{needs_role, outside_of_stack};
 use super::{backups, policy_limits, uploads, volume_settings};
+use crate::network::routes::acme_secrets;
 
 pub(crate) struct Check<'a> {
     before: &'a Tables,
@@ -63,7 +64,11 @@ impl<'a> Check<'a> {
             Object::Revision(revision) => self.revision(revision),
 
             // These follow from a call whose target was checked.
-            Object::Task(_) | Object::Stack(_) | Object::Keyring(_) | Object::Token(_) => Ok(()),
+            Object::Task(_)
+            | Object::Stack(_)
+            | Object::Keyring(_)
+            | Object::Token(_)
+            | Object::HostCertificate(_) => Ok(()),
 
             Object::Lease(_) => self.refuse("a change to a lease"),
             Object::Standby(_) => self.refuse("a change to a standby"),
@@ -74,8 +79,7 @@ impl<'a> Check<'a> {
             | Object::BackupTarget(_)
             | Object::NotifyTarget(_)
             | Object::Upgrade(_)
-            | Object::Issuer(_)
-            | Object::HostCertificate(_) => self.refuse("a change to the swarm's settings"),
+            | Object::Issuer(_) => self.refuse("a change to the swarm's settings"),
         }
     }
 
@@ -206,6 +210,11 @@ impl<'a> Check<'a> {
 
     /// A new version of a secret or config is a new object, but belongs to the owner of its name.
     fn data(&self, before: Option<&Object>, version: &DataObject) -> Result<(), String> {
+        // The leader runs lego as root, with this secret as its environment.
+        if acme_secrets::is_used(self.before, version) {
+            return self.refuse(&format!("a change to the ACME secret {}", version.name()));
+        }
+
         let earlier = match before.and_then(Object::as_data_object) {
             Some(stored) => Some(&stored.spec),
             None => {

@@ -14,6 +14,7 @@ use raft_store::Transaction;
 
 use super::target::{Data, Options, Request, Target};
 use crate::error::{Error, enumerate};
+use crate::network::routes::certificate_secrets;
 use crate::objects::capabilities;
 use crate::stacks::fallback::{self, Snapshot};
 use crate::stacks::kind::{Kind, TargetRevision};
@@ -134,9 +135,25 @@ impl Draft {
         outcome.changes.extend(obsolete::changes(&obsolete));
         outcome.warnings.extend(resources::opened_networks(tx, &target.spec.networks));
         outcome.warnings.extend(leftovers);
+        check_certificates(tx, &target, &mut outcome.warnings)?;
 
         Ok(Self { target, revision, resources, snapshot, checkpoint, rollout, outcome })
     }
+}
+
+/// A rollback is not refused for a certificate that has expired meanwhile: its routes keep the valid one.
+fn check_certificates(tx: &Transaction, target: &Target, warnings: &mut Vec<String>) -> Result<(), Error> {
+    let routes = Vec::from_iter(target.spec.services.iter().flat_map(|service| &service.spec.routes));
+    if matches!(target.request, Request::Deploy(_)) {
+        certificate_secrets::check_deploy(tx, &routes)?;
+    }
+
+    for warning in certificate_secrets::rollout_warnings(tx, &routes) {
+        if !warnings.contains(&warning) {
+            warnings.push(warning);
+        }
+    }
+    Ok(())
 }
 
 fn open(tx: &mut Transaction, name: &str, members: &Members) -> Result<Stack, Error> {

@@ -4,6 +4,11 @@ use crate::field::Expected;
 use crate::model::HostName;
 
 impl HostName {
+    /// Accepts any letter case, and a final dot.
+    pub fn parse(text: &str) -> Result<Self, Expected> {
+        parse_host(text)
+    }
+
     /// The name of the routes that get the requests for which no other route exists.
     pub const CATCH_ALL: &str = "*";
 

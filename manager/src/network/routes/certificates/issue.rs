@@ -1,20 +1,29 @@
 //! Gets a certificate from its source, as far as that is possible within a transaction.
 
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use identity::{PrivateKey, web};
 use proto::model::{
-    CertificateFailure, CertificateOrder, CertificateSource as Source, HostCertificate, HostName,
-    IssuedCertificate, Issuer, Sensitive,
+    CertificateFailure, CertificateOrder, CertificateSource as Source, DataId, HostCertificate, HostName,
+    IssuedCertificate, Sensitive,
 };
-use raft_store::Transaction;
+use raft_store::{Tables, Transaction};
 
 use crate::network::routes::bundle::read_certificate;
-use crate::network::routes::settings::cluster_version;
+use crate::network::routes::certificate_secrets::check_successor;
+use crate::network::routes::settings::{cluster_version, uses_dns};
+use crate::network::routes::{internal_ca, retirement};
+
+const MAX_POSTPONEMENT: Duration = Duration::from_secs(24 * 3600);
 
 enum Obtained {
     Certificate(IssuedCertificate),
     Order(CertificateOrder),
+    /// Clients would reject the new certificate, and still accept the current one.
+    Postponed {
+        reason: web::Error,
+        until: SystemTime,
+    },
 }
 
 /// Records a new certificate, a new order, or the reason why there is neither.
@@ -24,11 +33,15 @@ pub(super) fn obtain(
     source: Source,
     now: SystemTime,
 ) {
+    let failure = CertificateFailure {
+        source: source.clone(),
+        cluster_version: cluster_version(tx),
+        uses_dns: uses_dns(tx, &certificate.id),
+        ..CertificateFailure::default()
+    };
+
     match from_source(tx, &certificate.id, &source, now) {
-        Ok(Obtained::Certificate(issued)) => {
-            certificate.issued = Some(issued);
-            certificate.failure = None;
-        }
+        Ok(Obtained::Certificate(issued)) => retirement::replace(certificate, issued, now),
         Ok(Obtained::Order(order)) => {
             certificate.order = Some(order);
             // The counts stay, so that the pauses keep growing if this order fails too.
@@ -36,14 +49,11 @@ pub(super) fn obtain(
                 failure.retry_at = None;
             }
         }
-        Err(error) => {
-            certificate.failure = Some(CertificateFailure {
-                source,
-                reason: error.to_string(),
-                cluster_version: cluster_version(tx),
-                ..CertificateFailure::default()
-            });
+        Ok(Obtained::Postponed { reason, until }) => {
+            certificate.failure =
+                Some(CertificateFailure { reason: reason.to_string(), retry_at: Some(until), ..failure });
         }
+        Err(error) => certificate.failure = Some(CertificateFailure { reason: error.to_string(), ..failure }),
     }
 }
 
@@ -57,14 +67,12 @@ fn from_source(
         Source::Acme(directory) => Ok(Obtained::Order(CertificateOrder {
             directory: directory.clone(),
             key_pem: Sensitive::new(PrivateKey::generate()?.expose_pem().into()),
+            uses_dns: uses_dns(tx, host),
             ..CertificateOrder::default()
         })),
-        Source::Secret(id) => {
-            let secret = tx.data_objects().get(id).ok_or("the secret was removed")?;
-            Ok(Obtained::Certificate(read_certificate(host, source.clone(), secret.spec.data.expose())?))
-        }
+        Source::Secret(id) => copy_secret(tx, host, id, now),
         Source::Internal => {
-            let ca = internal_ca(tx, now)?;
+            let ca = internal_ca::ensure(tx, now)?;
             let ca_key = PrivateKey::from_pem(ca.key_pem.expose())?;
             let pem = web::sign(&ca.identity, &ca_key, host.as_str(), now)?;
             Ok(Obtained::Certificate(read_certificate(host, Source::Internal, pem.as_bytes())?))
@@ -72,43 +80,25 @@ fn from_source(
     }
 }
 
-/// The first internal name creates the CA. A root that is not valid yet is signed again, with the same name
-/// and key.
-fn internal_ca(tx: &mut Transaction, now: SystemTime) -> Result<Issuer, web::Error> {
-    let name = format!("Routes of swarm {}", tx.cluster().map_or("", |cluster| cluster.id.as_str()));
+/// A certificate that clients reject is still better than none.
+fn copy_secret(
+    tables: &Tables,
+    host: &HostName,
+    id: &DataId,
+    now: SystemTime,
+) -> Result<Obtained, web::Error> {
+    let secret = tables.data_objects().get(id).ok_or("the secret was removed")?;
+    let next = read_certificate(host, Source::Secret(id.clone()), secret.spec.data.expose())?;
 
-    if let Some(stored) = tx.issuers().by_name(Issuer::INTERNAL) {
-        let mut ca = Issuer::clone(stored);
-        if now < web::valid_from(&ca.identity)? {
-            ca.identity = web::new_root(&PrivateKey::from_pem(ca.key_pem.expose())?, &name, now)?;
-            tx.update(ca.clone());
-        }
-        return Ok(ca);
+    let served = tables.host_certificates().get(host).and_then(|stored| stored.issued.as_ref());
+    if let Some(served) = served.filter(|served| (served.not_before..served.not_after).contains(&now))
+        && let Err(reason) = check_successor(tables, host, &next, now)
+    {
+        let turning_points = [next.not_before, served.not_after].into_iter().filter(|time| now < *time);
+        return Ok(Obtained::Postponed {
+            reason,
+            until: turning_points.fold(now + MAX_POSTPONEMENT, Ord::min),
+        });
     }
-
-    let key = PrivateKey::generate()?;
-    let ca = Issuer {
-        id: Issuer::INTERNAL.into(),
-        meta: Default::default(),
-        identity: web::new_root(&key, &name, now)?,
-        key_pem: Sensitive::new(key.expose_pem().into()),
-    };
-    tx.create(ca.clone());
-    Ok(ca)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::network::routes::fixtures::day;
-
-    #[test]
-    fn a_root_from_the_future_is_signed_again_with_its_key() {
-        let mut tx = Transaction::trial_on(Default::default(), day(400));
-        let early = internal_ca(&mut tx, day(400)).unwrap();
-        let corrected = internal_ca(&mut tx, day(35)).unwrap();
-
-        assert!(web::valid_from(&corrected.identity).unwrap() < day(35));
-        assert_eq!(corrected.key_pem.expose(), early.key_pem.expose());
-    }
+    Ok(Obtained::Certificate(next))
 }

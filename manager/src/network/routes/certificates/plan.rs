@@ -11,8 +11,9 @@ use proto::model::{
 };
 use raft_store::Tables;
 
+use crate::network::routes::internal_ca::is_from_former_root;
 use crate::network::routes::retry::{self, Retry};
-use crate::network::routes::settings::{acme_directory, cluster_version};
+use crate::network::routes::settings::{MissingSetting, acme_directory, cluster_version, uses_dns};
 
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Step {
@@ -27,7 +28,7 @@ pub(super) enum Step {
 /// The certificate that the routes of a host name ask for.
 enum Wanted {
     From(Source),
-    /// A route needs a certificate, but ACME is switched off or the secret is missing.
+    /// A route needs a certificate, but a setting or the secret is missing.
     SourceUnavailable,
     Nothing,
 }
@@ -46,14 +47,33 @@ enum State<'a> {
 
 pub(super) fn next_step(tables: &Tables, host: &HostName, now: SystemTime) -> Step {
     match (tables.host_certificates().get(host), wanted(tables, host)) {
+        (Some(stored), Wanted::From(_)) if has_changed_challenge(tables, stored) => Step::Cancel,
+        (Some(stored), Wanted::From(Source::Internal)) if has_changed_root(tables, stored) => {
+            Step::Obtain(Source::Internal)
+        }
         (Some(stored), wanted) => advance(stored, wanted, cluster_version(tables), now),
         (None, Wanted::From(source)) => Step::Obtain(source),
         (None, Wanted::SourceUnavailable | Wanted::Nothing) => Step::WaitForChange,
     }
 }
 
+fn has_changed_challenge(tables: &Tables, stored: &HostCertificate) -> bool {
+    let wants_dns = uses_dns(tables, &stored.id);
+    stored.order.as_ref().is_some_and(|order| order.uses_dns != wants_dns)
+        || stored.failure.as_ref().is_some_and(|failure| failure.uses_dns != wants_dns)
+}
+
+fn has_changed_root(tables: &Tables, stored: &HostCertificate) -> bool {
+    matches!(state(stored, &Source::Internal), State::Issued(issued) if is_from_former_root(tables, issued))
+}
+
 fn wanted(tables: &Tables, host: &HostName) -> Wanted {
-    let source = match tables.routes().certifying(host).map(|route| &route.tls) {
+    let route = tables.routes().certifying(host);
+    if route.is_some_and(|route| MissingSetting::of(tables, route).is_some()) {
+        return Wanted::SourceUnavailable;
+    }
+
+    let source = match route.map(|route| &route.tls) {
         None | Some(Tls::None | Tls::Default | Tls::Passthrough) => return Wanted::Nothing,
         Some(Tls::Internal) => Some(Source::Internal),
         Some(Tls::Acme | Tls::AcmeDns) => acme_directory(tables).map(|url| Source::Acme(url.into())),
@@ -113,8 +133,9 @@ fn retire(stored: &HostCertificate, now: SystemTime) -> Step {
     let ordered = stored.issued.as_ref().filter(|issued| matches!(issued.source, Source::Acme(_)));
     let expiry = ordered.map(|issued| issued.not_after);
     let retry_at = stored.failure.as_ref().and_then(|failure| failure.retry_at);
+    let last_revocation = stored.revocations(now).map(|retired| retired.not_after).max();
 
-    match expiry.max(retry_at) {
+    match expiry.max(retry_at).max(last_revocation) {
         Some(time) if now < time => Step::WaitUntil(time),
         _ => Step::Remove,
     }

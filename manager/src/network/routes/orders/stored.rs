@@ -3,10 +3,10 @@
 use std::fmt;
 use std::sync::Arc;
 
-use proto::model::{CertificateOrder, Cluster, HostCertificate, HostName, Sensitive};
+use proto::model::{CertificateOrder, Cluster, DnsProvider, HostCertificate, HostName, Sensitive};
 use raft_store::{Tables, Transaction};
 
-use crate::network::routes::settings::acme_directory;
+use crate::network::routes::settings::{acme_directory, cluster_version};
 
 #[derive(Clone, PartialEq, Eq)]
 pub(super) struct OrderId {
@@ -33,6 +33,7 @@ pub(super) struct StoredOrder {
     pub host: HostName,
     pub order: CertificateOrder,
     pub cluster: Arc<Cluster>,
+    pub cluster_version: u64,
 }
 
 impl StoredOrder {
@@ -46,7 +47,19 @@ impl StoredOrder {
             return None;
         }
 
-        Some(Self { host: id.host.clone(), order: order.clone(), cluster: Arc::clone(view.cluster()?) })
+        let stored = Self {
+            host: id.host.clone(),
+            order: order.clone(),
+            cluster: Arc::clone(view.cluster()?),
+            cluster_version: cluster_version(view),
+        };
+        let has_lost_provider = order.uses_dns && stored.dns_provider().is_none();
+        (!has_lost_provider).then_some(stored)
+    }
+
+    /// `None` for an order with HTTP-01.
+    pub fn dns_provider(&self) -> Option<&DnsProvider> {
+        self.cluster.spec.acme.dns_provider(&self.host).filter(|_| self.order.uses_dns)
     }
 
     /// Stops `route ls` from announcing an attempt that has begun.

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use proto::Clock;
 use proto::model::{AcmeConfig, CertificateOrder, Sensitive};
 use raft_store::{Actor, Store};
 
@@ -24,8 +25,8 @@ impl Swarm {
         configure(&store, CA, "ops@shop.test").await;
         let id = place(&store, order()).await;
 
-        let acme = Acme::new(store.clone(), Arc::default());
-        let orders = Orders { acme, wall_clock: clock.clone(), swarm_clock: clock };
+        let clocks = Clocks { wall: clock.clone(), swarm: clock };
+        let orders = Orders::new(store.clone(), Arc::default(), clocks);
         let begun = orders.load(&store.view(), &id).unwrap();
         Self { store, orders, id, begun }
     }
@@ -122,7 +123,7 @@ async fn a_new_order_for_the_same_name_cancels_the_old_one() {
 #[tokio::test]
 async fn the_backoff_holds_on_a_leader_whose_clock_is_far_behind() {
     let mut swarm = Swarm::new().await;
-    swarm.orders.wall_clock = Clock::new(|| day(1));
+    swarm.orders.clocks.wall = Clock::new(|| day(1));
 
     swarm.fail(Error::Unfinished).await;
     assert_eq!(swarm.due(), Some(Due::In(Duration::from_secs(2))));

@@ -6,12 +6,16 @@
 use std::time::{Duration, SystemTime};
 
 use humantime::format_rfc3339_seconds;
-use proto::model::{CertificateFailure, HostName, IssuedCertificate, Route, Tls};
+use proto::model::{
+    CertificateFailure, CertificateRenewal, HostName, IssuedCertificate, RetiredCertificate, Route, Tls,
+};
 use proto::stats::{Condition, ProblemCode, Severity};
 use raft_store::Tables;
 
 use crate::monitoring::condition::{condition, critical, warning};
-use crate::network::routes::settings::acme_directory;
+use crate::network::routes::certificate_secrets::incomplete_chain;
+use crate::network::routes::retry::describe;
+use crate::network::routes::settings::MissingSetting;
 
 /// Nobody renews a secret automatically, so its owner needs notice.
 const SECRET_EXPIRY_NOTICE: Duration = Duration::from_secs(14 * 24 * 3600);
@@ -23,15 +27,18 @@ pub(super) struct Served<'a> {
     pub tls: &'a Tls,
     pub issued: Option<&'a IssuedCertificate>,
     failure: Option<&'a CertificateFailure>,
-    acme_directory: Option<&'a str>,
+    retired: &'a [RetiredCertificate],
+    missing_setting: Option<MissingSetting>,
 }
 
 enum State<'a> {
-    AcmeOff,
+    Unconfigured(MissingSetting),
     Failing(&'a CertificateFailure),
     Ordering,
     NotYetValid { start: SystemTime },
     Expiring { end: SystemTime },
+    NotRevoked(&'a CertificateFailure),
+    IncompleteChain { issuer: &'a str },
     Valid,
 }
 
@@ -43,12 +50,14 @@ impl<'a> Served<'a> {
         }
 
         let stored = tables.host_certificates().get(&route.host);
+        let chosen = tables.routes().certifying(&route.host).unwrap_or(route);
         Some(Self {
             host: &route.host,
-            tls: &tables.routes().certifying(&route.host).unwrap_or(route).tls,
+            tls: &chosen.tls,
             issued: stored.and_then(|stored| stored.issued.as_ref()),
             failure: stored.and_then(|stored| stored.failure.as_ref()),
-            acme_directory: acme_directory(tables),
+            retired: stored.map(|stored| stored.retired.as_slice()).unwrap_or_default(),
+            missing_setting: MissingSetting::of(tables, chosen),
         })
     }
 
@@ -56,8 +65,8 @@ impl<'a> Served<'a> {
         Some(match self.state(now) {
             State::Valid => return None,
             State::Ordering => condition(Severity::Changing, "ordering"),
-            State::AcmeOff => {
-                self.rate("ACME is switched off", "Run `swarmctl swarm update --acme-email ADDRESS`", now)
+            State::Unconfigured(missing) => {
+                self.rate(missing.reason(), &format!("Run `{}`", missing.command()), now)
             }
             State::Failing(failure) => self.rate(&describe(failure), &self.remedy(), now),
             State::NotYetValid { start } => {
@@ -70,24 +79,48 @@ impl<'a> Served<'a> {
                 let reason = format!("the certificate is valid until {}", format_rfc3339_seconds(end));
                 self.rate(&reason, &self.remedy(), now)
             }
+            State::NotRevoked(failure) => {
+                let remedy = format!("Fix the cause, and repeat `swarmctl route revoke '{}'`", self.host);
+                warning(ProblemCode::CertificateInvalid, "not revoked", &describe(failure), &remedy)
+            }
+            State::IncompleteChain { issuer } => {
+                let remedy = format!("Append that certificate, even if it is a root. {}", self.remedy());
+                warning(
+                    ProblemCode::CertificateInvalid,
+                    "incomplete chain",
+                    &incomplete_chain(issuer),
+                    &remedy,
+                )
+            }
         })
     }
 
     fn state(&self, now: SystemTime) -> State<'a> {
-        if *self.tls == Tls::Acme && self.acme_directory.is_none() {
-            return State::AcmeOff;
+        if let Some(missing) = self.missing_setting {
+            return State::Unconfigured(missing);
         }
         if let Some(failure) = self.failure {
             return State::Failing(failure);
         }
 
-        let notice = if matches!(self.tls, Tls::Secret(_)) { SECRET_EXPIRY_NOTICE } else { Duration::ZERO };
+        let is_secret = matches!(self.tls, Tls::Secret(_));
+        let notice = if is_secret { SECRET_EXPIRY_NOTICE } else { Duration::ZERO };
         match self.issued {
             None => State::Ordering,
             Some(issued) if now < issued.not_before => State::NotYetValid { start: issued.not_before },
             Some(issued) if issued.not_after <= now + notice => State::Expiring { end: issued.not_after },
-            Some(_) => State::Valid,
+            Some(IssuedCertificate { missing_issuer: Some(issuer), .. }) if is_secret => {
+                State::IncompleteChain { issuer }
+            }
+            Some(_) => self.failed_revocation(now).map_or(State::Valid, State::NotRevoked),
         }
+    }
+
+    fn failed_revocation(&self, now: SystemTime) -> Option<&'a CertificateFailure> {
+        self.retired
+            .iter()
+            .filter(|retired| now < retired.not_after)
+            .find_map(|retired| retired.failure.as_ref())
     }
 
     /// A problem is critical once clients notice it.
@@ -97,6 +130,9 @@ impl<'a> Served<'a> {
             Some(issued) if issued.not_after <= now => {
                 critical(ProblemCode::CertificateInvalid, "expired", reason, remedy)
             }
+            Some(issued) if issued.renewal == CertificateRenewal::Revoked => {
+                critical(ProblemCode::CertificateInvalid, "revoked", reason, remedy)
+            }
             Some(_) => warning(ProblemCode::CertificateExpiring, "not renewed", reason, remedy),
         }
     }
@@ -104,16 +140,13 @@ impl<'a> Served<'a> {
     fn remedy(&self) -> String {
         match self.tls {
             Tls::Acme => format!("The CA must reach port 80 of a node at {}", self.host),
+            Tls::AcmeDns => format!(
+                "Check lego on the leader and the DNS provider's secret, then run `swarmctl route renew '{}'`",
+                self.host
+            ),
             Tls::Secret(name) => format!("Replace the certificate: `swarmctl secret update {name} FILE`"),
             _ => "See the leader's log".into(),
         }
-    }
-}
-
-fn describe(CertificateFailure { reason, retry_at, .. }: &CertificateFailure) -> String {
-    match retry_at {
-        Some(time) => format!("{reason}; next attempt at {}", format_rfc3339_seconds(*time)),
-        None => reason.clone(),
     }
 }
 
@@ -122,7 +155,7 @@ mod tests {
     use proto::stats::Severity::{Changing, Critical, Warning};
 
     use super::*;
-    use crate::network::routes::fixtures::{CA, HOST, acme, day, failure, issued};
+    use crate::network::routes::fixtures::{HOST, acme, day, failure, issued};
 
     #[test]
     fn the_cause_gives_the_reason_and_the_validity_gives_the_severity() {
@@ -131,19 +164,30 @@ mod tests {
             tls: &Tls::Acme,
             issued: Some(&issued(acme())),
             failure: None,
-            acme_directory: Some(CA),
+            retired: &[],
+            missing_setting: None,
         };
         let failing = Served { failure: Some(&failure(acme(), Some(81))), ..valid };
         let secret = Served { tls: &Tls::Secret("pem".into()), ..valid };
         assert_eq!(valid.problem(day(99)), None);
         assert_eq!(secret.problem(day(85)), None);
 
+        let revoked = IssuedCertificate { renewal: CertificateRenewal::Revoked, ..issued(acme()) };
+        let alone = IssuedCertificate { missing_issuer: Some("R3".into()), ..issued(acme()) };
         let cases = [
             (&Served { issued: None, ..valid }, 20, Changing, "ordering", ""),
-            (&Served { acme_directory: None, ..valid }, 20, Warning, "not renewed", "switched off"),
+            (
+                &Served { missing_setting: Some(MissingSetting::Email), ..valid },
+                20,
+                Warning,
+                "not renewed",
+                "switched off",
+            ),
             (&Served { issued: None, ..failing }, 80, Critical, "no certificate", "refused"),
             (&failing, 80, Warning, "not renewed", "refused; next attempt at 1970-03-23"),
             (&failing, 100, Critical, "expired", "refused"),
+            (&Served { issued: Some(&revoked), ..failing }, 80, Critical, "revoked", "refused"),
+            (&Served { issued: Some(&alone), ..secret }, 20, Warning, "incomplete chain", "R3"),
             (&valid, 9, Critical, "not yet valid", "only from 1970-01-11"),
             (&valid, 100, Critical, "expired", "until 1970-04-11"),
             (&secret, 86, Warning, "not renewed", "until 1970-04-11"),

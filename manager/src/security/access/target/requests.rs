@@ -1,6 +1,9 @@
 //! Says for each kind of request which objects it names.
 
-use proto::model::{AccessRole, BackupScope, ImageReference, NameRule, Route, StackName, SwarmImage};
+use proto::model::{
+    AccessRole, BackupScope, HostName, ImageReference, NameRule, Route, StackName, SwarmImage,
+};
+use proto::route::HostSelection;
 use proto::stats::history_request::Subject;
 use proto::wire::update_service_request::Rollback;
 use proto::{
@@ -65,6 +68,21 @@ fn network(tables: &Tables, id: &str, name: &str) -> Target {
     } else {
         Target::stored(id, tables.networks().get(&id.into()).map(|network| &network.spec.annotations))
     }
+}
+
+/// A certificate belongs to all stacks with a route for its name. Without routes, it belongs to the swarm.
+fn certificate(tables: &Tables, host: &str) -> Target {
+    let routes = HostName::parse(host).into_iter().flat_map(|host| tables.routes().by_host(&host));
+    let target = Target::several(routes.map(|(user, _)| service(tables, user.id.as_str())));
+    if target.owners.is_empty() { Target::whole_swarm() } else { target }
+}
+
+fn certificates(tables: &Tables, selection: &HostSelection) -> Target {
+    if selection.all || selection.hosts.is_empty() {
+        return Target::of_swarm("--all");
+    }
+    let each = selection.hosts.iter().map(|host| certificate(tables, host));
+    Target { name: selection.hosts.join(" "), ..Target::several(each) }
 }
 
 fn owned(name: &str, stack: Option<&StackName>) -> Target {
@@ -179,6 +197,7 @@ targets! { |request, tables|
 
     wire::CreateNetworkRequest => new_network(request.spec.unwrap_or_default());
     wire::RemoveNetworkRequest => network(tables, &request.network_id, &request.name);
+    HostSelection => certificates(tables, &request);
     network::RotateRequest => network(tables, &request.network_id, "");
     network::SetDefaultRequest => network(tables, &request.network_id, "");
     network::FlowsRequest => match request.network_id.as_str() {

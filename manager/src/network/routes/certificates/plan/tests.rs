@@ -1,3 +1,4 @@
+use proto::model::CertificateRenewal::{Requested, Revoked, Suggested};
 use proto::model::CertificateSource::Internal;
 
 use super::Step::{Cancel, Obtain, Remove, WaitForChange, WaitUntil};
@@ -33,6 +34,21 @@ fn a_certificate_is_renewed_at_two_thirds_of_its_lifetime() {
     ];
     for (case, source, today, step) in cases {
         assert_eq!(advance(&issued_by(source.clone()), Wanted::From(source), 0, day(today)), step, "{case}");
+    }
+}
+
+#[test]
+fn the_ca_or_a_user_moves_the_renewal() {
+    let three_quarters = day(77) + std::time::Duration::from_secs(12 * 3600);
+    let cases = [
+        (Suggested(day(19)), Obtain(acme())),
+        (Suggested(day(71)), WaitUntil(day(71))),
+        (Suggested(day(200)), WaitUntil(three_quarters)),
+        (Requested, Obtain(acme())),
+        (Revoked, Obtain(acme())),
+    ];
+    for (renewal, step) in cases {
+        assert_eq!(renew(&IssuedCertificate { renewal, ..issued(acme()) }, day(20)), step, "{renewal:?}");
     }
 }
 

@@ -4,11 +4,10 @@ use std::time::{Duration, SystemTime};
 
 use futures_util::future::BoxFuture;
 use http::header::RETRY_AFTER;
-use http::{Request, Response, StatusCode};
+use http::{Method, Request, Response, StatusCode};
 use http_body_util::{BodyExt, Full, Limited};
 use instant_acme::{Account, AccountBuilder, BodyWrapper, BytesResponse, HttpClient, Problem};
 use prost::bytes::Bytes;
-use proto::model::AcmeConfig;
 
 use super::error::Error;
 
@@ -16,9 +15,9 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 const MAX_RESPONSE_BYTES: usize = 1 << 20;
 const DEFAULT_RETRY_AFTER: Duration = Duration::from_secs(3600);
 
-pub(super) fn connect(config: &AcmeConfig) -> Result<AccountBuilder, Error> {
-    let roots =
-        reqwest::Certificate::from_pem_bundle(config.directory_roots.as_bytes()).map_err(Error::crypto)?;
+/// Without `roots_pem`, the machine's roots verify the CA.
+pub(super) fn connect(roots_pem: &str) -> Result<AccountBuilder, Error> {
+    let roots = reqwest::Certificate::from_pem_bundle(roots_pem.as_bytes()).map_err(Error::crypto)?;
 
     let mut builder = reqwest::Client::builder()
         .https_only(true)
@@ -49,14 +48,19 @@ async fn send(
     client: &reqwest::Client,
     request: Request<BodyWrapper<Bytes>>,
 ) -> Result<BytesResponse, tower::BoxError> {
+    let is_get = request.method() == Method::GET;
     let (head, body) = request.into_parts();
     let request = Request::from_parts(head, body.collect().await?.to_bytes());
 
     let (head, body) = Response::from(client.execute(request.try_into()?).await?).into_parts();
     let body = Limited::new(body, MAX_RESPONSE_BYTES).collect().await?.to_bytes();
-    let response = Response::from_parts(head, body);
+    let mut response = Response::from_parts(head, body);
 
     check_status(&response)?;
+    // The library would discard a renewal window that comes without this header.
+    if is_get {
+        response.headers_mut().entry(RETRY_AFTER).or_insert(DEFAULT_RETRY_AFTER.as_secs().into());
+    }
     Ok(response.map(Full::new).into())
 }
 

@@ -1,15 +1,20 @@
-//! The errors of an attempt at an order. The message is stored, and `route ls` shows it.
+//! The errors of an attempt at an order or a revocation. The message is stored, and `route ls` shows it.
 
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use instant_acme::Problem;
+use proto::model::CertificateFailure;
+use proto::printable::abridged_to;
 use tower::BoxError;
 
 use crate::loops::operation::SaveError;
-use crate::network::routes::retry::FailureKind;
+use crate::network::routes::retry::{self, FailureKind};
+
+/// A reason may quote the CA.
+const MAX_REASON_BYTES: usize = 500;
 
 #[derive(Debug, thiserror::Error)]
-pub(super) enum Error {
+pub(in crate::network::routes) enum Error {
     #[error("cannot reach the CA: {}", proto::root_cause(.0.as_ref()))]
     Unreachable(#[source] BoxError),
     #[error("the CA has failed: {detail}")]
@@ -24,6 +29,17 @@ pub(super) enum Error {
     Protocol(#[source] Box<instant_acme::Error>),
     #[error("the CA offers no HTTP-01 challenge")]
     NoHttpChallenge,
+    #[error(
+        "the CA requires an external account: run \"swarmctl swarm update --acme-eab kid=ID,secret=SECRET\""
+    )]
+    BindingRequired,
+    #[error("the swarm has no account at this CA")]
+    NoAccount,
+    /// A secret that the settings name cannot be read.
+    #[error(transparent)]
+    Secret(#[from] crate::error::Error),
+    #[error(transparent)]
+    Lego(#[from] lego::Error),
     /// The source is the error that has kept us from learning the reason.
     #[error("the CA has rejected the order")]
     Rejected(#[source] Option<BoxError>),
@@ -45,16 +61,36 @@ impl Error {
         Self::Crypto(cause.into())
     }
 
+    /// Returns whether the CA has answered with this type of problem (RFC 8555, section 6.7).
+    pub fn is_problem(&self, name: &str) -> bool {
+        let Self::Problem(problem) = self else { return false };
+        problem.r#type.as_ref().is_some_and(|urn| urn.rsplit(':').next() == Some(name))
+    }
+
+    /// Stores the reason and the backoff. `cluster_version` is from the attempt's start, because settings
+    /// that have changed since then have not been tried.
+    pub fn record(&self, failure: &mut CertificateFailure, cluster_version: u64, now: SystemTime) {
+        failure.retry_at = Some(now + retry::count(failure, self.kind()));
+        failure.reason = abridged_to(&self.to_string(), MAX_REASON_BYTES).into();
+        failure.cluster_version = cluster_version;
+    }
+
     pub fn kind(&self) -> FailureKind {
         match self {
             Self::RateLimited { retry_after, .. } => FailureKind::RateLimit { retry_after: *retry_after },
             Self::Unreachable(_) | Self::ServerFailed { .. } | Self::Unfinished | Self::Store(_) => {
                 FailureKind::Outage
             }
-            Self::Problem(problem) if is_bad_nonce(problem) => FailureKind::Outage,
+            Self::Lego(lego::Error::NotInstalled | lego::Error::UnknownProvider(_)) => FailureKind::Outage,
+            // A CA may refuse any nonce, and expects the request again (RFC 8555, section 6.5).
+            Self::Problem(_) if self.is_problem("badNonce") => FailureKind::Outage,
             Self::Problem(_)
             | Self::Protocol(_)
             | Self::NoHttpChallenge
+            | Self::BindingRequired
+            | Self::NoAccount
+            | Self::Secret(_)
+            | Self::Lego(_)
             | Self::Rejected(_)
             | Self::AlreadyDue
             | Self::Crypto(_) => FailureKind::Refusal,
@@ -64,11 +100,6 @@ impl Error {
 
 fn summary(problem: &Problem) -> &str {
     problem.detail.as_deref().or(problem.r#type.as_deref()).unwrap_or_default()
-}
-
-/// A CA may refuse any nonce, and expects the request again (RFC 8555, section 6.5).
-fn is_bad_nonce(problem: &Problem) -> bool {
-    problem.r#type.as_ref().is_some_and(|kind| kind.ends_with(":badNonce"))
 }
 
 impl From<instant_acme::Error> for Error {
