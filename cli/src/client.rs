@@ -36,6 +36,7 @@ use proto::oidc::providers_client::ProvidersClient;
 use proto::operation::operations_client::OperationsClient;
 use proto::recovery::recoveries_client::RecoveriesClient;
 use proto::recovery::verifications_client::VerificationsClient;
+use proto::route::certificates_client::CertificatesClient;
 use proto::standby::standbys_client::StandbysClient;
 use proto::stats::summaries_client::SummariesClient;
 use proto::upgrade::upgrades_client::UpgradesClient;
@@ -209,6 +210,10 @@ impl Client {
 
     pub fn backups(&self) -> BackupsClient<Transport> {
         BackupsClient::new(Transport::new(self.control.clone())).max_decoding_message_size(MAX_ANSWER_BYTES)
+    }
+
+    pub fn certificates(&self) -> CertificatesClient<Transport> {
+        CertificatesClient::new(self.channel.clone())
     }
 
     pub fn notifications(&self) -> NotificationsClient<Transport> {

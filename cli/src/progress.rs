@@ -12,6 +12,7 @@ pub(crate) mod interrupt;
 mod job;
 mod legacy;
 mod rebalance;
+pub(crate) mod renewals;
 pub(crate) mod rollout;
 mod services;
 mod slots;

@@ -5,7 +5,7 @@ use clap::Args;
 use docker_json::answer::to_value;
 use proto::local::info_response::State;
 use proto::local::{InfoRequest, InfoResponse};
-use proto::model::Cluster;
+use proto::model::{AcmeConfig, Cluster};
 use serde_json::{Value, json};
 
 use crate::client::{Answer as _, Client, resolve};
@@ -101,6 +101,27 @@ fn lines(info: &InfoResponse, cluster: Option<&Cluster>) -> Vec<String> {
     lines
 }
 
+fn acme_settings(acme: &AcmeConfig) -> Vec<String> {
+    if *acme == AcmeConfig::default() {
+        return Vec::new();
+    }
+
+    let mut lines = vec![match acme.directory_url() {
+        Some(directory) => format!(" ACME: {} at {directory}", acme.email),
+        None => " ACME: off".into(),
+    }];
+    if let Some(account) = &acme.external_account {
+        lines.push(format!("  External account: kid={},secret={}", account.key_id, account.secret));
+    }
+    for provider in &acme.dns_providers {
+        let mut line = format!("  DNS: provider={},secret={}", provider.name, provider.secret);
+        line.extend(provider.zones.iter().map(|zone| format!(",zone={zone}")));
+        line.extend(provider.resolvers.iter().map(|address| format!(",resolver={address}")));
+        lines.push(line);
+    }
+    lines
+}
+
 /// The settings of `swarm init` and `swarm update`, one line each. Durations can be given to these commands as they are
 /// printed here.
 fn settings(cluster: &Cluster) -> Vec<String> {
@@ -119,6 +140,7 @@ fn settings(cluster: &Cluster) -> Vec<String> {
         format!("  Rotation of the root in progress: {}", cluster.root_ca.rotation.is_some()),
     ];
     lines.extend(external);
+    lines.extend(acme_settings(&spec.acme));
     lines.extend([
         " Raft:".into(),
         format!("  Snapshot interval: {}", spec.raft.snapshot_interval),

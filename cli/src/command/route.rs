@@ -3,16 +3,17 @@
 mod logs;
 mod selection;
 mod stats;
+mod ca;
+mod renew;
 mod weight;
 
-use anyhow::{Result, ensure};
+use anyhow::Result;
 use clap::Subcommand;
 use proto::stats::{Query, RouteSummary};
 use serde_json::{Value, json};
 
 use crate::client::{Answer as _, Client};
 use crate::output::format::{Column, ListFormat};
-use crate::output::stdout::write_lines;
 
 const COLUMNS: [Column; 8] = [
     ("ROUTE", "URL"),
@@ -42,8 +43,12 @@ pub enum Command {
     Stats(stats::Stats),
     /// Shift requests among the services that split a route, all at once
     Weight(weight::Weight),
-    /// Print the root certificate that clients of internal names must trust
-    Ca,
+    /// Replace certificates now, each with a new key
+    Renew(renew::Selection),
+    /// Replace certificates whose keys have leaked, and have the CA revoke them and their predecessors
+    Revoke(renew::Selection),
+    /// Print or rotate the root certificate that clients of internal names must trust
+    Ca(ca::Ca),
 }
 
 impl Command {
@@ -57,19 +62,9 @@ impl Command {
             Self::Logs(command) => command.run(client).await,
             Self::Stats(command) => command.run(client).await,
             Self::Weight(command) => command.run(client).await,
-            Self::Ca => {
-                let root = client
-                    .summaries()
-                    .list_routes(Query { limit: 1, ..Query::default() })
-                    .await
-                    .answer()?
-                    .internal_root;
-                ensure!(
-                    !root.is_empty(),
-                    "the swarm has no internal CA yet: the first route with tls=internal creates it"
-                );
-                Ok(write_lines(root.trim_end())?)
-            }
+            Self::Renew(selection) => selection.renew(client).await,
+            Self::Revoke(selection) => selection.revoke(client).await,
+            Self::Ca(command) => command.run(client).await,
         }
     }
 }

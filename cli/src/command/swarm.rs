@@ -1,5 +1,6 @@
 //! The `swarm` commands.
 
+mod acme;
 pub(super) mod addresses;
 mod ca;
 mod change_addr;

@@ -17,7 +17,7 @@ use crate::output::warning::{Lines, warn};
 /// A stack has many tasks, so its progress changes more often than that of one service.
 const POLL_PERIOD: Duration = Duration::from_millis(100);
 /// The client outlasts a restart of its daemon.
-const MAX_OUTAGE: Duration = Duration::from_secs(60);
+pub(super) const MAX_OUTAGE: Duration = Duration::from_secs(60);
 /// The number of services whose failure is reported with the task's output.
 const MAX_OUTPUTS: usize = 3;
 
@@ -45,7 +45,7 @@ async fn read(client: &Client, name: &str, patience: Duration) -> Result<Option<
     }
 }
 
-fn is_outage(status: &tonic::Status) -> bool {
+pub(super) fn is_outage(status: &tonic::Status) -> bool {
     status.code() == Code::Unavailable || std::error::Error::source(status).is_some()
 }
 

@@ -229,6 +229,8 @@ const CLUSTER: Setter = Fields(&[
     ("raft.snapshot_interval", Flag("snapshot-interval")),
     ("acme.directory_roots", Flag("acme-directory-ca")),
     ("acme.directory", Flag("acme-directory")),
+    ("acme.dns_providers", Flag("acme-dns-add")),
+    ("acme.external_account", Flag("acme-eab")),
     ("acme.email", Flag("acme-email")),
     ("task_policy.allow_devices", Flag("allow-devices")),
     ("task_policy.allow_privileged", Flag("allow-privileged")),

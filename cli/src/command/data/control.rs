@@ -12,6 +12,7 @@ pub struct Updated {
     pub id: String,
     /// The ids of the services that have followed to the new version.
     pub services: Vec<String>,
+    pub warnings: Vec<String>,
 }
 
 /// Lists the present versions without their data, like [`resolve::Named::list`].
@@ -91,13 +92,21 @@ pub async fn update(client: &Client, object: &DataObject) -> Result<Response<Upd
             let spec = Some((&object.spec).into());
             let request = wire::UpdateSecretRequest { secret_id: id, secret_version: version, spec };
             let answer = client.control().update_secret(request).await?.into_inner();
-            Updated { id: answer.secret.unwrap_or_default().id, services: answer.service_ids }
+            Updated {
+                id: answer.secret.unwrap_or_default().id,
+                services: answer.service_ids,
+                warnings: answer.warnings,
+            }
         }
         DataKind::Config => {
             let spec = Some((&object.spec).into());
             let request = wire::UpdateConfigRequest { config_id: id, config_version: version, spec };
             let answer = client.control().update_config(request).await?.into_inner();
-            Updated { id: answer.config.unwrap_or_default().id, services: answer.service_ids }
+            Updated {
+                id: answer.config.unwrap_or_default().id,
+                services: answer.service_ids,
+                warnings: answer.warnings,
+            }
         }
     };
     Ok(Response::new(updated))

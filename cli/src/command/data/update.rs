@@ -13,7 +13,7 @@ use crate::client::resolve::{self, Named as _};
 use crate::client::save::save;
 use crate::exit::Exit;
 use crate::input::list_changes::change_map;
-use crate::output::warning::note;
+use crate::output::warning::{note, warn};
 use crate::progress::WaitOptions;
 use crate::progress::interrupt::Interrupted;
 use crate::units;
@@ -52,6 +52,7 @@ impl Update {
             Ok(answer)
         });
         let updated = updated.await?;
+        updated.warnings.iter().for_each(warn);
         input::warn_of_line_break(kind, data.expose());
         try_println!("{}", updated.id)?;
         if self.file.is_some() && !is_new {

@@ -4,6 +4,7 @@ use anyhow::{Result, bail};
 use clap::Args;
 use proto::wire::{ClusterSpec, KeyRotation};
 
+use super::acme::AcmeChanges;
 use super::external_ca::{ExternalCa, read_all};
 use super::settings::Settings;
 use super::{cluster, unlock_key};
@@ -13,6 +14,8 @@ use crate::client::Client;
 pub struct Update {
     #[command(flatten)]
     settings: Settings,
+    #[command(flatten)]
+    acme: AcmeChanges,
     /// External CA that signs certificates instead of the managers:
     /// protocol=cfssl,url=https://...[,cacert=FILE]; repeatable. Replaces all current ones
     #[arg(long, value_name = "SIGNER", conflicts_with = "external_ca_rm")]
@@ -24,7 +27,11 @@ pub struct Update {
 
 impl Update {
     pub async fn run(self, client: &Client) -> Result<()> {
-        if self.settings.is_empty() && self.external_ca.is_empty() && !self.external_ca_rm {
+        if self.settings.is_empty()
+            && self.acme.is_empty()
+            && self.external_ca.is_empty()
+            && !self.external_ca_rm
+        {
             bail!("nothing to change: \"swarmctl swarm update --help\" lists the settings");
         }
         let is_locking =
@@ -33,12 +40,14 @@ impl Update {
         let change = |spec: &mut ClusterSpec| -> Result<()> {
             was_locking = is_locking(spec);
             self.settings.apply(spec);
+            self.acme.apply(spec.acme.get_or_insert_default())?;
             if self.external_ca_rm || !self.external_ca.is_empty() {
                 spec.ca_config.get_or_insert_default().external_cas = read_all(&self.external_ca, &[])?;
             }
             Ok(())
         };
         let cluster = cluster::update(client, KeyRotation::default(), change).await?;
+        self.acme.check_stored(&cluster.spec.acme)?;
         try_println!("Swarm updated.")?;
         if cluster.spec.auto_lock_managers && !was_locking {
             try_println!()?;
