@@ -1,10 +1,10 @@
 //! `route`: shows the HTTPS routes. `service create` and `service update` change them.
 
+mod ca;
 mod logs;
+mod renew;
 mod selection;
 mod stats;
-mod ca;
-mod renew;
 mod weight;
 
 use anyhow::Result;
