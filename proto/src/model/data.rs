@@ -61,9 +61,8 @@ pub struct DataObject {
 }
 
 impl DataObject {
-    /// Compares names as the store does.
     pub fn is_named(&self, kind: DataKind, name: &str) -> bool {
-        self.spec.kind == kind && self.name().eq_ignore_ascii_case(name)
+        self.spec.kind == kind && self.name() == name
     }
 
     pub fn name(&self) -> &str {

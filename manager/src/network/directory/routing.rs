@@ -105,8 +105,7 @@ pub fn dependents(change: &Change, tables: &Tables) -> Vec<ServiceId> {
     if names[0] == names[1] {
         return Vec::new();
     }
-    let is_changed = |asked: &str| names.iter().flatten().any(|name| name.eq_ignore_ascii_case(asked));
-    with_route(&|route| route.auth_service().is_some_and(is_changed))
+    with_route(&|route| route.auth_service().is_some_and(|asked| names.contains(&Some(asked))))
 }
 
 /// Returns whether requests should wait for the replacement of a task.

@@ -48,7 +48,7 @@ pub struct ForwardAuth {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AuthUrl {
     pub has_tls: bool,
-    /// In lower case. An IPv6 address has brackets.
+    /// An IPv6 address has brackets.
     pub host: String,
     pub port: u16,
     /// Begins with a slash, and includes the query.
@@ -95,7 +95,8 @@ impl ForwardAuth {
 impl AuthUrl {
     /// A host name without a dot names a service of the swarm.
     pub fn service(&self) -> Option<&str> {
-        (!self.host.contains(['.', ':']) && self.host != "localhost").then_some(self.host.as_str())
+        (!self.host.contains(['.', ':']) && !self.host.eq_ignore_ascii_case("localhost"))
+            .then_some(self.host.as_str())
     }
 
     /// The host, and the port unless the scheme implies it.
@@ -130,7 +131,7 @@ impl FromStr for AuthUrl {
         let bracketed = host.strip_prefix('[').and_then(|host| host.strip_suffix(']'));
         let is_host = is_server_name(host) || bracketed.is_some_and(|it| it.parse::<Ipv6Addr>().is_ok());
         require(is_host && port > 0 && is_url_path(&path), URL)?;
-        Ok(Self { has_tls, host: host.to_ascii_lowercase(), port, path })
+        Ok(Self { has_tls, host: host.into(), port, path })
     }
 }
 

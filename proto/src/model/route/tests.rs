@@ -63,7 +63,7 @@ fn options_are_read_in_any_order_and_spelling() {
         ("Burst=7,rate_limit=60 / MIN", "rate-limit=60/m,burst=7"),
         ("hsts-preload,hsts=31536000", "hsts,hsts-preload"),
         ("max-body=10mb,proxy-protocol=2", "max-body=10MiB,proxy-protocol"),
-        ("forward-auth=HTTP://Auth:80?a=b", "forward-auth=http://auth/?a=b"),
+        ("forward-auth=HTTP://auth:80?a=b", "forward-auth=http://auth/?a=b"),
         ("maintenance=false,maintenance-allow=10.0.0.1,log", "log"),
         (r#"response-header="Vary: a, b""#, r#""response-header=Vary:a, b""#),
         (r#"response-header=Alt-Svc:h2=":443""#, r#""response-header=Alt-Svc:h2="":443""""#),
