@@ -7,6 +7,7 @@ use std::sync::Arc;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{WantsClientCert, WebPkiServerVerifier, verify_server_name};
 use rustls::crypto::{WebPkiSupportedAlgorithms, ring, verify_tls12_signature, verify_tls13_signature};
+use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
 use rustls::{
@@ -49,6 +50,12 @@ impl Verifier {
         let provider = Arc::new(ring::default_provider());
         let chains = WebPkiServerVerifier::builder_with_provider(roots.into(), provider).build().ok()?;
         Some(Self::new(Some(Trusted { certificates, chains })))
+    }
+
+    /// Like [`trusting`](Self::trusting), for the certificates in a PEM file.
+    pub fn from_pem(pem: &[u8]) -> Option<Arc<Self>> {
+        let pem = pem.strip_prefix("\u{feff}".as_bytes()).unwrap_or(pem);
+        Self::trusting(CertificateDer::pem_slice_iter(pem).map_while(Result::ok).collect())
     }
 
     /// Accepts any certificate. The server still has to own its key.

@@ -5,12 +5,12 @@ use std::time::{Duration, SystemTime};
 
 use identity::{RootCa, RootCertificate, RootDigest, UnlockKey, root_ca};
 use proto::capabilities::Capability;
-use proto::model::{AcmeConfig, Cluster, Sensitive};
+use proto::model::{AcmeConfig, Cluster, ProxyConfig, Sensitive};
 use proto::wire::{
     self, GetClusterRequest, GetClusterResponse, KeyRotation, ListClustersRequest, ListClustersResponse,
     UpdateClusterRequest, UpdateClusterResponse,
 };
-use raft_store::Tables;
+use raft_store::{Tables, Transaction};
 use tonic::Status;
 use zeroize::Zeroizing;
 
@@ -18,7 +18,7 @@ use super::clients::Client;
 use super::filter::common;
 use super::{Control, write};
 use crate::error::{Error, status};
-use crate::network::routes::acme_secrets;
+use crate::network::routes::{acme_secrets, default_certificate};
 use crate::network::underlay;
 use crate::objects::capabilities;
 use crate::objects::edit::task_policy;
@@ -82,6 +82,9 @@ pub(super) async fn update(
         spec.task_policy = cluster.spec.task_policy;
     }
     spec.acme = next_acme(api, &client, &cluster.spec.acme, spec.acme).await?;
+    if !client.can(Capability::RouteOptions) {
+        spec.proxy = cluster.spec.proxy.clone();
+    }
     if !client.can(Capability::Underlay) {
         spec.wireguard_underlay = cluster.spec.wireguard_underlay;
     }
@@ -94,6 +97,7 @@ pub(super) async fn update(
         if prepared.spec.acme != cluster.spec.acme {
             acme_secrets::check_config(tx, &prepared.spec.acme)?;
         }
+        check_proxy_change(tx, &cluster.spec.proxy, &prepared.spec.proxy)?;
         let mut cluster = prepared.clone();
         rotate_join_tokens(&mut cluster, rotation)?;
         update_unlock_key(&mut cluster, rotation)?;
@@ -128,6 +132,19 @@ async fn next_acme(
         lego::check_installed().await.map_err(|error| Error::Precondition(error.to_string()))?;
     }
     Ok(next)
+}
+
+fn check_proxy_change(tx: &Transaction, current: &ProxyConfig, next: &ProxyConfig) -> Result<(), Error> {
+    if next != current && *next != ProxyConfig::default() {
+        capabilities::check_proxies(tx)?;
+    }
+
+    match &next.default_certificate {
+        Some(name) if next.default_certificate != current.default_certificate => {
+            default_certificate::check_choice(tx, name)
+        }
+        _ => Ok(()),
+    }
 }
 
 /// Reads the root CA that the operator gives with the settings; it is not kept there. Without its key, only an external

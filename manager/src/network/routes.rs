@@ -9,9 +9,12 @@ pub(crate) mod acme_secrets;
 mod bundle;
 pub(crate) mod certificate_secrets;
 mod certificates;
+pub(crate) mod default_certificate;
+pub(crate) mod files;
 #[cfg(test)]
 mod fixtures;
 pub(crate) mod internal_ca;
+pub(crate) mod options;
 pub(crate) mod orders;
 pub(crate) mod renewal_info;
 pub(crate) mod renewals;
@@ -42,8 +45,11 @@ pub(crate) const PORTS: [Port; 2] = [
 /// Refuses routes that are taken or lack their secret, and any competition for the proxy's ports.
 pub(crate) fn check(tables: &Tables, id: &ServiceId, spec: &ServiceSpec) -> Result<(), Error> {
     check_ports(tables, id, spec)?;
+    files::check_service(tables, id, spec)?;
+
     for route in &spec.routes {
         shares::check(tables, id, spec, route)?;
+        options::check_passthrough(tables, id, spec, route)?;
         let Some(name) = route.secret() else { continue };
         let secret = tables
             .data_objects()
@@ -85,7 +91,7 @@ fn check_ports(tables: &Tables, id: &ServiceId, spec: &ServiceSpec) -> Result<()
     Ok(())
 }
 
-/// Warns about routes that are accepted, but do not get the certificate that they ask for.
+/// Warns about routes that are accepted, but do not work as they ask.
 pub(crate) fn warnings(tables: &Tables, spec: &ServiceSpec) -> impl Iterator<Item = String> {
     spec.routes.iter().flat_map(|route| [warning(tables, route), shares::warning(tables, route)]).flatten()
 }

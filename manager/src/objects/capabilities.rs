@@ -7,7 +7,7 @@
 pub(crate) mod needs;
 
 use proto::capabilities::{Capabilities, Capability};
-use proto::model::{PortConfig, ServiceId, ServiceSpec};
+use proto::model::{NodeState, PortConfig, ServiceId, ServiceSpec};
 use raft_store::Tables;
 
 use crate::error::Error;
@@ -31,7 +31,24 @@ pub(crate) fn check_service(
 ) -> Result<(), Error> {
     let stored = current.map(needs::to_store_service).unwrap_or_default();
     let mut new = needs::to_store_service(spec).iter().filter(|capability| !stored.has(*capability));
-    new.try_for_each(|capability| check(tables, capability))
+    new.try_for_each(|capability| match capability {
+        Capability::RouteOptions => check_proxies(tables),
+        _ => check(tables, capability),
+    })
+}
+
+/// Refuses newer options of routes while a running entry node would close such a route.
+pub(crate) fn check_proxies(tables: &Tables) -> Result<(), Error> {
+    let needed = Capability::RouteOptions;
+    check(tables, needed)?;
+
+    let mut entry_nodes = tables.nodes().iter().filter(|node| {
+        node.status.state != NodeState::Down && node.can(Capability::Routes) && !node.stays_out_of_mesh()
+    });
+    match entry_nodes.find(|node| !node.can(needed)) {
+        Some(node) => Err(Error::Precondition(must_upgrade("node", node.hostname(), needed))),
+        None => Ok(()),
+    }
 }
 
 /// Refuses to share a mesh port among addresses while a node would serve it on only one of them.

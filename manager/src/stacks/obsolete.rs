@@ -53,6 +53,9 @@ pub(super) fn without_inactive(tables: &Tables, mut members: Members, premises: 
         members
             .data
             .retain(|data| task.container.data_references.iter().all(|used| used.name != data.name()));
+        for (kind, name) in service.spec.routes.iter().flat_map(|route| route.data_names()) {
+            members.data.retain(|data| !data.is_named(kind, name));
+        }
     }
 
     let declared = Names::of_resources(&premises.inactive_resources);

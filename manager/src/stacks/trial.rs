@@ -12,6 +12,7 @@ use raft_store::Transaction;
 use super::kind::{Kind, TargetRevision};
 use super::{compare, hand_changes, scratch, service, volume_labels};
 use crate::error::Error;
+use crate::network::routes;
 use crate::objects::edit::service::warnings::{self, Neighbours};
 
 pub(super) struct Trial<'a> {
@@ -62,6 +63,11 @@ impl<'a> Trial<'a> {
 
         for wanted in &spec.services {
             self.apply(wanted).map_err(|error| error.about("service", wanted.name()))?;
+        }
+
+        // A route may name a service that comes later in the stack.
+        for wanted in &spec.services {
+            self.findings.warnings.extend(routes::options::warnings(&self.tx, &wanted.spec));
         }
         Ok(self.findings)
     }

@@ -5,8 +5,6 @@ use std::sync::{Arc, LazyLock};
 
 use identity::trust::{Verifier, system_cas};
 use rustls::ClientConfig;
-use rustls::pki_types::CertificateDer;
-use rustls::pki_types::pem::PemObject;
 
 static SYSTEM: LazyLock<io::Result<Arc<Verifier>>> =
     LazyLock::new(|| verifier(&std::fs::read(system_cas()?)?));
@@ -32,6 +30,5 @@ pub fn anybody() -> ClientConfig {
 }
 
 fn verifier(pem: &[u8]) -> io::Result<Arc<Verifier>> {
-    let certificates = CertificateDer::pem_slice_iter(pem).map_while(Result::ok).collect();
-    Verifier::trusting(certificates).ok_or_else(|| io::Error::other("the CA file has no usable certificate"))
+    Verifier::from_pem(pem).ok_or_else(|| io::Error::other("the CA file has no usable certificate"))
 }

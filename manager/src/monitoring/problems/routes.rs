@@ -1,13 +1,13 @@
 //! Judges routes: by what the store knows, and by the responses that the entry nodes have counted.
 
 use proto::model::{Route, Service};
-use proto::stats::{Condition, Incident, ProblemCode, Severity};
+use proto::stats::{Condition, Incident, ProblemCode};
 
 use super::services::read_logs;
 use super::snapshot::Snapshot;
-use crate::monitoring::condition::{condition, warning, worst};
+use crate::monitoring::condition::{warning, worst};
 use crate::monitoring::stats::{LastError, Responses};
-use crate::network::routes::status::RouteJudge;
+use crate::network::routes::status::{RouteJudge, healthy};
 
 /// Fewer errors may be an accident.
 const MIN_ERRORS: u64 = 3;
@@ -16,7 +16,7 @@ const RESPONSES_PER_ERROR: u64 = 4;
 
 /// The route's most urgent problem, or else its state.
 pub fn judge(snapshot: &Snapshot, judge: &RouteJudge<'_>, service: &Service, route: &Route) -> Condition {
-    worst(problems(snapshot, judge, service, route)).unwrap_or_else(|| condition(Severity::Healthy, "ready"))
+    worst(problems(snapshot, judge, service, route)).unwrap_or_else(|| healthy(route))
 }
 
 pub(super) fn problems(

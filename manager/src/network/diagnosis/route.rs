@@ -20,14 +20,19 @@ impl Trace<'_> {
             return Ok(vec![step.done()]);
         };
         let condition = RouteJudge::new(&self.view, now).judge(service, route);
-        step.saw("", format!("{route} of {}: {}", service.name(), condition.state));
+        step.saw("", format!("{} of {}: {}", route.redacted(), service.name(), condition.state));
         if condition.severity() >= Severity::Warning {
             step.wrong(format!("{}: {}", condition.state, condition.reason), condition.remedy);
             return Ok(vec![step.done()]);
         }
-        let ready =
-            Vec::from_iter(self.view.tasks().by_service(&service.id).filter(|task| target::is_ready(task)));
-        let mut steps = vec![step.done(), self.programs(ready, route.port).await];
+
+        let mut steps = vec![step.done()];
+        if route.redirect.is_none() {
+            let ready = Vec::from_iter(
+                self.view.tasks().by_service(&service.id).filter(|task| target::is_ready(task)),
+            );
+            steps.push(self.programs(ready, route.port).await);
+        }
         if first_wrong(&steps).is_none() {
             let (Ok((_, to_entry)) | Err(to_entry)) = self.by_name(NameKind::Route).await?;
             steps.extend(to_entry);

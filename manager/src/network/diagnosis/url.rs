@@ -3,7 +3,7 @@
 use std::fmt;
 
 use http::Uri;
-use proto::model::{HTTP_PORT, HTTPS_PORT, HostName, Route, Service};
+use proto::model::{HTTP_PORT, HTTPS_PORT, Route, Service};
 use raft_store::Tables;
 
 use super::target::HostAndPort;
@@ -34,16 +34,7 @@ impl Url {
     }
 
     pub fn route<'a>(&self, tables: &'a Tables) -> Option<(&'a Service, &'a Route)> {
-        let host = self.host_and_port().host;
-        let matches = |route: &Route| format!("{}/", self.0.path()).starts_with(&format!("{}/", route.path));
-        let longest = |host: HostName| {
-            tables
-                .routes()
-                .by_host(&host)
-                .filter(|(_, route)| matches(route))
-                .max_by_key(|(_, route)| route.path.len())
-        };
-        longest(host.as_str().into()).or_else(|| longest(HostName::wildcard_for(&host)?))
+        tables.routes().find(&self.host_and_port().host, self.0.path())
     }
 }
 

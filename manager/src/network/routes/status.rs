@@ -13,7 +13,7 @@ use proto::stats::{Condition, ProblemCode, Severity};
 use raft_store::Tables;
 
 use self::certificate::Served;
-use super::PORTS;
+use super::{PORTS, default_certificate, options};
 use crate::monitoring::condition::{condition, critical, warning, worst};
 use crate::network::directory::is_ready;
 use crate::network::remedy::start_command;
@@ -23,6 +23,10 @@ pub(crate) struct RouteJudge<'a> {
     now: SystemTime,
     /// It is the same for all routes.
     entry_problem: Option<Condition>,
+    /// It concerns the routes that release 0.3 cannot read.
+    old_proxy: Option<Condition>,
+    /// The name of the secret, and the expiry.
+    default_certificate: Option<(&'a str, SystemTime)>,
 }
 
 impl<'a> RouteJudge<'a> {
@@ -30,28 +34,55 @@ impl<'a> RouteJudge<'a> {
         // A swarm without routes is spared the pass over its nodes.
         let has_routes = tables.routes().hosts().next().is_some();
         let entry_problem = if has_routes { entry_problem(tables) } else { None };
-        Self { tables, now, entry_problem }
+        let old_proxy = if has_routes { old_proxy(tables) } else { None };
+        let default_certificate =
+            default_certificate::find(tables).map(|(name, bundle)| (name, bundle.not_after));
+        Self { tables, now, entry_problem, old_proxy, default_certificate }
     }
 
     pub fn judge(&self, service: &Service, route: &Route) -> Condition {
-        worst(self.problems(service, route)).unwrap_or_else(|| condition(Severity::Healthy, "ready"))
+        worst(self.problems(service, route)).unwrap_or_else(|| healthy(route))
     }
 
     /// Everything that keeps the route from being ready.
     pub fn problems(&self, service: &Service, route: &Route) -> Vec<Condition> {
         let entry = self.entry_problem.clone();
         let certificate = Served::find(self.tables, route).and_then(|served| served.problem(self.now));
-        let tasks = task_problem(self.tables, service);
-        [entry, certificate, tasks].into_iter().flatten().collect()
+        let old_proxy = self.old_proxy.clone().filter(|_| !route.is_basic());
+        let needs_tasks = route.redirect.is_none() && route.maintenance.is_none();
+        let tasks = task_problem(self.tables, service).filter(|_| needs_tasks);
+
+        let problems =
+            [entry, old_proxy, certificate, self.default_expiry(route), tasks, self.auth_problem(route)];
+        problems.into_iter().flatten().chain(options::problems(self.tables, route)).collect()
+    }
+
+    fn auth_problem(&self, route: &Route) -> Option<Condition> {
+        let server = self.tables.services().by_name(route.auth_service()?)?;
+        let reason = format!("forward-auth asks {}, which has no ready task", server.name());
+        Some(Condition { state: "no auth server".into(), reason, ..task_problem(self.tables, server)? })
+    }
+
+    fn default_expiry(&self, route: &Route) -> Option<Condition> {
+        let (secret, expiry) = self.default_certificate.filter(|_| route.tls == Tls::Default)?;
+        certificate::default_expiry(secret, expiry, self.now)
     }
 
     /// The source and the expiry of the certificate that the route's clients see.
     pub fn certificate(&self, route: &'a Route) -> (&'a Tls, Option<SystemTime>) {
         match Served::find(self.tables, route) {
             Some(served) => (served.tls, served.issued.map(|issued| issued.not_after)),
+            None if route.tls == Tls::Default => {
+                (&route.tls, self.default_certificate.map(|(_, expiry)| expiry))
+            }
             None => (&route.tls, None),
         }
     }
+}
+
+/// The state of a route without a problem.
+pub(crate) fn healthy(route: &Route) -> Condition {
+    condition(Severity::Healthy, if route.maintenance.is_some() { "maintenance" } else { "ready" })
 }
 
 fn task_problem(tables: &Tables, service: &Service) -> Option<Condition> {
@@ -89,6 +120,17 @@ fn entry_problem(tables: &Tables) -> Option<Condition> {
 
 pub(crate) fn runs_proxy(node: &Node) -> bool {
     is_entry_node(node) && obstacle(node).is_none()
+}
+
+fn old_proxy(tables: &Tables) -> Option<Condition> {
+    let node =
+        tables.nodes().iter().find(|node| is_entry_node(node) && !node.can(Capability::RouteOptions))?;
+    let name = node.name();
+
+    let reason = format!("node {name} does not know all options of this route");
+    let remedy =
+        format!("Upgrade it, or take it out: `swarmctl node update --label-add swarm.ingress=false {name}`");
+    Some(warning(ProblemCode::RouteNotServed, "not on all nodes", &reason, &remedy))
 }
 
 fn is_entry_node(node: &Node) -> bool {

@@ -29,6 +29,7 @@ pub(crate) fn to_store_service(spec: &ServiceSpec) -> Capabilities {
         (autoscale.is_some(), Capability::Autoscaling),
         (spec.scales_on(ScaleMetric::Requests), Capability::RouteTraffic),
         (!routes.is_empty(), Capability::Routes),
+        (has_route_options(spec), Capability::RouteOptions),
         (inbound.is_set(), Capability::Policy),
         (!ports.is_empty(), Capability::PublishedPorts),
         (affinity::are_placed(spec), Capability::VolumePlacements),
@@ -95,6 +96,7 @@ pub(crate) fn to_manage(tables: &Tables) -> Capabilities {
         ),
         (tables.cluster().is_some_and(|cluster| cluster.spec.wireguard_underlay), Capability::Underlay),
         (uses_certificate_control(tables), Capability::CertificateControl),
+        (keeps_route_options(tables), Capability::RouteOptions),
         (has_policy, Capability::TaskPolicy),
         (tables.networks().iter().any(|network| network.spec.has_policy()), Capability::Policy),
         (tables.networks().ingress().is_some(), Capability::PublishedPorts),
@@ -118,6 +120,17 @@ fn uses_certificate_control(tables: &Tables) -> bool {
     tables.cluster().is_some_and(|cluster| cluster.spec.acme.secrets().next().is_some())
         || tables.issuers().by_name(Issuer::NEXT_INTERNAL).is_some()
         || tables.host_certificates().iter().any(|certificate| has_request(certificate))
+}
+
+fn has_route_options(spec: &ServiceSpec) -> bool {
+    spec.routes.iter().any(|route| !route.is_basic())
+}
+
+/// Looks beyond the services: at the proxy's settings, and at the history of stacks.
+fn keeps_route_options(tables: &Tables) -> bool {
+    let mut recorded = tables.revisions().iter().flat_map(|revision| &revision.spec.services);
+    tables.cluster().is_some_and(|cluster| cluster.spec.proxy != Default::default())
+        || recorded.any(|service| has_route_options(&service.spec))
 }
 
 fn uses_stack_rights(tables: &Tables) -> bool {

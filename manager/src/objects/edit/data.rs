@@ -3,13 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use proto::model::{DataId, DataKind, DataObject, DataSpec, DataTarget, Service, ServiceId, ServiceSpec};
+use proto::model::{DataId, DataObject, DataSpec, DataTarget, Service, ServiceId, ServiceSpec};
 use raft_store::{Tables, Transaction};
 
 use super::service::unproven_since;
 use crate::backups::credentials;
 use crate::error::{Error, enumerate};
-use crate::network::routes::{acme_secrets, certificate_secrets};
+use crate::network::routes::{acme_secrets, certificate_secrets, default_certificate, files};
 use crate::objects::validate;
 
 /// Writes the labels of `spec`, and if it has other data, a version with the id `next`. Returns the id of the present
@@ -52,6 +52,9 @@ pub(crate) fn replace(
     acme_secrets::check_version(tx, &new)?;
     certificate_secrets::check_version(tx, &new, except)?;
     credentials::check_version(tx, &new)?;
+    files::check_version(tx, &new)?;
+    default_certificate::check_version(tx, &new)?;
+
     let mut followers = followers(tx, current, &new)?;
     followers.retain(|service| except.is_none() || service.spec.annotations.stack() != except);
     let ids = followers.iter().map(|service| service.id.to_string()).collect();
@@ -108,17 +111,9 @@ fn followers(tables: &Tables, current: &DataObject, new: &DataObject) -> Result<
 pub(crate) fn remove(tx: &mut Transaction, current: &DataObject) -> Result<(), Error> {
     acme_secrets::check_unused(tx, current)?;
     credentials::check_unused(tx, current)?;
-    if current.spec.kind == DataKind::Secret
-        && let Some((service, route)) =
-            tx.routes().iter().find(|(_, route)| route.secret() == Some(current.name()))
-    {
-        return Err(Error::Precondition(format!(
-            "secret {:?} is the certificate of {}: change that route of service {} first",
-            current.name(),
-            route.location(),
-            service.name()
-        )));
-    }
+    files::check_unused(tx, current)?;
+    default_certificate::check_unused(tx, current)?;
+
     let users: BTreeSet<_> =
         tx.data_usage().references_to(current).map(|(service, _)| service.name().to_owned()).collect();
     if !users.is_empty() {

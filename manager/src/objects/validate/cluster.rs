@@ -53,6 +53,7 @@ pub fn check_change(
     check_duration("spec.ca_config.node_cert_expiry", spec.ca.node_cert_expiry, lifetime)?;
     check_raft("spec.raft", spec.raft)?;
     super::routes::check_acme(&spec.acme)?;
+    super::routes::check_proxy(&spec.proxy, current.is_none())?;
     let kept = current.and_then(|current| current.default_log_driver.as_ref());
     let driver = spec.default_log_driver.as_ref().filter(|driver| Some(*driver) != kept);
     match driver.and_then(log_driver::refused_settings) {

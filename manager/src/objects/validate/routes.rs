@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use proto::model::{AcmeConfig, DnsProvider, NetworkMode, Route, ServiceSpec};
+use proto::model::{AcmeConfig, DnsProvider, NetworkMode, ProxyConfig, Route, ServiceSpec};
 
 use super::limits;
 use crate::error::Error;
@@ -24,9 +24,31 @@ pub(super) fn check(spec: &ServiceSpec) -> Result<(), Error> {
     Ok(())
 }
 
+pub(super) fn check_proxy(config: &ProxyConfig, is_new_swarm: bool) -> Result<(), Error> {
+    const SENDERS: &str = "spec.proxy.proxy_protocol_from";
+
+    limits::count(SENDERS, config.proxy_protocol_from.len())?;
+    if let Some(all) = config.proxy_protocol_from.iter().find(|subnet| subnet.prefix_len() == 0) {
+        return Err(Error::invalid(
+            SENDERS,
+            all,
+            "any client could claim any address: name only your load balancers",
+        ));
+    }
+
+    match &config.default_certificate {
+        Some(name) if is_new_swarm => Err(Error::invalid(
+            "spec.proxy.default_certificate",
+            name,
+            "a new swarm has no secrets: set it afterwards",
+        )),
+        _ => Ok(()),
+    }
+}
+
 /// The error about one route.
 pub fn refusal(route: &Route, remedy: impl Into<String>) -> Error {
-    Error::invalid("spec.routes", route, remedy)
+    Error::invalid("spec.routes", route.redacted(), remedy)
 }
 
 pub(super) fn check_acme(config: &AcmeConfig) -> Result<(), Error> {

@@ -49,6 +49,14 @@ impl<'a> Routes<'a> {
         self.shares(route).find(|(service, other)| service.id != *own && other.weight.is_none())
     }
 
+    /// The route that gets a request, as in the proxy.
+    pub fn find(self, host: &str, path: &str) -> Option<(&'a Service, &'a Route)> {
+        HostName::candidates(host).find_map(|host| {
+            let matching = self.by_host(&host).filter(|(_, route)| route.matches_path(path));
+            matching.max_by_key(|(_, route)| (route.path.len(), route.weight != Some(0)))
+        })
+    }
+
     /// The route that chooses the certificate of a host name: the one with TLS and the shortest path.
     pub fn certifying(self, host: &HostName) -> Option<&'a Route> {
         let routes = self.by_host(host).map(|(_, route)| route);

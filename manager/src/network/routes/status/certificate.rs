@@ -150,6 +150,18 @@ impl<'a> Served<'a> {
     }
 }
 
+/// Judges the swarm's default certificate, which is in `secret`.
+pub(super) fn default_expiry(secret: &str, end: SystemTime, now: SystemTime) -> Option<Condition> {
+    let reason = format!("the default certificate is valid until {}", format_rfc3339_seconds(end));
+    let remedy = format!("Replace the certificate: `swarmctl secret update {secret} FILE`");
+
+    if end <= now {
+        return Some(critical(ProblemCode::CertificateInvalid, "expired", &reason, &remedy));
+    }
+    (end <= now + SECRET_EXPIRY_NOTICE)
+        .then(|| warning(ProblemCode::CertificateExpiring, "not renewed", &reason, &remedy))
+}
+
 #[cfg(test)]
 mod tests {
     use proto::stats::Severity::{Changing, Critical, Warning};

@@ -26,7 +26,13 @@ const MAX_WARNINGS: usize = 20;
 pub(crate) struct Neighbours(BTreeMap<NetworkId, Vec<(String, BTreeSet<String>)>>);
 
 pub(crate) fn of(tables: &Tables, service: &ServiceId) -> Vec<String> {
-    among(tables, service, &mut Neighbours::default())
+    let mut warnings = among(tables, service, &mut Neighbours::default());
+    if let Some(service) = tables.service(service) {
+        warnings.extend(routes::options::warnings(tables, &service.spec));
+    }
+
+    warnings.truncate(MAX_WARNINGS);
+    warnings
 }
 
 /// All calls with the same `neighbours` are about services of one stack.

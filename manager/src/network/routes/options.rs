@@ -1,0 +1,103 @@
+//! Judges the options of a route that depend on other routes, on other services or on the swarm's settings.
+//!
+//! What a later step of the same deploy may bring is no reason to refuse a route. It is a problem until then.
+
+use proto::model::{Route, ServiceId, ServiceSpec, Tls};
+use proto::stats::{Condition, ProblemCode};
+use raft_store::Tables;
+
+use crate::error::Error;
+use crate::monitoring::condition::critical;
+use crate::objects::validate::route_refusal;
+
+/// The proxy decides on passthrough before it sees a path, so all routes of a host name must agree.
+pub(super) fn check_passthrough(
+    tables: &Tables,
+    id: &ServiceId,
+    spec: &ServiceSpec,
+    route: &Route,
+) -> Result<(), Error> {
+    let own = spec.routes.iter().filter(|other| other.host == route.host);
+    let foreign = tables.routes().by_host(&route.host).filter(|(service, _)| service.id != *id);
+    let mut others = own.chain(foreign.map(|(_, other)| other));
+
+    let is_passthrough = |route: &Route| route.tls == Tls::Passthrough;
+    let Some(other) = others.find(|other| is_passthrough(other) != is_passthrough(route)) else {
+        return Ok(());
+    };
+    let remedy =
+        format!("tls=passthrough takes a whole host name: remove the route {} first", other.location());
+    Err(route_refusal(route, remedy))
+}
+
+pub(super) fn problems(tables: &Tables, route: &Route) -> impl Iterator<Item = Condition> + use<> {
+    [
+        unreachable_auth_service(tables, route),
+        redirect_loop(tables, route),
+        no_default_certificate(tables, route),
+    ]
+    .into_iter()
+    .flatten()
+}
+
+/// The problems, as warnings for the user who has just stored the service.
+pub(crate) fn warnings(tables: &Tables, spec: &ServiceSpec) -> Vec<String> {
+    let mut warnings = Vec::new();
+    for route in &spec.routes {
+        for Condition { reason, remedy, .. } in problems(tables, route) {
+            warnings.push(format!("route {}: {reason}. {}", route.location(), remedy.replace('`', "\"")));
+        }
+    }
+    warnings
+}
+
+fn unreachable_auth_service(tables: &Tables, route: &Route) -> Option<Condition> {
+    let url = &route.access.forward_auth.as_ref()?.url;
+    let name = url.service()?;
+
+    let (reason, remedy) = match tables.services().by_name(name) {
+        None => (
+            format!("forward-auth names the service {name}, which does not exist"),
+            "Use its full name from `swarmctl service ls`, or a name with a dot for a server outside".into(),
+        ),
+        Some(service) if service.spec.routes.is_empty() => (
+            format!("the proxy cannot ask {name}, since it reaches only services with a route"),
+            format!(
+                "If it has no login page, give it a closed one: `swarmctl service update --route-add {}.internal:{},maintenance {name}`",
+                name.replace('_', "-"),
+                url.port
+            ),
+        ),
+        Some(_) => return None,
+    };
+    Some(critical(ProblemCode::RouteNotServed, "no auth server", &reason, &remedy))
+}
+
+fn redirect_loop(tables: &Tables, route: &Route) -> Option<Condition> {
+    let target = &route.redirect.as_ref()?.target;
+    let url = target.parse::<http::Uri>().ok().filter(|url| url.port().is_none())?;
+    let host = url.host().unwrap_or(route.host.as_str()).to_ascii_lowercase();
+
+    // A name that only a wildcard or the catch-all matches may point to other machines.
+    let (_, next) = tables.routes().find(&host, url.path())?;
+    if host != route.host.as_str() || next.location() != route.location() {
+        return None;
+    }
+
+    let reason = format!("its redirect to {target} leads back to it");
+    Some(critical(ProblemCode::RouteNotServed, "redirect loop", &reason, "Add a route for the target"))
+}
+
+fn no_default_certificate(tables: &Tables, route: &Route) -> Option<Condition> {
+    if route.tls != Tls::Default || tables.cluster()?.spec.proxy.default_certificate.is_some() {
+        return None;
+    }
+
+    let remedy = "Choose one: `swarmctl swarm update --default-certificate secret:NAME`";
+    Some(critical(
+        ProblemCode::RouteNotServed,
+        "no certificate",
+        "the swarm has no default certificate",
+        remedy,
+    ))
+}
