@@ -5,11 +5,12 @@
 
 use std::collections::BTreeMap;
 
+use proto::model::Route;
 use proto::wire::mount::VolumeOptions;
 use proto::wire::task_spec::Runtime;
 use proto::wire::{
     AcmeConfig, CaConfig, Cluster, ClusterSpec, ContainerSpec, Driver, Mount, NetworkSpec, NodeSpec, RootCa,
-    ServiceSpec, TaskDefaults, TaskSpec,
+    RouteSpec, ServiceSpec, TaskDefaults, TaskSpec,
 };
 
 const HIDDEN: &str = "[hidden]";
@@ -34,8 +35,8 @@ macro_rules! visibility {
 visibility! {
     ServiceSpec {
         visible: annotations, mode, update, rollback, networks, endpoint, schedule, rebalance_on_join,
-            dependencies, volume_group, autoscale, route_specs, routes, inbound, at_most_one;
-        hidden: task by Hide::hide;
+            dependencies, volume_group, autoscale, inbound, at_most_one;
+        hidden: task by Hide::hide, route_specs by mask_routes, routes by mask_route_texts;
     }
     TaskSpec {
         visible: resources, restart, placement, networks, force_update, attachment, generic,
@@ -111,6 +112,16 @@ fn mask_variables(env: &mut [String]) {
             *entry = format!("{name}={HIDDEN}");
         }
     }
+}
+
+fn mask_routes(specs: &mut Vec<RouteSpec>) {
+    let routes = std::mem::take(specs).into_iter().flat_map(Route::try_from);
+    specs.extend(routes.map(|route| RouteSpec::from(&route.redacted())));
+}
+
+fn mask_route_texts(texts: &mut Vec<String>) {
+    let routes = std::mem::take(texts).into_iter().flat_map(|text| text.parse::<Route>());
+    texts.extend(routes.map(|route| route.redacted().to_string()));
 }
 
 impl Hide for Runtime {
