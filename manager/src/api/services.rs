@@ -131,17 +131,17 @@ pub(super) async fn update(
 }
 
 /// Compares the service with the spec that a request has replaced. An update of a stack's service may be a
-/// deploy by Docker's client. Any other update changes only what its user has named.
+/// deploy by Docker's client. Any other update changes only what its user has named, but a route is
+/// replaced with all its options.
 fn lost_settings(view: &Tables, id: &ServiceId, before: &ServiceSpec, rollback: Rollback) -> Vec<String> {
-    if let Some(service) = view.service(id)
-        && (rollback == Rollback::Previous || service.member_of().is_some())
-    {
-        let losses = edit::service::protections::lost(before, &service.spec);
-        let dropped =
-            warnings::of_dropped_settings(before, &service.spec).filter(|_| rollback == Rollback::None);
-        return losses.into_iter().map(|loss| loss.warning).chain(dropped).collect();
+    let Some(service) = view.service(id) else { return Vec::new() };
+    let losses = edit::service::protections::lost(before, &service.spec).into_iter();
+    if rollback != Rollback::Previous && service.member_of().is_none() {
+        return losses.filter(|loss| loss.setting == "routes").map(|loss| loss.warning).collect();
     }
-    Vec::new()
+
+    let dropped = warnings::of_dropped_settings(before, &service.spec).filter(|_| rollback == Rollback::None);
+    losses.map(|loss| loss.warning).chain(dropped).collect()
 }
 
 /// The control loops then stop and remove the tasks of the service.

@@ -1,7 +1,9 @@
 //! Finds the protections that a service loses with a new spec. A deploy or a rollback replaces the whole spec,
 //! so its user may not know about them.
 
-use proto::model::{Policy, PolicyRule, PortConfig, Selector, ServiceSpec, Tls};
+mod routes;
+
+use proto::model::{Policy, PolicyRule, PortConfig, Selector, ServiceSpec};
 
 pub(crate) struct Loss {
     /// The name that `stack diff` has for the setting.
@@ -14,7 +16,7 @@ pub(crate) fn lost(before: &ServiceSpec, after: &ServiceSpec) -> Vec<Loss> {
         ("allow-from", lifted_rules(&before.inbound, &after.inbound)),
         ("allow-egress", lifted_rules(&before.task.egress, &after.task.egress)),
         ("ports", opened_port(before, after)),
-        ("routes", dropped_tls(before, after)),
+        ("routes", routes::weakened(&before.routes, &after.routes)),
         (
             "at-most-one",
             (before.at_most_one && !after.at_most_one).then(|| "two tasks may run at once".into()),
@@ -65,12 +67,4 @@ fn is_wider(new: &PortConfig, old: &PortConfig) -> bool {
     let has_new_clients = new.allow.is_empty() || !new.allow.iter().all(was_allowed);
 
     (is_bound(old) && !is_bound(new)) || (!old.allow.is_empty() && has_new_clients)
-}
-
-fn dropped_tls(before: &ServiceSpec, after: &ServiceSpec) -> Option<String> {
-    let mut plain = after.routes.iter().filter(|route| route.tls == Tls::None);
-    let route = plain.find(|new| {
-        before.routes.iter().any(|old| old.tls != Tls::None && old.host == new.host && old.path == new.path)
-    })?;
-    Some(format!("{} is served without TLS", route.location()))
 }
