@@ -166,6 +166,14 @@ impl Node {
         }
     }
 
+    /// The entries of this mapping itself.
+    pub fn own_entries(&self) -> impl Iterator<Item = (&String, &Self)> {
+        match &self.value {
+            Value::Map(map) => map.iter(),
+            _ => Default::default(),
+        }
+    }
+
     pub fn entries(&self, key: &str) -> impl Iterator<Item = (&String, &Self)> + use<'_> {
         match self.get(key).map(|node| &node.value) {
             Some(Value::Map(map)) => map.iter(),

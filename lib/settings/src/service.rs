@@ -112,9 +112,17 @@ fn targets(list: &str) -> Result<Vec<ScaleTarget>, String> {
     optional(list, ScaleTarget::parse_list).map(Option::unwrap_or_default)
 }
 
-/// White space separates routes, except next to the comma before an option.
 fn routes(list: &str) -> Result<Vec<Route>, String> {
-    each_word(&Vec::from_iter(list.split(',').map(str::trim)).join(","), str::parse)
+    let mut routes: Vec<Route> = Vec::new();
+    for text in Route::split_list(list) {
+        let follows_header = routes
+            .last()
+            .is_some_and(|last| !last.request_headers.is_empty() || !last.response_headers.is_empty());
+        let hint = if follows_header { "; a header with a space needs double quotes" } else { "" };
+
+        routes.push(text.parse().map_err(|error| format!("{text:?}: {error}{hint}"))?);
+    }
+    Ok(routes)
 }
 
 /// An empty list, such as an unset variable leaves, allows nothing.

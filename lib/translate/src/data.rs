@@ -18,9 +18,7 @@ pub(super) fn specs(context: &Context<'_>) -> Result<Vec<DataSpec>> {
         // The others are for builds.
         let mut granted =
             std::collections::BTreeSet::from_iter(grants.filter_map(|grant| grant.text_of("source")));
-        if kind == DataKind::Secret {
-            granted.extend(context.certificates.iter().map(String::as_str));
-        }
+        granted.extend(context.route_data.iter().filter(|(of, _)| *of == kind).map(|(_, key)| key.as_str()));
 
         for key in granted {
             if let Some(node) = context.project.declared(section, key).filter(|it| !is_set(it, "external")) {

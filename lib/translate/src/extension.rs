@@ -3,6 +3,7 @@
 //!
 //! Invariant: each key of a section takes effect or is refused.
 
+mod route;
 mod section;
 #[cfg(test)]
 mod tests;
@@ -79,22 +80,23 @@ pub(super) struct VolumeSection {
     pub backup: Option<BackupScheduleSpec>,
 }
 
-/// Checks the settings without translating the project, and keeps the secrets that only routes use in it.
+/// Checks the settings without translating the project, and keeps the secrets and configs that only routes use in it.
 pub fn check_settings(project: &mut Project, warn: &mut dyn FnMut(Diagnostic)) -> Result<()> {
     check_places(project, warn)?;
     let root = project.root();
 
-    let mut certificates = BTreeSet::new();
+    let mut route_data = BTreeSet::new();
     for (_, service) in root.entries("services") {
         let (settings, _) = of_service(service)?;
-        certificates.extend(settings.routes.iter().filter_map(Route::secret).map(String::from));
+        let named = settings.routes.iter().flat_map(Route::data_names);
+        route_data.extend(named.map(|(kind, key)| (kind, key.to_owned())));
         service.items("ports").iter().try_for_each(|port| allowed_clients(port).map(drop))?;
     }
     root.entries("networks").try_for_each(|(_, network)| network_options(network).map(drop))?;
     root.entries("volumes").try_for_each(|(_, volume)| of_volume(root, volume).map(drop))?;
     of_stack(root)?;
 
-    certificates.iter().for_each(|key| project.keep("secrets", key));
+    route_data.iter().for_each(|(kind, key)| project.keep(names::data_section(*kind), key));
     Ok(())
 }
 

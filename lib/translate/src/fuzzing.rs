@@ -20,7 +20,11 @@ services:
     volumes: [data:/data]
     ports: [{target: 80, x-swarmd: {allow: [10.0.0.0/8]}}]
     x-swarmd:
-      routes: ['a.test/b:80,sticky,timeout=9s', '*.c.lan:1,tls=secret:s,trust=::1']
+      routes:
+        - a.test/b:80,sticky,timeout=9s *.c.lan:1,tls=secret:s,trust=::1
+        - d:1,forward-auth=http://a:9/b?c,auth-header=E-*,rate-limit=5/2m,burst=9,max-body=1k,hsts=2d
+        - e,redirect=https://d/f,maintenance=config:g,\"response-header=H:i, j\"
+        - {route: 'f:1', allow: ['::1'], task-tls: insecure, request-header: {A: b c, D: null}}
       allow-from: [api:80, stack=shop:1-9/udp, '[fd00::/64]']
       allow-egress: []
       replicas: 1..3
@@ -43,6 +47,9 @@ fn settings(input: &[u8]) -> Option<()> {
     for (_, service) in project.root().entries("services") {
         let (settings, _) = extension::of_service(service).expect("the project was checked");
         for route in settings.routes {
+            let text = route.to_string();
+            assert_eq!(Route::split_list(&text), [text.as_str()]);
+            assert_eq!(text.parse::<Route>().as_ref(), Ok(&route));
             assert_eq!(Route::try_from(wire::RouteSpec::from(&route)), Ok(route));
         }
         for policy in [settings.inbound, settings.egress] {

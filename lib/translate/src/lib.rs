@@ -88,7 +88,7 @@ pub fn translate(
         warn,
         decisions: Vec::new(),
         creatable_paths: BTreeSet::new(),
-        certificates: BTreeSet::new(),
+        route_data: BTreeSet::new(),
     };
     names::announce_changes(&mut context);
     let builds = if may_build { builds::all(&mut context)? } else { Vec::new() };
@@ -141,8 +141,8 @@ struct Context<'a> {
     warn: &'a mut dyn FnMut(Diagnostic),
     decisions: Vec<String>,
     creatable_paths: BTreeSet<String>,
-    /// The keys of the secrets that routes use. No container needs to get them.
-    certificates: BTreeSet<String>,
+    /// The keys of the secrets and configs that routes use. No container needs to get them.
+    route_data: BTreeSet<(DataKind, String)>,
 }
 
 impl<'a> Context<'a> {

@@ -3,7 +3,7 @@
 //! Invariant: these names never change between releases, or a deploy would lose track of its services and volumes.
 
 use compose::{Node, Project};
-use proto::model::{NameRule, Volume, VolumeKind};
+use proto::model::{DataKind, NameRule, Volume, VolumeKind};
 use proto::stack::ResourceNames;
 
 use super::folders::relative;
@@ -100,4 +100,12 @@ fn with_checksum(rule: NameRule, readable: &str, identity: &str) -> String {
     let suffix = format!("-{:08x}", checksum.sum());
     let kept = readable.chars().skip_while(|c| !c.is_ascii_alphanumeric()).filter(|c| rule.allows(*c));
     String::from_iter(kept.take(rule.max_length - suffix.len())) + &suffix
+}
+
+/// The top-level key under which a project declares this kind.
+pub(crate) const fn data_section(kind: DataKind) -> &'static str {
+    match kind {
+        DataKind::Secret => "secrets",
+        DataKind::Config => "configs",
+    }
 }

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use proto::model::{ContainerSpec, DataKind, PolicyRule, Route, Selector, ServiceSpec, Tls};
+use proto::model::{ContainerSpec, DataKind, PolicyRule, Route, Selector, ServiceSpec};
 use settings::ServiceSettings;
 
 use super::{Context, Service, names};
@@ -38,7 +38,7 @@ pub(super) fn apply<'a>(
     spec.inbound.rules.iter_mut().for_each(|rule| name_peer(context, rule));
 
     spec.routes = routes;
-    spec.routes.iter_mut().for_each(|route| name_certificate(context, route));
+    spec.routes.iter_mut().for_each(|route| name_route_objects(context, route));
 
     let task = Arc::make_mut(&mut spec.task);
     task.egress = egress;
@@ -48,23 +48,34 @@ pub(super) fn apply<'a>(
     pin(context, service, DataKind::Config, &pinned_configs, &mut task.container);
 }
 
-/// A client whose profile is off has its name too, since it may run already.
 fn name_peer(context: &Context<'_>, rule: &mut PolicyRule) {
-    let Selector::Service(name) = &mut rule.peer else { return };
-
-    let active = context.root().entries("services").map(|(key, _)| key);
-    let mut keys = active.chain(context.project.inactive_services());
-    if let Some(key) = keys.find(|key| key.eq_ignore_ascii_case(name)) {
-        *name = context.service_name(key).to_ascii_lowercase();
+    if let Selector::Service(name) = &mut rule.peer
+        && let Some(full_name) = full_service_name(context, name)
+    {
+        *name = full_name.to_ascii_lowercase();
     }
 }
 
-fn name_certificate(context: &mut Context<'_>, route: &mut Route) {
-    if let Tls::Secret(name) = &mut route.tls
-        && let Some(secret) = context.project.declared("secrets", name)
+/// A service whose profile is off has its name too, since it may run already.
+fn full_service_name(context: &Context<'_>, name: &str) -> Option<String> {
+    let active = context.root().entries("services").map(|(key, _)| key);
+    let mut keys = active.chain(context.project.inactive_services());
+    keys.find(|key| key.eq_ignore_ascii_case(name)).map(|key| context.service_name(key))
+}
+
+fn name_route_objects(context: &mut Context<'_>, route: &mut Route) {
+    route.rename_data(|kind, name| {
+        let section = names::data_section(kind);
+        if let Some(declared) = context.project.declared(section, name) {
+            let key = std::mem::replace(name, names::object(section, declared));
+            context.route_data.insert((kind, key));
+        }
+    });
+
+    if let Some(auth) = &mut route.access.forward_auth
+        && let Some(full_name) = auth.url.service().and_then(|name| full_service_name(context, name))
     {
-        let key = std::mem::replace(name, names::object("secrets", secret));
-        context.certificates.insert(key);
+        auth.url.host = full_name;
     }
 }
 
@@ -76,10 +87,10 @@ fn pin(
     names: &BTreeSet<String>,
     container: &mut ContainerSpec,
 ) {
-    let section = format!("{}s", kind.name());
+    let section = names::data_section(kind);
 
     for name in names {
-        let (full_name, _) = context.object(&section, name);
+        let (full_name, _) = context.object(section, name);
         let references = container.data_references.iter_mut().filter(|it| it.kind == kind);
         let pinned = Vec::from_iter(references.filter(|it| it.name == *name || it.name == full_name));
 

@@ -5,6 +5,7 @@ use std::collections::HashSet;
 use compose::{Node, SECTION};
 use settings::{Setting, Shape};
 
+use super::route;
 use crate::Result;
 
 pub(super) struct Section<'a> {
@@ -65,7 +66,10 @@ fn values<'a>(section: &'a Node, key: &str, shape: Shape) -> Result<Vec<(&'a Nod
     let mut seen = HashSet::new();
     let mut values = Vec::new();
     for item in section.filled_items(key) {
-        let text = item.to_text()?;
+        let text = match key {
+            "routes" if item.is_mapping() => route::read(item)?.to_string(),
+            _ => item.to_text()?,
+        };
         if seen.insert(text.clone()) {
             values.push((item, text));
         }

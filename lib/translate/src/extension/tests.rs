@@ -332,3 +332,58 @@ fn a_section_that_is_no_extension_gets_a_suggestion() {
         assert!(error.ends_with("did you mean \"x-swarmd\"?"), "{error}");
     }
 }
+
+fn with_route(route: &Value) -> Value {
+    json!({
+        "services": { "auth": { "image": "a" }, "web": { "image": "a", SECTION: { "routes": [route] } } },
+        "secrets": { "users": { "file": "file" } },
+        "configs": { "page": { "file": "file" } },
+    })
+}
+
+#[test]
+fn a_route_as_a_mapping_names_the_objects_of_its_project() {
+    let project = with_route(&json!({
+        "route": "shop:80",
+        "basic-auth": "secret:users",
+        "forward-auth": "http://auth:9091/verify",
+        "allow": ["10.0.0.0/8", "::1"],
+        "response-header": { "Server": null, "Vary": "a, b" },
+        "maintenance": "config:page",
+        "weight": 5,
+    }));
+    let request = request(&project).unwrap();
+    assert_eq!((request.secrets.len(), request.configs.len()), (1, 1));
+
+    let stack = StackSpec::try_from(request.spec.unwrap()).unwrap();
+    let route = stack.services.iter().find_map(|service| service.spec.routes.first()).unwrap();
+    assert_eq!(
+        route.to_string(),
+        "shop:80,basic-auth=secret:shop_users,forward-auth=http://shop_auth:9091/verify,allow=10.0.0.0/8,allow=::1,\
+         response-header=-Server,\"response-header=Vary:a, b\",maintenance=config:shop_page,weight=5"
+    );
+    assert_eq!(validate(&[project]), [true]);
+}
+
+#[test]
+fn an_empty_option_never_opens_a_route() {
+    for option in ["allow", "basic-auth", "forward-auth"] {
+        for empty in [json!("${UNSET:-}"), json!(["${UNSET:-}"]), json!([]), json!({}), Value::Null] {
+            let refusal = request(&with_route(&json!({ "route": "shop:80", option: empty }))).unwrap_err();
+            assert!(refusal.contains(option), "{refusal}");
+        }
+    }
+}
+
+#[test]
+fn the_schema_and_the_reference_have_the_options_of_routes() {
+    let refusal = "shop:80,other".parse::<Route>().unwrap_err().0;
+    let (names, _) = refusal.trim_start_matches("only the options ").split_once('.').unwrap();
+    let names = BTreeSet::from_iter(names.replace(" and ", ", ").split(", ").map(String::from));
+
+    let described = properties("route").into_iter().map(|(key, _)| key).filter(|key| key != "route");
+    assert_eq!(names, BTreeSet::from_iter(described));
+
+    let reference = include_str!("../../../../docs/reference/route-options.md");
+    assert_eq!(names.iter().find(|name| !reference.contains(&format!("| `{name}"))), None);
+}

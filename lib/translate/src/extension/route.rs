@@ -1,0 +1,44 @@
+//! Reads a route that is written as a mapping: the key `route` has its location, and each other key is an option.
+//!
+//! Invariant: an option without a value is an error, so an unset variable cannot open a route.
+
+use compose::Node;
+use proto::model::Route;
+
+use crate::Result;
+
+const TARGET: &str = "route";
+
+pub(super) fn read(mapping: &Node) -> Result<Route> {
+    let missing = || {
+        mapping.says(format!(
+            "expected the key {TARGET:?} with HOST[/PATH]:PORT; a route in one line needs quotes if it contains \": \""
+        ))
+    };
+    let target = mapping.get(TARGET).ok_or_else(missing)?.to_text()?;
+
+    let mut options = Vec::new();
+    for (name, node) in mapping.own_entries().filter(|(name, _)| *name != TARGET) {
+        let values = values(mapping, name, node)?;
+        if values.is_empty() || values.iter().any(String::is_empty) {
+            return Err(node.says("it is empty: give a value, or remove the option"));
+        }
+        options.extend(values.into_iter().map(|value| (name, value)));
+    }
+
+    Route::with_options(&target, options).map_err(|error| mapping.says(format!("{target:?}: {error}")))
+}
+
+fn values(mapping: &Node, name: &str, node: &Node) -> Result<Vec<String>> {
+    match name {
+        "request-header" | "response-header" if node.is_mapping() => {
+            node.own_entries().map(|(header, value)| header_edit(header, value)).collect()
+        }
+        _ if node.is_list() => mapping.items(name).iter().map(Node::to_text).collect(),
+        _ => Ok(vec![node.to_text()?]),
+    }
+}
+
+fn header_edit(name: &str, value: &Node) -> Result<String> {
+    if value.is_null() { Ok(format!("-{name}")) } else { Ok(format!("{name}:{}", value.to_text()?)) }
+}
