@@ -11,6 +11,7 @@ mod join;
 mod join_token;
 mod leave;
 pub(super) mod network_defaults;
+mod proxy;
 pub(super) mod settings;
 mod snapshot;
 mod unlock;

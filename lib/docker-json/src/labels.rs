@@ -3,7 +3,9 @@
 //! The labels exist only in the JSON: the managers keep the settings.
 
 use proto::model::ClusterSpec;
-use proto::model::setting_labels::{ACME_EMAIL, ALLOW_DEVICES, ALLOW_PRIVILEGED, UNDERLAY};
+use proto::model::setting_labels::{
+    ACME_EMAIL, ALLOW_DEVICES, ALLOW_PRIVILEGED, DEFAULT_CERTIFICATE, PROXY_PROTOCOL_FROM, UNDERLAY,
+};
 use proto::wire;
 use settings::labels::{Labels, filled};
 pub use settings::labels::{of_container, of_service};
@@ -17,6 +19,14 @@ pub(crate) fn of_swarm(spec: &ClusterSpec) -> Labels {
     filled([
         (UNDERLAY, UNDERLAYS.print(spec.wireguard_underlay)),
         (ACME_EMAIL, spec.acme.email.clone()),
+        (
+            PROXY_PROTOCOL_FROM,
+            Vec::from_iter(spec.proxy.proxy_protocol_from.iter().map(ToString::to_string)).join(","),
+        ),
+        (
+            DEFAULT_CERTIFICATE,
+            spec.proxy.default_certificate.as_ref().map(|name| format!("secret:{name}")).unwrap_or_default(),
+        ),
         (ALLOW_PRIVILEGED, SWITCH.print(spec.task_policy.allow_privileged)),
         (ALLOW_DEVICES, SWITCH.print(spec.task_policy.allow_devices)),
     ])
@@ -74,6 +84,12 @@ pub(crate) fn apply_to_swarm(json: &Object<'_>, spec: &mut wire::ClusterSpec) ->
     // These stay as they are without their label, so that a client that sets its own labels cuts no node off.
     if let Some(is_wireguard) = take(UNDERLAY, UNDERLAYS)? {
         spec.wireguard_underlay = is_wireguard;
+    }
+    if let Some(list) = labels.remove(PROXY_PROTOCOL_FROM) {
+        spec.proxy.get_or_insert_default().set_proxy_protocol_from(&list);
+    }
+    if let Some(secret) = labels.remove(DEFAULT_CERTIFICATE) {
+        spec.proxy.get_or_insert_default().set_default_certificate(&secret);
     }
     if let Some(email) = labels.remove(ACME_EMAIL) {
         spec.acme.get_or_insert_default().email = email.trim().into();

@@ -116,6 +116,22 @@ impl From<&ClusterSpec> for wire::ClusterSpec {
     }
 }
 
+/// These read the value of a flag or label, in which `none` removes the setting.
+impl wire::ProxyConfig {
+    pub fn set_proxy_protocol_from(&mut self, list: &str) {
+        let subnets =
+            list.split([',', ' ']).filter(|word| !word.is_empty() && !word.eq_ignore_ascii_case("none"));
+        self.proxy_protocol_from = subnets.map(String::from).collect();
+    }
+
+    pub fn set_default_certificate(&mut self, text: &str) {
+        self.default_certificate = match text.trim() {
+            none if none.eq_ignore_ascii_case("none") => String::new(),
+            name => name.strip_prefix("secret:").unwrap_or(name).into(),
+        };
+    }
+}
+
 impl TryFrom<wire::ProxyConfig> for ProxyConfig {
     type Error = Error;
 

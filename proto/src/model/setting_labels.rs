@@ -71,5 +71,8 @@ pub const ALLOW_PRIVILEGED: &str = "swarmd.allow-privileged";
 pub const UNDERLAY: &str = "swarmd.underlay";
 pub const ACME_EMAIL: &str = "swarmd.acme-email";
 pub const ALLOW_DEVICES: &str = "swarmd.allow-devices";
+pub const PROXY_PROTOCOL_FROM: &str = "swarmd.proxy-protocol-from";
+pub const DEFAULT_CERTIFICATE: &str = "swarmd.default-certificate";
 
-pub const OF_SWARM: [&str; 4] = [ALLOW_PRIVILEGED, UNDERLAY, ACME_EMAIL, ALLOW_DEVICES];
+pub const OF_SWARM: [&str; 6] =
+    [ALLOW_PRIVILEGED, UNDERLAY, ACME_EMAIL, ALLOW_DEVICES, PROXY_PROTOCOL_FROM, DEFAULT_CERTIFICATE];

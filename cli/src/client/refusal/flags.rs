@@ -227,6 +227,8 @@ const CLUSTER: Setter = Fields(&[
     ("raft.keep_old_snapshots", Flag("max-snapshots")),
     ("raft.log_entries_for_slow_followers", Flag("log-entries-for-slow-followers")),
     ("raft.snapshot_interval", Flag("snapshot-interval")),
+    ("proxy.proxy_protocol_from", Flag("proxy-protocol-from")),
+    ("proxy.default_certificate", Flag("default-certificate")),
     ("acme.directory_roots", Flag("acme-directory-ca")),
     ("acme.directory", Flag("acme-directory")),
     ("acme.dns_providers", Flag("acme-dns-add")),

@@ -12,7 +12,12 @@ use crate::output::warning::warn;
 #[derive(Debug, Args)]
 pub struct Traffic {
     /// Serve the service over HTTPS on every node: HOST[/PATH]:PORT[,OPTION...]; an update replaces all routes. Options:
-    /// tls=acme|internal|secret:NAME|none, sticky, strip-prefix, h2c, log, timeout=1m, idle-timeout=10m, trust=SUBNET
+    /// tls=acme|acme-dns|internal|secret:NAME|default|passthrough|none, basic-auth=secret:NAME, forward-auth=URL,
+    /// auth-header=NAME, allow=SUBNET, rate-limit=100/s, burst=N, max-body=SIZE, trust=SUBNET, redirect=URL,
+    /// redirect-status=308, request-header=NAME:VALUE, response-header=NAME:VALUE, hsts[=365d], hsts-subdomains,
+    /// hsts-preload, compress, maintenance[=config:NAME], maintenance-allow=SUBNET, log, strip-prefix, sticky, weight=N,
+    /// h2c, timeout=1m, idle-timeout=10m, task-tls[=config:CA|insecure], task-tls-name=NAME, proxy-protocol[=v1],
+    /// http-port=PORT. The host * catches all other names
     #[arg(long, value_name = "ROUTE")]
     route: Vec<Route>,
     /// Let only these clients reach the service: SERVICE, stack=NAME, SUBNET, any or none, with an optional
@@ -49,7 +54,7 @@ impl Traffic {
 
 #[derive(Debug, Args)]
 pub struct TrafficChanges {
-    /// Add a route, or replace the one with the same host name and path
+    /// Add a route, or replace the one with the same host name and path, including all its options
     #[arg(long, value_name = "ROUTE", conflicts_with = "route")]
     route_add: Vec<Route>,
     /// Remove a route
