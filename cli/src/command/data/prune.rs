@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use anyhow::Result;
 use futures_util::{StreamExt as _, stream};
 use proto::backup::ListRequest;
-use proto::model::{DataKind, Service};
+use proto::model::{DataKind, Route, Service};
 
 use super::control;
 use crate::client::Client;
@@ -25,12 +25,18 @@ pub async fn run(options: &Prune, client: &Client, kind: DataKind) -> Result<()>
     // A service with an earlier version has the same name.
     let references = services.iter().flat_map(|service| &service.spec.task.container.data_references);
     let mut used = BTreeSet::from_iter(references.filter(|it| it.kind == kind).map(|it| it.name.as_str()));
+    let of_routes = services.iter().flat_map(|service| &service.spec.routes).flat_map(Route::data_names);
+    used.extend(of_routes.filter(|(of, _)| *of == kind).map(|(_, name)| name));
+
+    let cluster = resolve::cluster(client).await;
     // Earlier managers have no targets, and a stack's token sees neither them nor their secrets.
     let targets =
         client.backups().list_targets(ListRequest::default()).await.map(|it| it.into_inner().targets);
     if kind == DataKind::Secret {
         used.extend(targets.iter().flatten().map(|target| target.secret.as_str()));
+        used.extend(cluster.iter().filter_map(|cluster| cluster.spec.proxy.default_certificate.as_deref()));
     }
+
     unused.retain(|object| {
         !used.contains(object.name())
             && conditions.has_prune_labels(&object.spec.annotations.labels)
