@@ -1,7 +1,9 @@
 //! `route`: shows the HTTPS routes. `service create` and `service update` change them.
 
 mod ca;
+mod inspect;
 mod logs;
+mod ls;
 mod renew;
 mod selection;
 mod stats;
@@ -9,34 +11,16 @@ mod weight;
 
 use anyhow::Result;
 use clap::Subcommand;
-use proto::stats::{Query, RouteSummary};
-use serde_json::{Value, json};
 
-use crate::client::{Answer as _, Client};
-use crate::output::format::{Column, ListFormat};
-
-const COLUMNS: [Column; 8] = [
-    ("ROUTE", "URL"),
-    ("SERVICE", "Service"),
-    ("PORT", "Port"),
-    ("TASKS", "Tasks"),
-    ("STATE", "State"),
-    ("CERTIFICATE", "Certificate"),
-    ("EXPIRES", "Expires"),
-    ("PROBLEM", "Problem"),
-];
+use crate::client::Client;
 
 #[derive(Debug, Subcommand)]
 pub enum Command {
     /// List routes, with the state of their certificates
     #[command(visible_alias = "list")]
-    Ls {
-        /// Show only the routes of this stack
-        #[arg(long, value_name = "NAME")]
-        stack: Option<String>,
-        #[command(flatten)]
-        format: ListFormat,
-    },
+    Ls(ls::Ls),
+    /// Show routes with all their options
+    Inspect(inspect::Inspect),
     /// Print the access logs of all entry nodes
     Logs(logs::Logs),
     /// Show the requests, errors and latencies of the last minute
@@ -54,11 +38,8 @@ pub enum Command {
 impl Command {
     pub async fn run(self, client: &Client) -> Result<()> {
         match self {
-            Self::Ls { stack, format } => {
-                let query = Query { stack: stack.unwrap_or_default(), ..Query::default() };
-                let routes = client.summaries().list_routes(query).await.answer()?.routes;
-                format.print(&COLUMNS, &Vec::from_iter(routes.into_iter().map(row)))
-            }
+            Self::Ls(command) => command.run(client).await,
+            Self::Inspect(command) => command.run(client).await,
             Self::Logs(command) => command.run(client).await,
             Self::Stats(command) => command.run(client).await,
             Self::Weight(command) => command.run(client).await,
@@ -67,19 +48,4 @@ impl Command {
             Self::Ca(command) => command.run(client).await,
         }
     }
-}
-
-fn row(route: RouteSummary) -> Value {
-    let condition = route.condition.unwrap_or_default();
-    let problem = [condition.reason, condition.remedy.replace('`', "\"")];
-    json!({
-        "URL": route.url,
-        "Service": route.service_name,
-        "Port": route.port,
-        "Tasks": route.ready_tasks,
-        "State": condition.state,
-        "Certificate": route.tls,
-        "Expires": route.expires_at.map(|time| time.to_string()).unwrap_or_default(),
-        "Problem": if problem[0].is_empty() { String::new() } else { problem.join(". ") },
-    })
 }
