@@ -4,6 +4,7 @@ mod audit;
 mod images;
 mod operations;
 mod policy_limits;
+mod routes;
 mod sign_in;
 mod split_routes;
 mod stacks;

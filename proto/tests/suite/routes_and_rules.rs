@@ -1,11 +1,19 @@
 //! Routes and rules mean the same as messages, and as the texts that release 0.3 reads and writes.
 
 use prost::Message as _;
-use proto::model::{Policy, PolicyRule, Route};
+use proto::model::{Maintenance, Policy, PolicyRule, Route};
+use proto::route::Routing;
 use proto::wire::rule_spec::{Peer, Ports};
 use proto::wire::{self, RouteSpec, RuleSpec, route_spec};
 
-const ROUTES: [&str; 4] = [
+const ROUTES: [&str; 11] = [
+    "a:1,basic-auth=secret:u,forward-auth=https://[::1]:9/v?x,auth-header=X-*,allow=10.0.0.0/8",
+    "b:1,rate-limit=5/10m,burst=2,max-body=1025,weight=0",
+    "c,redirect=https://d/e,redirect-status=302,hsts=0s,hsts-subdomains,hsts-preload",
+    "d:1,request-header=-A,\"response-header=B:c, d\",compress,maintenance=config:p,maintenance-allow=::1",
+    "e:1,tls=default,task-tls=config:ca,task-tls-name=f,proxy-protocol=v1",
+    "f.example.com:1,tls=acme-dns,task-tls=insecure",
+    "*:443,tls=passthrough,http-port=80,proxy-protocol",
     "shop.example.com:80,sticky",
     "shop.example.com/a:80,tls=internal,h2c",
     "wiki:1,tls=none,log",
@@ -69,4 +77,50 @@ fn a_message_is_refused_if_its_text_would_mean_something_else() {
     ] {
         PolicyRule::try_from(RuleSpec { peer, ports }).unwrap_err();
     }
+}
+
+fn routing(texts: &[&str]) -> Routing {
+    Routing::of(&Vec::from_iter(texts.iter().map(|text| text.parse::<Route>().unwrap())))
+}
+
+#[test]
+fn a_proxy_reads_all_options_of_its_own_release() {
+    let routes = routing(&ROUTES).read_routes(|error| panic!("{error}"));
+    assert_eq!(Vec::from_iter(routes.iter().map(Route::to_string)), ROUTES);
+}
+
+#[test]
+fn a_proxy_closes_a_route_that_it_cannot_follow() {
+    let changes: [fn(&mut RouteSpec); 4] = [
+        |spec| spec.required_options.push("client-certificate".into()),
+        |spec| spec.access = None,
+        |spec| spec.tls = Some(route_spec::Tls::Mode(99)),
+        |spec| spec.path.push_str("/{id}"),
+    ];
+
+    for change in changes {
+        let mut routing = routing(&["shop/admin:80,allow=10.0.0.1"]);
+        change(&mut routing.route_specs[0]);
+
+        let mut errors = 0;
+        let routes = routing.read_routes(|_| errors += 1);
+        assert_eq!(errors, 1);
+        assert_eq!(routes[0].location(), "shop/admin");
+        assert_eq!(routes[0].maintenance, Some(Maintenance::default()));
+    }
+}
+
+#[test]
+fn release_0_3_gets_no_way_to_the_tasks_of_a_protected_host() {
+    let (routes, expected): (Vec<_>, Vec<_>) = [
+        ("a.b.lan/admin:80,basic-auth=secret:u", "a.b.lan/admin:2,tls=internal"),
+        ("a.b.lan:80,tls=none", "a.b.lan:2,tls=none"),
+        ("*.b.lan:80", "*.b.lan:2,tls=internal"),
+        ("open:1,sticky,compress", "open:1,sticky"),
+        ("*.example.com:80", "*.example.com:80,tls=internal"),
+    ]
+    .into_iter()
+    .unzip();
+
+    assert_eq!(routing(&routes).routes, expected);
 }

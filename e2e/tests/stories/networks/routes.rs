@@ -5,6 +5,7 @@
 
 mod acme;
 mod availability;
+mod secrets;
 mod switching;
 
 use std::net::TcpListener;

@@ -1,5 +1,6 @@
 //! An upgrade from an earlier version, node by node.
 
+mod route_options;
 mod second_release;
 mod third_release;
 
@@ -63,6 +64,11 @@ fn nodes_are_upgraded_one_by_one_while_tasks_serve_requests() {
     let load = Load::start(&web, address);
 
     replace_programs(&upgrade_to);
+    let has_basic_routes = earlier.starts_with("0.3.");
+    if has_basic_routes {
+        route_options::earlier_managers_refuse_them(&lab);
+    }
+
     // Workers first, and the leader last.
     for host in members.iter().rev() {
         upgrade(&lab, host, &earlier);
@@ -81,6 +87,9 @@ fn nodes_are_upgraded_one_by_one_while_tasks_serve_requests() {
     everything_can_be_changed(&lab, members);
     the_earlier_client_works(&lab);
 
+    if has_basic_routes {
+        route_options::an_earlier_proxy_stays_closed(&lab, late, &earlier_client());
+    }
     if release == Release::First {
         let refused = late.join(&h1.token("manager"), h1);
         assert!(refused.stderr.contains("runs a version without"), "{refused}");

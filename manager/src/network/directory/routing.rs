@@ -125,7 +125,7 @@ mod tests {
     use proto::capabilities::{self, Capabilities};
 
     use super::*;
-    use crate::fixtures::{network, network_id, node, node_id, put, service, store, task};
+    use crate::fixtures::{cluster, network, network_id, node, node_id, put, service, store, task};
 
     #[tokio::test]
     async fn a_node_that_only_runs_a_task_gets_no_routes() {
@@ -147,5 +147,10 @@ mod tests {
         let gets_routes =
             [1, 2].map(|node| of(&store.view(), &network_id(1), &service, &node_id(node)).is_some());
         assert_eq!(gets_routes, [true, false]);
+
+        put(&store, [cluster()]).await;
+        let gets_settings =
+            [1, 2].map(|node| settings(&store.view(), &network_id(1), &node_id(node)).is_some());
+        assert_eq!(gets_settings, [true, false]);
     }
 }

@@ -18,7 +18,8 @@ pub(super) fn find(tables: &Tables) -> Option<(&str, Bundle)> {
 
 /// Refuses to make the secret `name` the default certificate unless clients could accept it.
 pub(crate) fn check_choice(tx: &Transaction, name: &str) -> Result<(), Error> {
-    let version = tx.data_objects().by_name(DataKind::Secret, name).ok_or_else(|| Error::not_found("secret", name))?;
+    let version =
+        tx.data_objects().by_name(DataKind::Secret, name).ok_or_else(|| Error::not_found("secret", name))?;
     check_content(tx, version).map_err(|reason| refusal("spec.proxy.default_certificate", version, &reason))
 }
 

@@ -22,6 +22,44 @@ async fn create_certificate(control: &mut Control, name: &str, host: &str) -> wi
 }
 
 #[tokio::test]
+async fn options_are_checked_against_secrets_and_other_routes() {
+    let swarm = Swarm::start().await;
+    let mut control = control(&swarm);
+    create_certificate(&mut control, "bundle", "shop").await;
+    create_service(&mut control, routed("mail", "mail:443,tls=passthrough")).await.unwrap();
+
+    for (route, reason) in [
+        ("shop:80,basic-auth=secret:bundle", "cannot be used"),
+        ("shop:80,task-tls=secret:bundle", "private key"),
+        ("shop:80,maintenance=config:bundle", "config"),
+        ("mail/admin:80,allow=10.0.0.1", "takes a whole host name"),
+    ] {
+        let refusal = create_service(&mut control, routed("shop", route)).await.unwrap_err();
+        assert!(refusal.message().contains(reason), "{route}: {refusal}");
+    }
+    swarm.stop().await;
+}
+
+#[tokio::test]
+async fn a_route_that_cannot_work_yet_gets_a_warning() {
+    let swarm = Swarm::start().await;
+    let mut control = control(&swarm);
+    create_service(&mut control, service_spec("auth", &[])).await.unwrap();
+
+    for (name, route, reason) in [
+        ("a", "a:80,forward-auth=http://typo", "does not exist"),
+        ("b", "b:80,forward-auth=http://auth", "only services with a route"),
+        ("c", "c,redirect=/app", "leads back"),
+        ("d", "*:80", "no default certificate"),
+    ] {
+        let request = wire::CreateServiceRequest { spec: Some(routed(name, route)) };
+        let warnings = control.create_service(request).await.unwrap().into_inner().warnings;
+        assert!(warnings.concat().contains(reason), "{route}: {warnings:?}");
+    }
+    swarm.stop().await;
+}
+
+#[tokio::test]
 async fn a_route_claims_its_location_and_the_ports_of_the_proxy() {
     let swarm = Swarm::start().await;
     let mut control = control(&swarm);

@@ -1,5 +1,7 @@
 //! Which task gets a request.
 
+use proto::route::Routing;
+
 use super::setup::{Setup, assert_has};
 use super::tasks::WORKING;
 
@@ -56,5 +58,22 @@ async fn the_catch_all_takes_what_no_other_route_matches() {
     for (url, task) in [("web/", 0), ("x.a.test/api", 1), ("x.a.test/", 2), ("other/", 2), ("[::1]/", 2)] {
         let answer = setup.raw(&format!("GET http://{url} HTTP/1.0\n\n")).await;
         assert_has(&answer, &format!("Seen: {}", WORKING[task]));
+    }
+}
+
+#[tokio::test]
+async fn a_route_with_an_unknown_protection_leaves_no_request_to_other_routes() {
+    let setup = Setup::new("").await;
+    setup.route("*", "", &WORKING);
+
+    let routes = setup.routing("web/admin", "").read_routes(|error| panic!("{error}"));
+    let mut routing = Routing { service_name: "admin".into(), ..Routing::of(&routes) };
+    routing.route_specs[0].required_options.push("client-certificate".into());
+    setup.update(routing, &WORKING);
+
+    assert_has(&setup.ask("GET /", "").await, "200 OK");
+    for path in ["/admin", "/admin/x", "//admin", "/%61dmin"] {
+        let answer = setup.ask(&format!("GET {path}"), "").await;
+        assert!(answer.starts_with("HTTP/1.1 503") || answer.starts_with("HTTP/1.1 400"), "{path}: {answer}");
     }
 }
