@@ -105,7 +105,7 @@ impl<'a> Observation<'a> {
         Some(entry)
     }
 
-    fn refused(&mut self, refusal: Refusal) {
+    pub fn refused(&mut self, refusal: Refusal) {
         let cause = match refusal {
             Refusal::NoTask => Cause::NoTask,
             Refusal::SlowTask => Cause::Timeout,

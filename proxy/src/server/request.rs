@@ -17,12 +17,15 @@ use super::options;
 use super::refusal::Refusal;
 use super::reply::{self, refuse};
 use super::table::{Match, Table};
+use super::target::Target;
 use super::timeouts;
 
 const CHALLENGE_PATH: &str = "/.well-known/acme-challenge/";
 
 pub enum Decision {
     Forward(Match, Authority),
+    /// The request must be redirected to HTTPS, but its route has no certificate yet.
+    Uncertified(Match, Authority),
     Answer(Response<Content>),
 }
 
@@ -39,9 +42,7 @@ pub async fn handle(mut exchange: Exchange, request: Request<Incoming>) -> Respo
     let mut response = match decision {
         Ok(Decision::Forward(Match { target, neighbours }, authority)) => {
             idle_timeout = Some(timeouts::within_response(&target.route, &request));
-            let origin = forwarding::origin(client, &target.route.trusted, request.headers());
-            let mut observation =
-                Observation::begin(&shared.access_log, &target, origin, &authority, &request);
+let mut observation = observe(connection, &target, &authority, &request);
 
             let response = if target.is_plain() && neighbours.is_empty() {
                 observation.forwarding();
@@ -64,6 +65,12 @@ pub async fn handle(mut exchange: Exchange, request: Request<Incoming>) -> Respo
             log = observation.finish(response.status(), response.body().task());
             response
         }
+Ok(Decision::Uncertified(Match { target, .. }, authority)) => {
+let mut observation = observe(connection, &target, &authority, &request);
+observation.refused(Refusal::NoCertificate);
+log = observation.finish(Refusal::NoCertificate.status(), None);
+refuse(Refusal::NoCertificate)
+}
         Ok(Decision::Answer(response)) => response,
         Err(refusal) => refuse(refusal),
     };
@@ -77,6 +84,11 @@ pub async fn handle(mut exchange: Exchange, request: Request<Incoming>) -> Respo
 
     exchange.begin_response(idle_timeout);
     response.map(|content| ResponseBody { content, exchange, log })
+}
+
+fn observe<'a>(connection: &'a Connection, target: &'a Target, authority: &Authority, request: &Request<Incoming>) -> Observation<'a> {
+let origin = forwarding::origin(&connection.client, &target.route.trusted, request.headers());
+Observation::begin(&connection.shared.access_log, target, origin, authority, request)
 }
 
 pub fn decide<B>(table: &Table, client: &Client, request: &Request<B>) -> Result<Decision, Refusal> {
@@ -107,7 +119,7 @@ pub fn decide<B>(table: &Table, client: &Client, request: &Request<B>) -> Result
 
     // Without a certificate, the redirect would end in a failed handshake.
     if table.certificate(&host).is_none() && table.passthrough(&host).is_none() {
-        return Err(Refusal::NoCertificate);
+        return Ok(Decision::Uncertified(found, authority));
     }
     let location =
         format!("https://{host}{}", request.uri().path_and_query().map_or("/", PathAndQuery::as_str));

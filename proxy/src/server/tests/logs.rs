@@ -2,6 +2,7 @@
 
 use std::net::Shutdown;
 
+use proto::route::{RouteCounters, Routing};
 use socket2::SockRef;
 use tokio::net::TcpListener;
 
@@ -43,6 +44,55 @@ async fn the_task_and_cause_of_a_502_are_logged_but_hidden_from_the_client() {
         assert_has(&logged, &format!("{cause} (1 so far): task 0@{task} of web at {task}:"));
         assert_has(&logged, error);
     }
+}
+
+fn counters(setup: &Setup) -> RouteCounters {
+    setup.server.shared.table.traffic().remove(0).routes.remove(0)
+}
+
+#[tokio::test]
+async fn each_server_error_is_logged_with_its_cause_even_without_the_option() {
+    for (options, task, line, code, cause) in [
+        ("", Some(WORKING[0]), "GET /fail", 500, "application"),
+        ("", Some(REFUSING), "GET /", 502, "connect_refused"),
+        ("", None, "GET /", 503, "no_task"),
+        (",basic-auth=secret:gone", None, "GET /", 503, "auth"),
+        (",timeout=1s", Some(WORKING[0]), "GET /never", 504, "timeout"),
+    ] {
+        let setup = Setup::with_tasks(options, task.as_slice()).await;
+        setup.ask(line, "").await;
+
+        let entry = setup.access_entry().await;
+        assert_eq!(entry["status"], code);
+        assert_eq!(entry["cause"], cause);
+        assert_eq!(entry["failed_task"].as_str(), task.map(|task| format!("0@{task}")).as_deref());
+        assert_eq!(counters(&setup).last_cause, cause);
+    }
+}
+
+#[tokio::test]
+async fn a_missing_certificate_is_a_cause() {
+    let setup = Setup::new("").await;
+    setup.update(Routing { routes: vec!["web:80".into()], ..setup.routing("web", "") }, &[]);
+
+    assert_eq!(status(&setup.ask("GET /", "").await), "503");
+    assert_eq!(setup.access_entry().await["cause"], "certificate");
+}
+
+#[tokio::test]
+async fn refusals_and_maintenance_are_counted_but_are_neither_load_nor_errors() {
+    let setup = Setup::new("").await;
+    for (options, line) in [("", "GET /"), (",allow=192.0.2.1", "GET /"), (",maintenance", "GET /"), ("", "GET /fail")] {
+        setup.route("web", options, &WORKING[..1]);
+        setup.ask(line, "").await;
+    }
+
+    let counted = counters(&setup);
+    assert_eq!(counted.responses, [0, 1, 0, 1, 2]);
+    assert_eq!(counted.latencies.iter().sum::<u64>(), 4);
+    assert_eq!(counted.forwarded, 2);
+    assert_eq!(counted.errors, 1);
+    assert_eq!(setup.access_entry().await["path"], "/fail");
 }
 
 #[tokio::test]

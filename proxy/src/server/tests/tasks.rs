@@ -83,6 +83,7 @@ async fn echo(task: String, mut request: Request<Incoming>) -> Result<Response<I
         _ if task == CRASHING => return Err("crashed"),
         "/crash" => return Err("crashed"),
         "/switch" => response = response.status(101),
+        "/fail" => response = response.status(500),
         "/never" => std::future::pending().await,
         "/socket" if request.headers().contains_key("upgrade") => {
             let upgrade = hyper::upgrade::on(&mut request);
