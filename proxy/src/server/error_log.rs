@@ -138,7 +138,7 @@ mod tests {
 
     #[test]
     fn the_manual_explains_every_cause() {
-        let manual = include_str!("../../../docs/guides/routes.md");
+        let manual = include_str!("../../../docs/guides/route-traffic.md");
         for label in Cause::ALL.map(Cause::label) {
             assert!(manual.contains(&format!("| `{label}` |")), "{label}");
         }
