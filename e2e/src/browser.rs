@@ -115,6 +115,17 @@ impl<'a> Browser<'a> {
         self.call("/goog/cdp/execute", &json!({ "cmd": "Emulation.setEmulatedMedia", "params": media }));
     }
 
+    /// `zone` is a name such as `Asia/Tokyo`.
+    pub fn set_time_zone(&self, zone: &str) {
+        let command = json!({ "cmd": "Emulation.setTimezoneOverride", "params": { "timezoneId": zone } });
+        self.call("/goog/cdp/execute", &command);
+    }
+
+    pub fn save_downloads_in(&self, folder: &Path) {
+        let behavior = json!({ "behavior": "allow", "downloadPath": folder });
+        self.call("/goog/cdp/execute", &json!({ "cmd": "Browser.setDownloadBehavior", "params": behavior }));
+    }
+
     /// Asserts that axe-core finds nothing, and that the page does not scroll sideways.
     pub fn assert_accessible(&self) {
         if self.eval("return !window.axe") == true {

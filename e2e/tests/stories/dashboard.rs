@@ -4,6 +4,7 @@ mod data;
 mod guards;
 mod pages;
 mod screenshots;
+mod traffic;
 
 use e2e::browser::Browser;
 use e2e::{Host, Lab};

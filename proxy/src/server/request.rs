@@ -42,7 +42,7 @@ pub async fn handle(mut exchange: Exchange, request: Request<Incoming>) -> Respo
     let mut response = match decision {
         Ok(Decision::Forward(Match { target, neighbours }, authority)) => {
             idle_timeout = Some(timeouts::within_response(&target.route, &request));
-let mut observation = observe(connection, &target, &authority, &request);
+            let mut observation = observe(connection, &target, &authority, &request);
 
             let response = if target.is_plain() && neighbours.is_empty() {
                 observation.forwarding();
@@ -65,12 +65,12 @@ let mut observation = observe(connection, &target, &authority, &request);
             log = observation.finish(response.status(), response.body().task());
             response
         }
-Ok(Decision::Uncertified(Match { target, .. }, authority)) => {
-let mut observation = observe(connection, &target, &authority, &request);
-observation.refused(Refusal::NoCertificate);
-log = observation.finish(Refusal::NoCertificate.status(), None);
-refuse(Refusal::NoCertificate)
-}
+        Ok(Decision::Uncertified(Match { target, .. }, authority)) => {
+            let mut observation = observe(connection, &target, &authority, &request);
+            observation.refused(Refusal::NoCertificate);
+            log = observation.finish(Refusal::NoCertificate.status(), None);
+            refuse(Refusal::NoCertificate)
+        }
         Ok(Decision::Answer(response)) => response,
         Err(refusal) => refuse(refusal),
     };
@@ -86,9 +86,14 @@ refuse(Refusal::NoCertificate)
     response.map(|content| ResponseBody { content, exchange, log })
 }
 
-fn observe<'a>(connection: &'a Connection, target: &'a Target, authority: &Authority, request: &Request<Incoming>) -> Observation<'a> {
-let origin = forwarding::origin(&connection.client, &target.route.trusted, request.headers());
-Observation::begin(&connection.shared.access_log, target, origin, authority, request)
+fn observe<'a>(
+    connection: &'a Connection,
+    target: &'a Target,
+    authority: &Authority,
+    request: &Request<Incoming>,
+) -> Observation<'a> {
+    let origin = forwarding::origin(&connection.client, &target.route.trusted, request.headers());
+    Observation::begin(&connection.shared.access_log, target, origin, authority, request)
 }
 
 pub fn decide<B>(table: &Table, client: &Client, request: &Request<B>) -> Result<Decision, Refusal> {

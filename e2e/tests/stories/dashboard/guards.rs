@@ -72,6 +72,7 @@ fn every_route_needs_its_role(lab: &Lab) {
             "GET /view/services/shop_web GET /view/networks/shop_default GET /stream?service=shop_web",
             "401 404 200 200 200",
         ),
+        ("GET /download?stack=shop GET /view/logs?stack=shop", "401 403 200 200 200"),
         ("GET /view/audit", "401 403 403 403 200"),
         (
             "GET /trace?from=shop_web&to=192.168.77.11 POST /act/stacks/shop/rollback?value=1",

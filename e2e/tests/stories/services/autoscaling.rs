@@ -65,6 +65,7 @@ fn wrong_settings_are_refused(manager: &Host) {
         ("--replicas 5..2 --scale-on cpu=70%", r#"--replicas "5..2""#),
         ("--replicas 0..2 --scale-on cpu=70%", "the minimum must be 1"),
         ("--replicas 1..2 --scale-on cpu=70", "is not a target"),
+        ("--replicas 1..2 --scale-on requests=9", "only a route to the tasks counts requests"),
         ("--replicas 1..2 --scale-on memory=70%", "needs a memory reservation or limit"),
         ("--replicas 1..2 --scale-on cpu=100% --limit-cpu 1", "would keep it from growing"),
         ("--replicas 1..2 --scale-on cpu=70% --mode global", "only a replicated service"),

@@ -82,7 +82,9 @@ async fn a_missing_certificate_is_a_cause() {
 #[tokio::test]
 async fn refusals_and_maintenance_are_counted_but_are_neither_load_nor_errors() {
     let setup = Setup::new("").await;
-    for (options, line) in [("", "GET /"), (",allow=192.0.2.1", "GET /"), (",maintenance", "GET /"), ("", "GET /fail")] {
+    for (options, line) in
+        [("", "GET /"), (",allow=192.0.2.1", "GET /"), (",maintenance", "GET /"), ("", "GET /fail")]
+    {
         setup.route("web", options, &WORKING[..1]);
         setup.ask(line, "").await;
     }
