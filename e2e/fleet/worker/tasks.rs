@@ -149,8 +149,12 @@ impl Tasks {
         for task in self.all.values().filter(|task| task.state == TaskState::Running) {
             *counts.entry(&task.service).or_default() += 1;
         }
-        let services =
-            counts.into_iter().map(|(id, tasks)| ServiceReport { service_id: id.clone(), tasks, usage });
+        let services = counts.into_iter().map(|(id, tasks)| ServiceReport {
+            service_id: id.clone(),
+            tasks,
+            usage,
+            ..ServiceReport::default()
+        });
         NodeReport { machine: usage, services: services.collect(), ..NodeReport::default() }
     }
 

@@ -7,15 +7,16 @@ mod routes;
 mod series;
 mod service;
 mod traffic;
+mod task_loads;
 
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use parking_lot::Mutex;
-use proto::model::{NodeId, ServiceId};
+use proto::model::{NodeId, ServiceId, Task, TaskState};
 use proto::stats::history::Point;
-use proto::stats::{DiskSpace, NodeReport, Usage};
+use proto::stats::{DiskSpace, NodeReport, Resources, Usage};
 use raft_store::{Store, Tables};
 
 pub use self::responses::{LastError, Responses, RouteResponses};
@@ -23,6 +24,7 @@ pub use self::series::{RECENT, Sample, Series};
 pub use self::service::Receiver;
 pub use self::traffic::RouteKey;
 use self::traffic::{Rates, TrafficHistory};
+use self::task_loads::TaskLoads;
 use crate::nodes::heartbeat;
 
 const MIN_INTERVAL: Duration = Duration::from_secs(1);
@@ -76,6 +78,7 @@ struct Report {
     services: Box<[(ServiceId, u32, Usage)]>,
     /// `None` if the node does not know the traffic of its routes.
     routes: Option<Vec<(RouteKey, Rates)>>,
+    task_loads: TaskLoads,
 }
 
 impl Stats {
@@ -93,6 +96,21 @@ impl Stats {
     /// `None` if nothing was reported lately.
     pub fn disk(&self, node: &NodeId) -> Option<DiskSpace> {
         self.reports.lock().get(node)?.disk
+    }
+
+    /// `None` unless the task runs, and its node has reported it lately.
+    pub fn task_load(&self, task: &Task, now: SystemTime) -> Option<Resources> {
+        let report = self.reports.lock().get(task.node.as_ref()?).cloned()?;
+        let was_running =
+            task.status.state == TaskState::Running && task.status.since() <= report.received_at;
+        if !was_running || !is_fresh(report.received_at, now, report.interval) {
+            return None;
+        }
+
+        report.task_loads.get(&task.id).or_else(|| {
+            let (_, tasks, sum) = report.services.iter().find(|(id, ..)| *id == task.service)?;
+            (*tasks == 1).then_some(Resources { cpus: sum.cpus, memory_bytes: sum.memory_bytes })
+        })
     }
 
     pub fn points(&self, subject: &Subject, period: Duration, now: SystemTime) -> Vec<Point> {
@@ -137,6 +155,7 @@ impl Stats {
             disk: report.disk.filter(|disk| disk.total_bytes > 0 && disk.free_bytes <= disk.total_bytes),
             services: services.into(),
             routes,
+            task_loads: TaskLoads::new(tables, &node, &report.services),
         };
         self.reports.lock().insert(node, Arc::new(report));
         interval
@@ -185,7 +204,7 @@ impl Stats {
 
 #[cfg(test)]
 mod tests {
-    use proto::model::{Autoscale, ScaleTarget, TaskState};
+    use proto::model::{Autoscale, ScaleTarget};
     use proto::stats::ServiceReport;
 
     use super::*;
@@ -202,7 +221,15 @@ mod tests {
             let now = start + intervals * interval(&view);
             let usage =
                 Some(Usage { cpus: 1.0, memory_bytes: f32::NAN, connections: -1.0, ..Usage::default() });
-            let services = vec![ServiceReport { service_id: web.id.to_string(), tasks: 9, usage }; 2];
+            let services = vec![
+                ServiceReport {
+                    service_id: web.id.to_string(),
+                    tasks: 9,
+                    usage,
+                    ..ServiceReport::default()
+                };
+                2
+            ];
             for number in nodes {
                 stats.record(
                     &view,
@@ -225,6 +252,38 @@ mod tests {
         );
         assert!(sample(1, &[1]).is_complete);
         assert!(!sample(3, &[1, 3]).is_complete);
+    }
+
+    #[tokio::test]
+    async fn a_task_has_the_load_that_its_own_node_reports() {
+        let store = store().await;
+        let web = service(1, &[]);
+        let tasks = [(1, 1), (2, 1), (3, 2)]
+            .map(|(number, node)| in_state(task(number, &web, node, &[]), TaskState::Running));
+        put(&store, (1..=2).map(node)).await;
+        put(&store, [web.clone()]).await;
+        put(&store, tasks.clone()).await;
+
+        let stats = Stats::default();
+        let now = store.clock().now();
+        let report = |node, count, loads: &[f32]| {
+            let loads = loads.iter().map(|cpus| Resources { cpus: *cpus, memory_bytes: 1.0 });
+            let services = vec![ServiceReport {
+                service_id: web.id.to_string(),
+                tasks: count,
+                usage: Some(Usage { cpus: 3.0, ..Usage::default() }),
+                task_loads: tasks.iter().map(|task| task.id.to_string()).zip(loads).collect(),
+            }];
+            let report = NodeReport { node_id: node_id(node).into(), services, ..NodeReport::default() };
+            stats.record(&store.view(), &report, now);
+        };
+        let cpus = |now| tasks.each_ref().map(|task| Some(stats.task_load(task, now)?.cpus));
+
+        report(1, 2, &[1.0, 2.0, 9.0]);
+        assert_eq!(cpus(now), [Some(1.0), Some(2.0), None]);
+        report(2, 1, &[]);
+        assert_eq!(cpus(now), [Some(1.0), Some(2.0), Some(3.0)]);
+        assert_eq!(cpus(now + MAX_REPORT_INTERVAL), [None; 3]);
     }
 
     #[tokio::test]

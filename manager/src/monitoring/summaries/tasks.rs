@@ -7,6 +7,7 @@ use proto::model::{Slot, Task, TaskState};
 use proto::stats::{Query, Severity, TaskList, TaskSummary};
 
 use super::query::{Selection, window};
+use super::resources;
 use crate::error::Error;
 use crate::monitoring::condition::explained;
 use crate::monitoring::problems::Snapshot;
@@ -86,5 +87,7 @@ fn summary(snapshot: &Snapshot, task: &Arc<Task>, wait_reason: Option<String>) -
         node: node.map(|node| node.name().to_owned()).unwrap_or_default(),
         image: task.spec.container.image.clone(),
         since: Some(status.since().into()),
+        load: snapshot.stats.task_load(task, snapshot.now),
+        limit: Some(resources(task.spec.limits, 1)),
     }
 }

@@ -13,7 +13,7 @@ use engine::network::Networks;
 use engine::runtime::Counters;
 use proto::route::ServiceTraffic;
 use proto::stats::stats_client::StatsClient;
-use proto::stats::{NodeReport, ServiceReport, Usage};
+use proto::stats::{NodeReport, Resources, ServiceReport, Usage};
 use tonic::Code;
 use tonic::transport::Channel;
 
@@ -57,21 +57,31 @@ pub(super) async fn report(
     }
 }
 
+/// Keeps a report within the size that managers accept.
+const MAX_TASK_LOADS: usize = 1000;
+
 /// A task that has started in between counts from zero. Any other one needs both readings.
 fn rates(before: &Reading, now: &Reading) -> NodeReport {
     let seconds = (now.time - before.time).as_secs_f32();
     let earlier: HashMap<_, _> = before.tasks.iter().map(|(task, counters)| (&task.id, *counters)).collect();
     let mut machine = usage(&before.machine, &now.machine, seconds);
     let mut services = BTreeMap::<_, ServiceReport>::new();
-    for (task, counters) in &now.tasks {
+    for (position, (task, counters)) in now.tasks.iter().enumerate() {
         let at_start = (task.started_at > before.wall_time).then(Counters::default);
         let Some(earlier) = earlier.get(&task.id).copied().or(at_start) else { continue };
         let (used, service) =
             (usage(&earlier, counters, seconds), services.entry(&task.service_id).or_default());
         service.tasks += 1;
+        if position < MAX_TASK_LOADS {
+            let load = Resources { cpus: used.cpus, memory_bytes: used.memory_bytes };
+            service.task_loads.insert(task.id.to_string(), load);
+        }
         *service.usage.get_or_insert_default() += used;
         machine += Usage { cpus: 0.0, memory_bytes: 0.0, ..used };
     }
+    // The sum of a single task is its load already.
+    services.values_mut().filter(|report| report.tasks == 1).for_each(|report| report.task_loads.clear());
+
     let services =
         services.into_iter().map(|(id, report)| ServiceReport { service_id: id.clone(), ..report });
 
