@@ -54,7 +54,7 @@ pub fn check_unused(view: &Tables, version: &DataObject) -> Result<(), Error> {
     )))
 }
 
-fn users<'a>(view: &'a Tables, version: &'a DataObject) -> impl Iterator<Item = &'a BackupTarget> {
+pub(crate) fn users<'a>(view: &'a Tables, version: &'a DataObject) -> impl Iterator<Item = &'a BackupTarget> {
     let targets = view.backup_targets().iter().map(|target| &**target);
     targets.filter(|target| {
         version.spec.kind == DataKind::Secret && target.secret.as_deref() == Some(version.name())

@@ -4,6 +4,7 @@
 //! limited to a stack names that stack in its query.
 
 mod convergence;
+mod data;
 mod history;
 mod networks;
 mod nodes;
@@ -78,6 +79,14 @@ impl summaries_server::Summaries for Summaries {
 
     async fn list_services(&self, request: Request<Query>) -> Result<Response<ServiceList>, Status> {
         self.answer(request, Vec::new(), services::list).await
+    }
+
+    async fn list_secrets(&self, request: Request<Query>) -> Result<Response<DataList>, Status> {
+        self.answer(request, Vec::new(), data::secrets).await
+    }
+
+    async fn list_configs(&self, request: Request<Query>) -> Result<Response<DataList>, Status> {
+        self.answer(request, Vec::new(), data::configs).await
     }
 
     async fn list_tasks(&self, request: Request<Query>) -> Result<Response<TaskList>, Status> {

@@ -107,6 +107,8 @@ const TABLE: &[(&str, Peers, &[Call])] = &[
         viewer("ListNodes"),
         viewer("ListStacks").in_stack::<Query>(),
         viewer("ListServices").in_stack::<Query>(),
+        operator("ListSecrets").in_stack::<Query>().named("secret ls"),
+        operator("ListConfigs").in_stack::<Query>().named("config ls"),
         viewer("ListTasks").in_stack::<Query>(),
         viewer("ListNetworks").in_stack::<Query>(),
         viewer("ListRoutes").in_stack::<Query>(),
