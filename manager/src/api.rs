@@ -175,6 +175,9 @@ control! {
         deploy_stack(DeployStackRequest) -> RolloutResponse = stacks::deploy;
         roll_back_stack(RollBackStackRequest) -> RolloutResponse = stacks::roll_back;
         roll_back_stack_with_data(DataRollbackRequest) -> RolloutResponse = stacks::roll_back_with_data;
+        plan_stack_rollback(RollBackStackRequest) -> RolloutResponse = stacks::plan_rollback;
+        get_stack_revision(GetRevisionRequest) -> GetRevisionResponse = stacks::get_revision;
+        set_stack_environment(SetEnvironmentRequest) -> RolloutResponse = stacks::set_environment;
         remove_stack(RemoveStackRequest) -> RemoveStackResponse = stacks::remove;
         list_stacks(ListStacksRequest) -> ListStacksResponse = stacks::list;
         get_stack_progress(StackProgressRequest) -> StackProgressResponse = stack_commands::progress;

@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 
 use proto::model::{DataSpec, StackSpec, clean_path};
 use proto::stack::{
-    DataRollbackRequest, DeployStackRequest, FoundVolume, ListStacksRequest, ListStacksResponse,
-    RemoveStackRequest, RemoveStackResponse, RollBackStackRequest, RolloutResponse,
+    DataRollbackRequest, DeployStackRequest, FoundVolume, GetRevisionRequest, GetRevisionResponse,
+    ListStacksRequest, ListStacksResponse, RemoveStackRequest, RemoveStackResponse, RollBackStackRequest,
+    RolloutResponse, SetEnvironmentRequest,
 };
 use proto::volume::Holding;
 use raft_store::{Transaction, View};
@@ -96,6 +97,18 @@ pub(super) async fn roll_back(
     begin(api, &|tx| roll_back(tx, &premises)).await
 }
 
+pub(super) async fn plan_rollback(
+    api: &Control,
+    request: RollBackStackRequest,
+) -> Result<RolloutResponse, Status> {
+    let RollBackStackRequest { name, revision: number } = request;
+    let roll_back =
+        |tx: &mut Transaction, premises: &Premises| stacks::roll_back(tx, &name, number, premises);
+
+    let premises = examine_revision(api, &name, number, &roll_back).await?;
+    plan(api, &|tx| roll_back(tx, &premises))
+}
+
 pub(super) async fn roll_back_with_data(
     api: &Control,
     request: DataRollbackRequest,
@@ -106,10 +119,7 @@ pub(super) async fn roll_back_with_data(
 
     let premises = examine_revision(api, &name, number, &roll_back).await?;
     if dry_run {
-        let mut tx = trial(api);
-        let outcome = roll_back(&mut tx, &premises)?;
-        api.actor.review(&mut tx).map_err(Error::Denied)?;
-        return Ok(response(outcome));
+        return plan(api, &|tx| roll_back(tx, &premises));
     }
     begin(api, &|tx| roll_back(tx, &premises)).await
 }
@@ -137,6 +147,29 @@ async fn examine_revision(
         premises.survey = survey(api, &view, &questions, &|tx| roll_back(tx, &premises).map(drop)).await;
     }
     Ok(premises)
+}
+
+pub(super) async fn set_environment(
+    api: &Control,
+    request: SetEnvironmentRequest,
+) -> Result<RolloutResponse, Status> {
+    current_view(api).await?;
+
+    let mut answer = RolloutResponse::default();
+    let begun = write::once(&api.store, &api.actor, rand::random(), |tx, _| {
+        answer = stacks::set_environment(tx, &request)?;
+        Ok(())
+    });
+    begun.await.map_err(status)?;
+    Ok(answer)
+}
+
+pub(super) async fn get_revision(
+    api: &Control,
+    request: GetRevisionRequest,
+) -> Result<GetRevisionResponse, Status> {
+    let number = Some(request.revision).filter(|number| *number > 0);
+    Ok(stacks::read_revision(&api.store.view(), &request.name, number)?)
 }
 
 pub(super) async fn remove(
@@ -241,6 +274,14 @@ async fn begin(api: &Control, rollout: &Change<'_, Outcome>) -> Result<RolloutRe
     });
     begun.await.map_err(status)?;
     Ok(answer)
+}
+
+/// Answers like [`begin`], but writes nothing.
+fn plan(api: &Control, rollout: &Change<'_, Outcome>) -> Result<RolloutResponse, Status> {
+    let mut tx = trial(api);
+    let outcome = rollout(&mut tx)?;
+    api.actor.review(&mut tx).map_err(Error::Denied)?;
+    Ok(response(outcome))
 }
 
 fn response(outcome: Outcome) -> RolloutResponse {

@@ -192,7 +192,7 @@ fn without_padding(constraint: &str) -> String {
     Vec::from_iter(constraint.splitn(2, operator).map(str::trim)).join(operator)
 }
 
-fn variable(entry: &str) -> &str {
+pub(super) fn variable(entry: &str) -> &str {
     entry.split('=').next().unwrap_or_default()
 }
 

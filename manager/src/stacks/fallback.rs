@@ -1,4 +1,4 @@
-//! Saves the changes made by hand as a revision, so that a failed atomic deploy returns to them.
+//! Saves the changes made by hand as a revision, so that a failed atomic deploy returns to them, and an edit keeps them.
 
 use std::collections::BTreeMap;
 
@@ -7,12 +7,14 @@ use proto::model::{
 };
 use raft_store::{Tables, Transaction};
 
+use super::hand_changes::Baseline;
 use super::{hand_changes, history, members, service};
 
-/// The last successful revision, with what has been changed by hand since.
+/// A revision, with what has been changed by hand since.
+#[derive(Clone)]
 pub(super) struct Snapshot {
-    spec: StackSpec,
-    data: Vec<DataId>,
+    pub spec: StackSpec,
+    pub data: Vec<DataId>,
     state: RolloutState,
 }
 
@@ -51,7 +53,26 @@ impl Snapshot {
                 .services
                 .extend(adopted.filter_map(existing).map(|it| history::by_names(tables, it)));
         }
-        (snapshot.spec != base.spec || snapshot.data != base.data).then_some(snapshot)
+        snapshot.differs_from(base).then_some(snapshot)
+    }
+
+    /// The stack's `current` revision with any changes by hand, even if its rollout has failed.
+    pub fn of_current(tables: &Tables, stack: &Stack, current: &Revision) -> Self {
+        let mut spec = current.spec.clone();
+        for declared in &mut spec.services {
+            if let Ok(actual) = members::service(tables, stack.id.as_str(), declared.name()) {
+                keep_changes(tables, stack, declared, actual, None);
+            }
+        }
+        spec.networks.iter_mut().for_each(|network| keep_default_policy(tables, network));
+
+        let mut data = current.data.clone();
+        data.iter_mut().for_each(|id| keep_present_version(tables, id));
+        Self { spec, data, state: stack.rollout.state }
+    }
+
+    pub fn differs_from(&self, revision: &Revision) -> bool {
+        self.spec != revision.spec || self.data != revision.data
     }
 
     /// Returns the number of the new revision.
@@ -79,7 +100,9 @@ fn keep_changes(
     }
 
     let changed = hand_changes::deviations(declared, &spec);
-    if !changed.is_empty() && !hand_changes::overwritten(tables, stack, actual, &changed).is_empty() {
+    if !changed.is_empty()
+        && !hand_changes::overwritten(tables, stack, actual, &changed, Baseline::AllRevisions).is_empty()
+    {
         declared.spec = spec;
         declared.has_default_restart = false;
     }

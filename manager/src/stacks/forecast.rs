@@ -21,7 +21,7 @@ pub(crate) fn begun_rollout(change: &Change) -> Option<&Arc<Stack>> {
     }
 }
 
-/// Returns one change for each service of the revision, even if it stays the same, and one for each object
+/// Returns one change for each service of the rollout, even if it stays the same, and one for each object
 /// that is removed at the end.
 pub(crate) fn forecast(tx: &Transaction, stack: &Stack) -> Result<Vec<Change>, Error> {
     let rollout = &stack.rollout;
@@ -34,6 +34,11 @@ pub(crate) fn forecast(tx: &Transaction, stack: &Stack) -> Result<Vec<Change>, E
         for wanted in &revision.spec.services {
             let name = wanted.name();
             let step = rollout.steps.get(name).ok_or_else(|| Error::not_found("service", name))?;
+            // An edit leaves most services alone.
+            if step.state.has_ended() {
+                continue;
+            }
+
             let before = scratch::apply(&mut trial, wanted, step, Kind::of(rollout))?;
             let after = trial.services().by_name(name).ok_or_else(|| Error::not_found("service", name))?;
             changes.push(Change {

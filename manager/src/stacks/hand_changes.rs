@@ -22,14 +22,23 @@ const CONFINING: [&str; 9] = [
     "user",
 ];
 
-/// Returns those of the `changed` settings whose present value comes from no revision.
+/// The revisions whose settings do not count as changed by hand.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Baseline {
+    AllRevisions,
+    /// A project lacks what `stack env` has changed, so its deploy overwrites that too.
+    Projects,
+}
+
+/// Returns the `changed` settings whose present value does not come from the baseline.
 pub(super) fn overwritten(
     tables: &Tables,
     stack: &Stack,
     service: &Service,
     changed: &[String],
+    baseline: Baseline,
 ) -> Vec<String> {
-    let candidates = possibly_applied(tables, stack, service.name());
+    let candidates = possibly_applied(tables, stack, service.name(), baseline);
     if candidates.is_empty() {
         return Vec::new();
     }
@@ -75,14 +84,22 @@ pub(super) fn warnings(before: &ServiceSpec, after: &ServiceSpec, overwritten: &
 
 /// The specs that a rollout may have left the service with. A failed one may not have reached the service, or
 /// the service may have rolled itself back.
-fn possibly_applied<'a>(tables: &'a Tables, stack: &'a Stack, name: &str) -> Vec<&'a StackService> {
+fn possibly_applied<'a>(
+    tables: &'a Tables,
+    stack: &'a Stack,
+    name: &str,
+    baseline: Baseline,
+) -> Vec<&'a StackService> {
     let is_current = stack.rollout.steps.get(name).is_some_and(|step| step.state == StepState::Done);
 
     let mut candidates = Vec::new();
-    for (revision, state) in history::revisions(tables, stack) {
+    for (revision, status) in history::revisions(tables, stack) {
+        if status.is_edit && baseline == Baseline::Projects {
+            continue;
+        }
         let Some(declared) = revision.spec.services.iter().find(|it| it.name() == name) else { continue };
         candidates.push(declared);
-        if is_current || state == RolloutState::Deployed {
+        if is_current || status.state == RolloutState::Deployed {
             break;
         }
     }

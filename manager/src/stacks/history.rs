@@ -11,6 +11,7 @@ use proto::model::{
 use raft_store::{Tables, Transaction};
 
 use super::members::Members;
+use crate::error::{Error, enumerate};
 
 const MAX_REVISIONS: usize = 10;
 
@@ -29,16 +30,20 @@ pub(super) fn new_stack(name: &str, now: SystemTime) -> Stack {
 pub(super) fn take_over(tx: &mut Transaction, name: &str, members: &Members) -> Stack {
     let mut stack = new_stack(name, tx.now());
     if !members.services.is_empty() {
-        let spec = StackSpec {
-            services: members.services.iter().map(|service| by_names(tx, service)).collect(),
-            networks: members.networks.iter().map(|network| network.spec.clone()).collect(),
-            ..StackSpec::default()
-        };
+        let spec = as_running(tx, members);
         let data = members.data.iter().map(|version| version.id.clone()).collect();
         add(tx, &mut stack, spec, data, "taken over".into());
         set_state(&mut stack, RolloutState::Deployed);
     }
     stack
+}
+
+pub(super) fn as_running(tables: &Tables, members: &Members) -> StackSpec {
+    StackSpec {
+        services: members.services.iter().map(|service| by_names(tables, service)).collect(),
+        networks: members.networks.iter().map(|network| network.spec.clone()).collect(),
+        ..StackSpec::default()
+    }
 }
 
 /// Returns the service's spec with the names of its networks, secrets and configs in place of their ids.
@@ -57,6 +62,23 @@ pub(super) fn current<'a>(tables: &'a Tables, stack: &Stack) -> Option<&'a Arc<R
     tables.revisions().get(&stack.revision_id(stack.revision()))
 }
 
+/// The error lists the revisions that are kept.
+pub(super) fn find<'a>(tables: &'a Tables, stack: &Stack, number: u64) -> Result<&'a Arc<Revision>, Error> {
+    tables.revisions().get(&stack.revision_id(number)).ok_or_else(|| {
+        let kept = Vec::from_iter(stack.history.iter().rev().map(|status| status.number.to_string()));
+        Error::invalid("revision", number, format!("stack {} has {}", stack.id, enumerate(&kept)))
+    })
+}
+
+/// Names the author of the revision that a request has asked for, if it is new. A revision that only saves the
+/// work of others, such as their changes by hand, has no author.
+pub(crate) fn set_author(before: &Tables, stack: &mut Stack, author: &str) {
+    let known = before.stacks().by_name(stack.id.as_str()).map_or(0, |stack| stack.revision());
+    if let Some(added) = stack.history.last_mut().filter(|status| status.number > known) {
+        added.author = author.into();
+    }
+}
+
 /// The new rollout still waits for the services that the last one has removed.
 pub(super) fn next_rollout(tx: &Transaction, stack: &Stack, state: RolloutState) -> Rollout {
     let last = &stack.rollout;
@@ -72,15 +94,10 @@ pub(super) fn next_rollout(tx: &Transaction, stack: &Stack, state: RolloutState)
     }
 }
 
-/// The revisions of a stack with the states of their last rollouts, the newest first.
-pub(super) fn revisions<'a>(
-    tables: &'a Tables,
-    stack: &'a Stack,
-) -> impl Iterator<Item = (&'a Revision, RolloutState)> {
+/// The revisions of a stack, the newest first.
+pub(super) fn revisions<'a>(tables: &'a Tables, stack: &'a Stack) -> impl Iterator<Item = (&'a Revision, &'a RevisionStatus)> {
     let statuses = stack.history.iter().rev();
-    statuses.filter_map(|status| {
-        Some((&**tables.revisions().get(&stack.revision_id(status.number))?, status.state))
-    })
+    statuses.filter_map(|status| Some((&**tables.revisions().get(&stack.revision_id(status.number))?, status)))
 }
 
 /// The last revision that was deployed successfully always stays, so that a rollback has a target.
@@ -94,7 +111,15 @@ pub(super) fn add(
     let number = stack.revision() + 1;
     let state = RolloutState::Deploying;
     tx.create(Revision { id: stack.revision_id(number), meta: Meta::default(), spec, data });
-    stack.history.push(RevisionStatus { number, created_at: tx.now(), state, description, checkpoint: None });
+    stack.history.push(RevisionStatus {
+        number,
+        created_at: tx.now(),
+        state,
+        description,
+        checkpoint: None,
+        author: String::new(),
+        is_edit: false,
+    });
 
     if stack.history.len() > MAX_REVISIONS {
         let is_needed = stack.deployed_revisions().next() == Some(stack.history[0].number);

@@ -9,6 +9,7 @@ use proto::model::{
 use proto::stack::{self, Change};
 use raft_store::Transaction;
 
+use super::hand_changes::Baseline;
 use super::kind::{Kind, TargetRevision};
 use super::{compare, hand_changes, scratch, service, volume_labels};
 use crate::error::Error;
@@ -131,7 +132,9 @@ impl<'a> Trial<'a> {
         let mut overwritten = Vec::new();
         if before.spec != after.spec {
             reasons = compare::differences(&before.spec, &after.spec);
-            overwritten = hand_changes::overwritten(&self.tx, self.stack, before, &reasons);
+            let baseline =
+                if self.kind == Kind::Deploy { Baseline::Projects } else { Baseline::AllRevisions };
+            overwritten = hand_changes::overwritten(&self.tx, self.stack, before, &reasons, baseline);
             let losses = hand_changes::warnings(&before.spec, &after.spec, &overwritten);
             self.findings.lost_protections.extend(losses);
         }

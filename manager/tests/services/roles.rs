@@ -31,8 +31,10 @@ use crate::swarm::{Client, Swarm};
 
 const VIEWER: &str = "Control/GetNode Control/ListNodes Control/GetTask Control/ListTasks Control/GetService Control/ListService \
     Control/GetNetwork Control/ListNetworks Control/GetCluster Control/ListClusters Control/ListVolumePlacements Control/ListStacks \
+    GetStackRevision \
     .Logs/ Summaries/ WhoAmI GetDashboard CreateLogin LogIn LogOut Images/List Operations/List Volumes/List Node/Info Node/ListEvents ListFlows \
     Backups/List Standbys/List";
+const NOT_FOR_VIEWERS: [&str; 2] = ["Summaries/ListSecrets", "Summaries/ListConfigs"];
 /// A viewer may trace only between two services.
 const OPERATOR: &str = "Control/UpdateNode RouteWeights RemoveTask Service Control/CreateNetwork Control/RemoveNetwork Secret Config Stack \
     OneOff Keys/Rotate Operations/ Diagnosis/Trace ResolveImage Policies/ Images/Upload Backups/Create Backups/Restore \
@@ -198,7 +200,8 @@ async fn each_role_can_make_its_calls_and_no_others() {
             client.ready().await.unwrap();
             let called =
                 client.unary(Request::new(()), path.parse().unwrap(), ProstCodec::<(), ()>::default()).await;
-            let is_allowed = allowed.iter().any(|part| path.contains(part));
+            let is_withheld = more == VIEWER && NOT_FOR_VIEWERS.iter().any(|part| path.contains(part));
+let is_allowed = allowed.iter().any(|part| path.contains(part)) && !is_withheld;
             assert_eq!(
                 called.as_ref().is_err_and(is_refusal),
                 !is_allowed,

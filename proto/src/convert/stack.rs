@@ -80,6 +80,8 @@ impl TryFrom<wire::Stack> for Stack {
                 created_at: time("created_at", status.created_at)?,
                 state: enum_in::<wire::rollout::State, _>("state", status.state)?,
                 description: status.description,
+                author: status.author,
+                is_edit: status.is_edit,
                 checkpoint: status.checkpoint.map(TryInto::try_into).transpose().within("checkpoint")?,
             })
         };
@@ -107,6 +109,8 @@ impl From<&Stack> for wire::Stack {
             created_at: time_out(status.created_at),
             state: wire::rollout::State::from(status.state).into(),
             description: status.description.clone(),
+            author: status.author.clone(),
+            is_edit: status.is_edit,
             checkpoint: status.checkpoint.as_ref().map(Into::into),
         };
         Self {

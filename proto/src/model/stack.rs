@@ -75,6 +75,11 @@ impl Stack {
         self.history.iter().find(|status| status.number == revision)?.checkpoint.as_ref()
     }
 
+    /// The newest revision before `number` that is still kept.
+    pub fn revision_before(&self, number: u64) -> Option<u64> {
+        self.history.iter().map(|status| status.number).rfind(|earlier| *earlier < number)
+    }
+
     /// The revisions that were deployed successfully, the newest first.
     pub fn deployed_revisions(&self) -> impl Iterator<Item = u64> {
         let deployed = self.history.iter().rev().filter(|status| status.state == RolloutState::Deployed);
@@ -90,6 +95,10 @@ pub struct RevisionStatus {
     pub state: RolloutState,
     pub description: String,
     pub checkpoint: Option<Checkpoint>,
+    /// The client, as the audit log names it. Empty for the managers, and for earlier releases.
+    pub author: String,
+    /// The revision comes from `stack env`, and not from a project.
+    pub is_edit: bool,
 }
 
 /// The last deploy, rollback or removal of a stack.

@@ -36,7 +36,7 @@ impl History {
         let name = selection::stack_or_project(self.stack)?;
         let stack = members::with_history(&client.for_reads(self.read_options), &name).await?;
 
-        let row = |RevisionStatus { number, created_at, state, description, checkpoint }: &RevisionStatus| {
+        let row = |RevisionStatus { number, created_at, state, description, checkpoint, author, .. }: &RevisionStatus| {
             let status = match state {
                 RolloutState::Deploying if *number == stack.revision() => "Deploying",
                 RolloutState::Deploying | RolloutState::Removing => "Interrupted",
@@ -49,6 +49,7 @@ impl History {
                 "CreatedSince": units::ago(*created_at, SystemTime::now()),
                 "Status": status,
                 "Description": description,
+                "Author": author,
                 "Checkpoint": checkpoint.as_ref().map(describe).unwrap_or_default(),
             })
         };

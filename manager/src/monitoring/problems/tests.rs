@@ -450,6 +450,8 @@ fn a_failed_deploy_of_a_revision_that_has_run_before_is_left_to_its_services() {
             description: "deploy".into(),
             created_at: now,
             checkpoint: None,
+            author: String::new(),
+            is_edit: false,
         }];
         assert_eq!(stacks::judge_rollout(&Tables::default(), &stack, now).is_some(), is_listed);
     }

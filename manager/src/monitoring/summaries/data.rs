@@ -69,7 +69,7 @@ fn users(tables: &Tables, selection: &Selection<'_>, object: &DataObject) -> Vec
     }
 
     for (service, route) in tables.routes().iter().filter(|(service, _)| is_visible(service)) {
-        if object.spec.kind == DataKind::Secret && route.secret() == Some(object.name()) {
+        if route.data_names().any(|named| named == (object.spec.kind, object.name())) {
             users.push(follower(service.name(), format!("route {}", route.location())));
         }
     }

@@ -100,6 +100,14 @@ impl Reader<'_> {
     }
 }
 
+impl Redact for stack::GetRevisionResponse {
+    fn redact(&mut self, reader: &Reader<'_>) {
+        if reader.is_viewer() {
+            self.spec.hide();
+        }
+    }
+}
+
 /// Names the field of each answer that has one object or a list, and the method for these objects.
 macro_rules! answers {
     (one { $($one:ty: $object:ident;)+ } many { $($many:ty: $list:ident by $method:ident;)+ }) => {

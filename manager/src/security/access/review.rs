@@ -90,6 +90,7 @@ impl Reviewer for CallReview {
         let begins_rollout = begun.is_some();
         if let Some(mut stack) = begun {
             stack.rollout.grant = (!self.is_unlimited()).then(|| self.grant.clone());
+            stacks::set_author(tx.base(), &mut stack, &self.attempt.who);
             tx.update(stack);
         }
         if self.grant.is_for_whole_swarm() && has_stack_rights(tx.base()) {

@@ -6,6 +6,8 @@
 use std::collections::BTreeMap;
 
 use proto::model::Route;
+use proto::stack::{StackService, StackSpec, StorageSpec};
+use proto::standby::VolumeSettings;
 use proto::wire::mount::VolumeOptions;
 use proto::wire::task_spec::Runtime;
 use proto::wire::{
@@ -61,6 +63,23 @@ visibility! {
     Driver {
         visible: name;
         hidden: options by mask_values;
+    }
+
+    StackSpec {
+        visible: networks;
+        hidden: services by Hide::hide, storage by Hide::hide;
+    }
+    StackService {
+        visible: has_default_restart, restarts_with;
+        hidden: spec by Hide::hide;
+    }
+    StorageSpec {
+        visible: stack_backup, volume_backups, takes_checkpoints, checkpoint_keep;
+        hidden: volumes by Hide::hide;
+    }
+    VolumeSettings {
+        visible: standby;
+        hidden: copies by remove;
     }
 
     Cluster {
@@ -146,5 +165,11 @@ impl<T: Hide> Hide for Option<T> {
 impl<T: Hide> Hide for Vec<T> {
     fn hide(&mut self) {
         self.iter_mut().for_each(T::hide);
+    }
+}
+
+impl<T: Hide> Hide for BTreeMap<String, T> {
+    fn hide(&mut self) {
+        self.values_mut().for_each(T::hide);
     }
 }

@@ -5,10 +5,10 @@ use std::sync::Arc;
 use proto::model::{DataId, DataObject, DataSpec, DataStep, Failure, Revision, Stack, StackSpec};
 use raft_store::Tables;
 
-use crate::error::{Error, enumerate};
+use crate::error::Error;
 use crate::stacks::kind::Kind;
 use crate::stacks::obsolete::Names;
-use crate::stacks::{on_behalf, volumes};
+use crate::stacks::{history, on_behalf, volumes};
 
 /// The revision before a stack's first one, which has no objects.
 const EMPTY_REVISION: u64 = 0;
@@ -163,12 +163,7 @@ impl Rollback {
 }
 
 fn read_revision(tables: &Tables, stack: &Stack, number: u64) -> Result<(StackSpec, Vec<Data>), Error> {
-    let Some(revision) = tables.revisions().get(&stack.revision_id(number)) else {
-        let kept = Vec::from_iter(stack.history.iter().rev().map(|status| status.number.to_string()));
-        let reason = format!("stack {} has {}", stack.id, enumerate(&kept));
-        return Err(Error::invalid("revision", number, reason));
-    };
-
+    let revision = history::find(tables, stack, number)?;
     let data = versions(tables, revision)
         .map(|version| Data { spec: version.spec.clone(), earlier_version: Some(version.id.clone()) });
     Ok((revision.spec.clone(), data.collect()))

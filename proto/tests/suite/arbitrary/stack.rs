@@ -43,8 +43,9 @@ prop_compose! {
         (number, created_at, description) in (any::<u64>(), time(), text()),
         state in value::<wire::rollout::State, _>(),
         checkpoint in option::of(checkpoint()),
+        (author, is_edit) in (text(), any::<bool>()),
     ) -> RevisionStatus {
-        RevisionStatus { number, created_at, state, description, checkpoint }
+        RevisionStatus { number, created_at, state, description, checkpoint, author, is_edit }
     }
 }
 

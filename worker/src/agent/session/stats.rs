@@ -19,6 +19,8 @@ use tonic::transport::Channel;
 
 /// Until the manager sets it.
 const DEFAULT_INTERVAL: Duration = Duration::from_secs(10);
+/// Keeps a report within the size that managers accept.
+const MAX_TASK_LOADS: usize = 1000;
 
 struct Reading {
     time: Instant,
@@ -56,9 +58,6 @@ pub(super) async fn report(
         tokio::time::sleep(interval).await;
     }
 }
-
-/// Keeps a report within the size that managers accept.
-const MAX_TASK_LOADS: usize = 1000;
 
 /// A task that has started in between counts from zero. Any other one needs both readings.
 fn rates(before: &Reading, now: &Reading) -> NodeReport {

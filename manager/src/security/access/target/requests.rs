@@ -212,6 +212,7 @@ targets! { |request, tables|
     stack::DeployStackRequest, stack::RollBackStackRequest, stack::RemoveStackRequest =>
         Target::of_stack(request.name);
     stack::DataRollbackRequest, stack::StackProgressRequest => Target::of_stack(request.name);
+    stack::GetRevisionRequest, stack::SetEnvironmentRequest => Target::of_stack(request.name);
     stack::StackServicesRequest =>
         Target { arguments: request.services.join(", "), ..Target::of_stack(request.name) };
     stack::CreateOneOffRequest => one_off(request);
