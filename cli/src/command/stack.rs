@@ -5,6 +5,7 @@ mod config;
 mod convert_labels;
 mod data_step;
 pub mod deploy;
+mod env;
 mod exec;
 mod folders;
 mod held_layer;
@@ -21,6 +22,7 @@ mod rollback;
 pub mod run;
 mod selection;
 mod services;
+mod show;
 
 use anyhow::Result;
 use clap::Subcommand;
@@ -54,6 +56,10 @@ pub enum Command {
     Logs(logs::Logs),
     /// List the revisions of a stack
     History(history::History),
+    /// Print a deployed revision as a Compose file, or what it has changed
+    Show(show::Show),
+    /// Change environment variables of a deployed stack, in a new revision
+    Env(env::Env),
     /// Bring a stack back to an earlier revision, with its secrets and configs
     Rollback(rollback::Rollback),
     /// Run a command in a new task with the settings of a service
@@ -84,6 +90,8 @@ impl Command {
             Self::Ps(command) => command.run(&Client::connect(host).await?).await,
             Self::Logs(command) => command.run(&Client::connect(host).await?).await,
             Self::History(command) => command.run(&Client::connect(host).await?).await,
+            Self::Show(command) => Box::pin(command.run(&Client::connect(host).await?)).await,
+            Self::Env(command) => Box::pin(command.run(&Client::connect(host).await?)).await,
             Self::Rollback(command) => Box::pin(command.run(&Client::connect(host).await?)).await,
             Self::Run(command) => Box::pin(command.run(host)).await,
             Self::Exec(command) => Box::pin(command.run(&Client::connect(host).await?)).await,

@@ -6,8 +6,8 @@ mod responses;
 mod routes;
 mod series;
 mod service;
-mod traffic;
 mod task_loads;
+mod traffic;
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -22,9 +22,9 @@ use raft_store::{Store, Tables};
 pub use self::responses::{LastError, Responses, RouteResponses};
 pub use self::series::{RECENT, Sample, Series};
 pub use self::service::Receiver;
+use self::task_loads::TaskLoads;
 pub use self::traffic::RouteKey;
 use self::traffic::{Rates, TrafficHistory};
-use self::task_loads::TaskLoads;
 use crate::nodes::heartbeat;
 
 const MIN_INTERVAL: Duration = Duration::from_secs(1);

@@ -95,9 +95,13 @@ pub(super) fn next_rollout(tx: &Transaction, stack: &Stack, state: RolloutState)
 }
 
 /// The revisions of a stack, the newest first.
-pub(super) fn revisions<'a>(tables: &'a Tables, stack: &'a Stack) -> impl Iterator<Item = (&'a Revision, &'a RevisionStatus)> {
+pub(super) fn revisions<'a>(
+    tables: &'a Tables,
+    stack: &'a Stack,
+) -> impl Iterator<Item = (&'a Revision, &'a RevisionStatus)> {
     let statuses = stack.history.iter().rev();
-    statuses.filter_map(|status| Some((&**tables.revisions().get(&stack.revision_id(status.number))?, status)))
+    statuses
+        .filter_map(|status| Some((&**tables.revisions().get(&stack.revision_id(status.number))?, status)))
 }
 
 /// The last revision that was deployed successfully always stays, so that a rollback has a target.

@@ -201,7 +201,7 @@ async fn each_role_can_make_its_calls_and_no_others() {
             let called =
                 client.unary(Request::new(()), path.parse().unwrap(), ProstCodec::<(), ()>::default()).await;
             let is_withheld = more == VIEWER && NOT_FOR_VIEWERS.iter().any(|part| path.contains(part));
-let is_allowed = allowed.iter().any(|part| path.contains(part)) && !is_withheld;
+            let is_allowed = allowed.iter().any(|part| path.contains(part)) && !is_withheld;
             assert_eq!(
                 called.as_ref().is_err_and(is_refusal),
                 !is_allowed,

@@ -13,11 +13,12 @@ use crate::client::consistency::ReadOptions;
 use crate::output::format::{Column, ListFormat};
 use crate::units;
 
-const COLUMNS: [Column; 5] = [
+const COLUMNS: [Column; 6] = [
     ("REVISION", "Revision"),
     ("CREATED", "CreatedSince"),
     ("STATUS", "Status"),
     ("DESCRIPTION", "Description"),
+    ("AUTHOR", "Author"),
     ("CHECKPOINT", "Checkpoint"),
 ];
 

@@ -4,8 +4,7 @@ use anyhow::{Context as _, Result, ensure};
 use clap::Args;
 use proto::stack::{DataRollbackRequest, RollBackStackRequest, RolloutResponse};
 
-use super::members::{self, Members};
-use super::{changes, data_step, selection};
+use super::{changes, data_step, members, selection};
 use crate::client::{Answer as _, Client, idempotent};
 use crate::input::confirm;
 use crate::output::warning::warn;
@@ -16,6 +15,9 @@ pub struct Rollback {
     /// Also take the volumes back to the revision's checkpoint; all later writes are lost
     #[arg(long)]
     with_data: bool,
+    /// Only show what the rollback would change
+    #[arg(long, conflicts_with = "quiet")]
+    dry_run: bool,
     /// Do not ask for confirmation
     #[arg(short, long, requires = "with_data")]
     force: bool,
@@ -29,11 +31,16 @@ pub struct Rollback {
 
 impl Rollback {
     pub async fn run(self, client: &Client) -> Result<()> {
-        let (name, revision) = self.stack_and_revision(client).await?;
+        let (name, revision) =
+            selection::stack_and_revision(client, self.stack.as_deref(), self.revision).await?;
         let stack = members::with_history(client, &name).await?;
         let revision = revision.or_else(|| stack.deployed_revisions().find(|it| *it < stack.revision()));
         let revision =
             revision.with_context(|| format!("stack {name} has no earlier revision that was deployed"))?;
+
+        if self.dry_run {
+            return self.show_plan(client, name, revision).await.map(drop);
+        }
 
         let answer = if self.with_data {
             self.begin_with_data(client, name, revision).await?
@@ -58,30 +65,27 @@ impl Rollback {
         Ok(())
     }
 
-    async fn begin_with_data(&self, client: &Client, name: String, revision: u64) -> Result<RolloutResponse> {
-        let question = format!("This stops stack {name}, and starts revision {revision} on its checkpoint.");
-        let request = DataRollbackRequest { name, revision, dry_run: true };
-        let plan = client.control().roll_back_stack_with_data(request.clone()).await.answer()?;
+    async fn show_plan(&self, client: &Client, name: String, revision: u64) -> Result<RolloutResponse> {
+        let plan = if self.with_data {
+            let request = DataRollbackRequest { name, revision, dry_run: true };
+            client.control().roll_back_stack_with_data(request).await.answer()?
+        } else {
+            client.control().plan_stack_rollback(RollBackStackRequest { name, revision }).await.answer()?
+        };
 
         self.show(&plan)?;
-        plan.decisions.iter().for_each(warn);
+        plan.decisions.iter().filter(|_| self.with_data).for_each(warn);
+        Ok(plan)
+    }
+
+    async fn begin_with_data(&self, client: &Client, name: String, revision: u64) -> Result<RolloutResponse> {
+        let question = format!("This stops stack {name}, and starts revision {revision} on its checkpoint.");
+        let plan = self.show_plan(client, name.clone(), revision).await?;
         ensure!(self.force || confirm::ask(&question)?, "nothing was rolled back");
 
-        let request = DataRollbackRequest { dry_run: false, ..request };
+        let request = DataRollbackRequest { name, revision, dry_run: false };
         let answer = client.control().roll_back_stack_with_data(request).await.answer()?;
         answer.warnings.iter().filter(|warning| !plan.warnings.contains(warning)).for_each(warn);
         Ok(answer)
-    }
-
-    /// A number alone is a revision of the project's stack, unless a stack has that name.
-    async fn stack_and_revision(&self, client: &Client) -> Result<(String, Option<u64>)> {
-        if let (Some(word), None) = (&self.stack, self.revision)
-            && let Ok(revision) = word.parse()
-            && Members::find(client, word).await?.is_none()
-            && let Ok(project) = selection::stack_or_project(None)
-        {
-            return Ok((project, Some(revision)));
-        }
-        Ok((selection::stack_or_project(self.stack.clone())?, self.revision))
     }
 }

@@ -80,6 +80,22 @@ pub fn stack_or_project(stack: Option<String>) -> Result<String> {
     }
 }
 
+/// Reads `[STACK] [REVISION]`. A number alone is a revision of the project's stack, unless a stack has that name.
+pub async fn stack_and_revision(
+    client: &Client,
+    stack: Option<&str>,
+    revision: Option<u64>,
+) -> Result<(String, Option<u64>)> {
+    if let (Some(word), None) = (stack, revision)
+        && let Ok(revision) = word.parse()
+        && Members::find(client, word).await?.is_none()
+        && let Ok(project) = stack_or_project(None)
+    {
+        return Ok((project, Some(revision)));
+    }
+    Ok((stack_or_project(stack.map(String::from))?, revision))
+}
+
 /// Finds the services of `[STACK] [SERVICE...]` for a command that only reads.
 pub async fn services(client: &Client, words: &[String]) -> Result<Vec<Service>> {
     let Some((first, rest)) = words.split_first() else {
