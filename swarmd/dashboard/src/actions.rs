@@ -3,16 +3,18 @@
 //! A viewer gets no buttons, but it is the API that refuses a viewer's request.
 
 pub mod backup;
+pub mod data_object;
 mod dialog;
 mod form;
 pub mod node;
 pub mod operation;
 pub mod service;
 pub mod stack;
+pub mod variable;
 pub mod volume;
 
 use maud::{Markup, html};
-use proto::model::{AccessRole, BackupScope, Grant};
+use proto::model::{AccessRole, BackupScope, DataKind, Grant};
 use swarm_client::shell_word;
 use tonic::Status;
 
@@ -82,7 +84,11 @@ pub async fn perform(api: &Api, form: &Form) -> Result<Outcome> {
     let notice = match form.address.segments()[..] {
         ["services", id, name] => Box::pin(find::<service::Action>(name)?.perform(api, id, value)).await,
         ["nodes", id, name] => find::<node::Action>(name)?.perform(api, id).await,
-        ["stacks", id, name] => find::<stack::Action>(name)?.perform(api, id, value).await,
+        ["stacks", id, "backup"] => backup::BackUp::perform(api, BackupScope::Stack(id.into()), value).await,
+        ["stacks", id, name] => find::<stack::Action>(name)?.perform(api, id, form).await,
+        ["variables", stack, name] => find::<variable::Action>(name)?.perform(api, stack, form).await,
+        ["secrets", id, name] => data_object::perform(api, DataKind::Secret, id, name, form).await,
+        ["configs", id, name] => data_object::perform(api, DataKind::Config, id, name, form).await,
         ["volumes", name, "move"] => volume::Move::perform(api, name, value).await,
         ["volumes", name, "backup"] => {
             backup::BackUp::perform(api, BackupScope::Volume(name.into()), value).await

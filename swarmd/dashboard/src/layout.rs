@@ -9,12 +9,14 @@ use crate::parts::{icon, text};
 use crate::visit::Visit;
 
 /// Path, title, and the outline of the icon.
-const SECTIONS: [(&str, &str, &str); 12] = [
+const SECTIONS: [(&str, &str, &str); 14] = [
     ("", "Overview", "M2 10h4l2-6 4 12 2-6h4"),
     ("nodes", "Nodes", "M3 3.5h14v5H3zM3 11.5h14v5H3zM6 6h.5M6 14h.5"),
     ("stacks", "Stacks", "M10 3l7 3.5-7 3.5-7-3.5zM3 10l7 3.5 7-3.5M3 13.5l7 3.5 7-3.5"),
     ("services", "Services", "M10 2.5l6.5 3.5v8L10 17.5 3.5 14V6zM3.5 6L10 9.5 16.5 6M10 9.5v8"),
     ("routes", "Routes", "M2 10h6l4-5h6M8 10l4 5h6M15.5 2.5L18 5l-2.5 2.5M15.5 12.5L18 15l-2.5 2.5"),
+    ("secrets", "Secrets", "M4.5 9h11v8h-11zM7 9V6a3 3 0 0 1 6 0v3M10 12v2"),
+    ("configs", "Configs", "M4.5 2.5h7l4 4v11h-11zM11.5 2.5v4h4M7.5 10.5h5M7.5 13.5h5"),
     ("volumes", "Volumes", "M4 5c0-3 12-3 12 0s-12 3-12 0v10c0 3 12 3 12 0V5M4 10c0 3 12 3 12 0"),
     ("backups", "Backups", "M2.5 4h15v4h-15zM4 8v8.5h12V8M8 11.5h4"),
     ("operations", "Operations", "M3 6.5h13M13 3.5l3 3-3 3M17 13.5H4M7 10.5l-3 3 3 3"),
@@ -57,6 +59,7 @@ pub fn app(visit: &Visit, page: &Page) -> Markup {
     let is_allowed = |path| match path {
         "nodes" => visit.sees_nodes(),
         "audit" => grant.role == AccessRole::Admin,
+        "secrets" | "configs" => visit.is_operator(),
         _ => true,
     };
     html! {

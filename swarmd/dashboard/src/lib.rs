@@ -16,6 +16,7 @@ mod address;
 mod api;
 mod assets;
 mod data;
+mod data_objects;
 mod layout;
 mod log_stream;
 mod log_view;

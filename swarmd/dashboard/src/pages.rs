@@ -2,6 +2,7 @@
 
 mod audit;
 mod backups;
+mod data_objects;
 mod events;
 mod flows;
 mod logs;
@@ -12,12 +13,14 @@ mod overview;
 mod routes;
 mod service;
 mod services;
+pub mod stack;
 mod stacks;
 pub mod trace;
 mod volume;
 mod volumes;
 
 use maud::{Markup, html};
+use proto::model::DataKind;
 use tonic::{Code, Status};
 
 use crate::api::Result;
@@ -37,7 +40,11 @@ pub async fn render(visit: &Visit) -> Result<Page> {
         ["nodes"] => nodes::list(visit).await,
         ["nodes", id] => nodes::one(visit, id).await,
         ["stacks"] => stacks::list(visit).await,
-        ["stacks", name] => stacks::one(visit, name).await,
+        ["stacks", name, ref tab @ ..] => stack::page(visit, name, tab).await,
+        ["secrets"] => data_objects::list(visit, DataKind::Secret).await,
+        ["secrets", name] => data_objects::one(visit, DataKind::Secret, name).await,
+        ["configs"] => data_objects::list(visit, DataKind::Config).await,
+        ["configs", name] => data_objects::one(visit, DataKind::Config, name).await,
         ["services"] => services::page(visit).await,
         ["services", name] => service::page(visit, name).await,
         ["volumes"] => volumes::page(visit).await,

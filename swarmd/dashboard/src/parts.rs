@@ -6,9 +6,11 @@ pub mod list;
 pub mod logs;
 pub mod network_map;
 pub mod operations;
+pub mod source;
 pub mod standbys;
 pub mod tasks;
 
+use std::collections::BTreeSet;
 use std::time::{Duration, SystemTime};
 
 use maud::{Markup, html};
@@ -49,6 +51,16 @@ pub fn link(section: &str, id: &str, name: &str) -> Markup {
     html! { a href=(Address::new(&[section, id])) { (text(name)) } }
 }
 
+/// Links to the first of these services, each once.
+pub fn service_links<'a>(names: impl IntoIterator<Item = &'a str>) -> Markup {
+    const MAX_SHOWN: usize = 5;
+    let names = BTreeSet::from_iter(names);
+    html! {
+        @for name in names.iter().take(MAX_SHOWN) { div { (link("services", name, name)) } }
+        @if names.len() > MAX_SHOWN { small { "and others" } }
+    }
+}
+
 /// The CSS class that sets the colour.
 pub const fn tone(severity: Severity) -> &'static str {
     match severity {
@@ -83,6 +95,10 @@ pub fn callout(condition: Option<&Condition>) -> Markup {
 
 pub fn section(title: &str, content: &Markup) -> Markup {
     html! { section data-key=(title) { h2 { (title) } (content) } }
+}
+
+pub fn section_with_tools(title: &str, tools: &Markup, content: &Markup) -> Markup {
+    html! { section data-key=(title) { div.heading { h2 { (title) } div.tools { (tools) } } (content) } }
 }
 
 pub fn empty(title: &str, advice: &str) -> Markup {

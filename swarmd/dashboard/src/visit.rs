@@ -1,5 +1,6 @@
 //! A request as pages, parts and actions see it: who asks, and for which objects.
 
+use proto::model::AccessRole;
 use proto::stats::{Query, ServiceSummary};
 
 use crate::address::Address;
@@ -19,6 +20,11 @@ impl Visit {
 
     pub fn sees_nodes(&self) -> bool {
         self.user.grant.is_for_whole_swarm()
+    }
+
+    /// An admin counts too.
+    pub fn is_operator(&self) -> bool {
+        self.user.grant.role >= AccessRole::Operator
     }
 
     /// From 1.

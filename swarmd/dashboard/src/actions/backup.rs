@@ -12,7 +12,7 @@ use crate::api::{Api, Result};
 
 /// The data to back up, and the names of the targets that can take it.
 pub struct Selection {
-    /// One volume, or everything.
+    /// One volume, a stack, or everything.
     pub scope: BackupScope,
     pub targets: BTreeSet<String>,
 }
@@ -27,6 +27,7 @@ impl Action for BackUp {
     fn target(selection: &Selection) -> [&str; 2] {
         match &selection.scope {
             BackupScope::Volume(name) => ["volumes", name.as_str()],
+            BackupScope::Stack(name) => ["stacks", name.as_str()],
             _ => ["swarm", "everything"],
         }
     }
@@ -35,8 +36,10 @@ impl Action for BackUp {
         let choice = input.get("value");
         let target = targets.get(choice).or(targets.first())?;
         let mut command = vec!["backup", "create", "--target", target];
-        if let BackupScope::Volume(name) = scope {
-            command.extend(["--volume", name.as_str()]);
+        match scope {
+            BackupScope::Volume(name) => command.extend(["--volume", name.as_str()]),
+            BackupScope::Stack(name) => command.extend(["--stack", name.as_str()]),
+            _ => {}
         }
 
         Some(Dialog {

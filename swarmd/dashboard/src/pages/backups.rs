@@ -47,7 +47,7 @@ pub async fn list(visit: &Visit) -> Result<Page> {
     Ok(Page { title: "Backups".into(), tools, body })
 }
 
-fn schedule_list(schedules: &[BackupSchedule], backups: &[Backup]) -> Markup {
+pub fn schedule_list(schedules: &[BackupSchedule], backups: &[Backup]) -> Markup {
     let rows = schedules.iter().map(|BackupSchedule { id, scope, spec, .. }| {
         let last_good = backups.iter().find(|backup| backup.is_from(id) && backup.is_good());
         [

@@ -21,15 +21,18 @@ pub async fn page(visit: &Visit) -> Result<Page> {
     let mut running = data::operations(visit).await?;
     running.retain(|operation| operation.stored.state.is_active());
 
-    let rows =
-        list.volumes.iter().map(|listed| row(listed, &standbys, &backups)).collect::<Result<Vec<_>>>()?;
-    let table = table(["Volume", "Owner", "Node", "Size", "Users", "Standby", "Last good backup"], rows);
+    let table = rows(&list.volumes, &standbys, &backups)?;
     let nothing = ("No volumes yet", "The volumes of a stack appear here after `swarmctl stack deploy`.");
     let body = html! {
         (paged(visit, ROWS, list.total, &table, nothing))
         @if !running.is_empty() { (section("Under way", &operations::list(running.iter().take(MAX_OPERATIONS)))) }
     };
     Ok(Page { title: "Volumes".into(), tools: search(visit, "Search volumes"), body })
+}
+
+pub fn rows(volumes: &[Listed], standbys: &[standby::Listed], backups: &[Backup]) -> Result<Markup> {
+    let rows = volumes.iter().map(|listed| row(listed, standbys, backups)).collect::<Result<Vec<_>>>()?;
+    Ok(table(["Volume", "Owner", "Node", "Size", "Users", "Standby", "Last good backup"], rows))
 }
 
 fn row(listed: &Listed, standbys: &[standby::Listed], backups: &[Backup]) -> Result<[Markup; 7]> {
