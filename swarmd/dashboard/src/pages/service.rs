@@ -1,7 +1,9 @@
 //! One service: its rollout, load, scaling decisions, tasks, history and settings.
 
+mod settings;
+
 use maud::{Markup, html};
-use proto::model::{DataKind, PortConfig, ScaleTarget, Service, UpdateState};
+use proto::model::{ScaleTarget, Service, UpdateState};
 use proto::stats::history_request::Subject;
 use proto::stats::{ServiceSummary, Severity};
 
@@ -11,7 +13,7 @@ use crate::address::Address;
 use crate::api::Result;
 use crate::parts::list::table;
 use crate::parts::{
-    ago, callout, charts, chips, count, facts, image, link, meter, number, section, sentence, state, tasks,
+    ago, callout, charts, chips, count, image, meter, number, section, sentence, state, tasks,
 };
 use crate::visit::Visit;
 
@@ -22,6 +24,8 @@ pub async fn page(visit: &Visit, name: &str) -> Result<Page> {
     let charts = charts::section(visit, Subject::ServiceId(summary.id.clone()), &bounds).await?;
     let tasks = tasks::list(visit, &summary.id).await?;
     let history = events::of_object(visit, &summary.id).await?;
+    let settings = settings::section(visit, &service).await?;
+
     let tools = html! {
         (state(summary.condition.as_ref()))
         span { (count(summary.tasks)) span.muted { " tasks" } }
@@ -37,7 +41,7 @@ pub async fn page(visit: &Visit, name: &str) -> Result<Page> {
         (autoscaling(&service, &summary))
         (tasks::render(visit, &tasks))
         (history)
-        (section("Settings", &settings(&service)))
+        (settings)
     };
     Ok(Page { title: summary.name, tools, body })
 }
@@ -77,44 +81,4 @@ fn autoscaling(service: &Service, summary: &ServiceSummary) -> Markup {
         @if !service.scalings.is_empty() { (table(["Replicas", "Reason", "When"], rows)) }
     };
     section("Autoscaling", &content)
-}
-
-/// Pages are often on a shared screen, so no role sees the values of environment variables here.
-fn settings(service: &Service) -> Markup {
-    let (spec, container) = (&service.spec, &service.spec.task.container);
-    let port = |config: &PortConfig| {
-        format!("{} → {}", config.port().map_or_else(|| "any".into(), |it| it.to_string()), config.target)
-    };
-    let data = |kind| chips(container.references_of(kind).map(|reference| reference.name.clone()));
-    facts(&[
-        ("Image", chips([container.image.clone()])),
-        ("Mode", html! { (spec.mode.name()) }),
-        ("Schedule", chips(spec.schedule.iter().map(|schedule| schedule.cron.clone()))),
-        (
-            "Stack",
-            html! { @if let Some(stack) = spec.annotations.stack() { (link("stacks", stack, stack)) } },
-        ),
-        ("Routes", chips(spec.routes.iter().map(ToString::to_string))),
-        ("Allowed clients", chips(spec.inbound.words())),
-        ("Allowed egress", chips(spec.task.egress.words())),
-        ("Published ports", chips(service.endpoint.ports.iter().map(port))),
-        ("Virtual IPs", chips(service.endpoint.virtual_ips.iter().map(|vip| vip.addr.addr().to_string()))),
-        ("Constraints", chips(spec.task.placement.constraints.iter().cloned())),
-        (
-            "Mounts",
-            chips(container.mounts.iter().map(|mount| format!("{} → {}", mount.source, mount.target))),
-        ),
-        (
-            "Environment",
-            chips(container.env.iter().filter_map(|entry| entry.split('=').next()).map(String::from)),
-        ),
-        ("Secrets", data(DataKind::Secret)),
-        ("Configs", data(DataKind::Config)),
-        ("Labels", chips(spec.annotations.labels.iter().map(|(key, value)| format!("{key}={value}")))),
-        (
-            "Last update",
-            html! { @if let Some(status) = &service.update_status { (sentence(&status.message)) } },
-        ),
-        ("Created", ago(service.meta.created_at)),
-    ])
 }

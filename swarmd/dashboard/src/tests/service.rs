@@ -47,9 +47,12 @@ fn answers(role: Role, service: &Service) -> Answers {
 }
 
 #[tokio::test]
-async fn not_even_an_admin_sees_the_values_of_environment_variables() {
+async fn even_an_admin_has_to_ask_for_the_values_of_environment_variables() {
     let page = answers(Role::Admin, &web()).view("/services/web").await;
-    page.has("<code>PASSWORD</code>").lacks("hunter2").has(&format!("<code>note={ESCAPED}</code>"));
+    page.has("<code>PASSWORD=[hidden]</code>").lacks("hunter2").has(&format!("<code>note={ESCAPED}</code>"));
+    page.has("<dt>deploy.update_config</dt>").has("<code>order=stop-first</code>");
+
+    answers(Role::Admin, &web()).view("/services/web?values=shown").await.has("PASSWORD=hunter2");
 }
 
 #[tokio::test]
