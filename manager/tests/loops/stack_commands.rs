@@ -1,5 +1,7 @@
 //! Stopping, starting and restarting the services of a stack, and its one-off tasks.
 
+mod environment;
+
 use std::sync::Arc;
 
 use manager::stacks::{self, OneOffReaper, Options, Rollouts};

@@ -145,3 +145,57 @@ async fn a_refused_change_of_an_admins_service_names_the_settings() {
     assert_refused(update(&token, &service, Some(agent)).await, "the request changes environment.KEY:");
     swarm.stop().await;
 }
+
+#[tokio::test]
+async fn an_edit_has_an_author_spares_privileged_services_and_hides_its_value_from_viewers() {
+    let (swarm, token) = deployed_by_admin().await;
+    let mut deployed = Stack::clone(swarm.store.view().stacks().by_name("shop").unwrap());
+    deployed.rollout.state = RolloutState::Deployed;
+    deployed.rollout.steps.values_mut().for_each(|step| step.state = StepState::Done);
+    swarm
+        .store
+        .update(&Actor::System, |tx| {
+            tx.update(deployed.clone());
+            Ok::<_, ()>(())
+        })
+        .await
+        .unwrap();
+
+    let edit = |service: &str| stack::SetEnvironmentRequest {
+        name: "shop".into(),
+        services: vec![service.into()],
+        values: [("PASSWORD".into(), "hunter2".into())].into(),
+        removed: Vec::new(),
+    };
+    let mut stranger = ControlClient::new(with_token(&swarm, Role::Operator, "bank").await);
+    let mut operator = ControlClient::new(token);
+    assert_refused(stranger.set_stack_environment(edit("shop_web")).await, "outside of stack bank");
+    assert_refused(operator.set_stack_environment(edit("shop_agent")).await, "privileged");
+
+    let edited = operator.set_stack_environment(edit("shop_web")).await.unwrap().into_inner().stack.unwrap();
+    let mut viewer = ControlClient::new(with_token(&swarm, Role::Viewer, "shop").await);
+    let history = &viewer.list_stacks(stack::ListStacksRequest::default()).await.unwrap().into_inner().stacks
+        [0]
+    .history;
+    assert_eq!(history.len(), edited.history.len());
+    assert!(history[1].author.starts_with("token "), "{history:?}");
+
+    let current = stack::GetRevisionRequest { name: "shop".into(), revision: 0 };
+    assert_refused(stranger.get_stack_revision(current.clone()).await, "outside of stack bank");
+    for (client, expected) in [(&mut operator, "PASSWORD=hunter2"), (&mut viewer, "PASSWORD=[hidden]")] {
+        let spec = client.get_stack_revision(current.clone()).await.unwrap().into_inner().spec.unwrap();
+        let services = StackSpec::try_from(spec).unwrap().services;
+        assert_eq!(Vec::from_iter(services.iter().flat_map(|it| &it.spec.task.container.env)), [expected]);
+    }
+}
+
+#[tokio::test]
+async fn a_token_lists_only_the_configs_of_its_stacks() {
+    let (swarm, token) = deployed_by_admin().await;
+    let list = async |client: Client| {
+        SummariesClient::new(client).list_configs(Query::default()).await.unwrap().into_inner()
+    };
+
+    assert_eq!(list(token).await.objects[0].users[0].purpose, "file /script");
+    assert_eq!(list(with_token(&swarm, Role::Operator, "bank").await).await.total, 0);
+}
