@@ -101,6 +101,13 @@ impl<'a> Browser<'a> {
         );
     }
 
+    /// Chooses a file in the page's file field.
+    pub fn choose_file(&self, file: &Path) {
+        let field = self.eval("return document.querySelector('input[type=file]')");
+        let id = field.as_object().and_then(|it| it.values().next()?.as_str()).unwrap_or_default();
+        self.call(&format!("/element/{id}/value"), &json!({ "text": file }));
+    }
+
     pub fn resize(&self, width: u32, height: u32) {
         let size = json!({ "width": width, "height": height, "deviceScaleFactor": 1, "mobile": false });
         self.call(

@@ -4,6 +4,7 @@ mod data;
 mod guards;
 mod pages;
 mod screenshots;
+mod stacks;
 mod traffic;
 
 use e2e::browser::Browser;

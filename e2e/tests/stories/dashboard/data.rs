@@ -42,6 +42,8 @@ fn an_operator_protects_a_volume() {
     abort_a_move_and_repeat_it(&browser, h1);
     back_up_and_verify(&browser, h1);
     promote_a_standby(&browser, h1);
+    visit(&browser, "/stacks/shop", "[data-key=Backups] td", "complete");
+    check_layout(&browser, "stack-with-backups");
     browser.assert_no_errors();
     a_viewer_of_the_stack_gets_no_buttons(&browser, h1);
 }
@@ -121,7 +123,7 @@ fn a_viewer_of_the_stack_gets_no_buttons(browser: &Browser<'_>, manager: &Host) 
 }
 
 /// Also saves pictures, because the swarm of `make screenshots` has no backups.
-fn check_layout(browser: &Browser<'_>, name: &str) {
+pub(super) fn check_layout(browser: &Browser<'_>, name: &str) {
     let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join("screenshots");
     std::fs::create_dir_all(&folder).unwrap();
     // The notice of the last action may or may not still cover a link.

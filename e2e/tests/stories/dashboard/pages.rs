@@ -105,11 +105,6 @@ fn update_and_go_back(browser: &Browser<'_>, lab: &Lab) {
     browser.click("a.button", "Restart");
     confirm(browser, "swarmctl service update --force shop_web");
     inspect("ForceUpdate").prints("1");
-
-    manager.sh("sed -i s/8080/8081/ shop.yaml; swarmctl stack deploy -c shop.yaml shop").ok();
-    visit(browser, "/stacks/shop?action=rollback", "td", "Revision 2");
-    confirm(browser, "swarmctl stack rollback shop 1");
-    browser.wait_text("tr", "Revision 3deployed");
 }
 
 fn the_map_follows_a_drain(browser: &Browser<'_>, manager: &Host) {
@@ -145,7 +140,8 @@ fn every_page_is_accessible_and_keeps_text_as_text(browser: &Browser<'_>, h1: &H
         ("/nodes/h1?period=day", "td", "shop_db.1"),
         ("/nodes/h1", "dl", "IPv6 egressno"),
         ("/stacks", "td", MARKUP),
-        ("/stacks/shop", "td", "Revision 1"),
+        ("/stacks/shop", "td", "shop_data"),
+        ("/stacks/shop/file", ".source", MARKUP),
         ("/services", "td", "odd"),
         ("/services/shop_web", "dd", MARKUP),
         ("/services/shop_db?action=scale&value=0", "dialog", "This stops 1 of its tasks"),
