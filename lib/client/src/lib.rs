@@ -32,6 +32,7 @@ pub mod service_image;
 pub mod socket;
 pub mod time;
 mod transport;
+pub mod tunnel;
 
 pub use filters::Filters;
 pub use lookup::{Object, search};

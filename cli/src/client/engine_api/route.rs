@@ -6,11 +6,10 @@ use std::time::Duration;
 use anyhow::{Result, anyhow, bail};
 use proto::ByteStream;
 use proto::model::NodeId;
-use proto::requests::node_requests_client::NodeRequestsClient;
-use proto::tunnel::{SUBJECT, Tunnel};
-use swarm_client::Transport;
+use proto::tunnel::Tunnel;
+use swarm_client::{Transport, tunnel};
 use tokio::net::UnixStream;
-use tonic::{Code, Request};
+use tonic::Code;
 
 use crate::client::host::SshHost;
 use crate::client::{self, ssh};
@@ -94,19 +93,8 @@ async fn open_socket(daemon_socket: &Path, socket: &Path) -> Result<UnixStream> 
 }
 
 async fn open_tunnel(channel: &Transport, node: &NodeId, path: &[String]) -> Result<Tunnel> {
-    let subject = match path {
-        [kind, task, _] if kind == "containers" => task.as_str(),
-        _ => node.as_str(),
-    };
-    let subject = subject.parse()?;
-
-    let mut client = NodeRequestsClient::new(channel.clone());
-    let open = |chunks| {
-        let mut request = Request::new(chunks);
-        request.metadata_mut().insert(SUBJECT, subject);
-        client.open(request)
-    };
-    let opened = tokio::time::timeout(TUNNEL_TIMEOUT, Tunnel::open(node.as_str(), open)).await;
+    let path = Vec::from_iter(path.iter().map(String::as_str));
+    let opened = tokio::time::timeout(TUNNEL_TIMEOUT, tunnel::open(channel.clone(), node.as_str(), &path)).await;
     let opened =
         opened.map_err(|_| anyhow!("no answer within {TUNNEL_TIMEOUT:?}; see \"swarmctl node ls\""))?;
     opened.map_err(|status| match (status.code(), status.message()) {
