@@ -2,6 +2,7 @@
 
 pub(super) mod add;
 mod demote;
+mod df;
 mod drain;
 mod former_entries;
 mod inspect;
@@ -34,6 +35,8 @@ pub enum Command {
     Ps(ps::Ps),
     /// Show the CPU, memory and traffic of nodes, beside reservations and limits
     Stats(super::stats::Stats),
+    /// Show the disk space of nodes
+    Df(df::Df),
     /// Change availability, labels or role of a node
     Update(update::Update),
     /// Turn workers into managers
@@ -55,6 +58,7 @@ impl Command {
             Self::Ls(command) => command.run(&client.await?).await,
             Self::Inspect(command) => command.run(&client.await?).await,
             Self::Stats(command) => command.of_nodes(&client.await?).await,
+Self::Df(command) => command.run(&client.await?).await,
             Self::Ps(command) => command.run(&client.await?).await,
             Self::Update(command) => command.run(&client.await?).await,
             Self::Promote(command) => command.run(&client.await?).await,

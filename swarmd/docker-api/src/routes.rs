@@ -83,7 +83,7 @@ routes! {
         GET    "/_ping"               tunnel => Ok(system::ping());
         HEAD   "/_ping"                      => Ok(system::ping());
         GET    "/events"                     => events::events(engine, &request);
-        GET    "/system/df"                  => system::disk_usage(engine).await;
+        GET    "/system/df"           tunnel => Ok(response::json(&system::disk_usage(engine).await?));
         POST   "/auth"                       => push::login(engine, request).await;
         // Portainer lists the plugins before it offers a form for a network, a volume or a service.
         GET    "/plugins"                    => Ok(response::list([(); 0]));
@@ -195,7 +195,8 @@ mod tests {
     fn tunnels_carry_only_these_requests() {
         let tunneled = ROUTES.iter().filter(|route| route.is_tunneled);
         let tunneled = BTreeSet::from_iter(tunneled.map(|route| format!("{} {}", route.method, route.path)));
-        let expected = "GET /_ping, POST /images/create, POST /images/prune, GET /volumes, POST /volumes/prune, GET /volumes/*, DELETE /volumes/*, \
+        let expected = "GET /_ping, GET /system/df, \
+            POST /images/create, POST /images/prune, GET /volumes, POST /volumes/prune, GET /volumes/*, DELETE /volumes/*, \
             GET /containers/*/json, GET /containers/*/top, GET /containers/*/stats, GET /containers/*/archive, \
             HEAD /containers/*/archive, PUT /containers/*/archive, POST /containers/*/attach, POST /containers/*/resize, \
             POST /containers/*/kill, POST /containers/*/wait, POST /containers/*/exec, \

@@ -69,14 +69,14 @@ pub async fn version(daemon: &Daemon, engine: &Engine) -> Answer {
     }))
 }
 
-pub async fn disk_usage(engine: &Engine) -> Answer {
+pub async fn disk_usage(engine: &Engine) -> Result<json::DiskUsage, Error> {
     let (images, containers, volumes) = tokio::try_join!(
         images::disk_usage(engine),
         containers::disk_usage(engine),
         volumes::disk_usage(engine)
     )?;
     let layers_size = images::layers_size(engine).await?;
-    Ok(response::json(&json::DiskUsage { layers_size, images, containers, volumes, build_cache: Vec::new() }))
+    Ok(json::DiskUsage { layers_size, images, containers, volumes, build_cache: Vec::new() })
 }
 
 pub async fn info(daemon: &Daemon, engine: &Engine) -> Answer {

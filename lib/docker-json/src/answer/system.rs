@@ -44,6 +44,7 @@ answers! {
         git_commit: Option<String> = "GitCommit" omitempty,
     }
 
+    #[derive(Deserialize)]
     pub struct DiskUsage {
         layers_size: u64 = "LayersSize",
         images: Vec<image::Summary> = "Images",
@@ -182,5 +183,17 @@ answers! {
     pub struct Actor {
         id: String = "ID",
         attributes: Map = "Attributes",
+    }
+}
+
+impl DiskUsage {
+    /// The sum for the volumes whose size is known.
+    pub fn volume_bytes(&self) -> u64 {
+        self.volumes.iter().filter_map(volume::Volume::size_bytes).fold(0, u64::saturating_add)
+    }
+
+    /// The bytes that containers have written outside of their volumes.
+    pub fn written_bytes(&self) -> u64 {
+        self.containers.iter().filter_map(|container| container.sizes.written).fold(0, u64::saturating_add)
     }
 }

@@ -33,3 +33,10 @@ answers! {
         warnings: Vec<String> = "Warnings",
     }
 }
+
+impl Volume {
+    /// `None` if the volume was not measured.
+    pub fn size_bytes(&self) -> Option<u64> {
+        self.usage_data.as_ref()?.size.try_into().ok()
+    }
+}

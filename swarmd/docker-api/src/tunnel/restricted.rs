@@ -10,7 +10,8 @@ use http::StatusCode;
 use crate::error::Error;
 use crate::processes::exec::NewExec;
 use crate::request::Request;
-use crate::response::Answer;
+use crate::response::{self, Answer};
+use crate::system;
 use crate::routes::{self, Handler};
 
 pub async fn answer(engine: &Engine, method: &str, path: &[&str], request: Request) -> Answer {
@@ -22,6 +23,11 @@ pub async fn answer(engine: &Engine, method: &str, path: &[&str], request: Reque
         Handler::Machine(_) if route.path == "/images/create" && !pulls_digest(&request) => {
             Err(forbidden("an import, or the pull of a tag,"))
         }
+Handler::Machine(_) if route.path == "/system/df" => {
+let mut usage = system::disk_usage(engine).await?;
+usage.containers.retain(|container| Owner::SwarmTask.has(&container.id));
+Ok(response::json(&usage))
+}
         Handler::Machine(handler) => handler((engine, &name, request)).await,
         Handler::Container(_) if route.action() == "exec" => {
             let (task, exec) = (find_task(engine, &name).await?, NewExec::read(request).await?);
