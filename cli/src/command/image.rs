@@ -1,7 +1,6 @@
 //! The `image` commands, for the images on this node and those that the swarm holds.
 
 mod ls;
-mod name;
 pub mod pull;
 mod push;
 pub mod swarm;

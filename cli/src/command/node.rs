@@ -58,7 +58,7 @@ impl Command {
             Self::Ls(command) => command.run(&client.await?).await,
             Self::Inspect(command) => command.run(&client.await?).await,
             Self::Stats(command) => command.of_nodes(&client.await?).await,
-Self::Df(command) => command.run(&client.await?).await,
+            Self::Df(command) => command.run(&client.await?).await,
             Self::Ps(command) => command.run(&client.await?).await,
             Self::Update(command) => command.run(&client.await?).await,
             Self::Promote(command) => command.run(&client.await?).await,

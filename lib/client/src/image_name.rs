@@ -14,6 +14,12 @@ pub fn without_digest(image: &str) -> &str {
     }
 }
 
+/// Strips what Docker Hub implies: `docker.io/library/web:1` becomes `web:1`.
+pub fn without_hub(name: &str) -> &str {
+    let Some(name) = name.strip_prefix("docker.io/") else { return name };
+    name.strip_prefix("library/").unwrap_or(name)
+}
+
 /// Returns the repository, and the digest or else the tag. Without either, the API would pull all tags.
 pub fn split(image: &str) -> (&str, &str) {
     let (name, digest) = image.split_once('@').map_or((image, None), |(name, digest)| (name, Some(digest)));

@@ -12,7 +12,8 @@ pub async fn open(transport: Transport, node: &str, path: &[&str]) -> Result<Tun
         ["containers", task, _] => task,
         _ => node,
     };
-    let subject = subject.parse().map_err(|_| Status::invalid_argument(format!("{subject:?} is not an id")))?;
+    let subject =
+        subject.parse().map_err(|_| Status::invalid_argument(format!("{subject:?} is not an id")))?;
 
     let mut client = NodeRequestsClient::new(transport);
     let call = |chunks| {

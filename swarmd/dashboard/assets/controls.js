@@ -1,8 +1,10 @@
 // Handles links, forms and keys. They change the address or send an action, and the server renders the result.
 
+import { runCommand, stopCommand } from "./console.js";
 import { parse, reasonOf, showError, showNotice } from "./dom.js";
 import { privateFields, withFields } from "./forms.js";
 import { download } from "./logs.js";
+import { beginSignIn } from "./oidc.js";
 import { logIn, logOut, request, textOf } from "./session.js";
 import { navigate, refresh } from "./view.js";
 
@@ -42,6 +44,8 @@ function onClick(event) {
     download(address, name);
   } else if (command === "theme") {
     switchTheme();
+  } else if (command === "stop") {
+    stopCommand().catch((error) => showNotice(reasonOf(error)));
   } else if (command === "log-out") {
     logOut().finally(() => location.replace("/"));
   }
@@ -72,6 +76,10 @@ async function submit(form) {
     case "log-in":
       await logIn(String(new FormData(form).get("token")), "This token is unknown, revoked or expired.");
       return refresh();
+    case "sign-in":
+      return beginSignIn();
+    case "run":
+      return runCommand(form);
     case "act":
       return act(form);
     case "reload":

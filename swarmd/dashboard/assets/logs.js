@@ -1,7 +1,7 @@
 // Shows and saves logs. The server sends times in UTC, and people see them in their own zone.
 
 import { parse, reasonOf, showNotice } from "./dom.js";
-import { request } from "./session.js";
+import { linesOf, request } from "./session.js";
 
 const MAX_LINES = 2000;
 /** The log follows new lines while it is scrolled this close to its end. */
@@ -14,15 +14,11 @@ let isDownloading = false;
 
 /**
  * @param {HTMLElement} log
- * @param {NonNullable<Response["body"]>} body
+ * @param {Response} response
  */
-export async function follow(log, body) {
-  const reader = body.pipeThrough(new TextDecoderStream()).getReader();
-  let unread = "";
+export async function follow(log, response) {
   log.replaceChildren();
-  for (let chunk = await reader.read(); !chunk.done; chunk = await reader.read()) {
-    const lines = (unread + chunk.value).split("\n");
-    unread = lines.pop() ?? "";
+  for await (const lines of linesOf(response)) {
     append(log, parse(lines.slice(-MAX_LINES).join("")));
     await new Promise(requestAnimationFrame);
   }
@@ -32,7 +28,7 @@ export async function follow(log, body) {
  * @param {HTMLElement} log
  * @param {DocumentFragment} lines
  */
-function append(log, lines) {
+export function append(log, lines) {
   const isAtEnd = log.scrollHeight - log.scrollTop - log.clientHeight < FOLLOW_PX;
   for (const time of lines.querySelectorAll("time")) {
     time.textContent = localTime(time.dateTime).replace("T", " ");

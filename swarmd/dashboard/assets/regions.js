@@ -28,7 +28,7 @@ async function start(region) {
   try {
     if (load) region.parentElement?.scrollIntoView({ block: "nearest" });
     const response = await request(load ?? stream ?? "", { signal: controller.signal });
-    if (stream && response.ok && response.body) await follow(region, response.body);
+    if (stream && response.ok) await follow(region, response);
     else region.replaceChildren(parse(await textOf(response)));
   } catch (error) {
     if (controller.signal.aborted) return;

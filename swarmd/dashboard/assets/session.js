@@ -26,13 +26,34 @@ export async function textOf(response) {
 }
 
 /**
+ * Yields the complete lines of a successful response as they arrive, and throws the text of any other.
+ * @param {Response} response
+ */
+export async function* linesOf(response) {
+  if (!response.ok || !response.body) throw new Error(await response.text());
+
+  const reader = response.body.pipeThrough(new TextDecoderStream()).getReader();
+  let unread = "";
+  for (let chunk = await reader.read(); !chunk.done; chunk = await reader.read()) {
+    const lines = (unread + chunk.value).split("\n");
+    unread = lines.pop() ?? "";
+    yield lines;
+  }
+}
+
+/**
  * @param {string} token
  * @param {string} refusal The message if the token is not valid.
  */
 export async function logIn(token, refusal) {
   const response = await fetch("/session", { method: "POST", headers: bearer(token) });
   if (response.status === 401) throw new Error(refusal);
-  localStorage.setItem(KEY, await textOf(response));
+  keepSession(await textOf(response));
+}
+
+/** @param {string} session */
+export function keepSession(session) {
+  localStorage.setItem(KEY, session);
 }
 
 export async function logOut() {
@@ -44,7 +65,7 @@ export async function openLink() {
   const fragment = new URLSearchParams(location.hash.slice(1));
   const [login, session] = [fragment.get("login"), fragment.get(KEY)];
   if (login || session) history.replaceState(null, "", location.pathname + location.search);
-  if (session) localStorage.setItem(KEY, session);
+  if (session) keepSession(session);
   if (login) await logIn(login, "This link was used already, or has expired.");
 }
 

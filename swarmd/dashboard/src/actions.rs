@@ -6,11 +6,13 @@ pub mod backup;
 pub mod data_object;
 mod dialog;
 mod form;
+pub mod image;
 pub mod node;
 pub mod operation;
 pub mod service;
 pub mod stack;
 pub mod variable;
+pub mod token;
 pub mod volume;
 
 use maud::{Markup, html};
@@ -99,6 +101,9 @@ pub async fn perform(api: &Api, form: &Form) -> Result<Outcome> {
         ["backups", id, "verify"] => backup::Verify::perform(api, id).await,
         ["standbys", id, "promote"] => volume::Promote::perform(api, id, value).await,
         ["operations", id, "cancel"] => operation::Cancel::perform(api, id).await,
+        ["images", name, "remove"] => image::Remove::perform(api, name).await,
+        ["disks", node, "prune"] => image::Prune::perform(api, node, value).await,
+        ["tokens", id, "revoke"] => token::Revoke::perform(api, id).await,
         _ => Err(unknown()),
     };
     notice.map(Outcome::Notice)

@@ -3,12 +3,13 @@
 use std::net::SocketAddr;
 
 use http::header::{AUTHORIZATION, ORIGIN};
-use http::{HeaderValue, Request};
+use http::{HeaderMap, HeaderValue, Request};
 use identity::{Connection, Peer};
 use proto::account::WhoAmIRequest;
 use proto::account::accounts_client::AccountsClient;
 use proto::backup::backups_client::BackupsClient;
 use proto::capabilities;
+use proto::image::images_client::ImagesClient;
 use proto::local::node_client::NodeClient;
 use proto::model::Grant;
 use proto::operation::operations_client::OperationsClient;
@@ -41,10 +42,20 @@ impl Api {
         foreign_origin: Option<HeaderValue>,
     ) -> Self {
         let token = token.unwrap_or(HeaderValue::from_static(""));
+        let mut headers = HeaderMap::from_iter([(AUTHORIZATION, token)]);
+        headers.extend(foreign_origin.map(|origin| (ORIGIN, origin)));
+        Self::with_headers(routes, remote, headers)
+    }
+
+    /// For the calls of a sign-in, which take no token.
+    pub fn of_visitor(routes: Routes, remote: SocketAddr) -> Self {
+        Self::with_headers(routes, remote, HeaderMap::new())
+    }
+
+    fn with_headers(routes: Routes, remote: SocketAddr, headers: HeaderMap) -> Self {
         let as_browser = routes.map_request(move |mut request: Request<Body>| {
             request.extensions_mut().insert(Connection::new(Peer::Anonymous, Some(remote)));
-            request.headers_mut().insert(AUTHORIZATION, token.clone());
-            request.headers_mut().extend(foreign_origin.clone().map(|origin| (ORIGIN, origin)));
+            request.headers_mut().extend(headers.clone());
             request
         });
         Self(Transport::new(capabilities::reporting(as_browser.map_err(|never| match never {}))))
@@ -68,6 +79,10 @@ impl Api {
 
     pub fn summaries(&self) -> SummariesClient<Transport> {
         SummariesClient::new(self.transport())
+    }
+
+    pub fn images(&self) -> ImagesClient<Transport> {
+        ImagesClient::new(self.transport()).max_decoding_message_size(MAX_ANSWER_BYTES)
     }
 
     pub fn volumes(&self) -> VolumesClient<Transport> {

@@ -1,6 +1,6 @@
 //! Sends logs to the browser: as HTML with one element on each line, or as a text file.
 
-mod colours;
+pub mod colours;
 mod line;
 mod subscription;
 

@@ -3,8 +3,11 @@
 mod audit;
 mod backups;
 mod data_objects;
+mod console;
+pub mod disks;
 mod events;
 mod flows;
+mod images;
 mod logs;
 mod networks;
 mod nodes;
@@ -15,6 +18,7 @@ mod service;
 mod services;
 pub mod stack;
 mod stacks;
+mod tokens;
 pub mod trace;
 mod volume;
 mod volumes;
@@ -60,6 +64,11 @@ pub async fn render(visit: &Visit) -> Result<Page> {
         ["networks", name, "flows"] => flows::page(visit, name).await,
         ["logs"] => logs::page(visit).await,
         ["events"] => events::page(visit).await,
+        ["tasks", id] => console::page(visit, id).await,
+        ["images"] => images::page(visit).await,
+        ["disks"] => disks::list(visit).await,
+        ["disks", node] => disks::one(visit, node).await,
+        ["tokens"] => tokens::page(visit).await,
         ["audit"] => audit::page(visit).await,
         _ => Err(Status::not_found("there is no page at this address")),
     }

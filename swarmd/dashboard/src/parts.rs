@@ -153,6 +153,12 @@ pub fn image(image: &str) -> Markup {
     html! { span.image title=(text(image)) { (text(image_name::without_digest(image).rsplit('/').next().unwrap_or_default())) } }
 }
 
+pub fn short_digest(digest: &str) -> Markup {
+    const DIGITS: usize = 12;
+    let digits = String::from_iter(digest.trim_start_matches("sha256:").chars().take(DIGITS));
+    html! { span title=(text(digest)) { (text(&digits)) } }
+}
+
 pub fn ago(time: impl Into<prost_types::Timestamp>) -> Markup {
     let time = prost_types::Timestamp { nanos: 0, ..time.into() };
     let age = SystemTime::try_from(time).ok().and_then(|time| time.elapsed().ok()).unwrap_or_default();

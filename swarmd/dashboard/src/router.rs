@@ -1,4 +1,4 @@
-//! Chooses the answer to a request. Only the empty document, the assets and the login form need no token.
+//! Chooses the answer to a request. Only the empty document, the assets and the login need no token.
 
 use std::net::SocketAddr;
 
@@ -14,13 +14,15 @@ use crate::api::Api;
 use crate::pages;
 use crate::response::{self, Response, TEXT};
 use crate::visit::Visit;
-use crate::{Site, actions, assets, layout, log_stream};
+use crate::{Site, actions, assets, exec, layout, log_stream, login};
 
 pub async fn answer(site: Site, remote: SocketAddr, request: Request<Body>) -> Response {
     let (request, body) = request.into_parts();
     let (token, origin) = (request.headers.get(AUTHORIZATION).cloned(), foreign_origin(&request.headers));
     let is_visitor = token.is_none() && origin.is_none();
-    let api = Api::new(site.api, remote, token, origin);
+
+    let api = Api::new(site.api.clone(), remote, token, origin);
+    let visitor = Api::of_visitor(site.api, remote);
     let (area, address) = Address::parse(&request.uri);
     let text = |text: String| response::ok(TEXT, text);
     let answered = match (request.method.as_str(), &*area) {
@@ -28,6 +30,7 @@ pub async fn answer(site: Site, remote: SocketAddr, request: Request<Body>) -> R
         ("GET", "view") if is_visitor => Err(Status::unauthenticated("")),
         ("GET", "view") => view(api, address).await,
         ("GET", "preview") => pages::stack::rollback::preview(&api, &address).await.map(response::html),
+        ("GET", "disk-usage") => pages::disks::usage(&api, &address).await.map(response::html),
         ("GET", "trace") => pages::trace::result(&api, &address).await.map(response::html),
         ("GET", "stream") => log_stream::open(api, address).await,
         ("GET", "download") => log_stream::download(api, address).await,
@@ -36,6 +39,8 @@ pub async fn answer(site: Site, remote: SocketAddr, request: Request<Body>) -> R
             Ok(response::with_origins(response::html(layout::document(&others)), &others))
         }
         ("POST", "act") => act(&api, address, body).await,
+        ("POST", "exec") => Box::pin(exec::answer(&api, address, body)).await,
+        ("POST", "oidc") if is_visitor => login::sign_in(&visitor, &address, body).await,
         ("POST", "session") => {
             api.accounts().log_in(LogInRequest {}).await.map(|it| text(it.into_inner().secret))
         }
@@ -43,13 +48,14 @@ pub async fn answer(site: Site, remote: SocketAddr, request: Request<Body>) -> R
         // The API refuses and records a preflight request of another origin.
         _ => api.user().await.and(Err(Status::not_found("there is no such route"))),
     };
-    answered.unwrap_or_else(|error| {
-        let needs_login = area == "view" && error.code() == Code::Unauthenticated;
-        response::failed(
-            &error,
-            if needs_login { response::html(layout::login()) } else { text(error.message().into()) },
-        )
-    })
+
+    match answered {
+        Ok(response) => response,
+        Err(error) if area == "view" && error.code() == Code::Unauthenticated => {
+            response::failed(&error, response::html(login::page(&visitor).await))
+        }
+        Err(error) => response::failed(&error, text(error.message().into())),
+    }
 }
 
 async fn view(api: Api, address: Address) -> Result<Response, Status> {

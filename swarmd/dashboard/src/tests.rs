@@ -2,6 +2,7 @@
 //!
 //! The stories cover what needs a browser or a manager: scripts, accessibility, and the rights of tokens.
 
+mod administration;
 mod lists;
 mod logs;
 mod service;

@@ -94,7 +94,8 @@ async fn open_socket(daemon_socket: &Path, socket: &Path) -> Result<UnixStream> 
 
 async fn open_tunnel(channel: &Transport, node: &NodeId, path: &[String]) -> Result<Tunnel> {
     let path = Vec::from_iter(path.iter().map(String::as_str));
-    let opened = tokio::time::timeout(TUNNEL_TIMEOUT, tunnel::open(channel.clone(), node.as_str(), &path)).await;
+    let opened =
+        tokio::time::timeout(TUNNEL_TIMEOUT, tunnel::open(channel.clone(), node.as_str(), &path)).await;
     let opened =
         opened.map_err(|_| anyhow!("no answer within {TUNNEL_TIMEOUT:?}; see \"swarmctl node ls\""))?;
     opened.map_err(|status| match (status.code(), status.message()) {

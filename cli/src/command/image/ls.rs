@@ -8,9 +8,9 @@ use docker_json::answer::image::Summary;
 use proto::local::{Image, ListImagesRequest};
 use serde_json::{Value, json};
 
-use super::name::without_hub;
 use crate::client::{Answer as _, Client};
 use crate::filter::Filters;
+use crate::image_name::without_hub;
 use crate::output::format::{Column, ListFormat};
 use crate::units;
 

@@ -10,8 +10,8 @@ use proto::model::{ImageReference, SwarmImage};
 use proto::wire::Platform;
 use serde_json::json;
 
-use super::name::without_hub;
 use crate::client::{Answer as _, Client};
+use crate::image_name::without_hub;
 use crate::output::format::{Column, ListFormat};
 use crate::output::warning::{note, warn};
 use crate::progress::unless_interrupted;

@@ -48,7 +48,10 @@ impl Df {
         let mut nodes = resolve::without_predecessors(resolve::nodes(client).await?);
         nodes.retain(|node| summaries.iter().any(|summary| summary.id == node.id.as_str()));
         let answers: node_choice::Answers<DiskUsage> =
-            node_choice::ask(client, nodes, MEASURE_TIMEOUT, async |api| api.get(&["system", "df"]).json().await).await;
+            node_choice::ask(client, nodes, MEASURE_TIMEOUT, async |api| {
+                api.get(&["system", "df"]).json().await
+            })
+            .await;
 
         let rows = summaries.iter().map(|summary| {
             let answer = answers.received.iter().find(|(node, _)| node.id.as_str() == summary.id);

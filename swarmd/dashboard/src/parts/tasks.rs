@@ -24,6 +24,8 @@ pub fn render(visit: &Visit, list: &TaskList) -> Markup {
         let reason = task.condition.as_ref().map_or("", |condition| &condition.reason);
         let logs = Address::new(&["logs"]).with("service", &task.service).with("task", &task.id);
         let has_node = !task.node_id.is_empty();
+        let state_name = task.condition.as_ref().map_or("", |condition| &condition.state);
+        let offers_exec = visit.user.grant.allows_exec() && matches!(state_name, "starting" | "running");
         [
             html! { (link("services", &task.service, &task.name)) @if !reason.is_empty() { small { (sentence(reason)) } } },
             state(task.condition.as_ref()),
@@ -32,7 +34,10 @@ pub fn render(visit: &Visit, list: &TaskList) -> Markup {
             load(task, |it| it.cpus, |cpus| format!("{cpus:.2}")),
             load(task, |it| it.memory_bytes, rounded_bytes),
             ago(task.since.unwrap_or_default()),
-            html! { @if has_node { a href=(logs) { "Logs" } } },
+            html! {
+                @if has_node { a href=(logs) { "Logs" } }
+                @if offers_exec { " · " (link("tasks", &task.id, "Exec")) }
+            },
         ]
     });
     let table = table(["Task", "State", "Node", "Image", "CPUs", "Memory", "Since", "Output"], rows);

@@ -11,8 +11,8 @@ use crate::error::Error;
 use crate::processes::exec::NewExec;
 use crate::request::Request;
 use crate::response::{self, Answer};
-use crate::system;
 use crate::routes::{self, Handler};
+use crate::system;
 
 pub async fn answer(engine: &Engine, method: &str, path: &[&str], request: Request) -> Answer {
     let refused = || forbidden(&format!("{method} /{}", path.join("/")));
@@ -23,11 +23,11 @@ pub async fn answer(engine: &Engine, method: &str, path: &[&str], request: Reque
         Handler::Machine(_) if route.path == "/images/create" && !pulls_digest(&request) => {
             Err(forbidden("an import, or the pull of a tag,"))
         }
-Handler::Machine(_) if route.path == "/system/df" => {
-let mut usage = system::disk_usage(engine).await?;
-usage.containers.retain(|container| Owner::SwarmTask.has(&container.id));
-Ok(response::json(&usage))
-}
+        Handler::Machine(_) if route.path == "/system/df" => {
+            let mut usage = system::disk_usage(engine).await?;
+            usage.containers.retain(|container| Owner::SwarmTask.has(&container.id));
+            Ok(response::json(&usage))
+        }
         Handler::Machine(handler) => handler((engine, &name, request)).await,
         Handler::Container(_) if route.action() == "exec" => {
             let (task, exec) = (find_task(engine, &name).await?, NewExec::read(request).await?);
