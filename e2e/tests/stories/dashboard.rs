@@ -1,11 +1,13 @@
 //! People use the dashboard in a real browser.
 
+mod administration;
 mod data;
 mod guards;
 mod pages;
 mod screenshots;
 mod stacks;
 mod traffic;
+mod sign_in;
 
 use e2e::browser::Browser;
 use e2e::{Host, Lab};
