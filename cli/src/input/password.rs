@@ -1,11 +1,30 @@
 //! Asks for a password on the controlling terminal, as `ssh` does, wherever the standard streams lead.
 
 use std::fs::File;
-use std::io::{self, BufRead as _, BufReader, Write as _};
+use std::io::{self, BufRead as _, BufReader, IsTerminal as _, Read as _, Write as _};
+use std::path::Path;
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, anyhow};
 use nix::sys::termios::{LocalFlags, SetArg, Termios, tcgetattr, tcsetattr};
 use tokio::sync::oneshot;
+
+use super::text_file;
+
+const MAX_FILE_BYTES: u64 = 64 << 10;
+
+/// Reads a secret text from a file. `-` means standard input, or a prompt if that is a terminal.
+pub async fn read(path: &Path, prompt: &str) -> Result<String> {
+    if path != Path::new("-") {
+        return text_file::read_at_most(path, MAX_FILE_BYTES);
+    }
+    if io::stdin().is_terminal() && can_ask() {
+        return ask(prompt).await;
+    }
+
+    let mut bytes = Vec::new();
+    io::stdin().take(MAX_FILE_BYTES).read_to_end(&mut bytes).context("cannot read standard input")?;
+    text_file::decode(&bytes).map_err(|reason| anyhow!("cannot read standard input: {reason}"))
+}
 
 pub fn can_ask() -> bool {
     open_terminal().is_ok()

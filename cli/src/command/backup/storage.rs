@@ -1,9 +1,8 @@
 //! The flags that describe the storage of a target, and its recovery key.
 
-use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context as _, Result, anyhow, ensure};
+use anyhow::{Result, ensure};
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
 use proto::backup::Storage;
@@ -42,14 +41,5 @@ impl StorageFlags {
 
 /// `-` means standard input.
 pub async fn read_recovery_key(path: &Path) -> Result<String> {
-    if path != Path::new("-") {
-        return text_file::read_at_most(path, MAX_FILE_BYTES);
-    }
-    if password::can_ask() {
-        return password::ask("Recovery key: ").await;
-    }
-
-    let mut bytes = Vec::new();
-    io::stdin().take(MAX_FILE_BYTES).read_to_end(&mut bytes).context("cannot read standard input")?;
-    text_file::decode(&bytes).map_err(|reason| anyhow!("cannot read the recovery key: {reason}"))
+    password::read(path, "Recovery key: ").await
 }

@@ -9,7 +9,7 @@ use proto::model::OidcProvider;
 use proto::oidc::{SetRequest, Settings};
 
 use crate::client::{Answer as _, Client};
-use crate::input::text_file;
+use crate::input::{password, text_file};
 use crate::output::warning::note;
 use crate::units;
 
@@ -54,18 +54,17 @@ pub struct Set {
 
 impl Set {
     pub async fn run(self, client: &Client) -> Result<Settings> {
-        let client_secret = self.client_secret_file.as_deref().map(read).transpose()?.unwrap_or_default();
-        ensure!(
-            !client_secret.contains('\n'),
-            "--client-secret-file has several lines: it must hold only the secret"
-        );
+        let client_secret = match &self.client_secret_file {
+            Some(path) => read_secret(path).await?,
+            None => String::new(),
+        };
 
         let request = SetRequest {
             issuer: self.issuer,
             client_id: self.client_id,
             client_secret,
             is_public: self.public_client,
-            ca_pem: self.ca.as_deref().map(read).transpose()?.or_else(|| self.system_ca.then(String::new)),
+            ca_pem: self.ca.as_deref().map(read_ca).transpose()?.or_else(|| self.system_ca.then(String::new)),
             dashboard_urls: self.dashboard_url,
             scopes: self.scope,
             name_claim: self.name_claim,
@@ -82,11 +81,15 @@ impl Set {
     }
 }
 
-fn read(path: &Path) -> Result<String> {
-    let path = if path == Path::new("-") { Path::new("/dev/stdin") } else { path };
-    let text = text_file::read_at_most(path, MAX_FILE_BYTES)?;
+async fn read_secret(path: &Path) -> Result<String> {
+    let text = password::read(path, "Client secret: ").await?;
+    let secret = text_file::trimmed(&text);
+    ensure!(secret.lines().count() == 1, "--client-secret-file must have one line, with only the secret");
+    Ok(secret.into())
+}
 
-    let text = text_file::trimmed(&text);
-    ensure!(!text.is_empty(), "{} is empty", path.display());
-    Ok(text.into())
+fn read_ca(path: &Path) -> Result<String> {
+    let pem = text_file::read_at_most(path, MAX_FILE_BYTES)?;
+    ensure!(!pem.is_empty(), "--ca {} is empty", path.display());
+    Ok(pem)
 }
