@@ -5,9 +5,9 @@ mod data;
 mod guards;
 mod pages;
 mod screenshots;
+mod sign_in;
 mod stacks;
 mod traffic;
-mod sign_in;
 
 use e2e::browser::Browser;
 use e2e::{Host, Lab};

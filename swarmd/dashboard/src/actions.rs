@@ -11,8 +11,8 @@ pub mod node;
 pub mod operation;
 pub mod service;
 pub mod stack;
-pub mod variable;
 pub mod token;
+pub mod variable;
 pub mod volume;
 
 use maud::{Markup, html};

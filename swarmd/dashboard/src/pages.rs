@@ -2,8 +2,8 @@
 
 mod audit;
 mod backups;
-mod data_objects;
 mod console;
+mod data_objects;
 pub mod disks;
 mod events;
 mod flows;
