@@ -5,6 +5,7 @@
 
 mod acme;
 mod availability;
+mod own_certificates;
 mod secrets;
 mod switching;
 

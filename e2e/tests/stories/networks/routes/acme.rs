@@ -1,5 +1,8 @@
 //! Certificates from a real ACME server, pebble. It runs on the last host, and validates each name at that host.
 
+mod lifecycle;
+mod private_ca;
+
 use e2e::{Background, Host, Lab, TIMEOUT, wait};
 use serde_json::json;
 
