@@ -4,7 +4,9 @@ use std::fs;
 use std::time::{Duration, SystemTime};
 
 use e2e::{Lab, Output};
-use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, ExtendedKeyUsagePurpose, IsCa, KeyPair};
+use rcgen::{
+    BasicConstraints, CertificateParams, CertifiedIssuer, DnType, ExtendedKeyUsagePurpose, IsCa, KeyPair,
+};
 
 use super::{curl, wait_output};
 
@@ -60,7 +62,8 @@ fn write_certificates(lab: &Lab) {
     write("good", leaf("shop.test", |_| {}) + &chain);
     write("expired", leaf("shop.test", |it| it.not_after = (SystemTime::now() - DAY).into()) + &chain);
     write("early", leaf("shop.test", |it| it.not_before = (SystemTime::now() + DAY).into()) + &chain);
-    let for_clients = leaf("shop.test", |it| it.extended_key_usages.push(ExtendedKeyUsagePurpose::ClientAuth));
+    let for_clients =
+        leaf("shop.test", |it| it.extended_key_usages.push(ExtendedKeyUsagePurpose::ClientAuth));
     write("client", for_clients + &chain);
     write("alone", leaf("shop.test", |_| {}));
     write("wrong-key", new_key().serialize_pem() + &chain);

@@ -65,7 +65,9 @@ fn successor(host: &Host, name: &str, former: &Served) -> Served {
     wait(&format!("a new certificate for {name}"), TIMEOUT, || {
         let output = host.sh(&script);
         match output.stdout.trim_start_matches("serial=").split_once('\n') {
-            Some((serial, key)) if key != former.public_key => Ok(Served { serial: serial.into(), public_key: key.into() }),
+            Some((serial, key)) if key != former.public_key => {
+                Ok(Served { serial: serial.into(), public_key: key.into() })
+            }
             _ => Err(format!("{output}\n{}", host.sh("swarmctl route ls"))),
         }
     })

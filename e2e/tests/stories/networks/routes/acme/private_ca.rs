@@ -46,7 +46,9 @@ impl<'a> PrivateCa<'a> {
         let host = lab.host(1);
         let servers = [start_knot(host), start_pebble(lab, host)];
         wait_output("serial", || host.sh("knotc -c /srv/knot.conf zone-status"));
-        wait_output("BEGIN", || host.sh("curl -sk --noproxy '*' https://127.0.0.1:15000/roots/0 | tee root.pem"));
+        wait_output("BEGIN", || {
+            host.sh("curl -sk --noproxy '*' https://127.0.0.1:15000/roots/0 | tee root.pem")
+        });
         Self { host, _servers: servers }
     }
 
@@ -70,9 +72,11 @@ fn start_knot(host: &Host) -> Background {
 }
 
 fn start_pebble(lab: &Lab, host: &Host) -> Background {
-    host.sh("openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=pebble -addext subjectAltName=IP:127.0.0.1 \
-               -addext basicConstraints=CA:FALSE -keyout pebble.key -out pebble.pem")
-        .ok();
+    host.sh(
+        "openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=pebble -addext subjectAltName=IP:127.0.0.1 \
+               -addext basicConstraints=CA:FALSE -keyout pebble.key -out pebble.pem",
+    )
+    .ok();
     let config = json!({ "pebble": {
         "listenAddress": ":14000", "managementListenAddress": ":15000", "httpPort": 80,
         "certificate": "pebble.pem", "privateKey": "pebble.key",
