@@ -5,6 +5,7 @@
 
 mod acme;
 mod availability;
+mod traefik;
 mod own_certificates;
 mod secrets;
 mod switching;

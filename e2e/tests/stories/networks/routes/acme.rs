@@ -8,14 +8,14 @@ use serde_json::json;
 
 use super::{curl, wait_output, wait_proxies};
 
-struct Ca<'a> {
+pub struct Ca<'a> {
     lab: &'a Lab,
     host: &'a Host,
     _dns: Background,
 }
 
 impl<'a> Ca<'a> {
-    fn new(lab: &'a Lab) -> Self {
+    pub fn new(lab: &'a Lab) -> Self {
         let host = lab.hosts().last().unwrap();
         let address = host.addr().to_string();
         lab.host(1).sh(&format!(
@@ -28,7 +28,7 @@ impl<'a> Ca<'a> {
     }
 
     /// Each start makes a new root, and forgets all accounts.
-    fn start(&self, lifetime_seconds: u32) -> Background {
+    pub fn start(&self, lifetime_seconds: u32) -> Background {
         let folder = self.lab.folder();
         let config = json!({ "pebble": {
             "listenAddress": ":14000", "managementListenAddress": ":15000", "httpPort": 80, "tlsPort": 443,
