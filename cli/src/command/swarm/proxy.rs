@@ -7,7 +7,7 @@ use proto::wire::{self, ClusterSpec};
 
 #[derive(Debug, Args)]
 pub struct ProxyOptions {
-    /// Load balancers whose PROXY header routes accept, separated by commas, or none. Replaces all current ones
+    /// Load balancers that must begin each connection to a route with a PROXY header, separated by commas, or none. Replaces all current ones
     #[arg(long, value_name = "SUBNET")]
     proxy_protocol_from: Vec<String>,
     /// Chain and key for the catch-all route, and for names without a certificate

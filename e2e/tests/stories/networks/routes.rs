@@ -5,10 +5,10 @@
 
 mod acme;
 mod availability;
-mod traefik;
 mod own_certificates;
 mod secrets;
 mod switching;
+mod traefik;
 
 use std::net::TcpListener;
 
