@@ -1,7 +1,7 @@
 // Handles links, forms and keys. They change the address or send an action, and the server renders the result.
 
 import { runCommand, stopCommand } from "./console.js";
-import { parse, reasonOf, showError, showNotice } from "./dom.js";
+import { reasonOf, showError, showNotice } from "./dom.js";
 import { privateFields, withFields } from "./forms.js";
 import { download } from "./logs.js";
 import { beginSignIn } from "./oidc.js";
@@ -94,14 +94,7 @@ async function submit(form) {
 async function act(form) {
   showError(form, "");
   const response = await request(withFields(form.action, form), { method: "POST", body: await privateFields(form) });
-  const result = await textOf(response);
-
-  if (response.headers.get("Content-Type")?.startsWith("text/html")) {
-    form.querySelector(".output")?.replaceChildren(parse(result));
-    form.querySelector("[data-cancel]")?.replaceChildren("Close");
-    return;
-  }
-  showNotice(result);
+  showNotice(await textOf(response));
   await (form.dataset.next ? navigate(form.dataset.next, "replaceState") : closeDialog());
 }
 

@@ -42,13 +42,6 @@ pub trait Action: Copy + 'static {
     }
 }
 
-pub enum Outcome {
-    /// The dialog closes, and this sentence appears for a moment.
-    Notice(String),
-    /// The dialog stays open, and shows this.
-    Output(Markup),
-}
-
 fn words(words: &[&str]) -> Vec<String> {
     words.iter().map(|word| shell_word(word)).collect()
 }
@@ -81,9 +74,10 @@ fn buttons<A: Action>(visit: &Visit, object: &A::Object, row: &str) -> Markup {
     }
 }
 
-pub async fn perform(api: &Api, form: &Form) -> Result<Outcome> {
+/// Returns a sentence about the result.
+pub async fn perform(api: &Api, form: &Form) -> Result<String> {
     let value = form.get("value");
-    let notice = match form.address.segments()[..] {
+    match form.address.segments()[..] {
         ["services", id, name] => Box::pin(find::<service::Action>(name)?.perform(api, id, value)).await,
         ["nodes", id, name] => find::<node::Action>(name)?.perform(api, id).await,
         ["stacks", id, "backup"] => backup::BackUp::perform(api, BackupScope::Stack(id.into()), value).await,
@@ -105,8 +99,7 @@ pub async fn perform(api: &Api, form: &Form) -> Result<Outcome> {
         ["disks", node, "prune"] => image::Prune::perform(api, node, value).await,
         ["tokens", id, "revoke"] => token::Revoke::perform(api, id).await,
         _ => Err(unknown()),
-    };
-    notice.map(Outcome::Notice)
+    }
 }
 
 fn find<A: Action>(wanted: &str) -> Result<A> {

@@ -8,7 +8,7 @@ use proto::account::{LogInRequest, LogOutRequest};
 use tonic::body::Body;
 use tonic::{Code, Status};
 
-use crate::actions::{Form, Outcome};
+use crate::actions::Form;
 use crate::address::Address;
 use crate::api::Api;
 use crate::pages;
@@ -38,7 +38,7 @@ pub async fn answer(site: Site, remote: SocketAddr, request: Request<Body>) -> R
             let others = (site.other_origins)().join(" ");
             Ok(response::with_origins(response::html(layout::document(&others)), &others))
         }
-        ("POST", "act") => act(&api, address, body).await,
+        ("POST", "act") => act(&api, address, body).await.map(text),
         ("POST", "exec") => Box::pin(exec::answer(&api, address, body)).await,
         ("POST", "oidc") if is_visitor => login::sign_in(&visitor, &address, body).await,
         ("POST", "session") => {
@@ -71,12 +71,9 @@ async fn view(api: Api, address: Address) -> Result<Response, Status> {
     }
 }
 
-async fn act(api: &Api, address: Address, body: Body) -> Result<Response, Status> {
+async fn act(api: &Api, address: Address, body: Body) -> Result<String, Status> {
     let form = Form::read(api, address, body).await?;
-    Ok(match Box::pin(actions::perform(api, &form)).await? {
-        Outcome::Notice(sentence) => response::ok(TEXT, sentence),
-        Outcome::Output(markup) => response::html(markup),
-    })
+    Box::pin(actions::perform(api, &form)).await
 }
 
 /// The origin of a request that another site has made the browser send.

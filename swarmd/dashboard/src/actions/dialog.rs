@@ -54,10 +54,9 @@ impl Dialog {
                         }
                     }
                     div { small { "The same on the command line" } pre { "swarmctl " (text(&self.command.join(" "))) } }
-                    div.output role="status" data-key="output" data-keep {}
                     p.error role="alert" data-keep {}
                     div.tools {
-                        a.button data-cancel data-keep href=(closed) { "Cancel" }
+                        a.button data-cancel href=(closed) { "Cancel" }
                         button.primary.destructive[self.is_destructive] { (label) }
                     }
                 }
@@ -101,17 +100,20 @@ impl Field {
 
     fn render(&self) -> Markup {
         let Self { name, label, hint, control, value, is_required } = self;
+        // The focus begins where input is missing, so that nobody types a password over a name.
+        let is_missing = *is_required && value.is_empty();
+
         let control = match control {
             Control::Hidden => return html! { input type="hidden" name=(name) value=(value); },
             Control::Text => html! {
-                input name=(name) value=(value) required[*is_required] autocomplete="off" spellcheck="false";
+                input name=(name) value=(value) required[*is_required] autofocus[is_missing] autocomplete="off" spellcheck="false";
             },
             Control::Choice(options) => html! {
                 select name=(name) { @for choice in options { option selected[choice == value] { (choice) } } }
             },
             // Browsers drop the first line break of a text area.
             Control::Private => html! {
-                textarea name=(name) required[*is_required] data-private data-keep autocomplete="off" spellcheck="false" { "\n" (value) }
+                textarea name=(name) required[*is_required] autofocus[is_missing] data-private data-keep autocomplete="off" spellcheck="false" { "\n" (value) }
             },
             Control::File => html! { input type="file" name=(name) required[*is_required] data-private; },
         };
