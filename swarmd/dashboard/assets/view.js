@@ -57,7 +57,9 @@ async function load(signal) {
   const next = parse(text);
   // Closing a dialog returns the focus to the button that has opened it. Removing it would not.
   if (!next.querySelector("dialog")) document.querySelector("dialog")?.close();
+  const section = currentSection();
   merge(byId("app"), next);
+  if (currentSection() !== section) currentSection()?.scrollIntoView({ block: "nearest", inline: "center" });
   document.title = `${document.querySelector("h1")?.textContent} · swarmd`;
   byId("connection").replaceChildren();
   openDialog();
@@ -65,6 +67,11 @@ async function load(signal) {
   failures = 0;
   hasLoaded = true;
   return response.status;
+}
+
+/** On a small screen, the navigation scrolls. */
+function currentSection() {
+  return document.querySelector(".sidebar [aria-current]");
 }
 
 function openDialog() {
