@@ -21,16 +21,21 @@ services:
     ports: ["8080:80"]
     networks: [front]
     deploy:
-      labels: { swarmd.replicas: 2..8, swarmd.scale-on: connections=12, swarmd.routes: "shop.internal:80,sticky" }
+      labels: { swarmd.replicas: 2..8, swarmd.scale-on: connections=24, swarmd.routes: "shop.internal:80,sticky,compress,log" }
       resources: { limits: { memory: 128M }, reservations: { cpus: "0.05", memory: 64M } }
   api:
     <<: *server
     image: $REGISTRY/orders-api:1.12.0
     environment: { DATABASE_URL: "postgres://db/shop", LOG_LEVEL: info }
     networks: [front, back]
+    secrets: [payment-key]
+    configs: [features]
     deploy: { replicas: 3, resources: { reservations: { cpus: "0.25", memory: 256M } } }
   cache: { <<: *server, image: "$REGISTRY/redis:8", networks: [back] }
-  db: { <<: *server, image: "$REGISTRY/postgres:18", networks: [back] }
+  db: { <<: *server, image: "$REGISTRY/postgres:18", networks: [back], volumes: ["data:/data"] }
   mailer: { <<: *server, image: "$REGISTRY/mailer:0.9.3", networks: [back] }
 
 networks: { front: {}, back: {} }
+volumes: { data: {} }
+secrets: { payment-key: { environment: REGISTRY } }
+configs: { features: { content: "[checkout]\nexpress = true\ngift_cards = false\n" } }
