@@ -47,8 +47,25 @@ pub(crate) fn warnings(tables: &Tables, spec: &ServiceSpec) -> Vec<String> {
         for Condition { reason, remedy, .. } in problems(tables, route) {
             warnings.push(format!("route {}: {reason}. {}", route.location(), remedy.replace('`', "\"")));
         }
+        warnings.extend(partly_moved_host(tables, route));
     }
     warnings
+}
+
+/// This is no problem, since the host name may never have had other paths.
+fn partly_moved_host(tables: &Tables, route: &Route) -> Option<String> {
+    let (service, rest) = tables.routes().find(route.host.as_str(), "/")?;
+    if route.path.is_empty() || rest.tls != Tls::Passthrough {
+        return None;
+    }
+
+    Some(format!(
+        "route {}: the other paths of {} no longer reach {} over HTTPS, because tls=passthrough takes only whole \
+         host names. Add routes for them too",
+        route.location(),
+        route.host,
+        service.name()
+    ))
 }
 
 fn unreachable_auth_service(tables: &Tables, route: &Route) -> Option<Condition> {

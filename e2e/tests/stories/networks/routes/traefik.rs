@@ -78,6 +78,9 @@ fn sites_move_from_traefik_one_by_one() {
     });
     curl(&lab, h1, "-fi https://blog.example.com").prints(VIA_TRAEFIK);
 
+    h1.sh("swarmctl service update -d --route-add wiki.internal/api:80 shop 2>&1")
+        .prints("the other paths of wiki.internal no longer reach edge_traefik");
+
     a_default_certificate_and_a_balancer_stand_in_front(&lab);
 }
 
