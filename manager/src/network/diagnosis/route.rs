@@ -31,7 +31,7 @@ impl Trace<'_> {
             let ready = Vec::from_iter(
                 self.view.tasks().by_service(&service.id).filter(|task| target::is_ready(task)),
             );
-            steps.push(self.programs(ready, route.port).await);
+            steps.push(self.programs(ready, url.task_port(route)).await);
         }
         if first_wrong(&steps).is_none() {
             let (Ok((_, to_entry)) | Err(to_entry)) = self.by_name(NameKind::Route).await?;

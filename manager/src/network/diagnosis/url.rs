@@ -33,6 +33,11 @@ impl Url {
         HostAndPort { host: self.0.host().unwrap_or_default().to_ascii_lowercase(), port: Some(port) }
     }
 
+    /// The port on which the route's tasks get this URL.
+    pub fn task_port(&self, route: &Route) -> u16 {
+        route.http_port.filter(|_| self.0.scheme_str() == Some("http")).unwrap_or(route.port)
+    }
+
     pub fn route<'a>(&self, tables: &'a Tables) -> Option<(&'a Service, &'a Route)> {
         tables.routes().find(&self.host_and_port().host, self.0.path())
     }
