@@ -26,6 +26,7 @@ pub mod fuzzing;
 mod gzip;
 mod headers;
 mod hello;
+mod host;
 mod meter;
 mod observation;
 mod options;

@@ -7,9 +7,9 @@ use std::sync::Arc;
 use http::HeaderMap;
 use identity::web::Bundle;
 use parking_lot::RwLock;
-use proto::model::{HostName, Route, Sensitive, Tls};
+use proto::model::HostName;
 use proto::route::proxy_command::Kind;
-use proto::route::{HostKeys, ProxyCommand, Routing, ServiceTraffic};
+use proto::route::{ProxyCommand, Routing, ServiceTraffic};
 use rustls::server::{ClientHello, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
 
@@ -17,9 +17,9 @@ use super::draining::Draining;
 use super::error::Error;
 use super::error_log::ErrorLog;
 use super::hello::server_name;
+use super::host::Host;
 use super::options::{Edits, Gate, GateCache};
 use super::service::Service;
-use super::split::Split;
 use super::target::Target;
 use super::task_tls::TlsClient;
 
@@ -34,18 +34,6 @@ struct Maps {
     services: HashMap<String, (Arc<Service>, Vec<Arc<Target>>)>,
     draining: Draining,
     gates: GateCache,
-}
-
-#[derive(Default)]
-struct Host {
-    by_path: HashMap<String, Split>,
-    /// No route of the host has a longer path.
-    max_path_bytes: usize,
-    /// The gates of all routes of the host, once for each service that has them.
-    gates: Vec<Arc<Gate>>,
-    pem: Sensitive<Vec<u8>>,
-    key: Option<Arc<CertifiedKey>>,
-    key_authorization: String,
 }
 
 pub struct Match {
@@ -73,10 +61,7 @@ impl Table {
 
     pub fn certificate(&self, host: &str) -> Option<Arc<CertifiedKey>> {
         let default = self.default_certificate();
-        self.of_host(
-            host,
-            |host| if host.uses_default_certificate() { default.clone() } else { host.key.clone() },
-        )
+        self.of_host(host, |host| host.certificate(default.as_ref()))
     }
 
     fn default_certificate(&self) -> Option<Arc<CertifiedKey>> {
@@ -97,9 +82,7 @@ impl Table {
     }
 
     pub fn key_authorization(&self, host: &str, token: &str) -> Option<String> {
-        self.of_host(host, |host| {
-            (host.key_authorization.split_once('.')?.0 == token).then(|| host.key_authorization.clone())
-        })
+        self.of_host(host, |host| host.key_authorization(token))
     }
 
     fn of_host<T>(&self, host: &str, mut get: impl FnMut(&Host) -> Option<T>) -> Option<T> {
@@ -147,7 +130,7 @@ impl Table {
         }
         maps.gates.forget_unused();
         for host in touched {
-            if maps.hosts.get(host).is_some_and(|host| host.by_path.is_empty()) {
+            if maps.hosts.get(host).is_some_and(Host::is_empty) {
                 maps.hosts.remove(host);
             }
         }
@@ -172,10 +155,7 @@ impl Maps {
             })
         }));
         for target in &targets {
-            let host = self.hosts.entry(target.route.host.to_string()).or_default();
-            host.max_path_bytes = host.max_path_bytes.max(target.route.path.len());
-            host.gates.extend_from_slice(&target.gates);
-            host.by_path.entry(target.route.path.clone()).or_default().add(target.clone());
+            self.hosts.entry(target.route.host.to_string()).or_default().add(target);
         }
         for keys in &routing.hosts {
             if let Some(host) = self.hosts.get_mut(&keys.host)
@@ -185,67 +165,6 @@ impl Maps {
             }
         }
         self.services.insert(id.into(), (service, targets));
-    }
-}
-
-impl Host {
-    fn find(&self, path: &str) -> Option<&Split> {
-        let reachable = &path[..path.floor_char_boundary(self.max_path_bytes + 1)];
-        let ends = std::iter::once(reachable.len()).chain(reachable.rmatch_indices('/').map(|(end, _)| end));
-        let mut prefixes = ends.filter(|end| matches!(path.as_bytes().get(*end), None | Some(b'/')));
-        prefixes.find_map(|end| self.by_path.get(&path[..end]))
-    }
-
-    fn remove(&mut self, target: &Arc<Target>) {
-        for gate in &target.gates {
-            if let Some(index) = self.gates.iter().position(|known| Arc::ptr_eq(known, gate)) {
-                self.gates.swap_remove(index);
-            }
-        }
-
-        let Some(split) = self.by_path.get_mut(&target.route.path) else { return };
-        split.remove(target);
-        if split.is_empty() {
-            self.by_path.remove(&target.route.path);
-        }
-    }
-
-    fn routes(&self) -> impl Iterator<Item = &Route> {
-        self.by_path.values().flat_map(Split::routes)
-    }
-
-    fn uses_default_certificate(&self) -> bool {
-        !self.routes().any(|route| route.tls.has_own_certificate())
-            && self.routes().any(|route| route.tls == Tls::Default)
-    }
-
-    /// Until its first certificate is issued, a site without protections stays with the proxy that has served it.
-    fn is_moving_in(&self) -> bool {
-        self.key.is_none()
-            && self.routes().all(|route| route.tls.has_own_certificate() && !route.is_protected())
-    }
-
-    /// A connection that is passed through would skip the routes of all other paths.
-    fn passthrough(&self) -> Option<Arc<Target>> {
-        if self.routes().any(|route| route.tls != Tls::Passthrough) {
-            return None;
-        }
-        self.by_path.get("")?.choose(&HeaderMap::new()).cloned()
-    }
-
-    fn set_keys(&mut self, keys: &HostKeys) -> Result<(), Error> {
-        self.key_authorization.clone_from(&keys.key_authorization);
-        if *self.pem.expose() == keys.pem {
-            return Ok(());
-        }
-
-        self.pem = Sensitive::new(keys.pem.clone());
-        self.key = None;
-        // It is empty until the certificate is issued.
-        if !keys.pem.is_empty() {
-            self.key = Some(Bundle::from_pem(&keys.pem).map_err(Error::Certificate)?.key);
-        }
-        Ok(())
     }
 }
 
