@@ -27,7 +27,7 @@ fn check(input: &[u8]) -> Option<()> {
     let uri = Uri::try_from(input).ok()?;
     let path = uri.path();
 
-    if is_below_prefix(path) {
+    if spelling::is_below(path, PREFIX) {
         let location = redirect::location("/", PREFIX, &uri);
         assert!(!location.starts_with("//") && !location.starts_with("/\\"), "{location}");
     } else if !spelling::evades(path, PREFIX) {
@@ -37,14 +37,10 @@ fn check(input: &[u8]) -> Option<()> {
 }
 
 fn check_readings(path: &str, steps_left: usize) {
-    assert!(!is_below_prefix(path), "a task may read the path as {path}");
+    assert!(!spelling::is_below(path, PREFIX), "a task may read the path as {path}");
     if steps_left > 0 {
         for reading in STEPS.iter().map(|step| step(path)).filter(|reading| reading != path) {
             check_readings(&reading, steps_left - 1);
         }
     }
-}
-
-fn is_below_prefix(path: &str) -> bool {
-    path.strip_prefix(PREFIX).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use http::header::{CACHE_CONTROL, EXPECT, SET_COOKIE};
 use http::uri::Authority;
-use http::{HeaderValue, Request, Response, StatusCode, Version};
+use http::{HeaderValue, Request, Response, Version};
 use http_body_util::BodyExt as _;
 use hyper::body::{Body as _, Incoming};
 use tokio::time::timeout;
@@ -80,17 +80,16 @@ async fn admit(
     observation: &mut Observation<'_>,
 ) -> Response<Content> {
     if let Some(moved) = &target.route.redirect {
-        let status = StatusCode::from_u16(moved.status).expect("a route has a valid status");
-        let location = redirect::location(&moved.target, &target.route.path, request.uri());
+        let response = redirect::answer(moved, &target.route.path, request.uri());
         discard_body(connection, request);
-        reply::redirect(status, location).unwrap_or_else(reply::refuse)
-    } else {
-        observation.forwarding();
-        forward(connection, target, authority, request, Some(changes)).await.unwrap_or_else(|unanswered| {
-            observation.unanswered(&unanswered);
-            reply::refuse(unanswered.refusal())
-        })
+        return response.unwrap_or_else(reply::refuse);
     }
+
+    observation.forwarding();
+    forward(connection, target, authority, request, Some(changes)).await.unwrap_or_else(|unanswered| {
+        observation.unanswered(&unanswered);
+        reply::refuse(unanswered.refusal())
+    })
 }
 
 fn deny(

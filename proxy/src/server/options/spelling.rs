@@ -18,8 +18,12 @@ pub fn evades(path: &str, prefix: &str) -> bool {
     }
 
     // If the path plainly lies below the prefix, a longer route has made an exception for it.
-    let is_exception = path.strip_prefix(prefix).is_some_and(|rest| rest.starts_with('/'));
-    !is_exception && resembles(&decoded, prefix)
+    !is_below(path, prefix) && resembles(&decoded, prefix)
+}
+
+/// Compares whole segments, byte for byte. A path also lies below itself.
+pub fn is_below(path: &str, prefix: &str) -> bool {
+    path.strip_prefix(prefix).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
 }
 
 fn fully_decoded(path: &str) -> Option<Cow<'_, str>> {
