@@ -77,6 +77,12 @@ for program in buildkitd buildctl runc; do cp $(command -v $program) bin/; done
 copy_libraries bin/runc
 ";
 
+/// The binary needs the dynamic loader but no library, so `ldd` lists nothing for it. The shell has the same loader.
+const INSTALL_OAUTH2_PROXY: &str = "
+cp $(command -v oauth2-proxy || echo oauth2-proxy) bin/
+copy_libraries /bin/sh
+";
+
 impl Lab {
     /// Adds nginx with the tags 1 and 2; returns its reference without a tag. It runs as user 33, and answers each request
     /// to port 80 with `nginx on <host name>`.
@@ -119,6 +125,12 @@ impl Lab {
     /// Adds an image for buildx's builders, with the tags 1 and 2; returns its reference without a tag.
     pub fn buildkit_image(&self) -> String {
         self.publish_software("buildkit", INSTALL_BUILDKIT, &[], json!({ "Entrypoint": ["buildkitd"] }))
+    }
+
+    /// Adds oauth2-proxy, and returns the image's reference.
+    pub fn oauth2_proxy_image(&self) -> String {
+        let config = json!({ "Entrypoint": ["oauth2-proxy"] });
+        format!("{}:1", self.publish_software("oauth2-proxy", INSTALL_OAUTH2_PROXY, &[], config))
     }
 
     /// The script `install` runs in the root of an image that has busybox.

@@ -3,6 +3,7 @@
 //! These stories follow routes and certificates from the managers to the proxies. The `proxy` crate tests
 //! what happens to a request there.
 
+mod logins;
 mod acme;
 mod availability;
 mod own_certificates;
