@@ -3,9 +3,9 @@
 //! These stories follow routes and certificates from the managers to the proxies. The `proxy` crate tests
 //! what happens to a request there.
 
-mod logins;
 mod acme;
 mod availability;
+mod logins;
 mod own_certificates;
 mod secrets;
 mod switching;

@@ -62,7 +62,8 @@ fn only_those_who_sign_in_reach_a_site() {
 
 fn a_password_follows_its_secret(lab: &Lab) {
     let h1 = lab.host(1);
-    let get = |password: &str| curl(lab, h1, &format!("-i --compressed -u bob:{password} https://admin.test"));
+    let get =
+        |password: &str| curl(lab, h1, &format!("-i --compressed -u bob:{password} https://admin.test"));
 
     wait_output("hostname=", || get("first"));
     get("first").prints("content-encoding: gzip");
@@ -82,7 +83,9 @@ fn oauth2_proxy_names_the_user(lab: &Lab) {
     };
 
     let page = "/cgi-bin/whoami?a";
-    wait_output(&format!(r#"name="rd" value="{page}""#), || browse(&format!("'https://www.wiki.test{page}'")));
+    wait_output(&format!(r#"name="rd" value="{page}""#), || {
+        browse(&format!("'https://www.wiki.test{page}'"))
+    });
     browse(&format!("-d 'username=ann&password=secret&rd={page}' https://wiki.test/oauth2/sign_in"))
         .prints("user=ann query=a");
 
