@@ -77,6 +77,10 @@ fn users(tables: &Tables, selection: &Selection<'_>, object: &DataObject) -> Vec
     if selection.is_whole_swarm() {
         let targets = credentials::users(tables, object);
         users.extend(targets.map(|target| follower("", format!("backup target {}", target.name))));
+
+        if tables.cluster().is_some_and(|cluster| cluster.spec.proxy.uses(object)) {
+            users.push(follower("", "default certificate".into()));
+        }
     }
     users.sort_by(|a, b| a.service.cmp(&b.service));
     users
