@@ -45,7 +45,7 @@ fn routes(list: &Value) -> Vec<Route> {
     list.as_array().into_iter().flatten().filter_map(|text| text.as_str()?.parse().ok()).collect()
 }
 
-/// A request header may carry a credential for the tasks. Every visitor sees the response headers.
+/// A request header or the query of `forward-auth` may carry a credential. Every visitor sees the response headers.
 fn without_header_values(mut route: Route, earlier: &[Route]) -> String {
     let earlier = earlier.iter().find(|other| other.location() == route.location());
 
@@ -53,5 +53,6 @@ fn without_header_values(mut route: Route, earlier: &[Route]) -> String {
         let has_changed = earlier.is_some_and(|earlier| !earlier.request_headers.contains(header));
         header.value = Some(placeholder(has_changed).into());
     }
+    route.access = route.redacted().access;
     route.to_string()
 }
