@@ -34,9 +34,9 @@ pub const MAX_COMMAND_BYTES: usize = 2000;
 /// Nobody could press a key for a pager.
 const NO_PAGER: &str = "PAGER=cat";
 const ROWS_AND_COLUMNS: [u16; 2] = [50, 120];
-/// These two limit a stream to 400 KB a second, so that a flood of output cannot keep the manager busy.
-const CHUNK_BYTES: usize = 8000;
-const TIME_PER_CHUNK: Duration = Duration::from_millis(20);
+const CHUNK_BYTES: usize = 8 << 10;
+/// Limits a stream to 500 KB a second, so that a flood of output cannot keep the manager busy.
+const TIME_PER_BYTE: Duration = Duration::from_micros(2);
 
 /// The command line that does the same, up to the command itself.
 pub fn swarmctl(task: &str) -> String {
@@ -101,8 +101,9 @@ async fn run(node: NodeApi, task: &str, command: Vec<String>) -> Result<Response
         let mut lines = Lines::default();
         let mut chunk = vec![0; CHUNK_BYTES];
         while let Ok(length @ 1..) = output.read(&mut chunk).await {
+            let pause = TIME_PER_BYTE * (lines.unfinished_bytes() + length) as u32;
             yield frame(lines.render(&chunk[..length]));
-            tokio::time::sleep(TIME_PER_CHUNK * length as u32 / CHUNK_BYTES as u32).await;
+            tokio::time::sleep(pause).await;
         }
 
         let result = result(&node, &exec.id).await;

@@ -29,6 +29,11 @@ impl Lines {
         }
     }
 
+    /// The bytes that the next call renders again.
+    pub const fn unfinished_bytes(&self) -> usize {
+        self.unfinished.len()
+    }
+
     /// Ends the current line, if one has begun.
     pub fn finish(&mut self) -> Markup {
         let line = std::mem::take(&mut self.unfinished);
