@@ -1,5 +1,6 @@
 //! Each role of a token against every call, and against what a request contains.
 
+mod access_logs;
 mod audit;
 mod images;
 mod operations;
