@@ -10,7 +10,7 @@ use http::uri::Authority;
 use http::{HeaderMap, HeaderValue, Response};
 use tokio::time::{Instant, timeout};
 
-use super::forward_auth::ForwardAuth;
+use super::forward_auth::{ForwardAuth, SUBREQUEST};
 use super::gate::{Gate, Settings};
 use super::spelling;
 use crate::server::connection::Connection;
@@ -122,6 +122,10 @@ impl Checkpoint<'_> {
 
     /// Returns the headers of the server's approval.
     async fn ask(&self, auth: &ForwardAuth, settings: &Settings, head: &Parts) -> Result<HeaderMap, Denial> {
+        if head.headers.contains_key(SUBREQUEST) {
+            return Err(Refusal::AuthLoop.into());
+        }
+
         let Connection { shared, client, .. } = self.connection;
         let service = settings.auth_service.as_deref().and_then(|id| shared.table.service(id));
         let subrequest =

@@ -17,6 +17,9 @@ use crate::server::fields::{is_alias, remove_if, words};
 use crate::server::forwarding::{self, FORWARDED_HOST, FORWARDED_PREFIX};
 use crate::server::headers::{join_cookies, origin_form, remove_hop_by_hop};
 
+/// Marks a subrequest. If the URL leads back to a route with `forward-auth`, each one would cause another.
+pub const SUBREQUEST: &str = "swarm-forward-auth";
+
 pub struct ForwardAuth {
     pub server: AuthServer,
     /// The values of `auth-header`, in lower case.
@@ -60,6 +63,7 @@ impl ForwardAuth {
             headers.insert(PROXY_AUTHORIZATION, credentials.clone());
         }
 
+        headers.insert(SUBREQUEST, HeaderValue::from_static("1"));
         headers.insert(HOST, self.server.url.authority().try_into()?);
         headers.insert(&FORWARDED_HOST, host);
         headers.insert("x-forwarded-method", request.method.as_str().parse()?);

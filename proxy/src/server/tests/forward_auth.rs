@@ -152,3 +152,11 @@ async fn a_server_outside_the_swarm_is_resolved_and_must_prove_its_name() {
     assert!(handshake.is_err());
     assert_eq!(status(&response), "503");
 }
+
+#[tokio::test]
+async fn a_url_that_leads_back_to_the_route_is_asked_once() {
+    let setup = Setup::new("").await;
+    setup.route("*", &format!(",forward-auth=http://{}", setup.address), &WORKING);
+
+    assert_has(&setup.raw("GET / HTTP/1.0\nHost: other\n\n").await, "is itself behind forward-auth");
+}

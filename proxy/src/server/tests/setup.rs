@@ -24,7 +24,7 @@ use crate::server::{AccessLog, ErrorLog, Server};
 pub struct Setup {
     pub server: Arc<Server>,
     pub tls_address: SocketAddr,
-    address: SocketAddr,
+    pub address: SocketAddr,
     task_port: u16,
     logs: TempDir,
     error_lines: Receiver<String>,
