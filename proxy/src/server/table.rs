@@ -2,6 +2,7 @@
 
 use std::collections::{HashMap, HashSet};
 use std::fmt;
+use std::iter::{once, once_with};
 use std::sync::Arc;
 
 use http::HeaderMap;
@@ -45,14 +46,23 @@ pub struct Match {
 impl Table {
     /// An exact host name comes before a wildcard and the catch-all, and a longer path before a shorter one.
     pub fn find(&self, host: &str, path: &str, headers: &HeaderMap) -> Option<Match> {
+        let maps = self.0.read();
+        let mut target: Option<&Arc<Target>> = None;
         let mut neighbours = Vec::new();
-        let target = self.of_host(host, |host| {
-            let target = host.find(path).and_then(|split| split.choose(headers));
+
+        for host in maps.matching(host) {
+            target = target.or_else(|| host.find(path)?.choose(headers));
             let is_own = |gate: &Gate| target.is_some_and(|target| target.route.path == gate.settings.path);
             neighbours.extend(host.gates.iter().filter(|gate| !is_own(gate)).cloned());
-            target.cloned()
-        })?;
-        Some(Match { target, neighbours })
+
+            // A host without a route for `/` leaves its other paths to a wildcard, which may protect them.
+            if target.is_some_and(|it| {
+                it.route.path.is_empty() || maps.gates.is_empty() || host.find("").is_some()
+            }) {
+                break;
+            }
+        }
+        Some(Match { target: target?.clone(), neighbours })
     }
 
     pub fn service(&self, id: &str) -> Option<Arc<Service>> {
@@ -85,10 +95,8 @@ impl Table {
         self.of_host(host, |host| host.key_authorization(token))
     }
 
-    fn of_host<T>(&self, host: &str, mut get: impl FnMut(&Host) -> Option<T>) -> Option<T> {
-        let hosts = &self.0.read().hosts;
-        let mut get = |name: &str| get(hosts.get(name)?);
-        get(host).or_else(|| get(HostName::wildcard_for(host)?.as_str())).or_else(|| get(HostName::CATCH_ALL))
+    fn of_host<T>(&self, host: &str, get: impl Fn(&Host) -> Option<T>) -> Option<T> {
+        self.0.read().matching(host).find_map(get)
     }
 
     pub fn busy_tasks(&self) -> Vec<String> {
@@ -138,6 +146,13 @@ impl Table {
 }
 
 impl Maps {
+    /// Yields the exact host, its wildcard and the catch-all. Each is looked up only when it is needed.
+    fn matching(&self, host: &str) -> impl Iterator<Item = &Host> {
+        let wildcard = once_with(move || self.hosts.get(HostName::wildcard_for(host)?.as_str()));
+        let catch_all = once_with(move || self.hosts.get(HostName::CATCH_ALL));
+        once(self.hosts.get(host)).chain(wildcard).chain(catch_all).flatten()
+    }
+
     fn insert(&mut self, id: &str, service: Arc<Service>, routing: &Routing, errors: &ErrorLog) {
         let report = |error: proto::field::Error| {
             eprintln!("closed a route of {}: {}", routing.service_name, error.within("route"));

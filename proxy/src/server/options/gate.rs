@@ -59,6 +59,10 @@ impl GateCache {
         Some(gate)
     }
 
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
     pub fn forget_unused(&mut self) {
         self.0.retain(|_, gates| {
             gates.retain(|gate| gate.strong_count() > 0);

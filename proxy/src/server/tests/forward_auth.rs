@@ -83,6 +83,16 @@ async fn only_the_server_names_the_user() {
 }
 
 #[tokio::test]
+async fn an_exception_from_a_protected_wildcard_passes_no_identity() {
+    let setup = Setup::new("").await;
+    setup.route("*.a.test", &format!(",forward-auth=http://sso{IDENTITY}"), &WORKING);
+    setup.route("x.a.test/api", "", &WORKING);
+
+    let response = setup.raw("GET /api HTTP/1.0\nHost: x.a.test\nRemote-User: forged\n\n").await;
+    assert!(status(&response) == "200" && !response.contains("forged"), "{response}");
+}
+
+#[tokio::test]
 async fn a_denial_reaches_the_client() {
     let site = Site::new("").await;
     let verdict = "HTTP/1.1 302 Found\nLocation: /login\nSet-Cookie: csrf=1\nContent-Length: 7\n\nsign in";
