@@ -11,7 +11,7 @@ use tonic::Status;
 use super::Control;
 use crate::error::{Error, enumerate, status};
 use crate::network::routes::shares::fraction;
-use crate::network::routes::status::ready_tasks;
+use crate::network::routes::status::is_served;
 use crate::objects::edit;
 use crate::objects::validate::limits;
 
@@ -75,13 +75,6 @@ fn shift(tx: &mut Transaction, location: &str, weights: &BTreeMap<String, u32>) 
         )));
     }
     Ok(describe(tx, location))
-}
-
-fn is_served(tables: &Tables, location: &str) -> bool {
-    tables
-        .routes()
-        .at(location)
-        .any(|(service, route)| fraction(tables, route) > 0.0 && ready_tasks(tables, service) > 0)
 }
 
 fn describe(tables: &Tables, location: &str) -> Vec<Share> {

@@ -1,6 +1,6 @@
 //! Decides which services may split a route, and how much of it each gets. See `docs/internals/switching.md`.
 
-use proto::model::{Route, ServiceId, ServiceSpec, Tls};
+use proto::model::{Route, ServiceId, ServiceSpec};
 use raft_store::Tables;
 
 use crate::error::Error;
@@ -20,8 +20,6 @@ pub(super) fn check(tables: &Tables, id: &ServiceId, spec: &ServiceSpec, route: 
             "a redirect cannot be split, so choose another host name or path"
         } else if needs_weight && route.weight.is_none() {
             "choose another host name or path, or add weight=N to split it"
-        } else if (route.tls == Tls::Passthrough) != (other.tls == Tls::Passthrough) {
-            "to split it, use tls=passthrough on both sides or on neither"
         } else {
             continue;
         };

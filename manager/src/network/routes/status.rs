@@ -14,6 +14,7 @@ use raft_store::Tables;
 
 use self::certificate::Served;
 use super::{PORTS, default_certificate, options};
+use super::shares::fraction;
 use crate::monitoring::condition::{condition, critical, warning, worst};
 use crate::network::directory::is_ready;
 use crate::network::remedy::start_command;
@@ -50,11 +51,20 @@ impl<'a> RouteJudge<'a> {
         let certificate = Served::find(self.tables, route).and_then(|served| served.problem(self.now));
         let old_proxy = self.old_proxy.clone().filter(|_| !route.is_basic());
         let needs_tasks = route.redirect.is_none() && route.maintenance.is_none();
-        let tasks = task_problem(self.tables, service).filter(|_| needs_tasks);
+        let tasks = self.share_problem(service, route).filter(|_| needs_tasks);
 
         let problems =
             [entry, old_proxy, certificate, self.default_expiry(route), tasks, self.auth_problem(route)];
         problems.into_iter().flatten().chain(options::problems(self.tables, route)).collect()
+    }
+
+    /// The idle side of a split route may be scaled to 0.
+    fn share_problem(&self, service: &Service, route: &Route) -> Option<Condition> {
+        let mut problem = task_problem(self.tables, service).filter(|_| fraction(self.tables, route) > 0.0)?;
+        if is_served(self.tables, &route.location()) {
+            problem.reason = "its requests go to the other services of the route".into();
+        }
+        Some(problem)
     }
 
     fn auth_problem(&self, route: &Route) -> Option<Condition> {
@@ -94,6 +104,12 @@ fn task_problem(tables: &Tables, service: &Service) -> Option<Condition> {
         None => format!("See `swarmctl service ps {}`", service.name()),
     };
     Some(warning(ProblemCode::RouteWithoutTasks, "no ready task", "requests get the status 503", &remedy))
+}
+
+/// Returns whether a service that gets requests for the location has a ready task.
+pub(crate) fn is_served(tables: &Tables, location: &str) -> bool {
+    let mut shares = tables.routes().at(location);
+    shares.any(|(service, route)| fraction(tables, route) > 0.0 && ready_tasks(tables, service) > 0)
 }
 
 pub(crate) fn ready_tasks(tables: &Tables, service: &Service) -> usize {
