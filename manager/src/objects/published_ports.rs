@@ -42,7 +42,11 @@ pub(crate) fn publish(
         // A service whose route has moved away leaves the ingress network when its tasks are replaced anyway.
         let needs_ingress = !spec.routes.is_empty() || spec.ports.iter().any(|config| config.is_in_mesh());
         let keeps_tasks = current.is_some_and(|current| current.spec.task == spec.task);
-        return Ok(if needs_ingress || keeps_tasks { endpoint } else { Endpoint { ingress: None, ..endpoint } });
+        return Ok(if needs_ingress || keeps_tasks {
+            endpoint
+        } else {
+            Endpoint { ingress: None, ..endpoint }
+        });
     }
     routes::check(tx, id, spec)?;
     check_managers(tx, spec)?;

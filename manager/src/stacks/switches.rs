@@ -97,8 +97,7 @@ impl Switch {
     /// The routes of the services that `taker` replaces.
     fn inherited_by(&self, taker: &str) -> impl Iterator<Item = &Route> {
         let is_taker = self.is_taker(taker);
-        let leaving =
-            self.old_routes().filter(move |(name, _)| is_taker && !self.wanted.contains_key(*name));
+        let leaving = self.old_routes().filter(move |(name, _)| is_taker && !self.wanted.contains_key(*name));
         leaving.map(|(_, route)| route)
     }
 

@@ -13,8 +13,8 @@ use proto::stats::{Condition, ProblemCode, Severity};
 use raft_store::Tables;
 
 use self::certificate::Served;
-use super::{PORTS, default_certificate, options};
 use super::shares::fraction;
+use super::{PORTS, default_certificate, options};
 use crate::monitoring::condition::{condition, critical, warning, worst};
 use crate::network::directory::is_ready;
 use crate::network::remedy::start_command;
@@ -60,7 +60,8 @@ impl<'a> RouteJudge<'a> {
 
     /// The idle side of a split route may be scaled to 0.
     fn share_problem(&self, service: &Service, route: &Route) -> Option<Condition> {
-        let mut problem = task_problem(self.tables, service).filter(|_| fraction(self.tables, route) > 0.0)?;
+        let mut problem =
+            task_problem(self.tables, service).filter(|_| fraction(self.tables, route) > 0.0)?;
         if is_served(self.tables, &route.location()) {
             problem.reason = "its requests go to the other services of the route".into();
         }
