@@ -119,10 +119,12 @@ impl Delivery<'_> {
             *awaited = Some(backend.clone());
             let error = match backend.send(self.head, body, self.transport, attempts.reuse).await {
                 Ok(answer) => return Ok(answer),
-                // The proxy itself has broken off, so the task is not to blame.
-                Err(_) if self.progress.is_too_large() => return Err(Refusal::BodyTooLarge.into()),
                 Err(error) => error,
             };
+            // The client's body has ended the attempt, so the task is not to blame.
+            if let Some(refusal) = self.progress.refusal() {
+                return Err(refusal.into());
+            }
             self.report(&error.failure);
 
             body = match attempts.judge(error) {

@@ -3,8 +3,8 @@
 //! Invariant: a task gets no more than the route's `max-body`, and never takes a cut body for a whole one.
 
 use std::pin::Pin;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
@@ -14,6 +14,7 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::expect::Permission;
+use super::refusal::Refusal;
 
 pub type RequestBody = Either<Full<Bytes>, Upload>;
 
@@ -29,7 +30,7 @@ pub struct Progress {
     last: Mutex<Instant>,
     is_complete: AtomicBool,
     max_bytes: u64,
-    is_too_large: AtomicBool,
+    refusal: OnceLock<Refusal>,
 }
 
 impl Progress {
@@ -38,7 +39,7 @@ impl Progress {
             last: Instant::now().into(),
             is_complete: body.is_end_stream().into(),
             max_bytes: max_bytes.unwrap_or(u64::MAX),
-            is_too_large: false.into(),
+            refusal: OnceLock::new(),
         })
     }
 
@@ -47,8 +48,9 @@ impl Progress {
         *self.last.lock()
     }
 
-    pub fn is_too_large(&self) -> bool {
-        self.is_too_large.load(Ordering::Relaxed)
+    /// The answer for a client whose body has turned out to be too large or broken.
+    pub fn refusal(&self) -> Option<Refusal> {
+        self.refusal.get().copied()
     }
 
     pub fn is_complete(&self) -> bool {
@@ -84,10 +86,12 @@ impl Body for Upload {
             self.permission = None;
         }
 
-        let frame = ready!(Pin::new(&mut self.body).poll_frame(context)).transpose()?;
+        let frame = ready!(Pin::new(&mut self.body).poll_frame(context)).transpose();
+        let frame = frame.inspect_err(|_| _ = self.progress.refusal.set(Refusal::Framing))?;
+
         self.received_bytes += frame.as_ref().and_then(Frame::data_ref).map_or(0, Bytes::len) as u64;
         if self.received_bytes > self.progress.max_bytes {
-            self.progress.is_too_large.store(true, Ordering::Relaxed);
+            let _ = self.progress.refusal.set(Refusal::BodyTooLarge);
             return Poll::Ready(Some(Err(UploadError::TooLarge)));
         }
 

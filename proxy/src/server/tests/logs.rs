@@ -98,6 +98,16 @@ async fn refusals_and_maintenance_are_counted_but_are_neither_load_nor_errors() 
 }
 
 #[tokio::test]
+async fn a_broken_upload_is_not_blamed_on_the_task() {
+    let setup = Setup::new("").await;
+    let answer = setup.ask("POST /never", "Transfer-Encoding: chunked\n\n1\nx\nno size").await;
+
+    assert_eq!(status(&answer), "400");
+    assert_eq!(counters(&setup).errors, 0);
+    assert_eq!(setup.errors("send"), 0);
+}
+
+#[tokio::test]
 async fn an_error_is_counted_even_if_a_retry_succeeds() {
     let setup = Setup::with_tasks(",log", &[REFUSING, WORKING[0]]).await;
 
