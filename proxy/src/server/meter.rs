@@ -8,7 +8,6 @@ use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use http::StatusCode;
 use parking_lot::Mutex;
 use proto::latency;
 use proto::model::Route;
@@ -102,8 +101,8 @@ impl Meter {
         self.forwarded.fetch_add(1, Relaxed);
     }
 
-    pub fn count_response(&self, status: StatusCode, latency: Duration) {
-        let class = usize::from(status.as_u16() / 100).min(STATUS_CLASSES);
+    pub fn count_response(&self, status: u16, latency: Duration) {
+        let class = usize::from(status / 100).min(STATUS_CLASSES);
         self.responses[class - 1].fetch_add(1, Relaxed);
 
         let latency_us = latency.as_micros() as u64;
@@ -157,8 +156,8 @@ mod tests {
     fn the_totals_of_a_service_outlive_its_routes() {
         let meters = Meters::default();
         let [kept, removed] = ["web:80", "web/api:80"].map(|route| meters.of("id", &route.parse().unwrap()));
-        kept.count_response(StatusCode::OK, Duration::from_millis(1));
-        removed.count_response(StatusCode::NOT_FOUND, Duration::from_millis(2));
+        kept.count_response(200, Duration::from_millis(1));
+        removed.count_response(404, Duration::from_millis(2));
         drop(removed);
 
         for traffic in [meters.read(), meters.read()] {

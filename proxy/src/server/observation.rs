@@ -33,6 +33,8 @@ pub struct Observation<'a> {
     authority: Authority,
     path: Option<PathAndQuery>,
     start: Instant,
+    /// The request is counted with this status when the observation is dropped.
+    status: u16,
     /// With the option `log`, the entry exists from the start, so that an abandoned request is logged too.
     entry: Option<Box<Entry>>,
     explanation: Option<Box<Explanation>>,
@@ -60,6 +62,7 @@ impl<'a> Observation<'a> {
             authority: authority.clone(),
             path: request.uri().path_and_query().cloned(),
             start: Instant::now(),
+            status: CLIENT_CLOSED,
             entry: None,
             explanation: None,
         };
@@ -94,13 +97,13 @@ impl<'a> Observation<'a> {
 
     /// `task` has sent the response. The caller keeps the entry until the body has ended.
     pub fn finish(mut self, status: StatusCode, task: Option<&str>) -> Option<Box<Entry>> {
-        self.target.meter.count_response(status, self.start.elapsed());
+        self.status = status.as_u16();
         if status >= StatusCode::INTERNAL_SERVER_ERROR {
             self.record_error(task);
         }
 
-        let mut entry = self.entry?;
-        entry.record.status = status.as_u16();
+        let mut entry = self.entry.take()?;
+        entry.record.status = self.status;
         entry.record.task = task.map(String::from);
         Some(entry)
     }
@@ -151,6 +154,13 @@ impl<'a> Observation<'a> {
             ..Record::default()
         };
         self.log.entry(record, self.start)
+    }
+}
+
+/// Abandoned requests count too. Otherwise a route whose tasks hang would look idle.
+impl Drop for Observation<'_> {
+    fn drop(&mut self) {
+        self.target.meter.count_response(self.status, self.start.elapsed());
     }
 }
 

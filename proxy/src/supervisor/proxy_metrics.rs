@@ -51,7 +51,7 @@ fn add_routes(scrape: &Scrape, services: &[ServiceTraffic]) {
 
     let requests = scrape.counter(
         "swarm_route_requests_total",
-        "Answered requests of a route, by the class of their status.",
+        "Requests of a route, by the class of their status.",
         ["route", "service", "code"],
     );
     for (service, route) in routes.clone() {

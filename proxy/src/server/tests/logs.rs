@@ -6,7 +6,7 @@ use proto::route::{RouteCounters, Routing};
 use socket2::SockRef;
 use tokio::net::TcpListener;
 
-use super::setup::{Setup, assert_has, status};
+use super::setup::{Setup, assert_has, status, wait};
 use super::tasks::{CRASHING, NOT_HTTP, REFUSING, WORKING};
 
 #[tokio::test]
@@ -105,6 +105,17 @@ async fn a_broken_upload_is_not_blamed_on_the_task() {
     assert_eq!(status(&answer), "400");
     assert_eq!(counters(&setup).errors, 0);
     assert_eq!(setup.errors("send"), 0);
+}
+
+#[tokio::test]
+async fn an_abandoned_request_is_counted_and_logged() {
+    let setup = Setup::new(",log").await;
+    let client = setup.open("GET /never HTTP/1.1\nHost: web\n\n").await;
+    wait("the request", || (counters(&setup).forwarded == 1).then_some(())).await;
+    drop(client);
+
+    assert_eq!(setup.access_entry().await["status"], 499);
+    assert_eq!(counters(&setup).responses, [0, 0, 0, 1, 0]);
 }
 
 #[tokio::test]
