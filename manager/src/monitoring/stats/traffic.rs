@@ -107,21 +107,26 @@ impl TrafficHistory {
     }
 
     /// The average of the minute before the last sample.
-    pub fn current(&self, route: RouteKey) -> Option<Traffic> {
+    pub fn current(&self, route: &RouteKey) -> Option<Traffic> {
         let recent = self.recent.read();
         let last = recent.sums.back()?.seconds;
         let sums = recent.sums.iter().rev().take_while(|sum| sum.seconds + CURRENT.as_secs() > last);
-        Some(average(sums, &[route]))
+        Some(average(sums, |sum| sum.routes.get(route)))
     }
 
-    /// The traffic of these routes together.
-    pub fn points(&self, routes: &[RouteKey], period: Duration, now: SystemTime) -> Vec<Point> {
+    /// The traffic of the wanted routes together, including routes that have since been moved or removed.
+    pub fn points(
+        &self,
+        is_wanted: impl Fn(&RouteKey) -> bool,
+        period: Duration,
+        now: SystemTime,
+    ) -> Vec<Point> {
         let periods = if period <= RECENT { self.recent.read() } else { self.day.read() };
         let start = unix_seconds(now).saturating_sub(period.as_secs());
 
         let point = |sum: &Sum| Point {
             time: sum.seconds,
-            traffic: Some(average([sum], routes)),
+            traffic: Some(average([sum], |sum| sum.select(&is_wanted))),
             ..Point::default()
         };
         periods.sums.iter().filter(|sum| sum.seconds >= start).map(point).collect()
@@ -145,12 +150,21 @@ impl Periods {
     }
 }
 
-fn average<'a>(sums: impl IntoIterator<Item = &'a Sum>, routes: &[RouteKey]) -> Traffic {
+impl Sum {
+    fn select(&self, is_wanted: impl Fn(&RouteKey) -> bool) -> impl Iterator<Item = &Rates> {
+        self.routes.iter().filter_map(move |(route, rates)| is_wanted(route).then_some(rates))
+    }
+}
+
+fn average<'a, R>(sums: impl IntoIterator<Item = &'a Sum>, select: impl Fn(&'a Sum) -> R) -> Traffic
+where
+    R: IntoIterator<Item = &'a Rates>,
+{
     let mut total = Rates::default();
     let mut samples = 0.0;
     for sum in sums {
         samples += sum.samples as f32;
-        routes.iter().filter_map(|route| sum.routes.get(route)).for_each(|rates| total += rates);
+        select(sum).into_iter().for_each(|rates| total += rates);
     }
 
     Traffic {
@@ -186,10 +200,25 @@ mod tests {
         let history = TrafficHistory::default();
         history.push(&[&served(980, 10), &served(20, 1000)], UNIX_EPOCH);
 
-        let traffic = history.current(shop()).unwrap();
+        let traffic = history.current(&shop()).unwrap();
         let Latency { p95, p99, .. } = traffic.latency.unwrap();
         assert_eq!(traffic.requests, 100.0);
         assert!(p95 <= 0.01 && p99 > 0.75, "{traffic:?}");
+    }
+
+    #[test]
+    fn a_route_keeps_its_history_when_it_moves_to_another_service() {
+        let history = TrafficHistory::default();
+        let (blue, rates) = served(20, 1);
+        let green = RouteKey { service: "green".into(), ..shop() };
+        let blog = RouteKey { location: "blog".into(), ..shop() };
+
+        let now = UNIX_EPOCH + CURRENT;
+        history.push(&[&(blue, rates.clone())], UNIX_EPOCH);
+        history.push(&[&(green, rates.clone()), &(blog, rates)], now);
+
+        let points = history.points(|route| &*route.location == "shop", RECENT, now);
+        assert_eq!(Vec::from_iter(points.iter().map(|point| point.traffic.unwrap().requests)), [2.0, 2.0]);
     }
 
     #[test]
@@ -202,10 +231,10 @@ mod tests {
             history.push(&[], now + Duration::from_secs(30));
         }
 
-        let day = history.points(&[shop()], 2 * DAY, now);
+        let day = history.points(|_| true, 2 * DAY, now);
         assert_eq!(day.len(), 96);
         assert!(day.iter().all(|point| point.traffic.unwrap().requests == 1.0));
-        assert_eq!(history.current(shop()).unwrap().requests, 1.0);
+        assert_eq!(history.current(&shop()).unwrap().requests, 1.0);
         assert_eq!(history.recent.read().sums.len(), 31);
     }
 }

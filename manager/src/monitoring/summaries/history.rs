@@ -7,7 +7,6 @@ use access_log::names_route;
 use proto::stats::history::Point;
 use proto::stats::history_request::Subject as Wanted;
 use proto::stats::{History, HistoryRequest};
-use raft_store::Tables;
 
 use crate::error::Error;
 use crate::monitoring::problems::Snapshot;
@@ -36,10 +35,7 @@ pub(super) fn get(snapshot: &Snapshot, request: &HistoryRequest) -> Result<Histo
     };
 
     let points = match &request.route {
-        Some(name) => {
-            let routes = routes(&snapshot.tables, &subjects, name);
-            snapshot.stats.traffic.points(&routes, period, snapshot.now)
-        }
+        Some(name) => traffic(snapshot, &subjects, name, period),
         None => usage(snapshot, &subjects, period),
     };
     let step = if period <= RECENT { stats::interval(&snapshot.tables) } else { RECENT };
@@ -59,13 +55,13 @@ fn usage(snapshot: &Snapshot, subjects: &[Subject], period: Duration) -> Vec<Poi
     sums.into_values().collect()
 }
 
-/// The subjects' routes that have this name. An empty name selects all of them.
-fn routes(tables: &Tables, subjects: &[Subject], name: &str) -> Vec<RouteKey> {
+/// The traffic of the subjects' routes that have this name. An empty name selects all of them.
+fn traffic(snapshot: &Snapshot, subjects: &[Subject], name: &str, period: Duration) -> Vec<Point> {
     let subjects: HashSet<_> = subjects.iter().collect();
     let is_wanted = |route: &RouteKey| {
         (name.is_empty() || names_route(name, &route.location))
             && (subjects.contains(&Subject::Swarm)
                 || subjects.contains(&Subject::Service(route.service.clone())))
     };
-    tables.routes().iter().map(|(service, route)| RouteKey::new(service, route)).filter(is_wanted).collect()
+    snapshot.stats.traffic.points(is_wanted, period, snapshot.now)
 }

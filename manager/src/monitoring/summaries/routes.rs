@@ -43,7 +43,7 @@ pub(super) fn list(snapshot: &Snapshot, query: &Query) -> Result<RouteList, Erro
             tls: tls.to_string(),
             expires_at: expiry.map(Into::into),
             ready_tasks: ready_tasks(tables, service) as u64,
-            traffic: snapshot.stats.traffic.current(RouteKey::new(service, route)),
+            traffic: snapshot.stats.traffic.current(&RouteKey::new(service, route)),
         }
     });
     let internal_root = internal_ca::roots(tables);
