@@ -125,6 +125,10 @@ impl Checkpoint<'_> {
         if head.headers.contains_key(SUBREQUEST) {
             return Err(Refusal::AuthLoop.into());
         }
+        // The server may have its own rules for paths.
+        if spelling::may_traverse(head.uri.path()) {
+            return Err(Refusal::AmbiguousPath.into());
+        }
 
         let Connection { shared, client, .. } = self.connection;
         let service = settings.auth_service.as_deref().and_then(|id| shared.table.service(id));

@@ -2,7 +2,7 @@
 //!
 //! The headers are the ones that Traefik and Caddy send. Reaching the server is left to `auth_server`.
 //!
-//! Invariant: the server judges the host, path and method that the task will get.
+//! Invariant: the server judges the real client, and the host, path and method that were routed.
 
 use http::header::{CONTENT_LENGTH, EXPECT, HOST, PROXY_AUTHORIZATION};
 use http::request::Parts;
@@ -14,7 +14,7 @@ use proto::model;
 use super::auth_server::AuthServer;
 use crate::server::client::Client;
 use crate::server::fields::{is_alias, remove_if, words};
-use crate::server::forwarding::{self, FORWARDED_HOST, FORWARDED_PREFIX};
+use crate::server::forwarding::{self, FORWARDED_FOR, FORWARDED_HOST, FORWARDED_PREFIX};
 use crate::server::headers::{join_cookies, origin_form, remove_hop_by_hop};
 
 /// Marks a subrequest. If the URL leads back to a route with `forward-auth`, each one would cause another.
@@ -24,12 +24,13 @@ pub struct ForwardAuth {
     pub server: AuthServer,
     /// The values of `auth-header`, in lower case.
     patterns: Vec<String>,
+    public_port: Option<u16>,
 }
 
 impl ForwardAuth {
-    pub fn new(auth: &model::ForwardAuth) -> Self {
+    pub fn new(auth: &model::ForwardAuth, public_port: Option<u16>) -> Self {
         let patterns = auth.headers.iter().map(|name| name.to_ascii_lowercase()).collect();
-        Self { server: AuthServer::new(&auth.url), patterns }
+        Self { server: AuthServer::new(&auth.url), patterns, public_port }
     }
 
     /// Returns whether tasks expect this header to come from the server.
@@ -49,7 +50,7 @@ impl ForwardAuth {
         trusted: &[IpNet],
     ) -> http::Result<Parts> {
         let mut headers = request.headers.clone();
-        let host = canonical_host(authority)?;
+        let host = canonical_host(authority, self.public_port)?;
         remove_hop_by_hop(&mut headers);
         join_cookies(&mut headers)?;
         forwarding::add(&mut headers, client, trusted, &host)?;
@@ -62,6 +63,10 @@ impl ForwardAuth {
         if let Some(credentials) = request.headers.get(PROXY_AUTHORIZATION) {
             headers.insert(PROXY_AUTHORIZATION, credentials.clone());
         }
+
+        // Authelia believes the first hop, which a client behind a load balancer can invent.
+        let origin = forwarding::origin(client, trusted, &request.headers);
+        headers.insert(&FORWARDED_FOR, origin.to_string().try_into()?);
 
         headers.insert(SUBREQUEST, HeaderValue::from_static("1"));
         headers.insert(HOST, self.server.url.authority().try_into()?);
@@ -80,10 +85,10 @@ impl ForwardAuth {
     }
 }
 
-/// Another spelling of the routed name could miss the server's rule for it.
-fn canonical_host(authority: &Authority) -> http::Result<HeaderValue> {
+/// Another spelling of the routed name, or a port that the client has invented, could miss the server's rule for it.
+fn canonical_host(authority: &Authority, public_port: Option<u16>) -> http::Result<HeaderValue> {
     let name = authority.host().trim_end_matches('.').to_ascii_lowercase();
-    let host = match authority.port_u16() {
+    let host = match public_port {
         None | Some(model::HTTP_PORT | model::HTTPS_PORT) => name,
         Some(port) => format!("{name}:{port}"),
     };

@@ -39,6 +39,8 @@ pub struct Settings {
     /// The id of the service that `forward-auth` names.
     pub auth_service: Option<String>,
     htpasswd: Option<Bytes>,
+    /// The port that the route declares in `X-Forwarded-Port`.
+    public_port: Option<u16>,
 }
 
 /// The gates in use, by location. The services of a weighted route share a gate if their settings are equal.
@@ -76,6 +78,8 @@ impl Settings {
         let file = |kind, name: Option<&str>| routing.file(kind, name?).map(Bytes::copy_from_slice);
         let page = route.maintenance.as_ref().and_then(|maintenance| maintenance.page.as_deref());
         let auth_service = route.access.forward_auth.as_ref().and_then(|auth| auth.url.service());
+        let port =
+            route.request_headers.iter().find(|edit| edit.name.eq_ignore_ascii_case("x-forwarded-port"));
 
         Self {
             path: route.path.clone(),
@@ -85,6 +89,7 @@ impl Settings {
             page: file(DataKind::Config, page).unwrap_or(Bytes::from_static(MAINTENANCE_PAGE)),
             auth_service: auth_service.and_then(|name| routing.auth_services.get(name)).cloned(),
             htpasswd: file(DataKind::Secret, route.access.basic_auth.as_deref()),
+            public_port: port.and_then(|edit| edit.value.as_ref()?.parse().ok()),
         }
     }
 }
@@ -97,10 +102,12 @@ impl Gate {
 
     fn new(settings: Settings) -> Self {
         let users = settings.htpasswd.as_deref().and_then(|file| Users::parse(file).ok());
+        let forward_auth = settings.access.forward_auth.as_ref();
+
         Self {
             rate: settings.access.rate_limit.map(|limit| RateLimiter::new(&limit, Instant::now())),
             basic_auth: users.as_ref().map(BasicAuth::new),
-            forward_auth: settings.access.forward_auth.as_ref().map(ForwardAuth::new),
+            forward_auth: forward_auth.map(|auth| ForwardAuth::new(auth, settings.public_port)),
             settings,
         }
     }

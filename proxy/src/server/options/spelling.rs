@@ -13,12 +13,17 @@ const MAX_DECODINGS: usize = 4;
 /// `prefix` is the path of a route that the request has not reached.
 pub fn evades(path: &str, prefix: &str) -> bool {
     let Some(decoded) = fully_decoded(path) else { return true };
-    if segments(&decoded).any(|segment| name(segment) == "..") {
+    if has_parent_segment(&decoded) {
         return true;
     }
 
     // If the path plainly lies below the prefix, a longer route has made an exception for it.
     !is_below(path, prefix) && resembles(&decoded, prefix)
+}
+
+/// Returns whether some server could find a `..` segment in the path.
+pub fn may_traverse(path: &str) -> bool {
+    fully_decoded(path).is_none_or(|decoded| has_parent_segment(&decoded))
 }
 
 /// Compares whole segments, byte for byte. A path also lies below itself.
@@ -35,6 +40,10 @@ fn fully_decoded(path: &str) -> Option<Cow<'_, str>> {
         }
     }
     None
+}
+
+fn has_parent_segment(path: &str) -> bool {
+    segments(path).any(|segment| name(segment) == "..")
 }
 
 fn resembles(path: &str, prefix: &str) -> bool {

@@ -39,9 +39,9 @@ async fn the_server_judges_the_real_request() {
     let site = Site::new(",trust=127.0.0.1").await;
     let headers = "X-Forwarded-Uri: forged\nX-Forwarded-Host: forged\nX-Forwarded-Method: forged\n\
                    X-Original-Method: forged\nCookie: a=1\nCookie: b=2\nProxy-Authorization: Basic YTpi\n\
-                   Content-Length: 6\n\nbody";
+                   X-Forwarded-For: 10.0.0.1, 192.0.2.1\nContent-Length: 6\n\nbody";
 
-    let (subrequest, response) = site.exchange("PUT http://WEB.:443/a%2Fb?c", headers, NO_CONTENT).await;
+    let (subrequest, response) = site.exchange("PUT http://WEB.:4711/a%2Fb?c", headers, NO_CONTENT).await;
 
     for line in [
         "GET /verify?a=1 HTTP/1.1",
@@ -50,7 +50,7 @@ async fn the_server_judges_the_real_request() {
         "X-Forwarded-Proto: http",
         "X-Forwarded-Host: web",
         "X-Forwarded-Uri: /a%2Fb?c",
-        "X-Forwarded-For: 127.0.0.1",
+        "X-Forwarded-For: 192.0.2.1",
         "Cookie: a=1; b=2",
         "Proxy-Authorization: Basic YTpi",
     ] {
@@ -90,6 +90,20 @@ async fn an_exception_from_a_protected_wildcard_passes_no_identity() {
 
     let response = setup.raw("GET /api HTTP/1.0\nHost: x.a.test\nRemote-User: forged\n\n").await;
     assert!(status(&response) == "200" && !response.contains("forged"), "{response}");
+}
+
+#[tokio::test]
+async fn a_route_can_declare_its_public_port() {
+    let site = Site::new(",request-header=X-Forwarded-Port:8443").await;
+
+    let (subrequest, _) = site.exchange("GET http://web:4711/", "", NO_CONTENT).await;
+    assert_has(&subrequest, "X-Forwarded-Host: web:8443\r\n");
+}
+
+#[tokio::test]
+async fn no_path_leads_out_of_a_public_rule_of_the_server() {
+    let site = Site::new("").await;
+    assert_eq!(status(&site.setup.ask("GET /public/%252e%252e/admin", "").await), "400");
 }
 
 #[tokio::test]
