@@ -4,7 +4,7 @@
 //!
 //! Invariant: the server judges the real client, and the host, path and method that were routed.
 
-use http::header::{CONTENT_LENGTH, EXPECT, HOST, PROXY_AUTHORIZATION};
+use http::header::{HOST, PROXY_AUTHORIZATION};
 use http::request::Parts;
 use http::uri::Authority;
 use http::{HeaderMap, HeaderValue, Request};
@@ -14,7 +14,7 @@ use proto::model;
 use super::auth_server::AuthServer;
 use crate::server::client::Client;
 use crate::server::fields::{is_alias, remove_if, words};
-use crate::server::forwarding::{self, FORWARDED_FOR, FORWARDED_HOST, FORWARDED_PREFIX};
+use crate::server::forwarding::{self, FORWARDED_FOR, FORWARDED_HOST};
 use crate::server::headers::{join_cookies, origin_form, remove_hop_by_hop};
 
 /// Marks a subrequest. If the URL leads back to a route with `forward-auth`, each one would cause another.
@@ -55,11 +55,7 @@ impl ForwardAuth {
         join_cookies(&mut headers)?;
         forwarding::add(&mut headers, client, trusted, &host)?;
 
-        // Servers that also work with nginx prefer its `X-Original-` headers.
-        remove_if(&mut headers, |name| words(name).take(2).eq(["x", "original"]));
-        for name in [CONTENT_LENGTH, EXPECT, FORWARDED_PREFIX.clone()] {
-            headers.remove(name);
-        }
+        remove_if(&mut headers, misleads_server);
         if let Some(credentials) = request.headers.get(PROXY_AUTHORIZATION) {
             headers.insert(PROXY_AUTHORIZATION, credentials.clone());
         }
@@ -83,6 +79,16 @@ impl ForwardAuth {
         let vouched = answer.iter().filter(|(name, _)| self.vouches_for(name.as_str()));
         vouched.map(|(name, value)| (name.clone(), value.clone())).collect()
     }
+}
+
+fn misleads_server(name: &str) -> bool {
+    // The server would apply these to its own resource, and answer with 304, 412 or 416.
+    let is_condition = name.starts_with("if-") || name == "range";
+    let announces_body = matches!(name, "content-length" | "expect");
+    // Servers that also work with nginx prefer its `X-Original-` headers.
+    let changes_target = name == "x-forwarded-prefix" || words(name).take(2).eq(["x", "original"]);
+
+    is_condition || announces_body || changes_target
 }
 
 /// Another spelling of the routed name, or a port that the client has invented, could miss the server's rule for it.

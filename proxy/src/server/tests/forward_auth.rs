@@ -107,6 +107,19 @@ async fn no_path_leads_out_of_a_public_rule_of_the_server() {
 }
 
 #[tokio::test]
+async fn conditions_and_ranges_reach_only_the_task() {
+    let site = Site::new("").await;
+    let headers = "if-none-match: *\nrange: bytes=9-\n";
+
+    let (subrequest, response) = site.exchange("GET /", headers, NO_CONTENT).await;
+
+    for header in headers.lines() {
+        assert!(!subrequest.to_lowercase().contains(header), "{subrequest}");
+        assert_has(&response, header);
+    }
+}
+
+#[tokio::test]
 async fn a_denial_reaches_the_client() {
     let site = Site::new("").await;
     let verdict = "HTTP/1.1 302 Found\nLocation: /login\nSet-Cookie: csrf=1\nContent-Length: 7\n\nsign in";
