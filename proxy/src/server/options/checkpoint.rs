@@ -73,7 +73,7 @@ impl Checkpoint<'_> {
 
         // The server has seen the client's credentials. If it vouches for such a header, only its own value counts.
         for auth in self.target.gates.iter().filter_map(|gate| gate.forward_auth.as_ref()) {
-            remove_if(&mut head.headers, |name| auth.vouches_for(name));
+            remove_if(&mut head.headers, |name| auth.reserves(name));
         }
         Ok(pass)
     }
@@ -89,7 +89,7 @@ impl Checkpoint<'_> {
         }
 
         for auth in auths {
-            remove_if(headers, |name| auth.vouches_for(name) && !CREDENTIALS.contains(&name));
+            remove_if(headers, |name| auth.reserves(name) && !CREDENTIALS.contains(&name));
             // Some servers merge trailers into the headers. Only announced trailers are forwarded.
             headers.remove(TRAILER);
         }

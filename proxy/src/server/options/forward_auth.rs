@@ -14,7 +14,7 @@ use proto::model;
 use super::auth_server::AuthServer;
 use crate::server::client::Client;
 use crate::server::fields::{is_alias, remove_if, words};
-use crate::server::forwarding::{self, FORWARDED_FOR, FORWARDED_HOST};
+use crate::server::forwarding::{self, FORWARDED_FOR, FORWARDED_HOST, FORWARDED_PROTO};
 use crate::server::headers::{join_cookies, origin_form, remove_hop_by_hop};
 
 /// Marks a subrequest. If the URL leads back to a route with `forward-auth`, each one would cause another.
@@ -33,8 +33,14 @@ impl ForwardAuth {
         Self { server: AuthServer::new(&auth.url), patterns, public_port }
     }
 
+    /// Returns whether a request must lose this header. Even under `auth-header=X-Forwarded-*`, the proxy needs
+    /// a load balancer's description of the client.
+    pub fn reserves(&self, name: &str) -> bool {
+        self.vouches_for(name) && FORWARDED_FOR != name && FORWARDED_PROTO != name
+    }
+
     /// Returns whether tasks expect this header to come from the server.
-    pub fn vouches_for(&self, name: &str) -> bool {
+    fn vouches_for(&self, name: &str) -> bool {
         self.patterns.iter().any(|pattern| match pattern.strip_suffix('*') {
             Some(prefix) => name.get(..prefix.len()).is_some_and(|start| is_alias(start, prefix)),
             None => is_alias(name, pattern),

@@ -120,6 +120,16 @@ async fn conditions_and_ranges_reach_only_the_task() {
 }
 
 #[tokio::test]
+async fn a_broad_pattern_does_not_turn_a_client_into_its_load_balancer() {
+    let site = Site::new(",auth-header=X-Forwarded-*,trust=127.0.0.1,allow=127.0.0.0/8").await;
+    assert_eq!(status(&site.setup.ask("GET /", "X-Forwarded-For: 192.0.2.1\n").await), "403");
+
+    let headers = "X-Forwarded-Proto: https\nX-Forwarded-User: forged\n";
+    let (_, response) = site.exchange("GET /", headers, NO_CONTENT).await;
+    assert!(response.contains("x-forwarded-proto: https") && !response.contains("forged"), "{response}");
+}
+
+#[tokio::test]
 async fn a_denial_reaches_the_client() {
     let site = Site::new("").await;
     let verdict = "HTTP/1.1 302 Found\nLocation: /login\nSet-Cookie: csrf=1\nContent-Length: 7\n\nsign in";
