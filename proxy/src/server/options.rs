@@ -21,5 +21,6 @@ mod serve;
 mod spelling;
 
 pub use self::edits::{Edits, RequestChanges};
+pub use self::forward_auth::is_untrusted_subrequest;
 pub use self::gate::{Gate, GateCache};
 pub use self::serve::serve;

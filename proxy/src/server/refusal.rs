@@ -32,6 +32,10 @@ pub enum Refusal {
     AuthUnavailable,
     #[error("The authentication server is itself behind forward-auth. It needs a route without that option.")]
     AuthLoop,
+    #[error(
+        "The URL of forward-auth leads to a route. Name the service instead, or add trust= to that route."
+    )]
+    UntrustedSubrequest,
     #[error("The request's body is too large.")]
     BodyTooLarge,
     #[error("The request's body did not arrive in time.")]
@@ -52,7 +56,7 @@ impl Refusal {
             Self::Host | Self::Path | Self::AmbiguousPath | Self::Framing => StatusCode::BAD_REQUEST,
             Self::HeadTooLarge => StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE,
             Self::BodyTooLarge => StatusCode::PAYLOAD_TOO_LARGE,
-            Self::Address | Self::AuthLoop => StatusCode::FORBIDDEN,
+            Self::Address | Self::AuthLoop | Self::UntrustedSubrequest => StatusCode::FORBIDDEN,
             Self::Password => StatusCode::UNAUTHORIZED,
             Self::Flood | Self::Rate { .. } | Self::TooManyLogins => StatusCode::TOO_MANY_REQUESTS,
             Self::NoRoute => StatusCode::NOT_FOUND,

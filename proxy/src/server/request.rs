@@ -109,6 +109,10 @@ pub fn decide<B>(table: &Table, client: &Client, request: &Request<B>) -> Result
 
     let found = table.find(&host, path, request.headers()).ok_or(Refusal::NoRoute)?;
     let route = &found.target.route;
+    if options::is_untrusted_subrequest(client, &route.trusted, request.headers()) {
+        return Err(Refusal::UntrustedSubrequest);
+    }
+
     let is_forwarded = match route.tls {
         Tls::Passthrough if client.has_tls => {
             // A browser repeats a misdirected request on a new connection, which is then passed through.

@@ -122,7 +122,7 @@ impl Checkpoint<'_> {
 
     /// Returns the headers of the server's approval.
     async fn ask(&self, auth: &ForwardAuth, settings: &Settings, head: &Parts) -> Result<HeaderMap, Denial> {
-        if head.headers.contains_key(SUBREQUEST) {
+        if head.headers.contains_key(&SUBREQUEST) {
             return Err(Refusal::AuthLoop.into());
         }
         // The server may have its own rules for paths.

@@ -7,7 +7,7 @@
 use http::header::{HOST, PROXY_AUTHORIZATION};
 use http::request::Parts;
 use http::uri::Authority;
-use http::{HeaderMap, HeaderValue, Request};
+use http::{HeaderMap, HeaderName, HeaderValue, Request};
 use ipnet::IpNet;
 use proto::model;
 
@@ -17,8 +17,8 @@ use crate::server::fields::{is_alias, remove_if, words};
 use crate::server::forwarding::{self, FORWARDED_FOR, FORWARDED_HOST, FORWARDED_PROTO};
 use crate::server::headers::{join_cookies, origin_form, remove_hop_by_hop};
 
-/// Marks a subrequest. If the URL leads back to a route with `forward-auth`, each one would cause another.
-pub const SUBREQUEST: &str = "swarm-forward-auth";
+/// Marks a subrequest, in case the URL leads back to a route.
+pub static SUBREQUEST: HeaderName = HeaderName::from_static("swarm-forward-auth");
 
 pub struct ForwardAuth {
     pub server: AuthServer,
@@ -70,7 +70,7 @@ impl ForwardAuth {
         let origin = forwarding::origin(client, trusted, &request.headers);
         headers.insert(&FORWARDED_FOR, origin.to_string().try_into()?);
 
-        headers.insert(SUBREQUEST, HeaderValue::from_static("1"));
+        headers.insert(&SUBREQUEST, HeaderValue::from_static("1"));
         headers.insert(HOST, self.server.url.authority().try_into()?);
         headers.insert(&FORWARDED_HOST, host);
         headers.insert("x-forwarded-method", request.method.as_str().parse()?);
@@ -85,6 +85,11 @@ impl ForwardAuth {
         let vouched = answer.iter().filter(|(name, _)| self.vouches_for(name.as_str()));
         vouched.map(|(name, value)| (name.clone(), value.clone())).collect()
     }
+}
+
+/// Such a request would lose its `X-Forwarded-` headers. The server would then judge its own URL, which is often public.
+pub fn is_untrusted_subrequest(client: &Client, trusted: &[IpNet], headers: &HeaderMap) -> bool {
+    headers.contains_key(&SUBREQUEST) && !forwarding::is_within(client.address, trusted)
 }
 
 fn misleads_server(name: &str) -> bool {

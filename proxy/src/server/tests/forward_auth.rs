@@ -203,7 +203,19 @@ async fn a_server_outside_the_swarm_is_resolved_and_must_prove_its_name() {
 #[tokio::test]
 async fn a_url_that_leads_back_to_the_route_is_asked_once() {
     let setup = Setup::new("").await;
-    setup.route("*", &format!(",forward-auth=http://{}", setup.address), &WORKING);
+    setup.route("*", &format!(",trust=127.0.0.1,forward-auth=http://{}", setup.address), &WORKING);
 
     assert_has(&setup.raw("GET / HTTP/1.0\nHost: other\n\n").await, "is itself behind forward-auth");
+}
+
+#[tokio::test]
+async fn a_server_behind_a_route_never_judges_its_own_url() {
+    let setup = Setup::new("").await;
+    setup.route("web", &format!(",forward-auth=http://{},auth-header=Seen", setup.address), &WORKING);
+
+    setup.route("*", "", &WORKING);
+    assert_has(&setup.ask("GET /a", "").await, "Name the service instead");
+
+    setup.route("*", ",trust=127.0.0.1", &WORKING);
+    assert_has(&setup.ask("GET /a", "").await, "x-forwarded-uri: /a");
 }

@@ -21,7 +21,7 @@ services:
     x-swarmd:
       routes:
         - wiki.test/oauth2:4180
-        - localhost:4180,tls=none
+        - localhost:4180,tls=none,trust=127.0.0.1
   web:
     image: ${IMG}
     configs:
