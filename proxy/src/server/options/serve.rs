@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use http::header::{CACHE_CONTROL, EXPECT, SET_COOKIE};
 use http::uri::Authority;
-use http::{HeaderValue, Request, Response, Version};
+use http::{HeaderMap, HeaderValue, Request, Response, Version};
 use http_body_util::BodyExt as _;
 use hyper::body::{Body as _, Incoming};
 use tokio::time::timeout;
@@ -16,6 +16,7 @@ use super::gate::Gate;
 use super::{compression, redirect};
 use crate::server::body::Content;
 use crate::server::connection::Connection;
+use crate::server::fields::items;
 use crate::server::forward::forward;
 use crate::server::observation::Observation;
 use crate::server::refusal::Refusal;
@@ -42,30 +43,28 @@ pub async fn serve(
     let verdict = checkpoint.check(&mut head).await;
 
     let request = Request::from_parts(head, body);
-    let (response, is_private) = match verdict {
+    let is_denied = verdict.is_err();
+    let (response, cookies) = match verdict {
         Ok(Pass { identity, cookies, max_body_bytes }) => {
             let changes = RequestChanges { edits: &target.edits, identity, max_body_bytes };
-            let mut response = admit(connection, target, authority, request, &changes, observation).await;
-            for cookie in &cookies {
-                response.headers_mut().append(SET_COOKIE, cookie.clone());
-            }
-            (response, !cookies.is_empty())
+            (admit(connection, target, authority, request, &changes, observation).await, cookies)
         }
         Err(denial) => {
             discard_body(connection, request);
-            (deny(connection, target, denial, observation), true)
+            (deny(connection, target, denial, observation), Vec::new())
         }
     };
 
     let (mut head, mut content) = response.into_parts();
     target.edits.apply_to_response(&mut head.headers, is_https);
+    renew_session(&mut head.headers, cookies);
     if route.compresses {
         compression::apply(&mut head, &mut content, accepts_gzip);
     }
 
-    // A lifetime that is meant for the content must not let a cache keep a session, a denial or an outage.
+    // A lifetime that is meant for the content must not let a cache keep a denial or an outage.
     let is_outage = head.status.is_server_error() && content.task().is_none();
-    if is_private || is_outage {
+    if is_denied || is_outage {
         head.headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
     }
     Response::from_parts(head, content)
@@ -111,6 +110,24 @@ fn deny(
             reply::refuse(Refusal::AuthUnavailable)
         }
     }
+}
+
+/// No shared cache may keep these cookies. The browser's cache must still work, since a server may send them every time.
+fn renew_session(headers: &mut HeaderMap, cookies: Vec<HeaderValue>) {
+    if cookies.is_empty() {
+        return;
+    }
+    for cookie in cookies {
+        headers.append(SET_COOKIE, cookie);
+    }
+
+    let is_scope =
+        |item: &[u8]| item.eq_ignore_ascii_case(b"public") || item.eq_ignore_ascii_case(b"private");
+    let mut directives = vec![&b"private"[..]];
+    directives.extend(items(headers, &CACHE_CONTROL, b',').filter(|item| !is_scope(item)));
+
+    let value = directives.join(&b", "[..]);
+    headers.insert(CACHE_CONTROL, value.try_into().expect("all parts are valid in a header"));
 }
 
 /// Closing a socket with unread data resets it, and a client that is still sending would never see the response.

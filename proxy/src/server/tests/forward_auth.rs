@@ -70,7 +70,7 @@ async fn only_the_server_names_the_user() {
 
     let (subrequest, response) = site.exchange("GET /", forged, verdict).await;
     assert_has(&subrequest, "Authorization: token");
-    for part in ["remote-user: ann", "x-authentik-uid: 7", "Set-Cookie: s=2", "Cache-Control: no-store"] {
+    for part in ["remote-user: ann", "x-authentik-uid: 7", "Set-Cookie: s=2", "Cache-Control: private"] {
         assert_has(&response, part);
     }
     for part in ["forged", "unlisted", "token"] {
@@ -127,6 +127,14 @@ async fn a_broad_pattern_does_not_turn_a_client_into_its_load_balancer() {
     let headers = "X-Forwarded-Proto: https\nX-Forwarded-User: forged\n";
     let (_, response) = site.exchange("GET /", headers, NO_CONTENT).await;
     assert!(response.contains("x-forwarded-proto: https") && !response.contains("forged"), "{response}");
+}
+
+#[tokio::test]
+async fn only_the_browser_may_cache_a_response_that_renews_the_session() {
+    let site = Site::new(r#","response-header=Cache-Control:Public, max-age=60""#).await;
+
+    let (_, response) = site.exchange("GET /", "", "HTTP/1.1 204 OK\nSet-Cookie: s=2\n\n").await;
+    assert_has(&response, "Cache-Control: private, max-age=60\r\n");
 }
 
 #[tokio::test]
