@@ -53,6 +53,32 @@ async fn a_failed_update_goes_back_and_keeps_the_reason() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_rollback_names_the_protection_that_it_takes_back_even_if_it_fails() {
+    let route = |text: &str| vec![text.parse::<Route>().unwrap()];
+
+    for end in [UpdateState::RollbackCompleted, UpdateState::RollbackPaused] {
+        let world = running(|spec| spec.routes = route("web.test:80")).await;
+        world.put(capable_node("entry")).await;
+
+        let protect = |spec: &mut ServiceSpec| {
+            set_image(spec, "bad");
+            spec.routes = route("web.test:80,allow=10.0.0.1");
+        };
+        world.change_spec("web", protect).await;
+        world
+            .work_for(12, |task| if end == UpdateState::RollbackPaused { EXITS } else { bad_exits(task) })
+            .await;
+
+        let (state, message) = world.update_status("web");
+        assert_eq!(state, end, "{message}");
+        assert!(
+            message.ends_with("loses a protection (routes): web.test is served without allow"),
+            "{message}"
+        );
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_rollback_that_fails_follows_its_own_settings_and_never_goes_back_again() {
     for (failure_action, expected) in [
         (FailureAction::Rollback, UpdateState::RollbackPaused),

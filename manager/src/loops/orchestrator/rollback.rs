@@ -9,6 +9,7 @@ use std::time::SystemTime;
 use proto::model::{Service, UpdateState, UpdateStatus};
 use raft_store::Transaction;
 
+use crate::objects::edit::service::protections;
 use crate::objects::published_ports::{self, Attempt};
 use crate::security::audit::rollout_results;
 use crate::security::rights::policy_limits::replaced;
@@ -23,7 +24,7 @@ pub(super) fn apply(tx: &mut Transaction, service: &Service, cause: &str, now: S
         Ok(previous) => {
             replaced::restore_service(tx, &previous.spec);
 
-            let message = format!("{} {cause}", UpdateStatus::ROLLED_BACK);
+            let message = with_lost_protections(format!("{} {cause}", UpdateStatus::ROLLED_BACK), &previous);
             Service { update_status: status(UpdateState::RollbackStarted, Some(now), message), ..previous }
         }
         Err(reason) => {
@@ -36,6 +37,13 @@ pub(super) fn apply(tx: &mut Transaction, service: &Service, cause: &str, now: S
         rollout_results::record_update(tx, service, status);
     }
     tx.update(next);
+}
+
+/// Appends the protections that the rollback has taken from `service`. No response can carry these warnings, but the
+/// status reaches the waiting client, the list of problems and the audit log.
+pub(super) fn with_lost_protections(message: String, service: &Service) -> String {
+    let losses = service.previous_spec.iter().flat_map(|failed| protections::lost(failed, &service.spec));
+    losses.fold(message, |message, loss| format!("{message}; {}", loss.warning))
 }
 
 /// The error is the reason why the service cannot have that spec.

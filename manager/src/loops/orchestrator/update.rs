@@ -23,6 +23,7 @@ use proto::model::{
     FailureAction, Service, Task, TaskSpec, TaskState, UpdateOrder, UpdateState, UpdateStatus,
 };
 
+use super::rollback::with_lost_protections;
 use crate::tasks::slot::{SlotId, SlotTasks, cause, finds_no_node, is_alive, is_same_spec};
 use crate::tasks::update_state::{PENDING_TIMEOUT, Serving, failed_task, fails_without_node};
 
@@ -299,7 +300,7 @@ fn status(service: &Service, state: UpdateState, now: SystemTime, message: Strin
     let (started_at, state, message) = match (state, service.update_status.as_ref()) {
         (UpdateState::Updating, _) | (_, None) => (Some(now), state, message),
         (UpdateState::Paused, Some(before)) if service.is_rolling_back() => {
-            (before.started_at, UpdateState::RollbackPaused, message)
+            (before.started_at, UpdateState::RollbackPaused, with_lost_protections(message, service))
         }
         (UpdateState::Completed, Some(before)) if service.is_rolling_back() => {
             let message = if before.is_automatic_rollback() { &before.message } else { "rollback completed" };
