@@ -1,5 +1,7 @@
 //! Finds the requests that a service's new routes protect less than its old ones.
 
+use std::collections::BTreeSet;
+
 use proto::model::{HostName, Route, TaskRoots, Tls};
 
 use crate::error::enumerate;
@@ -10,12 +12,14 @@ pub(super) fn weakened(before: &[Route], after: &[Route]) -> Option<String> {
         return None;
     }
 
-    before.iter().chain(after).find_map(|place| {
+    let findings = before.iter().chain(after).filter_map(|place| {
         let old = serving(before, place)?;
         let new = serving(after, place).filter(|new| new.redirect.is_none())?;
-        let lost = lost_options(old, new);
-        (!lost.is_empty()).then(|| format!("{} is served without {}", place.location(), enumerate(&lost)))
-    })
+        Some(format!("{} is served {}", place.location(), weakening(old, new)?))
+    });
+
+    let findings = Vec::from_iter(BTreeSet::from_iter(findings));
+    (!findings.is_empty()).then(|| enumerate(&findings))
 }
 
 /// The route that gets the requests for the location of `place`.
@@ -26,9 +30,17 @@ fn serving<'a>(routes: &'a [Route], place: &Route) -> Option<&'a Route> {
     })
 }
 
-fn lost_options(old: &Route, new: &Route) -> Vec<String> {
+/// Completes the sentence "The location is served …".
+fn weakening(old: &Route, new: &Route) -> Option<String> {
     let kept = protections(new);
-    protections(old).into_iter().filter(|name| !kept.contains(name)).map(String::from).collect()
+    let lost = Vec::from_iter(protections(old).into_iter().filter(|name| !kept.contains(name)));
+    if !lost.is_empty() {
+        return Some(format!("without {}", lost.join(" and ")));
+    }
+
+    let allowed = &old.access.allowed;
+    let was_allowed = |clients| allowed.is_empty() || allowed.iter().any(|net| net.contains(clients));
+    (!new.access.allowed.iter().all(was_allowed)).then(|| "to more addresses".into())
 }
 
 fn protections(route: &Route) -> Vec<&'static str> {
@@ -66,11 +78,21 @@ mod tests {
             ("*.b.lan:80", Some("a.b.lan/x")),
             ("*:80", Some("a.b.lan/x")),
             ("a.b.lan/x:80,allow=10.0.0.1 a.b.lan/x/y:80", Some("a.b.lan/x/y")),
-            ("a.b.lan/x:80,allow=10.0.0.2 a.b.lan:80", None),
+            ("a.b.lan/x:80,allow=10.0.0.1 a.b.lan:80", None),
             ("a.b.lan/xy:80", None),
         ] {
             let warning = opened.map(|location| format!("{location} is served without allow"));
             assert_eq!(weakened(&before, &routes(after)), warning, "{after}");
         }
+    }
+
+    #[test]
+    fn each_weakened_location_is_named_once() {
+        let strict = routes("a.lan:80,allow=10.0.0.1 b.lan:80,allow=10.0.0.1,max-body=1MiB");
+        let lax = routes("a.lan:80,allow=10.0.0.0/8 b.lan:80");
+
+        let warning = "a.lan is served to more addresses, b.lan is served without allow and max-body";
+        assert_eq!(weakened(&strict, &lax).as_deref(), Some(warning));
+        assert_eq!(weakened(&lax, &strict), None);
     }
 }
