@@ -2,7 +2,7 @@
 //!
 //! Invariant: the current version of such a file is one that the proxy can use.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use identity::trust::Verifier;
 use proto::model::{DataKind, DataObject, DataSpec, Route, RouteFileRole, ServiceId, ServiceSpec};
@@ -14,6 +14,8 @@ use crate::objects::validate::route_refusal;
 
 /// An entry node gets the files of all services in one message, a shared file once for each service.
 const MAX_TOTAL_BYTES: usize = 16 << 20;
+/// The operator of one stack must leave room for the others.
+const MAX_STACK_BYTES: usize = 4 << 20;
 
 pub(super) fn check_service(tables: &Tables, id: &ServiceId, spec: &ServiceSpec) -> Result<(), Error> {
     let mut checked = Vec::new();
@@ -38,21 +40,28 @@ pub(super) fn check_service(tables: &Tables, id: &ServiceId, spec: &ServiceSpec)
     }
 
     let others = tables.services().iter().filter(|other| other.id != *id).map(|other| &*other.spec);
-    check_total("spec.routes", others.chain([spec]), |kind, name| stored_bytes(tables, kind, name))
+    let usage = Usage::of(others.chain([spec]), |kind, name| stored_bytes(tables, kind, name));
+    usage
+        .check(spec.annotations.stack())
+        .map_err(|reason| Error::Refused { field: "spec.routes".into(), reason })
 }
 
 /// Refuses a new version that a route could not use.
 pub(crate) fn check_version(tables: &Tables, version: &DataObject) -> Result<(), Error> {
-    let mut checked = Vec::new();
-    for (_, route) in tables.routes().iter() {
-        let Some(role) = role_in(route, version).filter(|role| !checked.contains(role)) else { continue };
+    let refusal = |reason| Error::Refused { field: "spec.data".into(), reason };
 
-        check_content(role, &version.spec).map_err(|reason| Error::Refused {
-            field: "spec.data".into(),
-            reason: format!(
-                "{}, which cannot use the new version: {reason}",
-                usage(version, purpose(role), route)
-            ),
+    let mut checked = Vec::new();
+    let mut stacks = BTreeSet::new();
+    for (service, route) in tables.routes().iter() {
+        let Some(role) = role_in(route, version) else { continue };
+        stacks.extend(service.spec.annotations.stack());
+        if checked.contains(&role) {
+            continue;
+        }
+
+        check_content(role, &version.spec).map_err(|reason| {
+            let user = describe_use(version, purpose(role), route);
+            refusal(format!("{user}, which cannot use the new version: {reason}"))
         })?;
         checked.push(role);
     }
@@ -61,13 +70,14 @@ pub(crate) fn check_version(tables: &Tables, version: &DataObject) -> Result<(),
     }
 
     let specs = tables.services().iter().map(|service| &*service.spec);
-    check_total("spec.data", specs, |kind, name| {
+    let usage = Usage::of(specs, |kind, name| {
         if version.is_named(kind, name) {
             version.spec.data.expose().len()
         } else {
             stored_bytes(tables, kind, name)
         }
-    })
+    });
+    usage.check(stacks).map_err(refusal)
 }
 
 /// Refuses to remove a secret or config that a route names.
@@ -80,7 +90,7 @@ pub(crate) fn check_unused(tables: &Tables, version: &DataObject) -> Result<(), 
     let used_as = role_in(route, version).map_or("the certificate", purpose);
     Err(Error::Precondition(format!(
         "{}: change that route of service {} first",
-        usage(version, used_as, route),
+        describe_use(version, used_as, route),
         service.name()
     )))
 }
@@ -104,22 +114,45 @@ fn check_content(role: RouteFileRole, spec: &DataSpec) -> Result<(), String> {
     }
 }
 
-fn check_total<'a>(
-    field: &str,
-    specs: impl Iterator<Item = &'a ServiceSpec>,
-    bytes_of: impl Fn(DataKind, &str) -> usize,
-) -> Result<(), Error> {
-    let total: usize =
-        specs.flat_map(|spec| names(&spec.routes)).map(|(kind, name)| bytes_of(kind, name)).sum();
-    if total <= MAX_TOTAL_BYTES {
-        return Ok(());
+/// The bytes that entry nodes get for the files of routes.
+#[derive(Default)]
+struct Usage<'a> {
+    total: usize,
+    by_stack: BTreeMap<&'a str, usize>,
+}
+
+impl<'a> Usage<'a> {
+    fn of(specs: impl Iterator<Item = &'a ServiceSpec>, bytes_of: impl Fn(DataKind, &str) -> usize) -> Self {
+        let mut usage = Self::default();
+        for spec in specs {
+            let bytes: usize = names(&spec.routes).into_iter().map(|(kind, name)| bytes_of(kind, name)).sum();
+            usage.total += bytes;
+            if let Some(stack) = spec.annotations.stack() {
+                *usage.by_stack.entry(stack).or_default() += bytes;
+            }
+        }
+        usage
     }
 
-    let reason = format!(
-        "the user lists, maintenance pages and CAs of all routes may have {} together: use smaller files",
-        units::bytes(MAX_TOTAL_BYTES as u64)
-    );
-    Err(Error::Refused { field: field.into(), reason })
+    /// Checks the limit of the swarm, and the limit of each stack that a change affects.
+    fn check(&self, stacks: impl IntoIterator<Item = &'a str>) -> Result<(), String> {
+        for stack in stacks {
+            let bytes = self.by_stack.get(stack).copied().unwrap_or_default();
+            check_limit(&format!("stack {stack}"), bytes, MAX_STACK_BYTES)?;
+        }
+        check_limit("the swarm", self.total, MAX_TOTAL_BYTES)
+    }
+}
+
+fn check_limit(owner: &str, bytes: usize, max_bytes: usize) -> Result<(), String> {
+    if bytes <= max_bytes {
+        return Ok(());
+    }
+    Err(format!(
+        "the routes of {owner} may use {} of user lists, maintenance pages and CAs, and a file counts once for \
+         each service: use smaller files",
+        units::bytes(max_bytes as u64)
+    ))
 }
 
 fn names(routes: &[Route]) -> BTreeSet<(DataKind, &str)> {
@@ -134,7 +167,7 @@ fn role_in(route: &Route, version: &DataObject) -> Option<RouteFileRole> {
     route.files().find(|(_, kind, name)| version.is_named(*kind, name)).map(|(role, ..)| role)
 }
 
-fn usage(version: &DataObject, purpose: &str, route: &Route) -> String {
+fn describe_use(version: &DataObject, purpose: &str, route: &Route) -> String {
     format!("{} {:?} is {purpose} of {}", version.spec.kind.name(), version.name(), route.location())
 }
 

@@ -3,6 +3,7 @@
 use std::time::SystemTime;
 
 use identity::{PrivateKey, web};
+use proto::model::STACK_LABEL;
 
 use super::*;
 
@@ -90,5 +91,44 @@ async fn a_certificate_must_match_its_route_and_cannot_be_removed_while_in_use()
     let removal = wire::RemoveSecretRequest { secret_id: secret.id };
     let refusal = control.remove_secret(removal).await.unwrap_err();
     assert!(refusal.message().contains("is the certificate of *.shop.test"), "{refusal}");
+    swarm.stop().await;
+}
+
+async fn create_in_maintenance(
+    control: &mut Control,
+    stack: &str,
+    number: usize,
+) -> Result<wire::Service, Status> {
+    let route = format!("{stack}/{number}:80,maintenance=config:page");
+    let mut spec = routed(&format!("{stack}_{number}"), &route);
+    spec.annotations.as_mut().unwrap().labels.insert(STACK_LABEL.into(), stack.into());
+    create_service(control, spec).await
+}
+
+#[tokio::test]
+async fn the_files_of_one_stack_leave_room_for_other_stacks() {
+    let swarm = Swarm::start().await;
+    let mut control = control(&swarm);
+    let page = |kib: usize| {
+        Some(wire::ConfigSpec { annotations: named("page"), data: vec![b'x'; kib << 10], templating: None })
+    };
+    let created = control.create_config(wire::CreateConfigRequest { spec: page(800) }).await.unwrap();
+    let config = created.into_inner().config.unwrap();
+
+    for stack in ["bank", "blog", "shop", "wiki"] {
+        for number in 0..5 {
+            create_in_maintenance(&mut control, stack, number).await.unwrap();
+        }
+        let refusal = create_in_maintenance(&mut control, stack, 5).await.unwrap_err();
+        assert!(refusal.message().contains(&format!("stack {stack} may use 4")), "{refusal}");
+    }
+
+    let refusal = create_in_maintenance(&mut control, "mail", 0).await.unwrap_err();
+    assert!(refusal.message().contains("the swarm may use 16"), "{refusal}");
+
+    let config_version = config.meta.unwrap().version;
+    let growth = wire::UpdateConfigRequest { config_id: config.id, config_version, spec: page(900) };
+    let refusal = control.update_config(growth).await.unwrap_err();
+    assert!(refusal.message().contains("stack bank may use 4"), "{refusal}");
     swarm.stop().await;
 }
