@@ -26,7 +26,7 @@ pub(crate) mod shares;
 pub(crate) mod status;
 
 use proto::model::{
-    CertificateSource, DataKind, HTTP_PORT, HTTPS_PORT, Port, Protocol, Route, ServiceId, ServiceSpec,
+    CertificateSource, DataKind, HTTP_PORT, HTTPS_PORT, Port, Protocol, Route, ServiceId, ServiceSpec, Tls,
 };
 use raft_store::Tables;
 
@@ -97,6 +97,9 @@ pub(crate) fn warnings(tables: &Tables, spec: &ServiceSpec) -> impl Iterator<Ite
 }
 
 fn warning(tables: &Tables, route: &Route) -> Option<String> {
+    if route.tls == Tls::Default {
+        return default_certificate::warning(tables);
+    }
     if !route.tls.has_own_certificate() {
         return None;
     }

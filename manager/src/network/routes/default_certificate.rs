@@ -5,7 +5,7 @@ use proto::Clock;
 use proto::model::{DataKind, DataObject};
 use raft_store::{Tables, Transaction};
 
-use super::certificate_secrets::incomplete_chain;
+use super::certificate_secrets::{self, incomplete_chain};
 use super::settings::wall_time;
 use crate::error::Error;
 
@@ -14,6 +14,11 @@ pub(super) fn find(tables: &Tables) -> Option<(&str, Bundle)> {
     let name = tables.cluster()?.spec.proxy.default_certificate.as_deref()?;
     let version = tables.data_objects().by_name(DataKind::Secret, name)?;
     Some((name, Bundle::from_pem(version.spec.data.expose()).ok()?))
+}
+
+/// Says why clients may reject the default certificate.
+pub(crate) fn warning(tables: &Tables) -> Option<String> {
+    certificate_secrets::warning(tables, tables.cluster()?.spec.proxy.default_certificate.as_deref()?)
 }
 
 /// Refuses to make the secret `name` the default certificate unless clients could accept it.

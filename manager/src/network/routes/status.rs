@@ -7,6 +7,7 @@ mod certificate;
 
 use std::time::SystemTime;
 
+use identity::web::Bundle;
 use proto::capabilities::Capability;
 use proto::model::{Node, NodeState, Route, Service, Tls};
 use proto::stats::{Condition, ProblemCode, Severity};
@@ -26,8 +27,8 @@ pub(crate) struct RouteJudge<'a> {
     entry_problem: Option<Condition>,
     /// It concerns the routes that release 0.3 cannot read.
     old_proxy: Option<Condition>,
-    /// The name of the secret, and the expiry.
-    default_certificate: Option<(&'a str, SystemTime)>,
+    /// The name of the secret, and its certificate.
+    default_certificate: Option<(&'a str, Bundle)>,
 }
 
 impl<'a> RouteJudge<'a> {
@@ -36,8 +37,7 @@ impl<'a> RouteJudge<'a> {
         let has_routes = tables.routes().hosts().next().is_some();
         let entry_problem = if has_routes { entry_problem(tables) } else { None };
         let old_proxy = if has_routes { old_proxy(tables) } else { None };
-        let default_certificate =
-            default_certificate::find(tables).map(|(name, bundle)| (name, bundle.not_after));
+        let default_certificate = default_certificate::find(tables);
         Self { tables, now, entry_problem, old_proxy, default_certificate }
     }
 
@@ -54,7 +54,7 @@ impl<'a> RouteJudge<'a> {
         let tasks = self.share_problem(service, route).filter(|_| needs_tasks);
 
         let problems =
-            [entry, old_proxy, certificate, self.default_expiry(route), tasks, self.auth_problem(route)];
+            [entry, old_proxy, certificate, self.default_problem(route), tasks, self.auth_problem(route)];
         problems.into_iter().flatten().chain(options::problems(self.tables, route)).collect()
     }
 
@@ -74,9 +74,9 @@ impl<'a> RouteJudge<'a> {
         Some(Condition { state: "no auth server".into(), reason, ..task_problem(self.tables, server)? })
     }
 
-    fn default_expiry(&self, route: &Route) -> Option<Condition> {
-        let (secret, expiry) = self.default_certificate.filter(|_| route.tls == Tls::Default)?;
-        certificate::default_expiry(secret, expiry, self.now)
+    fn default_problem(&self, route: &Route) -> Option<Condition> {
+        let (secret, bundle) = self.default_certificate.as_ref().filter(|_| route.tls == Tls::Default)?;
+        certificate::default_problem(secret, bundle, self.now)
     }
 
     /// The source and the expiry of the certificate that the route's clients see.
@@ -84,7 +84,7 @@ impl<'a> RouteJudge<'a> {
         match Served::find(self.tables, route) {
             Some(served) => (served.tls, served.issued.map(|issued| issued.not_after)),
             None if route.tls == Tls::Default => {
-                (&route.tls, self.default_certificate.map(|(_, expiry)| expiry))
+                (&route.tls, self.default_certificate.as_ref().map(|(_, bundle)| bundle.not_after))
             }
             None => (&route.tls, None),
         }

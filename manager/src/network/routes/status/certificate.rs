@@ -6,6 +6,7 @@
 use std::time::{Duration, SystemTime};
 
 use humantime::format_rfc3339_seconds;
+use identity::web::Bundle;
 use proto::model::{
     CertificateFailure, CertificateRenewal, HostName, IssuedCertificate, RetiredCertificate, Route, Tls,
 };
@@ -83,15 +84,7 @@ impl<'a> Served<'a> {
                 let remedy = format!("Fix the cause, and repeat `swarmctl route revoke '{}'`", self.host);
                 warning(ProblemCode::CertificateInvalid, "not revoked", &describe(failure), &remedy)
             }
-            State::IncompleteChain { issuer } => {
-                let remedy = format!("Append that certificate, even if it is a root. {}", self.remedy());
-                warning(
-                    ProblemCode::CertificateInvalid,
-                    "incomplete chain",
-                    &incomplete_chain(issuer),
-                    &remedy,
-                )
-            }
+            State::IncompleteChain { issuer } => chain_problem(issuer, &self.remedy()),
         })
     }
 
@@ -151,15 +144,23 @@ impl<'a> Served<'a> {
 }
 
 /// Judges the swarm's default certificate, which is in `secret`.
-pub(super) fn default_expiry(secret: &str, end: SystemTime, now: SystemTime) -> Option<Condition> {
+pub(super) fn default_problem(secret: &str, bundle: &Bundle, now: SystemTime) -> Option<Condition> {
+    let end = bundle.not_after;
     let reason = format!("the default certificate is valid until {}", format_rfc3339_seconds(end));
     let remedy = format!("Replace the certificate: `swarmctl secret update {secret} FILE`");
 
     if end <= now {
         return Some(critical(ProblemCode::CertificateInvalid, "expired", &reason, &remedy));
     }
-    (end <= now + SECRET_EXPIRY_NOTICE)
-        .then(|| warning(ProblemCode::CertificateExpiring, "not renewed", &reason, &remedy))
+    if end <= now + SECRET_EXPIRY_NOTICE {
+        return Some(warning(ProblemCode::CertificateExpiring, "not renewed", &reason, &remedy));
+    }
+    bundle.missing_issuer.as_deref().map(|issuer| chain_problem(issuer, &remedy))
+}
+
+fn chain_problem(issuer: &str, how_to_replace: &str) -> Condition {
+    let remedy = format!("Append that certificate, even if it is a root. {how_to_replace}");
+    warning(ProblemCode::CertificateInvalid, "incomplete chain", &incomplete_chain(issuer), &remedy)
 }
 
 #[cfg(test)]
@@ -167,7 +168,17 @@ mod tests {
     use proto::stats::Severity::{Changing, Critical, Warning};
 
     use super::*;
-    use crate::network::routes::fixtures::{HOST, acme, day, failure, issued};
+    use crate::network::routes::fixtures::{HOST, acme, day, failure, issued, signed};
+
+    #[test]
+    fn the_default_certificate_is_judged_by_its_expiry_and_its_chain() {
+        let alone = Bundle::from_pem(signed(acme()).pem.expose()).unwrap();
+        let state = |now| default_problem("star", &alone, now).unwrap().state;
+
+        assert_eq!(state(day(10)), "incomplete chain");
+        assert_eq!(state(alone.not_after - SECRET_EXPIRY_NOTICE), "not renewed");
+        assert_eq!(state(alone.not_after), "expired");
+    }
 
     #[test]
     fn the_cause_gives_the_reason_and_the_validity_gives_the_severity() {
