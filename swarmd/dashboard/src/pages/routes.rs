@@ -13,7 +13,8 @@ use crate::parts::list::{ROWS, paged, search, table};
 use crate::parts::{NONE, callout, charts, chips, link, logs, number, sentence, state, with_commands};
 use crate::visit::Visit;
 
-const TITLES: [&str; 7] = ["Route", "State", "Service", "Ready tasks", "Requests", "Latency", "Certificate"];
+const TITLES: [&str; 7] =
+    ["Route", "State", "Service", "Ready tasks", "Requests (1 min)", "Latency", "Certificate"];
 
 pub async fn list(visit: &Visit) -> Result<Page> {
     let list = visit.api.summaries().list_routes(visit.query(ROWS)).await?.into_inner();
@@ -66,25 +67,26 @@ fn row(route: &RouteSummary, details: &Markup) -> [Markup; 7] {
         html! {
             (link("services", service, service))
             small { @if route.port == 0 { "redirect" } @else { "port " (route.port) } }
+            @if let Some(weight) = route.spec.as_ref().and_then(|spec| spec.weight) { small { "weight " (weight) } }
         },
         html! { (number(route.ready_tasks)) },
         rate(traffic),
         percentiles(traffic),
         html! {
             (route.tls)
-            @if let Some(end) = route.expires_at { small { (format!("until {:.10}", end.to_string())) } }
+            @if let Some(end) = route.expires_at { small.nowrap { (format!("until {:.10}", end.to_string())) } }
         },
     ]
 }
 
 fn rate(traffic: Traffic) -> Markup {
     let failed = traffic.percentage(traffic.errors).filter(|_| traffic.errors > 0.0);
-    html! { (charts::per_second(traffic.requests)) @if let Some(share) = failed { small { (share) " fail" } } }
+    html! { (charts::per_second(traffic.requests)) @if let Some(share) = failed { small.nowrap { (share) " fail" } } }
 }
 
 fn percentiles(traffic: Traffic) -> Markup {
     let Some(seconds) = traffic.latency else { return html! { (NONE) } };
-    html! { (latency::rounded(seconds.p50)) small { "p99 " (latency::rounded(seconds.p99)) } }
+    html! { (latency::rounded(seconds.p50)) small.nowrap { "p99 " (latency::rounded(seconds.p99)) } }
 }
 
 fn options(route: &RouteSummary) -> Markup {

@@ -173,7 +173,7 @@ impl Chart {
                     span.muted { (self.title) }
                     strong { (current.as_deref().unwrap_or(NONE)) }
                     small {
-                        "peak " ((self.format)(peak))
+                        @if !points.is_empty() { "peak " ((self.format)(peak)) }
                         @for (name, amount) in &bounds { " · " span.drawn[lines.contains(amount)] { (name) " " ((self.format)(*amount)) } }
                     }
                 }
