@@ -6,6 +6,7 @@ import { linesOf, request } from "./session.js";
 const MAX_LINES = 2000;
 /** The log follows new lines while it is scrolled this close to its end. */
 const FOLLOW_PX = 40;
+const MAX_ALIGNED_NAME = 24;
 const MINUTE_MS = 60_000;
 
 /** @type {WeakMap<Element, string>} The time that the server has last put into each field. */
@@ -35,9 +36,21 @@ export function append(log, lines) {
     time.title = time.dateTime;
   }
 
+  alignNames(log, lines);
   log.append(lines);
   for (let surplus = log.childElementCount - MAX_LINES; surplus > 0; surplus -= 1) log.firstElementChild?.remove();
   if (isAtEnd) log.scrollTop = log.scrollHeight;
+}
+
+/**
+ * Widens the column of names, so that the output of all tasks begins at the same place.
+ * @param {HTMLElement} log
+ * @param {DocumentFragment} lines
+ */
+function alignNames(log, lines) {
+  const lengths = Array.from(lines.querySelectorAll("b"), (name) => name.textContent.length);
+  const longest = Math.max(Number(log.style.getPropertyValue("--name-length")), ...lengths);
+  log.style.setProperty("--name-length", String(Math.min(longest, MAX_ALIGNED_NAME)));
 }
 
 /** Fills the fields of the time range from the address, unless somebody is typing there. */

@@ -98,6 +98,7 @@ fn a_problem_leads_to_its_logs(browser: &Browser<'_>) {
     review(browser, "traffic-problem");
     browser.click(".problems a[href*=admin]", "Failed requests");
     browser.wait_text(".log .stderr", "connect_refused");
+    browser.wait_text(".log .red", "502");
     browser.wait_text(".log", "End of the time range");
     review(browser, "traffic-failed-requests");
 
@@ -118,6 +119,10 @@ fn a_stack_has_one_log(browser: &Browser<'_>, lab: &Lab) {
          field.dispatchEvent(new Event('input', { bubbles: true }))",
     );
     browser.wait_text("code", "swarmctl stack logs -t --until 2120-01-01T00:00:00Z shop");
+
+    browser.click("a", "Last hour");
+    browser.wait_text("code", "swarmctl stack logs -t --since");
+    browser.wait_text(".log", "no database");
 
     browser.click("a", "Follow live");
     browser.wait_text("code", "swarmctl stack logs -t -f shop");

@@ -39,6 +39,14 @@ impl Coloured {
         coloured
     }
 
+    /// Escape sequences in this line remain text.
+    pub fn with_first_word_in(hue: &'static str, line: &str) -> Self {
+        let (word, rest) = line.split_at(line.find(' ').unwrap_or(line.len()));
+        let plain = Style::default();
+        let stressed = Style { hue: Some(hue), is_bold: true, ..plain };
+        Self { runs: vec![(stressed, word.into()), (plain, rest.into())], style: plain }
+    }
+
     pub fn plain(&self) -> String {
         self.runs.iter().map(|(_, text)| text.as_str()).collect()
     }

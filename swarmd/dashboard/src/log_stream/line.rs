@@ -32,7 +32,7 @@ impl Line {
         Some(Self {
             time: message.timestamp.unwrap_or_default(),
             writer,
-            content: Coloured::parse(&printable::line(&record.to_string())),
+            content: with_coloured_status(&record),
             is_error: record.is_error(),
         })
     }
@@ -58,4 +58,14 @@ impl Line {
         let line = format!("{} {} | {}", self.time, self.writer, self.content.plain());
         printable::line(&line).into_owned() + "\n"
     }
+}
+
+fn with_coloured_status(record: &Record) -> Coloured {
+    let hue = match record.status {
+        ..300 => "green",
+        300..400 => "cyan",
+        400..500 => "yellow",
+        500.. => "red",
+    };
+    Coloured::with_first_word_in(hue, &record.to_string())
 }

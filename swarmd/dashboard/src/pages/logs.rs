@@ -1,19 +1,22 @@
 //! The output of a stack, a service or a task, or the requests of a route. `log_stream` sends the lines.
 
 use std::collections::BTreeSet;
-use std::time::SystemTime;
+use std::time::{SystemTime, UNIX_EPOCH};
 
 use maud::{Markup, html};
 use prost_types::Timestamp;
 use proto::stats::Query;
 
 use super::Page;
+use crate::address::Address;
 use crate::api::Result;
 use crate::log_view::{LogView, Source};
 use crate::parts::{empty, link, logs, text};
 use crate::visit::Visit;
 
 const MAX_CHOICES: u32 = 200;
+/// The ranges that one click chooses, with their minutes.
+const RECENT_RANGES: [(&str, u64); 2] = [("Last hour", 60), ("Last day", 24 * 60)];
 
 pub async fn page(visit: &Visit) -> Result<Page> {
     let view = LogView::parse(&visit.address)?;
@@ -93,14 +96,13 @@ fn render(visit: &Visit, view: LogView<'_>, controls: &Markup) -> Page {
         }
     };
 
-    let live = visit.address.with("since", "").with("until", "");
     let body = html! {
         section.logs {
             form.heading.range aria-label="Time range" data-live {
                 (time_field("since", "From", view.since))
                 (time_field("until", "To", view.until))
                 div.tools {
-                    @if !view.is_live() { a.button href=(live) { "Follow live" } }
+                    (shortcuts(&visit.address, view))
                     button type="button" data-download=(view.address("download")) data-name=(view.file_name()) { "Download" }
                 }
             }
@@ -109,6 +111,20 @@ fn render(visit: &Visit, view: LogView<'_>, controls: &Markup) -> Page {
         }
     };
     Page { title: "Logs".into(), tools, body }
+}
+
+/// Each range has a fixed start, since a moving one would read the logs again at each refresh of the page.
+fn shortcuts(address: &Address, view: LogView<'_>) -> Markup {
+    let live = address.with("since", "").with("until", "");
+    let this_minute = UNIX_EPOCH.elapsed().unwrap_or_default().as_secs() / 60;
+
+    html! {
+        @if !view.is_live() { a.button data-key="live" href=(live) { "Follow live" } }
+        @for (title, minutes) in RECENT_RANGES {
+            @let since = 60 * this_minute.saturating_sub(minutes);
+            a.button href=(live.with("since", &since.to_string())) { (title) }
+        }
+    }
 }
 
 /// The script converts between UTC and the browser's zone.
