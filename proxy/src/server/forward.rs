@@ -18,7 +18,7 @@ use super::delivery::{Delivery, Unanswered, fits_buffer};
 use super::error::Error;
 use super::expect::Expectation;
 use super::headers;
-use super::options::RequestChanges;
+use super::options::edits::RequestChanges;
 use super::refusal::Refusal;
 use super::target::Target;
 use super::timeouts;

@@ -10,7 +10,7 @@ use proto::route::HostKeys;
 use rustls::sign::CertifiedKey;
 
 use super::error::Error;
-use super::options::Gate;
+use super::options::gate::Gate;
 use super::split::Split;
 use super::target::Target;
 

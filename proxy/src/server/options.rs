@@ -10,17 +10,15 @@ mod auth_server;
 mod basic_auth;
 mod checkpoint;
 mod compression;
-mod edits;
+pub mod edits;
 mod forward_auth;
 #[cfg(any(test, feature = "fuzzing"))]
 pub mod fuzzing;
-mod gate;
+pub mod gate;
 mod rate;
 mod redirect;
 mod serve;
 mod spelling;
 
-pub use self::edits::{Edits, RequestChanges};
 pub use self::forward_auth::is_untrusted_subrequest;
-pub use self::gate::{Gate, GateCache};
 pub use self::serve::serve;

@@ -5,7 +5,8 @@ use std::sync::Arc;
 use proto::model::Route;
 
 use super::meter::Meter;
-use super::options::{Edits, Gate};
+use super::options::edits::Edits;
+use super::options::gate::Gate;
 use super::service::Service;
 use super::task_tls::TlsClient;
 
