@@ -14,6 +14,7 @@ use http_body_util::{BodyExt as _, StreamBody};
 use hyper::body::{Bytes, Frame};
 use maud::{Markup, html};
 use proto::model::Task;
+use proto::printable;
 use proto::stats::Severity;
 use serde_json::json;
 use swarm_client::shell_word;
@@ -26,7 +27,7 @@ use crate::actions::Form;
 use crate::address::Address;
 use crate::api::{Api, Result};
 use crate::node_api::NodeApi;
-use crate::parts::{badge, text};
+use crate::parts::badge;
 use crate::response::{self, Response, TEXT};
 
 /// The audit log has room for all of such a command.
@@ -89,7 +90,7 @@ async fn run(node: NodeApi, task: &str, command: Vec<String>) -> Result<Response
     let heading = html! {
         p.command data-stop=(Address::new(&["exec", task, &exec.id])) {
             span.muted { (swarmctl(task)) }
-            @for word in &command { " " (text(&shell_word(word))) }
+            @for word in &command { " " (printable::line(&shell_word(word))) }
         }
         "\n"
     };

@@ -99,7 +99,7 @@ impl Prune {
         let result = if pruned.images.is_none_or(|images| images.is_empty()) {
             "There were no such images.".into()
         } else {
-            format!("The images are pruned, which has freed {}.", size(pruned.space_reclaimed.unwrap_or(0)))
+            format!("The prune has freed {}.", size(pruned.space_reclaimed.unwrap_or(0)))
         };
         Ok(with_warnings(result, &pruned.warnings))
     }

@@ -44,12 +44,10 @@ pub async fn page(visit: &Visit, id: &str) -> Result<Page> {
                 button.primary { "Run" }
                 button #stop type="button" data-command="stop" disabled { "Stop" }
             }
-            p.muted {
-                "The audit log records each command. It gets no input, and keeps running if you leave. The same on the command line: "
-                code { (exec::swarmctl(id)) " COMMAND" }
-            }
+            p.muted { "The audit log records each command. A command gets no input, and keeps running if you leave." }
             p.error role="alert" {}
             div.card.log #transcript role="log" aria-label="Output" data-empty="Waiting for a command" tabindex="0" {}
+            small { "The same on the command line: " code { (exec::swarmctl(id)) " COMMAND" } }
         }
     };
     Ok(Page { title, tools, body })

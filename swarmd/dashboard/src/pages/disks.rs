@@ -98,6 +98,7 @@ pub async fn usage(api: &Api, address: &Address) -> Result<Markup> {
         div.tiles {
             @for (title, bytes, _) in &kinds { div.card.tile { span.muted { (title) } strong { (size(*bytes)) } } }
         }
+        p.muted { "The rest includes logs, standbys and other copies of volumes, the machine's own files, and the space that is reserved for root." }
         @for (title, _, items) in kinds {
             @if !items.is_empty() { (section(title, &largest(items))) }
         }

@@ -69,7 +69,8 @@ fn join(services: Vec<ServiceSummary>, held: Vec<Listed>) -> Result<Vec<Image>> 
         entry(&mut images, name, digest).users.push(service.name);
     }
 
-    for Listed { image, available_on, is_spreading } in held {
+    for Listed { image, mut available_on, is_spreading } in held {
+        available_on.sort();
         let image: SwarmImage = model(image.unwrap_or_default())?;
         let digest = image.id.as_str();
 
