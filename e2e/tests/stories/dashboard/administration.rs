@@ -1,10 +1,9 @@
 //! An admin runs commands in a task, frees disk space, and revokes a token.
 
-use std::path::Path;
-
 use e2e::Host;
 use e2e::browser::{Browser, ENTER};
 
+use super::data::check_layout;
 use super::{log_in, swarm_and_laptop, visit};
 
 #[test]
@@ -25,15 +24,6 @@ fn an_admin_runs_commands_and_cleans_up() {
     remove_an_image(&browser, manager);
     revoke_a_token(&browser, manager);
     browser.assert_no_errors();
-}
-
-/// Checks the page's accessibility, and leaves its picture in `target/tmp/screenshots`.
-pub fn review(browser: &Browser<'_>, name: &str) {
-    let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join("screenshots");
-    std::fs::create_dir_all(&folder).unwrap();
-
-    browser.save_screenshot(&folder.join(format!("{name}.png")));
-    browser.assert_accessible();
 }
 
 pub fn run(browser: &Browser<'_>, command: &str) {
@@ -62,20 +52,25 @@ fn run_commands(browser: &Browser<'_>, manager: &Host) {
     browser.wait_text("#transcript .exit", "exit code 0");
     run(browser, "absent");
     browser.wait_text(".console", "not found");
-    review(browser, "console");
+    check_layout(browser, "console");
+
+    run(browser, "sh -c 'until rm /go; do sleep 0.2; done; seq 50000; touch /finished'");
+    browser.wait_text("#stop:enabled", "");
+    visit(browser, "/services", "h1", "Services");
+    manager.wait_output("swarmctl task exec web sh -c 'touch /go; ls /'", "finished");
 }
 
 fn free_space(browser: &Browser<'_>, manager: &Host, worker: &Host) {
     manager.sh("swarmctl node df --verbose --format '{{.Volumes}}' h2").prints("1.2");
     browser.click("nav a", "Disk space");
     browser.wait_text("tr:has(.meter)", "h2");
-    review(browser, "disks");
+    check_layout(browser, "disks");
 
     browser.click("td a", "h2");
     browser.wait_text(".disk-usage tr", "datain use1.2");
     browser.wait_text(".disk-usage tr", "/old");
     browser.wait_no_text(".disk-usage", "private");
-    review(browser, "disk");
+    check_layout(browser, "disk");
 
     browser.click(".button", "Prune images");
     browser.click("dialog select", "");
@@ -90,7 +85,7 @@ fn free_space(browser: &Browser<'_>, manager: &Host, worker: &Host) {
 fn remove_an_image(browser: &Browser<'_>, manager: &Host) {
     browser.click("nav a", "Images");
     browser.wait_text("td", "held by");
-    review(browser, "images");
+    check_layout(browser, "images");
 
     browser.click("td .button", "Remove");
     browser.wait_text("dialog pre", "swarmctl image rm --swarm");

@@ -3,7 +3,8 @@
 use e2e::browser::{Browser, ENTER};
 use e2e::{Background, Host};
 
-use super::administration::{review, run};
+use super::administration::run;
+use super::data::check_layout;
 use super::{SITE, swarm_and_laptop, visit};
 
 const OTHER_SITE: &str = "https://192.168.77.12:2378";
@@ -80,7 +81,7 @@ fn a_person_without_a_role_is_told_why(browser: &Browser<'_>, manager: &Host) {
     browser.click("button", "Sign in with");
     browser.click("button", "Continue");
     browser.wait_text(".login .error", "No group of ada (staff, shop team) has a role");
-    review(browser, "login");
+    check_layout(browser, "login");
 
     manager.wait_output("swarmctl audit refused", "user ada");
     assert_eq!(manager.files_containing("lab-client-secret"), [""; 0]);
@@ -116,5 +117,5 @@ fn without_the_provider(browser: &Browser<'_>, manager: &Host) {
     browser.click("input[name=token]", "");
     browser.press(&(manager.sh("swarmctl token create --role admin emergency").ok() + ENTER));
     browser.wait_text("section tr", "staffviewerall");
-    review(browser, "tokens");
+    check_layout(browser, "tokens");
 }

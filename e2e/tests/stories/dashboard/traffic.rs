@@ -3,7 +3,7 @@
 use e2e::browser::Browser;
 use e2e::{Host, Lab};
 
-use super::administration::review;
+use super::data::check_layout;
 use super::{log_in, visit};
 
 /// Nothing listens on the port of `admin`.
@@ -95,12 +95,12 @@ fn a_stack_sees_only_its_own_requests(manager: &Host) {
 
 fn a_problem_leads_to_its_logs(browser: &Browser<'_>) {
     browser.wait_text(".problems li", "listens on port 81");
-    review(browser, "traffic-problem");
+    check_layout(browser, "traffic-problem");
     browser.click(".problems a[href*=admin]", "Failed requests");
     browser.wait_text(".log .stderr", "connect_refused");
     browser.wait_text(".log .red", "502");
     browser.wait_text(".log", "End of the time range");
-    review(browser, "traffic-failed-requests");
+    check_layout(browser, "traffic-failed-requests");
 
     browser.click("nav a", "Overview");
     browser.click(".problems a[href*=admin]", "Logs of that moment");
@@ -128,7 +128,7 @@ fn a_stack_has_one_log(browser: &Browser<'_>, lab: &Lab) {
     browser.wait_text("code", "swarmctl stack logs -t -f shop");
     browser.wait_text(".log b", "shop_web.1");
     browser.wait_text(".log b", "shop_admin.1");
-    review(browser, "traffic-stack-logs");
+    check_layout(browser, "traffic-stack-logs");
 
     browser.save_downloads_in(lab.folder());
     browser.click("button", "Download");
@@ -138,11 +138,11 @@ fn a_stack_has_one_log(browser: &Browser<'_>, lab: &Lab) {
 fn routes_have_graphs(browser: &Browser<'_>) {
     visit(browser, "/routes", "td", "100% fail");
     browser.wait_text(".chart strong", "ms");
-    review(browser, "traffic-routes");
+    check_layout(browser, "traffic-routes");
 
     browser.click("td a", "shop.internal/admin");
     browser.wait_text(".log", "502 GET shop.internal/admin");
-    review(browser, "traffic-route");
+    check_layout(browser, "traffic-route");
 
     browser.prefer("dark");
     browser.resize(375, 800);
