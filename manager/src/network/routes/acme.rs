@@ -1,4 +1,4 @@
-//! What all requests to an ACME CA (RFC 8555) share: the account, the HTTP client and the errors.
+//! The account, the HTTP client and the errors that all requests to an ACME CA (RFC 8555) share.
 
 pub(super) mod account;
 mod client;

@@ -1,6 +1,6 @@
 //! Judges the options of a route that depend on other routes, on other services or on the swarm's settings.
 //!
-//! What a later step of the same deploy may bring is no reason to refuse a route. It is a problem until then.
+//! A route is not refused for lacking something that a later step of the deploy may add. Until then it has a problem.
 
 use proto::model::{Route, ServiceId, ServiceSpec, Tls};
 use proto::stats::{Condition, ProblemCode};

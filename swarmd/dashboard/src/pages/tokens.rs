@@ -1,4 +1,4 @@
-//! Who has access, for admins: the tokens, the sessions, and the groups that can sign in through OIDC.
+//! Shows admins the tokens, the sessions, and the groups that can sign in through OIDC.
 
 use std::cmp::Reverse;
 use std::time::SystemTime;

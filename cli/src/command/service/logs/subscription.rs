@@ -134,7 +134,9 @@ impl LogRange {
 
     /// Prints until everything has come, or until a follower cannot continue.
     async fn print_all(&self, client: &Client, output: &mut Output, printer: &mut impl Print) -> Result<()> {
-        let (begun, mut pauses) = (SystemTime::now(), PAUSES.build());
+        let begun = SystemTime::now();
+        let mut pauses = PAUSES.build();
+
         // The names are read while the nodes send the first lines.
         let first = async { subscribe(client, output).await.map_err(explain) };
         let (mut messages, ()) = tokio::try_join!(first, printer.read_names(client))?;
@@ -222,7 +224,8 @@ pub(super) async fn follow_until<T>(
 }
 
 async fn subscribe(client: &Client, output: &Output) -> Result<Streaming<SubscribeLogsMessage>, Status> {
-    let (selector, options) = (Some(output.selector.clone()), Some(output.options.clone()));
+    let selector = Some(output.selector.clone());
+    let options = Some(output.options.clone());
     client.logs(SubscribeLogsRequest { selector, options }).await
 }
 

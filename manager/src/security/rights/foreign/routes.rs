@@ -6,7 +6,7 @@ use super::{ForeignResource, is_own_service};
 use crate::security::rights::ownership::Ownership;
 
 /// A longer path, or a name below a wildcard, would take requests and cookies from the other stack. The catch-all
-/// gets those of every stack whose route is missing.
+/// gets the requests for every stack whose route is missing.
 pub(in crate::security::rights) fn locations(
     ownership: &Ownership<'_>,
     spec: &ServiceSpec,
