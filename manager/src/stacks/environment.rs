@@ -14,7 +14,7 @@ use super::fallback::Snapshot;
 use super::kind::{Kind, TargetRevision};
 use super::members::{self, Members};
 use super::trial::{Trial, change};
-use super::{compare, history, scratch, service};
+use super::{compare, history, scratch, service, switches};
 use crate::error::Error;
 
 pub fn set_environment(
@@ -31,6 +31,7 @@ pub fn set_environment(
         return Ok(RolloutResponse { stack: Some((&stack).into()), ..RolloutResponse::default() });
     }
     check_is_settled(&stack)?;
+    check_routes_have_moved(tx, &stack, &current.spec)?;
 
     let Plan { steps, changes, warnings } = Plan::prepare(tx, &stack, &spec, &edited)?;
 
@@ -70,6 +71,26 @@ fn check_is_settled(stack: &Stack) -> Result<(), Error> {
         return Ok(());
     };
     Err(Error::Precondition(format!("stack {} {obstacle}", stack.id)))
+}
+
+/// A taker that still lacks its route looks changed by hand, so the edit would leave the route to no service.
+fn check_routes_have_moved(tables: &Tables, stack: &Stack, current: &StackSpec) -> Result<(), Error> {
+    // An edit moves no route, so any difference from it really was made by hand.
+    if stack.history.last().is_some_and(|status| status.is_edit) {
+        return Ok(());
+    }
+
+    let is_unfinished =
+        |name: &str| stack.rollout.steps.get(name).is_some_and(|step| step.state != StepState::Done);
+    let pending = switches::pending(tables, &stack.rollout, &current.services);
+
+    match pending.iter().find(|switch| switch.takers().any(is_unfinished)) {
+        Some(switch) => Err(Error::Precondition(format!(
+            "stack {} has failed, and has yet to switch the route {}: deploy it again, or roll it back",
+            stack.id, switch.location
+        ))),
+        None => Ok(()),
+    }
 }
 
 fn mark_as_edit(stack: &mut Stack) {

@@ -18,7 +18,7 @@ type Shares = BTreeMap<String, Route>;
 
 /// A route whose services or weights differ from the revision.
 pub(super) struct Switch {
-    location: String,
+    pub location: String,
     stored: Shares,
     wanted: Shares,
     /// The protected routes that the revision drops from the givers, by service. They stay until the switch, because

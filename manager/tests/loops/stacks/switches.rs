@@ -1,5 +1,7 @@
 //! Routes and ports that move between the services of a stack.
 
+use proto::stack::SetEnvironmentRequest;
+
 use super::*;
 
 /// Each service is `<name>=<image>`, followed by its routes. None depends on another.
@@ -81,6 +83,25 @@ async fn a_taker_that_fails_leaves_the_route_and_its_service_alone() {
     assert_eq!(world.history().last(), Some(&(2, RolloutState::Failed)));
     assert_eq!(world.shares(), ["blue www:80"]);
     assert_eq!(world.service("blue").spec.task.container.image, "1");
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_edit_does_not_drop_a_route_that_has_yet_to_move() {
+    let edit = SetEnvironmentRequest {
+        name: "shop".into(),
+        services: vec!["green".into()],
+        values: [("LEVEL".into(), "debug".into())].into(),
+        removed: Vec::new(),
+    };
+
+    for failing in [routed(&["blue=1", "green=broken www:80"]), routed(&["green=broken www:80"])] {
+        let world = World::for_stacks().await;
+        world.deploy_spec(&routed(&["blue=1 www:80"])).await;
+        world.switch_to(&failing).await;
+
+        let refusal = stacks::set_environment(&mut world.stack_trial(), &edit).unwrap_err().to_string();
+        assert!(refusal.contains("has yet to switch the route www"), "{refusal}");
+    }
 }
 
 #[tokio::test(start_paused = true)]
