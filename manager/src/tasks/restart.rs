@@ -183,7 +183,13 @@ fn stop_timeout(view: &Tables, tasks: &[&Task], stopping: &[&Task]) -> Duration 
 
 /// The longest time for which others wait until the task has stopped.
 pub(crate) fn time_to_stop(task: &Task) -> Duration {
-    task.spec.container.stop_grace_period.unwrap_or(ContainerSpec::DEFAULT_STOP_GRACE_PERIOD) + STOP_TIMEOUT
+    let grace = task.spec.container.stop_grace_period.unwrap_or(ContainerSpec::DEFAULT_STOP_GRACE_PERIOD);
+
+    // The open requests of routes can hold back the stop signal for another grace period.
+    let is_on_ingress = task.endpoint.as_ref().is_some_and(|endpoint| endpoint.ingress.is_some());
+    let request_grace = if is_on_ingress { grace } else { Duration::ZERO };
+
+    request_grace + grace + STOP_TIMEOUT
 }
 
 /// The delay before a task that follows `tasks`, which are ordered by age, and has the spec of the last one.
@@ -223,7 +229,22 @@ fn has_same_spec(a: &Task, b: &Task) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::Arc;
+
+    use proto::model::Endpoint;
+
     use super::*;
+    use crate::fixtures::{network_id, service, task};
+
+    #[test]
+    fn others_also_wait_for_the_open_requests_of_a_task() {
+        let mut task = task(1, &service(1, &[]), 1, &[]);
+        Arc::make_mut(&mut task.spec).container.stop_grace_period = Some(Duration::from_mins(5));
+        assert_eq!(time_to_stop(&task), Duration::from_mins(6));
+
+        task.endpoint = Some(Endpoint { ingress: Some(network_id(1)), ..Endpoint::default() });
+        assert_eq!(time_to_stop(&task), Duration::from_mins(11));
+    }
 
     #[test]
     fn the_delay_doubles_from_the_second_failure_on() {
