@@ -240,6 +240,6 @@ fn remove_old_sessions(tx: &mut Transaction, new: &Token, now: SystemTime) {
     });
 }
 
-fn subject(token: &Token) -> Option<&str> {
+pub fn subject(token: &Token) -> Option<&str> {
     token.person.as_ref().map(|person| person.subject.as_str())
 }

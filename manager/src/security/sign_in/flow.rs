@@ -21,7 +21,7 @@ use tonic::{Request, Response, Status};
 use super::settings;
 use crate::error::{self, Error, enumerate};
 use crate::security::access::caller;
-use crate::security::accounts::tokens::Draft;
+use crate::security::accounts::tokens::{self, Draft};
 use crate::security::audit::rate_limit::RateLimit;
 use crate::security::audit::{Attempt, Audit};
 
@@ -129,15 +129,19 @@ impl SignIn {
                     .cloned()
                     .collect(),
             };
-            let grant = current.grant_for(&person).ok_or_else(|| no_role(&current, &identity))?;
+            let Some(grant) = current.grant_for(&person) else {
+                // The person's earlier sessions rest on groups that they have left.
+                tokens::remove_where(tx, |token| tokens::subject(token) == Some(person.subject.as_str()));
+                return Ok(None);
+            };
 
             let detail = format!("{grant}, as a member of {}", enumerate(&person.groups));
             tx.audit(attempt.entry(tx.now(), Outcome::Done, &detail));
 
             let session = Draft::of_person(identity.name.clone(), person, grant, current.session_lifetime);
-            session.issue(tx, self.store.wall_clock().now())
+            session.issue(tx, self.store.wall_clock().now()).map(Some)
         });
-        issued.await.map_err(error::status)
+        issued.await.map_err(error::status)?.ok_or_else(|| no_role(&settings, &identity).into())
     }
 }
 

@@ -135,6 +135,19 @@ async fn a_change_ends_only_the_sessions_that_it_affects() {
 }
 
 #[tokio::test]
+async fn a_sign_in_without_any_role_ends_the_earlier_sessions() {
+    let company = Company::start().await;
+    let ada = company.sign_in("ada", &["shop"]).await.unwrap();
+    let bob = company.sign_in("bob", &["shop"]).await.unwrap();
+
+    assert_refused(company.sign_in("ada", &["choir"]).await.map(drop), "has a role");
+
+    assert_refused(rights(&ada).await, "revoked");
+    rights(&bob).await.unwrap();
+    company.swarm.stop().await;
+}
+
+#[tokio::test]
 async fn a_session_that_has_raced_with_a_change_of_the_issuer_is_invalid() {
     let company = Company::start().await;
     let ada = company.sign_in("ada", &["shop"]).await.unwrap();
