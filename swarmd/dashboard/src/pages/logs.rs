@@ -92,7 +92,7 @@ fn render(visit: &Visit, view: LogView<'_>, controls: &Markup) -> Page {
         form.tools role="search" data-live {
             (controls)
             input type="search" name="q" value=(view.search) aria-label="Search the output"
-                placeholder="Search the output" maxlength="200" autocomplete="off";
+                placeholder="Search" maxlength="200" autocomplete="off";
         }
     };
 

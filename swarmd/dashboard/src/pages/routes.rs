@@ -14,7 +14,7 @@ use crate::parts::{NONE, callout, charts, chips, link, logs, number, sentence, s
 use crate::visit::Visit;
 
 const TITLES: [&str; 7] =
-    ["Route", "State", "Service", "Ready tasks", "Requests (1 min)", "Latency", "Certificate"];
+    ["Route", "State", "Service", "Ready tasks", "Rate (1 min)", "Latency", "Certificate"];
 
 pub async fn list(visit: &Visit) -> Result<Page> {
     let list = visit.api.summaries().list_routes(visit.query(ROWS)).await?.into_inner();
