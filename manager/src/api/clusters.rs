@@ -105,8 +105,18 @@ pub(super) async fn update(
         Ok(())
     });
     updated.await.map_err(status)?;
-    let view = api.store.view();
-    Ok(UpdateClusterResponse { cluster: view.cluster().map(|cluster| without_secrets(cluster)) })
+    Ok(update_response(&api.store.view(), &cluster))
+}
+
+fn update_response(view: &Tables, before: &Cluster) -> UpdateClusterResponse {
+    let after = view.cluster();
+    let has_new_certificate = after
+        .is_some_and(|after| after.spec.proxy.default_certificate != before.spec.proxy.default_certificate);
+
+    UpdateClusterResponse {
+        cluster: after.map(|cluster| without_secrets(cluster)),
+        warnings: Vec::from_iter(default_certificate::warning(view).filter(|_| has_new_certificate)),
+    }
 }
 
 /// Keeps the settings that `client` does not know, and refuses the ones that the managers cannot carry out.

@@ -6,6 +6,7 @@ use proto::wire::{ClusterSpec, KeyRotation, UpdateClusterRequest, Version};
 
 use crate::client::save::save;
 use crate::client::{Client, resolve};
+use crate::output::warning::warn;
 
 /// Applies `change` to the settings, replaces the keys that `rotation` names, and returns the result.
 ///
@@ -15,7 +16,7 @@ pub async fn update(
     rotation: KeyRotation,
     mut change: impl FnMut(&mut ClusterSpec) -> Result<()>,
 ) -> Result<Cluster> {
-    let answer = save(async || {
+    let saving = save(async || {
         let cluster = resolve::cluster(client).await?;
         let mut spec = ClusterSpec::from(&cluster.spec);
         change(&mut spec)?;
@@ -27,5 +28,8 @@ pub async fn update(
         };
         Ok(client.control().update_cluster(request).await)
     });
-    Ok(answer.await?.cluster.unwrap_or_default().try_into()?)
+
+    let answer = saving.await?;
+    answer.warnings.iter().for_each(warn);
+    Ok(answer.cluster.unwrap_or_default().try_into()?)
 }

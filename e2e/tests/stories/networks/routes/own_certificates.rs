@@ -122,6 +122,9 @@ fn a_missing_chain_is_reported(lab: &Lab) {
     assert_warns(&deploy(lab, "store.test", "store"), warning);
     assert_warns(&h1.sh("swarmctl secret update shop_pem store-next.pem"), warning);
     wait_output(warning, || h1.sh("swarmctl route ls; swarmctl status"));
+
+    assert_warns(&h1.sh("swarmctl swarm update --default-certificate secret:shop_pem"), warning);
+    h1.sh("swarmctl swarm update --default-certificate none").ok();
 }
 
 fn the_internal_ca_rotates_in_two_steps(lab: &Lab) {
