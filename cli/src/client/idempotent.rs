@@ -42,14 +42,22 @@ pub async fn send<M: Clone, A>(
 /// Sends the removal of an object, which `message` names by its id, until its outcome is known.
 pub async fn remove<M: Clone, A>(
     message: M,
-    mut call: impl AsyncFnMut(Request<M>) -> Result<Response<A>, Status>,
+    call: impl AsyncFnMut(Request<M>) -> Result<Response<A>, Status>,
 ) -> Result<()> {
+    remove_with_answer(message, call).await.map(drop)
+}
+
+/// Like [`remove`]. Returns `None` if the answer was lost.
+pub async fn remove_with_answer<M: Clone, A>(
+    message: M,
+    mut call: impl AsyncFnMut(Request<M>) -> Result<Response<A>, Status>,
+) -> Result<Option<A>> {
     let mut is_repeated = false;
     let attempt = async |request: Request<M>| {
         let may_be_gone = std::mem::replace(&mut is_repeated, true);
         match call(request).await {
-            Err(status) if may_be_gone && status.code() == Code::NotFound => Ok(Response::new(())),
-            answer => answer.map(|_| Response::new(())),
+            Err(status) if may_be_gone && status.code() == Code::NotFound => Ok(Response::new(None)),
+            answer => answer.map(|response| response.map(Some)),
         }
     };
     send(message, attempt).await

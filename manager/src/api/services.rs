@@ -22,6 +22,7 @@ use super::filter::{common, matches_any};
 use super::request_id::RequestId;
 use super::{Control, page, write};
 use crate::error::{Error, status};
+use crate::objects::edit::service::protections::RouteTransition;
 use crate::objects::edit::service::warnings;
 use crate::objects::edit::{self};
 use crate::objects::validate::{self, limits};
@@ -73,6 +74,7 @@ pub(super) async fn create(
         let other = tables.services().by_dns_name(&spec.annotations.name).find(|other| other.id != id)?;
         Some((other.id.clone().into(), other.name().to_owned()))
     };
+    let mut route_warnings = Vec::new();
     let created = write::once(&api.store, &api.actor, once, |tx, attempt| {
         if tx.service(&id).is_some() {
             return Ok(());
@@ -80,14 +82,16 @@ pub(super) async fn create(
         if let Some((_, name)) = twin(tx) {
             return Err(Error::Exists { kind: "service", name });
         }
-        edit::service::create(tx, &id, &spec, attempt)
+        edit::service::create(tx, &id, &spec, attempt)?;
+        route_warnings = RouteTransition::of_service(tx, &id).losses();
+        Ok(())
     });
     created.await.map_err(status)?;
     write::yield_to_twin(&api.store, &api.actor, id.clone().into(), "service", twin).await?;
     failpoint::reached("api: service created");
     let view = api.store.view();
     let service = view.service(&id).map(|service| (&**service).into());
-    Ok(CreateServiceResponse { service, warnings: warnings::of(&view, &id) })
+    Ok(CreateServiceResponse { service, warnings: [warnings::of(&view, &id), route_warnings].concat() })
 }
 
 pub(super) async fn update(
@@ -105,6 +109,7 @@ pub(super) async fn update(
     };
 
     let mut replaced = None;
+    let mut route_warnings = Vec::new();
     let updated = write::once(&api.store, &api.actor, rand::random(), |tx, attempt| {
         let current = &Arc::clone(find(tx, id.as_str())?);
         if !current.has_spec_of_version(version) {
@@ -115,10 +120,15 @@ pub(super) async fn update(
         }
         replaced = Some(Arc::clone(&current.spec));
 
-        let Some(spec) = &spec else { return edit::service::roll_back(tx, current, attempt) };
-        client.check_update(&current.spec)?;
-        validate::setting_labels(spec, Some(&current.spec))?;
-        edit::service::update(tx, current, spec, attempt)
+        if let Some(spec) = &spec {
+            client.check_update(&current.spec)?;
+            validate::setting_labels(spec, Some(&current.spec))?;
+            edit::service::update(tx, current, spec, attempt)?;
+        } else {
+            edit::service::roll_back(tx, current, attempt)?;
+        }
+        route_warnings = RouteTransition::of_service(tx, &id).warnings();
+        Ok(())
     });
     updated.await.map_err(status)?;
     let service = api.store.view().service(&id).and_then(|service| client.service(service).ok());
@@ -127,6 +137,7 @@ pub(super) async fn update(
     if let Some(before) = &replaced {
         warnings.extend(lost_settings(&api.store.view(), &id, before, rollback));
     }
+    warnings.extend(route_warnings);
     Ok(UpdateServiceResponse { service, warnings })
 }
 
@@ -151,11 +162,10 @@ pub(super) async fn remove(
 ) -> Result<RemoveServiceResponse, Status> {
     let removed = api.store.update(&api.actor, |tx| {
         let id = find(tx, &request.service_id)?.id.clone();
-        tx.remove(id);
-        Ok(())
+        tx.remove(&id);
+        RouteTransition::of_service(tx, &id).check_removal()
     });
-    removed.await.map_err(status)?;
-    Ok(RemoveServiceResponse {})
+    Ok(RemoveServiceResponse { warnings: removed.await.map_err(status)? })
 }
 
 pub(super) async fn statuses(

@@ -14,6 +14,7 @@ use tonic::Status;
 
 use super::{Control, write};
 use crate::error::{Error, status};
+use crate::objects::edit::service::protections::RouteTransition;
 use crate::objects::validate;
 use crate::stacks::volumes::folders;
 use crate::stacks::{self, Options, Outcome, Premises};
@@ -182,20 +183,23 @@ pub(super) async fn remove(
         removal::check(&current_view(api).await?, &api.actor, api.store.clock().now(), &request)?;
     }
 
-    let removed =
-        write::once(&api.store, &api.actor, rand::random(), |tx, _| match stacks::remove(tx, name) {
+    let mut warnings = Vec::new();
+    let removed = write::once(&api.store, &api.actor, rand::random(), |tx, _| {
+        match stacks::remove(tx, name) {
             // The volumes outlive their stack.
             Err(Error::NotFound { .. }) if remove_volumes && tx.volumes().by_owner(name).next().is_some() => {
-                Ok(())
             }
-            removed => removed,
-        });
+            removed => removed?,
+        }
+        warnings = RouteTransition::of_stack(tx, name).check_removal()?;
+        Ok(())
+    });
     removed.await.map_err(status)?;
 
     if remove_volumes {
         removal::run(&api.store, &api.actor, &api.surveyor, &request).await?;
     }
-    Ok(RemoveStackResponse {})
+    Ok(RemoveStackResponse { warnings })
 }
 
 pub(super) async fn list(api: &Control, request: ListStacksRequest) -> Result<ListStacksResponse, Status> {

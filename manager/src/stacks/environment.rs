@@ -140,7 +140,7 @@ impl Plan {
 
         let rollout = history::next_rollout(tx, stack, RolloutState::Deploying);
         let copy = scratch::copy(tx, &rollout, &spec.services);
-        let trial = Trial::new(copy, stack, Kind::Deploy, TargetRevision::Current).run(&rolled_out)?;
+        let trial = Trial::new(copy, stack, Kind::Deploy, TargetRevision::Current).run(&rolled_out, &[])?;
         plan.steps.extend(trial.steps);
         plan.changes.extend(trial.changes.into_iter().map(|it| Change { overwritten: Vec::new(), ..it }));
         plan.warnings = [trial.warnings, trial.lost_protections].concat();

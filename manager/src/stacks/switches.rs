@@ -6,12 +6,11 @@ use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use proto::model::{Rollout, Route, Service, ServiceSpec, StackService, StepState};
+use proto::model::{Rollout, Route, Service, StackService, StepState};
 use raft_store::{Tables, Transaction};
 
 use crate::error::Error;
 use crate::objects::edit;
-use crate::objects::edit::service::protections;
 
 /// The shares of one route, by the name of the service.
 type Shares = BTreeMap<String, Route>;
@@ -94,13 +93,6 @@ impl Switch {
         self.stored.iter().chain(self.guards.iter().map(|(name, route)| (name, route)))
     }
 
-    /// The routes of the services that `taker` replaces.
-    fn inherited_by(&self, taker: &str) -> impl Iterator<Item = &Route> {
-        let is_taker = self.is_taker(taker);
-        let leaving = self.old_routes().filter(move |(name, _)| is_taker && !self.wanted.contains_key(*name));
-        leaving.map(|(_, route)| route)
-    }
-
     /// Takes the route from all its services, after which the revision's specs apply in any order.
     pub fn release(&self, tx: &mut Transaction) {
         for (name, route) in self.old_routes() {
@@ -119,20 +111,6 @@ impl Switch {
         }
         Ok(())
     }
-}
-
-/// Warns about the routes that lose a protection by moving to another service.
-pub(super) fn lost_protections(tables: &Tables, rollout: &Rollout, services: &[StackService]) -> Vec<String> {
-    let switches = pending(tables, rollout, services);
-
-    let mut warnings = Vec::new();
-    for service in services {
-        for route in switches.iter().flat_map(|switch| switch.inherited_by(service.name())) {
-            let before = ServiceSpec { routes: vec![route.clone()], ..service.spec.clone() };
-            warnings.extend(protections::lost(&before, &service.spec).into_iter().map(|loss| loss.warning));
-        }
-    }
-    warnings
 }
 
 /// Returns the spec that a service has until the switches are made.

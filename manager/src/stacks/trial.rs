@@ -4,7 +4,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use proto::model::{
-    Condition, Effect, JobState, Service, Stack, StackService, StackSpec, Step, StepState, Task, TaskState,
+    Condition, Effect, JobState, Service, ServiceId, Stack, StackService, StackSpec, Step, StepState, Task,
+    TaskState,
 };
 use proto::stack::{self, Change};
 use raft_store::Transaction;
@@ -14,6 +15,7 @@ use super::kind::{Kind, TargetRevision};
 use super::{compare, hand_changes, scratch, service, volume_labels};
 use crate::error::Error;
 use crate::network::routes;
+use crate::objects::edit::service::protections::RouteTransition;
 use crate::objects::edit::service::warnings::{self, Neighbours};
 
 pub(super) struct Trial<'a> {
@@ -57,7 +59,8 @@ impl<'a> Trial<'a> {
         }
     }
 
-    pub fn run(mut self, spec: &'a StackSpec) -> Result<Findings, Error> {
+    /// The rollout removes the `obsolete` services at its end.
+    pub fn run(mut self, spec: &'a StackSpec, obsolete: &[ServiceId]) -> Result<Findings, Error> {
         let dependencies = spec.services.iter().flat_map(|service| &service.spec.dependencies);
         let awaited = dependencies.filter(|dependency| dependency.condition == Condition::Completed);
         self.migrations = awaited.map(|dependency| dependency.service.as_str()).collect();
@@ -70,6 +73,13 @@ impl<'a> Trial<'a> {
         for wanted in &spec.services {
             self.findings.warnings.extend(routes::options::warnings(&self.tx, &wanted.spec));
         }
+
+        for service in obsolete {
+            self.tx.remove(service);
+        }
+        let transition = RouteTransition::of_stack(&self.tx, self.stack.id.as_str());
+        self.findings.lost_protections.extend(transition.losses());
+        self.findings.warnings.extend(transition.dropped_routes());
         Ok(self.findings)
     }
 

@@ -212,3 +212,12 @@ async fn a_rollback_brings_back_the_labels_of_an_earlier_release_as_mere_labels(
     assert_eq!(spec.annotations, old.services[0].spec.annotations);
     assert!(!spec.task.container.privileged);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_deploy_names_the_route_that_it_drops() {
+    let world = World::with_nodes(0).await;
+    deploy(&world, &shop(NOTHING)).await;
+    by_hand(&world, |spec| spec.routes.push("www:80".parse().unwrap())).await;
+
+    assert_warns(&begin(&world, &shop(NOTHING)).await.warnings, "www is no longer served");
+}

@@ -6,6 +6,7 @@ use proto::model::Service;
 use proto::wire::RemoveServiceRequest;
 
 use crate::client::{Client, idempotent, resolve};
+use crate::output::warning::warn;
 
 #[derive(Debug, Args)]
 pub struct Rm {
@@ -18,7 +19,11 @@ impl Rm {
         let remove = async |name: &str| {
             let service: Service = resolve::find(client, name).await?;
             let request = RemoveServiceRequest { service_id: service.id.to_string() };
-            idempotent::remove(request, async |request| client.control().remove_service(request).await).await
+            let removal = idempotent::remove_with_answer(request, async |request| {
+                client.control().remove_service(request).await
+            });
+            removal.await?.unwrap_or_default().warnings.iter().for_each(warn);
+            anyhow::Ok(())
         };
         resolve::for_each(&self.services, remove).await
     }

@@ -93,7 +93,10 @@ async fn volumes_of(client: &Client, stack: &str) -> Result<Vec<Volume>> {
 }
 
 async fn send(client: &Client, request: RemoveStackRequest) -> Result<()> {
-    idempotent::remove(request, async |request| client.control().remove_stack(request).await).await
+    let removal =
+        idempotent::remove_with_answer(request, async |request| client.control().remove_stack(request).await);
+    removal.await?.unwrap_or_default().warnings.iter().for_each(warn);
+    Ok(())
 }
 
 async fn wait(client: &Client, stack: &str) -> Result<()> {

@@ -34,7 +34,8 @@ pub(super) fn warning(tables: &Tables, route: &Route) -> Option<String> {
     let (service, _) =
         shares.find(|(_, other)| other.access != route.access || other.maintenance != route.maintenance)?;
     Some(format!(
-        "service {} has other protections for {}: while they differ, every request must pass those of both services",
+        "service {} has other protections for {}: every request must pass both sets, but a protection ends \
+         when its service leaves the route. Give all its services the same protections",
         service.name(),
         route.location()
     ))

@@ -23,7 +23,7 @@ use crate::stacks::obsolete::{self, Names};
 use crate::stacks::trial::{Trial, change};
 use crate::stacks::volumes::{self, Premises};
 use crate::stacks::{
-    compare, data_step, default_policies, history, relabelling, resources, scratch, storage, switches,
+    compare, data_step, default_policies, history, relabelling, resources, scratch, storage,
 };
 use crate::volumes::group::{self, Group};
 
@@ -106,19 +106,18 @@ impl Draft {
         displaced.extend(volumes::predecessors(tx, &mut placement, &target.spec, &obsolete)?);
         let volumes = volumes::report(tx, &placement, &target.spec);
         rollout.displaced.extend(displaced);
-        let weakened = switches::lost_protections(tx, &rollout, &target.spec.services);
+        let copy = scratch::copy(tx, &rollout, &target.spec.services);
 
         // A data step may fail, so the displaced services stay until it has ended.
         if checkpoint.is_empty() && target.revert.is_none() {
             rollout.displaced.iter().for_each(|service| tx.remove(service));
         }
-        let trial = Trial::new(scratch::copy(tx, &rollout, &target.spec.services), &stack, kind, revision)
-            .run(&target.spec)?;
+        let trial = Trial::new(copy, &stack, kind, revision)
+            .run(&target.spec, &rollout.obsolete.services)?;
         rollout.steps = trial.steps;
 
         // Nobody reads the outcome of an automatic rollback, so its rollout keeps these warnings.
-        let lost_protections =
-            [policies.warnings, storage.warnings, trial.lost_protections, weakened].concat();
+        let lost_protections = [policies.warnings, storage.warnings, trial.lost_protections].concat();
         if kind == Kind::AutomaticRollback {
             rollout.warnings.extend_from_slice(&lost_protections);
         }

@@ -124,6 +124,7 @@ async fn a_route_does_not_lose_a_protection_silently_by_moving() {
     let warnings = world.try_deploy(&routed(&["green=1 www:80"])).warnings;
 
     assert!(warnings.concat().contains("loses a protection"), "{warnings:?}");
+    assert!(!warnings.concat().contains("no longer served"), "{warnings:?}");
 }
 
 #[tokio::test(start_paused = true)]

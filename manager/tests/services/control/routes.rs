@@ -3,6 +3,7 @@
 use std::time::SystemTime;
 
 use identity::{PrivateKey, web};
+use proto::capabilities::{Capabilities, HEADER};
 use proto::model::STACK_LABEL;
 
 use super::*;
@@ -130,5 +131,78 @@ async fn the_files_of_one_stack_leave_room_for_other_stacks() {
     let growth = wire::UpdateConfigRequest { config_id: config.id, config_version, spec: page(900) };
     let refusal = control.update_config(growth).await.unwrap_err();
     assert!(refusal.message().contains("stack bank may use 4"), "{refusal}");
+    swarm.stop().await;
+}
+
+async fn replace_route(control: &mut Control, service: wire::Service, route: &str) -> Vec<String> {
+    let request = wire::UpdateServiceRequest {
+        service_id: service.id,
+        service_version: service.meta.unwrap().version,
+        spec: Some(wire::ServiceSpec { annotations: service.spec.unwrap().annotations, ..routed("", route) }),
+        ..Default::default()
+    };
+
+    let mut request = tonic::Request::new(request);
+    request.metadata_mut().insert(HEADER, Capabilities::OWN.to_string().parse().unwrap());
+    control.update_service(request).await.unwrap().into_inner().warnings
+}
+
+#[tokio::test]
+async fn a_removal_that_opens_a_site_is_refused_until_the_route_is_given_up() {
+    let swarm = Swarm::start().await;
+    let mut control = control(&swarm);
+    create_service(&mut control, routed("open", "www:80")).await.unwrap();
+
+    for (name, location) in [("share", "www"), ("admin", "www/admin")] {
+        let mut spec = routed(name, &format!("{location}:80,weight=0,allow=10.0.0.1"));
+        spec.annotations.as_mut().unwrap().labels.insert(STACK_LABEL.into(), name.into());
+        let service = create_service(&mut control, spec).await.unwrap();
+
+        let removal = wire::RemoveServiceRequest { service_id: service.id.clone() };
+        let refusal = control.remove_service(removal.clone()).await.unwrap_err();
+        assert!(refusal.message().contains(&format!("would serve {location} without allow")), "{refusal}");
+
+        let stack = proto::stack::RemoveStackRequest { name: name.into(), ..Default::default() };
+        assert_eq!(control.remove_stack(stack).await.unwrap_err().message(), refusal.message());
+
+        let warnings = replace_route(&mut control, service, "other:80").await;
+        assert!(warnings.concat().contains("service open serves it without allow"), "{warnings:?}");
+        control.remove_service(removal).await.unwrap();
+    }
+    swarm.stop().await;
+}
+
+#[tokio::test]
+async fn a_removal_warns_if_an_open_wildcard_takes_over() {
+    let swarm = Swarm::start().await;
+    let mut control = control(&swarm);
+    create_service(&mut control, routed("open", "*.a.lan:80")).await.unwrap();
+    create_service(&mut control, routed("strict", "www:80,allow=10.0.0.1")).await.unwrap();
+
+    for (location, count) in [("admin.a.lan", 1), ("www", 0), ("alone", 0)] {
+        let spec = routed("leaving", &format!("{location}:80,weight=1,allow=10.0.0.0/8"));
+        let service_id = create_service(&mut control, spec).await.unwrap().id;
+
+        let answer = control.remove_service(wire::RemoveServiceRequest { service_id }).await.unwrap();
+        assert_eq!(answer.get_ref().warnings.len(), count, "{location}: {answer:?}");
+    }
+    swarm.stop().await;
+}
+
+#[tokio::test]
+async fn an_update_names_dropped_routes_and_replaced_certificates() {
+    let swarm = Swarm::start().await;
+    let mut control = control(&swarm);
+    create_certificate(&mut control, "own", "c").await;
+
+    for (name, before, after, warning) in [
+        ("a", "a:80", "other:80", "a is no longer served"),
+        ("b", "b/x:80", "b:80", "the requests for b/x now go to the route b"),
+        ("c", "c:80,tls=secret:own", "c:80,maintenance", "replaces tls=secret:own"),
+    ] {
+        let service = create_service(&mut control, routed(name, before)).await.unwrap();
+        let warnings = replace_route(&mut control, service, after).await;
+        assert!(warnings.concat().contains(warning), "{warnings:?}");
+    }
     swarm.stop().await;
 }

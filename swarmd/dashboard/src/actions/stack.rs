@@ -143,6 +143,6 @@ async fn remove(api: &Api, name: &str, form: &Form) -> Result<String> {
 
     let remove_volumes = form.get("volumes") == DELETE_VOLUMES;
     let request = RemoveStackRequest { name: name.into(), remove_volumes, kept_volumes: Vec::new() };
-    api.control().remove_stack(request).await?;
-    Ok(format!("Removing {name}."))
+    let warnings = api.control().remove_stack(request).await?.into_inner().warnings;
+    Ok(with_warnings(format!("Removing {name}."), &warnings))
 }

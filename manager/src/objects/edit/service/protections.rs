@@ -2,8 +2,11 @@
 //! so its user may not know about them.
 
 mod routes;
+mod transition;
 
 use proto::model::{Policy, PolicyRule, PortConfig, Selector, ServiceSpec};
+
+pub(crate) use self::transition::RouteTransition;
 
 pub(crate) struct Loss {
     /// The name that `stack diff` has for the setting.

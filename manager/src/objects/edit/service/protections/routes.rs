@@ -15,7 +15,7 @@ pub(super) fn weakened(before: &[Route], after: &[Route]) -> Option<String> {
     let findings = before.iter().chain(after).filter_map(|place| {
         let old = serving(before, place)?;
         let new = serving(after, place).filter(|new| new.redirect.is_none())?;
-        Some(format!("{} is served {}", place.location(), weakening(old, new)?))
+        Some(format!("{} is served {}", place.location(), weakening(old, &[new])?))
     });
 
     let findings = Vec::from_iter(BTreeSet::from_iter(findings));
@@ -30,29 +30,36 @@ fn serving<'a>(routes: &'a [Route], place: &Route) -> Option<&'a Route> {
     })
 }
 
-/// Completes the sentence "The location is served …".
-fn weakening(old: &Route, new: &Route) -> Option<String> {
-    let kept = protections(new);
+/// Completes the sentence "The location is served …". A request must pass the protections of all `shares`.
+pub(super) fn weakening(old: &Route, shares: &[&Route]) -> Option<String> {
+    let kept = Vec::from_iter(shares.iter().copied().flat_map(protections));
     let lost = Vec::from_iter(protections(old).into_iter().filter(|name| !kept.contains(name)));
     if !lost.is_empty() {
         return Some(format!("without {}", lost.join(" and ")));
     }
 
     let allowed = &old.access.allowed;
-    let was_allowed = |clients| allowed.is_empty() || allowed.iter().any(|net| net.contains(clients));
-    (!new.access.allowed.iter().all(was_allowed)).then(|| "to more addresses".into())
+    let is_as_strict = |new: &&Route| {
+        let subnets = &new.access.allowed;
+        !subnets.is_empty() && subnets.iter().all(|subnet| allowed.iter().any(|net| net.contains(subnet)))
+    };
+    (is_restricted(old) && !shares.iter().any(is_as_strict)).then(|| "to more addresses".into())
+}
+
+pub(super) fn is_restricted(route: &Route) -> bool {
+    let allowed = &route.access.allowed;
+    !allowed.is_empty() && allowed.iter().all(|net| net.prefix_len() > 0)
 }
 
 fn protections(route: &Route) -> Vec<&'static str> {
     let access = &route.access;
-    let is_restricted = !access.allowed.is_empty() && access.allowed.iter().all(|net| net.prefix_len() > 0);
     let verifies_tasks = route.task_tls.as_ref().is_some_and(|tls| tls.roots != TaskRoots::Insecure);
 
     let all = [
         (route.tls != Tls::None, "TLS"),
         (access.basic_auth.is_some(), "basic-auth"),
         (access.forward_auth.is_some(), "forward-auth"),
-        (is_restricted, "allow"),
+        (is_restricted(route), "allow"),
         (access.rate_limit.is_some(), "rate-limit"),
         (access.max_body_bytes.is_some(), "max-body"),
         (verifies_tasks, "a verified task-tls"),
