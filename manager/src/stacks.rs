@@ -25,6 +25,7 @@ mod on_behalf;
 mod one_off;
 mod one_off_reaper;
 mod relabelling;
+mod replaced_data;
 mod resources;
 mod revision;
 mod rollout_progress;

@@ -221,3 +221,45 @@ async fn a_deploy_names_the_route_that_it_drops() {
 
     assert_warns(&begin(&world, &shop(NOTHING)).await.warnings, "www is no longer served");
 }
+
+fn user_list(names: &[&str]) -> DataSpec {
+    let lines =
+        Vec::from_iter(names.iter().map(|name| format!("{name}:{{SHA}}W6ph5Mm5Pz8GgiULbPgzG37mj9g=")));
+    let annotations =
+        Annotations { name: "shop_users".into(), ..shop(NOTHING).services[0].spec.annotations.clone() };
+    DataSpec {
+        kind: DataKind::Secret,
+        annotations,
+        data: Arc::new(Sensitive::new(lines.join("\n").into_bytes())),
+        is_template: false,
+    }
+}
+
+fn deploy_users(tx: &mut Transaction) -> Outcome {
+    let data = [user_list(&["ann", "bob"])];
+    stacks::deploy(tx, "shop", &shop(NOTHING), &data, Options::default(), &Default::default()).unwrap()
+}
+
+fn remove_user(tx: &mut Transaction) {
+    let old = DataObject::clone(tx.data_objects().by_name(DataKind::Secret, "shop_users").unwrap());
+    let new = DataObject { id: "by-hand".into(), revision: 2, spec: user_list(&["ann"]), ..old.clone() };
+    tx.update(DataObject { is_retired: true, ..old });
+    tx.create(new);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_rollout_says_that_a_removed_user_regains_access() {
+    for is_rollback in [false, true] {
+        let world = World::with_nodes(0).await;
+        outcome(&world, deploy_users).await;
+        deploy(&world, &shop(NOTHING)).await;
+        by_hand(&world, |spec| spec.routes.push("www:80,basic-auth=secret:shop_users".parse().unwrap()))
+            .await;
+        world.write(remove_user).await;
+
+        let plan =
+            if is_rollback { roll_back(&world, None).await } else { outcome(&world, deploy_users).await };
+        assert_eq!(plan.changes[0].overwritten, ["content"], "{plan:?}");
+        assert!(plan.warnings.concat().contains("1 user regains access to www"), "{plan:?}");
+    }
+}

@@ -23,7 +23,7 @@ use crate::stacks::obsolete::{self, Names};
 use crate::stacks::trial::{Trial, change};
 use crate::stacks::volumes::{self, Premises};
 use crate::stacks::{
-    compare, data_step, default_policies, history, relabelling, resources, scratch, storage,
+    compare, data_step, default_policies, history, relabelling, replaced_data, resources, scratch, storage,
 };
 use crate::volumes::group::{self, Group};
 
@@ -86,6 +86,7 @@ impl Draft {
             inherit_images(&mut target.spec, &current.spec);
         }
         let mut resources = ensure_resources(tx, &target.data, &policies)?;
+        let regained = replaced_data::review(tx, &stack, kind, &mut resources.changes);
         stack.replaced_policies = policies.replaced;
         let mut placement = volumes::Context::new(name, premises, kind);
         volumes::place(tx, &mut placement, &mut target.spec)?;
@@ -117,7 +118,8 @@ impl Draft {
         rollout.steps = trial.steps;
 
         // Nobody reads the outcome of an automatic rollback, so its rollout keeps these warnings.
-        let lost_protections = [policies.warnings, storage.warnings, trial.lost_protections].concat();
+        let lost_protections =
+            [policies.warnings, storage.warnings, trial.lost_protections, regained].concat();
         if kind == Kind::AutomaticRollback {
             rollout.warnings.extend_from_slice(&lost_protections);
         }
