@@ -19,6 +19,7 @@ mod page;
 mod quorum;
 mod request_id;
 mod route_certificates;
+mod route_maintenance;
 mod route_weights;
 mod services;
 mod stack_commands;
@@ -144,6 +145,7 @@ control! {
         list_clusters(ListClustersRequest) -> ListClustersResponse = clusters::list;
         rebalance_service(RebalanceServiceRequest) -> RebalanceServiceResponse = services::rebalance;
         set_route_weights(SetRouteWeightsRequest) -> SetRouteWeightsResponse = route_weights::set;
+        set_route_maintenance(SetRouteMaintenanceRequest) -> SetRouteMaintenanceResponse = route_maintenance::set;
         get_secret(GetSecretRequest) -> GetSecretResponse = data::secrets::get;
         list_secrets(ListSecretsRequest) -> ListSecretsResponse = data::secrets::list;
         update_secret(UpdateSecretRequest) -> UpdateSecretResponse = data::secrets::update;

@@ -4,6 +4,7 @@ mod ca;
 mod inspect;
 mod logs;
 mod ls;
+mod maintenance;
 mod renew;
 mod selection;
 mod stats;
@@ -27,6 +28,9 @@ pub enum Command {
     Stats(stats::Stats),
     /// Shift requests among the services that split a route, all at once
     Weight(weight::Weight),
+    /// Begin or end the maintenance of a route, and keep its other options
+    #[command(subcommand)]
+    Maintenance(maintenance::Command),
     /// Replace certificates now, each with a new key
     Renew(renew::Selection),
     /// Replace certificates whose keys have leaked, and have the CA revoke them and their predecessors
@@ -43,6 +47,7 @@ impl Command {
             Self::Logs(command) => command.run(client).await,
             Self::Stats(command) => command.run(client).await,
             Self::Weight(command) => command.run(client).await,
+            Self::Maintenance(command) => command.run(client).await,
             Self::Renew(selection) => selection.renew(client).await,
             Self::Revoke(selection) => selection.revoke(client).await,
             Self::Ca(command) => command.run(client).await,

@@ -37,7 +37,7 @@ const VIEWER: &str = "Control/GetNode Control/ListNodes Control/GetTask Control/
     Backups/List Standbys/List";
 const NOT_FOR_VIEWERS: [&str; 2] = ["Summaries/ListSecrets", "Summaries/ListConfigs"];
 /// A viewer may trace only between two services.
-const OPERATOR: &str = "Control/UpdateNode RouteWeights RemoveTask Service Control/CreateNetwork Control/RemoveNetwork Secret Config Stack \
+const OPERATOR: &str = "Control/UpdateNode RouteWeights RouteMaintenance RemoveTask Service Control/CreateNetwork Control/RemoveNetwork Secret Config Stack \
     OneOff Keys/Rotate Operations/ Diagnosis/Trace ResolveImage Policies/ Images/Upload Backups/Create Backups/Restore \
     Standbys/ Verifications/ Certificates/Renew GetRenewals";
 const ADMIN: &str = "Control/ Token SetDashboard Providers/ Notifications/ ListAudit NodeRequests/Open Images/Push Images/Remove Volumes/Place GetUnlockKey \

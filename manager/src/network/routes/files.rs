@@ -17,7 +17,7 @@ const MAX_TOTAL_BYTES: usize = 16 << 20;
 /// The operator of one stack must leave room for the others.
 const MAX_STACK_BYTES: usize = 4 << 20;
 
-pub(super) fn check_service(tables: &Tables, id: &ServiceId, spec: &ServiceSpec) -> Result<(), Error> {
+pub(crate) fn check_service(tables: &Tables, id: &ServiceId, spec: &ServiceSpec) -> Result<(), Error> {
     let mut checked = Vec::new();
     for route in &spec.routes {
         for file @ (role, kind, name) in route.files() {

@@ -4,10 +4,11 @@
 
 use std::sync::Arc;
 
-use proto::model::{Route, Service, ServiceSpec};
+use proto::model::{Maintenance, Route, Service, ServiceSpec};
 use raft_store::Transaction;
 
 use crate::error::Error;
+use crate::network::routes::files;
 use crate::objects::capabilities;
 use crate::objects::published_ports::{self, Attempt};
 
@@ -41,6 +42,30 @@ pub(crate) fn set_weight(
         }
     });
     capabilities::check_service(tx, &next.spec, Some(&service.spec))?;
+
+    if next.spec != service.spec {
+        tx.update(next);
+    }
+    Ok(())
+}
+
+/// Skips a route that cannot have the option, such as a passthrough in the previous spec.
+pub(crate) fn set_maintenance(
+    tx: &mut Transaction,
+    service: &Service,
+    location: &str,
+    maintenance: Option<&Maintenance>,
+) -> Result<(), Error> {
+    let next = rewritten(service, |routes| {
+        for route in routes.iter_mut().filter(|route| route.location() == location) {
+            let changed = Route { maintenance: maintenance.cloned(), ..route.clone() };
+            if changed.check_options().is_ok() {
+                *route = changed;
+            }
+        }
+    });
+    capabilities::check_service(tx, &next.spec, Some(&service.spec))?;
+    files::check_service(tx, &service.id, &next.spec)?;
 
     if next.spec != service.spec {
         tx.update(next);

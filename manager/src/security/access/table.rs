@@ -61,6 +61,7 @@ const TABLE: &[(&str, Peers, &[Call])] = &[
         operator("UpdateService").on::<UpdateServiceRequest>().audited("service update"),
         operator("RebalanceService").on::<RebalanceServiceRequest>().audited("service rebalance"),
         operator("SetRouteWeights").on::<SetRouteWeightsRequest>().audited("route weight"),
+        operator("SetRouteMaintenance").on::<SetRouteMaintenanceRequest>().audited("route maintenance"),
         operator("RemoveService").on::<RemoveServiceRequest>().audited("service rm"),
 
         viewer("GetNetwork").shared(),

@@ -206,3 +206,34 @@ async fn an_update_names_dropped_routes_and_replaced_certificates() {
     }
     swarm.stop().await;
 }
+
+async fn stored_routes(control: &mut Control) -> Vec<proto::model::Route> {
+    let listed = control.list_services(wire::ListServicesRequest::default()).await.unwrap().into_inner();
+    let services = listed.services.into_iter().map(|it| proto::model::Service::try_from(it).unwrap());
+    services.map(|service| service.spec.routes[0].clone()).collect()
+}
+
+#[tokio::test]
+async fn maintenance_reaches_all_shares_and_keeps_their_options() {
+    let swarm = Swarm::start().await;
+    let mut control = control(&swarm);
+    create_service(&mut control, routed("blue", "www:80,allow=10.0.0.0/8")).await.unwrap();
+    create_service(&mut control, routed("green", "www:81,weight=5,compress")).await.unwrap();
+    let before = stored_routes(&mut control).await;
+
+    let off = wire::SetRouteMaintenanceRequest { route: "www".into(), ..Default::default() };
+    let on =
+        wire::SetRouteMaintenanceRequest { is_on: true, allowed: vec!["10.0.0.1".into()], ..off.clone() };
+    let mistyped = wire::SetRouteMaintenanceRequest { page: "typo".into(), ..on.clone() };
+    let refusal = control.set_route_maintenance(mistyped).await.unwrap_err();
+    assert!(refusal.message().contains("was not found"), "{refusal}");
+
+    control.set_route_maintenance(on).await.unwrap();
+    for route in stored_routes(&mut control).await {
+        assert_eq!(route.maintenance.unwrap().allowed.len(), 1);
+    }
+
+    control.set_route_maintenance(off).await.unwrap();
+    assert_eq!(stored_routes(&mut control).await, before);
+    swarm.stop().await;
+}

@@ -26,6 +26,9 @@ async fn a_token_cannot_take_or_inspect_the_requests_of_another_stack() {
         assert_refused(update(&token, &canary, Some(share("shop", route))).await, "another stack");
     }
     assert_refused(shift(&token, &[("shop_web", 1000)]).await, "shop");
+
+    let closing = wire::SetRouteMaintenanceRequest { route: "www".into(), is_on: true, ..Default::default() };
+    assert_refused(ControlClient::new(token.clone()).set_route_maintenance(closing).await, "shop");
     swarm.stop().await;
 }
 

@@ -45,6 +45,15 @@ fn route_weights(tables: &Tables, request: &wire::SetRouteWeightsRequest) -> Tar
     }
 }
 
+fn route_maintenance(tables: &Tables, request: &wire::SetRouteMaintenanceRequest) -> Target {
+    let location = Route::parse_location(&request.route).unwrap_or_default();
+    let services =
+        Target::several(tables.routes().at(&location).map(|(it, _)| service(tables, it.id.as_str())));
+
+    let arguments = if request.is_on { "on" } else { "off" };
+    Target { name: location, arguments: arguments.into(), ..services }
+}
+
 /// The service's own command is left out, since the project may have put a password into it.
 fn one_off(request: stack::CreateOneOffRequest) -> Target {
     let command = [request.entrypoint, request.command].concat().join(" ");
@@ -185,6 +194,7 @@ targets! { |request, tables|
     wire::CreateServiceRequest, wire::CreateSecretRequest, wire::CreateConfigRequest =>
         Target::created(request.spec.and_then(|spec| spec.annotations));
     wire::SetRouteWeightsRequest => route_weights(tables, &request);
+    wire::SetRouteMaintenanceRequest => route_maintenance(tables, &request);
     wire::GetServiceRequest, wire::RebalanceServiceRequest, wire::RemoveServiceRequest =>
         service(tables, &request.service_id);
     wire::UpdateServiceRequest => service_update(tables, &request);
