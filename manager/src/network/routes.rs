@@ -54,7 +54,7 @@ pub(crate) fn check(tables: &Tables, id: &ServiceId, spec: &ServiceSpec) -> Resu
         let secret = tables
             .data_objects()
             .by_name(DataKind::Secret, name)
-            .ok_or_else(|| Error::not_found("secret", name))?;
+            .ok_or_else(|| files::missing(route, DataKind::Secret, name))?;
         read_certificate(
             &route.host,
             CertificateSource::Secret(secret.id.clone()),

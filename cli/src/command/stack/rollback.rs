@@ -39,7 +39,7 @@ impl Rollback {
             revision.with_context(|| format!("stack {name} has no earlier revision that was deployed"))?;
 
         if self.dry_run {
-            return self.show_plan(client, name, revision).await.map(drop);
+            return self.preview(client, name, revision).await;
         }
 
         let answer = if self.with_data {
@@ -54,6 +54,16 @@ impl Rollback {
         };
         data_step::follow(client, self.wait_options, &answer).await?;
         self.wait_options.wait_for_rollout(client, answer.stack).await
+    }
+
+    async fn preview(&self, client: &Client, name: String, revision: u64) -> Result<()> {
+        try_println!("plan for rolling {name} back to revision {revision}:")?;
+
+        let plan = self.show_plan(client, name, revision).await?;
+        if plan.changes.is_empty() && !self.with_data {
+            try_println!("no changes")?;
+        }
+        Ok(())
     }
 
     fn show(&self, plan: &RolloutResponse) -> Result<()> {

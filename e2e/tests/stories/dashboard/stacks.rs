@@ -95,6 +95,7 @@ fn change_a_variable(browser: &Browser<'_>, manager: &Host) {
 
 fn roll_back(browser: &Browser<'_>, manager: &Host) {
     manager.sh("swarmctl stack rollback --dry-run shop 1").prints("update secret shop_key");
+    manager.sh("swarmctl stack rollback --dry-run shop 1").prints("back to revision 1");
     browser.click("a.button", "Roll back to 1");
     browser.wait_text(".preview td", "environment.LEVEL");
     browser.wait_text(".preview ins", "LEVEL: info");

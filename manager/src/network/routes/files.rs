@@ -25,10 +25,8 @@ pub(crate) fn check_service(tables: &Tables, id: &ServiceId, spec: &ServiceSpec)
                 continue;
             }
 
-            let version = tables
-                .data_objects()
-                .by_name(kind, name)
-                .ok_or_else(|| Error::not_found(kind.name(), name))?;
+            let version =
+                tables.data_objects().by_name(kind, name).ok_or_else(|| missing(route, kind, name))?;
             check_content(role, &version.spec).map_err(|reason| {
                 route_refusal(route, format!("{} {name:?} cannot be used: {reason}", kind.name()))
             })?;
@@ -44,6 +42,14 @@ pub(crate) fn check_service(tables: &Tables, id: &ServiceId, spec: &ServiceSpec)
     usage
         .check(spec.annotations.stack())
         .map_err(|reason| Error::Refused { field: "spec.routes".into(), reason })
+}
+
+pub(super) fn missing(route: &Route, kind: DataKind, name: &str) -> Error {
+    let kind = kind.name();
+    Error::Precondition(format!(
+        "{kind} {name:?} was not found, but the route {} needs it: first run \"swarmctl {kind} create {name} FILE\"",
+        route.location()
+    ))
 }
 
 /// Refuses a new version that a route could not use.

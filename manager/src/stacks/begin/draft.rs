@@ -113,8 +113,7 @@ impl Draft {
         if checkpoint.is_empty() && target.revert.is_none() {
             rollout.displaced.iter().for_each(|service| tx.remove(service));
         }
-        let trial = Trial::new(copy, &stack, kind, revision)
-            .run(&target.spec, &rollout.obsolete.services)?;
+        let trial = Trial::new(copy, &stack, kind, revision).run(&target.spec, &rollout.obsolete.services)?;
         rollout.steps = trial.steps;
 
         // Nobody reads the outcome of an automatic rollback, so its rollout keeps these warnings.

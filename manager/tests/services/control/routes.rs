@@ -33,7 +33,9 @@ async fn options_are_checked_against_secrets_and_other_routes() {
     for (route, reason) in [
         ("shop:80,basic-auth=secret:bundle", "cannot be used"),
         ("shop:80,task-tls=secret:bundle", "private key"),
-        ("shop:80,maintenance=config:bundle", "config"),
+        ("shop:80,maintenance=config:bundle", "swarmctl config create bundle"),
+        ("shop:80,basic-auth=secret:gone", "the route shop needs it"),
+        ("shop:80,tls=secret:gone", "the route shop needs it"),
         ("mail/admin:80,allow=10.0.0.1", "takes a whole host name"),
     ] {
         let refusal = create_service(&mut control, routed("shop", route)).await.unwrap_err();
