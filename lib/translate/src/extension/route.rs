@@ -1,4 +1,4 @@
-//! Reads a route that is written as a mapping: the key `route` has its location, and each other key is an option.
+//! Reads an item of `routes`. In a mapping, the key `route` has the location, and each other key is an option.
 //!
 //! Invariant: an option without a value is an error, so an unset variable cannot open a route.
 
@@ -9,7 +9,23 @@ use crate::Result;
 
 const TARGET: &str = "route";
 
-pub(super) fn read(mapping: &Node) -> Result<Route> {
+const NEEDS_QUOTES: &str =
+    "put the route and its options in one pair of quotes, since YAML splits [...] at each comma";
+
+/// Returns the text of the route.
+pub(super) fn read(item: &Node) -> Result<String> {
+    if item.is_mapping() {
+        return Ok(read_mapping(item)?.to_string());
+    }
+
+    let text = item.to_text()?;
+    if let Some(option) = text.split('=').next().and_then(Route::option_name) {
+        return Err(item.says(format!("{option} is an option, not a route: {NEEDS_QUOTES}")));
+    }
+    Ok(text)
+}
+
+fn read_mapping(mapping: &Node) -> Result<Route> {
     let missing = || {
         mapping.says(format!(
             "expected the key {TARGET:?} with HOST[/PATH]:PORT; a route in one line needs quotes if it contains \": \""
@@ -30,8 +46,8 @@ pub(super) fn read(mapping: &Node) -> Result<Route> {
 }
 
 fn values(mapping: &Node, name: &str, node: &Node) -> Result<Vec<String>> {
-    match name {
-        "request-header" | "response-header" if node.is_mapping() => {
+    match Route::option_name(name) {
+        Some("request-header" | "response-header") if node.is_mapping() => {
             node.own_entries().map(|(header, value)| header_edit(header, value)).collect()
         }
         _ if node.is_list() => mapping.items(name).iter().map(Node::to_text).collect(),

@@ -67,7 +67,7 @@ fn values<'a>(section: &'a Node, key: &str, shape: Shape) -> Result<Vec<(&'a Nod
     let mut values = Vec::new();
     for item in section.filled_items(key) {
         let text = match key {
-            "routes" if item.is_mapping() => route::read(item)?.to_string(),
+            "routes" => route::read(item)?,
             _ => item.to_text()?,
         };
         if seen.insert(text.clone()) {

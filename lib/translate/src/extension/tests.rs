@@ -227,6 +227,8 @@ fn a_mistake_is_reported_with_its_place() {
         ("x-swarmd: {rebalance: [never]}", "x-swarmd.rebalance: expected"),
         ("x-swarmd: {replicas: 1..3}", "x-swarmd: scale-on: it is missing"),
         ("x-swarmd: {pinned-secrets: a}", "pinning \"a\" has no effect"),
+        ("x-swarmd: {routes: [q.test:80,basic-auth=secret:u]}", "one pair of quotes"),
+        ("x-swarmd: {routes: [q.test:80,sticky]}", "one pair of quotes"),
         ("x-swarmd: [routes]", "x-swarmd: expected a mapping"),
         ("x-swarmd: {routes: []}, deploy: {labels: [swarmd.routes=a:1]}", "keep only one"),
         ("x-Swarmd: {routes: []}", "in lower case"),
@@ -383,6 +385,7 @@ fn the_schema_and_the_reference_have_the_options_of_routes() {
 
     let described = properties("route").into_iter().map(|(key, _)| key).filter(|key| key != "route");
     assert_eq!(names, BTreeSet::from_iter(described));
+    assert_eq!(names.iter().find(|name| Route::option_name(name).is_none()), None);
 
     let reference = include_str!("../../../../docs/reference/route-options.md");
     assert_eq!(names.iter().find(|name| !reference.contains(&format!("| `{name}"))), None);

@@ -31,7 +31,10 @@ fn an_error_names_the_wrong_part() {
         ("*:80,tls=internal", "catch-all"),
         ("shop:80,basic-auth=admin:hash", "secret:NAME"),
         ("shop:80,basic-auth=secret:a,basic-auth=secret:b", "once"),
+        ("shop:80,basicauth=u", "secret:NAME"),
+        ("shop:80,basicauth=secret:a,basic-auth=secret:b", "once"),
         ("shop:80,allow=", "subnet"),
+        ("shop:80,allow=\",\"", "subnet"),
         ("shop:80,allow=10.0.0.0/8,10.1.0.0/16", "Repeat"),
         ("shop:80,forward-auth=http://me:pw@auth/", "URL"),
         ("shop:80,forward-auth=https://auth/", "http://"),
@@ -61,6 +64,9 @@ fn an_error_names_the_wrong_part() {
 fn options_are_read_in_any_order_and_spelling() {
     for (given, printed) in [
         ("Burst=7,rate_limit=60 / MIN", "rate-limit=60/m,burst=7"),
+        ("basicauth=secret:u,maxBody=1MiB", "basic-auth=secret:u,max-body=1MiB"),
+        (r#"allow="10.0.0.0/8, 10.1.1.1""#, "allow=10.0.0.0/8,allow=10.1.1.1"),
+        (r#""auth-header=A,B",forwardAuth=http://a/"#, "forward-auth=http://a/,auth-header=A,auth-header=B"),
         ("hsts-preload,hsts=31536000", "hsts,hsts-preload"),
         ("max-body=10mb,proxy-protocol=2", "max-body=10MiB,proxy-protocol"),
         ("forward-auth=HTTP://auth:80?a=b", "forward-auth=http://auth/?a=b"),

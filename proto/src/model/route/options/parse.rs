@@ -19,6 +19,39 @@ use crate::model::{
 };
 use crate::units;
 
+const NAMES: [&str; 30] = [
+    "tls",
+    "sticky",
+    "strip-prefix",
+    "h2c",
+    "log",
+    "timeout",
+    "idle-timeout",
+    "trust",
+    "basic-auth",
+    "forward-auth",
+    "auth-header",
+    "allow",
+    "rate-limit",
+    "burst",
+    "max-body",
+    "redirect",
+    "redirect-status",
+    "request-header",
+    "response-header",
+    "hsts",
+    "hsts-subdomains",
+    "hsts-preload",
+    "compress",
+    "maintenance",
+    "maintenance-allow",
+    "task-tls",
+    "task-tls-name",
+    "http-port",
+    "proxy-protocol",
+    "weight",
+];
+
 const UNKNOWN: Expected = Expected(
     "only the options tls, sticky, strip-prefix, h2c, log, timeout, idle-timeout, trust, basic-auth, forward-auth, \
      auth-header, allow, rate-limit, burst, max-body, redirect, redirect-status, request-header, response-header, \
@@ -30,7 +63,16 @@ const UNKNOWN: Expected = Expected(
 const REPEATABLE: [&str; 5] =
     ["allow", "auth-header", "maintenance-allow", "request-header", "response-header"];
 
+/// In the values of these options, a comma separates several items.
+const LISTS: [&str; 4] = ["allow", "auth-header", "maintenance-allow", "trust"];
+
 impl Route {
+    /// Finds an option by any spelling of its name, such as `basicAuth` or `basic_auth`.
+    pub fn option_name(spelling: &str) -> Option<&'static str> {
+        let letters = spelling.trim().to_ascii_lowercase().replace(['-', '_'], "");
+        NAMES.into_iter().find(|name| name.bytes().filter(|byte| *byte != b'-').eq(letters.bytes()))
+    }
+
     /// Builds a route from `host[/path][:port]` and options whose values have no quotes. A switch has the value `true`.
     pub fn with_options(
         target: &str,
@@ -42,27 +84,30 @@ impl Route {
         let mut seen = BTreeSet::new();
         let mut refinements = Vec::new();
         for (name, value) in options {
-            let name = name.as_ref().trim().to_ascii_lowercase().replace('_', "-");
+            let name = Self::option_name(name.as_ref()).ok_or(UNKNOWN)?;
 
             // A second login must not replace the first one unnoticed. Release 0.3 lets the last value count.
-            let may_repeat = REPEATABLE.contains(&name.as_str()) || BASIC.contains(&name.as_str());
+            let may_repeat = REPEATABLE.contains(&name) || BASIC.contains(&name);
             require(
-                may_repeat || seen.insert(name.clone()),
+                may_repeat || seen.insert(name),
                 Expected("each option once, except for addresses and headers"),
             )?;
 
-            match route.set(&name, value.as_ref().trim()) {
-                Err(UNKNOWN) => refinements.push((name, value)),
-                result => result?,
+            let is_list = LISTS.contains(&name);
+            for item in value.as_ref().split(|c: char| is_list && c == ',').map(str::trim) {
+                match route.set(name, item) {
+                    Err(UNKNOWN) => refinements.push((name, item.to_owned())),
+                    result => result?,
+                }
             }
         }
 
         // With `maintenance=${DOWN}`, a stack file keeps its addresses while the switch is off.
         if seen.contains("maintenance") && route.maintenance.is_none() {
-            refinements.retain(|(name, _)| name != "maintenance-allow");
+            refinements.retain(|(name, _)| *name != "maintenance-allow");
         }
         for (name, value) in refinements {
-            route.refine(&name, value.as_ref().trim())?;
+            route.refine(name, &value)?;
         }
 
         route.check_options()?;
