@@ -2,13 +2,16 @@
 //!
 //! A route is not refused for lacking something that a later step of the deploy may add. Until then it has a problem.
 
-use proto::model::{Route, ServiceId, ServiceSpec, Tls};
+use proto::model::{HTTP_PORT, HTTPS_PORT, Route, ServiceId, ServiceSpec, Tls};
 use proto::stats::{Condition, ProblemCode};
 use raft_store::Tables;
 
 use crate::error::Error;
 use crate::monitoring::condition::critical;
 use crate::objects::validate::route_refusal;
+
+/// Browsers give up after this many redirects.
+const MAX_REDIRECTS: usize = 20;
 
 /// The proxy decides on passthrough before it sees a path, so all routes of a host name must agree.
 pub(super) fn check_passthrough(
@@ -33,6 +36,7 @@ pub(super) fn check_passthrough(
 pub(super) fn problems(tables: &Tables, route: &Route) -> impl Iterator<Item = Condition> + use<> {
     [
         unreachable_auth_service(tables, route),
+        auth_through_route(tables, route),
         redirect_loop(tables, route),
         no_default_certificate(tables, route),
     ]
@@ -90,19 +94,67 @@ fn unreachable_auth_service(tables: &Tables, route: &Route) -> Option<Condition>
     Some(critical(ProblemCode::RouteNotServed, "no auth server", &reason, &remedy))
 }
 
-fn redirect_loop(tables: &Tables, route: &Route) -> Option<Condition> {
-    let target = &route.redirect.as_ref()?.target;
-    let url = target.parse::<http::Uri>().ok().filter(|url| url.port().is_none())?;
-    let host = url.host().unwrap_or(route.host.as_str()).to_ascii_lowercase();
-
-    // A name that only a wildcard or the catch-all matches may point to other machines.
-    let (_, next) = tables.routes().find(&host, url.path())?;
-    if host != route.host.as_str() || next.location() != route.location() {
+/// A route refuses the requests of `forward-auth` unless it trusts their sender.
+fn auth_through_route(tables: &Tables, route: &Route) -> Option<Condition> {
+    let url = &route.access.forward_auth.as_ref()?.url;
+    if url.service().is_some() || !is_proxy_port(url.port) {
         return None;
     }
 
-    let reason = format!("its redirect to {target} leads back to it");
-    Some(critical(ProblemCode::RouteNotServed, "redirect loop", &reason, "Add a route for the target"))
+    let host = url.host.to_ascii_lowercase();
+    let path = url.path.split('?').next()?;
+    let (service, front) = tables.routes().find(&host, path)?;
+    let is_forwarded = front.tls != Tls::Passthrough && front.redirect.is_none();
+    if front.host.as_str() != host || !is_forwarded || !front.trusted.is_empty() {
+        return None;
+    }
+
+    let reason = format!("forward-auth asks the route {}, which answers it with 403", front.location());
+    let remedy =
+        format!("Ask the service itself: begin the URL with http://{}:{}", service.name(), front.port);
+    Some(critical(ProblemCode::RouteNotServed, "no auth server", &reason, &remedy))
+}
+
+/// Follows the redirects as a browser would, starting at the route's own location.
+fn redirect_loop(tables: &Tables, route: &Route) -> Option<Condition> {
+    let target = &route.redirect.as_ref()?.target;
+    let mut current = route;
+    let mut path = route.path.clone();
+    let mut passed = Vec::new();
+
+    while passed.len() < MAX_REDIRECTS {
+        (current, path) = follow_redirect(tables, current, &path)?;
+        if current.location() != route.location() {
+            passed.push(current.location());
+            continue;
+        }
+
+        let reason = format!("its redirect to {target} leads back to it");
+        let remedy = if passed.is_empty() {
+            "Add a route for the target".to_owned()
+        } else {
+            format!("Change this redirect, or the redirect of {}", passed.join(" or "))
+        };
+        return Some(critical(ProblemCode::RouteNotServed, "redirect loop", &reason, &remedy));
+    }
+    None
+}
+
+/// Returns the route and the path of the request that follows a request for `path`.
+fn follow_redirect<'a>(tables: &'a Tables, route: &Route, path: &str) -> Option<(&'a Route, String)> {
+    let target = &route.redirect.as_ref()?.target;
+    let url = target.parse::<http::Uri>().ok().filter(|url| url.port_u16().is_none_or(is_proxy_port))?;
+    let host = url.host().unwrap_or(route.host.as_str()).to_ascii_lowercase();
+    let rest = path.strip_prefix(route.path.as_str())?;
+    let path = format!("{}{rest}", url.path().trim_end_matches('/'));
+
+    // A name that only a wildcard or the catch-all matches may point to other machines.
+    let (_, next) = tables.routes().find(&host, &path)?;
+    (next.host.as_str() == host).then_some((next, path))
+}
+
+const fn is_proxy_port(port: u16) -> bool {
+    matches!(port, HTTP_PORT | HTTPS_PORT)
 }
 
 fn no_default_certificate(tables: &Tables, route: &Route) -> Option<Condition> {

@@ -64,6 +64,35 @@ async fn a_route_that_cannot_work_yet_gets_a_warning() {
 }
 
 #[tokio::test]
+async fn redirects_and_forward_auth_are_followed_through_other_routes() {
+    let swarm = Swarm::start().await;
+    let mut control = control(&swarm);
+
+    for (name, route, expected) in [
+        ("a", "a.test,redirect=https://b.test", None),
+        ("b", "b.test,redirect=https://C.test:443/", None),
+        ("c", "c.test,redirect=https://a.test", Some("the redirect of a.test or b.test")),
+        ("into-loop", "d.test,redirect=https://a.test", None),
+        ("app", "b.test/app:80", None),
+        ("to-app", "c.test/app,redirect=https://a.test/app", None),
+        ("docs", "b.test/docs,redirect=https://a.test/docs", Some("leads back")),
+        ("refused", "e.test:80,forward-auth=https://b.test/app?x", Some("http://app:80")),
+        ("trusting", "f.test:80,trust=10.0.0.0/8", None),
+        ("trusted", "g.test:80,forward-auth=https://f.test", None),
+    ] {
+        let request = wire::CreateServiceRequest { spec: Some(routed(name, route)) };
+        let warnings = control.create_service(request).await.unwrap().into_inner().warnings.concat();
+        match expected {
+            Some(text) => assert!(warnings.contains(text), "{route}: {warnings}"),
+            None => {
+                assert!(!warnings.contains("leads back") && !warnings.contains("403"), "{route}: {warnings}");
+            }
+        }
+    }
+    swarm.stop().await;
+}
+
+#[tokio::test]
 async fn a_route_claims_its_location_and_the_ports_of_the_proxy() {
     let swarm = Swarm::start().await;
     let mut control = control(&swarm);

@@ -64,6 +64,14 @@ impl Redirect {
     pub const DEFAULT_STATUS: u16 = 308;
 
     pub(super) fn check(&self) -> Result<(), Expected> {
+        require(
+            !self.target.contains(['$', '{']),
+            Expected(
+                "a redirect without placeholders such as $1: the rest of the path and the query are always kept. \
+                 Write %24 for a dollar sign",
+            ),
+        )?;
+
         let is_path = is_url_path(&self.target) && !self.target.starts_with("//");
         let is_url = self.target.parse::<AuthUrl>().is_ok();
         require(
