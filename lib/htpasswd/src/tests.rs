@@ -26,10 +26,22 @@ fn spellings_of_one_file_are_equal() {
         format!("\u{feff}# staff\r\n\r\n  bob : {bob} \r\n\u{feff}ann:{ann}"),
         format!("ann:{ann}:Smith, Ann\nbob:{bob}:"),
         format!("ann:{ann}, bob:{bob}"),
+        format!("  - ann:{ann} # Smith, Ann\n  - 'bob:{bob}'\t# until: May"),
+        format!("\"ann:{ann},bob:{bob}\""),
+        format!("[\"ann:{ann}\", \"bob:{bob}\"]"),
+        format!("\"ann:{ann}\",\n\"bob\": \"{bob}\""),
         plain.replace('$', "$$"),
         plain.repeat(2),
     ] {
         assert_eq!(Users::parse(file.as_bytes()).unwrap(), expected, "{file}");
+    }
+}
+
+#[test]
+fn unusual_names_are_kept() {
+    for name in ["-ann", "o'neil'", "[ann]", "ann #2", "YW4=", "users"] {
+        let users = Users::parse(format!("{name}:{}", HASHES[0]).as_bytes()).unwrap();
+        assert_eq!(users.iter().next().unwrap().0, name);
     }
 }
 
@@ -42,6 +54,10 @@ fn an_error_names_the_line_but_not_its_content() {
         ("ann:", "line 1 has a plain password"),
         ("ann:iV8ZNXpQhTyBs", "DES"),
         ("ann:$apr1$hunter2", "damaged"),
+        ("users:\n- ann:hunter2", "line 1 begins with a key"),
+        (&format!("USERS=ann:{}", HASHES[0]), "begins with a key"),
+        (&format!("- 'basicauth.users=ann:{}'", HASHES[0]), "begins with a key"),
+        (&format!("LOGIN: ann:{}", HASHES[0]), "begins with a key"),
         (&format!("ann:{}", HASHES[0].replace("$05$", "$15$")), "cost above 14"),
         (&format!("ann:{}", HASHES[5].replace("1000", "1000001")), "rounds"),
         (&format!("ann:{}\nann:{}", HASHES[0], HASHES[1]), "line 2 repeats a user"),
