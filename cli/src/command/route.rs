@@ -2,6 +2,7 @@
 
 mod ca;
 mod inspect;
+mod location;
 mod logs;
 mod ls;
 mod maintenance;

@@ -8,7 +8,7 @@ use proto::model::Route;
 use proto::stats::{Query, RouteSummary};
 use serde_json::{Value, json};
 
-use super::ls;
+use super::{location, ls};
 use crate::client::{Answer as _, Client, resolve};
 use crate::output::format::InspectFormat;
 
@@ -17,7 +17,7 @@ pub struct Inspect {
     #[command(flatten)]
     format: InspectFormat,
     /// The route, or its URL as "route ls" prints it
-    #[arg(required = true, value_name = "HOST[/PATH]", value_parser = |text: &str| Route::parse_location(without_scheme(text)))]
+    #[arg(required = true, value_name = "HOST[/PATH]", value_parser = location::parse)]
     routes: Vec<String>,
 }
 
@@ -28,9 +28,9 @@ impl Inspect {
         let mut found = Vec::new();
         let mut failures = Vec::new();
         for location in &self.routes {
-            let shares = Vec::from_iter(all.iter().filter(|route| without_scheme(&route.url) == location));
+            let shares = Vec::from_iter(all.iter().filter(|route| route.location() == location));
             if shares.is_empty() {
-                failures.push(format!("no such route: {location}; \"swarmctl route ls\" lists them"));
+                failures.push(location::not_found(location, &all));
             }
             found.extend(shares.into_iter().map(describe));
         }
@@ -38,10 +38,6 @@ impl Inspect {
         self.format.print(&found)?;
         resolve::fail_with(&failures)
     }
-}
-
-fn without_scheme(url: &str) -> &str {
-    url.split_once("://").map_or(url, |(_, location)| location)
 }
 
 fn describe(summary: &RouteSummary) -> Value {

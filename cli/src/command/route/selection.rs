@@ -3,10 +3,11 @@
 use access_log::names_route;
 use anyhow::{Result, bail};
 use clap::Args;
-use proto::model::{Route, Service};
+use proto::model::Service;
 use proto::stats::{Query, RouteSummary};
 use proto::wire::AccessLogSelector;
 
+use super::location;
 use crate::client::{Answer as _, Client, resolve};
 
 #[derive(Debug, Args)]
@@ -18,19 +19,13 @@ pub struct Selection {
     #[arg(long = "service", value_name = "NAME")]
     services: Vec<String>,
     /// A host name for all its routes, or a host name with the path of one route [default: all]
-    #[arg(value_name = "HOST[/PATH]", value_parser = name)]
+    #[arg(value_name = "HOST[/PATH]", value_parser = location::parse)]
     routes: Vec<String>,
 }
 
 pub struct Selected {
     pub routes: Vec<RouteSummary>,
     pub selector: AccessLogSelector,
-}
-
-/// Also takes the URL that `route ls` prints.
-fn name(text: &str) -> Result<String, String> {
-    let location = text.split_once("://").map_or(text, |(_, location)| location);
-    Route::parse_location(location).map_err(|expected| expected.to_string())
 }
 
 impl Selection {
@@ -65,5 +60,5 @@ fn check_exists(name: &str, routes: &[RouteSummary]) -> Result<()> {
     if routes.iter().any(|route| route.service_name == name) {
         bail!("no such route: {name}. For the routes of that service, use --service {name}");
     }
-    bail!("no such route: {name}. See \"swarmctl route ls\"")
+    bail!(location::not_found(name, routes))
 }
