@@ -15,6 +15,7 @@ const ESCAPE_HINT: &str = "write $$ for a literal $";
 pub(crate) fn tree(reader: &mut Reader<'_>, node: &mut Node, variables: &Variables) -> Result<()> {
     match &mut node.value {
         Value::Text(template) | Value::Plain(template) if template.contains('$') => {
+            node.had_variable = has_variable(template);
             node.value = Value::Text(text(reader, template, &[variables], &node.place)?);
             Ok(())
         }
@@ -22,6 +23,11 @@ pub(crate) fn tree(reader: &mut Reader<'_>, node: &mut Node, variables: &Variabl
         Value::Map(map) => map.values_mut().try_for_each(|value| tree(reader, value, variables)),
         _ => Ok(()),
     }
+}
+
+fn has_variable(template: &str) -> bool {
+    let mut after_signs = template.split("$$").flat_map(|part| part.split('$').skip(1));
+    after_signs.any(|rest| rest.starts_with('{') || !split_name(rest).0.is_empty())
 }
 
 /// A variable comes from the first of `layers` that has it.

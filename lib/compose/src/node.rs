@@ -18,6 +18,7 @@ pub struct Node {
     pub(crate) tag: Option<Tag>,
     /// The value is a path that was relative in the file.
     pub(crate) was_relative: bool,
+    pub(crate) had_variable: bool,
 }
 
 #[derive(Clone, Debug)]
@@ -46,7 +47,7 @@ pub(crate) const NODE_BYTES: usize = 128;
 
 impl Node {
     pub(crate) fn new(value: Value, place: &Place) -> Self {
-        Self { value, place: place.clone(), tag: None, was_relative: false }
+        Self { value, place: place.clone(), tag: None, was_relative: false, had_variable: false }
     }
 
     /// Makes a tree for something that the file implies at `place`.
@@ -71,6 +72,11 @@ impl Node {
     /// Returns whether the value is a path that was relative in the file. Its text is absolute in any case.
     pub const fn was_relative(&self) -> bool {
         self.was_relative
+    }
+
+    /// Returns whether the text used a variable in the file.
+    pub const fn had_variable(&self) -> bool {
+        self.had_variable
     }
 
     /// Sizes count as numbers too.

@@ -28,9 +28,9 @@ impl Normalizer<'_, '_> {
         let is_relative = |path: &str| !path.starts_with(['/', '~']) && !paths::has_drive_letter(path);
         let was_relative =
             node.was_relative || (matches!(kind, Type::Path) && node.text().is_some_and(is_relative));
-        let Node { value, place, tag, .. } = node;
+        let Node { value, place, tag, had_variable, .. } = node;
         let value = if tag == Some(Tag::Reset) { value } else { self.value(value, &place, kind)? };
-        Ok(Node { value, place, tag, was_relative })
+        Ok(Node { value, place, tag, was_relative, had_variable })
     }
 
     fn value(&mut self, value: Value, place: &Place, kind: Type) -> Result<Value> {
@@ -252,7 +252,7 @@ fn split_pairs(items: Vec<Node>) -> Result<Map> {
             Some((key, value)) => (key, Value::Text(value.into())),
             None => (text.as_str(), Value::Null),
         };
-        Ok((key.into(), Node::new(value, &item.place)))
+        Ok((key.into(), Node { had_variable: item.had_variable, ..Node::new(value, &item.place) }))
     };
     items.into_iter().map(pair).collect()
 }

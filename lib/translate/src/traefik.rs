@@ -22,7 +22,7 @@ mod values;
 
 use std::collections::BTreeMap;
 
-use compose::Project;
+use compose::{Node, Project};
 
 pub use self::output::{Conversion, override_file};
 use self::router::Router;
@@ -56,14 +56,26 @@ pub fn convert(project: &Project, mut setup: Setup) -> BTreeMap<String, Conversi
     }
 
     for (key, node) in project.root().entries("services") {
-        if let Some(conversion) = conversions.get_mut(key)
-            && conversion.routes.is_empty()
-            && conversion.left_out.is_empty()
-        {
+        let Some(conversion) = conversions.get_mut(key) else { continue };
+        if !conversion.routes.is_empty() {
+            conversion.notes.extend(frozen_variables(node));
+        } else if conversion.left_out.is_empty() {
             conversion.left_out.push(why_no_router(&Values::of_service(node)).into());
         }
     }
     conversions
+}
+
+/// Names only the labels, because their values may be secrets.
+fn frozen_variables(service: &Node) -> Option<String> {
+    let labels =
+        std::iter::once(service).chain(service.get("deploy")).flat_map(|owner| owner.entries("labels"));
+    let keys = labels.filter(|(_, value)| value.had_variable()).map(|(key, _)| key.as_str());
+    let list = Vec::from_iter(keys.filter(|key| key.to_lowercase().starts_with("traefik."))).join(", ");
+
+    (!list.is_empty()).then(|| {
+        format!("the routes have the present values of the variables in {list}: put back any variable that may change")
+    })
 }
 
 fn why_no_router(labels: &Values) -> &'static str {

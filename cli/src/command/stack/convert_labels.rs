@@ -10,6 +10,9 @@ use translate::traefik::{self, Setup};
 use crate::input::compose_files::{self, ComposeFiles, LocalFiles};
 use crate::output::warning::{note, warn};
 
+const HOW_TO_KEEP: &str = "merge these routes into the Compose file, or into compose.override.yaml if you deploy without -c \
+                           and COMPOSE_FILE: a deploy that does not read them removes them";
+
 #[derive(Debug, Args)]
 pub struct ConvertLabels {
     #[command(flatten)]
@@ -39,6 +42,10 @@ impl ConvertLabels {
             warn(
                 "Traefik's entry points may add protections that the labels do not show: name their file with --traefik",
             );
+        }
+
+        if conversions.values().any(|conversion| !conversion.routes.is_empty()) {
+            note(HOW_TO_KEEP);
         }
 
         let complete = conversions.values().filter(|conversion| conversion.left_out.is_empty()).count();

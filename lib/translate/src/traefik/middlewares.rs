@@ -106,12 +106,17 @@ fn forward_auth(draft: &mut Draft, settings: &Values) -> Result<(), String> {
     draft.set("forward-auth", address);
     settings.list("authresponseheaders").into_iter().for_each(|header| draft.set("auth-header", header));
 
-    if let Ok(url) = address.parse::<AuthUrl>()
-        && let Some(service) = url.service()
-    {
-        draft.note(format!(
-            "forward-auth needs {service} to be a service of this project, or the full name of another"
-        ));
+    if let Ok(url) = address.parse::<AuthUrl>() {
+        draft.note(match url.service() {
+            Some(service) => {
+                format!("forward-auth needs {service} to be a service of this project, or the full name of another")
+            }
+            None => format!(
+                "forward-auth gets 403 if {} is a route of this swarm: in that case, begin its URL with \
+                 http://SERVICE:PORT",
+                url.host
+            ),
+        });
     }
     Ok(())
 }

@@ -166,6 +166,8 @@ impl Source<'_> {
             let clients: Option<Vec<&str>> = same_place.map(|it| it.clients.as_deref()).collect();
             routes.extend(draft.clone().into_routes(alternative, clients.as_deref())?);
         }
+
+        draft.notes.extend(alternatives.iter().filter_map(Alternative::prefix_note));
         Ok(Converted { routes, notes: draft.notes })
     }
 

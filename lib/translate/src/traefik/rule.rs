@@ -39,6 +39,19 @@ impl Alternative {
         new
     }
 
+    /// Traefik compares characters, and a route compares whole segments.
+    pub fn prefix_note(&self) -> Option<String> {
+        let prefix = self.prefix.as_deref()?;
+        match prefix.trim_end_matches('/') {
+            "" => None,
+            path if path == prefix => Some(format!(
+                "PathPrefix(`{path}`) also covers paths like {path}.html, but the route covers only {path} and \
+                 the paths below it: add routes for any others"
+            )),
+            path => Some(format!("unlike PathPrefix(`{prefix}`), the route also covers {path} itself")),
+        }
+    }
+
     fn and(mut self, other: Self) -> Self {
         self.obstacle = self.obstacle.or(other.obstacle);
 

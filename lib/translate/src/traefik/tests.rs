@@ -183,3 +183,37 @@ fn the_printed_file_gives_the_project_its_routes() {
     assert_eq!(settings.routes, conversions["web"].routes);
     assert!(convert(&project, Setup::default()).is_empty());
 }
+
+#[test]
+fn differences_from_traefik_get_a_note() {
+    for (labels, expected) in [
+        ("r.a.rule=Host(`a.org`) && PathPrefix(`/index`)", "/index.html"),
+        ("r.a.rule=Host(`a.org`) && PathPrefix(`/x/`)", "/x itself"),
+        ("m.forwardauth.address=https://auth.a.org/v", "403 if auth.a.org"),
+    ] {
+        let notes = converted(labels, "").notes;
+        assert!(notes.iter().any(|note| note.contains(expected)), "{labels}: {notes:?}");
+    }
+
+    for labels in ["r.a.rule=Host(`a.org`) && PathPrefix(`/`)", "m.headers.customResponseHeaders.A=$LITERAL"]
+    {
+        assert_eq!(converted(labels, "").notes.first(), None);
+    }
+}
+
+#[test]
+fn a_label_with_a_variable_gets_a_note() {
+    for labels in [
+        json!(["traefik.http.routers.a.rule=Host(`${SITE}`)", "other=$SITE"]),
+        json!({ "traefik.http.routers.a.rule": "Host(`$SITE`)" }),
+    ] {
+        let web = json!({ "image": "web", "expose": ["80"], "deploy": { "labels": labels } });
+        let project = json!({ "services": { "web": web } }).to_string();
+        let files =
+            BTreeMap::from([("/shop/compose.yaml", project), ("/shop/.env", "SITE=a.org".to_owned())]);
+
+        let conversion = convert(&load(&files), Setup::default()).remove("web").unwrap();
+        assert_routes(&conversion, "a.org:80");
+        assert!(String::from_iter(conversion.notes).contains("variables in traefik.http.routers.a.rule:"));
+    }
+}
