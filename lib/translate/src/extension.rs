@@ -158,6 +158,8 @@ fn near_miss(parent: &str, name: &str) -> Option<String> {
 
 /// Returns the settings of a service with the project's names in them, and its remaining labels.
 pub(super) fn of_service(service: &Node) -> Result<(ServiceSettings, Pairs)> {
+    route::check_labels(service)?;
+
     let mut labels = service.get("deploy").map(|deploy| deploy.pairs_of("labels")).unwrap_or_default();
     let mut section = Section::of(service)?;
     let mut draft = Draft::default();

@@ -4,6 +4,7 @@
 
 use compose::Node;
 use proto::model::Route;
+use proto::model::setting_labels::ROUTES;
 
 use crate::Result;
 
@@ -23,6 +24,22 @@ pub(super) fn read(item: &Node) -> Result<String> {
         return Err(item.says(format!("{option} is an option, not a route: {NEEDS_QUOTES}")));
     }
     Ok(text)
+}
+
+/// In `labels: [swarmd.routes=a:80,allow=::1]`, the protection is a label of its own, and the route is open.
+pub(super) fn check_labels(service: &Node) -> Result<()> {
+    let Some(labels) = service.at(&["deploy", "labels"]).filter(|labels| labels.get(ROUTES).is_some()) else {
+        return Ok(());
+    };
+
+    for (key, label) in labels.own_entries() {
+        if let Some(option @ ("basic-auth" | "forward-auth" | "allow")) = Route::option_name(key)
+            && Route::with_options("any:80", [(option, label.text().unwrap_or_default())]).is_ok()
+        {
+            return Err(label.says(format!("as a label, {option} protects no route: {NEEDS_QUOTES}")));
+        }
+    }
+    Ok(())
 }
 
 fn read_mapping(mapping: &Node) -> Result<Route> {

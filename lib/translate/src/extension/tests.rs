@@ -229,6 +229,7 @@ fn a_mistake_is_reported_with_its_place() {
         ("x-swarmd: {pinned-secrets: a}", "pinning \"a\" has no effect"),
         ("x-swarmd: {routes: [q.test:80,basic-auth=secret:u]}", "one pair of quotes"),
         ("x-swarmd: {routes: [q.test:80,sticky]}", "one pair of quotes"),
+        ("deploy: {labels: [swarmd.routes=q.test:80,basic-auth=secret:u]}", "protects no route"),
         ("x-swarmd: [routes]", "x-swarmd: expected a mapping"),
         ("x-swarmd: {routes: []}, deploy: {labels: [swarmd.routes=a:1]}", "keep only one"),
         ("x-Swarmd: {routes: []}", "in lower case"),
