@@ -10,7 +10,7 @@ mod stored;
 use std::sync::Arc;
 
 use identity::{PrivateKey, web};
-use proto::model::{HostCertificate, IssuedCertificate, Sensitive};
+use proto::model::{CertificateOrder, HostCertificate, IssuedCertificate, Sensitive};
 use raft_store::{Kind, Store, Tables, Transaction};
 use tokio::sync::Semaphore;
 
@@ -28,25 +28,45 @@ use crate::loops::reconcile::LeaderContext;
 use crate::network::directory::Confirmations;
 
 pub async fn run(context: LeaderContext, confirmations: Arc<Confirmations>) {
-    let orders = Orders::new(context.store.clone(), confirmations, Clocks::of(&context));
-    operation::run(context, orders).await;
+    let orders = |challenge| {
+        Orders::new(challenge, context.store.clone(), Arc::clone(&confirmations), Clocks::of(&context))
+    };
+    let http = orders(Challenge::Http01);
+    let dns = Orders { registration: Arc::clone(&http.registration), ..orders(Challenge::Dns01) };
+
+    tokio::join!(operation::run(context.clone(), http), operation::run(context, dns));
 }
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Challenge {
+    Http01,
+    Dns01,
+}
+
+impl Challenge {
+    fn of(order: &CertificateOrder) -> Self {
+        if order.uses_dns { Self::Dns01 } else { Self::Http01 }
+    }
+}
+
+/// The orders of one challenge. Each challenge has its own slots, because a DNS provider can take over an hour.
 struct Orders {
+    challenge: Challenge,
     store: Store,
     clocks: Clocks,
     http01: Http01,
     dns01: Dns01,
     /// Orders that begin together must not each register an account.
-    registration: Semaphore,
+    registration: Arc<Semaphore>,
 }
 
 impl Orders {
-    fn new(store: Store, confirmations: Arc<Confirmations>, clocks: Clocks) -> Self {
+    fn new(challenge: Challenge, store: Store, confirmations: Arc<Confirmations>, clocks: Clocks) -> Self {
         Self {
             http01: Http01 { store: store.clone(), confirmations },
             dns01: Dns01::new(store.clone()),
-            registration: Semaphore::new(1),
+            registration: Arc::new(Semaphore::new(1)),
+            challenge,
             store,
             clocks,
         }
@@ -103,6 +123,7 @@ impl Executor for Orders {
         }
         view.host_certificates()
             .iter()
+            .filter(|certificate| certificate.order.as_ref().map(Challenge::of) == Some(self.challenge))
             .filter_map(|certificate| Some((OrderId::of(certificate)?, self.due(view, certificate))))
             .collect()
     }

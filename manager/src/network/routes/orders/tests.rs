@@ -26,7 +26,7 @@ impl Swarm {
         let id = place(&store, order()).await;
 
         let clocks = Clocks { wall: clock.clone(), swarm: clock };
-        let orders = Orders::new(store.clone(), Arc::default(), clocks);
+        let orders = Orders::new(Challenge::Http01, store.clone(), Arc::default(), clocks);
         let begun = orders.load(&store.view(), &id).unwrap();
         Self { store, orders, id, begun }
     }
@@ -127,4 +127,19 @@ async fn the_backoff_holds_on_a_leader_whose_clock_is_far_behind() {
 
     swarm.fail(Error::Unfinished).await;
     assert_eq!(swarm.due(), Some(Due::In(Duration::from_secs(2))));
+}
+
+#[tokio::test]
+async fn an_order_takes_only_a_slot_of_its_own_challenge() {
+    let mut swarm = Swarm::new().await;
+    for (uses_dns, own, other) in
+        [(false, Challenge::Http01, Challenge::Dns01), (true, Challenge::Dns01, Challenge::Http01)]
+    {
+        place(&swarm.store, CertificateOrder { uses_dns, ..order() }).await;
+
+        swarm.orders.challenge = own;
+        assert_eq!(swarm.due(), Some(Due::Now));
+        swarm.orders.challenge = other;
+        assert_eq!(swarm.due(), None);
+    }
 }
