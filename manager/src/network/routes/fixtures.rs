@@ -1,11 +1,16 @@
 //! The parts of a host name's certificate, for tests. Times are counted in days.
 
+use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use identity::{PrivateKey, web};
 use proto::model::{
-    CertificateFailure, CertificateOrder, CertificateRenewal, CertificateSource, IssuedCertificate, Sensitive,
+    CertificateFailure, CertificateOrder, CertificateRenewal, CertificateSource, HostCertificate,
+    IssuedCertificate, Sensitive,
 };
+use raft_store::Store;
+
+use crate::fixtures::{cluster, put, service};
 
 pub const HOST: &str = "shop.test";
 pub const CA: &str = "https://ca.test";
@@ -49,4 +54,22 @@ pub fn failure(source: CertificateSource, retry_day: Option<u64>) -> Certificate
         retry_at: retry_day.map(day),
         ..Default::default()
     }
+}
+
+/// A swarm in which each host has a route, and a certificate from ACME.
+pub async fn store_with(hosts: &[&str]) -> Store {
+    let store = Store::in_memory();
+    let mut cluster = cluster();
+    cluster.spec.acme.directory = CA.into();
+    cluster.spec.acme.email = "ops@shop.test".into();
+    put(&store, [cluster]).await;
+
+    let mut service = service(1, &[]);
+    for &host in hosts {
+        Arc::make_mut(&mut service.spec).routes.push(format!("{host}:80,tls=acme").parse().unwrap());
+        put(&store, [HostCertificate { issued: Some(signed(acme())), ..HostCertificate::new(host.into()) }])
+            .await;
+    }
+    put(&store, [service]).await;
+    store
 }

@@ -3,7 +3,7 @@
 //! Only a changed answer is stored, and `certificates` acts on it. The times of the next questions are in
 //! memory, so a new leader asks about all certificates.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::time::{Duration, SystemTime};
 
@@ -27,20 +27,55 @@ const MIN_PAUSE_AFTER_RENEWAL: Duration = Duration::from_secs(3600);
 
 pub async fn run(context: LeaderContext) {
     let poller =
-        Poller { store: context.store.clone(), clocks: Clocks::of(&context), next_polls: Mutex::default() };
+        Poller { store: context.store.clone(), clocks: Clocks::of(&context), schedule: Mutex::default() };
     operation::run(context, poller).await;
 }
 
 struct Poller {
     store: Store,
     clocks: Clocks,
-    next_polls: Mutex<BTreeMap<HostName, NextPoll>>,
+    schedule: Mutex<Schedule>,
 }
 
-struct NextPoll {
-    at: Instant,
-    /// Newer settings end the pause.
-    cluster_version: u64,
+#[derive(Default)]
+struct Schedule {
+    pauses: BTreeMap<HostName, Pause>,
+    /// The hosts that were due at the last scan, and still have no answer.
+    backlog: BTreeSet<HostName>,
+}
+
+struct Pause {
+    until: Instant,
+    cause: Cause,
+}
+
+enum Cause {
+    /// The pause holds as long as the swarm stays with the CA that has asked for it.
+    RetryAfter { directory: String },
+    /// Newer settings may be the fix, so they end the pause.
+    Failure { cluster_version: u64 },
+}
+
+impl Schedule {
+    /// Lists all hosts, and refills the backlog.
+    fn scan(&mut self, view: &Tables) -> Vec<(HostName, Due)> {
+        let now = Instant::now();
+        let version = cluster_version(view);
+        let holds = |cause: &Cause| match cause {
+            Cause::RetryAfter { directory } => acme_directory(view) == Some(directory.as_str()),
+            Cause::Failure { cluster_version } => *cluster_version == version,
+        };
+        self.pauses.retain(|_, pause| now < pause.until && holds(&pause.cause));
+
+        let due =
+            |host: &HostName| self.pauses.get(host).map_or(Due::Now, |pause| Due::In(pause.until - now));
+        let hosts = view.routes().hosts().filter(|host| polled(view, host).is_some());
+        let list = Vec::from_iter(hosts.map(|host| (host.clone(), due(host))));
+
+        self.backlog =
+            list.iter().filter(|(_, due)| *due == Due::Now).map(|(host, _)| host.clone()).collect();
+        list
+    }
 }
 
 struct Question {
@@ -56,10 +91,16 @@ struct Answer {
 }
 
 impl Poller {
-    fn pause(&self, question: &Question, pause: Duration) {
-        let at = Instant::now() + pause.clamp(MIN_PAUSE, MAX_PAUSE);
-        let next = NextPoll { at, cluster_version: question.cluster_version };
-        self.next_polls.lock().insert(question.host.clone(), next);
+    fn pause(&self, host: &HostName, length: Duration, cause: Cause) {
+        let until = Instant::now() + length.clamp(MIN_PAUSE, MAX_PAUSE);
+
+        let mut schedule = self.schedule.lock();
+        schedule.backlog.remove(host);
+        schedule.pauses.insert(host.clone(), Pause { until, cause });
+    }
+
+    fn retry_after(&self, question: &Question, length: Duration) {
+        self.pause(&question.host, length, Cause::RetryAfter { directory: question.directory.clone() });
     }
 }
 
@@ -73,15 +114,13 @@ impl Executor for Poller {
     type Output = Answer;
     type Error = Error;
 
+    /// This runs after each answer, so it scans the hosts only when the backlog cannot fill the slots.
     fn list(&self, view: &Tables) -> Vec<(HostName, Due)> {
-        let now = Instant::now();
-        let version = cluster_version(view);
-        let mut next_polls = self.next_polls.lock();
-        next_polls.retain(|_, next| now < next.at && next.cluster_version == version);
+        let mut schedule = self.schedule.lock();
+        let waiting = schedule.backlog.iter().filter(|host| polled(view, host).is_some());
+        let next = Vec::from_iter(waiting.take(Self::MAX_CONCURRENT).map(|host| (host.clone(), Due::Now)));
 
-        let due = |host: &HostName| next_polls.get(host).map_or(Due::Now, |next| Due::In(next.at - now));
-        let hosts = view.routes().hosts().filter(|host| polled(view, host).is_some());
-        hosts.map(|host| (host.clone(), due(host))).collect()
+        if next.len() == Self::MAX_CONCURRENT { next } else { schedule.scan(view) }
     }
 
     fn load(&self, view: &Tables, host: &HostName) -> Option<Question> {
@@ -115,7 +154,7 @@ impl Executor for Poller {
     fn complete(&self, question: &Question, answer: &Answer, tx: &mut Transaction) {
         let issued = IssuedCertificate { renewal: answer.renewal, ..question.issued.clone() };
         let is_due = issued.renew_at() <= self.clocks.now(tx) + MIN_PAUSE;
-        self.pause(
+        self.retry_after(
             question,
             answer.retry_after.max(if is_due { MIN_PAUSE_AFTER_RENEWAL } else { MIN_PAUSE }),
         );
@@ -131,8 +170,11 @@ impl Executor for Poller {
     fn fail(&self, question: &Question, error: &Error, _: &mut Transaction) {
         tracing::warn!(host = %question.host, %error, "cannot ask the CA when to renew a certificate");
         match error {
-            Error::RateLimited { retry_after, .. } => self.pause(question, *retry_after),
-            _ => self.pause(question, PAUSE_AFTER_ERROR),
+            Error::RateLimited { retry_after, .. } => self.retry_after(question, *retry_after),
+            _ => {
+                let cause = Cause::Failure { cluster_version: question.cluster_version };
+                self.pause(&question.host, PAUSE_AFTER_ERROR, cause);
+            }
         }
     }
 }
@@ -158,17 +200,4 @@ fn pick(window: &Range<SystemTime>, serial: &str) -> Option<SystemTime> {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::network::routes::fixtures::day;
-
-    #[test]
-    fn certificates_are_spread_over_the_window() {
-        let window = day(60)..day(62);
-        let times = Vec::from_iter((0..100).map(|serial| pick(&window, &serial.to_string()).unwrap()));
-
-        assert!(times.iter().all(|time| window.contains(time)));
-        assert!((30..70).contains(&times.iter().filter(|time| **time < day(61)).count()));
-        assert_eq!(pick(&(day(62)..day(60)), "1"), None);
-    }
-}
+mod tests;

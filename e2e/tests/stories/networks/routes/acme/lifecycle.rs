@@ -21,7 +21,7 @@ fn a_wildcard_is_ordered_over_dns_and_can_be_renewed_and_revoked() {
     let ca = PrivateCa::start(&lab);
     fs::write(h1.srv().join("script"), RECORDING_LEGO).unwrap();
     h1.sh("install -D /srv/script /srv/bin/lego").ok();
-    h1.launch_with_env(&[("PATH", &format!("/srv/bin:{}", env::var("PATH").unwrap()))]);
+    launch_with_recording_lego(h1);
     lab.form(1, "");
 
     h1.sh(&format!("swarmctl swarm update --acme-directory {DIRECTORY} --acme-directory-ca pebble.pem")).ok();
@@ -47,6 +47,10 @@ fn a_wildcard_is_ordered_over_dns_and_can_be_renewed_and_revoked() {
 
     drop(ca);
     h1.sh("swarmctl route revoke www.shop.test").fails("not revoked yet: cannot reach the CA");
+}
+
+fn launch_with_recording_lego(h1: &Host) {
+    h1.launch_with_env(&[("PATH", &format!("/srv/bin:{}", env::var("PATH").unwrap()))]);
 }
 
 #[derive(Default)]
@@ -128,8 +132,10 @@ fn a_revocation_by_the_ca_is_noticed(h1: &Host) {
     ))
     .ok();
 
-    // pebble asks for a pause of six hours, which new settings end.
-    h1.sh("swarmctl swarm update --acme-email admin@shop.test").ok();
+    // pebble asks for a pause of six hours, but a new leader asks at once.
+    h1.terminate();
+    launch_with_recording_lego(h1);
+    h1.wait_ready();
     successor(h1, "any.shop.test", &revoked);
 }
 
