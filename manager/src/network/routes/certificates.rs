@@ -66,7 +66,9 @@ impl Reconciler for Certificates {
             match next_step(view, host, wall_time) {
                 Step::WaitForChange => {}
                 Step::WaitUntil(time) => plan.wake_ups.push((to_swarm_time(time), host.clone())),
-                Step::Obtain(_) | Step::Cancel | Step::Remove => plan.actions.push(host.clone()),
+                Step::Obtain(_) | Step::Cancel | Step::Discard | Step::Remove => {
+                    plan.actions.push(host.clone());
+                }
             }
         }
         plan
@@ -86,6 +88,7 @@ impl Reconciler for Certificates {
                 save(tx, certificate);
             }
             Step::Cancel => save(tx, HostCertificate { order: None, failure: None, ..certificate }),
+            Step::Discard => save(tx, HostCertificate { issued: None, ..certificate }),
             Step::Remove => tx.remove(host),
         }
     }

@@ -22,6 +22,8 @@ pub(super) enum Step {
     Obtain(Source),
     /// Drops the order and the failure of a source that is no longer wanted.
     Cancel,
+    /// Drops the certificate and its key, and keeps the retired ones.
+    Discard,
     Remove,
 }
 
@@ -128,16 +130,18 @@ fn renew(issued: &IssuedCertificate, now: SystemTime) -> Step {
     }
 }
 
-/// A route that is removed and added again must neither cost another order nor escape its backoff.
+/// A route that is removed and added again must neither cost another order nor escape its backoff. Retired
+/// certificates stay for `route revoke`.
 fn retire(stored: &HostCertificate, now: SystemTime) -> Step {
     let ordered = stored.issued.as_ref().filter(|issued| matches!(issued.source, Source::Acme(_)));
     let expiry = ordered.map(|issued| issued.not_after);
     let retry_at = stored.failure.as_ref().and_then(|failure| failure.retry_at);
-    let last_revocation = stored.revocations(now).map(|retired| retired.not_after).max();
+    let retired_expiry = stored.retired.iter().map(|retired| retired.not_after).max();
 
-    match expiry.max(retry_at).max(last_revocation) {
-        Some(time) if now < time => Step::WaitUntil(time),
-        _ => Step::Remove,
+    match expiry.max(retry_at).max(retired_expiry).filter(|time| now < *time) {
+        Some(_) if stored.issued.is_some() && ordered.is_none() => Step::Discard,
+        Some(time) => Step::WaitUntil(time),
+        None => Step::Remove,
     }
 }
 

@@ -1,9 +1,10 @@
 use proto::model::CertificateRenewal::{Requested, Revoked, Suggested};
 use proto::model::CertificateSource::Internal;
 
-use super::Step::{Cancel, Obtain, Remove, WaitForChange, WaitUntil};
+use super::Step::{Cancel, Discard, Obtain, Remove, WaitForChange, WaitUntil};
 use super::*;
-use crate::network::routes::fixtures::{HOST, acme, day, failure, issued, order};
+use crate::network::routes::fixtures::{HOST, acme, day, failure, issued, order, signed};
+use crate::network::routes::retirement;
 
 fn secret(version: &str) -> Source {
     Source::Secret(version.into())
@@ -106,4 +107,15 @@ fn switching_acme_off_cancels_the_order_and_keeps_the_certificate() {
     let step = |stored| advance(&stored, Wanted::SourceUnavailable, 0, day(101));
     assert_eq!(step(ordering(issued_by(acme()))), Cancel);
     assert_eq!(step(issued_by(acme())), WaitForChange);
+}
+
+#[test]
+fn a_retired_certificate_outlives_the_routes_without_the_key_of_another_source() {
+    let mut stored = HostCertificate { issued: Some(signed(acme())), ..HostCertificate::new(HOST.into()) };
+    retirement::replace(&mut stored, issued(secret("v1")), day(20));
+    assert_eq!(advance(&stored, Wanted::Nothing, 0, day(20)), Discard);
+
+    stored.issued = None;
+    assert_eq!(advance(&stored, Wanted::Nothing, 0, day(20)), WaitUntil(day(100)));
+    assert_eq!(advance(&stored, Wanted::Nothing, 0, day(100)), Remove);
 }
