@@ -34,12 +34,12 @@ pub(crate) enum Refusal {
     Rehearsal,
 }
 
-/// Asks for a certificate with a new key, and ends any backoff. A running order already has a new key.
+/// Asks for a certificate with a new key, and ends any backoff.
 pub(crate) fn renew(tx: &mut Transaction, host: &HostName) -> Result<(), Refusal> {
     check_renewable(tx, tx.routes().certifying(host).ok_or(Refusal::NoRoute)?)?;
 
     let Some(stored) = tx.host_certificates().get(host) else { return Ok(()) };
-    let mut certificate = HostCertificate { failure: None, ..HostCertificate::clone(stored) };
+    let mut certificate = restarted(stored);
     if let Some(issued) = certificate.issued.as_mut().filter(|issued| !issued.renewal.is_manual()) {
         issued.renewal = CertificateRenewal::Requested;
     }
@@ -53,10 +53,10 @@ pub(crate) fn revoke(tx: &mut Transaction, host: &HostName, now: SystemTime) -> 
         return Err(Refusal::Rehearsal);
     }
     let stored = tx.host_certificates().get(host).ok_or(Refusal::NothingToRevoke)?;
-    let mut certificate = HostCertificate { failure: None, ..HostCertificate::clone(stored) };
+    let mut certificate = restarted(stored);
 
     retirement::revoke_all(&mut certificate);
-    if certificate.revocations(now).next().is_none() {
+    if certificate.revocations(now).next().is_none() && stored.order.is_none() {
         return Err(irrevocable(tx, host).unwrap_or(Refusal::NothingToRevoke));
     }
     if tx.routes().certifying(host).is_none() {
@@ -64,6 +64,11 @@ pub(crate) fn revoke(tx: &mut Transaction, host: &HostName, now: SystemTime) -> 
     }
     tx.update(certificate);
     Ok(())
+}
+
+/// Drops the backoff and any pending order, whose key may have leaked too. `certificates` then stores a new order.
+fn restarted(stored: &HostCertificate) -> HostCertificate {
+    HostCertificate { order: None, failure: None, ..stored.clone() }
 }
 
 /// Says why `revoke` leaves the served certificate valid.
@@ -147,5 +152,36 @@ fn outcome(stored: &HostCertificate) -> String {
             format!("the current certificate is valid until {}", format_rfc3339_seconds(issued.not_after))
         }
         None => "no route needs a new certificate".into(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::fixtures::put;
+    use crate::network::routes::fixtures::{HOST, acme, day, order, signed, store_with};
+
+    #[tokio::test]
+    async fn a_request_drops_the_key_of_a_pending_order() {
+        let store = store_with(&[HOST]).await;
+        let host: HostName = HOST.into();
+
+        for issued in [Some(signed(acme())), None] {
+            put(
+                &store,
+                [HostCertificate { issued, order: Some(order()), ..HostCertificate::new(host.clone()) }],
+            )
+            .await;
+            let mut renewed = Transaction::trial_on(store.view(), day(20));
+            let mut revoked = renewed.trial();
+
+            renew(&mut renewed, &host).unwrap();
+            revoke(&mut revoked, &host, day(20)).unwrap();
+
+            for tx in [renewed, revoked] {
+                assert_eq!(tx.host_certificates().get(&host).unwrap().order, None);
+                assert_eq!(progress(&tx, &host, day(20)).message, "ordering");
+            }
+        }
     }
 }
