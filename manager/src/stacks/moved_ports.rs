@@ -6,7 +6,26 @@ use std::sync::Arc;
 use proto::model::{Port, PortConfig, Service, ServiceSpec, StackService};
 use raft_store::Transaction;
 
+use crate::error::Error;
 use crate::network::routes;
+
+/// Releases the ports for `apply`, which writes the taker. If that fails, the givers keep them.
+pub(super) fn hand_over(
+    tx: &mut Transaction,
+    services: &[StackService],
+    taker: &ServiceSpec,
+    apply: impl Fn(&mut Transaction) -> Result<(), Error>,
+) -> Result<(), Error> {
+    let mut trial = tx.trial();
+    release(&mut trial, services, taker);
+
+    let moves_ports = trial.changes().next().is_some();
+    if moves_ports {
+        apply(&mut trial)?;
+        release(tx, services, taker);
+    }
+    apply(tx)
+}
 
 /// Takes the ports that `taker` needs from the services that no longer have them in the revision.
 pub(super) fn release(tx: &mut Transaction, services: &[StackService], taker: &ServiceSpec) {

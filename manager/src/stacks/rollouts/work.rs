@@ -147,8 +147,9 @@ fn apply_service(tx: &mut Transaction, stack: &mut Stack, index: usize) {
 
     step.since = tx.now();
     let applied = allowed.and_then(|()| {
-        moved_ports::release(tx, services, &wanted.spec);
-        apply_until_switch(tx, &switches, wanted, step, kind)
+        moved_ports::hand_over(tx, services, &wanted.spec, |tx| {
+            apply_until_switch(tx, &switches, wanted, step, kind)
+        })
     });
     match applied {
         Ok(()) => {

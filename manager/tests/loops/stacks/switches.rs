@@ -169,3 +169,24 @@ async fn a_giver_keeps_its_tasks_and_leaves_the_ingress_network_with_its_next_up
     world.switch_to(&routed(&["blue=2", "green=1 www:80"])).await;
     assert_eq!(world.service("blue").endpoint.ingress, None);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_taker_that_is_refused_takes_no_port() {
+    let world = World::for_stacks().await;
+    let port = PortConfig { published: Some(80), target: 80, ..PortConfig::default() };
+    let mut first = stack("blue=1");
+    first.services[0].spec.ports = vec![port];
+    world.deploy_spec(&first).await;
+
+    let mut second = stack("green=1 blue=1");
+    second.services[0].spec.ports.clone_from(&first.services[0].spec.ports);
+    world
+        .write(|tx| drop(stacks::deploy(tx, "shop", &second, &[], PRUNE, &Premises::default()).unwrap()))
+        .await;
+    // A service outside the stack takes the name before the leader acts.
+    world.put(service("green", 1)).await;
+    world.roll_out_for(30).await;
+
+    assert_eq!(world.history().last(), Some(&(2, RolloutState::Failed)));
+    assert_eq!(world.service("blue").spec.ports, first.services[0].spec.ports);
+}
