@@ -14,7 +14,7 @@ use super::fallback::Snapshot;
 use super::kind::{Kind, TargetRevision};
 use super::members::{self, Members};
 use super::trial::{Trial, change};
-use super::{compare, history, scratch, service, switches};
+use super::{compare, history, obsolete, scratch, service, switches};
 use crate::error::Error;
 
 pub fn set_environment(
@@ -33,7 +33,9 @@ pub fn set_environment(
     check_is_settled(&stack)?;
     check_routes_have_moved(tx, &stack, &current.spec)?;
 
-    let Plan { steps, changes, warnings } = Plan::prepare(tx, &stack, &spec, &edited)?;
+    let Plan { steps, mut changes, warnings } = Plan::prepare(tx, &stack, &spec, &edited)?;
+    let leftovers = obsolete::left_by_failure(tx, &stack);
+    changes.extend(obsolete::changes(&leftovers));
 
     // A rollback of the edit then returns to exactly what runs now.
     if before.differs_from(&current) && stack.rollout.state == RolloutState::Deployed {
@@ -46,6 +48,7 @@ pub fn set_environment(
 
     stack.rollout = history::next_rollout(tx, &stack, RolloutState::Deploying);
     stack.rollout.steps = steps;
+    stack.rollout.obsolete = obsolete::ids(&leftovers);
     history::save(tx, stack.clone());
     Ok(RolloutResponse { changes, warnings, stack: Some((&stack).into()), ..RolloutResponse::default() })
 }

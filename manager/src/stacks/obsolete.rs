@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::mem::discriminant;
 
 use proto::model::{
-    DataKind, DataObject, DataSpec, Effect, MountType, Obsolete, PROJECT_FILES_LABEL, Rollout, Service,
-    ServiceId, ServiceSpec, StackSpec,
+    DataKind, DataObject, DataSpec, Effect, MountType, Obsolete, PROJECT_FILES_LABEL, Rollout, RolloutState,
+    Service, ServiceId, ServiceSpec, Stack, StackSpec,
 };
 use proto::stack::{Change, ResourceNames};
 use raft_store::{Tables, Transaction};
@@ -91,6 +91,18 @@ pub(super) fn choose(
         !wanted.has(kind, it.name())
             && ((is_internal && was_deployed(tables, it)) || is_pruned(kind, it.name()))
     });
+    members
+}
+
+/// Returns the members that the stack's rollout would have removed if it had not failed.
+pub(super) fn left_by_failure(tables: &Tables, stack: &Stack) -> Members {
+    let has_failed = stack.rollout.state == RolloutState::Failed;
+    let obsolete = &stack.rollout.obsolete;
+
+    let mut members = Members::of(tables, stack.id.as_str());
+    members.services.retain(|service| has_failed && obsolete.services.contains(&service.id));
+    members.networks.retain(|network| has_failed && obsolete.networks.contains(&network.id));
+    members.data.retain(|version| has_failed && obsolete.data.contains(&version.id));
     members
 }
 

@@ -42,9 +42,13 @@ fn request(name: &str, value: &str) -> SetEnvironmentRequest {
     }
 }
 
-/// A task with the level `wrong` fails.
 async fn edit(world: &World, request: &SetEnvironmentRequest) {
     world.write(|tx| drop(stacks::set_environment(tx, request).unwrap())).await;
+    roll_out(world).await;
+}
+
+/// A task with the level `wrong` fails.
+async fn roll_out(world: &World) {
     for _ in 0..60 {
         world.step(&Rollouts).await;
         world.work_with(|task| EXITS.filter(|_| task.spec.container.env == ["LEVEL=wrong"])).await;
@@ -131,4 +135,24 @@ async fn only_a_named_service_gets_a_new_variable() {
 
     edit(&world, &for_web).await;
     assert_eq!(["shop_web", "shop_db"].map(|name| env(&world, name)), ["NEW=1", "LEVEL=info"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_edit_removes_what_a_failed_deploy_was_to_prune() {
+    let world = deployed(&shop()).await;
+    let mut next = shop();
+    next.services.retain(|service| service.name() != "shop_agent");
+    Arc::make_mut(&mut next.services[0].spec.task).container.env = vec!["LEVEL=wrong".into()];
+
+    let prune = Options { prune: true, ..Options::default() };
+    world.write(|tx| drop(stacks::deploy(tx, "shop", &next, &[], prune, &Default::default()).unwrap())).await;
+    roll_out(&world).await;
+
+    let repair = request("LEVEL", "right");
+    let removal = stacks::set_environment(&mut trial(&world), &repair).unwrap().changes.pop().unwrap();
+    assert_eq!((Effect::from(removal.effect()), removal.name.as_str()), (Effect::Remove, "shop_agent"));
+
+    edit(&world, &repair).await;
+    assert_eq!(history(&world), ["deploy Deployed", "deploy Failed", "set LEVEL Deployed"]);
+    assert!(world.store.view().services().by_name("shop_agent").is_none());
 }
