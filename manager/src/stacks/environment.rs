@@ -76,18 +76,9 @@ fn check_is_settled(stack: &Stack) -> Result<(), Error> {
     Err(Error::Precondition(format!("stack {} {obstacle}", stack.id)))
 }
 
-/// A taker that still lacks its route looks changed by hand, so the edit would leave the route to no service.
+/// An edit keeps changed services as they run. A taker still lacks its route, which could end up with no service.
 fn check_routes_have_moved(tables: &Tables, stack: &Stack, current: &StackSpec) -> Result<(), Error> {
-    // An edit moves no route, so any difference from it really was made by hand.
-    if stack.history.last().is_some_and(|status| status.is_edit) {
-        return Ok(());
-    }
-
-    let is_unfinished =
-        |name: &str| stack.rollout.steps.get(name).is_some_and(|step| step.state != StepState::Done);
-    let pending = switches::pending(tables, &stack.rollout, &current.services);
-
-    match pending.iter().find(|switch| switch.takers().any(is_unfinished)) {
+    match switches::unfinished(tables, stack, &current.services).first() {
         Some(switch) => Err(Error::Precondition(format!(
             "stack {} has failed, and has yet to switch the route {}: deploy it again, or roll it back",
             stack.id, switch.location

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use proto::model::{RestartCondition, RolloutState, Service, ServiceSpec, Stack, StackService, StepState};
 use raft_store::Tables;
 
-use super::{compare, history, volume_labels};
+use super::{compare, history, switches, volume_labels};
 use crate::objects::edit::service::protections;
 
 /// The settings that exist to confine a service, as [`compare::differences`] names them.
@@ -49,7 +49,21 @@ pub(super) fn overwritten(
         let differences = deviations(declared, &actual);
         overwritten.retain(|setting| differences.binary_search(setting).is_ok());
     }
+    overwritten.retain(|setting| setting != "routes" || !has_interim_routes(tables, stack, &actual));
     overwritten
+}
+
+/// Returns whether a service has exactly the routes that the rollout gives it until a switch.
+fn has_interim_routes(tables: &Tables, stack: &Stack, actual: &ServiceSpec) -> bool {
+    let Some(revision) = history::current(tables, stack) else { return false };
+    let services = &revision.spec.services;
+    let Some(declared) = services.iter().find(|it| it.name() == actual.annotations.name) else {
+        return false;
+    };
+
+    let switches = switches::unfinished(tables, stack, services);
+    let interim = switches::interim(&switches, declared);
+    !switches.is_empty() && compare::canonical(&interim.spec).routes == compare::canonical(actual).routes
 }
 
 /// Names the settings in which a service differs from its spec in a revision.

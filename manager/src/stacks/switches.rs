@@ -6,7 +6,7 @@ use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use proto::model::{Rollout, Route, Service, StackService, StepState};
+use proto::model::{Rollout, Route, Service, Stack, StackService, StepState};
 use raft_store::{Tables, Transaction};
 
 use crate::error::Error;
@@ -57,6 +57,20 @@ pub(super) fn pending(tables: &Tables, rollout: &Rollout, services: &[StackServi
             switch.guards.extend(guards.map(|route| (name.clone(), route.clone())));
         }
     }
+    switches
+}
+
+/// Returns the switches whose takers the stack's rollout has not finished. Any other pending one was caused by hand.
+pub(super) fn unfinished(tables: &Tables, stack: &Stack, services: &[StackService]) -> Vec<Switch> {
+    // An edit moves no route.
+    if stack.history.last().is_some_and(|status| status.is_edit) {
+        return Vec::new();
+    }
+
+    let is_unfinished =
+        |name: &str| stack.rollout.steps.get(name).is_some_and(|step| step.state != StepState::Done);
+    let mut switches = pending(tables, &stack.rollout, services);
+    switches.retain(|switch| switch.takers().any(is_unfinished));
     switches
 }
 

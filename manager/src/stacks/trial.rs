@@ -144,7 +144,7 @@ impl<'a> Trial<'a> {
             reasons = compare::differences(&before.spec, &after.spec);
             let baseline =
                 if self.kind == Kind::Deploy { Baseline::Projects } else { Baseline::AllRevisions };
-            overwritten = hand_changes::overwritten(&self.tx, self.stack, before, &reasons, baseline);
+            overwritten = hand_changes::overwritten(self.tx.base(), self.stack, before, &reasons, baseline);
             let losses = hand_changes::warnings(&before.spec, &after.spec, &overwritten);
             self.findings.lost_protections.extend(losses);
         }

@@ -190,3 +190,18 @@ async fn a_taker_that_is_refused_takes_no_port() {
     assert_eq!(world.history().last(), Some(&(2, RolloutState::Failed)));
     assert_eq!(world.service("blue").spec.ports, first.services[0].spec.ports);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_route_that_has_yet_to_move_is_no_change_by_hand() {
+    let world = World::for_stacks().await;
+    let hand_changes = || stacks::read_revision(&world.store.view(), "shop", None).unwrap().hand_changes;
+    world.deploy_spec(&routed(&["blue=1 www:80"])).await;
+
+    world.switch_to(&routed(&["blue=1", "green=broken www:80"])).await;
+    assert_eq!(hand_changes(), Vec::<String>::new());
+    let retry = world.try_deploy(&routed(&["blue=1", "green=1 www:80"])).changes;
+    assert!(retry.iter().all(|change| change.overwritten.is_empty()), "{retry:?}");
+
+    world.change_spec("green", |spec| spec.routes = vec!["next:80".parse().unwrap()]).await;
+    assert_eq!(hand_changes(), ["service green: routes"]);
+}
