@@ -6,7 +6,9 @@ mod variables;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use proto::model::{Effect, RolloutState, Service, Stack, StackService, StackSpec, Step, StepState};
+use proto::model::{
+    Effect, RolloutState, Service, ServiceId, Stack, StackService, StackSpec, Step, StepState,
+};
 use proto::stack::{Change, RolloutResponse, SetEnvironmentRequest};
 use raft_store::{Tables, Transaction};
 
@@ -33,8 +35,9 @@ pub fn set_environment(
     check_is_settled(&stack)?;
     check_routes_have_moved(tx, &stack, &current.spec)?;
 
-    let Plan { steps, mut changes, warnings } = Plan::prepare(tx, &stack, &spec, &edited)?;
     let leftovers = obsolete::left_by_failure(tx, &stack);
+    let pruned = obsolete::ids(&leftovers);
+    let Plan { steps, mut changes, warnings } = Plan::prepare(tx, &stack, &spec, &edited, &pruned.services)?;
     changes.extend(obsolete::changes(&leftovers));
 
     // A rollback of the edit then returns to exactly what runs now.
@@ -48,7 +51,7 @@ pub fn set_environment(
 
     stack.rollout = history::next_rollout(tx, &stack, RolloutState::Deploying);
     stack.rollout.steps = steps;
-    stack.rollout.obsolete = obsolete::ids(&leftovers);
+    stack.rollout.obsolete = pruned;
     history::save(tx, stack.clone());
     Ok(RolloutResponse { changes, warnings, stack: Some((&stack).into()), ..RolloutResponse::default() })
 }
@@ -107,6 +110,7 @@ impl Plan {
         stack: &Stack,
         spec: &StackSpec,
         edited: &BTreeSet<String>,
+        pruned: &[ServiceId],
     ) -> Result<Self, Error> {
         let mut plan = Self::default();
         let mut rolled_out = StackSpec::default();
@@ -134,7 +138,8 @@ impl Plan {
 
         let rollout = history::next_rollout(tx, stack, RolloutState::Deploying);
         let copy = scratch::copy(tx, &rollout, &spec.services);
-        let trial = Trial::new(copy, stack, Kind::Deploy, TargetRevision::Current).run(&rolled_out, &[])?;
+        let trial =
+            Trial::new(copy, stack, Kind::Deploy, TargetRevision::Current).run(&rolled_out, pruned)?;
         plan.steps.extend(trial.steps);
         plan.changes.extend(trial.changes.into_iter().map(|it| Change { overwritten: Vec::new(), ..it }));
         plan.warnings = [trial.warnings, trial.lost_protections].concat();
