@@ -100,11 +100,19 @@ fn prometheus_finds_all_nodes_and_an_alert_fires_and_clears() {
     ] {
         wait_query(h1, query);
     }
+    fail_a_routed_request(h1);
     each_panel_has_data(h1);
     the_metrics_are_valid_and_documented(&lab);
 
     h1.sh("swarmctl service rm web").ok();
     wait_query(h1, r#"absent({service="web"}) and on () sum(up) == 2"#);
+}
+
+/// Nothing listens on the route's port, so the panels of errors also get data.
+fn fail_a_routed_request(host: &Host) {
+    host.sh("swarmctl service create --detach --name site --route site.internal:81,tls=none $IMG").ok();
+    let request = format!("curl -si -m 25 --noproxy '*' -H 'Host: site.internal' http://{}", host.addr());
+    host.wait_output(&request, "502 Bad Gateway");
 }
 
 fn each_panel_has_data(prometheus: &Host) {
