@@ -65,6 +65,7 @@ pub(super) fn convert(draft: &mut Draft, settings: &Values) -> Result<(), String
     Ok(())
 }
 
+/// Custom headers override the other settings.
 fn response_headers(settings: &Values) -> BTreeMap<String, String> {
     let custom = settings.section("customresponseheaders");
     let switched =
@@ -72,9 +73,9 @@ fn response_headers(settings: &Values) -> BTreeMap<String, String> {
     let valued = VALUES.into_iter().filter_map(|(key, name)| Some((name, settings.get(key)?)));
 
     let mut headers = BTreeMap::new();
-    headers.extend(custom.iter().map(owned));
     headers.extend(switched.map(owned));
     headers.extend(valued.map(owned));
+    headers.extend(custom.iter().map(owned));
     headers
 }
 
