@@ -1,7 +1,7 @@
 //! Converts Traefik's labels into routes. See `docs/reference/traefik-labels.md`.
 //!
 //! `router` converts one router: its `rule`, its `backend`, and its `middlewares`, which `setup` looks up. `overlap`
-//! then compares the routers of each host name.
+//! then compares the routers of each host name. `version1` rewrites the labels of Traefik 1 beforehand.
 //!
 //! Invariant: if a router is not fully understood, its host names get no route, since it may be the one that asks
 //! for a password.
@@ -19,6 +19,7 @@ mod setup;
 #[cfg(test)]
 mod tests;
 mod values;
+mod version1;
 
 use std::collections::BTreeMap;
 
@@ -37,7 +38,7 @@ pub fn convert(project: &Project, mut setup: Setup) -> BTreeMap<String, Conversi
     let mut conversions = BTreeMap::new();
     let mut routers = Vec::new();
     for (key, node) in project.root().entries("services") {
-        let labels = Values::of_service(node);
+        let labels = version1::upgrade(key, Values::of_service(node));
         if !setup.serves(&labels) {
             continue;
         }
@@ -79,9 +80,7 @@ fn frozen_variables(service: &Node) -> Option<String> {
 }
 
 fn why_no_router(labels: &Values) -> &'static str {
-    if labels.iter().any(|(key, _)| key.contains("frontend.")) {
-        "the labels are for Traefik 1, and only versions 2 and 3 are converted"
-    } else if labels.enables("http.routers") {
+    if labels.enables("http.routers") || labels.get("frontend.rule").is_some() {
         "its routers are only for plain HTTP, which a route redirects to HTTPS"
     } else {
         "no label has a router's rule, so the host name is unknown"

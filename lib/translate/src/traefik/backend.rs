@@ -28,8 +28,9 @@ pub(super) fn convert(
     if let Some(port) = settings.get("server.port") {
         draft.port = port.parse().map_err(|_| format!("{port:?} is no port"))?;
     } else {
-        draft.port = exposed_port(container)
-            .ok_or("the port is unknown, so add a label with loadbalancer.server.port")?;
+        draft.port = exposed_port(container).ok_or(
+            "the port is unknown, so add a label with loadbalancer.server.port, or traefik.port in Traefik 1",
+        )?;
     }
 
     match settings.get("server.scheme").unwrap_or("http").to_lowercase().as_str() {

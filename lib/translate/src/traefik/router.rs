@@ -7,7 +7,7 @@ use super::draft::Draft;
 use super::rule::{self, Alternative};
 use super::setup::{Scheme, Setup};
 use super::values::Values;
-use super::{backend, middlewares};
+use super::{backend, middlewares, version1};
 
 const LABELS: [&str; 10] = [
     "enable",
@@ -144,6 +144,9 @@ impl Source<'_> {
             ));
         }
 
+        for name in self.entry_points() {
+            version1::check_entry_point(&name, &self.setup.entry_point(&name))?;
+        }
         let entry_points =
             Vec::from_iter(self.public_entry_points()?.iter().map(|name| self.setup.entry_point(name)));
         let services = self.labels.section(self.protocol).section("services");

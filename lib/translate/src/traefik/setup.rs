@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use compose::{Node, Project};
 
 use super::values::Values;
+use super::version1;
 
 /// The usual names of the public entry points, without `-` and `_`.
 const HTTP_NAMES: [&str; 2] = ["http", "web"];
@@ -28,8 +29,8 @@ pub(super) enum Scheme {
 impl Setup {
     /// Adds the middlewares in a project's labels, and the arguments of a service that runs Traefik.
     pub fn add_project(&mut self, project: &Project) {
-        for (_, service) in project.root().entries("services") {
-            self.add_middlewares(&Values::of_service(service), "");
+        for (key, service) in project.root().entries("services") {
+            self.add_middlewares(&version1::upgrade(key, Values::of_service(service)), "");
             if service.text_of("image").is_some_and(|image| image.contains("traefik")) {
                 self.add_arguments(service);
             }
@@ -58,7 +59,12 @@ impl Setup {
         while let Some(word) = words.next() {
             let Some(flag) = word.strip_prefix("--") else { continue };
             let spaced = || (flag, words.next_if(|next| !next.starts_with('-')).unwrap_or("true"));
-            self.settings.extend([flag.split_once('=').unwrap_or_else(spaced)]);
+            let (key, value) = flag.split_once('=').unwrap_or_else(spaced);
+            if key.eq_ignore_ascii_case("entrypoints") {
+                version1::add_entry_point(&mut self.settings, value);
+            } else {
+                self.settings.set(key, value);
+            }
         }
     }
 
@@ -73,10 +79,11 @@ impl Setup {
 
     /// Returns whether Traefik reads the labels of a service.
     pub(super) fn serves(&self, labels: &Values) -> bool {
-        let is_opt_in =
-            |provider| self.settings.switch(&format!("providers.{provider}.exposedbydefault")) == Some(false);
+        let is_opt_in = ["providers.docker", "providers.swarm", "docker"]
+            .iter()
+            .any(|provider| self.settings.switch(&format!("{provider}.exposedbydefault")) == Some(false));
         let has_rule = labels.iter().any(|(key, _)| key.rsplit('.').next() == Some("rule"));
-        labels.switch("enable").unwrap_or_else(|| has_rule && !is_opt_in("docker") && !is_opt_in("swarm"))
+        labels.switch("enable").unwrap_or(has_rule && !is_opt_in)
     }
 
     pub(super) fn middleware(&self, name: &str) -> Result<&Values, String> {
@@ -94,9 +101,13 @@ impl Setup {
             Vec::from_iter(all.iter().filter(|(name, it)| is_chosen(name, it)).map(|(name, _)| name.clone()))
         };
 
+        let listed = Vec::from_iter(self.settings.list("defaultentrypoints").into_iter().map(String::from));
         let marked = names(&|_, entry_point| entry_point.is_on("asdefault"));
         let public = names(&|name, _| self.scheme(name).is_ok());
-        [marked, public].into_iter().find(|list| !list.is_empty()).unwrap_or_else(|| names(&|_, _| true))
+        [listed, marked, public]
+            .into_iter()
+            .find(|list| !list.is_empty())
+            .unwrap_or_else(|| names(&|_, _| true))
     }
 
     /// Refuses an entry point that fewer clients may reach than a route.

@@ -1,3 +1,5 @@
+mod version1;
+
 use std::path::Path;
 
 use serde_json::json;
@@ -82,6 +84,10 @@ fn middlewares_become_options() {
             "m.headers.stsSeconds=9; m.headers.referrerPolicy=a; r.a.middlewares=m,n; \
              http.middlewares.n.headers.stsSeconds=5; http.middlewares.n.headers.referrerPolicy=b",
             "a.org:80,response-header=Referrer-Policy:a,hsts=9s",
+        ),
+        (
+            "m.headers.customFrameOptionsValue=SAMEORIGIN; m.headers.customResponseHeaders.X-Frame-Options=DENY",
+            "a.org:80,response-header=X-Frame-Options:DENY",
         ),
         ("m.compress=true", "a.org:80,compress"),
         ("m.headers.stsSeconds=31536000; m.headers.stsPreload=true", "a.org:80,hsts,hsts-preload"),

@@ -24,6 +24,23 @@ impl Values {
         }
     }
 
+    pub fn set(&mut self, key: &str, value: &str) {
+        self.extend([(key, value)]);
+    }
+
+    pub fn remove(&mut self, key: &str) -> Option<String> {
+        self.0.remove(key)
+    }
+
+    /// Moves a whole section.
+    pub fn rename(&mut self, old: &str, new: &str) {
+        let section = self.section(old);
+        self.0.retain(|key, _| below(key, old).is_none());
+        for (key, value) in section.iter() {
+            self.set(format!("{new}.{key}").trim_end_matches('.'), value);
+        }
+    }
+
     pub fn iter(&self) -> impl Iterator<Item = (&str, &str)> {
         self.0.iter().map(|(key, value)| (key.as_str(), value.as_str()))
     }
