@@ -17,7 +17,7 @@ mod storage;
 mod tests;
 mod values;
 
-use proto::model::StackSpec;
+use proto::model::{ServiceSpec, StackSpec};
 use proto::printable;
 use proto::stack::GetRevisionResponse;
 use serde_json::{Value, json};
@@ -52,6 +52,16 @@ impl StackFile {
         file["services"] = services;
         file["x-swarmd"] = section;
         Ok(Self(values::filled(file)))
+    }
+
+    /// `spec` has the names of its networks in place of their ids. All objects keep their full names.
+    pub fn of_service(spec: &ServiceSpec) -> Self {
+        let mut declarations = Declarations::new("");
+        let service = service::write(spec, &[], &mut declarations);
+
+        let mut file = declarations.into_sections();
+        file["services"][spec.annotations.name.as_str()] = values::filled(service);
+        Self(values::filled(file))
     }
 
     pub fn to_yaml(&self, values: Values) -> String {

@@ -16,7 +16,7 @@ mod overview;
 mod routes;
 mod service;
 mod services;
-pub mod stack;
+mod stack;
 mod stacks;
 mod tokens;
 pub mod trace;
@@ -27,8 +27,9 @@ use maud::{Markup, html};
 use proto::model::DataKind;
 use tonic::{Code, Status};
 
-use crate::api::Result;
-use crate::parts::sentence;
+use crate::address::Address;
+use crate::api::{Api, Result, missing};
+use crate::parts::{sentence, source};
 use crate::visit::Visit;
 
 pub struct Page {
@@ -71,6 +72,16 @@ pub async fn render(visit: &Visit) -> Result<Page> {
         ["tokens"] => tokens::page(visit).await,
         ["audit"] => audit::page(visit).await,
         _ => Err(Status::not_found("there is no page at this address")),
+    }
+}
+
+/// The details that a dialog loads.
+pub async fn preview(api: &Api, address: &Address) -> Result<Markup> {
+    let values = source::requested_values(address);
+    match address.segments()[..] {
+        ["rollback", name, number] => stack::rollback::preview(api, name, number, values).await,
+        ["service-rollback", id] => service::rollback::preview(api, id, values).await,
+        _ => Err(missing("preview", &address.to_string())),
     }
 }
 

@@ -29,7 +29,7 @@ pub async fn answer(site: Site, remote: SocketAddr, request: Request<Body>) -> R
         ("GET" | "HEAD", "assets") => assets::find(&address.segments()),
         ("GET", "view") if is_visitor => Err(Status::unauthenticated("")),
         ("GET", "view") => view(api, address).await,
-        ("GET", "preview") => pages::stack::rollback::preview(&api, &address).await.map(response::html),
+        ("GET", "preview") => Box::pin(pages::preview(&api, &address)).await.map(response::html),
         ("GET", "disk-usage") => pages::disks::usage(&api, &address).await.map(response::html),
         ("GET", "trace") => pages::trace::result(&api, &address).await.map(response::html),
         ("GET", "stream") => log_stream::open(api, address).await,

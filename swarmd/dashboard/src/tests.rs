@@ -54,8 +54,11 @@ impl Answers {
 
     /// Requests the page at `address`, as the script of a logged-in browser does.
     async fn view(&self, address: &str) -> Rendered {
-        let request = Request::get(format!("/view{address}")).header(AUTHORIZATION, "Bearer token");
-        self.request(request).await
+        self.logged_in(Request::get(format!("/view{address}"))).await
+    }
+
+    async fn logged_in(&self, request: http::request::Builder) -> Rendered {
+        self.request(request.header(AUTHORIZATION, "Bearer token")).await
     }
 
     async fn request(&self, request: http::request::Builder) -> Rendered {

@@ -69,6 +69,15 @@ fn replace_a_secret(browser: &Browser<'_>, lab: &Lab) {
     browser.wait_text(".callout li", "Secret shop_key: version 2");
     check_layout(browser, "stack-variables");
     lab.host(1).wait_output("swarmctl task exec shop_web.1 xxd -p /run/secrets/key", "ff002b260d0a25");
+
+    visit(
+        browser,
+        "/services/shop_web?action=rollback",
+        ".preview",
+        "shop_key goes back from version 2 to version 1",
+    );
+    check_layout(browser, "service-rollback");
+    visit(browser, "/stacks/shop/variables", "td", "LEVEL");
 }
 
 fn change_a_variable(browser: &Browser<'_>, manager: &Host) {

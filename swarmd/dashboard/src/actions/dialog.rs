@@ -3,7 +3,7 @@
 use maud::{Markup, html};
 
 use crate::address::Address;
-use crate::parts::{text, with_commands};
+use crate::parts::{source, text, with_commands};
 
 #[derive(Default)]
 pub struct Dialog {
@@ -56,6 +56,7 @@ impl Dialog {
                     div { small { "The same on the command line" } pre { "swarmctl " (text(&self.command.join(" "))) } }
                     p.error role="alert" data-keep {}
                     div.tools {
+                        @if self.preview.is_some() { (source::values_link(page)) }
                         a.button data-cancel href=(closed) { "Cancel" }
                         button.primary.destructive[self.is_destructive] { (label) }
                     }

@@ -64,21 +64,27 @@ impl super::Action for Action {
                 ..Dialog::default()
             },
             Self::RollBack if service.automatic_rollback().is_some() => return None,
-            Self::RollBack => {
-                let image = without_digest(&service.previous_spec.as_ref()?.task.container.image);
-                Dialog {
-                    question: format!("Roll {name} back?"),
-                    effect: format!(
-                        "It gets the settings from before its last change, with the image {image}."
-                    ),
-                    fields: vec![Field::hidden("value", service.meta.version)],
-                    command: words(&["service", "rollback", name]),
-                    is_destructive: true,
-                    ..Dialog::default()
-                }
-            }
+            Self::RollBack => rollback_dialog(service, input)?,
         })
     }
+}
+
+fn rollback_dialog(service: &Service, input: &Address) -> Option<Dialog> {
+    let name = service.name();
+    // The script loads the preview again if the service changes meanwhile.
+    let preview = Address::new(&["preview", "service-rollback", service.id.as_str()])
+        .with("version", &service.spec_version.to_string())
+        .with("values", input.get("values"));
+
+    service.previous_spec.is_some().then(|| Dialog {
+        question: format!("Roll {name} back?"),
+        effect: "It gets the settings, secrets and configs from before its last change.".into(),
+        fields: vec![Field::hidden("value", service.meta.version)],
+        command: words(&["service", "rollback", name]),
+        is_destructive: true,
+        preview: Some(preview),
+        ..Dialog::default()
+    })
 }
 
 fn scale_dialog(service: &Service, value: &str) -> Option<Dialog> {

@@ -1,5 +1,7 @@
 //! The lists of secrets and configs, and one of them with its users.
 
+use std::collections::BTreeSet;
+
 use maud::{Markup, html};
 use proto::model::{DataKind, DataObject, STACK_LABEL};
 use proto::stats::data_summary::User;
@@ -37,21 +39,32 @@ pub async fn list(visit: &Visit, kind: DataKind) -> Result<Page> {
 
 pub fn rows(visit: &Visit, kind: DataKind, objects: Vec<DataSummary>) -> Markup {
     let rows = objects.into_iter().map(|summary| {
-        let services = summary.users.iter().map(|user| user.service.as_str()).filter(|name| !name.is_empty());
-        let others = summary.users.iter().filter(|user| user.service.is_empty());
         [
             html! { (link(data_objects::section(kind), &summary.name, &summary.name)) small { (text(&summary.project_path)) } },
             html! { (summary.version) },
-            html! {
-                (service_links(services))
-                @for user in others { div { (text(&user.purpose)) } }
-                @if summary.total_users == 0 { span.muted { "unused" } }
-            },
+            used_by(&summary),
             ago(summary.updated_at.unwrap_or_default()),
             row_controls::<Action>(visit, &Subject { kind, summary, text: String::new() }),
         ]
     });
     table(["Name", "Version", "Used by", "Changed", "Actions"], rows)
+}
+
+fn used_by(summary: &DataSummary) -> Markup {
+    let services = summary.users.iter().filter(|user| !user.service.is_empty());
+    let (current, outdated): (BTreeSet<_>, BTreeSet<_>) = services
+        .map(|user| (user.service.as_str(), user.version))
+        .partition(|(_, version)| *version == summary.version);
+    let others = summary.users.iter().filter(|user| user.service.is_empty());
+
+    html! {
+        @for (name, version) in outdated {
+            div { (link("services", name, name)) " " (badge(Severity::Warning, &format!("has version {version}"))) }
+        }
+        (service_links(current.into_iter().map(|(name, _)| name)))
+        @for user in others { div { (text(&user.purpose)) } }
+        @if summary.total_users == 0 { span.muted { "unused" } }
+    }
 }
 
 pub async fn one(visit: &Visit, kind: DataKind, name: &str) -> Result<Page> {

@@ -1,5 +1,6 @@
 //! One service: its rollout, load, scaling decisions, tasks, history and settings.
 
+pub mod rollback;
 mod settings;
 
 use maud::{Markup, html};

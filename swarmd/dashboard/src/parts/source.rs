@@ -20,11 +20,15 @@ pub fn requested_values(address: &Address) -> Values {
 }
 
 pub fn values_switch(visit: &Visit) -> Markup {
-    let (next, label) = match values(visit) {
+    html! { @if visit.is_operator() { (values_link(&visit.address)) } }
+}
+
+pub fn values_link(page: &Address) -> Markup {
+    let (next, label) = match requested_values(page) {
         Values::Hidden => ("shown", "Show values"),
         Values::Shown => ("", "Hide values"),
     };
-    html! { @if visit.is_operator() { a.button data-key="values" href=(visit.address.with("values", next)) { (label) } } }
+    html! { a.button data-key="values" href=(page.with("values", next)) { (label) } }
 }
 
 pub fn plain(file: &str) -> Markup {

@@ -1,8 +1,11 @@
 //! The page of one service, with its dialogs.
 
+use std::sync::Arc;
+
+use http::Request;
 use proto::account::Role;
-use proto::model::{Service, UpdateState, UpdateStatus};
-use proto::stats::{Count, ServiceList, ServiceSummary, TaskList};
+use proto::model::{DataKind, DataReference, Service, UpdateState, UpdateStatus};
+use proto::stats::{Count, DataList, DataSummary, ServiceList, ServiceSummary, TaskList};
 use proto::wire::service_spec::Mode;
 use proto::wire::task_spec::Runtime;
 use proto::wire::{self, GetServiceResponse};
@@ -86,4 +89,47 @@ async fn a_rollback_is_offered_only_to_settings_that_have_not_failed() {
     let message = format!("{} due to a failure", UpdateStatus::ROLLED_BACK);
     service.update_status = update(UpdateState::RollbackStarted, &message);
     answers(Role::Operator, &service).view("/services/web").await.lacks("Roll back");
+}
+
+fn web_with_secret(id: &str, variable: &str) -> Service {
+    let mut service = web();
+    let container = &mut Arc::make_mut(&mut Arc::make_mut(&mut service.spec).task).container;
+    container.env = vec![variable.into()];
+    container.data_references = vec![DataReference {
+        kind: DataKind::Secret,
+        id: id.into(),
+        name: "key".into(),
+        file: "key".into(),
+        uid: 0,
+        gid: 0,
+        mode: 0o444,
+        is_pinned: false,
+    }];
+    service
+}
+
+#[tokio::test]
+async fn a_rollback_shows_the_settings_and_secrets_that_go_back() {
+    let previous_spec = Some(web_with_secret("k1", "PASSWORD=hunter1").spec);
+    let answers =
+        answers(Role::Operator, &Service { previous_spec, ..web_with_secret("k2", "PASSWORD=hunter2") });
+    answers.view("/services/web?action=rollback").await.has("/preview/service-rollback/s1");
+
+    let hidden = answers.logged_in(Request::get("/preview/service-rollback/s1")).await;
+    hidden.has("Secret key goes back").has("[changed]").lacks("hunter");
+    answers
+        .logged_in(Request::get("/preview/service-rollback/s1?values=shown"))
+        .await
+        .has("PASSWORD: hunter1");
+}
+
+#[tokio::test]
+async fn an_older_version_of_a_secret_is_marked() {
+    for (id, is_marked) in [("k1", true), ("k2", false)] {
+        let objects = vec![DataSummary { id: "k2".into(), name: "key".into(), ..DataSummary::default() }];
+        let answers = answers(Role::Operator, &web_with_secret(id, "A=1"))
+            .with("ListSecrets", DataList { objects, total: 1 });
+
+        assert_eq!(answers.view("/services/web").await.html.contains("outdated"), is_marked);
+    }
 }

@@ -5,25 +5,20 @@ use proto::stack::{Change, Effect, RollBackStackRequest};
 use proto::stats::Severity;
 use proto::volume::Planned;
 use proto::volume::planned::State;
+use stack_file::Values;
 
 use super::revision::read_file;
-use crate::address::Address;
 use crate::api::{Api, Result, missing};
 use crate::parts::list::table;
 use crate::parts::{badge, sentence, source, text};
 
-pub async fn preview(api: &Api, address: &Address) -> Result<Markup> {
-    let ["rollback", name, number] = address.segments()[..] else {
-        return Err(missing("preview", &address.to_string()));
-    };
+pub async fn preview(api: &Api, name: &str, number: &str, values: Values) -> Result<Markup> {
     let revision = number.parse().map_err(|_| missing("revision", number))?;
 
     let request = RollBackStackRequest { name: name.into(), revision };
     let plan = api.control().plan_stack_rollback(request).await?.into_inner();
     let current = read_file(api, name, None).await?;
-    let hunks = read_file(api, name, Some(revision))
-        .await?
-        .changes_since(&current, source::requested_values(address));
+    let hunks = read_file(api, name, Some(revision)).await?.changes_since(&current, values);
 
     let rows = Vec::from_iter(plan.changes.iter().map(change).chain(plan.volumes.iter().filter_map(volume)));
     Ok(html! {
