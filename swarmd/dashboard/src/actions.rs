@@ -46,6 +46,13 @@ fn words(words: &[&str]) -> Vec<String> {
     words.iter().map(|word| shell_word(word)).collect()
 }
 
+/// Quotes `value`, or returns a placeholder if it is empty.
+///
+/// Invariant: a command with placeholders ends with one. That is a syntax error, so pasting the command runs nothing.
+fn word_or_placeholder(value: &str, name: &str) -> String {
+    if value.is_empty() { format!("<{name}>") } else { shell_word(value) }
+}
+
 /// The buttons for the page's object, and the dialog that the address asks for.
 pub fn controls<A: Action>(visit: &Visit, object: &A::Object) -> Markup {
     buttons::<A>(visit, object, "")

@@ -64,7 +64,7 @@ fn replace_a_secret(browser: &Browser<'_>, lab: &Lab) {
     browser.wait_text("dialog .error", "cannot be empty");
     browser.choose_file(&file);
     check_layout(browser, "secret-dialog");
-    confirm(browser, "swarmctl secret update shop_key FILE");
+    confirm(browser, "swarmctl secret update shop_key <file>");
 
     browser.wait_text(".callout li", "Secret shop_key: version 2");
     check_layout(browser, "stack-variables");
@@ -84,7 +84,7 @@ fn change_a_variable(browser: &Browser<'_>, manager: &Host) {
     browser.click("td a.button", "Change");
     browser.wait_text("dialog textarea:focus", "");
     browser.press(&["top/secret +1", ENTER].concat());
-    confirm(browser, "swarmctl stack env --stack shop --service shop_web LEVEL=VALUE");
+    confirm(browser, "swarmctl stack env --stack shop --service shop_web LEVEL=<value>");
 
     browser.click(".tabs a", "History");
     browser.wait_text("tr", "Revision 3deployedSet LEVELsession ada");
@@ -119,7 +119,7 @@ fn roll_back(browser: &Browser<'_>, manager: &Host) {
 fn create_and_edit_configs(browser: &Browser<'_>, manager: &Host) {
     visit(browser, "/configs?action=create", "dialog[open]", "Create a config");
     browser.press(&["shop_motd", TAB, ENTER, "<b>open"].concat());
-    confirm(browser, "swarmctl config create shop_motd FILE");
+    confirm(browser, "swarmctl config create shop_motd <file>");
 
     browser.click("td a", "shop_motd");
     browser.wait_text(".source", "<b>open");
@@ -127,7 +127,7 @@ fn create_and_edit_configs(browser: &Browser<'_>, manager: &Host) {
     browser.click("dialog textarea", "");
     browser.eval("document.activeElement.selectionStart = 99");
     browser.press("!");
-    confirm(browser, "swarmctl config update shop_motd FILE");
+    confirm(browser, "swarmctl config update shop_motd <file>");
     manager
         .sh("swarmctl config inspect shop_motd | jq '.[0].Spec.Data | @base64d'")
         .prints(r#""\n<b>open!""#);

@@ -7,7 +7,7 @@ use proto::stats::DataSummary;
 use proto::wire;
 use tonic::Status;
 
-use super::{Dialog, Field, Form, find, with_warnings, words};
+use super::{Dialog, Field, Form, find, with_warnings, word_or_placeholder, words};
 use crate::address::Address;
 use crate::api::{Api, Result};
 use crate::data_objects::{self, section};
@@ -39,7 +39,7 @@ impl super::Action for Create {
             question: format!("Create a {}", kind.name()),
             effect: "Only the nodes that need it will get it.".into(),
             fields,
-            command: words(&[kind.name(), "create", if name.is_empty() { "NAME" } else { name }, "FILE"]),
+            command: command_with_file(*kind, "create", name),
             ..Dialog::default()
         })
     }
@@ -68,7 +68,7 @@ impl super::Action for Action {
                 question: format!("Replace {} {name}", kind.name()),
                 effect: effect_of_replacing(summary),
                 fields: data_fields(*kind, text).into(),
-                command: words(&[kind.name(), "update", name, "FILE"]),
+                command: command_with_file(*kind, "update", name),
                 ..Dialog::default()
             }),
             Self::Remove => (summary.total_users == 0).then(|| Dialog {
@@ -81,6 +81,10 @@ impl super::Action for Action {
             }),
         }
     }
+}
+
+fn command_with_file(kind: DataKind, verb: &str, name: &str) -> Vec<String> {
+    vec![kind.name().into(), verb.into(), word_or_placeholder(name, "name"), "<file>".into()]
 }
 
 fn data_fields(kind: DataKind, text: &str) -> [Field; 2] {

@@ -4,7 +4,7 @@ use proto::model::Stack;
 use proto::stack::SetEnvironmentRequest;
 use tonic::Status;
 
-use super::{Dialog, Field, Form, with_warnings, words};
+use super::{Dialog, Field, Form, with_warnings, word_or_placeholder, words};
 use crate::address::Address;
 use crate::api::{Api, Result};
 
@@ -24,7 +24,7 @@ impl super::Action for Action {
     }
 
     fn dialog(self, stack: &Stack, input: &Address) -> Option<Dialog> {
-        let name = Some(input.get("name")).filter(|name| !name.is_empty()).unwrap_or("NAME");
+        let name = word_or_placeholder(input.get("name"), "name");
         let mut fields = vec![Field::text("name", "Name", input.get("name"))];
         let mut command = words(&["stack", "env", "--stack", stack.id.as_str()]);
         command
@@ -33,11 +33,11 @@ impl super::Action for Action {
         let question = match self {
             Self::Set => {
                 fields.push(Field::private("text", "Value", ""));
-                command.extend(words(&[&format!("{name}=VALUE")]));
+                command.push(format!("{name}=<value>"));
                 format!("Set a variable of {}", stack.id)
             }
             Self::Unset => {
-                command.extend(words(&["--rm", name]));
+                command.extend(["--rm".to_owned(), name]);
                 format!("Unset a variable of {}", stack.id)
             }
         };

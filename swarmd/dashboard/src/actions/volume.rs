@@ -7,7 +7,7 @@ use proto::standby::{ListRequest, Listed, PromoteRequest};
 use proto::stats::Query;
 use tonic::Status;
 
-use super::{Action, Dialog, Field, words};
+use super::{Action, Dialog, Field, word_or_placeholder, words};
 use crate::address::Address;
 use crate::api::{Api, Result, missing};
 use crate::parts::standbys;
@@ -34,7 +34,7 @@ impl Action for Move {
             effect: "Its services keep running during the copy, stop for the last changes, and start on the new node. \
                      Their other volumes move too.".into(),
             fields: vec![Field::text("value", "New node", node)],
-            command: words(&["volume", "move", volume.id.as_str(), if node.is_empty() { "NODE" } else { node }]),
+            command: [words(&["volume", "move", volume.id.as_str()]), vec![word_or_placeholder(node, "node")]].concat(),
             is_destructive: true,
             ..Dialog::default()
         })
