@@ -55,8 +55,11 @@ async function load(signal) {
   const isPage = response.status < 500 && response.headers.get("Content-Type")?.startsWith("text/html");
   if (!isPage) throw new Error(text);
   const next = parse(text);
+  const dialog = next.querySelector("dialog");
+  // Outside of its row, a dialog keeps its input when the rows move.
+  if (dialog) next.append(dialog);
   // Closing a dialog returns the focus to the button that has opened it. Removing it would not.
-  if (!next.querySelector("dialog")) document.querySelector("dialog")?.close();
+  if (!dialog) document.querySelector("dialog")?.close();
   const section = currentSection();
   merge(byId("app"), next);
   if (currentSection() !== section) currentSection()?.scrollIntoView({ block: "nearest", inline: "center" });

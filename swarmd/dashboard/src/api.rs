@@ -26,6 +26,7 @@ use tower::ServiceExt as _;
 
 pub type Result<T> = std::result::Result<T, Status>;
 
+#[derive(Clone)]
 pub struct Api(Transport);
 
 pub struct User {

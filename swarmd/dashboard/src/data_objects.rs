@@ -1,10 +1,11 @@
 //! Reads secrets and configs. The protocol has one set of calls for each kind.
 
 use proto::model::{DataKind, DataObject};
-use proto::stats::{DataList, Query};
+use proto::stats::{DataList, DataSummary, Query};
 use proto::wire::{GetConfigRequest, GetSecretRequest};
 
-use crate::api::{Api, Result, model};
+use crate::api::{Api, Result, missing, model};
+use crate::visit::Visit;
 
 /// The first segment of their addresses.
 pub const fn section(kind: DataKind) -> &'static str {
@@ -20,6 +21,11 @@ pub async fn list(api: &Api, kind: DataKind, query: Query) -> Result<DataList> {
         DataKind::Config => api.summaries().list_configs(query).await?,
     };
     Ok(answer.into_inner())
+}
+
+pub async fn summary(visit: &Visit, kind: DataKind, name: &str) -> Result<DataSummary> {
+    let found = list(&visit.api, kind, visit.only(name)).await?.objects.pop();
+    found.ok_or_else(|| missing(kind.name(), name))
 }
 
 /// Only a config has its data.

@@ -132,6 +132,7 @@ fn create_and_edit_configs(browser: &Browser<'_>, manager: &Host) {
         .sh("swarmctl config inspect shop_motd | jq '.[0].Spec.Data | @base64d'")
         .prints(r#""\n<b>open!""#);
 
+    keep_a_draft(browser, manager);
     browser.click("a.button", "Remove");
     confirm(browser, "swarmctl config rm shop_motd");
     browser.wait_no_text("td", "shop_motd");
@@ -139,6 +140,20 @@ fn create_and_edit_configs(browser: &Browser<'_>, manager: &Host) {
     browser.wait_text("td", "file /site");
     check_layout(browser, "config");
     visit(browser, "/secrets", "tr", "shop_key1shop_web");
+}
+
+fn keep_a_draft(browser: &Browser<'_>, manager: &Host) {
+    visit(browser, "/configs?action=replace&on=shop_motd", "dialog[open]", "makes version 3");
+    browser.click("dialog textarea", "");
+    browser.press("draft");
+    manager.sh("echo a | swarmctl config create -l com.docker.stack.namespace=shop shop_above -").ok();
+    manager.sh("echo closed | swarmctl config update shop_motd -").ok();
+
+    browser.wait_text("dialog[open]", "makes version 4");
+    browser.click("dialog button", "Replace");
+    browser.wait_text("dialog .error", "has changed to version 3");
+    assert!(browser.eval("return document.querySelector('textarea').value").to_string().contains("draft"));
+    visit(browser, "/configs/shop_motd", ".source", "closed");
 }
 
 fn stop_start_and_remove(browser: &Browser<'_>, manager: &Host) {

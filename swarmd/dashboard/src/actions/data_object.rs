@@ -11,6 +11,7 @@ use super::{Dialog, Field, Form, find, with_warnings, word_or_placeholder, words
 use crate::address::Address;
 use crate::api::{Api, Result};
 use crate::data_objects::{self, section};
+use crate::visit::Visit;
 
 pub struct Subject {
     pub kind: DataKind,
@@ -56,24 +57,27 @@ impl super::Action for Action {
     const ALL: &[(Self, &str, &str)] =
         &[(Self::Replace, "replace", "Replace"), (Self::Remove, "remove", "Remove")];
 
-    /// The id names one version, so an action cannot overwrite a version that the user has not seen.
+    /// Each version has its own id, so only the name keeps a dialog open across versions.
     fn target(subject: &Subject) -> [&str; 2] {
-        [section(subject.kind), &subject.summary.id]
+        [section(subject.kind), &subject.summary.name]
     }
 
     fn dialog(self, Subject { kind, summary, text }: &Subject, _: &Address) -> Option<Dialog> {
         let name = &summary.name;
+        let seen = Field::initial("seen", &summary.id);
+
         match self {
             Self::Replace => summary.project_path.is_empty().then(|| Dialog {
                 question: format!("Replace {} {name}", kind.name()),
                 effect: effect_of_replacing(summary),
-                fields: data_fields(*kind, text).into(),
+                fields: data_fields(*kind, text).into_iter().chain([seen]).collect(),
                 command: command_with_file(*kind, "update", name),
                 ..Dialog::default()
             }),
             Self::Remove => (summary.total_users == 0).then(|| Dialog {
                 question: format!("Remove {} {name}?", kind.name()),
                 effect: "This cannot be undone.".into(),
+                fields: vec![seen],
                 command: words(&[kind.name(), "rm", name]),
                 is_destructive: true,
                 next: Some(Address::new(&[section(*kind)])),
@@ -119,7 +123,7 @@ fn effect_of_replacing(summary: &DataSummary) -> String {
 pub(super) async fn perform(
     api: &Api,
     kind: DataKind,
-    id: &str,
+    name: &str,
     action: &str,
     form: &Form,
 ) -> Result<String> {
@@ -127,11 +131,25 @@ pub(super) async fn perform(
         return create(api, kind, form).await;
     }
 
-    let current = data_objects::version(api, kind, id).await?;
+    let current = seen_version(api, kind, name, form).await?;
     match find(action)? {
         Action::Replace => replace(api, &current, form).await,
         Action::Remove => remove(api, &current).await,
     }
+}
+
+/// An action must not overwrite a version that the user has not seen.
+async fn seen_version(api: &Api, kind: DataKind, name: &str, form: &Form) -> Result<DataObject> {
+    let visit = Visit::new(api.clone(), form.address.clone()).await?;
+    let current = data_objects::summary(&visit, kind, name).await?;
+    if current.id != form.get("seen") {
+        return Err(Status::aborted(format!(
+            "{} {name} has changed to version {} meanwhile: copy any text that you need, and open this dialog again",
+            kind.name(),
+            current.version
+        )));
+    }
+    data_objects::version(api, kind, &current.id).await
 }
 
 async fn create(api: &Api, kind: DataKind, form: &Form) -> Result<String> {

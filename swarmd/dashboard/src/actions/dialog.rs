@@ -33,6 +33,7 @@ enum Control {
     Text,
     Choice(Vec<String>),
     Hidden,
+    Initial,
     Private,
     File,
 }
@@ -80,6 +81,11 @@ impl Field {
         Self { control: Control::Hidden, ..Self::text(name, "", &value.to_string()) }
     }
 
+    /// Ties the request to the state in which the dialog was opened. A refresh keeps the value.
+    pub fn initial(name: &'static str, value: &str) -> Self {
+        Self { control: Control::Initial, ..Self::text(name, "", value) }
+    }
+
     /// Text of any length, which never enters an address.
     pub fn private(name: &'static str, label: &'static str, value: &str) -> Self {
         Self { control: Control::Private, ..Self::text(name, label, value) }
@@ -106,6 +112,7 @@ impl Field {
 
         let control = match control {
             Control::Hidden => return html! { input type="hidden" name=(name) value=(value); },
+            Control::Initial => return html! { input type="hidden" name=(name) value=(value) data-keep; },
             Control::Text => html! {
                 input name=(name) value=(value) required[*is_required] autofocus[is_missing] autocomplete="off" spellcheck="false";
             },

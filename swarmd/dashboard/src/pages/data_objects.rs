@@ -10,7 +10,7 @@ use proto::stats::{DataSummary, Severity};
 use super::Page;
 use crate::actions::data_object::{Action, Create, Subject};
 use crate::actions::{controls, row_controls};
-use crate::api::{Result, missing};
+use crate::api::Result;
 use crate::data_objects;
 use crate::parts::list::{ROWS, paged, search, table};
 use crate::parts::{NONE, ago, badge, chips, empty, facts, link, section, service_links, size, source, text};
@@ -68,8 +68,7 @@ fn used_by(summary: &DataSummary) -> Markup {
 }
 
 pub async fn one(visit: &Visit, kind: DataKind, name: &str) -> Result<Page> {
-    let found = data_objects::list(&visit.api, kind, visit.only(name)).await?.objects.pop();
-    let summary = found.ok_or_else(|| missing(kind.name(), name))?;
+    let summary = data_objects::summary(visit, kind, name).await?;
     let object = data_objects::version(&visit.api, kind, &summary.id).await?;
     let readable = readable_text(&object);
 
