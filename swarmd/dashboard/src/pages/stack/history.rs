@@ -47,7 +47,7 @@ fn row(visit: &Visit, stack: &Stack, status: &RevisionStatus) -> [Markup; 6] {
         html! {
             div.tools {
                 a.button href=(file) { "File" }
-                @if visit.is_operator() && !is_current { a.button href=(rollback) { "Roll back to " (number) } }
+                @if visit.is_operator() { a.button href=(rollback) { "Roll back to " (number) } }
             }
         },
     ]
