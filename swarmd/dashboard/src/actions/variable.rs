@@ -1,12 +1,17 @@
 //! Sets and removes an environment variable of a stack.
 
-use proto::model::Stack;
 use proto::stack::SetEnvironmentRequest;
 use tonic::Status;
 
 use super::{Dialog, Field, Form, with_warnings, word_or_placeholder, words};
 use crate::address::Address;
 use crate::api::{Api, Result};
+
+pub struct Subject {
+    pub stack: String,
+    /// The value that the dialog offers for editing. It is empty while values are hidden.
+    pub value: String,
+}
 
 #[derive(Clone, Copy)]
 pub enum Action {
@@ -15,30 +20,29 @@ pub enum Action {
 }
 
 impl super::Action for Action {
-    type Object = Stack;
+    type Object = Subject;
     const ALL: &[(Self, &str, &str)] =
         &[(Self::Set, "set", "Set variable"), (Self::Unset, "unset", "Unset variable")];
 
-    fn target(stack: &Stack) -> [&str; 2] {
-        ["variables", stack.id.as_str()]
+    fn target(subject: &Subject) -> [&str; 2] {
+        ["variables", &subject.stack]
     }
 
-    fn dialog(self, stack: &Stack, input: &Address) -> Option<Dialog> {
+    fn dialog(self, Subject { stack, value }: &Subject, input: &Address) -> Option<Dialog> {
         let name = word_or_placeholder(input.get("name"), "name");
         let mut fields = vec![Field::text("name", "Name", input.get("name"))];
-        let mut command = words(&["stack", "env", "--stack", stack.id.as_str()]);
-        command
-            .extend(services(stack.id.as_str(), input).flat_map(|service| words(&["--service", &service])));
+        let mut command = words(&["stack", "env", "--stack", stack]);
+        command.extend(services(stack, input).flat_map(|service| words(&["--service", &service])));
 
         let question = match self {
             Self::Set => {
-                fields.push(Field::private("text", "Value", ""));
+                fields.push(Field::private("text", "Value", value));
                 command.push(format!("{name}=<value>"));
-                format!("Set a variable of {}", stack.id)
+                format!("Set a variable of {stack}")
             }
             Self::Unset => {
                 command.extend(["--rm".to_owned(), name]);
-                format!("Unset a variable of {}", stack.id)
+                format!("Unset a variable of {stack}")
             }
         };
         let hint = "Separate them with commas. Empty means all services that have the variable.";

@@ -22,32 +22,35 @@ const MAX_SHOWN_BYTES: usize = 128 << 10;
 pub async fn list(visit: &Visit, kind: DataKind) -> Result<Page> {
     let plural = data_objects::section(kind);
     let list = data_objects::list(&visit.api, kind, visit.query(ROWS)).await?;
+    let table = rows(visit, kind, list.objects).await?;
     let advice = format!("Create one here, or with `swarmctl {} create`.", kind.name());
 
     Ok(Page {
         title: docker_json::capitalized(plural),
         tools: html! { (search(visit, &format!("Search {plural}"))) (controls::<Create>(visit, &kind)) },
-        body: paged(
-            visit,
-            ROWS,
-            list.total,
-            &rows(visit, kind, list.objects),
-            (&format!("No {plural} yet"), &advice),
-        ),
+        body: paged(visit, ROWS, list.total, &table, (&format!("No {plural} yet"), &advice)),
     })
 }
 
-pub fn rows(visit: &Visit, kind: DataKind, objects: Vec<DataSummary>) -> Markup {
-    let rows = objects.into_iter().map(|summary| {
-        [
+pub async fn rows(visit: &Visit, kind: DataKind, objects: Vec<DataSummary>) -> Result<Markup> {
+    let mut rows = Vec::new();
+    for summary in objects {
+        let has_editor = kind == DataKind::Config && visit.address.get("on") == summary.name;
+        let content = if has_editor {
+            editable_text(&data_objects::version(&visit.api, kind, &summary.id).await?)
+        } else {
+            String::new()
+        };
+
+        rows.push([
             html! { (link(data_objects::section(kind), &summary.name, &summary.name)) small { (text(&summary.project_path)) } },
             html! { (summary.version) },
             used_by(&summary),
             ago(summary.updated_at.unwrap_or_default()),
-            row_controls::<Action>(visit, &Subject { kind, summary, text: String::new() }),
-        ]
-    });
-    table(["Name", "Version", "Used by", "Changed", "Actions"], rows)
+            row_controls::<Action>(visit, &Subject { kind, summary, text: content }),
+        ]);
+    }
+    Ok(table(["Name", "Version", "Used by", "Changed", "Actions"], rows))
 }
 
 fn used_by(summary: &DataSummary) -> Markup {
@@ -70,10 +73,9 @@ fn used_by(summary: &DataSummary) -> Markup {
 pub async fn one(visit: &Visit, kind: DataKind, name: &str) -> Result<Page> {
     let summary = data_objects::summary(visit, kind, name).await?;
     let object = data_objects::version(&visit.api, kind, &summary.id).await?;
-    let readable = readable_text(&object);
 
     let users = summary.users.iter().map(|user| user_row(user, summary.version));
-    let content = match readable {
+    let content = match readable_text(&object) {
         Some(text) => source::plain(text),
         None => empty("This config is binary or large", "`swarmctl config inspect --pretty` prints it."),
     };
@@ -83,10 +85,14 @@ pub async fn one(visit: &Visit, kind: DataKind, name: &str) -> Result<Page> {
         @if kind == DataKind::Config { (section("Content", &content)) }
     };
 
-    // A text area would drop the carriage returns.
-    let text = readable.filter(|text| !text.contains('\r')).unwrap_or_default().into();
+    let text = editable_text(&object);
     let tools = html! { div.tools { (controls::<Action>(visit, &Subject { kind, summary, text })) } };
     Ok(Page { title: object.name().into(), tools, body })
+}
+
+/// A text area would drop carriage returns.
+fn editable_text(object: &DataObject) -> String {
+    readable_text(object).filter(|text| !text.contains('\r')).unwrap_or_default().into()
 }
 
 fn readable_text(object: &DataObject) -> Option<&str> {

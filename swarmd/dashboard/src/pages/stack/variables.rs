@@ -9,7 +9,7 @@ use stack_file::{HIDDEN, Values};
 
 use super::revision;
 use crate::actions::controls;
-use crate::actions::variable::Action;
+use crate::actions::variable::{Action, Subject};
 use crate::api::{Result, model};
 use crate::data_objects;
 use crate::pages::data_objects::rows;
@@ -47,10 +47,17 @@ fn environment(visit: &Visit, spec: &StackSpec, stack: Option<&Stack>) -> Markup
     });
     let table = table(["Variable", "Value", "Services", "Actions"], rows);
 
+    let edited = found.iter().find(|((name, _), services)| {
+        *name == visit.address.get("name") && services.join(", ") == visit.address.get("services")
+    });
+    let value =
+        edited.filter(|_| source::values(visit) == Values::Shown).map_or("", |((_, value), _)| *value);
+    let subject = stack.map(|stack| Subject { stack: stack.id.to_string(), value: value.into() });
+
     let tools = html! {
         (search(visit, "Search variables"))
         (source::values_switch(visit))
-        @if let Some(stack) = stack { (controls::<Action>(visit, stack)) }
+        @if let Some(subject) = &subject { (controls::<Action>(visit, subject)) }
     };
     let nothing = ("No variables", "No service of this stack sets an environment variable.");
     section_with_tools("Environment", &tools, &paged(visit, ROWS, found.len() as u32, &table, nothing))
@@ -71,5 +78,9 @@ async fn used_objects(visit: &Visit, spec: &StackSpec, kind: DataKind) -> Result
     let query = Query { ids: names.into_iter().collect(), ..visit.scope() };
     let objects = data_objects::list(&visit.api, kind, query).await?.objects;
     let title = docker_json::capitalized(data_objects::section(kind));
-    Ok(html! { @if !objects.is_empty() { (section(&title, &rows(visit, kind, objects))) } })
+    Ok(if objects.is_empty() {
+        html! {}
+    } else {
+        section(&title, &rows(visit, kind, objects).await?)
+    })
 }
