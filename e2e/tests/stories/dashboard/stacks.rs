@@ -170,6 +170,7 @@ fn stop_start_and_remove(browser: &Browser<'_>, manager: &Host) {
     browser.press(&["sho", ENTER].concat());
     browser.wait_text("dialog .error", "Nothing was removed");
     browser.press(&["p", TAB, "D"].concat());
+    browser.wait_text("dialog p", "deletes these volumes: shop_data.");
     confirm(browser, "swarmctl stack rm --volumes shop");
     browser.wait_text(".empty", "No stacks yet");
     manager.sh("! swarmctl volume ls | grep shop_data").ok();

@@ -17,6 +17,8 @@ pub struct Subject {
     pub stored: Option<Stack>,
     pub can_stop: bool,
     pub can_start: bool,
+    /// The volumes that a removal can delete. They are read only for its dialog.
+    pub volumes: Vec<String>,
 }
 
 #[derive(Clone, Copy)]
@@ -63,7 +65,7 @@ impl super::Action for Action {
                 ..Dialog::default()
             }),
             Self::RollBack => rollback_dialog(stack.stored.as_ref()?, input),
-            Self::Remove => Some(removal_dialog(name, input)),
+            Self::Remove => Some(removal_dialog(stack, input)),
         }
     }
 }
@@ -91,16 +93,23 @@ fn rollback_dialog(stack: &Stack, input: &Address) -> Option<Dialog> {
     })
 }
 
-fn removal_dialog(name: &str, input: &Address) -> Dialog {
+fn removal_dialog(stack: &Subject, input: &Address) -> Dialog {
+    let name = stack.name.as_str();
     let volumes = input.get("volumes");
     let mut command = vec!["stack", "rm"];
     command.extend((volumes == DELETE_VOLUMES).then_some("--volumes"));
     command.push(name);
 
+    let mut effect =
+        "This removes its services, networks, secrets, configs and history, and cannot be undone.".to_owned();
+    if !stack.volumes.is_empty() {
+        let verb = if volumes == DELETE_VOLUMES { "deletes" } else { "keeps" };
+        effect += &format!(" It {verb} these volumes: {}.", stack.volumes.join(", "));
+    }
+
     Dialog {
         question: format!("Remove {name}?"),
-        effect: "This removes its services, networks, secrets, configs and history, and cannot be undone."
-            .into(),
+        effect,
         fields: vec![
             // A link cannot fill this in.
             Field::text("confirmation", "Type the name of the stack", ""),

@@ -9,7 +9,7 @@ mod variables;
 use std::collections::BTreeMap;
 
 use maud::{Markup, html};
-use proto::model::{RolloutState, Stack, StepState};
+use proto::model::{RolloutState, Stack, StepState, Volume, VolumeKind};
 use proto::stack::ListStacksRequest;
 use proto::stats::{Query, Severity};
 
@@ -18,6 +18,7 @@ use crate::actions::controls;
 use crate::actions::stack::{Action, Subject};
 use crate::address::Address;
 use crate::api::{Result, missing, model};
+use crate::data;
 use crate::parts::list::{ROWS, table};
 use crate::parts::{badge, callout, section, sentence, state, text};
 use crate::visit::Visit;
@@ -68,17 +69,34 @@ pub async fn page(visit: &Visit, name: &str, tab: &[&str]) -> Result<Page> {
 /// `query` selects the stack.
 async fn subject(visit: &Visit, query: Query, stored: Option<Stack>) -> Result<Subject> {
     let name = query.stack.clone();
+    let volumes = match visit.address.get("action") {
+        "remove" => deletable_volumes(visit, query.clone()).await?,
+        _ => Vec::new(),
+    };
     let services = visit.api.summaries().list_services(query).await?.into_inner().services;
     let conditions = || services.iter().filter_map(|service| service.condition.as_ref());
 
     Ok(Subject {
         name,
         stored,
+        volumes,
         can_stop: conditions().any(|it| !["stopped", "completed"].contains(&it.state.as_str())),
         can_start: conditions().any(|it| {
             !matches!(it.severity(), Severity::Healthy | Severity::Changing) && it.state != "scheduled"
         }),
     })
+}
+
+/// Host paths and the copies of a project's folders always stay.
+async fn deletable_volumes(visit: &Visit, query: Query) -> Result<Vec<String>> {
+    let mut names = Vec::new();
+    for listed in data::volumes(visit, query).await?.volumes {
+        let volume: Volume = model(listed.volume.unwrap_or_default())?;
+        if matches!(volume.kind, VolumeKind::Named | VolumeKind::Unnamed(_)) {
+            names.push(volume.id.to_string());
+        }
+    }
+    Ok(names)
 }
 
 fn rollout(stack: &Stack, progress: &BTreeMap<String, String>) -> Markup {
