@@ -3,12 +3,13 @@
 mod inspect;
 mod set;
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use clap::Subcommand;
 use proto::oidc::{GetRequest, GrantGroupRequest, RemoveRequest, RevokeGroupRequest};
 
 use super::token::Rights;
 use crate::client::{Answer as _, Client};
+use crate::input::confirm;
 use crate::output::format::TextFormat;
 use crate::output::warning::{note, warn};
 
@@ -33,7 +34,11 @@ pub enum Command {
     Inspect(TextFormat),
     /// Remove the provider and its groups, and end their sessions
     #[command(visible_alias = "remove")]
-    Rm,
+    Rm {
+        /// Do not ask for confirmation
+        #[arg(short, long)]
+        force: bool,
+    },
 }
 
 impl Command {
@@ -60,7 +65,10 @@ impl Command {
                 inspect::print(&settings, &format)?;
                 settings
             }
-            Self::Rm => {
+            Self::Rm { force } => {
+                let objects = "the provider, the roles of its groups, and their sessions";
+                ensure!(force || confirm::removal_of(objects)?, "nothing was removed");
+
                 let settings = providers.remove(RemoveRequest {}).await.answer()?;
                 try_println!("Sign-in through OIDC is off.")?;
                 settings

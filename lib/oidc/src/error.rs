@@ -8,6 +8,8 @@ pub enum Error {
     Unreachable { url: String, cause: String },
     #[error("the provider's address {0} does not use HTTPS")]
     Insecure(String),
+    #[error("cannot use the provider's metadata: {0}")]
+    Metadata(String),
     #[error("cannot use {what}: {cause}")]
     Unusable { what: &'static str, cause: String },
     #[error("the provider has refused the sign-in: {0}")]

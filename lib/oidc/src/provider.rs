@@ -68,7 +68,7 @@ impl Provider {
         let metadata = match CoreProviderMetadata::discover_async(issuer, &transport).await {
             Ok(metadata) => metadata,
             Err(DiscoveryError::Request(error)) => return Err(error),
-            Err(error) => return Err(Error::unusable("the provider's metadata", &error)),
+            Err(error) => return Err(Error::Metadata(root_cause(&error))),
         };
 
         // The browser opens this address, and would run a `javascript:` URL.

@@ -5,6 +5,7 @@
 mod flow;
 mod providers;
 mod settings;
+mod warnings;
 
 pub use self::flow::SignIn;
 pub use self::providers::Providers;

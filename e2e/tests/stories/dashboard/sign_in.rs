@@ -29,6 +29,7 @@ fn a_person_gets_the_role_of_a_group_and_tokens_outlast_the_provider() {
     a_person_without_a_role_is_told_why(&browser, manager);
 
     manager.sh("swarmctl oidc grant --role viewer staff").ok();
+    manager.sh("swarmctl oidc rm").fails("use --force");
     manager.sh("swarmctl oidc grant --role operator --stack shop --allow-exec 'shop team'").ok();
     sign_in_again(&browser, OTHER_SITE);
     browser.wait_text(".account", "adaoperator of shop");

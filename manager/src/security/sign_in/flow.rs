@@ -165,7 +165,9 @@ fn failure(error: oidc::Error) -> Error {
     match error {
         Unreachable { .. } => Error::Unavailable(format!("{error}; access tokens still work")),
         Refused(_) | ForeignCallback | InvalidToken(_) => Error::Denied(error.to_string()),
-        Insecure(_) | Unusable { .. } | ClientRefused | NoName(_) => Error::Precondition(error.to_string()),
+        Insecure(_) | Metadata(_) | Unusable { .. } | ClientRefused | NoName(_) => {
+            Error::Precondition(error.to_string())
+        }
     }
 }
 

@@ -1,6 +1,6 @@
 //! Serves the admins' calls about the provider and its groups. Only `Set` needs the provider to be up.
 //!
-//! Invariant: a change ends the sessions whose rights it affects, in the same transaction.
+//! Invariant: a change ends the sessions that depend on a changed role, in the same transaction.
 
 use std::sync::Arc;
 
@@ -14,7 +14,7 @@ use proto::oidc::{
 use raft_store::{Actor, Store, Tables, Transaction};
 use tonic::{Request, Response, Status};
 
-use super::settings;
+use super::{settings, warnings};
 use crate::error::{self, Error};
 use crate::objects::capabilities;
 use crate::objects::validate::limits;
@@ -41,13 +41,19 @@ impl providers_server::Providers for Providers {
 
         let dashboard_url = next.dashboard_urls.first().map_or("", String::as_str);
         if let Err(error) = settings::discover(&next, dashboard_url).await {
-            let remedy =
-                "nothing was changed: check --issuer, and give --ca if the provider has a private CA";
-            return Err(Error::Precondition(format!("{error}; {remedy}")).into());
+            return Err(
+                Error::Precondition(format!("{error}; nothing was changed: {}", remedy(&error))).into()
+            );
         }
 
-        self.change(&caller::actor(&request), |stored| settings::merge(stored, request.get_ref()).map(Some))
-            .await
+        let actor = caller::actor(&request);
+        let mut answer =
+            self.change(&actor, |stored| settings::merge(stored, request.get_ref()).map(Some)).await?;
+        answer
+            .get_mut()
+            .warnings
+            .extend(stored.iter().flat_map(|stored| warnings::of_dropped(stored, &next)));
+        Ok(answer)
     }
 
     async fn remove(&self, request: Request<RemoveRequest>) -> Result<Response<Settings>, Status> {
@@ -58,13 +64,17 @@ impl providers_server::Providers for Providers {
         let group = settings::name("group", &request.get_ref().group)?;
         let grant = tokens::check_grant(request.get_ref().grant.clone())?;
 
-        self.change(&caller::actor(&request), |stored| {
+        let actor = caller::actor(&request);
+        let changed = self.change(&actor, |stored| {
             let mut provider = required(stored)?;
             provider.groups.insert(group.clone(), grant.clone());
             limits::count("groups", provider.groups.len())?;
             Ok(Some(provider))
-        })
-        .await
+        });
+
+        let mut answer = changed.await?;
+        answer.get_mut().warnings.extend(warnings::of_grant(&self.store.view(), &group, &grant));
+        Ok(answer)
     }
 
     async fn revoke_group(&self, request: Request<RevokeGroupRequest>) -> Result<Response<Settings>, Status> {
@@ -104,6 +114,19 @@ impl Providers {
             Ok(Settings { ended_sessions, ..describe(tx, next.as_ref()) })
         });
         changed.await.map(Response::new).map_err(error::status)
+    }
+}
+
+fn remedy(error: &oidc::Error) -> &'static str {
+    match error {
+        oidc::Error::Unreachable { cause, .. } if cause.contains("certificate") => {
+            "check --issuer, and give --ca if the provider has a private CA"
+        }
+        oidc::Error::Unreachable { .. } => "check --issuer, and that the managers can reach the provider",
+        oidc::Error::Metadata(_) => {
+            "--issuer must be exactly the provider's issuer, including its path and any final slash"
+        }
+        _ => "check the settings here and at the provider",
     }
 }
 

@@ -208,3 +208,25 @@ async fn sessions_and_tokens_work_while_sign_ins_wait_for_a_hanging_provider() {
     waiting.shutdown().await;
     company.swarm.stop().await;
 }
+
+#[tokio::test]
+async fn likely_mistakes_get_a_warning_or_fitting_advice() {
+    let company = Company::start().await;
+
+    let grant = Some(Grant { role: Role::Viewer.into(), stack: "shpo".into(), ..Grant::default() });
+    let granted = company.admin().grant_group(GrantGroupRequest { group: "a,b".into(), grant }).await;
+    let warnings = granted.unwrap().into_inner().warnings.concat();
+    assert!(warnings.contains("no stack shpo") && warnings.contains("counts as one group"), "{warnings}");
+
+    let moved = SetRequest { dashboard_urls: vec!["https://other.test".into()], ..SetRequest::default() };
+    let warnings = company.admin().set(moved).await.unwrap().into_inner().warnings.concat();
+    assert!(warnings.contains("https://swarm.test was removed"), "{warnings}");
+
+    for suffix in ["/", "/missing"] {
+        let issuer = Some(format!("{}{suffix}", company.provider.issuer));
+        let error =
+            company.admin().set(SetRequest { issuer, ..settings(&company.provider) }).await.unwrap_err();
+        assert!(error.message().ends_with("any final slash"), "{error}");
+    }
+    company.swarm.stop().await;
+}
