@@ -228,7 +228,7 @@ fn a_context_and_the_audit_log_outlive_a_manager_and_revocation_ends_streams() {
     wait_audit(
         h2,
         &[
-            &format!(r"token ada|192.168.77.14|task exec|web.1.{task}|done|echo a\u{{1b}}[2J"),
+            &format!(r"token ada|192.168.77.14|task exec|web.1.{task}|done|echo 'a\u{{1b}}[2J'"),
             "|done|echo far",
             &format!("node h2|h2|task exec|web.1.{task}|done|echo near"),
             "Docker API|h2|service update|web|done|",

@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 use proto::account::audit_entry::Outcome;
 use serde_json::Value;
 
-use super::{Attempt, Audit};
+use super::{Attempt, Audit, command_line};
 use crate::nodes::requests::chunks::Chunks;
 
 /// An exec with a longer request is recorded without its command.
@@ -113,7 +113,7 @@ fn command(body: &[u8]) -> Option<String> {
     let json = &body[body.iter().position(|byte| *byte == b'{')?..];
     let exec: Value = serde_json::Deserializer::from_slice(json).into_iter().next()?.ok()?;
     match exec.as_object()?.iter().find(|(field, _)| field.eq_ignore_ascii_case("Cmd"))?.1 {
-        Value::Array(words) => Some(Vec::from_iter(words.iter().filter_map(Value::as_str)).join(" ")),
+        Value::Array(words) => Some(command_line::join(words.iter().filter_map(Value::as_str))),
         word => word.as_str().map(String::from),
     }
 }
@@ -121,6 +121,11 @@ fn command(body: &[u8]) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn arguments_keep_their_bounds() {
+        assert_eq!(command(br#"{"Cmd":["rm","a b","","it's"]}"#).unwrap(), r"rm 'a b' '' 'it'\''s'");
+    }
 
     #[test]
     fn an_exec_is_recorded_with_its_command_but_not_its_environment() {

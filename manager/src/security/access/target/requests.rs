@@ -14,6 +14,7 @@ use raft_store::Tables;
 
 use super::{Owner, Target, Targeted};
 use crate::backups::coverage;
+use crate::security::audit::command_line;
 
 fn node(tables: &Tables, id: &str) -> Target {
     Target::of_swarm(tables.node(&id.into()).map_or(id, |node| node.name()))
@@ -56,8 +57,10 @@ fn route_maintenance(tables: &Tables, request: &wire::SetRouteMaintenanceRequest
 
 /// The service's own command is left out, since the project may have put a password into it.
 fn one_off(request: stack::CreateOneOffRequest) -> Target {
-    let command = [request.entrypoint, request.command].concat().join(" ");
-    Target { arguments: command.trim().into(), ..Target::of_stack(request.name) }
+    let command = [request.entrypoint, request.command].concat();
+    // An empty first word only clears the image's entrypoint.
+    let words = command.iter().map(String::as_str).skip_while(|word| word.is_empty());
+    Target { arguments: command_line::join(words), ..Target::of_stack(request.name) }
 }
 
 fn task(tables: &Tables, id: &str) -> Target {
