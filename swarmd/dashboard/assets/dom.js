@@ -100,5 +100,6 @@ export function isUnanswered(error) {
 /** @param {unknown} error */
 export function reasonOf(error) {
   const reason = error instanceof Error && !isUnanswered(error) ? error.message : "this manager does not answer";
-  return reason.charAt(0).toUpperCase() + reason.slice(1);
+  // A name such as shop_web keeps its spelling.
+  return reason.replace(/^[a-z](?=[a-z]*[ :,])/, (letter) => letter.toUpperCase());
 }

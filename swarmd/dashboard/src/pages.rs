@@ -42,6 +42,10 @@ pub struct Page {
 pub async fn render(visit: &Visit) -> Result<Page> {
     match visit.address.segments()[..] {
         [] => overview::page(visit).await,
+        ["nodes" | "disks", ..] if !visit.sees_nodes() => Err(Status::permission_denied(format!(
+            "nodes and their disks belong to the whole swarm, and your access is limited to {}",
+            visit.user.grant.stack_list()
+        ))),
         ["nodes"] => nodes::list(visit).await,
         ["nodes", id] => nodes::one(visit, id).await,
         ["stacks"] => stacks::list(visit).await,

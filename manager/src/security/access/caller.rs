@@ -34,9 +34,9 @@ pub fn grant<T>(request: &Request<T>) -> Grant {
 /// Refuses a token that is limited to another stack. This is for a stream of requests, whose target the guard cannot see.
 pub fn check_stack(extensions: &Extensions, stack: &str) -> Result<(), Status> {
     match extensions.get::<Arc<Token>>() {
-        Some(token) if !token.grant.covers(Some(stack)) => {
-            Err(Status::permission_denied(crate::security::rights::outside_of_stack(stack, &token.grant)))
-        }
+        Some(token) if !token.grant.covers(Some(stack)) => Err(Status::permission_denied(
+            crate::security::rights::outside_of_stack(&format!("{stack:?}"), &token.grant),
+        )),
         _ => Ok(()),
     }
 }

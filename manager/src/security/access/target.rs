@@ -81,8 +81,8 @@ impl Target {
     }
 
     fn refusal(&self, owner: &Owner, grant: &Grant) -> String {
-        let what = if self.name.is_empty() { "this request" } else { &self.name };
-        let refusal = outside_of_stack(what, grant);
+        let what = if self.name.is_empty() { "this request".into() } else { format!("{:?}", self.name) };
+        let refusal = outside_of_stack(&what, grant);
         let choices =
             |choice: fn(&String) -> String| Vec::from_iter(grant.stacks.iter().map(choice)).join(" or ");
 

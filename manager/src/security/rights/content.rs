@@ -89,7 +89,7 @@ impl<'a> Check<'a> {
         let owner = before.unwrap_or(after).stack();
 
         if !self.grant.covers(owner) {
-            return Err(outside_of_stack(name, self.grant));
+            return Err(outside_of_stack(&format!("{name:?}"), self.grant));
         }
         if after.stack() != owner {
             return self.refuse(&format!("moving {name} to another stack"));

@@ -56,3 +56,12 @@ async fn the_document_may_connect_only_to_the_managers() {
     assert!(policy.starts_with("default-src 'none'"), "{policy}");
     assert!(policy.ends_with("connect-src 'self' https://10.0.0.2:2378"), "{policy}");
 }
+
+#[tokio::test]
+async fn a_token_for_a_stack_learns_why_it_sees_no_nodes() {
+    let answers =
+        Answers::for_grant(Grant { role: Role::Operator.into(), stack: "shop".into(), ..Grant::default() });
+    for address in ["/disks", "/nodes/n1"] {
+        assert_eq!(answers.view(address).await.has("your access is limited to shop").status, 403);
+    }
+}
