@@ -14,6 +14,9 @@ use crate::api::Result;
 const BEFORE_INCIDENT: Duration = Duration::from_secs(5 * 60);
 const AFTER_INCIDENT: Duration = Duration::from_secs(30);
 
+/// The page's search ignores colours too.
+const STRIP_COLOURS: &str = r"sed -u 's/\x1b\[[0-9;:?]*[A-Za-z]//g'";
+
 #[derive(Clone, Copy)]
 pub enum Source<'a> {
     Stack(&'a str),
@@ -92,7 +95,7 @@ impl<'a> LogView<'a> {
         words.extend(self.range().map(|(name, time)| format!("--{name} {time}")));
         words.push(shell_word(object));
         if !self.search.is_empty() {
-            words.push(format!("2>&1 | grep -iFe {}", shell_word(self.search)));
+            words.push(format!("2>&1 | {STRIP_COLOURS} | grep -iFe {}", shell_word(self.search)));
         }
         words.join(" ")
     }

@@ -4,6 +4,7 @@ use proto::stats::{Incident, Overview, Problem};
 use proto::wire::{LogContext, LogMessage, SubscribeLogsMessage};
 
 use super::*;
+use crate::log_view::{LogView, Source};
 
 /// Requests the output of a task that has written these lines.
 async fn get(area: &str, parameters: &str, lines: impl IntoIterator<Item = String>) -> Rendered {
@@ -60,4 +61,14 @@ async fn a_problem_links_to_the_minutes_before_its_incident() {
 
     let command = "route logs --errors --since 2027-01-01T12:00:00Z --until 2027-01-01T12:05:30Z '*.shop'";
     answers.view(address).await.has(command);
+}
+
+#[test]
+fn the_command_for_a_search_ignores_colours_too() {
+    let view = LogView { search: "error disk", ..LogView::live(Source::Service("web")) };
+    let script =
+        format!(r"swarmctl() {{ printf '\033[1;31mERROR\033[0m disk\nfine\n'; }}; {}", view.command());
+
+    let output = std::process::Command::new("sh").args(["-c", &script]).output().unwrap();
+    assert_eq!(output.stdout, b"ERROR disk\n");
 }
