@@ -7,6 +7,7 @@ mod lists;
 mod logs;
 mod service;
 mod site;
+mod stack;
 
 use std::collections::HashMap;
 use std::convert::Infallible;

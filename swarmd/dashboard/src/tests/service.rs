@@ -12,7 +12,7 @@ use proto::wire::{self, GetServiceResponse};
 
 use super::{Answers, ESCAPED, MARKUP};
 
-fn web() -> Service {
+pub(super) fn web() -> Service {
     let container = wire::ContainerSpec {
         image: "web:2".into(),
         env: vec!["PASSWORD=hunter2".into()],
