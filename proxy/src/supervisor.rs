@@ -80,6 +80,8 @@ impl Proxy {
 
     /// The counters of the routed services. Returns `None` if they are not known.
     pub async fn traffic(&self) -> Option<Vec<ServiceTraffic>> {
+        // A node's first reading comes just before its routes, and the first requests are counted from it.
+        let _ = timeout(PATIENCE, self.wanted.subscribe().wait_for(Option::is_some)).await;
         if self.wanted.borrow().as_ref()?.is_empty() {
             return Some(Vec::new());
         }
@@ -217,5 +219,19 @@ impl Supervisor {
         instance.exited().await;
         tracing::error!("the proxy for routes has exited");
         self.instance = None;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn the_first_reading_of_the_traffic_waits_for_the_routes() {
+        let proxy = Proxy::default();
+        assert_eq!(proxy.traffic().await, None);
+
+        let (traffic, ()) = tokio::join!(proxy.traffic(), proxy.apply(Routes::default()));
+        assert_eq!(traffic, Some(Vec::new()));
     }
 }

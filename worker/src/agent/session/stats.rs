@@ -11,7 +11,6 @@ use engine::conditions::Conditions;
 use engine::container::RunningTask;
 use engine::network::Networks;
 use engine::runtime::Counters;
-use proto::route::ServiceTraffic;
 use proto::stats::stats_client::StatsClient;
 use proto::stats::{NodeReport, Resources, ServiceReport, Usage};
 use tonic::Code;
@@ -27,7 +26,6 @@ struct Reading {
     wall_time: SystemTime,
     machine: Counters,
     tasks: Vec<(RunningTask, Counters)>,
-    traffic: Option<Vec<ServiceTraffic>>,
 }
 
 /// A lost report is only a gap in a graph, so no failure ends the session.
@@ -38,17 +36,23 @@ pub(super) async fn report(
     channel: Channel,
 ) -> Infallible {
     let (mut client, mut interval, mut last) = (StatsClient::new(channel), DEFAULT_INTERVAL, None);
+    let mut baseline = routes::Baseline::default();
     loop {
         let reading = Reading {
             time: Instant::now(),
             wall_time: SystemTime::now(),
             machine: Counters::of_machine(),
             tasks: containers.measure_tasks().await,
-            traffic: networks.proxy().traffic().await,
         };
         let report = last.as_ref().map(|last| rates(last, &reading)).unwrap_or_default();
         last = Some(reading);
-        match client.report(NodeReport { disk: conditions.disk_space(), ..report }).await {
+
+        let traffic = networks.proxy().traffic().await;
+        let (routes, routes_seconds) = baseline.advance(traffic, Instant::now()).unwrap_or_default();
+        match client
+            .report(NodeReport { disk: conditions.disk_space(), routes, routes_seconds, ..report })
+            .await
+        {
             Ok(answer) => {
                 interval = answer.into_inner().interval.and_then(|it| it.try_into().ok()).unwrap_or(interval);
             }
@@ -84,14 +88,7 @@ fn rates(before: &Reading, now: &Reading) -> NodeReport {
     let services =
         services.into_iter().map(|(id, report)| ServiceReport { service_id: id.clone(), ..report });
 
-    let traffic = before.traffic.as_deref().zip(now.traffic.as_deref());
-    NodeReport {
-        machine: Some(machine),
-        services: services.collect(),
-        routes: traffic.map(|(before, now)| routes::reports(before, now)).unwrap_or_default(),
-        routes_seconds: if traffic.is_some() { seconds } else { 0.0 },
-        ..NodeReport::default()
-    }
+    NodeReport { machine: Some(machine), services: services.collect(), ..NodeReport::default() }
 }
 
 fn usage(before: &Counters, now: &Counters, seconds: f32) -> Usage {

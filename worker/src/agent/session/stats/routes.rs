@@ -2,6 +2,7 @@
 
 use std::cmp::Reverse;
 use std::collections::HashMap;
+use std::time::Instant;
 
 use prost::Message as _;
 use proto::route::{RouteCounters, ServiceTraffic};
@@ -13,8 +14,27 @@ const MAX_BYTES: usize = 64 << 10;
 /// The position of 4xx among the classes of status.
 const CLIENT_ERRORS: usize = 3;
 
+/// The last reading that has succeeded. A proxy that is just starting may miss one.
+#[derive(Default)]
+pub(super) struct Baseline(Option<(Instant, Vec<ServiceTraffic>)>);
+
+impl Baseline {
+    /// Returns the traffic since the baseline, and the seconds that it covers.
+    pub fn advance(
+        &mut self,
+        reading: Option<Vec<ServiceTraffic>>,
+        now: Instant,
+    ) -> Option<(Vec<RouteReport>, f32)> {
+        let reading = reading?;
+        let traffic =
+            self.0.as_ref().map(|(time, before)| (reports(before, &reading), (now - *time).as_secs_f32()));
+        self.0 = Some((now, reading));
+        traffic
+    }
+}
+
 /// If not all routes fit, the failing and the busiest ones are reported.
-pub(super) fn reports(before: &[ServiceTraffic], now: &[ServiceTraffic]) -> Vec<RouteReport> {
+fn reports(before: &[ServiceTraffic], now: &[ServiceTraffic]) -> Vec<RouteReport> {
     let zero = RouteCounters::default();
     let earlier: HashMap<_, _> =
         routes(before).map(|(service, route)| ((service, route.location.as_str()), route)).collect();
@@ -82,6 +102,18 @@ mod tests {
             ..RouteCounters::default()
         });
         [ServiceTraffic { routes: routes.collect(), ..ServiceTraffic::default() }]
+    }
+
+    #[test]
+    fn a_missed_reading_loses_no_requests() {
+        let start = Instant::now();
+        let at = |seconds| start + std::time::Duration::from_secs(seconds);
+        let mut baseline = Baseline::default();
+        assert_eq!(baseline.advance(Some(Vec::new()), at(0)), None);
+        assert_eq!(baseline.advance(None, at(10)), None);
+
+        let (reports, seconds) = baseline.advance(Some(reading([7]).into()), at(20)).unwrap();
+        assert_eq!((reports[0].responses, seconds), (7, 20.0));
     }
 
     #[test]
