@@ -9,6 +9,7 @@ use super::query::Selection;
 use crate::backups::credentials;
 use crate::error::Error;
 use crate::monitoring::problems::Snapshot;
+use crate::network::routes::acme_secrets;
 
 const MAX_USERS: usize = 50;
 
@@ -77,6 +78,13 @@ fn users(tables: &Tables, selection: &Selection<'_>, object: &DataObject) -> Vec
     if selection.is_whole_swarm() {
         let targets = credentials::users(tables, object);
         users.extend(targets.map(|target| follower("", format!("backup target {}", target.name))));
+
+        if acme_secrets::is_used(tables, object) {
+            users.push(follower("", "orders of certificates".into()));
+        }
+        if tables.cluster().is_some_and(|cluster| cluster.spec.proxy.uses(object)) {
+            users.push(follower("", "default certificate".into()));
+        }
 
         if tables.cluster().is_some_and(|cluster| cluster.spec.proxy.uses(object)) {
             users.push(follower("", "default certificate".into()));
