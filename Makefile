@@ -82,6 +82,7 @@ golden: build ## Rewrite the golden files and the generated reference from what 
 
 .PHONY: screenshots
 screenshots: ## Take screenshots of every page of the dashboard, in target/tmp/screenshots
+	@scripts/setup screenshots
 	@$(MAKE) --no-print-directory story NAME=dashboard::screenshots
 
 SEEDS ?= 10000..15000
