@@ -7,6 +7,7 @@
 //! for a password.
 
 mod backend;
+mod constraints;
 mod draft;
 mod headers;
 mod middlewares;

@@ -176,6 +176,7 @@ impl Source<'_> {
 
     fn check_keys(&self) -> Result<(), String> {
         self.labels.only(&LABELS)?;
+        self.setup.check_constraints(self.container)?;
         if let Some(instance) = self.labels.get("constraint-label").filter(|name| !name.contains("public")) {
             return Err(format!(
                 "the Traefik for {instance} may be private, but a route is public unless it has allow="

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use compose::{Node, Project};
 
 use super::values::Values;
-use super::version1;
+use super::{constraints, version1};
 
 /// The usual names of the public entry points, without `-` and `_`.
 const HTTP_NAMES: [&str; 2] = ["http", "web"];
@@ -84,6 +84,12 @@ impl Setup {
             .any(|provider| self.settings.switch(&format!("{provider}.exposedbydefault")) == Some(false));
         let has_rule = labels.iter().any(|(key, _)| key.rsplit('.').next() == Some("rule"));
         labels.switch("enable").unwrap_or(has_rule && !is_opt_in)
+    }
+
+    pub(super) fn check_constraints(&self, service: &Node) -> Result<(), String> {
+        let keys = ["providers.docker.constraints", "providers.swarm.constraints"];
+        let mut expressions = keys.iter().filter_map(|key| self.settings.get(key));
+        expressions.try_for_each(|expression| constraints::check(expression, service))
     }
 
     pub(super) fn middleware(&self, name: &str) -> Result<&Values, String> {

@@ -223,3 +223,15 @@ fn a_label_with_a_variable_gets_a_note() {
         assert!(String::from_iter(conversion.notes).contains("variables in traefik.http.routers.a.rule:"));
     }
 }
+
+#[test]
+fn a_service_that_the_provider_ignores_gets_no_route() {
+    let under = |constraints: &str| {
+        converted("constraint-label=public", &format!("providers.swarm.constraints: '{constraints}'"))
+    };
+
+    assert_routes(&under("Label(`traefik.constraint-label`, `public`) && !Label(`zone`,`lan`)"), "a.org:80");
+    assert_refused(&under("Label(`zone`, `internet`)"), "does not meet");
+    assert_refused(&under("!Label(`traefik.constraint-label`, `public`)"), "does not meet");
+    assert_refused(&under("LabelRegex(`zone`, `.*`)"), "cannot evaluate");
+}
