@@ -4,7 +4,8 @@ use compose::Node;
 
 /// Understands `Label` and `!Label`, joined by `&&`. No service passes any other expression.
 pub(super) fn check(expression: &str, service: &Node) -> Result<(), String> {
-    let terms: Option<Vec<bool>> = expression.split("&&").map(|term| evaluate(term.trim(), service)).collect();
+    let terms: Option<Vec<bool>> =
+        expression.split("&&").map(|term| evaluate(term.trim(), service)).collect();
     match terms {
         None => Err(format!("Traefik may ignore the service: cannot evaluate the constraints {expression}")),
         Some(terms) if terms.contains(&false) => {
