@@ -13,17 +13,20 @@ use crate::client::consistency::ReadOptions;
 use crate::output::format::{Column, ListFormat};
 use crate::units;
 
-const COLUMNS: [Column; 6] = [
+const COLUMNS: [Column; 4] = [
     ("REVISION", "Revision"),
     ("CREATED", "CreatedSince"),
     ("STATUS", "Status"),
     ("DESCRIPTION", "Description"),
-    ("AUTHOR", "Author"),
-    ("CHECKPOINT", "Checkpoint"),
 ];
+const AUTHOR: Column = ("AUTHOR", "Author");
+const CHECKPOINT: Column = ("CHECKPOINT", "Checkpoint");
 
 #[derive(Debug, Args)]
 pub struct History {
+    /// Show who has made each revision
+    #[arg(long)]
+    authors: bool,
     #[command(flatten)]
     format: ListFormat,
     #[command(flatten)]
@@ -37,7 +40,8 @@ impl History {
         let name = selection::stack_or_project(self.stack)?;
         let stack = members::with_history(&client.for_reads(self.read_options), &name).await?;
 
-        let row = |RevisionStatus { number, created_at, state, description, checkpoint, author, .. }: &RevisionStatus| {
+        let row = |revision: &RevisionStatus| {
+            let RevisionStatus { number, created_at, state, description, checkpoint, author, .. } = revision;
             let status = match state {
                 RolloutState::Deploying if *number == stack.revision() => "Deploying",
                 RolloutState::Deploying | RolloutState::Removing => "Interrupted",
@@ -56,8 +60,10 @@ impl History {
         };
 
         let has_checkpoints = stack.history.iter().any(|status| status.checkpoint.is_some());
-        let columns = if has_checkpoints { &COLUMNS[..] } else { &COLUMNS[..COLUMNS.len() - 1] };
-        self.format.print(columns, &Vec::from_iter(stack.history.iter().map(row)))
+        let mut columns = COLUMNS.to_vec();
+        columns.extend(self.authors.then_some(AUTHOR));
+        columns.extend(has_checkpoints.then_some(CHECKPOINT));
+        self.format.print(&columns, &Vec::from_iter(stack.history.iter().map(row)))
     }
 }
 

@@ -109,7 +109,8 @@ fn roll_back(browser: &Browser<'_>, manager: &Host) {
     browser.wait_text(".preview td", "environment.LEVEL");
     browser.wait_text(".preview ins", "LEVEL: info");
     check_layout(browser, "stack-rollback");
-    manager.sh("swarmctl stack history shop | tail -1").prints("set LEVEL");
+    manager.sh("swarmctl stack history shop | grep 'set LEVEL$'").ok();
+    manager.sh("swarmctl stack history --authors shop").prints("AUTHOR");
 
     confirm(browser, "swarmctl stack rollback shop 1");
     browser.wait_text("tr", "Revision 4deployed");
