@@ -84,7 +84,7 @@ impl Command {
             Self::Diff(command) => Box::pin(command.run(host)).await,
             Self::Pull(command) => Box::pin(command.run(host)).await,
             Self::Config(command) => command.run(),
-            Self::ConvertLabels(command) => command.run(),
+            Self::ConvertLabels(command) => Box::pin(command.run()).await,
             Self::Ls(command) => command.run(&Client::connect(host).await?).await,
             Self::Services(command) => command.run(&Client::connect(host).await?).await,
             Self::Ps(command) => command.run(&Client::connect(host).await?).await,

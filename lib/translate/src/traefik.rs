@@ -13,6 +13,7 @@ mod headers;
 mod middlewares;
 mod output;
 mod overlap;
+mod port;
 mod redirect;
 mod router;
 mod rule;

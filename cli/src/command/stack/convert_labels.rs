@@ -1,12 +1,15 @@
-//! `stack convert-labels`, which needs no daemon.
+//! `stack convert-labels`, which needs no swarm.
 
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 
-use anyhow::{Result, ensure};
+use anyhow::{Context as _, Result, ensure};
 use clap::Args;
+use compose::Project;
+use serde_json::Value;
 use translate::traefik::{self, Setup};
 
+use crate::client::engine_api::{EngineApi, is_not_found};
 use crate::input::compose_files::{self, ComposeFiles, LocalFiles};
 use crate::output::warning::{note, warn};
 
@@ -20,15 +23,22 @@ pub struct ConvertLabels {
     /// File with entry points or shared middlewares: another Compose file, or Traefik's configuration in YAML
     #[arg(long, value_name = "FILE")]
     traefik: Vec<PathBuf>,
+    /// Docker socket whose images supply the ports that no label names, such as /var/run/docker.sock
+    #[arg(long, value_name = "SOCKET")]
+    from: Option<String>,
 }
 
 impl ConvertLabels {
-    pub fn run(self) -> Result<()> {
+    pub async fn run(self) -> Result<()> {
         let project = self.files.load()?;
         let mut setup = Setup::default();
         self.traefik.iter().try_for_each(|file| add_file(&mut setup, file))?;
         setup.add_project(&project);
         let knows_entry_points = setup.knows_entry_points();
+
+        if let Some(socket) = &self.from {
+            add_images(&mut setup, &project, &EngineApi::of_docker(socket)?).await?;
+        }
 
         let conversions = traefik::convert(&project, setup);
         ensure!(!conversions.is_empty(), "nothing to convert: Traefik serves no service that lacks routes");
@@ -54,6 +64,24 @@ impl ConvertLabels {
         note(summary);
         Ok(())
     }
+}
+
+async fn add_images(setup: &mut Setup, project: &Project, docker: &EngineApi) -> Result<()> {
+    for (key, service) in project.root().entries("services") {
+        let Some(name) = service.text_of("image") else { continue };
+
+        match docker.get(&["images", name, "json"]).json::<Value>().await {
+            Ok(image) => {
+                let ports = image["Config"]["ExposedPorts"].as_object().into_iter().flatten();
+                setup.add_image(name, ports.map(|(port, _)| port.clone()).collect());
+            }
+            Err(error) if is_not_found(&error) => {
+                note(format_args!("{key}: the image {name} supplies no port until you pull it"));
+            }
+            Err(error) => return Err(error).with_context(|| format!("cannot inspect the image {name}")),
+        }
+    }
+    Ok(())
 }
 
 fn add_file(setup: &mut Setup, path: &Path) -> Result<()> {

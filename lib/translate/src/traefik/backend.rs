@@ -3,16 +3,23 @@
 use compose::Node;
 
 use super::draft::Draft;
-use super::setup::local_name;
+use super::port::{self, Port};
+use super::setup::{Setup, local_name};
 use super::values::Values;
 
 /// `services` are defined in the labels of `container`, and `name` is the router's choice.
 pub(super) fn convert(
     draft: &mut Draft,
+    setup: &Setup,
     container: &Node,
     services: &Values,
     name: Option<&str>,
 ) -> Result<(), String> {
+    if name == Some("noop@internal") {
+        draft.port = Port::Noop;
+        return Ok(());
+    }
+
     let service = choose(services, name)?;
     service.only(&["loadbalancer"])?;
     let settings = service.section("loadbalancer");
@@ -25,12 +32,13 @@ pub(super) fn convert(
         "proxyprotocol.version",
     ])?;
 
-    if let Some(port) = settings.get("server.port") {
-        draft.port = port.parse().map_err(|_| format!("{port:?} is no port"))?;
-    } else {
-        draft.port = exposed_port(container).ok_or(
-            "the port is unknown, so add a label with loadbalancer.server.port, or traefik.port in Traefik 1",
-        )?;
+    if let Some(text) = settings.get("server.port") {
+        draft.port = Port::Known(text.parse().map_err(|_| format!("{text:?} is no port"))?);
+    } else if let Some(number) = port::lowest(setup, container) {
+        draft.port = Port::Known(number);
+        draft.note(format!("no label names the port, and {number} is the container's lowest"));
+    } else if let Some(number) = port::only_exposed(container) {
+        draft.port = Port::Known(number);
     }
 
     match settings.get("server.scheme").unwrap_or("http").to_lowercase().as_str() {
@@ -73,10 +81,4 @@ fn choose(services: &Values, name: Option<&str>) -> Result<Values, String> {
         None if services.len() > 1 => Err("it does not say to which of several services it leads".into()),
         None => Ok(services.into_values().next().unwrap_or_default()),
     }
-}
-
-/// Traefik would also look at the image. A published port is no hint, since it often has another purpose.
-fn exposed_port(container: &Node) -> Option<u16> {
-    let [only] = container.items("expose") else { return None };
-    only.text()?.trim_end_matches("/tcp").parse().ok()
 }

@@ -2,6 +2,7 @@
 
 use proto::model::Route;
 
+use super::port::Port;
 use super::redirect::Redirect;
 use super::rule::Alternative;
 
@@ -12,7 +13,7 @@ const FOR_TASKS: [&str; 7] =
 #[derive(Clone, Default)]
 pub(super) struct Draft {
     options: Vec<(&'static str, String)>,
-    pub port: u16,
+    pub port: Port,
     pub stripped_prefixes: Vec<String>,
     pub redirects: Vec<Redirect>,
     /// The differences from Traefik, and the steps that are left to the user.
@@ -84,7 +85,7 @@ impl Draft {
         }
 
         if routes.iter().all(|redirect| !redirect.path.is_empty()) {
-            routes.push(self.build(&format!("{host}{path}:{}", self.port))?);
+            routes.push(self.build(&format!("{host}{path}:{}", self.port.number()?))?);
         }
         Ok(routes)
     }

@@ -150,7 +150,7 @@ impl Source<'_> {
         let entry_points =
             Vec::from_iter(self.public_entry_points()?.iter().map(|name| self.setup.entry_point(name)));
         let services = self.labels.section(self.protocol).section("services");
-        backend::convert(&mut draft, self.container, &services, self.settings.get("service"))?;
+        backend::convert(&mut draft, self.setup, self.container, &services, self.settings.get("service"))?;
 
         if self.protocol == "http" {
             let inherited = entry_points.iter().flat_map(|entry_point| entry_point.list("http.middlewares"));

@@ -18,6 +18,8 @@ pub struct Setup {
     settings: Values,
     /// The distinct definitions of each middleware. The names of those from files end in `@file`.
     middlewares: BTreeMap<String, Vec<Values>>,
+    /// The ports that each image exposes, such as `80/tcp`.
+    image_ports: BTreeMap<String, Vec<String>>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -44,6 +46,15 @@ impl Setup {
 
         self.add_middlewares(&values, "@file");
         self.settings.extend(values.iter());
+    }
+
+    /// Adds the ports that an image exposes, such as `80/tcp`.
+    pub fn add_image(&mut self, image: &str, ports: Vec<String>) {
+        self.image_ports.insert(image.into(), ports);
+    }
+
+    pub(super) fn image_ports(&self, image: &str) -> Option<&[String]> {
+        self.image_ports.get(image).map(Vec::as_slice)
     }
 
     pub fn knows_entry_points(&self) -> bool {

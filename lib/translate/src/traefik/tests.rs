@@ -1,3 +1,4 @@
+mod port;
 mod version1;
 
 use std::path::Path;
