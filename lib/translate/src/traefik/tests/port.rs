@@ -41,7 +41,8 @@ fn an_image_supplies_no_port_that_traefik_would_not_see() {
 fn a_router_that_redirects_every_request_needs_no_port() {
     let redirect = "m.redirectregex.regex=^https://a.org/(.*); m.redirectregex.replacement=https://b.org/$1";
 
-    for (backend, reason) in [("s.server.port=", "port is unknown"), ("r.a.service=noop@internal", "blocks")] {
+    for (backend, reason) in [("s.server.port=", "port is unknown"), ("r.a.service=noop@internal", "blocks")]
+    {
         let labels = format!("{redirect}; {backend}");
         assert_routes(&converted(&labels, ""), "a.org,redirect=https://b.org,redirect-status=307");
         assert_refused(&converted(&format!("{labels}; r.a.rule=Host(`a.org`, `c.org`)"), ""), reason);
