@@ -22,7 +22,7 @@ use super::acme::account::Session;
 use super::bundle::read_certificate;
 use super::retirement;
 use super::retry::{self, FailureKind};
-use super::settings::{Clocks, cluster_version, may_call_ca};
+use super::settings::{Clocks, SettingsStamp, may_call_ca};
 use crate::loops::operation::{self, Due, Executor, Progress};
 use crate::loops::reconcile::LeaderContext;
 use crate::network::directory::Confirmations;
@@ -73,7 +73,7 @@ impl Orders {
     }
 
     fn due(&self, view: &Tables, certificate: &HostCertificate) -> Due {
-        retry::due(certificate.failure.as_ref(), cluster_version(view), self.clocks.now(view))
+        retry::due(certificate.failure.as_ref(), SettingsStamp::of(view), self.clocks.now(view))
     }
 
     async fn obtain(
@@ -165,7 +165,7 @@ impl Executor for Orders {
             let failure = certificate.failure.get_or_insert_default();
             failure.source = stored.order.source();
             failure.uses_dns = stored.order.uses_dns;
-            error.record(failure, stored.cluster_version, now);
+            error.record(failure, stored.settings, now);
         });
     }
 }

@@ -5,6 +5,7 @@ use std::time::{Duration, SystemTime};
 use humantime::format_rfc3339_seconds;
 use proto::model::CertificateFailure;
 
+use super::settings::SettingsStamp;
 use crate::loops::operation::Due;
 
 /// Let's Encrypt allows five failed validations of a name in an hour.
@@ -52,9 +53,9 @@ fn count_outage(failure: &mut CertificateFailure) -> Duration {
 }
 
 /// Returns when to try again after `failure`.
-pub(super) fn when(failure: &CertificateFailure, cluster_version: u64, now: SystemTime) -> Retry {
+pub(super) fn when(failure: &CertificateFailure, settings: SettingsStamp, now: SystemTime) -> Retry {
     // The new settings may be the fix, and their author is waiting to see it.
-    if failure.cluster_version != cluster_version {
+    if !settings.matches(failure.cluster_version) {
         return Retry::Now;
     }
 
@@ -68,8 +69,8 @@ pub(super) fn when(failure: &CertificateFailure, cluster_version: u64, now: Syst
 }
 
 /// Returns when the next attempt of an order or a revocation may start.
-pub(super) fn due(failure: Option<&CertificateFailure>, cluster_version: u64, now: SystemTime) -> Due {
-    match failure.map(|failure| when(failure, cluster_version, now)) {
+pub(super) fn due(failure: Option<&CertificateFailure>, settings: SettingsStamp, now: SystemTime) -> Due {
+    match failure.map(|failure| when(failure, settings, now)) {
         Some(Retry::At(time)) => Due::In(time.duration_since(now).unwrap_or_default()),
         // An operation's failure lacks a time only because its backoff is over.
         None | Some(Retry::Now | Retry::Unscheduled) => Due::Now,

@@ -11,7 +11,7 @@ use raft_store::{Kind, Store, Tables, Transaction};
 use super::acme::Error;
 use super::acme::account::Session;
 use super::retry;
-use super::settings::{Clocks, MissingSetting, cluster_version, may_call_ca};
+use super::settings::{Clocks, MissingSetting, SettingsStamp, may_call_ca};
 use crate::loops::operation::{self, Due, Executor, Progress};
 use crate::loops::reconcile::LeaderContext;
 
@@ -40,7 +40,7 @@ impl fmt::Display for RevocationId {
 struct Revocation {
     id: RevocationId,
     directory: String,
-    cluster_version: u64,
+    settings: SettingsStamp,
 }
 
 impl Executor for Revocations {
@@ -63,7 +63,7 @@ impl Executor for Revocations {
         for certificate in view.host_certificates().iter().filter(|it| !awaits_successor(view, it)) {
             for retired in certificate.revocations(now) {
                 let id = RevocationId { host: certificate.id.clone(), der: retired.der.clone() };
-                list.push((id, retry::due(retired.failure.as_ref(), cluster_version(view), now)));
+                list.push((id, retry::due(retired.failure.as_ref(), SettingsStamp::of(view), now)));
             }
         }
         list
@@ -74,7 +74,7 @@ impl Executor for Revocations {
         Some(Revocation {
             id: id.clone(),
             directory: retired.directory.clone(),
-            cluster_version: cluster_version(view),
+            settings: SettingsStamp::of(view),
         })
     }
 
@@ -96,12 +96,12 @@ impl Executor for Revocations {
         edit_retired(tx, &id.host, |all| all.retain(|retired| retired.der != id.der));
     }
 
-    fn fail(&self, Revocation { id, cluster_version, .. }: &Revocation, error: &Error, tx: &mut Transaction) {
+    fn fail(&self, Revocation { id, settings, .. }: &Revocation, error: &Error, tx: &mut Transaction) {
         tracing::warn!(host = %id.host, %error, "cannot revoke a certificate");
         let now = self.clocks.now(tx);
         edit_retired(tx, &id.host, |all| {
             if let Some(retired) = all.iter_mut().find(|retired| retired.der == id.der) {
-                error.record(retired.failure.get_or_insert_default(), *cluster_version, now);
+                error.record(retired.failure.get_or_insert_default(), *settings, now);
             }
         });
     }

@@ -5,6 +5,7 @@ use std::time::{Duration, SystemTime};
 use proto::Clock;
 use proto::model::{DataKind, HostName, Route, Tls};
 use raft_store::Tables;
+use ring::digest::{SHA256, digest};
 
 use crate::loops::reconcile::LeaderContext;
 
@@ -59,6 +60,31 @@ pub(super) fn cluster_version(tables: &Tables) -> u64 {
     let secrets =
         cluster.spec.acme.secrets().filter_map(|name| tables.data_objects().by_name(DataKind::Secret, name));
     secrets.map(|secret| secret.meta.version).fold(cluster.meta.version, u64::max)
+}
+
+/// Identifies the settings of an attempt. A failure stores one of the two numbers, and its backoff ends when that
+/// number changes.
+#[derive(Clone, Copy)]
+pub(super) struct SettingsStamp {
+    pub cluster_version: u64,
+    /// A hash of the CA and the external account. No other setting can lift a rate limit.
+    pub account_hash: u64,
+}
+
+impl SettingsStamp {
+    pub fn of(tables: &Tables) -> Self {
+        let directory = acme_directory(tables).unwrap_or_default();
+        let binding = tables.cluster().and_then(|cluster| cluster.spec.acme.external_account.as_ref());
+        let key_id = binding.map_or("", |binding| binding.key_id.as_str());
+
+        let hash = digest(&SHA256, format!("{directory} {key_id}").as_bytes());
+        let prefix = hash.as_ref().first_chunk().expect("SHA-256 has 32 bytes");
+        Self { cluster_version: cluster_version(tables), account_hash: u64::from_be_bytes(*prefix) }
+    }
+
+    pub const fn matches(self, stored: u64) -> bool {
+        stored == self.cluster_version || stored == self.account_hash
+    }
 }
 
 /// A rehearsal must neither use up the original swarm's rate limits nor revoke its certificates.

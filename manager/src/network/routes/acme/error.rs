@@ -9,6 +9,7 @@ use tower::BoxError;
 
 use crate::loops::operation::SaveError;
 use crate::network::routes::retry::{self, FailureKind};
+use crate::network::routes::settings::SettingsStamp;
 
 /// A reason may quote the CA.
 const MAX_REASON_BYTES: usize = 500;
@@ -67,12 +68,15 @@ impl Error {
         problem.r#type.as_ref().is_some_and(|urn| urn.rsplit(':').next() == Some(name))
     }
 
-    /// Stores the reason and the backoff. `cluster_version` is from the attempt's start, because settings
+    /// Stores the reason and the backoff. The stamp is from the attempt's start, because settings
     /// that have changed since then have not been tried.
-    pub fn record(&self, failure: &mut CertificateFailure, cluster_version: u64, now: SystemTime) {
+    pub fn record(&self, failure: &mut CertificateFailure, settings: SettingsStamp, now: SystemTime) {
         failure.retry_at = Some(now + retry::count(failure, self.kind()));
         failure.reason = abridged_to(&self.to_string(), MAX_REASON_BYTES).into();
-        failure.cluster_version = cluster_version;
+        failure.cluster_version = match self.kind() {
+            FailureKind::RateLimit { .. } => settings.account_hash,
+            FailureKind::Refusal | FailureKind::Outage => settings.cluster_version,
+        };
     }
 
     pub fn kind(&self) -> FailureKind {

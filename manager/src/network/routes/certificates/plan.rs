@@ -13,7 +13,7 @@ use raft_store::Tables;
 
 use crate::network::routes::internal_ca::is_from_former_root;
 use crate::network::routes::retry::{self, Retry};
-use crate::network::routes::settings::{MissingSetting, acme_directory, cluster_version, uses_dns};
+use crate::network::routes::settings::{MissingSetting, SettingsStamp, acme_directory, uses_dns};
 
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Step {
@@ -53,7 +53,7 @@ pub(super) fn next_step(tables: &Tables, host: &HostName, now: SystemTime) -> St
         (Some(stored), Wanted::From(Source::Internal)) if has_changed_root(tables, stored) => {
             Step::Obtain(Source::Internal)
         }
-        (Some(stored), wanted) => advance(stored, wanted, cluster_version(tables), now),
+        (Some(stored), wanted) => advance(stored, wanted, SettingsStamp::of(tables), now),
         (None, Wanted::From(source)) => Step::Obtain(source),
         (None, Wanted::SourceUnavailable | Wanted::Nothing) => Step::WaitForChange,
     }
@@ -87,7 +87,7 @@ fn wanted(tables: &Tables, host: &HostName) -> Wanted {
     source.map_or(Wanted::SourceUnavailable, Wanted::From)
 }
 
-fn advance(stored: &HostCertificate, wanted: Wanted, cluster_version: u64, now: SystemTime) -> Step {
+fn advance(stored: &HostCertificate, wanted: Wanted, settings: SettingsStamp, now: SystemTime) -> Step {
     let source = match wanted {
         Wanted::From(source) => source,
         Wanted::SourceUnavailable | Wanted::Nothing if stored.order.is_some() => return Step::Cancel,
@@ -98,7 +98,7 @@ fn advance(stored: &HostCertificate, wanted: Wanted, cluster_version: u64, now: 
     match state(stored, &source) {
         State::SourceChanged => Step::Cancel,
         State::Ordering => Step::WaitForChange,
-        State::Failed(failure) => match retry::when(failure, cluster_version, now) {
+        State::Failed(failure) => match retry::when(failure, settings, now) {
             Retry::Now => Step::Obtain(source),
             Retry::At(time) => Step::WaitUntil(time),
             Retry::Unscheduled => Step::WaitForChange,

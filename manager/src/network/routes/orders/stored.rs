@@ -6,7 +6,7 @@ use std::sync::Arc;
 use proto::model::{CertificateOrder, Cluster, DnsProvider, HostCertificate, HostName, Sensitive};
 use raft_store::{Tables, Transaction};
 
-use crate::network::routes::settings::{acme_directory, cluster_version};
+use crate::network::routes::settings::{SettingsStamp, acme_directory};
 
 #[derive(Clone, PartialEq, Eq)]
 pub(super) struct OrderId {
@@ -33,7 +33,7 @@ pub(super) struct StoredOrder {
     pub host: HostName,
     pub order: CertificateOrder,
     pub cluster: Arc<Cluster>,
-    pub cluster_version: u64,
+    pub settings: SettingsStamp,
 }
 
 impl StoredOrder {
@@ -51,7 +51,7 @@ impl StoredOrder {
             host: id.host.clone(),
             order: order.clone(),
             cluster: Arc::clone(view.cluster()?),
-            cluster_version: cluster_version(view),
+            settings: SettingsStamp::of(view),
         };
         let has_lost_provider = order.uses_dns && stored.dns_provider().is_none();
         (!has_lost_provider).then_some(stored)

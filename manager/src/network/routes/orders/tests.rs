@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use proto::Clock;
-use proto::model::{AcmeConfig, CertificateOrder, Sensitive};
+use proto::model::{AcmeConfig, CertificateOrder, Cluster, ExternalAccount, Sensitive};
 use raft_store::{Actor, Store};
 
 use super::*;
@@ -101,6 +101,22 @@ async fn settings_that_change_during_an_attempt_are_tried_at_once() {
     assert!(!swarm.is_cancelled());
 
     swarm.fail(Error::Unfinished).await;
+    assert_eq!(swarm.due(), Some(Due::Now));
+}
+
+#[tokio::test]
+async fn a_rate_limit_holds_until_the_account_changes() {
+    let swarm = Swarm::new().await;
+    let retry_after = Duration::from_secs(3600);
+    swarm.fail(Error::RateLimited { detail: "too many orders".into(), retry_after }).await;
+
+    configure(&swarm.store, CA, "admin@shop.test").await;
+    assert_eq!(swarm.due(), Some(Due::In(retry_after)));
+
+    let mut cluster = Cluster::clone(swarm.store.view().cluster().unwrap());
+    cluster.spec.acme.external_account =
+        Some(ExternalAccount { key_id: "shop".into(), secret: "hmac".into() });
+    put(&swarm.store, [cluster]).await;
     assert_eq!(swarm.due(), Some(Due::Now));
 }
 

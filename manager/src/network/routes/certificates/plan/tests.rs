@@ -22,6 +22,10 @@ fn ordering(stored: HostCertificate) -> HostCertificate {
     HostCertificate { order: Some(order()), ..stored }
 }
 
+fn settings(cluster_version: u64) -> SettingsStamp {
+    SettingsStamp { cluster_version, account_hash: u64::MAX }
+}
+
 #[test]
 fn a_certificate_is_renewed_at_two_thirds_of_its_lifetime() {
     let cases = [
@@ -34,7 +38,11 @@ fn a_certificate_is_renewed_at_two_thirds_of_its_lifetime() {
         ("a secret, expired", secret("v1"), 101, WaitForChange),
     ];
     for (case, source, today, step) in cases {
-        assert_eq!(advance(&issued_by(source.clone()), Wanted::From(source), 0, day(today)), step, "{case}");
+        assert_eq!(
+            advance(&issued_by(source.clone()), Wanted::From(source), settings(0), day(today)),
+            step,
+            "{case}"
+        );
     }
 }
 
@@ -64,7 +72,7 @@ fn another_source_replaces_the_certificate_and_cancels_earlier_attempts() {
         ("a failure of another source", failed(acme(), Some(21)), Internal, Cancel),
     ];
     for (case, stored, source, step) in cases {
-        assert_eq!(advance(&stored, Wanted::From(source), 0, day(20)), step, "{case}");
+        assert_eq!(advance(&stored, Wanted::From(source), settings(0), day(20)), step, "{case}");
     }
 }
 
@@ -82,7 +90,11 @@ fn a_new_order_waits_for_the_previous_order_and_its_backoff() {
         ("a lasting failure, new settings", failed(acme(), None), 1, Obtain(acme())),
     ];
     for (case, stored, cluster_version, step) in cases {
-        assert_eq!(advance(&stored, Wanted::From(acme()), cluster_version, day(80)), step, "{case}");
+        assert_eq!(
+            advance(&stored, Wanted::From(acme()), settings(cluster_version), day(80)),
+            step,
+            "{case}"
+        );
     }
 }
 
@@ -98,13 +110,13 @@ fn only_an_ordered_certificate_or_a_backoff_outlives_the_routes() {
         ("after a backoff", failed(acme(), Some(21)), 21, Remove),
     ];
     for (case, stored, today, step) in cases {
-        assert_eq!(advance(&stored, Wanted::Nothing, 0, day(today)), step, "{case}");
+        assert_eq!(advance(&stored, Wanted::Nothing, settings(0), day(today)), step, "{case}");
     }
 }
 
 #[test]
 fn switching_acme_off_cancels_the_order_and_keeps_the_certificate() {
-    let step = |stored| advance(&stored, Wanted::SourceUnavailable, 0, day(101));
+    let step = |stored| advance(&stored, Wanted::SourceUnavailable, settings(0), day(101));
     assert_eq!(step(ordering(issued_by(acme()))), Cancel);
     assert_eq!(step(issued_by(acme())), WaitForChange);
 }
@@ -113,9 +125,9 @@ fn switching_acme_off_cancels_the_order_and_keeps_the_certificate() {
 fn a_retired_certificate_outlives_the_routes_without_the_key_of_another_source() {
     let mut stored = HostCertificate { issued: Some(signed(acme())), ..HostCertificate::new(HOST.into()) };
     retirement::replace(&mut stored, issued(secret("v1")), day(20));
-    assert_eq!(advance(&stored, Wanted::Nothing, 0, day(20)), Discard);
+    assert_eq!(advance(&stored, Wanted::Nothing, settings(0), day(20)), Discard);
 
     stored.issued = None;
-    assert_eq!(advance(&stored, Wanted::Nothing, 0, day(20)), WaitUntil(day(100)));
-    assert_eq!(advance(&stored, Wanted::Nothing, 0, day(100)), Remove);
+    assert_eq!(advance(&stored, Wanted::Nothing, settings(0), day(20)), WaitUntil(day(100)));
+    assert_eq!(advance(&stored, Wanted::Nothing, settings(0), day(100)), Remove);
 }
