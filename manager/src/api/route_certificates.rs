@@ -108,6 +108,10 @@ async fn record(
         });
         written.await.map_err(status)?;
     }
+
+    if action == Action::Revoke {
+        warnings.extend(renewals::leave_out_unissued(&trial, &mut hosts, now));
+    }
     Ok(Renewals { warnings, ..progress(api, &hosts) })
 }
 

@@ -66,6 +66,16 @@ pub(crate) fn revoke(tx: &mut Transaction, host: &HostName, now: SystemTime) -> 
     Ok(())
 }
 
+/// Removes the hosts for which `revoke` has only replaced an order, and returns a warning for each.
+pub(crate) fn leave_out_unissued(tables: &Tables, hosts: &mut Vec<HostName>, now: SystemTime) -> Vec<String> {
+    let unissued = hosts.extract_if(.., |host| {
+        tables.host_certificates().get(&*host).is_none_or(|stored| stored.revocations(now).next().is_none())
+    });
+    unissued
+        .map(|host| format!("{host} has nothing to revoke; its pending order starts again with a new key"))
+        .collect()
+}
+
 /// Drops the backoff and any pending order, whose key may have leaked too. `certificates` then stores a new order.
 fn restarted(stored: &HostCertificate) -> HostCertificate {
     HostCertificate { order: None, failure: None, ..stored.clone() }
@@ -167,6 +177,7 @@ mod tests {
         let host: HostName = HOST.into();
 
         for issued in [Some(signed(acme())), None] {
+            let is_issued = issued.is_some();
             put(
                 &store,
                 [HostCertificate { issued, order: Some(order()), ..HostCertificate::new(host.clone()) }],
@@ -177,6 +188,11 @@ mod tests {
 
             renew(&mut renewed, &host).unwrap();
             revoke(&mut revoked, &host, day(20)).unwrap();
+
+            let mut reported = vec![host.clone()];
+            let warnings = leave_out_unissued(&revoked, &mut reported, day(20));
+            assert_eq!(reported.contains(&host), is_issued);
+            assert_eq!(warnings.is_empty(), is_issued);
 
             for tx in [renewed, revoked] {
                 assert_eq!(tx.host_certificates().get(&host).unwrap().order, None);
