@@ -85,10 +85,6 @@ fn users(tables: &Tables, selection: &Selection<'_>, object: &DataObject) -> Vec
         if tables.cluster().is_some_and(|cluster| cluster.spec.proxy.uses(object)) {
             users.push(follower("", "default certificate".into()));
         }
-
-        if tables.cluster().is_some_and(|cluster| cluster.spec.proxy.uses(object)) {
-            users.push(follower("", "default certificate".into()));
-        }
     }
     users.sort_by(|a, b| a.service.cmp(&b.service));
     users

@@ -1,9 +1,9 @@
 use std::sync::Arc;
 
-use proto::model::NodeState;
+use proto::model::{Annotations, DataKind, DataObject, DataSpec, Meta, NodeState};
 
 use super::*;
-use crate::fixtures::{node, put, store};
+use crate::fixtures::{cluster, node, put, store};
 
 #[tokio::test]
 async fn lists_begin_with_problems_and_are_cut_into_pages() {
@@ -33,4 +33,28 @@ async fn the_overview_of_a_stack_has_no_problem_from_outside() {
         overview::get(&snapshot, &Query { stack: stack.into(), ..Query::default() }).unwrap().total_problems
     };
     assert_eq!([count(""), count("shop")], [1, 0]);
+}
+
+#[tokio::test]
+async fn the_default_certificate_is_one_user_of_its_secret() {
+    let annotations = Annotations { name: "site".into(), ..Annotations::default() };
+    let secret = DataObject {
+        id: "secret1".into(),
+        meta: Meta::default(),
+        spec: DataSpec { kind: DataKind::Secret, annotations, data: Arc::default(), is_template: false },
+        origin: "secret1".into(),
+        revision: 1,
+        is_retired: false,
+    };
+    let mut cluster = cluster();
+    cluster.spec.proxy.default_certificate = Some("site".into());
+
+    let store = store().await;
+    put(&store, [secret]).await;
+    put(&store, [cluster]).await;
+
+    let snapshot = Problems::new(store, Arc::default()).snapshot(Vec::new());
+    let list = data::secrets(&snapshot, &Query { limit: 1, ..Query::default() }).unwrap();
+    let purposes = Vec::from_iter(list.objects[0].users.iter().map(|user| user.purpose.as_str()));
+    assert_eq!(purposes, ["default certificate"]);
 }
