@@ -6,12 +6,13 @@ use anyhow::{Context as _, Result, bail, ensure};
 use clap::builder::{NonEmptyStringValueParser, PossibleValuesParser, TypedValueParser};
 use clap::{Args, Subcommand};
 use proto::account::{CreateTokenRequest, ListTokensRequest, RevokeTokenRequest};
-use proto::model::{AccessRole, Grant, Token, TokenKind};
+use proto::model::{AccessRole, Grant, Service, Token, TokenKind};
 use serde_json::json;
 
+use crate::client::resolve::Named as _;
 use crate::client::{Answer as _, Client, idempotent, resolve};
 use crate::output::format::ListFormat;
-use crate::output::warning::note;
+use crate::output::warning::{note, warn};
 use crate::units;
 
 #[derive(Debug, Subcommand)]
@@ -99,7 +100,22 @@ impl Create {
 
         try_println!("{}", issued.secret)?;
         note(format_args!("Created token {}. Keep it now: it cannot be shown again.", token.name));
+        warn_of_unknown_stacks(client, &grant).await;
         Ok(())
+    }
+}
+
+/// The token exists by now, so a failed lookup must not fail the command.
+async fn warn_of_unknown_stacks(client: &Client, grant: &Grant) {
+    if grant.stacks.is_empty() {
+        return;
+    }
+    let Ok(services) = Service::list(client, vec![], vec![]).await else { return };
+
+    for stack in &grant.stacks {
+        if !services.iter().any(|service| service.spec.annotations.stack() == Some(stack.as_str())) {
+            warn(format_args!("there is no stack {stack} yet: check the name"));
+        }
     }
 }
 

@@ -165,9 +165,11 @@ fn a_token_works_beside_an_admins_service_and_the_audit_log_has_the_day() {
     let h1 = lab.host(1);
     let ci = |script: &str| with_token(lab.host(2), "ci.token", script);
     std::fs::write(lab.folder().join("compose.yaml"), PROJECT_WITH_AGENT).unwrap();
-    h1.sh("WORD=one swarmctl stack deploy shop
-           swarmctl token create --role operator --stack shop --stack blog --allow-exec ci > ci.token")
+    h1.sh("WORD=one swarmctl stack deploy shop").ok();
+    let notes = h1
+        .sh("swarmctl token create --role operator --stack shop --stack blog --allow-exec ci 2>&1 >ci.token")
         .ok();
+    assert!(notes.contains("no stack blog yet") && !notes.contains("no stack shop"), "{notes}");
 
     ci("WORD=two swarmctl stack deploy shop").ok();
     ci("echo 'echo word $WORD' | swarmctl task exec -i shop_web sh").prints("word two");
