@@ -36,14 +36,8 @@ pub mod tunnel;
 
 pub use filters::Filters;
 pub use lookup::{Object, search};
+pub use shell_word::quote as shell_word;
 pub use transport::{Transport, transport, with_token};
 
 /// The largest response that a client accepts. A list of some ten thousand tasks fits.
 pub const MAX_ANSWER_BYTES: usize = 256 << 20;
-
-/// Quotes `text` if a POSIX shell would not read it as one literal word.
-pub fn shell_word(text: &str) -> String {
-    let is_plain =
-        !text.is_empty() && text.chars().all(|c| c.is_ascii_alphanumeric() || "_-.,:/@=+%".contains(c));
-    if is_plain { text.into() } else { format!("'{}'", text.replace('\'', r"'\''")) }
-}

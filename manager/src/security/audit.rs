@@ -3,7 +3,6 @@
 //! Invariant: an entry is short, is one line of printable text, and has no value of a secret or an environment variable.
 
 mod changes;
-pub(crate) mod command_line;
 pub(crate) mod rate_limit;
 pub(crate) mod rollout_results;
 pub(crate) mod tunnel;

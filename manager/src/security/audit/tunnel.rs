@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 use proto::account::audit_entry::Outcome;
 use serde_json::Value;
 
-use super::{Attempt, Audit, command_line};
+use super::{Attempt, Audit};
 use crate::nodes::requests::chunks::Chunks;
 
 /// An exec with a longer request is recorded without its command.
@@ -113,7 +113,7 @@ fn command(body: &[u8]) -> Option<String> {
     let json = &body[body.iter().position(|byte| *byte == b'{')?..];
     let exec: Value = serde_json::Deserializer::from_slice(json).into_iter().next()?.ok()?;
     match exec.as_object()?.iter().find(|(field, _)| field.eq_ignore_ascii_case("Cmd"))?.1 {
-        Value::Array(words) => Some(command_line::join(words.iter().filter_map(Value::as_str))),
+        Value::Array(words) => Some(shell_word::join(words.iter().filter_map(Value::as_str))),
         word => word.as_str().map(String::from),
     }
 }

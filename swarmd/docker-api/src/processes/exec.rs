@@ -61,8 +61,7 @@ impl NewExec {
 /// An exec that comes through a tunnel is recorded by the manager instead.
 pub async fn create_locally(engine: &Engine, container: &Container, request: Request) -> Answer {
     let exec = NewExec::read(request).await?;
-    let command =
-        Vec::from_iter(exec.config.command.iter().map(|word| swarm_client::shell_word(word))).join(" ");
+    let command = shell_word::join(exec.config.command.iter().map(String::as_str));
     let created = exec.create(engine, container)?;
     if Owner::SwarmTask.has(&container.id) {
         engine.for_tasks.services.report_action(&container.id, Action::Exec, &command).await;

@@ -14,7 +14,6 @@ use raft_store::Tables;
 
 use super::{Owner, Target, Targeted};
 use crate::backups::coverage;
-use crate::security::audit::command_line;
 
 fn node(tables: &Tables, id: &str) -> Target {
     Target::of_swarm(tables.node(&id.into()).map_or(id, |node| node.name()))
@@ -60,7 +59,7 @@ fn one_off(request: stack::CreateOneOffRequest) -> Target {
     let command = [request.entrypoint, request.command].concat();
     // An empty first word only clears the image's entrypoint.
     let words = command.iter().map(String::as_str).skip_while(|word| word.is_empty());
-    Target { arguments: command_line::join(words), ..Target::of_stack(request.name) }
+    Target { arguments: shell_word::join(words), ..Target::of_stack(request.name) }
 }
 
 fn task(tables: &Tables, id: &str) -> Target {
