@@ -28,6 +28,8 @@ const TARGETS: &[&[Target]] = &[
     netdriver::fuzzing::TARGETS,
     engine::fuzzing::TARGETS,
     docker_api::fuzzing::TARGETS,
+    access_log::fuzzing::TARGETS,
+    dashboard::fuzzing::TARGETS,
 ];
 
 static CHOSEN: LazyLock<&Target> = LazyLock::new(|| {

@@ -4,6 +4,8 @@
 //! and clients display them.
 
 mod filter;
+#[cfg(any(test, feature = "fuzzing"))]
+pub mod fuzzing;
 mod reader;
 mod record;
 

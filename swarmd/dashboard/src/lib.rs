@@ -18,6 +18,8 @@ mod assets;
 mod data;
 mod data_objects;
 mod exec;
+#[cfg(any(test, feature = "fuzzing"))]
+pub mod fuzzing;
 mod layout;
 mod log_stream;
 mod log_view;

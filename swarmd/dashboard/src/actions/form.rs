@@ -22,6 +22,10 @@ pub struct Form {
 }
 
 impl Form {
+    pub fn new(address: Address, body: Vec<u8>) -> Self {
+        Self { address, body: Sensitive::new(body) }
+    }
+
     pub async fn read(api: &Api, address: Address, body: Body) -> Result<Self> {
         // A stranger must not make the manager hold megabytes.
         if !body.is_end_stream() {
@@ -34,7 +38,7 @@ impl Form {
             .map_err(|_| {
                 Status::invalid_argument("the form is incomplete, or has more than 1,000 KiB of data")
             })?;
-        Ok(Self { address, body: Sensitive::new(body.to_bytes().into()) })
+        Ok(Self::new(address, body.to_bytes().into()))
     }
 
     /// A public field. A missing one is empty.
@@ -60,7 +64,7 @@ mod tests {
         #[test]
         fn any_bytes_arrive_unchanged(bytes: Vec<u8>) {
             let body = format!("files=other&file={}", percent_encode(&bytes, NON_ALPHANUMERIC));
-            let form = Form { address: Address::default(), body: Sensitive::new(body.into_bytes()) };
+            let form = Form::new(Address::default(), body.into_bytes());
 
             assert_eq!(form.bytes("file"), Some(Sensitive::new(bytes)));
             assert_eq!(form.bytes("text"), None);
