@@ -17,6 +17,7 @@ mod hand_changes;
 mod history;
 mod kind;
 mod lifecycle;
+mod maintenance;
 mod members;
 mod moved_ports;
 mod name_check;

@@ -8,7 +8,7 @@ use proto::model::{
 use raft_store::{Tables, Transaction};
 
 use super::hand_changes::Baseline;
-use super::{hand_changes, history, members, service};
+use super::{hand_changes, history, maintenance, members, service};
 
 /// A revision, with what has been changed by hand since.
 #[derive(Clone)]
@@ -90,7 +90,7 @@ fn keep_changes(
     actual: &Service,
     wanted: Option<&StackService>,
 ) {
-    let mut spec = history::by_names(tables, actual).spec;
+    let mut spec = maintenance::without_manual(&history::by_names(tables, actual).spec, &declared.spec);
 
     // A number of replicas that was set by hand lasts only while the revisions agree on theirs.
     let replicas = service::replicas(&declared.spec);

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use proto::model::{RestartCondition, RolloutState, Service, ServiceSpec, Stack, StackService, StepState};
 use raft_store::Tables;
 
-use super::{compare, history, switches, volume_labels};
+use super::{compare, history, maintenance, switches, volume_labels};
 use crate::objects::edit::service::protections;
 
 /// The settings that exist to confine a service, as [`compare::differences`] names them.
@@ -63,12 +63,13 @@ fn has_interim_routes(tables: &Tables, stack: &Stack, actual: &ServiceSpec) -> b
 
     let switches = switches::unfinished(tables, stack, services);
     let interim = switches::interim(&switches, declared);
-    !switches.is_empty() && compare::canonical(&interim.spec).routes == compare::canonical(actual).routes
+    let actual = maintenance::without_manual(actual, &interim.spec);
+    !switches.is_empty() && compare::canonical(&interim.spec).routes == compare::canonical(&actual).routes
 }
 
 /// Names the settings in which a service differs from its spec in a revision.
 pub(super) fn deviations(declared: &StackService, actual: &ServiceSpec) -> Vec<String> {
-    compare::differences(&as_applied(declared, actual), actual)
+    compare::differences(&as_applied(declared, actual), &maintenance::without_manual(actual, &declared.spec))
 }
 
 /// Returns one warning for each protection that is lost or overwritten.

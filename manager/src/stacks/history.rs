@@ -14,6 +14,8 @@ use super::members::Members;
 use crate::error::{Error, enumerate};
 
 const MAX_REVISIONS: usize = 10;
+/// Describes the revision that records what Docker's client has deployed.
+pub(super) const TAKEN_OVER: &str = "taken over";
 
 pub(super) fn new_stack(name: &str, now: SystemTime) -> Stack {
     let rollout = Rollout::new(0, RolloutState::Deployed, now);
@@ -32,7 +34,7 @@ pub(super) fn take_over(tx: &mut Transaction, name: &str, members: &Members) -> 
     if !members.services.is_empty() {
         let spec = as_running(tx, members);
         let data = members.data.iter().map(|version| version.id.clone()).collect();
-        add(tx, &mut stack, spec, data, "taken over".into());
+        add(tx, &mut stack, spec, data, TAKEN_OVER.into());
         set_state(&mut stack, RolloutState::Deployed);
     }
     stack

@@ -12,7 +12,7 @@ use raft_store::{Tables, Transaction};
 
 use super::kind::Kind;
 use super::members::check_owner;
-use super::{compare, volume_labels};
+use super::{compare, maintenance, volume_labels};
 use crate::error::Error;
 use crate::objects::edit;
 use crate::objects::published_ports::Attempt;
@@ -24,6 +24,7 @@ pub(super) fn apply(
     step: &Step,
     kind: Kind,
 ) -> Result<Option<Arc<Service>>, Error> {
+    let wanted = &*maintenance::keep(tx, wanted);
     let attempt = Attempt { id: rand::random(), is_first: true };
     let current = tx.services().by_dns_name(wanted.name()).next().cloned();
     let Some(current) = current else {

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use proto::model::{Rollout, Route, Service, Stack, StackService, StepState};
 use raft_store::{Tables, Transaction};
 
+use super::maintenance;
 use crate::error::Error;
 use crate::objects::edit;
 
@@ -121,7 +122,8 @@ impl Switch {
         for (name, route) in &self.wanted {
             let service =
                 tx.services().by_name(name).cloned().ok_or_else(|| Error::not_found("service", name))?;
-            edit::route::add(tx, &service, route)?;
+            let kept = maintenance::kept_route(tx, &service.spec.annotations, route);
+            edit::route::add(tx, &service, kept.as_ref().unwrap_or(route))?;
         }
         Ok(())
     }

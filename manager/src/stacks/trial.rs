@@ -12,7 +12,7 @@ use raft_store::Transaction;
 
 use super::hand_changes::Baseline;
 use super::kind::{Kind, TargetRevision};
-use super::{compare, hand_changes, scratch, service, volume_labels};
+use super::{compare, hand_changes, maintenance, scratch, service, volume_labels};
 use crate::error::Error;
 use crate::network::routes;
 use crate::objects::edit::service::protections::RouteTransition;
@@ -101,13 +101,14 @@ impl<'a> Trial<'a> {
             self.tx.services().by_name(name).cloned().ok_or_else(|| Error::not_found("service", name))?;
         let change = match before {
             Some(before) => {
-                self.warn_of_volume_labels(&before, wanted);
+                self.warn_once(volume_labels::warnings(&before.spec.task, &wanted.spec.task));
                 self.describe_update(name, &before, &after, reason_to_force)
             }
             None => change("service", name, Effect::Create),
         };
         step.effect = change.effect().into();
 
+        self.warn_once(maintenance::warnings(&after.spec, &wanted.spec));
         self.findings.warnings.extend(scaled_to_nothing(&after, wanted));
         if step.effect != Effect::Keep {
             if !change.restarted_tasks.is_empty() {
@@ -120,9 +121,9 @@ impl<'a> Trial<'a> {
         Ok(())
     }
 
-    /// Warns once for each volume, even if several services mount it.
-    fn warn_of_volume_labels(&mut self, before: &Service, wanted: &StackService) {
-        for warning in volume_labels::warnings(&before.spec.task, &wanted.spec.task) {
+    /// Several services may share the volume or the route that a warning is about.
+    fn warn_once(&mut self, warnings: Vec<String>) {
+        for warning in warnings {
             if !self.findings.warnings.contains(&warning) {
                 self.findings.warnings.push(warning);
             }

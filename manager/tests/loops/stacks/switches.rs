@@ -205,3 +205,55 @@ async fn a_route_that_has_yet_to_move_is_no_change_by_hand() {
     world.change_spec("green", |spec| spec.routes = vec!["next:80".parse().unwrap()]).await;
     assert_eq!(hand_changes(), ["service green: routes"]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn manual_maintenance_outlasts_deploys_moves_and_rollbacks() {
+    let world = World::for_stacks().await;
+    world.deploy_spec(&routed(&["blue=1 www:80"])).await;
+    world
+        .change_spec("blue", |spec| {
+            spec.routes[0].maintenance = Some(Maintenance::default());
+            set_image(spec, "hotfix");
+        })
+        .await;
+
+    for (service, share) in [
+        ("blue=broken www:81", "blue www:80,maintenance"),
+        ("blue=2 www:81", "blue www:81,maintenance"),
+        ("green=1 www:80", "green www:80,maintenance"),
+    ] {
+        let spec = routed(&[service]);
+        let warnings = world.try_deploy(&spec).warnings.concat();
+        assert!(warnings.contains("www stays in maintenance") && !warnings.contains("loses"), "{warnings}");
+
+        let options = Options { atomic: true, ..PRUNE };
+        world
+            .write(|tx| drop(stacks::deploy(tx, "shop", &spec, &[], options, &Premises::default()).unwrap()))
+            .await;
+        for _ in 0..60 {
+            world.roll_out_for(1).await;
+            assert!(world.shares().concat().ends_with("maintenance"), "{service}: {:?}", world.shares());
+        }
+        assert_eq!(world.shares(), [share]);
+    }
+    world.assert_deployed(&routed(&["green=1 www:80"]));
+
+    // Revision 2 has saved the hotfix during the maintenance.
+    world.change_spec("green", |spec| spec.routes[0].maintenance = None).await;
+    world.write(|tx| drop(stacks::roll_back(tx, "shop", 2, &Premises::default()).unwrap())).await;
+    world.roll_out_for(30).await;
+    assert_eq!(world.running_images(), "blue=hotfix");
+    assert_eq!(world.shares(), ["blue www:80"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stack_file_ends_its_own_maintenance() {
+    let world = World::for_stacks().await;
+    world.deploy_spec(&routed(&["blue=1 www:80,maintenance"])).await;
+    let open = routed(&["blue=1 www:80"]);
+    assert!(world.try_deploy(&open).warnings.concat().contains("www is served without maintenance"));
+
+    world.deploy_spec(&open).await;
+
+    assert_eq!(world.shares(), ["blue www:80"]);
+}

@@ -63,6 +63,7 @@ fn protections(route: &Route) -> Vec<&'static str> {
         (access.rate_limit.is_some(), "rate-limit"),
         (access.max_body_bytes.is_some(), "max-body"),
         (verifies_tasks, "a verified task-tls"),
+        (route.maintenance.is_some(), "maintenance"),
     ];
     all.into_iter().filter_map(|(is_used, name)| is_used.then_some(name)).collect()
 }

@@ -104,7 +104,7 @@ impl<'a> RouteTransition<'a> {
             if old.host != place.host || takers.iter().any(|(service, _)| service.id == giver.id) {
                 continue;
             }
-            let Some(weakening) = weakening(old, &shares).or_else(|| ended_maintenance(old, &shares)) else {
+            let Some(weakening) = weakening(old, &shares) else {
                 continue;
             };
 
@@ -131,11 +131,6 @@ impl<'a> RouteTransition<'a> {
 fn serving<'a>(tables: &'a Tables, place: &Route) -> Vec<(&'a Service, &'a Route)> {
     let found = tables.routes().find(place.host.as_str(), &place.path);
     found.into_iter().flat_map(|(_, route)| tables.routes().shares(route)).collect()
-}
-
-fn ended_maintenance(old: &Route, shares: &[&Route]) -> Option<String> {
-    let has_ended = old.maintenance.is_some() && shares.iter().all(|share| share.maintenance.is_none());
-    has_ended.then(|| "without maintenance".into())
 }
 
 fn is_private(route: &Route) -> bool {
