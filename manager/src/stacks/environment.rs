@@ -16,7 +16,7 @@ use super::fallback::Snapshot;
 use super::kind::{Kind, TargetRevision};
 use super::members::{self, Members};
 use super::trial::{Trial, change};
-use super::{compare, history, obsolete, scratch, service, switches};
+use super::{compare, history, moved_ports, obsolete, scratch, service, switches};
 use crate::error::Error;
 
 pub fn set_environment(
@@ -33,7 +33,7 @@ pub fn set_environment(
         return Ok(RolloutResponse { stack: Some((&stack).into()), ..RolloutResponse::default() });
     }
     check_is_settled(&stack)?;
-    check_routes_have_moved(tx, &stack, &current.spec)?;
+    check_traffic_has_moved(tx, &stack, &current.spec)?;
 
     let leftovers = obsolete::left_by_failure(tx, &stack);
     let pruned = obsolete::ids(&leftovers);
@@ -79,12 +79,17 @@ fn check_is_settled(stack: &Stack) -> Result<(), Error> {
     Err(Error::Precondition(format!("stack {} {obstacle}", stack.id)))
 }
 
-/// An edit keeps changed services as they run. A taker still lacks its route, which could end up with no service.
-fn check_routes_have_moved(tables: &Tables, stack: &Stack, current: &StackSpec) -> Result<(), Error> {
-    match switches::unfinished(tables, stack, &current.services).first() {
-        Some(switch) => Err(Error::Precondition(format!(
-            "stack {} has failed, and has yet to switch the route {}: deploy it again, or roll it back",
-            stack.id, switch.location
+/// An edit keeps changed services as they run. A taker still lacks its route or port, which could end up with no service.
+fn check_traffic_has_moved(tables: &Tables, stack: &Stack, current: &StackSpec) -> Result<(), Error> {
+    let switches = switches::unfinished(tables, stack, &current.services);
+    let moves = moved_ports::unfinished(tables, stack, &current.services);
+    let route = switches.first().map(|switch| format!("route {}", switch.location));
+    let port = moves.first().map(|moved| format!("port {}", moved.port));
+
+    match route.or(port) {
+        Some(waiting) => Err(Error::Precondition(format!(
+            "stack {} has failed, and has yet to switch the {waiting}: deploy it again, or roll it back",
+            stack.id
         ))),
         None => Ok(()),
     }

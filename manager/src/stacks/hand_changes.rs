@@ -6,7 +6,7 @@ use std::sync::Arc;
 use proto::model::{RestartCondition, RolloutState, Service, ServiceSpec, Stack, StackService, StepState};
 use raft_store::Tables;
 
-use super::{compare, history, maintenance, switches, volume_labels};
+use super::{compare, history, maintenance, moved_ports, switches, volume_labels};
 use crate::objects::edit::service::protections;
 
 /// The settings that exist to confine a service, as [`compare::differences`] names them.
@@ -49,22 +49,24 @@ pub(super) fn overwritten(
         let differences = deviations(declared, &actual);
         overwritten.retain(|setting| differences.binary_search(setting).is_ok());
     }
-    overwritten.retain(|setting| setting != "routes" || !has_interim_routes(tables, stack, &actual));
+    overwritten.retain(|setting| !is_interim(tables, stack, &actual, setting));
     overwritten
 }
 
-/// Returns whether a service has exactly the routes that the rollout gives it until a switch.
-fn has_interim_routes(tables: &Tables, stack: &Stack, actual: &ServiceSpec) -> bool {
+/// Returns whether a service has exactly the routes or ports that the rollout gives it until a switch.
+fn is_interim(tables: &Tables, stack: &Stack, actual: &ServiceSpec, setting: &str) -> bool {
     let Some(revision) = history::current(tables, stack) else { return false };
     let services = &revision.spec.services;
     let Some(declared) = services.iter().find(|it| it.name() == actual.annotations.name) else {
         return false;
     };
 
-    let switches = switches::unfinished(tables, stack, services);
-    let interim = switches::interim(&switches, declared);
-    let actual = maintenance::without_manual(actual, &interim.spec);
-    !switches.is_empty() && compare::canonical(&interim.spec).routes == compare::canonical(&actual).routes
+    let interim = match setting {
+        "routes" => switches::interim(&switches::unfinished(tables, stack, services), declared),
+        "ports" => moved_ports::interim(&moved_ports::unfinished(tables, stack, services), declared),
+        _ => return false,
+    };
+    interim.spec != declared.spec && deviations(&interim, actual).iter().all(|other| other != setting)
 }
 
 /// Names the settings in which a service differs from its spec in a revision.

@@ -5,12 +5,13 @@ use std::mem::discriminant;
 
 use proto::model::{
     DataKind, DataObject, DataSpec, Effect, MountType, Obsolete, PROJECT_FILES_LABEL, Rollout, RolloutState,
-    Service, ServiceId, ServiceSpec, Stack, StackSpec,
+    Service, ServiceId, ServiceSpec, Stack, StackService, StackSpec,
 };
 use proto::stack::{Change, ResourceNames};
 use raft_store::{Tables, Transaction};
 
 use super::members::Members;
+use super::moved_ports;
 use super::trial::change;
 use super::volumes::Premises;
 use crate::network::routes;
@@ -121,7 +122,7 @@ pub(super) fn changes(members: &Members) -> impl Iterator<Item = Change> {
     services.chain(networks).chain(data).map(|(kind, name)| change(kind, name, Effect::Remove))
 }
 
-/// Returns the services that must go before `spec` is applied: obsolete ones that hold a port, an
+/// Returns the services that must go before `spec` is applied: obsolete ones that hold a host port, an
 /// address or a volume of it, as after a change of name, and those whose mode changes.
 pub(super) fn displaced(
     tables: &Tables,
@@ -133,8 +134,10 @@ pub(super) fn displaced(
     if spec.services.iter().any(|service| !service.spec.routes.is_empty()) {
         wanted.extend(routes::PORTS.map(|port| port.to_string()));
     }
-    let competing =
-        obsolete.services.iter().filter(|old| claims(&old.spec).any(|claim| wanted.contains(&claim)));
+    let competing = obsolete
+        .services
+        .iter()
+        .filter(|old| blocking_claims(old, &spec.services).any(|claim| wanted.contains(&claim)));
     let modes = BTreeMap::from_iter(spec.services.iter().map(|it| (it.name(), discriminant(&it.spec.mode))));
     let has_other_mode = |old: &Service| {
         old.spec.annotations.stack() == Some(stack) && modes[old.name()] != discriminant(&old.spec.mode)
@@ -150,6 +153,14 @@ pub(super) fn claims(spec: &ServiceSpec) -> impl Iterator<Item = String> {
     let addresses = spec.task.networks.iter().flat_map(|config| config.addresses.clone());
     let volumes = spec.task.container.mounts_of(MountType::Volume).map(|mount| mount.source.clone());
     ports.chain(addresses).chain(volumes).filter(|claim| !claim.is_empty())
+}
+
+/// The claims of a stored service, without the ports that it can keep until their takers run.
+pub(super) fn blocking_claims(stored: &Service, services: &[StackService]) -> impl Iterator<Item = String> {
+    let ports = stored.spec.ports.iter().filter_map(|config| config.port());
+    let waiting = ports.filter(|port| moved_ports::can_wait(stored, services, *port));
+    let waiting = BTreeSet::from_iter(waiting.map(|port| port.to_string()));
+    claims(&stored.spec).filter(move |claim| !waiting.contains(claim))
 }
 
 /// Returns whether a task of these services may still run.

@@ -6,7 +6,8 @@ use proto::model::{Rollout, Service, StackService, Step};
 use raft_store::Transaction;
 
 use super::kind::Kind;
-use super::{moved_ports, service, switches};
+use super::moved_ports::MovedPorts;
+use super::{service, switches};
 use crate::error::Error;
 
 /// Returns a copy without the displaced services, and without the routes and ports that change hands.
@@ -18,7 +19,7 @@ pub(super) fn copy(tx: &Transaction, rollout: &Rollout, services: &[StackService
         switch.release(&mut copy);
     }
     for service in services {
-        moved_ports::release(&mut copy, services, &service.spec);
+        MovedPorts { rollout, services }.release(&mut copy, &service.spec);
     }
     copy
 }

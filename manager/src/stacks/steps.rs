@@ -5,12 +5,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use proto::model::{Dependency, Effect, Rollout, Stack, StackService, Step, StepState};
 use raft_store::Tables;
 
+use super::moved_ports::MovedPorts;
 use super::{history, obsolete, switches};
 
 pub(super) struct Steps<'a> {
     rollout: &'a Rollout,
     services: &'a [StackService],
-    /// For each service that gives up routes, the services that have to run first.
+    /// For each service that gives up routes or ports, the services that have to run first.
     takers: BTreeMap<&'a str, Vec<&'a str>>,
     /// The states that are planned but not stored yet, by the name of the service.
     planned: BTreeMap<&'a str, StepState>,
@@ -65,7 +66,7 @@ impl<'a> Steps<'a> {
         })
     }
 
-    /// Returns whether a dependency that the step needs, or a taker of its routes, has failed or was skipped.
+    /// Returns whether a dependency that the step needs, or a taker of its routes or ports, has failed or was skipped.
     pub fn has_lost_dependency(&self, entry: Entry<'a>) -> bool {
         // A rollback takes each service back, whatever has become of the others.
         if self.rollout.is_rollback {
@@ -94,15 +95,17 @@ impl<'a> Steps<'a> {
 /// Leaves out every wait that could lead in a circle.
 fn awaited_takers<'a>(
     view: &Tables,
-    rollout: &Rollout,
+    rollout: &'a Rollout,
     services: &'a [StackService],
 ) -> BTreeMap<&'a str, Vec<&'a str>> {
     let switches = switches::pending(view, rollout, services);
+    let moves = MovedPorts { rollout, services }.pending(view);
 
     // The givers, and all that depend on one. Dependencies come first in the list.
     let mut delayed = BTreeSet::new();
     for service in services {
-        let is_giver = switches.iter().any(|switch| switch.is_giver(service.name()));
+        let is_giver = switches.iter().any(|switch| switch.is_giver(service.name()))
+            || moves.iter().any(|it| it.giver.name() == service.name());
         if is_giver || service.spec.dependencies.iter().any(|it| delayed.contains(it.service.as_str())) {
             delayed.insert(service.name());
         }
@@ -113,16 +116,25 @@ fn awaited_takers<'a>(
         let names = services.iter().map(StackService::name);
         let takers = names.filter(|name| switch.is_taker(name) && !delayed.contains(name));
 
-        for giver in services.iter().filter(|it| switch.is_giver(it.name()) && !drops_claim(view, it)) {
+        for giver in
+            services.iter().filter(|it| switch.is_giver(it.name()) && !drops_claim(view, services, it))
+        {
             awaited.entry(giver.name()).or_default().extend(takers.clone());
+        }
+    }
+    for moved in moves.iter().filter(|it| !delayed.contains(it.taker)) {
+        let giver = services.iter().find(|it| it.name() == moved.giver.name());
+        if let Some(giver) = giver.filter(|it| !drops_claim(view, services, it)) {
+            awaited.entry(giver.name()).or_default().push(moved.taker);
         }
     }
     awaited
 }
 
 /// Returns whether the service gives up something without which a taker may not start.
-fn drops_claim(view: &Tables, wanted: &StackService) -> bool {
+fn drops_claim(view: &Tables, services: &[StackService], wanted: &StackService) -> bool {
     let kept = BTreeSet::from_iter(obsolete::claims(&wanted.spec));
     let stored = view.services().by_name(wanted.name());
-    stored.is_some_and(|stored| obsolete::claims(&stored.spec).any(|claim| !kept.contains(&claim)))
+    stored
+        .is_some_and(|stored| obsolete::blocking_claims(stored, services).any(|claim| !kept.contains(&claim)))
 }

@@ -155,7 +155,7 @@ pub(super) fn interim<'a>(switches: &[Switch], service: &'a StackService) -> Cow
     interim
 }
 
-/// Lets the tasks of a taker join the ingress network before it has a route. `before` is the service before its step.
+/// Lets the tasks of a taker join the ingress network before it has a route or a port. `before` is the service before its step.
 pub(super) fn join_ingress(tx: &mut Transaction, name: &str, before: Option<&Service>) {
     let Some(service) = tx.services().by_name(name).filter(|it| it.endpoint.ingress.is_none()) else {
         return;

@@ -2,11 +2,10 @@
 //!
 //! Invariant: the previous spec gets the same change, so the rollback of one service does not undo half a switch.
 
-use std::sync::Arc;
-
-use proto::model::{Maintenance, Route, Service, ServiceSpec};
+use proto::model::{Maintenance, Route, Service};
 use raft_store::Transaction;
 
+use super::service::amended;
 use crate::error::Error;
 use crate::network::routes::files;
 use crate::objects::capabilities;
@@ -74,14 +73,5 @@ pub(crate) fn set_maintenance(
 }
 
 fn rewritten(service: &Service, change: impl Fn(&mut Vec<Route>)) -> Service {
-    let rewrite = |spec: &ServiceSpec| {
-        let mut spec = spec.clone();
-        change(&mut spec.routes);
-        Arc::new(spec)
-    };
-
-    let mut next = service.with_spec(rewrite(&service.spec));
-    next.previous_spec = service.previous_spec.as_deref().map(rewrite);
-    next.update_status.clone_from(&service.update_status);
-    next
+    amended(service, |spec| change(&mut spec.routes))
 }

@@ -88,6 +88,20 @@ pub(crate) fn roll_back(tx: &mut Transaction, current: &Service, attempt: Attemp
     Ok(())
 }
 
+/// Changes the spec and the previous spec alike, so that an update continues, and its rollback keeps the change.
+pub(crate) fn amended(service: &Service, change: impl Fn(&mut ServiceSpec)) -> Service {
+    let amend = |spec: &ServiceSpec| {
+        let mut spec = spec.clone();
+        change(&mut spec);
+        Arc::new(spec)
+    };
+
+    let mut next = service.with_spec(amend(&service.spec));
+    next.previous_spec = service.previous_spec.as_deref().map(amend);
+    next.update_status.clone_from(&service.update_status);
+    next
+}
+
 /// Checks the new version and publishes its ports. A stopped service starts, since its user expects to see the new spec run.
 fn admit(tx: &mut Transaction, current: &Service, next: Service, attempt: Attempt) -> Result<Service, Error> {
     if current.one_off.is_some() {

@@ -1,7 +1,7 @@
 //! The changes that advance a rollout, and how each is written to the store.
 
 use proto::model::{
-    DataStep, DataStepKind, Effect, Failure, RolloutState, Stack, StackService, Step, StepState,
+    DataStep, DataStepKind, Effect, Failure, Rollout, RolloutState, Stack, StackService, Step, StepState,
 };
 use raft_store::Transaction;
 
@@ -10,7 +10,7 @@ use crate::security::audit::rollout_results;
 use crate::security::rights::policy_limits::replaced;
 use crate::stacks::data_step::{checkpoint, revert};
 use crate::stacks::kind::Kind;
-use crate::stacks::switches::Switch;
+use crate::stacks::moved_ports::MovedPorts;
 use crate::stacks::{begin, history, moved_ports, obsolete, on_behalf, service, switches, volumes};
 
 #[derive(Debug)]
@@ -136,21 +136,14 @@ fn apply_service(tx: &mut Transaction, stack: &mut Stack, index: usize) {
     let Some(revision) = history::current(tx, stack).cloned() else { return };
     let services = &revision.spec.services;
     let wanted = &services[index];
-    let kind = Kind::of(&stack.rollout);
-    let allowed = on_behalf::check_step(tx, &stack.rollout, services, wanted);
-    let switches = switches::pending(tx, &stack.rollout, services);
-
-    let Some(step) = stack.rollout.steps.get_mut(wanted.name()) else { return };
+    let Some(mut step) = stack.rollout.steps.get(wanted.name()).cloned() else { return };
     if step.state != StepState::Waiting {
         return;
     }
 
     step.since = tx.now();
-    let applied = allowed.and_then(|()| {
-        moved_ports::hand_over(tx, services, &wanted.spec, |tx| {
-            apply_until_switch(tx, &switches, wanted, step, kind)
-        })
-    });
+    let allowed = on_behalf::check_step(tx, &stack.rollout, services, wanted);
+    let applied = allowed.and_then(|()| apply_until_switch(tx, &stack.rollout, services, wanted, &step));
     match applied {
         Ok(()) => {
             step.state = StepState::Applied;
@@ -162,26 +155,47 @@ fn apply_service(tx: &mut Transaction, stack: &mut Stack, index: usize) {
                 Some(Failure { service: wanted.name().into(), reason: error.to_string(), task: None });
         }
     }
+    stack.rollout.steps.insert(wanted.name().into(), step);
 }
 
+/// Applies everything but the routes and ports that wait for a taker.
 fn apply_until_switch(
     tx: &mut Transaction,
-    switches: &[Switch],
+    rollout: &Rollout,
+    services: &[StackService],
     wanted: &StackService,
     step: &Step,
-    kind: Kind,
 ) -> Result<(), Error> {
-    let before = service::apply(tx, &switches::interim(switches, wanted), step, kind)?;
-    if switches.iter().any(|switch| switch.is_taker(wanted.name())) {
-        switches::join_ingress(tx, wanted.name(), before.as_deref());
-    }
-    Ok(())
+    let name = wanted.name();
+    let ports = MovedPorts { rollout, services };
+    let moves = ports.pending(tx);
+    let switches = switches::pending(tx, rollout, services);
+    let is_taker = switches.iter().any(|it| it.is_taker(name)) || moves.iter().any(|it| it.taker == name);
+
+    let interim = moved_ports::interim(&moves, wanted);
+    ports.hand_over(tx, &interim.spec, |tx| {
+        let before = service::apply(tx, &switches::interim(&switches, &interim), step, Kind::of(rollout))?;
+        if is_taker {
+            switches::join_ingress(tx, name, before.as_deref());
+        }
+        Ok(())
+    })
+}
+
+fn switch_to(
+    tx: &mut Transaction,
+    rollout: &Rollout,
+    services: &[StackService],
+    taker: &str,
+) -> Result<(), Error> {
+    MovedPorts { rollout, services }.make_due(tx, taker)?;
+    switches::make_due(tx, rollout, services, taker)
 }
 
 fn end_step(tx: &mut Transaction, mut stack: Stack, name: &str, end: &StepEnd) {
     if matches!(end, StepEnd::Done)
         && let Some(revision) = history::current(tx, &stack).cloned()
-        && let Err(error) = switches::make_due(tx, &stack.rollout, &revision.spec.services, name)
+        && let Err(error) = switch_to(tx, &stack.rollout, &revision.spec.services, name)
     {
         let failure = Failure { service: name.into(), reason: error.to_string(), task: None };
         return end_step(tx, stack, name, &StepEnd::Failed(failure));

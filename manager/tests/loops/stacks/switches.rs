@@ -257,3 +257,41 @@ async fn a_stack_file_ends_its_own_maintenance() {
 
     assert_eq!(world.shares(), ["blue www:80"]);
 }
+
+/// Like [`routed`], with mesh ports in place of the routes.
+fn published(services: &[&str]) -> StackSpec {
+    let port =
+        |number: &str| PortConfig { published: number.parse().ok(), target: 80, ..PortConfig::default() };
+
+    let mut spec = StackSpec::default();
+    for mut words in services.iter().map(|service| service.split(' ')) {
+        let mut service = stack(words.next().unwrap()).services.remove(0);
+        service.spec.ports = words.map(port).collect();
+        spec.services.push(service);
+    }
+    spec
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_port_stays_with_its_service_until_a_taker_runs() {
+    let cases: [[&[&str]; 2]; 3] = [
+        [&["blue=2", "green=broken 81"], &["blue=2", "green=2 81"]],
+        [&["green=broken 81"], &["green=2 81"]],
+        [&["blue=1 82", "green=broken 81"], &["blue=1 82", "green=2 81"]],
+    ];
+    for [failing, repaired] in cases.map(|case| case.map(published)) {
+        let world = World::for_stacks().await;
+        let has_port = |name| world.service(name).endpoint.ports.iter().any(|it| it.published == Some(81));
+        world.deploy_spec(&published(&["blue=1 81", "green=1 82"])).await;
+
+        world.switch_to(&failing).await;
+        assert_eq!(world.history().last(), Some(&(2, RolloutState::Failed)));
+        assert!(has_port("blue") && world.running_images().contains("blue=1"));
+        let revision = stacks::read_revision(&world.store.view(), "shop", None).unwrap();
+        assert_eq!(revision.hand_changes, Vec::<String>::new());
+
+        world.switch_to(&repaired).await;
+        assert!(has_port("green"));
+        world.assert_deployed(&repaired);
+    }
+}
