@@ -298,6 +298,11 @@ impl<T> Answer<T> for std::result::Result<Response<T>, Status> {
     }
 }
 
+/// A refusal that a change to another object may lift.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub struct UnmetPrecondition(String);
+
 /// Turns a gRPC status into an error with the daemon's message, or with the status code if there is no
 /// message.
 pub fn explain(status: Status) -> anyhow::Error {
@@ -313,6 +318,7 @@ pub fn explain(status: Status) -> anyhow::Error {
         (_, message) if let Some(cause) = FieldError::of(&status) => {
             Refusal { message: message.into(), cause }.into()
         }
+        (Code::FailedPrecondition, message) => UnmetPrecondition(message.into()).into(),
         (_, message) => anyhow!("{message}"),
     }
 }

@@ -9,7 +9,7 @@ use proto::model::{Cluster, Network, Node, NodeState, Service, Task};
 use proto::wire::{ListClustersRequest, list_tasks_request};
 use swarm_client::{Object, search};
 
-use super::{Answer as _, Client, explain};
+use super::{Answer as _, Client, UnmetPrecondition, explain};
 use crate::output::warning::{Lines, warn};
 
 const UNREADABLE: &str = "this swarmctl cannot read the daemon's answer, and may need an upgrade";
@@ -101,20 +101,62 @@ pub async fn for_each_concurrently(
     limit: usize,
     action: impl AsyncFn(&str) -> Result<()>,
 ) -> Result<()> {
+    let failures = try_each(names, limit, &action).await?;
+    report(names, &failures)
+}
+
+/// Like `for_each_concurrently`, for objects that may be in each other's way. A refused removal is repeated as long
+/// as others succeed.
+pub async fn remove_each(
+    names: &[String],
+    limit: usize,
+    remove: impl AsyncFn(&str) -> Result<()>,
+) -> Result<()> {
+    let mut pending = names.to_vec();
+    let mut failures = Vec::new();
+    loop {
+        let mut round = try_each(&pending, limit, &remove).await?;
+        if round.len() == pending.len() {
+            failures.extend(round);
+            return report(names, &failures);
+        }
+
+        let refused = round.extract_if(.., |failure| failure.error.is::<UnmetPrecondition>());
+        pending = refused.map(|failure| failure.name).collect();
+        failures.extend(round);
+    }
+}
+
+struct Failure {
+    name: String,
+    error: anyhow::Error,
+}
+
+async fn try_each(
+    names: &[String],
+    limit: usize,
+    action: &impl AsyncFn(&str) -> Result<()>,
+) -> Result<Vec<Failure>> {
     let mut results =
         stream::iter(names).map(|name| async { (name.as_str(), action(name).await) }).buffered(limit);
-    let mut failed = Vec::new();
+
+    let mut failures = Vec::new();
     while let Some((name, result)) = results.next().await {
         match result {
             Ok(()) => try_println!("{name}")?,
-            Err(error) => {
-                let text = format!("{error:#}");
-                let is_clear = names.len() == 1 || text.contains(name);
-                failed.push(if is_clear { text } else { format!("{name}: {text}") });
-            }
+            Err(error) => failures.push(Failure { name: name.into(), error }),
         }
     }
-    fail_with(&failed)
+    Ok(failures)
+}
+
+fn report(names: &[String], failures: &[Failure]) -> Result<()> {
+    let lines = failures.iter().map(|Failure { name, error }| {
+        let text = format!("{error:#}");
+        let is_clear = names.len() == 1 || text.contains(name.as_str());
+        if is_clear { text } else { format!("{name}: {text}") }
+    });
+    fail_with(&Vec::from_iter(lines))
 }
 
 /// Ends a command that has gone on after errors.

@@ -25,6 +25,6 @@ impl Rm {
             removal.await?.unwrap_or_default().warnings.iter().for_each(warn);
             anyhow::Ok(())
         };
-        resolve::for_each(&self.services, remove).await
+        resolve::remove_each(&self.services, 1, remove).await
     }
 }

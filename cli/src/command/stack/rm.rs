@@ -50,7 +50,7 @@ impl Rm {
             }
             if self.detach.is_set() { Ok(()) } else { wait(client, name).await }
         };
-        resolve::for_each_concurrently(&self.stacks, self.stacks.len(), remove).await
+        resolve::remove_each(&self.stacks, self.stacks.len(), remove).await
     }
 }
 
