@@ -44,6 +44,7 @@ fn routes_follow_their_secrets_without_restarting_a_task() {
     wait_output("Back at noon", || curl(&lab, h1, "https://down.shop.test"));
     h1.sh("swarmctl route ls").prints("basic-auth");
 
+    maintenance_outlasts_a_deploy(&lab);
     files_in_use_cannot_be_broken(&lab);
     new_versions_take_effect(&lab);
     dockers_client_keeps_the_options(&lab);
@@ -56,6 +57,32 @@ fn routes_follow_their_secrets_without_restarting_a_task() {
     h1.sh("swarmctl secret rm shop_users").ok();
     h1.sh("swarmctl service rollback -d shop_web").fails("shop_users");
     assert_eq!(h1.wait_running("shop_web", 1)[0].id, task.id);
+
+    removals_open_no_site_silently(&lab);
+}
+
+fn maintenance_outlasts_a_deploy(lab: &Lab) {
+    let h1 = lab.host(1);
+    h1.sh("swarmctl route maintenance on --page shop_page '*'").prints("is in maintenance");
+    wait_login(lab, "first", "Back at noon");
+
+    h1.sh("sed -i 's/deploy: {/&labels: [release=2], /' compose.yaml
+           swarmctl stack deploy -c compose.yaml shop 2>&1")
+        .prints("* stays in maintenance");
+    h1.sh("swarmctl route inspect '*'").prints("shop_page");
+
+    h1.sh("swarmctl route maintenance off '*'").ok();
+    wait_login(lab, "first", "HTTP/2 200");
+}
+
+fn removals_open_no_site_silently(lab: &Lab) {
+    let h1 = lab.host(1);
+    let create = |flags: &str| h1.sh(&format!("swarmctl service create -d --replicas 0 {flags} $IMG")).ok();
+
+    create("--name admin --route blog.test/admin:80,allow=::1");
+    create("--name blog --route blog.test:80");
+    h1.sh("swarmctl service rm admin").fails("would serve blog.test/admin without allow");
+    h1.sh("swarmctl service rm admin blog 2>&1").prints("service shop_web serves it without allow");
 }
 
 fn wait_login(lab: &Lab, password: &str, expected: &str) {
