@@ -19,7 +19,7 @@ use proto::route::{ProxyCommand, ProxySettings, ProxyStatus, RoutedService};
 use tokio::net::UnixListener;
 
 use crate::control::Control;
-use crate::server::{AccessLog, ErrorLog, Server, load_dns_settings, load_system_cas};
+use crate::server::{AccessLog, ErrorLog, Server, Threads, load_dns_settings, load_system_cas};
 
 pub const NAME: &str = "swarm-proxy";
 
@@ -50,10 +50,10 @@ fn run() -> io::Result<()> {
 
     let (access_log, access_writer) = AccessLog::start("/".into());
     let (errors, error_writer) = ErrorLog::start(io::stderr().as_fd().try_clone_to_owned()?.into());
-    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(threads).enable_all().build()?;
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     runtime.block_on(async {
         Process {
-            server: Server::new(access_log, errors),
+            server: Server::new(Threads::start(threads)?, access_log, errors),
             listeners: Vec::new(),
             services: BTreeMap::new(),
             settings: None,

@@ -47,6 +47,7 @@ mod target;
 mod task_tls;
 #[cfg(test)]
 mod tests;
+mod threads;
 mod timeouts;
 mod transport;
 mod trust;
@@ -69,6 +70,7 @@ use self::proxy_protocol::Balancers;
 pub use self::resolver::load_dns_settings;
 use self::shared::Shared;
 use self::table::Table;
+pub use self::threads::Threads;
 pub use self::trust::load_system_cas;
 
 /// An error of `accept` usually means that there is no file descriptor left.
@@ -78,10 +80,11 @@ pub struct Server {
     shared: Arc<Shared>,
     admission: Arc<Admission>,
     acceptors: TaskTracker,
+    threads: Threads,
 }
 
 impl Server {
-    pub fn new(access_log: AccessLog, errors: ErrorLog) -> Arc<Self> {
+    pub fn new(threads: Threads, access_log: AccessLog, errors: ErrorLog) -> Arc<Self> {
         let table = Arc::<Table>::default();
         let shared = Arc::new(Shared {
             tls: protocol::tls_acceptor(table.clone()),
@@ -92,7 +95,7 @@ impl Server {
             retiring: CancellationToken::new(),
             connections: TaskTracker::new(),
         });
-        Arc::new(Self { shared, admission: Arc::default(), acceptors: TaskTracker::new() })
+        Arc::new(Self { shared, admission: Arc::default(), acceptors: TaskTracker::new(), threads })
     }
 
     pub fn update(&self, command: ProxyCommand) {
@@ -144,9 +147,11 @@ impl Server {
                 }
             };
 
-            if let Some(ticket) = self.admission.admit(peer.ip().to_canonical()) {
+            if let Some(ticket) = self.admission.admit(peer.ip().to_canonical())
+                && let Ok(stream) = stream.into_std()
+            {
                 let serving = protocol::serve(self.shared.clone(), stream, peer, ticket, has_tls);
-                self.shared.connections.spawn(serving);
+                self.threads.spawn(self.shared.connections.track_future(serving));
             }
         }
     }

@@ -5,6 +5,7 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use tokio::runtime::{self, Handle};
 use tokio::time::Instant;
 
 use super::dial::{Profile, Sender};
@@ -22,6 +23,8 @@ pub struct Pool {
 
 struct IdleConnection {
     since: Instant,
+    /// The runtime that drives the connection. Requests on other threads do not use it.
+    runtime: runtime::Id,
     address: IpAddr,
     profile: Profile,
     sender: Sender,
@@ -59,7 +62,9 @@ impl Pool {
             idle.pop_front();
         }
 
-        let fits = |it: &IdleConnection| it.address == address && it.profile == *profile;
+        let runtime = Handle::current().id();
+        let fits =
+            |it: &IdleConnection| it.runtime == runtime && it.address == address && it.profile == *profile;
         let newest = idle.iter().rposition(|it| fits(it) && reuse.allows(now - it.since))?;
         idle.remove(newest).map(|connection| connection.sender)
     }
@@ -69,7 +74,13 @@ impl Pool {
         if idle.len() == self.capacity {
             idle.pop_front();
         }
-        idle.push_back(IdleConnection { since: Instant::now(), address, profile, sender });
+        idle.push_back(IdleConnection {
+            since: Instant::now(),
+            runtime: Handle::current().id(),
+            address,
+            profile,
+            sender,
+        });
     }
 
     pub fn clear(&self) {

@@ -50,11 +50,14 @@ pub fn tls_acceptor(certificates: Arc<dyn ResolvesServerCert>) -> TlsAcceptor {
 
 pub async fn serve(
     shared: Arc<Shared>,
-    mut stream: TcpStream,
+    stream: std::net::TcpStream,
     peer: SocketAddr,
     ticket: Ticket,
     has_tls: bool,
 ) {
+    // This registers the socket with the current thread.
+    let Ok(mut stream) = TcpStream::from_std(stream) else { return };
+
     let deadline = Instant::now() + FIRST_REQUEST_TIMEOUT;
     let Some((ticket, endpoints)) = identify(&shared, &mut stream, peer, ticket, deadline).await else {
         return;

@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::{Arc, LazyLock, OnceLock};
+use std::thread::available_parallelism;
 use std::time::Duration;
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
@@ -14,7 +15,6 @@ use http::header::AUTHORIZATION;
 use lock_map::KeyedLocks;
 use ring::hmac;
 use ring::rand::SystemRandom;
-use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
@@ -26,7 +26,7 @@ use crate::server::refusal::Refusal;
 const HASHING_TIMEOUT: Duration = Duration::from_secs(15);
 
 static HASHING_THREADS: LazyLock<Semaphore> =
-    LazyLock::new(|| Semaphore::new((Handle::current().metrics().num_workers() / 2).max(1)));
+    LazyLock::new(|| Semaphore::new(available_parallelism().map_or(1, |cpus| (cpus.get() / 2).max(1))));
 
 /// Each client has one place in the queue for the threads, however many requests it sends.
 static HASHING_CLIENTS: LazyLock<KeyedLocks> = LazyLock::new(KeyedLocks::default);

@@ -19,7 +19,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::time::{Instant, sleep};
 
 use super::tasks::{self, WORKING};
-use crate::server::{AccessLog, ErrorLog, Server};
+use crate::server::{AccessLog, ErrorLog, Server, Threads};
 
 pub struct Setup {
     pub server: Arc<Server>,
@@ -45,7 +45,8 @@ impl Setup {
         let (errors, error_lines) = ErrorLog::new();
 
         let setup = Self {
-            server: Server::new(access_log, errors),
+            // A paused clock affects only the test's own thread.
+            server: Server::new(Threads::start(1).unwrap(), access_log, errors),
             tls_address: https.local_addr().unwrap(),
             address: http.local_addr().unwrap(),
             task_port: tasks::start(),
