@@ -1,8 +1,8 @@
 //! The options of a route that decide who gets in, and that change its answers. See
 //! `docs/internals/route-options.md`.
 //!
-//! The table prepares a `gate` and the `edits` of each route. Then `serve` leads a request through the
-//! `checkpoint`, to a task, and back.
+//! The table prepares a `gate` and the `edits` of each route. Every request passes `screening`. If its route has
+//! options, `serve` then leads it through the `checkpoint`, to a task, and back.
 //!
 //! Invariant: a check that cannot decide refuses.
 
@@ -17,8 +17,10 @@ pub mod fuzzing;
 pub mod gate;
 mod rate;
 mod redirect;
+mod screening;
 mod serve;
 mod spelling;
 
 pub use self::forward_auth::is_untrusted_subrequest;
+pub use self::screening::screen;
 pub use self::serve::serve;

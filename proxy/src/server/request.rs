@@ -29,7 +29,7 @@ pub enum Decision {
     Answer(Response<Content>),
 }
 
-pub async fn handle(mut exchange: Exchange, request: Request<Incoming>) -> Response<ResponseBody> {
+pub async fn handle(mut exchange: Exchange, mut request: Request<Incoming>) -> Response<ResponseBody> {
     let connection = &exchange.connection;
     let Connection { shared, client, .. } = &**connection;
     let version = request.version();
@@ -44,7 +44,8 @@ pub async fn handle(mut exchange: Exchange, request: Request<Incoming>) -> Respo
             idle_timeout = Some(timeouts::within_response(&target.route, &request));
             let mut observation = observe(connection, &target, &authority, &request);
 
-            let response = if target.is_plain() && neighbours.is_empty() {
+            let screening = options::screen(&mut request, &target.gates, &neighbours);
+            let response = if target.is_plain() && screening.is_ok() {
                 observation.forwarding();
                 let result = forward(connection, &target, authority, request, None).await;
                 result.unwrap_or_else(|unanswered| {
@@ -52,15 +53,8 @@ pub async fn handle(mut exchange: Exchange, request: Request<Incoming>) -> Respo
                     refuse(unanswered.refusal())
                 })
             } else {
-                Box::pin(options::serve(
-                    connection,
-                    &target,
-                    &neighbours,
-                    authority,
-                    request,
-                    &mut observation,
-                ))
-                .await
+                Box::pin(options::serve(connection, &target, screening, authority, request, &mut observation))
+                    .await
             };
             log = observation.finish(response.status(), response.body().task());
             response

@@ -1,10 +1,9 @@
-//! Leads one request through the gates of its route, and keeps it from getting around the other gates of its host.
+//! Leads one request through the gates of its route. It has already passed `screening`.
 
 use std::net::IpAddr;
-use std::sync::Arc;
 
 use bytes::Bytes;
-use http::header::{SET_COOKIE, TRAILER};
+use http::header::SET_COOKIE;
 use http::request::Parts;
 use http::uri::Authority;
 use http::{HeaderMap, HeaderValue, Response};
@@ -15,23 +14,15 @@ use super::gate::{Gate, Settings};
 use super::spelling;
 use crate::server::connection::Connection;
 use crate::server::error::{AuthError, Error};
-use crate::server::fields::{is_alias, remove_if};
+use crate::server::fields::remove_if;
 use crate::server::forwarding::{self, is_within};
 use crate::server::refusal::Refusal;
 use crate::server::target::Target;
-
-/// Some frameworks let these replace the path of the request.
-const PATH_OVERRIDES: [&str; 2] = ["x-original-url", "x-rewrite-url"];
-
-/// Whoever reads these verifies them, so a client gains nothing by forging them.
-const CREDENTIALS: [&str; 3] = ["authorization", "cookie", "proxy-authorization"];
 
 pub struct Checkpoint<'a> {
     pub connection: &'a Connection,
     pub target: &'a Target,
     pub authority: &'a Authority,
-    /// The gates of the host's other routes.
-    pub neighbours: &'a [Arc<Gate>],
     /// The length of the request's body, or 0 if that is unknown.
     pub declared_bytes: u64,
 }
@@ -61,11 +52,6 @@ impl From<Refusal> for Denial {
 
 impl Checkpoint<'_> {
     pub async fn check(&self, head: &mut Parts) -> Result<Pass, Denial> {
-        if self.neighbours.iter().any(|gate| spelling::evades(head.uri.path(), &gate.settings.path)) {
-            return Err(Refusal::AmbiguousPath.into());
-        }
-        self.remove_forgeries(&mut head.headers);
-
         let mut pass = Pass::default();
         for gate in &self.target.gates {
             self.check_gate(gate, head, &mut pass).await?;
@@ -76,23 +62,6 @@ impl Checkpoint<'_> {
             remove_if(&mut head.headers, |name| auth.reserves(name));
         }
         Ok(pass)
-    }
-
-    /// A task cannot tell through which route of its host a request has come, so the neighbours count too.
-    fn remove_forgeries(&self, headers: &mut HeaderMap) {
-        let gates = self.target.gates.iter().chain(self.neighbours);
-        let mut auths = gates.filter_map(|gate| gate.forward_auth.as_ref()).peekable();
-
-        let depends_on_path = auths.peek().is_some() || !self.neighbours.is_empty();
-        if depends_on_path {
-            remove_if(headers, |name| PATH_OVERRIDES.iter().any(|known| is_alias(name, known)));
-        }
-
-        for auth in auths {
-            remove_if(headers, |name| auth.reserves(name) && !CREDENTIALS.contains(&name));
-            // Some servers merge trailers into the headers. Only announced trailers are forwarded.
-            headers.remove(TRAILER);
-        }
     }
 
     async fn check_gate(&self, gate: &Gate, head: &Parts, pass: &mut Pass) -> Result<(), Denial> {

@@ -12,7 +12,6 @@ use tokio::time::timeout;
 
 use super::checkpoint::{Checkpoint, Denial, Pass};
 use super::edits::RequestChanges;
-use super::gate::Gate;
 use super::{compression, redirect};
 use crate::server::body::Content;
 use crate::server::connection::Connection;
@@ -28,7 +27,7 @@ const DISCARD_TIMEOUT: Duration = Duration::from_secs(5);
 pub async fn serve(
     connection: &Arc<Connection>,
     target: &Target,
-    neighbours: &[Arc<Gate>],
+    screening: Result<(), Refusal>,
     authority: Authority,
     request: Request<Incoming>,
     observation: &mut Observation<'_>,
@@ -39,8 +38,11 @@ pub async fn serve(
 
     let (mut head, body) = request.into_parts();
     let declared_bytes = body.size_hint().lower();
-    let checkpoint = Checkpoint { connection, target, authority: &authority, neighbours, declared_bytes };
-    let verdict = checkpoint.check(&mut head).await;
+    let checkpoint = Checkpoint { connection, target, authority: &authority, declared_bytes };
+    let verdict = match screening {
+        Ok(()) => checkpoint.check(&mut head).await,
+        Err(refusal) => Err(refusal.into()),
+    };
 
     let request = Request::from_parts(head, body);
     let is_denied = verdict.is_err();
