@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use http::request::Parts;
-use http_body_util::{BodyExt, Either};
+use http_body_util::{BodyExt, Either, Full};
 use hyper::body::{Body, Incoming};
 use tokio::time::{Instant, timeout_at};
 
@@ -141,6 +141,10 @@ impl Delivery<'_> {
     }
 
     async fn buffer_if_small(&self, body: Incoming) -> Result<RequestBody, Refusal> {
+        if body.is_end_stream() {
+            return Ok(Either::Left(Full::default()));
+        }
+
         let mut upload = Upload::new(body, self.progress.clone());
         upload.permission = self.expectation.map(Expectation::permission);
         if upload.permission.is_some() || !fits_buffer(&upload) {

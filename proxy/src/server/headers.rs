@@ -109,23 +109,29 @@ pub fn origin_form(target: &Uri) -> http::Result<PathAndQuery> {
 }
 
 pub fn remove_hop_by_hop(headers: &mut HeaderMap) {
-    let mut named = Vec::from_iter(
-        items(headers, &CONNECTION, b',').filter_map(|name| HeaderName::from_bytes(name).ok()),
-    );
-    named.extend(headers.contains_key(TRANSFER_ENCODING).then_some(CONTENT_LENGTH));
-    named.iter().for_each(|name| _ = headers.remove(name));
-    remove_if(headers, |name| {
-        matches!(
-            name,
-            "connection"
-                | "keep-alive"
-                | "proxy-authorization"
-                | "proxy-connection"
-                | "te"
-                | "transfer-encoding"
-                | "upgrade"
-        )
-    });
+    if headers.contains_key(TRANSFER_ENCODING) {
+        headers.remove(CONTENT_LENGTH);
+    }
+
+    // Most messages name only `keep-alive`, and parsing that name would allocate.
+    let named = items(headers, &CONNECTION, b',').filter(|name| !is_always_hop_by_hop(name));
+    for name in Vec::from_iter(named.filter_map(|name| HeaderName::from_bytes(name).ok())) {
+        headers.remove(name);
+    }
+    remove_if(headers, |name| is_always_hop_by_hop(name.as_bytes()));
+}
+
+const fn is_always_hop_by_hop(name: &[u8]) -> bool {
+    matches!(
+        name,
+        b"connection"
+            | b"keep-alive"
+            | b"proxy-authorization"
+            | b"proxy-connection"
+            | b"te"
+            | b"transfer-encoding"
+            | b"upgrade"
+    )
 }
 
 /// HTTP/2 sends each cookie as a field, and HTTP/1.1 allows only one (RFC 9113, section 8.2.3).

@@ -126,7 +126,8 @@ async fn serve_http(
 
     let service = service_fn(|request| {
         let exchange = Exchange::begin(connection.clone());
-        async move { Ok::<_, Infallible>(request::handle(exchange, request).await) }
+        // hyper and tokio move this future several times, and it takes kilobytes.
+        Box::pin(async move { Ok::<_, Infallible>(request::handle(exchange, request).await) })
     });
     let mut http = pin!(builder.serve_connection_with_upgrades(TokioIo::new(stream), service));
 
