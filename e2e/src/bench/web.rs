@@ -29,6 +29,11 @@ const REPORT: &str = "done = function(summary, latency)
     print(summary.requests / summary.duration * 1e6, latency:percentile(50), latency:percentile(99),
         e.connect + e.read + e.write + e.status + e.timeout)
 end";
+/// Makes `wrk` exchange keys as browsers do. A machine may prefer a curve that is ten times slower.
+const OPENSSL_CONFIG: &str = "openssl_conf = init
+    init::ssl_conf = ssl
+    ssl::system_default = tls
+    tls::Groups = X25519";
 
 /// A server, which ends when it is dropped.
 #[derive(Debug)]
@@ -129,10 +134,11 @@ pub fn requests(lab: &Lab, client: &str, to: SocketAddr, keep_alive: bool) -> Re
 pub(super) fn requests_for(lab: &Lab, client: &str, url: &str, headers: &[&str]) -> Requests {
     let script = write(lab, "report.lua", REPORT).display().to_string();
     let connections = CONNECTIONS.to_string();
-    let mut arguments = vec!["-t1", "-c", &connections, "-d", DURATION, "-s", &script, url];
+    let openssl = format!("OPENSSL_CONF={}", write(lab, "wrk.cnf", OPENSSL_CONFIG).display());
+    let mut arguments = vec![&openssl, "wrk", "-t1", "-c", &connections, "-d", DURATION, "-s", &script, url];
     arguments.extend(headers.iter().flat_map(|header| ["-H", header]));
 
-    let output = run_in_netns(client, "wrk", &arguments).ok();
+    let output = run_in_netns(client, "env", &arguments).ok();
     let figures = output
         .lines()
         .last()
