@@ -223,10 +223,12 @@ BENCHES ?= creates snapshot data_path esp converge services stacks first_request
 package_of = $(if $(wildcard swarmd/benches/$(1).rs),swarmd,e2e)
 study = cargo build --release --locked -p $(package_of) --bins --bench $(1) && cargo bench --locked -p $(package_of) --bench $(1) -- --study
 
-# The programs come from `release`. Built together with the benchmarks, they would get the features of tests.
+# The manual's figures describe the binaries that we ship.
 .PHONY: bench
-bench: release ## Measure against Docker, etcd and others, and write docs/reference/benchmarks.md (BENCHES="<name> ...")
+bench: export SWARMD_BINARIES = $(abspath $(TARGET))/$(shell rustc --print host-tuple)/dist
+bench: ## Measure against Docker, etcd and others, and write docs/reference/benchmarks.md (BENCHES="<name> ...")
 	@scripts/setup build run demo test slow bench
+	$(MAKE) dist ARCH=$(shell dpkg --print-architecture)
 	@mkdir -p $(TARGET)/bench
 	cargo build --release --locked -p e2e --bins $(BENCHES:%=--bench %) \
 		--message-format json-render-diagnostics >$(TARGET)/bench/build.json
