@@ -29,10 +29,22 @@ const OTHERS: [&str; 5] =
 /// These only tune when Traefik redirects to HTTPS and sends HSTS, which a route does by itself.
 const IMPLIED: [&str; 4] = ["sslredirect", "forcestsheader", "sslproxyheaders", "hostsproxyheaders"];
 
+/// With any of these, Traefik answers CORS preflight requests itself. Without a list of origins, it refuses them all.
+const PREFLIGHT: [&str; 3] =
+    ["accesscontrolallowmethods", "accesscontrolallowheaders", "accesscontrolmaxage"];
+
+/// The headers with which the answer to a preflight permits more than a simple request.
+const PREFLIGHT_GRANTS: [&str; 3] =
+    ["Access-Control-Allow-Methods", "Access-Control-Allow-Headers", "Access-Control-Allow-Private-Network"];
+
 pub(super) fn convert(draft: &mut Draft, settings: &Values) -> Result<(), String> {
-    let known: [&[&str]; 4] =
-        [&SWITCHES.map(|(key, ..)| key), &VALUES.map(|(key, _)| key), &OTHERS, &IMPLIED];
+    let known: [&[&str]; 5] =
+        [&SWITCHES.map(|(key, ..)| key), &VALUES.map(|(key, _)| key), &OTHERS, &IMPLIED, &PREFLIGHT];
     settings.only(&known.concat())?;
+
+    if PREFLIGHT.into_iter().filter_map(|key| settings.get(key)).any(|value| value != "0") {
+        refuse_preflights(draft)?;
+    }
 
     for (name, value) in settings.section("customrequestheaders").iter() {
         // The proxy sets this one itself.
@@ -62,6 +74,21 @@ pub(super) fn convert(draft: &mut Draft, settings: &Values) -> Result<(), String
         draft.set("hsts-subdomains", settings.is_on("stsincludesubdomains").to_string());
         draft.set("hsts-preload", settings.is_on("stspreload").to_string());
     }
+    Ok(())
+}
+
+/// The task's `Access-Control-Allow-Origin` stays, because Traefik also passes it on for simple requests.
+fn refuse_preflights(draft: &mut Draft) -> Result<(), String> {
+    if draft.values("response-header").any(|edit| edit.starts_with("Access-Control-Allow-")) {
+        return Err("an earlier middleware adds CORS headers to its answers to preflight requests".into());
+    }
+
+    for name in PREFLIGHT_GRANTS {
+        draft.set("response-header", edit(name, ""));
+    }
+    draft.note(
+        "the CORS settings allow no origin, so the route removes the headers that grant a preflight request",
+    );
     Ok(())
 }
 

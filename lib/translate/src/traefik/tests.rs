@@ -136,6 +136,23 @@ fn a_router_that_would_become_weaker_is_left_out_with_its_reason() {
 }
 
 #[test]
+fn cors_without_an_origin_grants_no_preflight() {
+    let with = |labels: &str| converted(&format!("m.headers.accessControlAllowMethods=PUT; {labels}"), "");
+    let grant = "headers.customResponseHeaders.Access-Control-Allow-Headers=*";
+    let refusing = "a.org:80,response-header=-Access-Control-Allow-Methods,\
+                    response-header=-Access-Control-Allow-Headers,\
+                    response-header=-Access-Control-Allow-Private-Network";
+
+    assert_routes(&with("m.headers.accessControlMaxAge=100"), refusing);
+    assert_routes(&with(&format!("m.{grant}")), refusing);
+    assert_routes(&with(&format!("http.middlewares.n.{grant}; r.a.middlewares=m,n")), refusing);
+    assert_routes(&converted("m.headers.accessControlMaxAge=0", ""), "a.org:80");
+
+    assert_refused(&with(&format!("http.middlewares.n.{grant}; r.a.middlewares=n,m")), "earlier middleware");
+    assert_refused(&with("m.headers.accessControlAllowOriginList=https://b.org"), "originlist");
+}
+
+#[test]
 fn an_open_route_never_takes_requests_from_a_protected_router() {
     let guarded = |rule: &str| {
         let labels = "http.middlewares.lan.ipallowlist.sourcerange=::1; r.b.middlewares=lan";
