@@ -19,7 +19,7 @@ use proto::route::{ProxyCommand, ProxySettings, ProxyStatus, RoutedService};
 use tokio::net::UnixListener;
 
 use crate::control::Control;
-use crate::server::{AccessLog, ErrorLog, Server, Threads, load_dns_settings, load_system_cas};
+use crate::server::{AccessLog, CPUS, ErrorLog, Server, Threads, load_dns_settings, load_system_cas};
 
 pub const NAME: &str = "swarm-proxy";
 
@@ -42,7 +42,7 @@ pub fn run_if_invoked() -> Option<ExitCode> {
 fn run() -> io::Result<()> {
     let socket = std::os::unix::net::UnixListener::from(io::stdin().as_fd().try_clone_to_owned()?);
     socket.set_nonblocking(true)?;
-    let threads = std::thread::available_parallelism()?.get();
+    let threads = *CPUS;
     std::env::set_current_dir(std::env::args_os().nth(1).unwrap_or_default())?;
     load_system_cas();
     load_dns_settings();

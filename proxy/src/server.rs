@@ -70,7 +70,7 @@ use self::proxy_protocol::Balancers;
 pub use self::resolver::load_dns_settings;
 use self::shared::Shared;
 use self::table::Table;
-pub use self::threads::Threads;
+pub use self::threads::{CPUS, Threads};
 pub use self::trust::load_system_cas;
 
 /// An error of `accept` usually means that there is no file descriptor left.

@@ -2,11 +2,14 @@
 //!
 //! Each has its own runtime, so a request and its response never wait for another CPU to wake up.
 
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use std::{io, thread};
 
 use tokio::runtime::{Builder, Handle};
 use tokio_util::sync::{CancellationToken, DropGuard};
+
+/// The process must read this before it changes its root, which hides the quota of its cgroup.
+pub static CPUS: LazyLock<usize> = LazyLock::new(|| thread::available_parallelism().map_or(1, usize::from));
 
 /// Dropping this ends the threads, and closes their connections.
 pub struct Threads {

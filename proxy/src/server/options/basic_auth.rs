@@ -5,7 +5,6 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::{Arc, LazyLock, OnceLock};
-use std::thread::available_parallelism;
 use std::time::Duration;
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
@@ -21,12 +20,12 @@ use tokio::time::timeout;
 
 use crate::server::admission::client;
 use crate::server::refusal::Refusal;
+use crate::server::threads::CPUS;
 
 /// This includes the wait for a thread.
 const HASHING_TIMEOUT: Duration = Duration::from_secs(15);
 
-static HASHING_THREADS: LazyLock<Semaphore> =
-    LazyLock::new(|| Semaphore::new(available_parallelism().map_or(1, |cpus| (cpus.get() / 2).max(1))));
+static HASHING_THREADS: LazyLock<Semaphore> = LazyLock::new(|| Semaphore::new((*CPUS / 2).max(1)));
 
 /// Each client has one place in the queue for the threads, however many requests it sends.
 static HASHING_CLIENTS: LazyLock<KeyedLocks> = LazyLock::new(KeyedLocks::default);
