@@ -302,7 +302,8 @@ async fn a_route_that_strips_its_prefix_inherits_no_longer_path() {
     let swarm = Swarm::start().await;
     let mut control = control(&swarm);
     create_service(&mut control, member("web", "www/app:80,strip-prefix")).await.unwrap();
-    let admin = create_service(&mut control, member("admin", "www/app/admin:81,allow=10.0.0.1")).await.unwrap();
+    let admin =
+        create_service(&mut control, member("admin", "www/app/admin:81,allow=10.0.0.1")).await.unwrap();
 
     let removal = control.remove_service(wire::RemoveServiceRequest { service_id: admin.id }).await;
 
