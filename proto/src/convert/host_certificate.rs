@@ -113,7 +113,7 @@ fn failure_in(failure: route::CertificateFailure) -> Result<CertificateFailure, 
         refusals: failure.refusals,
         outages: failure.outages,
         retry_at: time_in("retry_at", failure.retry_at)?,
-        cluster_version: failure.cluster_version,
+        settings_stamp: failure.cluster_version,
         uses_dns: failure.uses_dns,
     })
 }
@@ -125,7 +125,7 @@ fn failure_out(failure: CertificateFailure) -> route::CertificateFailure {
         refusals: failure.refusals,
         outages: failure.outages,
         retry_at: failure.retry_at.and_then(time_out),
-        cluster_version: failure.cluster_version,
+        cluster_version: failure.settings_stamp,
         uses_dns: failure.uses_dns,
     }
 }

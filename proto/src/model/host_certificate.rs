@@ -143,8 +143,8 @@ pub struct CertificateFailure {
     pub outages: u32,
     /// `None` during the next attempt, or if there will be none.
     pub retry_at: Option<SystemTime>,
-    /// The version of the swarm's settings. Newer ones are tried at once.
-    pub cluster_version: u64,
+    /// Identifies the settings that have failed. Others are tried at once.
+    pub settings_stamp: u64,
     /// The failed order has used DNS-01. The other challenge is tried at once.
     pub uses_dns: bool,
 }

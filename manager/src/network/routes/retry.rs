@@ -55,7 +55,7 @@ fn count_outage(failure: &mut CertificateFailure) -> Duration {
 /// Returns when to try again after `failure`.
 pub(super) fn when(failure: &CertificateFailure, settings: SettingsStamp, now: SystemTime) -> Retry {
     // The new settings may be the fix, and their author is waiting to see it.
-    if !settings.matches(failure.cluster_version) {
+    if !settings.matches(failure.settings_stamp) {
         return Retry::Now;
     }
 

@@ -73,7 +73,7 @@ impl Error {
     pub fn record(&self, failure: &mut CertificateFailure, settings: SettingsStamp, now: SystemTime) {
         failure.retry_at = Some(now + retry::count(failure, self.kind()));
         failure.reason = abridged_to(&self.to_string(), MAX_REASON_BYTES).into();
-        failure.cluster_version = match self.kind() {
+        failure.settings_stamp = match self.kind() {
             FailureKind::RateLimit { .. } => settings.account_hash,
             FailureKind::Refusal | FailureKind::Outage => settings.cluster_version,
         };

@@ -35,7 +35,7 @@ pub(super) fn obtain(
 ) {
     let failure = CertificateFailure {
         source: source.clone(),
-        cluster_version: cluster_version(tx),
+        settings_stamp: cluster_version(tx),
         uses_dns: uses_dns(tx, &certificate.id),
         ..CertificateFailure::default()
     };
