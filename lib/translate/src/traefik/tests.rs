@@ -12,7 +12,7 @@ fn load(files: &BTreeMap<&str, String>) -> Project {
     compose::load(&options, files, &mut |_| {}).unwrap()
 }
 
-/// The labels are separated by `; `, and override those of the router `a`. `r.` abbreviates the routers, `s.` the
+/// The labels are separated by `; `, and override the defaults of router `a`. `r.` abbreviates the routers, `s.` the
 /// service, and `m.` a middleware of `a`.
 fn files(labels: &str) -> BTreeMap<&'static str, String> {
     let uses = if labels.starts_with("m.") { "m" } else { "" };

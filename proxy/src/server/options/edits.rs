@@ -22,7 +22,7 @@ struct Edit {
     value: Option<HeaderValue>,
 }
 
-/// What the options change in one request on its way to a task.
+/// The changes that the options make to one request on its way to a task.
 pub struct RequestChanges<'a> {
     pub edits: &'a Edits,
     /// The headers with which an authentication server has described the user.

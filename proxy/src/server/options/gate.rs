@@ -24,7 +24,7 @@ const MAINTENANCE_PAGE: &[u8] = include_bytes!("maintenance.html");
 pub struct Gate {
     pub settings: Settings,
     pub rate: Option<RateLimiter>,
-    /// `None` if the route asks for no password, but also if its file is missing or damaged.
+    /// A missing or damaged file also leaves this empty, so only the settings tell whether a password is needed.
     pub basic_auth: Option<BasicAuth>,
     pub forward_auth: Option<ForwardAuth>,
 }
