@@ -19,7 +19,7 @@ pub struct Rollback {
     #[arg(long, conflicts_with = "quiet")]
     dry_run: bool,
     /// Do not ask for confirmation
-    #[arg(short, long, requires = "with_data")]
+    #[arg(short, long)]
     force: bool,
     #[command(flatten)]
     wait_options: WaitOptions,
