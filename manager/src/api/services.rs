@@ -161,12 +161,9 @@ pub(super) async fn remove(
     request: RemoveServiceRequest,
 ) -> Result<RemoveServiceResponse, Status> {
     let removed = api.store.update(&api.actor, |tx| {
-        let service = Arc::clone(find(tx, &request.service_id)?);
-        tx.remove(&service.id);
-
-        let inherited = edit::service::protections::pass_on(tx, &service)?;
-        let losses = RouteTransition::of_service(tx, &service.id).check_removal();
-        losses.map(|losses| [inherited, losses].concat())
+        let id = find(tx, &request.service_id)?.id.clone();
+        tx.remove(&id);
+        RouteTransition::of_service(tx, &id).check_removal()
     });
     Ok(RemoveServiceResponse { warnings: removed.await.map_err(status)? })
 }

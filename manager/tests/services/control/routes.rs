@@ -241,7 +241,7 @@ async fn an_update_names_dropped_routes_and_replaced_certificates() {
 async fn stored_routes(control: &mut Control) -> Vec<proto::model::Route> {
     let listed = control.list_services(wire::ListServicesRequest::default()).await.unwrap().into_inner();
     let services = listed.services.into_iter().map(|it| proto::model::Service::try_from(it).unwrap());
-    services.flat_map(|service| service.spec.routes.clone()).collect()
+    services.map(|service| service.spec.routes[0].clone()).collect()
 }
 
 #[tokio::test]
@@ -266,47 +266,5 @@ async fn maintenance_reaches_all_shares_and_keeps_their_options() {
 
     control.set_route_maintenance(off).await.unwrap();
     assert_eq!(stored_routes(&mut control).await, before);
-    swarm.stop().await;
-}
-
-fn member(name: &str, route: &str) -> wire::ServiceSpec {
-    let mut spec = routed(name, route);
-    spec.annotations.as_mut().unwrap().labels.insert(STACK_LABEL.into(), "shop".into());
-    spec
-}
-
-#[tokio::test]
-async fn a_service_of_the_same_stack_inherits_the_protections_of_a_removed_one() {
-    let swarm = Swarm::start().await;
-    let mut control = control(&swarm);
-
-    for (own, leaving, result) in [
-        ("www:80", "www/admin:81,allow=10.0.0.1", "www:80 www/admin:80,allow=10.0.0.1"),
-        ("www:80,allow=10.0.0.0/8", "www:81,weight=1,allow=10.0.0.1", "www:80,allow=10.0.0.1"),
-    ] {
-        let web = create_service(&mut control, member("web", own)).await.unwrap();
-        let service_id = create_service(&mut control, member("admin", leaving)).await.unwrap().id;
-
-        let answer = control.remove_service(wire::RemoveServiceRequest { service_id }).await.unwrap();
-
-        assert!(answer.get_ref().warnings.concat().contains("with the protections of admin"), "{answer:?}");
-        let routes = Vec::from_iter(stored_routes(&mut control).await.iter().map(ToString::to_string));
-        assert_eq!(routes.join(" "), result);
-        control.remove_service(wire::RemoveServiceRequest { service_id: web.id }).await.unwrap();
-    }
-    swarm.stop().await;
-}
-
-#[tokio::test]
-async fn a_route_that_strips_its_prefix_inherits_no_longer_path() {
-    let swarm = Swarm::start().await;
-    let mut control = control(&swarm);
-    create_service(&mut control, member("web", "www/app:80,strip-prefix")).await.unwrap();
-    let admin =
-        create_service(&mut control, member("admin", "www/app/admin:81,allow=10.0.0.1")).await.unwrap();
-
-    let removal = control.remove_service(wire::RemoveServiceRequest { service_id: admin.id }).await;
-
-    assert!(removal.unwrap_err().message().contains("www/app/admin"));
     swarm.stop().await;
 }

@@ -1,13 +1,11 @@
 //! Finds the protections that a service loses with a new spec. A deploy or a rollback replaces the whole spec,
 //! so its user may not know about them.
 
-mod inheritance;
 mod routes;
 mod transition;
 
 use proto::model::{Policy, PolicyRule, PortConfig, Selector, ServiceSpec};
 
-pub(crate) use self::inheritance::pass_on;
 pub(crate) use self::transition::RouteTransition;
 
 pub(crate) struct Loss {

@@ -128,12 +128,12 @@ impl<'a> RouteTransition<'a> {
 }
 
 /// The shares that get the requests for the location of `place`.
-pub(super) fn serving<'a>(tables: &'a Tables, place: &Route) -> Vec<(&'a Service, &'a Route)> {
+fn serving<'a>(tables: &'a Tables, place: &Route) -> Vec<(&'a Service, &'a Route)> {
     let found = tables.routes().find(place.host.as_str(), &place.path);
     found.into_iter().flat_map(|(_, route)| tables.routes().shares(route)).collect()
 }
 
-pub(super) fn is_private(route: &Route) -> bool {
+fn is_private(route: &Route) -> bool {
     let access = &route.access;
     access.basic_auth.is_some() || access.forward_auth.is_some() || is_restricted(route)
 }
