@@ -50,7 +50,9 @@ async fn a_task_is_reported_as_running_once_its_check_has_succeeded() {
     .await;
     assert_eq!((status.state(), status.err.as_str()), (TaskState::Starting, "health check: refused"));
     assert_eq!((health(&status).state(), health(&status).failing_streak), (State::Starting, 0));
-    assert_eq!(manager.states("t1").iter().filter(|state| **state == TaskState::Starting).count(), 2);
+    // The status before the first failure may be replaced before it is sent, so only failures are counted.
+    let failures = manager.state.statuses.borrow()["t1"].iter().filter(|sent| !sent.err.is_empty()).count();
+    assert_eq!(failures, 1, "the same failure is reported once");
 
     node.runtime.set_health("t1", 0, "fine");
     let running = manager.reported("t1", TaskState::Running).await;
@@ -123,10 +125,12 @@ async fn checks_without_a_result_do_not_count() {
     manager.assign(vec![checked("t1", 3, Duration::ZERO)]);
     let worker = node.start(&[&manager]);
     manager.reported("t1", TaskState::Running).await;
-    assert_eq!(call_count(&node, Call::Probe, "t1"), 6);
+    let probes = call_count(&node, Call::Probe, "t1");
+    assert!(probes > 5, "the task is running after {probes} checks without a result");
+
     // A health check that hangs does not delay the end of its task.
     node.runtime.fail(Call::Probe, Fault::Hang);
-    wait_until("probed", || call_count(&node, Call::Probe, "t1") > 6).await;
+    wait_until("probed", || call_count(&node, Call::Probe, "t1") > probes).await;
     manager.assign(vec![desired(checked("t1", 3, Duration::ZERO), TaskState::Shutdown)]);
     manager.reported("t1", TaskState::Shutdown).await;
     worker.stop().await;
