@@ -30,7 +30,7 @@ use super::kind::TargetRevision;
 use super::members::Members;
 use super::trial::change;
 use super::volumes::{self, Premises};
-use super::{history, obsolete, resources};
+use super::{history, obsolete, reservations, resources};
 use crate::backups::schedules;
 use crate::error::Error;
 use crate::objects::{capabilities, validate};
@@ -204,6 +204,9 @@ fn start(tx: &mut Transaction, draft: Draft) -> Result<Outcome, Error> {
             change("checkpoint", &format!("of revision {}", started.step.revision), Effect::Create);
         outcome.changes.insert(0, Change { reasons: started.descriptions, ..creation });
         rollout.data_step = Some(started.step);
+    }
+    if rollout.data_step.is_none() {
+        reservations::make(tx, &rollout, &target.spec.services)?;
     }
 
     let description = target.description();

@@ -1,6 +1,6 @@
 //! Keeps the maintenance that was begun by hand through deploys and rollbacks. See `docs/internals/switching.md`.
 //!
-//! Invariant: while a route has a service, a rollout ends only the maintenance that a revision has declared.
+//! Invariant: a rollout ends only the maintenance that a revision has declared.
 
 use std::borrow::Cow;
 
@@ -29,9 +29,9 @@ pub(super) fn kept_route(tx: &Transaction, owner: &Annotations, wanted: &Route) 
 
     // The transaction may already have taken a moving route from its old service.
     let before = tx.base();
-    let closed = before.routes().shares(wanted).filter(|(service, share)| {
-        share.maintenance.is_some() && service.member_of() == Some(stack) && tx.service(&service.id).is_some()
-    });
+    let shares = before.routes().shares(wanted);
+    let closed =
+        shares.filter(|(service, share)| share.maintenance.is_some() && service.member_of() == Some(stack));
     let (_, stored) = closed.max_by_key(|(service, _)| service.name() == owner.name)?;
 
     let kept = Route { maintenance: stored.maintenance.clone(), ..wanted.clone() };

@@ -57,11 +57,19 @@ pub(super) fn confine_fallback(tables: &Tables, stack: &Stack, target: &mut Stac
     warnings
 }
 
-/// `trial` begins the automatic rollback of `failed`, which writes the networks at once.
-pub(super) fn check_fallback(trial: &Transaction, failed: &Rollout) -> Result<(), Error> {
-    let Some(grant) = &failed.grant else { return Ok(()) };
-
+/// Checks what the leader writes before the steps of `rollout`, or of its automatic rollback: the networks, and the
+/// services that reserve routes.
+pub(super) fn check_beginning(trial: &Transaction, rollout: &Rollout) -> Result<(), Error> {
+    let Some(grant) = &rollout.grant else { return Ok(()) };
     let check = Check::new(trial, grant);
-    let mut networks = trial.changes().filter(|change| matches!(change.object(), Object::Network(_)));
-    networks.try_for_each(|change| check.change(&change)).map_err(Error::Denied)
+
+    for change in trial.changes() {
+        let allowed = match change.object() {
+            Object::Network(_) => check.change(&change),
+            Object::Service(service) if change.before.is_none() => check.step(None, &service.spec),
+            _ => Ok(()),
+        };
+        allowed.map_err(Error::Denied)?;
+    }
+    Ok(())
 }

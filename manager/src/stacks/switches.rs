@@ -21,20 +21,75 @@ pub(super) struct Switch {
     pub location: String,
     stored: Shares,
     wanted: Shares,
-    /// The protected routes that the revision drops from the givers, by service. They stay until the switch, because
+    /// The protected routes that the revision drops below it, by service. They stay until the switch, because
     /// the moving route would otherwise open their paths.
     guards: Vec<(String, Route)>,
 }
 
 /// Returns the switches that a rollout of these services has yet to make.
 pub(super) fn pending(tables: &Tables, rollout: &Rollout, services: &[StackService]) -> Vec<Switch> {
+    let mut switches = compare(tables, rollout, services, &declared(services));
+    switches.retain(Switch::moves_requests);
+
+    let dropped = dropped_protections(tables, services);
+    for switch in &mut switches {
+        let Some(moving) = switch.stored.values().next() else { continue };
+        let guards = dropped.iter().filter(|(_, route)| covers(moving, route));
+        switch.guards.extend(guards.map(|&(name, route)| (name.into(), route.clone())));
+    }
+    switches
+}
+
+/// The protected routes that the steps drop and no service takes, each with the name of its service.
+pub(super) fn dropped_protections<'a>(
+    tables: &'a Tables,
+    services: &[StackService],
+) -> Vec<(&'a str, &'a Route)> {
+    let routes = services.iter().flat_map(|service| &service.spec.routes);
+    let declared = BTreeSet::from_iter(routes.map(|route| (&route.host, &route.path)));
+
+    let mut dropped = Vec::new();
+    for stored in services.iter().filter_map(|wanted| tables.services().by_name(wanted.name())) {
+        let protected = stored.spec.routes.iter().filter(|route| route.is_protected());
+        let undeclared = protected.filter(|route| !declared.contains(&(&route.host, &route.path)));
+        dropped.extend(undeclared.map(|route| (stored.name(), route)));
+    }
+    dropped
+}
+
+/// Gives these locations their state in the revision, whether or not its services run. They must all exist.
+pub(super) fn make_now(
+    tx: &mut Transaction,
+    rollout: &Rollout,
+    services: &[StackService],
+    locations: &BTreeSet<String>,
+) -> Result<(), Error> {
+    let mut declared = declared(services);
+    let wanted =
+        locations.iter().map(|location| (location.clone(), declared.remove(location).unwrap_or_default()));
+
+    let switches = compare(tx, rollout, services, &wanted.collect());
+    switches.iter().filter(|switch| switch.stored != switch.wanted).try_for_each(|switch| switch.make(tx))
+}
+
+/// The shares that a revision declares, by location.
+fn declared(services: &[StackService]) -> BTreeMap<String, Shares> {
     let mut routes = BTreeMap::<String, Shares>::new();
     for service in services {
         for route in &service.spec.routes {
             routes.entry(route.location()).or_default().insert(service.name().into(), route.clone());
         }
     }
+    routes
+}
 
+/// Pairs each of the wanted `routes` with the shares that the rollout's services have now.
+fn compare(
+    tables: &Tables,
+    rollout: &Rollout,
+    services: &[StackService],
+    routes: &BTreeMap<String, Shares>,
+) -> Vec<Switch> {
     let stack = services.first().and_then(|service| service.spec.annotations.stack());
     let names = BTreeSet::from_iter(services.iter().map(StackService::name));
     let is_in_rollout = |service: &Service| {
@@ -47,18 +102,7 @@ pub(super) fn pending(tables: &Tables, rollout: &Rollout, services: &[StackServi
         let stored = shares.map(|(service, route)| (service.name().into(), route.clone())).collect();
         Switch { location: location.clone(), stored, wanted: wanted.clone(), guards: Vec::new() }
     });
-    let mut switches = Vec::from_iter(switches.filter(Switch::moves_requests));
-
-    for switch in &mut switches {
-        let givers = switch.stored.iter().filter(|(name, _)| !switch.wanted.contains_key(*name));
-        for (name, moving) in givers {
-            let own = tables.services().by_name(name).into_iter().flat_map(|service| &service.spec.routes);
-            let dropped = own.filter(|route| !routes.contains_key(&route.location()));
-            let guards = dropped.filter(|route| route.is_protected() && covers(moving, route));
-            switch.guards.extend(guards.map(|route| (name.clone(), route.clone())));
-        }
-    }
-    switches
+    switches.collect()
 }
 
 /// Returns the switches whose takers the stack's rollout has not finished. Any other pending one was caused by hand.
@@ -75,7 +119,7 @@ pub(super) fn unfinished(tables: &Tables, stack: &Stack, services: &[StackServic
     switches
 }
 
-fn covers(route: &Route, other: &Route) -> bool {
+pub(super) fn covers(route: &Route, other: &Route) -> bool {
     (route.host.is_catch_all() || route.host.overlaps(&other.host)) && route.matches_path(&other.path)
 }
 
@@ -134,6 +178,12 @@ pub(super) fn interim<'a>(switches: &[Switch], service: &'a StackService) -> Cow
     let mut interim = Cow::Borrowed(service);
 
     for Switch { location, stored, wanted, guards } in switches {
+        for (name, guard) in guards {
+            if name == service.name() && !interim.spec.routes.contains(guard) {
+                interim.to_mut().spec.routes.push(guard.clone());
+            }
+        }
+
         let route = match (stored.get(service.name()), wanted.get(service.name())) {
             (None, None) => continue,
             (None, Some(_)) => None,
@@ -145,12 +195,6 @@ pub(super) fn interim<'a>(switches: &[Switch], service: &'a StackService) -> Cow
         let routes = &mut interim.to_mut().spec.routes;
         routes.retain(|route| route.location() != *location);
         routes.extend(route);
-
-        for (name, guard) in guards {
-            if name == service.name() && !routes.contains(guard) {
-                routes.push(guard.clone());
-            }
-        }
     }
     interim
 }

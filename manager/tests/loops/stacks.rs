@@ -1,5 +1,6 @@
 //! Rollouts of stacks, with simulated workers.
 
+mod reservations;
 mod switches;
 
 use manager::stacks::{self, Options, Outcome, Premises, Rollouts};

@@ -1,7 +1,7 @@
 //! The changes that advance a rollout, and how each is written to the store.
 
 use proto::model::{
-    DataStep, DataStepKind, Effect, Failure, Rollout, RolloutState, Stack, StackService, Step, StepState,
+    DataStep, DataStepKind, Effect, Failure, Rollout, RolloutState, Stack, StackService, StepState,
 };
 use raft_store::Transaction;
 
@@ -11,7 +11,7 @@ use crate::security::rights::policy_limits::replaced;
 use crate::stacks::data_step::{checkpoint, revert};
 use crate::stacks::kind::Kind;
 use crate::stacks::moved_ports::MovedPorts;
-use crate::stacks::{begin, history, moved_ports, obsolete, on_behalf, service, switches, volumes};
+use crate::stacks::{begin, history, interim, obsolete, on_behalf, reservations, service, switches, volumes};
 
 #[derive(Debug)]
 pub(super) enum Work {
@@ -91,11 +91,11 @@ impl Work {
 }
 
 fn finish_data_step(tx: &mut Transaction, stack: &mut Stack, mut step: DataStep) {
+    if step.kind == DataStepKind::Checkpoint {
+        return finish_checkpoint(tx, stack, step);
+    }
     stack.rollout.data_step = None;
     stack.rollout.displaced.iter().for_each(|service| tx.remove(service));
-    if step.kind == DataStepKind::Checkpoint {
-        return checkpoint::record(tx, stack, &step);
-    }
 
     // All newer code goes at once, so that no command can start it. Tasks still wait for their dependencies.
     revert::consume(tx, stack, &mut step);
@@ -106,6 +106,26 @@ fn finish_data_step(tx: &mut Transaction, stack: &mut Stack, mut step: DataStep)
         apply_service(tx, stack, index);
         service::forget_failed_spec(tx, wanted.name());
     }
+}
+
+fn finish_checkpoint(tx: &mut Transaction, stack: &mut Stack, step: DataStep) {
+    let revision = history::current(tx, stack).cloned();
+    let services = revision.as_ref().map(|revision| revision.spec.services.as_slice()).unwrap_or_default();
+    let rollout = &stack.rollout;
+
+    let displace = |tx: &mut Transaction| {
+        rollout.displaced.iter().for_each(|service| tx.remove(service));
+        reservations::make(tx, rollout, services)
+    };
+
+    let mut trial = tx.trial();
+    let allowed = displace(&mut trial).and_then(|()| on_behalf::check_beginning(&trial, rollout));
+    if let Err(error) = allowed.and_then(|()| displace(tx)) {
+        return fail_data_step(tx, stack, step, &error.to_string());
+    }
+
+    stack.rollout.data_step = None;
+    checkpoint::record(tx, stack, &step);
 }
 
 fn fail_data_step(tx: &mut Transaction, stack: &mut Stack, mut step: DataStep, cause: &str) {
@@ -143,7 +163,7 @@ fn apply_service(tx: &mut Transaction, stack: &mut Stack, index: usize) {
 
     step.since = tx.now();
     let allowed = on_behalf::check_step(tx, &stack.rollout, services, wanted);
-    let applied = allowed.and_then(|()| apply_until_switch(tx, &stack.rollout, services, wanted, &step));
+    let applied = allowed.and_then(|()| interim::apply(tx, &stack.rollout, services, wanted, &step));
     match applied {
         Ok(()) => {
             step.state = StepState::Applied;
@@ -156,30 +176,6 @@ fn apply_service(tx: &mut Transaction, stack: &mut Stack, index: usize) {
         }
     }
     stack.rollout.steps.insert(wanted.name().into(), step);
-}
-
-/// Applies everything but the routes and ports that wait for a taker.
-fn apply_until_switch(
-    tx: &mut Transaction,
-    rollout: &Rollout,
-    services: &[StackService],
-    wanted: &StackService,
-    step: &Step,
-) -> Result<(), Error> {
-    let name = wanted.name();
-    let ports = MovedPorts { rollout, services };
-    let moves = ports.pending(tx);
-    let switches = switches::pending(tx, rollout, services);
-    let is_taker = switches.iter().any(|it| it.is_taker(name)) || moves.iter().any(|it| it.taker == name);
-
-    let interim = moved_ports::interim(&moves, wanted);
-    ports.hand_over(tx, &interim.spec, |tx| {
-        let before = service::apply(tx, &switches::interim(&switches, &interim), step, Kind::of(rollout))?;
-        if is_taker {
-            switches::join_ingress(tx, name, before.as_deref());
-        }
-        Ok(())
-    })
 }
 
 fn switch_to(
@@ -223,7 +219,7 @@ fn roll_back(tx: &mut Transaction, stack: &Stack, revision: u64, cause: &Failure
 
     let mut trial = tx.trial();
     begin::roll_back_automatically(&mut trial, name, revision, cause)?;
-    on_behalf::check_fallback(&trial, &stack.rollout)?;
+    on_behalf::check_beginning(&trial, &stack.rollout)?;
 
     begin::roll_back_automatically(tx, name, revision, cause)?;
     restore_limits(tx, name);

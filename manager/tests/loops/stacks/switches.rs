@@ -5,7 +5,7 @@ use proto::stack::SetEnvironmentRequest;
 use super::*;
 
 /// Each service is `<name>=<image>`, followed by its routes. None depends on another.
-fn routed(services: &[&str]) -> StackSpec {
+pub(super) fn routed(services: &[&str]) -> StackSpec {
     let mut spec = StackSpec::default();
     for mut words in services.iter().map(|service| service.split(' ')) {
         let mut service = stack(words.next().unwrap()).services.remove(0);
@@ -41,12 +41,12 @@ impl World {
         })
     }
 
-    fn shares(&self) -> Vec<String> {
+    pub(super) fn shares(&self) -> Vec<String> {
         let view = self.store.view();
         Vec::from_iter(view.routes().iter().map(|(service, route)| format!("{} {route}", service.name())))
     }
 
-    fn assert_deployed(&self, spec: &StackSpec) {
+    pub(super) fn assert_deployed(&self, spec: &StackSpec) {
         let rollout = self.store.view().stacks().by_name("shop").unwrap().rollout.clone();
         assert_eq!(rollout.state, RolloutState::Deployed, "{rollout:?}");
         assert_eq!(self.try_deploy(spec).changes, []);
