@@ -22,6 +22,23 @@ configs:
   page: {content: Back at noon}
 "#;
 
+const BLOG: &str = r#"
+services:
+  site:
+    image: ${IMG}
+    deploy: {update_config: {monitor: 1s}}
+    x-swarmd: {routes: ["blog.test:80,tls=none"]}
+  old:
+    image: ${IMG}
+    entrypoint: [sleep, "999"]
+    stop_grace_period: 3s
+    volumes: [data:/data]
+    deploy: {update_config: {monitor: 1s}}
+    x-swarmd: {routes: ["blog.test/admin:80,tls=none,allow=::1"]}
+volumes:
+  data:
+"#;
+
 const NEW_CERTIFICATE: &str = "
     openssl req -x509 -newkey rsa:2048 -nodes -keyout key.pem -out root.pem \
         -subj /CN=shop -addext 'subjectAltName=DNS:*.shop.test' 2>/dev/null
@@ -61,6 +78,31 @@ fn routes_follow_their_secrets_without_restarting_a_task() {
     removals_open_no_site_silently(&lab);
 }
 
+#[test]
+fn a_path_stays_protected_while_a_token_renames_its_service() {
+    let lab = Lab::swarm("protected rename", 1, 0);
+    let h1 = lab.host(1);
+    std::fs::write(lab.folder().join("compose.yaml"), BLOG).unwrap();
+    h1.sh("swarmctl stack deploy -c compose.yaml blog
+           swarmctl token create --role operator --stack blog >token
+           sed -i 's/old:/new:/' compose.yaml")
+        .ok();
+    wait_output("403", || curl(&lab, h1, "-i http://blog.test/admin"));
+
+    let manager = h1.addr();
+    let deploy = "deploy --prune -c compose.yaml";
+    for command in [deploy, "rollback", &format!("{deploy} --checkpoint")] {
+        let statuses = h1.sh(&format!(
+            "swarmctl -H https://{manager} --token-file token stack {command} blog >&2 &
+             while kill -0 $! 2>/dev/null; do
+                 curl -s --noproxy '*' -H 'Host: blog.test' -o /dev/null -w '%{{http_code}}\\n' {manager}/admin
+             done | sort -u
+             wait $!"
+        ));
+        assert_eq!(statuses.ok(), "403", "{command}");
+    }
+}
+
 fn maintenance_outlasts_a_deploy(lab: &Lab) {
     let h1 = lab.host(1);
     h1.sh("swarmctl route maintenance on --page shop_page '*'").prints("is in maintenance");
@@ -81,6 +123,8 @@ fn removals_open_no_site_silently(lab: &Lab) {
 
     create("--name admin --route blog.test/admin:80,allow=::1");
     create("--name blog --route blog.test:80");
+    h1.sh("swarmctl route maintenance on blog.test 2>&1").prints("blog.test/admin is a route of its own");
+    h1.sh("swarmctl route maintenance off blog.test").ok();
     h1.sh("swarmctl service rm admin").fails("would serve blog.test/admin without allow");
     h1.sh("swarmctl service rm admin blog 2>&1").prints("service shop_web serves it without allow");
 }
