@@ -69,9 +69,16 @@ fn conflict(router: &Router, route: &Route, other: &Router) -> Option<String> {
             }
         } else if route.path.starts_with(&rival.path) {
             let is_outranked = !is_same_router && other.priority >= router.priority;
-            if is_outranked || router.is_plain != other.is_plain {
+            let reason = format!(
+                "router {name} may get its requests in Traefik, but among routes the longer path wins"
+            );
+
+            if router.is_plain != other.is_plain {
+                return Some(reason);
+            }
+            if is_outranked {
                 return Some(format!(
-                    "router {name} may get its requests in Traefik, but among routes the longer path wins"
+                    "{reason}: if that is right, give this router a higher priority than {name}"
                 ));
             }
         } else if rival.path.starts_with(&route.path) && !is_same_router && guards_more(rival, route) {

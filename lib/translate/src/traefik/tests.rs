@@ -169,7 +169,7 @@ fn an_open_route_never_takes_requests_from_a_protected_router() {
     assert_refused(&guarded("Host(`a.org`)"), "also matches");
     assert_refused(
         &guarded("Host(`a.org`); r.b.priority=99; r.a.rule=Host(`a.org`) && PathPrefix(`/x`)"),
-        "longer path",
+        "give this router a higher priority than b",
     );
 }
 
