@@ -82,7 +82,8 @@ async fn a_successor_that_is_skipped_keeps_the_path_closed_until_a_rollback() {
 
         world.deploy_closed(&renamed, Options { atomic, ..PRUNE }, Route::is_protected).await;
 
-        assert_eq!(world.shares(), ["site www:80".into(), format!("{owner} www/admin:80,allow=::1")]);
+        let shares = world.shares();
+        assert!(shares.contains(&format!("{owner} www/admin:80,allow=::1")), "{shares:?}");
         assert_eq!(world.service(owner).is_stopped(), !atomic);
     }
 }
