@@ -53,6 +53,7 @@ pub use lifecycle::{restart, start, stop};
 pub use name_check::check_name;
 pub use one_off::{create_one_off, create_undeployed_one_off, renew_one_off};
 pub use one_off_reaper::OneOffReaper;
+pub(crate) use reservations::check_may_start;
 pub use revision::read_revision;
 pub use rollout_progress::progress;
 pub use rollouts::{Action, Rollouts};

@@ -26,7 +26,7 @@ use crate::objects::edit::service::protections::RouteTransition;
 use crate::objects::edit::service::warnings;
 use crate::objects::edit::{self};
 use crate::objects::validate::{self, limits};
-use crate::stacks::check_data_is_settled;
+use crate::stacks::{check_data_is_settled, check_may_start};
 use crate::tasks::count;
 
 /// The only runtime of tasks. Filters may ask for it.
@@ -117,6 +117,7 @@ pub(super) async fn update(
         }
         if let Some(stack) = current.member_of() {
             check_data_is_settled(tx, stack)?;
+            check_may_start(tx, current)?;
         }
         replaced = Some(Arc::clone(&current.spec));
 

@@ -12,7 +12,7 @@ use raft_store::{Tables, Transaction};
 
 use super::data_step::check_data_is_settled;
 use super::members::{self, Members};
-use super::reservations::awaits_step;
+use super::reservations::{awaits_step, check_may_start};
 use crate::error::Error;
 use crate::objects::published_ports::Attempt;
 use crate::objects::{capabilities, edit};
@@ -36,7 +36,7 @@ pub fn stop(tx: &mut Transaction, stack: &str, names: &[String]) -> Result<Vec<S
 /// As in Compose, this also starts the dependencies, and services whose tasks have ended by themselves.
 pub fn start(tx: &mut Transaction, stack: &str, names: &[String]) -> Result<Vec<String>, Error> {
     let mut selection = select(tx, stack, names)?;
-    check_may_start(tx, &selection)?;
+    selection.values().try_for_each(|service| check_may_start(tx, service))?;
 
     for service in selection.values() {
         if !service.spec.mode.is_job() && has_ended_for_good(tx, service) {
@@ -53,7 +53,7 @@ pub fn start(tx: &mut Transaction, stack: &str, names: &[String]) -> Result<Vec<
 /// A job runs again only if it is named. Services that restart with a dependency follow it.
 pub fn restart(tx: &mut Transaction, stack: &str, names: &[String]) -> Result<Vec<String>, Error> {
     let mut selection = select(tx, stack, names)?;
-    check_may_start(tx, &selection)?;
+    selection.values().try_for_each(|service| check_may_start(tx, service))?;
     add_followers(tx, stack, &mut selection);
 
     for (name, service) in &selection {
@@ -99,16 +99,6 @@ fn select(tables: &Tables, stack: &str, names: &[String]) -> Result<Selection, E
         return Err(Error::not_found("stack", stack));
     }
     Ok(services.into_iter().map(|service| (service.name().to_owned(), service)).collect())
-}
-
-fn check_may_start(tables: &Tables, selection: &Selection) -> Result<(), Error> {
-    match selection.values().find(|service| awaits_step(tables, service)) {
-        Some(service) => Err(Error::Precondition(format!(
-            "service {} is new, and the running deploy will start it: try again when that has ended",
-            service.name()
-        ))),
-        None => Ok(()),
-    }
 }
 
 fn resume(tx: &mut Transaction, service: &Service) {

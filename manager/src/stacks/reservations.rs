@@ -39,6 +39,17 @@ pub(super) fn awaits_step(tables: &Tables, service: &Service) -> bool {
     step.is_some_and(|step| step.effect == Effect::Create && step.state == StepState::Waiting)
 }
 
+/// Refuses to start a service that [awaits its step](awaits_step). Any update would start it.
+pub(crate) fn check_may_start(tables: &Tables, service: &Service) -> Result<(), Error> {
+    if awaits_step(tables, service) {
+        return Err(Error::Precondition(format!(
+            "service {} is new, and the running deploy will start it: try again when that has ended",
+            service.name()
+        )));
+    }
+    Ok(())
+}
+
 /// The protected locations of the displaced services. One that the revision drops is replaced by all that cover it.
 fn left_by_displaced(tx: &Transaction, rollout: &Rollout, services: &[StackService]) -> BTreeSet<String> {
     let displaced = rollout.displaced.iter().filter_map(|id| tx.base().service(id));

@@ -73,3 +73,24 @@ async fn a_viewer_sees_no_credential_in_a_route() {
     }
     swarm.stop().await;
 }
+
+#[tokio::test]
+async fn not_even_an_admin_can_start_a_successor_with_an_update_before_its_step() {
+    let swarm = swarm().await;
+    let admin = swarm.local();
+    let mut old = routed("shop/admin:80,allow=::1");
+    mount(Arc::make_mut(&mut old.task), MountType::Volume, "shop_data", &[]);
+    deploy(&admin, &old).await.unwrap();
+    roll_out(&swarm).await;
+
+    let new = ServiceSpec { annotations: in_stack("shop", "new"), ..old };
+    send(&admin, stack::DeployStackRequest { prune: true, ..project(&[&new]) }).await.unwrap();
+
+    let refusal = update(&admin, &stored(&swarm, "shop_new"), Some(new.clone())).await.unwrap_err();
+    assert!(refusal.message().contains("the running deploy will start it"), "{refusal}");
+    assert!(stored(&swarm, "shop_new").is_stopped());
+
+    roll_out(&swarm).await;
+    update(&admin, &stored(&swarm, "shop_new"), Some(new)).await.unwrap();
+    swarm.stop().await;
+}
