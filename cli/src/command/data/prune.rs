@@ -35,6 +35,7 @@ pub async fn run(options: &Prune, client: &Client, kind: DataKind) -> Result<()>
     if kind == DataKind::Secret {
         used.extend(targets.iter().flatten().map(|target| target.secret.as_str()));
         used.extend(cluster.iter().filter_map(|cluster| cluster.spec.proxy.default_certificate.as_deref()));
+        used.extend(cluster.iter().flat_map(|cluster| cluster.spec.acme.secrets()));
     }
 
     unused.retain(|object| {

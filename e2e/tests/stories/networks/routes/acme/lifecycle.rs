@@ -113,6 +113,7 @@ fn a_corrected_secret_is_tried_at_once(h1: &Host) {
 fn the_settings_guard_their_secrets(h1: &Host) {
     h1.sh("docker swarm update --task-history-limit 3").ok();
     h1.sh("swarmctl secret rm dns").fails("in use for ordering certificates");
+    h1.sh("swarmctl secret prune --force").ok();
     h1.sh("echo token | swarmctl secret update dns -").fails("line 1 is not NAME=value");
     h1.sh("echo 'not a key' | swarmctl secret update hmac -").fails("Base64");
 
