@@ -65,7 +65,7 @@ test-install: ## Test the packages and install.sh with dpkg, apt, rpm and dnf (N
 .PHONY: story
 story: build ## Run the stories whose name contains NAME, each in a lab of its own, and show their output
 	@scripts/setup run demo test slow
-	cargo test --locked --workspace --test stories -- --include-ignored --nocapture $(or $(NAME),$(error give NAME=<part of a story's name>))
+	"$$(scripts/test-binary stories)" --include-ignored --nocapture $(or $(NAME),$(error give NAME=<part of a story's name>))
 
 .PHONY: durability
 durability: build ## Move, restore and fail over real databases, with kills and power cuts (ROUNDS=100 SEED=<number>)
@@ -110,14 +110,10 @@ firewalls: build ## Run a swarm beside the real Docker, ufw and firewalld, in em
 	@scripts/setup run demo test slow firewalls
 	cargo test --locked --workspace --bins --tests --quiet -- --ignored --test-threads=1 firewalls::
 
-# The path of the test binary with this name.
-test_binary = "$$(cargo build --locked --workspace --bins --tests --quiet --message-format json \
-	| jq -r 'select(.target.kind == ["test"] and .target.name == "$(1)").executable // empty')"
-
 .PHONY: old-kernel
 old-kernel: build ## Test networks on Linux 5.10 with an old nft, and with nft 1.1 (takes minutes; NFT=<an old nft>)
 	@scripts/setup run demo test slow
-	scripts/try-old-kernel $(call test_binary,kernel) $(call test_binary,stories)
+	scripts/try-old-kernel "$$(scripts/test-binary kernel)" "$$(scripts/test-binary stories)"
 
 RELEASE ?= $(TARGET)/dist-files/swarmd-$(shell scripts/packaging/version)
 
