@@ -141,8 +141,8 @@ buildkit: build ## Build images with the real BuildKit (needs buildkitd, buildct
 	@hash buildkitd buildctl docker-buildx
 	cargo test --locked --workspace --bins --tests --quiet -- --ignored builds::buildkit::
 
-# The releases 0.1.0, 0.2.0 and 0.3.0.
-FROM ?= b4bea57 f67cb850 439ad38e
+# The releases 0.1.0, 0.2.0, 0.3.0 and 0.4.0.
+FROM ?= b4bea57 f67cb850 439ad38e 33ad4ea0
 
 .PHONY: upgrade
 upgrade: build ## Upgrade a swarm node by node from each release, with tasks running (FROM=<revision>)
