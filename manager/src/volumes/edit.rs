@@ -31,7 +31,11 @@ pub(crate) fn uses_copies(volume: &Volume) -> bool {
 pub fn save(tx: &mut Transaction, volume: Volume) {
     let stored = tx.get(&(&volume.id).into());
     match stored.as_ref().and_then(|object| object.as_volume()) {
-        None => tx.create(volume),
+        None => {
+            // Two requests may record a volume at once. The later one then starts again, and finds it.
+            tx.expect_unchanged(&volume.id);
+            tx.create(volume);
+        }
         Some(stored) => {
             let volume = Volume { meta: stored.meta, ..volume };
             if **stored != volume {
