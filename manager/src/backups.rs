@@ -5,15 +5,21 @@
 //! | targets | `targets`, `credentials` | `target_setup`, `repositories`, `catalog` |
 //! | making a backup | `coverage`, `records` | `saving`, `finisher` |
 //! | schedules | `schedules`, `timetable`, `shadows` | |
-//! | removing backups | `retention` | `pruner` |
+//! | checking backups | `losses`, `lapses` | `inspection`, `checker` |
+//! | removing backups | `retention` | `pruner`, `journal` |
 //! | restoring | `restore_plan` | `restoring` |
 
 pub(crate) mod catalog;
+pub(crate) mod checker;
 pub(crate) mod coverage;
 pub(crate) mod credentials;
 pub(crate) mod finisher;
 #[cfg(test)]
 pub(crate) mod fixtures;
+mod inspection;
+pub(crate) mod journal;
+pub(crate) mod lapses;
+pub(crate) mod losses;
 pub(crate) mod pruner;
 pub(crate) mod records;
 pub(crate) mod repositories;

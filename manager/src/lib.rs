@@ -4,7 +4,7 @@
 //! |---|---|
 //! | [`api`] | answers operators |
 //! | [`security`] | decides who may do what, and records it |
-//! | [`objects`], [`tasks`] | hold the rules that the API and the loops share |
+//! | [`objects`], [`tasks`], `timeline` | hold the rules that the API and the loops share |
 //! | [`loops`] | brings the swarm to its desired state, on the leader |
 //! | [`stacks`], [`volumes`], [`images`], `standbys`, `backups`, `upgrades` | hold one feature each, with its own loops |
 //! | [`recovery`], `verification` | bring a swarm back from its backups, and test them |
@@ -59,6 +59,7 @@ mod services;
 pub mod stacks;
 mod standbys;
 pub mod tasks;
+mod timeline;
 mod upgrades;
 mod verification;
 pub mod volumes;

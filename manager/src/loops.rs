@@ -19,3 +19,4 @@ pub mod reconcile;
 pub mod rolemanager;
 pub mod scheduler;
 mod secret_reaper;
+mod timekeeper;

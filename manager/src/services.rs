@@ -54,6 +54,7 @@ use crate::backups::finisher::Finisher;
 use crate::backups::pruner::Pruner;
 use crate::backups::service::Backups;
 use crate::backups::timetable::Timetable;
+use crate::backups::{checker, journal};
 use crate::cluster::managers::Connections;
 use crate::cluster::membership::Membership;
 use crate::failover::planner::Planner;
@@ -427,11 +428,14 @@ fn loops_for_backups(parts: &Builder<'_>) -> Vec<ControlLoop> {
     let locks = &parts.operations.repository_locks;
     let finisher = Finisher { store: store.clone(), locks: locks.clone(), tunnels: parts.tunnels.clone() };
     let pruner = Pruner { store: store.clone(), link: parts.copies.clone(), locks: locks.clone() };
+    let locks = locks.clone();
 
     vec![
         ControlLoop::new("backups", |context| reconcile::run(context, Timetable)),
         ControlLoop::new("backup finisher", move |context| loops::operation::run(context, finisher.clone())),
         ControlLoop::new("backup pruner", move |context| loops::operation::run(context, pruner.clone())),
+        ControlLoop::new("backup checker", move |context| checker::run(context, locks.clone())),
+        ControlLoop::new("backup journal", journal::run),
         ControlLoop::new("verifications", |context| reconcile::run(context, VerificationSchedules)),
         ControlLoop::new("sandbox sweeper", |context| reconcile::run(context, Sweeper)),
     ]

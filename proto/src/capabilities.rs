@@ -95,6 +95,7 @@ capabilities! {
     Oidc = "oidc", "sign-in through OIDC";
     Autoscaling = "autoscaling", "autoscaling";
     RouteTraffic = "route-traffic", "scaling on requests and the logs of routes";
+    CheckedBackups = "checked-backups", "checks of backups and of the swarm's time";
     Notifications = "notifications", "notifications";
     Upgrades = "upgrades", "upgrades through the managers";
     Routes = "routes", "HTTPS routes";

@@ -37,6 +37,7 @@ mod stack_data;
 mod standby;
 mod swarm_image;
 mod task;
+mod timeline;
 mod upgrade;
 mod volume;
 mod volume_operation;

@@ -51,6 +51,7 @@ mod state;
 mod swarm_image;
 mod task;
 mod text;
+mod timeline;
 mod upgrade;
 mod volume;
 mod volume_operation;
@@ -61,7 +62,8 @@ pub use acme::{AcmeConfig, DnsProvider, ExternalAccount};
 pub use autoscale::{Autoscale, ReplicaRange, ScaleMetric, ScaleTarget, Scaling};
 pub use backup::{
     Backup, BackupOrigin, BackupPart, BackupSchedule, BackupScheduleSpec, BackupScope, BackupSnapshot,
-    BackupState, BackupStatus, BackupTarget, PartState, PruneFailure, Restore, Retention, Verification,
+    BackupState, BackupStatus, BackupTarget, LostSnapshot, PartState, PruneFailure, Restore, Retention,
+    TargetCheck, Verification,
 };
 pub use cluster::{
     CaConfig, Cluster, ClusterSpec, DispatcherConfig, ExternalCa, JoinTokens, OrchestrationConfig,
@@ -85,7 +87,8 @@ pub use hosts::{Family, Hosts, Usage, number};
 pub use id::{
     BackupId, BackupScheduleId, BackupTargetId, ClusterId, ContainerId, CopyId, DashboardId, DataId, DiskId,
     HostName, ImageDigest, IssuerId, KeyringId, LeaseId, NetworkId, NodeId, NotifyTargetId, OidcProviderId,
-    OperationId, PolicyLimitId, RevisionId, ServiceId, StackName, TaskId, TokenId, UpgradeId, VolumeName,
+    OperationId, PolicyLimitId, RevisionId, ServiceId, StackName, TaskId, TimelineId, TokenId, UpgradeId,
+    VolumeName,
 };
 pub use image::{ImageReference, InvalidReference};
 pub use job::{JobState, JobStatus, Missed, Overlap, Schedule};
@@ -145,6 +148,7 @@ pub use state::TaskState;
 pub use swarm_image::{Holder, SwarmImage};
 pub use task::{ContainerStatus, SLOW_START_LIMIT, Slot, Task, TaskStatus};
 pub use text::Text;
+pub use timeline::{ClockCorrection, TimeGap, Timeline};
 pub use upgrade::Upgrade;
 pub use volume::{
     DISK_LABEL, KeptData, SlotMount, Volume, VolumeCopy, VolumeKind, WHOLE_PROJECT, clean_path,

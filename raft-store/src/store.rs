@@ -319,7 +319,9 @@ impl Store {
         let nodes = view.nodes().iter().map(|node| node.meta.updated_at);
         let services = view.services().iter().map(|service| service.meta.updated_at);
         let tasks = view.tasks().iter().map(|task| task.meta.updated_at);
-        if let Some(newest) = nodes.chain(services).chain(tasks).max() {
+        let backups = view.backups().iter().map(|backup| backup.meta.updated_at);
+        let timeline = view.timeline().map(|timeline| timeline.seen_until);
+        if let Some(newest) = nodes.chain(services).chain(tasks).chain(backups).chain(timeline).max() {
             replicated.clock.advance_to(newest);
         }
     }

@@ -9,7 +9,7 @@ use crate::error::{Error, ErrorKind};
 const MAX_DETAIL_CHARS: usize = 400;
 /// restic's pauses grow, and reach this length after about a minute of failures.
 const MAX_RETRY_PAUSE_SECONDS: f32 = 30.0;
-/// The exit code of a backup that lacks some files.
+/// The exit code of a backup that lacks some files. Other commands give it other meanings.
 const INCOMPLETE: i32 = 3;
 
 /// Parts of messages, in lower case. Causes come before their consequences, and the first match counts.
@@ -50,23 +50,49 @@ const SIGNS: &[(ErrorKind, &[&str])] = &[
             "no matching id",
             "not found in",
             "repository already contains",
+            "unexpected file size",
         ],
     ),
     (ErrorKind::NotFound, &["does not exist", "no such file"]),
 ];
 
+/// What restic was asked to do, as far as that changes the meaning of its complaints.
+#[derive(Clone, Default)]
+pub(crate) enum Work {
+    Backup,
+    /// It has the path of the folder that is filled.
+    Restore(String),
+    #[default]
+    Other,
+}
+
 #[derive(Default)]
 pub(crate) struct Complaints {
+    work: Work,
     /// The most telling line so far, with its position in [`SIGNS`].
     best: Option<(usize, Error)>,
+    /// The files whose SELinux label restic has tried to remove.
+    kept_labels: usize,
+    /// The number of errors, as restic gives it at the end of a restore.
+    total: Option<usize>,
 }
 
 impl Complaints {
+    pub(crate) fn about(work: Work) -> Self {
+        Self { work, ..Self::default() }
+    }
+
     /// Notes a line. Fails if restic announces a retry that is not worth waiting for.
     pub(crate) fn note(&mut self, line: &str) -> Result<(), Error> {
         let text = message_in(line);
-        let (rank, error) = classify(&text);
+        let is_local = matches!(&self.work, Work::Restore(folder) if text.contains(folder.as_str()));
+        if is_local && text.contains("xattr.LRemove ") && text.contains(" security.selinux: ") {
+            self.kept_labels += 1;
+            return Ok(());
+        }
+        self.total = total_in(&text).or(self.total);
 
+        let (rank, error) = if is_local { classify_local(&text) } else { classify(&text) };
         if let Some((_, rest)) = text.split_once("retrying after ") {
             let (pause, cause) = rest.split_once(": ").unwrap_or_default();
             let may_pass = matches!(error.kind, ErrorKind::Unreachable | ErrorKind::Other);
@@ -81,11 +107,19 @@ impl Complaints {
         Ok(())
     }
 
+    /// restic 0.17 removes the attributes that a snapshot lacks, and SELinux lets nobody remove a label.
+    pub(crate) fn are_harmless(&self) -> bool {
+        self.kept_labels > 0 && self.total == Some(self.kept_labels)
+    }
+
     /// `exit_code` is `None` after a signal.
     pub(crate) fn into_error(self, exit_code: Option<i32>) -> Error {
+        let is_backup = matches!(self.work, Work::Backup);
         match (self.best, exit_code) {
             (_, None) => Error::new(ErrorKind::Other, "it was killed, perhaps for lack of memory"),
-            (Some((_, error)), Some(INCOMPLETE)) => Error { kind: ErrorKind::Incomplete, ..error },
+            (Some((_, error)), Some(INCOMPLETE)) if is_backup => {
+                Error { kind: ErrorKind::Incomplete, ..error }
+            }
             (Some((_, error)), Some(_)) => error,
             (None, Some(code)) => Error::new(ErrorKind::Other, format!("exit code {code}")),
         }
@@ -111,6 +145,18 @@ fn classify(text: &str) -> (usize, Error) {
         kind => kind,
     };
     (rank, Error::new(kind, abridged(text)))
+}
+
+/// A complaint about a file of this machine says nothing about the storage, so it ranks behind all that do.
+fn classify_local(text: &str) -> (usize, Error) {
+    match classify(text) {
+        (rank, error) if error.kind == ErrorKind::Full => (rank, error),
+        (_, error) => (SIGNS.len(), Error { kind: ErrorKind::LocalFiles, ..error }),
+    }
+}
+
+fn total_in(text: &str) -> Option<usize> {
+    text.strip_prefix("Fatal: There were ")?.strip_suffix(" errors")?.parse().ok()
 }
 
 /// A match within a path, such as the name of a volume, does not count.
@@ -163,6 +209,39 @@ mod tests {
             output.lines().for_each(|line| complaints.note(line).unwrap());
             assert_eq!(complaints.into_error(Some(1)).kind, kind, "{output}");
         }
+    }
+
+    fn after(work: Work, output: &str) -> Complaints {
+        let mut complaints = Complaints::about(work);
+        output.lines().for_each(|line| complaints.note(line).unwrap());
+        complaints
+    }
+
+    #[test]
+    fn a_restore_forgives_only_labels_and_never_blames_the_storage_for_local_files() {
+        let label = r#"{"error":{"message":"xattr.LRemove /copy/a security.selinux: permission denied"},"item":"/a"}"#;
+        let owner = "ignoring error for /b: lchown /copy/b: permission denied";
+        let restore = |output: String| after(Work::Restore("/copy".into()), &output);
+
+        assert!(restore(format!("{label}\n{label}\nFatal: There were 2 errors")).are_harmless());
+        assert!(!restore(label.into()).are_harmless());
+
+        let mixed = restore(format!("{label}\n{owner}\nFatal: There were 2 errors"));
+        assert!(!mixed.are_harmless());
+        assert_eq!(mixed.into_error(Some(1)).kind, ErrorKind::LocalFiles);
+
+        let refused = restore(format!("{owner}\nLoad(<data/80>) failed: Access Denied."));
+        assert_eq!(refused.into_error(Some(1)).kind, ErrorKind::WrongCredentials);
+    }
+
+    #[test]
+    fn only_a_backup_is_incomplete() {
+        let kind = |work, output| after(work, output).into_error(Some(INCOMPLETE)).kind;
+        assert_eq!(kind(Work::Backup, "error: open data/f: permission denied"), ErrorKind::Incomplete);
+        assert_eq!(
+            kind(Work::Other, "Remove(<snapshot/43>) failed: Access Denied."),
+            ErrorKind::WrongCredentials
+        );
     }
 
     #[test]

@@ -29,6 +29,8 @@ pub enum ErrorKind {
     Damaged,
     Full,
     Incomplete,
+    /// This machine refuses what a restore writes.
+    LocalFiles,
     Other,
 }
 
@@ -40,6 +42,16 @@ impl Error {
     /// Returns whether the same call may succeed later, without anybody's help.
     pub const fn is_transient(&self) -> bool {
         matches!(self.kind, ErrorKind::Unreachable | ErrorKind::Locked)
+    }
+
+    /// Returns whether the storage has answered, and has no such repository.
+    pub const fn is_missing(&self) -> bool {
+        matches!(self.kind, ErrorKind::NotFound | ErrorKind::NotMounted)
+    }
+
+    /// Returns whether files of the repository are missing or wrong. A derived password fails only with its key file.
+    pub const fn is_damage(&self) -> bool {
+        matches!(self.kind, ErrorKind::Damaged | ErrorKind::WrongKey)
     }
 }
 
@@ -60,14 +72,12 @@ impl From<io::Error> for Error {
 }
 
 impl ErrorKind {
-    /// Recognises an error that has reached the caller as text.
-    pub fn is_reported_in(self, message: &str) -> bool {
-        message.contains(self.advice())
-    }
-
     const fn advice(self) -> &'static str {
         match self {
-            Self::NotInstalled => "a program is missing: install restic 0.14 or later, and ssh for SFTP",
+            Self::NotInstalled => {
+                "a program is missing: install restic 0.14 or later, from https://github.com/restic/restic/releases \
+                 if the distribution's is older, and ssh for SFTP"
+            }
             Self::NotFound => "the storage has no such backups: check the URL and the recovery key",
             Self::NotMounted => {
                 "the folder lacks the backups of this recovery key: mount the same storage there on every node"
@@ -87,6 +97,7 @@ impl ErrorKind {
             }
             Self::Full => "there is no space left: free some, and try again",
             Self::Incomplete => "restic could not read all files",
+            Self::LocalFiles => "restic could not write the files: check this machine's file system",
             Self::Other => "restic has failed",
         }
     }

@@ -75,6 +75,14 @@ pub fn volume_repository(volume: &str) -> String {
     format!("paths/{name}-{}", hex(&checksum.as_ref()[..8]))
 }
 
+/// The name of the repository that a volume gets after `damaged` of its repositories were given up.
+pub fn successor_repository(volume: &str, damaged: u32) -> String {
+    match damaged {
+        0 => volume_repository(volume),
+        _ => volume_repository(volume).replacen('/', &format!(".{}/", u64::from(damaged) + 1), 1),
+    }
+}
+
 /// The tag of all snapshots of one backup.
 pub fn backup_tag(id: &str) -> String {
     format!("backup={id}")
@@ -95,5 +103,7 @@ mod tests {
         assert_eq!(key.folder(), "swarmd-53338edd");
         assert!(key.password(&volume_repository("shop_db")).starts_with("ddf61a97cb3a8c6c"));
         assert_eq!(volume_repository("shop:/srv/a b"), "paths/shop--srv-a-b-8d6b41e81ec2c9ff");
+        assert_eq!(successor_repository("shop_db", 0), "volumes/shop_db");
+        assert_eq!(successor_repository("shop_db", 1), "volumes.2/shop_db");
     }
 }

@@ -23,10 +23,10 @@ mod version;
 pub use error::{Error, ErrorKind, Invalid};
 pub use key::{
     CATALOG_FILE, CATALOG_TAG_PREFIX, RecoveryKey, STATE_FILE, STATE_TAG, SWARM_REPOSITORY, backup_tag,
-    volume_repository,
+    successor_repository, volume_repository,
 };
 pub use location::Location;
-pub use messages::{OnProgress, Progress, Snapshot, Summary};
+pub use messages::{OnProgress, Progress, Snapshot, Summary, order_tag};
 pub use repository::Repository;
 pub use storage::{Settings, Storage};
 pub use version::Version;

@@ -1,9 +1,11 @@
 //! The JSON that restic prints.
 
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer};
+
+const ORDER_TAG_PREFIX: &str = "order=";
 
 pub type OnProgress<'a> = dyn Fn(Progress) + Sync + 'a;
 
@@ -56,6 +58,17 @@ impl Snapshot {
     pub fn has_tag(&self, tag: &str) -> bool {
         self.tags.iter().any(|own| own == tag)
     }
+
+    /// The time by which snapshots are sorted.
+    pub(crate) fn order(&self) -> SystemTime {
+        let millis = self.tags.iter().find_map(|tag| tag.strip_prefix(ORDER_TAG_PREFIX)?.parse().ok());
+        millis.and_then(|millis| UNIX_EPOCH.checked_add(Duration::from_millis(millis))).unwrap_or(self.time)
+    }
+}
+
+/// A tag that sorts a snapshot by `stamp`. restic's own time comes from the machine's clock, which can go back.
+pub fn order_tag(stamp: SystemTime) -> String {
+    format!("{ORDER_TAG_PREFIX}{}", stamp.duration_since(UNIX_EPOCH).unwrap_or_default().as_millis())
 }
 
 fn time<'de, D: Deserializer<'de>>(deserializer: D) -> Result<SystemTime, D::Error> {

@@ -19,7 +19,7 @@ use tokio::io::{AsyncBufReadExt as _, AsyncRead, AsyncReadExt as _, AsyncWrite, 
 use tokio::net::unix::pipe::{Receiver, Sender};
 use tokio::sync::oneshot;
 
-use crate::complaints::Complaints;
+use crate::complaints::{Complaints, Work};
 use crate::error::{Error, ErrorKind};
 
 const INHERITED: [&str; 7] =
@@ -37,6 +37,7 @@ pub(crate) struct Call {
     pub(crate) command: Command,
     /// The program gets this signal if the call is abandoned.
     pub(crate) stop_signal: Signal,
+    pub(crate) work: Work,
     files: Vec<File>,
     /// The path of a memory file with more complaints, which count if the program fails.
     pub(crate) log: Option<String>,
@@ -50,7 +51,14 @@ impl Call {
         command.env_clear().envs(INHERITED.iter().filter_map(|name| Some((name, env::var_os(name)?))));
         command.stdin(Stdio::null());
         bind_to_parent(&mut command);
-        Self { command, stop_signal: Signal::KILL, files: Vec::new(), log: None, open_input: Arc::default() }
+        Self {
+            command,
+            stop_signal: Signal::KILL,
+            work: Work::Other,
+            files: Vec::new(),
+            log: None,
+            open_input: Arc::default(),
+        }
     }
 
     /// Returns the path of a file that exists only in memory, and only during the call.
@@ -117,7 +125,7 @@ impl Call {
         self,
         read_output: impl FnOnce(Receiver) -> F,
     ) -> Result<(), Error> {
-        let Self { mut command, stop_signal, files: _files, log, open_input } = self;
+        let Self { mut command, stop_signal, work, files: _files, log, open_input } = self;
         let (stdout, stdout_writer) = io::pipe()?;
         let (stderr, stderr_writer) = io::pipe()?;
         command.stdout(stdout_writer).stderr(stderr_writer);
@@ -132,7 +140,7 @@ impl Call {
             drop((open_pipes, open_input));
         })?;
 
-        let mut complaints = Complaints::default();
+        let mut complaints = Complaints::about(work);
         let on_complaint = |line: &[u8]| complaints.note(&String::from_utf8_lossy(line));
         let stdout = Receiver::from_owned_fd(stdout.into())?;
         let stderr = Receiver::from_owned_fd(stderr.into())?;
@@ -140,7 +148,7 @@ impl Call {
 
         let _ = output_ended.send(());
         let status = status.await.map_err(io::Error::other)??;
-        if status.success() {
+        if status.success() || complaints.are_harmless() {
             return Ok(());
         }
 

@@ -12,6 +12,7 @@ use rustix::process::Signal;
 use tokio::io::{AsyncRead, AsyncWrite};
 use zeroize::Zeroizing;
 
+use crate::complaints::Work;
 use crate::error::{Error, ErrorKind};
 use crate::holes;
 use crate::key::{RecoveryKey, SWARM_REPOSITORY, backup_tag};
@@ -22,6 +23,8 @@ use crate::version::Version;
 
 /// The limit for calls that transfer next to nothing. restic would wait much longer for a server that stays silent.
 const SHORT_CALL_TIMEOUT: Duration = Duration::from_secs(120);
+/// The kernel limits the length of a command line.
+const FORGETS_PER_CALL: usize = 4096;
 
 #[derive(Clone)]
 pub struct Repository {
@@ -59,6 +62,18 @@ impl Repository {
         match short(self.call(&["init"], None)?).await {
             Err(error) if error.kind != ErrorKind::AlreadyExists => Err(error),
             _ => Ok(()),
+        }
+    }
+
+    /// Like [`init`](Self::init), for a repository that holds no backups yet.
+    ///
+    /// An interrupted `init` leaves a key behind, and restic 0.14 then adds a second one. Only one of them fits the
+    /// config, and restic tries the one that the storage lists first. Such a repository counts as damaged.
+    pub async fn create(&self) -> Result<(), Error> {
+        self.init().await?;
+        match self.list("keys").await?.len() {
+            1 => Ok(()),
+            count => Err(Error::new(ErrorKind::Damaged, format!("it has {count} keys instead of one"))),
         }
     }
 
@@ -118,12 +133,24 @@ impl Repository {
     /// Lists the newest first.
     pub async fn snapshots(&self) -> Result<Vec<Snapshot>, Error> {
         self.check_mounted().await?;
-        let output = short(self.call(&["snapshots", "--no-lock"], None)?).await?;
+        let output = self.long(self.call(&["snapshots", "--no-lock"], None)?).await?;
 
         let snapshots: Option<Vec<Snapshot>> = serde_json::from_slice(&output).map_err(io::Error::other)?;
         let mut snapshots = snapshots.unwrap_or_default();
-        snapshots.sort_by_key(|snapshot| Reverse(snapshot.time));
+        snapshots.sort_by_key(|snapshot| Reverse(snapshot.order()));
         Ok(snapshots)
+    }
+
+    /// Much cheaper than [`snapshots`](Self::snapshots), which downloads each one.
+    pub async fn snapshot_ids(&self) -> Result<Vec<String>, Error> {
+        self.list("snapshots").await
+    }
+
+    /// Checks that the storage has every file that a snapshot needs. It reads the folders, but not the files' data.
+    pub async fn check(&self) -> Result<(), Error> {
+        self.check_mounted().await?;
+        let cache = tempfile::tempdir()?;
+        self.long(self.call(&["check", "--no-lock"], Some(cache.path()))?).await.map(drop)
     }
 
     pub async fn dump(&self, snapshot: &str, file_name: &str) -> Result<Vec<u8>, Error> {
@@ -144,12 +171,19 @@ impl Repository {
     /// Writes a snapshot's entries into a folder. Only restic 0.16 and later report their progress.
     pub async fn restore(&self, snapshot: &str, into: &Path, progress: &OnProgress<'_>) -> Result<(), Error> {
         self.check_mounted().await?;
-        let restores_holes = Version::installed().await? >= Version::RESTORES_HOLES;
+        let version = Version::installed().await?;
+        let restores_holes = version >= Version::RESTORES_HOLES;
 
         // An earlier cache could hide damage in the storage.
         let cache = tempfile::tempdir()?;
         let mut call = self.call(&["restore", "--no-lock", "--target"], Some(cache.path()))?;
-        call.command.arg(into).args(restores_holes.then_some("--sparse")).args(["--", snapshot]);
+        call.work = Work::Restore(into.display().to_string());
+        call.command.arg(into).args(restores_holes.then_some("--sparse"));
+        if version >= Version::EXCLUDES_ATTRIBUTES {
+            // A label belongs to its machine, and SELinux would not let restic remove it.
+            call.command.arg("--exclude-xattr=security.selinux");
+        }
+        call.command.args(["--", snapshot]);
         follow(call, progress).await?;
 
         if !restores_holes {
@@ -160,13 +194,17 @@ impl Repository {
 
     /// Deletes these snapshots, and all data that no other one needs.
     pub async fn forget(&self, snapshots: &[&str]) -> Result<(), Error> {
-        // An earlier call may have been killed between its two halves.
-        let arguments = match snapshots {
-            [] => vec!["prune"],
-            _ => [&["forget", "--prune", "--"], snapshots].concat(),
-        };
-
         let cache = tempfile::tempdir()?;
+        let mut batches = snapshots.chunks(FORGETS_PER_CALL);
+        let last = batches.next_back();
+        for batch in batches {
+            let arguments = [&["forget", "--"], batch].concat();
+            self.write(|| self.call(&arguments, Some(cache.path())), &|_| {}).await?;
+        }
+
+        // An earlier call may have been killed between its two halves.
+        let arguments =
+            last.map_or_else(|| vec!["prune"], |batch| [&["forget", "--prune", "--"], batch].concat());
         self.write(|| self.call(&arguments, Some(cache.path())), &|_| {}).await.map(drop)
     }
 
@@ -205,12 +243,27 @@ impl Repository {
         }
     }
 
+    /// Returns the ids of the repository's files of one kind.
+    async fn list(&self, kind: &str) -> Result<Vec<String>, Error> {
+        self.check_mounted().await?;
+        let output = self.long(self.call(&["list", kind, "--no-lock"], None)?).await?;
+        Ok(String::from_utf8_lossy(&output).lines().map(Into::into).collect())
+    }
+
+    /// Makes a call whose time grows with the repository. It has no limit while the storage answers short calls.
+    async fn long(&self, call: Call) -> Result<Vec<u8>, Error> {
+        let probe = || async { short(self.call(&["cat", "config", "--no-lock"], None)?).await };
+        while_answering(call.output(), probe).await
+    }
+
+    /// The mount of a dead file server hangs.
     async fn check_mounted(&self) -> Result<(), Error> {
-        self.storage.location().check_mounted(&self.folder).await
+        in_time(self.storage.location().check_mounted(&self.folder)).await
     }
 
     fn backup_call(&self, tags: &[&str]) -> io::Result<Call> {
         let mut call = self.call(&["backup", "--host=swarmd"], self.cache.as_deref())?;
+        call.work = Work::Backup;
         call.command.args(tags.iter().map(|tag| format!("--tag={tag}")));
         Ok(call)
     }
@@ -230,8 +283,32 @@ impl Repository {
 }
 
 async fn short(call: Call) -> Result<Vec<u8>, Error> {
+    in_time(call.output()).await
+}
+
+async fn in_time<T>(work: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
     let silent = |_| Error::new(ErrorKind::Unreachable, "no answer within two minutes");
-    tokio::time::timeout(SHORT_CALL_TIMEOUT, call.output()).await.map_err(silent)?
+    tokio::time::timeout(SHORT_CALL_TIMEOUT, work).await.map_err(silent)?
+}
+
+/// Does `work`, and gives up only if a probe in between cannot reach the storage.
+async fn while_answering<T, P: Future<Output = Result<Vec<u8>, Error>>>(
+    work: impl Future<Output = Result<T, Error>>,
+    probe: impl Fn() -> P,
+) -> Result<T, Error> {
+    let silence = async {
+        loop {
+            tokio::time::sleep(SHORT_CALL_TIMEOUT / 2).await;
+            match probe().await {
+                Err(error) if error.kind == ErrorKind::Unreachable => return error,
+                Ok(_) | Err(_) => {}
+            }
+        }
+    };
+    tokio::select! {
+        result = Box::pin(work) => result,
+        error = Box::pin(silence) => Err(error),
+    }
 }
 
 /// Reports a call's progress, and returns its summary if it is a backup.

@@ -24,6 +24,7 @@ pub struct Settings<'a> {
     pub region: &'a str,
     pub ca_pem: &'a str,
     pub host_keys: &'a str,
+    pub bucket_lookup: &'a str,
 }
 
 #[derive(Clone)]
@@ -32,6 +33,7 @@ pub struct Storage {
     region: String,
     ca_pem: String,
     host_keys: Vec<String>,
+    bucket_lookup: String,
     credentials: Zeroizing<String>,
 }
 
@@ -53,6 +55,7 @@ impl Storage {
             region: settings.region.into(),
             ca_pem: settings.ca_pem.into(),
             host_keys: host_keys::parse(settings.host_keys),
+            bucket_lookup: settings.bucket_lookup.into(),
             credentials,
         })
     }
@@ -112,6 +115,9 @@ impl Storage {
         if !self.region.is_empty() {
             call.command.env(credentials::REGION, &self.region);
         }
+        if !self.bucket_lookup.is_empty() {
+            call.command.arg(format!("--option=s3.bucket-lookup={}", self.bucket_lookup));
+        }
         if !self.ca_pem.is_empty() {
             let ca = call.memory_file(self.ca_pem.as_bytes())?;
             call.command.arg(format!("--cacert={ca}"));
@@ -138,6 +144,7 @@ impl Settings<'_> {
         let is_sftp = matches!(location, Location::Sftp { .. });
 
         let is_region = self.region.bytes().all(|byte| byte.is_ascii_graphic());
+        let is_lookup = ["auto", "dns", "path"].contains(&self.bucket_lookup);
         let is_ca =
             self.ca_pem.contains("-----BEGIN CERTIFICATE-----") && !self.ca_pem.contains("PRIVATE KEY");
         let has_keys = !host_keys::parse(self.host_keys).is_empty();
@@ -145,6 +152,8 @@ impl Settings<'_> {
         for (value, is_valid, rule) in [
             (self.region, is_s3, "--region is only for S3"),
             (self.region, is_region, "--region takes a name such as eu-central-1"),
+            (self.bucket_lookup, is_s3, "--bucket-lookup is only for S3"),
+            (self.bucket_lookup, is_lookup, "--bucket-lookup takes auto, dns or path"),
             (self.ca_pem, is_https, "--ca-file is only for S3 over HTTPS"),
             (self.ca_pem, is_ca, "--ca-file takes certificates in PEM format, and no private key"),
             (self.host_keys, is_sftp, "--host-key is only for SFTP"),
@@ -158,5 +167,23 @@ impl Settings<'_> {
             }
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn restic_learns_how_to_address_a_bucket() {
+        let keys = b"AWS_ACCESS_KEY_ID=id\nAWS_SECRET_ACCESS_KEY=secret";
+        let settings = Settings { url: "s3:https://s3.test/a", bucket_lookup: "dns", ..Settings::default() };
+
+        let mut call = Call::new("restic");
+        Storage::new(settings, keys).unwrap().configure(&mut call, "swarm").unwrap();
+        assert!(call.command.get_args().any(|argument| argument == "--option=s3.bucket-lookup=dns"));
+
+        assert!(Storage::new(Settings { bucket_lookup: "host", ..settings }, keys).is_err());
+        assert!(Storage::new(Settings { url: "/mnt", ..settings }, b"").is_err());
     }
 }

@@ -11,6 +11,7 @@ impl Version {
     /// Earlier ones cannot read compressed repositories.
     const OLDEST: Self = Self(0, 14);
     pub(crate) const RESTORES_HOLES: Self = Self(0, 15);
+    pub(crate) const EXCLUDES_ATTRIBUTES: Self = Self(0, 18);
 
     /// Fails if restic is missing or too old.
     pub async fn installed() -> Result<Self, Error> {

@@ -3,6 +3,7 @@
 //! Each swarm lists only its own backups, and tags its catalog with its own id of the target.
 
 use std::collections::BTreeSet;
+use std::time::SystemTime;
 
 use prost::Message as _;
 use proto::backup::Catalog;
@@ -11,7 +12,7 @@ use raft_store::{Store, Tables};
 use restic::{CATALOG_FILE, CATALOG_TAG_PREFIX, Repository, SWARM_REPOSITORY, Snapshot};
 
 use super::repositories::{Access, Locks};
-use super::targets;
+use super::{records, targets};
 use crate::error::Error;
 
 /// A backup counts as soon as all its parts have ended, because writing the catalog is its last step.
@@ -22,27 +23,31 @@ pub(super) fn of(view: &Tables, target: &BackupTarget) -> Catalog {
             && backup.state != BackupState::Removing
             && backup.parts.iter().all(|part| part.state != PartState::Pending)
     };
-    Catalog { backups: view.backups().newest_first().into_iter().filter(is_listed).map(Into::into).collect() }
+    let listed = view.backups().newest_first().into_iter().filter(is_listed);
+    Catalog { backups: listed.map(|backup| records::dated(view, backup)).collect() }
 }
 
 pub(super) async fn write(
     repository: &Repository,
     target: &BackupTarget,
     catalog: &Catalog,
+    now: SystemTime,
 ) -> Result<(), restic::Error> {
     // restic refuses empty input, which a catalog without backups would be but for its length.
     let bytes = catalog.encode_length_delimited_to_vec();
-    Box::pin(repository.backup_bytes(CATALOG_FILE, &bytes, &[&tag(target)])).await?;
+    Box::pin(repository.backup_bytes(CATALOG_FILE, &bytes, &[&tag(target), &restic::order_tag(now)])).await?;
     Ok(())
 }
 
 /// Rewrites the catalog between two backups, unless the target is read-only.
 pub async fn refresh(store: &Store, locks: &Locks, target: &str) -> Result<(), Error> {
-    let _lock = locks.lock(target, SWARM_REPOSITORY).await;
+    let target = targets::find(&store.view(), target)?.clone();
+    let _lock = locks.lock(&target, SWARM_REPOSITORY).await;
     let view = store.view();
-    let target = targets::find(&view, target)?;
+    let target = targets::find(&view, &target.name)?;
     if !target.is_read_only {
-        write(&Access::of(&view, target)?.open(SWARM_REPOSITORY), target, &of(&view, target)).await?;
+        let repository = Access::of(&view, target)?.open(SWARM_REPOSITORY);
+        write(&repository, target, &of(&view, target), store.clock().now()).await?;
     }
     Ok(())
 }

@@ -91,6 +91,7 @@ pub(super) fn part(view: &Tables, name: &VolumeName, state: PartState) -> Backup
         place: volume.and_then(|volume| volume.current.clone()),
         operation: None,
         state,
+        repository: 0,
     }
 }
 
@@ -141,6 +142,7 @@ fn uncopied_mounts<'a>(view: &'a Tables, service: &'a Service) -> impl Iterator<
             place: None,
             operation: None,
             state,
+            repository: 0,
         })
     })
 }

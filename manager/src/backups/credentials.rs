@@ -62,7 +62,7 @@ pub(crate) fn users<'a>(view: &'a Tables, version: &'a DataObject) -> impl Itera
 }
 
 fn storage_with(target: &BackupTarget, secret: &[u8]) -> Result<Storage, Error> {
-    let wire::Storage { url, region, ca_pem, host_keys } = &target.storage;
-    Storage::new(Settings { url, region, ca_pem, host_keys }, secret)
+    let wire::Storage { url, region, ca_pem, host_keys, bucket_lookup } = &target.storage;
+    Storage::new(Settings { url, region, ca_pem, host_keys, bucket_lookup }, secret)
         .map_err(|error| Error::Precondition(format!("backup target {}: {error}", target.name)))
 }

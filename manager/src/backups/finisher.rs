@@ -3,12 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use proto::model::{Backup, BackupId, BackupScope, BackupState, PartState};
+use proto::model::{Backup, BackupId, BackupOrigin, BackupScope, BackupState, PartState};
 use raft_store::{Kind, Store, Tables, Transaction};
 use restic::SWARM_REPOSITORY;
 
 use super::repositories::{Access, Locks};
-use super::{catalog, records, retention, targets};
+use super::{catalog, inspection, records, retention, targets};
 use crate::loops::operation::{Due, Executor, Progress};
 use crate::nodes::requests::Tunnels;
 use crate::recovery::saving::Saver;
@@ -69,6 +69,14 @@ impl Executor for Finisher {
         records::edit(tx, &backup.id, |backup| {
             backup.error.get_or_insert_with(|| format!("the leader could not finish it: {failure}"));
         });
+
+        // The check says whether the storage has lost `swarm`, and what to do then.
+        let target = tx.backup_targets().by_name(&backup.target).map(|target| target.id.clone());
+        if let (Some(target), Failure::Permanent(_)) =
+            (target.filter(|_| inspection::is_supported(tx)), failure)
+        {
+            targets::request_check(tx, &target);
+        }
         finish(tx, backup);
     }
 }
@@ -76,7 +84,8 @@ impl Executor for Finisher {
 impl Finisher {
     /// Writes what another swarm needs to find the backup, or to take this one's place.
     async fn publish(&self, backup: &Backup) -> Result<(), Failure> {
-        let _lock = self.locks.lock(&backup.target, SWARM_REPOSITORY).await;
+        let target = targets::find(&self.store.view(), &backup.target)?.clone();
+        let _lock = self.locks.lock(&target, SWARM_REPOSITORY).await;
         let view = self.store.view();
         let target = targets::find(&view, &backup.target)?;
         // A recovered swarm finds the backup from which it came at this step.
@@ -88,7 +97,8 @@ impl Finisher {
         let catalog = catalog::of(&view, target);
         let saver = Saver { store: &self.store, tunnels: &self.tunnels, target, repository: &repository };
 
-        let (listed, saved) = tokio::join!(catalog::write(&repository, target, &catalog), saver.save(backup));
+        let listing = catalog::write(&repository, target, &catalog, self.store.clock().now());
+        let (listed, saved) = tokio::join!(listing, saver.save(backup));
         listed?;
         saved
     }
@@ -104,8 +114,14 @@ fn finish(tx: &mut Transaction, backup: &Backup) {
     fail_pending_parts(tx, &backup.id);
     records::edit(tx, &backup.id, |backup| backup.state = BackupState::Finished);
 
+    if let Some(target) = targets::find_writable(tx, &backup.target).ok().map(|target| target.id.clone()) {
+        targets::edit(tx, &target, |target| target.new_catalogs = target.new_catalogs.saturating_add(1));
+    }
+
+    let BackupOrigin::Schedule(schedule) = &backup.origin else { return };
+    let reason = retention::reason(tx, schedule);
     for expired in retention::expired_after(tx, backup) {
-        records::mark_for_removal(tx, &expired);
+        records::mark_for_removal(tx, &expired, &reason);
     }
 }
 

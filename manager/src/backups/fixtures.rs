@@ -26,6 +26,9 @@ pub fn target() -> BackupTarget {
         recovery_key: Sensitive::new(restic::RecoveryKey::generate().expose().into()),
         is_read_only: false,
         prune_failure: None,
+        check: TargetCheck::default(),
+        damaged_repositories: [].into(),
+        new_catalogs: 0,
     }
 }
 
@@ -64,6 +67,15 @@ pub fn bad_backup(number: u64, parts: &str) -> Backup {
     Backup { verification: Some(failed), ..backup(number, parts) }
 }
 
+/// Like [`backup`], but the storage has lost its first volume.
+pub fn lost_backup(number: u64, parts: &str) -> Backup {
+    let mut backup = backup(number, parts);
+    let snapshot = backup.parts[0].recorded_snapshot().expect("the first volume is saved").clone();
+    backup.parts[0].state =
+        PartState::Lost(LostSnapshot { snapshot, reason: "it is gone".into(), is_corrupt: false });
+    backup
+}
+
 /// The schedule's backup of one day, whose number is its id. With `Ab`, `shop_a` is saved and `shop_b` has failed.
 pub fn backup(number: u64, parts: &str) -> Backup {
     let snapshot = BackupSnapshot {
@@ -84,6 +96,7 @@ pub fn backup(number: u64, parts: &str) -> Backup {
         } else {
             PartState::Failed("no luck".into())
         },
+        repository: 0,
     };
 
     Backup {

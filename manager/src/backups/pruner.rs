@@ -1,6 +1,6 @@
-//! Deletes the data of the backups that are marked for removal.
+//! Deletes the data of the backups that are marked for removal, and the catalogs that newer ones have replaced.
 //!
-//! Invariant: a record goes only after all its snapshots, so no snapshot is left without an owner.
+//! Invariant: a record goes only after all its snapshots, unless their repository is too damaged to delete them.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,8 +13,8 @@ use proto::model::{
 use raft_store::{Kind, Store, Tables, Transaction};
 use restic::{SWARM_REPOSITORY, Snapshot};
 
-use super::repositories::{Access, Locks};
-use super::{catalog, records};
+use super::repositories::{Access, Locks, RepositoryId};
+use super::{catalog, losses, records, targets};
 use crate::loops::operation::{Due, Executor, Progress};
 use crate::recovery::saving::unneeded_images;
 use crate::volumes::disks;
@@ -22,6 +22,8 @@ use crate::volumes::operations::failure::Failure;
 use crate::volumes::operations::link::Link;
 
 const MAX_BACKOFF: Duration = Duration::from_hours(1);
+/// Each makes the listings of `swarm` longer, so they go even if no backup expires.
+const MAX_CATALOGS: u32 = 32;
 
 #[derive(Clone)]
 pub struct Pruner {
@@ -48,7 +50,9 @@ impl Executor for Pruner {
             wait.map_or(Due::Now, Due::In)
         };
 
-        let targets = view.backup_targets().iter().filter(|target| !marked(view, target).is_empty());
+        let has_work =
+            |target: &BackupTarget| target.new_catalogs >= MAX_CATALOGS || !marked(view, target).is_empty();
+        let targets = view.backup_targets().iter().filter(|target| has_work(target));
         targets.map(|target| (target.id.clone(), due(target))).collect()
     }
 
@@ -62,19 +66,28 @@ impl Executor for Pruner {
 
         // One damaged repository must not let all others grow.
         let mut result = Box::pin(self.prune_swarm_repository(target, &access, &backups)).await;
-        let volumes = by_volume(&backups);
+        let repositories = by_repository(&backups);
+        let pruned_catalogs = if result.is_ok() { target.new_catalogs } else { 0 };
         if result.is_err() {
             backups.clear();
         }
 
-        for (volume, ids) in volumes {
-            if let Err(failure) = Box::pin(self.prune_volume(target, &access, &volume, &ids)).await {
+        for ((volume, repository), ids) in repositories {
+            if let Err(failure) =
+                Box::pin(self.prune_volume(target, &access, &volume, &repository, &ids)).await
+            {
                 backups.retain(|backup| !ids.contains(&backup.id.to_string()));
                 result = Err(Failure::Transient(format!("volume {volume}: {failure}")));
             }
         }
 
-        progress.save(|tx| backups.iter().for_each(|backup| tx.remove(&backup.id))).await?;
+        let record = |tx: &mut Transaction| {
+            backups.iter().for_each(|backup| tx.remove(&backup.id));
+            targets::edit(tx, &target.id, |it| {
+                it.new_catalogs = it.new_catalogs.saturating_sub(pruned_catalogs);
+            });
+        };
+        progress.save(record).await?;
         result
     }
 
@@ -84,8 +97,9 @@ impl Executor for Pruner {
 
     fn fail(&self, target: &Arc<BackupTarget>, failure: &Failure, tx: &mut Transaction) {
         let attempts = target.prune_failure.as_ref().map_or(0, |failure| failure.attempts) + 1;
+        let reason = losses::storage_error(target).unwrap_or_else(|| failure.to_string());
         let retry_at = tx.now() + Duration::from_secs(4_u64.saturating_pow(attempts)).min(MAX_BACKOFF);
-        set_failure(tx, &target.id, Some(PruneFailure { reason: failure.to_string(), attempts, retry_at }));
+        set_failure(tx, &target.id, Some(PruneFailure { reason, attempts, retry_at }));
     }
 }
 
@@ -97,11 +111,11 @@ impl Pruner {
         access: &Access,
         backups: &[Arc<Backup>],
     ) -> Result<(), Failure> {
-        let _lock = self.locks.lock(&target.name, SWARM_REPOSITORY).await;
+        let _lock = self.locks.lock(target, SWARM_REPOSITORY).await;
         let repository = access.open(SWARM_REPOSITORY);
         let snapshots = repository.snapshots().await?;
         let remaining = catalog::of(&self.store.view(), target);
-        catalog::write(&repository, target, &remaining).await?;
+        catalog::write(&repository, target, &remaining, self.store.clock().now()).await?;
 
         let is_obsolete = |snapshot: &&Snapshot| {
             catalog::is_own(snapshot, target)
@@ -119,22 +133,30 @@ impl Pruner {
         target: &BackupTarget,
         access: &Access,
         volume: &VolumeName,
+        repository: &str,
         backup_ids: &[String],
     ) -> Result<(), Failure> {
-        let repository = restic::volume_repository(volume.as_str());
-        let _lock = self.locks.lock(&target.name, &repository).await;
+        let _lock = self.locks.lock(target, repository).await;
 
         // Only the volume's own node can tell at once that a lock of its killed restic is stale.
         let node = ready_node(&self.store.view(), volume);
         if let Some(node) = node {
             let forget = restic_command::Kind::Forget(Forget { backup_ids: backup_ids.to_vec() });
-            match self.link.call(&node, access.command(&repository, forget)).await {
+            match self.link.call(&node, access.command(repository, forget)).await {
                 // The node may lack restic or the mount.
                 Err(Failure::Permanent(_)) => {}
                 result => return result.map(drop),
             }
         }
-        Ok(access.open(&repository).forget_backups(backup_ids).await?)
+
+        match access.open(repository).forget_backups(backup_ids).await {
+            // No later attempt would do better, and the repository gets no more backups.
+            Err(error) if error.is_damage() && target.damaged_repositories.contains(repository) => {
+                tracing::info!(target = target.name, repository, %error, "a damaged repository is not pruned");
+                Ok(())
+            }
+            result => Ok(result?),
+        }
     }
 }
 
@@ -144,15 +166,16 @@ fn marked(view: &Tables, target: &BackupTarget) -> Vec<Arc<Backup>> {
     marked.filter(|backup| !records::is_in_use(view, &backup.id)).cloned().collect()
 }
 
-/// The ids of the backups that may have snapshots of each volume. A failed operation may have left some.
-fn by_volume(backups: &[Arc<Backup>]) -> BTreeMap<VolumeName, Vec<String>> {
-    let mut volumes = BTreeMap::<_, Vec<_>>::new();
+/// The ids of the backups that may have snapshots in each repository. A failed operation may have left some.
+fn by_repository(backups: &[Arc<Backup>]) -> BTreeMap<(VolumeName, String), Vec<String>> {
+    let mut repositories = BTreeMap::<_, Vec<_>>::new();
     for backup in backups {
         for part in backup.parts.iter().filter(|part| part.operation.is_some()) {
-            volumes.entry(part.volume.clone()).or_default().push(backup.id.to_string());
+            let repository = (part.volume.clone(), RepositoryId::of(part).name());
+            repositories.entry(repository).or_default().push(backup.id.to_string());
         }
     }
-    volumes
+    repositories
 }
 
 fn ready_node(view: &Tables, volume: &VolumeName) -> Option<NodeId> {
@@ -161,7 +184,5 @@ fn ready_node(view: &Tables, volume: &VolumeName) -> Option<NodeId> {
 }
 
 fn set_failure(tx: &mut Transaction, id: &BackupTargetId, prune_failure: Option<PruneFailure>) {
-    if let Some(target) = tx.backup_targets().get(id).cloned() {
-        tx.update(BackupTarget { prune_failure, ..BackupTarget::clone(&target) });
-    }
+    targets::edit(tx, id, |target| target.prune_failure = prune_failure);
 }

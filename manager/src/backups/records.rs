@@ -1,12 +1,20 @@
 //! Finds and edits the records of backups.
 
 use std::sync::Arc;
+use std::time::SystemTime;
 
 use proto::backup::verification::Verdict;
-use proto::model::{Backup, BackupId, BackupOrigin, BackupScope, BackupState, OperationKind, StackName};
+use proto::model::{
+    Backup, BackupId, BackupOrigin, BackupPart, BackupScope, BackupState, OperationKind, StackName,
+    VolumeName,
+};
 use raft_store::{Tables, Transaction};
 
 use crate::error::Error;
+use crate::timeline;
+
+/// The most backups that one entry of the log writes. Each may list all volumes of the swarm.
+pub(super) const PER_ENTRY: usize = 16;
 
 /// Finds a backup by its id, or by the beginning of it.
 pub fn find<'a>(view: &'a Tables, prefix: &str) -> Result<&'a Backup, Error> {
@@ -25,6 +33,36 @@ pub fn edit(tx: &mut Transaction, id: &BackupId, change: impl FnOnce(&mut Backup
         change(&mut backup);
         tx.update(backup);
     }
+}
+
+pub(super) fn part<'a>(view: &'a Tables, id: &BackupId, volume: &VolumeName) -> Option<&'a BackupPart> {
+    view.backups().get(id)?.parts.iter().find(|part| part.volume == *volume)
+}
+
+pub(super) fn edit_part(
+    tx: &mut Transaction,
+    id: &BackupId,
+    volume: &VolumeName,
+    change: impl Fn(&mut BackupPart),
+) {
+    edit(tx, id, |backup| backup.parts.iter_mut().filter(|part| part.volume == *volume).for_each(change));
+}
+
+/// The time of day at which the backup began. An imported one came with its date.
+pub fn date(view: &Tables, backup: &Backup) -> SystemTime {
+    match backup.origin {
+        BackupOrigin::Imported => backup.started_at,
+        BackupOrigin::Manual | BackupOrigin::Schedule(_) => timeline::date(view, backup.started_at),
+    }
+}
+
+/// The backup as it leaves the store: with dates instead of the swarm's stamps.
+pub(super) fn dated(view: &Tables, backup: &Backup) -> proto::backup::Backup {
+    let mut shown = proto::backup::Backup { started_at: Some(date(view, backup).into()), ..backup.into() };
+    if let Some((shown, stored)) = shown.verification.as_mut().zip(backup.verification.as_ref()) {
+        shown.at = Some(timeline::date(view, stored.at).into());
+    }
+    shown
 }
 
 pub fn has_failed_verification(backup: &Backup) -> bool {
@@ -72,8 +110,11 @@ pub(super) fn is_in_use(view: &Tables, id: &BackupId) -> bool {
 }
 
 /// Has the pruner delete the backup.
-pub(super) fn mark_for_removal(tx: &mut Transaction, id: &BackupId) {
-    edit(tx, id, |backup| backup.state = BackupState::Removing);
+pub(super) fn mark_for_removal(tx: &mut Transaction, id: &BackupId, reason: &str) {
+    edit(tx, id, |backup| {
+        backup.state = BackupState::Removing;
+        backup.removal_reason.get_or_insert_with(|| reason.into());
+    });
 }
 
 pub(super) fn busy(backup: &Backup) -> Error {

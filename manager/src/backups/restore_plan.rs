@@ -5,7 +5,8 @@ use std::time::{Duration, SystemTime};
 
 use proto::capabilities::Capability;
 use proto::model::{
-    Backup, BackupPart, BackupScope, BackupState, Node, NodeId, NodeState, PartState, VolumeKind, VolumeName,
+    Backup, BackupPart, BackupScope, BackupState, BackupStatus, Node, NodeId, NodeState, PartState,
+    VolumeKind, VolumeName,
 };
 use proto::units;
 use raft_store::Tables;
@@ -47,9 +48,8 @@ pub(super) struct Step {
 
 pub(super) fn plan(view: &Tables, order: &Order, now: SystemTime) -> Result<Plan, Error> {
     let backup = choose_backup(view, order)?;
-    let (saved, unsaved): (Vec<_>, Vec<_>) = select(view, &backup, &order.scope)
-        .into_iter()
-        .partition(|part| matches!(part.state, PartState::Saved(_)));
+    let (saved, unsaved): (Vec<_>, Vec<_>) =
+        select(view, &backup, &order.scope).into_iter().partition(|part| part.recorded_snapshot().is_some());
     check_selection(view, order, &backup, &saved)?;
 
     let mut groups = BTreeMap::<_, Vec<_>>::new();
@@ -64,17 +64,61 @@ pub(super) fn plan(view: &Tables, order: &Order, now: SystemTime) -> Result<Plan
     let steps = Vec::from_iter(groups.into_iter().map(|((_, node), names)| Step { node, names }));
     steps.iter().try_for_each(|step| step.check(view, now))?;
 
-    let time = humantime::format_rfc3339_seconds(backup.started_at);
+    let time = humantime::format_rfc3339_seconds(records::date(view, &backup));
     let mut effects = vec![format!("Backup {} in {} is from {time}.", backup.id.short(), backup.target)];
+    effects.extend(newer_loss(view, order, &backup));
     effects.extend(failed_verification(view, order, &backup));
-    effects.extend(saved.iter().map(|part| contents(view, order, &backup, &part.volume)));
+    effects.extend(saved.iter().map(|part| contents(view, order, &backup, part)));
     effects.extend(steps.iter().flat_map(|step| step.effects(view, order.keep)));
-    effects.extend(
-        unsaved.iter().map(|part| format!("The backup lacks {}, which stays as it is.", part.volume)),
-    );
+    effects.extend(saved.iter().filter_map(|part| adoption(view, order, part)));
+
+    let mut lacking = volumes_added_since(view, order, &backup);
+    lacking.extend(unsaved.iter().map(|part| part.volume.clone()));
+    effects.extend(lacking.iter().map(|name| format!("The backup lacks {name}, which stays as it is.")));
 
     let replaces_data = steps.iter().any(|step| !restoring::groups(view, &step.volumes()).is_empty());
     Ok(Plan { backup, steps, effects, replaces_data })
+}
+
+/// The user has asked for the newest backup, and gets an older one.
+fn newer_loss(view: &Tables, order: &Order, chosen: &Backup) -> Option<String> {
+    let lost =
+        newest_lost(view, order).filter(|it| order.backup.is_none() && it.started_at > chosen.started_at)?;
+    Some(format!("Warning: the newer backup {} is lost.", lost.id.short()))
+}
+
+fn newest_lost(view: &Tables, order: &Order) -> Option<Backup> {
+    let lost = view.backups().newest_first().into_iter().filter(|it| it.status() == BackupStatus::Lost);
+    lost.filter_map(|it| records::within(it, &order.stacks)).find(|backup| {
+        select(view, backup, &order.scope).iter().any(|part| matches!(part.state, PartState::Lost(_)))
+    })
+}
+
+/// The volumes with data that the backup does not even mention. Without a scope, it is the backup's own that counts.
+fn volumes_added_since(view: &Tables, order: &Order, backup: &Backup) -> BTreeSet<VolumeName> {
+    let scope = if order.scope == BackupScope::Everything { &backup.scope } else { &order.scope };
+    let is_visible = |name: &VolumeName| match view.volumes().get(name) {
+        Some(volume) if !volume.has_data() => false,
+        Some(volume) => order.stacks.is_empty() || order.stacks.iter().any(|stack| volume.is_owned_by(stack)),
+        None => order.stacks.is_empty(),
+    };
+
+    let mut volumes = coverage::volumes(view, scope);
+    volumes.retain(|name| {
+        order.into.is_none() && is_visible(name) && backup.parts.iter().all(|part| part.volume != *name)
+    });
+    volumes
+}
+
+/// Says that a volume under a new name becomes part of a stack.
+fn adoption(view: &Tables, order: &Order, part: &BackupPart) -> Option<String> {
+    let name =
+        order.into.as_ref().filter(|name| **name != part.volume && view.volumes().get(name).is_none())?;
+    let stack = restoring::new_volume(part, name).owner?;
+    Some(format!(
+        "{name} joins stack {stack}, since its name begins with {stack}_: the stack's backups will include it, and \
+         \"swarmctl stack rm --volumes\" deletes it."
+    ))
 }
 
 fn failed_verification(view: &Tables, order: &Order, backup: &Backup) -> Option<String> {
@@ -86,7 +130,15 @@ fn failed_verification(view: &Tables, order: &Order, backup: &Backup) -> Option<
 }
 
 /// Gives the volume's size in the backup. If it is empty, the user probably wants another backup.
-fn contents(view: &Tables, order: &Order, backup: &Backup, volume: &VolumeName) -> String {
+fn contents(view: &Tables, order: &Order, backup: &Backup, part: &BackupPart) -> String {
+    let volume = &part.volume;
+    if let PartState::Lost(lost) = &part.state {
+        return format!(
+            "Warning: {volume} is lost in this backup, so its restore will probably fail: {}.",
+            lost.reason
+        );
+    }
+
     let size = |backup: &Backup| {
         backup
             .snapshot(volume)
@@ -116,9 +168,11 @@ fn choose_backup(view: &Tables, order: &Order) -> Result<Backup, Error> {
     }
 
     candidates(view, order).next().ok_or_else(|| {
+        let loss = newest_lost(view, order).map(|lost| format!(", since backup {} is lost", lost.id.short()));
         Error::Precondition(format!(
-            "no backup has all of {}: choose one from \"swarmctl backup ls\"",
-            order.scope
+            "no backup has all of {}{}: choose one from \"swarmctl backup ls\"",
+            order.scope,
+            loss.unwrap_or_default()
         ))
     })
 }
@@ -142,7 +196,7 @@ fn has_all_of(view: &Tables, backup: &Backup, scope: &BackupScope) -> bool {
 
     let parts = select(view, backup, scope);
     parts.iter().any(|part| matches!(part.state, PartState::Saved(_)))
-        && !parts.iter().any(|part| matches!(part.state, PartState::Failed(_)))
+        && !parts.iter().any(|part| matches!(part.state, PartState::Failed(_) | PartState::Lost(_)))
 }
 
 /// The scope may have been removed, so the backup's own account of it counts too.

@@ -6,13 +6,16 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use proto::backup::{Download, restic_command};
+use proto::copy::outcome;
 use proto::model::{
-    Backup, BackupId, BackupPart, CopyId, CopyPurpose, NodeId, OperationId, OperationKind, Restore, Volume,
-    VolumeKind, VolumeName,
+    Backup, BackupId, BackupPart, BackupSnapshot, CopyId, CopyPurpose, NodeId, OperationId, OperationKind,
+    PartState, Restore, Volume, VolumeKind, VolumeName,
 };
+use proto::printable::abridged_to;
 use raft_store::{Tables, Transaction};
 
-use super::repositories::{Access, Locks};
+use super::inspection::{self, Inspector};
+use super::repositories::{Access, Locks, RepositoryId};
 use super::{records, targets};
 use crate::error::Error;
 use crate::volumes::group::{self, Group};
@@ -21,6 +24,22 @@ use crate::volumes::operations::failure::Failure;
 use crate::volumes::operations::{lifecycle, reverting};
 use crate::volumes::side_copies::{self, CopySet, OldData};
 use crate::volumes::{edit, listing};
+
+/// Limits a node's text before it is stored.
+const MAX_DAMAGE_BYTES: usize = 600;
+
+/// Why copies could not be filled.
+pub enum DownloadError {
+    /// The repository has not given the data back, which is the backup's fault.
+    Damaged(String),
+    Other(Failure),
+}
+
+impl<E: Into<Failure>> From<E> for DownloadError {
+    fn from(error: E) -> Self {
+        Self::Other(error.into())
+    }
+}
 
 /// Each of `names` is a volume's name in the backup, and the name that it gets.
 pub fn start(
@@ -35,10 +54,9 @@ pub fn start(
     groups(tx, &volumes).iter().for_each(|group| group.pin(tx));
 
     for (source, name) in names {
-        let (part, _) =
-            backup.saved().find(|(part, _)| part.volume == *source).ok_or_else(|| lacks(backup, source))?;
+        let (part, _) = recorded(backup, source)?;
         if tx.volumes().get(name).is_none() {
-            tx.create(new_volume(part, name));
+            edit::save(tx, new_volume(part, name));
         }
     }
 
@@ -51,7 +69,7 @@ pub fn start(
 }
 
 /// Under a new name, any part becomes a named volume, which stays in the stack if its name says so.
-fn new_volume(part: &BackupPart, name: &VolumeName) -> Volume {
+pub(super) fn new_volume(part: &BackupPart, name: &VolumeName) -> Volume {
     if *name == part.volume {
         return Volume { owner: part.stack.clone(), ..Volume::new(name.clone(), part.kind.clone()) };
     }
@@ -113,7 +131,12 @@ async fn prepare(
             attempt.link.pull_images(&restore.node, &group.services).await?;
         }
     }
-    download(attempt, locks, &restore.backup, &restore.sources, copies).await.map(drop)
+
+    match download(attempt, locks, &restore.backup, &restore.sources, copies).await {
+        Ok(_) => Ok(()),
+        Err(DownloadError::Damaged(reason)) => Err(Failure::Permanent(reason)),
+        Err(DownloadError::Other(failure)) => Err(failure),
+    }
 }
 
 /// Fills the copies, and returns their generation. `sources` has each volume's name in the backup.
@@ -123,27 +146,74 @@ pub async fn download(
     backup: &BackupId,
     sources: &BTreeMap<VolumeName, VolumeName>,
     copies: &CopySet,
-) -> Result<u64, Failure> {
+) -> Result<u64, DownloadError> {
     let backup = records::find(&attempt.view(), backup.as_str())?.clone();
-    let access = Access::of(&attempt.view(), targets::find(&attempt.view(), &backup.target)?)?;
+    let target = targets::find(&attempt.view(), &backup.target)?.clone();
+    let access = Access::of(&attempt.view(), &target)?;
     let generation = generation(&copies.id);
 
     let references = copies.refs(&attempt.view());
     for copy in references {
         let source =
             sources.get(copy.volume_name()).ok_or_else(|| Error::not_found("volume", copy.volume_name()))?;
-        let snapshot = backup.snapshot(source).ok_or_else(|| lacks(&backup, source))?;
+        let (part, snapshot) = recorded(&backup, source)?;
         attempt.announce(format!("downloading {source} from {}", backup.target));
 
-        let repository = restic::volume_repository(source.as_str());
-        let download = Download { copy: Some(copy), generation, snapshot: Some(snapshot.into()) };
-        let _lock = locks.lock(&backup.target, &repository).await;
-        attempt
-            .link
-            .call(&copies.node, access.command(&repository, restic_command::Kind::Download(download)))
-            .await?;
+        let repository = RepositoryId::of(part).name();
+        let download =
+            Download { copy: Some(copy), generation, snapshot: Some(snapshot.into()), reports_damage: true };
+        let command = access.command(&repository, restic_command::Kind::Download(download));
+        let lock = locks.lock(&target, &repository).await;
+        let answer = attempt.link.call(&copies.node, command).await;
+        drop(lock);
+
+        let result = match answer {
+            Ok(Some(outcome::Kind::Damaged(damage))) => {
+                Err(DownloadError::Damaged(abridged_to(&damage.message, MAX_DAMAGE_BYTES).into()))
+            }
+            answer => answer.map(drop).map_err(DownloadError::Other),
+        };
+        Box::pin(record(attempt, locks, &backup, part, result)).await?;
     }
     Ok(generation)
+}
+
+/// Brings the part's mark in line with its download. Returns `result`, with the loss as its cause if there is one.
+async fn record(
+    attempt: &Attempt<'_>,
+    locks: &Locks,
+    backup: &Backup,
+    part: &BackupPart,
+    result: Result<(), DownloadError>,
+) -> Result<(), DownloadError> {
+    let damage = match (&result, &part.state) {
+        _ if !inspection::is_supported(&attempt.view()) => return result,
+        (Ok(()), PartState::Lost(lost)) if lost.is_corrupt => {
+            let clear = |part: &mut BackupPart| part.state = PartState::Saved(lost.snapshot.clone());
+            return Ok(attempt.save(|tx| records::edit_part(tx, &backup.id, &part.volume, clear)).await?);
+        }
+        (Ok(()), PartState::Lost(_)) | (Err(DownloadError::Other(Failure::Permanent(_))), _) => None,
+        (Err(DownloadError::Damaged(reason)), _) => Some(reason.clone()),
+        _ => return result,
+    };
+
+    let inspector = Inspector::new(attempt.store, attempt.term, locks, &backup.target)?;
+    if let Err(failure) = inspector.after_download(&backup.id, part, damage.as_deref()).await {
+        tracing::warn!(volume = %part.volume, %failure, "the leader cannot look at the volume's repository");
+    }
+
+    let loss = match records::part(&attempt.view(), &backup.id, &part.volume).map(|part| &part.state) {
+        Some(PartState::Lost(lost)) => {
+            format!("backup {} has lost {}: {}", backup.id.short(), part.volume, lost.reason)
+        }
+        _ => return result,
+    };
+    result.map_err(|error| match error {
+        DownloadError::Damaged(_) => DownloadError::Damaged(loss),
+        // The mark was there before, so this failure may have another cause.
+        DownloadError::Other(failure) if matches!(part.state, PartState::Lost(_)) => failure.into(),
+        DownloadError::Other(_) => Failure::Permanent(loss).into(),
+    })
 }
 
 /// Each attempt arrives at the same one, so a node skips the volumes that it has downloaded already.
@@ -161,6 +231,12 @@ fn pin(tx: &mut Transaction, restore: &Restore) {
     }
 }
 
-fn lacks(backup: &Backup, volume: &VolumeName) -> Error {
-    Error::Precondition(format!("backup {} lacks the volume {volume}", backup.id.short()))
+/// A lost part is tried all the same: its storage may be back, or the damage may have spared it.
+fn recorded<'a>(
+    backup: &'a Backup,
+    volume: &VolumeName,
+) -> Result<(&'a BackupPart, &'a BackupSnapshot), Error> {
+    let part = backup.parts.iter().find(|part| part.volume == *volume);
+    part.and_then(|part| Some((part, part.recorded_snapshot()?)))
+        .ok_or_else(|| Error::Precondition(format!("backup {} lacks the volume {volume}", backup.id.short())))
 }

@@ -1,14 +1,23 @@
 //! Chooses the backups of a schedule that have expired.
 //!
-//! Invariant: only a good backup makes a good one expire, and a volume's last data never expires.
+//! Invariant: only a good backup makes a good one expire, and a volume's last data never expires. A lost backup
+//! neither counts nor expires, since its storage may come back.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, SystemTime};
 
 use proto::backup::verification::Verdict;
 use proto::model::{
     Backup, BackupId, BackupOrigin, BackupScheduleId, BackupScheduleSpec, BackupState, BackupStatus,
 };
 use raft_store::Tables;
+
+use super::records;
+
+/// A shorter gap in the swarm's time takes no backup to another period of a retention, or only to the next one.
+const HARMLESS_GAP: Duration = Duration::from_hours(1);
+/// The time in which somebody can correct a clock that has jumped.
+const PROBATION: Duration = Duration::from_hours(24);
 
 /// The backups that expire now that `finished` has ended.
 pub(super) fn expired_after(view: &Tables, finished: &Backup) -> Vec<BackupId> {
@@ -23,9 +32,26 @@ pub(super) fn expired_after(view: &Tables, finished: &Backup) -> Vec<BackupId> {
 pub fn expired_under(view: &Tables, id: &BackupScheduleId, spec: &BackupScheduleSpec) -> Vec<BackupId> {
     let mut backups = view.backups().newest_first();
     backups.retain(|backup| backup.is_from(id) && backup.state == BackupState::Finished);
+    backups.retain(|backup| !backup.is_lost() && !is_on_probation(view, backup));
 
     let spared = last_with_data(view, &backups);
-    expired(&backups, spec).into_iter().filter(|id| !spared.contains(id)).collect()
+    let expired = expired(&backups, spec, |backup| records::date(view, backup));
+    expired.into_iter().filter(|id| !spared.contains(id)).collect()
+}
+
+/// Says why the schedule's backups expire.
+pub(super) fn reason(view: &Tables, id: &BackupScheduleId) -> String {
+    match view.backup_schedules().get(id).and_then(|schedule| schedule.spec.keep.as_ref()) {
+        Some(keep) => format!("it has expired: the schedule {id} keeps {keep}"),
+        None => format!("it has expired: it has no data, and the schedule {id} has made a newer one"),
+    }
+}
+
+/// After a jump of the clock, a backup seems to begin a new day, week and month, and would displace one of each.
+fn is_on_probation(view: &Tables, backup: &Backup) -> bool {
+    let Some(timeline) = view.timeline() else { return false };
+    let mut recent = timeline.gaps.iter().filter(|gap| timeline.age(gap.to) < PROBATION);
+    recent.any(|gap| gap.length() > HARMLESS_GAP && backup.started_at > gap.from)
 }
 
 /// Says how `new` could make the schedule's present backups expire sooner than they would in `view`.
@@ -87,12 +113,18 @@ fn last_with_data<'a>(view: &Tables, newest_first: &[&'a Backup]) -> BTreeSet<&'
     last.into_values().collect()
 }
 
-fn expired(newest_first: &[&Backup], spec: &BackupScheduleSpec) -> Vec<BackupId> {
+fn expired(
+    newest_first: &[&Backup],
+    spec: &BackupScheduleSpec,
+    date: impl Fn(&Backup) -> SystemTime,
+) -> Vec<BackupId> {
     let select = |counts: &dyn Fn(&Backup) -> bool| -> Vec<&BackupId> {
         let series = Vec::from_iter(newest_first.iter().copied().filter(|backup| counts(backup)));
-        let times = Vec::from_iter(series.iter().map(|backup| backup.started_at));
+        let stamps = Vec::from_iter(series.iter().map(|backup| backup.started_at));
+        let dates = Vec::from_iter(series.iter().map(|backup| date(backup)));
         let kept = match &spec.keep {
-            Some(keep) => keep.select(&times, &spec.timezone),
+            // The two differ only after a clock was wrong, and either may be the wrong one.
+            Some(keep) => &keep.select(&stamps, &spec.timezone) | &keep.select(&dates, &spec.timezone),
             None => (0..series.len()).collect(),
         };
         kept.into_iter().map(|index| &series[index].id).collect()
@@ -122,7 +154,7 @@ mod tests {
     fn expired_days(keep: &str, history: &str) -> String {
         let backups = Vec::from_iter((1..).zip(history.split(' ')).map(|(day, parts)| backup(day, parts)));
         let spec = BackupScheduleSpec { keep: keep.parse().ok(), ..BackupScheduleSpec::default() };
-        let expired = expired(&Vec::from_iter(backups.iter().rev()), &spec);
+        let expired = expired(&Vec::from_iter(backups.iter().rev()), &spec, |backup| backup.started_at);
         expired.iter().rev().map(BackupId::as_str).collect()
     }
 

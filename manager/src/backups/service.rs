@@ -1,4 +1,4 @@
-//! Serves the calls about backups. Only those that test a target run restic.
+//! Serves the calls about backups. Only those that test or reset a target run restic.
 
 use proto::backup::*;
 use proto::convert;
@@ -73,6 +73,16 @@ impl backups_server::Backups for Backups {
         self.write(request, |tx, request| targets::remove(tx, &request.name).map(|()| Done {})).await
     }
 
+    async fn check_target(&self, request: Request<NameRequest>) -> Answer<CheckTargetResponse> {
+        let setup = self.setup(caller::actor(&request));
+        Box::pin(setup.check(&request.get_ref().name)).await.map(Response::new)
+    }
+
+    async fn reset_target(&self, request: Request<NameRequest>) -> Answer<ResetTargetResponse> {
+        let setup = self.setup(caller::actor(&request));
+        Box::pin(setup.reset(&request.get_ref().name)).await.map(Response::new)
+    }
+
     async fn set_schedule(&self, request: Request<SetScheduleRequest>) -> Answer<SetScheduleResponse> {
         self.write(request, set_schedule).await
     }
@@ -106,7 +116,7 @@ impl backups_server::Backups for Backups {
         let mut backups = view.backups().newest_first();
         backups.retain(|backup| backup.id.as_str().starts_with(&request.get_ref().id_prefix));
         let visible = backups.into_iter().filter_map(|backup| records::within(backup, &stacks));
-        Ok(Response::new(Catalog { backups: visible.map(|backup| Backup::from(&backup)).collect() }))
+        Ok(Response::new(Catalog { backups: visible.map(|backup| records::dated(&view, &backup)).collect() }))
     }
 
     async fn remove(&self, request: Request<RemoveRequest>) -> Answer<Done> {
@@ -150,7 +160,8 @@ fn remove_schedule(tx: &mut Transaction, request: &NameRequest) -> Result<Done, 
 fn create(tx: &mut Transaction, request: &CreateRequest) -> Result<Backup, Error> {
     let id = BackupId::from_random(rand::random());
     let draft = saving::draft(id, request.scope.clone().into(), &request.target, tx.now());
-    Ok(Backup::from(&saving::start(tx, draft)?))
+    let backup = saving::start(tx, draft)?;
+    Ok(records::dated(tx, &backup))
 }
 
 fn remove(tx: &mut Transaction, request: &RemoveRequest) -> Result<Done, Error> {
@@ -164,7 +175,7 @@ fn remove(tx: &mut Transaction, request: &RemoveRequest) -> Result<Done, Error> 
         return Err(Error::Precondition(format!("backup {}: {reason}", backup.id.short())));
     }
 
-    records::mark_for_removal(tx, &backup.id);
+    records::mark_for_removal(tx, &backup.id, "\"swarmctl backup rm\" has asked for it");
     // The user need not wait out the backoff of an earlier failure.
     tx.update(BackupTarget { prune_failure: None, ..target });
     Ok(Done {})

@@ -1,23 +1,30 @@
-//! Adds and changes targets. A storage is stored only after it has answered with these very settings.
+//! Adds, changes and resets targets. A storage is stored only after it has answered with these very settings.
 
+use std::cmp::Reverse;
 use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::{StreamExt as _, stream};
 use proto::backup::restic_command::Kind;
 use proto::backup::{
-    self as wire, AddTargetRequest, AddTargetResponse, Catalog, Done, ResticCommand, UpdateTargetRequest,
+    self as wire, AddTargetRequest, AddTargetResponse, Catalog, CheckTargetResponse, Done,
+    ResetTargetResponse, ResticCommand, UpdateTargetRequest,
 };
 use proto::capabilities::Capability;
 use proto::copy::command;
-use proto::model::{Backup, BackupTarget, BackupTargetId, Meta, NameRule, NodeState, Sensitive};
-use raft_store::{Actor, Store, Tables, Transaction};
+use proto::model::{
+    Backup, BackupStatus, BackupTarget, BackupTargetId, Meta, NameRule, Node, NodeState, Sensitive,
+    TargetCheck,
+};
+use raft_store::{Actor, Store, Tables, Transaction, View};
 use restic::{Location, RecoveryKey, SWARM_REPOSITORY};
 use tonic::Status;
 
 use super::repositories::Access;
-use super::{catalog, credentials, targets};
-use crate::error::{Error, status};
+use super::{catalog, credentials, inspection, losses, records, targets};
+use crate::cluster::store_wait::until_found;
+use crate::error::{Error, enumerate, status};
 use crate::objects::capabilities;
 use crate::volumes::operations::failure::Failure;
 use crate::volumes::operations::link::Link;
@@ -25,7 +32,7 @@ use crate::volumes::operations::link::Link;
 const PROBES_AT_ONCE: usize = 32;
 /// A node's mount may hang.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(20);
-const IMPORTS_PER_ENTRY: usize = 16;
+const MAX_LISTED_LOSSES: usize = 20;
 
 pub(super) struct Setup<'a> {
     pub store: &'a Store,
@@ -46,9 +53,14 @@ impl Setup<'_> {
             Vec::new()
         };
 
+        target.check.examined_at = Some(self.store.clock().now());
         self.commit(&target, |tx| tx.create(target.clone())).await?;
-        for backups in backups.chunks(IMPORTS_PER_ENTRY) {
+        for backups in backups.chunks(records::PER_ENTRY) {
             self.commit(&target, |tx| create_unknown(tx, backups)).await?;
+        }
+
+        if !backups.is_empty() && inspection::is_supported(&self.store.view()) {
+            self.commit(&target, |tx| _ = targets::request_check(tx, &target.id)).await?;
         }
 
         let warnings = self.probe(None).await.iter().map(ToString::to_string).collect();
@@ -66,14 +78,121 @@ impl Setup<'_> {
         // Making a target read-only must work while its storage does not.
         if !target.is_read_only || target.storage != stored.storage || target.secret != stored.secret {
             let access = self.connect(&mut target).await?;
-            access.open(SWARM_REPOSITORY).snapshots().await.map_err(Error::from)?;
+            match access.open(SWARM_REPOSITORY).snapshot_ids().await {
+                Err(error) if error.is_missing() && target.storage.url == stored.storage.url => {
+                    return Err(emptied(&stored).into());
+                }
+                result => drop(result.map_err(Error::from)?),
+            }
             self.check_shared(&target, &access).await?;
         }
-        self.commit(&target, |tx| tx.update(target.clone())).await
+
+        // The leader may have written its own fields during the test.
+        let write = |tx: &mut Transaction| {
+            targets::edit(tx, &target.id, |current| {
+                current.storage.clone_from(&target.storage);
+                current.secret.clone_from(&target.secret);
+                current.is_read_only = target.is_read_only;
+                current.prune_failure = None;
+            });
+            let is_in_doubt = stored.check.failure.is_some() || losses::storage_loss(&stored).is_some();
+            if inspection::is_supported(tx) && (is_in_doubt || target.storage.url != stored.storage.url) {
+                targets::request_check(tx, &target.id);
+            }
+        };
+        self.commit(&target, write).await
+    }
+
+    pub async fn check(&self, name: &str) -> Result<CheckTargetResponse, Status> {
+        let target = self.examine(name).await?;
+        let view = self.store.view();
+        let (mut lost, present): (Vec<_>, Vec<_>) =
+            losses::finished(&view, &target.name).partition(|it| it.is_lost());
+        lost.sort_by_key(|backup| Reverse(backup.started_at));
+
+        let describe = |it: &&Arc<Backup>| {
+            format!("backup {} is lost: {}", it.id.short(), enumerate(&Vec::from_iter(it.losses())))
+        };
+        let mut losses = Vec::from_iter(losses::storage_error(&target));
+        losses.extend(lost.iter().take(MAX_LISTED_LOSSES).map(describe));
+        if lost.len() > MAX_LISTED_LOSSES {
+            losses.push(format!("{} older backups are lost too", lost.len() - MAX_LISTED_LOSSES));
+        }
+
+        let present = present.iter().filter(|backup| backup.status() != BackupStatus::Failed);
+        Ok(CheckTargetResponse { present_backups: present.count() as u32, losses })
+    }
+
+    /// Gives up only what is lost after the storage is set up again, since a folder hides all without `swarm`.
+    pub async fn reset(&self, name: &str) -> Result<ResetTargetResponse, Status> {
+        let target = self.examine(name).await?;
+        let access = Access::of(&self.store.view(), &target)?;
+        let is_new = target.check.is_empty && !target.is_read_only;
+        let target = if is_new {
+            self.initialize(&target, &access).await?;
+            self.examine(name).await?
+        } else {
+            target
+        };
+        if let Some(reason) = losses::storage_error(&target) {
+            return Err(Error::Precondition(reason).into());
+        }
+
+        let lost = Vec::from_iter(
+            losses::finished(&self.store.view(), &target.name).filter(|it| it.is_lost()).cloned(),
+        );
+        if let Some(busy) = lost.iter().find(|backup| records::is_in_use(&self.store.view(), &backup.id)) {
+            return Err(records::busy(busy).into());
+        }
+        for backups in lost.chunks(records::PER_ENTRY) {
+            self.commit(&target, |tx| backups.iter().for_each(|backup| losses::give_up(tx, &backup.id)))
+                .await?;
+        }
+
+        if is_new {
+            let catalog = catalog::of(&self.store.view(), &target);
+            let repository = access.open(SWARM_REPOSITORY);
+            catalog::write(&repository, &target, &catalog, self.store.clock().now())
+                .await
+                .map_err(Error::from)?;
+        }
+        self.commit(&target, |tx| targets::edit(tx, &target.id, |it| it.prune_failure = None)).await?;
+        Ok(ResetTargetResponse { lost_backups: lost.len() as u32 })
+    }
+
+    /// Has the leader examine the target, and returns it as it is afterwards.
+    async fn examine(&self, name: &str) -> Result<BackupTarget, Status> {
+        let request = |tx: &mut Transaction| {
+            capabilities::check(tx, Capability::CheckedBackups)?;
+            if !inspection::checks_run(tx) {
+                return Err(Error::Precondition(
+                    "backups are not checked during a recovery or a rehearsal".into(),
+                ));
+            }
+            let id = targets::find(tx, name)?.id.clone();
+            Ok((targets::request_check(tx, &id), id))
+        };
+        let (number, id) = self.store.update(&self.actor, request).await.map_err(status)?;
+
+        let answered = |view: &View| match view.backup_targets().get(&id) {
+            None => Some(Err(Error::not_found("backup target", name))),
+            Some(_) if !inspection::checks_run(view) => {
+                Some(Err(Error::Unavailable("the check was stopped".into())))
+            }
+            Some(target) => (target.check.answered >= number).then(|| Ok(BackupTarget::clone(target))),
+        };
+        let target = until_found(self.store, answered).await?;
+        match &target.check.failure {
+            Some(failure) => {
+                Err(Error::Precondition(format!("cannot check target {}: {failure}", target.name)).into())
+            }
+            None => Ok(target),
+        }
     }
 
     /// Gives the URL its usual spelling, and pins the keys of an SFTP server.
     async fn connect(&self, target: &mut BackupTarget) -> Result<Access, Error> {
+        check_bucket_lookup(&self.store.view(), target)?;
         let mut storage = credentials::storage(&self.store.view(), target)?;
         target.storage.url = storage.location().to_string();
         target.storage.host_keys = storage.pin_host_keys().await?;
@@ -87,12 +206,17 @@ impl Setup<'_> {
                 "this manager has no folder {url}: mount it on every node first"
             )));
         }
-        access.open(SWARM_REPOSITORY).init().await?;
+        let repository = access.open(SWARM_REPOSITORY);
+        repository.init().await?;
 
         let shared = self.check_shared(target, access).await;
         if shared.is_err() {
-            // Nobody will ever learn the key of this empty repository.
-            let _ = tokio::fs::remove_dir_all(Path::new(url).join(access.locate().folder)).await;
+            // The empty repository would make this manager's folder pass for the shared one.
+            let folder = Path::new(url).join(access.locate().folder);
+            if repository.snapshot_ids().await.is_ok_and(|snapshots| snapshots.is_empty()) {
+                let _ = tokio::fs::remove_dir_all(folder.join(SWARM_REPOSITORY)).await;
+                let _ = tokio::fs::remove_dir(folder).await;
+            }
         }
         shared
     }
@@ -105,7 +229,7 @@ impl Setup<'_> {
 
         if !target.is_read_only {
             // This shows that the credentials may write.
-            catalog::write(&repository, target, &Catalog::default()).await?;
+            catalog::write(&repository, target, &Catalog::default(), self.store.clock().now()).await?;
         }
         Ok(backups)
     }
@@ -186,6 +310,9 @@ fn new_target(view: &Tables, request: AddTargetRequest) -> Result<BackupTarget, 
         recovery_key: Sensitive::new(key.expose().into()),
         is_read_only,
         prune_failure: None,
+        check: TargetCheck::default(),
+        damaged_repositories: [].into(),
+        new_catalogs: 0,
     })
 }
 
@@ -201,12 +328,30 @@ fn updated(old: BackupTarget, request: UpdateTargetRequest) -> BackupTarget {
             region: given(new.region).unwrap_or(kept.region),
             ca_pem: given(new.ca_pem).unwrap_or(kept.ca_pem),
             host_keys: given(new.host_keys).unwrap_or(kept.host_keys),
+            bucket_lookup: given(new.bucket_lookup).unwrap_or(kept.bucket_lookup),
         },
         secret: given(request.secret).or(kept_secret),
         is_read_only: request.is_read_only.unwrap_or(old.is_read_only),
-        prune_failure: None,
         ..old
     }
+}
+
+/// An earlier node would ignore the setting.
+fn check_bucket_lookup(view: &Tables, target: &BackupTarget) -> Result<(), Error> {
+    let is_earlier =
+        |node: &Node| node.can(Capability::VolumeCopies) && !node.can(Capability::CheckedBackups);
+    match view.nodes().iter().find(|node| is_earlier(node) && !target.storage.bucket_lookup.is_empty()) {
+        Some(node) => Err(Error::Precondition(format!(
+            "node {} runs a version without --bucket-lookup: upgrade it first",
+            node.name()
+        ))),
+        None => Ok(()),
+    }
+}
+
+fn emptied(target: &BackupTarget) -> Error {
+    let check = TargetCheck { is_empty: true, ..TargetCheck::default() };
+    Error::Precondition(losses::storage_error(&BackupTarget { check, ..target.clone() }).unwrap_or_default())
 }
 
 fn create_unknown(tx: &mut Transaction, backups: &[Backup]) {

@@ -1,6 +1,6 @@
-//! Finds and removes targets in the store.
+//! Finds, edits and removes targets in the store.
 
-use proto::model::{BackupState, BackupTarget};
+use proto::model::{BackupState, BackupTarget, BackupTargetId};
 use raft_store::{Tables, Transaction};
 
 use super::records;
@@ -33,6 +33,22 @@ pub fn find_writable<'a>(view: &'a Tables, name: &str) -> Result<&'a BackupTarge
         ))),
         target => Ok(target),
     }
+}
+
+/// Writes nothing if the target is gone, or stays the same.
+pub(super) fn edit(tx: &mut Transaction, id: &BackupTargetId, change: impl FnOnce(&mut BackupTarget)) {
+    let Some(stored) = tx.backup_targets().get(id).cloned() else { return };
+    let mut target = BackupTarget::clone(&stored);
+    change(&mut target);
+    if target != *stored {
+        tx.update(target);
+    }
+}
+
+/// Has the checker examine the target. Returns the number of the request.
+pub(super) fn request_check(tx: &mut Transaction, id: &BackupTargetId) -> u64 {
+    edit(tx, id, |target| target.check.requested += 1);
+    tx.backup_targets().get(id).map_or(0, |target| target.check.requested)
 }
 
 /// Also forgets the target's backups, which stay in its storage.

@@ -1,17 +1,20 @@
 //! The decisions about backups, on a store without nodes behind it.
 
+mod checks;
+
 use std::sync::Arc;
+use std::time::Duration;
 
 use proto::backup::verification::Verdict;
 use proto::model::*;
 use raft_store::{Store, Transaction};
 
 use super::finisher::Finisher;
-use super::fixtures::{backup, bad_backup, day, empty_backup, schedule, shop, target};
+use super::fixtures::{backup, bad_backup, day, empty_backup, lost_backup, schedule, shop, target};
 use super::repositories::Locks;
 use super::restore_plan::{self, Order};
 use super::timetable::Timetable;
-use super::{coverage, records, restoring, retention, saving, schedules, shadows, targets};
+use super::{coverage, journal, lapses, records, restoring, retention, saving, schedules, shadows, targets};
 use crate::fixtures::{node, node_id, put, remove, service, store};
 use crate::loops::operation::Executor as _;
 use crate::loops::reconcile::{Reconciler as _, WorkItems};
@@ -200,6 +203,183 @@ async fn a_deleted_volume_returns_to_its_node_unless_that_is_down() {
 
         let plan = restore_plan::plan(&store.view(), &order, day(9)).unwrap();
         assert_eq!(plan.steps[0].node, node_id(expected));
+    }
+}
+
+fn effects(store: &Store, order: &Order) -> String {
+    restore_plan::plan(&store.view(), order, day(9))
+        .map_or_else(|error| error.to_string(), |plan| plan.effects.join(" "))
+}
+
+#[tokio::test]
+async fn a_restore_passes_over_a_lost_backup_unless_it_is_named() {
+    let store = swarm().await;
+    let newest = Order { scope: shop(), ..Order::default() };
+    put(&store, [lost_backup(2, "A")]).await;
+    assert!(effects(&store, &newest).contains("since backup 2 is lost"));
+
+    put(&store, [backup(1, "A")]).await;
+    let older = effects(&store, &newest);
+    assert!(older.starts_with("Backup 1 ") && older.contains("the newer backup 2 is lost"), "{older}");
+
+    let named = effects(&store, &Order { backup: Some("2".into()), ..newest });
+    assert!(
+        named.contains("shop_a is lost in this backup") && named.contains("It replaces shop_a"),
+        "{named}"
+    );
+}
+
+#[tokio::test]
+async fn a_restore_names_what_the_backup_lacks_and_what_joins_a_stack() {
+    let store = swarm().await;
+    put(&store, [backup(1, "A")]).await;
+    let of_stack = effects(&store, &Order { scope: shop(), ..Order::default() });
+    assert!(of_stack.contains("The backup lacks shop_b, which stays as it is."), "{of_stack}");
+
+    for (into, joins) in [("shop_old", true), ("old_shop", false), ("shop_a", false)] {
+        let order = Order {
+            scope: BackupScope::Volume("shop_a".into()),
+            into: Some(into.into()),
+            ..Order::default()
+        };
+        assert_eq!(effects(&store, &order).contains("joins stack shop"), joins, "{into}");
+    }
+}
+
+#[tokio::test]
+async fn a_lost_backup_neither_counts_nor_expires() {
+    let store = swarm().await;
+    put(&store, [lost_backup(1, "A"), backup(2, "A"), backup(3, "A"), lost_backup(4, "A")]).await;
+    assert_eq!(retention::expired_after(&store.view(), &backup(4, "A")), [BackupId::from("2")]);
+}
+
+#[tokio::test]
+async fn a_backup_displaces_none_for_a_day_after_the_clock_has_jumped() {
+    let store = swarm().await;
+    put(&store, [backup(1, "A"), backup(31, "A")]).await;
+
+    for (today, expired) in [(31, 0), (32, 1)] {
+        let gaps = vec![TimeGap { from: day(1), to: day(31) }];
+        put(&store, [Timeline { gaps, ..Timeline::starting_at(day(today)) }]).await;
+        assert_eq!(retention::expired_after(&store.view(), &backup(31, "A")).len(), expired);
+    }
+}
+
+#[tokio::test]
+async fn a_backup_leaves_the_store_with_its_corrected_date() {
+    let store = swarm().await;
+    let corrections =
+        vec![ClockCorrection { since: day(31), seen_at: day(31), lead: Duration::from_hours(30 * 24) }];
+    put(&store, [Timeline { corrections, ..Timeline::starting_at(day(31)) }]).await;
+    put(&store, [backup(31, "A")]).await;
+
+    assert_eq!(records::dated(&store.view(), &backup(31, "A")).started_at, Some(day(1).into()));
+    let date = humantime::format_rfc3339_seconds(day(1)).to_string();
+    assert!(effects(&store, &Order { scope: shop(), ..Order::default() }).contains(&date));
+}
+
+#[test]
+fn an_earlier_version_takes_a_lost_backup_for_a_failed_one() {
+    for lost in [lost_backup(1, "AB"), Backup { state_loss: Some("it is gone".into()), ..backup(1, "AB") }] {
+        let mut message = proto::backup::Backup::from(&lost);
+        assert_eq!(Backup::try_from(message.clone()).unwrap(), lost);
+
+        message.is_state_lost = false;
+        message.parts.iter_mut().for_each(|part| part.lost = None);
+        assert_eq!(Backup::try_from(message).unwrap().status(), BackupStatus::Incomplete);
+    }
+}
+
+#[tokio::test]
+async fn each_expiry_deletion_and_loss_is_logged_with_its_reason() {
+    let store = swarm().await;
+    put(&store, [backup(1, "A"), Backup { state: BackupState::Running, ..backup(2, "A") }]).await;
+    let mut tx = trial(&store);
+    let finisher =
+        Finisher { tunnels: crate::nodes::fixtures::tunnels(&store), store, locks: Locks::default() };
+    finisher.complete(&finisher.load(&tx, &"2".into()).unwrap(), &(), &mut tx);
+
+    let good = backup(1, "A");
+    let lost = lost_backup(1, "A");
+    let expired = tx.backups().get(&"1".into()).unwrap().as_ref();
+    let expiry = "it has expired: the schedule stack/shop@offsite keeps last=1";
+    for (before, after, event, reason) in [
+        (&good, Some(expired), "a backup will be deleted", expiry),
+        (expired, None, "a backup is pruned", expiry),
+        (&good, Some(&lost), "a backup is lost", "volume shop_a: it is gone"),
+        (&lost, Some(&good), "what a backup had lost is back", "volume shop_a: it is gone"),
+        (&lost, Some(&backup(1, "a")), "what a backup has lost is given up", "volume shop_a: it is gone"),
+    ] {
+        assert_eq!(journal::event(before, after), Some((event, reason.into())));
+    }
+    assert_eq!(journal::event(&lost, Some(&lost)), None);
+}
+
+#[tokio::test]
+async fn an_emptied_volume_is_news_until_a_manual_backup_confirms_it() {
+    let store = swarm().await;
+    let manual = |backup| Backup { origin: BackupOrigin::Manual, ..backup };
+    let is_news = |today| !lapses::emptied(&store.view(), day(today)).is_empty();
+
+    put(&store, [empty_backup(1, "A"), backup(2, "A")]).await;
+    assert!(!is_news(2) && lapses::newly_emptied(&store.view(), &"shop_a".into()).is_some());
+
+    put(&store, [manual(empty_backup(3, "A")), empty_backup(4, "A")]).await;
+    assert!(is_news(4) && !is_news(11));
+    assert!(lapses::newly_emptied(&store.view(), &"shop_a".into()).is_none());
+
+    put(&store, [manual(empty_backup(5, "A"))]).await;
+    assert!(!is_news(5));
+}
+
+#[tokio::test]
+async fn a_volume_that_passes_to_another_stack_has_left_its_schedule() {
+    let store = swarm().await;
+    put(&store, [backup(1, "AB")]).await;
+    let commands =
+        || Vec::from_iter(lapses::unscheduled(&store.view()).iter().map(lapses::Unscheduled::command));
+    assert!(commands().is_empty());
+
+    put(&store, [Volume { owner: Some("store".into()), ..volume("shop_a", 1) }]).await;
+    assert_eq!(
+        commands(),
+        ["swarmctl backup create --stack store --target offsite --schedule '@daily' --keep last=1"]
+    );
+
+    let scope = BackupScope::Stack("store".into());
+    put(&store, [BackupSchedule { id: BackupScheduleId::of(&scope, "offsite"), scope, ..schedule() }]).await;
+    assert!(commands().is_empty());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn of_two_requests_that_record_a_volume_the_later_one_finds_it() {
+    let store = swarm().await;
+    let mut attempts = 0;
+    let record = |tx: &mut Transaction| {
+        attempts += 1;
+        if attempts == 1 {
+            let other = put(&store, [volume("loose", 1)]);
+            tokio::task::block_in_place(|| tokio::runtime::Handle::current().block_on(other));
+        }
+        crate::volumes::edit::save(tx, volume("loose", 1));
+        Ok::<_, ()>(())
+    };
+    store.update(&raft_store::Actor::System, record).await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_sftp_target_takes_eight_jobs_at_a_time() {
+    for (url, admitted) in [("sftp:me@nas.test:/srv", 8), ("/mnt/backups", 12)] {
+        let mut target = target();
+        target.storage.url = url.into();
+        let locks = Locks::default();
+
+        let mut permits = Vec::new();
+        for repository in 0..12 {
+            let name = repository.to_string();
+            permits.extend(tokio::time::timeout(Duration::from_secs(1), locks.lock(&target, &name)).await);
+        }
+        assert_eq!(permits.len(), admitted);
     }
 }
 

@@ -18,6 +18,7 @@ use super::orchestrator::IncrementalOrchestrator;
 use super::reaper::Reaper;
 use super::scheduler::Scheduler;
 use super::secret_reaper::DataReaper;
+use super::timekeeper;
 use crate::loops::reconcile::{self, LeaderContext};
 use crate::security::ca::rotation::Rotation;
 use crate::volumes::Records;
@@ -61,6 +62,7 @@ pub fn control_loops() -> Vec<ControlLoop> {
         ControlLoop::new("reaper", |context| reconcile::run(context, Reaper)),
         ControlLoop::new("data reaper", |context| reconcile::run(context, DataReaper)),
         ControlLoop::new("root rotation", |context| reconcile::run(context, Rotation)),
+        ControlLoop::new("timekeeper", timekeeper::run),
     ]
 }
 

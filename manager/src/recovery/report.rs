@@ -9,6 +9,7 @@ use raft_store::{Tables, Transaction, View};
 use super::losses::{self, Losses};
 use super::succession::{expected_services, stranded_services};
 use super::{begin, rehearsal, restores};
+use crate::backups::records;
 use crate::volumes::{disks, listing};
 
 /// Returns `None` unless the passphrase is the recovery key of a target.
@@ -35,7 +36,7 @@ fn saved_volume(view: &Tables, target: &str, volume: &Volume) -> SavedVolume {
         name: volume.id.to_string(),
         node: volume.current.as_ref().map_or("", |copy| disks::hostname(view, copy)).into(),
         backup_id: backup.map_or("", |backup| backup.id.short()).into(),
-        taken_at: backup.map(|backup| backup.started_at.into()),
+        taken_at: backup.map(|backup| records::date(view, backup).into()),
         size_bytes: backup.and_then(|backup| backup.snapshot(&volume.id)).map_or(0, |saved| saved.size_bytes),
     }
 }

@@ -41,7 +41,7 @@ pub(super) fn start(tx: &mut Transaction) -> Result<Vec<String>, Error> {
             volume_names(&volumes),
             node.name(),
             backup.id.short(),
-            humantime::format_rfc3339_seconds(backup.started_at)
+            humantime::format_rfc3339_seconds(records::date(tx, &backup))
         ));
     }
 

@@ -74,7 +74,11 @@ impl Saver<'_> {
     }
 
     async fn save_state(&self, view: View, backup: &Backup) -> Result<(), Failure> {
-        let mut tags = vec![STATE_TAG.to_owned(), backup_tag(backup.id.as_str())];
+        let mut tags = vec![
+            STATE_TAG.to_owned(),
+            backup_tag(backup.id.as_str()),
+            restic::order_tag(self.store.clock().now()),
+        ];
         tags.extend(view.swarm_images().iter().map(|image| format!("{NEEDS_TAG}{}", image.id)));
         let tags = Vec::from_iter(tags.iter().map(String::as_str));
 
@@ -102,12 +106,22 @@ fn changed_images<'a>(view: &'a Tables, target: &str) -> Vec<&'a SwarmImage> {
     images.filter(|image| Some(image.meta.updated_at) >= saved_until).collect()
 }
 
+/// Returns the ids of the backups whose state is among `snapshots`, with all the images that it needs.
+pub fn whole_states(snapshots: &[Snapshot]) -> BTreeSet<String> {
+    let images = BTreeSet::from_iter(snapshots.iter().flat_map(|snapshot| digests(snapshot, IMAGE_TAG)));
+    let is_whole = |state: &&Snapshot| digests(state, NEEDS_TAG).all(|digest| images.contains(digest));
+
+    let states = snapshots.iter().filter(|snapshot| snapshot.has_tag(STATE_TAG)).filter(is_whole);
+    let prefix = backup_tag("");
+    states.flat_map(|state| &state.tags).filter_map(|tag| tag.strip_prefix(&prefix)).map(Into::into).collect()
+}
+
+fn digests<'a>(snapshot: &'a Snapshot, kind: &'a str) -> impl Iterator<Item = &'a str> {
+    snapshot.tags.iter().filter_map(move |tag| tag.strip_prefix(kind))
+}
+
 /// Returns the images among `snapshots` that no state among them needs.
 pub fn unneeded_images<'a>(snapshots: &[&'a Snapshot]) -> Vec<&'a Snapshot> {
-    fn digests<'a>(snapshot: &'a Snapshot, kind: &'a str) -> impl Iterator<Item = &'a str> {
-        snapshot.tags.iter().filter_map(move |tag| tag.strip_prefix(kind))
-    }
-
     let needed = BTreeSet::from_iter(snapshots.iter().flat_map(|snapshot| digests(snapshot, NEEDS_TAG)));
     let is_unneeded = |snapshot: &&Snapshot| digests(snapshot, IMAGE_TAG).any(|it| !needed.contains(it));
     snapshots.iter().copied().filter(is_unneeded).collect()

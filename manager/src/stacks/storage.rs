@@ -15,7 +15,7 @@ use raft_store::{Tables, Transaction};
 use super::kind::Kind;
 use super::service::as_scaled;
 use super::trial::change;
-use crate::backups::{retention, schedules};
+use crate::backups::{lapses, retention, schedules};
 use crate::error::Error;
 use crate::objects::capabilities;
 use crate::standbys::settings;
@@ -38,7 +38,7 @@ pub(super) fn apply(
     let none = StorageSpec::default();
     let previous = current.map_or(&none, |current| &current.storage);
     if spec.storage == none && *previous == none {
-        return Ok(Findings::default());
+        return Ok(Findings { warnings: unscheduled(tx, stack, spec), ..Findings::default() });
     }
     capabilities::check(tx, Capability::VolumeCopies)?;
 
@@ -47,7 +47,24 @@ pub(super) fn apply(
     writer.write_volumes(tx)?;
     writer.write_schedules(tx)?;
     writer.compare_checkpoints();
+    writer.findings.warnings.extend(unscheduled(tx, stack, spec));
     Ok(writer.findings)
+}
+
+/// Warns of the mounted volumes that have left their last backup schedule, as after a new name of the stack.
+fn unscheduled(view: &Tables, stack: &str, spec: &StackSpec) -> Vec<String> {
+    // Its schedule covers whatever its services will mount.
+    if view.backup_schedules().iter().any(|schedule| schedule.scope == BackupScope::Stack(stack.into())) {
+        return Vec::new();
+    }
+
+    let is_mounted = |name: &str| {
+        let mut mounts =
+            spec.services.iter().flat_map(|it| it.spec.task.container.mounts_of(MountType::Volume));
+        mounts.any(|mount| mount.source == name)
+    };
+    let left = lapses::unscheduled(view).into_iter().filter(|left| is_mounted(left.volume.id.as_str()));
+    left.map(|left| format!("{}: run \"{}\"", left.fact(), left.command())).collect()
 }
 
 struct Writer<'a> {

@@ -21,7 +21,8 @@ use super::judge::{self, Finding, FindingKind, Observer};
 use super::originals;
 use super::sandbox::{self, Member, SCRATCH_EPOCH, Sandbox};
 use crate::backups::repositories::Locks;
-use crate::backups::{catalog, records, restoring};
+use crate::backups::restoring::{self, DownloadError};
+use crate::backups::{catalog, records};
 use crate::error::Error;
 use crate::nodes::logbroker::Logs;
 use crate::objects::placement::accepts_tasks;
@@ -47,6 +48,9 @@ impl Verifier<'_> {
         let id = &self.verify.backup;
         let backup = self.attempt.view().backups().get(id).cloned();
         let backup = backup.ok_or_else(|| Error::not_found("backup", id))?;
+        if let Some(loss) = backup.losses().next() {
+            return Err(Failure::Permanent(format!("backup {} is lost: {loss}", id.short())));
+        }
         let shares = sandbox::split(&self.attempt.view(), &backup);
 
         let mut findings = Vec::new();
@@ -85,11 +89,12 @@ impl Verifier<'_> {
         let mut restored = BTreeMap::new();
         for scratch in &mut sandbox.scratches {
             match self.restore(scratch).await {
-                Err(Failure::Permanent(reason)) if restic::ErrorKind::Damaged.is_reported_in(&reason) => {
+                Err(DownloadError::Damaged(reason)) => {
                     let text = format!("volume {} cannot be restored: {reason}", scratch.part.volume);
                     return Ok(vec![Finding::new(FindingKind::Failure, text)]);
                 }
-                result => result?,
+                Err(DownloadError::Other(failure)) => return Err(failure),
+                Ok(()) => {}
             }
             restored.insert(scratch.name.clone(), self.measure(scratch).await?);
         }
@@ -129,7 +134,7 @@ impl Verifier<'_> {
         })
     }
 
-    async fn restore(&self, scratch: &mut Scratch) -> Result<(), Failure> {
+    async fn restore(&self, scratch: &mut Scratch) -> Result<(), DownloadError> {
         let copies = sandbox::copies_of(scratch);
         let sources = BTreeMap::from([(scratch.name.clone(), scratch.part.volume.clone())]);
         let generation =
@@ -140,7 +145,8 @@ impl Verifier<'_> {
 
         let copy = copies.refs(&self.attempt.view()).pop();
         let volumes = vec![Activation { copy, generation, epoch: SCRATCH_EPOCH, ..Activation::default() }];
-        self.attempt.link.call(&scratch.node, Kind::Activate(Activate { volumes })).await.map(drop)
+        self.attempt.link.call(&scratch.node, Kind::Activate(Activate { volumes })).await?;
+        Ok(())
     }
 
     async fn measure(&self, scratch: &Scratch) -> Result<LiveData, Failure> {

@@ -16,6 +16,7 @@ use super::{Surveyor, affinity, disks, edit, listing};
 use crate::error::{Error, status};
 use crate::objects::{capabilities, placement};
 use crate::security::access::caller;
+use crate::timeline;
 
 pub struct Volumes {
     pub store: Store,
@@ -126,6 +127,7 @@ fn without_secrets(view: &Tables, volume: &Volume) -> Volume {
     }
     for copy in &mut shown.side_copies {
         copy.taken_at = view.standbys().get(&copy.id).map_or(copy.taken_at, |standby| standby.as_of);
+        timeline::show_dates(view, copy);
     }
     for copy in edit::places_mut(&mut shown) {
         copy.hostname = disks::hostname(view, copy).to_owned();

@@ -12,7 +12,8 @@ use crate::backup::backup::State;
 use crate::backup::verification::Verdict;
 use crate::model::{
     Backup, BackupOrigin, BackupPart, BackupSchedule, BackupScheduleSpec, BackupScope, BackupSnapshot,
-    BackupState, BackupTarget, PartState, PruneFailure, Restore, Sensitive, Verification, Volume,
+    BackupState, BackupTarget, LostSnapshot, PartState, PruneFailure, Restore, Sensitive, TargetCheck,
+    Verification, Volume,
 };
 
 impl TryFrom<wire::Target> for BackupTarget {
@@ -28,6 +29,9 @@ impl TryFrom<wire::Target> for BackupTarget {
             recovery_key: Sensitive::new(target.recovery_key),
             is_read_only: target.is_read_only,
             prune_failure: target.prune_failure.map(prune_failure_in).transpose()?,
+            check: check_in(target.check.unwrap_or_default())?,
+            damaged_repositories: target.damaged_repositories.into_iter().collect(),
+            new_catalogs: target.new_catalogs,
         })
     }
 }
@@ -47,7 +51,32 @@ impl From<&BackupTarget> for wire::Target {
                 attempts: failure.attempts,
                 retry_at: time_out(failure.retry_at),
             }),
+            check: (target.check != TargetCheck::default()).then(|| check_out(&target.check)),
+            damaged_repositories: target.damaged_repositories.iter().cloned().collect(),
+            new_catalogs: target.new_catalogs,
         }
+    }
+}
+
+fn check_in(check: wire::TargetCheck) -> Result<TargetCheck, Error> {
+    Ok(TargetCheck {
+        requested: check.requested,
+        answered: check.answered,
+        examined_at: time_in("examined_at", check.examined_at)?,
+        failure: optional_id(check.failure),
+        is_empty: check.is_empty,
+        damage: optional_id(check.damage),
+    })
+}
+
+fn check_out(check: &TargetCheck) -> wire::TargetCheck {
+    wire::TargetCheck {
+        requested: check.requested,
+        answered: check.answered,
+        examined_at: check.examined_at.and_then(time_out),
+        failure: check.failure.clone().unwrap_or_default(),
+        is_empty: check.is_empty,
+        damage: check.damage.clone().unwrap_or_default(),
     }
 }
 
@@ -149,6 +178,7 @@ impl TryFrom<wire::Backup> for Backup {
             State::Finished => BackupState::Finished,
             State::Removing => BackupState::Removing,
         };
+        let message: Option<String> = optional_id(backup.error);
 
         Ok(Self {
             id: id("id", backup.id)?,
@@ -159,7 +189,9 @@ impl TryFrom<wire::Backup> for Backup {
             state,
             started_at: required_time("started_at", backup.started_at)?,
             parts: each("parts", backup.parts, part_in)?,
-            error: optional_id(backup.error),
+            error: message.clone().filter(|_| !backup.is_state_lost),
+            state_loss: message.filter(|_| backup.is_state_lost),
+            removal_reason: optional_id(backup.removal_reason),
             verification: backup.verification.map(verification_in).transpose()?,
         })
     }
@@ -187,7 +219,9 @@ impl From<&Backup> for wire::Backup {
             state: state.into(),
             started_at: time_out(backup.started_at),
             parts: backup.parts.iter().map(part_out).collect(),
-            error: backup.error.clone().unwrap_or_default(),
+            error: backup.state_loss.as_ref().or(backup.error.as_ref()).cloned().unwrap_or_default(),
+            is_state_lost: backup.state_loss.is_some(),
+            removal_reason: backup.removal_reason.clone().unwrap_or_default(),
             verification: backup.verification.as_ref().map(|verification| wire::Verification {
                 at: time_out(verification.at),
                 verdict: verification.verdict.into(),
@@ -202,7 +236,14 @@ fn part_in(part: wire::Part) -> Result<BackupPart, Error> {
     let state = match part.state {
         None => PartState::Pending,
         Some(wire::part::State::Saved(snapshot)) => PartState::Saved(snapshot.try_into()?),
-        Some(wire::part::State::Failed(reason)) => PartState::Failed(reason),
+        Some(wire::part::State::Failed(reason)) => match part.lost {
+            Some(lost) => PartState::Lost(LostSnapshot {
+                snapshot: lost.try_into()?,
+                reason,
+                is_corrupt: part.is_corrupt,
+            }),
+            None => PartState::Failed(reason),
+        },
         Some(wire::part::State::LeftOut(reason)) => PartState::LeftOut(reason),
     };
 
@@ -214,6 +255,7 @@ fn part_in(part: wire::Part) -> Result<BackupPart, Error> {
         place: volume.current,
         operation,
         state,
+        repository: part.repository,
     })
 }
 
@@ -228,10 +270,18 @@ fn part_out(part: &BackupPart) -> wire::Part {
         PartState::Saved(snapshot) => Some(wire::part::State::Saved(snapshot.into())),
         PartState::Failed(reason) => Some(wire::part::State::Failed(reason.clone())),
         PartState::LeftOut(reason) => Some(wire::part::State::LeftOut(reason.clone())),
+        PartState::Lost(lost) => Some(wire::part::State::Failed(lost.reason.clone())),
     };
+    let lost = if let PartState::Lost(lost) = &part.state { Some(lost) } else { None };
 
-    let operation_id = part.operation.as_ref().map(ToString::to_string).unwrap_or_default();
-    wire::Part { volume: Some((&volume).into()), operation_id, state }
+    wire::Part {
+        volume: Some((&volume).into()),
+        operation_id: part.operation.as_ref().map(ToString::to_string).unwrap_or_default(),
+        state,
+        lost: lost.map(|lost| (&lost.snapshot).into()),
+        is_corrupt: lost.is_some_and(|lost| lost.is_corrupt),
+        repository: part.repository,
+    }
 }
 
 fn verification_in(verification: wire::Verification) -> Result<Verification, Error> {

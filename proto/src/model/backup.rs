@@ -3,7 +3,7 @@
 mod retention;
 mod schedule;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::time::{Duration, SystemTime};
 
@@ -29,6 +29,27 @@ pub struct BackupTarget {
     /// The swarm only restores from it.
     pub is_read_only: bool,
     pub prune_failure: Option<PruneFailure>,
+    pub check: TargetCheck,
+    /// The names of the repositories that get no more backups.
+    pub damaged_repositories: BTreeSet<String>,
+    /// The catalogs that backups have written since the last prune.
+    pub new_catalogs: u32,
+}
+
+/// What the leader knows about a target's storage.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct TargetCheck {
+    /// These count the requests for a check, and those that a check has followed.
+    pub requested: u64,
+    pub answered: u64,
+    /// When all repositories were last examined.
+    pub examined_at: Option<SystemTime>,
+    /// Why the storage could not be checked.
+    pub failure: Option<String>,
+    /// The repository `swarm` is gone: the storage was emptied, or is not mounted.
+    pub is_empty: bool,
+    /// What is wrong with that repository, if it is there.
+    pub damage: Option<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -62,6 +83,10 @@ pub struct Backup {
     /// A failure that concerns no single volume.
     pub error: Option<String>,
     pub verification: Option<Verification>,
+    /// How the storage has lost the swarm's state. Only a backup without an `error` is known to have had it.
+    pub state_loss: Option<String>,
+    /// Why the backup is being removed.
+    pub removal_reason: Option<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -87,6 +112,8 @@ pub enum BackupStatus {
     Complete,
     Incomplete,
     Failed,
+    /// The storage lacks some of what was saved, or all of it.
+    Lost,
     Removing,
 }
 
@@ -102,6 +129,8 @@ pub struct BackupPart {
     /// The operation that saves its group. Parts with the same operation show the same instant.
     pub operation: Option<OperationId>,
     pub state: PartState,
+    /// The number of the volume's repositories that were damaged before the one with this part.
+    pub repository: u32,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -111,6 +140,16 @@ pub enum PartState {
     Failed(String),
     /// No backup could hold the volume, for this reason. That is no failure.
     LeftOut(String),
+    /// The volume was saved, but the storage does not give it back.
+    Lost(LostSnapshot),
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct LostSnapshot {
+    pub snapshot: BackupSnapshot,
+    pub reason: String,
+    /// Only a download shows this loss, and only a download shows that it is over.
+    pub is_corrupt: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -162,6 +201,7 @@ impl Backup {
         match self.state {
             BackupState::Running => BackupStatus::Running,
             BackupState::Removing => BackupStatus::Removing,
+            BackupState::Finished if self.is_lost() => BackupStatus::Lost,
             BackupState::Finished if self.failures().next().is_none() => BackupStatus::Complete,
             BackupState::Finished if self.saved().next().is_some() => BackupStatus::Incomplete,
             BackupState::Finished => BackupStatus::Failed,
@@ -170,8 +210,18 @@ impl Backup {
 
     /// Returns whether the backup is complete, and has not failed a verification.
     pub fn is_good(&self) -> bool {
-        let verdict = self.verification.as_ref().map(|verification| verification.verdict);
-        self.status() == BackupStatus::Complete && verdict != Some(Verdict::Failed)
+        self.status() == BackupStatus::Complete && self.verdict() != Some(Verdict::Failed)
+    }
+
+    /// Returns whether the storage has lost any of the backup.
+    pub fn is_lost(&self) -> bool {
+        self.state_loss.is_some() || self.parts.iter().any(|part| matches!(part.state, PartState::Lost(_)))
+    }
+
+    /// The result of the last verification, which says nothing about a backup that is lost.
+    pub fn verdict(&self) -> Option<Verdict> {
+        let verdict = self.verification.as_ref()?.verdict;
+        (verdict == Verdict::Failed || !self.is_lost()).then_some(verdict)
     }
 
     pub fn is_from(&self, schedule: &BackupScheduleId) -> bool {
@@ -181,7 +231,7 @@ impl Backup {
     pub fn saved(&self) -> impl Iterator<Item = (&BackupPart, &BackupSnapshot)> {
         self.parts.iter().filter_map(|part| match &part.state {
             PartState::Saved(snapshot) => Some((part, snapshot)),
-            PartState::Pending | PartState::Failed(_) | PartState::LeftOut(_) => None,
+            PartState::Pending | PartState::Failed(_) | PartState::LeftOut(_) | PartState::Lost(_) => None,
         })
     }
 
@@ -197,13 +247,30 @@ impl Backup {
     pub fn failures(&self) -> impl Iterator<Item = String> {
         let of_parts = self.parts.iter().filter_map(|part| match &part.state {
             PartState::Failed(reason) => Some(format!("volume {}: {reason}", part.volume)),
-            PartState::Pending | PartState::Saved(_) | PartState::LeftOut(_) => None,
+            PartState::Pending | PartState::Saved(_) | PartState::LeftOut(_) | PartState::Lost(_) => None,
         });
         of_parts.chain(self.error.clone())
+    }
+
+    /// Describes each thing that the storage has lost.
+    pub fn losses(&self) -> impl Iterator<Item = String> {
+        let of_parts = self.parts.iter().filter_map(|part| match &part.state {
+            PartState::Lost(lost) => Some(format!("volume {}: {}", part.volume, lost.reason)),
+            PartState::Pending | PartState::Saved(_) | PartState::Failed(_) | PartState::LeftOut(_) => None,
+        });
+        of_parts.chain(self.state_loss.clone())
     }
 }
 
 impl BackupPart {
+    /// The snapshot that was saved, even if it is lost.
+    pub const fn recorded_snapshot(&self) -> Option<&BackupSnapshot> {
+        match &self.state {
+            PartState::Saved(snapshot) | PartState::Lost(LostSnapshot { snapshot, .. }) => Some(snapshot),
+            PartState::Pending | PartState::Failed(_) | PartState::LeftOut(_) => None,
+        }
+    }
+
     /// A warning for the user if the volume is left out.
     pub fn omission(&self) -> Option<String> {
         let PartState::LeftOut(reason) = &self.state else { return None };
@@ -239,6 +306,7 @@ impl fmt::Display for BackupStatus {
             Self::Complete => "complete",
             Self::Incomplete => "incomplete",
             Self::Failed => "failed",
+            Self::Lost => "lost",
             Self::Removing => "removing",
         })
     }

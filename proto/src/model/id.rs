@@ -92,6 +92,7 @@ ids! {
     CopyId,
     DashboardId,
     OidcProviderId,
+    TimelineId,
     /// The kind and the name of the object that has the limit.
     PolicyLimitId,
     /// One version of a secret or config.

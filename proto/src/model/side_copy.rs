@@ -60,10 +60,6 @@ impl SideCopy {
     pub const fn node(&self) -> &NodeId {
         &self.place.node
     }
-
-    pub fn has_expired(&self, now: SystemTime) -> bool {
-        self.expires_at.is_some_and(|at| at <= now)
-    }
 }
 
 impl CopyPurpose {

@@ -12,8 +12,8 @@ use proto::model::{
     CopyId, Dashboard, DashboardId, DataId, DataObject, HostCertificate, HostName, ImageDigest, Issuer,
     IssuerId, Keyring, KeyringId, Lease, LeaseId, Meta, Network, NetworkId, Node, NodeId, NotifyTarget,
     NotifyTargetId, OidcProvider, OidcProviderId, OperationId, PolicyLimit, PolicyLimitId, Revision,
-    RevisionId, Service, ServiceId, Stack, StackName, Standby, SwarmImage, Task, TaskId, Token, TokenId,
-    Upgrade, UpgradeId, Volume, VolumeName, VolumeOperation,
+    RevisionId, Service, ServiceId, Stack, StackName, Standby, SwarmImage, Task, TaskId, Timeline,
+    TimelineId, Token, TokenId, Upgrade, UpgradeId, Volume, VolumeName, VolumeOperation,
 };
 
 /// Passes the kinds of objects to the macro `$generate`: the type of the objects, the type of their ids, and the name
@@ -49,6 +49,7 @@ macro_rules! for_all_kinds {
             BackupTarget, BackupTargetId, backup_targets;
             BackupSchedule, BackupScheduleId, backup_schedules;
             Backup, BackupId, backups;
+            Timeline, TimelineId, timelines;
         }
     };
 }

@@ -14,7 +14,7 @@ mod stack;
 mod task;
 mod volume_operation;
 
-use proto::model::{HostCertificate, Issuer, Keyring, Lease, Standby, SwarmImage, Upgrade, Volume};
+use proto::model::{HostCertificate, Issuer, Keyring, Lease, Standby, SwarmImage, Timeline, Upgrade, Volume};
 
 use super::object::{Object, for_all_kinds};
 use super::tables::Tables;
@@ -75,6 +75,12 @@ impl Rules for Keyring {}
 impl Rules for Lease {}
 
 impl Rules for HostCertificate {}
+
+impl Rules for Timeline {
+    fn limit(&self, _tables: &Tables) -> usize {
+        1
+    }
+}
 
 impl Rules for Upgrade {
     fn limit(&self, _tables: &Tables) -> usize {

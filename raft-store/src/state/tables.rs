@@ -40,8 +40,8 @@ use std::sync::Arc;
 
 use proto::model::{
     Backup, BackupSchedule, BackupTarget, Cluster, Dashboard, HostCertificate, Issuer, Keyring, Lease, Node,
-    NodeId, NotifyTarget, OidcProvider, PolicyLimit, Service, ServiceId, Stack, Standby, Task, TaskId, Token,
-    Upgrade,
+    NodeId, NotifyTarget, OidcProvider, PolicyLimit, Service, ServiceId, Stack, Standby, Task, TaskId,
+    Timeline, Token, Upgrade,
 };
 
 pub use self::addresses::Addresses;
@@ -106,6 +106,7 @@ pub struct Tables {
     backup_targets: Table<BackupTarget>,
     backup_schedules: Table<BackupSchedule>,
     backups: Table<Backup>,
+    timelines: Table<Timeline>,
     upgrades: Table<Upgrade>,
 
     addresses: Addresses,
@@ -135,6 +136,11 @@ impl Tables {
 
     pub fn oidc_provider(&self) -> Option<&Arc<OidcProvider>> {
         self.oidc_providers.iter().next()
+    }
+
+    /// `None` until the swarm first keeps data for a time.
+    pub fn timeline(&self) -> Option<&Arc<Timeline>> {
+        self.timelines.iter().next()
     }
 
     pub fn nodes(&self) -> &Nodes {

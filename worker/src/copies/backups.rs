@@ -4,7 +4,7 @@
 
 use engine::copies::{Access, Copies, Error, Job, SideCopyRef};
 use proto::backup::restic_command::Kind;
-use proto::backup::{self as wire, Download, Forget, ResticCommand, Upload};
+use proto::backup::{self as wire, Damage, Download, Forget, ResticCommand, Upload};
 use proto::copy::progress::Phase;
 use proto::copy::{Failure, outcome};
 use proto::model::BackupSnapshot;
@@ -48,7 +48,7 @@ async fn upload(copies: &Copies, repository: Repository, command: Upload, job: &
     let on_progress = |progress| report(job, progress);
     let saving =
         Box::pin(repository.backup(shadow.folder(), &[Access::DATA, Access::META], &tags, &on_progress));
-    let summary = until_superseded(&shadow, saving).await?;
+    let summary = until_superseded(&shadow, saving).await?.map_err(failure)?;
 
     Ok(Some(outcome::Kind::Uploaded(wire::Snapshot {
         id: summary.snapshot_id,
@@ -69,7 +69,12 @@ async fn download(copies: &Copies, repository: Repository, command: Download, jo
     let incoming = copies.fill(&copy, snapshot.size_bytes).await?;
     let on_progress = |progress| report(job, progress);
     let restoring = Box::pin(repository.restore(&snapshot.id, incoming.folder(), &on_progress));
-    until_superseded(&incoming, restoring).await?;
+    match until_superseded(&incoming, restoring).await? {
+        Err(error) if error.is_damage() && command.reports_damage => {
+            return Ok(Some(outcome::Kind::Damaged(Damage { message: error.to_string() })));
+        }
+        result => result.map_err(failure)?,
+    }
 
     job.enter(Phase::Committing);
     incoming.seal(command.generation, snapshot.taken_at).await?;
@@ -81,9 +86,11 @@ async fn forget(repository: Repository, command: Forget) -> Answer {
 }
 
 pub(super) fn open(repository: wire::Repository) -> Result<Repository, Failure> {
-    let wire::Storage { url, region, ca_pem, host_keys } = &repository.storage.unwrap_or_default();
-    let storage = Storage::new(Settings { url, region, ca_pem, host_keys }, &repository.credentials)
-        .map_err(refusal)?;
+    let wire::Storage { url, region, ca_pem, host_keys, bucket_lookup } =
+        &repository.storage.unwrap_or_default();
+    let storage =
+        Storage::new(Settings { url, region, ca_pem, host_keys, bucket_lookup }, &repository.credentials)
+            .map_err(refusal)?;
     Ok(Repository::with_password(storage, repository.folder, repository.name, repository.password))
 }
 
@@ -91,12 +98,9 @@ pub(super) fn failure(error: restic::Error) -> Failure {
     Failure { message: error.to_string(), is_transient: error.is_transient() }
 }
 
-async fn until_superseded<T>(
-    copy: &Access,
-    work: impl Future<Output = Result<T, restic::Error>>,
-) -> Result<T, Failure> {
+async fn until_superseded<T>(copy: &Access, work: impl Future<Output = T>) -> Result<T, Failure> {
     tokio::select! {
-        result = work => result.map_err(failure),
+        result = work => Ok(result),
         () = copy.superseded() => Err(Error::Cancelled.into()),
     }
 }

@@ -89,7 +89,7 @@ impl Create {
         let backup =
             unless_interrupted(Box::pin(until_finished(client, &backup)), ls::GOES_ON.into()).await?;
         try_println!("Backup {} of {}: {}.", backup.id.short(), backup.scope, backup.status())?;
-        resolve::fail_with(&Vec::from_iter(backup.failures()))
+        resolve::fail_with(&Vec::from_iter(backup.losses().chain(backup.failures())))
     }
 }
 

@@ -5,6 +5,7 @@ use std::time::{Duration, Instant, SystemTime};
 use anyhow::{Context as _, Result, bail};
 use clap::Args;
 use proto::backup::ListRequest;
+use proto::backup::verification::Verdict;
 use proto::model::{Backup, BackupId, BackupOrigin, BackupPart, PartState};
 use proto::units::rounded_bytes;
 use serde_json::{Value, json};
@@ -53,7 +54,7 @@ impl Ls {
     pub async fn run(self, client: &Client) -> Result<()> {
         if let Some(id) = &self.backup {
             let backup = find(client, id).await?;
-            backup.error.iter().for_each(warn);
+            backup.error.iter().chain(&backup.state_loss).for_each(warn);
             return self.format.print(&PART_COLUMNS, &Vec::from_iter(backup.parts.iter().map(part_row)));
         }
 
@@ -108,8 +109,8 @@ fn row(backup: &Backup) -> Value {
         "Status": backup.status().to_string(),
         "Volumes": format!("{}/{}", backup.saved().count(), backup.parts.len()),
         "Size": rounded_bytes(backup.size_bytes() as f32),
-        "Verified": backup.verification.as_ref().map_or("", |verification| verification.verdict.name()),
-        "Error": Vec::from_iter(backup.failures()).join("; "),
+        "Verified": backup.verdict().map_or("", Verdict::name),
+        "Error": Vec::from_iter(backup.losses().chain(backup.failures())).join("; "),
     })
 }
 
@@ -119,6 +120,7 @@ fn part_row(part: &BackupPart) -> Value {
         PartState::Saved(snapshot) => ("saved", Some(snapshot), ""),
         PartState::Failed(reason) => ("failed", None, reason.as_str()),
         PartState::LeftOut(reason) => ("left out", None, reason.as_str()),
+        PartState::Lost(lost) => ("lost", Some(&lost.snapshot), lost.reason.as_str()),
     };
 
     json!({
@@ -126,6 +128,7 @@ fn part_row(part: &BackupPart) -> Value {
         "Status": status,
         "Size": snapshot.map(|snapshot| rounded_bytes(snapshot.size_bytes as f32)).unwrap_or_default(),
         "Snapshot": snapshot.and_then(|snapshot| snapshot.id.get(..8)).unwrap_or_default(),
+        "Repository": restic::successor_repository(part.volume.as_str(), part.repository),
         "Reason": reason,
     })
 }

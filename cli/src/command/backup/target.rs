@@ -4,7 +4,9 @@ use std::path::PathBuf;
 
 use anyhow::{Result, ensure};
 use clap::{Args, Subcommand};
-use proto::backup::{AddTargetRequest, ListRequest, NameRequest, RecoveryKey, UpdateTargetRequest};
+use proto::backup::{
+    AddTargetRequest, CheckTargetResponse, ListRequest, NameRequest, RecoveryKey, UpdateTargetRequest,
+};
 use proto::model::BackupTarget;
 use serde_json::{Value, json};
 
@@ -22,11 +24,15 @@ const COLUMNS: [Column; 5] =
 pub enum Command {
     /// Test and add an S3 bucket, an SFTP server or a shared folder, and print its recovery key
     Add(Add),
+    /// Check that the storage still has every backup; the managers also do so regularly
+    Check(Name),
     /// Print the recovery key of a target
-    Key(Key),
+    Key(Name),
     /// List the targets
     #[command(visible_alias = "list")]
     Ls(ListFormat),
+    /// Start afresh after the storage has lost backups; all that it still has stays
+    Reset(Reset),
     /// Forget targets and their recovery keys; the backups stay in the storage
     #[command(visible_alias = "remove")]
     Rm(Rm),
@@ -54,7 +60,16 @@ pub struct Add {
 }
 
 #[derive(Debug, Args)]
-pub struct Key {
+pub struct Name {
+    /// The name of a target
+    name: String,
+}
+
+#[derive(Debug, Args)]
+pub struct Reset {
+    /// Do not ask for confirmation
+    #[arg(short, long, alias = "yes")]
+    force: bool,
     /// The name of a target
     name: String,
 }
@@ -90,7 +105,12 @@ impl Command {
     pub async fn run(self, client: &Client) -> Result<()> {
         match self {
             Self::Add(command) => command.run(client).await,
-            Self::Key(Key { name }) => {
+            Self::Check(Name { name }) => {
+                let checked = check(client, &name).await?;
+                try_println!("Backups that {name} holds whole: {}.", checked.present_backups)?;
+                resolve::fail_with(&checked.losses)
+            }
+            Self::Key(Name { name }) => {
                 // The key is needed most when the managers have lost their quorum.
                 let key = client
                     .for_local_reads()
@@ -103,6 +123,7 @@ impl Command {
                 Ok(())
             }
             Self::Ls(format) => format.print(&COLUMNS, &Vec::from_iter(list(client).await?.iter().map(row))),
+            Self::Reset(command) => command.run(client).await,
             Self::Rm(command) => command.run(client).await,
             Self::Update(command) => command.run(client).await,
         }
@@ -142,6 +163,22 @@ impl Add {
     }
 }
 
+impl Reset {
+    async fn run(self, client: &Client) -> Result<()> {
+        if !self.force {
+            let losses = check(client, &self.name).await?.losses;
+            losses.iter().for_each(warn);
+            let question = "The swarm gives up what is lost, even if the storage gets it back.";
+            ensure!(losses.is_empty() || confirm::ask(question)?, "nothing was reset");
+        }
+
+        let reset = client.backups().reset_target(NameRequest { name: self.name.clone() }).await.answer()?;
+        try_println!("Reset {}. Lost backups that were given up: {}.", self.name, reset.lost_backups)?;
+        note("The recovery key and the schedules stay. \"swarmctl backup create\" makes a new backup now.");
+        Ok(())
+    }
+}
+
 impl Rm {
     async fn run(self, client: &Client) -> Result<()> {
         let announcement = "The swarm forgets the recovery key, without which nobody can read the backups. \
@@ -172,6 +209,11 @@ impl Update {
     }
 }
 
+async fn check(client: &Client, name: &str) -> Result<CheckTargetResponse> {
+    note("Checking the storage…");
+    client.backups().check_target(NameRequest { name: name.into() }).await.answer()
+}
+
 pub(super) async fn list(client: &Client) -> Result<Vec<BackupTarget>> {
     resolve::model(
         client.for_local_reads().backups().list_targets(ListRequest::default()).await.answer()?.targets,
@@ -179,13 +221,19 @@ pub(super) async fn list(client: &Client) -> Result<Vec<BackupTarget>> {
 }
 
 fn row(target: &BackupTarget) -> Value {
+    let check = &target.check;
+    let emptied = check.is_empty.then_some("the storage was emptied, or is not mounted");
+    let not_pruned = target.prune_failure.as_ref().map(|failure| failure.reason.as_str());
+    let error = emptied.or(check.damage.as_deref()).or(check.failure.as_deref()).or(not_pruned);
+
     json!({
         "Name": target.name,
         "URL": target.storage.url,
         "Region": target.storage.region,
+        "BucketLookup": target.storage.bucket_lookup,
         "HostKeys": target.storage.host_keys,
         "Secret": target.secret.as_deref().unwrap_or_default(),
         "Mode": if target.is_read_only { "read-only" } else { "read-write" },
-        "Error": target.prune_failure.as_ref().map_or("", |failure| failure.reason.as_str()),
+        "Error": error.unwrap_or_default(),
     })
 }

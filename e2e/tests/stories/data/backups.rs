@@ -113,6 +113,97 @@ fn a_token_sees_only_its_own_stack(manager: &Host) {
 }
 
 #[test]
+fn backups_that_leave_the_bucket_are_lost_until_the_target_is_reset() {
+    let lab = Lab::swarm_with_own_folders("backup-lost", 1, 0);
+    let manager = lab.host(1);
+    let s3 = S3::start(&lab);
+    let bucket = lab.folder().join("s3/backups").display().to_string();
+    let statuses = || backup(manager, "ls --format '{{.Status}}'").ok();
+    let status = || manager.sh("swarmctl status 2>&1 || true");
+
+    s3.add_target(manager, "offsite");
+    deploy_shop(manager);
+    in_db(manager, "echo one >/data/row");
+    backup(manager, "create --stack shop").ok();
+
+    manager.sh(&format!("rm -r {bucket}/*/volumes/shop_db")).ok();
+    backup(manager, "create --stack shop").prints("the storage has lost 1 of the earlier backups");
+    assert_eq!(statuses(), "complete\nlost");
+    status().prints("its repository is gone from the storage");
+
+    manager.sh(&format!("rm -r {bucket}/swarmd-*")).ok();
+    backup(manager, "restore --stack shop --force").fails("has lost shop_db");
+    backup(manager, "create --stack shop")
+        .fails("start afresh with \"swarmctl backup target reset offsite\"");
+    backup(manager, "target update offsite").fails("was emptied");
+    backup(manager, "target reset offsite").fails("use --force");
+    backup(manager, "target reset --force offsite").prints("given up: 2");
+    backup(manager, "create --stack shop").ok();
+    assert_eq!(statuses(), "complete\nfailed");
+    manager.wait_output("swarmctl status || true", "All is well");
+
+    in_db(manager, "rm /data/row");
+    backup(manager, "create --stack shop").prints("Warning: shop_db is empty in its newest backup");
+    status().prints("swarmctl backup restore --volume shop_db");
+
+    for line in ["a backup is lost", "a lost backup is forgotten"] {
+        assert!(manager.read_log().contains(line), "{line}");
+    }
+}
+
+#[test]
+fn a_clock_that_was_ahead_expires_no_copy_and_misdates_no_backup() {
+    let lab = Lab::swarm_with_own_folders("backup-clock", 1, 0);
+    let manager = lab.host(1);
+    let store = lab.folder().join("store").display().to_string();
+    manager.sh(&format!("mkdir {store}")).ok();
+    backup(manager, &format!("target add nas {store}")).ok();
+    deploy_shop(manager);
+    in_db(manager, "echo one >/data/row");
+    backup(manager, "create --stack shop").ok();
+    backup(manager, "restore --stack shop --force").prints("keeps the previous data for 24h");
+
+    manager.terminate();
+    manager.launch_with_clock("+30d");
+    manager.wait_output("swarmctl node ls", "Ready");
+    backup(manager, "create --stack shop").ok();
+
+    manager.terminate();
+    manager.start();
+    manager.wait_output("swarmctl info", "ahead of this machine's clock");
+    backup(manager, "create --stack shop").ok();
+    manager.sh("swarmctl volume copy ls").prints("replaced");
+    manager
+        .sh(r"for date in $(swarmctl backup ls --format '{{.CreatedAt}}'); do
+                  test $(date -d $date +%s) -gt $(date -d '-1 hour' +%s)
+                  test $(date -d $date +%s) -lt $(date -d '2 minutes' +%s)
+              done")
+        .ok();
+}
+
+#[test]
+fn a_renamed_stack_learns_that_its_volume_has_left_the_schedule() {
+    let lab = Lab::swarm_with_own_folders("backup-rename", 1, 0);
+    let manager = lab.host(1);
+    let store = lab.folder().join("store").display().to_string();
+    manager.sh(&format!("mkdir {store}")).ok();
+    backup(manager, &format!("target add nas {store}")).ok();
+    deploy_shop(manager);
+    backup(manager, "create --stack shop").ok();
+    backup(manager, "create --stack shop --schedule @yearly").ok();
+
+    manager
+        .sh("swarmctl stack rm shop; cd /srv/shop; sed -i 's/{db: }/{db: {name: shop_db}}/' compose.yaml")
+        .ok();
+    let warning = "volume shop_db has left the backup schedule stack/shop@nas";
+    manager.sh("cd /srv/shop; swarmctl stack deploy store 2>&1").prints(warning);
+    manager.sh("swarmctl status || true").prints(warning);
+
+    backup(manager, "create --stack store --target nas --schedule '@yearly'").ok();
+    manager.wait_output("swarmctl status || true", "All is well");
+}
+
+#[test]
 fn backups_in_a_folder_survive_damage_kills_and_a_dead_node() {
     let lab = Lab::with_own_folders("backup-folder", 2);
     let manager = lab.host(1);
@@ -168,7 +259,11 @@ fn an_unmounted_folder_gets_nothing(manager: &Host, store: &str) {
     manager.sh(&format!("mv {store} {store}.away; mkdir {store}")).ok();
     backup(manager, "create --stack shop").fails("mount the same storage");
     manager.wait_output("swarmctl status --format json || true", "backup_failed");
+    manager.wait_output("swarmctl status --format json || true", "backup_storage_lost");
+    backup(manager, "ls --format '{{.Status}}'").prints("failed\nlost");
+
     manager.sh(&format!("rmdir {store}; mv {store}.away {store}")).ok();
+    backup(manager, "target check nas").prints("holds whole: 1");
 }
 
 fn a_restore_changes_nothing_until_it_is_whole(
@@ -188,10 +283,11 @@ fn a_restore_changes_nothing_until_it_is_whole(
 
     manager.sh(&format!("cp {pack} /srv/pack; echo damage | dd of={pack} bs=1 seek=1000 conv=notrunc")).ok();
     backup(manager, "restore --stack shop --force").fails("the repository is damaged");
+    backup(manager, "restore --stack shop --force").fails("is lost");
 
     // A pipe in place of the file keeps restic waiting until its daemon is killed.
     manager.sh(&format!("rm {pack}; mkfifo {pack}")).ok();
-    let operation = backup(manager, "restore --stack shop --force --detach").ok();
+    let operation = backup(manager, "restore --force --detach $(swarmctl backup ls --quiet | tail -1)").ok();
     let restics = || find_processes("restic", store).len();
     wait("restic", TIMEOUT, || (restics() > 0).then_some(()).ok_or("none runs"));
     assert_eq!(manager.wait_running("shop_db", 1)[0].id, task.id);

@@ -36,9 +36,48 @@ async fn a_repository_gives_its_files_back_or_says_why_not() {
     let stranger = Repository { password: String::from("wrong").into(), ..repository.clone() };
     assert_eq!(stranger.snapshots().await.unwrap_err().kind, ErrorKind::WrongKey);
 
+    repository.check().await.unwrap();
     fs::remove_dir_all(files.join("data")).unwrap();
+    assert!(matches!(&repository.snapshot_ids().await.unwrap()[..], [only] if only.starts_with(&tree)));
+    assert_eq!(repository.check().await.unwrap_err().kind, ErrorKind::Damaged);
     let error = repository.restore(&tree, &root.join("damaged"), &|_| {}).await.unwrap_err();
     assert_eq!(error.kind, ErrorKind::Damaged, "{error}");
+}
+
+#[tokio::test]
+async fn the_key_of_an_interrupted_init_is_noticed() {
+    let scratch = tempfile::tempdir().unwrap();
+    let key = RecoveryKey::generate();
+    let settings = Settings { url: scratch.path().to_str().unwrap(), ..Settings::default() };
+    let repository = Repository::open(Storage::new(settings, b"").unwrap(), &key, SWARM_REPOSITORY);
+    repository.create().await.unwrap();
+
+    fs::remove_file(scratch.path().join(key.folder()).join("swarm/config")).unwrap();
+    let error = repository.create().await.unwrap_err();
+    assert!(error.is_damage(), "{error}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_listing_may_take_hours_while_the_storage_answers() {
+    let listing = || async {
+        tokio::time::sleep(Duration::from_hours(3)).await;
+        Ok(())
+    };
+    while_answering(listing(), || async { Ok(Vec::new()) }).await.unwrap();
+
+    let silent = while_answering(listing(), || in_time(std::future::pending())).await;
+    assert_eq!(silent.unwrap_err().kind, ErrorKind::Unreachable);
+}
+
+#[test]
+fn a_clock_that_was_ahead_does_not_make_a_snapshot_the_newest() {
+    let day = |number: u64| std::time::UNIX_EPOCH + Duration::from_hours(24 * number);
+    let snapshot = |clock, stamp| Snapshot {
+        id: String::new(),
+        time: day(clock),
+        tags: vec![crate::order_tag(day(stamp))],
+    };
+    assert!(snapshot(30, 30).order() < snapshot(1, 31).order());
 }
 
 /// Returns the id of the snapshot.

@@ -10,7 +10,8 @@ use proto::model::{
 use proto::stats::{Condition, ProblemCode};
 use raft_store::Tables;
 
-use crate::backups::coverage;
+use crate::backups::lapses::{Emptied, Unscheduled};
+use crate::backups::{coverage, losses, records};
 use crate::monitoring::condition::{critical, warning};
 
 /// The least and the most time that a scheduled backup may take. Between them, it has until the next one is due.
@@ -49,7 +50,7 @@ impl<'a> Series<'a> {
     }
 
     pub fn problems(&self, view: &Tables, now: SystemTime) -> Vec<Condition> {
-        let problems = Vec::from_iter(self.last_failure(view).into_iter().chain(self.too_old(now)));
+        let problems = Vec::from_iter(self.last_failure(view).into_iter().chain(self.too_old(view, now)));
         if problems.is_empty() || !coverage::is_gone(view, self.scope) {
             return problems;
         }
@@ -83,16 +84,17 @@ impl<'a> Series<'a> {
         })
     }
 
-    fn too_old(&self, now: SystemTime) -> Option<Condition> {
+    fn too_old(&self, view: &Tables, now: SystemTime) -> Option<Condition> {
         let schedule = self.schedule?;
-        let last_good =
-            self.newest_first.iter().find(|backup| backup.is_good()).map(|backup| backup.started_at);
-        let since = last_good.unwrap_or(SystemTime::UNIX_EPOCH).max(schedule.meta.created_at);
+        let last_good = self.newest_first.iter().find(|backup| backup.is_good());
+        let since = last_good
+            .map_or(SystemTime::UNIX_EPOCH, |backup| backup.started_at)
+            .max(schedule.meta.created_at);
         if deadline(schedule, since).is_some_and(|deadline| now < deadline) {
             return None;
         }
 
-        let reason = match last_good {
+        let reason = match last_good.map(|backup| records::date(view, backup)) {
             Some(time) => format!("the last good backup is from {}", humantime::format_rfc3339_seconds(time)),
             None => "the schedule has made no good backup".into(),
         };
@@ -124,6 +126,67 @@ fn deadline(schedule: &BackupSchedule, since: SystemTime) -> Option<SystemTime> 
     Some(times.next_after(due).unwrap_or(due).clamp(due + MIN_GRACE, due + MAX_GRACE))
 }
 
+/// Has one entry for each series with lost backups, with the newest of them. Imported backups count too.
+pub(super) fn lost(view: &Tables) -> Vec<(BackupScheduleId, &Backup, Condition)> {
+    let mut all = BTreeMap::<_, Vec<&Backup>>::new();
+    for backup in view.backups().newest_first().into_iter().filter(|it| it.status() == BackupStatus::Lost) {
+        all.entry(BackupScheduleId::of(&backup.scope, &backup.target)).or_default().push(backup);
+    }
+    all.into_iter().map(|(series, lost)| (series, lost[0], loss(view, lost[0], lost.len() - 1))).collect()
+}
+
+/// A loss is critical unless a later backup has the same volumes.
+fn loss(view: &Tables, newest: &Backup, older: usize) -> Condition {
+    let Backup { id, target, scope, .. } = newest;
+    let cause = newest.losses().next().unwrap_or_default();
+    let reason = match older {
+        0 => format!("backup {} is lost: {cause}", id.short()),
+        _ => format!("backup {} and {older} older ones are lost: {cause}", id.short()),
+    };
+    let remedy = format!(
+        "If you can bring the storage's files back, do so, and run `swarmctl backup target check {target}`. Otherwise \
+         give up what is lost with `swarmctl backup target reset {target}`, and make a new backup."
+    );
+
+    let mut others =
+        losses::finished(view, target).filter(|it| it.scope == *scope || it.scope == BackupScope::Everything);
+    let is_replaced = others.any(|it| it.started_at > newest.started_at && it.is_good());
+    let condition = if is_replaced { warning } else { critical };
+    condition(ProblemCode::BackupLost, "lost", &reason, &remedy)
+}
+
+pub(super) fn lost_storage(target: &BackupTarget) -> Option<Condition> {
+    let (reason, remedy) = losses::storage_loss(target)?;
+    Some(critical(ProblemCode::BackupStorageLost, "storage lost", &reason, &remedy))
+}
+
+pub(super) fn unchecked(target: &BackupTarget) -> Option<Condition> {
+    let reason =
+        format!("nobody knows whether its backups are still there: {}", target.check.failure.as_ref()?);
+    let remedy = format!("Fix the cause, and run `swarmctl backup target check {}`.", target.name);
+    Some(warning(ProblemCode::BackupsUnchecked, "unchecked", &reason, &remedy))
+}
+
+pub(super) fn empty(emptied: &Emptied<'_>) -> Condition {
+    let Emptied { volume, last_with_data: backup } = emptied;
+    let remedy = format!(
+        "If that is a mistake, run `swarmctl backup restore --volume {volume} {}`. The next `swarmctl backup create \
+         --target {} --volume {volume}` ends this warning.",
+        backup.id.short(),
+        backup.target
+    );
+    warning(ProblemCode::BackupEmpty, "empty backup", &emptied.fact(), &remedy)
+}
+
+pub(super) fn unscheduled(left: &Unscheduled<'_>) -> Condition {
+    let remedy = format!(
+        "Run `{}`. If the old schedule is no longer needed, `swarmctl backup schedule rm {}` keeps its backups.",
+        left.command(),
+        left.schedule.id
+    );
+    warning(ProblemCode::BackupUnscheduled, "no more backups", &left.fact(), &remedy)
+}
+
 /// A rehearsal must never write to the original's target.
 pub(super) fn paused(view: &Tables, target: &BackupTarget) -> Option<Condition> {
     let is_rehearsal = view.cluster().is_some_and(|cluster| cluster.is_rehearsal());
@@ -150,10 +213,11 @@ pub(super) fn failed_prune(target: &BackupTarget) -> Option<Condition> {
 #[cfg(test)]
 mod tests {
     use proto::model::{Volume, VolumeKind};
+    use proto::stats::Severity;
     use raft_store::Store;
 
     use super::*;
-    use crate::backups::fixtures::{backup, day, schedule, target};
+    use crate::backups::fixtures::{backup, day, lost_backup, schedule, target};
     use crate::fixtures::{node, put, remove, store};
 
     async fn store_with_shop() -> Store {
@@ -182,6 +246,20 @@ mod tests {
             let problems = problems(&store, today);
             assert_eq!(Vec::from_iter(problems.into_iter().map(|it| it.state)).join(", "), expected);
         }
+    }
+
+    #[tokio::test]
+    async fn a_loss_is_critical_until_a_later_backup_is_good_and_a_problem_until_it_is_given_up() {
+        let store = store_with_shop().await;
+        put(&store, [schedule()]).await;
+        let severities = || Vec::from_iter(lost(&store.view()).iter().map(|(_, _, it)| it.severity()));
+
+        put(&store, [backup(1, "A"), lost_backup(2, "A"), lost_backup(3, "A")]).await;
+        assert_eq!(severities(), [Severity::Critical]);
+        assert!(matches!(&problems(&store, 3)[..], [only] if only.state == "too old"));
+
+        put(&store, [backup(4, "A")]).await;
+        assert_eq!(severities(), [Severity::Warning]);
     }
 
     #[tokio::test]

@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::HashMap;
 
-use proto::model::Annotations;
+use proto::model::{Annotations, BackupOrigin};
 use proto::stats::{Condition, Problem, Severity};
 
 use super::services::{self, Judged};
@@ -11,9 +11,10 @@ use super::snapshot::Snapshot;
 use super::{
     backups, diverged, failover, networks, nodes, recovery, routes, stacks, standbys, swarm, volumes,
 };
-use crate::backups::{coverage, records};
+use crate::backups::{coverage, lapses, records};
 use crate::network::routes::status::RouteJudge;
 use crate::standbys::groups;
+use crate::volumes::listing;
 
 pub fn all(snapshot: &Snapshot) -> Vec<Problem> {
     let judged = snapshot.tables.services().iter().map(|service| services::judge(snapshot, service));
@@ -64,6 +65,7 @@ pub fn with_services(snapshot: &Snapshot, judged: Vec<Judged<'_>>) -> Vec<Proble
     list.extend(of_operations(snapshot));
     list.extend(of_standbys(snapshot));
     list.extend(of_backups(snapshot));
+    list.extend(of_lapsed_backups(snapshot));
 
     list.sort_by(|a, b| rank(a).cmp(&rank(b)));
     // The routes of one host share its certificate and its entry nodes.
@@ -117,10 +119,40 @@ fn of_backups(snapshot: &Snapshot) -> Vec<Problem> {
             coverage::stack_of(tables, &backup.scope).and(records::only_stack(backup)).map(|it| it.as_str());
         list.extend(object.in_stack(stack).with([condition]));
     }
+    for (series, backup, condition) in backups::lost(tables) {
+        let object = Object::new("backup", series.as_str(), series.as_str());
+        // Another swarm's stack may merely have the same name.
+        let stack =
+            coverage::stack_of(tables, &backup.scope).filter(|_| backup.origin != BackupOrigin::Imported);
+        list.extend(object.in_stack(stack).with([condition]));
+    }
     for target in tables.backup_targets().iter() {
         let object = Object::new("backup", target.id.as_str(), &target.name);
         list.extend(object.with(backups::paused(tables, target)));
         list.extend(object.with(backups::failed_prune(target)));
+        list.extend(object.with(backups::lost_storage(target)));
+        list.extend(object.with(backups::unchecked(target)));
+    }
+    list
+}
+
+fn of_lapsed_backups(snapshot: &Snapshot) -> Vec<Problem> {
+    let tables = &snapshot.tables;
+    let emptied = lapses::emptied(tables, snapshot.now);
+    let mut unscheduled = lapses::unscheduled(tables);
+    if !unscheduled.is_empty() {
+        let users = listing::users(tables);
+        unscheduled.retain(|left| users.contains_key(&left.volume.id));
+    }
+
+    let emptied = emptied.iter().map(|it| (it.volume, backups::empty(it)));
+    let unscheduled = unscheduled.iter().map(|it| (&it.volume.id, backups::unscheduled(it)));
+    let mut list = Vec::new();
+    for (name, condition) in emptied.chain(unscheduled) {
+        let owner = tables.volumes().get(name).and_then(|volume| volume.owner.as_ref());
+        let object =
+            Object::new("volume", name.as_str(), name.as_str()).in_stack(owner.map(|it| it.as_str()));
+        list.extend(object.with([condition]));
     }
     list
 }

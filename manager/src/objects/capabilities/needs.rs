@@ -88,6 +88,7 @@ pub(crate) fn to_manage(tables: &Tables) -> Capabilities {
         (tables.tasks().exceeds_old_limit(), Capability::ManyTasks),
         (tables.count(Kind::Token) + tables.count(Kind::Dashboard) > 0, Capability::Accounts),
         (tables.oidc_provider().is_some(), Capability::Oidc),
+        (uses_checked_backups(tables), Capability::CheckedBackups),
         (tables.count(Kind::NotifyTarget) > 0, Capability::Notifications),
         (tables.upgrade().is_some(), Capability::Upgrades),
         (
@@ -110,6 +111,13 @@ pub(crate) fn to_manage(tables: &Tables) -> Capabilities {
         .iter()
         .flat_map(|service| std::iter::once(&service.spec).chain(&service.previous_spec));
     of_swarm.chain(specs.flat_map(|spec| to_store_service(spec).iter())).collect()
+}
+
+fn uses_checked_backups(tables: &Tables) -> bool {
+    let mut targets = tables.backup_targets().iter();
+    tables.timeline().is_some()
+        || targets.any(|it| !it.damaged_repositories.is_empty() || !it.storage.bucket_lookup.is_empty())
+        || tables.backups().iter().any(|backup| backup.is_lost())
 }
 
 fn uses_certificate_control(tables: &Tables) -> bool {

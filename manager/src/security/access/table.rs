@@ -125,6 +125,8 @@ const TABLE: &[(&str, Peers, &[Call])] = &[
         admin("GetRecoveryKey").on::<backup::NameRequest>().named("backup target key").discloses("backup target key"),
         admin("UpdateTarget").on::<backup::UpdateTargetRequest>().audited("backup target update"),
         admin("RemoveTarget").on::<backup::NameRequest>().audited("backup target rm"),
+        admin("CheckTarget").on::<backup::NameRequest>().audited("backup target check"),
+        admin("ResetTarget").on::<backup::NameRequest>().audited("backup target reset"),
         admin("SetSchedule").on::<backup::SetScheduleRequest>().audited("backup create --schedule"),
         viewer("ListSchedules").in_stack::<backup::ListRequest>().named("backup schedule ls"),
         admin("RemoveSchedule").on::<backup::NameRequest>().audited("backup schedule rm"),

@@ -78,6 +78,7 @@ impl<'a> Check<'a> {
             | Object::OidcProvider(_)
             | Object::BackupTarget(_)
             | Object::NotifyTarget(_)
+            | Object::Timeline(_)
             | Object::Upgrade(_)
             | Object::Issuer(_) => self.refuse("a change to the swarm's settings"),
         }

@@ -10,6 +10,7 @@ use super::has_taken_effect;
 use crate::error::{Error, enumerate};
 use crate::stacks::members::Members;
 use crate::standbys::{records, status};
+use crate::timeline;
 use crate::volumes::group;
 use crate::volumes::operations::describe::{node_name, volume_names};
 use crate::volumes::operations::{lifecycle, reverting};
@@ -51,7 +52,7 @@ fn find<'a>(
     now: SystemTime,
 ) -> Option<(&'a Checkpoint, Vec<CopySet>)> {
     let checkpoint = stack.checkpoint(revision)?;
-    let is_kept = |copies: &CopySet| copies.records(view).all(|copy| !copy.has_expired(now));
+    let is_kept = |copies: &CopySet| copies.records(view).all(|copy| !timeline::has_expired(view, copy, now));
     let sets = checkpoint.copies.iter().map(|id| CopySet::by_id(view, id).filter(is_kept));
     Some((checkpoint, sets.collect::<Option<_>>()?))
 }

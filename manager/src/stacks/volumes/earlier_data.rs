@@ -5,6 +5,7 @@ use raft_store::Tables;
 
 use super::context::Context;
 use super::report;
+use crate::backups::records;
 use crate::volumes::{disks, listing, side_copies};
 
 pub(super) fn warn(view: &Tables, context: &mut Context<'_>, spec: &StackSpec) {
@@ -36,7 +37,7 @@ fn in_backup(view: &Tables, volume: &Volume) -> Option<String> {
     let backup = finished.filter(|it| it.snapshot(&volume.id).is_some()).max_by_key(|it| it.started_at)?;
     Some(format!(
         "a backup has its data from {}: \"swarmctl backup restore --volume {} {}\" brings that back",
-        humantime::format_rfc3339_seconds(backup.started_at),
+        humantime::format_rfc3339_seconds(records::date(view, backup)),
         volume.id,
         backup.id.short()
     ))

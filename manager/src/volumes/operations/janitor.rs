@@ -18,6 +18,7 @@ use super::link::Link;
 use super::retirement::Retirement;
 use crate::loops::operation::{self, Due, Executor, Progress};
 use crate::loops::reconcile::LeaderContext;
+use crate::timeline;
 use crate::volumes::listing;
 use crate::volumes::side_copies::{self, CopySet, DISCARDED};
 
@@ -48,7 +49,7 @@ enum Chore {
 impl Executor for Janitor {
     const NAME: &'static str = "janitor of side copies";
     const MAX_CONCURRENT: usize = 64;
-    const WATCHES: &'static [Kind] = &[Kind::Volume, Kind::VolumeOperation, Kind::Node];
+    const WATCHES: &'static [Kind] = &[Kind::Volume, Kind::VolumeOperation, Kind::Node, Kind::Timeline];
 
     type Id = CopyId;
     type State = Chore;
@@ -150,7 +151,9 @@ fn due_at(view: &Tables, volume: &Volume, copy: &SideCopy) -> Option<SystemTime>
     });
     let may_be_last =
         copy.purpose.is_kept() && (listing::outage(view, volume).is_some() || !volume.has_data());
-    copy.expires_at.filter(|at| !is_needed && (*at == DISCARDED || !may_be_last))
+    // Without a timeline, the clock decides at the time that is returned.
+    let is_over = |at: SystemTime| timeline::has_expired(view, copy, at);
+    copy.expires_at.filter(|at| !is_needed && (*at == DISCARDED || (!may_be_last && is_over(*at))))
 }
 
 /// Also removes the records of volumes that have stayed only for these copies.

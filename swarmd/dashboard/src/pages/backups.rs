@@ -81,14 +81,14 @@ pub async fn one(visit: &Visit, id: &str) -> Result<Page> {
 
     let verification = html! {
         (backups::verdict(&backup))
-        @if let Some(verification) = &backup.verification { " " (ago(verification.at)) p { (sentence(&verification.message)) } }
+        @if let Some(verification) = backup.verdict().and(backup.verification.as_ref()) { " " (ago(verification.at)) p { (sentence(&verification.message)) } }
     };
     let body = html! {
         (facts(&[
             ("Scope", html! { (text(&backup.scope.to_string())) }),
             ("Target", html! { (text(&backup.target)) }),
             ("Started", ago(backup.started_at)),
-            ("Error", html! { @if let Some(error) = &backup.error { (sentence(error)) } }),
+            ("Error", html! { @if let Some(error) = backup.error.as_ref().or(backup.state_loss.as_ref()) { (sentence(error)) } }),
             ("Verification", verification),
         ]))
         (section("Volumes", &table(["Volume", "State", "Result"], backup.parts.iter().map(part))))
@@ -107,6 +107,9 @@ fn part(part: &BackupPart) -> [Markup; 3] {
         }
         PartState::LeftOut(reason) => {
             [volume, badge(Severity::Idle, "left out"), html! { (sentence(reason)) }]
+        }
+        PartState::Lost(lost) => {
+            [volume, badge(Severity::Critical, "lost"), html! { (sentence(&lost.reason)) }]
         }
         PartState::Saved(snapshot) => {
             let result = html! {

@@ -28,20 +28,20 @@ pub fn state(backup: &Backup) -> Markup {
         BackupStatus::Running => Severity::Changing,
         BackupStatus::Complete => Severity::Healthy,
         BackupStatus::Incomplete => Severity::Warning,
-        BackupStatus::Failed => Severity::Critical,
+        BackupStatus::Failed | BackupStatus::Lost => Severity::Critical,
         BackupStatus::Removing => Severity::Idle,
     };
     badge(severity, &status.to_string())
 }
 
 pub fn verdict(backup: &Backup) -> Markup {
-    let Some(verification) = &backup.verification else { return html! { span.muted { (NONE) } } };
-    let severity = match verification.verdict {
+    let Some(verdict) = backup.verdict() else { return html! { span.muted { (NONE) } } };
+    let severity = match verdict {
         Verdict::Unchecked => Severity::Idle,
         Verdict::Passed => Severity::Healthy,
         Verdict::Failed => Severity::Critical,
     };
-    badge(severity, verification.verdict.name())
+    badge(severity, verdict.name())
 }
 
 /// The age of the volume's data in the first good one of `backups`.

@@ -96,6 +96,7 @@ impl Bucket {
             region: &given.region,
             ca_pem: &given.ca_pem,
             host_keys: &given.host_keys,
+            bucket_lookup: &given.bucket_lookup,
         };
         let mut storage =
             Storage::new(settings, &credentials).context("check the URL and --credentials-file")?;
