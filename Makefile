@@ -55,7 +55,7 @@ test: build ## Run the tests (root: they make namespaces, devices and containers
 .PHONY: test-slow
 test-slow: build test-install ## Run the slow tests: guests, simulations, crashes at every step, real databases
 	@scripts/setup run demo test slow
-	cargo nextest run --locked --workspace -E '$(SLOW_TESTS)'
+	cargo nextest run --locked --workspace --profile slow -E '$(SLOW_TESTS)'
 
 .PHONY: test-install
 test-install: ## Test the packages and install.sh with dpkg, apt, rpm and dnf (NAME=<part of a case's name>)
@@ -174,7 +174,7 @@ runtimes: build ## Test containers with containerd 1.7 and 2, the newest runc, a
 	scripts/try-runtimes cargo nextest run --locked --workspace -E '$(RUNTIME_TESTS)'
 
 .PHONY: verify
-verify: format-check lint lint-scripts deny test test-slow arm64 ## What CI runs: format, lints, dependencies, tests, the check for ARM; changes no file
+verify: format-check lint lint-scripts deny test test-slow arm64 ## What CI checks, the slow tests and the check for ARM; changes no file
 
 .PHONY: arm64
 arm64: ## Type-check the libraries and programs for 64-bit ARM
