@@ -41,12 +41,7 @@ impl Copies {
             copies.renames.finish_pending()?;
             copies.store.remove(&copy)?;
 
-            let available = live.free_bytes()?;
-            if available < size_bytes {
-                return Err(
-                    tree_copy::Error::NoSpace { path: live.area, needed: size_bytes, available }.into()
-                );
-            }
+            live.require_room(size_bytes)?;
             Ok(Access { stored: copies.store.ensure(&copy, &live)?, generation: 0, claim })
         })
         .await

@@ -164,7 +164,12 @@ impl Live {
 
     /// The room for side copies, less the node's reserve.
     pub fn free_bytes(&self) -> Result<u64, Error> {
-        Ok(tree_copy::available(self.area.parent().unwrap_or(&self.area))?)
+        self.require_room(0)
+    }
+
+    /// Returns the room that would remain.
+    pub fn require_room(&self, bytes: u64) -> Result<u64, Error> {
+        Ok(tree_copy::require(self.area.parent().unwrap_or(&self.area), bytes)?)
     }
 }
 

@@ -20,15 +20,17 @@ const BYTES_BETWEEN_CHECKS: u64 = 16 << 20;
 
 /// Returns the free bytes of a folder's file system, less a reserve for the tasks that write to it.
 pub fn available(folder: &Path) -> Result<u64> {
-    let space = rustix::fs::statvfs(folder).context("measure the free space of", folder)?;
-    let reserve = (space.f_blocks * space.f_frsize / 50).min(MAX_RESERVE_BYTES);
-    Ok((space.f_bavail * space.f_frsize).saturating_sub(reserve))
+    require(folder, 0)
 }
 
 /// Fails unless `needed` bytes are available. Returns the bytes that would remain.
 pub fn require(folder: &Path, needed: u64) -> Result<u64> {
-    let available = available(folder)?;
-    available.checked_sub(needed).ok_or_else(|| Error::NoSpace { path: folder.to_owned(), needed, available })
+    let space = rustix::fs::statvfs(folder).context("measure the free space of", folder)?;
+    let free = space.f_bavail * space.f_frsize;
+    let reserve = (space.f_blocks * space.f_frsize / 50).min(MAX_RESERVE_BYTES);
+
+    let rest = free.saturating_sub(reserve).checked_sub(needed);
+    rest.ok_or_else(|| Error::NoSpace { path: folder.to_owned(), needed, free, reserve })
 }
 
 /// Like [`require`], but adds up the needs of folders on the same file system.

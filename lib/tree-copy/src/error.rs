@@ -14,11 +14,15 @@ pub enum Error {
     #[error("the last pass did not end in time")]
     Deadline,
     #[error(
-        "not enough space for {path:?}: the copy needs at least {} MiB more, and {} MiB are available",
+        "not enough space for {path:?}: the copy needs at least {} MiB more, {} MiB are free, and copies leave {} MiB \
+         to the tasks",
         needed.div_ceil(MIB),
-        available / MIB
+        free / MIB,
+        reserve / MIB
     )]
-    NoSpace { path: PathBuf, needed: u64, available: u64 },
+    NoSpace { path: PathBuf, needed: u64, free: u64, reserve: u64 },
+    #[error("the history no longer has that point")]
+    NoSuchPoint,
     #[error("another copy is using {path:?}")]
     Busy { path: PathBuf },
     #[error("{path:?} changed during the last pass: stop whatever else writes to it")]

@@ -70,7 +70,8 @@ fn check(input: &[u8]) -> Option<()> {
     let before = observe();
 
     let stream = encode(requests, &outside)?;
-    let outcomes = [Mode::InPlace, Mode::Journalled].map(|mode| {
+    let modes = [Mode::InPlace, Mode::Journalled, Mode::KeepingHistory { now: SystemTime::UNIX_EPOCH }];
+    let outcomes = modes.map(|mode| {
         let copy = SideCopy::open(&folder.path().join("copy"))?;
         receive(Playback(&stream), vec![copy], mode, &())
     });

@@ -10,27 +10,35 @@
 //! | `send` | compares a tree with the index of its copy |
 //! | `protocol`, `frame` | the messages between both sides, and their encoding |
 //! | `receive` | applies changes, and commits generations |
+//! | `history` | keeps what a commit replaces; `thin` limits that, and `rewind` brings it back |
 
 mod disk;
+mod emit;
 mod entry;
 mod error;
 mod frame;
 #[cfg(any(test, feature = "fuzzing"))]
 pub mod fuzzing;
+mod history;
 mod path;
 mod progress;
 mod protocol;
 mod receive;
+mod rewind;
 mod send;
 mod spool;
 #[cfg(test)]
 mod tests;
+mod thin;
 mod tree;
 
-pub use disk::available;
+pub use disk::{available, require};
 pub use error::{Error, Result};
+pub use history::retention::Retention;
 pub use progress::{Observer, Progress};
 pub use protocol::Generation;
 pub use receive::{Mode, SideCopy, receive};
+pub use rewind::{Point, TreeAtPoint, points, rewind};
 pub use send::{Prediction, Report, Sender, Source};
+pub use thin::{Thinned, thin};
 pub use tree::walk::{Usage, measure};

@@ -84,6 +84,11 @@ pub enum Scanned {
 
 pub trait Sink {
     fn apply(&mut self, change: Change, data: Data<'_>) -> Result<()>;
+
+    /// Makes the open file a reflink of another, and returns whether that has worked.
+    fn reflink(&mut self, _: &File) -> bool {
+        false
+    }
 }
 
 /// The side copies of a group, which both sides number alike.

@@ -3,10 +3,12 @@
 mod apply;
 mod group;
 mod journal;
+mod next_point;
 mod scan;
 mod serve;
 mod side_copy;
 
+pub use apply::Applier;
 pub use group::{Group, Mode};
 pub use serve::receive;
 pub use side_copy::SideCopy;

@@ -1,10 +1,9 @@
 //! The sending side. A pass has two halves: `survey` walks the metadata and lists what may have changed, and
 //! `compare` reads these files, emits the changes, and writes the next `index`.
 
-mod clones;
+pub mod clones;
 mod compare;
 mod contents;
-mod emit;
 mod forecast;
 mod hashes;
 mod index;

@@ -3,6 +3,7 @@
 mod crashes;
 mod disk;
 mod fidelity;
+mod history;
 mod live;
 mod pair;
 mod random;

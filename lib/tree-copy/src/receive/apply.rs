@@ -158,6 +158,10 @@ impl Sink for Applier {
             Change::Finish(path, attributes) => self.finish(&path, &attributes),
         }
     }
+
+    fn reflink(&mut self, file: &File) -> bool {
+        self.open.as_ref().is_some_and(|open| rustix::fs::ioctl_ficlone(&open.file, file).is_ok())
+    }
 }
 
 struct OpenFile {

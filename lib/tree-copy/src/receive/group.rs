@@ -1,10 +1,14 @@
 //! The side copies of one session: routes each pass to a tree or to its journal, and commits all copies at once.
 
+use std::time::{Instant, SystemTime};
+
 use super::apply::Applier;
+use super::next_point::{self, Part, SessionTime};
 use super::scan::scan;
 use super::side_copy::SideCopy;
 use crate::disk::{self, Budget, ENTRY_BYTES};
 use crate::error::{Error, Result};
+use crate::history::recorder::Recorder;
 use crate::protocol::{Change, Data, Destination, Generation, Revision, Scanned, Sink, State};
 use crate::spool::Spool;
 use crate::tree::blocks::Key;
@@ -17,11 +21,17 @@ pub enum Mode {
     InPlace,
     /// A copy that has a generation keeps it until the next one is committed.
     Journalled,
+    /// Like `Journalled`, and the history keeps what the commit replaces. The other modes delete the history.
+    KeepingHistory {
+        /// The start of the session, by the clock that dates the points.
+        now: SystemTime,
+    },
 }
 
 pub struct Group {
     members: Vec<Member>,
     mode: Mode,
+    begun: Instant,
     selected: usize,
     /// Exists from the first change of a pass to its end.
     pass: Option<Pass>,
@@ -33,6 +43,8 @@ struct Member {
     revision: Option<Revision>,
     /// An estimate of the space that replaying the journal takes.
     replay_bytes: u64,
+    /// Exists from the first journalled change on, if the history is kept.
+    recorder: Option<Recorder>,
 }
 
 enum Pass {
@@ -45,15 +57,18 @@ impl Group {
         if copies.is_empty() {
             return Err(Error::Protocol("the group is empty"));
         }
-        let members = copies.into_iter().map(|copy| {
-            let revision = copy.state.as_ref().map(|state| state.revision);
-            Member { copy, revision, replay_bytes: 0 }
-        });
-        Ok(Self { members: members.collect(), mode, selected: 0, pass: None })
+        if !matches!(mode, Mode::KeepingHistory { .. }) {
+            copies.iter().try_for_each(|copy| copy.history().discard())?;
+        }
+
+        let member =
+            |copy: SideCopy| Member { revision: copy.revision(), copy, replay_bytes: 0, recorder: None };
+        let members = copies.into_iter().map(member).collect();
+        Ok(Self { members, mode, begun: Instant::now(), selected: 0, pass: None })
     }
 
     fn is_journalled(&self, member: &Member) -> bool {
-        self.mode == Mode::Journalled && member.copy.generation().is_some()
+        self.mode != Mode::InPlace && member.copy.generation().is_some()
     }
 
     fn start_pass(&mut self) -> Result<Pass> {
@@ -63,10 +78,29 @@ impl Group {
         member.revision.take().ok_or(Error::Protocol("a copy of unknown contents cannot be changed"))?;
 
         if is_journalled {
+            if matches!(self.mode, Mode::KeepingHistory { .. }) && member.recorder.is_none() {
+                member.recorder = Some(Recorder::new(&member.copy.data())?);
+            }
             return member.copy.journal.add_pass().map(Pass::Journalled);
         }
         member.copy.unseal()?;
         Ok(Pass::InPlace(Applier::new(&member.copy.data())?, Budget::new(&member.copy.folder, 0)))
+    }
+
+    fn prepare_history(&mut self, generation: &Generation) -> Result<()> {
+        let Mode::KeepingHistory { now } = self.mode else { return Ok(()) };
+        let mut parts = Vec::new();
+        for member in &mut self.members {
+            let revision = member.final_revision()?;
+            parts.push(Part { copy: &member.copy, revision, recorder: member.recorder.take() });
+        }
+        next_point::prepare(parts, generation, SessionTime { begun_at: now, begun: self.begun })
+    }
+}
+
+impl Member {
+    fn final_revision(&self) -> Result<Revision> {
+        self.revision.ok_or(Error::Protocol("a copy is incomplete"))
     }
 }
 
@@ -87,6 +121,9 @@ impl Sink for Group {
                 let member = &mut self.members[self.selected];
                 if let Change::Finish(path, attributes) = &change {
                     member.copy.journal.probe(path, &attributes.xattrs)?;
+                }
+                if let Some(recorder) = &mut member.recorder {
+                    recorder.note(&change, data.bytes)?;
                 }
                 member.replay_bytes += bytes;
                 spool.apply(change, data)
@@ -112,6 +149,7 @@ impl Destination for Group {
         self.begin(copy)?;
         let member = &mut self.members[copy];
         member.copy.journal.discard()?;
+        member.recorder = None;
         Ok(*member.revision.insert(scan(&mut member.copy, key, each)?))
     }
 
@@ -151,14 +189,14 @@ impl Destination for Group {
         if generation.id.len() > MAX_GENERATION_BYTES {
             return Err(Error::Protocol("the generation's id is too long"));
         }
+        self.prepare_history(generation)?;
         disk::require_all(self.members.iter().map(|member| (&*member.copy.folder, member.replay_bytes)))?;
 
         let commit = rand::random();
         let markers: Vec<_> =
             self.members.iter().map(|member| member.copy.journal.marker(commit).into()).collect();
         for member in &self.members {
-            let revision = member.revision.ok_or(Error::Protocol("a copy is incomplete"))?;
-            let state = State { revision, generation: Some(generation.clone()) };
+            let state = State { revision: member.final_revision()?, generation: Some(generation.clone()) };
             member.copy.journal.prepare(&state, commit, &markers)?;
         }
         self.members[0].copy.journal.commit()?;

@@ -14,6 +14,7 @@ use crate::disk::{self, unless_missing};
 use crate::entry::Xattrs;
 use crate::error::{Context, Result};
 use crate::frame::{self, Frames};
+use crate::history::History;
 use crate::path::TreePath;
 use crate::protocol::{Sink, State};
 use crate::spool::{self, Spool};
@@ -33,6 +34,11 @@ impl Journal {
 
     pub fn next_state(&self) -> PathBuf {
         self.folder.join("state")
+    }
+
+    /// The point and the step that the commit adds to the copy's history.
+    pub fn history(&self) -> History {
+        History::of(&self.folder)
     }
 
     /// Each commit has a random number, which makes its markers unique.

@@ -1,4 +1,4 @@
-//! A side copy on disk: a folder with the tree in `data`, and its `state`.
+//! A side copy on disk: a folder with the tree in `data`, its `state`, and perhaps its `history`.
 //!
 //! Invariant: once a copy is open, it has a state only if the tree durably equals that state's revision.
 
@@ -10,8 +10,12 @@ use super::journal::Journal;
 use crate::disk::{self, Lock};
 use crate::error::{Context, Error, Result};
 use crate::frame;
+use crate::history::History;
+use crate::history::timeline::Timeline;
+use crate::progress::Observer;
 use crate::protocol::{Generation, Revision, State};
 use crate::tree::root::Root;
+use crate::tree::walk::measure;
 
 const DATA: &str = "data";
 const STATE: &str = "state";
@@ -73,8 +77,35 @@ impl SideCopy {
         self.state.as_ref()?.generation.clone()
     }
 
-    /// Forgets what the tree holds. Call this before anybody writes to it.
+    pub(crate) fn folder(&self) -> &Path {
+        &self.folder
+    }
+
+    pub(crate) fn revision(&self) -> Option<Revision> {
+        self.state.as_ref().map(|state| state.revision)
+    }
+
+    pub(crate) fn history(&self) -> History {
+        History::of(&self.folder)
+    }
+
+    pub(crate) fn timeline(&self) -> Result<Option<Timeline>> {
+        self.revision().map_or(Ok(None), |revision| self.history().load(revision))
+    }
+
+    /// Like [`Self::timeline`], but walks the tree if its last point has no size yet.
+    pub(crate) fn measured_timeline(&self, observer: &dyn Observer) -> Result<Option<Timeline>> {
+        let mut timeline = self.timeline()?;
+        if let Some(timeline) = timeline.as_mut().filter(|timeline| !timeline.is_measured()) {
+            timeline.set_size(measure(&self.data(), observer)?.bytes);
+            self.history().save(timeline)?;
+        }
+        Ok(timeline)
+    }
+
+    /// Forgets what the tree holds, and so its history too. Call this before anybody writes to it.
     pub fn unseal(&mut self) -> Result<()> {
+        self.history().discard()?;
         self.state = None;
         let path = self.folder.join(STATE);
         disk::remove(&path).context("remove", &path)?;
@@ -83,8 +114,12 @@ impl SideCopy {
 
     /// Makes the tree durable as it is, and declares it a generation.
     pub fn seal(&mut self, generation: &Generation) -> Result<()> {
+        self.seal_as(Revision::random(), generation)
+    }
+
+    pub(crate) fn seal_as(&mut self, revision: Revision, generation: &Generation) -> Result<()> {
         self.sync_tree()?;
-        self.set_state(&State { revision: Revision::random(), generation: Some(generation.clone()) })
+        self.set_state(&State { revision, generation: Some(generation.clone()) })
     }
 
     pub(super) fn sync_tree(&self) -> Result<()> {
@@ -119,6 +154,7 @@ impl SideCopy {
             }
             return Err(error);
         }
+        self.history().adopt(&self.journal.history())?;
         self.install_state(&self.journal.next_state())
     }
 }

@@ -5,12 +5,12 @@ use std::ops::Range;
 
 use super::clones::{self, Clones};
 use super::contents::Contents;
-use super::emit::Emitter;
 use super::forecast::Sample;
 use super::hashes::HashReader;
 use super::index::{Draft, Header, Index, Record, Records};
 use super::stamp::{Stamp, Trust};
 use super::survey::{Finding, MIN_CLONE_BYTES, Phase, Survey};
+use crate::emit::Emitter;
 use crate::entry::{Entry, Kind};
 use crate::error::Result;
 use crate::path::TreePath;

@@ -6,6 +6,7 @@ use std::process::Command;
 use std::sync::Arc;
 
 use super::disk::{Disk, sh};
+use super::history::{assert_rewinds_to, keeping_history};
 use super::pair::{Pair, assert_same, complete};
 use crate::{Mode, Sender, SideCopy};
 
@@ -26,7 +27,8 @@ fn start(pairs: &[Pair], mode: Mode) -> Sender {
 fn session() {
     let Ok(mode) = std::env::var(SESSION) else { return };
     let pairs = group(&std::env::current_dir().unwrap());
-    let mut sender = start(&pairs, if mode == "InPlace" { Mode::InPlace } else { Mode::Journalled });
+    let modes = [Mode::InPlace, Mode::Journalled, keeping_history(0)];
+    let mut sender = start(&pairs, modes.into_iter().find(|it| format!("{it:?}") == mode).unwrap());
     sender.pass().unwrap();
 
     // The first pass cannot be applied again after this one.
@@ -64,6 +66,9 @@ fn crash_at_each_step(mode: Mode, after_kill: fn(&Disk)) {
                 None => assert_eq!(mode, Mode::InPlace, "step {step}"),
             }
         }
+        if mode == keeping_history(0) {
+            assert_old_point(&pairs, generations[0].as_deref() == Some("new"));
+        }
         let are_new = generations.map(|generation| generation.as_deref() == Some("new"));
         assert_eq!(are_new[0], are_new[1], "step {step}");
         if !has_died {
@@ -75,6 +80,19 @@ fn crash_at_each_step(mode: Mode, after_kill: fn(&Disk)) {
         complete(start(&pairs, mode), "next").unwrap();
         sh(&disk.path, "diff -r a/tree a/copy/data; diff -r b/tree b/copy/data");
     }
+}
+
+fn assert_old_point(pairs: &[Pair; 2], is_replaced: bool) {
+    let points = crate::points(&pairs.each_ref().map(|pair| pair.copy.clone())).unwrap();
+    assert_eq!(points.len(), 1 + usize::from(is_replaced));
+    for pair in pairs {
+        assert_rewinds_to(pair, points[0].number, &pair.copy.with_file_name("old"));
+    }
+}
+
+#[test]
+fn a_history_commits_with_its_generation_after_a_power_cut_at_each_step() {
+    crash_at_each_step(keeping_history(0), Disk::cut_power);
 }
 
 #[test]

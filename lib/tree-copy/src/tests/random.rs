@@ -1,5 +1,6 @@
 //! Random changes, between passes and in the middle of them.
 
+use std::collections::BTreeSet;
 use std::fs::{self, File, Permissions};
 use std::io;
 use std::os::unix::fs::{FileExt, PermissionsExt, lchown, symlink};
@@ -12,9 +13,10 @@ use proptest::sample::select;
 use proptest::test_runner::TestRunner;
 use rustix::fs::XattrFlags;
 
-use super::disk::Disk;
+use super::disk::{Disk, sh};
+use super::history::{assert_rewinds_to, keeping_history};
 use super::pair::{OnProgress, Pair, far_future, generation};
-use crate::{Mode, Sender};
+use crate::{Mode, Sender, SideCopy};
 
 #[derive(Clone, Debug)]
 enum Edit {
@@ -134,6 +136,43 @@ fn each_generation_equals_the_tree() {
         let pair = Pair::at(folder.path(), folder.path());
         sessions.into_iter().for_each(|session| run(&pair, session));
         assert_eq!(pair.refresh("2").unwrap().changes, 0);
+        Ok(())
+    });
+    result.unwrap();
+}
+
+#[test]
+fn each_point_of_a_history_equals_its_tree_whichever_others_are_dropped() {
+    let disks = ["ext4", "xfs", "tmpfs"].map(Disk::new);
+    let defaults = ProptestConfig::default();
+    let config = ProptestConfig { cases: defaults.cases / 8, failure_persistence: None, ..defaults };
+    let histories = (0..disks.len(), vec((sessions(), any::<bool>()), 2..7));
+
+    let result = TestRunner::new(config).run(&histories, |(disk, sessions)| {
+        let folder = tempfile::tempdir_in(&disks[disk].path).unwrap();
+        let pair = Pair::at(folder.path(), folder.path());
+        let numbers =
+            || crate::points(std::slice::from_ref(&pair.copy)).unwrap().into_iter().map(|it| it.number);
+        let assert_all = || {
+            numbers().for_each(|it| assert_rewinds_to(&pair, it, &folder.path().join(it.to_string())));
+        };
+
+        let mut dropped = BTreeSet::new();
+        for (session, is_dropped) in sessions {
+            run(&pair, Session { mode: keeping_history(0), ..session });
+            let number = numbers().next_back().unwrap();
+            sh(folder.path(), &format!("rm -rf {number}; cp -a tree {number}"));
+            dropped.extend(is_dropped.then_some(number));
+        }
+        assert_all();
+
+        let copy = SideCopy::open(&pair.copy).unwrap();
+        let mut timeline = copy.timeline().unwrap().unwrap();
+        copy.history().drop_points(&mut timeline, &dropped, &()).unwrap();
+        copy.history().save(&timeline).unwrap();
+        copy.history().sweep(&timeline).unwrap();
+        drop(copy);
+        assert_all();
         Ok(())
     });
     result.unwrap();

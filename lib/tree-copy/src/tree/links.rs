@@ -53,6 +53,6 @@ impl<T: Copy> Links<T> {
     }
 }
 
-fn has_several_names(stat: &Statx) -> bool {
+pub fn has_several_names(stat: &Statx) -> bool {
     stat.stx_nlink > 1 && file_type(stat) != FileType::Directory
 }

@@ -94,7 +94,7 @@ impl Place<'_> {
     }
 }
 
-fn proc_path(descriptor: BorrowedFd<'_>) -> PathBuf {
+pub fn proc_path(descriptor: BorrowedFd<'_>) -> PathBuf {
     format!("/proc/self/fd/{}", descriptor.as_raw_fd()).into()
 }
 

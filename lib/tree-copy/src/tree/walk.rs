@@ -28,6 +28,12 @@ impl Walk {
         Ok(Self { root: Root::open(tree)?, start: Some(TreePath::ROOT), folders: Vec::new() })
     }
 
+    /// Continues with this entry, and ends after the last one below it.
+    pub fn restart_at(&mut self, top: TreePath) {
+        self.folders.clear();
+        self.start = Some(top);
+    }
+
     pub fn next(&mut self) -> Result<Option<(TreePath, Statx)>> {
         while let Some(path) = self.next_path()? {
             let stat = unless_vanished(self.root.locate(&path).and_then(Place::stat));

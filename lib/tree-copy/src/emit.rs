@@ -1,6 +1,7 @@
 //! Passes changes on to a sink, and adds those that they imply: a file is opened before its first edit, and a
 //! folder gets its attributes back after its last entry, since creating and removing entries changes its times.
 
+use std::fs::File;
 use std::ops::Range;
 
 use crate::entry::{Attributes, Entry, Kind};
@@ -74,6 +75,11 @@ impl<'a> Emitter<'a> {
 
     pub fn punch_hole(&mut self, range: Range<u64>) -> Result<()> {
         self.edit(Change::PunchHole { offset: range.start, length: range.end - range.start }, Data::default())
+    }
+
+    /// Gives the file that was just created the contents of another, if the sink can do that with a reflink.
+    pub fn reflink(&mut self, file: &File) -> bool {
+        self.sink.reflink(file)
     }
 
     /// Returns the number of entries that have changed.
