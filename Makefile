@@ -68,7 +68,7 @@ story: build ## Run the stories whose name contains NAME, each in a lab of its o
 	"$$(scripts/test-binary stories)" --include-ignored --nocapture $(or $(NAME),$(error give NAME=<part of a story's name>))
 
 .PHONY: durability
-durability: build ## Move, restore and fail over real databases, with kills and power cuts (ROUNDS=100 SEED=<number>)
+durability: build ## Move, restore, fail over and rewind real databases, with kills and power cuts (ROUNDS=100 SEED=<number>)
 	@scripts/setup run demo test slow
 	ROUNDS=$(or $(ROUNDS),100) SEED=$(or $(SEED),$$(date +%s)) \
 		cargo test --locked --workspace --bins --tests --quiet -- --ignored --nocapture --test-threads=3 data::databases::

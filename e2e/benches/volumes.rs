@@ -2,7 +2,7 @@
 //!
 //! | Environment variable | Meaning |
 //! |---|---|
-//! | `SWARMD_VOLUMES_CASES` | some of `large small database standby backup memory` |
+//! | `SWARMD_VOLUMES_CASES` | some of `large small database standby history rewind backup memory` |
 //! | `SWARMD_VOLUMES_PERCENT` | scales all sizes, 100 by default |
 //! | `SWARMD_VOLUMES_ROUNDS` | the rounds behind each median, each in a new lab, 1 by default |
 
@@ -10,17 +10,18 @@
 mod database;
 #[path = "volumes/files.rs"]
 mod files;
+#[path = "volumes/history.rs"]
+mod history;
 #[path = "volumes/site.rs"]
 mod site;
 
 use std::path::Path;
-use std::time::Instant;
 
 use e2e::bench::{SLOW_RUNS, Table, grouped, median, seconds};
 use e2e::s3::S3;
-use e2e::{peak_kib, reset_peak, resident_kib, wait};
+use e2e::{peak_kib, reset_peak, resident_kib};
 
-use self::site::{LONG, Site};
+use self::site::Site;
 
 const IDLE_REFRESHES: usize = 5;
 const PAUSES: &str = "swarm_volume_copy_pause_seconds_count";
@@ -49,6 +50,20 @@ fn main() {
     if let Some([ours, rsync, pauses]) = measure("standby", |site| refresh(site, mib)) {
         table.compare(&format!("traffic after 1% of {size} has changed, against rsync"), "MiB", ours, rsync);
         table.row(&format!("pauses in {IDLE_REFRESHES} refreshes without a change"), &[pauses.to_string()]);
+    }
+    if let Some([with, without, space, changed]) = measure("history", |site| history::cost(site, mib)) {
+        table.compare("a refresh with history after that change, against one without", "s", with, without);
+        let name =
+            format!("history of {} such refreshes, against the changed bytes", history::KEPT_REFRESHES);
+        table.compare(&name, "MiB", space, changed);
+    }
+    if let Some([rewind, restore]) = measure("rewind", |site| history::downtime(site, mib)) {
+        table.compare(
+            "a rewind over one such refresh, against a restore from a backup",
+            "s",
+            rewind,
+            restore,
+        );
     }
     if let Some([ours, restic]) = measure("backup", |site| backup(site, mib)) {
         table.compare(&format!("first backup of {size}, against restic"), "s", ours, restic);
@@ -93,32 +108,16 @@ fn refresh(site: &Site, mib: usize) -> [f64; 3] {
     files::large(&site.data(), mib);
     site.rsync("");
     site.sh("swarmctl volume update --standby 1 --every 1h data");
-    wait("the first refresh", LONG, || standby_age(site));
+    site.wait_for_standby();
 
     files::change_one_percent(&site.data());
     let rsync = site.traffic_mib(|| site.rsync("--inplace --ignore-times"));
-    let ours = site.traffic_mib(|| {
-        site.sh("swarmctl volume update --every 1s data");
-        wait_for_refresh(site);
-    });
+    let ours = site.traffic_mib(|| site.refresh_now());
 
     let pauses = || site.metric(PAUSES).expect("the first refresh has paused the task");
     let before = pauses();
-    (0..IDLE_REFRESHES).for_each(|_| wait_for_refresh(site));
+    (0..IDLE_REFRESHES).for_each(|_| site.wait_for_refresh());
     [ours, rsync, pauses() - before]
-}
-
-fn standby_age(site: &Site) -> Result<f64, &'static str> {
-    site.metric("swarm_volume_standby_age_seconds").ok_or("there is no standby")
-}
-
-/// Waits until the standby has all writes up to now.
-fn wait_for_refresh(site: &Site) {
-    let now = Instant::now();
-    wait("a refresh", LONG, || {
-        let waited = now.elapsed().as_secs_f64();
-        if standby_age(site)? < waited { Ok(()) } else { Err("the standby is older") }
-    });
 }
 
 /// Both sides create their repository.

@@ -14,7 +14,6 @@ mod plugin;
 mod removal;
 mod slots;
 mod swapping;
-pub(crate) mod wipes;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::path::{Path, PathBuf};

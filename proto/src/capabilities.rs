@@ -85,6 +85,7 @@ capabilities! {
     SwarmImages = "swarm-images", "images that the swarm holds";
     VolumeObjects = "volume-objects", "volumes as objects of the swarm";
     VolumeCopies = "volume-copies", "copies of volumes";
+    VolumeHistory = "volume-history", "the history of standbys";
     SharedPorts = "shared-ports", "mesh ports that differ only in their address";
     CompactDirectory = "compact-directory", "the compact network directory";
     Readmission = "readmission", "readmission after a certificate has expired";

@@ -88,6 +88,7 @@ pub mod log_driver;
 pub mod log_order;
 pub mod long_lines;
 pub mod model;
+mod moment;
 mod payload;
 pub mod printable;
 mod problem;

@@ -143,7 +143,7 @@ pub use stack::{
     STACK_IMAGE_LABEL, STACK_LABEL, Stack, StackService, StackSpec, Step, StepState,
 };
 pub use stack_data::{Checkpoint, DataStep, DataStepKind, StorageSpec};
-pub use standby::{Failover, Standby, StandbyPolicy, VolumeSettings};
+pub use standby::{Failover, History, HistoryPolicy, Standby, StandbyPolicy, VolumeSettings};
 pub use state::TaskState;
 pub use swarm_image::{Holder, SwarmImage};
 pub use task::{ContainerStatus, SLOW_START_LIMIT, Slot, Task, TaskStatus};

@@ -3,6 +3,7 @@
 //! The engine does the work. This module checks each message, connects to the peer, and reports progress.
 
 mod backups;
+mod history;
 mod pull;
 mod side_copies;
 
@@ -61,6 +62,9 @@ impl Commands {
             command::Kind::Activate(activate) => side_copies::activate(self, activate).await,
             command::Kind::Retire(retire) => side_copies::retire(self, retire).await,
             command::Kind::Remove(remove) => side_copies::remove(self, remove).await,
+            command::Kind::Thin(thin) => history::thin(self, thin, job).await,
+            command::Kind::ListPoints(list) => history::list_points(self, list).await,
+            command::Kind::Rewind(rewind) => history::rewind(self, rewind, job).await,
             command::Kind::Restic(restic) => {
                 until_cancelled(job, Box::pin(backups::run(self, restic, job))).await
             }

@@ -1,6 +1,7 @@
 //! The `volume` commands, for the volumes on this machine. A manager can also ask other nodes.
 
 mod create;
+mod history;
 mod inspect;
 pub(super) mod known;
 mod ls;
@@ -9,6 +10,7 @@ mod operation;
 mod placements;
 pub(crate) mod progress;
 mod prune;
+mod revert;
 mod rm;
 mod side_copy;
 mod standby;
@@ -47,8 +49,10 @@ pub enum Command {
     /// Show the copies that other nodes keep ready
     #[command(subcommand)]
     Standby(standby::Command),
-    /// Return to a copy that was kept, such as the data before a move or a restore
-    Revert(side_copy::Revert),
+    /// List the moments to which a volume can return
+    History(history::History),
+    /// Return to an earlier time, or to a copy such as the data before a move or a restore
+    Revert(revert::Revert),
     /// Manage the copies that nodes keep beside the live data
     #[command(subcommand)]
     Copy(side_copy::Command),
@@ -71,6 +75,7 @@ impl Command {
             Self::Promote(command) => command.run(client).await,
             Self::Standby(command) => command.run(client).await,
             Self::Move(command) => command.run(client).await,
+            Self::History(command) => command.run(client).await,
             Self::Revert(command) => command.run(client).await,
             Self::Copy(command) => command.run(client).await,
             Self::Operation(command) => command.run(client).await,

@@ -1,9 +1,9 @@
 //! Two nodes, of which the first has the service `app` and its volume `data`, and the second also serves SSH.
 
 use std::path::PathBuf;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use e2e::{Background, Host, Lab};
+use e2e::{Background, Host, Lab, wait, wait_precisely};
 
 pub const LONG: Duration = Duration::from_secs(1200);
 
@@ -75,6 +75,32 @@ impl Site {
 
     pub fn move_volume(&self) {
         self.sh("swarmctl volume move data h2");
+    }
+
+    pub fn wait_for_standby(&self) {
+        wait("the first refresh", LONG, || self.standby_age());
+    }
+
+    /// The last refresh must be more than a second ago. Further ones follow each second.
+    pub fn refresh_now(&self) {
+        let called = Instant::now();
+        self.sh("swarmctl volume update --every 1s data");
+        self.wait_for_writes_before(called);
+    }
+
+    pub fn wait_for_refresh(&self) {
+        self.wait_for_writes_before(Instant::now());
+    }
+
+    fn wait_for_writes_before(&self, instant: Instant) {
+        wait_precisely("a refresh", LONG, || {
+            let waited = instant.elapsed().as_secs_f64();
+            if self.standby_age()? < waited { Ok(()) } else { Err("the standby is older") }
+        });
+    }
+
+    fn standby_age(&self) -> Result<f64, &'static str> {
+        self.metric("swarm_volume_standby_age_seconds").ok_or("there is no standby")
     }
 
     /// Ends with a sync, because a move also leaves its copy on the disk.

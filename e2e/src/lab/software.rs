@@ -52,11 +52,11 @@ cp -RL --parents -t . $files /usr/share/postgresql/$version /usr/share/zoneinfo/
 copy_libraries $files
 echo postgres:x:999:999::/var/lib/postgresql:/bin/sh >>etc/passwd
 echo postgres:x:999: >>etc/group
-install -d -o 999 -g 999 -m 700 var/lib/postgresql/data
+install -d -o 999 -g 999 -m 700 var/lib/postgresql/data wal
 cat >bin/start-postgres <<'END'
 #!/bin/sh -e
 if [ ! -s "$PGDATA/PG_VERSION" ]; then
-    initdb --no-locale --encoding UTF8 --auth trust
+    initdb --no-locale --encoding UTF8 --auth trust ${POSTGRES_INITDB_WALDIR:+--waldir "$POSTGRES_INITDB_WALDIR"}
     echo 'host all all all trust' >>"$PGDATA/pg_hba.conf"
 fi
 exec postgres -c listen_addresses='*' -c unix_socket_directories=/tmp -c shared_buffers=16MB

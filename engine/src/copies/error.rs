@@ -18,12 +18,8 @@ pub enum Error {
     Invalid(String),
     #[error("volume {volume} is missing on this node: {} does not exist", path.display())]
     Missing { volume: String, path: PathBuf },
-    #[error("volume {volume} is empty although it had files, so its last copy is kept")]
+    #[error("volume {volume} was emptied although it had files, so its last copy is kept")]
     Emptied { volume: String },
-    #[error(
-        "volume {volume} was empty when a container started, although it had files, so its last copy is kept"
-    )]
-    StartedEmpty { volume: String },
     #[error("volume {volume} cannot be copied: {reason}")]
     NotCopyable { volume: String, reason: String },
     #[error("volume {volume} cannot be replaced: {reason}")]

@@ -41,6 +41,11 @@ impl Job {
         self.progress.send_modify(|progress| progress.set_phase(phase));
     }
 
+    /// Reports the progress of work that has no rate limit.
+    pub(super) fn meter(&self) -> Meter {
+        Meter::new(self.clone(), None)
+    }
+
     /// A job that can be cancelled without this one.
     pub(super) fn child(&self) -> Self {
         Self { progress: self.progress.clone(), cancel: self.cancel.child_token() }

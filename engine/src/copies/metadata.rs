@@ -13,7 +13,6 @@ use serde::{Deserialize, Serialize};
 use super::live::Live;
 use crate::records;
 use crate::runtime::FILLING_MARK;
-use crate::volume::wipes;
 
 const DESCRIPTION: &str = "description";
 /// Other nodes and backups supply these files, and each is read at once.
@@ -74,7 +73,7 @@ pub(super) fn import(tree: &Path, state: &Path) -> io::Result<()> {
 }
 
 fn is_mark(name: &str) -> bool {
-    name.starts_with(FILLING_MARK) || name.starts_with(wipes::MARK)
+    name.starts_with(FILLING_MARK)
 }
 
 fn read(path: &Path) -> io::Result<Vec<u8>> {

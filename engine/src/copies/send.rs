@@ -16,11 +16,11 @@ use tree_copy::{Mode, Prediction, Sender, Source};
 
 use super::group::Group;
 use super::job::Meter;
+use super::live::Live;
 use super::store::Generation;
 use super::stream::BlockingStream;
 use super::{Copies, Error, Job, SideCopyRef, Stream, metadata};
 use crate::runtime::containerd::MountFilter;
-use crate::volume::wipes;
 
 /// The tree in a sender's folder with the volume's current metadata.
 const METADATA: &str = "metadata";
@@ -35,8 +35,6 @@ pub struct CopyRequest {
     pub last_pass: LastPass,
     /// It does not apply while the containers are frozen or stopped.
     pub bytes_per_second: Option<NonZeroU64>,
-    /// The names of the volumes that must not be empty.
-    pub expect_files: Vec<String>,
 }
 
 pub enum LastPass {
@@ -95,12 +93,9 @@ impl Copies {
 
 impl Session<'_> {
     fn open_remote(&mut self, stream: Box<dyn Stream>) -> Result<Sender, Error> {
-        for (copy, live) in self.request.copies.iter().zip(&self.group.members) {
-            let folder = self.copies.store.outgoing(copy)?;
-            wipes::watch(&folder, &live.files, &live.state).map_err(Error::io("write to", &folder))?;
-            self.folders.push(folder);
+        for copy in &self.request.copies {
+            self.folders.push(self.copies.store.outgoing(copy)?);
         }
-        self.check_not_wiped()?;
         self.export_metadata()?;
 
         let stream = BlockingStream::new(stream, self.job.cancel.clone());
@@ -144,7 +139,6 @@ impl Session<'_> {
         };
         // A pass would take the removal of a volume for the removal of its files.
         self.check_sources()?;
-        self.check_not_wiped()?;
 
         let names = self.group.members.iter().map(|live| live.volume.name.clone());
         let size_bytes = names.zip(sender.usage().iter().step_by(2).map(|files| files.bytes)).collect();
@@ -234,26 +228,7 @@ impl Session<'_> {
     }
 
     fn check_sources(&self) -> Result<(), Error> {
-        for live in &self.group.members {
-            live.check_present()?;
-            if self.request.expect_files.contains(&live.volume.name) && live.is_empty() {
-                return Err(Error::Emptied { volume: live.volume.name.clone() });
-            }
-        }
-        Ok(())
-    }
-
-    /// An empty start does no harm while the copy has no files to lose.
-    fn check_not_wiped(&self) -> Result<(), Error> {
-        for (live, folder) in
-            self.group.members.iter().zip(&self.folders).filter(|(_, it)| wipes::is_marked(it))
-        {
-            if self.request.expect_files.contains(&live.volume.name) {
-                return Err(Error::StartedEmpty { volume: live.volume.name.clone() });
-            }
-            wipes::unmark(folder).map_err(Error::io("write to", folder))?;
-        }
-        Ok(())
+        self.group.members.iter().try_for_each(Live::check_present)
     }
 
     fn export_metadata(&self) -> Result<(), Error> {

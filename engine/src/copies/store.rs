@@ -18,13 +18,14 @@ use super::live::Live;
 use super::metadata;
 use super::{Error, SideCopyRef};
 use crate::records;
-use crate::volume::wipes::OUTGOING;
 
 /// The volume's files, within the folder of a side copy.
 pub(super) const DATA: &str = "data";
 /// The folder of the tree with the volume's metadata, and that tree.
 pub(super) const META_FOLDER: &str = "meta";
 pub(super) const META: &str = "meta/data";
+/// The folder in which a sender keeps its index of each side copy on another node.
+const OUTGOING: &str = "outgoing";
 /// Nobody tells the source that a copy on another node is gone. An index is only a cache, so it simply expires.
 const INDEX_LIFETIME: Duration = Duration::from_hours(8 * 24);
 
@@ -80,6 +81,13 @@ impl Store {
     /// `None` unless the side copy has a folder.
     pub fn find(&self, copy: &SideCopyRef) -> Result<Option<Stored>, Error> {
         Ok(self.load_or_assume(copy)?.filter(|stored| stored.folder.exists()))
+    }
+
+    /// The folders of the two trees, in the order of [`Stored::open`]. They may not exist.
+    pub fn tree_folders(&self, copy: &SideCopyRef) -> Result<[PathBuf; 2], Error> {
+        let stored = self.load(&self.record_path(copy))?;
+        let folder = stored.map_or_else(|| self.root.join(copy.key()), |stored| stored.folder);
+        Ok([folder.clone(), folder.join(META_FOLDER)])
     }
 
     /// Includes the remains of side copies, so that their owner removes those too.

@@ -1,6 +1,7 @@
 //! Copies of volumes that real containers write to.
 
 mod freezing;
+mod history;
 mod hooks;
 mod swapping;
 
@@ -99,7 +100,7 @@ fn side(volume: &str, id: &str) -> SideCopyRef {
 }
 
 fn request(copies: &[SideCopyRef], last_pass: LastPass) -> CopyRequest {
-    CopyRequest { copies: copies.to_vec(), last_pass, bytes_per_second: None, expect_files: Vec::new() }
+    CopyRequest { copies: copies.to_vec(), last_pass, bytes_per_second: None }
 }
 
 fn frozen() -> LastPass {

@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use proto::model::{CopyOptions, CopySettings, Failover, FreezeOptions, Hook, StandbyPolicy, VolumeSettings};
+use proto::model::{
+    CopyOptions, CopySettings, Failover, FreezeOptions, HistoryPolicy, Hook, StandbyPolicy, VolumeSettings,
+};
 use proto::units;
 
 use crate::setting::{Error, Setting, refuse_any};
@@ -24,6 +26,8 @@ struct StandbyDraft {
     count: Option<u32>,
     interval: Option<Duration>,
     nodes: Option<Vec<String>>,
+    keep_history: Option<Duration>,
+    history_limit: Option<u64>,
     is_automatic: Option<bool>,
     max_age: Option<Duration>,
     lease: Option<Duration>,
@@ -47,6 +51,10 @@ pub const SETTINGS: &[Setting<Draft>] = &[
         let names = text.split([',', ' ']).filter(|name| !name.is_empty());
         it.standby.nodes.get_or_insert_default().extend(names.map(String::from));
         Ok(())
+    }),
+    Setting::single("keep-history", |it, text| some(&mut it.standby.keep_history, history_time(text))),
+    Setting::single("history-limit", |it, text| {
+        some(&mut it.standby.history_limit, units::parse_bytes(text))
     }),
     Setting::single("failover", |it, text| some(&mut it.standby.is_automatic, AUTOMATIC.parse(text))),
     Setting::single("max-age", |it, text| some(&mut it.standby.max_age, positive_duration(text))),
@@ -104,7 +112,21 @@ impl StandbyDraft {
                 format!("it must exceed the {interval} between two refreshes"),
             ));
         }
-        Ok(StandbyPolicy { count, interval, nodes: self.nodes.unwrap_or(base.nodes), failover })
+
+        let history = self.history(base.history)?;
+        Ok(StandbyPolicy { count, interval, nodes: self.nodes.unwrap_or(base.nodes), failover, history })
+    }
+
+    fn history(&self, base: HistoryPolicy) -> Result<HistoryPolicy, Error> {
+        let keep = self.keep_history.unwrap_or(base.keep);
+        if keep.is_zero() {
+            let has_limit = self.history_limit.is_some_and(|bytes| bytes > 0);
+            refuse_any(&[("history-limit", has_limit)], "it has no effect if keep-history is 0")?;
+            return Ok(HistoryPolicy { keep, limit_bytes: None });
+        }
+
+        let limit_bytes = self.history_limit.or(base.limit_bytes).filter(|bytes| *bytes > 0);
+        Ok(HistoryPolicy { keep, limit_bytes })
     }
 
     fn failover(&self, base: Option<Failover>) -> Result<Option<Failover>, Error> {
@@ -171,6 +193,12 @@ fn count(text: &str) -> Result<u32, String> {
     count.ok_or_else(|| format!("expected a number from 0 to {}, found {text:?}", StandbyPolicy::MAX_COUNT))
 }
 
+fn history_time(text: &str) -> Result<Duration, String> {
+    let time = if text == "0" { Some(Duration::ZERO) } else { units::parse_duration(text) };
+    let time = time.filter(|time| *time <= HistoryPolicy::MAX_KEEP);
+    time.ok_or_else(|| format!("expected 0 or a duration of up to 366 days, such as 24h, found {text:?}"))
+}
+
 /// Reads `SERVICE:COMMAND`. The error does not quote the text, which may contain a password.
 fn add_hook(hooks: &mut Vec<Hook>, text: &str) -> Result<(), String> {
     if text.is_empty() {
@@ -211,6 +239,7 @@ mod tests {
         for (update, whole) in [
             ("every=10s", "standby=2;every=10s;failover=auto;max-age=5m"),
             ("failover=manual", "standby=2"),
+            ("keep-history=0;history-limit=0", "standby=2;failover=auto;max-age=5m;keep-history=0s"),
             ("rate-limit=1MiB/s", "rate-limit=1m;before-copy=db: a:b;keep=1h"),
             ("copy-mode=stop;before-copy=", "copy-mode=stop;keep=1h"),
         ] {
@@ -227,6 +256,8 @@ mod tests {
             ("standby=1;lease=30s", "lease"),
             ("standby=1;failover=auto", "max-age"),
             ("standby=1;failover=auto;max-age=30s", "max-age"),
+            ("standby=1;keep-history=0;history-limit=1g", "history-limit"),
+            ("standby=1;keep-history=9000h", "keep-history"),
             ("hook-timeout=1m", "hook-timeout"),
             ("copy-mode=stop;after-copy=db:true", "after-copy"),
             ("before-copy=curl http://db", "before-copy"),

@@ -1,8 +1,8 @@
 //! Writes the settings for a stack's data: copies, standbys, backups and checkpoints.
 
 use proto::model::{
-    BackupScheduleSpec, CopyOptions, CopySettings, FreezeOptions, Hook, StandbyPolicy, StorageSpec,
-    VolumeSettings,
+    BackupScheduleSpec, CopyOptions, CopySettings, FreezeOptions, HistoryPolicy, Hook, StandbyPolicy,
+    StorageSpec, VolumeSettings,
 };
 use proto::units;
 use serde_json::{Value, json};
@@ -41,11 +41,14 @@ fn backup_keys(
     })
 }
 
-fn standby_keys(StandbyPolicy { count, interval, nodes, failover }: &StandbyPolicy) -> Value {
+fn standby_keys(StandbyPolicy { count, interval, nodes, failover, history }: &StandbyPolicy) -> Value {
+    let HistoryPolicy { keep, limit_bytes } = *history;
     json!({
         "standby": count,
         "every": units::duration(*interval),
         "standby-node": nodes,
+        "keep-history": (keep != HistoryPolicy::DEFAULT_KEEP).then(|| units::duration(keep)),
+        "history-limit": limit_bytes,
         "failover": failover.map(|_| "auto"),
         "max-age": failover.map(|failover| units::duration(failover.max_age)),
         "lease": failover.map(|failover| units::duration(failover.lease)),

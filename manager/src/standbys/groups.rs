@@ -3,9 +3,10 @@
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
-use proto::model::{Failover, Node, NodeId, Standby, StandbyPolicy, VolumeName};
+use proto::model::{Failover, HistoryPolicy, Node, NodeId, Standby, StandbyPolicy, VolumeName};
 use raft_store::Tables;
 
+use crate::error::Error;
 use crate::volumes::group::{self, Group};
 use crate::volumes::side_copies;
 
@@ -21,15 +22,20 @@ pub struct Protected {
     pub group: Group,
 }
 
+/// For lists. A decision must use [`try_all`], since an error does not mean that no group has a standby.
 pub fn all(view: &Tables) -> Vec<Protected> {
+    try_all(view).unwrap_or_default()
+}
+
+pub fn try_all(view: &Tables) -> Result<Vec<Protected>, Error> {
     let asking = view.volumes().with_standby_policy().filter(|volume| volume.has_data());
     let names = BTreeSet::from_iter(asking.map(|volume| volume.id.clone()));
     if names.is_empty() {
-        return Vec::new();
+        return Ok(Vec::new());
     }
 
-    let groups = group::of_volumes(view, names).unwrap_or_default();
-    groups.into_iter().filter_map(|group| Protected::of(view, group)).collect()
+    let groups = group::of_volumes(view, names)?;
+    Ok(groups.into_iter().filter_map(|group| Protected::of(view, group)).collect())
 }
 
 pub fn of(view: &Tables, volume: &VolumeName) -> Option<Protected> {
@@ -86,5 +92,9 @@ fn combine(one: StandbyPolicy, other: StandbyPolicy) -> StandbyPolicy {
         interval: one.interval.min(other.interval),
         failover: one.failover.zip(other.failover).map(|(one, other)| careful(one, other)),
         nodes: [one.nodes, other.nodes].concat(),
+        history: HistoryPolicy {
+            keep: one.history.keep.max(other.history.keep),
+            limit_bytes: one.history.limit_bytes.max(other.history.limit_bytes),
+        },
     }
 }

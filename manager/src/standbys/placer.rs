@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, SystemTime};
 
-use proto::model::{CopyId, CopyPurpose, Node, NodeId, NodeState, Standby, VolumeName};
+use proto::model::{CopyId, CopyPurpose, Node, NodeId, Standby, VolumeName};
 use raft_store::{Change, Object, Tables, Transaction};
 
 use super::groups::{self, Protected};
@@ -15,7 +15,7 @@ use crate::loops::reconcile::{Plan, Reconciler, WorkItems, versions};
 use crate::volumes::destination;
 use crate::volumes::side_copies::CopySet;
 
-/// The time for which a standby's node may be away. A reboot must not cost a whole new copy.
+/// The time for which a standby's node may be down or drained. A reboot must not cost a whole new copy.
 pub const REPLACE_AFTER: Duration = Duration::from_mins(10);
 
 pub struct Placer;
@@ -33,8 +33,16 @@ pub enum Action {
         standby: CopyId,
         node: NodeId,
     },
-    Discard(CopyId),
-    SetAside(CopyId),
+    /// The standby's copies stay only for its history.
+    End {
+        standby: CopyId,
+        reason: &'static str,
+    },
+    /// The standby may have the only good data, so its copies stay until the user removes them.
+    SetAside {
+        standby: CopyId,
+        reason: &'static str,
+    },
 }
 
 impl Reconciler for Placer {
@@ -61,7 +69,7 @@ impl Reconciler for Placer {
     }
 
     fn plan(&self, view: &Tables, _: &WorkItems<()>, now: SystemTime) -> Plan<(), Action> {
-        let groups = groups::all(view);
+        let Ok(groups) = groups::try_all(view) else { return Plan::default() };
 
         let mut actions = Vec::from_iter(view.standbys().iter().filter_map(|it| tidy(view, &groups, it)));
         if actions.is_empty() {
@@ -77,22 +85,29 @@ impl Reconciler for Placer {
             Action::Add { anchor, node } => add(tx, anchor, node),
             Action::Expedite(id) => records::edit(tx, id, |standby| standby.due_at = Some(now)),
             Action::FollowDisk { standby, node } => records::edit(tx, standby, |it| it.node = node.clone()),
-            Action::Discard(id) => records::discard(tx, id),
-            Action::SetAside(id) => records::set_aside(tx, id),
+            Action::End { standby, reason } => {
+                tracing::info!(%standby, reason, "ending a standby");
+                records::end(tx, standby);
+            }
+            Action::SetAside { standby, reason } => {
+                tracing::info!(%standby, reason, "setting a standby aside");
+                records::set_aside(tx, standby);
+            }
         }
     }
 }
 
 /// Deals with a standby whose source, node or policy is gone.
 fn tidy(view: &Tables, groups: &[Protected], standby: &Standby) -> Option<Action> {
-    let id = standby.id.clone();
+    let end = |reason| Some(Action::End { standby: standby.id.clone(), reason });
+    let set_aside = |reason| Some(Action::SetAside { standby: standby.id.clone(), reason });
     if !records::has_source(view, standby) {
-        return Some(Action::SetAside(id));
+        return set_aside("its volumes no longer have the data from which it was made");
     }
 
     let node = records::side_copy(view, standby)?.node();
     if *node != standby.node {
-        return Some(Action::FollowDisk { standby: id, node: node.clone() });
+        return Some(Action::FollowDisk { standby: standby.id.clone(), node: node.clone() });
     }
     if view.volume_operations().active_on(&standby.anchor).is_some() {
         return None;
@@ -100,12 +115,11 @@ fn tidy(view: &Tables, groups: &[Protected], standby: &Standby) -> Option<Action
 
     let group = groups.iter().find(|group| group.volumes.contains(&standby.anchor));
     match (group, records::is_reachable(view, &standby.anchor)) {
-        (None, true) if standby.failure.is_none() => Some(Action::Discard(id)),
+        (None, true) if standby.failure.is_none() => end("no volume asks for it"),
         // A refresh also fails if the source has lost its data.
-        (None, _) => Some(Action::SetAside(id)),
-        (Some(group), true) if group.source == *node || view.node(node).is_none() => {
-            Some(Action::Discard(id))
-        }
+        (None, _) => set_aside("no volume asks for it, but its source may have lost the data"),
+        (Some(group), true) if group.source == *node => end("its volumes are on its node now"),
+        (Some(_), true) if view.node(node).is_none() => end("its node was removed"),
         (Some(_), _) => None,
     }
 }
@@ -131,12 +145,9 @@ fn plan_group(view: &Tables, group: &Protected, now: SystemTime) -> Vec<Action> 
         let add = |node: &Node| Action::Add { anchor: group.anchor.clone(), node: node.id.clone() };
         actions.extend(free.take(wanted - kept.len()).map(add));
     } else if kept.iter().all(|standby| group.missing_in(standby).is_none()) {
-        // An older standby may have the data that its source has lost.
         let surplus = standbys.iter().filter(|standby| !kept.contains(standby));
-        actions.extend(surplus.map(|standby| {
-            let end = if has_more_data(standby, &kept) { Action::SetAside } else { Action::Discard };
-            end(standby.id.clone())
-        }));
+        let reason = "enough other standbys are whole";
+        actions.extend(surplus.map(|standby| Action::End { standby: standby.id.clone(), reason }));
     }
 
     let outdated = kept.iter().filter(|it| it.due_at.is_none() && !it.volumes.keys().eq(&group.volumes));
@@ -144,13 +155,9 @@ fn plan_group(view: &Tables, group: &Protected, now: SystemTime) -> Vec<Action> 
     actions
 }
 
-fn has_more_data(standby: &Standby, others: &[&Standby]) -> bool {
-    standby.filled_volumes.iter().any(|name| others.iter().all(|other| !other.filled_volumes.contains(name)))
-}
-
 fn may_stay(view: &Tables, group: &Protected, standby: &Standby, now: SystemTime) -> bool {
     let Some(node) = view.node(&standby.node).filter(|node| group.allows(node)) else { return false };
-    if node.status.state != NodeState::Ready || node.is_shutting_down() {
+    if records::is_away(view, node) {
         return !node.has_left() && now < node.meta.updated_at + REPLACE_AFTER;
     }
     destination::check(view, &group.group, node, now).is_ok()

@@ -15,7 +15,7 @@ use crate::volumes::destination;
 use crate::volumes::operations::attempt::Attempt;
 use crate::volumes::operations::describe::node_name;
 use crate::volumes::operations::failure::Failure;
-use crate::volumes::operations::{lifecycle, moving};
+use crate::volumes::operations::{lifecycle, moving, preserving};
 use crate::volumes::side_copies::{CopySet, OldData};
 
 /// The time for which automatic failover leaves a standby alone after its promotion has failed.
@@ -169,6 +169,14 @@ pub async fn run(attempt: &Attempt<'_>, standby: &CopyId) -> Result<(), Failure>
     let names = volumes.iter().cloned().collect();
     let fenced = fence::cut_off(attempt.store, attempt.term, &names, &old).await;
     fenced.map_err(|error| Failure::Transient(error.to_string()))?;
+
+    // The services are down, and have nowhere else to go.
+    match preserving::preserve(attempt, &copies).await {
+        Err(Failure::Permanent(cause)) => {
+            tracing::warn!(%standby, cause, "a promotion gives up the standby's history")
+        }
+        preserved => preserved?,
+    }
 
     // The node may have committed a generation whose result never reached the leader.
     let generation = attempt.link.generation(&copies).await?;

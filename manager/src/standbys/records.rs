@@ -7,19 +7,16 @@ use std::time::SystemTime;
 
 use proto::copy::Copied;
 use proto::model::{
-    CopyId, CopyPurpose, NodeId, NodeState, OperationKind, SideCopy, Standby, Volume, VolumeName,
+    CopyId, CopyPurpose, Node, NodeId, NodeState, OperationKind, SideCopy, Standby, Volume, VolumeName,
     VolumeOperation,
 };
 use raft_store::{Tables, Transaction};
 
+use super::retention;
+use crate::objects::placement;
 use crate::volumes::disks;
-use crate::volumes::side_copies::{self, CopySet};
-
-/// A volume that only belongs to the group may be a spool folder, which is often empty. Below this size,
-/// that does not count as a loss of data.
-const SCRATCH_BYTES: u64 = 1 << 20;
-/// The words in which a node refuses to copy a volume that has lost its data.
-const SIGNS_OF_LOSS: [&str; 2] = ["is missing on this node", "although it had files"];
+use crate::volumes::edit as volumes;
+use crate::volumes::side_copies::{self, CopySet, DISCARDED};
 
 /// Returns `None` once the copy was promoted or discarded.
 pub fn side_copy<'a>(view: &'a Tables, standby: &Standby) -> Option<&'a SideCopy> {
@@ -35,13 +32,13 @@ pub fn has_source(view: &Tables, standby: &Standby) -> bool {
     side_copy(view, standby).is_some() && standby.volumes.iter().all(is_unchanged)
 }
 
-/// Returns whether the last refresh has found that the source lacks data that the standby has.
-pub fn has_seen_loss(standby: &Standby) -> bool {
-    standby.failure.as_ref().is_some_and(|cause| SIGNS_OF_LOSS.iter().any(|sign| cause.contains(sign)))
-}
-
 pub fn is_ready(view: &Tables, node: &NodeId) -> bool {
     view.node(node).is_some_and(|node| node.status.state == NodeState::Ready)
+}
+
+/// Returns whether the node takes no tasks for a reason that often passes, as around a reboot.
+pub fn is_away(view: &Tables, node: &Node) -> bool {
+    !placement::accepts_tasks(view, node) || node.is_shutting_down()
 }
 
 /// Returns whether the node with the volume's current copy is ready.
@@ -62,40 +59,43 @@ pub fn edit(tx: &mut Transaction, id: &CopyId, change: impl FnOnce(&mut Standby)
     }
 }
 
-/// Notes a new generation, and discards the copies of volumes that have left the group.
+/// Notes a new generation, and ends the copies of volumes that have left the group.
 pub fn record_refresh(tx: &mut Transaction, copies: &CopySet, copied: &Copied, as_of: SystemTime) {
-    let is_filled = |volume: &&Volume| {
-        let tolerated = if volume.standby.is_some() { 0 } else { SCRATCH_BYTES };
-        copied.size_bytes.get(volume.id.as_str()).is_some_and(|size| *size > tolerated)
-    };
-    let members = Vec::from_iter(side_copies::stored(tx, &copies.volumes));
-    let volumes = members.iter().map(|volume| (volume.id.clone(), volume.epoch)).collect();
-    let filled_volumes = members.into_iter().filter(is_filled).map(|volume| volume.id.clone()).collect();
+    let Some(standby) = tx.standbys().get(&copies.id).cloned() else { return };
+    if let Some(mut others) = CopySet::by_id(tx, &copies.id) {
+        others.volumes.retain(|name| !copies.volumes.contains(name));
+        keep_for_history(tx, &standby, &others);
+    }
 
+    let members = side_copies::stored(tx, &copies.volumes);
+    let volumes = members.map(|volume| (volume.id.clone(), volume.epoch)).collect();
     edit(tx, &copies.id, |standby| {
         standby.volumes = volumes;
-        standby.filled_volumes = filled_volumes;
         standby.as_of = Some(as_of);
         standby.is_superseded = false;
         standby.sent_bytes = copied.sent_bytes;
     });
-
-    if let Some(mut others) = CopySet::by_id(tx, &copies.id) {
-        others.volumes.retain(|name| !copies.volumes.contains(name));
-        others.discard(tx);
-    }
 }
 
 /// Lets the standbys of the operation's volumes continue with the copy that `tx` has made current.
 pub fn follow_switch(tx: &mut Transaction, operation: &VolumeOperation) {
+    // The services now run on the node of the standby from which the revert has taken its data.
+    if let OperationKind::Revert(revert) = &operation.kind
+        && operation
+            .volumes
+            .iter()
+            .any(|name| tx.standbys().get(&revert.copy).is_some_and(|it| it.anchor == *name))
+    {
+        end(tx, &revert.copy);
+    }
+
     let is_concerned = |standby: &&Arc<Standby>| {
         operation.volumes.iter().any(|name| standby.volumes.contains_key(name))
             && has_source(tx.base(), standby)
     };
     // A restore that makes up for lost data may bring older data than the standby has.
     let may_follow = |standby: &&Arc<Standby>| match operation.kind {
-        OperationKind::Promotion(_) => true,
-        OperationKind::Move(_) => !has_seen_loss(standby) || side_copy(tx, standby).is_none(),
+        OperationKind::Promotion(_) | OperationKind::Move(_) => true,
         _ => standby.failure.is_none() && is_reachable(tx.base(), &standby.anchor),
     };
     let following = Vec::from_iter(tx.standbys().iter().filter(is_concerned).filter(may_follow).cloned());
@@ -109,16 +109,41 @@ pub fn follow_switch(tx: &mut Transaction, operation: &VolumeOperation) {
         for (name, epoch) in &mut standby.volumes {
             *epoch = tx.volumes().get(name).map_or(*epoch, |volume| volume.epoch);
         }
-        if !matches!(operation.kind, OperationKind::Move(_)) {
-            standby.filled_volumes.clear();
-        }
         standby.is_superseded = true;
         standby.due_at = Some(tx.now());
         tx.update(standby);
     }
 }
 
-/// Ends the standby, and has its copies deleted.
+/// Ends the standby. Its copies stay for as long as it has promised to keep its history.
+pub fn end(tx: &mut Transaction, id: &CopyId) {
+    let Some(standby) = tx.standbys().get(id).cloned() else { return };
+    if let Some(copies) = CopySet::by_id(tx, id) {
+        keep_for_history(tx, &standby, &copies);
+    }
+    tx.remove(id);
+}
+
+/// Leaves the copies alone that have left the standby before.
+fn keep_for_history(tx: &mut Transaction, standby: &Standby, copies: &CopySet) {
+    let end_of_history = retention::of(tx, standby).map(|policy| tx.now() + policy.keep);
+
+    for name in &copies.volumes {
+        let expires_at = end_of_history.filter(|_| standby.volumes.contains_key(name));
+        volumes::change(tx, name, |volume| {
+            let is_active = |copy: &&mut SideCopy| copy.id == standby.id && copy.expires_at.is_none();
+            let Some(copy) = volume.side_copies.iter_mut().find(is_active) else { return };
+
+            copy.expires_at = expires_at.or(Some(DISCARDED));
+            if expires_at.is_some() {
+                copy.purpose = CopyPurpose::History;
+                copy.taken_at = standby.as_of;
+            }
+        });
+    }
+}
+
+/// Ends the standby, and has its copies deleted with their history.
 pub fn discard(tx: &mut Transaction, id: &CopyId) {
     if let Some(copies) = CopySet::by_id(tx, id) {
         copies.discard(tx);
@@ -134,8 +159,10 @@ pub fn set_aside(tx: &mut Transaction, id: &CopyId) {
 
     if let Some(copies) = CopySet::by_id(tx, id) {
         copies.edit(tx, |copy| {
-            copy.purpose = CopyPurpose::Diverged;
-            copy.taken_at = Some(as_of);
+            if copy.purpose == CopyPurpose::Standby {
+                copy.purpose = CopyPurpose::Diverged;
+                copy.taken_at = Some(as_of);
+            }
         });
     }
     tx.remove(id);

@@ -9,11 +9,14 @@ use std::time::{Duration, SystemTime};
 use parking_lot::Mutex;
 use proto::copy::Copied;
 use proto::copy::copy_group::Mode;
-use proto::model::{CopyId, CopyOptions, CopyPurpose, OperationKind, OperationState, Standby, Volume};
+use proto::model::{
+    CopyId, CopyOptions, CopyPurpose, History, OperationKind, OperationState, SideCopy, Standby, Volume,
+    VolumeName,
+};
 use raft_store::{Kind, Store, Tables, Transaction};
 use tokio::time::timeout;
 
-use super::{records, stopped_refresh};
+use super::{records, retention, stopped_refresh};
 use crate::loops::operation::{self, Due, Executor, Progress};
 use crate::loops::reconcile::LeaderContext;
 use crate::volumes::group::{self, Group};
@@ -43,8 +46,20 @@ struct Refresher {
 struct Refreshed {
     /// `None` if an operation has already recorded it.
     generation: Option<Generation>,
+    history: Option<Box<History>>,
     /// The reason why the services could not start on the standby's node.
     obstacle: Option<Failure>,
+}
+
+struct Setback {
+    failure: Failure,
+    missing_volume: Option<VolumeName>,
+}
+
+impl From<Failure> for Setback {
+    fn from(failure: Failure) -> Self {
+        Self { failure, missing_volume: None }
+    }
 }
 
 struct Generation {
@@ -61,7 +76,7 @@ impl Executor for Refresher {
     type Id = CopyId;
     type State = Arc<Standby>;
     type Output = Refreshed;
-    type Error = Failure;
+    type Error = Setback;
 
     fn list(&self, view: &Tables) -> Vec<(CopyId, Due)> {
         self.pulled.lock().retain(|id, _| view.standbys().get(id).is_some());
@@ -77,21 +92,24 @@ impl Executor for Refresher {
         view.standbys().get(id).filter(|standby| may_refresh(view, standby)).cloned()
     }
 
-    async fn attempt(&self, standby: &Arc<Standby>, progress: &Progress<'_>) -> Result<Refreshed, Failure> {
-        let group = group::of_volume(&self.store.view(), &standby.anchor)?;
+    async fn attempt(&self, standby: &Arc<Standby>, progress: &Progress<'_>) -> Result<Refreshed, Setback> {
+        let group = group::of_volume(&self.store.view(), &standby.anchor).map_err(Failure::from)?;
         let copies =
             CopySet { id: standby.id.clone(), node: standby.node.clone(), volumes: group.volumes.clone() };
         self.record_new_members(&group, &copies, progress).await?;
 
-        let options = side_copies::options(&self.store.view(), &group.volumes)?;
-        let generation = match options {
-            CopyOptions::Freeze(_) => Some(self.copy(&group, copies).await?),
-            CopyOptions::Stop => {
-                stopped_refresh::request(&self.store, progress, &group, &standby.id).await?;
-                None
-            }
-        };
-        Ok(Refreshed { generation, obstacle: self.prepare_node(standby, &group).await.err() })
+        let refreshed = self.refresh(&group, &copies, progress).await;
+        // After a failure too, since the history may take the room that the refresh needs.
+        let history = self.thin(standby, &copies).await;
+
+        match refreshed {
+            Ok(generation) => Ok(Refreshed {
+                generation,
+                history,
+                obstacle: self.prepare_node(standby, &group).await.err(),
+            }),
+            Err(failure) => Err(Setback { failure, missing_volume: self.missing_volume(&group).await }),
+        }
     }
 
     fn complete(&self, standby: &Arc<Standby>, refreshed: &Refreshed, tx: &mut Transaction) {
@@ -106,11 +124,14 @@ impl Executor for Refresher {
 
         records::edit(tx, &standby.id, |standby| {
             standby.failure = refreshed.obstacle.as_ref().map(ToString::to_string);
+            standby.missing_volume = None;
             standby.due_at = None;
+            standby.history.clone_from(&refreshed.history);
         });
     }
 
-    fn fail(&self, standby: &Arc<Standby>, failure: &Failure, tx: &mut Transaction) {
+    fn fail(&self, standby: &Arc<Standby>, setback: &Setback, tx: &mut Transaction) {
+        let Setback { failure, missing_volume } = setback;
         let delay = match failure {
             Failure::Transient(_) => RETRY_DELAY,
             Failure::Permanent(_) => LONG_RETRY_DELAY,
@@ -119,6 +140,7 @@ impl Executor for Refresher {
 
         records::edit(tx, &standby.id, |standby| {
             standby.failure = Some(failure.to_string());
+            standby.missing_volume.clone_from(missing_volume);
             standby.due_at = Some(due_at);
         });
     }
@@ -139,9 +161,51 @@ impl Refresher {
         let record = |tx: &mut Transaction| {
             group.pin(tx);
             copies.record(tx, CopyPurpose::Standby);
-            copies.edit(tx, |copy| copy.expires_at = None);
+            // A volume that returns to the group continues its history.
+            copies.edit(tx, |copy| {
+                *copy = SideCopy::at(copy.id.clone(), copy.place.clone(), CopyPurpose::Standby)
+            });
         };
         Ok(progress.save(record).await?)
+    }
+
+    async fn refresh(
+        &self,
+        group: &Group,
+        copies: &CopySet,
+        progress: &Progress<'_>,
+    ) -> Result<Option<Generation>, Failure> {
+        let options = side_copies::options(&self.store.view(), &group.volumes)?;
+        match options {
+            CopyOptions::Freeze(_) => self.copy(group, copies.clone()).await.map(Some),
+            CopyOptions::Stop => {
+                stopped_refresh::request(&self.store, progress, group, &copies.id).await.map(|()| None)
+            }
+        }
+    }
+
+    /// Returns `None` if the standby keeps no history.
+    async fn thin(&self, standby: &Standby, copies: &CopySet) -> Option<Box<History>> {
+        let policy = retention::of(&self.store.view(), standby)?;
+        let state = self.link.thin(copies, policy).await;
+
+        let was_cut_short = standby.history.as_ref().is_some_and(|history| history.is_cut_short());
+        let history = History { policy, state: state.map_err(|failure| failure.to_string()) };
+        if history.is_cut_short() && !was_cut_short {
+            tracing::warn!(volume = %standby.anchor, "the history of a standby has reached its limit, and drops points early");
+        }
+        Some(Box::new(history))
+    }
+
+    async fn missing_volume(&self, group: &Group) -> Option<VolumeName> {
+        let inspected = self.link.inspect(&group.node, &group.volumes).await.ok()?;
+        let is_missing = |live: &proto::copy::LiveData| !live.exists && live.copy_refusal.is_empty();
+        group
+            .volumes
+            .iter()
+            .zip(&inspected.volumes)
+            .find(|(_, live)| is_missing(live))
+            .map(|(name, _)| name.clone())
     }
 
     async fn copy(&self, group: &Group, copies: CopySet) -> Result<Generation, Failure> {
@@ -186,11 +250,15 @@ fn may_refresh(view: &Tables, standby: &Standby) -> bool {
         OperationKind::Move(order) if order.to.as_ref().is_none_or(|to| *to == standby.node) => {
             operation.state != OperationState::Switched
         }
+        // A refresh would cancel the command that reads this standby.
+        OperationKind::Revert(revert) if revert.copy == standby.id => true,
         _ => is_held,
     });
 
     let may_be_live = records::side_copy(view, standby).is_some_and(|copy| copy.retire_before.is_some());
-    records::has_source(view, standby) && !is_busy && !may_be_live
+    // A copy within one node would not keep the history.
+    let is_on_source = view.volumes().get(&standby.anchor).and_then(|it| it.node()) == Some(&standby.node);
+    records::has_source(view, standby) && !is_busy && !may_be_live && !is_on_source
 }
 
 fn due(view: &Tables, standby: &Standby, now: SystemTime) -> Due {

@@ -2,11 +2,13 @@
 
 use std::time::{Duration, SystemTime};
 
-use proto::model::{NodeId, Standby, VolumeName, VolumeSettings};
+use proto::capabilities::{Capabilities, Capability};
+use proto::model::{HistoryPolicy, NodeId, Standby, VolumeName, VolumeSettings};
 use proto::standby::{
     self as wire, GetSettingsRequest, ListRequest, ListResponse, Listed, PromoteRequest, PromoteResponse,
     UpdateSettingsRequest, UpdateSettingsResponse, standbys_server,
 };
+use proto::units::rounded_bytes;
 use raft_store::{Store, Tables, Transaction, View};
 use tokio::time::timeout;
 use tonic::{Request, Response, Status};
@@ -59,9 +61,21 @@ impl standbys_server::Standbys for Standbys {
         request: Request<UpdateSettingsRequest>,
     ) -> Result<Response<UpdateSettingsResponse>, Status> {
         let actor = caller::actor(&request);
+        let knows_history =
+            Capabilities::of_call(request.metadata()).is_some_and(|it| it.has(Capability::VolumeHistory));
         let request = request.into_inner();
         let name = VolumeName::from(request.volume);
-        let wanted = VolumeSettings::try_from(request.settings.unwrap_or_default()).map_err(Error::from)?;
+        let mut wanted =
+            VolumeSettings::try_from(request.settings.unwrap_or_default()).map_err(Error::from)?;
+
+        // An earlier client sends the policy back without the settings that it does not know.
+        if let Some(policy) =
+            wanted.standby.as_mut().filter(|it| !knows_history && it.history == HistoryPolicy::default())
+        {
+            let stored =
+                self.fresh_view().await?.volumes().get(&name).and_then(|volume| volume.standby.clone());
+            policy.history = stored.unwrap_or_default().history;
+        }
 
         let updated = self.store.update(&actor, |tx| settings::update(tx, &name, &wanted)).await;
         Ok(Response::new(UpdateSettingsResponse { warnings: updated.map_err(error::status)? }))
@@ -115,18 +129,37 @@ impl Standbys {
         let answer = timeout(SOURCE_TIMEOUT, self.link.inspect(&group.source, &group.group.volumes)).await;
         let Ok(Ok(inspected)) = answer else { return Some("does not answer".into()) };
 
-        let mut volumes = group.volumes.iter().zip(&inspected.volumes);
-        match volumes
-            .find(|(name, live)| !live.exists || (live.is_empty && standby.filled_volumes.contains(name)))
+        if let Some((name, _)) =
+            group.group.volumes.iter().zip(&inspected.volumes).find(|(_, live)| !live.exists)
         {
-            Some((name, _)) => Some(format!("has lost the data of {name}")),
-            None if records::has_seen_loss(standby) => Some("has lost the data that the standby has".into()),
-            None => promotion::failed_handover(view, standby).map(|error| {
-                format!(
-                    "could not send its latest writes ({error}); \"swarmctl volume move\" tries that again"
-                )
-            }),
+            return Some(format!("has lost the data of {name}"));
         }
+
+        if let Ok(Some(loss)) = timeout(SOURCE_TIMEOUT, self.shrinkage(group, standby)).await {
+            return Some(format!("{loss}; \"swarmctl volume move\" would take what is left instead"));
+        }
+        let error = promotion::failed_handover(view, standby)?;
+        Some(format!("could not send its latest writes ({error}); \"swarmctl volume move\" tries that again"))
+    }
+
+    /// Someone who promotes after a large deletion most likely wants the standby's data, and not the latest writes.
+    async fn shrinkage(&self, group: &Protected, standby: &Standby) -> Option<String> {
+        let volumes = &group.group.volumes;
+        let measured = tokio::try_join!(
+            self.link.measure(&group.source, volumes),
+            self.link.measure(&standby.node, volumes)
+        );
+        let (source, target) = measured.ok()?;
+
+        let copies =
+            target.side_copies.iter().filter_map(|state| Some((state.copy.as_ref()?, state.size_bytes)));
+        copies.filter(|(copy, _)| copy.id == standby.id.as_str()).find_map(|(copy, size)| {
+            let name = copy.volume_name();
+            let live =
+                source.volumes.iter().find(|live| live.name == name && live.size_bytes < size.div_ceil(2))?;
+            let [left, had] = [live.size_bytes, size].map(|bytes| rounded_bytes(bytes as f32));
+            Some(format!("has lost the data of {name}, of which it has {left} and the standby {had}"))
+        })
     }
 }
 
@@ -159,6 +192,9 @@ fn describe_loss(
     if standby.is_superseded {
         sentences.push("It also predates the last move, restore or revert.".into());
     }
+    if standby.history.as_ref().is_some_and(|history| history.missing_bytes() > 0) {
+        sentences.push(format!("Its history ends, since {node} has no room to keep it."));
+    }
     sentences.push(format!("Whatever {source} still has is set aside, and not deleted."));
     sentences.join(" ")
 }
@@ -185,6 +221,7 @@ fn rows(view: &Tables, group: &Protected, now: SystemTime) -> Vec<Listed> {
         node: node_name(view, &standby.node),
         age: standby.age(now).and_then(|age| age.try_into().ok()),
         sent_bytes: standby.sent_bytes,
+        history: standby.history.as_ref().and_then(|history| history.state.clone().ok()),
         ..row(status::of(view, group, standby, now))
     });
     present.chain(status::shortage(view, group, now).map(row)).collect()

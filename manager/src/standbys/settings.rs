@@ -95,6 +95,9 @@ fn check_names(view: &Tables, group: &Group, before: &Volume, after: &Volume) ->
 
 /// Refuses settings that do not fit the other volumes or the services of the group.
 pub fn check_group(view: &Tables, name: &VolumeName) -> Result<(), Error> {
+    if view.volumes().get(name).is_some_and(|volume| volume.has_history_setting()) {
+        capabilities::check(view, Capability::VolumeHistory)?;
+    }
     if let Ok(group) = group::of_volume(view, name) {
         side_copies::options(view, &group.volumes)?;
     }
@@ -137,12 +140,14 @@ pub fn differences(old: &Volume, new: &Volume) -> Vec<String> {
     settings.filter(|(_, differs)| *differs).map(|(name, _)| name.to_owned()).collect()
 }
 
-fn policy_differences(old: &StandbyPolicy, new: &StandbyPolicy) -> [(&'static str, bool); 4] {
-    let StandbyPolicy { count, interval, nodes, failover } = new;
+fn policy_differences(old: &StandbyPolicy, new: &StandbyPolicy) -> [(&'static str, bool); 6] {
+    let StandbyPolicy { count, interval, nodes, failover, history } = new;
     [
         ("standby", old.count != *count),
         ("every", old.interval != *interval),
         ("standby-node", old.nodes != *nodes),
+        ("keep-history", old.history.keep != history.keep),
+        ("history-limit", old.history.limit_bytes != history.limit_bytes),
         ("failover", old.failover != *failover),
     ]
 }
@@ -168,6 +173,10 @@ pub fn losses(old: &Volume, new: &Volume) -> Vec<&'static str> {
 
     let losses = [
         ("a standby", policy(new).count < policy(old).count),
+        (
+            "a part of its history",
+            policy(new).history.keep < policy(old).history.keep && new.standby.is_some(),
+        ),
         ("automatic failover", policy(old).failover.is_some() && policy(new).failover.is_none()),
         ("a command around its copies", hooks(new) < hooks(old)),
         ("the stop of its tasks for copies", stops(old) && !stops(new)),

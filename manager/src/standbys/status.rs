@@ -8,6 +8,7 @@ use raft_store::Tables;
 
 use super::groups::Protected;
 use super::{promotion, records};
+use crate::objects::placement;
 use crate::volumes::destination;
 use crate::volumes::operations::describe::node_name;
 
@@ -46,6 +47,9 @@ impl State {
 pub fn of(view: &Tables, group: &Protected, standby: &Standby, now: SystemTime) -> State {
     if let Some(node) = [&standby.node, &group.source].into_iter().find(|it| !records::is_ready(view, it)) {
         return State::Stale(format!("node {} is not ready", node_name(view, node)));
+    }
+    if let Some(node) = view.node(&standby.node).filter(|node| records::is_away(view, node)) {
+        return State::Stale(format!("node {} {}", node.name(), placement::condition(node)));
     }
     if let Some(failure) = &standby.failure {
         return State::Failing(failure.clone());

@@ -8,7 +8,8 @@
 //! attempt    the steps that all kinds share; `switch` has the transactions that make a copy current
 //! link       the commands to nodes, which `tunnels` delivers
 //! moving     a move, after its `preflight`; `drain` moves everything on a node
-//! reverting  the return to a side copy, such as one that `checkpointing` has made
+//! reverting  the return to a side copy, such as one that `checkpointing` has made, or to one of its `moments`
+//! preserving saves the history of a standby that is about to become live
 //! janitor    deletes expired copies, and finishes the `retirement` of data that is no longer current
 //! found      the side copies that a restored store lacks
 //! ```
@@ -24,8 +25,10 @@ pub(crate) mod found;
 pub(crate) mod janitor;
 pub(crate) mod lifecycle;
 pub(crate) mod link;
+pub(crate) mod moments;
 pub(crate) mod moving;
 mod preflight;
+pub(crate) mod preserving;
 pub(crate) mod queue;
 mod retirement;
 pub(crate) mod reverting;

@@ -9,6 +9,7 @@ use proto::model::{
     CopyId, CopyOptions, CopyPurpose, CopySettings, NodeId, SideCopy, Stack, Volume, VolumeName,
 };
 use raft_store::{Tables, Transaction};
+use ring::digest::{SHA256, digest};
 
 use super::edit;
 use crate::error::Error;
@@ -97,6 +98,12 @@ impl CopySet {
             edit::change(tx, name, |volume| volume.side_copies.retain(|copy| copy.id != self.id));
         }
     }
+}
+
+/// An id at which a repeated step arrives again.
+pub fn derived_id(origin: &str) -> CopyId {
+    let hash = digest(&SHA256, origin.as_bytes());
+    CopyId::from_random(hash.as_ref().iter().take(16).fold(0, |bits, byte| (bits << 8) | u128::from(*byte)))
 }
 
 pub fn stored<'a>(view: &'a Tables, names: &[VolumeName]) -> impl Iterator<Item = &'a Volume> {

@@ -34,7 +34,7 @@ const VIEWER: &str = "Control/GetNode Control/ListNodes Control/GetTask Control/
     Control/GetNetwork Control/ListNetworks Control/GetCluster Control/ListClusters Control/ListVolumePlacements Control/ListStacks \
     GetStackRevision \
     .Logs/ Summaries/ WhoAmI GetDashboard CreateLogin LogIn LogOut Images/List Operations/List Volumes/List Node/Info Node/ListEvents ListFlows \
-    Backups/List Standbys/List";
+    Backups/List Standbys/List Operations/History";
 const NOT_FOR_VIEWERS: [&str; 2] = ["Summaries/ListSecrets", "Summaries/ListConfigs"];
 /// A viewer may trace only between two services.
 const OPERATOR: &str = "Control/UpdateNode RouteWeights RouteMaintenance RemoveTask Service Control/CreateNetwork Control/RemoveNetwork Secret Config Stack \

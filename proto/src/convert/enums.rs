@@ -2,10 +2,10 @@
 
 use super::Error;
 use crate::model::{
-    AccessRole, AppArmorMode, Availability, Condition, Consistency, CopyPurpose, DataStepKind, Effect,
-    EndpointMode, FailureAction, HealthState, IssuanceState, JobState, Membership, Missed, NodeState,
-    OperationState, Overlap, Propagation, Protocol, PublishMode, Reachability, Relabel, RestartCondition,
-    Role, RolloutState, ScaleMetric, SeccompMode, StepState, TaskState, TokenKind, UpdateOrder, UpdateState,
+    AccessRole, AppArmorMode, Availability, Condition, Consistency, DataStepKind, Effect, EndpointMode,
+    FailureAction, HealthState, IssuanceState, JobState, Membership, Missed, NodeState, OperationState,
+    Overlap, Propagation, Protocol, PublishMode, Reachability, Relabel, RestartCondition, Role, RolloutState,
+    ScaleMetric, SeccompMode, StepState, TaskState, TokenKind, UpdateOrder, UpdateState,
 };
 use crate::{account, health, operation, stack, wire};
 
@@ -45,10 +45,6 @@ same!(lease::Cause, crate::lease::Cause, {
 same!(lease::Verdict, crate::lease::Verdict, { Renewed = Renewed, Waived = Waived, Refused = Refused });
 same!(HealthState, health::health::State, {
     Starting = Starting, Healthy = Healthy, Unhealthy = Unhealthy,
-});
-same!(CopyPurpose, wire::side_copy::Purpose, {
-    Incoming = Incoming, Shadow = Shadow, Checkpoint = Checkpoint, Standby = Standby, Replaced = Replaced,
-    Diverged = Diverged, Found = Found,
 });
 same!(OperationState, operation::operation::State, {
     Queued = Queued, Running = Running, Switching = Switching, Switched = Switched, Done = Done,

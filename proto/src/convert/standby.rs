@@ -4,7 +4,7 @@ use super::scalar::{
     duration, duration_or_zero, duration_out, id, meta_in, meta_out, optional_id, time_in, time_out,
 };
 use super::{Error, Within};
-use crate::model::{CopySettings, Failover, Standby, StandbyPolicy, VolumeSettings};
+use crate::model::{CopySettings, Failover, History, HistoryPolicy, Standby, StandbyPolicy, VolumeSettings};
 use crate::{copy, standby as wire, units};
 
 const MAX_NODES: usize = 64;
@@ -20,12 +20,13 @@ impl TryFrom<wire::Standby> for Standby {
             node: id("node_id", standby.node_id)?,
             anchor: id("anchor", standby.anchor)?,
             volumes: standby.volumes.into_iter().map(|(name, epoch)| (name.into(), epoch)).collect(),
-            filled_volumes: standby.filled_volumes.into_iter().map(Into::into).collect(),
             as_of: time_in("as_of", standby.as_of)?,
             is_superseded: standby.is_superseded,
             sent_bytes: standby.sent_bytes,
             failure: optional_id(standby.failure),
+            missing_volume: optional_id(standby.missing_volume),
             due_at: time_in("due_at", standby.due_at)?,
+            history: standby.history.map(history_in).transpose().within("history")?,
         })
     }
 }
@@ -38,13 +39,46 @@ impl From<&Standby> for wire::Standby {
             node_id: standby.node.to_string(),
             anchor: standby.anchor.to_string(),
             volumes: standby.volumes.iter().map(|(name, epoch)| (name.to_string(), *epoch)).collect(),
-            filled_volumes: standby.filled_volumes.iter().map(ToString::to_string).collect(),
+            filled_volumes: Vec::new(),
             as_of: standby.as_of.and_then(time_out),
             is_superseded: standby.is_superseded,
             sent_bytes: standby.sent_bytes,
             failure: standby.failure.clone().unwrap_or_default(),
+            missing_volume: standby.missing_volume.as_ref().map(ToString::to_string).unwrap_or_default(),
             due_at: standby.due_at.and_then(time_out),
+            history: standby.history.as_deref().map(history_out),
         }
+    }
+}
+
+fn history_in(history: wire::History) -> Result<Box<History>, Error> {
+    let policy = history.policy.unwrap_or_default().try_into()?;
+    Ok(Box::new(History { policy, state: history.state.ok_or(history.failure) }))
+}
+
+fn history_out(History { policy, state }: &History) -> wire::History {
+    wire::History {
+        policy: Some((*policy).into()),
+        state: state.clone().ok(),
+        failure: state.clone().err().unwrap_or_default(),
+    }
+}
+
+impl TryFrom<copy::HistoryPolicy> for HistoryPolicy {
+    type Error = Error;
+
+    fn try_from(policy: copy::HistoryPolicy) -> Result<Self, Error> {
+        let keep = duration("keep", policy.keep)?.unwrap_or(Self::DEFAULT_KEEP);
+        if keep > Self::MAX_KEEP {
+            return Err(Error::invalid("keep", units::duration(keep), "at most 366 days"));
+        }
+        Ok(Self { keep, limit_bytes: Some(policy.limit_bytes).filter(|bytes| *bytes > 0) })
+    }
+}
+
+impl From<HistoryPolicy> for copy::HistoryPolicy {
+    fn from(policy: HistoryPolicy) -> Self {
+        Self { keep: duration_out(policy.keep), limit_bytes: policy.limit_bytes.unwrap_or(0) }
     }
 }
 
@@ -52,7 +86,7 @@ impl TryFrom<copy::StandbyPolicy> for StandbyPolicy {
     type Error = Error;
 
     fn try_from(policy: copy::StandbyPolicy) -> Result<Self, Error> {
-        let copy::StandbyPolicy { count, interval, nodes, failover } = policy;
+        let copy::StandbyPolicy { count, interval, nodes, failover, history } = policy;
         let interval = duration_or_zero("interval", interval)?;
 
         if count > Self::MAX_COUNT {
@@ -66,7 +100,8 @@ impl TryFrom<copy::StandbyPolicy> for StandbyPolicy {
         }
 
         let failover = failover.map(failover_in).transpose().within("failover")?;
-        Ok(Self { count, interval, nodes, failover })
+        let history = HistoryPolicy::try_from(history.unwrap_or_default()).within("history")?;
+        Ok(Self { count, interval, nodes, failover, history })
     }
 }
 
@@ -80,6 +115,7 @@ impl From<&StandbyPolicy> for copy::StandbyPolicy {
                 max_age: duration_out(failover.max_age),
                 lease: duration_out(failover.lease),
             }),
+            history: (policy.history != HistoryPolicy::default()).then(|| policy.history.into()),
         }
     }
 }

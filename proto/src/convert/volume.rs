@@ -6,8 +6,10 @@ use super::scalar::{
     boxed, duration, duration_out, each, id, meta_in, meta_out, optional_id, required, time_in, time_out,
 };
 use crate::model::{
-    CopyOptions, CopySettings, KeptData, SideCopy, Slot, SlotMount, Volume, VolumeCopy, VolumeKind,
+    CopyOptions, CopyPurpose, CopySettings, KeptData, SideCopy, Slot, SlotMount, Volume, VolumeCopy,
+    VolumeKind,
 };
+use crate::wire::side_copy::Purpose;
 use crate::wire::{self, volume_placement::Kind};
 
 impl TryFrom<wire::VolumePlacement> for Volume {
@@ -122,7 +124,11 @@ fn side_copy_in(copy: wire::SideCopy) -> Result<SideCopy, Error> {
     Ok(SideCopy {
         id: id("id", copy.id)?,
         place: copy_in(required("place", copy.place)?)?,
-        purpose: enum_in::<wire::side_copy::Purpose, _>("purpose", copy.purpose)?,
+        purpose: if copy.is_history {
+            CopyPurpose::History
+        } else {
+            enum_in::<Purpose, _>("purpose", copy.purpose)?
+        },
         generation: copy.generation,
         taken_at: time_in("taken_at", copy.taken_at)?,
         expires_at: time_in("expires_at", copy.expires_at)?,
@@ -134,11 +140,40 @@ fn side_copy_out(copy: &SideCopy) -> wire::SideCopy {
     wire::SideCopy {
         id: copy.id.to_string(),
         place: Some(copy_out(&copy.place)),
-        purpose: wire::side_copy::Purpose::from(copy.purpose).into(),
+        purpose: Purpose::from(copy.purpose).into(),
+        is_history: copy.purpose == CopyPurpose::History,
         generation: copy.generation,
         taken_at: copy.taken_at.and_then(time_out),
         expires_at: copy.expires_at.and_then(time_out),
         retire_before: copy.retire_before,
+    }
+}
+
+impl From<Purpose> for CopyPurpose {
+    fn from(purpose: Purpose) -> Self {
+        match purpose {
+            Purpose::Incoming => Self::Incoming,
+            Purpose::Shadow => Self::Shadow,
+            Purpose::Checkpoint => Self::Checkpoint,
+            Purpose::Standby => Self::Standby,
+            Purpose::Replaced => Self::Replaced,
+            Purpose::Diverged => Self::Diverged,
+            Purpose::Found => Self::Found,
+        }
+    }
+}
+
+impl From<CopyPurpose> for Purpose {
+    fn from(purpose: CopyPurpose) -> Self {
+        match purpose {
+            CopyPurpose::Incoming => Self::Incoming,
+            CopyPurpose::Shadow => Self::Shadow,
+            CopyPurpose::Checkpoint => Self::Checkpoint,
+            CopyPurpose::Standby | CopyPurpose::History => Self::Standby,
+            CopyPurpose::Replaced => Self::Replaced,
+            CopyPurpose::Diverged => Self::Diverged,
+            CopyPurpose::Found => Self::Found,
+        }
     }
 }
 

@@ -1,5 +1,7 @@
 //! Converts operations on volumes.
 
+use std::num::NonZeroU64;
+
 use super::Error;
 use super::enums::enum_in;
 use super::scalar::{
@@ -58,6 +60,7 @@ fn kind_in(kind: Kind) -> Result<OperationKind, Error> {
         Kind::Verify(verify) => OperationKind::Verify(verify.try_into()?),
         Kind::Revert(revert) => OperationKind::Revert(Revert {
             copy: id("copy_id", revert.copy_id)?,
+            point: NonZeroU64::new(revert.point),
             keep: duration_or_zero("keep", revert.keep)?,
         }),
         Kind::Promotion(standby) => OperationKind::Promotion(id("promotion", standby)?),
@@ -79,9 +82,11 @@ fn kind_out(kind: &OperationKind) -> Kind {
         OperationKind::Backup(backup) => Kind::Backup(backup.to_string()),
         OperationKind::Restore(restore) => Kind::Restore(restore.into()),
         OperationKind::Verify(verify) => Kind::Verify(verify.into()),
-        OperationKind::Revert(revert) => {
-            Kind::Revert(wire::Revert { copy_id: revert.copy.to_string(), keep: duration_out(revert.keep) })
-        }
+        OperationKind::Revert(revert) => Kind::Revert(wire::Revert {
+            copy_id: revert.copy.to_string(),
+            point: revert.point.map_or(0, NonZeroU64::get),
+            keep: duration_out(revert.keep),
+        }),
         OperationKind::Promotion(standby) => Kind::Promotion(standby.to_string()),
         OperationKind::Refresh(standby) => Kind::Refresh(standby.to_string()),
         OperationKind::Checkpoint { keep } => Kind::Checkpoint(duration_out(*keep).unwrap_or_default()),

@@ -46,10 +46,12 @@ pub const OF_SERVICE: [&str; 18] = [
 ];
 
 /// The names of the settings that no label can carry, since a node keeps a volume's first labels.
-pub const OF_VOLUME: [&str; 18] = [
+pub const OF_VOLUME: [&str; 20] = [
     "standby",
     "every",
     "standby-node",
+    "keep-history",
+    "history-limit",
     "failover",
     "max-age",
     "lease",

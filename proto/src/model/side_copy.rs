@@ -29,6 +29,8 @@ pub enum CopyPurpose {
     Shadow,
     Checkpoint,
     Standby,
+    /// It was a standby, and stays until its history has expired.
+    History,
     /// It was current until a move, a restore or a revert.
     Replaced,
     /// It was current until a standby or a backup stood in for its lost node. It may have writes that no other
@@ -66,7 +68,12 @@ impl CopyPurpose {
     /// Returns whether the copy preserves an earlier state for the user. The others serve a feature, which
     /// overwrites them.
     pub const fn is_kept(self) -> bool {
-        matches!(self, Self::Checkpoint | Self::Replaced | Self::Diverged | Self::Found)
+        matches!(self, Self::History | Self::Checkpoint | Self::Replaced | Self::Diverged | Self::Found)
+    }
+
+    /// Returns whether the copy is a standby, or may have been one.
+    pub const fn may_have_history(self) -> bool {
+        matches!(self, Self::Standby | Self::History | Self::Diverged | Self::Found)
     }
 }
 
@@ -77,6 +84,7 @@ impl fmt::Display for CopyPurpose {
             Self::Shadow => "shadow",
             Self::Checkpoint => "checkpoint",
             Self::Standby => "standby",
+            Self::History => "history",
             Self::Replaced => "replaced",
             Self::Diverged => "diverged",
             Self::Found => "found",

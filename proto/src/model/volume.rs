@@ -3,9 +3,9 @@
 use std::path::{Path, PathBuf};
 
 use super::{
-    ContainerSpec, CopyId, CopyPurpose, CopySettings, DataTarget, DiskId, Driver, FILES_IMAGE_LABEL, Meta,
-    Node, NodeId, NodeState, OperationId, SideCopy, Slot, StackName, StandbyPolicy, Task, TaskStatus,
-    VolumeName,
+    ContainerSpec, CopyId, CopyPurpose, CopySettings, DataTarget, DiskId, Driver, FILES_IMAGE_LABEL,
+    HistoryPolicy, Meta, Node, NodeId, NodeState, OperationId, SideCopy, Slot, StackName, StandbyPolicy,
+    Task, TaskStatus, VolumeName,
 };
 
 /// The engine label with the identity of a node's disk.
@@ -137,6 +137,11 @@ impl Volume {
     pub fn has_standby(&self) -> bool {
         let is_standby = |copy: &SideCopy| copy.purpose == CopyPurpose::Standby && copy.expires_at.is_none();
         self.standby.is_some() || self.side_copies.iter().any(is_standby)
+    }
+
+    /// Returns whether the volume has a setting that 0.4 does not know.
+    pub fn has_history_setting(&self) -> bool {
+        self.standby.as_ref().is_some_and(|policy| policy.history != HistoryPolicy::default())
     }
 
     pub fn is_owned_by(&self, stack: &str) -> bool {

@@ -1,6 +1,7 @@
 //! Long work on a group of volumes, which the leader carries out. See `docs/internals/volume-operations.md`.
 
 use std::fmt;
+use std::num::NonZeroU64;
 use std::time::{Duration, SystemTime};
 
 use super::{BackupId, CopyId, Meta, NodeId, OperationId, Restore, StackName, Verify, VolumeName};
@@ -51,10 +52,12 @@ pub struct Move {
     pub bytes_per_second: u64,
 }
 
-/// Makes a side copy current.
+/// Makes a side copy current, or a point of its history.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Revert {
     pub copy: CopyId,
+    /// `None`: the latest state of the copy.
+    pub point: Option<NonZeroU64>,
     /// The time for which the present data is kept.
     pub keep: Duration,
 }

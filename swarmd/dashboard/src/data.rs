@@ -40,6 +40,12 @@ pub async fn standbys(visit: &Visit) -> Result<Vec<standby::Listed>> {
     Ok(visit.api.standbys().list(standby::ListRequest { stack, more_stacks }).await?.into_inner().standbys)
 }
 
+/// A manager without a quorum cannot list it, which must not hide the rest of the page.
+pub async fn history(visit: &Visit, volume: &str) -> operation::HistoryResponse {
+    let request = operation::HistoryRequest { volume: volume.into(), until: None };
+    visit.api.operations().history(request).await.map(tonic::Response::into_inner).unwrap_or_default()
+}
+
 /// The unfinished ones first, and then the newest.
 pub async fn operations(visit: &Visit) -> Result<Vec<Operation>> {
     let Query { stack, more_stacks, .. } = visit.scope();

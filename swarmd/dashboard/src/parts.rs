@@ -9,6 +9,7 @@ pub mod operations;
 pub mod source;
 pub mod standbys;
 pub mod tasks;
+pub mod timeline;
 
 use std::collections::BTreeSet;
 use std::time::{Duration, SystemTime};

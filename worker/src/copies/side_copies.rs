@@ -31,8 +31,13 @@ pub(super) async fn copy(commands: &Commands, command: CopyGroup, job: &Job) -> 
         copies: parse_all(command.copies)?,
         last_pass,
         bytes_per_second: NonZeroU64::new(command.bytes_per_second),
-        expect_files: command.expect_files,
     };
+
+    if !command.expect_files.is_empty() {
+        let volumes = request.copies.iter().map(|copy| copy.volume.clone());
+        let filled = volumes.filter(|volume| command.expect_files.contains(&volume.name));
+        commands.copies()?.check_not_emptied(filled.collect()).await?;
+    }
 
     let peer = match &command.peer {
         Some(grant) => Some(connect(commands, grant, job).await?),
@@ -43,7 +48,11 @@ pub(super) async fn copy(commands: &Commands, command: CopyGroup, job: &Job) -> 
 
 pub(super) async fn receive(commands: &Commands, command: Receive, job: &Job) -> Answer {
     let copies = parse_all(command.copies)?;
-    let mode = if command.is_journalled { ReceiveMode::Journalled } else { ReceiveMode::InPlace };
+    let mode = match command.history_time {
+        Some(time) => ReceiveMode::KeepingHistory { now: time.try_into().map_err(refusal)? },
+        None if command.is_journalled => ReceiveMode::Journalled,
+        None => ReceiveMode::InPlace,
+    };
     let grant = command.peer.ok_or_else(|| refusal("the command names no sender"))?;
 
     let stream = connect(commands, &grant, job).await?;
@@ -87,6 +96,6 @@ async fn connect(commands: &Commands, grant: &Grant, job: &Job) -> Result<Box<dy
     Ok(Box::new(until_cancelled(job, connecting).await?))
 }
 
-fn parse_all<M, T: TryFrom<M, Error = Error>>(messages: Vec<M>) -> Result<Vec<T>, Error> {
+pub(super) fn parse_all<M, T: TryFrom<M, Error = Error>>(messages: Vec<M>) -> Result<Vec<T>, Error> {
     messages.into_iter().map(T::try_from).collect()
 }

@@ -110,6 +110,8 @@ fn settings(volume: &Volume) -> Value {
         "Standby": standby.map_or(0, |policy| policy.count),
         "Every": standby.map(|policy| duration(policy.interval)),
         "StandbyNodes": standby.map(|policy| &policy.nodes),
+        "KeepHistory": standby.map(|policy| duration(policy.history.keep)),
+        "HistoryLimit": standby.and_then(|policy| policy.history.limit_bytes),
         "Failover": if failover.is_some() { "auto" } else { "manual" },
         "MaxAge": failover.map(|failover| duration(failover.max_age)),
         "Lease": failover.map(|failover| duration(failover.lease)),

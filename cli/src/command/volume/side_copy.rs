@@ -1,20 +1,17 @@
-//! `volume copy` and `volume revert`: the copies of volumes that no task mounts.
+//! `volume copy`: the copies of volumes that no task mounts.
 
-use std::time::{Duration, SystemTime};
+use std::time::SystemTime;
 
 use anyhow::{Context as _, Result, bail};
 use clap::{Args, Subcommand};
-use proto::model::{SideCopy, Volume};
-use proto::operation::{RemoveCopyRequest, RevertRequest};
+use proto::model::{CopyPurpose, SideCopy, Volume};
+use proto::operation::RemoveCopyRequest;
 use proto::volume::ListRequest;
 use serde_json::{Value, json};
 
 use super::known::{self, KnownVolumes};
-use super::progress;
 use crate::client::{Answer as _, Client, resolve};
-use crate::input::confirm;
 use crate::output::format::{Column, ListFormat};
-use crate::output::warning::note;
 use crate::units;
 
 const COLUMNS: [Column; 6] = [
@@ -56,23 +53,6 @@ pub struct Rm {
     copies: Vec<String>,
 }
 
-#[derive(Debug, Args)]
-pub struct Revert {
-    /// Time for which the present data is kept (default: the volume's setting, or 24h)
-    #[arg(long, value_name = "DURATION", value_parser = units::duration)]
-    keep: Option<Duration>,
-    /// Do not ask for confirmation
-    #[arg(short, long)]
-    force: bool,
-    /// Do not wait for the tasks to run
-    #[arg(short, long)]
-    detach: bool,
-    /// Name of the volume
-    volume: String,
-    /// ID of the copy, as "volume copy ls" shows it (default: the only one)
-    copy: Option<String>,
-}
-
 impl Command {
     pub async fn run(self, client: &Client) -> Result<()> {
         match self {
@@ -111,51 +91,27 @@ impl Rm {
     }
 }
 
-impl Revert {
-    pub async fn run(self, client: &Client) -> Result<()> {
-        let known = known::list(client, ListRequest::default()).await?;
-        let copy = find_copy(find_volume(&known, &self.volume)?, self.copy.as_deref())?;
-        note(announcement(&known, copy));
-        if !self.force && !confirm::ask("This takes the data back to that time.")? {
-            bail!("nothing was reverted");
-        }
-
-        let keep = self.keep.map(prost_types::Duration::try_from).transpose()?;
-        let request = RevertRequest { volume: self.volume, copy_id: copy.id.to_string(), keep };
-        let started = client.operations().revert(request).await.answer()?;
-        progress::follow_unless(self.detach, client, started).await
-    }
-}
-
-fn announcement(known: &KnownVolumes, copy: &SideCopy) -> String {
-    let members = known.values().filter(|known| known.volume.side_copy(&copy.id).is_some());
-    let names = Vec::from_iter(members.map(|known| known.volume.id.as_str())).join(", ");
-    let time = copy.taken_at.map_or("an unknown time".into(), |at| units::ago(at, SystemTime::now()));
-    format!(
-        "The {} copy on {} from {time} replaces the data of {names}, without any later writes. The tasks restart \
-         there, and any present data is kept as a copy.",
-        copy.purpose, copy.place.hostname
-    )
-}
-
-fn find_volume<'a>(known: &'a KnownVolumes, name: &str) -> Result<&'a Volume> {
+pub(super) fn find_volume<'a>(known: &'a KnownVolumes, name: &str) -> Result<&'a Volume> {
     known
         .get(name)
         .map(|known| &known.volume)
         .with_context(|| format!("the managers know no volume {name:?}"))
 }
 
-/// Without a prefix, finds the only copy that is kept for the user.
-fn find_copy<'a>(volume: &'a Volume, prefix: Option<&str>) -> Result<&'a SideCopy> {
+/// Without a prefix, finds the only copy that is kept for the user. A history counts only if there is no other.
+pub(super) fn find_copy<'a>(volume: &'a Volume, prefix: Option<&str>) -> Result<&'a SideCopy> {
+    let is_plain = |copy: &SideCopy| copy.purpose.is_kept() && copy.purpose != CopyPurpose::History;
+    let has_plain = volume.side_copies.iter().any(is_plain);
     let is_meant = |copy: &&SideCopy| match prefix {
         Some(prefix) => !prefix.is_empty() && copy.id.as_str().starts_with(prefix),
+        None if has_plain => is_plain(copy),
         None => copy.purpose.is_kept(),
     };
 
     let name = &volume.id;
     match Vec::from_iter(volume.side_copies.iter().filter(is_meant))[..] {
         [copy] => Ok(copy),
-        [] => bail!("volume {name} has no such copy: see \"swarmctl volume copy ls {name}\""),
+        [] => bail!("volume {name} has no such copy: see \"swarmctl volume history {name}\""),
         _ => bail!("volume {name} has several copies: choose an ID from \"swarmctl volume copy ls {name}\""),
     }
 }

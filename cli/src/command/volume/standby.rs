@@ -102,5 +102,7 @@ fn row(standby: &Listed) -> Value {
         "State": standby.state,
         "Reason": standby.reason,
         "SentBytes": standby.sent_bytes,
+        "HistoryBytes": standby.history.map(|history| history.bytes),
+        "HistoryLimit": standby.history.map(|history| history.limit_bytes),
     })
 }

@@ -12,7 +12,7 @@ use crate::output::warning::warn;
 // The table that reads stack files parses the values.
 #[derive(Debug, Default, Args)]
 pub struct Update {
-    /// Number of other nodes that keep a copy; 0 deletes the standbys
+    /// Number of other nodes that keep a copy; 0 ends the standbys
     #[arg(long, value_name = "NUMBER")]
     standby: Option<String>,
     /// Time between two refreshes of a standby (default: 1m)
@@ -21,6 +21,12 @@ pub struct Update {
     /// Keep standbys only on these nodes; "" allows all
     #[arg(long, value_name = "NODE")]
     standby_node: Vec<String>,
+    /// Time for which a standby keeps what a refresh replaces; 0 deletes that history (default: 24h)
+    #[arg(long, value_name = "DURATION")]
+    keep_history: Option<String>,
+    /// Most space for that history (default, or 0: a quarter of the free space)
+    #[arg(long, value_name = "BYTES")]
+    history_limit: Option<String>,
     /// With "auto", a standby takes over when the node is lost (default: manual)
     #[arg(long, value_name = "MODE")]
     failover: Option<String>,
@@ -85,11 +91,13 @@ impl Update {
     }
 
     /// In the order of the table.
-    fn flags(&self) -> [(&str, &[String]); 13] {
+    fn flags(&self) -> [(&str, &[String]); 15] {
         [
             ("standby", self.standby.as_slice()),
             ("every", self.every.as_slice()),
             ("standby-node", self.standby_node.as_slice()),
+            ("keep-history", self.keep_history.as_slice()),
+            ("history-limit", self.history_limit.as_slice()),
             ("failover", self.failover.as_slice()),
             ("max-age", self.max_age.as_slice()),
             ("lease", self.lease.as_slice()),

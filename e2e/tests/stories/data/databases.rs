@@ -1,9 +1,10 @@
 //! PostgreSQL, MariaDB and SQLite are moved, restored and failed over while they commit and write checkpoints.
 //!
-//! `ROUNDS` is the number of moves, of backups and of failovers. `SEED` chooses the faults.
+//! `ROUNDS` is the number of moves, of backups, of failovers and of rewinds. `SEED` chooses the faults.
 
 mod bank;
 mod faults;
+mod rewinds;
 mod witness;
 
 use std::time::{Duration, Instant};

@@ -1,5 +1,7 @@
 //! A standby follows its volume, and takes over from a node that has died or lost its data.
 
+use std::time::{Duration, Instant};
+
 use e2e::{Host, Lab, TIMEOUT, quoted, wait};
 
 use super::moves::{exec, node_of};
@@ -41,6 +43,19 @@ fn deploy(manager: &Host) {
 #[track_caller]
 fn wait_for_standby(manager: &Host, expected: &str) {
     manager.wait_output("swarmctl volume standby ls --format '{{.Source}} {{.Node}} {{.State}}'", expected);
+}
+
+/// Waits until the only standby has all writes up to now.
+#[track_caller]
+pub(super) fn wait_for_refresh(manager: &Host) {
+    let called = Instant::now();
+    wait("a refresh", 3 * TIMEOUT, || {
+        let elapsed = called.elapsed();
+        let row = manager.sh("swarmctl volume standby ls --format '{{.Age}} {{.State}} {{.Reason}}'").ok();
+        let age = row.split_once(" fresh").and_then(|(age, _)| proto::units::parse_duration(age));
+        // The age is rounded down to seconds.
+        age.filter(|age| *age + Duration::from_secs(1) < elapsed).ok_or(row)
+    });
 }
 
 #[test]
@@ -85,36 +100,38 @@ fn a_standby_takes_over_and_the_old_node_keeps_its_data_aside() {
 }
 
 #[test]
-fn an_emptied_volume_comes_back_from_its_standby() {
-    let lab = Lab::swarm_with_own_folders("standby-emptied", 1, 1);
+fn a_wiped_volume_comes_back_whether_or_not_the_standby_has_seen_the_wipe() {
+    let lab = Lab::swarm_with_own_folders("standby-wiped", 1, 1);
     let manager = lab.host(1);
+    let wipe = || exec(manager, "shop_db", "rm /data/table; echo initialised | tee /data/rows >/wal/log");
+    let rows = || exec(manager, "shop_db", "echo $(cat /data/rows /wal/log) $(ls /data)");
     deploy(manager);
 
-    exec(manager, "shop_db", "rm /data/table /data/rows");
-    wait_for_standby(manager, "h2 h1 failing");
-    manager.wait_output("swarmctl status || true", "If the volume has lost its data");
-    manager.sh("swarmctl volume promote --force shop_db 2>&1").prints("has lost the data of shop_db");
-    assert_eq!(exec(manager, "shop_db", "cat /data/rows").trim(), "copied");
-}
+    let before = manager.sh("date --utc +%FT%T.%NZ").ok();
+    wipe();
+    wait_for_refresh(manager);
+    manager.sh("swarmctl volume history shop_db").prints("-3.8");
+    manager.sh("swarmctl volume revert --force --to 1h shop_db").fails("its oldest copy is from");
 
-#[test]
-fn a_task_that_starts_on_a_wiped_volume_never_overwrites_the_standby() {
-    let lab = Lab::swarm_with_own_folders("standby-refilled", 1, 2);
-    let manager = lab.host(1);
-    manager.sh("swarmctl node update --availability pause h3").ok();
-    deploy(manager);
-    manager.sh("swarmctl volume update --every 1h shop_db 2>&1").prints("stack shop resets every");
+    let revert = format!("swarmctl volume revert --to {} shop_db", before.trim());
+    manager.sh(&format!("{revert} </dev/null")).fails("from the standby copy on h1");
+    manager.sh(&format!("{revert} --force")).ok();
+    assert_eq!(rows().trim(), "copied copied rows table");
 
-    exec(manager, "shop_db", "rm /data/table /data/rows");
-    manager.sh("swarmctl service update --force shop_db").ok();
-    exec(manager, "shop_db", "echo initialised >/data/rows");
-    // The new node has not seen the empty volume.
-    manager.sh("swarmctl node update --availability active h3 && swarmctl volume move shop_db h3").ok();
+    // The data that the revert has replaced is the only ordinary copy.
+    wait_for_standby(manager, "h1 h2 fresh");
+    manager.sh("swarmctl volume revert --force shop_db").ok();
+    assert_eq!(rows().trim(), "initialised initialised rows");
+    manager.sh(&format!("{revert} --force")).ok();
 
-    manager.sh("swarmctl volume update --every 1s shop_db").ok();
-    manager.wait_output("swarmctl status || true", "was empty when a container started");
-    manager.sh("swarmctl volume promote --force shop_db 2>&1").prints("has lost the data");
-    assert_eq!(exec(manager, "shop_db", "cat /data/rows").trim(), "copied");
+    // No refresh is under way once one has failed.
+    wait_for_standby(manager, "h1 h2 fresh");
+    manager.sh("swarmctl volume update --before-copy shop_db:false shop_db").ok();
+    wait_for_standby(manager, "h1 h2 failing");
+    wipe();
+    manager.sh("swarmctl volume promote shop_db </dev/null").fails("has lost the data of shop_db");
+    manager.sh("swarmctl volume promote --force shop_db").ok();
+    assert_eq!(rows().trim(), "copied copied rows table");
 }
 
 #[test]
@@ -127,7 +144,7 @@ fn a_removed_volume_comes_back_from_its_last_copy() {
     manager.sh("swarmctl stack rm shop").ok();
     // Without the service, the next refresh drops the unnamed volume, which the prune must then remove.
     wait("a standby of shop_db alone", TIMEOUT, || {
-        let copied = manager.sh("swarmctl volume copy ls --format '{{.Volume}}'").ok();
+        let copied = manager.sh("swarmctl volume standby ls --format '{{.Volumes}}'").ok();
         if copied == "shop_db" { Ok(()) } else { Err(copied) }
     });
     source.wait_output("swarmctl volume rm shop_db 2>&1 || true", "in use by a standby");

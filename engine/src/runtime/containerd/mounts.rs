@@ -59,12 +59,6 @@ impl Mounts {
         owner: (u32, u32),
         labels: Option<&Labels>,
     ) -> Result<Vec<BindMount>, Error> {
-        for mount in &config.mounts {
-            if let MountKind::Bind { source, .. } = &mount.kind {
-                self.volumes.note_mount(source).await;
-            }
-        }
-
         let declared: Vec<_> = image.volumes.iter().flat_map(|volumes| volumes.keys().cloned()).collect();
         let mut placed = Vec::new();
         let replica = Replica::of(&config.id, &config.labels);
@@ -75,7 +69,6 @@ impl Mounts {
                 replica.name(&mut spec, &mount.target);
             }
             let held = self.volumes.acquire(spec, &config.id, &mount.target).await?;
-            self.volumes.note_mount(&held.files).await;
             if keeper.is_some() {
                 self.volumes.mark_unnamed(&held.name, &mount.target).await?;
             }

@@ -5,14 +5,13 @@ use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
 use engine::copies::{
-    Access, Activation, CopyRequest, Inspection, Job, LastPass, ReceiveMode, Retirement, SideCopyRef,
-    VolumeRef,
+    Access, Activation, Inspection, Job, LastPass, ReceiveMode, Retirement, SideCopyRef, VolumeRef,
 };
 use engine::runtime::{BindOptions, ContainerConfig, Mount, MountKind, Propagation, Runtime};
 use engine::volume::VolumeSpec;
 use nix::mount::{MsFlags, mount};
 
-use super::{IDLE, Site, assert_fails, frozen, read, request, side};
+use super::{IDLE, Site, assert_fails, frozen, read, side};
 use crate::node::within_limit;
 
 const EPOCH: u64 = 5;
@@ -169,8 +168,7 @@ async fn data_that_cannot_be_copied_is_refused() {
 
     site.write("a", "1").await;
     fs::remove_file(site.live("a", "row")).unwrap();
-    let expecting = CopyRequest { expect_files: vec!["a".into()], ..request(&[side("a", "x")], frozen()) };
-    assert_fails(site.copies.copy(expecting, None, &Job::default()).await, "is empty although");
+    assert_fails(site.copies.check_not_emptied(vec![side("a", "x").volume]).await, "although it had files");
     assert!(site.side_copy_ids().await.is_empty());
 }
 

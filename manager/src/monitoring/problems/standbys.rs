@@ -1,16 +1,17 @@
-//! Finds volumes that lack the standbys that they ask for.
+//! Finds volumes that lack the standbys or the history that they ask for.
 
 use std::time::SystemTime;
 
 use proto::model::Standby;
 use proto::stats::{Condition, ProblemCode};
+use proto::units::{self, rounded_bytes};
 use raft_store::Tables;
 
 use super::failover;
 use crate::monitoring::condition::warning;
 use crate::standbys::groups::Protected;
 use crate::standbys::status::{self, State};
-use crate::standbys::{promotion, records};
+use crate::standbys::{promotion, records, retention};
 use crate::volumes::operations::describe::node_name;
 
 pub(super) fn problems(view: &Tables, group: &Protected, now: SystemTime) -> Vec<Condition> {
@@ -21,7 +22,56 @@ pub(super) fn problems(view: &Tables, group: &Protected, now: SystemTime) -> Vec
         );
         warning(ProblemCode::StandbyMissing, "standby missing", state.reason(), &remedy)
     });
-    missing.into_iter().chain(stale(view, group, now)).collect()
+    let short = group.standbys(view).into_iter().find_map(|standby| short_history(view, group, standby));
+    missing.into_iter().chain(stale(view, group, now)).chain(short).collect()
+}
+
+fn short_history(view: &Tables, group: &Protected, standby: &Standby) -> Option<Condition> {
+    let policy = group.policy.history;
+    if policy.keep.is_zero() || view.node(&standby.node).is_none() {
+        return None;
+    }
+
+    let name = &group.anchor;
+    let node = node_name(view, &standby.node);
+    let problem = |reason: &str, remedy: &str| {
+        Some(warning(ProblemCode::HistoryShort, "history short", reason, remedy))
+    };
+    if let Err(error) = retention::check_supported(view, &standby.node) {
+        return problem(
+            &format!("its standby cannot undo a mistake: {error}"),
+            "Upgrade: `swarmctl swarm upgrade`",
+        );
+    }
+
+    // A changed setting gets its chance with the next refresh.
+    match &standby.history.as_ref().filter(|history| history.policy == policy)?.state {
+        Err(failure) => problem(
+            &format!("the history of its standby cannot be thinned: {failure}"),
+            "Fix the cause; the managers keep trying.",
+        ),
+        Ok(state) if state.is_cut_short => problem(
+            &format!(
+                "the history on {node} has reached its limit of {}, and lacks a part of the last {}",
+                rounded_bytes(state.limit_bytes as f32),
+                units::duration(policy.keep)
+            ),
+            &format!(
+                "Give it more room: `swarmctl volume update --history-limit SIZE {name}`. Or ask for a shorter time \
+                 with --keep-history."
+            ),
+        ),
+        Ok(state) if state.missing_bytes > 0 => problem(
+            &format!(
+                "{node} lacks {} to return to a point of its history",
+                rounded_bytes(state.missing_bytes as f32)
+            ),
+            &format!(
+                "Free space there, or choose another node: `swarmctl volume update --standby-node NODE {name}`"
+            ),
+        ),
+        Ok(_) => None,
+    }
 }
 
 fn stale(view: &Tables, group: &Protected, now: SystemTime) -> Option<Condition> {
@@ -45,17 +95,16 @@ fn remedy(view: &Tables, group: &Protected, standby: &Standby, state: &State, no
             Err(_) => "Bring back the node that has its data.".into(),
         };
     }
-    if !records::is_ready(view, &standby.node) {
+    if view.node(&standby.node).is_none_or(|node| records::is_away(view, node)) {
         return format!(
             "Bring {node} back, or make sure that another node can run the services and replace it."
         );
     }
 
     match state {
-        State::Failing(_) if records::has_seen_loss(standby) => format!(
-            "If the volume has lost its data: `swarmctl volume promote {name}`. If it was emptied on purpose, run \
-             `swarmctl volume update --standby 0 {name}` and ask for a new standby."
-        ),
+        State::Failing(_) if standby.missing_volume.is_some() => {
+            format!("Start on the standby, which still has the data: `swarmctl volume promote {name}`")
+        }
         State::Failing(_) => format!(
             "Fix the cause; the managers keep trying. If {node} lacks room, free some or choose another node: \
              `swarmctl volume update --standby-node NODE {name}`"

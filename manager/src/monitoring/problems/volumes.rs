@@ -73,10 +73,14 @@ pub(super) fn found_copy(view: &Tables, volume: &Volume) -> Option<Condition> {
 pub(super) fn failing_move(view: &Tables, operation: &VolumeOperation, now: SystemTime) -> Option<Condition> {
     let is_move = |it: &VolumeOperation| matches!(it.kind, OperationKind::Move(_) | OperationKind::Revert(_));
     let supersedes = |later: &VolumeOperation| {
-        is_move(later)
+        let switches =
+            is_move(later) || matches!(later.kind, OperationKind::Promotion(_) | OperationKind::Restore(_));
+        switches
             && later.meta.created_at > operation.meta.created_at
-            && later.volumes == operation.volumes
+            && later.volumes.iter().any(|name| operation.volumes.contains(name))
     };
+    let still_exists =
+        |volume: &Volume| volume.has_data() && volume.meta.created_at <= operation.meta.updated_at;
     if !is_move(operation) {
         return None;
     }
@@ -84,6 +88,7 @@ pub(super) fn failing_move(view: &Tables, operation: &VolumeOperation, now: Syst
     let (state, remedy) = match operation.state {
         OperationState::Failed
             if now < operation.meta.updated_at + FAILURE_SHOWN_FOR
+                && side_copies::stored(view, &operation.volumes).any(still_exists)
                 && !view.volume_operations().iter().any(|later| supersedes(later)) =>
         {
             ("failed", "Fix the cause, and repeat the command.")

@@ -79,6 +79,8 @@ pub(crate) fn to_manage(tables: &Tables) -> Capabilities {
         (tables.count(Kind::BackupTarget) > 0, Capability::VolumeCopies),
         (tables.count(Kind::VolumeOperation) > 0, Capability::VolumeCopies),
         (tables.volumes().iter().any(|volume| edit::uses_copies(volume)), Capability::VolumeCopies),
+        (tables.volumes().iter().any(|volume| volume.has_history_setting()), Capability::VolumeHistory),
+        (tables.standbys().iter().any(|standby| standby.history.is_some()), Capability::VolumeHistory),
         (tables.count(Kind::Lease) > 0, Capability::VolumeCopies),
         (tables.count(Kind::Stack) > 0, Capability::Stacks),
         (tables.services().iter().any(|service| service.is_stopped()), Capability::StoppedServices),

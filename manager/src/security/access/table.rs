@@ -197,6 +197,7 @@ const TABLE: &[(&str, Peers, &[Call])] = &[
         operator("Cancel").on::<operation::CancelRequest>().audited("volume operation cancel"),
         operator("MoveVolume").on::<operation::MoveRequest>().audited("volume move"),
         operator("Drain").on::<operation::DrainRequest>().audited("node update --move-volumes"),
+        viewer("History").on::<operation::HistoryRequest>().named("volume history"),
         operator("Revert").on::<operation::RevertRequest>().audited("volume revert"),
         operator("RemoveCopy").on::<operation::RemoveCopyRequest>().audited("volume copy rm"),
     ]),

@@ -1,5 +1,6 @@
 //! Sends the commands of copies to nodes, and reads their answers. It writes nothing to the store.
 
+use std::num::NonZeroU64;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,10 +9,13 @@ use futures_util::stream::BoxStream;
 use proto::copy::command::Kind;
 use proto::copy::copy_group::Mode;
 use proto::copy::{
-    Command, Copied, CopyGroup, Event, Inspect, Inspected, Pull, Receive, SetAside, SideCopyRef, VolumeRef,
-    event, outcome,
+    Command, Copied, CopyGroup, Event, HistoryState, Inspect, Inspected, ListPoints, Point, Pull, Receive,
+    Rewind, SetAside, SideCopyRef, Span, Thin, VolumeRef, event, outcome,
 };
-use proto::model::{CopyPurpose, FILES_IMAGE_LABEL, Node, NodeId, NodeState, Service, ServiceId, VolumeName};
+use proto::model::{
+    CopyId, CopyPurpose, FILES_IMAGE_LABEL, HistoryPolicy, Node, NodeId, NodeState, Service, ServiceId,
+    VolumeName,
+};
 use proto::printable::abridged_to;
 use proto::wire::container_spec::PullOptions;
 use raft_store::{Store, Tables};
@@ -23,6 +27,7 @@ use super::describe::{node_name, volume_names};
 use super::failure::Failure;
 use crate::cluster::store_wait::until_found;
 use crate::nodes::grants;
+use crate::standbys::retention;
 use crate::volumes::side_copies::{self, CopySet};
 
 /// Limits a node's text before it is stored.
@@ -151,10 +156,7 @@ impl Link {
 
         let options =
             (mode == Mode::Frozen).then(|| side_copies::options(&view, &copies.volumes)).transpose()?;
-        // A source that has lost its data must not empty the standby.
-        let filled = view.standbys().get(&copies.id).into_iter().flat_map(|standby| &standby.filled_volumes);
         Ok(CopyGroup {
-            expect_files: filled.map(ToString::to_string).collect(),
             copies: copies.refs(&view),
             mode: mode.into(),
             options: options.as_ref().map(Into::into),
@@ -189,6 +191,7 @@ impl Link {
             copies: command.copies.clone(),
             is_journalled: copies.has_purpose(&view, CopyPurpose::Standby),
             peer: Some(to_receive),
+            history_time: retention::of_copy(&view, &copies.id).map(|_| self.store.clock().now().into()),
         };
         drop(view);
 
@@ -204,6 +207,51 @@ impl Link {
                 Ok(_) => sending.await,
                 Err(failure) => Err(cause(failure, sending).await),
             },
+        }
+    }
+
+    pub async fn thin(&self, copies: &CopySet, policy: HistoryPolicy) -> Result<HistoryState, Failure> {
+        let view = self.store.view();
+        let timeline = view.timeline();
+        let now = timeline.map_or_else(|| self.store.clock().now(), |timeline| timeline.seen_until);
+        let gaps = timeline.iter().flat_map(|timeline| &timeline.gaps);
+
+        let command = Thin {
+            copies: copies.refs(&view),
+            policy: Some(policy.into()),
+            now: Some(now.into()),
+            unseen: gaps.map(|gap| Span { from: Some(gap.from.into()), to: Some(gap.to.into()) }).collect(),
+        };
+        drop(view);
+
+        match self.call(&copies.node, Kind::Thin(command)).await? {
+            Some(outcome::Kind::History(state)) => Ok(state),
+            _ => Err(self.unexpected(&copies.node)),
+        }
+    }
+
+    /// The history of the first volume, the oldest point first.
+    pub async fn points(&self, copies: &CopySet) -> Result<Vec<Point>, Failure> {
+        let command = ListPoints { copies: copies.refs(&self.store.view()) };
+        match self.call(&copies.node, Kind::ListPoints(command)).await? {
+            Some(outcome::Kind::Points(listed)) => Ok(listed.points),
+            _ => Err(self.unexpected(&copies.node)),
+        }
+    }
+
+    /// Rebuilds a point in the side copies `into`, which must be recorded. Without one, they get the latest state and
+    /// the history.
+    pub async fn rewind(
+        &self,
+        copies: &CopySet,
+        point: Option<NonZeroU64>,
+        into: &CopyId,
+    ) -> Result<Copied, Failure> {
+        let point = point.map_or(0, NonZeroU64::get);
+        let command = Rewind { copies: copies.refs(&self.store.view()), point, into: into.to_string() };
+        match self.call(&copies.node, Kind::Rewind(command)).await? {
+            Some(outcome::Kind::Copied(copied)) => Ok(copied),
+            _ => Err(self.unexpected(&copies.node)),
         }
     }
 

@@ -14,7 +14,7 @@ use raft_store::{Tables, Transaction};
 use super::attempt::Attempt;
 use super::describe::{node_name, volume_names};
 use super::failure::Failure;
-use super::{lifecycle, link, preflight};
+use super::{lifecycle, link, preflight, preserving};
 use crate::error::Error;
 use crate::objects::placement;
 use crate::volumes::group::{self, Group};
@@ -93,6 +93,7 @@ pub(super) async fn run(attempt: &Attempt<'_>, order: &Move) -> Result<(), Failu
         let name = node_name(&attempt.view(), &target);
         attempt.announce(format!("pulling the images on {name}"));
         attempt.link.pull_images(&target, &group.services).await?;
+        preserving::preserve(attempt, &copies).await?;
 
         attempt.announce(format!("copying to {name}"));
         copy_while_running(attempt, order, &group.node, &copies).await?;

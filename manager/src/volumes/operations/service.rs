@@ -1,28 +1,32 @@
 //! Serves the clients' calls about operations. Any manager can: it only writes to the store, and the leader
 //! takes it from there.
 
+use std::num::NonZeroU64;
 use std::sync::Arc;
+use std::time::{Duration, SystemTime};
 
 use proto::capabilities::Capability;
 use proto::convert::duration;
 use proto::model::{CopyId, CopyPurpose, NodeId, OperationId, OperationState, VolumeName, VolumeOperation};
+use proto::operation::history_request::Until;
 use proto::operation::{
-    Activity, CancelRequest, DrainRequest, Empty, ListRequest, ListResponse, Listed, MoveOptions,
-    MoveRequest, RemoveCopyRequest, RevertRequest, Started, operations_server,
+    Activity, CancelRequest, DrainRequest, Empty, HistoryRequest, HistoryResponse, ListRequest, ListResponse,
+    Listed, MoveOptions, MoveRequest, RemoveCopyRequest, RevertRequest, Started, operations_server,
 };
 use raft_store::{Store, Tables, Transaction, View};
 use tonic::{Request, Response, Status};
 
 use super::activity::Activities;
 use super::link::Link;
+use super::moments::{self, Moments};
 use super::{describe, drain, lifecycle, moving, preflight, reverting};
 use crate::cluster::managers::Connections;
 use crate::error::{Error, enumerate, status};
 use crate::objects::capabilities;
 use crate::security::access::caller;
+use crate::timeline;
 use crate::volumes::destination;
 use crate::volumes::group::{self, Group};
-use crate::volumes::side_copies::CopySet;
 
 pub struct Operations {
     pub store: Store,
@@ -108,6 +112,22 @@ impl operations_server::Operations for Operations {
         Ok(started(&ids, Vec::new()))
     }
 
+    async fn history(&self, request: Request<HistoryRequest>) -> Result<Response<HistoryResponse>, Status> {
+        let request = request.into_inner();
+        let name = VolumeName::from(request.volume);
+
+        let view = self.fresh_view().await?;
+        let volume = view.volumes().get(&name).ok_or_else(|| Error::not_found("volume", &name))?;
+        let now = timeline::date(&view, self.store.clock().now());
+        let until = request.until.map(|until| time_of(until, now)).transpose()?;
+
+        let moments = Moments::of_copies(&self.link, &view, volume).await;
+        Ok(Response::new(match until {
+            Some(time) => moments.choose(&self.link, &view, &name, time).await?,
+            None => moments.into_listing(&self.link, &view, volume).await,
+        }))
+    }
+
     async fn revert(&self, request: Request<RevertRequest>) -> Result<Response<Started>, Status> {
         let actor = caller::actor(&request);
         let request = request.into_inner();
@@ -115,13 +135,15 @@ impl operations_server::Operations for Operations {
         let name = VolumeName::from(request.volume);
         let copy = CopyId::from(request.copy_id);
 
-        let start = |tx: &mut Transaction| match purpose_of(tx, &name, &copy)? {
-            purpose if purpose.is_kept() => reverting::start(tx, &copy, keep),
-            CopyPurpose::Standby => {
-                Err(Error::invalid("copy", &copy, "for a standby, use \"swarmctl volume promote\""))
-            }
-            purpose => Err(Error::invalid("copy", &copy, format!("{purpose} copies may be incomplete"))),
-        };
+        let view = self.fresh_view().await?;
+        let purpose = purpose_of(&view, &name, &copy)?;
+        if !purpose.is_kept() && purpose != CopyPurpose::Standby {
+            return Err(Error::invalid("copy", &copy, format!("{purpose} copies may be incomplete")).into());
+        }
+
+        let copies = moments::select(&self.link, &view, &name, &copy, request.point).await?.copies;
+        let point = NonZeroU64::new(request.point);
+        let start = |tx: &mut Transaction| reverting::start_with(tx, copies.clone(), point, keep);
         let id = self.store.update(&actor, start).await.map_err(status)?;
         Ok(started(&[id], Vec::new()))
     }
@@ -180,6 +202,22 @@ fn select<'a>(view: &'a Tables, request: &ListRequest) -> Vec<&'a VolumeOperatio
 fn options_in(options: Option<MoveOptions>) -> Result<moving::Options, Error> {
     let MoveOptions { keep, bytes_per_second } = options.unwrap_or_default();
     Ok(moving::Options { keep: duration("options.keep", keep)?, bytes_per_second })
+}
+
+/// Allows for the listed times, which are rounded up to a second.
+fn time_of(until: Until, now: SystemTime) -> Result<SystemTime, Error> {
+    let time = match until {
+        Until::At(at) => SystemTime::try_from(at).ok(),
+        Until::Ago(ago) => now.checked_sub(duration("ago", Some(ago))?.unwrap_or_default()),
+    };
+    let time = time.filter(|time| (SystemTime::UNIX_EPOCH..=now + Duration::from_secs(1)).contains(time));
+
+    time.ok_or_else(|| {
+        let now = humantime::format_rfc3339_seconds(now);
+        Error::Precondition(format!(
+            "the time must lie in the past: it is {now} now, and a time without a zone is in UTC"
+        ))
+    })
 }
 
 fn started(ids: &[OperationId], notes: Vec<String>) -> Response<Started> {
@@ -241,7 +279,7 @@ fn remove_copy(tx: &mut Transaction, name: &VolumeName, id: &CopyId) -> Result<(
     lifecycle::check_idle(tx, name)?;
 
     // The caller's rights were checked only for the stack of this volume.
-    let mut copies = CopySet::by_id(tx, id).ok_or_else(|| Error::not_found("copy", id))?;
+    let mut copies = reverting::made_with(tx, name, id)?;
     let owner = |name: &VolumeName| tx.volumes().get(name).and_then(|volume| volume.owner.clone());
     copies.volumes.retain(|other| owner(other) == owner(name));
     copies.discard(tx);

@@ -12,7 +12,6 @@ use proto::model::{
     VolumeKind, VolumeOperation,
 };
 use raft_store::{Tables, Transaction};
-use ring::digest::{SHA256, digest};
 
 use super::{describe, lifecycle};
 use crate::standbys::records;
@@ -163,10 +162,7 @@ impl Switch<'_> {
 
     /// A repeated activation arrives at the same id.
     fn id_of_old_data(&self, node: &NodeId) -> CopyId {
-        let hash = digest(&SHA256, format!("{}/{}/{node}", self.operation.id, self.generation).as_bytes());
-        CopyId::from_random(
-            hash.as_ref().iter().take(16).fold(0, |bits, byte| (bits << 8) | u128::from(*byte)),
-        )
+        side_copies::derived_id(&format!("{}/{}/{node}", self.operation.id, self.generation))
     }
 
     fn outcome(&self, view: &Tables, node: &Node) -> String {
@@ -189,6 +185,10 @@ impl Switch<'_> {
                 None => "until you remove it".into(),
             };
             sentences.push(format!("{} keeps the previous data {time}.", old.name()));
+        }
+        let is_history = |copy: &SideCopy| copy.purpose == CopyPurpose::History && *copy.node() == node.id;
+        if let Some(volume) = volumes.iter().find(|it| side_copies::kept(it).any(is_history)) {
+            sentences.push(format!("\"swarmctl volume history {}\" lists the earlier states.", volume.id));
         }
         if !paths.is_empty() {
             sentences.push(format!("The old files in {} stay on {}.", paths.join(", "), old.name()));

@@ -1,5 +1,6 @@
 mod checkpoints;
 mod disks;
+mod history;
 mod standbys;
 mod swarm;
 

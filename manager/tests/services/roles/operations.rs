@@ -18,7 +18,11 @@ async fn add_stack(swarm: &Swarm, stack: &str) {
         meta: Meta::default(),
         stack: Some(stack.into()),
         volumes: vec![volume.id.clone()],
-        kind: OperationKind::Revert(Revert { copy: "shared".into(), keep: CopySettings::DEFAULT_KEEP }),
+        kind: OperationKind::Revert(Revert {
+            copy: "shared".into(),
+            point: None,
+            keep: CopySettings::DEFAULT_KEEP,
+        }),
         state: OperationState::Cancelled,
         failures: 0,
         error: String::new(),

@@ -48,7 +48,7 @@ fn volume_kind() -> impl Strategy<Value = VolumeKind> {
 prop_compose! {
     fn side_copy()(
         (id, place, generation) in (id(), volume_copy(), any::<u64>()),
-        purpose in value::<proto::wire::side_copy::Purpose, _>(),
+        purpose in prop_oneof![value::<proto::wire::side_copy::Purpose, _>(), Just(CopyPurpose::History)],
         taken_at in proptest::option::of(time()),
         expires_at in proptest::option::of(time()),
         retire_before in any::<Option<u64>>(),
@@ -71,9 +71,11 @@ prop_compose! {
     fn standby_policy()(
         (count, nodes) in (1..=StandbyPolicy::MAX_COUNT, few(text())),
         max_age in proptest::option::of(duration()),
+        (hours, limit_bytes) in (0..48_u64, proptest::option::of(1..u64::MAX)),
     ) -> StandbyPolicy {
         let failover = max_age.map(|max_age| Failover { max_age, lease: Failover::DEFAULT_LEASE });
-        StandbyPolicy { count, nodes, failover, ..StandbyPolicy::default() }
+        let history = HistoryPolicy { keep: std::time::Duration::from_hours(hours), limit_bytes };
+        StandbyPolicy { count, nodes, failover, history, ..StandbyPolicy::default() }
     }
 }
 

@@ -1,9 +1,7 @@
-//! One volume: its standbys, side copies, operations and backups.
-
-use std::time::SystemTime;
+//! One volume: its standbys, history, operations and backups.
 
 use maud::{Markup, html};
-use proto::model::{Backup, BackupScope, CopyPurpose, SideCopy, Volume};
+use proto::model::{Backup, BackupScope, Volume};
 use proto::stats::{Condition, Severity};
 use proto::volume::Listed;
 
@@ -13,10 +11,7 @@ use crate::actions::controls;
 use crate::actions::volume::{Move, Promote};
 use crate::api::{Result, model};
 use crate::data;
-use crate::parts::list::table;
-use crate::parts::{
-    ago, backups, badge, callout, facts, link, operations, rough_duration, section, standbys, text,
-};
+use crate::parts::{backups, callout, facts, link, operations, section, standbys, timeline};
 use crate::visit::Visit;
 
 /// The rows of each history. The pages for operations and backups have the rest.
@@ -30,6 +25,7 @@ pub async fn page(visit: &Visit, name: &str) -> Result<Page> {
     let targets = data::writable_targets(visit).await?;
     let selection = Selection { scope: BackupScope::Volume(volume.id.clone()), targets };
 
+    let history = data::history(visit, name).await;
     let mut operations = data::operations(visit).await?;
     operations.retain(|operation| operation.stored.volumes.contains(&volume.id));
     let mut backups = data::backups(visit, "").await?;
@@ -52,7 +48,7 @@ pub async fn page(visit: &Visit, name: &str) -> Result<Page> {
         (details(&volume, &listed, &backups))
         @if !operations.is_empty() { (section("Operations", &operations::list(operations.iter().take(RECENT)))) }
         @if !standbys.is_empty() { (section("Standbys", &standbys::list(&standbys))) }
-        (side_copies(&volume))
+        @if !history.moments.is_empty() { (section("History", &timeline::list(&history))) }
         @if !backups.is_empty() { (section("Backups", &backups::list(backups.iter().take(RECENT)))) }
     };
     Ok(Page { title: volume.kind.host_path().unwrap_or(name).into(), tools, body })
@@ -72,28 +68,4 @@ fn details(volume: &Volume, listed: &Listed, backups: &[Backup]) -> Markup {
         ("Users", html! { @for user in &listed.users { p { (link("services", user, user)) } } }),
         ("Last good backup", backups::last_good(backups, &volume.id)),
     ])
-}
-
-fn side_copies(volume: &Volume) -> Markup {
-    let others = volume.side_copies.iter().filter(|copy| copy.purpose != CopyPurpose::Standby);
-    let rows = Vec::from_iter(others.map(side_copy));
-    html! { @if !rows.is_empty() { (section("Other copies", &table(["Copy", "Purpose", "Node", "Taken", "Kept"], rows))) } }
-}
-
-fn side_copy(copy: &SideCopy) -> [Markup; 5] {
-    let needs_decision = matches!(copy.purpose, CopyPurpose::Diverged | CopyPurpose::Found);
-    let kept = match copy.expires_at.map(|end| end.duration_since(SystemTime::now())) {
-        Some(Ok(rest)) => format!("for another {}", rough_duration(rest)),
-        Some(Err(_)) => "being removed".into(),
-        None if copy.purpose.is_kept() => "until you remove it".into(),
-        None => "while it is needed".into(),
-    };
-
-    [
-        html! { code { (text(copy.id.as_str())) } },
-        badge(if needs_decision { Severity::Warning } else { Severity::Idle }, &copy.purpose.to_string()),
-        link("nodes", copy.node().as_str(), &copy.place.hostname),
-        html! { @if let Some(time) = copy.taken_at { (ago(time)) } },
-        html! { (kept) },
-    ]
 }

@@ -72,7 +72,7 @@ impl<'a> Bank<'a> {
             let copies =
                 self.run(&format!("volume copy ls --format '{{{{.Purpose}}}} {{{{.ID}}}}' {VOLUME}"));
             let mut copies = copies.lines().filter_map(|line| line.split_once(' '));
-            match copies.find(|(purpose, _)| ["replaced", "diverged"].contains(purpose)) {
+            match copies.find(|(purpose, _)| ["replaced", "diverged", "history"].contains(purpose)) {
                 Some((_, id)) => Err(self.manager.sh(&format!("swarmctl volume copy rm {VOLUME} {id}"))),
                 None => Ok(()),
             }

@@ -88,3 +88,30 @@ async fn a_promotion_is_no_remedy_for_trouble_on_the_node_of_the_standby() {
     put(&store, [down(node(2))]).await;
     assert!(remedy().starts_with("Bring host2 back"));
 }
+
+#[tokio::test]
+async fn a_history_that_has_reached_its_limit_is_a_problem_until_the_limit_changes() {
+    let store = store().await;
+    for mut node in [node(1), node(2), node(3)] {
+        let labels =
+            [(proto::capabilities::LABEL.into(), proto::capabilities::Capabilities::OWN.to_string())];
+        node.description.as_mut().unwrap().engine.labels = labels.into();
+        put(&store, [node]).await;
+    }
+    let mut volume = Volume::new("db".into(), VolumeKind::Named);
+    volume.find_on(&node(1));
+    volume.standby = Some(Box::new(StandbyPolicy { count: 1, ..StandbyPolicy::default() }));
+    volume.side_copies = vec![SideCopy::new("spare".into(), &node(2), CopyPurpose::Standby)];
+
+    let state = proto::copy::HistoryState { limit_bytes: 1 << 30, is_cut_short: true, ..Default::default() };
+    let history = Some(Box::new(History { policy: HistoryPolicy::default(), state: Ok(state) }));
+    put(&store, [volume.clone()]).await;
+    put(&store, [Standby { history, ..Standby::new("spare".into(), node_id(2), "db".into()) }]).await;
+    assert!(
+        find(&snapshot(&store, 0), ProblemCode::HistoryShort).remedy().contains("--history-limit SIZE db")
+    );
+
+    volume.standby.as_mut().unwrap().history.limit_bytes = Some(2 << 30);
+    put(&store, [volume]).await;
+    assert!(!listed(&snapshot(&store, 0)).concat().contains("history"));
+}

@@ -244,6 +244,7 @@ targets! { |request, tables|
     operation::MoveRequest =>
         Target { arguments: node(tables, &request.node_id).name, ..volume(tables, &request.volume) };
     operation::DrainRequest => node(tables, &request.node_id);
+    operation::HistoryRequest => volume(tables, &request.volume);
     operation::RevertRequest, operation::RemoveCopyRequest =>
         Target { arguments: request.copy_id, ..volume(tables, &request.volume) };
 

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use proto::copy::command::Kind;
 use proto::copy::{
-    Activation, Copied, CopyGroup, Inspected, LiveData, Retirement, SetAside, SideCopyRef, SideCopyState,
-    outcome,
+    Activation, Copied, CopyGroup, HistoryState, Inspected, LiveData, Point, Points, Retirement, Rewind,
+    SetAside, SideCopyRef, SideCopyState, Thin, outcome,
 };
 use proto::model::{NodeId, VolumeName};
 
@@ -14,11 +14,15 @@ pub struct Disks {
     pub live: BTreeMap<(NodeId, String), Data>,
     /// By node, volume and id.
     pub side: BTreeMap<(NodeId, String, String), Data>,
+    /// The points of these side copies. The size of each is the number of its writes.
+    histories: BTreeMap<(NodeId, String, String), Vec<Point>>,
     /// The writes that tasks have made to each volume, on any node.
     pub acknowledged: BTreeMap<VolumeName, u64>,
     /// An activation may take writes back.
     pub accepts_loss: bool,
     last_generation: u64,
+    /// The start of the latest refresh.
+    history_time: Option<prost_types::Timestamp>,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -26,6 +30,8 @@ pub struct Data {
     pub writes: u64,
     generation: u64,
     epoch: u64,
+    /// The writes that it lacks are given up once a task uses it.
+    may_lack_writes: bool,
 }
 
 impl Disks {
@@ -33,6 +39,9 @@ impl Disks {
     pub fn write(&mut self, node: &NodeId, volume: &VolumeName) {
         let data = self.live.entry((node.clone(), volume.to_string())).or_default();
         let acknowledged = self.acknowledged.entry(volume.clone()).or_default();
+        if std::mem::take(&mut data.may_lack_writes) {
+            *acknowledged = data.writes;
+        }
         assert_eq!(data.writes, *acknowledged, "a task on {node} has the wrong data of {volume}");
 
         data.writes += 1;
@@ -55,6 +64,22 @@ impl Disks {
             Kind::Retire(retire) => {
                 retire.volumes.iter().for_each(|retirement| self.retire(node, retirement));
                 Some(outcome::Kind::SetAside(SetAside { copies: self.states(node) }))
+            }
+            Kind::Receive(receive) => {
+                self.history_time = receive.history_time;
+                None
+            }
+            Kind::Thin(thin) => {
+                self.add_point(node, &thin);
+                Some(outcome::Kind::History(HistoryState::default()))
+            }
+            Kind::ListPoints(list) => {
+                let points = self.histories.get(&key(node, &list.copies[0])).cloned().unwrap_or_default();
+                Some(outcome::Kind::Points(Points { points }))
+            }
+            Kind::Rewind(rewind) => {
+                rewind.copies.iter().for_each(|copy| self.rewind(node, copy, &rewind));
+                Some(outcome::Kind::Copied(Copied::default()))
             }
             Kind::Remove(remove) => {
                 self.side.retain(|own, _| remove.copies.iter().all(|copy| key(node, copy) != *own));
@@ -90,6 +115,37 @@ impl Disks {
         Copied { generation, ..Copied::default() }
     }
 
+    /// A real node does this within each refresh, which this command follows.
+    fn add_point(&mut self, node: &NodeId, thin: &Thin) {
+        for copy in &thin.copies {
+            let Some(data) = self.side.get(&key(node, copy)) else { continue };
+            let points = self.histories.entry(key(node, copy)).or_default();
+            let size_bytes = Some(data.writes);
+            if points.last().is_none_or(|point| point.size_bytes != size_bytes) {
+                points.push(Point {
+                    number: self.last_generation,
+                    taken_at: self.history_time,
+                    size_bytes,
+                    ..Point::default()
+                });
+            }
+        }
+    }
+
+    fn rewind(&mut self, node: &NodeId, copy: &SideCopyRef, command: &Rewind) {
+        let into = key(node, &SideCopyRef { id: command.into.clone(), ..copy.clone() });
+        let points = self.histories.get(&key(node, copy)).cloned().unwrap_or_default();
+        let mut data = self.side[&key(node, copy)];
+
+        if command.point == 0 {
+            self.histories.insert(into.clone(), points);
+        } else {
+            let point = points.iter().find(|point| point.number == command.point).unwrap();
+            data = Data { writes: point.size_bytes.unwrap(), generation: point.number, ..data };
+        }
+        self.side.insert(into, data);
+    }
+
     fn activate(&mut self, node: &NodeId, activation: &Activation) {
         let copy = activation.copy.as_ref().unwrap();
         let place = (node.clone(), copy.volume_name().to_owned());
@@ -98,11 +154,10 @@ impl Disks {
         }
 
         let data = self.side.remove(&key(node, copy)).expect("the side copy exists");
+        self.histories.remove(&key(node, copy));
         assert_eq!(data.generation, activation.generation);
-        if self.accepts_loss {
-            self.acknowledged.insert(copy.volume_name().into(), data.writes);
-        }
-        if let Some(old) = self.live.insert(place, Data { epoch: activation.epoch, ..data }) {
+        let data = Data { epoch: activation.epoch, may_lack_writes: self.accepts_loss, ..data };
+        if let Some(old) = self.live.insert(place, data) {
             assert_ne!(activation.set_aside_as, "", "the managers have lost track of data on {node}");
             self.set_aside(node, &SideCopyRef { id: activation.set_aside_as.clone(), ..copy.clone() }, old);
         }

@@ -18,9 +18,9 @@ use crate::standbys::{groups, records, settings, status};
 use crate::volumes::affinity::{self, Affinity};
 use crate::volumes::edit;
 
-const MINUTE: Duration = Duration::from_mins(1);
+pub(super) const MINUTE: Duration = Duration::from_mins(1);
 
-fn asking_for(count: u32) -> VolumeSettings {
+pub(super) fn asking_for(count: u32) -> VolumeSettings {
     VolumeSettings { standby: Some(StandbyPolicy { count, ..StandbyPolicy::default() }), copies: None }
 }
 
@@ -28,27 +28,27 @@ fn copying(options: CopyOptions) -> VolumeSettings {
     VolumeSettings { copies: Some(CopySettings { options, ..CopySettings::default() }), standby: None }
 }
 
-async fn update(swarm: &Swarm, wanted: VolumeSettings) -> String {
+pub(super) async fn update(swarm: &Swarm, wanted: VolumeSettings) -> String {
     swarm.update(|tx| settings::update(tx, &"db".into(), &wanted)).await.concat()
 }
 
 /// Starts a service with two volumes on node 1, and returns its standby on node 2.
-async fn protect(swarm: &Swarm) -> Arc<Standby> {
+pub(super) async fn protect(swarm: &Swarm) -> Arc<Standby> {
     swarm.create(1, &["db", "wal"]).await;
     update(swarm, asking_for(1)).await;
     whole_on(swarm, 2).await
 }
 
-async fn whole_on(swarm: &Swarm, node: u8) -> Arc<Standby> {
+pub(super) async fn whole_on(swarm: &Swarm, node: u8) -> Arc<Standby> {
     let is_whole = |it: &&Arc<Standby>| it.node == node_id(node) && it.as_of.is_some() && !it.is_superseded;
     swarm.until("a whole standby", |view| view.standbys().iter().find(is_whole).cloned()).await
 }
 
-async fn set_state(swarm: &Swarm, node: u8, state: NodeState) {
+pub(super) async fn set_state(swarm: &Swarm, node: u8, state: NodeState) {
     swarm.change_node(node, |node| node.status.state = state).await;
 }
 
-async fn promote(swarm: &Swarm, loss: Loss) -> OperationId {
+pub(super) async fn promote(swarm: &Swarm, loss: Loss) -> OperationId {
     swarm.disks.lock().accepts_loss = loss == Loss::Accepted;
     swarm.update(|tx| promotion::start(tx, &"db".into(), None, loss)).await
 }
@@ -62,7 +62,7 @@ fn states(swarm: &Swarm) -> Vec<&'static str> {
     present.chain(status::shortage(&view, &group, now)).map(|state| state.name()).collect()
 }
 
-fn nodes_with(swarm: &Swarm, purpose: CopyPurpose) -> Vec<NodeId> {
+pub(super) fn nodes_with(swarm: &Swarm, purpose: CopyPurpose) -> Vec<NodeId> {
     let volume = swarm.volume("db");
     volume.side_copies.iter().filter(|copy| copy.purpose == purpose).map(|it| it.node().clone()).collect()
 }
@@ -101,6 +101,7 @@ async fn the_standbys_follow_the_policy_and_the_group() {
         update(swarm, asking_for(0)).await;
         sleep(SETTLING).await;
         assert!(swarm.store.view().standbys().is_empty());
+        sleep(HistoryPolicy::DEFAULT_KEEP).await;
         assert!(swarm.disks.lock().side.is_empty());
     })
     .await;
@@ -123,6 +124,20 @@ async fn a_standby_outlasts_a_reboot_and_a_move_but_not_a_long_outage() {
         set_state(swarm, 2, NodeState::Ready).await;
         assert_tidy(swarm).await;
         assert_eq!(nodes_with(swarm, CopyPurpose::Standby).len(), 1);
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_standby_outlasts_a_short_drain_of_its_node() {
+    Swarm::run(async |swarm| {
+        protect(swarm).await;
+        swarm.change_node(2, |node| node.spec.availability = Availability::Drain).await;
+        sleep(REPLACE_AFTER / 2).await;
+        assert_eq!(states(swarm), ["stale"]);
+
+        sleep(REPLACE_AFTER).await;
+        assert_eq!(nodes_with(swarm, CopyPurpose::Standby), [node_id(3)]);
     })
     .await;
 }

@@ -2,7 +2,7 @@
 //!
 //! Each task writes to its volumes when it starts and when it stops, and must find all earlier writes there.
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::{Duration, SystemTime};
 
 use futures_util::{StreamExt as _, stream};
@@ -53,6 +53,7 @@ pub struct Swarm {
     pub store: Store,
     pub disks: Mutex<Disks>,
     fault: Mutex<Option<(Fault, Trigger)>>,
+    this: Weak<Self>,
 }
 
 impl Swarm {
@@ -64,8 +65,13 @@ impl Swarm {
         put(&store, [cluster()]).await;
         put(&store, [1, 2, 3].map(capable_node)).await;
 
-        let swarm = Arc::new(Self { store: store.clone(), disks: Mutex::default(), fault: Mutex::default() });
-        let link = Link::new(store.clone(), swarm.clone());
+        let swarm = Arc::new_cyclic(|this| Self {
+            store: store.clone(),
+            disks: Mutex::default(),
+            fault: Mutex::default(),
+            this: this.clone(),
+        });
+        let link = swarm.link();
         let tools = Tools::new(link.clone(), crate::nodes::fixtures::logs(&store));
         let mut loops = leader::control_loops();
         loops.extend(loops_for_standbys(link.clone()));
@@ -78,6 +84,10 @@ impl Swarm {
             () = Box::pin(swarm.run_tasks()) => unreachable!(),
             () = Box::pin(leader::run(store, clock, loops, CancellationToken::new())) => unreachable!(),
         }
+    }
+
+    pub fn link(&self) -> Link {
+        Link::new(self.store.clone(), self.this.upgrade().unwrap())
     }
 
     async fn run_tasks(&self) {

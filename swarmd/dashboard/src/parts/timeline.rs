@@ -1,0 +1,39 @@
+//! The moments to which a volume can return.
+
+use std::time::SystemTime;
+
+use maud::{Markup, html};
+use proto::operation::{HistoryResponse, Moment};
+use proto::stats::Severity;
+
+use super::list::table;
+use super::{badge, rough_duration, sentence, size, text};
+
+/// The newest first.
+pub fn list(history: &HistoryResponse) -> Markup {
+    let rows = history.moments.iter().rev().map(row);
+    html! {
+        @for warning in &history.warnings { p { (sentence(warning)) } }
+        (table(["Time", "Kind", "Place", "Size", "Change", "Copy"], rows))
+    }
+}
+
+fn row(moment: &Moment) -> [Markup; 6] {
+    let needs_decision = matches!(moment.kind.as_str(), "diverged" | "found");
+    let expiry = moment.expires_at.and_then(|at| SystemTime::try_from(at).ok());
+    let rest = expiry.map(|at| at.duration_since(SystemTime::now()).unwrap_or_default());
+
+    [
+        html! { @if let Some(time) = moment.time() { code { (prost_types::Timestamp::from(time)) } } },
+        badge(if needs_decision { Severity::Warning } else { Severity::Idle }, &moment.kind),
+        html! { (text(&moment.place)) },
+        html! { @if let Some(bytes) = moment.size_bytes { (size(bytes)) } },
+        html! { (moment.change()) },
+        html! {
+            @if moment.point == 0 {
+                code { (text(&moment.id)) }
+                @if let Some(rest) = rest { small { "kept for another " (rough_duration(rest)) } }
+            }
+        },
+    ]
+}
