@@ -34,6 +34,7 @@ pub use access::Access;
 pub use error::Error;
 pub use inspect::Inspection;
 pub use job::Job;
+pub(crate) use live::activation_epoch;
 pub use refs::{SideCopyRef, VolumeRef};
 pub use send::{CopyRequest, LastPass};
 pub use stream::Stream;

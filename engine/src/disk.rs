@@ -1,6 +1,7 @@
 //! Tells the managers which data this machine holds. See `docs/internals/volumes.md`.
 
 mod docker;
+mod inventory;
 pub(crate) mod paths;
 mod survey;
 

@@ -278,7 +278,12 @@ impl Builder<'_> {
 
     /// The services for copies of volumes.
     fn add_services_for_data(&mut self) {
-        let backups = Backups { store: self.config.store.clone(), link: self.copies.clone() };
+        let surveyor = Surveyor::new(self.tunnels.clone());
+        let backups = Backups {
+            store: self.config.store.clone(),
+            link: self.copies.clone(),
+            surveyor: surveyor.clone(),
+        };
         self.routes
             .add_service(BackupsServer::new(backups).max_decoding_message_size(Backups::MAX_MESSAGE_BYTES));
         self.routes.add_service(VerificationsServer::new(Verifications(self.config.store.clone())));
@@ -287,6 +292,7 @@ impl Builder<'_> {
         let operations = Operations {
             store: self.config.store.clone(),
             link: self.copies.clone(),
+            surveyor,
             activities: activities.clone(),
             connections: self.connections.clone(),
         };

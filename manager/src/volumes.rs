@@ -8,8 +8,10 @@
 //! reports    what a task's status says about its data; `declarations` reads a service's spec
 //! records    the leader's loop, which keeps the objects up to date
 //! survey     the questions to nodes, and their answers; `surveyor` sends them
-//! inventory  the copies that nodes have and the store lacks
+//! inventory  all that holds data on the nodes, for the commands that say "all", such as `removal`
+//! discovery  the copies of a stack's volumes that nodes have and the store lacks
 //! restored   the nodes that owe an inventory after a restore; the loop `inventory_rounds` asks them
+//! candidates the copies that could be current after that; `choice` leaves several to a person
 //! edit       the changes that operators make; `service` serves them, and `listing` describes the result
 //! group      the volumes that are copied together; `destination` finds the nodes that could take them
 //! holds      the tasks that an operation keeps stopped, or on their node
@@ -19,9 +21,12 @@
 //! The decisions of a deploy are in `stacks::volumes`, and the choice of a node in the scheduler.
 
 pub mod affinity;
+mod candidates;
+pub(crate) mod choice;
 pub(crate) mod copies;
 pub(crate) mod declarations;
 pub(crate) mod destination;
+pub(crate) mod discovery;
 pub(crate) mod disks;
 pub mod edit;
 pub(crate) mod group;

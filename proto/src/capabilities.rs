@@ -87,6 +87,7 @@ capabilities! {
     VolumeCopies = "volume-copies", "copies of volumes";
     VolumeHistory = "volume-history", "the history of standbys";
     SharedPorts = "shared-ports", "mesh ports that differ only in their address";
+    DataInventory = "data-inventory", "the inventory of data";
     CompactDirectory = "compact-directory", "the compact network directory";
     Readmission = "readmission", "readmission after a certificate has expired";
     ManyTasks = "many-tasks", "more than 1,048,576 tasks";

@@ -151,7 +151,7 @@ pub use text::Text;
 pub use timeline::{ClockCorrection, TimeGap, Timeline};
 pub use upgrade::Upgrade;
 pub use volume::{
-    DISK_LABEL, KeptData, SlotMount, Volume, VolumeCopy, VolumeKind, WHOLE_PROJECT, clean_path,
+    Candidate, DISK_LABEL, KeptData, SlotMount, Volume, VolumeCopy, VolumeKind, WHOLE_PROJECT, clean_path,
 };
 pub use volume_operation::{Move, OperationKind, OperationState, Revert, VolumeOperation};
 pub use wireguard::{TunnelNames, WireguardNode, WireguardReport};

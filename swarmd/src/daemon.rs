@@ -100,15 +100,13 @@ async fn run_until(
     networks.claims().finish_start();
 
     let mut tasks = JoinSet::new();
-    let (images, events) = (engine.images.clone(), engine.events.clone());
     tasks.spawn(actor.run(stop.clone()));
     spawn_maintenance(&mut tasks, &settings, &engine, &stop);
     let serves = serves_port(netdriver.clone(), networks.proxy().clone(), membership.clone());
     tasks.extend(port_status.map(|it| port_status::serve(it, serves, stop.clone())));
     let serve_metrics = |it| metrics_server::serve(it, engine.clone(), membership.clone(), stop.clone());
     tasks.extend(metrics.map(serve_metrics));
-    let api =
-        LocalApi::new(membership.clone(), images, events, netdriver.clone(), machine, snapshots.clone());
+    let api = LocalApi::new(membership.clone(), &engine, netdriver.clone(), machine, snapshots.clone());
     let router = LocalRouter::new(api, manager);
     tasks.spawn(serve(socket, router.clone(), stop.clone()));
     tasks.extend(docker_api.map(|api| api.serve(router, engine.clone(), stop.clone())));

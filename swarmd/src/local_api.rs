@@ -7,6 +7,8 @@ use std::io;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use engine::Engine;
+use engine::disk::Disk;
 use engine::events::Events;
 use engine::image::{ImageSummary, Images, RegistryAuth};
 use futures_util::TryStreamExt;
@@ -18,12 +20,14 @@ use proto::local::node_server::Node;
 use proto::local::{
     AuditNetworkRequest, AuditNetworkResponse, ChangeAddrRequest, ChangeAddrResponse, Image, InfoRequest,
     InfoResponse, InitRequest, InitResponse, InspectSnapshotRequest, InspectSnapshotResponse, JoinRequest,
-    JoinResponse, LeaveRequest, LeaveResponse, ListEventsRequest, ListEventsResponse, ListImagesRequest,
-    ListImagesResponse, LoadImageRequest, LoadImageResponse, PruneImagesRequest, PruneImagesResponse,
-    RemoveImageRequest, RemoveImageResponse, ResolveImageRequest, ResolveImageResponse,
-    RestoreSnapshotRequest, RestoreSnapshotResponse, SaveSnapshotRequest, UnlockRequest, UnlockResponse,
+    JoinResponse, LeaveRequest, LeaveResponse, ListDataRequest, ListDataResponse, ListEventsRequest,
+    ListEventsResponse, ListImagesRequest, ListImagesResponse, LoadImageRequest, LoadImageResponse,
+    PruneImagesRequest, PruneImagesResponse, RemoveImageRequest, RemoveImageResponse, ResolveImageRequest,
+    ResolveImageResponse, RestoreSnapshotRequest, RestoreSnapshotResponse, SaveSnapshotRequest,
+    UnlockRequest, UnlockResponse,
 };
 use proto::model::SwarmImage;
+use proto::volume::Survey;
 use proto::wire::{NodeRole, Platform};
 use proto::with_causes;
 use tokio_util::io::StreamReader;
@@ -45,6 +49,7 @@ const FILTERS_TIMEOUT: Duration = Duration::from_secs(3);
 pub struct LocalApi {
     membership: Membership,
     images: Images,
+    disk: Option<Disk>,
     events: Events,
     netdriver: Arc<Netdriver>,
     machine: Arc<info::Machine>,
@@ -52,15 +57,17 @@ pub struct LocalApi {
 }
 
 impl LocalApi {
-    pub const fn new(
+    pub fn new(
         membership: Membership,
-        images: Images,
-        events: Events,
+        engine: &Engine,
         netdriver: Arc<Netdriver>,
         machine: Arc<info::Machine>,
         snapshots: Snapshots,
     ) -> Self {
-        Self { membership, images, events, netdriver, machine, snapshots }
+        let images = engine.images.clone();
+        let disk = engine.for_tasks.disk.clone();
+        let events = engine.events.clone();
+        Self { membership, images, disk, events, netdriver, machine, snapshots }
     }
 
     /// The obstacles that keep tasks from reaching the outside and other nodes from reaching this one, in one line each.
@@ -126,6 +133,13 @@ impl Node for LocalApi {
     async fn leave(&self, request: Request<LeaveRequest>) -> Result<Response<LeaveResponse>, Status> {
         self.membership.leave(request.into_inner().force).await?;
         Ok(Response::new(LeaveResponse {}))
+    }
+
+    async fn list_data(&self, _: Request<ListDataRequest>) -> Result<Response<ListDataResponse>, Status> {
+        let Some(disk) = &self.disk else { return Ok(Response::new(ListDataResponse::default())) };
+        let inventory = disk.inventory(&Survey::default()).await;
+        let inventory = inventory.map_err(|error| Status::internal(with_causes(&error)))?;
+        Ok(Response::new(ListDataResponse { inventory }))
     }
 
     async fn info(&self, request: Request<InfoRequest>) -> Result<Response<InfoResponse>, Status> {

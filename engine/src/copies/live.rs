@@ -173,6 +173,11 @@ impl Live {
     }
 }
 
+/// The epoch with which the live data was activated, or 0 if it is no activated copy.
+pub(crate) fn activation_epoch(volumes: &Volumes, volume: &VolumeRef) -> u64 {
+    Live::locate(volumes, volume).map_or(0, |live| live.origin().epoch)
+}
+
 pub(super) fn refusal(volume: &VolumeRef, reason: &str) -> Error {
     Error::NotCopyable { volume: volume.name.clone(), reason: reason.into() }
 }

@@ -6,9 +6,8 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use folder_copy::{Delivery, Index};
-use proto::model::STACK_LABEL;
 use proto::volume::holding::Storage;
-use proto::volume::{Holding, InventoryItem, Question, Report, Survey};
+use proto::volume::{Holding, Question, Report, Survey};
 use proto::with_causes;
 
 use super::docker::{Docker, PROJECT_LABEL};
@@ -33,7 +32,7 @@ impl Disk {
     pub async fn survey(&self, mut survey: Survey) -> Report {
         let mut report = Report::default();
         if survey.take_inventory {
-            match self.inventory(&survey.project).await {
+            match self.inventory(&survey).await {
                 Ok(inventory) => report.inventory = inventory,
                 Err(error) => {
                     tracing::warn!(error = with_causes(&error), "cannot list the volumes of a stack");
@@ -84,22 +83,6 @@ impl Disk {
             report
         })
         .await
-    }
-
-    async fn inventory(&self, stack: &str) -> Result<Vec<InventoryItem>, volume::Error> {
-        let (mut volumes, _unreadable) = self.volumes.recorded().await?;
-        if !stack.is_empty() {
-            volumes.retain(|volume| volume.labels.get(STACK_LABEL).is_some_and(|own| own == stack));
-        }
-        volumes.retain(|volume| volume.options.is_empty() && !volume.has_plugin());
-
-        let item = |volume: Volume| InventoryItem {
-            unnamed_at: volume.unnamed_at().unwrap_or_default().into(),
-            stack: volume.labels.get(STACK_LABEL).cloned().unwrap_or_default(),
-            name: volume.name,
-        };
-        let filled = volumes.into_iter().filter(|volume| !paths::is_empty(&volume.mountpoint));
-        Ok(blocking(move || filled.map(item).collect()).await)
     }
 
     /// The copy of a project's file stays if a task has written to it, and the answer names the file as a conflict.

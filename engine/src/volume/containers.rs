@@ -99,7 +99,8 @@ impl Volumes {
         let owned = self.users.lock().owned.get(container).cloned().unwrap_or_default();
         for name in owned {
             match self.delete(&name).await {
-                Ok(()) | Err(Error::NotFound { .. }) => {}
+                Ok(()) => tracing::info!(volume = name, container, "deleted an unnamed volume with its task"),
+                Err(Error::NotFound { .. }) => {}
                 Err(error) => {
                     tracing::warn!(container, error = with_causes(&error), "cannot remove a task's volume");
                 }

@@ -197,7 +197,7 @@ pub(super) async fn remove(
     removed.await.map_err(status)?;
 
     if remove_volumes {
-        removal::run(&api.store, &api.actor, &api.surveyor, &request).await?;
+        warnings.extend(removal::run(&api.store, &api.actor, &api.surveyor, &request).await?);
     }
     Ok(RemoveStackResponse { warnings })
 }

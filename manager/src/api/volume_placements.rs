@@ -45,6 +45,13 @@ pub(super) async fn remove(
         }
     });
     removed.await.map_err(status)?;
+
+    match request.node_id.as_str() {
+        "" => {
+            tracing::info!(%volume, "a user has released a volume, so its next task may start with an empty one");
+        }
+        node => tracing::info!(%volume, node, "forgot a copy of a volume, since a user has deleted it"),
+    }
     Ok(RemoveVolumePlacementResponse {})
 }
 

@@ -1,16 +1,21 @@
 //! Decides what a backup of a scope saves, and says why it cannot save the rest.
 //!
-//! Invariant: each volume and each writable mount of the scope ends up in a group or in an omission.
+//! Invariant: each volume and each writable mount of the scope ends up in a group or in an omission. For a backup of
+//! everything, so does all live data in the nodes' `inventory`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use proto::model::{
-    BackupPart, BackupScope, Mount, MountType, PartState, Service, StackName, Volume, VolumeKind, VolumeName,
+    BackupPart, BackupScope, Mount, MountType, NodeId, PartState, Service, StackName, Volume, VolumeCopy,
+    VolumeKind, VolumeName,
 };
 use raft_store::Tables;
 
 use crate::error::Error;
 use crate::volumes::group::{self, Group};
+use crate::volumes::inventory::{self, Custody, Entry};
+use crate::volumes::operations::describe::node_name;
+use crate::volumes::survey::Survey;
 use crate::volumes::{affinity, listing};
 
 const NOT_ON_A_DISK: &str = "it is on a file server, on a device or in memory";
@@ -47,6 +52,51 @@ pub(super) fn plan(view: &Tables, scope: &BackupScope) -> Result<Coverage, Error
         return Err(nothing_to_save(view, scope, &omissions));
     }
     Ok(Coverage { groups, omissions })
+}
+
+/// The parts that a backup of everything lacks, to name all data in the inventory. A node that has not answered gets one too.
+pub(super) fn uncovered(view: &Tables, survey: &Survey, parts: &[BackupPart]) -> Vec<BackupPart> {
+    let is_named = |entry: &Entry| {
+        let is_there = |part: &BackupPart| part.place.as_ref().is_none_or(|place| place.node == entry.node);
+        matches!(entry.custody, Custody::SideCopy(_))
+            || parts.iter().any(|part| part.volume == entry.name && is_there(part))
+    };
+    let entries = inventory::all(view, survey).into_iter().filter(|entry| !is_named(entry));
+
+    // Volumes that nothing uses are the first to go unnamed.
+    let mut entries = Vec::from_iter(entries);
+    entries.sort_by_key(|entry| entry.custody == Custody::Unused);
+    let rest = entries.split_off(entries.len().min(inventory::MAX_NAMED));
+
+    let mut omissions =
+        Vec::from_iter(entries.iter().map(|it| on_node(view, &it.node, it.name.as_str(), it.obstacle(view))));
+    if let Some(next) = rest.first() {
+        let reason = format!("{} more volumes, which \"swarmctl volume ls --all-nodes\" shows", rest.len());
+        omissions.push(on_node(view, &next.node, "others", reason));
+    }
+    for (node, reason) in survey.failures.iter().take(inventory::MAX_NAMED) {
+        omissions.push(on_node(
+            view,
+            node,
+            "unlisted",
+            format!("its node {reason}, and may have further data"),
+        ));
+    }
+    omissions.retain(|omission| parts.iter().all(|part| part.volume != omission.volume));
+    omissions
+}
+
+/// Several nodes may have data under one name, so the part's name has the node's too.
+fn on_node(view: &Tables, node: &NodeId, name: &str, reason: String) -> BackupPart {
+    BackupPart {
+        volume: format!("{name}@{}", node_name(view, node)).into(),
+        stack: None,
+        kind: VolumeKind::Named,
+        place: view.node(node).map(|node| VolumeCopy::on(node)),
+        operation: None,
+        repository: 0,
+        state: PartState::LeftOut(reason),
+    }
 }
 
 /// The volumes that the scope owns or mounts. Their groups may have more.
@@ -158,8 +208,11 @@ fn obstacle(view: &Tables, service: &Service, mount: &Mount) -> Option<&'static 
     let has_one_node = mount.source.is_empty()
         || affinity::of_mount(mount).is_some()
         || (mount.has_plain_name() && mount.affinity_label().is_none());
+    let is_ephemeral =
+        mount.source.is_empty() && !mount.read_only && service.spec.annotations.stack().is_none();
     match mount.kind {
         MountType::Volume if !mount.is_on_disk_of_node() => Some(NOT_ON_A_DISK),
+        MountType::Volume if is_ephemeral => Some("it is unnamed, and ends with its task"),
         MountType::Volume if service.spec.mode.is_global() || !has_one_node => Some("each node has its own"),
         _ => None,
     }

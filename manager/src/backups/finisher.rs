@@ -8,11 +8,12 @@ use raft_store::{Kind, Store, Tables, Transaction};
 use restic::SWARM_REPOSITORY;
 
 use super::repositories::{Access, Locks};
-use super::{catalog, inspection, records, retention, targets};
+use super::{catalog, coverage, inspection, records, retention, targets};
 use crate::loops::operation::{Due, Executor, Progress};
 use crate::nodes::requests::Tunnels;
 use crate::recovery::saving::Saver;
 use crate::volumes::operations::failure::Failure;
+use crate::volumes::{Surveyor, inventory};
 
 /// A short outage must not spoil a backup whose volumes are all saved.
 const RETRY_PAUSES: [Duration; 3] = [Duration::from_secs(1), Duration::from_secs(5), Duration::from_secs(20)];
@@ -51,6 +52,9 @@ impl Executor for Finisher {
         if backup.saved().next().is_none() && backup.scope != BackupScope::Everything {
             return Ok(());
         }
+        if backup.scope == BackupScope::Everything && backup.origin != BackupOrigin::Manual {
+            self.name_uncovered_data(&backup.id, progress).await?;
+        }
 
         for pause in RETRY_PAUSES {
             match Box::pin(self.publish(backup)).await {
@@ -82,6 +86,21 @@ impl Executor for Finisher {
 }
 
 impl Finisher {
+    /// A schedule starts its backup without asking the nodes. Their idle volumes are pinned for the next one.
+    async fn name_uncovered_data(&self, id: &BackupId, progress: &Progress<'_>) -> Result<(), Failure> {
+        let survey =
+            Surveyor::new(self.tunnels.clone()).ask(&self.store.view(), &inventory::questions()).await;
+        let record = |tx: &mut Transaction| {
+            let Some(backup) = tx.backups().get(id) else { return };
+            let omissions = coverage::uncovered(tx, &survey, &backup.parts);
+            records::edit(tx, id, |backup| backup.parts.extend(omissions));
+
+            let entries = inventory::all(tx, &survey);
+            inventory::adopt(tx, &entries);
+        };
+        Ok(progress.save(record).await?)
+    }
+
     /// Writes what another swarm needs to find the backup, or to take this one's place.
     async fn publish(&self, backup: &Backup) -> Result<(), Failure> {
         let target = targets::find(&self.store.view(), &backup.target)?.clone();

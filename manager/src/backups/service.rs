@@ -14,12 +14,15 @@ use super::{coverage, records, restoring, retention, saving, schedules, targets}
 use crate::error::{Error, status};
 use crate::security::access::caller;
 use crate::volumes::operations::link::Link;
+use crate::volumes::survey::Survey;
+use crate::volumes::{Surveyor, inventory};
 
 type Answer<T> = Result<Response<T>, Status>;
 
 pub struct Backups {
     pub store: Store,
     pub link: Link,
+    pub surveyor: Surveyor,
 }
 
 impl Backups {
@@ -106,7 +109,11 @@ impl backups_server::Backups for Backups {
     }
 
     async fn create(&self, request: Request<CreateRequest>) -> Answer<Backup> {
-        self.write(request, create).await
+        let mut survey = None;
+        if BackupScope::from(request.get_ref().scope.clone()) == BackupScope::Everything {
+            survey = Some(self.surveyor.ask(&self.store.view(), &inventory::questions()).await);
+        }
+        self.write(request, |tx, request| create(tx, request, survey.as_ref())).await
     }
 
     async fn list(&self, request: Request<ListRequest>) -> Answer<Catalog> {
@@ -157,10 +164,19 @@ fn remove_schedule(tx: &mut Transaction, request: &NameRequest) -> Result<Done, 
     Ok(Done {})
 }
 
-fn create(tx: &mut Transaction, request: &CreateRequest) -> Result<Backup, Error> {
+fn create(tx: &mut Transaction, request: &CreateRequest, survey: Option<&Survey>) -> Result<Backup, Error> {
     let id = BackupId::from_random(rand::random());
     let draft = saving::draft(id, request.scope.clone().into(), &request.target, tx.now());
-    let backup = saving::start(tx, draft)?;
+    if let Some(survey) = survey {
+        let entries = inventory::all(tx, survey);
+        inventory::adopt(tx, &entries);
+    }
+
+    let mut backup = saving::start(tx, draft)?;
+    if let Some(survey) = survey {
+        backup.parts.extend(coverage::uncovered(tx, survey, &backup.parts));
+        records::edit(tx, &backup.id, |stored| stored.parts.clone_from(&backup.parts));
+    }
     Ok(records::dated(tx, &backup))
 }
 

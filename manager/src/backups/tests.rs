@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use proto::backup::verification::Verdict;
 use proto::model::*;
+use proto::volume::{InventoryItem, Report};
 use raft_store::{Store, Transaction};
 
 use super::finisher::Finisher;
@@ -20,6 +21,7 @@ use crate::loops::operation::Executor as _;
 use crate::loops::reconcile::{Reconciler as _, WorkItems};
 use crate::security::rights::Check;
 use crate::volumes::operations::lifecycle;
+use crate::volumes::survey::Survey;
 
 fn volume(name: &str, host: u8) -> Volume {
     let mut volume = Volume { owner: Some("shop".into()), ..Volume::new(name.into(), VolumeKind::Named) };
@@ -67,6 +69,32 @@ async fn a_backup_names_what_it_cannot_save_and_saves_the_rest() {
     for scope in [BackupScope::Stack("shpo".into()), BackupScope::Volume("shop_c".into())] {
         assert!(coverage::plan(&store.view(), &scope).is_err(), "{scope}");
     }
+}
+
+#[tokio::test]
+async fn a_backup_of_everything_names_the_data_that_only_nodes_know() {
+    let store = swarm().await;
+    let item = |name: &str, container: &str| InventoryItem {
+        name: name.into(),
+        container: container.into(),
+        ..InventoryItem::default()
+    };
+    let report = Report { inventory: vec![item("shop_a", ""), item("notes", "lone")], ..Report::default() };
+    let survey =
+        Survey { reports: [(node_id(1), report)].into(), failures: [(node_id(2), "is down".into())].into() };
+
+    let mut tx = trial(&store);
+    let mut parts =
+        saving::start(&mut tx, saving::draft("1".into(), BackupScope::Everything, "", day(9))).unwrap().parts;
+    parts.extend(coverage::uncovered(&tx, &survey, &parts));
+    assert_eq!(
+        Vec::from_iter(parts.iter().filter_map(BackupPart::omission)),
+        [
+            "notes@host1 is left out: it belongs to the standalone container lone",
+            "unlisted@host2 is left out: its node is down, and may have further data",
+        ]
+    );
+    assert_eq!(coverage::uncovered(&tx, &survey, &parts), [], "a repeated attempt adds nothing");
 }
 
 #[tokio::test]

@@ -17,7 +17,7 @@ mod session_stream;
 mod task_status;
 #[cfg(test)]
 mod tests;
-mod usage;
+pub(crate) mod usage;
 
 use std::pin::Pin;
 use std::sync::Arc;

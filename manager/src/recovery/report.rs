@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use proto::model::{OperationKind, Service, Task, Volume};
+use proto::model::{BackupScope, OperationKind, Service, Task, Volume};
 use proto::recovery::{Contents, Report, SavedVolume};
 use raft_store::{Tables, Transaction, View};
 
@@ -103,6 +103,14 @@ fn runnable_services(losses: Losses<'_>) -> Vec<&Service> {
     runnable
 }
 
+/// Names the data of lost nodes that the inventory of the last backup of everything has, and that no backup holds.
+fn left_out(losses: Losses<'_>) -> Vec<String> {
+    let backups = losses.view.backups().iter().filter(|it| it.scope == BackupScope::Everything);
+    let parts = backups.max_by_key(|backup| backup.started_at).into_iter().flat_map(|backup| &backup.parts);
+    let lost = parts.filter(|part| part.place.as_ref().is_some_and(|place| losses.has_copy(place)));
+    lost.filter_map(|part| Some(format!("Not recovered: {}.", part.omission()?))).collect()
+}
+
 fn last_notes(losses: Losses<'_>) -> Vec<String> {
     let Losses { view, recovery } = losses;
     let mut notes = Vec::from_iter(losses.nodes().map(|node| {
@@ -112,6 +120,7 @@ fn last_notes(losses: Losses<'_>) -> Vec<String> {
             node.id
         )
     }));
+    notes.extend(left_out(losses));
 
     if recovery.is_rehearsal {
         let stopped = view.services().iter().filter(|service| rehearsal::leaks(view, &service.spec.task));

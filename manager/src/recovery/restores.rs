@@ -14,7 +14,7 @@ use crate::error::Error;
 use crate::objects::placement::is_eligible;
 use crate::volumes::group::{self, Group};
 use crate::volumes::operations::describe::volume_names;
-use crate::volumes::{disks, listing, side_copies};
+use crate::volumes::{choice, disks, listing, side_copies};
 
 pub(super) struct Plan {
     pub backup: Backup,
@@ -103,6 +103,10 @@ fn destination<'a>(losses: Losses<'a>, group: &Group) -> Option<&'a Node> {
 
 /// The volume may have moved since the snapshot, or have had a standby. Only the user knows which data is right.
 fn surviving_copy(view: &Tables, volume: &Volume) -> Option<String> {
+    if volume.is_undecided() {
+        return Some(choice::question(view, volume));
+    }
+
     let name = &volume.id;
     let holder = |copy: &VolumeCopy| {
         disks::holder(view, copy).filter(|node| node.status.state == NodeState::Ready).map(Node::name)

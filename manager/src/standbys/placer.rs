@@ -12,8 +12,8 @@ use super::groups::{self, Protected};
 use super::records;
 use crate::failover::obstacles;
 use crate::loops::reconcile::{Plan, Reconciler, WorkItems, versions};
-use crate::volumes::destination;
 use crate::volumes::side_copies::CopySet;
+use crate::volumes::{choice, destination};
 
 /// The time for which a standby's node may be down or drained. A reboot must not cost a whole new copy.
 pub const REPLACE_AFTER: Duration = Duration::from_mins(10);
@@ -126,7 +126,10 @@ fn tidy(view: &Tables, groups: &[Protected], standby: &Standby) -> Option<Action
 
 /// An operation may be about to change the source, or to use a standby.
 fn is_settled(view: &Tables, group: &Protected) -> bool {
-    records::is_ready(view, &group.source) && view.volume_operations().active_on(&group.anchor).is_none()
+    let is_certain = choice::check_made(view, &group.group.volumes).is_ok();
+    is_certain
+        && records::is_ready(view, &group.source)
+        && view.volume_operations().active_on(&group.anchor).is_none()
 }
 
 fn plan_group(view: &Tables, group: &Protected, now: SystemTime) -> Vec<Action> {

@@ -256,9 +256,11 @@ fn may_refresh(view: &Tables, standby: &Standby) -> bool {
     });
 
     let may_be_live = records::side_copy(view, standby).is_some_and(|copy| copy.retire_before.is_some());
+    let is_undecided =
+        standby.volumes.keys().any(|it| view.volumes().get(it).is_some_and(|it| it.is_undecided()));
     // A copy within one node would not keep the history.
     let is_on_source = view.volumes().get(&standby.anchor).and_then(|it| it.node()) == Some(&standby.node);
-    records::has_source(view, standby) && !is_busy && !may_be_live && !is_on_source
+    records::has_source(view, standby) && !is_undecided && !is_busy && !may_be_live && !is_on_source
 }
 
 fn due(view: &Tables, standby: &Standby, now: SystemTime) -> Due {

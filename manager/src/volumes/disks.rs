@@ -2,7 +2,8 @@
 //!
 //! Invariant: a copy never passes from a node that may still have it, since the other one may be its clone.
 
-use proto::model::{Availability, Node, NodeState, Volume, VolumeCopy};
+use proto::capabilities::Capability;
+use proto::model::{Availability, Node, NodeId, NodeState, Volume, VolumeCopy};
 use raft_store::Tables;
 
 use crate::objects::placement;
@@ -22,9 +23,36 @@ pub fn holder<'a>(view: &'a Tables, copy: &VolumeCopy) -> Option<&'a Node> {
     }
 }
 
+/// The id of the node that would list the copy. A machine that has joined again does so before its old entry is removed.
+pub fn holder_id<'a>(view: &'a Tables, copy: &'a VolumeCopy) -> &'a NodeId {
+    let Some(node) = holder(view, copy) else { return &copy.node };
+    let is_away = node.status.state != NodeState::Ready;
+    &is_away.then(|| twin(view, node)).flatten().unwrap_or(node).id
+}
+
+pub fn is_on(view: &Tables, copy: &VolumeCopy, node: &NodeId) -> bool {
+    holder_id(view, copy) == node
+}
+
+/// The nodes that have not listed their volumes since a restore. The first manager has no description until it registers.
+pub(super) fn unlisted_nodes(view: &Tables) -> impl Iterator<Item = &Node> {
+    let nodes = view.nodes().iter().map(|node| &**node).filter(|node| node.owes_inventory);
+    nodes.filter(|node| node.description.is_none() || node.can(Capability::VolumeObjects))
+}
+
+/// Returns a node that may yet report newer data than a restored store knows. Tasks and operations wait for it.
+pub fn awaited_node(view: &Tables) -> Option<&Node> {
+    unlisted_nodes(view).find(|node| !is_lost(view, Some(node)))
+}
+
 /// Returns the ready node that has the disk of a node that is down: its machine has joined again, or has a clone.
 fn successor<'a>(view: &'a Tables, node: &Node) -> Option<&'a Node> {
-    let disk = node.disk().filter(|_| node.status.state == NodeState::Down)?;
+    (node.status.state == NodeState::Down).then(|| twin(view, node)).flatten()
+}
+
+/// Returns the only other node with the same disk, if that is ready.
+fn twin<'a>(view: &'a Tables, node: &Node) -> Option<&'a Node> {
+    let disk = node.disk()?;
     let mut with_disk = view
         .nodes()
         .iter()
@@ -97,6 +125,9 @@ pub fn follow(view: &Tables, volume: &Volume) -> Option<Volume> {
     }
     for copy in &mut followed.side_copies {
         copy.place = moved(&copy.place);
+    }
+    for candidate in &mut followed.candidates {
+        candidate.place = moved(&candidate.place);
     }
     (followed != *volume).then_some(followed)
 }

@@ -61,6 +61,7 @@ pub fn forget(tx: &mut Transaction, name: &VolumeName) {
     change(tx, name, |volume| {
         volume.current = None;
         volume.former.clear();
+        volume.candidates.clear();
     });
 }
 
@@ -77,6 +78,7 @@ pub fn release(tx: &mut Transaction, name: &VolumeName) -> Result<(), Error> {
         return Ok(());
     }
     volume.release();
+    volume.candidates.clear();
     tx.update(volume);
     Ok(())
 }
@@ -100,6 +102,7 @@ pub fn drop_copy(tx: &mut Transaction, name: &VolumeName, node: &NodeId) -> bool
     let Some(mut volume) = stored.map(|volume| Volume::clone(volume)) else { return false };
     volume.current.take_if(|copy| copy.node == *node);
     volume.former.retain(|copy| copy.node != *node);
+    volume.candidates.retain(|candidate| candidate.place.node != *node);
 
     if volume.copies().next().is_none() || (volume.current.is_none() && !is_supported(tx)) {
         forget(tx, name);
@@ -120,8 +123,9 @@ pub fn pass_on(tx: &mut Transaction, from: &NodeId, to: &Node) {
     }
 }
 
-/// The places of all copies: the current one, former ones and side copies.
+/// The places of all copies: the current one, former ones, side copies and candidates.
 pub(super) fn places_mut(volume: &mut Volume) -> impl Iterator<Item = &mut VolumeCopy> {
     let of_side_copies = volume.side_copies.iter_mut().map(|copy| &mut copy.place);
-    volume.current.iter_mut().chain(&mut volume.former).chain(of_side_copies)
+    let of_candidates = volume.candidates.iter_mut().map(|candidate| &mut candidate.place);
+    volume.current.iter_mut().chain(&mut volume.former).chain(of_side_copies).chain(of_candidates)
 }

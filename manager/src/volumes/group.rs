@@ -71,6 +71,11 @@ pub fn on_node(view: &Tables, node: &NodeId) -> Result<Vec<Group>, Error> {
     ties.groups(names)
 }
 
+/// For each loose volume, the nodes on which tasks have last had it. A service that is scaled to 0 has no tasks.
+pub fn loose_volumes(view: &Tables) -> BTreeMap<VolumeName, BTreeSet<&NodeId>> {
+    Ties::read(view).loose
+}
+
 /// A host path that no service mounts any more belongs to its machine again.
 fn without_host_paths<'a>(volumes: impl Iterator<Item = &'a Volume>) -> impl Iterator<Item = VolumeName> {
     volumes.filter(|volume| volume.kind.host_path().is_none()).map(|volume| volume.id.clone())

@@ -6,10 +6,11 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use raft_store::{Actor, Tables};
 
+use super::disks::unlisted_nodes;
 use super::operations::found;
 use super::operations::link::Link;
-use super::restored::{due_nodes, questions, record};
-use super::survey::Questions;
+use super::restored::{Decision, follow_up, questions, record};
+use super::survey::{Questions, Survey};
 use super::surveyor::Surveyor;
 use crate::cluster::store_wait::until_found;
 use crate::loops::reconcile::LeaderContext;
@@ -27,21 +28,43 @@ async fn take_inventories(context: &LeaderContext, surveyor: &Surveyor, link: &L
     let store = &context.store;
     while let Round::Ask(questions) = until_found(store, |view| next_round(view)).await {
         let view = store.view();
-        let survey = surveyor.ask(&view, &questions).await;
-        let lists = Vec::from_iter(survey.reports.keys().map(|node| found::list(link, &view, node)));
-        let side_copies = join_all(lists).await;
+        let survey = ask(surveyor, &view, &questions).await;
+        let due = Vec::from_iter(survey.reports.keys().filter(|node| questions.by_node.contains_key(*node)));
+        let side_copies = join_all(due.iter().map(|node| found::list(link, &view, node))).await;
 
         let written = store.update_as_leader(&Actor::System, context.term, |tx| {
-            record(tx, &survey);
-            for (node, states) in survey.reports.keys().zip(&side_copies) {
-                found::record(tx, node, states);
+            let decisions = record(tx, &survey);
+            for (node, states) in due.iter().zip(&side_copies) {
+                if let Some(states) = states {
+                    found::forget_missing(tx, node, states);
+                    found::record(tx, node, states);
+                }
             }
-            Ok::<_, Infallible>(())
+            Ok::<_, Infallible>(decisions)
         });
-        if let Err(error) = written.await {
-            tracing::warn!(%error, "cannot record the volumes that nodes hold");
+        match written.await {
+            Ok(decisions) => decisions.iter().for_each(log),
+            Err(error) => tracing::warn!(%error, "cannot record the volumes that nodes hold"),
         }
         tokio::time::sleep(RETRY_PAUSE).await;
+    }
+}
+
+/// A node that misses the second step is asked again in the next round.
+async fn ask(surveyor: &Surveyor, view: &Tables, questions: &Questions) -> Survey {
+    let first = surveyor.ask(view, questions).await;
+    let further = follow_up(view, &first);
+    if further.is_empty() { first } else { surveyor.ask(view, &further).await }
+}
+
+fn log(decision: &Decision) {
+    match decision {
+        Decision::Follow { volume, node } => {
+            tracing::info!(%volume, node, "tasks follow a volume, since only this node has it after the restore");
+        }
+        Decision::Ask { volume, facts } => {
+            tracing::info!(%volume, reason = facts, "the tasks of a volume stop until a person chooses its copy");
+        }
     }
 }
 
@@ -52,7 +75,7 @@ enum Round {
 
 /// Returns `None` while no node that is due can be asked.
 fn next_round(view: &Tables) -> Option<Round> {
-    if due_nodes(view).next().is_none() {
+    if unlisted_nodes(view).next().is_none() {
         return Some(Round::AllAnswered);
     }
     // Nothing can be recorded until the first manager has said what it can store.

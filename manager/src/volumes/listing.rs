@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use proto::model::{MountType, NodeState, Service, Slot, Volume, VolumeKind, VolumeName};
+use proto::model::{MountType, NodeState, Service, Slot, TaskState, Volume, VolumeKind, VolumeName};
 use raft_store::Tables;
 
 use super::affinity::{self, Affinity};
@@ -47,6 +47,23 @@ pub fn outage(view: &Tables, volume: &Volume) -> Option<String> {
     is_away.then(|| format!("its node {} {}", disks::hostname(view, copy), disks::condition(view, copy)))
 }
 
+/// Returns whether a remedy may offer to delete another copy. Otherwise that may be the only data, or the newest.
+pub fn is_current_certain(view: &Tables, volume: &Volume) -> bool {
+    volume.has_data()
+        && !volume.is_undecided()
+        && outage(view, volume).is_none()
+        && disks::unlisted_nodes(view).next().is_none()
+        && !was_rejected(view, volume)
+}
+
+/// Returns whether the volume's node has refused its last task, as it does if the data has disappeared.
+fn was_rejected(view: &Tables, volume: &Volume) -> bool {
+    let tasks = volume.node().into_iter().flat_map(|node| view.tasks().by_node(node));
+    let tried = tasks.filter(|task| task.status.state >= TaskState::Running);
+    let own = tried.filter(|task| affinity::of(view, task).iter().any(|claim| claim.name == volume.id));
+    own.max_by_key(|task| task.meta.created_at).is_some_and(|task| task.status.state == TaskState::Rejected)
+}
+
 /// Says where data have stayed that no task reads, and how to get them back. Commands stand between backticks.
 pub fn left_behind(view: &Tables, volume: &Volume) -> Option<(String, String)> {
     let latest = disks::hostname(view, volume.former.last()?);
@@ -54,7 +71,7 @@ pub fn left_behind(view: &Tables, volume: &Volume) -> Option<(String, String)> {
     let name = &volume.id;
 
     let mut remedy = format!("to use them, stop their tasks and run `swarmctl volume place {name} {latest}`");
-    if volume.kind.host_path().is_none() {
+    if volume.kind.host_path().is_none() && is_current_certain(view, volume) {
         remedy.push_str(&format!(
             "; to delete them instead, run `swarmctl volume rm --discard --node {latest} {name}`"
         ));

@@ -1,21 +1,23 @@
 //! Deletes the volumes of a stack that has been removed, for `stack rm --volumes`.
 //!
-//! As with Compose, the project's folders and host paths stay. So do external volumes, which have another owner or none.
+//! A volume goes with all its copies, including its standbys. As with Compose, the project's folders and host paths stay.
+//! So do external volumes, which have another owner or none.
 
 use std::time::{Duration, SystemTime};
 
 use proto::capabilities::Capability;
-use proto::model::{Volume, VolumeKind};
+use proto::model::{CopyPurpose, Volume, VolumeKind, VolumeName};
 use proto::stack::RemoveStackRequest;
 use proto::volume::Question;
 use raft_store::{Actor, Store, Tables, Transaction, View};
 use tokio::time::timeout;
 use tonic::Status;
 
+use super::operations::describe::node_name;
 use super::operations::lifecycle;
-use super::side_copies::DISCARDED;
+use super::side_copies::{self, CopySet, DISCARDED};
 use super::survey::{Questions, Survey};
-use super::{Surveyor, edit, inventory};
+use super::{Surveyor, discovery, edit, inventory, listing};
 use crate::cluster::store_wait::until_found;
 use crate::error::{Error, enumerate, status};
 use crate::objects::capabilities;
@@ -39,13 +41,14 @@ pub fn check(view: &View, actor: &Actor, now: SystemTime, request: &RemoveStackR
     Ok(())
 }
 
-/// Waits until the stack has gone. The removal can be repeated after an error.
+/// Waits until the stack has gone. The removal can be repeated after an error. Returns a warning for all data
+/// with the stack's label that stays, and that the store does not know as the stack's.
 pub async fn run(
     store: &Store,
     actor: &Actor,
     surveyor: &Surveyor,
     request: &RemoveStackRequest,
-) -> Result<(), Status> {
+) -> Result<Vec<String>, Status> {
     let stack = &request.name;
     let gone = until_found(store, |view| view.stacks().by_name(stack).is_none().then(|| view.clone()));
     let Ok(view) = timeout(STOP_TIMEOUT, gone).await else {
@@ -55,12 +58,17 @@ pub async fn run(
         return Err(Error::Precondition(reason).into());
     };
 
-    store.update(&Actor::System, |tx| cancel_operations(tx, request)).await.map_err(status)?;
-    take_inventory(store, actor, surveyor, &view, stack).await?;
+    let unprotected = store.update(&Actor::System, |tx| end_copying(tx, request)).await.map_err(status)?;
+    for volume in unprotected {
+        tracing::info!(%volume, stack, "discarded the standbys of a volume, since its stack was removed with --volumes");
+    }
+    let warnings = take_inventory(store, actor, surveyor, &view, stack).await?;
 
     let view = store.view();
     let questions = questions(&view, &removable(&view, request));
     let survey = surveyor.ask(&view, &questions).await;
+    log_deletions(&view, stack, &survey);
+
     let recorded = store.update(actor, |tx| Ok::<_, Error>(record(tx, request, &questions, &survey)));
     let left = recorded.await.map_err(status)?;
     if !left.is_empty() {
@@ -71,14 +79,60 @@ pub async fn run(
         );
         return Err(Error::Precondition(reason).into());
     }
-    Ok(())
+    Ok(warnings)
 }
 
-/// A move or a restore would otherwise bring the data back.
-fn cancel_operations(tx: &mut Transaction, request: &RemoveStackRequest) -> Result<(), Error> {
-    let names = Vec::from_iter(removable(tx, request).iter().map(|volume| volume.id.clone()));
+fn log_deletions(view: &Tables, stack: &str, survey: &Survey) {
+    for (node, report) in &survey.reports {
+        let answers = report.volumes.iter();
+        for (volume, _) in
+            answers.filter(|(_, it)| it.exists && it.error.is_empty() && it.conflicts.is_empty())
+        {
+            let node = node_name(view, node);
+            tracing::info!(
+                volume,
+                node,
+                stack,
+                "deleted a volume, since its stack was removed with --volumes"
+            );
+        }
+    }
+}
+
+/// A move, a restore or a standby would bring the data back, so a node refuses to delete what they need. Returns the
+/// volumes that had standbys.
+pub(super) fn end_copying(
+    tx: &mut Transaction,
+    request: &RemoveStackRequest,
+) -> Result<Vec<VolumeName>, Error> {
+    // A volume that another service mounts stays, and so does its protection.
+    let users = listing::users(tx);
+    let unused = removable(tx, request).into_iter().filter(|volume| !users.contains_key(&volume.id));
+    let names = Vec::from_iter(unused.map(|volume| volume.id.clone()));
     lifecycle::cancel_all(tx, &names, "its stack was removed with its volumes");
-    Ok(())
+
+    let protected = side_copies::stored(tx, &names).filter(|volume| volume.has_standby());
+    let protected = Vec::from_iter(protected.map(|volume| volume.id.clone()));
+    for name in &protected {
+        edit::change(tx, name, |volume| volume.standby = None);
+    }
+    discard_standbys(tx, &protected);
+    Ok(protected)
+}
+
+/// A standby ends, unless a volume that stays asks for it.
+fn discard_standbys(tx: &mut Transaction, volumes: &[VolumeName]) {
+    let copies = side_copies::stored(tx, volumes).flat_map(|volume| &volume.side_copies);
+    let standbys = copies.filter(|copy| copy.purpose == CopyPurpose::Standby);
+
+    for mut copies in Vec::from_iter(standbys.filter_map(|copy| CopySet::by_id(tx, &copy.id))) {
+        if side_copies::stored(tx, &copies.volumes).any(|volume| volume.standby.is_some()) {
+            copies.volumes.retain(|name| volumes.contains(name));
+        } else if tx.standbys().get(&copies.id).is_some() {
+            tx.remove(&copies.id);
+        }
+        copies.discard(tx);
+    }
 }
 
 /// A copy that the store lacks would otherwise come back with the next deploy.
@@ -88,14 +142,30 @@ async fn take_inventory(
     surveyor: &Surveyor,
     view: &Tables,
     stack: &str,
-) -> Result<(), Status> {
-    let questions = Questions { project: stack.into(), takes_inventory: true, ..Questions::default() };
+) -> Result<Vec<String>, Status> {
+    let questions = Questions { project: stack.into(), ..inventory::questions() };
     let survey = surveyor.ask(view, &questions).await;
-    store
-        .update(actor, |tx| Ok::<_, Error>(inventory::record(tx, stack, &survey, &[])))
-        .await
-        .map_err(status)?;
-    Ok(())
+    let record = |tx: &mut Transaction| {
+        discovery::record(tx, stack, &survey, &[]);
+        Ok::<_, Error>(strays(tx, stack, &survey))
+    };
+    store.update(actor, record).await.map_err(status)
+}
+
+/// Docker's client may have created such a volume, or the project may have declared it external since.
+fn strays(view: &Tables, stack: &str, survey: &Survey) -> Vec<String> {
+    let is_labelled = |entry: &inventory::Entry| {
+        survey.inventory().any(|(node, item)| *node == entry.node && item.name == entry.name.as_str())
+    };
+    let is_owned = |name| view.volumes().get(name).is_some_and(|volume| volume.is_owned_by(stack));
+
+    let entries = inventory::all(view, survey);
+    let strays = entries.iter().filter(|entry| !is_owned(&entry.name) && is_labelled(entry));
+    let warning = |entry: &inventory::Entry| {
+        let node = node_name(view, &entry.node);
+        format!("{} stays on {node}: it has the stack's label, but is not the stack's", entry.subject(view))
+    };
+    inventory::abridge(strays.map(warning).collect())
 }
 
 /// The copy of a project's folder may hold the only version of what tasks have written there.

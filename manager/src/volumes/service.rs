@@ -1,22 +1,31 @@
 //! Serves the operators' calls about volumes.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use proto::capabilities::Capability;
-use proto::model::{CopyOptions, Node, NodeId, Slot, SlotMount, TaskState, Volume, VolumeKind, clean_path};
+use proto::model::{
+    CopyOptions, Node, NodeId, Slot, SlotMount, TaskState, Volume, VolumeKind, VolumeName, clean_path,
+};
 use proto::volume::{
-    ListRequest, ListResponse, Listed, PlaceRequest, PlaceResponse, Question, SlotData, volumes_server,
+    ListNodeDataRequest, ListNodeDataResponse, ListRequest, ListResponse, Listed, PlaceRequest,
+    PlaceResponse, Question, SlotData, volumes_server,
 };
 use raft_store::{Store, Tables, Transaction};
+use tokio::time::timeout;
 use tonic::{Request, Response, Status};
 
+use super::operations::describe::volume_names;
 use super::operations::lifecycle;
 use super::survey::Questions;
-use super::{Surveyor, affinity, disks, edit, listing};
+use super::{Surveyor, affinity, choice, disks, edit, inventory, listing};
 use crate::error::{Error, status};
 use crate::objects::{capabilities, placement};
 use crate::security::access::caller;
 use crate::timeline;
+
+/// A node that is being removed may hang.
+const LISTING_TIMEOUT: Duration = Duration::from_secs(3);
 
 pub struct Volumes {
     pub store: Store,
@@ -44,6 +53,8 @@ impl volumes_server::Volumes for Volumes {
                 .filter(|it| is_expected && !it.exists)
                 .map(|_| "it has disappeared from its node".into());
             let left_behind = || Some(listing::left_behind(&view, volume)?.0);
+            let undecided = volume.is_undecided().then(|| choice::facts(&view, volume));
+            let problem = undecided.or_else(|| listing::outage(&view, volume));
             let former_sizes = volume
                 .former
                 .iter()
@@ -54,7 +65,7 @@ impl volumes_server::Volumes for Volumes {
                 users: users.get(&volume.id).into_iter().flatten().map(|name| (*name).to_owned()).collect(),
                 size: holding.and_then(|holding| holding.size),
                 former_sizes: former_sizes.collect(),
-                problem: listing::outage(&view, volume).or(lost).or_else(left_behind).unwrap_or_default(),
+                problem: problem.or(lost).or_else(left_behind).unwrap_or_default(),
             }
         };
         Ok(Response::new(ListResponse { volumes: volumes.into_iter().map(describe).collect(), total }))
@@ -74,8 +85,32 @@ impl volumes_server::Volumes for Volumes {
         wanted.find_on(node);
         self.check_exists(&view, &wanted, node).await?;
 
-        self.store.update(&actor, |tx| place(tx, &wanted, node)).await.map_err(status)?;
-        Ok(Response::new(PlaceResponse {}))
+        let chosen = self.store.update(&actor, |tx| place(tx, &wanted, node)).await.map_err(status)?;
+        tracing::info!(volume = %wanted.id, node = node.name(), "a user has chosen the current copy of a volume");
+
+        let note = (!chosen.is_empty()).then(|| {
+            format!(
+                "Tasks use the data of {} on {}. The other copies are kept until you remove them: see \"swarmctl status\".",
+                volume_names(&chosen),
+                node.name()
+            )
+        });
+        let caution = choice::caution(&view, &wanted, node);
+        Ok(Response::new(PlaceResponse { notes: note.into_iter().chain(caution).collect() }))
+    }
+
+    async fn list_node_data(
+        &self,
+        request: Request<ListNodeDataRequest>,
+    ) -> Result<Response<ListNodeDataResponse>, Status> {
+        let id = NodeId::from(request.into_inner().node_id);
+        let view = self.store.view();
+        view.node(&id).ok_or_else(|| Error::not_found("node", &id))?;
+
+        let questions = inventory::questions_to(&id);
+        let survey = timeout(LISTING_TIMEOUT, self.surveyor.ask(&view, &questions)).await.unwrap_or_default();
+        let subjects = inventory::on_node(&view, &survey, &id).into_iter().map(|entry| entry.subject(&view));
+        Ok(Response::new(ListNodeDataResponse { subjects: inventory::abridge(subjects.collect()) }))
     }
 }
 
@@ -146,7 +181,8 @@ fn of_slot(SlotData { stack, service, slot, path, is_host_path }: SlotData) -> V
     Volume { owner: Some(stack).filter(|stack| !stack.is_empty()).map(Into::into), ..volume }
 }
 
-fn place(tx: &mut Transaction, wanted: &Volume, node: &Node) -> Result<(), Error> {
+/// Returns the volumes that were undecided.
+fn place(tx: &mut Transaction, wanted: &Volume, node: &Node) -> Result<Vec<VolumeName>, Error> {
     lifecycle::check_idle(tx, &wanted.id)?;
     let mut volume = tx.volumes().get(&wanted.id).map_or(wanted, |stored| &**stored).clone();
     if let Some(before) = volume.node().filter(|before| **before != node.id) {
@@ -156,9 +192,13 @@ fn place(tx: &mut Transaction, wanted: &Volume, node: &Node) -> Result<(), Error
             edit::forget(tx, &folder);
         }
     }
+    if volume.is_undecided() {
+        return Ok(choice::make(tx, &volume.id, node));
+    }
+
     volume.find_on(node);
     edit::save(tx, volume);
-    Ok(())
+    Ok(Vec::new())
 }
 
 /// A task that runs elsewhere would keep writing to a copy that its successor does not get.

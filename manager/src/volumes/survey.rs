@@ -4,10 +4,15 @@ use std::collections::BTreeMap;
 
 use proto::capabilities::Capability;
 use proto::model::{Node, NodeId, NodeState, Volume, VolumeCopy, VolumeName};
-use proto::volume::{self as wire, Holding, Question, Report};
+use proto::volume::{self as wire, Holding, InventoryItem, Question, Report};
 use raft_store::Tables;
 
 use super::disks;
+
+/// The most items of one node's inventory that count.
+const MAX_ITEMS: usize = 10_000;
+/// The name of a host path contains the path.
+const MAX_NAME_BYTES: usize = 4400;
 
 /// The questions to each node.
 #[derive(Debug, Default)]
@@ -89,6 +94,14 @@ fn add(survey: &mut wire::Survey, name: &VolumeName, question: Question) {
 }
 
 impl Survey {
+    /// The items of all inventories, each with its node.
+    pub fn inventory(&self) -> impl Iterator<Item = (&NodeId, &InventoryItem)> {
+        self.reports.iter().flat_map(|(node, report)| {
+            let items = report.inventory.iter().take(MAX_ITEMS);
+            items.filter(|item| (1..=MAX_NAME_BYTES).contains(&item.name.len())).map(move |item| (node, item))
+        })
+    }
+
     /// Returns each node's answer about this volume.
     pub fn volume<'a>(&'a self, name: &'a VolumeName) -> impl Iterator<Item = (&'a NodeId, &'a Holding)> {
         self.reports.iter().filter_map(|(node, report)| Some((node, report.volumes.get(name.as_str())?)))

@@ -6,8 +6,8 @@ use super::scalar::{
     boxed, duration, duration_out, each, id, meta_in, meta_out, optional_id, required, time_in, time_out,
 };
 use crate::model::{
-    CopyOptions, CopyPurpose, CopySettings, KeptData, SideCopy, Slot, SlotMount, Volume, VolumeCopy,
-    VolumeKind,
+    Candidate, CopyOptions, CopyPurpose, CopySettings, KeptData, SideCopy, Slot, SlotMount, Volume,
+    VolumeCopy, VolumeKind,
 };
 use crate::wire::side_copy::Purpose;
 use crate::wire::{self, volume_placement::Kind};
@@ -33,6 +33,7 @@ impl TryFrom<wire::VolumePlacement> for Volume {
             driver: volume.driver.map(Into::into),
             current: current.map(copy_in).transpose()?,
             former: volume.former.into_iter().map(copy_in).collect::<Result<_, _>>()?,
+            candidates: each("candidates", volume.candidates, candidate_in)?,
             epoch: volume.epoch,
             side_copies: each("side_copies", volume.side_copies, side_copy_in)?,
             copy_settings: CopySettings {
@@ -75,6 +76,7 @@ impl From<&Volume> for wire::VolumePlacement {
             slot: slot_mount.map_or(0, |mount| mount.slot.0),
             driver: volume.driver.as_ref().map(Into::into),
             former: volume.former.iter().map(copy_out).collect(),
+            candidates: volume.candidates.iter().map(candidate_out).collect(),
             epoch: volume.epoch,
             side_copies: volume.side_copies.iter().map(side_copy_out).collect(),
             copy_options: (settings.options != CopyOptions::default()).then(|| (&settings.options).into()),
@@ -117,6 +119,26 @@ fn copy_out(copy: &VolumeCopy) -> wire::VolumeCopy {
         hostname: copy.hostname.clone(),
         disk_id: copy.disk.as_ref().map(ToString::to_string).unwrap_or_default(),
         has_data: copy.has_data,
+    }
+}
+
+fn candidate_in(candidate: wire::VolumeCandidate) -> Result<Candidate, Error> {
+    Ok(Candidate {
+        place: copy_in(required("place", candidate.place)?)?,
+        last_write: time_in("last_write", candidate.last_write)?,
+        may_have_later_writes: candidate.may_have_later_writes,
+        activated_at: time_in("activated_at", candidate.activated_at)?,
+        was_former: candidate.was_former,
+    })
+}
+
+fn candidate_out(candidate: &Candidate) -> wire::VolumeCandidate {
+    wire::VolumeCandidate {
+        place: Some(copy_out(&candidate.place)),
+        last_write: candidate.last_write.and_then(time_out),
+        may_have_later_writes: candidate.may_have_later_writes,
+        activated_at: candidate.activated_at.and_then(time_out),
+        was_former: candidate.was_former,
     }
 }
 

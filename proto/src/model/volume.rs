@@ -1,6 +1,7 @@
 //! The volumes that the managers know. See `docs/internals/volumes.md`.
 
 use std::path::{Path, PathBuf};
+use std::time::SystemTime;
 
 use super::{
     ContainerSpec, CopyId, CopyPurpose, CopySettings, DataTarget, DiskId, Driver, FILES_IMAGE_LABEL,
@@ -28,6 +29,8 @@ pub struct Volume {
     pub current: Option<VolumeCopy>,
     /// Copies with data that were current once, each on another node.
     pub former: Vec<VolumeCopy>,
+    /// The copies that could be the current one, the newest first. Tasks wait until a person has chosen.
+    pub candidates: Vec<Candidate>,
     /// Grows whenever another copy becomes the current one.
     pub epoch: u64,
     pub side_copies: Vec<SideCopy>,
@@ -65,6 +68,20 @@ pub struct VolumeCopy {
     pub has_data: bool,
 }
 
+/// A current or former copy, with what its node has told a restored swarm about it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Candidate {
+    pub place: VolumeCopy,
+    /// By the node's clock. `None` if the node has not said.
+    pub last_write: Option<SystemTime>,
+    /// The node has not had the time to look at all files.
+    pub may_have_later_writes: bool,
+    /// The time at which a move, a promotion or a restore has made the data live there.
+    pub activated_at: Option<SystemTime>,
+    /// Tasks had left this copy before the snapshot, so they return to it only if a person says so.
+    pub was_former: bool,
+}
+
 /// A path that one replica mounts: in the container for an unnamed volume, and on the node for a host path.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SlotMount {
@@ -93,6 +110,7 @@ impl Volume {
             driver: None,
             current: None,
             former: Vec::new(),
+            candidates: Vec::new(),
             epoch: 0,
             side_copies: Vec::new(),
             copy_settings: CopySettings::default(),
@@ -114,6 +132,11 @@ impl Volume {
     /// Returns whether the current copy is known to exist.
     pub fn has_data(&self) -> bool {
         self.current.as_ref().is_some_and(|copy| copy.has_data)
+    }
+
+    /// Returns whether a person has to choose the current copy.
+    pub const fn is_undecided(&self) -> bool {
+        !self.candidates.is_empty()
     }
 
     /// The copy that was current last, unless another one has taken its place.

@@ -12,11 +12,13 @@ use crate::client::{Answer as _, Client, resolve};
 use crate::command::volume::known::{self, Known};
 use crate::command::volume::moving::MoveOptions;
 use crate::command::volume::progress;
+use crate::output::warning::warn;
 
-pub async fn with_volumes(client: &Client, name: &str, options: &MoveOptions) -> Result<()> {
+pub async fn with_volumes(client: &Client, name: &str, options: &MoveOptions, force: bool) -> Result<()> {
     let node = resolve::machine(client, name).await?;
-    let request = DrainRequest { node_id: node.id.to_string(), options: Some(options.to_message()?) };
+    let request = DrainRequest { node_id: node.id.to_string(), options: Some(options.to_message()?), force };
     let started = client.operations().drain(request).await.answer()?;
+    started.notes.iter().for_each(warn);
 
     if options.detach { Ok(()) } else { progress::follow(client, &started.operation_ids).await }
 }

@@ -2,7 +2,8 @@
 
 use anyhow::Result;
 use clap::Args;
-use proto::volume::ListRequest;
+use proto::model::{Node, NodeState};
+use proto::volume::{ListNodeDataRequest, ListRequest};
 use proto::wire::RemoveNodeRequest;
 
 use super::last_writes;
@@ -26,10 +27,23 @@ impl Rm {
         let remove = async |name: &str| {
             let node = resolve::node(client, name).await?;
             last_writes::warnings(&volumes, &node).iter().for_each(warn);
+            if self.force || node.status.state == NodeState::Down {
+                name_data(client, &node).await;
+            }
 
             let request = RemoveNodeRequest { node_id: node.id.to_string(), force: self.force };
             idempotent::remove(request, async |request| client.control().remove_node(request).await).await
         };
         resolve::for_each(&self.nodes, remove).await
+    }
+}
+
+/// A manager of an earlier release cannot list the data, which must not fail the command.
+async fn name_data(client: &Client, node: &Node) {
+    let request = ListNodeDataRequest { node_id: node.id.to_string() };
+    let listed = client.for_local_reads().volumes().list_node_data(request).await;
+
+    for subject in listed.map(|answer| answer.into_inner().subjects).unwrap_or_default() {
+        warn(format_args!("node {} takes data out of the swarm: {subject}", node.name()));
     }
 }

@@ -29,6 +29,9 @@ pub struct Update {
     /// With --availability drain: move the node's volumes to other nodes, with their services
     #[arg(long, conflicts_with_all = ["role", "label_add", "label_rm"])]
     move_volumes: bool,
+    /// With --move-volumes: drain even if that deletes the unnamed volumes of services outside of stacks
+    #[arg(long, requires = "move_volumes")]
+    force: bool,
     #[command(flatten)]
     move_options: MoveOptions,
     #[arg(value_name = "NODE")]
@@ -59,7 +62,7 @@ impl Update {
         }
 
         if self.move_volumes {
-            drain::with_volumes(client, &self.node, &self.move_options).await?;
+            drain::with_volumes(client, &self.node, &self.move_options, self.force).await?;
         } else {
             // A change of role may be meant for the machine's former entry.
             let node = match self.role {

@@ -222,7 +222,9 @@ impl Restore {
         };
         let node_id = self.passphrase.unseal(restore).await?.node_id;
         try_println!("Swarm restored: current node ({node_id}) is now its only manager.")?;
-        note("If volumes have moved since the snapshot, \"swarmctl status\" names their newer copies.");
+        note(
+            "Tasks follow volumes that have moved since the snapshot. If two nodes have one, \"swarmctl status\" asks you.",
+        );
         warn_of_paused_backups(client).await;
 
         match resolve::nodes(client).await {

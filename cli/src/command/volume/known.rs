@@ -12,6 +12,7 @@ use tonic::Code;
 
 use super::placements;
 use crate::client::{Answer as _, Client, resolve};
+use crate::output::warning::note;
 use crate::units;
 
 pub type KnownVolumes = BTreeMap<VolumeName, Known>;
@@ -36,7 +37,7 @@ impl Place {
     pub async fn run(self, client: &Client) -> Result<()> {
         let node = resolve::machine(client, &self.node).await?;
         let request = PlaceRequest { name: self.volume.clone(), node_id: node.id.to_string(), slot: None };
-        client.volumes().place(request).await.answer()?;
+        client.volumes().place(request).await.answer()?.notes.iter().for_each(note);
         Ok(try_println!("{}", self.volume)?)
     }
 }

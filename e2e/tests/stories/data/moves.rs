@@ -82,8 +82,69 @@ fn a_stack_leaves_a_drained_node_with_all_its_data() {
     manager.sh("swarmctl volume move shop_db h2 2>&1").prints("These volumes move together");
     assert_eq!(node_of(manager, "shop_db"), "h2");
 
-    manager.sh("swarmctl stack rm --volumes shop").ok();
+    manager.sh("swarmctl volume update --standby 1 shop_db").ok();
+    manager.wait_output("swarmctl volume copy ls shop_db", "standby");
+    manager.sh("swarmctl stack rm --volumes shop 2>&1").prints("deleted volume shop_db");
     manager.wait_output("swarmctl volume copy ls | grep -E 'shop_(db|queue)' || echo none left", "none left");
+}
+
+#[test]
+fn a_drain_moves_or_names_the_data_outside_of_stacks() {
+    let lab = Lab::swarm("move-inventory", 1, 1);
+    let [manager, worker] = [1, 2].map(|number| lab.host(number));
+    create_db(manager, "h2");
+    manager
+        .sh("swarmctl service scale db=0; swarmctl node update --label-add db=yes --availability pause h1
+            swarmctl service create --detach --name queue --stop-signal KILL --mount dst=/data $IMG")
+        .ok();
+    manager.wait_running("queue", 1);
+    exec(manager, "queue", "echo job >/data/jobs");
+    worker.sh("swarmctl run --name lone --network none -v notes:/n --entrypoint touch $IMG /n/note").ok();
+
+    let drain = "swarmctl node update --availability drain --move-volumes h2";
+    manager.sh("swarmctl node update --availability active h1").ok();
+    manager.sh(drain).fails("of service queue");
+    assert_eq!(exec(manager, "queue", "cat /data/jobs").trim(), "job");
+
+    let forced = manager.sh(&format!("{drain} --force 2>&1")).ok();
+    for part in ["is deleted with its task", "volume notes stays on h2", "the data of data is on h1"] {
+        assert!(forced.contains(part), "{forced}");
+    }
+    manager.sh("swarmctl service scale --detach db=1").ok();
+    wait_for_log(manager, "db", 1);
+
+    worker.sh("swarmctl swarm leave 2>&1").prints("These volumes stay on this machine: notes.");
+    manager.sh("swarmctl node rm --force h2 2>&1").prints("out of the swarm: a replaced copy of volume data");
+}
+
+#[test]
+fn a_restored_swarm_follows_the_only_copy_and_asks_about_two() {
+    let lab = Lab::swarm_with_own_folders("move-restore", 1, 1);
+    let manager = lab.host(1);
+    deploy_shop(manager);
+    manager.sh("swarmctl swarm snapshot save /srv/snapshot; swarmctl volume move shop_db h1").ok();
+    manager.sh("swarmctl volume move $(swarmctl volume ls -q --stack shop | grep queue) h1").ok();
+    exec(manager, "shop_db", "echo photo >/uploads/new");
+    lab.host(2).wait_output("swarmctl volume ls -q | grep shop_ || echo none left", "none left");
+
+    manager
+        .sh(&format!(
+            "swarmctl swarm leave --force
+            swarmctl swarm snapshot restore --advertise-addr {} /srv/snapshot",
+            manager.addr()
+        ))
+        .ok();
+
+    // The old files of a host path stay where they were, so both nodes have that.
+    manager.wait_output("swarmctl status || true", "swarmctl volume place shop:/srv/uploads h1");
+    let status = manager.sh("swarmctl status").stdout;
+    assert!(status.contains("on h2, last written 20") && !status.contains("--discard"), "{status}");
+    assert_eq!(node_of(manager, "shop_queue"), "h1");
+    assert!(manager.running("shop_db").is_empty());
+
+    manager.sh("swarmctl volume place shop:/srv/uploads h1").ok();
+    assert_eq!(node_of(manager, "shop_db"), "h1");
+    assert_eq!(exec(manager, "shop_db", "cat /uploads/new").trim(), "photo");
 }
 
 /// Creates the service `db` on the node, with the plain volume `data`.

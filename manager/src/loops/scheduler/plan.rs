@@ -14,7 +14,7 @@ use crate::objects::placement::node_set::{NodeInfo, NodeSet};
 use crate::objects::placement::rank::Ranking;
 use crate::objects::placement::{is_eligible, missing_paths, predecessor};
 use crate::recovery::losses;
-use crate::volumes::{affinity, holds, restored};
+use crate::volumes::{affinity, choice, disks, holds, restored};
 
 /// Places all waiting tasks. Takes O(groups × nodes + waiting tasks × log nodes) steps.
 pub fn plan(view: &Tables, now: SystemTime) -> Plan<(), Action> {
@@ -33,7 +33,7 @@ pub fn plan(view: &Tables, now: SystemTime) -> Plan<(), Action> {
         view,
         nodes,
         placements: Placements::new(view),
-        awaited_node: restored::awaited_node(view),
+        awaited_node: disks::awaited_node(view),
         actions: Vec::new(),
         handovers: Vec::new(),
     };
@@ -131,10 +131,15 @@ impl<'a> Planner<'a> {
 
     /// Decides about a task whose volumes have a node. Returns false if the task may go to any node.
     fn place_at_volumes(&mut self, task: &'a Task, requirements: &Requirements<'_>) -> bool {
+        if let Some(reason) = self.doubt_about_data(task) {
+            self.set_reason(task, &reason);
+            return true;
+        }
+
         let unused = self.placements.release_unused(task);
         self.actions.extend(unused.into_iter().map(|volume| Action::Release { volume }));
         let volumes = self.placements.of(task);
-        let Some(first) = volumes.first() else { return self.wait_for_inventory(task) };
+        let Some(first) = volumes.first() else { return false };
         if let Some(other) = volumes.iter().find(|other| other.is_required && other.node != first.node) {
             self.set_reason(task, &self.placements.explain(&[first, other], Vec::new()));
             return true;
@@ -189,20 +194,16 @@ impl<'a> Planner<'a> {
         })
     }
 
-    /// After a restore, a node may have data of the task that the store lacks. Returns false if the task need not wait.
-    fn wait_for_inventory(&mut self, task: &Task) -> bool {
-        let Some(node) = self.awaited_node else { return false };
-        if task.service_annotations.stack().is_none() && affinity::of(self.view, task).is_empty() {
-            return false;
+    /// Says why a restored swarm does not know yet where the task's data is.
+    fn doubt_about_data(&self, task: &Task) -> Option<String> {
+        if let Some(node) = self.awaited_node.filter(|_| restored::concerns(self.view, task)) {
+            return Some(format!(
+                "the swarm was restored, and node {} has not listed its volumes yet: the task starts once it \
+                 has, or is down or drained",
+                node.hostname()
+            ));
         }
-
-        let reason = format!(
-            "the swarm was restored, and node {} {}: the task starts once it has, or is down or drained",
-            node.hostname(),
-            restored::NO_INVENTORY
-        );
-        self.set_reason(task, &reason);
-        true
+        choice::awaited_by(self.view, task).map(|volume| choice::question(self.view, volume))
     }
 
     /// Keeps the volumes of a stack together, so that a later service can mount several of them. Returns false if the task

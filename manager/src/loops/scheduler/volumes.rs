@@ -11,7 +11,7 @@ use crate::objects::placement::accepts_tasks;
 use crate::objects::placement::filter::no_suitable_node;
 use crate::standbys::records::awaits_promotion;
 use crate::volumes::affinity::{self, Affinity, Claim};
-use crate::volumes::{disks, edit, holds};
+use crate::volumes::{choice, disks, edit, holds};
 
 /// The placements as they will be when the plan so far is committed.
 pub struct Placements<'a> {
@@ -227,15 +227,16 @@ fn is_unused(view: &Tables, volume: &Volume, waiting: &Task) -> bool {
         && view.tasks().by_node(&copy.node).all(|task| was_refused(task) || !has_volume(task))
 }
 
-/// Makes `node` the placement of the task's volumes. Writes nothing and returns false if one is held, or
-/// required elsewhere.
+/// Makes `node` the placement of the task's volumes. Writes nothing and returns false if one is held,
+/// undecided or required elsewhere.
 pub fn record(tx: &mut Transaction, task: &Task, node: &Node) -> bool {
     let claims = affinity::of(tx.base(), task);
     let is_required_elsewhere = |claim: &Claim| {
         stored_node(tx, &claim.name)
             .is_some_and(|own| *own != node.id && holds(tx, &claim.name, claim.affinity, own))
     };
-    if claims.iter().any(is_required_elsewhere) || holds::holder(tx.base(), task).is_some() {
+    let must_wait = holds::holder(tx.base(), task).is_some() || choice::awaited_by(tx.base(), task).is_some();
+    if must_wait || claims.iter().any(is_required_elsewhere) {
         return false;
     }
 

@@ -58,6 +58,7 @@ pub fn with_services(snapshot: &Snapshot, judged: Vec<Judged<'_>>) -> Vec<Proble
     for volume in tables.volumes().iter() {
         let name = volume.id.as_str();
         let object = Object::new("volume", name, name).in_stack(volume.owner.as_ref().map(|it| it.as_str()));
+        list.extend(object.with(volumes::undecided(tables, volume)));
         list.extend(object.with(volumes::left_behind(tables, volume)));
         list.extend(object.with(volumes::found_copy(tables, volume)));
         list.extend(object.with(diverged::problems(tables, volume, snapshot.now)));

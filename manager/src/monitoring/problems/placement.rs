@@ -7,12 +7,12 @@ use proto::stats::{Condition, ProblemCode, Severity};
 use raft_store::Tables;
 
 use super::failover;
-use crate::monitoring::condition::{condition, explained, warning};
+use crate::monitoring::condition::{condition, explained, sentence, warning};
 use crate::objects::placement::filter::{REPLICA_LIMIT, UNMET_CONSTRAINTS};
 use crate::standbys::records::awaits_promotion;
 use crate::tasks::global;
 use crate::volumes::affinity::{self, Affinity};
-use crate::volumes::{disks, restored};
+use crate::volumes::{choice, disks, restored};
 
 /// Judges a service that should have no task at the moment.
 pub(super) fn without_tasks(view: &Tables, service: &Service) -> Condition {
@@ -54,17 +54,14 @@ pub(super) fn unplaced<'a>(
 
     let task = refused_in(TaskState::Pending)?;
     let remedy = remedy_for_inventory(view, task)
+        .or_else(|| choice::awaited_by(view, task).map(|volume| sentence(&choice::remedy(view, volume))))
         .or_else(|| remedy_for_data(view, task, now))
         .unwrap_or_else(|| remedy_for_spec(service, task));
     Some((&task.status.err, remedy))
 }
 
 fn remedy_for_inventory(view: &Tables, task: &Task) -> Option<String> {
-    if !task.status.err.contains(restored::NO_INVENTORY) {
-        return None;
-    }
-
-    let node = restored::awaited_node(view)?;
+    let node = disks::awaited_node(view).filter(|_| restored::concerns(view, task))?;
     Some(format!(
         "Bring back node {}. To continue without the data that it may have: \
          `swarmctl node update --availability drain {}`",

@@ -276,6 +276,26 @@ async fn another_copy_of_a_named_volume_is_left_behind() {
 }
 
 #[tokio::test]
+async fn no_remedy_deletes_a_copy_while_the_current_one_may_be_lost() {
+    let store = store().await;
+    let mut volume = Volume::new("shop_data".into(), VolumeKind::Named);
+    volume.find_on(&node(2));
+    volume.find_on(&node(1));
+    put(&store, [node(1), node(2)]).await;
+    put(&store, [volume]).await;
+    let offers_deletion =
+        || find(&snapshot(&store, 0), ProblemCode::DataLeftBehind).remedy().contains("--discard");
+    assert!(offers_deletion());
+
+    let mut down = node(1);
+    down.status.state = NodeState::Down;
+    for doubtful in [down, Node { owes_inventory: true, description: None, ..node(1) }] {
+        put(&store, [doubtful]).await;
+        assert!(!offers_deletion());
+    }
+}
+
+#[tokio::test]
 async fn an_unnamed_volume_is_left_behind_unless_it_is_a_cache() {
     for (path, problems) in [
         ("/var/cache/nginx", 0),

@@ -1,4 +1,4 @@
-//! Finds data that no task reads, because tasks use another copy of the volume, and moves that fail.
+//! Finds volumes that wait for a choice, data that no task reads because tasks use another copy, and moves that fail.
 //!
 //! A service that waits for its volume has a problem of its own.
 
@@ -9,9 +9,9 @@ use proto::model::{CopyPurpose, OperationKind, OperationState, Volume, VolumeKin
 use proto::stats::{Condition, ProblemCode};
 use raft_store::Tables;
 
-use crate::monitoring::condition::{sentence, warning};
+use crate::monitoring::condition::{critical, sentence, warning};
 use crate::volumes::operations::{describe, queue};
-use crate::volumes::{disks, listing, side_copies};
+use crate::volumes::{choice, disks, listing, side_copies};
 
 /// By the Filesystem Hierarchy Standard, programs must cope with the loss of what they keep here.
 const CACHE_ROOTS: [&str; 5] = ["/var/cache", "/tmp", "/var/tmp", "/run", "/var/run"];
@@ -21,8 +21,15 @@ const CACHE_FOLDERS: [&str; 3] = ["cache", ".cache", "tmp"];
 const MIN_FAILURES: u32 = 4;
 const FAILURE_SHOWN_FOR: Duration = Duration::from_hours(24);
 
+pub(super) fn undecided(view: &Tables, volume: &Volume) -> Option<Condition> {
+    volume.is_undecided().then(|| {
+        let remedy = sentence(&choice::remedy(view, volume));
+        critical(ProblemCode::CopyUndecided, "choose a copy", &choice::facts(view, volume), &remedy)
+    })
+}
+
 pub(super) fn left_behind(view: &Tables, volume: &Volume) -> Option<Condition> {
-    if volume.former.is_empty() {
+    if volume.former.is_empty() || volume.is_undecided() {
         return None;
     }
 
@@ -41,7 +48,6 @@ fn is_cache(path: &Path) -> bool {
         || CACHE_FOLDERS.iter().any(|name| path.ends_with(name))
 }
 
-/// A restored swarm chooses one of the copies that it finds, which may be the wrong one.
 fn other_copies(view: &Tables, volume: &Volume) -> Option<(String, String)> {
     if volume.former.iter().all(|copy| disks::holder(view, copy).is_none()) {
         return None;
@@ -53,6 +59,10 @@ fn other_copies(view: &Tables, volume: &Volume) -> Option<(String, String)> {
 }
 
 pub(super) fn found_copy(view: &Tables, volume: &Volume) -> Option<Condition> {
+    if volume.is_undecided() {
+        return None;
+    }
+
     let found =
         volume.side_copies.iter().filter(|it| it.purpose == CopyPurpose::Found && it.expires_at.is_none());
     let copy = found.max_by_key(|copy| copy.taken_at)?;
@@ -61,11 +71,14 @@ pub(super) fn found_copy(view: &Tables, volume: &Volume) -> Option<Condition> {
     let node = disks::hostname(view, &copy.place);
     let arguments = format!("{name} {}", copy.id);
 
-    let reason = format!("node {node} has a copy from {time} that the restored swarm did not know");
-    let remedy = format!(
-        "See `swarmctl volume copy ls {name}` for others. To use it: `swarmctl volume revert {arguments}`. \
-         To delete it: `swarmctl volume copy rm {arguments}`"
+    let reason =
+        format!("the restored swarm has found a copy from {time} on node {node}, which no task uses");
+    let mut remedy = format!(
+        "See `swarmctl volume copy ls {name}` for others. To use it: `swarmctl volume revert {arguments}`"
     );
+    if listing::is_current_certain(view, volume) {
+        remedy.push_str(&format!(". To delete it: `swarmctl volume copy rm {arguments}`"));
+    }
     Some(warning(ProblemCode::DataLeftBehind, "copy found", &reason, &remedy))
 }
 

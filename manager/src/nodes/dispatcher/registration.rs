@@ -23,6 +23,7 @@ use crate::network::underlay;
 use crate::nodes::sessions::{Session, Sessions};
 use crate::objects::validate::limits;
 use crate::security::ca::issuer;
+use crate::volumes::restored;
 
 /// Checks the description that a node gives of itself.
 pub fn description(request: SessionRequest) -> Result<NodeDescription, Error> {
@@ -165,7 +166,7 @@ pub async fn register(
         if machine.is_some_and(|machine| Some(machine) != description.machine()) {
             node.status.rebooted_at = Some(tx.now());
         }
-        node.description = Some(description.clone());
+        let is_new = node.description.replace(description.clone()).is_none();
         node.wireguard = underlay::admission::admit(tx, &node)?;
         if issuer::must_renew(tx, &node) {
             // The node may have lost the certificate that it was given.
@@ -177,6 +178,9 @@ pub async fn register(
             node.status.addr = addr.to_string();
         }
         underlay::conflicts::check(tx, known, &node)?;
+        if is_new {
+            restored::demand_inventory_of_newcomer(tx, &mut node);
+        }
         tx.update(node);
         Ok(())
     });

@@ -78,6 +78,7 @@ pub(crate) fn to_manage(tables: &Tables) -> Capabilities {
         (tables.volumes().iter().any(|volume| !edit::is_plain_placement(volume)), Capability::VolumeObjects),
         (tables.count(Kind::BackupTarget) > 0, Capability::VolumeCopies),
         (tables.count(Kind::VolumeOperation) > 0, Capability::VolumeCopies),
+        (tables.volumes().iter().any(|volume| volume.is_undecided()), Capability::DataInventory),
         (tables.volumes().iter().any(|volume| edit::uses_copies(volume)), Capability::VolumeCopies),
         (tables.volumes().iter().any(|volume| volume.has_history_setting()), Capability::VolumeHistory),
         (tables.standbys().iter().any(|standby| standby.history.is_some()), Capability::VolumeHistory),

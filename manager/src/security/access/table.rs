@@ -191,6 +191,7 @@ const TABLE: &[(&str, Peers, &[Call])] = &[
     ("swarm.volume.v1.Volumes", OPERATORS, &[
         viewer("List").in_stack::<volume::ListRequest>().named("volume ls"),
         admin("Place").on::<volume::PlaceRequest>().audited("volume place"),
+        operator("ListNodeData").named("listing a node's data"),
     ]),
     ("swarm.operation.v1.Operations", OPERATORS, &[
         viewer("List").in_stack::<operation::ListRequest>().named("volume operation ls"),
@@ -230,7 +231,7 @@ const TABLE: &[(&str, Peers, &[Call])] = &[
         admin("SaveSnapshot").audited("swarm snapshot save"),
         internal("Init"), internal("Join"), internal("Unlock"), internal("ChangeAddr"), internal("Leave"),
         internal("AuditNetwork"), internal("LoadImage"), internal("ListImages"), internal("RemoveImage"),
-        internal("PruneImages"), internal("InspectSnapshot"), internal("RestoreSnapshot"),
+        internal("PruneImages"), internal("InspectSnapshot"), internal("RestoreSnapshot"), internal("ListData"),
     ]),
 
     // The handler records each `Finish`, under the person's name.

@@ -8,13 +8,13 @@ use raft_store::{Tables, Transaction};
 use super::context::Context;
 use super::placing::is_external;
 use crate::error::{Error, enumerate};
-use crate::volumes::{declarations, disks, edit, inventory, listing, slot_names};
+use crate::volumes::{declarations, discovery, disks, edit, listing, slot_names};
 
 /// Gives the stack the volumes that nodes hold for it, and those that `spec` declares.
 pub(super) fn record(tx: &mut Transaction, context: &mut Context<'_>, spec: &StackSpec) -> Result<(), Error> {
     let of_slots = spec.services.iter().flat_map(|service| slot_names::patterns(&service.spec));
     let patterns = Vec::from_iter(of_slots.map(|(pattern, _)| pattern));
-    for volume in inventory::record(tx, context.stack, context.survey(), &patterns) {
+    for volume in discovery::record(tx, context.stack, context.survey(), &patterns) {
         report_other_copies(tx, context, &volume)?;
     }
     for service in &spec.services {

@@ -15,7 +15,7 @@ use super::groups::Group;
 use crate::error::{Error, enumerate};
 use crate::objects::placement;
 use crate::volumes::reach::out_of_reach;
-use crate::volumes::{affinity, disks, edit, listing};
+use crate::volumes::{affinity, choice, disks, edit, listing};
 
 type Nodes = BTreeSet<NodeId>;
 
@@ -77,6 +77,9 @@ fn locate(
     if affinity::is_in_memory(volume) {
         let running = view.tasks().by_volume(volume.id.as_str()).filter_map(|task| task.node.clone());
         return Ok(Whereabouts::Empty(running.collect()));
+    }
+    if volume.is_undecided() {
+        context.refuse_for_now(choice::question(view, volume))?;
     }
     if volume.current.is_some() {
         return locate_recorded(view, context, volume);

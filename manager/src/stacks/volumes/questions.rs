@@ -13,7 +13,7 @@ use super::switches::{self, Replaced};
 use super::{host_paths, layout};
 use crate::objects::placement;
 use crate::volumes::survey::Questions;
-use crate::volumes::{affinity, copies, disks, inventory};
+use crate::volumes::{affinity, copies, discovery, disks};
 
 /// `indexes` describe the project's folders, by their names.
 pub fn questions(
@@ -25,7 +25,7 @@ pub fn questions(
 ) -> Questions {
     let mut questions = Questions {
         project: stack.into(),
-        takes_inventory: inventory::is_due(view, stack),
+        takes_inventory: discovery::is_due(view, stack),
         ..Questions::default()
     };
     for volume in view.volumes().by_owner(stack) {

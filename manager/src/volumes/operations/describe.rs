@@ -7,6 +7,7 @@ use raft_store::Tables;
 
 use super::queue;
 use crate::error::enumerate;
+use crate::volumes::disks;
 
 pub fn node_name(view: &Tables, id: &NodeId) -> String {
     view.node(id).map_or(id.as_str(), |node| node.name()).to_owned()
@@ -38,6 +39,9 @@ pub fn idle_step(view: &Tables, operation: &VolumeOperation, now: SystemTime) ->
     }
     if operation.retry_at.is_some_and(|at| at > now) {
         return format!("waiting to try again: {}", operation.error);
+    }
+    if let Some(node) = disks::awaited_node(view) {
+        return format!("waiting for node {} to list its volumes", node.name());
     }
     if operation.state != OperationState::Queued {
         return "preparing".into();

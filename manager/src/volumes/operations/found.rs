@@ -17,20 +17,36 @@ use crate::volumes::side_copies::CopySet;
 const MAX_COPIES: usize = 1000;
 const MAX_NAME_BYTES: usize = 255;
 
-/// A node that does not answer keeps its copies, unrecorded.
-pub async fn list(link: &Link, view: &Tables, node: &NodeId) -> Vec<SideCopyState> {
+/// Returns `None` if the node does not answer. It then keeps its copies, unrecorded.
+pub async fn list(link: &Link, view: &Tables, node: &NodeId) -> Option<Vec<SideCopyState>> {
     let is_supported = view.node(node).is_some_and(|node| node.can(Capability::VolumeCopies))
         && capabilities::check(view, Capability::VolumeCopies).is_ok();
     if !is_supported {
-        return Vec::new();
+        return None;
     }
 
     match link.inspect_with(node, Inspect { all_side_copies: true, ..Inspect::default() }).await {
-        Ok(inspected) => inspected.side_copies,
+        Ok(inspected) => Some(inspected.side_copies),
         Err(failure) => {
             tracing::warn!(%failure, "cannot list the side copies of a node");
-            Vec::new()
+            None
         }
+    }
+}
+
+/// Drops the records of the snapshot's standbys that the node no longer has, as after their promotion.
+pub fn forget_missing(tx: &mut Transaction, node: &NodeId, states: &[SideCopyState]) {
+    let is_listed = |name: &VolumeName, id: &CopyId| {
+        let mut references = states.iter().filter_map(|state| state.copy.as_ref());
+        references.any(|it| it.id == id.as_str() && it.volume_name() == name.as_str())
+    };
+
+    for name in Vec::from_iter(tx.volumes().with_side_copies().map(|volume| volume.id.clone())) {
+        let is_missing = |copy: &SideCopy| {
+            let is_set_aside = copy.purpose == CopyPurpose::Found && copy.retire_before.is_none();
+            is_set_aside && copy.node() == node && !is_listed(&name, &copy.id)
+        };
+        edit::change(tx, &name, |volume| volume.side_copies.retain(|copy| !is_missing(copy)));
     }
 }
 

@@ -1,9 +1,11 @@
 //! Cleans up after operations, whenever the nodes are ready for it: retires data that is no longer current,
 //! and deletes the side copies that have expired.
 //!
-//! Invariant: only recorded copies are deleted, and none expires while it may be the only data left.
+//! Invariant: only recorded copies are deleted, and none expires while it may be the only data left. After a
+//! restore, nothing is touched until the nodes have listed their data, and the current copy is certain.
 
 use std::collections::BTreeMap;
+use std::fmt;
 use std::time::{Duration, SystemTime};
 
 use proto::Clock;
@@ -12,6 +14,7 @@ use proto::copy::{Remove, SetAside};
 use proto::model::{CopyId, CopyPurpose, NodeId, NodeState, OperationKind, OperationState, SideCopy, Volume};
 use raft_store::{Kind, Store, Tables, Transaction};
 
+use super::describe::{node_name, volume_names};
 use super::failure::Failure;
 use super::found;
 use super::link::Link;
@@ -19,8 +22,8 @@ use super::retirement::Retirement;
 use crate::loops::operation::{self, Due, Executor, Progress};
 use crate::loops::reconcile::LeaderContext;
 use crate::timeline;
-use crate::volumes::listing;
 use crate::volumes::side_copies::{self, CopySet, DISCARDED};
+use crate::volumes::{disks, listing};
 
 /// A failure is not worth an entry in the log, so the chore keeps its slot for this time instead.
 const RETRY_PAUSE: Duration = Duration::from_secs(3);
@@ -41,9 +44,17 @@ enum Chore {
     Retire(Retirement),
     /// The node was lost with its swarm, whose recovery has dropped the records of its side copies.
     ListAndRetire(NodeId, Retirement),
-    Remove(CopySet, Remove),
+    Remove(CopySet, Remove, Reason),
     /// The node was removed from the swarm.
     Forget(CopySet),
+}
+
+/// The reason for a deletion, for the log.
+#[derive(Clone, Copy)]
+enum Reason {
+    /// A user has asked for it, or whatever needed the copy has ended.
+    Discarded(CopyPurpose),
+    Expired(CopyPurpose, SystemTime),
 }
 
 impl Executor for Janitor {
@@ -57,6 +68,10 @@ impl Executor for Janitor {
     type Error = Failure;
 
     fn list(&self, view: &Tables) -> Vec<(CopyId, Due)> {
+        if disks::awaited_node(view).is_some() {
+            return Vec::new();
+        }
+
         let mut times = BTreeMap::<&CopyId, SystemTime>::new();
         for volume in view.volumes().with_side_copies() {
             for copy in &volume.side_copies {
@@ -89,7 +104,8 @@ impl Executor for Janitor {
             })
         } else {
             let command = Remove { copies: copies.refs(view) };
-            Some(Chore::Remove(copies, command))
+            let reason = Reason::of(copies.records(view).next()?);
+            Some(Chore::Remove(copies, command, reason))
         }
     }
 
@@ -97,16 +113,16 @@ impl Executor for Janitor {
         let result = match chore {
             Chore::Retire(retirement) => retirement.send(&self.link).await,
             Chore::ListAndRetire(node, retirement) => {
-                let states = found::list(&self.link, &self.store.view(), node).await;
+                let states = found::list(&self.link, &self.store.view(), node).await.unwrap_or_default();
                 progress.save(|tx| found::record(tx, node, &states)).await?;
                 retirement.send(&self.link).await
             }
-            Chore::Remove(copies, command) => self
-                .link
-                .call(&copies.node, Command::Remove(command.clone()))
-                .await
-                .map(|_| SetAside::default()),
-            Chore::Forget(_) => Ok(SetAside::default()),
+            Chore::Remove(copies, command, reason) => self.remove(copies, command, *reason).await,
+            Chore::Forget(copies) => {
+                let volumes = volume_names(&copies.volumes);
+                tracing::info!(copy = %copies.id, volumes, "forgetting a copy, since its node was removed");
+                Ok(SetAside::default())
+            }
         };
 
         if let Err(failure) = &result {
@@ -120,17 +136,49 @@ impl Executor for Janitor {
     fn complete(&self, chore: &Chore, answer: &SetAside, tx: &mut Transaction) {
         match chore {
             Chore::Retire(retirement) | Chore::ListAndRetire(_, retirement) => retirement.record(tx, answer),
-            Chore::Remove(copies, _) | Chore::Forget(copies) => forget(tx, copies),
+            Chore::Remove(copies, ..) | Chore::Forget(copies) => forget(tx, copies),
         }
     }
 
     fn fail(&self, _: &Chore, _: &Failure, _: &mut Transaction) {}
 }
 
+impl Janitor {
+    async fn remove(&self, copies: &CopySet, command: &Remove, reason: Reason) -> Result<SetAside, Failure> {
+        self.link.call(&copies.node, Command::Remove(command.clone())).await?;
+
+        let volumes = volume_names(&copies.volumes);
+        let node = node_name(&self.store.view(), &copies.node);
+        tracing::info!(copy = %copies.id, volumes, node, %reason, "deleted a copy");
+        Ok(SetAside::default())
+    }
+}
+
+impl Reason {
+    fn of(copy: &SideCopy) -> Self {
+        match copy.expires_at.filter(|at| *at != DISCARDED) {
+            Some(at) => Self::Expired(copy.purpose, at),
+            None => Self::Discarded(copy.purpose),
+        }
+    }
+}
+
+impl fmt::Display for Reason {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Discarded(purpose) => write!(f, "the {purpose} copy was discarded"),
+            Self::Expired(purpose, at) => {
+                write!(f, "the {purpose} copy has expired at {}", humantime::format_rfc3339_seconds(*at))
+            }
+        }
+    }
+}
+
 /// The time at which the copy needs the janitor, unless something has to happen first.
 fn due_at(view: &Tables, volume: &Volume, copy: &SideCopy) -> Option<SystemTime> {
     let node = view.node(copy.node());
-    if node.is_some_and(|node| node.status.state != NodeState::Ready) {
+    let is_away = node.is_some_and(|node| node.status.state != NodeState::Ready || node.owes_inventory);
+    if is_away || volume.is_undecided() {
         return None;
     }
 

@@ -17,7 +17,7 @@ use super::failure::Failure;
 use crate::error::Error;
 use crate::objects::capabilities;
 use crate::volumes::group::Group;
-use crate::volumes::{self, holds};
+use crate::volumes::{self, choice, holds};
 
 /// The most unfinished operations on one volume.
 const MAX_QUEUED: usize = 16;
@@ -45,6 +45,7 @@ pub fn start(
     kind: OperationKind,
 ) -> Result<OperationId, Error> {
     capabilities::check(tx, Capability::VolumeCopies)?;
+    choice::check_made(tx, &volumes)?;
     if let Some(name) =
         volumes.iter().find(|name| tx.volume_operations().by_volume(name).count() >= MAX_QUEUED)
     {

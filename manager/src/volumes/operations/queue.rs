@@ -3,17 +3,26 @@
 //! An operation that waits for its next attempt lets later ones pass, so that one bad volume blocks nothing.
 
 use std::collections::{HashMap, HashSet};
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use proto::model::{NodeId, OperationId, OperationState, VolumeName, VolumeOperation};
 use raft_store::Tables;
 
 use crate::loops::operation::Due;
+use crate::volumes::disks;
 
 /// The most operations that read the volumes of one node at the same time.
 const MAX_PER_NODE: usize = 4;
+/// The executor does not watch nodes.
+const INVENTORY_POLL_PERIOD: Duration = Duration::from_secs(1);
 
 pub(super) fn due(view: &Tables, now: SystemTime) -> Vec<(OperationId, Due)> {
+    // A restored store may take the newest data for a leftover, which an operation would replace.
+    if disks::awaited_node(view).is_some() {
+        let all = view.volume_operations().unfinished();
+        return all.map(|operation| (operation.id.clone(), Due::In(INVENTORY_POLL_PERIOD))).collect();
+    }
+
     let (active, queued): (Vec<_>, Vec<_>) =
         view.volume_operations().unfinished().partition(|operation| operation.state.is_active());
 

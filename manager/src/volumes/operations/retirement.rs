@@ -45,7 +45,15 @@ impl Retirement {
         if self.command.volumes.is_empty() {
             return Ok(SetAside::default());
         }
-        link.set_aside(&self.node, Kind::Retire(self.command.clone())).await
+        let answer = link.set_aside(&self.node, Kind::Retire(self.command.clone())).await?;
+
+        let is_set_aside =
+            |item: &&copy::Retirement| answer.copies.iter().any(|state| state.copy == item.copy);
+        for copy in self.command.volumes.iter().filter(is_set_aside).filter_map(|item| item.copy.as_ref()) {
+            let volume = copy.volume_name();
+            tracing::info!(volume, node = %self.node, copy = copy.id, "set data aside, since another copy is current");
+        }
+        Ok(answer)
     }
 
     pub fn record(&self, tx: &mut Transaction, answer: &SetAside) {

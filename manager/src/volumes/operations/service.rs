@@ -25,12 +25,13 @@ use crate::error::{Error, enumerate, status};
 use crate::objects::capabilities;
 use crate::security::access::caller;
 use crate::timeline;
-use crate::volumes::destination;
 use crate::volumes::group::{self, Group};
+use crate::volumes::{Surveyor, choice, destination, inventory};
 
 pub struct Operations {
     pub store: Store,
     pub link: Link,
+    pub surveyor: Surveyor,
     pub activities: Activities,
     pub connections: Connections,
 }
@@ -84,6 +85,7 @@ impl operations_server::Operations for Operations {
 
         let view = self.fresh_view().await?;
         let group = group::of_volume(&view, &name)?;
+        choice::check_made(&view, &group.volumes)?;
         if moving::under_way(&view, &group, Some(&to)).is_none() {
             if group.node != to {
                 self.check_move(&view, &group, &to).await?;
@@ -107,9 +109,15 @@ impl operations_server::Operations for Operations {
         let options = options_in(request.options)?;
         let node = NodeId::from(request.node_id);
 
-        self.fresh_view().await?;
-        let ids = self.store.update(&actor, |tx| drain::start(tx, &node, options)).await.map_err(status)?;
-        Ok(started(&ids, Vec::new()))
+        let view = self.fresh_view().await?;
+        let survey = self.surveyor.ask(&view, &inventory::questions()).await;
+        let order = drain::Order { node: &node, survey: &survey, options, force: request.force };
+        let drain = self.store.update(&actor, |tx| order.start(tx)).await.map_err(status)?;
+
+        for left_out in &drain.left_out {
+            tracing::info!(%node, "a drain leaves data out: {left_out}");
+        }
+        Ok(started(&drain.operations, drain.left_out))
     }
 
     async fn history(&self, request: Request<HistoryRequest>) -> Result<Response<HistoryResponse>, Status> {
@@ -155,6 +163,7 @@ impl operations_server::Operations for Operations {
         let copy = CopyId::from(request.copy_id);
 
         self.store.update(&actor, |tx| remove_copy(tx, &name, &copy)).await.map_err(status)?;
+        tracing::info!(volume = %name, %copy, "a user has discarded a copy");
         Ok(Response::new(Empty {}))
     }
 }

@@ -1,6 +1,8 @@
 mod checkpoints;
 mod disks;
 mod history;
+mod inventory;
+mod restores;
 mod standbys;
 mod swarm;
 
@@ -20,6 +22,7 @@ use crate::error::Error;
 use crate::fixtures::{node, node_id, put, service_id};
 use crate::tasks::wait_reason::wait_reasons;
 use crate::volumes::side_copies::CopySet;
+use crate::volumes::survey::Survey;
 use crate::volumes::{edit, group};
 
 const KEEP: Duration = Duration::from_mins(30);
@@ -30,6 +33,13 @@ const SETTLING: Duration = Duration::from_secs(20);
 async fn start_move(swarm: &Swarm, volume: &str, to: u8) -> OperationId {
     let group = group::of_volume(&swarm.store.view(), &volume.into()).unwrap();
     swarm.update(|tx| moving::start_with(tx, &group, Some(&node_id(to)), OPTIONS)).await
+}
+
+/// Drains node 1, which has only what the managers know.
+fn start_drain(tx: &mut Transaction) -> Result<Vec<OperationId>, Error> {
+    let order =
+        drain::Order { node: &node_id(1), survey: &Survey::default(), options: OPTIONS, force: false };
+    Ok(order.start(tx)?.operations)
 }
 
 async fn succeeds(swarm: &Swarm, id: &OperationId) {
@@ -259,7 +269,7 @@ async fn a_drain_keeps_tasks_running_until_their_volumes_can_move() {
         let foreign = (node_id(2), "blocked".to_owned());
         swarm.disks.lock().live.insert(foreign.clone(), Default::default());
         swarm.inject(Fault::Death(2), is_last_pass);
-        let ids = swarm.update(|tx| drain::start(tx, &node_id(1), OPTIONS)).await;
+        let ids = swarm.update(start_drain).await;
 
         sleep(SETTLING).await;
         assert!(swarm.has_fault_struck());
@@ -378,11 +388,11 @@ async fn a_drain_does_not_stop_a_task_in_vain_again_and_again() {
     Swarm::run(async |swarm| {
         swarm.create(1, &["db"]).await;
         swarm.inject(Fault::Refusal, is_last_pass);
-        let ids = swarm.update(|tx| drain::start(tx, &node_id(1), OPTIONS)).await;
+        let ids = swarm.update(start_drain).await;
         sleep(KEEP).await;
         swarm.running_on(1, 1).await;
 
-        assert_eq!(swarm.update(|tx| drain::start(tx, &node_id(1), OPTIONS)).await, ids);
+        assert_eq!(swarm.update(start_drain).await, ids);
         succeeds(swarm, &ids[0]).await;
     })
     .await;

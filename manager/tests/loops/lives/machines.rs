@@ -75,6 +75,11 @@ impl Machines {
         self.machines[machine].written.insert(volume.into());
     }
 
+    pub fn wipe(&mut self, machine: usize, volume: &str) {
+        self.machines[machine].created.remove(volume);
+        self.machines[machine].written.remove(volume);
+    }
+
     pub async fn drain(&self, world: &World, machine: usize) {
         world
             .change_node(self.node(machine).as_str(), |node| node.spec.availability = Availability::Drain)
@@ -161,13 +166,15 @@ impl Machines {
                 (place, Holding { exists, is_empty, ..Holding::default() })
             };
             let volumes = request.volumes.into_keys().map(holding).collect();
-            let listed =
-                machine.written.iter().filter(|place| request.take_inventory && !place.starts_with('/'));
+            let places = if request.in_detail { &machine.created } else { &machine.written };
+            let listed = places.iter().filter(|place| request.take_inventory && !place.starts_with('/'));
             let inventory = listed
                 .map(|name| InventoryItem {
                     name: name.clone(),
                     unnamed_at: UNNAMED.into(),
                     stack: STACK.into(),
+                    is_empty: !machine.written.contains(name),
+                    ..InventoryItem::default()
                 })
                 .collect();
             survey.reports.insert(
@@ -191,8 +198,10 @@ impl Machines {
 
         let questions = restored::questions(&view);
         if !questions.is_empty() {
-            let survey = self.answer(&view, &questions);
-            world.write(|tx| restored::record(tx, &survey)).await;
+            let first = self.answer(&view, &questions);
+            let further = restored::follow_up(&view, &first);
+            let survey = if further.is_empty() { first } else { self.answer(&view, &further) };
+            world.write(|tx| drop(restored::record(tx, &survey))).await;
             has_worked = true;
         }
 

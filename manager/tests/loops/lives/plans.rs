@@ -113,6 +113,21 @@ async fn a_copy_that_the_store_lacks_is_reported() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_deploy_follows_the_only_node_that_has_a_volume() {
+    let mut life = Life::of(Project::with_volume()).await;
+    let home = life.machines.home_of("shop_data");
+    let other = (home + 1) % MACHINES;
+    life.finish(Step::Remove).await;
+
+    life.machines.wipe(home, "shop_data");
+    life.machines.fill(other, "shop_data");
+
+    let (_, tx) = life.plan(|_| {}).unwrap();
+    let copies = Vec::from_iter(tx.volumes().get(&"shop_data".into()).unwrap().copies().cloned());
+    assert!(matches!(&copies[..], [only] if only.hostname == format!("m{other}")), "{copies:?}");
+}
+
+#[tokio::test(start_paused = true)]
 async fn the_owner_of_a_volume_follows_the_project() {
     let mut life = Life::of(Project::with_volume()).await;
     let owner =

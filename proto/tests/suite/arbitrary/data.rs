@@ -27,6 +27,16 @@ prop_compose! {
     }
 }
 
+prop_compose! {
+    fn candidate()(
+        place in volume_copy(),
+        (last_write, activated_at) in (proptest::option::of(time()), proptest::option::of(time())),
+        (may_have_later_writes, was_former) in any::<(bool, bool)>(),
+    ) -> Candidate {
+        Candidate { place, last_write, may_have_later_writes, activated_at, was_former }
+    }
+}
+
 fn volume_kind() -> impl Strategy<Value = VolumeKind> {
     let slot_mount = || {
         (text(), any::<u64>(), text()).prop_map(|(service, slot, path)| SlotMount {
@@ -85,7 +95,7 @@ prop_compose! {
         kind in volume_kind(),
         driver in proptest::option::of(text().prop_map(|name| Driver { name, ..Driver::default() })),
         current in proptest::option::of(volume_copy()),
-        former in few(volume_copy()),
+        (former, candidates) in (few(volume_copy()), few(candidate())),
         epoch in any::<u64>(),
         (side_copies, copy_settings) in (few(side_copy()), copy_settings()),
         (hold, is_pinned) in (proptest::option::of(id()), any::<bool>()),
@@ -93,7 +103,7 @@ prop_compose! {
     ) -> Volume {
         Volume {
             id, meta, owner, kind, driver, current, former, epoch, side_copies, copy_settings, hold, is_pinned,
-            standby,
+            standby, candidates,
         }
     }
 }

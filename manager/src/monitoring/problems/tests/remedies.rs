@@ -1,7 +1,6 @@
 //! The remedy of a problem depends on its cause.
 
 use super::*;
-use crate::volumes::restored::NO_INVENTORY;
 
 #[tokio::test]
 async fn another_node_is_no_remedy_for_a_task_whose_volume_is_away() {
@@ -61,7 +60,8 @@ async fn a_task_that_waits_for_an_inventory_needs_that_node() {
     put(&store, [Node { owes_inventory: true, description: None, ..node(1) }]).await;
     let db = service(1, &[]);
     let mut waiting = unplaced_task(&db);
-    waiting.status.err = NO_INVENTORY.into();
+    let data = Mount { kind: MountType::Volume, source: "data".into(), ..Mount::default() };
+    Arc::make_mut(&mut waiting.spec).container.mounts.push(data);
     put(&store, [db]).await;
     put(&store, [waiting]).await;
 

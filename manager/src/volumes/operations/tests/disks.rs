@@ -1,6 +1,7 @@
 //! The disks of fake nodes. The content of a volume is the number of its writes.
 
 use std::collections::BTreeMap;
+use std::time::{Duration, SystemTime};
 
 use proto::copy::command::Kind;
 use proto::copy::{
@@ -8,6 +9,7 @@ use proto::copy::{
     SetAside, SideCopyRef, SideCopyState, Thin, outcome,
 };
 use proto::model::{NodeId, VolumeName};
+use proto::volume::{InventoryItem, Report};
 
 #[derive(Default)]
 pub struct Disks {
@@ -87,6 +89,19 @@ impl Disks {
             }
             _ => None,
         }
+    }
+
+    /// Each write has taken one second, beginning in 1970.
+    pub fn inventory(&self, node: &NodeId) -> Report {
+        let item = |((_, name), data): (&(NodeId, String), &Data)| InventoryItem {
+            name: name.clone(),
+            is_empty: data.writes == 0,
+            activation_epoch: data.epoch,
+            last_write: Some((SystemTime::UNIX_EPOCH + Duration::from_secs(data.writes)).into()),
+            ..InventoryItem::default()
+        };
+        let own = self.live.iter().filter(|((own, _), _)| own == node);
+        Report { inventory: own.map(item).collect(), ..Report::default() }
     }
 
     fn describe(&self, node: &NodeId, name: &str) -> LiveData {
