@@ -11,10 +11,10 @@ use crate::error::{Error, enumerate};
 use crate::stacks::members::Members;
 use crate::standbys::{records, status};
 use crate::timeline;
-use crate::volumes::group;
 use crate::volumes::operations::describe::{node_name, volume_names};
 use crate::volumes::operations::{lifecycle, reverting};
 use crate::volumes::side_copies::{self, CopySet};
+use crate::volumes::{choice, group};
 
 pub struct Started {
     pub step: DataStep,
@@ -36,12 +36,24 @@ pub fn start(tx: &mut Transaction, stack: &Stack, revision: u64) -> Result<Start
     for copies in &sets {
         check_ready(tx, copies)?;
         consequences.extend(describe(tx, stack, copies, &age));
-        step.operations.push(reverting::start(tx, &copies.id, None)?);
+        let started = reverting::start(tx, &copies.id, None);
+        step.operations.push(started.map_err(|error| with_place(tx, copies, error))?);
     }
     if !is_mixed {
         consequences.extend(uncovered(tx, stack, &sets));
     }
     Ok(Started { step, consequences })
+}
+
+/// The obstacle may be on a node that the stack has left, which the user does not expect to matter.
+fn with_place(view: &Tables, copies: &CopySet, error: Error) -> Error {
+    let Error::Precondition(obstacle) = error else { return error };
+    Error::Precondition(format!(
+        "the checkpoint of {} is on node {}, so its services must run there, but {obstacle}; fix that, or roll back \
+         without --with-data",
+        volume_names(&copies.volumes),
+        node_name(view, &copies.node)
+    ))
 }
 
 /// Returns a checkpoint only if all its copies still exist.
@@ -77,14 +89,16 @@ fn missing(tx: &Transaction, stack: &Stack, revision: u64) -> Error {
 /// The services would stay stopped for as long as the revert waits.
 fn check_ready(view: &Tables, copies: &CopySet) -> Result<(), Error> {
     copies.volumes.iter().try_for_each(|name| lifecycle::check_idle(view, name))?;
+    choice::check_made(view, &copies.volumes)?;
 
     let current = side_copies::stored(view, &copies.volumes).filter_map(|volume| volume.node());
     let mut nodes = current.filter(|node| view.node(node).is_some()).chain([&copies.node]);
     match nodes.find(|node| !records::is_ready(view, node)) {
         Some(node) => Err(Error::Precondition(format!(
-            "{} cannot go back while node {} is not ready",
+            "{} cannot go back while node {} is not ready, which has {}",
             volume_names(&copies.volumes),
-            node_name(view, node)
+            node_name(view, node),
+            if *node == copies.node { "the checkpoint" } else { "the present data" }
         ))),
         None => Ok(()),
     }

@@ -166,6 +166,20 @@ async fn a_volume_that_has_moved_returns_to_its_checkpoint() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_rollback_says_that_the_checkpoint_is_on_a_drained_node() {
+    Swarm::run(async |swarm| {
+        migrate(swarm).await;
+        succeeds(swarm, &start_move(swarm, "shop_db", 2).await).await;
+        swarm.change_node(1, |node| node.spec.availability = Availability::Drain).await;
+
+        let refusal = roll_back(&mut trial(swarm)).unwrap_err().to_string();
+        assert!(refusal.starts_with("the checkpoint of shop_db is on node host1"), "{refusal}");
+        assert!(refusal.contains("node host1 is drained"), "{refusal}");
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_partial_rollback_keeps_the_services_stopped_until_it_is_repeated() {
     Swarm::run(async |swarm| {
         migrate(swarm).await;
