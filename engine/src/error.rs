@@ -7,6 +7,27 @@ use std::time::Duration;
 
 use crate::owner::NotOwned;
 
+/// The reason why a TLS handshake with a registry has failed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum TlsFault {
+    /// The registry shows the certificate of a CA as its own.
+    CaCertificate,
+    UnknownIssuer,
+    /// Its certificate has another fault, such as an expiry.
+    InvalidCertificate,
+    /// It wants another client certificate.
+    ClientRefused,
+    /// It has ended the handshake for another reason.
+    Alert,
+}
+
+impl TlsFault {
+    /// Another attempt would meet the same certificate.
+    pub const fn is_lasting(self) -> bool {
+        matches!(self, Self::CaCertificate | Self::UnknownIssuer | Self::InvalidCertificate)
+    }
+}
+
 /// Messages are one line for the user, in the status of the task. The error can be cloned, since all callers that wait
 /// for a pull get its result.
 #[derive(Debug, Clone, thiserror::Error)]
@@ -31,7 +52,7 @@ pub enum Error {
     )]
     PlainHttp { registry: String },
     #[error("cannot reach registry {registry}: {reason}")]
-    Unreachable { registry: String, reason: String },
+    Unreachable { registry: String, reason: String, tls: Option<TlsFault> },
     /// The registry may accept the same request later. `pause`: the time that it asks to wait.
     #[error("registry {registry} refuses requests for the moment: {reason}")]
     Busy { registry: String, reason: String, pause: Option<Duration> },
@@ -39,7 +60,7 @@ pub enum Error {
     Pull { image: String, reason: String, retry: bool },
     #[error("layer {digest} was damaged on this node's disk and has been removed: try again")]
     DamagedLayer { digest: String },
-    #[error("image {image} {} {platform}", proto::model::TaskStatus::NO_VARIANT)]
+    #[error("image {image} has no variant for {platform}")]
     Platform { image: String, platform: String },
     #[error("image archive is not usable: {reason}")]
     Archive { reason: String },

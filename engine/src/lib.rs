@@ -62,7 +62,7 @@ use std::process::ExitCode;
 use std::sync::Arc;
 
 pub use container::Containers;
-pub use error::{Error, Verdict};
+pub use error::{Error, TlsFault, Verdict};
 pub use owner::{NotOwned, Owner};
 
 use compile_once::compile_once;

@@ -83,10 +83,9 @@ pub fn node(number: u8) -> Node {
             ..NodeDescription::default()
         }),
         status: NodeStatus {
-            rebooted_at: None,
             state: NodeState::Ready,
-            message: String::new(),
             addr: Ipv4Addr::new(192, 0, 2, number).to_string(),
+            ..NodeStatus::default()
         },
         manager: None,
         certificate: Certificate::default(),

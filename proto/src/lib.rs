@@ -89,10 +89,12 @@ pub mod log_order;
 pub mod long_lines;
 pub mod model;
 mod moment;
+pub mod old_messages;
 mod payload;
 pub mod printable;
 mod problem;
 mod redacted;
+mod refusal_cause;
 mod traffic;
 pub mod tunnel;
 pub mod units;
@@ -104,10 +106,7 @@ pub use connector::{ByteStream, Connector};
 pub use dial::Dial;
 pub use heartbeats::Heartbeats;
 pub use payload::Payload;
-
-/// The beginnings of the refusals of a node that serves no manager. Docker's clients look for these words.
-pub const NOT_A_MANAGER: &str = "this node is not a swarm manager";
-pub const LOCKED: &str = "Swarm is encrypted and needs to be unlocked before it can be used";
+pub use refusal_cause::RefusalCause;
 
 /// The header that carries an access token, and the word in front of the token (RFC 6750).
 pub const AUTHORIZATION: &str = "authorization";

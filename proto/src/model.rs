@@ -110,7 +110,7 @@ pub use node::{
     Availability, Certificate, ContainerAttachment, ENCRYPTION_LABEL, EngineDescription, IPV6_EGRESS_LABEL,
     IPV6_LABEL, IssuanceState, LISTEN_LABEL, MACHINE_LABEL, METRICS_LABEL, MTU_LABEL, ManagerStatus,
     Membership, Node, NodeDescription, NodeSpec, NodeState, NodeStatus, Platform, ROUTES_LABEL, Reachability,
-    Role, SELINUX_LABEL, SHUTDOWN_LABEL, TlsInfo, VTEP_LABEL,
+    Registration, Role, SELINUX_LABEL, SHUTDOWN_LABEL, TlsInfo, VTEP_LABEL,
 };
 pub use node_condition::{CONDITIONS_LABEL, NodeCondition, NodeConditions};
 pub use notify_target::NotifyTarget;
@@ -146,7 +146,7 @@ pub use stack_data::{Checkpoint, DataStep, DataStepKind, StorageSpec};
 pub use standby::{Failover, History, HistoryPolicy, Standby, StandbyPolicy, VolumeSettings};
 pub use state::TaskState;
 pub use swarm_image::{Holder, SwarmImage};
-pub use task::{ContainerStatus, SLOW_START_LIMIT, Slot, Task, TaskStatus};
+pub use task::{ContainerStatus, SLOW_START_LIMIT, Slot, Task, TaskCause, TaskStatus};
 pub use text::Text;
 pub use timeline::{ClockCorrection, TimeGap, Timeline};
 pub use upgrade::Upgrade;

@@ -1,7 +1,8 @@
 //! The errors of the node's own API, and their gRPC codes.
 
+use identity::{bootstrap, dial};
 use proto::field::FieldError;
-use proto::with_causes;
+use proto::{RefusalCause, with_causes};
 use tonic::{Code, Status};
 
 use crate::{addr, record};
@@ -56,7 +57,10 @@ pub enum Error {
     LeavesWithWrites(UnsentWrites),
     #[error("{0}; besides, {quorum}", quorum = Self::ManagerLeaves)]
     ManagerLeavesWithWrites(UnsentWrites),
-    #[error("{}: use \"swarmctl swarm unlock\" to unlock it", proto::LOCKED)]
+    /// Docker's clients look for the words before the colon.
+    #[error(
+        "Swarm is encrypted and needs to be unlocked before it can be used: use \"swarmctl swarm unlock\" to unlock it"
+    )]
     Locked,
     #[error("this node is not locked")]
     NotLocked,
@@ -82,7 +86,7 @@ pub enum Error {
     #[error(transparent)]
     Token(#[from] identity::token::Error),
     #[error(transparent)]
-    Bootstrap(#[from] identity::bootstrap::Error),
+    Bootstrap(#[from] bootstrap::Error),
     #[error("cannot make the root certificate")]
     RootCa(#[from] identity::root_ca::Error),
     #[error("cannot use this node's certificate")]
@@ -149,6 +153,17 @@ impl Error {
         }
     }
 
+    const fn cause(&self) -> Option<RefusalCause> {
+        match self {
+            Self::Locked => Some(RefusalCause::Locked),
+            Self::AlreadyAMember => Some(RefusalCause::AlreadyAMember),
+            Self::Bootstrap(bootstrap::Error::Dial(
+                dial::Error::Connect { .. } | dial::Error::Timeout { .. },
+            )) => Some(RefusalCause::ManagerUnreachable),
+            _ => None,
+        }
+    }
+
     /// Returns whether another attempt would not help.
     pub const fn is_refusal(&self) -> bool {
         matches!(self, Self::Join { refused: true, .. })
@@ -204,9 +219,10 @@ impl From<Error> for Status {
             _ => Code::Internal,
         };
         let status = Self::new(code, with_causes(&error));
-        match error.field() {
-            Some(field) => field.attach_to(status),
-            None => status,
+        match (error.field(), error.cause()) {
+            (Some(field), _) => field.attach_to(status),
+            (None, Some(cause)) => cause.attach_to(status),
+            (None, None) => status,
         }
     }
 }

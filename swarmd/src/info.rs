@@ -28,6 +28,7 @@ impl Machine {
         InfoResponse {
             state: status.state.into(),
             error: status.error.clone(),
+            is_removed: Some(status.is_removed),
             node_id: status.node_id.as_ref().map(ToString::to_string).unwrap_or_default(),
             hostname: self.hostname.clone(),
             labels: self.labels.clone(),

@@ -5,15 +5,16 @@
 use std::time::Duration;
 
 use manager::Audit;
-use proto::NOT_A_MANAGER;
+use proto::RefusalCause;
 use tokio::sync::watch;
 use tonic::Status;
 use tonic::service::Routes;
 
 use crate::error::Error;
 
-const FIND_A_MANAGER: &str = "ask a manager, or make this node one with \"swarmctl swarm init\", \
-                              \"swarmctl swarm join\" or, on a manager, \"swarmctl node promote\"";
+const NOT_A_MANAGER: &str = "this node is not a swarm manager: ask a manager, or make this node one with \
+                             \"swarmctl swarm init\", \"swarmctl swarm join\" or, on a manager, \"swarmctl \
+                             node promote\"";
 
 /// A manager that has not started after this time is unlikely to start soon.
 const START_TIMEOUT: Duration = Duration::from_secs(10);
@@ -41,7 +42,7 @@ impl ManagerAvailability {
         match settled.map(|manager| manager.map(|manager| manager.clone())) {
             Ok(Ok(Self::Running(routes, _))) => Ok(routes),
             Ok(Ok(Self::Absent)) => {
-                Err(Status::failed_precondition(format!("{NOT_A_MANAGER}: {FIND_A_MANAGER}")))
+                Err(RefusalCause::NotAManager.attach_to(Status::failed_precondition(NOT_A_MANAGER)))
             }
             Ok(Ok(Self::Locked)) => Err(Error::Locked.into()),
             Ok(Ok(Self::Failed(reason))) => {

@@ -265,9 +265,10 @@ impl Actor {
     /// Ends all tasks: their addresses may have been given to others.
     async fn end_refused(&mut self, error: &Error) {
         let Some(swarm) = self.swarm.take() else { return };
+        let is_removed = matches!(error, Error::Removed);
         let error = with_causes(error);
         tracing::error!("{error}");
-        self.set_broken(Status { error, node_id: Some(swarm.node_id()), ..Status::default() });
+        self.set_broken(Status { error, is_removed, node_id: Some(swarm.node_id()), ..Status::default() });
         if let Err(error) = swarm.end().await {
             tracing::error!(
                 error = with_causes(&error),

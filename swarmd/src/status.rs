@@ -19,6 +19,8 @@ const MAX_NAMED: usize = 5;
 pub struct Status {
     pub state: State,
     pub error: String,
+    /// A manager has said that the node is no longer part of the swarm.
+    pub is_removed: bool,
     pub node_id: Option<NodeId>,
     pub cluster_id: Option<ClusterId>,
     pub cluster_created_at: Option<SystemTime>,

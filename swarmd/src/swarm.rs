@@ -291,6 +291,7 @@ impl Swarm {
                 certificate_expiry: Some(credentials.identity().certificate().validity().not_after),
                 root_expiry: credentials.root().expiry(),
                 state: State::Active,
+                is_removed: session.dismissal.is_some(),
                 error: problem.or_else(|| session_problem(&session, &credentials)).unwrap_or_default(),
                 node_id: Some(subject.node),
                 cluster_id: Some(subject.cluster),
@@ -443,7 +444,7 @@ fn local_manager(record: &Record) -> LocalManager {
 }
 
 fn session_problem(session: &SessionView, credentials: &CurrentCredentials) -> Option<String> {
-    let error = session.error.clone()?;
+    let error = session.dismissal.clone().or_else(|| session.error.clone())?;
     Some(readmission::advice(credentials.identity().certificate(), SystemTime::now()).unwrap_or(error))
 }
 

@@ -38,6 +38,9 @@ pub struct SessionView {
     pub error: Option<String>,
     /// Every known manager says that this node is not part of the swarm any more.
     pub removed: bool,
+    /// The words of the last manager that has said so, unless the node has registered since. They outlast
+    /// `error`, which the next unreachable manager replaces.
+    pub dismissal: Option<String>,
     /// The node runs on another machine, of which this one is a copy.
     pub is_copy: bool,
     /// `error` says that the node's description is invalid, for example its tunnel address.
@@ -109,6 +112,9 @@ impl Agent {
                     }
                     self.view.send_modify(|view| {
                         view.error = Some(error.describe(&manager));
+                        if error.is_dismissal() {
+                            view.dismissal.clone_from(&view.error);
+                        }
                         // The node calls each manager once before it calls one again, so two rounds include a complete
                         // one.
                         view.removed = dismissals >= 2 * self.managers.all().len().max(1);
@@ -183,5 +189,6 @@ fn update_view(view: &watch::Sender<SessionView>, message: &SessionMessage) {
             view.root_ca.clone_from(&message.root_ca);
         }
         view.error = None;
+        view.dismissal = None;
     });
 }

@@ -58,6 +58,7 @@ fn as_json(info: &InfoResponse, cluster: Option<&Cluster>) -> Value {
         "Swarm": {
             "LocalNodeState": state(info),
             "Error": info.error,
+            "Removed": info.is_removed,
             "NodeID": info.node_id,
             "NodeAddr": info.node_addr,
             "ControlAvailable": info.control_available,

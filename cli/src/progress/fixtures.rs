@@ -74,7 +74,7 @@ pub fn task(service: &Service, slot: u64, state: TaskState, exit_code: i32) -> T
 }
 
 pub fn with_status(service: &Service, state: UpdateState, message: &str) -> Service {
-    let status = UpdateStatus { state, started_at: None, completed_at: None, message: message.into() };
+    let status = UpdateStatus { state, message: message.into(), ..UpdateStatus::default() };
     Service { update_status: Some(Box::new(status)), ..service.clone() }
 }
 

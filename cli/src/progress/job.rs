@@ -88,7 +88,7 @@ impl Run {
             JobState::Complete => Some(Verdict::Complete),
             JobState::Failed => {
                 let mut last_tasks = slots.values().filter_map(|tasks| tasks.last());
-                let task = slots::named_in(slots, &status.message)
+                let task = slots::find(slots, status.failed_task.as_ref())
                     .or_else(|| last_tasks.find(|task| has_failed(service, task)));
                 // Only the managers' message explains a task that was lost with its node.
                 let failed = task.filter(|task| has_failed(service, task));

@@ -42,6 +42,7 @@ impl Awaited for Rebalance<'_> {
         };
         let slots = slots::group_by_slot(service, tasks);
         let failure = Failure::new(format!("service {name} was not rebalanced: {error}"));
-        Ok(Some(Err(failure.with_output(client, slots::named_in(&slots, error)).await)))
+        let task = service.rebalance_status.as_ref().and_then(|status| status.failed_task.as_ref());
+        Ok(Some(Err(failure.with_output(client, slots::find(&slots, task)).await)))
     }
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use anyhow::Result;
-use proto::model::{Mode, NodeId, Service, Slot, Task, TaskState};
+use proto::model::{Mode, NodeId, Service, Slot, Task, TaskId, TaskState};
 use proto::wire::list_tasks_request::Filters;
 
 use crate::client::{Client, resolve};
@@ -62,9 +62,8 @@ pub fn pending_task(tasks: &[Task]) -> Option<&Task> {
     current_task(tasks).filter(|task| task.status.state <= TaskState::Pending && !task.status.err.is_empty())
 }
 
-/// Finds the task that a message of the managers names by its id.
-pub fn named_in<'a>(slots: &'a Slots, message: &str) -> Option<&'a Task> {
-    slots.values().flatten().find(|task| message.contains(task.id.as_str()))
+pub fn find<'a>(slots: &'a Slots, id: Option<&TaskId>) -> Option<&'a Task> {
+    slots.values().flatten().find(|task| Some(&task.id) == id)
 }
 
 pub fn exit_code(task: &Task) -> i32 {

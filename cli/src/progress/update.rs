@@ -53,7 +53,7 @@ impl Awaited for Update<'_> {
             // The lines are read now, since the rollback may push the task out of the history.
             let cause = status_message(service);
             let failure = Failure::new(format!("service {name} has not converged: {cause}"));
-            self.rollback = Some(failure.with_output(client, slots::named_in(&slots, cause)).await);
+            self.rollback = Some(failure.with_output(client, verdict::failed_task(service, &slots)).await);
             self.legacy = None;
         }
 

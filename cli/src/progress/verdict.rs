@@ -44,7 +44,7 @@ pub async fn ask(client: &Client, service: &Service, since: SystemTime) -> Resul
 impl<'a> Obstacle<'a> {
     /// Reads the managers' answer about a run that has not ended.
     pub fn of(answer: Convergence, slots: &'a Slots) -> Option<Self> {
-        let task = slots::named_in(slots, &answer.task_id);
+        let task = slots::find(slots, Some(&answer.task_id.as_str().into()));
         (answer.state() == State::Failed).then(|| task.map_or(Self::NoNode(answer.reason), Self::Failures))
     }
 }
@@ -56,9 +56,9 @@ impl<'a> Progress<'a> {
             State::Progressing => None,
             State::Converged => Some(Verdict::ended(slots).unwrap_or_else(|| Verdict::converged(service))),
             State::Failed => Verdict::paused(service, slots).or_else(|| {
-                let task = slots::named_in(slots, &answer.task_id);
+                let task = slots::find(slots, Some(&answer.task_id.as_str().into()));
                 let ended =
-                    task.filter(|it| it.status.state == TaskState::Complete && !it.status.is_given_up());
+                    task.filter(|it| it.status.state == TaskState::Complete && !it.status.is_given_up);
                 let reason = ended.map_or_else(|| answer.reason.clone(), describe_repeated_end);
                 Some(Verdict::failed(service, &reason, task))
             }),
@@ -80,7 +80,7 @@ impl<'a> Verdict<'a> {
     pub fn paused(service: &Service, slots: &'a Slots) -> Option<Self> {
         let way_out = way_out_of_pause(service)?;
         let message = status_message(service);
-        Some(Self::NotConverged(format!("{message}; {way_out}"), slots::named_in(slots, message)))
+        Some(Self::NotConverged(format!("{message}; {way_out}"), failed_task(service, slots)))
     }
 
     /// Returns `None` unless the last task of each slot has completed.
@@ -102,6 +102,11 @@ pub fn is_updating(service: &Service) -> bool {
 
 pub fn status_message(service: &Service) -> &str {
     service.update_status.as_ref().map_or("", |status| &status.message)
+}
+
+/// The task that has made the service's update fail.
+pub fn failed_task<'a>(service: &Service, slots: &'a Slots) -> Option<&'a Task> {
+    slots::find(slots, service.update_status.as_ref()?.failed_task.as_ref())
 }
 
 fn way_out_of_pause(service: &Service) -> Option<String> {

@@ -1,13 +1,14 @@
 //! Lets a daemon join the swarm. The managers decide whether it may, and whether it gets a vote.
 
 use anyhow::{Context as _, Error, Result, anyhow};
+use proto::RefusalCause;
 use proto::local::{JoinRequest, LeaveRequest};
 use proto::model::Role;
 
 use super::destination::Remote as _;
 use super::machine::{Daemon, Joined, firewall_warnings};
 use super::plan::Action;
-use crate::client::{Answer as _, Client, resolve};
+use crate::client::{Answer as _, Client, explain, resolve};
 
 pub struct Joining {
     pub role: Role,
@@ -33,21 +34,18 @@ impl Joining {
             token: token.expose().clone(),
             ..self.request.clone()
         };
-        if let Err(error) = daemon.client.node().join(request).await.answer() {
-            return Err(with_closed_port(error, swarm, leader).await);
+        match daemon.client.node().join(request).await {
+            Ok(_) => daemon.wait_until_ready(swarm).await,
+            Err(status) if RefusalCause::of(&status) == Some(RefusalCause::ManagerUnreachable) => {
+                Err(with_closed_port(explain(status), swarm, leader).await)
+            }
+            Err(status) => Err(explain(status)),
         }
-        daemon.wait_until_ready(swarm).await
     }
 }
 
 /// Adds the remedy to an error that says that the machine cannot connect to `manager`.
 async fn with_closed_port(error: Error, swarm: &Client, manager: &str) -> Error {
-    let symptoms =
-        [format!("cannot connect to manager {manager}"), format!("manager {manager} did not answer")];
-    if !symptoms.iter().any(|symptom| error.to_string().starts_with(symptom)) {
-        return error;
-    }
-
     let port = format!("{}/tcp", manager.rsplit(':').next().unwrap_or_default());
     let warnings = firewall_warnings(swarm).await.unwrap_or_default();
     let remedy = warnings.into_iter().find(|warning| warning.contains(&port)).unwrap_or_else(|| {

@@ -10,13 +10,10 @@ use anyhow::{Context as _, Result, bail, ensure};
 use proto::model::{ClusterId, Node, NodeId, NodeState, Reachability, Role};
 use release::{Format, Index, Package, Version};
 
-use super::survey::{State, Survey};
+use super::survey::{State, Survey, SwarmInfo};
 
 /// Certificates are valid from an hour before they are issued.
 const MAX_CLOCK_SKEW: Duration = Duration::from_secs(3600);
-/// A removed node first reports its manager's refusal, and a few seconds later its own conclusion.
-const REMOVED: [&str; 2] =
-    ["is not part of this swarm: it was removed", "this node was removed from its swarm"];
 pub const LOCKED: &str = "it is locked: run \"swarmctl swarm unlock\" there, and repeat this command";
 
 /// The swarm as it is. It is empty before `--init`.
@@ -101,7 +98,7 @@ impl<'a> Planner<'a> {
         );
 
         match self.roster.node(&membership.node) {
-            None if REMOVED.iter().any(|words| error.contains(words)) => Ok(Action::Rejoin),
+            None if status.is_some_and(SwarmInfo::is_removed) => Ok(Action::Rejoin),
             // A swarm that was restored from a backup has the id of the original, which may still be running.
             None => bail!(
                 "this swarm does not list it, but it has not learned of a removal: try again, or if it serves \

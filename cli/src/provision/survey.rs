@@ -29,7 +29,7 @@ pub struct Survey {
     pub daemon: Option<Info>,
 }
 
-/// The part of `swarmctl info` that all releases print.
+/// The part of `swarmctl info` that the plan needs.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
 pub struct Info {
@@ -43,6 +43,15 @@ pub struct Info {
 pub struct SwarmInfo {
     pub local_node_state: State,
     pub error: String,
+    /// Missing up to release 0.4.
+    pub removed: Option<bool>,
+}
+
+impl SwarmInfo {
+    /// Returns whether the machine has learned that it was removed from its swarm.
+    pub fn is_removed(&self) -> bool {
+        self.removed.unwrap_or_else(|| proto::old_messages::is_removed(&self.error))
+    }
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]

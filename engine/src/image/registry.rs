@@ -25,7 +25,7 @@ use tokio::time::Instant;
 use super::RegistryAuth;
 use super::manifest::Fetched;
 use super::name::Name;
-use crate::Error;
+use crate::{Error, TlsFault};
 use certificates::Certificates;
 use distribution::{Blob, Distribution, ErrorCode, Failure, Identity, Login, Refusal, Transport};
 use insecure::Insecure;
@@ -46,7 +46,7 @@ const FALLBACK_TIMEOUT: Duration = Duration::from_secs(15);
 /// For this time, a registry that did not answer is not queried again, so that many tasks do not all wait for it.
 const FALLBACK_FOR: Duration = Duration::from_secs(60);
 /// The beginning of rustls's error for an invalid certificate.
-pub(super) const CERTIFICATE: &str = "invalid peer certificate";
+const CERTIFICATE: &str = "invalid peer certificate";
 /// The beginning of its error for a server that ends the handshake.
 const ALERT: &str = "received fatal alert";
 /// The number of clients that are kept. Each new client reads all root certificates.
@@ -120,7 +120,8 @@ impl Registries {
         fallback: bool,
     ) -> Result<(Session, Fetched), Error> {
         let registry = name.registry();
-        let unreachable = |reason: String| Error::Unreachable { registry: registry.to_owned(), reason };
+        let unreachable =
+            |reason: String| Error::Unreachable { registry: registry.to_owned(), reason, tls: None };
         if fallback
             && self.lock().unreachable_since.get(registry).is_some_and(|since| since.elapsed() < FALLBACK_FOR)
         {
@@ -195,24 +196,9 @@ impl Registries {
     }
 
     fn with_remedy(&self, error: Error) -> Error {
-        match error {
-            Error::Unreachable { registry, reason } if reason.contains(CERTIFICATE) => {
-                let place = self.certs_dir.join(host_of(&registry)).join("ca.crt");
-                let reason = explain_certificate(&reason, &place);
-                Error::Unreachable { registry, reason }
-            }
-            Error::Unreachable { registry, reason }
-                if reason.contains(ALERT) && reason.contains("Certificate") =>
-            {
-                let place = self.certs_dir.join(host_of(&registry));
-                let reason = format!(
-                    "{reason}; put a client certificate that it accepts into {} as client.cert and client.key",
-                    place.display()
-                );
-                Error::Unreachable { registry, reason }
-            }
-            error => error,
-        }
+        let Error::Unreachable { registry, reason, tls: Some(fault) } = error else { return error };
+        let reason = explain_tls(fault, reason, &self.certs_dir.join(host_of(&registry)));
+        Error::Unreachable { registry, reason, tls: Some(fault) }
     }
 
     fn transports(&self, registry: &str) -> Vec<Transport> {
@@ -280,6 +266,7 @@ impl Registries {
         client.map_err(|error| Error::Unreachable {
             registry: registry.to_owned(),
             reason: format!("no client can be made: {}", root_cause(&error)),
+            tls: None,
         })
     }
 
@@ -339,6 +326,7 @@ fn explain(name: &Name, failure: Failure) -> Error {
         Failure::Connection(error) if error.is_timeout() => Error::Unreachable {
             registry: name.registry().to_owned(),
             reason: "it does not answer".to_owned(),
+            tls: None,
         },
         Failure::Connection(error) => transport(name, &root_cause(&error).to_string(), error.is_connect()),
         Failure::Unusable(reason) => Error::Pull { image: name.full(), reason, retry: false },
@@ -376,28 +364,52 @@ fn transport(name: &Name, reason: &str, connecting: bool) -> Error {
     if reason.contains("InvalidContentType") {
         return Error::PlainHttp { registry };
     }
-    match connecting || reason.contains(CERTIFICATE) || reason.contains(ALERT) {
-        true => Error::Unreachable { registry, reason: reason.to_owned() },
+
+    let tls = tls_fault(reason);
+    match connecting || tls.is_some() {
+        true => Error::Unreachable { registry, reason: reason.to_owned(), tls },
         false => Error::Pull { image: name.full(), reason: reason.to_owned(), retry: true },
     }
 }
 
-/// Replaces rustls's names for the faults of a certificate. `place` is the file for the registry's CA.
-fn explain_certificate(reason: &str, place: &Path) -> String {
-    if reason.contains("CaUsedAsEndEntity") {
-        return format!(
+/// Reads the text of rustls's error, which is all that the HTTP client passes on.
+fn tls_fault(text: &str) -> Option<TlsFault> {
+    if text.contains(ALERT) {
+        return Some(if text.contains("Certificate") { TlsFault::ClientRefused } else { TlsFault::Alert });
+    }
+
+    let (_, detail) = text.split_once(CERTIFICATE)?;
+    Some(if detail.contains("CaUsedAsEndEntity") {
+        TlsFault::CaCertificate
+    } else if detail.contains("UnknownIssuer") || detail.contains("BadSignature") {
+        TlsFault::UnknownIssuer
+    } else {
+        TlsFault::InvalidCertificate
+    })
+}
+
+/// Adds the remedy, and replaces rustls's names for the faults of a certificate. `folder` holds the certificates for
+/// the registry.
+fn explain_tls(fault: TlsFault, reason: String, folder: &Path) -> String {
+    match fault {
+        TlsFault::CaCertificate => format!(
             "{CERTIFICATE}: it is a CA certificate; give the registry one with CA:FALSE, or start swarmd with \
              --insecure-registry"
-        );
-    }
-    if reason.contains("UnknownIssuer") || reason.contains("BadSignature") {
-        return format!(
+        ),
+        TlsFault::UnknownIssuer => format!(
             "{CERTIFICATE}: signed by unknown authority; a public registry needs the package ca-certificates; for any \
              other, put its CA into {} on each node",
-            place.display()
-        );
+            folder.join("ca.crt").display()
+        ),
+        TlsFault::InvalidCertificate => {
+            format!("{reason}; replace the registry's certificate, or start swarmd with --insecure-registry")
+        }
+        TlsFault::ClientRefused => format!(
+            "{reason}; put a client certificate that it accepts into {} as client.cert and client.key",
+            folder.display()
+        ),
+        TlsFault::Alert => reason,
     }
-    format!("{reason}; replace the registry's certificate, or start swarmd with --insecure-registry")
 }
 
 #[cfg(test)]
@@ -406,7 +418,10 @@ mod tests {
 
     #[test]
     fn only_an_unknown_authority_is_mended_by_its_certificate() {
-        let explained = |fault| explain_certificate(&format!("{CERTIFICATE}: {fault}"), Path::new("/ca.crt"));
+        let explained = |fault| {
+            let reason = format!("{CERTIFICATE}: {fault}");
+            explain_tls(tls_fault(&reason).unwrap(), reason, Path::new("/"))
+        };
         assert!(explained("UnknownIssuer").ends_with("put its CA into /ca.crt on each node"));
         assert!(explained("Other(OtherError(CaUsedAsEndEntity))").contains("CA:FALSE"));
         assert!(!explained("certificate expired").contains("/ca.crt"));

@@ -6,6 +6,9 @@ use std::iter::successors;
 pub enum Error {
     #[error("cannot reach the provider at {url}: {cause}")]
     Unreachable { url: String, cause: String },
+    /// TLS has failed because of the provider's certificate.
+    #[error("cannot reach the provider at {url}: {cause}")]
+    Untrusted { url: String, cause: String },
     #[error("the provider's address {0} does not use HTTPS")]
     Insecure(String),
     #[error("cannot use the provider's metadata: {0}")]

@@ -51,7 +51,11 @@ impl Transport {
             return Err(Error::Insecure(url));
         }
 
-        let response = self.0.execute(request).await.map_err(|error| unreachable(root_cause(&error)))?;
+        let response = self.0.execute(request).await.map_err(|error| match root_cause(&error) {
+            // reqwest passes on only the text of rustls's error.
+            cause if cause.contains("certificate") => Error::Untrusted { url: url.clone(), cause },
+            cause => unreachable(cause),
+        })?;
         if response.status().is_server_error() {
             return Err(unreachable(response.status().to_string()));
         }

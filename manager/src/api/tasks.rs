@@ -57,6 +57,7 @@ fn with_wait_reasons(api: &Control, client: Client, view: &Tables, tasks: &[&Arc
         let mut shown = wire::Task::from(task);
         if let Some((status, reason)) = shown.status.as_mut().zip(reasons.remove(&task.id)) {
             status.message = reason;
+            status.set_cause(wire::task_status::Cause::HeldBack);
         }
         client.task(shown)
     };

@@ -19,8 +19,8 @@ use std::time::SystemTime;
 
 use ipnet::IpNet;
 use proto::model::{
-    Attachment, Endpoint, Network, NetworkId, NetworkState, Node, NodeId, Service, ServiceId, Task, TaskId,
-    TaskState,
+    Attachment, Endpoint, Network, NetworkId, NetworkState, Node, NodeId, Service, ServiceId, Task,
+    TaskCause, TaskId, TaskState,
 };
 use raft_store::{Change, Object, Tables, Transaction};
 
@@ -121,7 +121,9 @@ impl Reconciler for Allocator {
                 let Some(node) = tx.node(node) else { return };
                 tx.update(Node { attachments: attachments.clone(), ..Node::clone(node) });
             }
-            Action::SetReason { task, reason } => pending_task::set_reason(tx, task, INPUT_STATE, reason),
+            Action::SetReason { task, reason } => {
+                pending_task::set_reason(tx, task, INPUT_STATE, TaskCause::Other, reason);
+            }
         }
     }
 }

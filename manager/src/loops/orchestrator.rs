@@ -38,6 +38,7 @@ use raft_store::{Change, Object, Tables, Transaction};
 
 pub use self::action::Action;
 pub use self::incremental::IncrementalOrchestrator;
+pub use self::rollback::Cause;
 use self::service_plan::ServicePlan;
 use crate::loops::reconcile::{Plan, Reconciler, WorkItems, versions};
 use crate::objects::placement::filter::waits_for_path;

@@ -15,7 +15,7 @@ mod volumes;
 
 use std::time::SystemTime;
 
-use proto::model::{GenericResource, Node, NodeId, Task, TaskId, TaskState, VolumeName};
+use proto::model::{GenericResource, Node, NodeId, Task, TaskCause, TaskId, TaskState, VolumeName};
 use raft_store::{Change, Object, Tables, Transaction};
 
 use crate::loops::reconcile::{Plan, Reconciler, WorkItems, versions};
@@ -40,7 +40,7 @@ pub enum Action {
         generic_resources: Vec<GenericResource>,
     },
     /// The task still waits, for another reason than its status says.
-    SetReason { task: TaskId, reason: String },
+    SetReason { task: TaskId, cause: TaskCause, reason: String },
     /// Removes a placement that no task has used.
     Release { volume: VolumeName },
 }
@@ -92,11 +92,13 @@ impl Reconciler for Scheduler {
                 }
                 task.status.state = TaskState::Assigned;
                 task.status.message = "scheduler assigned task to node".into();
-                task.status.err.clear();
+                task.status.clear_error();
                 task.status.timestamp = now;
                 tx.update(task);
             }
-            Action::SetReason { task, reason } => pending_task::set_reason(tx, task, INPUT_STATE, reason),
+            Action::SetReason { task, cause, reason } => {
+                pending_task::set_reason(tx, task, INPUT_STATE, *cause, reason);
+            }
             // The volume may have been forgotten meanwhile.
             Action::Release { volume } => _ = edit::release(tx, volume),
         }

@@ -87,7 +87,7 @@ fn tasks(scrape: &Scrape, view: &Tables) {
 fn reason(Task { status, .. }: &Task) -> Option<&'static str> {
     Some(match status.state {
         _ if status.err.is_empty() => return None,
-        _ if status.is_given_up() => "restarts_used_up",
+        _ if status.is_given_up => "restarts_used_up",
         _ if status.is_node_fault() => "node_fault",
         _ if status.is_registry_fault() => "registry_unavailable",
         _ if status.is_missing_path() => "missing_path",

@@ -29,8 +29,7 @@ fn has_same_disk(new: &Node, lost: &Node) -> bool {
 pub(super) fn give_up(tx: &mut Transaction, id: &NodeId) {
     if let Some(node) = tx.node(id).filter(|node| node.status.state != NodeState::Down) {
         let mut node = Node::clone(node);
-        node.status.state = NodeState::Down;
-        node.status.message = "the node has not returned since the recovery".into();
+        node.status.conclude(NodeState::Down, "the node has not returned since the recovery");
         tx.update(node);
     }
 

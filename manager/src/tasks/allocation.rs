@@ -20,6 +20,6 @@ pub(crate) fn set_allocated(task: &mut Task, endpoint: Endpoint, now: SystemTime
     task.endpoint = Some(endpoint);
     task.status.state = TaskState::Pending;
     task.status.message = "pending task scheduling".into();
-    task.status.err.clear();
+    task.status.clear_error();
     task.status.timestamp = now;
 }

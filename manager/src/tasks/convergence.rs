@@ -6,7 +6,7 @@ use std::time::{Duration, SystemTime};
 
 use proto::model::{
     Availability, FailureAction, Health, HealthState, JobState, JobStatus, NodeState, RestartCondition,
-    Service, Task, TaskState, UpdateState, UpdateStatus,
+    Service, Task, TaskId, TaskState, UpdateState, UpdateStatus,
 };
 use raft_store::Tables;
 
@@ -99,7 +99,7 @@ fn judge<'a>(
 ) -> Convergence<'a> {
     let slots = slots(view, service);
     if let Some(update) = service.update_status.as_ref().filter(|update| has_failed(update, since)) {
-        return Convergence::recorded(&update.message, &slots);
+        return Convergence::recorded(&update.message, update.failed_task.as_ref(), &slots);
     }
 
     let decision_deadline = LazyCell::new(|| decision_deadline(view, service, &slots, now));
@@ -152,7 +152,7 @@ fn judge_run<'a>(
     let slots = group(service, tasks.iter().copied());
     match job.state {
         JobState::Complete => return Convergence::Converged,
-        JobState::Failed => return Convergence::recorded(&job.message, &slots),
+        JobState::Failed => return Convergence::recorded(&job.message, job.failed_task.as_ref(), &slots),
         JobState::Waiting | JobState::Running => {}
     }
 
@@ -192,10 +192,14 @@ impl<'a> Convergence<'a> {
         Self::Failed { reason, task: None }
     }
 
-    /// A failure that the service's status records, with the task that the message names.
-    fn recorded(message: &str, slots: &BTreeMap<SlotId, SlotTasks<'a>>) -> Self {
+    /// A failure that the service's status records, with the task that it blames.
+    fn recorded(
+        message: &str,
+        failed_task: Option<&TaskId>,
+        slots: &BTreeMap<SlotId, SlotTasks<'a>>,
+    ) -> Self {
         let mut tasks = slots.values().flat_map(|slot| slot.tasks.iter().copied());
-        Self::Failed { reason: message.into(), task: tasks.find(|task| message.contains(task.id.as_str())) }
+        Self::Failed { reason: message.into(), task: tasks.find(|task| Some(&task.id) == failed_task) }
     }
 
     /// Describes the progress in a few words.
@@ -217,7 +221,7 @@ impl<'a> Convergence<'a> {
 
 fn has_failed(update: &UpdateStatus, since: SystemTime) -> bool {
     matches!(update.state, UpdateState::Paused | UpdateState::RollbackPaused)
-        || (update.is_automatic_rollback() && update.started_at >= Some(since))
+        || (update.is_automatic_rollback && update.started_at >= Some(since))
 }
 
 /// A rollback does not run a job again, so the failure of the run that it takes back does not count.

@@ -13,7 +13,7 @@
 use std::time::{Duration, SystemTime};
 
 use proto::model::ContainerSpec;
-use proto::model::{RestartCondition, RestartPolicy, Service, Task, TaskState, TaskStatus};
+use proto::model::{RestartCondition, RestartPolicy, Service, Task, TaskState};
 use raft_store::Tables;
 
 use crate::tasks::slot::{SlotTasks, is_same_spec, is_up_to_date, may_still_run, slots};
@@ -53,7 +53,7 @@ pub(crate) fn given_up<'a>(slot: &SlotTasks<'a>, policy: &RestartPolicy) -> Opti
     let last = last_ended(slot).filter(|last| meets_condition(last, policy))?;
     let attempts = policy.max_attempts;
     let mut note =
-        format!("{}{attempts} {}", TaskStatus::GIVEN_UP, if attempts == 1 { "restart" } else { "restarts" });
+        format!("given up after {attempts} {}", if attempts == 1 { "restart" } else { "restarts" });
     if !policy.window.is_zero() {
         note = format!("{note} within {}", proto::units::duration(policy.window));
     }

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::SystemTime;
 
-use proto::model::{Node, Service, ServiceId, Slot, Task, TaskId, TaskState, TaskStatus};
+use proto::model::{Node, Service, ServiceId, Slot, Task, TaskId, TaskState};
 use raft_store::Tables;
 
 use super::slot::{SlotTasks, group, may_still_run, node_to_leave};
@@ -61,7 +61,7 @@ fn in_slots<'a>(
             .filter_map(|slot| of_slot(view, service, slot, unmet.clone(), now))
             .collect()
     };
-    reasons.into_iter().map(|(task, reason)| (&task.id, format!("{}{reason}", TaskStatus::WAITS)))
+    reasons.into_iter().map(|(task, reason)| (&task.id, format!("waits {reason}")))
 }
 
 fn of_slot<'a>(

@@ -292,7 +292,7 @@ async fn the_plan_says_why_it_skips_a_node_or_refuses() {
     let steps = swarm.plan().await.unwrap().steps;
     assert!(steps[0].reason.contains("node add") && steps[1].reason.contains("not ready"), "{steps:?}");
 
-    swarm.change_node(4, |node| node.status.message = Node::LEFT.into()).await;
+    swarm.change_node(4, |node| node.status.mark_as_left()).await;
     assert!(swarm.plan().await.unwrap().steps[1].reason.contains("node rm"));
 
     let refusal = async || swarm.plan().await.unwrap_err().message().to_owned();

@@ -4,14 +4,14 @@ use std::collections::HashSet;
 use std::time::SystemTime;
 
 use proto::capabilities::Capability;
-use proto::model::{Node, Service, Slot, Task};
+use proto::model::{Node, Service, Slot, Task, TaskCause};
 use raft_store::Tables;
 
 use super::group::Group;
 use super::{affinity, listing};
 use crate::error::Error;
 use crate::objects::placement;
-use crate::objects::placement::filter::{self, Requirements, UNMET_CONSTRAINTS};
+use crate::objects::placement::filter::{self, Requirements};
 use crate::objects::placement::node_set::NodeSet;
 use crate::tasks::future_task::future_task;
 
@@ -107,8 +107,9 @@ impl<'a> Trial<'a> {
         }
 
         for (task, requirements) in &self.tasks {
-            if let Some(reason) = filter::reasons(requirements, &self.nodes, [index].into_iter()).pop() {
-                return Err(misfit(task, name, &reason));
+            let mut refusal = filter::refusal(requirements, &self.nodes, [index].into_iter());
+            if let Some(reason) = refusal.reasons.pop() {
+                return Err(misfit(task, name, refusal.cause, &reason));
             }
             // A job needs its room only now and then.
             if self.view.service(&task.service).is_some_and(|service| !service.spec.mode.is_job()) {
@@ -120,9 +121,9 @@ impl<'a> Trial<'a> {
     }
 }
 
-fn misfit(task: &Task, node: &str, reason: &str) -> String {
+fn misfit(task: &Task, node: &str, cause: TaskCause, reason: &str) -> String {
     let service = &task.service_annotations.name;
-    if !reason.starts_with(UNMET_CONSTRAINTS) {
+    if cause != TaskCause::UnmetConstraints {
         return format!("service {service} cannot run on node {node} ({reason})");
     }
 

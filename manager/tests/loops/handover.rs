@@ -71,7 +71,7 @@ async fn a_successor_that_cannot_be_prepared_costs_no_replica() {
         let (world, old) = running(1, web).await;
 
         world.change_spec("web", |spec| mistake(Arc::make_mut(&mut spec.task))).await;
-        world.work_for(20, |_| Some((TaskState::Rejected, "", "No such image"))).await;
+        world.work_for(20, |_| Some((TaskState::Rejected, TaskCause::Other, "No such image"))).await;
         assert!(world.live("web").contains(&old[0]));
     }
 }
@@ -148,7 +148,7 @@ async fn a_successor_gets_ready_in_the_room_of_the_old_task() {
             let old = world.live("web");
 
             world.change_spec("web", |spec| set_image(spec, "misspelled")).await;
-            world.work_with(|_| Some((TaskState::Rejected, "", "No such image"))).await;
+            world.work_with(|_| Some((TaskState::Rejected, TaskCause::Other, "No such image"))).await;
             assert_eq!(world.live("web"), old, "case {case}, {mode:?}");
             assert_eq!(world.update_status("web").0, UpdateState::Paused, "case {case}, {mode:?}");
 

@@ -90,7 +90,8 @@ async fn an_update_waits_for_room_on_the_node_that_has_the_path() {
     world.work_with(lacks_path).await;
     world.force("web").await;
     world.plan_all().await;
-    let status = TaskStatus::new(TaskState::Rejected, TaskStatus::MISSING_PATH, world.now());
+    let status =
+        TaskStatus { cause: TaskCause::MissingPath, ..TaskStatus::new(TaskState::Rejected, "", world.now()) };
     let successor = world.live("web").into_iter().find(|task| is_on(task, "n1")).unwrap();
     world.change_task(&successor.id, |task| task.status = status.clone()).await;
     world.plan_all().await;

@@ -25,7 +25,8 @@ fn on_n1(world: &World) -> Vec<Arc<Task>> {
 
 /// Lets n1 fail at all of its tasks.
 async fn fail_on_n1(world: &World) {
-    let status = TaskStatus::new(TaskState::Rejected, TaskStatus::NODE_FAULT, world.now());
+    let status =
+        TaskStatus { cause: TaskCause::Node, ..TaskStatus::new(TaskState::Rejected, "", world.now()) };
     for task in on_n1(world) {
         world.change_task(&task.id, |task| task.status = status.clone()).await;
     }

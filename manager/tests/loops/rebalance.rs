@@ -21,7 +21,7 @@ async fn uneven(nodes: usize, replicas: u64, change: impl Fn(&mut Service)) -> W
 }
 
 async fn request(world: &World) {
-    let status = RebalanceStatus { started_at: world.now(), completed_at: None, error: String::new() };
+    let status = RebalanceStatus::new(world.now(), None);
     world.change_service("web", |web| web.rebalance_status = Some(Box::new(status.clone()))).await;
 }
 

@@ -192,9 +192,7 @@ async fn one_rejection_steers_a_service_away_from_all_nodes_of_that_platform() {
     scheduled(&world, service("web", 3)).await;
     let task = world.live("web").into_iter().find(|task| task.node == Some("n1".into())).unwrap();
     world.observe(&task.id, TaskState::Rejected).await;
-    world
-        .change_task(&task.id, |task| task.status.err = "image web has no variant for linux/arm64".into())
-        .await;
+    world.change_task(&task.id, |task| task.status.cause = TaskCause::WrongPlatform).await;
 
     // The rejected task is replaced after the restart delay.
     tokio::time::advance(30 * SECOND).await;

@@ -11,12 +11,12 @@ use tokio::time::advance;
 
 use crate::support::*;
 
-/// The state, message and error with which a node ends a task instead of starting it.
-pub type Refusal = Option<(TaskState, &'static str, &'static str)>;
+/// The state, cause and error with which a node ends a task instead of starting it.
+pub type Refusal = Option<(TaskState, TaskCause, &'static str)>;
 
-pub const EXITS: Refusal = Some((TaskState::Failed, "started", "task: non-zero exit (3)"));
+pub const EXITS: Refusal = Some((TaskState::Failed, TaskCause::Process, "task: non-zero exit (3)"));
 pub const LACKS_PATH: Refusal =
-    Some((TaskState::Rejected, TaskStatus::MISSING_PATH, "bind source path does not exist: /srv"));
+    Some((TaskState::Rejected, TaskCause::MissingPath, "bind source path does not exist: /srv"));
 
 pub fn is_on(task: &Task, node: &str) -> bool {
     task.node.as_ref().is_some_and(|id| id.as_str() == node)
@@ -69,13 +69,13 @@ impl World {
         for task in view.tasks().iter().filter(|task| task.is_placed()) {
             let node = task.node.as_ref().and_then(|id| view.node(id));
             let refusal = refusal(task).filter(|_| task.status.state < TaskState::Running);
-            let (state, message, err) = match (task.desired, refusal) {
+            let (state, cause, err) = match (task.desired, refusal) {
                 (TaskState::Running, Some(refusal))
                 | (TaskState::Ready, Some(refusal @ (TaskState::Rejected, ..))) => refusal,
-                (desired, _) => (desired.min(TaskState::Shutdown), "", ""),
+                (desired, _) => (desired.min(TaskState::Shutdown), TaskCause::Other, ""),
             };
             if task.status.state < state && node.is_some_and(|node| node.status.state == NodeState::Ready) {
-                let status = TaskStatus { err: err.into(), ..TaskStatus::new(state, message, self.now()) };
+                let status = TaskStatus { err: err.into(), cause, ..TaskStatus::new(state, "", self.now()) };
                 self.change_task(&task.id, |task| task.status = status.clone()).await;
                 has_reported = true;
             }

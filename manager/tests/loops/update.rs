@@ -411,8 +411,7 @@ async fn the_status_of_a_rollback_names_it() {
             web.update_status = Some(Box::new(UpdateStatus {
                 state: UpdateState::RollbackStarted,
                 started_at: Some(tx.now()),
-                completed_at: None,
-                message: String::new(),
+                ..UpdateStatus::default()
             }));
             tx.update(web);
         })
@@ -455,7 +454,10 @@ async fn an_update_waits_for_a_registry_that_is_away_and_then_goes_on() {
             world.settle(&Orchestrator).await;
             assert_eq!((status(&world), on_image(&world, IMAGE)), (Some(UpdateState::Updating), 1));
             let new = world.live("web").into_iter().find(|task| task.spec.container.image == IMAGE).unwrap();
-            let rejected = TaskStatus::new(TaskState::Rejected, TaskStatus::REGISTRY_FAULT, world.now());
+            let rejected = TaskStatus {
+                cause: TaskCause::Registry,
+                ..TaskStatus::new(TaskState::Rejected, "", world.now())
+            };
             world.change_task(&new.id, |task| task.status = rejected.clone()).await;
             world.settle(&Orchestrator).await;
             assert_eq!(on_image(&world, IMAGE), 0, "the next attempt has a delay");

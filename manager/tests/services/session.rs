@@ -100,7 +100,10 @@ async fn a_copy_of_a_machine_is_turned_away_and_the_node_keeps_its_session() {
     assert_eq!(refused.code(), Code::Unavailable, "{refused}");
     // A registration with another manager is no answer: the question is asked again.
     let mut moved = registered();
-    moved.status.message = "session elsewhere".into();
+    moved.status.set_registration(proto::model::Registration::Session {
+        id: "elsewhere".into(),
+        refused_machine: None,
+    });
     put(&swarm.store, [moved]).await;
     let beat = HeartbeatRequest { session_id: first.session_id, leaving: false };
     for heartbeats in 0..2 {

@@ -5,7 +5,7 @@ use crate::model::{
     AccessRole, AppArmorMode, Availability, Condition, Consistency, DataStepKind, Effect, EndpointMode,
     FailureAction, HealthState, IssuanceState, JobState, Membership, Missed, NodeState, OperationState,
     Overlap, Propagation, Protocol, PublishMode, Reachability, Relabel, RestartCondition, Role, RolloutState,
-    ScaleMetric, SeccompMode, StepState, TaskState, TokenKind, UpdateOrder, UpdateState,
+    ScaleMetric, SeccompMode, StepState, TaskCause, TaskState, TokenKind, UpdateOrder, UpdateState,
 };
 use crate::{account, health, operation, stack, wire};
 
@@ -43,6 +43,11 @@ same!(lease::Cause, crate::lease::Cause, {
     FenceFailed = FenceFailed,
 });
 same!(lease::Verdict, crate::lease::Verdict, { Renewed = Renewed, Waived = Waived, Refused = Refused });
+same!(TaskCause, wire::task_status::Cause, {
+    Other = Other, Process = Process, Node = Node, Registry = Registry, MissingPath = MissingPath,
+    WrongPlatform = WrongPlatform, UnmetConstraints = UnmetConstraints, ReplicaLimit = ReplicaLimit,
+    HeldBack = HeldBack,
+});
 same!(HealthState, health::health::State, {
     Starting = Starting, Healthy = Healthy, Unhealthy = Unhealthy,
 });

@@ -3,6 +3,7 @@
 use super::Error;
 use super::enums::enum_in;
 use super::scalar::{time_in, time_out, version_in, version_out};
+use super::task::{failed_task_in, failed_task_out};
 use crate::model::{JobStatus, Schedule};
 use crate::wire;
 
@@ -10,6 +11,9 @@ impl TryFrom<wire::JobStatus> for JobStatus {
     type Error = Error;
 
     fn try_from(status: wire::JobStatus) -> Result<Self, Error> {
+        let failure = if status.last_failure.is_empty() { &status.message } else { &status.last_failure };
+        let failed_task = failed_task_in(status.failed_task_id, failure);
+
         Ok(Self {
             iteration: version_in(status.job_iteration),
             started_at: time_in("last_execution", status.last_execution)?,
@@ -18,6 +22,7 @@ impl TryFrom<wire::JobStatus> for JobStatus {
             scheduled_until: time_in("scheduled_until", status.scheduled_until)?,
             completed_at: time_in("completed_at", status.completed_at)?,
             last_failure: status.last_failure,
+            failed_task,
             has_completed: status.has_completed,
         })
     }
@@ -33,6 +38,7 @@ impl From<&JobStatus> for wire::JobStatus {
             scheduled_until: status.scheduled_until.and_then(time_out),
             completed_at: status.completed_at.and_then(time_out),
             last_failure: status.last_failure.clone(),
+            failed_task_id: Some(failed_task_out(status.failed_task.as_ref())),
             has_completed: status.has_completed,
         }
     }

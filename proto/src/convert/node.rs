@@ -4,15 +4,15 @@ use std::sync::Arc;
 
 use super::enums::enum_in;
 use super::scalar::{
-    amount, amount_out, annotations_in, annotations_out, each, id, meta_in, meta_out, parse, required,
-    time_in, time_out,
+    amount, amount_out, annotations_in, annotations_out, each, id, meta_in, meta_out, optional_id, parse,
+    required, time_in, time_out,
 };
 use super::{Error, Within};
 use crate::model::{
     Attachment, Certificate, ContainerAttachment, EngineDescription, ManagerStatus, Node, NodeDescription,
-    NodeSpec, NodeStatus, Platform, TakenPort, TlsInfo,
+    NodeSpec, NodeStatus, Platform, Registration, TakenPort, TlsInfo,
 };
-use crate::wire;
+use crate::{old_messages, wire};
 
 impl TryFrom<wire::Node> for Node {
     type Error = Error;
@@ -203,7 +203,9 @@ impl TryFrom<wire::NodeStatus> for NodeStatus {
     fn try_from(status: wire::NodeStatus) -> Result<Self, Error> {
         let state = enum_in::<wire::node_status::State, _>("state", status.state)?;
         let rebooted_at = time_in("rebooted_at", status.rebooted_at)?;
-        Ok(Self { state, message: status.message, addr: status.addr, rebooted_at })
+        let registration =
+            status.registration.map_or_else(|| old_messages::registration(&status.message), Into::into);
+        Ok(Self { state, message: status.message, addr: status.addr, rebooted_at, registration })
     }
 }
 
@@ -214,6 +216,37 @@ impl From<&NodeStatus> for wire::NodeStatus {
             message: status.message.clone(),
             addr: status.addr.clone(),
             rebooted_at: status.rebooted_at.and_then(time_out),
+            registration: Some((&status.registration).into()),
+        }
+    }
+}
+
+impl From<wire::Registration> for Registration {
+    fn from(registration: wire::Registration) -> Self {
+        let wire::Registration { session_id, refused_machine, asking_machine, has_left } = registration;
+        if has_left {
+            Self::Left
+        } else if !asking_machine.is_empty() {
+            Self::Contested { machine: asking_machine }
+        } else if !session_id.is_empty() {
+            Self::Session { id: session_id, refused_machine: optional_id(refused_machine) }
+        } else {
+            Self::None
+        }
+    }
+}
+
+impl From<&Registration> for wire::Registration {
+    fn from(registration: &Registration) -> Self {
+        match registration.clone() {
+            Registration::None => Self::default(),
+            Registration::Session { id, refused_machine } => Self {
+                session_id: id,
+                refused_machine: refused_machine.unwrap_or_default(),
+                ..Self::default()
+            },
+            Registration::Contested { machine } => Self { asking_machine: machine, ..Self::default() },
+            Registration::Left => Self { has_left: true, ..Self::default() },
         }
     }
 }

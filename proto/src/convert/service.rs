@@ -8,12 +8,13 @@ use super::scalar::{
     annotations_in, annotations_out, boxed, duration, duration_or_zero, duration_out, each, id, meta_in,
     meta_out, optional_id, parse, required, time_in, time_out, version_in, version_out,
 };
+use super::task::{failed_task_in, failed_task_out};
 use super::{Error, Within};
 use crate::model::{
     Dependency, Endpoint, EndpointMode, Mode, OneOff, PortConfig, RebalanceStatus, Service, ServiceSpec,
     UpdateConfig, UpdateStatus, VirtualIp,
 };
-use crate::wire;
+use crate::{old_messages, wire};
 
 impl TryFrom<wire::Service> for Service {
     type Error = Error;
@@ -291,6 +292,11 @@ impl TryFrom<wire::UpdateStatus> for UpdateStatus {
             state: enum_in::<wire::update_status::UpdateState, _>("state", status.state)?,
             started_at: time_in("started_at", status.started_at)?,
             completed_at: time_in("completed_at", status.completed_at)?,
+            is_automatic_rollback: match status.failed_task_id {
+                Some(_) => status.is_automatic_rollback,
+                None => old_messages::is_automatic_rollback(&status.message),
+            },
+            failed_task: failed_task_in(status.failed_task_id, &status.message),
             message: status.message,
         })
     }
@@ -303,6 +309,8 @@ impl From<&UpdateStatus> for wire::UpdateStatus {
             started_at: status.started_at.and_then(time_out),
             completed_at: status.completed_at.and_then(time_out),
             message: status.message.clone(),
+            failed_task_id: Some(failed_task_out(status.failed_task.as_ref())),
+            is_automatic_rollback: status.is_automatic_rollback,
         }
     }
 }
@@ -314,6 +322,7 @@ impl TryFrom<wire::RebalanceStatus> for RebalanceStatus {
         Ok(Self {
             started_at: required("started_at", time_in("started_at", status.started_at)?)?,
             completed_at: time_in("completed_at", status.completed_at)?,
+            failed_task: failed_task_in(status.failed_task_id, &status.error),
             error: status.error,
         })
     }
@@ -325,6 +334,7 @@ impl From<&RebalanceStatus> for wire::RebalanceStatus {
             started_at: time_out(status.started_at),
             completed_at: status.completed_at.and_then(time_out),
             error: status.error.clone(),
+            failed_task_id: Some(failed_task_out(status.failed_task.as_ref())),
         }
     }
 }

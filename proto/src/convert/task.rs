@@ -10,9 +10,9 @@ use super::scalar::{
 };
 use super::{Error, Within};
 use crate::model::{
-    Attachment, ContainerStatus, Endpoint, Health, Slot, Task, TaskSpec, TaskState, TaskStatus,
+    Attachment, ContainerStatus, Endpoint, Health, Slot, Task, TaskId, TaskSpec, TaskState, TaskStatus,
 };
-use crate::wire;
+use crate::{old_messages, wire};
 
 impl TryFrom<wire::Task> for Task {
     type Error = Error;
@@ -100,20 +100,41 @@ impl TryFrom<wire::TaskStatus> for TaskStatus {
     type Error = Error;
 
     fn try_from(status: wire::TaskStatus) -> Result<Self, Error> {
+        let state = enum_in::<wire::TaskState, _>("state", status.state)?;
+        let (cause, is_given_up) = match status.cause {
+            // The cause of a later release counts as any other.
+            Some(_) => (status.cause().into(), status.is_given_up),
+            None => (
+                old_messages::task_cause(state, &status.message, &status.err),
+                old_messages::is_given_up(state, &status.err),
+            ),
+        };
+
         let container = status.runtime_status.map(|runtime| {
             let wire::task_status::RuntimeStatus::Container(container) = runtime;
             ContainerStatus::try_from(container)
         });
         Ok(Self {
             timestamp: time_in("timestamp", status.timestamp)?.unwrap_or(SystemTime::UNIX_EPOCH),
-            state: enum_in::<wire::TaskState, _>("state", status.state)?,
+            state,
             message: status.message,
             err: status.err,
+            cause,
+            is_given_up,
             container: container.transpose().within("container")?,
             applied_by: status.applied_by,
             applied_at: time_in("applied_at", status.applied_at)?,
         })
     }
+}
+
+/// Reads the task that the status of a service blames. Releases up to 0.4 name it only in their `message`.
+pub(super) fn failed_task_in(id: Option<String>, message: &str) -> Option<TaskId> {
+    id.map_or_else(|| old_messages::failed_task(message), optional_id)
+}
+
+pub(super) fn failed_task_out(task: Option<&TaskId>) -> String {
+    task.map(ToString::to_string).unwrap_or_default()
 }
 
 impl TryFrom<wire::ContainerStatus> for ContainerStatus {
@@ -146,6 +167,8 @@ impl From<&TaskStatus> for wire::TaskStatus {
             state: wire::TaskState::from(status.state).into(),
             message: status.message.clone(),
             err: status.err.clone(),
+            cause: Some(wire::task_status::Cause::from(status.cause).into()),
+            is_given_up: status.is_given_up,
             applied_by: status.applied_by.clone(),
             applied_at: status.applied_at.and_then(time_out),
             runtime_status: container,

@@ -27,6 +27,8 @@ pub struct JobStatus {
     pub completed_at: Option<SystemTime>,
     /// The reason why a run has failed, until a later one completes.
     pub last_failure: String,
+    /// The task that has made that run fail.
+    pub failed_task: Option<super::TaskId>,
 }
 
 impl JobStatus {
@@ -41,6 +43,7 @@ impl JobStatus {
             has_completed: self.has_completed,
             completed_at: self.completed_at,
             last_failure: self.failure().unwrap_or_default().into(),
+            failed_task: self.failed_task.clone(),
         }
     }
 

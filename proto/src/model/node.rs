@@ -344,6 +344,51 @@ pub struct NodeStatus {
     pub addr: String,
     /// The last time at which the node registered after a reboot. No task that ran before has survived.
     pub rebooted_at: Option<std::time::SystemTime>,
+    pub registration: Registration,
+}
+
+/// The last exchange between a node and the managers.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub enum Registration {
+    /// The node has never registered, or has been silent since.
+    #[default]
+    None,
+    /// The node has opened this session. Another machine may have asked to be the node since, and was refused.
+    Session { id: String, refused_machine: Option<String> },
+    /// Another machine asks to register as the node, and waits to learn whether the registered one still runs.
+    Contested { machine: String },
+    /// The node has left the swarm.
+    Left,
+}
+
+impl NodeStatus {
+    /// Also words the message, from which managers up to release 0.4 read the same.
+    pub fn set_registration(&mut self, registration: Registration) {
+        self.message = match &registration {
+            Registration::None => String::new(),
+            Registration::Session { id, refused_machine: None } => format!("session {id}"),
+            Registration::Session { id, refused_machine: Some(machine) } => {
+                format!("session {id}; it runs while machine {machine} asks")
+            }
+            Registration::Contested { machine } => {
+                format!("another machine asks to register as this node: {machine}")
+            }
+            Registration::Left => "the node has left the swarm".into(),
+        };
+        self.registration = registration;
+    }
+
+    pub fn mark_as_left(&mut self) {
+        self.state = NodeState::Down;
+        self.set_registration(Registration::Left);
+    }
+
+    /// Records what the managers have concluded without a word from the node.
+    pub fn conclude(&mut self, state: NodeState, message: &str) {
+        self.state = state;
+        self.message = message.into();
+        self.registration = Registration::None;
+    }
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -8,7 +8,7 @@ use ipnet::IpNet;
 
 use super::{
     Annotations, Autoscale, ContainerSpec, Driver, JobStatus, Meta, Mount, NetworkId, OneOff, Platform,
-    Policy, PortConfig, PortIndex, Route, ScaleMetric, Scaling, Schedule, ServiceId, VolumeName,
+    Policy, PortConfig, PortIndex, Route, ScaleMetric, Scaling, Schedule, ServiceId, TaskId, VolumeName,
 };
 
 #[derive(Clone, Debug, PartialEq)]
@@ -82,7 +82,7 @@ impl Service {
 
     /// The status of the rollback, if the last update has failed and has started one.
     pub fn automatic_rollback(&self) -> Option<&UpdateStatus> {
-        self.update_status.as_deref().filter(|status| status.is_automatic_rollback())
+        self.update_status.as_deref().filter(|status| status.is_automatic_rollback)
     }
 
     pub fn has_policy(&self) -> bool {
@@ -362,21 +362,16 @@ pub enum UpdateOrder {
     StartFirst,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct UpdateStatus {
     pub state: UpdateState,
     pub started_at: Option<SystemTime>,
     pub completed_at: Option<SystemTime>,
     pub message: String,
-}
-
-impl UpdateStatus {
-    /// The beginning of the message of an automatic rollback.
-    pub const ROLLED_BACK: &str = "update rolled back";
-
-    pub fn is_automatic_rollback(&self) -> bool {
-        self.message.starts_with(Self::ROLLED_BACK)
-    }
+    /// The task that has made the update or its rollback fail.
+    pub failed_task: Option<TaskId>,
+    /// The managers are taking a failed update back, or have done so.
+    pub is_automatic_rollback: bool,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -399,6 +394,15 @@ pub struct RebalanceStatus {
     pub completed_at: Option<SystemTime>,
     /// The reason why it has ended early; empty if it has not.
     pub error: String,
+    /// The task whose failure has ended it.
+    pub failed_task: Option<TaskId>,
+}
+
+impl RebalanceStatus {
+    /// The status of a rebalance that has not failed.
+    pub const fn new(started_at: SystemTime, completed_at: Option<SystemTime>) -> Self {
+        Self { started_at, completed_at, error: String::new(), failed_task: None }
+    }
 }
 
 /// The addresses and ports that the service was given.

@@ -133,32 +133,49 @@ pub struct TaskStatus {
     pub message: String,
     /// The reason why the task has failed or waits; empty if it does neither.
     pub err: String,
+    /// That reason for programs, which never read the two texts.
+    pub cause: TaskCause,
+    /// The restarts of the task's slot are used up, so no task follows this one.
+    pub is_given_up: bool,
     pub container: Option<ContainerStatus>,
     /// Id of the node that reported it.
     pub applied_by: String,
     pub applied_at: Option<SystemTime>,
 }
 
-impl TaskStatus {
-    /// Stands between the image and the node's platform in the error of a task that the node cannot run.
-    pub const NO_VARIANT: &str = "has no variant for";
-    /// The message of a task that could not start because of its node, such as a full disk, and not because of its spec.
-    pub const NODE_FAULT: &str = "the node cannot start tasks";
-    /// The message of a task that could not start because the registry of its image was away or busy.
-    pub const REGISTRY_FAULT: &str = "the registry is not available";
-    /// The message of a task whose node lacks the source of a bind mount. The error names the path.
-    pub const MISSING_PATH: &str = "the node lacks the path of a bind mount";
-    /// The beginning of the error of a task whose restarts are used up.
-    pub const GIVEN_UP: &str = "given up after ";
-    /// The beginning of the message of a task that the managers hold back.
-    pub const WAITS: &str = "waits ";
+/// Why a task has failed or waits. The managers judge a service only by the failures of its own.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum TaskCause {
+    /// Nothing is wrong, or nothing that any code treats in a special way.
+    #[default]
+    Other,
+    /// The task has run, and its process has failed.
+    Process,
+    /// The task could not start because of its node, such as a full disk, and not because of its spec.
+    Node,
+    /// The registry of its image was away or busy, so the task could probably start later.
+    Registry,
+    /// Its node lacks the source of a bind mount. For a pending task, all nodes that could run it do.
+    MissingPath,
+    /// Its image has no variant for its node.
+    WrongPlatform,
+    /// It is pending, and its constraints rule out some nodes.
+    UnmetConstraints,
+    /// It is pending, and some nodes have as many replicas as they may.
+    ReplicaLimit,
+    /// The managers hold it back, and its message says for what it waits. Only clients see this cause.
+    HeldBack,
+}
 
+impl TaskStatus {
     pub fn new(state: TaskState, message: &str, timestamp: SystemTime) -> Self {
         Self {
             timestamp,
             state,
             message: message.into(),
             err: String::new(),
+            cause: TaskCause::Other,
+            is_given_up: false,
             container: None,
             applied_by: String::new(),
             applied_at: None,
@@ -172,23 +189,25 @@ impl TaskStatus {
     }
 
     pub fn is_node_fault(&self) -> bool {
-        self.state.is_terminal() && self.message == Self::NODE_FAULT
+        self.state.is_terminal() && self.cause == TaskCause::Node
     }
 
     pub fn is_registry_fault(&self) -> bool {
-        self.state.is_terminal() && self.message == Self::REGISTRY_FAULT
+        self.state.is_terminal() && self.cause == TaskCause::Registry
     }
 
     pub fn is_missing_path(&self) -> bool {
-        self.state.is_terminal() && self.message == Self::MISSING_PATH
+        self.state.is_terminal() && self.cause == TaskCause::MissingPath
     }
 
     pub fn is_wrong_platform(&self) -> bool {
-        self.state == TaskState::Rejected && self.err.contains(Self::NO_VARIANT)
+        self.state == TaskState::Rejected && self.cause == TaskCause::WrongPlatform
     }
 
-    pub fn is_given_up(&self) -> bool {
-        self.state.is_terminal() && self.err.starts_with(Self::GIVEN_UP)
+    /// Forgets why the task has waited.
+    pub fn clear_error(&mut self) {
+        self.err.clear();
+        self.cause = TaskCause::Other;
     }
 
     /// Returns whether its process has ended, although the task counts as running until its network is gone.

@@ -310,11 +310,8 @@ impl TaskStatus {
 }
 
 impl Node {
-    /// The message of a node's status after `swarm leave`.
-    pub const LEFT: &str = "the node has left the swarm";
-
     pub fn has_left(&self) -> bool {
-        self.status.state == NodeState::Down && self.status.message == Self::LEFT
+        self.status.state == NodeState::Down && self.status.registration == super::Registration::Left
     }
 
     /// The identity of the disk with the node's volumes.

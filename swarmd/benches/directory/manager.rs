@@ -163,10 +163,10 @@ fn node(number: usize) -> Node {
             ..NodeDescription::default()
         }),
         status: NodeStatus {
-            rebooted_at: None,
             state: NodeState::Ready,
             message: String::new(),
             addr: if number == 0 { "192.0.2.1".into() } else { format!("192.0.3.{number}") },
+            ..NodeStatus::default()
         },
         manager: None,
         certificate: Certificate::default(),

@@ -1,22 +1,14 @@
 //! Errors, with the status codes that Docker has for them.
 
 use http::StatusCode;
-use proto::NOT_A_MANAGER;
+use proto::RefusalCause;
 use proto::field::FieldError;
 use tonic::{Code, Status};
 
-/// The beginnings of the node's messages, and the texts that SDKs expect in their place.
-const DOCKERS_TEXTS: [(&str, &str); 2] = [
-    (
-        NOT_A_MANAGER,
-        "This node is not a swarm manager. Use \"docker swarm init\" or \"docker swarm join\" to connect this node to swarm \
-         and try again. On a worker, run the command on a manager instead.",
-    ),
-    (
-        "this node is already part of a swarm",
-        "This node is already part of a swarm. Use \"docker swarm leave\" to leave this swarm and join another one.",
-    ),
-];
+/// SDKs expect these texts in place of the node's messages.
+const NOT_A_MANAGER: &str = "This node is not a swarm manager. Use \"docker swarm init\" or \"docker swarm join\" to connect \
+                             this node to swarm and try again. On a worker, run the command on a manager instead.";
+const ALREADY_A_MEMBER: &str = "This node is already part of a swarm. Use \"docker swarm leave\" to leave this swarm and join another one.";
 
 #[derive(Clone, Debug)]
 pub struct Error {
@@ -48,14 +40,17 @@ impl Error {
     /// For calls that the node answers itself. Docker has 503 if the node's part in a swarm rules a request out.
     pub fn of_node(status: Status) -> Self {
         match status.code() {
-            Code::FailedPrecondition => Self::unavailable(status.message()),
+            Code::FailedPrecondition => Self::unavailable(&status),
             _ => status.into(),
         }
     }
 
-    fn unavailable(message: &str) -> Self {
-        let known = DOCKERS_TEXTS.into_iter().find(|(beginning, _)| message.starts_with(beginning));
-        let text = known.map_or_else(|| docker_json::capitalized(message), |(_, text)| text.to_owned());
+    fn unavailable(status: &Status) -> Self {
+        let text = match RefusalCause::of(status) {
+            Some(RefusalCause::NotAManager) => NOT_A_MANAGER.into(),
+            Some(RefusalCause::AlreadyAMember) => ALREADY_A_MEMBER.into(),
+            _ => docker_json::capitalized(status.message()),
+        };
         Self::new(StatusCode::SERVICE_UNAVAILABLE, text)
     }
 }
@@ -64,10 +59,12 @@ impl From<Status> for Error {
     fn from(status: Status) -> Self {
         let code = match status.code() {
             Code::FailedPrecondition
-                if status.message().starts_with(NOT_A_MANAGER)
-                    || status.message().starts_with(proto::LOCKED) =>
+                if matches!(
+                    RefusalCause::of(&status),
+                    Some(RefusalCause::NotAManager | RefusalCause::Locked)
+                ) =>
             {
-                return Self::unavailable(status.message());
+                return Self::unavailable(&status);
             }
             Code::InvalidArgument | Code::FailedPrecondition | Code::OutOfRange => StatusCode::BAD_REQUEST,
             Code::NotFound => StatusCode::NOT_FOUND,

@@ -6,6 +6,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result};
 use identity::UnlockKey;
 use prost::Message as _;
+use proto::local::info_response::State;
 use proto::local::node_client::NodeClient;
 use proto::local::{InfoRequest, UnlockRequest};
 use proto::upgrade::command::Kind;
@@ -62,9 +63,10 @@ impl Probe {
             return Health::Healthy;
         }
 
-        if error.starts_with(proto::LOCKED) {
+        let mut daemon = NodeClient::new(socket::connect_lazily(self.client_socket.clone()));
+        let info = timeout(ANSWER_TIMEOUT, daemon.info(InfoRequest::QUICK)).await;
+        if matches!(info, Ok(Ok(info)) if info.get_ref().state() == State::Locked) {
             let Some(key) = &self.unlock_key else { return Health::AwaitsOperator };
-            let mut daemon = NodeClient::new(socket::connect_lazily(self.client_socket.clone()));
             // The next probe shows whether this has worked.
             let _ =
                 timeout(ANSWER_TIMEOUT, daemon.unlock(UnlockRequest { unlock_key: key.to_string() })).await;

@@ -10,7 +10,7 @@ use std::time::SystemTime;
 
 use engine::Verdict;
 use engine::runtime::Exit;
-use proto::model::TaskState;
+use proto::model::{TaskCause, TaskState};
 
 use super::assigned::Goal;
 
@@ -59,25 +59,13 @@ pub enum ContainerHealth {
 pub struct Failure {
     /// The task could not even be prepared on this node.
     pub rejected: bool,
-    pub cause: Cause,
+    pub cause: TaskCause,
     pub err: String,
-}
-
-/// The part that is to blame for a failure. The managers judge a service only by the failures of its own.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Cause {
-    Task,
-    /// The task could probably start on another node.
-    Node,
-    /// The task could probably start later.
-    Registry,
-    /// The task could start on a node that has the source of its bind mount.
-    MissingPath,
 }
 
 impl Failure {
     pub fn failed(err: impl Into<String>) -> Self {
-        Self { rejected: false, cause: Cause::Task, err: err.into() }
+        Self { rejected: false, cause: TaskCause::Other, err: err.into() }
     }
 
     /// An earlier process has begun to start the container, and it does not run.
@@ -86,7 +74,7 @@ impl Failure {
     }
 
     pub fn rejected(err: impl Into<String>) -> Self {
-        Self { rejected: true, cause: Cause::Task, err: err.into() }
+        Self { rejected: true, cause: TaskCause::Other, err: err.into() }
     }
 }
 
@@ -94,10 +82,11 @@ impl From<engine::Error> for Failure {
     fn from(error: engine::Error) -> Self {
         let rejected = error.verdict() != Verdict::Fail;
         let cause = match error {
-            engine::Error::BindSource(_) => Cause::MissingPath,
-            _ if error.is_node_fault() => Cause::Node,
-            engine::Error::Unreachable { .. } | engine::Error::Busy { .. } => Cause::Registry,
-            _ => Cause::Task,
+            engine::Error::BindSource(_) => TaskCause::MissingPath,
+            engine::Error::Platform { .. } => TaskCause::WrongPlatform,
+            _ if error.is_node_fault() => TaskCause::Node,
+            engine::Error::Unreachable { .. } | engine::Error::Busy { .. } => TaskCause::Registry,
+            _ => TaskCause::Other,
         };
         Self { rejected, cause, err: proto::with_causes(&error) }
     }

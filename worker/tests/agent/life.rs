@@ -127,7 +127,8 @@ async fn the_managers_learn_that_the_node_lacks_a_path() {
     manager.assign(vec![task("t1", 3)]);
     let worker = node.start(&[&manager]);
     let rejected = manager.reported("t1", TaskState::Rejected).await;
-    assert_eq!(rejected.message, proto::model::TaskStatus::MISSING_PATH);
+    assert_eq!(rejected.message, "the node lacks the path of a bind mount");
+    assert_eq!(rejected.cause(), proto::wire::task_status::Cause::MissingPath);
     assert!(rejected.err.contains("/srv/data"), "{}", rejected.err);
     worker.stop().await;
 }

@@ -78,7 +78,7 @@ async fn take_over(swarm: &Client, node: &Node, entry: &Node) -> Result<()> {
 
 #[cfg(test)]
 mod tests {
-    use proto::model::{DISK_LABEL, MACHINE_LABEL, NodeDescription};
+    use proto::model::{DISK_LABEL, MACHINE_LABEL, NodeDescription, Registration};
 
     use super::*;
     use crate::fixtures::worker;
@@ -94,20 +94,20 @@ mod tests {
     fn neither_a_name_nor_a_cloned_disk_proves_a_former_entry() {
         let node = described("new", ["h2", "disk", "boot"]);
         let cases = [
-            (["h2", "disk", "boot"], NodeState::Down, "", Match::Certain),
-            (["h2", "disk", "other"], NodeState::Down, Node::LEFT, Match::Certain),
-            (["h2", "disk", "other"], NodeState::Down, "", Match::Possible),
-            (["h3", "disk", "other"], NodeState::Down, Node::LEFT, Match::Possible),
-            (["h2", "other", "other"], NodeState::Down, Node::LEFT, Match::Possible),
-            (["h3", "other", "other"], NodeState::Down, Node::LEFT, Match::Unrelated),
-            (["h2", "disk", "boot"], NodeState::Ready, "", Match::Unrelated),
+            (["h2", "disk", "boot"], NodeState::Down, Registration::None, Match::Certain),
+            (["h2", "disk", "other"], NodeState::Down, Registration::Left, Match::Certain),
+            (["h2", "disk", "other"], NodeState::Down, Registration::None, Match::Possible),
+            (["h3", "disk", "other"], NodeState::Down, Registration::Left, Match::Possible),
+            (["h2", "other", "other"], NodeState::Down, Registration::Left, Match::Possible),
+            (["h3", "other", "other"], NodeState::Down, Registration::Left, Match::Unrelated),
+            (["h2", "disk", "boot"], NodeState::Ready, Registration::None, Match::Unrelated),
         ];
 
-        for (facts, state, message, expected) in cases {
+        for (facts, state, registration, expected) in cases {
             let mut entry = described("old", facts);
             entry.status.state = state;
-            entry.status.message = message.into();
-            assert_eq!(compare(&entry, &node), expected, "{facts:?} {message}");
+            entry.status.registration = registration.clone();
+            assert_eq!(compare(&entry, &node), expected, "{facts:?} {registration:?}");
         }
     }
 }

@@ -213,9 +213,8 @@ mod tests {
 
     #[test]
     fn only_a_pause_needs_a_way_out() {
-        let text = |state| {
-            way_out("web", &UpdateStatus { state, started_at: None, completed_at: None, message: "m".into() })
-        };
+        let text =
+            |state| way_out("web", &UpdateStatus { state, message: "m".into(), ..UpdateStatus::default() });
         assert!(text(UpdateState::Paused).unwrap().contains("swarmctl service rollback web"));
         assert!(text(UpdateState::RollbackPaused).unwrap().contains("swarmctl service update web"));
         assert_eq!(text(UpdateState::RollbackCompleted), None);

@@ -6,7 +6,7 @@ use std::time::SystemTime;
 use anyhow::Result;
 use clap::Args;
 use docker_json::{capitalized, port};
-use proto::model::{Node, Service, Slot, Task, TaskState, TaskStatus};
+use proto::model::{Node, Service, Slot, Task, TaskCause, TaskState, TaskStatus};
 use proto::wire::list_tasks_request::Filters;
 use serde_json::{Value, json};
 
@@ -101,7 +101,7 @@ impl TaskTable {
     /// Tables also show what a task waits for. Programs find that in `Message`, since they take any error for a failure.
     fn error(&self, status: &TaskStatus) -> String {
         let error = self.shortened(&status.err, SHORT_ERROR);
-        if !self.format.is_table() || !status.message.starts_with(TaskStatus::WAITS) {
+        if !self.format.is_table() || status.cause != TaskCause::HeldBack {
             return error;
         }
         let separator = if error.is_empty() { "" } else { "; " };

@@ -86,7 +86,7 @@ fn ended_task<'a>(service: &Service, tasks: &'a [Task]) -> Option<&'a Task> {
 fn finally_failed_task<'a>(service: &Service, tasks: &'a [Task]) -> Option<&'a Task> {
     let runs_once = service.spec.task.restart.condition == RestartCondition::None;
     last_task(service, tasks).filter(|task| {
-        task.status.is_given_up() || (runs_once && has_failed(service, task) && !task.status.is_node_fault())
+        task.status.is_given_up || (runs_once && has_failed(service, task) && !task.status.is_node_fault())
     })
 }
 
@@ -112,7 +112,7 @@ fn failure<'a>(service: &Service, tasks: &'a [Task], waited: Duration) -> Option
     if let Some(last) = finally_failed_task(service, tasks).or(repeated) {
         let name = &last.annotations.name;
         let reason = match last.status.state {
-            TaskState::Complete if !last.status.is_given_up() => describe_repeated_end(last),
+            TaskState::Complete if !last.status.is_given_up => describe_repeated_end(last),
             state => format!("task {name} {state}: {}", last.status.err),
         };
         return Some((reason, last));
@@ -130,7 +130,7 @@ fn is_short(task: &Task) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use proto::model::{ContainerStatus, TaskStatus, UpdateState};
+    use proto::model::{ContainerStatus, TaskCause, UpdateState};
 
     use super::*;
     use crate::progress::fixtures::{service, task, updated, with_status};
@@ -202,7 +202,7 @@ mod tests {
         for (mode, fails) in [(Mode::Replicated { replicas: 1 }, false), (Mode::Global, true)] {
             let service = service(RestartCondition::Any, mode);
             let mut rejected = task(&service, 1, TaskState::Rejected, 0);
-            rejected.status.message = TaskStatus::MISSING_PATH.into();
+            rejected.status.cause = TaskCause::MissingPath;
             assert_eq!(converge(&service, vec![rejected; 2]).starts_with("failed: "), fails, "{mode:?}");
         }
     }
@@ -216,6 +216,7 @@ mod tests {
             let scaled = Service { spec_version: 2, ..service(condition, Mode::Replicated { replicas: 2 }) };
             let mut old = task(&scaled, 1, state, 0);
             old.status.err = err.into();
+            old.status.is_given_up = condition == RestartCondition::Any;
             let convergence = converge(&scaled, vec![old, task(&scaled, 2, TaskState::Running, 0)]);
             assert_eq!(convergence, format!("failed: task job.1 {state}: {err}"));
         }

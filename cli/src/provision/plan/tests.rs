@@ -28,8 +28,15 @@ fn stopped(cluster: &str, node: &str) -> Survey {
 
 fn running(survey: Survey, version: &str, error: &str) -> Survey {
     let local_node_state = if error.is_empty() { State::Active } else { State::Error };
-    let swarm = SwarmInfo { local_node_state, error: error.into() };
+    let swarm = SwarmInfo { local_node_state, error: error.into(), removed: None };
     Survey { daemon: Some(Info { server_version: version.into(), swarm, ..Info::default() }), ..survey }
+}
+
+const REMOVED_IN_0_4: &str = "manager 192.0.2.1:2377: node gone is not part of this swarm: it was removed";
+
+fn removed(mut survey: Survey) -> Survey {
+    survey.daemon.as_mut().unwrap().swarm.removed = Some(true);
+    survey
 }
 
 fn release() -> Index {
@@ -56,7 +63,8 @@ fn each_machine_gets_only_what_it_lacks() {
         (running(stopped("ours", "w"), "0.3.0", ""), keep(), Some(Format::Deb)),
         (installed(), keep(), Some(Format::Deb)),
         (running(installed(), "0.4.0", ""), keep(), None),
-        (running(stopped("ours", "gone"), "0.4.0", REMOVED[0]), Action::Rejoin, Some(Format::Deb)),
+        (running(stopped("ours", "gone"), "0.4.0", REMOVED_IN_0_4), Action::Rejoin, Some(Format::Deb)),
+        (removed(running(stopped("ours", "gone"), "0.4.0", "any words")), Action::Rejoin, Some(Format::Deb)),
     ];
 
     for (survey, action, format) in cases {
@@ -71,7 +79,7 @@ fn machines_that_must_not_be_changed_are_refused() {
     let cases = [
         (newer, "with --release"),
         (stopped("theirs", "w"), "in another swarm"),
-        (running(stopped("theirs", "gone"), "0.4.0", REMOVED[1]), "in another swarm"),
+        (running(stopped("theirs", "gone"), "0.4.0", REMOVED_IN_0_4), "in another swarm"),
         (running(stopped("ours", "gone"), "0.4.0", ""), "does not list it"),
         (running(bare(), "0.4.0", ""), "unknown swarm"),
         (running(stopped("ours", "w"), "0.4.0", "this machine is a copy"), "is a copy"),

@@ -12,9 +12,8 @@ use proto::with_causes;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use super::CERTIFICATE;
-use crate::Error;
 use crate::image::PullProgress;
+use crate::{Error, TlsFault};
 
 /// The longest time that a pull waits for a busy registry. Then the task is rejected, and the managers try another
 /// node.
@@ -74,7 +73,9 @@ impl<'a> Retry<'a> {
     pub(crate) async fn wait(&mut self, error: Error) -> Result<(), Error> {
         let (limit, wanted) = match &error {
             Error::Busy { pause, .. } => (BUSY_TIMEOUT, pause.unwrap_or_default()),
-            Error::Unreachable { reason, .. } if !self.is_first_contact && !reason.contains(CERTIFICATE) => {
+            Error::Unreachable { tls, .. }
+                if !self.is_first_contact && !tls.is_some_and(TlsFault::is_lasting) =>
+            {
                 (INTERRUPTED_TIMEOUT, Duration::ZERO)
             }
             Error::Pull { retry: true, .. } => (INTERRUPTED_TIMEOUT, Duration::ZERO),
@@ -119,7 +120,7 @@ mod tests {
     }
 
     fn unreachable(reason: &str) -> Error {
-        Error::Unreachable { registry: "r".to_owned(), reason: reason.to_owned() }
+        Error::Unreachable { registry: "r".to_owned(), reason: reason.to_owned(), tls: None }
     }
 
     /// Makes a request that fails with `errors` first. Returns its result and the milliseconds that it took.
@@ -159,7 +160,11 @@ mod tests {
     async fn a_pull_outlasts_a_restart_of_the_registry() {
         let progress = watch::Sender::default();
         assert!(Retry::new(&progress).wait(unreachable("refused")).await.is_ok());
-        let certificate = unreachable(&format!("{CERTIFICATE}: UnknownIssuer"));
+        let certificate = Error::Unreachable {
+            registry: "r".to_owned(),
+            reason: String::new(),
+            tls: Some(TlsFault::UnknownIssuer),
+        };
         assert!(Retry::new(&progress).wait(certificate).await.is_err());
     }
 

@@ -38,6 +38,7 @@ impl Registries {
                 Err(_) => Err(Error::Unreachable {
                     registry: registry.to_owned(),
                     reason: "it does not answer".to_owned(),
+                    tls: None,
                 }),
             };
             match answer {

@@ -142,7 +142,7 @@ impl Push<'_> {
                 Ok(()) = sent_bytes.changed() => report(*sent_bytes.borrow()),
                 () = tokio::time::sleep(STALL_TIMEOUT) => {
                     let reason = format!("the upload of {} makes no progress", blob.digest);
-                    return Err(Error::Unreachable { registry: self.name.registry().to_owned(), reason });
+                    return Err(Error::Unreachable { registry: self.name.registry().to_owned(), reason, tls: None });
                 }
             }
         }

@@ -39,6 +39,7 @@ impl Store {
         let (session, top) = timeout(QUERY_TIMEOUT, querying).await.map_err(|_| Error::Unreachable {
             registry: name.registry().to_owned(),
             reason: format!("no answer within {} s", QUERY_TIMEOUT.as_secs()),
+            tls: None,
         })??;
 
         let platforms = timeout(PLATFORMS_TIMEOUT, remote::platforms(&session, &top.document)).await;

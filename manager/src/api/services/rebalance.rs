@@ -38,7 +38,7 @@ fn start(
     let moves: Vec<_> =
         moves::plan(tx, &service, started_at, now, usize::MAX).into_iter().map(to_wire).collect();
     if !dry_run && !moves.is_empty() && under_way.is_none() {
-        let status = RebalanceStatus { started_at, completed_at: None, error: String::new() };
+        let status = RebalanceStatus::new(started_at, None);
         tx.update(Service { rebalance_status: Some(Box::new(status)), ..Service::clone(&service) });
     }
     Ok(moves)

@@ -48,8 +48,8 @@ pub enum Action {
         task: TaskId,
         desired: TaskState,
     },
-    /// Puts a note before the error of a task that has ended.
-    AddToError {
+    /// Marks the last task of a slot whose restarts are used up, and puts a note before its error.
+    GiveUp {
         task: TaskId,
         note: String,
     },
@@ -62,7 +62,7 @@ pub enum Action {
     RollBack {
         service: ServiceId,
         spec_version: u64,
-        cause: String,
+        cause: rollback::Cause,
     },
     SetJobStatus {
         service: ServiceId,
@@ -108,11 +108,9 @@ pub(super) fn apply(action: &Action, now: SystemTime, tx: &mut Transaction) -> O
             let task = Task::clone(tx.task(task).filter(|task| task.desired < *desired)?);
             tx.update(Task { desired: *desired, ..task });
         }
-        Action::AddToError { task, note } => {
-            let mut task = Task::clone(tx.task(task).filter(|task| !task.status.err.starts_with(note))?);
-            let separator = if task.status.err.is_empty() { "" } else { ": " };
-            task.status.err = format!("{note}{separator}{}", task.status.err);
-            tx.update(task);
+        Action::GiveUp { task, note } => {
+            let task = tx.task(task).filter(|task| !task.status.is_given_up)?;
+            tx.update(given_up(task, note));
         }
         Action::SetUpdateStatus { service, spec_version, status } => {
             let service = Arc::unwrap_or_clone(find(tx, service, *spec_version)?);
@@ -139,6 +137,15 @@ pub(super) fn apply(action: &Action, now: SystemTime, tx: &mut Transaction) -> O
         }
     }
     Some(())
+}
+
+fn given_up(task: &Task, note: &str) -> Task {
+    let separator = if task.status.err.is_empty() { "" } else { ": " };
+
+    let mut task = task.clone();
+    task.status.err = format!("{note}{separator}{}", task.status.err);
+    task.status.is_given_up = true;
+    task
 }
 
 fn find(tx: &Transaction, id: &ServiceId, spec_version: u64) -> Option<Arc<Service>> {

@@ -29,12 +29,13 @@ pub(super) fn follow_moves<'a>(
     let Some(started_at) = rebalance_started_at(service) else { return HashSet::new() };
     let moves: Vec<(&Task, &Task)> =
         slots.values().filter_map(|slot| moving(view, slot, started_at)).collect();
-    let error = is_updating(view, service).then(|| "an update of the service has begun".to_owned());
-    let error = error.or_else(|| moves.iter().find_map(|(_, new)| failure(view, new)));
+    let failed_move = || moves.iter().find_map(|(_, new)| Some((failure(view, new)?, Some(new.id.clone()))));
+    let error = is_updating(view, service).then(|| ("an update of the service has begun".to_owned(), None));
+    let error = error.or_else(failed_move);
     let has_failed = error.is_some();
-    if let Some(error) = error {
-        plan.actions
-            .push(set_status(service, RebalanceStatus { started_at, completed_at: Some(now), error }));
+    if let Some((error, failed_task)) = error {
+        let status = RebalanceStatus { started_at, completed_at: Some(now), error, failed_task };
+        plan.actions.push(set_status(service, status));
     }
     let mut second_tasks = HashSet::new();
     for (old, new) in moves.into_iter().filter(|(_, new)| !new.status.state.is_terminal()) {
@@ -65,8 +66,7 @@ pub(super) fn begin_moves(view: &Tables, service: &Service, now: SystemTime, pla
     };
     let parallelism = usize::try_from(service.spec.update.parallelism).ok().filter(|count| *count > 0);
     let moves = moves::plan(view, service, since, now, parallelism.unwrap_or(usize::MAX));
-    let status =
-        |started_at, completed_at| RebalanceStatus { started_at, completed_at, error: String::new() };
+    let status = RebalanceStatus::new;
     match under_way {
         None if moves.is_empty() => {}
         // The scheduler is about to give the room to that task, which changes the spread.

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 use std::time::SystemTime;
 
-use proto::model::{Service, UpdateState, UpdateStatus};
+use proto::model::{Service, TaskId, UpdateState, UpdateStatus};
 use raft_store::Transaction;
 
 use crate::objects::edit::service::protections;
@@ -15,21 +15,37 @@ use crate::security::audit::rollout_results;
 use crate::security::rights::policy_limits::replaced;
 use crate::volumes::copies;
 
-/// `cause` continues the sentence of the status: "due to …".
-pub(super) fn apply(tx: &mut Transaction, service: &Service, cause: &str, now: SystemTime) {
+/// The reason why an update has failed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Cause {
+    /// Continues the sentence of the status: "due to …".
+    pub phrase: String,
+    pub task: Option<TaskId>,
+}
+
+pub(super) fn apply(tx: &mut Transaction, service: &Service, cause: &Cause, now: SystemTime) {
+    let Cause { phrase, task } = cause;
     let status = |state, started_at, message| {
-        Some(Box::new(UpdateStatus { state, started_at, completed_at: None, message }))
+        Some(Box::new(UpdateStatus {
+            state,
+            started_at,
+            completed_at: None,
+            message,
+            failed_task: task.clone(),
+            is_automatic_rollback: state == UpdateState::RollbackStarted,
+        }))
     };
+
     let next = match with_previous_spec(tx, service) {
         Ok(previous) => {
             replaced::restore_service(tx, &previous.spec);
 
-            let message = with_lost_protections(format!("{} {cause}", UpdateStatus::ROLLED_BACK), &previous);
+            let message = with_lost_protections(format!("update rolled back {phrase}"), &previous);
             Service { update_status: status(UpdateState::RollbackStarted, Some(now), message), ..previous }
         }
         Err(reason) => {
             let started_at = service.update_status.as_ref().and_then(|status| status.started_at);
-            let message = format!("update paused {cause}; it cannot be rolled back: {reason}");
+            let message = format!("update paused {phrase}; it cannot be rolled back: {reason}");
             Service { update_status: status(UpdateState::Paused, started_at, message), ..service.clone() }
         }
     };

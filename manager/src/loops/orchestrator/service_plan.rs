@@ -25,8 +25,8 @@ impl ServicePlan {
     /// Users see the error of the last task, which otherwise would not tell that no other one follows.
     pub(super) fn say_if_given_up(&mut self, slot: &SlotTasks<'_>, policy: &RestartPolicy) {
         let given_up = restart::given_up(slot, policy);
-        if let Some((task, note)) = given_up.filter(|(task, note)| !task.status.err.starts_with(note)) {
-            self.actions.push(Action::AddToError { task: task.id.clone(), note });
+        if let Some((task, note)) = given_up.filter(|(task, _)| !task.status.is_given_up) {
+            self.actions.push(Action::GiveUp { task: task.id.clone(), note });
         }
     }
 

@@ -23,7 +23,7 @@ use proto::model::{
     FailureAction, Service, Task, TaskSpec, TaskState, UpdateOrder, UpdateState, UpdateStatus,
 };
 
-use super::rollback::with_lost_protections;
+use super::rollback::{Cause, with_lost_protections};
 use crate::tasks::slot::{SlotId, SlotTasks, cause, finds_no_node, is_alive, is_same_spec};
 use crate::tasks::update_state::{PENDING_TIMEOUT, Serving, failed_task, fails_without_node};
 
@@ -71,7 +71,7 @@ pub(super) struct NextSteps<'a> {
     pub(super) replace: Vec<Candidate<'a>>,
     pub(super) status: Option<UpdateStatus>,
     /// The cause, if the update has failed and is rolled back.
-    pub(super) roll_back: Option<String>,
+    pub(super) roll_back: Option<Cause>,
     pub(super) wake_up: Option<SystemTime>,
     start_first: bool,
 }
@@ -174,7 +174,7 @@ pub(super) fn plan_without_nodes<'a>(service: &Service, mismatch: &str, now: Sys
             if deadline > now {
                 steps.wake_up = Some(deadline);
             } else {
-                fail(service, format!("since {mismatch}"), now, &mut steps);
+                fail(service, Cause { phrase: format!("since {mismatch}"), task: None }, now, &mut steps);
             }
         }
         Some(_) => {}
@@ -232,24 +232,28 @@ fn complete(service: &Service, progress: &UpdateProgress<'_>, now: SystemTime, s
     }
 }
 
-/// Ends the update as its failure action says. `cause` continues the sentence of the status.
-fn fail(service: &Service, cause: String, now: SystemTime, steps: &mut NextSteps<'_>) {
+/// Ends the update as its failure action says.
+fn fail(service: &Service, cause: Cause, now: SystemTime, steps: &mut NextSteps<'_>) {
     if service.update_config().failure_action == FailureAction::Rollback && !service.is_rolling_back() {
         steps.roll_back = Some(cause);
     } else {
-        steps.status = status(service, UpdateState::Paused, now, format!("{} paused {cause}", kind(service)));
+        let paused =
+            status(service, UpdateState::Paused, now, format!("{} paused {}", kind(service), cause.phrase));
+        steps.status = paused.map(|status| UpdateStatus { failed_task: cause.task, ..status });
     }
 }
 
 /// The cause of the update's failure, if more slots have failed than allowed.
-fn too_many_failures(service: &Service, progress: &UpdateProgress<'_>) -> Option<String> {
+fn too_many_failures(service: &Service, progress: &UpdateProgress<'_>) -> Option<Cause> {
     let config = service.update_config();
     let last = progress.failed.last()?;
     let ratio = progress.failed.len() as f64 / progress.slots.max(1) as f64;
     if config.failure_action == FailureAction::Continue || ratio <= f64::from(config.max_failure_ratio) {
         return None;
     }
-    Some(format!("due to failure or early termination of task {}: {}", last.id, cause(last)))
+
+    let phrase = format!("due to failure or early termination of task {}: {}", last.id, cause(last));
+    Some(Cause { phrase, task: Some(last.id.clone()) })
 }
 
 /// Fails the update once all its new tasks have waited too long for a node, and no old task makes room.
@@ -273,11 +277,15 @@ fn fail_if_stuck(
 
     if deadline > now {
         steps.wake_up = Some(deadline);
-    } else if overlaps {
-        fail(service, no_room_for_both(task), now, steps);
-    } else {
-        fail(service, format!("since task {} finds no node: {}", task.id, task.status.err), now, steps);
+        return;
     }
+
+    let phrase = if overlaps {
+        no_room_for_both(task)
+    } else {
+        format!("since task {} finds no node: {}", task.id, task.status.err)
+    };
+    fail(service, Cause { phrase, task: Some(task.id.clone()) }, now, steps);
 }
 
 fn no_room_for_both(task: &Task) -> String {
@@ -302,12 +310,24 @@ fn status(service: &Service, state: UpdateState, now: SystemTime, message: Strin
         (UpdateState::Paused, Some(before)) if service.is_rolling_back() => {
             (before.started_at, UpdateState::RollbackPaused, with_lost_protections(message, service))
         }
+        // The status keeps saying why the update was taken back.
+        (UpdateState::Completed, Some(before))
+            if before.is_automatic_rollback && service.is_rolling_back() =>
+        {
+            let state = UpdateState::RollbackCompleted;
+            return Some(UpdateStatus { state, completed_at: Some(now), ..UpdateStatus::clone(before) });
+        }
         (UpdateState::Completed, Some(before)) if service.is_rolling_back() => {
-            let message = if before.is_automatic_rollback() { &before.message } else { "rollback completed" };
-            (before.started_at, UpdateState::RollbackCompleted, message.into())
+            (before.started_at, UpdateState::RollbackCompleted, "rollback completed".into())
         }
         (_, Some(before)) => (before.started_at, state, message),
     };
     let is_completed = matches!(state, UpdateState::Completed | UpdateState::RollbackCompleted);
-    Some(UpdateStatus { state, started_at, completed_at: is_completed.then_some(now), message })
+    Some(UpdateStatus {
+        state,
+        started_at,
+        completed_at: is_completed.then_some(now),
+        message,
+        ..UpdateStatus::default()
+    })
 }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, HashSet};
 use std::time::SystemTime;
 
-use proto::model::{Node, ServiceId, ServiceSpec, Slot, Task};
+use proto::model::{Node, ServiceId, ServiceSpec, Slot, Task, TaskCause};
 use raft_store::Tables;
 
 use super::volumes::{self, Placements};
@@ -123,8 +123,8 @@ impl<'a> Planner<'a> {
             self.nodes.place(index, task);
             self.assign(task, index);
         } else if !self.place_at_predecessor(task, requirements, Some(index)) {
-            let reasons = filter::reasons(requirements, &self.nodes, std::iter::once(index));
-            self.set_reason(task, &filter::no_suitable_node(&reasons));
+            let refusal = filter::refusal(requirements, &self.nodes, std::iter::once(index));
+            self.set_cause(task, refusal.cause, &filter::no_suitable_node(&refusal.reasons));
         }
         true
     }
@@ -164,8 +164,8 @@ impl<'a> Planner<'a> {
             _ if first.is_required
                 || index.is_some_and(|index| self.gets_room(task, requirements, index)) =>
             {
-                let reasons = filter::reasons(requirements, &self.nodes, index.into_iter());
-                self.set_reason(task, &self.placements.explain(&[first], reasons));
+                let refusal = filter::refusal(requirements, &self.nodes, index.into_iter());
+                self.set_cause(task, refusal.cause, &self.placements.explain(&[first], refusal.reasons));
             }
             _ => return false,
         }
@@ -283,10 +283,11 @@ impl<'a> Planner<'a> {
             match index {
                 Some(index) => self.assign(task, index),
                 None => {
-                    let explain =
-                        || filter::no_suitable_node(&filter::reasons(requirements, nodes, 0..nodes.len()));
-                    let reason: &String = reason.get_or_insert_with(explain);
-                    self.set_reason(task, reason);
+                    let (cause, reason) = reason.get_or_insert_with(|| {
+                        let refusal = filter::refusal(requirements, nodes, 0..nodes.len());
+                        (refusal.cause, filter::no_suitable_node(&refusal.reasons))
+                    });
+                    self.set_cause(task, *cause, reason);
                 }
             }
         }
@@ -298,8 +299,12 @@ impl<'a> Planner<'a> {
     }
 
     fn set_reason(&mut self, task: &Task, reason: &str) {
-        if task.status.err != reason {
-            self.actions.push(Action::SetReason { task: task.id.clone(), reason: reason.into() });
+        self.set_cause(task, TaskCause::Other, reason);
+    }
+
+    fn set_cause(&mut self, task: &Task, cause: TaskCause, reason: &str) {
+        if task.status.err != reason || task.status.cause != cause {
+            self.actions.push(Action::SetReason { task: task.id.clone(), cause, reason: reason.into() });
         }
     }
 }

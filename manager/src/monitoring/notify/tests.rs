@@ -99,8 +99,9 @@ fn a_disk_that_fills_up_has_not_recovered() {
 #[test]
 fn a_service_has_not_recovered_when_a_failed_deploy_includes_its_problem() {
     let failing = Problem { kind: "service".into(), ..problem("shop_web", TasksFailing) };
-    let condition = Some(condition::warning(DeployFailed, "deploy failed", "shop_web: exit 1", ""));
-    let deploy = Problem { condition, ..problem("shop", DeployFailed) };
+    let mut condition = condition::warning(DeployFailed, "deploy failed", "shop_web: exit 1", "");
+    condition.blame = Some(proto::stats::Blame { service_name: "shop_web".into(), is_taken_back: false });
+    let deploy = Problem { condition: Some(condition), ..problem("shop", DeployFailed) };
 
     assert_eq!(messages(&[(failing, 0..200), (deploy, 200..400)]), ["60s +1 -0", "260s +1 -0", "460s +0 -2"]);
 }

@@ -1,6 +1,6 @@
 //! Adds a failed task's node to a cause. An error such as "no space left" is of little use without it.
 
-use proto::model::{Failure, Service, Task};
+use proto::model::{Failure, Task, TaskId};
 use proto::printable::abridged_to;
 use raft_store::Tables;
 
@@ -12,9 +12,9 @@ pub(super) fn of_task(view: &Tables, task: &Task) -> String {
     with_node(view, &task.status.err, Some(task))
 }
 
-/// `message` is the status of an update or a job, which may name a task.
-pub(super) fn of_status(view: &Tables, service: &Service, message: &str) -> String {
-    let task = view.tasks().failed(&service.id).find(|task| message.contains(task.id.as_str()));
+/// `message` is the status of an update or a job, which may blame a task.
+pub(super) fn of_status(view: &Tables, message: &str, failed_task: Option<&TaskId>) -> String {
+    let task = failed_task.and_then(|id| view.task(id));
     with_node(view, message, task.map(|task| &**task))
 }
 

@@ -2,13 +2,12 @@
 
 use std::time::SystemTime;
 
-use proto::model::{Availability, NodeState, Service, Task, TaskState};
+use proto::model::{Availability, NodeState, Service, Task, TaskCause, TaskState};
 use proto::stats::{Condition, ProblemCode, Severity};
 use raft_store::Tables;
 
 use super::failover;
 use crate::monitoring::condition::{condition, explained, sentence, warning};
-use crate::objects::placement::filter::{REPLICA_LIMIT, UNMET_CONSTRAINTS};
 use crate::standbys::records::awaits_promotion;
 use crate::tasks::global;
 use crate::volumes::affinity::{self, Affinity};
@@ -96,15 +95,18 @@ fn remedy_for_data(view: &Tables, task: &Task, now: SystemTime) -> Option<String
 fn remedy_for_spec(service: &Service, task: &Task) -> String {
     let placement = &task.spec.placement;
 
-    // A node that has reached the limit meets the constraints, so the limit is the better hint.
-    if task.status.err.contains(REPLICA_LIMIT) {
-        let limit = placement.max_replicas.saturating_add(1);
-        let command = format!("swarmctl service update --replicas-max-per-node {limit} {}", service.name());
-        format!("Add a node, scale the service down, or allow more replicas on a node: `{command}`")
-    } else if task.status.err.contains(UNMET_CONSTRAINTS) {
-        let constraints = placement.constraints.join(", ");
-        format!("Add a node that fits, or relax the service's constraints ({constraints}).")
-    } else {
-        "Add a node that fits, or relax the service's constraints and reservations.".into()
+    match task.status.cause {
+        TaskCause::ReplicaLimit => {
+            let limit = placement.max_replicas.saturating_add(1);
+            let command =
+                format!("swarmctl service update --replicas-max-per-node {limit} {}", service.name());
+            format!("Add a node, scale the service down, or allow more replicas on a node: `{command}`")
+        }
+        TaskCause::UnmetConstraints => {
+            let constraints = placement.constraints.join(", ");
+            format!("Add a node that fits, or relax the service's constraints ({constraints}).")
+        }
+        TaskCause::MissingPath => "Create the path on a node that may run the service.".into(),
+        _ => "Add a node that fits, or relax the service's constraints and reservations.".into(),
     }
 }

@@ -63,7 +63,7 @@ pub(super) fn recent_rollback(view: &Tables, service: &Service, now: SystemTime)
         return None;
     }
 
-    let reason = cause::of_status(view, service, &status.message);
+    let reason = cause::of_status(view, &status.message, status.failed_task.as_ref());
     let remedy = "The previous version runs. Fix the cause and update the service again.";
     Some(incident::add(view, service, warning(ProblemCode::UpdateRolledBack, "rolled back", &reason, remedy)))
 }
@@ -74,7 +74,7 @@ fn of_job(snapshot: &Snapshot, service: &Service, job: &JobStatus) -> Condition 
     if let Some(reason) = job.failure().filter(|_| service.one_off.is_none()) {
         let name = service.name();
         let remedy = format!("{}. Run it again: `swarmctl service update --force {name}`", read_logs(name));
-        let reason = cause::of_status(&snapshot.tables, service, reason);
+        let reason = cause::of_status(&snapshot.tables, reason, job.failed_task.as_ref());
         return warning(ProblemCode::JobFailed, "failed", &reason, &remedy);
     }
 
@@ -108,12 +108,13 @@ fn of_replicas(
 ) -> Condition {
     let (severity, state) =
         if running == 0 { (Severity::Critical, "down") } else { (Severity::Warning, "degraded") };
-    let update = service.update_status.as_ref().map(|status| (status.state, &*status.message));
+    let update = service.update_status.as_ref().map(|status| (status.state, status));
     if total == 0 {
         return placement::without_tasks(&snapshot.tables, service);
     }
-    if let Some((UpdateState::Paused | UpdateState::RollbackPaused, message)) = update {
-        return of_paused_update(service, severity, &cause::of_status(&snapshot.tables, service, message));
+    if let Some((UpdateState::Paused | UpdateState::RollbackPaused, status)) = update {
+        let reason = cause::of_status(&snapshot.tables, &status.message, status.failed_task.as_ref());
+        return of_paused_update(service, severity, &reason);
     }
     if let Some((UpdateState::Updating | UpdateState::RollbackStarted, _)) = update
         && let Some((node, fault)) = blocking_node(&snapshot.tables, service)
@@ -140,8 +141,8 @@ fn of_replicas(
             stuck
         }
         Some((UpdateState::Updating, _)) => condition(Severity::Changing, "updating"),
-        Some((UpdateState::RollbackStarted, message)) => {
-            explained(Severity::Changing, "rolling back", message)
+        Some((UpdateState::RollbackStarted, status)) => {
+            explained(Severity::Changing, "rolling back", &status.message)
         }
         _ if running >= total => condition(Severity::Healthy, "healthy"),
         _ => of_missing_replicas(snapshot, service, severity, state),

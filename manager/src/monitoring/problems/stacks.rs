@@ -3,7 +3,7 @@
 use std::time::SystemTime;
 
 use proto::model::{DataStepKind, Failure, RolloutState, Stack};
-use proto::stats::{Condition, Problem, ProblemCode, Severity};
+use proto::stats::{Blame, Condition, Problem, ProblemCode, Severity};
 use raft_store::Tables;
 
 use super::services::{ROLLBACK_NOTICE, read_logs};
@@ -40,14 +40,24 @@ pub fn judge_rollout(view: &Tables, stack: &Stack, now: SystemTime) -> Option<Co
             let remedy =
                 format!("Fix the cause and deploy it again, or go back: `swarmctl stack rollback {name}`");
             let incident = rollout.failures().next().and_then(|failure| incident::of_deploy(view, failure));
-            Some(Condition { incident, ..warning(ProblemCode::DeployFailed, FAILED, &reason, &remedy) })
+            let blame = rollout.failures().next().map(|failure| blame(failure, false));
+            Some(Condition {
+                incident,
+                blame,
+                ..warning(ProblemCode::DeployFailed, FAILED, &reason, &remedy)
+            })
         }
         RolloutState::Deployed if rollout.started_at + ROLLBACK_NOTICE > now => {
             let failure = rollout.cause.as_ref()?;
             let reason = describe(failure);
             let remedy = "The deploy was taken back. Fix the cause and deploy again.";
             let incident = incident::of_deploy(view, failure);
-            Some(Condition { incident, ..warning(ProblemCode::DeployFailed, "rolled back", &reason, remedy) })
+            let blame = Some(blame(failure, true));
+            Some(Condition {
+                incident,
+                blame,
+                ..warning(ProblemCode::DeployFailed, "rolled back", &reason, remedy)
+            })
         }
         RolloutState::Deployed => None,
     }
@@ -55,20 +65,21 @@ pub fn judge_rollout(view: &Tables, stack: &Stack, now: SystemTime) -> Option<Co
 
 /// The name of the service whose trouble is listed as this failed deploy.
 pub fn included_service(problem: &Problem) -> Option<&str> {
-    let deploy = problem.condition.as_ref().filter(|it| it.state == FAILED)?;
-    blamed_service(deploy)
+    let blame = problem.condition.as_ref()?.blame.as_ref()?;
+    (!blame.is_taken_back).then_some(&blame.service_name)
 }
 
 /// Returns one condition for a failed deploy and the trouble of a service, if they are the same fault.
 pub(super) fn merge(deploy: &Condition, service: &str, trouble: &Condition) -> Option<Condition> {
-    if trouble.severity() < Severity::Warning || blamed_service(deploy)? != service {
+    let blame = deploy.blame.as_ref()?;
+    if trouble.severity() < Severity::Warning || blame.service_name != service {
         return None;
     }
     if trouble.code() == ProblemCode::UpdateRolledBack {
         return Some(deploy.clone());
     }
     // Once a deploy has been taken back, any other trouble belongs to the previous version.
-    if deploy.state != FAILED {
+    if blame.is_taken_back {
         return None;
     }
 
@@ -85,11 +96,11 @@ pub(super) fn merge(deploy: &Condition, service: &str, trouble: &Condition) -> O
     let remedy = format!("{remedy}. {}", deploy.remedy);
     Some(Condition {
         incident: trouble.incident.clone().or_else(|| deploy.incident.clone()),
+        blame: Some(blame.clone()),
         ..problem(ProblemCode::DeployFailed, trouble.severity(), FAILED, &reason, &remedy)
     })
 }
 
-/// The reason of a failed deploy begins with the service's name, which cannot contain a colon.
-fn blamed_service(deploy: &Condition) -> Option<&str> {
-    deploy.reason.split_once(':').map(|(service, _)| service)
+fn blame(failure: &Failure, is_taken_back: bool) -> Blame {
+    Blame { service_name: failure.service.clone(), is_taken_back }
 }

@@ -104,12 +104,7 @@ async fn replicas_that_have_each_ended_once_are_in_no_loop() {
 }
 
 fn updating(service: Service) -> Service {
-    let status = UpdateStatus {
-        state: UpdateState::Updating,
-        started_at: None,
-        completed_at: None,
-        message: String::new(),
-    };
+    let status = UpdateStatus { state: UpdateState::Updating, ..UpdateStatus::default() };
     Service { update_status: Some(Box::new(status)), ..service }
 }
 
@@ -248,17 +243,21 @@ async fn a_failed_job_stays_listed_during_its_next_run() {
 async fn an_automatic_rollback_is_listed_for_an_hour() {
     let view = store().await.view();
     let start = SystemTime::UNIX_EPOCH;
-    let is_listed = |message: &str, seconds| {
+    let is_listed = |is_automatic_rollback, seconds| {
         let state = UpdateState::RollbackCompleted;
-        let status =
-            UpdateStatus { state, started_at: None, completed_at: Some(start), message: message.into() };
+        let status = UpdateStatus {
+            state,
+            completed_at: Some(start),
+            is_automatic_rollback,
+            ..UpdateStatus::default()
+        };
         let web = Service { update_status: Some(Box::new(status)), ..service(1, &[]) };
         services::recent_rollback(&view, &web, start + Duration::from_secs(seconds)).is_some()
     };
 
-    assert!(is_listed("update rolled back due to a failure", 3599));
-    assert!(!is_listed("update rolled back due to a failure", 3600));
-    assert!(!is_listed("rollback completed", 0));
+    assert!(is_listed(true, 3599));
+    assert!(!is_listed(true, 3600));
+    assert!(!is_listed(false, 0));
 }
 
 #[tokio::test]
@@ -340,8 +339,13 @@ async fn certificates_are_listed_before_they_expire() {
 
 #[test]
 fn a_failed_deploy_includes_only_the_trouble_of_the_service_that_it_blames() {
-    let failed = warning(ProblemCode::DeployFailed, "deploy failed", "web: exit 1", "Go back.");
-    let taken_back = warning(ProblemCode::DeployFailed, "rolled back", "web: exit 1", "");
+    let blaming_web = |is_taken_back, deploy| proto::stats::Condition {
+        blame: Some(proto::stats::Blame { service_name: "web".into(), is_taken_back }),
+        ..deploy
+    };
+    let failed =
+        blaming_web(false, warning(ProblemCode::DeployFailed, "deploy failed", "web: exit 1", "Go back."));
+    let taken_back = blaming_web(true, warning(ProblemCode::DeployFailed, "rolled back", "web: exit 1", ""));
     let failing = |reason| critical(ProblemCode::TasksFailing, "failing", reason, "Look.");
     let rolled_back = warning(ProblemCode::UpdateRolledBack, "rolled back", "exit 1", "");
 
@@ -349,7 +353,7 @@ fn a_failed_deploy_includes_only_the_trouble_of_the_service_that_it_blames() {
         [("exit 1 (on node host2)", "web: exit 1"), ("exit 2", "web: exit 1; now: exit 2")]
     {
         let merged = critical(ProblemCode::DeployFailed, "deploy failed", reason, "Look. Go back.");
-        assert_eq!(stacks::merge(&failed, "web", &failing(trouble)), Some(merged));
+        assert_eq!(stacks::merge(&failed, "web", &failing(trouble)), Some(blaming_web(false, merged)));
     }
     assert_eq!(stacks::merge(&failed, "db", &failing("exit 1")), None);
     assert_eq!(stacks::merge(&taken_back, "web", &failing("exit 1")), None);
@@ -445,8 +449,11 @@ async fn a_recorded_failure_gets_the_node_of_its_task() {
     put(&store, [failed.clone()]).await;
     let view = store.view();
 
-    assert_eq!(cause::of_status(&view, &web, "task1: disk full"), "task1: disk full (on node host1)");
-    assert_eq!(cause::of_status(&view, &web, "no node"), "no node");
+    assert_eq!(
+        cause::of_status(&view, "task1: disk full", Some(&"task1".into())),
+        "task1: disk full (on node host1)"
+    );
+    assert_eq!(cause::of_status(&view, "no node", None), "no node");
 
     let failure = Failure { service: "web".into(), reason: "disk full".into(), task: Some(failed.id) };
     assert_eq!(cause::of_deploy(&view, &failure), "web: disk full (on node host1)");

@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use proto::convert::Within;
-use proto::model::{IssuanceState, ManagerStatus, Node, NodeDescription, NodeId, NodeState, VTEP_LABEL};
+use proto::model::{IssuanceState, ManagerStatus, Node, NodeDescription, NodeId, NodeState, VTEP_LABEL, Registration};
 use proto::wire::SessionRequest;
 use raft_store::{Actor, Store};
 use tonic::Status;
@@ -42,9 +42,6 @@ pub fn description(request: SessionRequest) -> Result<NodeDescription, Error> {
     Ok(description)
 }
 
-/// The beginning of a node's status message while another machine asks to register as the node.
-const QUESTION: &str = "another machine asks to register as this node: ";
-
 /// The time for which a heartbeat waits until its answer is written. The next one repeats it.
 const ANSWER_TIMEOUT: Duration = Duration::from_millis(500);
 
@@ -58,21 +55,20 @@ pub async fn check_machine(
     let view = store.view();
     let registered = view.node(node).filter(|known| runs_elsewhere(known, description, addr));
     let (Some(registered), Some(machine)) = (registered, description.machine()) else { return Ok(()) };
-    let (place, refused) = (&registered.status.addr, refusal(machine));
-    if registered.status.message.ends_with(&refused) {
+    let place = &registered.status.addr;
+    if has_refused(registered, machine) {
         return Err(Status::already_exists(format!(
             "node {node} runs on another machine, at {place}, and this machine has a copy of its data"
         )));
     }
     let asked = store.update(&Actor::System, |tx| {
         let must_ask = |known: &&Arc<Node>| {
-            let message = &known.status.message;
-            let (is_asked, is_answered) = (message.starts_with(QUESTION), message.ends_with(&refused));
-            runs_elsewhere(known, description, addr) && !is_asked && !is_answered
+            let is_asked = matches!(known.status.registration, Registration::Contested { .. });
+            runs_elsewhere(known, description, addr) && !is_asked && !has_refused(known, machine)
         };
         if let Some(known) = tx.node(node).filter(must_ask) {
             let mut known = Node::clone(known);
-            known.status.message = format!("{QUESTION}{machine}");
+            known.status.set_registration(Registration::Contested { machine: machine.into() });
             tx.update(known);
         }
         Ok(())
@@ -86,15 +82,16 @@ pub async fn check_machine(
 /// Answers the question of another machine with the second heartbeat of the registered one that finds it.
 pub async fn answer(store: &Store, sessions: &Sessions, node: &NodeId, session: &str) {
     let view = store.view();
-    let Some(question) = view.node(node).map(|known| known.status.message.as_str()) else { return };
-    let Some(machine) = question.strip_prefix(QUESTION) else { return };
-    if !sessions.has_seen(node, session, question) {
+    let Some(question) = view.node(node).map(|known| &known.status.registration) else { return };
+    let Registration::Contested { machine } = question else { return };
+    if !sessions.has_seen(node, session, machine) {
         return;
     }
     let answered = store.update(&Actor::System, |tx| {
-        if let Some(known) = tx.node(node).filter(|known| known.status.message == question) {
+        if let Some(known) = tx.node(node).filter(|known| known.status.registration == *question) {
             let mut known = Node::clone(known);
-            known.status.message = format!("{}{}", message(session), refusal(machine));
+            let refused_machine = Some(machine.clone());
+            known.status.set_registration(Registration::Session { id: session.into(), refused_machine });
             tx.update(known);
         }
         Ok::<_, Infallible>(())
@@ -107,8 +104,8 @@ pub async fn answer(store: &Store, sessions: &Sessions, node: &NodeId, session: 
 
 /// Writes that the node has left the swarm, if `session` is its latest one. A copy of the node has no such session.
 pub async fn leave(store: &Store, node: &NodeId, session: &str) -> Result<(), Status> {
-    let registered = message(session);
-    let is_latest = |known: &&Arc<Node>| known.status.message.split(';').next() == Some(registered.as_str());
+    let is_latest =
+        |known: &&Arc<Node>| matches!(&known.status.registration, Registration::Session { id, .. } if id == session);
     let left = store.update(&Actor::System, |tx| {
         // The swarm ends with its last manager. A replica that failed over now would start empty, and outlast a restore.
         let is_last_manager = tx.nodes().managers().map(|manager| &manager.id).eq([node]);
@@ -116,8 +113,7 @@ pub async fn leave(store: &Store, node: &NodeId, session: &str) -> Result<(), St
             && !is_last_manager
         {
             let mut known = Node::clone(known);
-            known.status.state = NodeState::Down;
-            known.status.message = Node::LEFT.into();
+            known.status.mark_as_left();
             tx.update(known);
         }
         Ok(())
@@ -125,13 +121,8 @@ pub async fn leave(store: &Store, node: &NodeId, session: &str) -> Result<(), St
     left.await.map_err(status)
 }
 
-fn message(session: &str) -> String {
-    format!("session {session}")
-}
-
-/// The end of a node's status message that refuses `machine`, until the node registers again.
-fn refusal(machine: &str) -> String {
-    format!("; it runs while machine {machine} asks")
+fn has_refused(node: &Node, machine: &str) -> bool {
+    matches!(&node.status.registration, Registration::Session { refused_machine: Some(refused), .. } if refused == machine)
 }
 
 /// Returns whether the node is registered from another machine than the one with this description and address. A
@@ -173,7 +164,7 @@ pub async fn register(
             node.certificate.state = IssuanceState::Rotate;
         }
         node.status.state = NodeState::Ready;
-        node.status.message = message(session.id());
+        node.status.set_registration(Registration::Session { id: session.id().into(), refused_machine: None });
         if let Some(addr) = address_for_others(known, addr) {
             node.status.addr = addr.to_string();
         }
@@ -204,7 +195,9 @@ mod tests {
     async fn only_the_last_manager_leaves_without_a_failover() {
         let store = store().await;
         let mut nodes = [manager(1, "192.0.2.1:2377"), node(2)];
-        nodes.iter_mut().for_each(|node| node.status.message = message("latest"));
+        for node in &mut nodes {
+            node.status.set_registration(Registration::Session { id: "latest".into(), refused_machine: None });
+        }
         put(&store, nodes).await;
 
         for (id, expected) in [(node_id(2), true), (node_id(1), false)] {

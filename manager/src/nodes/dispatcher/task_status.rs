@@ -166,6 +166,8 @@ fn apply(tx: &mut Transaction, (node, (id, status)): Update<'_>) {
     };
     task.status = TaskStatus {
         timestamp,
+        // Only the managers decide that.
+        is_given_up: false,
         applied_by: node.to_string(),
         applied_at: Some(applied_at),
         ..status.clone()
@@ -177,9 +179,8 @@ fn apply(tx: &mut Transaction, (node, (id, status)): Update<'_>) {
 /// decided meanwhile (that the task is orphaned) nor what a message has said that overtook it.
 fn is_new(task: &Task, node: &NodeId, status: &TaskStatus) -> bool {
     let known = &task.status;
-    // The orchestrator may have added to the error of a task that has ended.
-    let same_error =
-        known.err == status.err || (known.state.is_terminal() && known.err.ends_with(&status.err));
+    // The orchestrator adds to the error of a task that it gives up.
+    let same_error = known.err == status.err || known.is_given_up;
     let same = known.state == status.state
         && known.message == status.message
         && same_error

@@ -58,7 +58,7 @@ pub async fn write(store: &Store, term: Term, verdicts: &[Verdict]) -> Result<()
         let written = store.update_as_leader(&Actor::System, term, |tx| {
             for verdict in verdicts {
                 let Some(mut node) = tx.node(&verdict.node).map(|node| Node::clone(node)) else { continue };
-                (node.status.state, node.status.message) = (verdict.state, message(verdict.state).into());
+                node.status.conclude(verdict.state, message(verdict.state));
                 tx.update(node);
             }
             Ok(())

@@ -226,7 +226,7 @@ fn with_same_spec(current: &Service, now: SystemTime) -> Service {
     match status.state {
         UpdateState::Paused => next.update_status = None,
         UpdateState::RollbackPaused => next.update_status = Some(rollback_started(now)),
-        UpdateState::RollbackCompleted if status.is_automatic_rollback() => {
+        UpdateState::RollbackCompleted if status.is_automatic_rollback => {
             next.update_status = None;
             // Only the status has kept a rollback from returning to the spec that failed.
             next.previous_spec = None;
@@ -241,8 +241,8 @@ fn rollback_started(now: SystemTime) -> Box<UpdateStatus> {
     Box::new(UpdateStatus {
         state: UpdateState::RollbackStarted,
         started_at: Some(now),
-        completed_at: None,
         message,
+        ..UpdateStatus::default()
     })
 }
 

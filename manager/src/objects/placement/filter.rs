@@ -6,20 +6,19 @@ use std::collections::BTreeSet;
 use std::time::SystemTime;
 
 use proto::capabilities::Capabilities;
-use proto::model::{Network, Node, OVERLAY_DRIVER, ServiceId, SwarmImage, Task, TaskSpec, TaskState};
+use proto::model::{
+    Network, Node, OVERLAY_DRIVER, ServiceId, SwarmImage, Task, TaskCause, TaskSpec, TaskState,
+};
 use raft_store::Tables;
 
 use super::constraint::{self, Constraint};
-use super::missing_paths::{self, MissingPaths};
+use super::missing_paths::MissingPaths;
 use super::node_set::{NodeInfo, NodeSet, TaskCount};
 use super::{condition, has_platform, stable_hash, supports};
 use crate::error::enumerate;
 use crate::objects::capabilities::needs;
 
 const NO_NODE: &str = "no suitable node";
-/// The list of problems looks for these two reasons in a task's error, to choose its remedy.
-pub(crate) const UNMET_CONSTRAINTS: &str = "scheduling constraints not satisfied";
-pub(crate) const REPLICA_LIMIT: &str = "max replicas per node reached";
 
 /// The requirements of a group of equal tasks, parsed once.
 pub struct Requirements<'a> {
@@ -72,8 +71,11 @@ struct Filter {
     explain: fn(&Requirements<'_>, &[&NodeInfo<'_>]) -> String,
 }
 
-/// The index of the filter for missing paths. The filters after it are about room that other tasks take.
+/// The indexes of the filters that have a cause of their own.
+const CONSTRAINTS: usize = 1;
+/// The filters after this one are about room that other tasks take.
 const MISSING_PATH: usize = 6;
+const REPLICA_LIMIT: usize = 11;
 
 /// The filters in the order in which they are checked. A node is counted at the first one that refuses it, so the most
 /// useful reasons come first.
@@ -87,7 +89,7 @@ const FILTERS: [Filter; 13] = [
     },
     Filter {
         fits: |requirements, info, _| meets_constraints(&requirements.constraints, info.node),
-        explain: |_, refused| format!("{UNMET_CONSTRAINTS} on {}", name_nodes(refused)),
+        explain: |_, refused| format!("scheduling constraints not satisfied on {}", name_nodes(refused)),
     },
     Filter {
         fits: |requirements, info, _| {
@@ -153,7 +155,7 @@ const FILTERS: [Filter; 13] = [
             let max_replicas = requirements.spec.placement.max_replicas;
             max_replicas == 0 || count.live + count.leaving < max_replicas
         },
-        explain: |_, refused| format!("{REPLICA_LIMIT} on {}", name_nodes(refused)),
+        explain: |_, refused| format!("max replicas per node reached on {}", name_nodes(refused)),
     },
     Filter {
         fits: |_, info, _| info.has_memory_for_task(),
@@ -170,13 +172,20 @@ pub fn lacks_only_room(requirements: &Requirements<'_>, nodes: &NodeSet<'_>, ind
     refused_by(requirements, nodes, index).is_some_and(|filter| filter > MISSING_PATH)
 }
 
-/// Explains why none of the nodes at `indexes` fits. A missing path comes first if no other node waits for room, and
-/// else last: [`waits_for_path`] tells the two apart.
-pub fn reasons(
+/// Why none of several nodes fits.
+pub struct Refusal {
+    pub cause: TaskCause,
+    /// One for each filter that has refused a node.
+    pub reasons: Vec<String>,
+}
+
+/// Explains why none of the nodes at `indexes` fits. A missing path is the cause, and comes first, only if no other
+/// node waits for room.
+pub fn refusal(
     requirements: &Requirements<'_>,
     nodes: &NodeSet<'_>,
     indexes: impl Iterator<Item = usize>,
-) -> Vec<String> {
+) -> Refusal {
     let mut refused = [const { Vec::new() }; FILTERS.len()];
     for index in indexes {
         if let Some(filter) = refused_by(requirements, nodes, index) {
@@ -186,7 +195,16 @@ pub fn reasons(
     let may_get_room = refused[MISSING_PATH + 1..].iter().any(|nodes| !nodes.is_empty());
     let mut order: Vec<usize> = (0..FILTERS.len()).filter(|filter| !refused[*filter].is_empty()).collect();
     order.sort_by_key(|filter| (*filter == MISSING_PATH) == may_get_room);
-    order.into_iter().map(|filter| (FILTERS[filter].explain)(requirements, &refused[filter])).collect()
+
+    // A node that has reached the limit meets the constraints, so the limit is the better hint.
+    let cause = match order[..] {
+        [MISSING_PATH, ..] => TaskCause::MissingPath,
+        _ if order.contains(&REPLICA_LIMIT) => TaskCause::ReplicaLimit,
+        _ if order.contains(&CONSTRAINTS) => TaskCause::UnmetConstraints,
+        _ => TaskCause::Other,
+    };
+    let reasons = order.into_iter().map(|filter| (FILTERS[filter].explain)(requirements, &refused[filter]));
+    Refusal { cause, reasons: reasons.collect() }
 }
 
 /// The error of a task that waits for these reasons.
@@ -196,9 +214,7 @@ pub fn no_suitable_node(reasons: &[String]) -> String {
 
 /// Returns whether the task waits since all nodes that could run it lack the source of a bind mount.
 pub fn waits_for_path(task: &Task) -> bool {
-    let reasons = task.status.err.strip_prefix(NO_NODE).and_then(|rest| rest.strip_prefix(" ("));
-    task.status.state == TaskState::Pending
-        && reasons.is_some_and(|text| text.starts_with(missing_paths::ERROR))
+    task.status.state == TaskState::Pending && task.status.cause == TaskCause::MissingPath
 }
 
 /// The index of the first filter that refuses the node.

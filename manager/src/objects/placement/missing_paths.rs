@@ -13,9 +13,6 @@ use raft_store::Tables;
 
 use crate::volumes::affinity::has_placeholder;
 
-/// The beginning of a node's error, and of the reason why a task waits. The path follows.
-pub const ERROR: &str = "bind source path does not exist: ";
-
 /// The time until a node is tried again. Each node that lacks the path adds a second, so that a large swarm has no more
 /// attempts than one in a second.
 const MIN_PAUSE: Duration = Duration::from_secs(30);
@@ -74,22 +71,20 @@ impl<'a> MissingPaths<'a> {
         self.0.keys().filter_map(|node| self.retry_at(node)).filter(|at| *at > now).min()
     }
 
-    /// Names the paths that the nodes lack, and the nodes.
+    /// Repeats the errors, which name the paths, each with its nodes.
     pub fn explain<'n>(&self, nodes: impl Iterator<Item = &'n Node>) -> String {
-        let lacking = nodes.filter_map(|node| {
-            let err = self.0.get(&node.id)?.status.err.as_str();
-            Some((err.split_once(ERROR).map_or(err, |(_, path)| path), node.hostname()))
-        });
+        let lacking =
+            nodes.filter_map(|node| Some((self.0.get(&node.id)?.status.err.as_str(), node.hostname())));
         let mut lacking: Vec<(&str, &str)> = lacking.collect();
         lacking.sort_unstable();
         let others = lacking.len().saturating_sub(MAX_NAMED_NODES);
         lacking.truncate(MAX_NAMED_NODES);
-        let paths = lacking.chunk_by(|a, b| a.0 == b.0).map(|same| {
+        let errors = lacking.chunk_by(|a, b| a.0 == b.0).map(|same| {
             let hostnames: Vec<&str> = same.iter().map(|(_, hostname)| *hostname).collect();
             format!("{} on {}", same[0].0, hostnames.join(", "))
         });
         let others = if others == 0 { String::new() } else { format!(" and {others} more") };
-        format!("{ERROR}{}{others}", paths.collect::<Vec<_>>().join(", "))
+        format!("{}{others}", Vec::from_iter(errors).join(", "))
     }
 }
 

@@ -163,7 +163,9 @@ fn failure(error: oidc::Error) -> Error {
     use oidc::Error::*;
 
     match error {
-        Unreachable { .. } => Error::Unavailable(format!("{error}; access tokens still work")),
+        Unreachable { .. } | Untrusted { .. } => {
+            Error::Unavailable(format!("{error}; access tokens still work"))
+        }
         Refused(_) | ForeignCallback | InvalidToken(_) => Error::Denied(error.to_string()),
         Insecure(_) | Metadata(_) | Unusable { .. } | ClientRefused | NoName(_) => {
             Error::Precondition(error.to_string())

@@ -119,9 +119,7 @@ impl Providers {
 
 fn remedy(error: &oidc::Error) -> &'static str {
     match error {
-        oidc::Error::Unreachable { cause, .. } if cause.contains("certificate") => {
-            "check --issuer, and give --ca if the provider has a private CA"
-        }
+        oidc::Error::Untrusted { .. } => "check --issuer, and give --ca if the provider has a private CA",
         oidc::Error::Unreachable { .. } => "check --issuer, and that the managers can reach the provider",
         oidc::Error::Metadata(_) => {
             "--issuer must be exactly the provider's issuer, including its path and any final slash"

@@ -105,7 +105,7 @@ impl Machines {
         let old = self.node(machine);
         let leave = |node: &mut Node| {
             node.status.state = NodeState::Down;
-            node.status.message = Node::LEFT.into();
+            node.status.mark_as_left();
         };
         world.change_node(old.as_str(), leave).await;
         if is_removed {

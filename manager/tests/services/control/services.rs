@@ -155,7 +155,7 @@ async fn an_update_needs_the_current_version() {
     // But it resumes a paused update.
     let mut paused = Service::clone(swarm.store.view().services().by_name("web").unwrap());
     let message = "update paused".to_owned();
-    let status = UpdateStatus { state: UpdateState::Paused, started_at: None, completed_at: None, message };
+    let status = UpdateStatus { state: UpdateState::Paused, message, ..UpdateStatus::default() };
     paused.update_status = Some(Box::new(status));
     put(&swarm.store, [paused]).await;
     let paused = swarm.store.view().services().by_name("web").map(|web| wire::Service::from(&**web)).unwrap();

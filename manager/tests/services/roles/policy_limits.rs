@@ -1,6 +1,6 @@
 //! A stack's token cannot loosen the network policy that an admin has set.
 
-use manager::loops::orchestrator::{Action, Orchestrator};
+use manager::loops::orchestrator::{Action, Cause, Orchestrator};
 
 use super::*;
 
@@ -186,7 +186,8 @@ async fn change_web(swarm: &Swarm, client: &Client, rules: &str) -> Result<Servi
 /// Rolls `shop_web` back, as the orchestrator does when its new tasks fail.
 async fn fail_update(swarm: &Swarm) {
     let Service { id, spec_version, .. } = stored(swarm, "shop_web");
-    let action = Action::RollBack { service: id, spec_version, cause: "due to a failure".into() };
+    let cause = Cause { phrase: "due to a failure".into(), task: None };
+    let action = Action::RollBack { service: id, spec_version, cause };
     let apply = |tx: &mut raft_store::Transaction| {
         Orchestrator.apply(&action, tx.now(), tx);
         Ok::<_, ()>(())

@@ -99,9 +99,21 @@ prop_compose! {
         message in text(),
         addr in text(),
         rebooted_at in option::of(time()),
+        registration in registration(),
     ) -> NodeStatus {
-        NodeStatus { state, message, addr, rebooted_at }
+        NodeStatus { state, message, addr, rebooted_at, registration }
     }
+}
+
+fn registration() -> impl Strategy<Value = Registration> {
+    let id = || "[a-z0-9]{1,25}";
+    prop_oneof![
+        Just(Registration::None),
+        (id(), option::of(id()))
+            .prop_map(|(id, refused_machine)| Registration::Session { id, refused_machine }),
+        id().prop_map(|machine| Registration::Contested { machine }),
+        Just(Registration::Left),
+    ]
 }
 
 prop_compose! {

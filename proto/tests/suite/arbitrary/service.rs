@@ -105,14 +105,22 @@ prop_compose! {
         state in value::<wire::job_status::State, _>(),
         message in text(),
         (completed_at, last_failure) in (option::of(time()), text()),
+        failed_task in option::of(id()),
     ) -> JobStatus {
-        JobStatus { iteration, started_at, state, message, scheduled_until, has_completed, completed_at, last_failure }
+        JobStatus {
+            iteration, started_at, state, message, scheduled_until, has_completed, completed_at, last_failure, failed_task,
+        }
     }
 }
 
 prop_compose! {
-    fn rebalance_status()(started_at in time(), completed_at in option::of(time()), error in text()) -> RebalanceStatus {
-        RebalanceStatus { started_at, completed_at, error }
+    fn rebalance_status()(
+        started_at in time(),
+        completed_at in option::of(time()),
+        error in text(),
+        failed_task in option::of(id()),
+    ) -> RebalanceStatus {
+        RebalanceStatus { started_at, completed_at, error, failed_task }
     }
 }
 
@@ -214,8 +222,9 @@ prop_compose! {
         started_at in option::of(time()),
         completed_at in option::of(time()),
         message in text(),
+        (failed_task, is_automatic_rollback) in (option::of(id()), any::<bool>()),
     ) -> UpdateStatus {
-        UpdateStatus { state, started_at, completed_at, message }
+        UpdateStatus { state, started_at, completed_at, message, failed_task, is_automatic_rollback }
     }
 }
 

@@ -51,11 +51,12 @@ prop_compose! {
         state in value::<wire::TaskState, _>(),
         message in text(),
         err in text(),
+        (cause, is_given_up) in (value::<wire::task_status::Cause, _>(), any::<bool>()),
         container in option::of(container()),
         applied_by in text(),
         applied_at in option::of(time()),
     ) -> TaskStatus {
-        TaskStatus { timestamp, state, message, err, container, applied_by, applied_at }
+        TaskStatus { timestamp, state, message, err, cause, is_given_up, container, applied_by, applied_at }
     }
 }
 

@@ -34,7 +34,7 @@ pub(super) fn web() -> Service {
 }
 
 fn update(state: UpdateState, message: &str) -> Option<Box<UpdateStatus>> {
-    Some(Box::new(UpdateStatus { state, started_at: None, completed_at: None, message: message.into() }))
+    Some(Box::new(UpdateStatus { state, message: message.into(), ..UpdateStatus::default() }))
 }
 
 fn answers(role: Role, service: &Service) -> Answers {
@@ -86,8 +86,8 @@ async fn a_rollback_is_offered_only_to_settings_that_have_not_failed() {
     service.previous_spec = Some(service.spec.clone());
     answers(Role::Operator, &service).view("/services/web").await.has("Roll back");
 
-    let message = format!("{} due to a failure", UpdateStatus::ROLLED_BACK);
-    service.update_status = update(UpdateState::RollbackStarted, &message);
+    service.update_status = update(UpdateState::RollbackStarted, "update rolled back due to a failure");
+    service.update_status.as_mut().unwrap().is_automatic_rollback = true;
     answers(Role::Operator, &service).view("/services/web").await.lacks("Roll back");
 }
 

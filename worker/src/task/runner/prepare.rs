@@ -10,7 +10,7 @@ use engine::image::{PullPhase, PullProgress, RegistryAuth};
 use engine::runtime::{ContainerConfig, HostEntry, Status};
 use engine::timed::timed;
 use engine::{Verdict, network};
-use proto::model::{Task, TaskState, TaskStatus};
+use proto::model::{Task, TaskCause, TaskState, TaskStatus};
 use proto::with_causes;
 use tokio::sync::{OwnedSemaphorePermit, watch};
 use tokio::time::{Instant, sleep_until};
@@ -19,7 +19,7 @@ use super::{RunnerContext, data, files};
 use crate::task::assigned::AssignedTask;
 use crate::task::container::{self, Netns};
 use crate::task::data::TaskData;
-use crate::task::step::{Cause, Failure};
+use crate::task::step::Failure;
 
 /// Attempts to pull an image after errors that may pass. Then the task is rejected, and the managers try another node.
 const PULL_ATTEMPTS: u32 = 5;
@@ -180,7 +180,7 @@ async fn attach(context: &RunnerContext, assigned: &AssignedTask) -> Result<(), 
         network::Error::Driver { .. } => {
             Failure::rejected(format!("node {}: {error}", context.node.description.hostname))
         }
-        _ => Failure { cause: Cause::Node, ..Failure::rejected(error.to_string()) },
+        _ => Failure { cause: TaskCause::Node, ..Failure::rejected(error.to_string()) },
     })
 }
 

@@ -3,13 +3,13 @@
 use std::time::SystemTime;
 
 use engine::runtime::Exit;
-use proto::model::{ContainerStatus, TaskState, TaskStatus};
+use proto::model::{ContainerStatus, TaskCause, TaskState, TaskStatus};
 use proto::with_causes;
 
 use super::Runner;
 use crate::database::Change;
 use crate::task::container;
-use crate::task::step::{Cause, Container, Ending};
+use crate::task::step::{Container, Ending};
 
 impl Runner {
     pub(super) async fn report(&mut self, state: TaskState) {
@@ -82,7 +82,15 @@ impl Runner {
     }
 
     pub(super) fn final_status(&self, ending: Ending) -> TaskStatus {
-        let cause = if let Ending::Failure(failure) = &ending { failure.cause } else { Cause::Task };
+        let cause = match &ending {
+            Ending::Failure(failure) if failure.cause != TaskCause::Other => failure.cause,
+            Ending::Failure(failure) if !failure.rejected && self.progress.state >= TaskState::Running => {
+                TaskCause::Process
+            }
+            Ending::Exited(exit) if exit.code != 0 => TaskCause::Process,
+            _ => TaskCause::Other,
+        };
+
         let (state, message, err) = match ending {
             Ending::Exited(exit) if exit.code == 0 => (TaskState::Complete, "finished", String::new()),
             Ending::Exited(exit) => (TaskState::Failed, "started", describe(&exit)),
@@ -93,13 +101,14 @@ impl Runner {
             }
             Ending::Failure(failure) => (TaskState::Failed, "started", failure.err),
         };
+
         let message = match cause {
-            Cause::Task => message,
-            Cause::Node => TaskStatus::NODE_FAULT,
-            Cause::Registry => TaskStatus::REGISTRY_FAULT,
-            Cause::MissingPath => TaskStatus::MISSING_PATH,
+            TaskCause::Node => "the node cannot start tasks",
+            TaskCause::Registry => "the registry is not available",
+            TaskCause::MissingPath => "the node lacks the path of a bind mount",
+            _ => message,
         };
-        TaskStatus { message: message.into(), err, ..self.status(state) }
+        TaskStatus { message: message.into(), err, cause, ..self.status(state) }
     }
 }
 

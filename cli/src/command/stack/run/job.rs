@@ -4,7 +4,7 @@ use std::cell::RefCell;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, anyhow, bail};
-use proto::model::{JobState, OneOff, Service, Task, TaskState, TaskStatus};
+use proto::model::{JobState, OneOff, Service, Task, TaskCause, TaskState, TaskStatus};
 use proto::stack::{CreateOneOffRequest, RenewOneOffRequest};
 use proto::wire::RemoveServiceRequest;
 use proto::wire::list_tasks_request::Filters;
@@ -135,7 +135,7 @@ impl<'a> Job<'a> {
                 );
             }
 
-            if status.message.starts_with(TaskStatus::WAITS) && *self.last_note.borrow() != status.message {
+            if status.cause == TaskCause::HeldBack && *self.last_note.borrow() != status.message {
                 note(format_args!("the task {}", status.message));
                 self.last_note.replace(status.message);
             }
@@ -170,7 +170,7 @@ async fn pause(waiting_since: Instant) {
 fn exit_code(status: &TaskStatus) -> Option<i32> {
     match status.state {
         TaskState::Complete => Some(0),
-        TaskState::Failed if status.message == "started" => {
+        TaskState::Failed if status.cause == TaskCause::Process => {
             status.container.as_ref().map(|container| container.exit_code).filter(|code| *code != 0)
         }
         _ => None,

@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
+use proto::RefusalCause;
 use proto::model::Upgrade;
 use proto::upgrade::{Empty, State, Step, StepState};
 use tokio::time::{Instant, sleep, timeout};
@@ -115,7 +116,7 @@ async fn poll(client: &Client, patience: Duration) -> Result<Upgrade> {
 
 /// The token was revoked, or the node was demoted.
 fn is_final(status: &tonic::Status) -> bool {
-    status.code() == Code::Unauthenticated || status.message().starts_with(proto::NOT_A_MANAGER)
+    status.code() == Code::Unauthenticated || RefusalCause::of(status) == Some(RefusalCause::NotAManager)
 }
 
 pub fn print_steps(steps: &[Step]) -> Result<()> {

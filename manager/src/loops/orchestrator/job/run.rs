@@ -144,9 +144,18 @@ fn final_status(run: &Run<'_>, now: SystemTime) -> JobStatus {
                 has_completed: true,
                 completed_at: Some(now),
                 last_failure: String::new(),
+                failed_task: None,
                 ..run.status.clone()
             };
         }
     };
-    JobStatus { state: JobState::Failed, last_failure: message.clone(), message, ..run.status.clone() }
+
+    let failed_task = find(Progress::GivenUp).map(|slot| slot.last.id.clone());
+    JobStatus {
+        state: JobState::Failed,
+        last_failure: message.clone(),
+        message,
+        failed_task,
+        ..run.status.clone()
+    }
 }

@@ -49,7 +49,7 @@ async fn the_remedy_for_an_absent_node_depends_on_its_past() {
     put(&store, [absent.clone()]).await;
     assert!(remedy().contains("second copy of the swarm"));
 
-    absent.status.message = Node::LEFT.into();
+    absent.status.mark_as_left();
     put(&store, [absent]).await;
     assert!(remedy().starts_with("Remove its entry"));
 }
@@ -74,13 +74,14 @@ async fn the_remedy_names_the_setting_that_keeps_a_task_from_the_nodes() {
     let web = constrained(service(1, &[]));
     put(&store, [web.clone()]).await;
 
-    for (reason, setting) in [
-        ("scheduling constraints not satisfied on 1 node", "(node.labels.x==y)"),
-        ("max replicas per node reached on 1 node", "--replicas-max-per-node 2 svc1"),
-        ("insufficient memory on 1 node", "reservations"),
+    for (cause, setting) in [
+        (TaskCause::UnmetConstraints, "(node.labels.x==y)"),
+        (TaskCause::ReplicaLimit, "--replicas-max-per-node 2 svc1"),
+        (TaskCause::MissingPath, "Create the path"),
+        (TaskCause::Other, "reservations"),
     ] {
         let mut pending = unplaced_task(&web);
-        pending.status.err = format!("no suitable node ({reason})");
+        pending.status.cause = cause;
         put(&store, [pending]).await;
 
         let remedy = find(&snapshot(&store, 0), ProblemCode::TasksUnplaced).remedy();

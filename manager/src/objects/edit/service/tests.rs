@@ -12,15 +12,14 @@ fn with_image(image: &str) -> Arc<ServiceSpec> {
 }
 
 /// A service that has gone from the image `first` to `second`.
-fn changed(state: UpdateState, message: &str) -> Service {
+fn changed(state: UpdateState, is_automatic_rollback: bool) -> Service {
     Service {
         spec: with_image("second"),
         previous_spec: Some(with_image("first")),
         update_status: Some(Box::new(UpdateStatus {
             state,
-            started_at: None,
-            completed_at: None,
-            message: message.into(),
+            is_automatic_rollback,
+            ..UpdateStatus::default()
         })),
         ..service(1, &[])
     }
@@ -38,19 +37,19 @@ async fn an_update_on_top_of_a_paused_one_keeps_the_last_working_spec() {
         (UpdateState::Completed, "third", "second"),
         (UpdateState::RollbackPaused, "third", "second"),
     ] {
-        let next = update_to(&changed(state, ""), image).await;
+        let next = update_to(&changed(state, false), image).await;
         assert_eq!(next.previous_spec, Some(with_image(previous)), "{state:?}, then {image}");
     }
 }
 
 #[tokio::test]
 async fn the_same_spec_clears_an_automatic_rollback_once_it_has_completed() {
-    let completed = changed(UpdateState::RollbackCompleted, UpdateStatus::ROLLED_BACK);
+    let completed = changed(UpdateState::RollbackCompleted, true);
     let next = update_to(&completed, "second").await;
     assert_eq!(next, Service { update_status: None, previous_spec: None, ..completed });
 
-    let under_way = changed(UpdateState::RollbackStarted, UpdateStatus::ROLLED_BACK);
-    let manual = changed(UpdateState::RollbackCompleted, "rollback completed");
+    let under_way = changed(UpdateState::RollbackStarted, true);
+    let manual = changed(UpdateState::RollbackCompleted, false);
     for kept in [under_way, manual] {
         assert_eq!(update_to(&kept, "second").await, kept);
     }
@@ -58,7 +57,7 @@ async fn the_same_spec_clears_an_automatic_rollback_once_it_has_completed() {
 
 #[tokio::test]
 async fn a_later_update_cannot_roll_back_a_restriction_of_the_paused_one() {
-    let mut paused = changed(UpdateState::Paused, "");
+    let mut paused = changed(UpdateState::Paused, false);
     let proven = Arc::make_mut(paused.previous_spec.as_mut().unwrap());
     Arc::make_mut(&mut proven.task).container.privileged = true;
 

@@ -147,7 +147,7 @@ async fn a_standby_whose_node_has_left_is_replaced_at_once() {
     Swarm::run(async |swarm| {
         protect(swarm).await;
         set_state(swarm, 2, NodeState::Down).await;
-        swarm.change_node(2, |node| node.status.message = Node::LEFT.into()).await;
+        swarm.change_node(2, |node| node.status.mark_as_left()).await;
 
         sleep(MINUTE).await;
         assert_eq!(states(swarm), ["fresh"]);
