@@ -72,6 +72,9 @@ impl Detach {
 }
 
 impl WaitOptions {
+    /// Waits without any output, for a command that has its own words for the result.
+    pub const QUIET: Self = Self { detach: Detach { detach: false }, quiet: true };
+
     pub const fn is_quiet(self) -> bool {
         self.quiet
     }

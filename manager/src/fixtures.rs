@@ -69,6 +69,7 @@ pub fn cluster() -> Cluster {
         vxlan_port: 4790,
         is_ingress_removed: false,
         recovery: None,
+        replaced_nodes: Vec::new(),
     }
 }
 

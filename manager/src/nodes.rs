@@ -13,6 +13,7 @@ pub(crate) mod heartbeat;
 pub(crate) mod liveness;
 pub(crate) mod logbroker;
 pub(crate) mod rate_limit;
+pub(crate) mod replaced;
 pub(crate) mod requests;
 pub(crate) mod sessions;
 pub(crate) mod streams;

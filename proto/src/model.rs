@@ -122,7 +122,7 @@ pub use port::{
     Port, PortConfig, PortIndex, Protocol, PublishMode, TakenPort, address_or_subnet,
     parse_address_or_subnet,
 };
-pub use recovery::Recovery;
+pub use recovery::{Recovery, ReplacedNode};
 pub use registry::Registry;
 pub use route::{
     AuthUrl, ForwardAuth, HTTP_PORT, HTTPS_PORT, HeaderEdit, Hsts, Maintenance, ProxyProtocol, RateLimit,

@@ -252,11 +252,19 @@ impl Actor {
 
     /// Waits until the managers list this node as ready, with its description. The error says what is missing.
     async fn wait_until_ready(&mut self) -> Result<(), String> {
+        self.wait_until_ready_unless(|_| None).await
+    }
+
+    /// Also gives up once `obstacle` returns a reason.
+    async fn wait_until_ready_unless(
+        &mut self,
+        obstacle: fn(&Swarm) -> Option<String>,
+    ) -> Result<(), String> {
         let deadline = Instant::now() + READY_TIMEOUT;
         loop {
             self.follow().await;
             let Some(swarm) = &mut self.swarm else { return Err(self.status.borrow().status().error) };
-            swarm.problem().or_else(|| swarm.rejection()).map_or(Ok(()), Err)?;
+            obstacle(swarm).or_else(|| swarm.problem()).or_else(|| swarm.rejection()).map_or(Ok(()), Err)?;
             let Some(reason) = swarm.unready_reason() else { return Ok(()) };
             timeout_at(deadline, swarm.changed()).await.map_err(|_| reason)?;
         }

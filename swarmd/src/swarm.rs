@@ -240,6 +240,11 @@ impl Swarm {
         session.error.clone().filter(|_| session.is_rejected)
     }
 
+    /// The words with which a manager has said that the node is no longer part of the swarm.
+    pub fn dismissal(&self) -> Option<String> {
+        self.session.borrow().dismissal.clone()
+    }
+
     /// The step that the node needs to become ready: its first session, or the managers' consent to its address.
     pub fn unready_reason(&self) -> Option<String> {
         if self.is_listed_elsewhere() {

@@ -180,6 +180,7 @@ mod tests {
             vxlan_port: 5000,
             is_ingress_removed: false,
             recovery: None,
+            replaced_nodes: Vec::new(),
         };
         let text = settings(&cluster).join("\n");
         let json = to_value(docker_json::cluster::info(&cluster)).to_string();

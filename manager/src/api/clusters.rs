@@ -231,6 +231,7 @@ fn without_secrets(cluster: &Cluster) -> wire::Cluster {
     let mut cluster = wire::Cluster::from(cluster);
     cluster.network_bootstrap_keys.clear();
     cluster.unlock_keys.clear();
+    cluster.replaced_nodes.clear();
     if let Some(root) = &mut cluster.root_ca {
         root.ca_key.clear();
         if let Some(rotation) = &mut root.root_rotation {

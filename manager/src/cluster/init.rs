@@ -59,6 +59,7 @@ pub fn create(init: Init<'_>) -> Result<Vec<Object>, Error> {
         vxlan_port: init.network.vxlan_port,
         is_ingress_removed: false,
         recovery: None,
+        replaced_nodes: Vec::new(),
     };
     Ok(vec![cluster.into(), first_node(init.node).into()])
 }

@@ -9,6 +9,7 @@ use raft_store::{Tables, Transaction};
 use super::{losses, rehearsal};
 use crate::cluster::{FirstNode, force_new_cluster};
 use crate::error::Error;
+use crate::nodes::replaced;
 use crate::volumes::edit;
 use crate::volumes::operations::lifecycle;
 
@@ -49,6 +50,7 @@ pub fn begin(tx: &mut Transaction, first: FirstNode, hostname: &str, recovery: R
         lifecycle::cancel(tx, &operation, "the swarm was recovered from a backup");
     }
     record_loose_volumes(tx);
+    replaced::forget_all(tx);
 
     if recovery.is_rehearsal {
         rehearsal::isolate(tx);

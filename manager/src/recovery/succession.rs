@@ -9,6 +9,7 @@ use raft_store::{Tables, Transaction};
 
 use super::losses::{self, Losses};
 use crate::error::Error;
+use crate::nodes::replaced;
 use crate::objects::placement::{accepts_tasks, is_eligible};
 use crate::volumes::edit;
 use crate::volumes::side_copies::{self, CopySet};
@@ -55,6 +56,8 @@ pub(super) fn replace_nodes(tx: &mut Transaction) -> Result<Vec<String>, Error> 
             notes.push(
                 "It has that node's disk, so it keeps its volumes, and no backup replaces them.".into(),
             );
+        } else {
+            replaced::remember(tx, &lost, &new);
         }
         tx.remove(&lost.id);
         tx.update(with_labels_of(&new, &lost));

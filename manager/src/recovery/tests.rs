@@ -11,7 +11,9 @@ use super::{begin, hindsight, leftovers, report, restores, saving, succession};
 use crate::backups::fixtures::{backup, bad_backup, day, target};
 use crate::cluster::FirstNode;
 use crate::fixtures::{in_state, node, node_id, service, service_id, store, task};
-use crate::volumes::edit;
+use crate::nodes::replaced;
+use crate::volumes::operations::reverting;
+use crate::volumes::{edit, listing, side_copies};
 
 async fn snapshot() -> Transaction {
     let mut tx = Transaction::trial_on(store().await.view(), day(9));
@@ -80,6 +82,60 @@ async fn new_machines_succeed_by_name_and_otherwise_take_the_data() {
         assert_eq!(plan(&tx, "shop_a"), Ok(format!("backup 1 on {heir}")));
         assert_eq!(succession::replace_nodes(&mut tx), Ok(Vec::new()));
     }
+}
+
+fn with_disk(mut node: Node, disk: &str) -> Node {
+    node.description.as_mut().unwrap().engine.labels.insert(DISK_LABEL.into(), disk.into());
+    node
+}
+
+#[tokio::test]
+async fn a_replaced_machine_gets_its_labels_back_once() {
+    let mut tx = snapshot().await;
+    tx.update(with_disk(Node::clone(tx.node(&node_id(2)).unwrap()), "disk2"));
+    recover(&mut tx, Purpose::Recovery, &["host2"]);
+    losses::record(&mut tx, None);
+
+    let mut namesake = with_disk(node(2), "wiped");
+    assert_eq!(replaced::restore_labels(&mut tx, &mut namesake), None);
+
+    let mut returned = with_disk(node(9), "disk2");
+    assert_eq!(replaced::restore_labels(&mut tx, &mut returned).unwrap().id, node_id(2));
+    assert_eq!(returned.spec.annotations.labels.get("disk").unwrap(), "ssd");
+    assert_eq!(replaced::restore_labels(&mut tx, &mut with_disk(node(10), "disk2")), None);
+}
+
+/// The data that node 2 had when it was lost, after a backup has replaced it.
+fn last_data_on(node: &Node) -> SideCopy {
+    let mut copy = SideCopy::new("last".into(), node, CopyPurpose::Diverged);
+    copy.place.has_data = true;
+    copy
+}
+
+#[tokio::test]
+async fn the_copies_of_a_lost_machine_do_not_pass_for_those_of_its_namesake() {
+    let mut tx = snapshot().await;
+    recover(&mut tx, Purpose::Recovery, &["host2"]);
+    let own = SideCopy::new("own".into(), tx.node(&node_id(7)).unwrap(), CopyPurpose::Replaced);
+    edit::change(&mut tx, &"shop_a".into(), |volume| {
+        volume.side_copies.extend([last_data_on(&node(2)), own]);
+    });
+
+    assert_eq!(listing::lost_copies(&tx, tx.volumes().get(&"shop_a".into()).unwrap()), ["last"]);
+    let refusal = reverting::start(&mut tx, &"last".into(), None).unwrap_err().to_string();
+    assert!(refusal.starts_with("copy last is on the lost machine host2"), "{refusal}");
+}
+
+#[test]
+fn the_last_data_of_a_returned_machine_supersedes_its_older_copies() {
+    let mut volume = Volume::new("shop_a".into(), VolumeKind::Named);
+    let [beside, elsewhere] =
+        [2, 3].map(|number| SideCopy::new("old".into(), &node(number), CopyPurpose::Found));
+    assert!(!side_copies::is_superseded(&volume, &beside));
+
+    volume.side_copies.push(last_data_on(&node(2)));
+    assert!(side_copies::is_superseded(&volume, &beside));
+    assert!(!side_copies::is_superseded(&volume, &elsewhere));
 }
 
 #[tokio::test]

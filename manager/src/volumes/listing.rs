@@ -40,6 +40,12 @@ pub fn used_by(view: &Tables, service: &Service) -> Vec<VolumeName> {
     used
 }
 
+/// The ids of the side copies whose disk no node has.
+pub fn lost_copies(view: &Tables, volume: &Volume) -> Vec<String> {
+    let lost = volume.side_copies.iter().filter(|copy| disks::holder(view, &copy.place).is_none());
+    lost.map(|copy| copy.id.to_string()).collect()
+}
+
 /// Says why tasks cannot reach the current copy.
 pub fn outage(view: &Tables, volume: &Volume) -> Option<String> {
     let copy = volume.current.as_ref().filter(|copy| copy.has_data)?;

@@ -66,6 +66,7 @@ impl volumes_server::Volumes for Volumes {
                 size: holding.and_then(|holding| holding.size),
                 former_sizes: former_sizes.collect(),
                 problem: problem.or(lost).or_else(left_behind).unwrap_or_default(),
+                lost_copy_ids: listing::lost_copies(&view, volume),
             }
         };
         Ok(Response::new(ListResponse { volumes: volumes.into_iter().map(describe).collect(), total }))

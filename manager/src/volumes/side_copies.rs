@@ -130,6 +130,12 @@ pub fn was_lost_with_swarm(copy: &SideCopy) -> bool {
     copy.purpose == CopyPurpose::Diverged && copy.place.has_data && copy.taken_at.is_none()
 }
 
+/// Returns whether the copy lies beside the last data of a machine that was lost with its swarm. That data is newer,
+/// so the choice to make is about it.
+pub fn is_superseded(volume: &Volume, copy: &SideCopy) -> bool {
+    kept(volume).any(|last| was_lost_with_swarm(last) && last.node() == copy.node() && last.id != copy.id)
+}
+
 /// Keeps the histories of stacks from offering a checkpoint that has lost one of its copies.
 pub fn expire_checkpoints(tx: &mut Transaction, is_lost: impl Fn(&Tables, &CopyId) -> bool) {
     let now = tx.now();

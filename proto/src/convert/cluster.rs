@@ -32,6 +32,7 @@ impl TryFrom<wire::Cluster> for Cluster {
             vxlan_port: narrow("vxlan_udp_port", cluster.vxlan_udp_port, "a port")?,
             is_ingress_removed: cluster.ingress_removed,
             recovery: cluster.recovery.map(|recovery| Box::new(recovery.into())),
+            replaced_nodes: cluster.replaced_nodes.into_iter().map(Into::into).collect(),
         })
     }
 }
@@ -49,6 +50,7 @@ impl From<&Cluster> for wire::Cluster {
             vxlan_udp_port: cluster.vxlan_port.into(),
             ingress_removed: cluster.is_ingress_removed,
             recovery: cluster.recovery.as_deref().map(Into::into),
+            replaced_nodes: cluster.replaced_nodes.iter().map(Into::into).collect(),
             ..Default::default()
         }
     }

@@ -2,7 +2,7 @@
 
 use super::Error;
 use super::scalar::{duration_or_zero, duration_out, id, optional_id};
-use crate::model::{NodeId, Recovery, SandboxId, Verify};
+use crate::model::{NodeId, Recovery, ReplacedNode, SandboxId, Verify};
 use crate::{recovery, wire};
 
 impl From<wire::Recovery> for Recovery {
@@ -27,6 +27,23 @@ impl From<&Recovery> for wire::Recovery {
                 .collect(),
             holds_all_tasks: recovery.holds_all_tasks,
             is_rehearsal: recovery.is_rehearsal,
+        }
+    }
+}
+
+impl From<wire::ReplacedNode> for ReplacedNode {
+    fn from(wire::ReplacedNode { id, disk_id, labels, successor }: wire::ReplacedNode) -> Self {
+        Self { id: id.into(), disk: optional_id(disk_id), labels: labels.into(), successor }
+    }
+}
+
+impl From<&ReplacedNode> for wire::ReplacedNode {
+    fn from(node: &ReplacedNode) -> Self {
+        Self {
+            id: node.id.to_string(),
+            disk_id: node.disk.as_ref().map(ToString::to_string).unwrap_or_default(),
+            labels: node.labels.to_map(),
+            successor: node.successor.clone(),
         }
     }
 }

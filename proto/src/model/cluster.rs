@@ -4,7 +4,9 @@ use std::time::Duration;
 
 use ipnet::IpNet;
 
-use super::{AcmeConfig, Annotations, ClusterId, DataKind, DataObject, Driver, Meta, Recovery, Sensitive};
+use super::{
+    AcmeConfig, Annotations, ClusterId, DataKind, DataObject, Driver, Meta, Recovery, ReplacedNode, Sensitive,
+};
 
 #[derive(Clone, Debug, PartialEq)]
 pub struct Cluster {
@@ -24,6 +26,8 @@ pub struct Cluster {
     pub is_ingress_removed: bool,
     /// Present while the swarm is recovered from its backups.
     pub recovery: Option<Box<Recovery>>,
+    /// Those of the last recovery, each until its machine has joined again.
+    pub replaced_nodes: Vec<ReplacedNode>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq)]

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{Cluster, NodeId};
+use super::{Cluster, DiskId, Labels, NodeId};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Recovery {
@@ -14,6 +14,16 @@ pub struct Recovery {
     pub holds_all_tasks: bool,
     /// The original swarm still runs. A rehearsal never ends.
     pub is_rehearsal: bool,
+}
+
+/// A node whose place another one has taken in a recovery. Its machine may still come back.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ReplacedNode {
+    pub id: NodeId,
+    pub disk: Option<DiskId>,
+    pub labels: Labels,
+    /// The name of the node that has taken its place.
+    pub successor: String,
 }
 
 impl Cluster {

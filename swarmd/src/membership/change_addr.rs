@@ -6,7 +6,7 @@ use super::Actor;
 use crate::addr;
 use crate::error::Error;
 use crate::record::{self, Record};
-use crate::swarm::with_new_addresses;
+use crate::swarm::{Swarm, with_new_addresses};
 
 impl Actor {
     /// Also replaces a record that is missing or damaged. If the node does not become ready with the new addresses, it
@@ -30,7 +30,9 @@ impl Actor {
         };
         record::save(&data_root, &with_new_addresses(&known, request, &locals)?)?;
         self.restart().await;
-        let Err(reason) = self.wait_until_ready().await else { return Ok(()) };
+
+        // The node itself believes in its removal only if all its managers confirm it, and the former ones may be gone.
+        let Err(reason) = self.wait_until_ready_unless(Swarm::dismissal).await else { return Ok(()) };
         let Some(before) = before else { return Err(Error::NotYetReady { reason }) };
         record::save(&data_root, &before)?;
         self.restart().await;

@@ -252,5 +252,10 @@ async fn wait_for_service(client: &Client, id: &str) -> Result<()> {
 
     // Tasks that have failed before this time do not count.
     service.meta.updated_at = SystemTime::now();
-    Box::pin(WaitOptions::default().wait_for_change(client, &Change::new(None, service))).await
+    let name = service.name().to_owned();
+
+    note(format_args!("Waiting for service {name}…"));
+    Box::pin(WaitOptions::QUIET.wait_for_change(client, &Change::new(None, service))).await?;
+    note(format_args!("Service {name} is up."));
+    Ok(())
 }

@@ -58,7 +58,13 @@ mod tests {
     fn volume_of(service: &str, kind: VolumeKind, node: &str) -> Known {
         let copy = VolumeCopy { node: node.into(), hostname: node.into(), disk: None, has_data: true };
         let volume = Volume { current: Some(copy), ..Volume::new("data".into(), kind) };
-        Known { volume, users: vec![service.into()], sizes: BTreeMap::new(), problem: String::new() }
+        Known {
+            volume,
+            users: vec![service.into()],
+            sizes: BTreeMap::new(),
+            problem: String::new(),
+            lost_copies: Vec::new(),
+        }
     }
 
     #[test]

@@ -23,6 +23,8 @@ pub struct Known {
     /// The size of each copy that was measured, by the id of its node.
     pub sizes: BTreeMap<String, Size>,
     pub problem: String,
+    /// The ids of the side copies whose disk no node has.
+    pub lost_copies: Vec<String>,
 }
 
 #[derive(Debug, Args)]
@@ -49,8 +51,13 @@ pub async fn list(client: &Client, request: ListRequest) -> Result<KnownVolumes>
             if request.stack.is_empty()
                 && matches!(status.code(), Code::Unimplemented | Code::PermissionDenied) =>
         {
-            let bare =
-                |volume| Known { volume, users: Vec::new(), sizes: BTreeMap::new(), problem: String::new() };
+            let bare = |volume| Known {
+                volume,
+                users: Vec::new(),
+                sizes: BTreeMap::new(),
+                problem: String::new(),
+                lost_copies: Vec::new(),
+            };
             return Ok(placements::list(client)
                 .await?
                 .into_iter()
@@ -65,8 +72,16 @@ pub async fn list(client: &Client, request: ListRequest) -> Result<KnownVolumes>
         let volume = Volume::try_from(listed.volume.unwrap_or_default())?;
         let mut sizes = listed.former_sizes;
         sizes.extend(volume.node().map(ToString::to_string).zip(listed.size));
-        known
-            .insert(volume.id.clone(), Known { volume, users: listed.users, sizes, problem: listed.problem });
+        known.insert(
+            volume.id.clone(),
+            Known {
+                volume,
+                users: listed.users,
+                sizes,
+                problem: listed.problem,
+                lost_copies: listed.lost_copy_ids,
+            },
+        );
     }
     Ok(known)
 }

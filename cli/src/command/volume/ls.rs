@@ -170,7 +170,16 @@ mod tests {
             let new = model::Volume::new(name.into(), VolumeKind::Named);
             let volume = model::Volume { owner: Some("shop".into()), current: Some(copy), ..new };
             let sizes = [(node.into(), Size { bytes: 2048, is_lower_bound: false })].into();
-            (name.into(), Known { volume, users: vec!["db".into()], sizes, problem: String::new() })
+            (
+                name.into(),
+                Known {
+                    volume,
+                    users: vec!["db".into()],
+                    sizes,
+                    problem: String::new(),
+                    lost_copies: Vec::new(),
+                },
+            )
         };
         let known = KnownVolumes::from([placed("db-1", "a"), placed("db-2", "b")]);
         let volume = |name: &str| {

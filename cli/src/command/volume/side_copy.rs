@@ -9,7 +9,7 @@ use proto::operation::RemoveCopyRequest;
 use proto::volume::ListRequest;
 use serde_json::{Value, json};
 
-use super::known::{self, KnownVolumes};
+use super::known::{self, Known, KnownVolumes};
 use crate::client::{Answer as _, Client, resolve};
 use crate::output::format::{Column, ListFormat};
 use crate::units;
@@ -71,9 +71,9 @@ impl Ls {
             None => known.values().map(|known| &known.volume).collect(),
         };
 
-        let rows = volumes
-            .into_iter()
-            .flat_map(|volume| volume.side_copies.iter().map(move |copy| row(volume, copy)));
+        let volumes = volumes.into_iter().map(|volume| &known[&volume.id]);
+        let rows =
+            volumes.flat_map(|known| known.volume.side_copies.iter().map(move |copy| row(known, copy)));
         self.format.print_with_id("ID", &COLUMNS, &Vec::from_iter(rows))
     }
 }
@@ -116,18 +116,20 @@ pub(super) fn find_copy<'a>(volume: &'a Volume, prefix: Option<&str>) -> Result<
     }
 }
 
-fn row(volume: &Volume, copy: &SideCopy) -> Value {
+fn row(known: &Known, copy: &SideCopy) -> Value {
     let now = SystemTime::now();
+    let is_lost = known.lost_copies.iter().any(|id| id == copy.id.as_str());
+    let (mark, undated) = if is_lost { (" (lost machine)", "At its loss") } else { ("", "") };
     let expiry = |at: SystemTime| match at.duration_since(now) {
         Ok(left) => format!("in {}", units::age(left).to_lowercase()),
         Err(_) => "expired".to_owned(),
     };
     json!({
-        "Volume": volume.id.as_str(),
+        "Volume": known.volume.id.as_str(),
         "ID": copy.id.as_str(),
-        "Node": copy.place.hostname,
+        "Node": format!("{}{mark}", copy.place.hostname),
         "Purpose": copy.purpose.to_string(),
-        "Taken": copy.taken_at.map(|at| units::ago(at, now)).unwrap_or_default(),
+        "Taken": copy.taken_at.map_or_else(|| undated.into(), |at| units::ago(at, now)),
         "Expires": copy.expires_at.map(expiry).unwrap_or_default(),
     })
 }

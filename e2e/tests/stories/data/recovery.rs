@@ -232,3 +232,42 @@ fn a_lost_machine_returns_with_its_later_writes_and_its_copies() {
     new.wait_output("swarmctl status", "recovered from a backup; later writes are only on h1");
     new.wait_output("swarmctl volume copy ls shop_db", "found");
 }
+
+#[test]
+#[ignore = "CI recovers only once: see make durability"]
+fn a_replaced_worker_is_told_so_and_returns_to_its_newer_data() {
+    let lab = Lab::with_own_folders("recover-replaced", 3);
+    let [lost, worker, new] = [1, 2, 3].map(|number| lab.host(number));
+    lab.hosts().iter().for_each(Host::start);
+    lost.init("");
+    worker.join(&lost.token("worker"), lost).ok();
+
+    let s3 = S3::start(&lab);
+    add_target(lost, &s3);
+    lost.sh("swarmctl node update --label-add disk=ssd h2").ok();
+    create_on(lost, "notes", "node.labels.disk==ssd");
+    lost.sh_within(PATIENCE, "swarmctl backup create --service notes").ok();
+    exec(lost, "notes", "echo newer >/data/file").ok();
+    lost.power_off();
+
+    let recovered = recover(new, &s3, "");
+    assert!(!format!("{recovered}").contains("verify:"), "{recovered}");
+    recovered.prints("The swarm is recovered");
+    exec(new, "notes", "cat /data/file").prints("old");
+
+    new.sh("swarmctl volume copy ls notes").prints("h2 (lost machine)");
+    let last_data =
+        "swarmctl volume copy ls --format '{{.Purpose}} {{.ID}}' notes | sed -n 's/^diverged //p'";
+    let revert = format!("swarmctl volume revert --force notes $({last_data})");
+    new.sh(&revert).fails("is on the lost machine h2");
+
+    worker.sh(&format!("swarmctl swarm change-addr --manager {}", new.addr())).fails("h3 took its place");
+    worker.sh("swarmctl swarm leave").ok();
+    worker.join(&new.token("worker"), new).ok();
+    new.sh("swarmctl node inspect --format '{{.Spec.Labels.disk}}' h2").prints("ssd");
+
+    new.wait_output("swarmctl status || true", "Look at it in the data root of h2");
+    assert!(!new.sh("swarmctl status").stdout.contains("copy found"));
+    new.sh_within(PATIENCE, &revert).ok();
+    exec(new, "notes", "cat /data/file").prints("newer");
+}

@@ -65,7 +65,8 @@ pub(super) fn found_copy(view: &Tables, volume: &Volume) -> Option<Condition> {
 
     let found =
         volume.side_copies.iter().filter(|it| it.purpose == CopyPurpose::Found && it.expires_at.is_none());
-    let copy = found.max_by_key(|copy| copy.taken_at)?;
+    let copy =
+        found.filter(|copy| !side_copies::is_superseded(volume, copy)).max_by_key(|copy| copy.taken_at)?;
     let name = &volume.id;
     let time = side_copies::time_of(copy);
     let node = disks::hostname(view, &copy.place);

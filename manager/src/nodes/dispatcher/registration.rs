@@ -13,13 +13,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use proto::convert::Within;
-use proto::model::{IssuanceState, ManagerStatus, Node, NodeDescription, NodeId, NodeState, VTEP_LABEL, Registration};
+use proto::model::{
+    IssuanceState, ManagerStatus, Node, NodeDescription, NodeId, NodeState, Registration, VTEP_LABEL,
+};
 use proto::wire::SessionRequest;
 use raft_store::{Actor, Store};
 use tonic::Status;
 
 use crate::error::{Error, status};
 use crate::network::underlay;
+use crate::nodes::replaced;
 use crate::nodes::sessions::{Session, Sessions};
 use crate::objects::validate::limits;
 use crate::security::ca::issuer;
@@ -104,8 +107,7 @@ pub async fn answer(store: &Store, sessions: &Sessions, node: &NodeId, session: 
 
 /// Writes that the node has left the swarm, if `session` is its latest one. A copy of the node has no such session.
 pub async fn leave(store: &Store, node: &NodeId, session: &str) -> Result<(), Status> {
-    let is_latest =
-        |known: &&Arc<Node>| matches!(&known.status.registration, Registration::Session { id, .. } if id == session);
+    let is_latest = |known: &&Arc<Node>| matches!(&known.status.registration, Registration::Session { id, .. } if id == session);
     let left = store.update(&Actor::System, |tx| {
         // The swarm ends with its last manager. A replica that failed over now would start empty, and outlast a restore.
         let is_last_manager = tx.nodes().managers().map(|manager| &manager.id).eq([node]);
@@ -164,7 +166,8 @@ pub async fn register(
             node.certificate.state = IssuanceState::Rotate;
         }
         node.status.state = NodeState::Ready;
-        node.status.set_registration(Registration::Session { id: session.id().into(), refused_machine: None });
+        node.status
+            .set_registration(Registration::Session { id: session.id().into(), refused_machine: None });
         if let Some(addr) = address_for_others(known, addr) {
             node.status.addr = addr.to_string();
         }
@@ -172,10 +175,18 @@ pub async fn register(
         if is_new {
             restored::demand_inventory_of_newcomer(tx, &mut node);
         }
+
+        // A member that describes itself anew must not get another node's labels.
+        let former = if is_new { replaced::restore_labels(tx, &mut node) } else { None };
         tx.update(node);
-        Ok(())
+        Ok(former)
     });
-    updated.await.map_err(status)
+
+    if let Some(former) = updated.await.map_err(status)? {
+        let node = session.node();
+        tracing::info!(%node, former = %former.id, "a machine that a recovery has replaced is back, and gets its labels");
+    }
+    Ok(())
 }
 
 /// The address at which other nodes reach this one: the source of its connection, or, for a manager that connects over
@@ -196,7 +207,8 @@ mod tests {
         let store = store().await;
         let mut nodes = [manager(1, "192.0.2.1:2377"), node(2)];
         for node in &mut nodes {
-            node.status.set_registration(Registration::Session { id: "latest".into(), refused_machine: None });
+            node.status
+                .set_registration(Registration::Session { id: "latest".into(), refused_machine: None });
         }
         put(&store, nodes).await;
 

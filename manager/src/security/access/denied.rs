@@ -17,6 +17,11 @@ pub enum Denied {
     #[error("node {0} is not part of this swarm: it was removed")]
     Removed(NodeId),
     #[error(
+        "node {node} is not part of this swarm: it was removed when {successor} took its place in a recovery; run \
+         \"swarmctl swarm leave\" on its machine and join again, which restores its labels and keeps its data"
+    )]
+    Replaced { node: NodeId, successor: String },
+    #[error(
         "this manager does not know node {0}, but it may not have caught up with the others: ask another one"
     )]
     Unknown(NodeId),
@@ -30,13 +35,14 @@ impl From<Denied> for Status {
         let code = match denied {
             Denied::UnknownCall { .. } => Code::Unimplemented,
             Denied::Unknown(_) => Code::Unavailable,
-            Denied::Role { .. } | Denied::ForeignCluster { .. } | Denied::Removed(_) => {
-                Code::PermissionDenied
-            }
+            Denied::Role { .. }
+            | Denied::ForeignCluster { .. }
+            | Denied::Removed(_)
+            | Denied::Replaced { .. } => Code::PermissionDenied,
         };
 
         let mut status = Self::new(code, denied.to_string());
-        if matches!(denied, Denied::Removed(_)) {
+        if matches!(denied, Denied::Removed(_) | Denied::Replaced { .. }) {
             status.metadata_mut().insert(REMOVED, MetadataValue::from_static("yes"));
         }
         status

@@ -110,9 +110,14 @@ impl Guard {
         }
 
         // A node stops all its tasks when it hears that it was removed, so the manager must be sure.
-        let has_data = self.store.view().cluster().is_some();
+        let view = self.store.view();
         let has_leader = self.store.leadership().borrow().leader.is_some();
-        if has_data && has_leader { Standing::Removed } else { Standing::Unknown }
+        let Some(cluster) = view.cluster().filter(|_| has_leader) else { return Standing::Unknown };
+
+        match cluster.replaced_nodes.iter().find(|replaced| replaced.id == *node) {
+            Some(replaced) => Standing::Replaced { successor: replaced.successor.clone() },
+            None => Standing::Removed,
+        }
     }
 }
 

@@ -11,10 +11,13 @@ use super::denied::Denied;
 use super::table::{self, Rule};
 
 /// A node's membership, according to this manager's replica.
-#[derive(Clone, Copy)]
 pub(super) enum Standing {
     Member(Role),
     Removed,
+    /// It was removed in a recovery, in which the node with this name has taken its place.
+    Replaced {
+        successor: String,
+    },
     /// The replica lacks the node, but may be out of date.
     Unknown,
 }
@@ -40,6 +43,7 @@ pub(super) fn check_member(path: &str, rule: Rule, node: &NodeId, standing: Stan
         Standing::Member(Role::Manager) => Ok(()),
         Standing::Member(Role::Worker) => permit(path, rule, Caller::Worker),
         Standing::Removed => Err(Denied::Removed(node.clone())),
+        Standing::Replaced { successor } => Err(Denied::Replaced { node: node.clone(), successor }),
         Standing::Unknown => Err(Denied::Unknown(node.clone())),
     }
 }

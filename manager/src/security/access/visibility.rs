@@ -85,7 +85,7 @@ visibility! {
     Cluster {
         visible: id, meta, default_address_pool, subnet_size, vxlan_udp_port, ingress_removed, recovery;
         hidden: spec by Hide::hide, root_ca by Hide::hide, network_bootstrap_keys by remove,
-            unlock_keys by remove;
+            unlock_keys by remove, replaced_nodes by remove;
     }
     RootCa {
         visible: ca_cert, ca_cert_hash, root_rotation, last_forced_rotation, bridges;

@@ -156,7 +156,7 @@ pub fn moves_with(view: &Tables, name: &VolumeName, other: &VolumeName, node: &N
 
 /// The groups whose services the revert takes to another node. Refuses those that could not run there.
 fn arriving_groups(view: &Tables, copies: &CopySet, now: SystemTime) -> Result<Vec<Group>, Error> {
-    let node = view.node(&copies.node).ok_or_else(|| Error::not_found("node", &copies.node))?;
+    let node = view.node(&copies.node).ok_or_else(|| on_lost_machine(view, copies))?;
     let mut groups =
         Vec::from_iter(copies.volumes.iter().filter_map(|name| group::of_volume(view, name).ok()));
     groups.retain(|group| group.node != node.id);
@@ -173,6 +173,15 @@ fn arriving_groups(view: &Tables, copies: &CopySet, now: SystemTime) -> Result<V
         destination::check(view, group, node, now)?;
     }
     Ok(groups)
+}
+
+fn on_lost_machine(view: &Tables, copies: &CopySet) -> Error {
+    let hostname = copies.records(view).next().map_or("", |copy| &copy.place.hostname);
+    Error::Precondition(format!(
+        "copy {} is on the lost machine {hostname}, whose disk no node has: let that machine join the swarm again, \
+         and repeat this command",
+        copies.id
+    ))
 }
 
 pub fn stack_of(view: &Tables, copies: &CopySet) -> Option<StackName> {

@@ -2,7 +2,7 @@ use proptest::option;
 use proptest::prelude::*;
 use proto::model::*;
 
-use super::part::{amount, annotations, driver, duration, few, id, meta, net, text};
+use super::part::{amount, annotations, driver, duration, few, id, map, meta, net, text};
 
 prop_compose! {
     pub fn cluster()(
@@ -14,10 +14,17 @@ prop_compose! {
         default_address_pools in few(net()),
         subnet_size: u8,
         (vxlan_port, is_ingress_removed) in any::<(u16, bool)>(),
+        replaced_nodes in few(replaced_node()),
     ) -> Cluster {
         let unlock_key = unlock_key.map(Sensitive::new);
         Cluster { id, meta, spec, root_ca, unlock_key, default_address_pools, subnet_size, vxlan_port, is_ingress_removed,
-            recovery: None }
+            recovery: None, replaced_nodes }
+    }
+}
+
+prop_compose! {
+    fn replaced_node()(id in id(), disk in option::of(id()), labels in map(text()), successor in text()) -> ReplacedNode {
+        ReplacedNode { id, disk, labels: labels.into(), successor }
     }
 }
 

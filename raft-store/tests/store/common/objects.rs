@@ -29,6 +29,7 @@ pub fn cluster() -> Cluster {
         vxlan_port: 4789,
         is_ingress_removed: false,
         recovery: None,
+        replaced_nodes: Vec::new(),
     }
 }
 
