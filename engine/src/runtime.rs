@@ -18,6 +18,7 @@ mod exits;
 pub mod fake;
 mod fifo;
 mod files;
+mod files_only;
 mod folders;
 pub(crate) mod freezer;
 mod host_mounts;

@@ -73,6 +73,7 @@ capabilities! {
     Volumes = "volumes", "volumes";
     VolumePlacements = "volume-placements", "placements of volumes";
     BindOptions = "bind-options", "these options of bind mounts";
+    FilesOnlyBinds = "files-only-binds", "host paths in verifications";
     LogDrivers = "log-drivers", "this log driver";
     LogOptions = "log-options", "options of the log driver";
     Privileged = "privileged", "privileged tasks";

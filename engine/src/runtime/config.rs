@@ -261,6 +261,9 @@ pub struct BindOptions {
     /// writable. `None`: they are read-only if the kernel can do that.
     pub read_only_recursive: Option<bool>,
     pub relabel: Option<Relabel>,
+    /// The container can read the files, but reaches no socket, pipe or device through the mount, and no mount below it.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub files_only: bool,
 }
 
 /// The settings with which a volume is created. One that exists must have the same driver and options, if any are given.

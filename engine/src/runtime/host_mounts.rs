@@ -1,4 +1,5 @@
-//! The mounts that the node has for one container: the tmpfs with its secrets, a shareable `/dev/shm`, and the parts of volumes that it sees.
+//! The mounts that the node has for one container: the tmpfs with its secrets, a shareable `/dev/shm`, and the parts of volumes and of
+//! the node that it sees.
 //!
 //! They are the entries of `<exec-root>/mounts/<id>`. The directory is made before them and removed after them, so it shows what a
 //! crash has left. Nothing in it is ever deleted recursively, since that could reach the files of a volume.

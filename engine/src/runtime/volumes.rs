@@ -122,7 +122,7 @@ pub(super) fn is_bound_subpath(source: &Path) -> bool {
     source.file_name().is_some_and(|name| name.as_bytes().starts_with(BOUND_SUBPATH.as_bytes()))
 }
 
-fn bind(source: &File, target: &Path) -> io::Result<()> {
+pub(super) fn bind(source: &File, target: &Path) -> io::Result<()> {
     const NONE: Option<&str> = None;
     match source.metadata()?.is_dir() {
         true => std::fs::create_dir(target)?,

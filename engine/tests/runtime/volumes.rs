@@ -169,7 +169,7 @@ async fn the_options_of_bind_mounts_apply() {
     [&tree.join("below"), &shared].into_iter().for_each(|path| mount_tmpfs(path));
     mount(NONE, &shared, NONE, MsFlags::MS_SHARED, NONE).unwrap();
     let bind = |source: &Path, target: &str, propagation, read_only_recursive| {
-        let options = BindOptions { create_source: true, read_only_recursive, relabel: None };
+        let options = BindOptions { create_source: true, read_only_recursive, ..BindOptions::default() };
         let kind = MountKind::Bind { source: source.into(), propagation, recursive: true, options };
         Mount { target: target.into(), read_only: source == tree, kind }
     };

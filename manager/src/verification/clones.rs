@@ -18,7 +18,7 @@ use crate::objects::placement::stable_hash;
 use crate::security::rights;
 use crate::volumes::{affinity, slot_names};
 
-/// A mount of a socket or a device gives access even if it is read-only.
+/// These hold the state of running programs and of the kernel, and no files that a service needs to start.
 const SYSTEM_FOLDERS: [&str; 6] = ["/run", "/var/run", "/tmp", "/dev", "/proc", "/sys"];
 const RESTART_DELAY: Duration = Duration::from_secs(1);
 /// Leaves room for the prefix and the suffix within a service's 63 characters.
@@ -244,8 +244,8 @@ fn harmless(mount: &Mount) -> Option<Mount> {
     match mount.kind {
         MountType::Tmpfs => Some(mount.clone()),
         MountType::Bind => {
-            let is_special = mount.source.contains(".sock")
-                || SYSTEM_FOLDERS.iter().any(|folder| affinity::overlap(folder, &mount.source));
+            // The worker gives a task of a sandbox only the files, without sockets, pipes and devices.
+            let is_special = SYSTEM_FOLDERS.iter().any(|folder| affinity::overlap(folder, &mount.source));
             let bind = Some(BindOptions { non_recursive: true, ..BindOptions::default() });
             (mount.read_only && !is_special).then(|| Mount {
                 bind,

@@ -58,6 +58,8 @@ pub fn config(assigned: &AssignedTask, node: &NodeInfo, netns: Netns) -> Result<
         // See `network`, `resources` and `data`. The login is only for the pull.
         hosts: _, dns: _, pids_limit: _, data_references: _, registry_auth: _,
     } = spec;
+    let convert_mount =
+        if task.service.is_sandboxed() { mounts::convert_for_sandbox } else { mounts::convert };
     // As in Docker, one empty word removes the entrypoint of the image.
     let clear_entrypoint = command == [""];
     let log_driver = checked_log_driver(task)?;
@@ -83,7 +85,7 @@ pub fn config(assigned: &AssignedTask, node: &NodeInfo, netns: Netns) -> Result<
         terminal_size: task.service_annotations.terminal_size(),
         log_driver: log_driver.name,
         log_options: log_driver.options,
-        mounts: mounts.into_iter().map(mounts::convert).collect(),
+        mounts: mounts.into_iter().map(convert_mount).collect(),
         stop_signal: stop_signal.as_deref().copied(),
         stop_grace: stop_grace_period,
         health: health_check.map(|check| health(*check)).unwrap_or_default(),

@@ -119,6 +119,43 @@ fn sandboxes_are_closed_and_go_away_after_a_new_leader_a_cancellation_or_a_crash
 }
 
 #[test]
+fn a_clone_reads_the_files_of_a_host_folder_but_reaches_no_program_through_it() {
+    let lab = Lab::swarm_with_own_folders("sandbox-pipes", 1, 0);
+    let manager = lab.host(1);
+    let s3 = S3::start(&lab);
+    s3.add_target(manager, "offsite");
+
+    let script = "mkdir /srv/db; echo port >/srv/db/settings; mkfifo /srv/db/pipe
+        swarmctl service create -d --name app --stop-signal KILL --mount src=notes,dst=/data \
+            --mount type=bind,src=/srv/db,dst=/db,ro --health-cmd 'test -e /data/up' \
+            --health-interval 1s --health-retries 1000 --entrypoint sh $IMG -c 'echo >/data/file; sleep 1000'";
+    manager.sh(script).ok();
+    let find = "swarmctl ps -q --filter name=app";
+    let original = manager.sh_within(PATIENCE, &format!("until {find} | grep .; do sleep 0.2; done")).ok();
+    manager.sh(&format!("swarmctl exec {original} touch /data/up")).ok();
+    manager.wait_running("app", 1);
+    manager.sh(&format!("swarmctl exec {original} rm /data/up")).ok();
+    backup(manager, "create --service app").ok();
+
+    let operation = backup(manager, "verify --detach").ok();
+    let find = "swarmctl ps -q --filter name=verify-app";
+    let clone = manager.sh_within(PATIENCE, &format!("until {find} | grep .; do sleep 0.2; done")).ok();
+    manager.sh(&format!("swarmctl exec {clone} cat /db/settings")).prints("port");
+
+    // The first line that arrives is the original's, although the clone has written before it.
+    let write = |container, line| format!("swarmctl exec {container} sh -c 'echo {line} 1<>/db/pipe'");
+    let script = format!(
+        "exec 3<>/srv/db/pipe; {}; {}; head -n1 <&3",
+        write(&clone, "clone"),
+        write(&original, "original")
+    );
+    assert_eq!(manager.sh(&script).ok(), "original");
+
+    manager.sh(&format!("swarmctl volume operation cancel {operation}")).ok();
+    wait_until_swept(manager);
+}
+
+#[test]
 #[ignore = "CI verifies only on request: see make durability"]
 fn a_schedule_verifies_its_backups() {
     let lab = Lab::swarm_with_own_folders("sandbox-schedule", 1, 0);

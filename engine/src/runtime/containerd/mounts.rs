@@ -23,7 +23,7 @@ use crate::runtime::rootfs::RootFs;
 use crate::runtime::selinux::Labels;
 use crate::runtime::spec::BindMount;
 use crate::runtime::volumes::{self, Volume};
-use crate::runtime::{Config, ContainerConfig, MountKind, Relabel, Status};
+use crate::runtime::{Config, ContainerConfig, MountKind, Relabel, Status, files_only};
 use crate::volume::{Replica, Volumes};
 use crate::{Error, Owner};
 
@@ -93,7 +93,26 @@ impl Mounts {
             };
             placed.extend(self.host.add(&config.id, place).await?);
         }
-        self.fill_volumes(snapshot, placed).await
+
+        let mut provided = self.fill_volumes(snapshot, placed).await?;
+        provided.extend(self.provide_files(config).await?);
+        Ok(provided)
+    }
+
+    /// Mounts the paths of the node of which the container gets only the files.
+    async fn provide_files(&self, config: &ContainerConfig) -> Result<Vec<BindMount>, Error> {
+        let mut provided = Vec::new();
+        for (index, mount) in config.mounts.iter().enumerate() {
+            if let MountKind::Bind { source, options, .. } = &mount.kind
+                && options.files_only
+            {
+                let source = source.clone();
+                let target = mount.target.clone();
+                let provide = move |mounts: &Path| files_only::provide(&source, &target, mounts, index);
+                provided.extend(self.host.add(&config.id, provide).await?);
+            }
+        }
+        Ok(provided)
     }
 
     async fn fill_volumes(&self, snapshot: &str, volumes: Vec<Volume>) -> Result<Vec<BindMount>, Error> {

@@ -9,7 +9,9 @@ use rustix::fs::{StatVfsMountFlags, statvfs};
 use super::kernel;
 use super::process::INIT_PATH;
 use crate::Error;
-use crate::runtime::{ContainerConfig, Mount, MountKind, Propagation, SharedMemory, TmpfsOptions};
+use crate::runtime::{
+    BindOptions, ContainerConfig, Mount, MountKind, Propagation, SharedMemory, TmpfsOptions,
+};
 
 /// The first kernel that can make a whole tree of mounts read-only.
 const RECURSIVE_READ_ONLY: kernel::Version = (5, 12);
@@ -163,10 +165,12 @@ fn checked_targets(config: &ContainerConfig) -> Result<HashSet<&Path>, Error> {
     Ok(targets)
 }
 
-/// `None` for a volume, which is among the mounts with a known source.
+/// `None` for a volume and for a bind mount of files only, which are among the mounts with a known source.
 fn mounted(mount: &Mount) -> Result<Option<oci::Mount>, Error> {
     match &mount.kind {
-        MountKind::Volume { .. } => Ok(None),
+        MountKind::Volume { .. } | MountKind::Bind { options: BindOptions { files_only: true, .. }, .. } => {
+            Ok(None)
+        }
         MountKind::Tmpfs(options) => Ok(Some(tmpfs(mount, options))),
         MountKind::Bind { source, propagation, recursive, options: given } => {
             if !source.is_absolute() {

@@ -176,6 +176,7 @@ fn of_container(task: &Task) -> impl Iterator<Item = Capability> + use<> {
         .mounts_of(MountType::Bind)
         .filter_map(|mount| mount.bind)
         .any(|bind| bind.create_source || bind.read_only_non_recursive || bind.read_only_force_recursive);
+    let has_binds = container.mounts_of(MountType::Bind).next().is_some();
     let has_data_in_env = data_references.iter().any(|data| matches!(data.target(), DataTarget::Variable(_)));
     let log = task.log_driver.as_ref();
     let privileges = privileges.as_ref();
@@ -184,6 +185,7 @@ fn of_container(task: &Task) -> impl Iterator<Item = Capability> + use<> {
     used([
         (container.mounts_of(MountType::Volume).next().is_some(), Capability::Volumes),
         (has_bind_options, Capability::BindOptions),
+        (task.service.is_sandboxed() && has_binds, Capability::FilesOnlyBinds),
         (has_data_in_env, Capability::DataInEnv),
         (logs_elsewhere, Capability::LogDrivers),
         (log.is_some_and(|log| !log.options.is_empty()), Capability::LogOptions),

@@ -19,6 +19,16 @@ pub(super) fn convert(mount: model::Mount) -> Mount {
     Mount { target: target.into(), read_only, kind }
 }
 
+/// Converts a mount of a task that verifies a backup. It has the secrets of production, and so must not reach the
+/// programs of its node.
+pub(super) fn convert_for_sandbox(mount: model::Mount) -> Mount {
+    let mut mount = convert(mount);
+    if let MountKind::Bind { options, .. } = &mut mount.kind {
+        options.files_only = true;
+    }
+    mount
+}
+
 fn bind(source: String, options: model::BindOptions, relabel: Option<Relabel>) -> MountKind {
     let model::BindOptions {
         propagation,
@@ -41,7 +51,7 @@ fn bind(source: String, options: model::BindOptions, relabel: Option<Relabel>) -
         source: source.into(),
         propagation,
         recursive: !non_recursive,
-        options: BindOptions { create_source, read_only_recursive, relabel },
+        options: BindOptions { create_source, read_only_recursive, relabel, files_only: false },
     }
 }
 
@@ -91,7 +101,11 @@ mod tests {
             source: "/d".into(),
             propagation: Propagation::RPrivate,
             recursive: true,
-            options: BindOptions { create_source: true, read_only_recursive: Some(false), relabel: None },
+            options: BindOptions {
+                create_source: true,
+                read_only_recursive: Some(false),
+                ..Default::default()
+            },
         };
         assert_eq!(bind("/d".into(), options, None), expected);
     }
