@@ -5,6 +5,7 @@
 
 mod backups;
 mod content;
+mod credentials;
 mod fields;
 mod foreign;
 mod host_access;

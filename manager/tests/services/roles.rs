@@ -2,6 +2,7 @@
 
 mod access_logs;
 mod audit;
+mod credentials;
 mod images;
 mod operations;
 mod policy_limits;

@@ -16,8 +16,7 @@ use super::fields::{foreign_resources, power_over_node};
 use super::foreign::ForeignResource;
 use super::ownership::Ownership;
 use super::refusal::{needs_role, outside_of_stack};
-use super::{backups, policy_limits, uploads, volume_settings};
-use crate::network::routes::acme_secrets;
+use super::{backups, credentials, policy_limits, uploads, volume_settings};
 
 pub(crate) struct Check<'a> {
     before: &'a Tables,
@@ -211,9 +210,8 @@ impl<'a> Check<'a> {
 
     /// A new version of a secret or config is a new object, but belongs to the owner of its name.
     fn data(&self, before: Option<&Object>, version: &DataObject) -> Result<(), String> {
-        // The leader runs lego as root, with this secret as its environment.
-        if acme_secrets::is_used(self.before, version) {
-            return self.refuse(&format!("a change to the ACME secret {}", version.name()));
+        if let Some(secret) = credentials::of_tools(self.before, version) {
+            return self.refuse(&format!("a change to {secret}"));
         }
 
         let earlier = match before.and_then(Object::as_data_object) {

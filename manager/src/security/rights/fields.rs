@@ -11,8 +11,8 @@ use raft_store::Tables;
 
 use self::Class::{Harmless, Nested, OtherStacks, PowerOverNode};
 use super::foreign::{self, ForeignResource};
-use super::host_access;
 use super::ownership::Ownership;
+use super::{credentials, host_access};
 
 enum Class {
     /// Every value affects only the service's own stack.
@@ -84,7 +84,7 @@ classes! {
             stop_grace_period, health_check, hosts, dns, read_only, capability_drop, pids_limit => Harmless;
     }
     DataReference {
-        kind, id, name => OtherStacks(foreign::data);
+        kind, id, name => PowerOverNode(credentials::mounted), OtherStacks(foreign::data);
         file, uid, gid, mode, is_pinned => Harmless;
     }
     Route {
