@@ -23,9 +23,27 @@ pub struct Planner;
 pub enum Action {
     Issue(Lease),
     Update(Lease),
-    End(Lease),
+    Revoke(Lease, Reason),
+    End(Lease, Reason),
     Promote(Lease, NodeId),
     Refresh { lease: Lease, standby: CopyId, due_at: SystemTime },
+}
+
+/// Why a lease is revoked or ends.
+#[derive(Clone, Copy, Debug, thiserror::Error)]
+pub enum Reason {
+    #[error("its holder is down, and a standby can take over")]
+    HolderLost,
+    #[error("its holder shuts down, and a standby has all writes")]
+    HandedOver,
+    #[error("its holder shuts down, and no standby can take over")]
+    NoHandover,
+    #[error("its holder has returned before the failover")]
+    HolderReturned,
+    #[error("it needs another standby or length, or cannot be renewed safely")]
+    Outdated,
+    #[error("its volumes have moved, or no longer fail over automatically")]
+    Obsolete,
 }
 
 impl Reconciler for Planner {
@@ -60,7 +78,8 @@ impl Reconciler for Planner {
 
         let needed = Vec::from_iter(groups.iter().filter_map(|group| Some(&lease_of(view, group)?.id)));
         let obsolete = view.leases().iter().filter(|lease| !needed.contains(&&lease.id));
-        let mut actions = Vec::from_iter(obsolete.map(|lease| Action::End(Lease::clone(lease))));
+        let mut actions =
+            Vec::from_iter(obsolete.map(|lease| Action::End(Lease::clone(lease), Reason::Obsolete)));
         actions.extend(groups.iter().filter_map(|group| plan_group(view, group, now)));
 
         actions.retain(|action| action.applies_to(view));
@@ -79,11 +98,33 @@ impl Reconciler for Planner {
                 tx.create(Lease { id: LeaseId::from_random(rand::random()), ..lease.clone() });
             }
             Action::Update(lease) => tx.update(lease.clone()),
-            Action::End(lease) => tx.remove(&lease.id),
+            Action::Revoke(lease, _) => {
+                tx.update(Lease { managers: lease.managers.revoked(), ..lease.clone() });
+            }
+            Action::End(lease, _) => tx.remove(&lease.id),
             Action::Promote(lease, node) => promote(tx, lease, node),
             Action::Refresh { standby, due_at, .. } => {
                 records::edit(tx, standby, |it| it.due_at = Some(*due_at));
             }
+        }
+    }
+
+    fn log(&self, action: &Action, view: &Tables) {
+        let Lease { id, volumes, holder, .. } = action.lease();
+        let stored = view.leases().get(id);
+
+        match action {
+            Action::Revoke(_, reason) if stored.is_some_and(|lease| lease.managers.is_revoked) => {
+                tracing::info!(?volumes, %holder, %reason, "revoked a lease, which cuts off its holder's tasks");
+            }
+            Action::End(_, reason) if stored.is_none() => {
+                tracing::info!(?volumes, %holder, %reason, "ended a lease, so nothing fails over without a new one");
+            }
+            Action::Promote(_, to) if volumes.iter().any(|it| promotion::under_way(view, it).is_some()) => {
+                let reason = "the holder is down, and its lease has expired";
+                tracing::warn!(?volumes, from = %holder, %to, reason, "failing over to a standby");
+            }
+            _ => {}
         }
     }
 }
@@ -92,7 +133,8 @@ impl Action {
     const fn lease(&self) -> &Lease {
         let (Self::Issue(lease)
         | Self::Update(lease)
-        | Self::End(lease)
+        | Self::Revoke(lease, _)
+        | Self::End(lease, _)
         | Self::Promote(lease, _)
         | Self::Refresh { lease, .. }) = self;
         lease
@@ -127,15 +169,14 @@ fn plan_group(view: &Tables, group: &Protected, now: SystemTime) -> Option<Actio
     // A holder that nobody can replace keeps its lease, since it may still serve some clients.
     let next_node = || successor(view, group, lease, now).ok().map(|standby| standby.node.clone());
     match lease::promotion::plan(lease.managers, lease.has_expired, holder) {
-        Some(Step::Revoke) => {
-            next_node().map(|_| Action::Update(Lease { managers: lease.managers.revoked(), ..lease.clone() }))
-        }
+        Some(Step::Revoke) => next_node().map(|_| Action::Revoke(lease.clone(), Reason::HolderLost)),
         Some(Step::Promote) => next_node().map(|node| Action::Promote(lease.clone(), node)),
-        Some(Step::Replace) => Some(Action::End(lease.clone())),
+        Some(Step::Replace) => Some(Action::End(lease.clone(), Reason::HolderReturned)),
         None if holder == Presence::Lost => None,
         None => {
             let fits = |wanted: Lease| wanted.standby == lease.standby && wanted.timing == lease.timing;
-            (!wanted_lease(view, group).is_some_and(fits)).then(|| Action::End(lease.clone()))
+            (!wanted_lease(view, group).is_some_and(fits))
+                .then(|| Action::End(lease.clone(), Reason::Outdated))
         }
     }
 }
@@ -146,10 +187,10 @@ fn plan_handover(view: &Tables, group: &Protected, lease: &Lease) -> Option<Acti
         return None;
     }
     if handover::is_complete(view, group, lease) {
-        return Some(Action::Update(Lease { managers: lease.managers.revoked(), ..lease.clone() }));
+        return Some(Action::Revoke(lease.clone(), Reason::HandedOver));
     }
     if grantor(view, group).is_err() {
-        return Some(Action::End(lease.clone()));
+        return Some(Action::End(lease.clone(), Reason::NoHandover));
     }
 
     group.standbys(view).into_iter().find_map(|standby| {
@@ -180,8 +221,7 @@ fn promote(tx: &mut Transaction, lease: &Lease, node: &NodeId) {
     }
 
     tx.expect_unchanged(&lease.id);
-    match promotion::start(tx, volume, Some(node), Loss::Accepted) {
-        Ok(_) => tracing::warn!(%volume, from = %lease.holder, to = %node, "failing over to a standby"),
-        Err(error) => tracing::error!(%volume, %error, "cannot fail over to a standby"),
+    if let Err(error) = promotion::start(tx, volume, Some(node), Loss::Accepted) {
+        tracing::error!(%volume, %error, "cannot fail over to a standby");
     }
 }

@@ -2,6 +2,7 @@
 //!
 //! Invariant: each answer follows a linearizable read, so a request that was sent after a revocation sees it.
 
+use lease::Arming;
 use proto::lease::{
     Assignment, ListRequest, ListResponse, RenewRequest, RenewResponse, ReportExpiryRequest,
     ReportExpiryResponse, leases_server,
@@ -72,7 +73,12 @@ impl Leases {
             tx.update(Lease { managers: answer.grantor, ..lease });
             Ok(answer)
         });
-        written.await.map_err(status)
+        let answer = written.await.map_err(status)?;
+
+        if let Arming::Disarmed(reason) = answer.grantor.arming {
+            tracing::info!(lease = %id, holder = %node, ?reason, "disarmed a failover at its holder's request");
+        }
+        Ok(answer)
     }
 
     pub(super) async fn record_expiry(&self, node: &NodeId, id: &LeaseId) -> Result<(), Status> {

@@ -83,6 +83,10 @@ pub trait Reconciler: Send + Sync + 'static {
     /// Writes the action. `tx` may be newer than the view that was planned from: writes nothing if the action no longer
     /// applies to it.
     fn apply(&self, action: &Self::Action, now: SystemTime, tx: &mut Transaction);
+
+    /// Logs an action that destroys or cuts off something, with its reason. It is called after the commit, and `view`
+    /// shows whether the action has still applied.
+    fn log(&self, _action: &Self::Action, _view: &Tables) {}
 }
 
 /// The work items to plan.
@@ -303,7 +307,11 @@ impl<R: Reconciler> Driver<R> {
             batch.iter().for_each(|action| self.reconciler.apply(action, now, tx));
             Ok(())
         };
-        self.context.store.update_as_leader(&Actor::System, self.context.term, write).await
+        self.context.store.update_as_leader(&Actor::System, self.context.term, write).await?;
+
+        let view = self.context.store.view();
+        batch.iter().for_each(|action| self.reconciler.log(action, &view));
+        Ok(())
     }
 }
 

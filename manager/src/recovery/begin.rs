@@ -52,7 +52,18 @@ pub fn begin(tx: &mut Transaction, first: FirstNode, hostname: &str, recovery: R
     record_loose_volumes(tx);
     replaced::forget_all(tx);
 
+    // This is the first entry of a new store, so a failure leaves no swarm that the log could be wrong about.
+    let reason = "the swarm is recovered from a backup";
+    tracing::info!(
+        reason,
+        "demoting all former managers, and dropping their operations, leases and standbys"
+    );
     if recovery.is_rehearsal {
+        let reason = "a rehearsal must not reach what it shares with the original";
+        tracing::info!(
+            reason,
+            "giving up all former nodes, closing the egress, and removing the notification targets"
+        );
         rehearsal::isolate(tx);
     }
     force_new_cluster::replace_managers_for_recovery(tx, first, hostname);

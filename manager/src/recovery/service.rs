@@ -52,6 +52,11 @@ impl recoveries_server::Recoveries for Recoveries {
                 Ok(Vec::new())
             };
             self.step(&actor, &give_up).await?;
+
+            if Losses::require(&self.store.view())?.has_node(&node) {
+                let reason = "it has not returned since the recovery began";
+                tracing::info!(%node, reason, "gave up a node, and removed its tasks");
+            }
         }
         self.step(&actor, &succession::replace_nodes).await
     }
@@ -112,6 +117,8 @@ type Step<'a> = dyn Fn(&mut Transaction) -> Result<Vec<String>, Error> + Sync + 
 impl Recoveries {
     async fn step(&self, actor: &Actor, step: &Step<'_>) -> Result<Response<Report>, Status> {
         let notes = self.store.update(actor, step).await.map_err(status)?;
+        // The notes say which nodes, volumes and credentials were replaced, and why.
+        notes.iter().for_each(|note| tracing::info!("recovery: {note}"));
         Ok(Response::new(report::progress(Losses::require(&self.store.view())?, notes)))
     }
 

@@ -237,6 +237,9 @@ impl Verifier<'_> {
             records::edit(tx, &self.verify.backup, |backup| backup.verification = verification);
         };
         self.attempt.save(record).await?;
+        if verdict == Verdict::Failed {
+            tracing::warn!(backup = %backup.id, reason = message, "a backup has failed its verification, so others are preferred");
+        }
 
         // A recovery must know which backups to avoid, and their states were saved before any verification.
         if let Err(error) = Box::pin(catalog::refresh(self.attempt.store, self.locks, &backup.target)).await {

@@ -67,6 +67,19 @@ impl Reconciler for Sweeper {
             }
         }
     }
+
+    fn log(&self, action: &Action, view: &Tables) {
+        let reason = "no running verification needs its sandbox";
+        match action {
+            Action::RemoveService(service) => {
+                tracing::info!(%service, reason, "removed the clone of a service");
+            }
+            Action::RemoveNetwork(sandbox) if view.networks().get(sandbox.network()).is_none() => {
+                tracing::info!(sandbox = %sandbox.network(), reason, "discarded the scratch volumes of a verification");
+            }
+            Action::RemoveNetwork(_) => {}
+        }
+    }
 }
 
 fn is_needed(view: &Tables, sandbox: &SandboxId) -> bool {
