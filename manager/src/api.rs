@@ -80,12 +80,13 @@ impl Control {
     }
 }
 
-/// Implements the service. Calls under `for_client` depend on what the client can do. Calls under `create` and `once` get
-/// the id of the request, with which a repeated request is recognised.
+/// Implements the service. Calls under `for_client` and `stacks_for_client` depend on what the client can do.
+/// Calls under `create` and `once` get the id of the request, with which a repeated request is recognised.
 macro_rules! control {
     (
         calls { $($call:ident($request:ident) -> $response:ident = $function:path;)+ }
         for_client { $($adapted:ident($adapted_request:ident) -> $adapted_response:ident = $adapted_function:path;)+ }
+        stacks_for_client { $($deploy:ident($deploy_request:ident) -> $deploy_response:ident = $deploy_function:path;)+ }
         create { $($create:ident($create_request:ident) -> $create_response:ident = $create_function:path;)+ }
         stacks { $($stack:ident($stack_request:ident) -> $stack_response:ident = $stack_function:path;)+ }
         once { $($once:ident($once_request:ident) -> $once_response:ident = $once_function:path;)+ }
@@ -104,6 +105,13 @@ macro_rules! control {
             ) -> Result<Response<wire::$adapted_response>, Status> {
                 let client = Client::of(&request, &self.executables).await;
                 $adapted_function(&self.for_sender_of(&request), client, request.into_inner()).await.map(Response::new)
+            })+
+            $(async fn $deploy(
+                &self,
+                request: Request<stack::$deploy_request>,
+            ) -> Result<Response<stack::$deploy_response>, Status> {
+                let client = Client::of(&request, &self.executables).await;
+                $deploy_function(&self.for_sender_of(&request), client, request.into_inner()).await.map(Response::new)
             })+
             $(async fn $create(
                 &self,
@@ -143,7 +151,6 @@ control! {
         remove_network(RemoveNetworkRequest) -> RemoveNetworkResponse = networks::remove;
         get_cluster(GetClusterRequest) -> GetClusterResponse = clusters::get;
         list_clusters(ListClustersRequest) -> ListClustersResponse = clusters::list;
-        rebalance_service(RebalanceServiceRequest) -> RebalanceServiceResponse = services::rebalance;
         set_route_weights(SetRouteWeightsRequest) -> SetRouteWeightsResponse = route_weights::set;
         set_route_maintenance(SetRouteMaintenanceRequest) -> SetRouteMaintenanceResponse = route_maintenance::set;
         get_secret(GetSecretRequest) -> GetSecretResponse = data::secrets::get;
@@ -163,9 +170,13 @@ control! {
         get_service(GetServiceRequest) -> GetServiceResponse = services::get;
         list_services(ListServicesRequest) -> ListServicesResponse = services::list;
         update_service(UpdateServiceRequest) -> UpdateServiceResponse = services::update;
+        rebalance_service(RebalanceServiceRequest) -> RebalanceServiceResponse = services::rebalance;
         get_network(GetNetworkRequest) -> GetNetworkResponse = networks::get;
         list_networks(ListNetworksRequest) -> ListNetworksResponse = networks::list;
         update_cluster(UpdateClusterRequest) -> UpdateClusterResponse = clusters::update;
+    }
+    stacks_for_client {
+        deploy_stack(DeployStackRequest) -> RolloutResponse = stacks::deploy;
     }
     create {
         create_service(CreateServiceRequest) -> CreateServiceResponse = services::create;
@@ -174,7 +185,6 @@ control! {
         create_config(CreateConfigRequest) -> CreateConfigResponse = data::configs::create;
     }
     stacks {
-        deploy_stack(DeployStackRequest) -> RolloutResponse = stacks::deploy;
         roll_back_stack(RollBackStackRequest) -> RolloutResponse = stacks::roll_back;
         roll_back_stack_with_data(DataRollbackRequest) -> RolloutResponse = stacks::roll_back_with_data;
         plan_stack_rollback(RollBackStackRequest) -> RolloutResponse = stacks::plan_rollback;

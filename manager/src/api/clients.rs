@@ -1,18 +1,21 @@
-//! Serves each client what it can understand.
+//! Serves each client what it can understand. See `docs/internals/capabilities.md`.
 //!
-//! `swarmctl` 0.1 fails on a whole list if one object in it has a feature that it does not know. So a client gets objects
-//! without the parts for which it lacks the capability, and may not update a service from such a view.
+//! A released client skips the fields that it does not know, but fails on a newer value in a field that it knows. So
+//! it gets every object without such values, and may make every change that does not lose them.
 //!
-//! Invariant: no client removes a setting because it does not know it.
+//! Invariant: no object is hidden from a client, and no client removes a setting because it does not know it.
 
 mod executable;
+#[cfg(test)]
+mod tests;
 
 use std::sync::Arc;
 
 use identity::Connection;
 use proto::capabilities::{Capabilities, Capability};
-use proto::model::{Network, Service, ServiceSpec};
+use proto::model::{Mode, Network, ScaleMetric, Service, ServiceSpec, StackSpec, StorageSpec};
 use proto::wire;
+use raft_store::Tables;
 use tonic::Request;
 
 pub(super) use self::executable::Executables;
@@ -39,19 +42,19 @@ impl Client {
         self.0.has(capability)
     }
 
-    /// Fails for a service that no view would describe truthfully.
-    pub fn service(self, service: &Service) -> Result<wire::Service, Error> {
-        if service.spec.mode.is_job() && !self.can(Capability::Jobs) {
-            return Err(must_upgrade(&service.spec, Capability::Jobs));
-        }
+    pub fn service(self, service: &Service) -> wire::Service {
         let mut shown = wire::Service::from(service);
-        for spec in shown.spec.iter_mut().chain(shown.previous_spec.as_deref_mut()) {
-            self.hide_ports(spec.endpoint.as_mut());
-            self.hide_resources(spec.task.as_mut());
-            self.hide_rule_messages(spec);
+        let specs = shown.spec.iter_mut().chain(shown.previous_spec.as_deref_mut());
+        for (shown, spec) in specs.zip(std::iter::once(&service.spec).chain(&service.previous_spec)) {
+            self.hide_job(shown, spec);
+            self.hide_ports(shown.endpoint.as_mut());
+            self.hide_resources(shown.task.as_mut());
+            self.hide_route_options(shown, spec);
+            self.hide_request_targets(shown);
+            self.hide_rule_messages(shown);
         }
         self.hide_ports(shown.endpoint.as_mut().and_then(|endpoint| endpoint.spec.as_mut()));
-        Ok(shown)
+        shown
     }
 
     pub fn task(self, mut task: wire::Task) -> wire::Task {
@@ -72,9 +75,60 @@ impl Client {
 
     /// Refuses to replace `current` if the client's copy of it is incomplete.
     pub fn check_update(self, current: &ServiceSpec) -> Result<(), Error> {
-        self.0
-            .lacks(needs::to_store_service(current))
-            .map_or(Ok(()), |lacks| Err(must_upgrade(current, lacks)))
+        let missing = self.0.lacks(needs::to_update_service(current));
+        missing.map_or(Ok(()), |missing| Err(must_upgrade("service", &current.annotations.name, missing)))
+    }
+
+    /// Refuses a deploy that would drop settings which the client cannot have read from its project.
+    pub fn check_deploy(self, tables: &Tables, name: &str, next: &StackSpec) -> Result<(), Error> {
+        // Every release that deploys stacks says so. Any other program is responsible for what it sends.
+        let Some(stack) = tables.stacks().by_name(name).filter(|_| self.can(Capability::Stacks)) else {
+            return Ok(());
+        };
+
+        let deployed =
+            next.services.iter().filter_map(|it| tables.services().by_name(&it.spec.annotations.name));
+        for service in deployed.filter(|service| service.member_of() == Some(name)) {
+            self.check_update(&service.spec)?;
+        }
+
+        let revision = tables.revisions().get(&stack.revision_id(stack.rollout.number));
+        let has_storage = revision.is_some_and(|revision| revision.spec.storage != StorageSpec::default());
+        if has_storage && !self.can(Capability::VolumeCopies) {
+            return Err(must_upgrade("stack", name, Capability::VolumeCopies));
+        }
+        Ok(())
+    }
+
+    /// A job looks like a service with as many tasks.
+    fn hide_job(self, shown: &mut wire::ServiceSpec, spec: &ServiceSpec) {
+        let mode = match spec.mode {
+            _ if self.can(Capability::Jobs) => return,
+            Mode::ReplicatedJob { completions, .. } => Mode::Replicated { replicas: completions },
+            Mode::GlobalJob => Mode::Global,
+            mode => mode,
+        };
+        shown.mode = Some(mode.into());
+    }
+
+    /// Leaves out the whole route, which would look unprotected without its options.
+    fn hide_route_options(self, shown: &mut wire::ServiceSpec, spec: &ServiceSpec) {
+        if self.knows_only(Capability::Routes, Capability::RouteOptions) {
+            shown.set_routes(&Vec::from_iter(spec.routes.iter().filter(|route| route.is_basic()).cloned()));
+        }
+    }
+
+    fn hide_request_targets(self, shown: &mut wire::ServiceSpec) {
+        if let Some(autoscale) = &mut shown.autoscale
+            && self.knows_only(Capability::Autoscaling, Capability::RouteTraffic)
+        {
+            autoscale.targets.retain(|target| ScaleMetric::from(target.metric()) != ScaleMetric::Requests);
+        }
+    }
+
+    /// Returns whether the client reads a field, and would fail on its newer values.
+    const fn knows_only(self, field: Capability, values: Capability) -> bool {
+        self.can(field) && !self.can(values)
     }
 
     fn hide_ports(self, endpoint: Option<&mut wire::EndpointSpec>) {
@@ -108,35 +162,6 @@ impl Client {
     }
 }
 
-fn must_upgrade(spec: &ServiceSpec, missing: Capability) -> Error {
-    let name = &spec.annotations.name;
-    Error::Precondition(format!("service {name:?} needs a client that knows {missing}: upgrade swarmctl"))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::fixtures::service;
-
-    #[test]
-    fn an_earlier_client_gets_routes_and_rules_only_as_texts() {
-        let mut stored = service(1, &[]);
-        let spec = Arc::make_mut(&mut stored.spec);
-        spec.routes.push("shop.test:80".parse().unwrap());
-        spec.inbound.rules.push("api:80".parse().unwrap());
-        Arc::make_mut(&mut spec.task).egress.rules.push("any:443".parse().unwrap());
-        stored.previous_spec = Some(Arc::clone(&stored.spec));
-
-        let earlier = Capabilities::OWN.iter().filter(|it| *it != Capability::RuleMessages).collect();
-        for (capabilities, messages) in [(Capabilities::OWN, 1), (earlier, 0)] {
-            let shown = Client(capabilities).service(&stored).unwrap();
-
-            for spec in [shown.spec.unwrap(), *shown.previous_spec.unwrap()] {
-                assert_eq!(ServiceSpec::try_from(spec.clone()).unwrap(), *stored.spec);
-                assert_eq!(spec.route_specs.len(), messages);
-                assert_eq!(spec.inbound.unwrap().rule_specs.len(), messages);
-                assert_eq!(spec.task.unwrap().egress.unwrap().rule_specs.len(), messages);
-            }
-        }
-    }
+fn must_upgrade(kind: &str, name: &str, missing: Capability) -> Error {
+    Error::Precondition(format!("{kind} {name:?} needs a client that knows {missing}: upgrade swarmctl"))
 }

@@ -39,7 +39,7 @@ pub(super) async fn get(
 ) -> Result<GetServiceResponse, Status> {
     let view = api.store.view();
     let service = find(&view, &request.service_id)?;
-    Ok(GetServiceResponse { service: Some(client.service(service)?) })
+    Ok(GetServiceResponse { service: Some(client.service(service)) })
 }
 
 pub(super) async fn list(
@@ -55,10 +55,7 @@ pub(super) async fn list(
             && matches_any(&filters.runtimes, |runtime| runtime == RUNTIME)
     });
     let (services, next_page) = page::take(&page, services, |service| service.id.to_string());
-    // A service that the client cannot read is left out, unless the client has asked for it by name.
-    let shown = services.iter().map(|service| client.service(service));
-    let shown = shown.filter(|shown| shown.is_ok() || !filters.names.is_empty());
-    Ok(ListServicesResponse { services: shown.collect::<Result<_, _>>()?, next_page })
+    Ok(ListServicesResponse { services: services.iter().map(|it| client.service(it)).collect(), next_page })
 }
 
 pub(super) async fn create(
@@ -132,7 +129,7 @@ pub(super) async fn update(
         Ok(())
     });
     updated.await.map_err(status)?;
-    let service = api.store.view().service(&id).and_then(|service| client.service(service).ok());
+    let service = api.store.view().service(&id).map(|service| client.service(service));
     let mut warnings = warnings::of(&api.store.view(), &id);
     warnings.extend(spec.as_ref().and_then(warnings::of_replicas));
     if let Some(before) = &replaced {

@@ -12,6 +12,7 @@ use proto::volume::Holding;
 use raft_store::{Transaction, View};
 use tonic::Status;
 
+use super::clients::Client;
 use super::{Control, write};
 use crate::error::{Error, status};
 use crate::objects::edit::service::protections::RouteTransition;
@@ -28,12 +29,17 @@ pub(super) struct Examined {
     pub premises: Premises,
 }
 
-pub(super) async fn deploy(api: &Control, request: DeployStackRequest) -> Result<RolloutResponse, Status> {
+pub(super) async fn deploy(
+    api: &Control,
+    client: Client,
+    request: DeployStackRequest,
+) -> Result<RolloutResponse, Status> {
     let name = request.name.clone();
     let project = request.project.clone();
     let options = Options { prune: request.prune, atomic: request.atomic, checkpoint: request.checkpoint };
     let deploy = |tx: &mut Transaction, Examined { spec, data, premises }: &Examined| {
         stacks::check_name(tx, &name, spec, project.as_ref())?;
+        client.check_deploy(tx, &name, spec)?;
         stacks::deploy(tx, &name, spec, data, options, premises)
     };
 

@@ -9,6 +9,7 @@ use raft_store::{Tables, Transaction};
 use tonic::Status;
 
 use crate::api::Control;
+use crate::api::clients::Client;
 use crate::error::{Error, status};
 use crate::objects::capabilities;
 use crate::objects::placement::moves::{self, Move};
@@ -16,11 +17,12 @@ use crate::tasks::update_state::is_updating;
 
 pub(in crate::api) async fn rebalance(
     api: &Control,
+    client: Client,
     request: RebalanceServiceRequest,
 ) -> Result<RebalanceServiceResponse, Status> {
     let id = ServiceId::from(request.service_id);
     let moves = api.store.update(&api.actor, |tx| start(tx, &id, request.dry_run)).await.map_err(status)?;
-    let service = api.store.view().service(&id).map(|service| (&**service).into());
+    let service = api.store.view().service(&id).map(|service| client.service(service));
     Ok(RebalanceServiceResponse { moves, service })
 }
 

@@ -2,16 +2,19 @@
 //!
 //! The specs are destructured in full, so a new field does not compile until it is listed here.
 
+use std::sync::Arc;
+
 use proto::capabilities::{Capabilities, Capability};
 use proto::model::{
-    ContainerSpec, DataTarget, HostCertificate, Issuer, MountType, Network, NetworkMode, PortConfig,
-    PortIndex, ScaleMetric, SeLinuxContext, SeccompMode, ServiceId, ServiceSpec, Task, TaskPolicy, TaskSpec,
+    ContainerSpec, DataTarget, FILES_IMAGE_LABEL, HostCertificate, Issuer, MountType, Network, NetworkMode,
+    PortConfig, PortIndex, ScaleMetric, SeLinuxContext, SeccompMode, ServiceId, ServiceSpec, Task,
+    TaskPolicy, TaskSpec,
 };
 use raft_store::{Kind, Tables};
 
 use crate::volumes::{affinity, edit};
 
-/// The capabilities that a manager or a client needs to read the spec and to write it again unchanged.
+/// The capabilities that a manager needs to read the spec and to write it again unchanged.
 pub(crate) fn to_store_service(spec: &ServiceSpec) -> Capabilities {
     #[rustfmt::skip]
     let ServiceSpec {
@@ -38,6 +41,20 @@ pub(crate) fn to_store_service(spec: &ServiceSpec) -> Capabilities {
         (task.container.data_references.iter().any(|data| data.is_pinned), Capability::PinnedData),
     ]);
     of_service.chain(of_task_spec(task)).collect()
+}
+
+/// The capabilities that a client needs to send the spec back unchanged. Unlike a manager, it need not know what the
+/// values mean that it keeps.
+pub(crate) fn to_update_service(spec: &ServiceSpec) -> Capabilities {
+    let mut rest = spec.clone();
+    let container = &mut Arc::make_mut(&mut rest.task).container;
+
+    container.privileges = None;
+    container.data_references.iter_mut().for_each(|reference| reference.file.clear());
+    for options in container.mounts.iter_mut().filter_map(|mount| mount.volume.as_mut()) {
+        options.labels.remove(FILES_IMAGE_LABEL);
+    }
+    to_store_service(&rest)
 }
 
 /// The capabilities that a worker needs for a task on `networks`. Without them, the worker would reject the task, or run it

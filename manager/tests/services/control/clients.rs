@@ -17,7 +17,7 @@ fn ports(service: &wire::Service) -> usize {
 }
 
 #[tokio::test]
-async fn an_older_client_lists_what_it_understands_and_changes_nothing_else() {
+async fn an_older_client_lists_and_removes_every_service_but_drops_no_setting() {
     let swarm = Swarm::start().await;
     let mut control = control(&swarm);
     let port = wire::PortConfig { target_port: 80, published_port: 8080, ..Default::default() };
@@ -31,27 +31,36 @@ async fn an_older_client_lists_what_it_understands_and_changes_nothing_else() {
     let all = control.list_services(wire::ListServicesRequest::default()).await.unwrap().into_inner();
     assert_eq!((all.services.len(), all.services.iter().map(ports).sum()), (2, 2), "0.2 gets everything");
     let listed = control.list_services(of_0_1(wire::ListServicesRequest::default())).await.unwrap();
-    let [web] = listed.into_inner().services.try_into().unwrap();
+    let mut services = listed.into_inner().services;
+    services.sort_by_key(|service| service.spec.clone().and_then(|spec| spec.annotations).map(|it| it.name));
+    let [job, web] = services.try_into().unwrap();
     let resources = web.spec.clone().and_then(|spec| spec.task?.resources).unwrap();
     assert_eq!((ports(&web), resources.memory_swappiness), (0, None));
     let networks = control.list_networks(of_0_1(wire::ListNetworksRequest::default())).await.unwrap();
     assert!(!networks.into_inner().networks[0].spec.as_ref().unwrap().ingress);
 
-    let names = vec!["job".into()];
-    let filters = Some(wire::list_services_request::Filters { names, ..Default::default() });
-    let refusal =
-        control.list_services(of_0_1(wire::ListServicesRequest { filters, page: None })).await.unwrap_err();
-    assert_eq!(refusal.message(), "service \"job\" needs a client that knows jobs: upgrade swarmctl");
-    let update = wire::UpdateServiceRequest {
-        service_id: web.id,
-        service_version: web.meta.unwrap().version,
-        spec: web.spec,
-        rollback: Rollback::None.into(),
-    };
-    let refusal = control.update_service(of_0_1(update)).await.unwrap_err();
-    assert_eq!(
-        refusal.message(),
-        "service \"web\" needs a client that knows published ports: upgrade swarmctl"
-    );
+    for (service, name, missing) in [(job, "job", "jobs"), (web, "web", "published ports")] {
+        let update = wire::UpdateServiceRequest {
+            service_id: service.id.clone(),
+            service_version: service.meta.unwrap().version,
+            spec: service.spec,
+            rollback: Rollback::None.into(),
+        };
+        let refusal = control.update_service(of_0_1(update)).await.unwrap_err();
+        assert_eq!(
+            refusal.message(),
+            format!("service {name:?} needs a client that knows {missing}: upgrade swarmctl")
+        );
+
+        let service_id = service.id;
+        control
+            .get_service(of_0_1(wire::GetServiceRequest {
+                service_id: service_id.clone(),
+                ..Default::default()
+            }))
+            .await
+            .unwrap();
+        control.remove_service(of_0_1(wire::RemoveServiceRequest { service_id })).await.unwrap();
+    }
     swarm.stop().await;
 }

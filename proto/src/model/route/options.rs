@@ -14,6 +14,8 @@ use crate::units;
 
 /// The options that release 0.3 has.
 const BASIC: [&str; 8] = ["tls", "sticky", "strip-prefix", "h2c", "log", "timeout", "idle-timeout", "trust"];
+/// The longest route that it reads.
+const MAX_BASIC_BYTES: usize = 2048;
 
 /// One option of a route. It is displayed as in the route's text.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -47,6 +49,7 @@ impl Route {
         matches!(self.tls, Tls::Acme | Tls::Internal | Tls::Secret(_) | Tls::None)
             && !self.host.is_catch_all()
             && self.options().iter().all(|option| BASIC.contains(&option.name))
+            && self.to_string().len() <= MAX_BASIC_BYTES
     }
 }
 

@@ -67,6 +67,8 @@ const REPEATABLE: [&str; 5] =
 const LISTS: [&str; 4] = ["allow", "auth-header", "maintenance-allow", "trust"];
 
 impl Route {
+    pub const OPTION_NAMES: &[&str] = &NAMES;
+
     /// Finds an option by any spelling of its name, such as `basicAuth` or `basic_auth`.
     pub fn option_name(spelling: &str) -> Option<&'static str> {
         let letters = spelling.trim().to_ascii_lowercase().replace(['-', '_'], "");
