@@ -1,7 +1,7 @@
 //! Builds the conditions of objects, which `problems` and `summaries` show to people.
 
 use proto::printable::abridged_to;
-use proto::stats::{Condition, ProblemCode, Severity};
+use proto::stats::{Condition, ProblemCode, Rest, Severity};
 
 /// A reason may quote a task's output.
 const MAX_REASON_BYTES: usize = 600;
@@ -13,6 +13,11 @@ pub fn condition(severity: Severity, state: &str) -> Condition {
 pub fn explained(severity: Severity, state: &str, reason: &str) -> Condition {
     let reason = abridged_to(reason, MAX_REASON_BYTES).into();
     Condition { severity: severity.into(), state: state.into(), reason, ..Condition::default() }
+}
+
+/// Marks the condition of a service that is meant to run no task at the moment.
+pub fn resting(rest: Rest, condition: Condition) -> Condition {
+    Condition { rest: rest.into(), ..condition }
 }
 
 /// A condition for the list of problems. Commands in `remedy` stand between backticks.

@@ -3,11 +3,11 @@
 use std::time::SystemTime;
 
 use proto::model::{Availability, NodeState, Service, Task, TaskCause, TaskState};
-use proto::stats::{Condition, ProblemCode, Severity};
+use proto::stats::{Condition, ProblemCode, Rest, Severity};
 use raft_store::Tables;
 
 use super::failover;
-use crate::monitoring::condition::{condition, explained, sentence, warning};
+use crate::monitoring::condition::{condition, explained, resting, sentence, warning};
 use crate::standbys::records::awaits_promotion;
 use crate::tasks::global;
 use crate::volumes::affinity::{self, Affinity};
@@ -16,12 +16,12 @@ use crate::volumes::{choice, disks, restored};
 /// Judges a service that should have no task at the moment.
 pub(super) fn without_tasks(view: &Tables, service: &Service) -> Condition {
     if service.is_stopped() || !global::matches_no_node(view, service) {
-        return condition(Severity::Idle, "stopped");
+        return resting(Rest::Stopped, condition(Severity::Idle, "stopped"));
     }
 
     let reason = global::mismatch(view, service);
     if global::may_be_parked(service) {
-        return explained(Severity::Idle, "stopped", &reason);
+        return resting(Rest::Stopped, explained(Severity::Idle, "stopped", &reason));
     }
 
     let remedy = format!(

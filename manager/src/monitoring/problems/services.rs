@@ -9,13 +9,13 @@ use std::time::{Duration, SystemTime};
 use proto::model::{
     JobState, JobStatus, Node, NodeCondition, RestartCondition, Service, Slot, Task, TaskState, UpdateState,
 };
-use proto::stats::{Condition, Count, ProblemCode, Severity};
+use proto::stats::{Condition, Count, ProblemCode, Rest, Severity};
 use raft_store::Tables;
 
 use super::snapshot::Snapshot;
 use super::{cause, incident, placement};
 use crate::api::service_status;
-use crate::monitoring::condition::{condition, explained, problem, sentence, warning};
+use crate::monitoring::condition::{condition, explained, problem, resting, sentence, warning};
 use crate::tasks::slot::may_still_run;
 use crate::tasks::update_state::is_under_way;
 use crate::tasks::wait_reason::wait_reasons_of;
@@ -79,9 +79,9 @@ fn of_job(snapshot: &Snapshot, service: &Service, job: &JobStatus) -> Condition 
     }
 
     match job.state {
-        JobState::Waiting => condition(Severity::Idle, "scheduled"),
+        JobState::Waiting => resting(Rest::Scheduled, condition(Severity::Idle, "scheduled")),
         JobState::Running => of_run(snapshot, service, job),
-        JobState::Complete => condition(Severity::Healthy, "completed"),
+        JobState::Complete => resting(Rest::Completed, condition(Severity::Healthy, "completed")),
         JobState::Failed => explained(Severity::Idle, "failed", &job.message),
     }
 }
@@ -226,7 +226,7 @@ fn of_missing_replicas(snapshot: &Snapshot, service: &Service, severity: Severit
             explained(Severity::Changing, "starting", reason)
         }
         None if tasks().any(|task| task.status.state == TaskState::Complete) => {
-            condition(Severity::Idle, "completed")
+            resting(Rest::Completed, condition(Severity::Idle, "completed"))
         }
         None if is_late(service.meta.updated_at) => problem(
             ProblemCode::ReplicasMissing,

@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use maud::{Markup, html};
 use proto::model::{RolloutState, Stack, StepState, Volume, VolumeKind};
 use proto::stack::ListStacksRequest;
-use proto::stats::{Query, Severity};
+use proto::stats::{Query, Rest, Severity};
 
 use super::Page;
 use crate::actions::controls;
@@ -80,9 +80,9 @@ async fn subject(visit: &Visit, query: Query, stored: Option<Stack>) -> Result<S
         name,
         stored,
         volumes,
-        can_stop: conditions().any(|it| !["stopped", "completed"].contains(&it.state.as_str())),
+        can_stop: conditions().any(|it| !matches!(it.rest(), Rest::Stopped | Rest::Completed)),
         can_start: conditions().any(|it| {
-            !matches!(it.severity(), Severity::Healthy | Severity::Changing) && it.state != "scheduled"
+            !matches!(it.severity(), Severity::Healthy | Severity::Changing) && it.rest() != Rest::Scheduled
         }),
     })
 }
