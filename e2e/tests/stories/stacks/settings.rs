@@ -2,6 +2,7 @@
 //! asked, or refused, and the exit code, the warnings and the audit log say so.
 
 mod networks;
+mod released_clients;
 mod rows;
 mod ways;
 

@@ -1,5 +1,6 @@
 //! An upgrade from an earlier version, node by node.
 
+mod fourth_release;
 mod route_options;
 mod second_release;
 mod third_release;
@@ -8,6 +9,7 @@ use std::path::{Path, PathBuf};
 
 use e2e::{Host, Lab, Load, TIMEOUT, TaskProcess, run, wait};
 
+use self::fourth_release::Data;
 use self::third_release::Stacks;
 
 /// The variable with the folder of this version's programs. The earlier ones are where this program is.
@@ -21,7 +23,8 @@ const PROGRAMS: [&str; 3] = ["swarmd", "swarmctl", "swarm-logger"];
 enum Release {
     First,
     Second,
-    ThirdOrLater,
+    Third,
+    FourthOrLater,
 }
 
 impl Release {
@@ -29,7 +32,8 @@ impl Release {
         match version.split('.').take(2).collect::<Vec<_>>()[..] {
             ["0", "1"] => Self::First,
             ["0", "2"] => Self::Second,
-            _ => Self::ThirdOrLater,
+            ["0", "3"] => Self::Third,
+            _ => Self::FourthOrLater,
         }
     }
 }
@@ -54,7 +58,8 @@ fn nodes_are_upgraded_one_by_one_while_tasks_serve_requests() {
     h1.sh(&format!("swarmctl service create --replicas 4 --network net --name web {image}:1 /bin/graceful"))
         .ok();
     let described = (release >= Release::Second).then(|| second_release::create(&lab));
-    let stacks = (release >= Release::ThirdOrLater).then(|| Stacks::create(&lab, late));
+    let stacks = (release >= Release::Third).then(|| Stacks::create(&lab, late));
+    let data = (release >= Release::FourthOrLater).then(|| Data::create(&lab));
 
     let web = web_processes(&lab);
     let ids = h1.object_ids();
@@ -64,7 +69,7 @@ fn nodes_are_upgraded_one_by_one_while_tasks_serve_requests() {
     let load = Load::start(&web, address);
 
     replace_programs(&upgrade_to);
-    let has_basic_routes = earlier.starts_with("0.3.");
+    let has_basic_routes = release == Release::Third;
     if has_basic_routes {
         route_options::earlier_managers_refuse_them(&lab);
     }
@@ -84,6 +89,7 @@ fn nodes_are_upgraded_one_by_one_while_tasks_serve_requests() {
 
     described.inspect(|before| second_release::check(&lab, before));
     stacks.inspect(|stacks| stacks.check(&earlier_client()));
+    data.inspect(Data::check);
     everything_can_be_changed(&lab, members);
     the_earlier_client_works(&lab);
 

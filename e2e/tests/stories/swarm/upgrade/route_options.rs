@@ -22,7 +22,7 @@ pub fn an_earlier_proxy_stays_closed(lab: &Lab, late: &Host, earlier_client: &st
     manager.wait_running("vault", 1);
     wait_status(lab, manager, PROTECTED, "403");
 
-    manager.sh(&format!("{earlier_client} service ls")).prints("shop_web");
+    manager.sh(&format!("{earlier_client} service ls")).prints("vault");
     assert!(
         !manager.sh(&format!("{earlier_client} service update -d --route a.vault.test:80 vault")).succeeded()
     );
