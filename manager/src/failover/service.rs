@@ -85,7 +85,10 @@ impl Leases {
         self.current_view().await?;
         let written = self.store.update(&Actor::System, |tx| {
             let lease = find(tx, id, |lease| lease.standby == *node && lease.managers.is_revoked)?;
-            tx.update(Lease { has_expired: true, ..lease });
+            // The time of the first report bounds the holder's last write.
+            if !lease.has_expired {
+                tx.update(Lease { has_expired: true, ..lease });
+            }
             Ok(())
         });
         written.await.map_err(status)

@@ -4,7 +4,7 @@ use std::fmt;
 use std::time::{Duration, SystemTime};
 
 use lease::promotion::Presence;
-use lease::{Arming, Cause};
+use lease::{Arming, Cause, Timing};
 use proto::model::{Lease, NodeId, NodeState, Standby};
 use raft_store::Tables;
 
@@ -34,6 +34,8 @@ pub enum Obstacle {
     NoStandby,
     #[error("{0}")]
     Unfenceable(String),
+    #[error("every standby would be too old once the lease has ended")]
+    LeaseTooLong,
     #[error("the managers would lose their quorum with {0}, which has the volume")]
     QuorumNeedsSource(String),
     #[error("the managers would lose their quorum with {0}, which has the standby")]
@@ -114,6 +116,10 @@ pub(super) fn grantor<'a>(view: &'a Tables, group: &Protected) -> Result<&'a Nod
     if let Some(reason) = obstacles::unfenceable(view, group) {
         return Err(Obstacle::Unfenceable(reason));
     }
+    if group.policy.failover.is_some_and(|it| it.max_age <= Timing { length: it.lease }.length_with_margin())
+    {
+        return Err(Obstacle::LeaseTooLong);
+    }
     if !obstacles::can_grant(view, &group.source) {
         return Err(Obstacle::QuorumNeedsSource(node_name(view, &group.source)));
     }
@@ -142,17 +148,31 @@ pub(super) fn successor<'a>(
         return Err(NO_LAST_REFRESH.into());
     }
 
-    let age = standby.age(lease.lost_at.unwrap_or(now)).unwrap_or_default();
+    let age = standby.age(last_write(view, lease, now)).unwrap_or_default();
     let max_age = group.policy.failover.map(|failover| failover.max_age).unwrap_or_default();
     if age > max_age {
         return Err(format!(
-            "the standby on {} was {} old at that time, and the limit is {}",
+            "the old tasks may have written for {1} after the last refresh on {0}, and the limit is {2}",
             node_name(view, &standby.node),
             humantime::format_duration(Duration::from_secs(age.as_secs())),
             humantime::format_duration(max_age)
         ));
     }
     Ok(standby)
+}
+
+/// The last moment at which the holder's tasks may write. Its loss does not end that, because the standby's node
+/// renews the lease until it learns of the revocation.
+fn last_write(view: &Tables, lease: &Lease, now: SystemTime) -> SystemTime {
+    let wait = lease.timing.length_with_margin();
+    match lease.lost_at {
+        Some(tasks_ended_at) if handover::is_needed(view, lease) => tasks_ended_at,
+        // The report of the expiry is the lease's last change, and follows the last renewal by the whole wait.
+        _ if lease.has_expired => lease.meta.updated_at - wait + lease.timing.length,
+        _ if lease.managers.is_revoked => now,
+        // Counting the margin too keeps a lease from being revoked for a standby that is too old once it has expired.
+        _ => now + wait,
+    }
 }
 
 impl fmt::Display for Status {

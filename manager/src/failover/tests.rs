@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use lease::{Cause, Request, Verdict};
+use proto::Clock;
 use proto::capabilities::{self, Capabilities};
 use proto::model::*;
 use proto::stats::Problem;
@@ -49,7 +50,10 @@ fn database(network_mode: NetworkMode) -> Service {
 
 impl Swarm {
     async fn new(managers: &[u8], age: Duration) -> Self {
-        let store = fixtures::store().await;
+        let began = tokio::time::Instant::now();
+        let wall = SystemTime::now();
+        let store = Store::in_memory_with_clock(Clock::new(move || wall + began.elapsed()));
+        put(&store, [fixtures::cluster()]).await;
         let nodes = [1, 2, 3].map(|number| node(number, managers));
 
         let failover = Some(Failover { max_age: MAX_AGE, lease: Failover::DEFAULT_LEASE });
@@ -101,6 +105,13 @@ impl Swarm {
     async fn set_state(&self, number: u8, state: NodeState) {
         let mut node = Node::clone(self.store.view().node(&node_id(number)).unwrap());
         node.status.state = state;
+        put(&self.store, [node]).await;
+        self.settle().await;
+    }
+
+    async fn set_availability(&self, number: u8, availability: Availability) {
+        let mut node = Node::clone(self.store.view().node(&node_id(number)).unwrap());
+        node.spec.availability = availability;
         put(&self.store, [node]).await;
         self.settle().await;
     }
@@ -237,6 +248,52 @@ async fn an_old_standby_or_a_waiver_blocks_the_failover_and_leaves_the_lease() {
         assert!(status.starts_with("blocked") && status.ends_with(reason), "{status}");
         assert_eq!(swarm.ask(Request::Renew).await, Verdict::Renewed);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_standby_ages_for_as_long_as_the_lost_holder_keeps_its_lease() {
+    let swarm = Swarm::armed(&[1], Duration::ZERO).await;
+    swarm.set_availability(3, Availability::Pause).await;
+    swarm.set_state(2, NodeState::Down).await;
+    assert_eq!(swarm.ask(Request::Renew).await, Verdict::Renewed);
+
+    tokio::time::advance(Duration::from_hours(6)).await;
+    swarm.set_availability(3, Availability::Active).await;
+
+    assert!(
+        swarm.status().starts_with("blocked: the old tasks may have written for 6h"),
+        "{}",
+        swarm.status()
+    );
+    assert_eq!(swarm.ask(Request::Renew).await, Verdict::Renewed);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_standby_ages_until_its_node_has_waited_out_the_lease_and_no_longer() {
+    for (before_expiry, after_expiry, is_promoted) in
+        [(2 * MAX_AGE, Duration::ZERO, false), (Failover::DEFAULT_LEASE, 2 * MAX_AGE, true)]
+    {
+        let swarm = Swarm::armed(&[1], Duration::ZERO).await;
+        swarm.set_state(2, NodeState::Down).await;
+
+        for time in [before_expiry, after_expiry] {
+            tokio::time::advance(time).await;
+            swarm.leases.record_expiry(&node_id(3), &swarm.lease()).await.unwrap();
+        }
+        swarm.settle().await;
+        assert_eq!(swarm.is_promoting(), is_promoted, "{}", swarm.status());
+    }
+}
+
+#[tokio::test]
+async fn a_lease_that_outlasts_the_limit_disarms_the_failover() {
+    let swarm = Swarm::armed(&[1], Duration::ZERO).await;
+    let mut volume = Volume::clone(swarm.store.view().volumes().get(&"db".into()).unwrap());
+    volume.standby.as_mut().unwrap().failover = Some(Failover { max_age: MAX_AGE, lease: MAX_AGE });
+    put(&swarm.store, [volume]).await;
+    swarm.settle().await;
+
+    assert!(swarm.status().starts_with("disarmed: every standby would be too old"), "{}", swarm.status());
 }
 
 #[tokio::test]

@@ -33,6 +33,9 @@ pub(super) fn judge(view: &Tables, group: &Protected, now: SystemTime) -> Option
         // The standby has a problem of its own, unless its first copy is still under way.
         Obstacle::NoStandby => return None,
         Obstacle::Unfenceable(_) => "Give the service only overlay networks.".into(),
+        Obstacle::LeaseTooLong => {
+            format!("Raise `--max-age` or lower `--lease` with `swarmctl volume update {volume}`")
+        }
         Obstacle::QuorumNeedsSource(_) | Obstacle::QuorumNeedsStandby(_) => {
             "Run three healthy managers, or keep the volume and its standby on workers.".into()
         }
