@@ -109,6 +109,8 @@ pub fn over_limit(points: &[Summary], limit_bytes: u64) -> Option<(BTreeSet<u64>
         return None;
     }
 
+    // No limit would have kept a point that goes because there are too many.
+    let needed_bytes = if needed_bytes > limit_bytes { needed_bytes } else { u64::MAX };
     let cut = Cut { replaced_at: points[dropped.end].taken_at, needed_bytes };
     Some((points[dropped].iter().map(|point| point.number).collect(), cut))
 }

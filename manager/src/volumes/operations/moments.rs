@@ -250,7 +250,7 @@ fn backups(view: &Tables, name: &VolumeName) -> impl Iterator<Item = Moment> {
             kind: "backup".into(),
             id: backup.id.to_string(),
             place: backup.target.clone(),
-            taken_at: Some(date(view, snapshot.taken_at)),
+            taken_at: Some(snapshot.taken_at.into()),
             size_bytes: Some(snapshot.size_bytes),
             written_bytes: snapshot.added_bytes,
             ..Moment::default()
