@@ -1,18 +1,9 @@
 //! Words the rows of a volume's timeline, for the command line and the dashboard alike.
 
-use std::time::{Duration, SystemTime};
-
 use crate::operation::Moment;
 use crate::units::rounded_bytes;
 
 impl Moment {
-    /// The time is rounded up to a second, so that a revert to it includes this moment.
-    pub fn time(&self) -> Option<SystemTime> {
-        let taken_at = self.taken_at?;
-        let seconds = u64::try_from(taken_at.seconds).ok()? + u64::from(taken_at.nanos > 0);
-        SystemTime::UNIX_EPOCH.checked_add(Duration::from_secs(seconds))
-    }
-
     /// Such as "-1.9 GiB, 20 MiB written".
     pub fn change(&self) -> String {
         let growth = self.growth_bytes.filter(|bytes| *bytes != 0).map(|bytes| {

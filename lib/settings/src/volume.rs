@@ -92,7 +92,13 @@ impl StandbyDraft {
     fn finish(self, base: StandbyPolicy) -> Result<StandbyPolicy, Error> {
         let count = match self.count {
             // A variable can so switch off the standby of a file that has the other keys.
-            Some(0) => return Ok(StandbyPolicy::default()),
+            Some(0) => {
+                let keep = self.keep_history.filter(Duration::is_zero).unwrap_or(HistoryPolicy::DEFAULT_KEEP);
+                return Ok(StandbyPolicy {
+                    history: HistoryPolicy { keep, limit_bytes: None },
+                    ..StandbyPolicy::default()
+                });
+            }
             None if base.count == 0 => {
                 return Err(Error::new("standby", "it is missing: set the number of standbys, such as 1"));
             }

@@ -19,7 +19,7 @@ use crate::backups::{lapses, retention, schedules};
 use crate::error::Error;
 use crate::objects::capabilities;
 use crate::standbys::settings;
-use crate::volumes::{edit, slot_names};
+use crate::volumes::slot_names;
 
 #[derive(Default)]
 pub(super) struct Findings {
@@ -118,7 +118,7 @@ impl Writer<'_> {
                 if after != before {
                     self.describe(&source, &before, &after);
                     changed.push((source.clone(), before.id));
-                    edit::save(tx, after);
+                    settings::save(tx, after, &wanted);
                 }
             }
         }

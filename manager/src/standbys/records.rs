@@ -124,6 +124,18 @@ pub fn end(tx: &mut Transaction, id: &CopyId) {
     tx.remove(id);
 }
 
+/// Deletes the copies with this id that stay only for their history, and lets a standby end without leaving any.
+pub fn give_up_history(tx: &mut Transaction, id: &CopyId) {
+    edit(tx, id, |standby| standby.history = None);
+
+    let Some(copies) = CopySet::by_id(tx, id) else { return };
+    copies.edit(tx, |copy| {
+        if copy.purpose == CopyPurpose::History {
+            copy.expires_at = Some(DISCARDED);
+        }
+    });
+}
+
 /// Leaves the copies alone that have left the standby before.
 fn keep_for_history(tx: &mut Transaction, standby: &Standby, copies: &CopySet) {
     let end_of_history = retention::of(tx, standby).map(|policy| tx.now() + policy.keep);

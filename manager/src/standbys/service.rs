@@ -15,13 +15,14 @@ use tonic::{Request, Response, Status};
 
 use super::groups::{self, Protected};
 use super::promotion::{self, Loss};
-use super::{records, settings, status};
+use super::{records, retention, settings, status};
 use crate::error::{self, Error};
 use crate::failover;
 use crate::security::access::caller;
 use crate::volumes::disks;
 use crate::volumes::operations::describe::{node_name, volume_names};
 use crate::volumes::operations::link::Link;
+use crate::volumes::side_copies::CopySet;
 
 /// The time in which a source that seems ready must show its data.
 const SOURCE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -98,6 +99,9 @@ impl standbys_server::Standbys for Standbys {
         let standby = promotion::candidate(&view, &group, node, now)?;
         let mut answer = PromoteResponse { node_id: standby.node.to_string(), ..Default::default() };
 
+        let deletion = timeout(SOURCE_TIMEOUT, self.earlier_deletion(&view, &name, standby)).await;
+        answer.advice = deletion.ok().flatten().unwrap_or_default();
+
         let mut loss = Loss::Refused;
         if let Some(trouble) = self.source_trouble(&view, &group, standby).await {
             answer.loss = describe_loss(&view, &group, standby, &trouble, now);
@@ -142,6 +146,23 @@ impl Standbys {
         Some(format!("could not send its latest writes ({error}); \"swarmctl volume move\" tries that again"))
     }
 
+    /// A promotion does not undo a deletion that has reached the standby.
+    async fn earlier_deletion(&self, view: &Tables, name: &VolumeName, standby: &Standby) -> Option<String> {
+        retention::of(view, standby)?;
+        let copies =
+            CopySet { id: standby.id.clone(), node: standby.node.clone(), volumes: vec![name.clone()] };
+        let points = self.link.points(&copies).await.ok()?;
+
+        let sizes = || points.iter().filter_map(|point| point.size_bytes);
+        let (left, had) =
+            sizes().next_back().zip(sizes().max()).filter(|(left, had)| has_shrunk(*left, *had))?;
+        let [left, had] = [left, had].map(|bytes| rounded_bytes(bytes as f32));
+        Some(format!(
+            "The standby has only {left} of the {had} that {name} had earlier. To bring deleted data back, see \
+             \"swarmctl volume history {name}\" and use \"swarmctl volume revert --to\"."
+        ))
+    }
+
     /// Someone who promotes after a large deletion most likely wants the standby's data, and not the latest writes.
     async fn shrinkage(&self, group: &Protected, standby: &Standby) -> Option<String> {
         let volumes = &group.group.volumes;
@@ -156,11 +177,15 @@ impl Standbys {
         copies.filter(|(copy, _)| copy.id == standby.id.as_str()).find_map(|(copy, size)| {
             let name = copy.volume_name();
             let live =
-                source.volumes.iter().find(|live| live.name == name && live.size_bytes < size.div_ceil(2))?;
+                source.volumes.iter().find(|live| live.name == name && has_shrunk(live.size_bytes, size))?;
             let [left, had] = [live.size_bytes, size].map(|bytes| rounded_bytes(bytes as f32));
             Some(format!("has lost the data of {name}, of which it has {left} and the standby {had}"))
         })
     }
+}
+
+fn has_shrunk(left_bytes: u64, earlier_bytes: u64) -> bool {
+    earlier_bytes > 0 && left_bytes <= earlier_bytes / 2
 }
 
 /// A machine that has joined again leaves an entry with the same name behind.

@@ -9,7 +9,7 @@ use proto::model::{
 use proto::units;
 use raft_store::{Tables, Transaction};
 
-use super::{groups, status};
+use super::{groups, records, status};
 use crate::error::{Error, enumerate};
 use crate::failover::obstacles;
 use crate::objects::capabilities;
@@ -47,10 +47,32 @@ pub fn update(
     let before = tx.volumes().get(name).cloned().ok_or_else(|| Error::not_found("volume", name))?;
     let after = applied(&before, settings);
     check_names(tx, &group, &before, &after)?;
-    edit::save(tx, after);
+    let shortening = has_shorter_history(&before, &after).then(|| {
+        format!("the next refresh deletes the points of volume {name} that the new setting no longer covers")
+    });
+    save(tx, after, settings);
     check_group(tx, name)?;
 
-    Ok(warnings(tx, name, tx.now()).into_iter().chain(conflict_with_file(tx, name)).collect())
+    let warnings = warnings(tx, name, tx.now()).into_iter().chain(shortening);
+    Ok(warnings.chain(conflict_with_file(tx, name)).collect())
+}
+
+/// Stores a volume to which `settings` were applied. A history of 0 also deletes those of earlier standbys.
+pub fn save(tx: &mut Transaction, volume: Volume, settings: &VolumeSettings) {
+    let name = volume.id.clone();
+    let ids = Vec::from_iter(volume.side_copies.iter().map(|copy| copy.id.clone()));
+    edit::save(tx, volume);
+
+    let wants_none = settings.standby.as_ref().is_some_and(|policy| policy.history.keep.is_zero());
+    if wants_none && groups::of(tx, &name).is_none_or(|group| group.policy.history.keep.is_zero()) {
+        ids.iter().for_each(|id| records::give_up_history(tx, id));
+    }
+}
+
+fn has_shorter_history(old: &Volume, new: &Volume) -> bool {
+    let (Some(old), Some(new)) = (&old.standby, &new.standby) else { return false };
+    let limit = |policy: &StandbyPolicy| policy.history.limit_bytes.unwrap_or(u64::MAX);
+    new.history.keep < old.history.keep || (old.history.limit_bytes.is_some() && limit(new) < limit(old))
 }
 
 fn conflict_with_file(view: &Tables, name: &VolumeName) -> Option<String> {
@@ -173,10 +195,7 @@ pub fn losses(old: &Volume, new: &Volume) -> Vec<&'static str> {
 
     let losses = [
         ("a standby", policy(new).count < policy(old).count),
-        (
-            "a part of its history",
-            policy(new).history.keep < policy(old).history.keep && new.standby.is_some(),
-        ),
+        ("a part of its history", has_shorter_history(old, new)),
         ("automatic failover", policy(old).failover.is_some() && policy(new).failover.is_none()),
         ("a command around its copies", hooks(new) < hooks(old)),
         ("the stop of its tasks for copies", stops(old) && !stops(new)),

@@ -1,7 +1,5 @@
 //! `volume history`: the moments to which a volume can return.
 
-use std::time::SystemTime;
-
 use anyhow::Result;
 use clap::Args;
 use proto::operation::{HistoryRequest, Moment};
@@ -39,12 +37,11 @@ impl History {
 }
 
 fn row(moment: &Moment) -> Value {
-    let text = |time: SystemTime| humantime::format_rfc3339_seconds(time).to_string();
     // The id of a standby would revert to its latest state, and not to this point.
     let id = if moment.point == 0 { moment.id.as_str() } else { "" };
 
     json!({
-        "Time": moment.time().map(text).unwrap_or_default(),
+        "Time": moment.taken_at.map(|time| time.to_string()).unwrap_or_default(),
         "Kind": moment.kind,
         "Place": moment.place,
         "Size": moment.size_bytes.map(|bytes| rounded_bytes(bytes as f32)).unwrap_or_default(),

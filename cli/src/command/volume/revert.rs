@@ -34,7 +34,7 @@ pub struct Revert {
     detach: bool,
     /// Name of the volume
     volume: String,
-    /// ID of the copy, as "volume copy ls" shows it (default: the only one)
+    /// ID of the copy, as "volume copy ls" shows it (default: the only one that is no standby or history)
     copy: Option<String>,
 }
 
@@ -90,7 +90,7 @@ fn announcement(known: &KnownVolumes, copy: &SideCopy) -> String {
         None => "its last refresh".into(),
     };
     format!(
-        "The {} copy on {} from {time} replaces the data of {names}, without any later writes. The tasks restart \
+        "The {} copy on {} from {time} replaces the data of {names}, without any later writes. Any tasks restart \
          there, and any present data is kept as a copy.",
         copy.purpose, copy.place.hostname
     )

@@ -70,9 +70,7 @@ impl Promote {
         let node = self.node.unwrap_or_default();
         let request = PromoteRequest { volume: self.volume, node, accept_loss: self.force };
         let mut answer = client.standbys().promote(request.clone()).await.answer()?;
-        if !answer.loss.is_empty() {
-            warn(&answer.loss);
-        }
+        [&answer.loss, &answer.advice].into_iter().filter(|text| !text.is_empty()).for_each(warn);
 
         if answer.operation_id.is_empty() {
             ensure!(confirm::ask("This starts the services on the standby.")?, "nothing was promoted");

@@ -57,8 +57,8 @@ fn short_history(view: &Tables, group: &Protected, standby: &Standby) -> Option<
                 units::duration(policy.keep)
             ),
             &format!(
-                "Give it more room: `swarmctl volume update --history-limit SIZE {name}`. Or ask for a shorter time \
-                 with --keep-history."
+                "Give it more room: `swarmctl volume update --history-limit SIZE {name}`. Or give up the older points \
+                 with a shorter --keep-history."
             ),
         ),
         Ok(state) if state.missing_bytes > 0 => problem(

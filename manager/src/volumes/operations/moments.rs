@@ -73,6 +73,7 @@ impl Moments {
 
         self.moments.extend(backups(view, &volume.id));
         self.sort();
+        self.round_times();
 
         let mut previous = None;
         for moment in &mut self.moments {
@@ -84,14 +85,16 @@ impl Moments {
 
     /// Answers with the latest moment that is not after `time`, and with what a revert to it would do.
     pub async fn choose(
-        self,
+        mut self,
         link: &Link,
         view: &Tables,
         name: &VolumeName,
         time: SystemTime,
     ) -> Result<HistoryResponse, Error> {
-        let is_early_enough = |moment: &&Moment| instant(moment).is_some_and(|at| at <= time);
-        let chosen = self.moments.iter().rfind(is_early_enough);
+        let index = self.moments.iter().rposition(|moment| instant(moment).is_some_and(|at| at <= time));
+        self.round_times();
+
+        let chosen = index.map(|index| &self.moments[index]);
         // An unseen point may be much closer than any other kind of copy.
         if let Some(gap) = self.gaps.first().filter(|_| chosen.is_none_or(|moment| moment.point == 0)) {
             return Err(Error::Precondition(format!("cannot tell which moment comes closest, since {gap}")));
@@ -99,13 +102,13 @@ impl Moments {
         let chosen = chosen.ok_or_else(|| self.too_early(name, time))?;
 
         let selection = select(link, view, name, &chosen.id.as_str().into(), chosen.point).await?;
-        let plan = describe(chosen, &selection);
+        let plan = describe(chosen, index.and_then(|index| self.moments.get(index + 1)), &selection);
         Ok(HistoryResponse { moments: vec![chosen.clone()], warnings: self.gaps, plan })
     }
 
     fn too_early(&self, name: &VolumeName, time: SystemTime) -> Error {
-        let oldest = match self.moments.iter().find_map(Moment::time) {
-            Some(oldest) => format!("its oldest copy is from {}", humantime::format_rfc3339_seconds(oldest)),
+        let oldest = match self.moments.iter().find_map(|moment| moment.taken_at) {
+            Some(oldest) => format!("its oldest copy is from {oldest}"),
             None => "it has no standby or other copy".into(),
         };
         Error::Precondition(format!(
@@ -117,6 +120,21 @@ impl Moments {
 
     fn sort(&mut self) {
         self.moments.sort_by_key(instant);
+    }
+
+    /// Rounds each time up to a second, or less if it would otherwise reach the next moment.
+    fn round_times(&mut self) {
+        let mut next = None;
+        for moment in self.moments.iter_mut().rev() {
+            let Some(exact) = instant(moment) else { continue };
+            let mut rounded = [Duration::from_secs(1), Duration::from_millis(1)]
+                .into_iter()
+                .map(|unit| round_up(exact, unit));
+            let shown = rounded.find(|time| next.is_none_or(|next| *time < next)).unwrap_or(exact);
+
+            moment.taken_at = Some(shown.into());
+            next = Some(exact);
+        }
     }
 }
 
@@ -137,7 +155,11 @@ pub async fn select(
 ) -> Result<Selection, Error> {
     let mut copies = with_history(view, name, id)?;
     if point == 0 {
-        return Ok(Selection { copies: reverting::made_with(view, name, id)?, absent: Vec::new() });
+        let mut copies = reverting::made_with(view, name, id)?;
+        if copies.has_purpose(view, CopyPurpose::History) {
+            copies.volumes.retain(|other| !reverting::serves_others(view, name, other));
+        }
+        return Ok(Selection { copies, absent: Vec::new() });
     }
 
     let points = link.points(&copies).await.map_err(|failure| Error::Precondition(failure.to_string()))?;
@@ -150,7 +172,7 @@ pub async fn select(
     let lacking = point.absent.iter().filter_map(|index| copies.volumes.get(*index as usize).cloned());
     let (absent, staying): (Vec<_>, Vec<_>) =
         lacking.partition(|other| reverting::moves_with(view, name, other, &copies.node));
-    copies.volumes.retain(|other| !staying.contains(other));
+    copies.volumes.retain(|other| !staying.contains(other) && !reverting::serves_others(view, name, other));
     copies.volumes.sort();
     Ok(Selection { copies, absent })
 }
@@ -166,13 +188,13 @@ fn with_history(view: &Tables, first: &VolumeName, id: &CopyId) -> Result<CopySe
     Ok(copies)
 }
 
-fn describe(moment: &Moment, Selection { copies, absent }: &Selection) -> String {
-    let time = moment.time().map(|time| humantime::format_rfc3339_seconds(time).to_string());
+fn describe(moment: &Moment, next: Option<&Moment>, Selection { copies, absent }: &Selection) -> String {
+    let time = |moment: &Moment| moment.taken_at.unwrap_or_default();
     let mut plan = format!(
-        "The data of {} returns to {}, from the {} copy on {}. The tasks restart there, and the present data is kept \
+        "The data of {} returns to {}, from the {} copy on {}. Any tasks restart there, and the present data is kept \
          as a copy.",
         volume_names(&copies.volumes),
-        time.unwrap_or_default(),
+        time(moment),
         moment.kind,
         moment.place
     );
@@ -181,6 +203,10 @@ fn describe(moment: &Moment, Selection { copies, absent }: &Selection) -> String
         plan += &format!(
             " The standby did not have {names} at that time, so that returns only to its last refresh."
         );
+    }
+    if let Some(next) = next {
+        plan +=
+            &format!(" The next kept moment is {}, in the {} copy on {}.", time(next), next.kind, next.place);
     }
     plan
 }
@@ -260,6 +286,11 @@ fn backups(view: &Tables, name: &VolumeName) -> impl Iterator<Item = Moment> {
 
 fn date(view: &Tables, stamp: SystemTime) -> prost_types::Timestamp {
     timeline::date(view, stamp).into()
+}
+
+fn round_up(time: SystemTime, unit: Duration) -> SystemTime {
+    let nanos = time.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_nanos();
+    time + Duration::from_nanos((nanos.next_multiple_of(unit.as_nanos()) - nanos) as u64)
 }
 
 fn instant(moment: &Moment) -> Option<SystemTime> {

@@ -149,6 +149,12 @@ pub fn made_with(view: &Tables, name: &VolumeName, id: &CopyId) -> Result<CopySe
     Ok(copies)
 }
 
+/// Returns whether `other` has left the volume's group for one with services of its own, which a revert must not touch.
+pub fn serves_others(view: &Tables, name: &VolumeName, other: &VolumeName) -> bool {
+    let is_apart = |group: Group| !group.volumes.contains(name) && !group.services.is_empty();
+    other != name && group::of_volume(view, other).is_ok_and(is_apart)
+}
+
 /// Returns whether `other` has to follow the volume to the node.
 pub fn moves_with(view: &Tables, name: &VolumeName, other: &VolumeName, node: &NodeId) -> bool {
     group::of_volume(view, name).is_ok_and(|group| group.node != *node && group.volumes.contains(other))

@@ -279,11 +279,9 @@ fn purpose_of(view: &Tables, name: &VolumeName, id: &CopyId) -> Result<CopyPurpo
 
 fn remove_copy(tx: &mut Transaction, name: &VolumeName, id: &CopyId) -> Result<(), Error> {
     if purpose_of(tx, name, id)? == CopyPurpose::Standby {
-        return Err(Error::invalid(
-            "copy",
-            id,
-            format!("for a standby, use \"swarmctl volume update --standby 0 {name}\""),
-        ));
+        return Err(Error::Precondition(format!(
+            "copy {id} is a standby: end it with \"swarmctl volume update --standby 0 {name}\""
+        )));
     }
     lifecycle::check_idle(tx, name)?;
 

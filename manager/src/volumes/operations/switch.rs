@@ -8,8 +8,8 @@ use std::time::{Duration, SystemTime};
 
 use proto::copy::{Activate, Activation, SetAside, SideCopyRef};
 use proto::model::{
-    CopyId, CopyPurpose, Node, NodeId, NodeState, OperationState, STACK_LABEL, SideCopy, Volume, VolumeCopy,
-    VolumeKind, VolumeOperation,
+    CopyId, CopyPurpose, Node, NodeId, NodeState, OperationKind, OperationState, STACK_LABEL, SideCopy,
+    Volume, VolumeCopy, VolumeKind, VolumeOperation,
 };
 use raft_store::{Tables, Transaction};
 
@@ -186,8 +186,11 @@ impl Switch<'_> {
             };
             sentences.push(format!("{} keeps the previous data {time}.", old.name()));
         }
-        let is_history = |copy: &SideCopy| copy.purpose == CopyPurpose::History && *copy.node() == node.id;
-        if let Some(volume) = volumes.iter().find(|it| side_copies::kept(it).any(is_history)) {
+        let undoable = volumes.iter().find(|volume| old.id == node.id || volume.kind.host_path().is_none());
+        if let Some(volume) = undoable.filter(|_| matches!(self.operation.kind, OperationKind::Revert(_))) {
+            let copy = self.id_of_old_data(&old.id);
+            sentences.push(format!("\"swarmctl volume revert {} {copy}\" undoes this.", volume.id));
+        } else if let Some(volume) = volumes.iter().find(|it| has_history_on(it, &node.id)) {
             sentences.push(format!("\"swarmctl volume history {}\" lists the earlier states.", volume.id));
         }
         if !paths.is_empty() {
@@ -195,6 +198,10 @@ impl Switch<'_> {
         }
         sentences.join(" ")
     }
+}
+
+fn has_history_on(volume: &Volume, node: &NodeId) -> bool {
+    side_copies::kept(volume).any(|copy| copy.purpose == CopyPurpose::History && copy.node() == node)
 }
 
 /// The time at which the managers gave up the node. Without a lease, its last change comes closest.

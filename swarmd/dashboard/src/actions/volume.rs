@@ -117,6 +117,8 @@ impl Promote {
         if answer.operation_id.is_empty() {
             return Err(Status::failed_precondition(format!("Nothing was promoted. {}", answer.loss)));
         }
-        Ok(format!("Promoting the standby on {}. {}", standby.node, answer.loss))
+        Ok(format!("Promoting the standby on {}. {} {}", standby.node, answer.loss, answer.advice)
+            .trim_end()
+            .into())
     }
 }

@@ -48,7 +48,7 @@ pub async fn page(visit: &Visit, name: &str) -> Result<Page> {
         (details(&volume, &listed, &backups))
         @if !operations.is_empty() { (section("Operations", &operations::list(operations.iter().take(RECENT)))) }
         @if !standbys.is_empty() { (section("Standbys", &standbys::list(&standbys))) }
-        @if !history.moments.is_empty() { (section("History", &timeline::list(&history))) }
+        @if !history.moments.is_empty() { (section("History", &timeline::list(name, &history))) }
         @if !backups.is_empty() { (section("Backups", &backups::list(backups.iter().take(RECENT)))) }
     };
     Ok(Page { title: volume.kind.host_path().unwrap_or(name).into(), tools, body })

@@ -10,10 +10,11 @@ use super::list::table;
 use super::{badge, rough_duration, sentence, size, text};
 
 /// The newest first.
-pub fn list(history: &HistoryResponse) -> Markup {
+pub fn list(volume: &str, history: &HistoryResponse) -> Markup {
     let rows = history.moments.iter().rev().map(row);
     html! {
         @for warning in &history.warnings { p { (sentence(warning)) } }
+        p.muted { "To return to one of these times: " code { "swarmctl volume revert --to TIME " (text(volume)) } }
         (table(["Time", "Kind", "Place", "Size", "Change", "Copy"], rows))
     }
 }
@@ -24,7 +25,7 @@ fn row(moment: &Moment) -> [Markup; 6] {
     let rest = expiry.map(|at| at.duration_since(SystemTime::now()).unwrap_or_default());
 
     [
-        html! { @if let Some(time) = moment.time() { code { (prost_types::Timestamp::from(time)) } } },
+        html! { @if let Some(time) = moment.taken_at { code { (time) } } },
         badge(if needs_decision { Severity::Warning } else { Severity::Idle }, &moment.kind),
         html! { (text(&moment.place)) },
         html! { @if let Some(bytes) = moment.size_bytes { (size(bytes)) } },

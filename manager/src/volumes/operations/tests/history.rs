@@ -1,6 +1,7 @@
 //! A volume returns to a point of its standby's history, and that history outlasts the standby.
 
 use std::num::NonZeroU64;
+use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use proto::copy::command::Kind;
@@ -120,6 +121,60 @@ async fn a_history_outlasts_each_end_of_its_standby_for_its_promised_time() {
         })
         .await;
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_volume_that_has_left_for_another_service_stays_out_of_a_revert() {
+    Swarm::run(async |swarm| {
+        let before = write_later(swarm).await;
+        swarm.change_service(1, |spec| _ = Arc::make_mut(&mut spec.task).container.mounts.pop()).await;
+        swarm.create(2, &["wal"]).await;
+        sleep(2 * MINUTE).await;
+
+        let operation = swarm.ended(&start_revert(swarm, before).await).await;
+        assert_eq!((operation.state, &operation.volumes[..]), (OperationState::Done, &["db".into()][..]));
+        swarm.running_on(2, 1).await;
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn each_listed_time_chooses_its_own_row() {
+    Swarm::run(async |swarm| {
+        let before = write_later(swarm).await;
+        succeeds(swarm, &start_revert(swarm, before).await).await;
+        whole_on(swarm, 1).await;
+
+        let view = swarm.store.view();
+        let volume = swarm.volume("db");
+        let moments = Moments::of_copies(&swarm.link(), &view, &volume).await;
+        let listed = moments.into_listing(&swarm.link(), &view, &volume).await.moments;
+        assert_eq!(listed.len(), 4);
+        for row in listed {
+            let chosen = choose(swarm, row.taken_at.unwrap().try_into().unwrap()).await.unwrap();
+            assert_eq!((chosen.id, chosen.point), (row.id, row.point));
+        }
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_history_of_zero_deletes_the_histories_of_earlier_standbys_too() {
+    Swarm::run(async |swarm| {
+        write_later(swarm).await;
+        succeeds(swarm, &promote(swarm, Loss::Refused).await).await;
+        whole_on(swarm, 1).await;
+
+        let mut nothing = asking_for(0);
+        nothing.standby.as_mut().unwrap().history.keep = Duration::ZERO;
+        update(swarm, nothing).await;
+        sleep(SETTLING).await;
+        assert_eq!(
+            Vec::from_iter(swarm.volume("db").side_copies.iter().map(|it| it.purpose)),
+            [CopyPurpose::Replaced]
+        );
+    })
+    .await;
 }
 
 #[tokio::test(start_paused = true)]
