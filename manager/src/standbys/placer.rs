@@ -85,14 +85,18 @@ impl Reconciler for Placer {
             Action::Add { anchor, node } => add(tx, anchor, node),
             Action::Expedite(id) => records::edit(tx, id, |standby| standby.due_at = Some(now)),
             Action::FollowDisk { standby, node } => records::edit(tx, standby, |it| it.node = node.clone()),
-            Action::End { standby, reason } => {
-                tracing::info!(%standby, reason, "ending a standby");
-                records::end(tx, standby);
-            }
+            Action::End { standby, .. } => records::end(tx, standby),
+            Action::SetAside { standby, .. } => records::set_aside(tx, standby),
+        }
+    }
+
+    fn log(&self, action: &Action, _: &Tables) {
+        match action {
+            Action::End { standby, reason } => tracing::info!(%standby, reason, "a standby has ended"),
             Action::SetAside { standby, reason } => {
-                tracing::info!(%standby, reason, "setting a standby aside");
-                records::set_aside(tx, standby);
+                tracing::info!(%standby, reason, "a standby was set aside")
             }
+            Action::Add { .. } | Action::Expedite(_) | Action::FollowDisk { .. } => {}
         }
     }
 }

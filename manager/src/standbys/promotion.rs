@@ -173,7 +173,7 @@ pub async fn run(attempt: &Attempt<'_>, standby: &CopyId) -> Result<(), Failure>
     // The services are down, and have nowhere else to go.
     match preserving::preserve(attempt, &copies).await {
         Err(Failure::Permanent(cause)) => {
-            tracing::warn!(%standby, cause, "a promotion gives up the standby's history")
+            tracing::warn!(%standby, cause, "a promotion gives up the standby's history");
         }
         preserved => preserved?,
     }

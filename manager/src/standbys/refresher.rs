@@ -163,7 +163,7 @@ impl Refresher {
             copies.record(tx, CopyPurpose::Standby);
             // A volume that returns to the group continues its history.
             copies.edit(tx, |copy| {
-                *copy = SideCopy::at(copy.id.clone(), copy.place.clone(), CopyPurpose::Standby)
+                *copy = SideCopy::at(copy.id.clone(), copy.place.clone(), CopyPurpose::Standby);
             });
         };
         Ok(progress.save(record).await?)

@@ -78,7 +78,7 @@ impl Recorder {
                 }
             }
             Change::Open(path) => {
-                self.open = self.begin_edit(path).then(|| self.open_file(path)).transpose()?
+                self.open = self.begin_edit(path).then(|| self.open_file(path)).transpose()?;
             }
             Change::Finish(path, _) => {
                 self.open = None;

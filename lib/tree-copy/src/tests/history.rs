@@ -160,7 +160,7 @@ fn a_copy_of_the_latest_state_keeps_the_history_after_the_original_is_gone() {
     rewind(from, None, to, &generation("1"), &()).unwrap();
     sh(&disk.path, "echo live >copy/data/kept; rm -r copy; cp -a twin survivor");
 
-    let survivor = Pair { source: pair.source.clone(), copy: disk.path.join("survivor") };
+    let survivor = Pair { source: pair.source, copy: disk.path.join("survivor") };
     survivor.assert_equal();
     assert_rewinds_to(&survivor, list(&[&survivor])[0].number, &disk.path.join("before"));
 }
