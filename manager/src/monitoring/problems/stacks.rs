@@ -37,8 +37,11 @@ pub fn judge_rollout(view: &Tables, stack: &Stack, now: SystemTime) -> Option<Co
         RolloutState::Failed => {
             let name = &stack.id;
             let reason = rollout.failures().next().map(describe).unwrap_or_default();
-            let remedy =
-                format!("Fix the cause and deploy it again, or go back: `swarmctl stack rollback {name}`");
+            let remedy = if stack.history.iter().any(|earlier| earlier.state == RolloutState::Deployed) {
+                format!("Fix the cause and deploy it again, or go back: `swarmctl stack rollback {name}`")
+            } else {
+                "Fix the cause and deploy it again.".into()
+            };
             let incident = rollout.failures().next().and_then(|failure| incident::of_deploy(view, failure));
             let blame = rollout.failures().next().map(|failure| blame(failure, false));
             Some(Condition {
