@@ -45,6 +45,8 @@ mod provision;
 mod session;
 mod units;
 
+use std::env;
+use std::ffi::OsString;
 use std::io::Write;
 use std::process::ExitCode;
 
@@ -83,18 +85,24 @@ const INTERRUPTED_EXIT_CODE: u8 = 130;
 /// minutes, while it builds an image, packs a folder or asks a question.
 #[tokio::main(worker_threads = 1)]
 pub async fn main() -> ExitCode {
-    let result = match Cli::try_parse() {
-        Ok(cli) => Box::pin(cli.command.run(&cli.host, Cli::command)).await,
-        Err(error) => {
-            let code = report_usage_error(&error);
-            // The usual codes could be taken for those of the container's program.
-            return if error.use_stderr() && is_run() { exit::NOT_STARTED.into() } else { code };
-        }
-    };
-    result.map_or_else(|error| report_error(&error), |()| ExitCode::SUCCESS)
+    run(env::args_os().collect()).await
 }
 
-fn report_error(error: &anyhow::Error) -> ExitCode {
+/// Runs a command line, whose first word is the name of the program.
+pub async fn run(line: Vec<OsString>) -> ExitCode {
+    let arguments = Vec::from_iter(line.iter().skip(1).map(|word| word.to_string_lossy().into_owned()));
+    let result = match Cli::try_parse_from(line) {
+        Ok(cli) => Box::pin(cli.command.run(&cli.host, Cli::command)).await,
+        Err(error) => {
+            let code = report_usage_error(&error, &arguments);
+            // The usual codes could be taken for those of the container's program.
+            return if error.use_stderr() && is_run(&arguments) { exit::NOT_STARTED.into() } else { code };
+        }
+    };
+    result.map_or_else(|error| report_error(&error, &arguments), |()| ExitCode::SUCCESS)
+}
+
+fn report_error(error: &anyhow::Error, arguments: &[String]) -> ExitCode {
     let (error, code) = match error.downcast_ref::<Exit>() {
         Some(Exit { code, cause: None }) => return (*code).into(),
         Some(Exit { code, cause: Some(cause) }) => (cause, (*code).into()),
@@ -109,13 +117,13 @@ fn report_error(error: &anyhow::Error) -> ExitCode {
         return INTERRUPTED_EXIT_CODE.into();
     }
     // If standard error cannot be written either, the exit code is all that is left.
-    let _ = writeln!(std::io::stderr(), "Error: {}", describe(error));
+    let _ = writeln!(std::io::stderr(), "Error: {}", describe(error, arguments));
     code
 }
 
 /// Shows an error with its causes. Where the daemon names a field, the text has the flag that sets it.
-fn describe(error: &anyhow::Error) -> String {
-    let (root, arguments) = (all_commands(), arguments());
+fn describe(error: &anyhow::Error, arguments: &[String]) -> String {
+    let root = all_commands();
     let (_, command) = input::unsupported::find_command(&root, arguments.iter());
     let causes = error.chain().map(|cause| {
         let with_flag = cause.downcast_ref::<Refusal>().and_then(|refusal| refusal.in_terms_of(command));
@@ -127,8 +135,8 @@ fn describe(error: &anyhow::Error) -> String {
     causes.collect::<Vec<_>>().join(": ")
 }
 
-fn is_run() -> bool {
-    input::unsupported::find_command(&all_commands(), arguments().iter()).1.get_name() == "run"
+fn is_run(arguments: &[String]) -> bool {
+    input::unsupported::find_command(&all_commands(), arguments.iter()).1.get_name() == "run"
 }
 
 /// The whole command line, with the deferred flags of all commands.
@@ -138,24 +146,20 @@ fn all_commands() -> clap::Command {
     root
 }
 
-fn arguments() -> Vec<String> {
-    std::env::args_os().skip(1).map(|argument| argument.to_string_lossy().into_owned()).collect()
-}
-
 /// Reports a command line that clap refuses. An invalid value is reported like an error of the daemon, in one
 /// line and with exit code 1. For everything else, clap prints the usage and chooses the exit code.
-fn report_usage_error(error: &clap::Error) -> ExitCode {
+fn report_usage_error(error: &clap::Error, arguments: &[String]) -> ExitCode {
     if is_invalid_value(error) {
         note(format_args!("Error: {}", input::invalid_value::explain(error)));
         return ExitCode::FAILURE;
     }
-    if let Some(text) = input::unsupported::explain(error, &all_commands(), &arguments()) {
+    if let Some(text) = input::unsupported::explain(error, &all_commands(), arguments) {
         note(format_args!("Error: {text}"));
         return u8::try_from(error.exit_code()).map_or(ExitCode::FAILURE, ExitCode::from);
     }
     match error.print() {
         Ok(()) => u8::try_from(error.exit_code()).map_or(ExitCode::FAILURE, ExitCode::from),
-        Err(error) => report_error(&error.into()),
+        Err(error) => report_error(&error.into(), arguments),
     }
 }
 
@@ -186,8 +190,8 @@ mod tests {
 
     #[test]
     fn the_values_in_an_error_cannot_add_lines() {
-        assert_eq!(describe(&anyhow::anyhow!("a\nb\x1b").context("c")), r"c: a\nb\u{1b}");
-        assert_eq!(describe(&Lines(vec!["a\nb".into(), "c".into()]).into()), "a\\nb\nc");
+        assert_eq!(describe(&anyhow::anyhow!("a\nb\x1b").context("c"), &[]), r"c: a\nb\u{1b}");
+        assert_eq!(describe(&Lines(vec!["a\nb".into(), "c".into()]).into(), &[]), "a\\nb\nc");
     }
 
     #[test]

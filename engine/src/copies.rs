@@ -17,6 +17,7 @@ mod inspect;
 mod job;
 mod legacy;
 mod live;
+mod machine;
 mod metadata;
 mod receive;
 mod refs;
@@ -35,6 +36,7 @@ pub use error::Error;
 pub use inspect::Inspection;
 pub use job::Job;
 pub(crate) use live::activation_epoch;
+pub(crate) use machine::Machine;
 pub use refs::{SideCopyRef, VolumeRef};
 pub use send::{CopyRequest, LastPass};
 pub use stream::Stream;
@@ -52,7 +54,7 @@ use store::Store;
 /// A handle; all clones share the same side copies.
 #[derive(Clone)]
 pub struct Copies {
-    runtime: Arc<Containerd>,
+    runtime: Arc<dyn Machine>,
     store: Store,
     claims: Arc<Claims>,
     hooks: Arc<Hooks>,
@@ -62,6 +64,10 @@ pub struct Copies {
 impl Copies {
     /// Finishes a swap that a crash has interrupted, so it must return before any container starts.
     pub async fn open(runtime: Arc<Containerd>) -> Self {
+        Self::open_on(runtime).await
+    }
+
+    pub(crate) async fn open_on(runtime: Arc<dyn Machine>) -> Self {
         let root = runtime.volumes().root().join(COPIES);
         let copies = Self {
             hooks: Arc::new(Hooks::new(runtime.clone(), root.join("hooks"))),

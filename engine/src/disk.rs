@@ -27,7 +27,8 @@ const IDENTITY_DIGITS: usize = 32;
 #[derive(Clone)]
 pub struct Disk {
     pub(crate) volumes: Volumes,
-    pub(crate) containers: UserContainers,
+    /// `None` if the runtime has only tasks.
+    pub(crate) containers: Option<UserContainers>,
     pub(crate) services: Services,
 }
 

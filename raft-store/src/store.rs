@@ -27,6 +27,7 @@ use crate::raft::leadership::Leadership;
 use crate::raft::replicated::Replicated;
 use crate::raft::service::Service;
 use crate::read::Error as ReadError;
+use crate::shared_clock::SharedClock;
 use crate::state::change_set::Proposal;
 use crate::state::machine::Outcome;
 use crate::state::object::Object;
@@ -303,18 +304,18 @@ impl Store {
 
     /// Returns the clock of this machine, for times that count outside the swarm, such as the end of a certificate.
     pub fn wall_clock(&self) -> Clock {
-        self.replicated().map_or_else(|| self.clock(), |replicated| replicated.clock.wall())
+        self.shared_clock().map_or_else(|| self.clock(), SharedClock::wall)
     }
 
     /// Returns how far [`clock`](Self::clock) is ahead of this machine's, if that is more than clocks usually differ.
     pub fn clock_lead(&self) -> Option<Duration> {
-        self.replicated()?.clock.lead()
+        self.shared_clock()?.lead()
     }
 
     /// Sets the clock forward to the newest change. A manager that leads without having followed another one since its
     /// start does not have the time of the others yet.
     pub fn advance_clock(&self) {
-        let Some(replicated) = self.replicated() else { return };
+        let Some(clock) = self.shared_clock() else { return };
         let view = self.view();
         let nodes = view.nodes().iter().map(|node| node.meta.updated_at);
         let services = view.services().iter().map(|service| service.meta.updated_at);
@@ -322,7 +323,15 @@ impl Store {
         let backups = view.backups().iter().map(|backup| backup.meta.updated_at);
         let timeline = view.timeline().map(|timeline| timeline.seen_until);
         if let Some(newest) = nodes.chain(services).chain(tasks).chain(backups).chain(timeline).max() {
-            replicated.clock.advance_to(newest);
+            clock.advance_to(newest);
+        }
+    }
+
+    fn shared_clock(&self) -> Option<&SharedClock> {
+        match &self.0.backend {
+            #[cfg(any(test, feature = "memory"))]
+            Backend::Memory(memory) => memory.clock.as_ref(),
+            Backend::Replicated(replicated) => Some(&replicated.clock),
         }
     }
 

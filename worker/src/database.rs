@@ -18,7 +18,6 @@ use std::io;
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Duration;
 
 use backon::{BackoffBuilder, ExponentialBackoff, ExponentialBuilder};
@@ -27,8 +26,10 @@ use proto::lease::SavedLease;
 use proto::model::{LeaseId, TaskId, TaskStatus};
 use proto::wire;
 use redb::{ReadTransaction, ReadableDatabase, ReadableTable, TableDefinition, TableError};
-use tokio::sync::oneshot;
-use tokio::task::JoinHandle;
+use tokio::sync::{mpsc, oneshot};
+use tokio::task::{JoinHandle, spawn_blocking};
+use tokio::time::timeout;
+use tokio_util::task::TaskTracker;
 
 pub use error::Error;
 use error::FORMAT_VERSION;
@@ -102,15 +103,15 @@ struct Write {
     done: oneshot::Sender<Result<(), Error>>,
 }
 
-/// A handle of the thread that writes the file.
+/// A handle of the task that writes the file.
 #[derive(Debug, Clone)]
 pub struct Database {
-    writes: mpsc::Sender<Write>,
+    writes: mpsc::UnboundedSender<Write>,
 }
 
 impl Database {
     /// Opens `<dir>/tasks.db`, which only its owner can read, and creates it if it is absent or damaged. The
-    /// thread that writes it ends once all clones of the database are dropped and everything is written.
+    /// task that writes it ends once all clones of the database are dropped and everything is written.
     pub fn open(dir: &Path) -> Result<(Self, SavedState, JoinHandle<()>), Error> {
         let path = dir.join(FILE);
         let (file, saved) = match load(&path) {
@@ -121,15 +122,14 @@ impl Database {
             loaded => loaded?,
         };
 
-        let (writes, received) = mpsc::channel();
+        let (writes, received) = mpsc::unbounded_channel();
         let writer = Writer {
             path,
             file: FileState::Open(file),
             unwritten: Unwritten::default(),
             pauses: RETRY.build(),
         };
-        let thread = tokio::task::spawn_blocking(move || writer.run(&received));
-        Ok((Self { writes }, saved, thread))
+        Ok((Self { writes }, saved, TaskTracker::new().spawn(writer.run(received))))
     }
 
     /// Returns once `changes` are on disk. After an error they are written later, unless the node stops before.
@@ -244,17 +244,29 @@ enum FileState {
 }
 
 impl Writer {
-    fn run(mut self, writes: &mpsc::Receiver<Write>) {
-        while let Some(batch) = self.next_batch(writes) {
-            let (changes, waiting): (Vec<_>, Vec<_>) =
-                batch.into_iter().map(|write| (write.changes, write.done)).unzip();
-            changes.into_iter().flatten().for_each(|change| self.unwritten.add(change));
-            let written = self.write();
-            for done in waiting {
-                // The caller may have been cancelled.
-                let _ = done.send(written.clone());
-            }
+    /// Takes a thread only while it writes, since paused time stands still for as long as blocking work runs.
+    async fn run(mut self, mut writes: mpsc::UnboundedReceiver<Write>) {
+        while let Some(batch) = self.next_batch(&mut writes).await {
+            let Ok(writer) = spawn_blocking(move || self.write_batch(batch)).await else { return };
+            self = writer;
         }
+        let _ = spawn_blocking(move || self.close()).await;
+    }
+
+    fn write_batch(mut self, batch: Vec<Write>) -> Self {
+        let (changes, waiting): (Vec<_>, Vec<_>) =
+            batch.into_iter().map(|write| (write.changes, write.done)).unzip();
+        changes.into_iter().flatten().for_each(|change| self.unwritten.add(change));
+
+        let written = self.write();
+        for done in waiting {
+            // The caller may have been cancelled.
+            let _ = done.send(written.clone());
+        }
+        self
+    }
+
+    fn close(mut self) {
         if !self.unwritten.is_empty() {
             // Whoever has sent the changes knows the error.
             let _ = self.write();
@@ -269,17 +281,15 @@ impl Writer {
 
     /// Returns the changes that have arrived. While something is unwritten, it returns after a pause even if there are
     /// none. `None` means that all handles are dropped.
-    fn next_batch(&mut self, writes: &mpsc::Receiver<Write>) -> Option<Vec<Write>> {
-        let first = if self.unwritten.is_empty() {
-            Some(writes.recv().ok()?)
+    async fn next_batch(&mut self, writes: &mut mpsc::UnboundedReceiver<Write>) -> Option<Vec<Write>> {
+        let mut batch = Vec::new();
+        let receiving = writes.recv_many(&mut batch, MAX_BATCH);
+        let received = if self.unwritten.is_empty() {
+            Some(receiving.await)
         } else {
-            match writes.recv_timeout(backoff::next(&mut self.pauses)) {
-                Ok(write) => Some(write),
-                Err(RecvTimeoutError::Timeout) => None,
-                Err(RecvTimeoutError::Disconnected) => return None,
-            }
+            timeout(backoff::next(&mut self.pauses), receiving).await.ok()
         };
-        Some(first.into_iter().chain(writes.try_iter()).take(MAX_BATCH).collect())
+        (received != Some(0)).then_some(batch)
     }
 
     fn write(&mut self) -> Result<(), Error> {
@@ -332,10 +342,10 @@ mod tests {
     #[tokio::test]
     async fn the_format_is_written_and_a_newer_one_is_refused() {
         let dir = tempfile::tempdir().unwrap();
-        let (database, _, thread) = Database::open(dir.path()).unwrap();
+        let (database, _, writer) = Database::open(dir.path()).unwrap();
         database.write(vec![Change::Clear]).await.unwrap();
         drop(database);
-        thread.await.unwrap();
+        writer.await.unwrap();
         check_format(dir.path()).unwrap();
 
         let file = open_file(&dir.path().join(FILE)).unwrap();
@@ -351,7 +361,7 @@ mod tests {
     #[tokio::test]
     async fn everything_but_credentials_survives_a_restart() {
         let dir = tempfile::tempdir().unwrap();
-        let (database, saved, thread) = Database::open(dir.path()).unwrap();
+        let (database, saved, writer) = Database::open(dir.path()).unwrap();
         assert!(saved.tasks.is_empty());
         let status = TaskStatus::new(TaskState::Starting, "starting", SystemTime::UNIX_EPOCH);
         let changes = vec![
@@ -365,14 +375,14 @@ mod tests {
         let removal = Change::Directory(vec![("a".into(), None)]);
         database.write(vec![Change::Remove("t1".into()), removal]).await.unwrap();
         drop(database);
-        thread.await.unwrap();
+        writer.await.unwrap();
 
         let path = dir.path().join("tasks.db");
         let bytes = fs::read(&path).unwrap();
         assert!(!bytes.windows(20).any(|window| window == b"c2VjcmV0LXBhc3N3b3Jk"));
         assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o600);
 
-        let (_database, saved, _thread) = Database::open(dir.path()).unwrap();
+        let (_database, saved, _writer) = Database::open(dir.path()).unwrap();
         let [(task, Some(status))] = saved.tasks.as_slice() else { panic!("{saved:?}") };
         assert_eq!((task.id.as_str(), status.state()), ("t2", wire::TaskState::Starting));
         assert_eq!(saved.underlay.as_deref(), Some("192.0.2.1 4789"));
@@ -381,13 +391,13 @@ mod tests {
 
     /// Returns the number of tasks that the database had before.
     async fn save_tasks(dir: &Path, count: usize) -> usize {
-        let (database, saved, thread) = Database::open(dir).unwrap();
+        let (database, saved, writer) = Database::open(dir).unwrap();
         let tasks =
             (0..count).map(|number| Change::Task(Box::new(with_credentials(&format!("task{number}")))));
         database.write(tasks.collect()).await.unwrap();
 
         drop(database);
-        thread.await.unwrap();
+        writer.await.unwrap();
         saved.tasks.len()
     }
 

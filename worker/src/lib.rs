@@ -164,15 +164,15 @@ pub struct Worker {
     report_shutdown: CancellationToken,
     /// Ends everything.
     stop: CancellationToken,
-    /// The thread that writes the database.
-    database_thread: JoinHandle<()>,
+    /// The task that writes the database.
+    database_writer: JoinHandle<()>,
 }
 
 impl Worker {
     /// Adopts the containers that run on this node and starts to look for a manager. Returns at once. Must be called
     /// within a tokio runtime.
     pub fn start(config: Config) -> Result<Self, Error> {
-        let (database, saved, database_thread) = Database::open(&config.data_root.join(FOLDER))?;
+        let (database, saved, database_writer) = Database::open(&config.data_root.join(FOLDER))?;
         let node = config.node_info();
         let stop = CancellationToken::new();
         let underlay = saved.underlay.as_deref().and_then(Underlay::parse);
@@ -202,7 +202,7 @@ impl Worker {
             stop_agent: stop.child_token(),
             report_shutdown: CancellationToken::new(),
             stop,
-            database_thread,
+            database_writer,
         };
         worker.tracker.spawn(worker.leases.resume(saved.leases));
         let supervisor = Supervisor::new(worker.runner_context(&config, node.clone()), local_tasks_sender);
@@ -342,10 +342,10 @@ impl Worker {
         self.tracker.close();
         self.tracker.wait().await;
         self.networks.release().await;
-        let Self { database, instructions, leases, database_thread, .. } = self;
-        // The thread ends when all handles of the database are dropped and everything is written.
+        let Self { database, instructions, leases, database_writer, .. } = self;
+        // The writer ends when all handles of the database are dropped and everything is written.
         drop((database, instructions, leases));
-        let _ = database_thread.await;
+        let _ = database_writer.await;
     }
 
     /// Ends all tasks because the machine shuts down, and has the managers replace them. Their records and output stay.

@@ -2,19 +2,20 @@
 
 use std::collections::BTreeSet;
 use std::fs::{File, TryLockError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use super::live::{Live, refusal};
-use super::{Error, VolumeRef};
+use super::{Error, Machine, VolumeRef};
 use crate::blocking::block_on;
-use crate::runtime::containerd::{Barrier, Containerd, DataUser, MountFilter, Scope};
+use crate::runtime::containerd::{Barrier, DataUser, MountFilter, Scope};
 
 /// The time that a barrier waits for the starts and uploads that are under way.
 const BARRIER_TIMEOUT: Duration = Duration::from_secs(30);
 const LOCK_INTERVAL: Duration = Duration::from_millis(20);
 
 pub(super) struct Group<'a> {
-    runtime: &'a Containerd,
+    runtime: &'a Arc<dyn Machine>,
     pub members: Vec<Live>,
 }
 
@@ -26,7 +27,7 @@ pub(super) struct Exclusion {
 
 impl<'a> Group<'a> {
     pub fn locate<'v>(
-        runtime: &'a Containerd,
+        runtime: &'a Arc<dyn Machine>,
         volumes: impl IntoIterator<Item = &'v VolumeRef>,
     ) -> Result<Self, Error> {
         let located = volumes.into_iter().map(|volume| Live::locate(runtime.volumes(), volume));
@@ -55,14 +56,14 @@ impl<'a> Group<'a> {
 
     /// The running containers that mount a member.
     pub fn running_users(&self) -> Result<Vec<DataUser>, Error> {
-        let mut users = block_on(self.runtime.inventory.data_users(&self.scope(MountFilter::All)))?;
+        let mut users = block_on(self.runtime.data_users(&self.scope(MountFilter::All)))?;
         users.retain(|user| user.is_running);
         Ok(users)
     }
 
     pub fn exclude(&self, mounts: MountFilter) -> Result<Exclusion, Error> {
         let excluding = async {
-            let barrier = self.runtime.barriers.raise(self.scope(mounts)).await?;
+            let barrier = self.runtime.raise_barrier(self.scope(mounts)).await?;
             let mut fill_locks = Vec::new();
             for live in self.members.iter().filter(|live| !live.is_host_path() && live.exists()) {
                 fill_locks.push(lock_filling(live).await?);

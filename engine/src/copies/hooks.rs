@@ -22,12 +22,12 @@ use tokio_util::sync::CancellationToken;
 
 use super::group::Group;
 use super::store::{ensure_private, write_json};
-use super::{Error, Job, VolumeRef};
+use super::{Error, Job, Machine, VolumeRef};
 use crate::Owner;
 use crate::blocking::{block_on, blocking};
 use crate::health::Probed;
 use crate::runtime::ProcessId;
-use crate::runtime::containerd::{Containerd, DataUser};
+use crate::runtime::containerd::DataUser;
 
 const SERVICE_NAME_LABEL: &str = "com.docker.swarm.service.name";
 const MAX_OUTPUT_BYTES: usize = 500;
@@ -36,7 +36,7 @@ const ATTEMPTS: usize = 25;
 const RETRY: ExponentialBuilder = backoff::between(Duration::from_secs(1), Duration::from_secs(30));
 
 pub(super) struct Hooks {
-    runtime: Arc<Containerd>,
+    runtime: Arc<dyn Machine>,
     /// It has a file for each group whose closing hooks are pending.
     directory: PathBuf,
     /// One copy of a group at a time is between its hooks, or it would undo what the other has prepared.
@@ -58,7 +58,7 @@ struct HookCommand {
 }
 
 impl Hooks {
-    pub fn new(runtime: Arc<Containerd>, directory: PathBuf) -> Self {
+    pub fn new(runtime: Arc<dyn Machine>, directory: PathBuf) -> Self {
         Self { runtime, directory, locks: KeyedLocks::default(), failed: Notify::new() }
     }
 
@@ -200,7 +200,7 @@ impl Hooks {
         let exec = format!("hook-{}", key_of(group));
         let process = ProcessId { container: &task.id, exec: &exec };
         let Probed { exit_code, output } =
-            block_on(self.runtime.probes.run(process, &command.arguments, command.timeout, cancel))?;
+            block_on(self.runtime.run_hook(process, &command.arguments, command.timeout, cancel))?;
 
         let output = abridged_to(&output, MAX_OUTPUT_BYTES);
         match exit_code {

@@ -216,10 +216,12 @@ impl Session<'_> {
         writers: &[&str],
         limit: Duration,
     ) -> Result<Duration, Error> {
-        let frozen = self.copies.runtime.freezer.freeze(writers, limit).map_err(Error::Freeze)?;
-        failpoint::reached("copy: frozen");
-        let captured = sender.capture(frozen.deadline());
-        let pause = frozen.thaw();
+        let mut captured = Ok(());
+        let capture = &mut |deadline| {
+            failpoint::reached("copy: frozen");
+            captured = sender.capture(deadline);
+        };
+        let pause = self.copies.runtime.while_frozen(writers, limit, capture).map_err(Error::Freeze)?;
 
         PAUSES.observe([], pause.unwrap_or(limit));
         let pause = pause.ok_or(Error::PauseExceeded { limit })?;

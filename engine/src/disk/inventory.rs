@@ -48,7 +48,7 @@ impl Disk {
     /// For each volume, the name of one user's container that mounts it.
     fn containers_by_volume(&self) -> BTreeMap<String, String> {
         let mut names = BTreeMap::new();
-        for container in self.containers.list() {
+        for container in self.containers.iter().flat_map(|containers| containers.list()) {
             for volume in container.spec.volumes() {
                 names.insert(volume.to_owned(), container.name.trim_start_matches('/').to_owned());
             }

@@ -101,7 +101,8 @@ impl Disk {
 
     fn writers(&self, project: &str) -> Writers {
         let mut writers = Writers::default();
-        for container in self.containers.list().iter().filter(|it| it.state.status.is_active()) {
+        let containers = Vec::from_iter(self.containers.iter().flat_map(|containers| containers.list()));
+        for container in containers.iter().filter(|it| it.state.status.is_active()) {
             let config = &container.spec.config;
             let is_of_project = config.labels.get(PROJECT_LABEL).is_some_and(|own| own == project);
             for mount in config.mounts.iter().filter(|mount| !mount.read_only) {

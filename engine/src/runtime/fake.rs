@@ -1,6 +1,9 @@
 //! A fake runtime for tests. It records all calls, and fails where a test wants it to.
 
+mod volumes;
+
 use std::collections::{BTreeMap, VecDeque};
+use std::path::PathBuf;
 use std::time::{Duration, SystemTime};
 
 use compile_once::async_trait;
@@ -15,6 +18,7 @@ use crate::health::{HealthCheck, HealthSettings, Probed};
 use crate::image::{PullPhase, PullProgress, RegistryAuth, ResolvedImage};
 use crate::logs::{LogLine, LogQuery, LogStream};
 use crate::services::Bytes;
+use crate::volume::Volumes;
 
 /// A method of [`Runtime`] that can be made to fail or to hang.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -42,11 +46,13 @@ pub enum Fault {
 
 /// A started container runs until [`exit`](Fake::exit), a signal that it does not ignore, or [`Runtime::remove`]. Each
 /// call takes the next fault of its kind.
-#[derive(Debug, Default)]
+#[derive(Default)]
 pub struct Fake {
     state: Mutex<Records>,
     /// The number of changes, by which waiting calls notice them.
     changed: watch::Sender<u64>,
+    /// Without them, containers get no mounts.
+    volumes: Option<Volumes>,
 }
 
 #[derive(Debug, Default)]
@@ -66,6 +72,8 @@ struct Records {
 struct Container {
     config: ContainerConfig,
     status: Status,
+    /// The directories of its volumes.
+    mounted: Vec<PathBuf>,
 }
 
 impl Fake {
@@ -109,7 +117,7 @@ impl Fake {
 
     /// Adds a container, as if an earlier process had created it.
     pub fn put(&self, config: ContainerConfig, status: Status) {
-        self.lock().containers.insert(config.id.clone(), Container { config, status });
+        self.lock().containers.insert(config.id.clone(), Container { config, status, mounted: Vec::new() });
         self.announce();
     }
 
@@ -259,11 +267,12 @@ impl Runtime for Fake {
     }
 
     async fn create(&self, config: &ContainerConfig) -> Result<(), Error> {
+        let mounted = self.provide_volumes(config).await?;
         self.act(Call::Create, &config.id, |state| {
             if state.containers.contains_key(&config.id) {
                 return Err(Error::Exists { id: config.id.clone() });
             }
-            let container = Container { config: config.clone(), status: Status::Created };
+            let container = Container { config: config.clone(), status: Status::Created, mounted };
             state.containers.insert(config.id.clone(), container);
             Ok(())
         })
@@ -297,6 +306,7 @@ impl Runtime for Fake {
         });
         let exit = ended.await?;
         on_exit(&exit);
+        self.release_volumes(id).await;
         Ok(exit)
     }
 
@@ -351,7 +361,9 @@ impl Runtime for Fake {
             state.containers.remove(id);
             Ok(())
         })
-        .await
+        .await?;
+        self.remove_volumes(id).await;
+        Ok(())
     }
 
     async fn list(&self) -> Result<Vec<ContainerState>, Error> {

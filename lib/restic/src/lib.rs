@@ -17,6 +17,8 @@ mod location;
 mod messages;
 mod process;
 mod repository;
+#[cfg(debug_assertions)]
+pub mod stand_in;
 mod storage;
 mod version;
 

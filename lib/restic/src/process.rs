@@ -118,6 +118,10 @@ impl Call {
 
     /// Hands each line of the output to `on_line`, with its line break.
     pub(crate) async fn run(self, on_line: impl FnMut(&[u8]) -> Result<(), Error>) -> Result<(), Error> {
+        #[cfg(debug_assertions)]
+        if let Some(result) = crate::stand_in::run(&self.command, &self.files) {
+            return read_lines(&result?[..], on_line).await;
+        }
         self.run_with(|pipe| read_lines(pipe, on_line)).await
     }
 
@@ -208,7 +212,7 @@ fn stop(child: &mut Child, signal: Signal) -> io::Result<()> {
 
 /// A very long line arrives in pieces.
 async fn read_lines(
-    pipe: Receiver,
+    pipe: impl AsyncRead + Unpin,
     mut on_line: impl FnMut(&[u8]) -> Result<(), Error>,
 ) -> Result<(), Error> {
     let mut reader = BufReader::new(pipe);

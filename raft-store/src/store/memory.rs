@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use proto::Clock;
-use proto::model::Reachability;
+use proto::model::{NodeId, Reachability};
 use tokio::sync::watch;
 
 use super::{Backend, Inner, Store};
@@ -15,6 +15,7 @@ use crate::raft::leadership::Leadership;
 use crate::raft::membership::{self, Member};
 use crate::raft::membership_change::MembershipChange;
 use crate::read;
+use crate::shared_clock::SharedClock;
 use crate::state::change_set::Proposal;
 use crate::state::machine::{Outcome, Position, ReplicatedState};
 use crate::update::{self, Failure};
@@ -24,6 +25,8 @@ pub(crate) struct Memory {
     state: Mutex<State>,
     pub(crate) leadership: watch::Sender<Leadership>,
     pub(crate) members: watch::Sender<Vec<Member>>,
+    /// `None` if the store takes the time as it is given.
+    pub(crate) clock: Option<SharedClock>,
 }
 
 struct State {
@@ -44,6 +47,22 @@ impl Store {
     pub fn in_memory_with_clock(clock: Clock) -> Self {
         let feed = Arc::new(Feed::new(View::default()));
         Self(Arc::new(Inner { feed, clock, backend: Backend::Memory(Box::new(Memory::new())) }))
+    }
+
+    /// Makes a store in memory as a manager finds it at its start: with the state in `view`, and with the swarm's time
+    /// beginning at that of the `wall` clock. Its only member is the manager of `node_id`.
+    pub fn in_memory_from(view: View, wall: Clock, node_id: NodeId, addr: &str) -> Self {
+        let shared = SharedClock::new(wall);
+        let clock = shared.reader();
+        let memory = Memory { clock: Some(shared), ..Memory::new() };
+        memory.state.lock().state.tables = (*view).clone();
+        memory.members.send_modify(|members| {
+            members[0].node_id = node_id;
+            members[0].addr = addr.into();
+        });
+
+        let feed = Arc::new(Feed::new(view));
+        Self(Arc::new(Inner { feed, clock, backend: Backend::Memory(Box::new(memory)) }))
     }
 
     /// Makes the next `count` proposals conflict. Only for a store in memory.
@@ -77,6 +96,7 @@ impl Memory {
             state: Mutex::new(State { state: ReplicatedState::default(), conflicts: 0 }),
             leadership: watch::Sender::new(leadership),
             members: watch::Sender::new(vec![member]),
+            clock: None,
         }
     }
 

@@ -103,6 +103,14 @@ impl Barriers {
     }
 }
 
+#[cfg(any(test, feature = "fake"))]
+impl Barrier {
+    /// A barrier that holds no container back.
+    pub(crate) fn open(scope: Scope, users: Vec<DataUser>) -> Self {
+        Self { users, scope: Arc::new(scope), raised: watch::Sender::default() }
+    }
+}
+
 impl Drop for Barrier {
     fn drop(&mut self) {
         self.raised.send_modify(|raised| raised.retain(|scope| !Arc::ptr_eq(scope, &self.scope)));

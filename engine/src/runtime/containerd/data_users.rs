@@ -48,7 +48,7 @@ impl Scope {
         self.paths().any(|own| other.paths().any(|path| path.starts_with(own) || own.starts_with(path)))
     }
 
-    fn paths(&self) -> impl Iterator<Item = &PathBuf> {
+    pub(crate) fn paths(&self) -> impl Iterator<Item = &PathBuf> {
         self.volumes.iter().chain(&self.host_paths)
     }
 
