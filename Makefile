@@ -93,6 +93,14 @@ sim: ## Simulate managers and leases with thousands of seeds (SEEDS=<first>..<en
 		--config profile.dev.package.validit.debug-assertions=true -- --exact simulation::tests::many --ignored --nocapture
 	SWARMD_SIM_SEEDS=$(SEEDS) cargo test --locked -p lease --test simulation --config profile.dev.package.lease.opt-level=2
 
+HOST_SEEDS ?= 0..3
+
+.PHONY: robustness
+robustness: build ## Play an operator in thousands of random histories (SEEDS=<first>..<end>), and in some on real hosts (HOST_SEEDS=)
+	@scripts/setup run demo test slow
+	SEEDS=$(SEEDS) cargo test --locked --workspace --bins --tests --quiet -- --ignored --nocapture --exact many_histories_keep_the_invariants
+	HOST_SEEDS=$(HOST_SEEDS) cargo test --locked --workspace --bins --tests --quiet -- --ignored --nocapture data::robustness::
+
 FUZZ_SECONDS ?= 30
 
 .PHONY: fuzz

@@ -8,5 +8,6 @@ mod freezes;
 mod moves;
 pub mod peers;
 mod recovery;
+mod robustness;
 mod standbys;
 mod verification;

@@ -161,7 +161,7 @@ fn create_db(manager: &Host, node: &str) {
 }
 
 #[test]
-fn a_move_is_refused_cancelled_repeated_and_reverted() {
+fn a_move_is_refused_cancelled_and_repeated() {
     let lab = Lab::swarm("move-plain", 1, 1);
     let manager = lab.host(1);
     create_db(manager, "h2");
@@ -184,15 +184,12 @@ fn a_move_is_refused_cancelled_repeated_and_reverted() {
     manager.sh("swarmctl volume move --keep 2h data h1").prints("h2 keeps the previous data for 2h");
     assert_eq!(node_of(manager, "db"), "h1");
     wait_for_log(manager, "db", 1);
-    exec(manager, "db", "md5sum -c /data/sum; rm /data/table");
+    exec(manager, "db", "md5sum -c /data/sum");
     assert_eq!(
         manager.sh("swarmctl volume copy ls --format '{{.Purpose}} {{.Node}}'").ok().trim(),
         "replaced h2"
     );
 
-    manager.sh("swarmctl volume revert --force data").ok();
-    assert_eq!(node_of(manager, "db"), "h2");
-    exec(manager, "db", "md5sum -c /data/sum");
     manager.sh("swarmctl volume copy rm data $(swarmctl volume copy ls --quiet)").ok();
     manager.wait_output("swarmctl volume copy ls | grep replaced || echo none left", "none left");
 }

@@ -90,13 +90,6 @@ fn a_standby_takes_over_and_the_old_node_keeps_its_data_aside() {
     manager.wait_output("swarmctl status || true", "swarmctl volume revert shop_db");
     let diverged = format!("cat {}/volumes/.copies/*/data/rows || true", lab.host(2).data_root().display());
     lab.host(2).wait_output(&diverged, "lost");
-
-    // The way back needs no confirmation, since it loses nothing.
-    wait_for_standby(manager, "h1 h2 fresh");
-    exec(manager, "shop_db", "echo later >>/data/rows");
-    manager.sh("swarmctl volume promote shop_db").ok();
-    assert_eq!(node_of(manager, "shop_db"), "h2");
-    assert_eq!(exec(manager, "shop_db", "echo $(cat /data/rows)").trim(), "copied later");
 }
 
 #[test]

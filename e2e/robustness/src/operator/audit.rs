@@ -1,0 +1,59 @@
+//! Ends a history: repairs the swarm, solves its problems, and gets back all that it claims to have.
+
+use super::backups::{Backup, Fate};
+use super::{Checked, Operator, REFRESH_TIME};
+use crate::disks;
+use crate::report::Invariant;
+use crate::workload::Workload;
+
+impl Operator<'_> {
+    pub(super) fn audit(&mut self) -> Checked {
+        self.regain_quorum();
+        self.repair();
+        self.activate();
+        self.wait(REFRESH_TIME);
+        self.check()?;
+
+        self.solve_problems()?;
+        for workload in Workload::ALL.into_iter().filter(|workload| *workload != Workload::Cache) {
+            self.require_within_reach(workload)?;
+        }
+        if self.problems().is_some_and(|problems| problems.is_empty()) {
+            self.restore_backups()?;
+        }
+        Ok(())
+    }
+
+    fn require_within_reach(&mut self, workload: Workload) -> Checked {
+        let promised = self.models[&workload].promised(self.swarm.now());
+        if promised.is_empty() {
+            return Ok(());
+        }
+
+        let mut missing = &promised - &self.within_reach(workload);
+        for time in self.points(workload) {
+            if missing.is_empty() {
+                break;
+            }
+            self.enter(&format!("volume revert --to {time} {}", workload.volume()));
+            missing = &missing - &disks::union(&self.live_trees(workload));
+        }
+        Invariant::DataStays.require(missing.is_empty(), || {
+            format!("A disk has {} of {}, but no command offers it.", disks::names(&missing), workload.name())
+        })
+    }
+
+    fn restore_backups(&mut self) -> Checked {
+        let listed = self.complete_backups().unwrap_or_default();
+        let mut backups = self.backups.clone();
+        backups.retain(|backup| backup.fate == Fate::Stored && listed.contains(&backup.id));
+
+        for Backup { id, workload, volumes, writes, .. } in backups {
+            if !self.enter(&format!("backup restore {id}")).is_success {
+                return Invariant::AllIsWell.require(false, || format!("Backup {id} cannot be restored."));
+            }
+            writes.map_or(Ok(()), |wanted| self.require_live(workload, &volumes, &wanted))?;
+        }
+        Ok(())
+    }
+}

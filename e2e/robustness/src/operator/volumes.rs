@@ -1,0 +1,149 @@
+//! The steps that move volumes, and that use their standbys and other copies.
+
+use std::time::Duration;
+
+use serde_json::Value;
+
+use super::{Checked, Operator, contents, pick, text};
+use crate::disks::{self, Writes};
+use crate::report::Invariant;
+use crate::swarm::{Event, Node, WORKERS};
+use crate::workload::Workload;
+
+/// The purposes of the copies that exist only for the swarm's own work.
+const INTERNAL_COPIES: [&str; 2] = ["shadow", "incoming"];
+
+impl Operator<'_> {
+    /// Enters a command that starts an operation on the workload's volume. Returns whether it has succeeded.
+    pub(super) fn operate(&mut self, workload: Workload, line: &str) -> bool {
+        let is_done = workload != Workload::Cache && self.enter(line).is_success;
+        self.setup.is_solo_pinned |= is_done && workload == Workload::Solo && self.task(workload).is_some();
+        is_done
+    }
+
+    pub(super) fn move_volume(&mut self, workload: Workload, choice: usize) -> Checked {
+        let target = self.pick_other_node(workload, choice);
+        if !self.operate(workload, &format!("volume move {} {target}", workload.volume())) {
+            return Ok(());
+        }
+
+        let model = &self.models[&workload];
+        let wanted = &model.current & &self.writes_to(&[workload.volume()]);
+        let arrived = self.live_on(workload, target).unwrap_or_default();
+        let is_unknown = model.is_going_back || !self.follows_its_data(workload);
+        Invariant::SuccessIsTrue.require(is_unknown || arrived.is_superset(&wanted), || {
+            format!("{target} has {}, and not {}.", disks::names(&arrived), disks::names(&wanted))
+        })
+    }
+
+    pub(super) fn break_move(&mut self, workload: Workload, choice: usize) {
+        let target = self.pick_other_node(workload, choice);
+        let victim = self.home(workload).filter(|_| choice % 4 < 2).unwrap_or(target);
+        if self.operate(workload, &format!("volume move --detach {} {target}", workload.volume())) {
+            self.swarm.wait(Duration::from_millis(choice as u64 * 80));
+            self.lose(if choice.is_multiple_of(3) {
+                Event::Isolate(victim)
+            } else {
+                Event::PowerOff(victim)
+            });
+        }
+    }
+
+    pub(super) fn set_standby(&mut self, workload: Workload, flags: &str) {
+        self.operate(workload, &format!("volume update {flags} {}", workload.volume()));
+    }
+
+    pub(super) fn promote(&mut self, workload: Workload) -> Checked {
+        let standbys = self.standbys(workload);
+        if standbys.is_empty() || !self.operate(workload, &format!("volume promote {}", workload.volume())) {
+            return Ok(());
+        }
+
+        let mut nodes = standbys.iter().filter_map(|standby| Node::named(text(standby, "Node")));
+        let is_live = nodes.any(|node| self.live_on(workload, node).is_some());
+        Invariant::SuccessIsTrue.require(is_live, || "No standby has become the volume.".into())
+    }
+
+    pub(super) fn standbys(&mut self, workload: Workload) -> Vec<Value> {
+        let mut rows = self.list("volume standby ls").unwrap_or_default();
+        rows.retain(|row| Workload::owning(text(row, "Volumes")) == Some(workload) && row["Node"] != "");
+        rows
+    }
+
+    /// The ids of the copies that the swarm lists for the user.
+    pub(super) fn copies(&mut self, workload: Workload) -> Vec<String> {
+        let mut rows = self.list("volume copy ls").unwrap_or_default();
+        rows.retain(|row| {
+            row["Volume"] == workload.volume() && !INTERNAL_COPIES.contains(&text(row, "Purpose"))
+        });
+        Vec::from_iter(rows.iter().map(|row| text(row, "ID").to_owned()))
+    }
+
+    pub(super) fn writes_in_copy(&self, id: &str) -> Option<Writes> {
+        let trees = Vec::from_iter(disks::side_copies(self.swarm).into_iter().filter(|tree| tree.name == id));
+        (!trees.is_empty()).then(|| disks::union(&trees))
+    }
+
+    pub(super) fn revert(&mut self, workload: Workload, choice: usize) -> Checked {
+        let Some(id) = pick(self.copies(workload), choice) else { return Ok(()) };
+        let rows = self.list("volume copy ls").unwrap_or_default();
+        let members = rows.iter().filter(|row| row["ID"] == id).map(|row| text(row, "Volume").to_owned());
+        let volumes = Vec::from_iter(members);
+
+        let before = self.writes_in_copy(&id);
+        if !self.operate(workload, &format!("volume revert {} {id}", workload.volume())) {
+            return Ok(());
+        }
+        before.map_or(Ok(()), |wanted| self.require_live(workload, &volumes, &wanted))
+    }
+
+    /// The times of the points in the histories of standbys, which have no id of their own.
+    pub(super) fn points(&mut self, workload: Workload) -> Vec<String> {
+        let rows = self.list(&format!("volume history {}", workload.volume())).unwrap_or_default();
+        rows.iter().filter(|row| row["ID"] == "").map(|row| text(row, "Time").to_owned()).collect()
+    }
+
+    pub(super) fn rewind(&mut self, workload: Workload, choice: usize) -> Checked {
+        let Some(time) = pick(self.points(workload), choice) else { return Ok(()) };
+        if !self.operate(workload, &format!("volume revert --to {time} {}", workload.volume())) {
+            return Ok(());
+        }
+        let Some(task) = self.task(workload) else { return Ok(()) };
+
+        let model = &self.models[&workload];
+        let is_group = !self.ungrouped.contains(&workload);
+        let scope = if is_group { model.written.clone() } else { self.writes_to(&[workload.volume()]) };
+        let found = &contents(&task) & &scope;
+        // The listing drops the fraction of the second.
+        let until = humantime::parse_rfc3339(&time).expect("it is a time") + Duration::from_secs(1);
+
+        Invariant::SuccessIsTrue
+            .require(model.has_been(&found, &scope, until, self.swarm.is_simulated()), || {
+                format!("The volume has {}, which it did not have up to {time}.", disks::names(&found))
+            })
+    }
+
+    /// Fails unless these volumes have exactly the `wanted` writes: on the task's node, or else on some node.
+    pub(super) fn require_live(
+        &mut self,
+        workload: Workload,
+        volumes: &[String],
+        wanted: &Writes,
+    ) -> Checked {
+        let scope = self.writes_to(volumes);
+        let nodes = self.task(workload).map_or(WORKERS.into(), |task| vec![task.node]);
+        let found = Vec::from_iter(
+            nodes.into_iter().filter_map(|node| Some(&self.live_on(workload, node)? & &scope)),
+        );
+        Invariant::SuccessIsTrue.require(found.contains(wanted), || {
+            let found = Vec::from_iter(found.iter().map(disks::names)).join(", or ");
+            format!("The volume should have {}, but has {found}.", disks::names(wanted))
+        })
+    }
+
+    pub(super) fn remove_copy(&mut self, workload: Workload, choice: usize) {
+        if let Some(id) = pick(self.copies(workload), choice) {
+            self.enter(&format!("volume copy rm {} {id}", workload.volume()));
+        }
+    }
+}
