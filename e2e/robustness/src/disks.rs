@@ -62,6 +62,13 @@ pub fn side_copies(swarm: &dyn Swarm) -> Vec<Tree> {
     copies
 }
 
+/// The name of the volume to which a side copy belongs.
+pub fn volume_of(copy: &Tree) -> Option<String> {
+    let record = fs::read(copy.path.parent()?.with_extension("json")).ok()?;
+    let record: serde_json::Value = serde_json::from_slice(&record).ok()?;
+    Some(record["copy"]["volume"]["name"].as_str()?.into())
+}
+
 /// The writes in any file of any node, in whatever form it keeps them.
 pub fn traces(swarm: &dyn Swarm) -> Writes {
     let mut found = Writes::new();

@@ -109,9 +109,16 @@ impl Operator<'_> {
             return Ok(());
         }
         for standby in self.standbys(workload).iter().filter(|row| text(row, "State") == "fresh") {
-            let found = self.writes_in_copy(text(standby, "ID"));
-            let scope =
-                self.writes_to(&Vec::from_iter(text(standby, "Volumes").split(',').map(String::from)));
+            // A volume that has left the group keeps its copy, for the history.
+            let volumes = Vec::from_iter(text(standby, "Volumes").split(',').map(String::from));
+            let mut trees = disks::side_copies(self.swarm);
+            trees.retain(|tree| {
+                tree.name == text(standby, "ID")
+                    && disks::volume_of(tree).is_some_and(|it| volumes.contains(&it))
+            });
+
+            let found = (!trees.is_empty()).then(|| disks::union(&trees));
+            let scope = self.writes_to(&volumes);
             let model = &self.models[&workload];
             let is_whole = |found| model.has_been(found, &scope, self.swarm.now(), self.swarm.is_simulated());
 

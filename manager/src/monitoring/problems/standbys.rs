@@ -102,8 +102,15 @@ fn remedy(view: &Tables, group: &Protected, standby: &Standby, state: &State, no
     }
 
     match state {
-        State::Failing(_) if standby.missing_volume.is_some() => {
-            format!("Start on the standby, which still has the data: `swarmctl volume promote {name}`")
+        State::Failing(_) if let Some(missing) = &standby.missing_volume => {
+            if promotion::candidate(view, group, None, now).is_ok() {
+                format!("Start on the standby, which still has the data: `swarmctl volume promote {name}`")
+            } else {
+                format!(
+                    "Look for a copy or a backup: `swarmctl volume history {missing}`. Or start with an empty volume: \
+                     `swarmctl volume release {missing}`"
+                )
+            }
         }
         State::Failing(_) => format!(
             "Fix the cause; the managers keep trying. If {node} lacks room, free some or choose another node: \
