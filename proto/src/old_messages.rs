@@ -5,7 +5,6 @@
 //! that has one keeps it.
 
 use crate::model::{Registration, TaskCause, TaskId, TaskState};
-use crate::refusal_cause::RefusalCause;
 
 pub(crate) fn task_cause(state: TaskState, message: &str, err: &str) -> TaskCause {
     if state.is_terminal() {
@@ -67,15 +66,13 @@ pub(crate) fn registration(message: &str) -> Registration {
     }
 }
 
-/// Reads only the causes that `swarmctl` needs, since it is the only client that can meet an older daemon.
-pub(crate) fn refusal_cause(message: &str) -> Option<RefusalCause> {
-    if message.starts_with("this node is not a swarm manager") {
-        return Some(RefusalCause::NotAManager);
-    }
+pub(crate) fn is_not_a_manager(refusal: &str) -> bool {
+    refusal.starts_with("this node is not a swarm manager")
+}
 
-    let is_silent = message.starts_with("manager ") && message.contains(" did not answer within ");
-    (is_silent || message.starts_with("cannot connect to manager "))
-        .then_some(RefusalCause::ManagerUnreachable)
+pub(crate) fn is_manager_unreachable(refusal: &str) -> bool {
+    let is_silent = refusal.starts_with("manager ") && refusal.contains(" did not answer within ");
+    is_silent || refusal.starts_with("cannot connect to manager ")
 }
 
 /// Reads the error in `swarmctl info`. A removed node first reports its manager's refusal, and a few seconds

@@ -38,7 +38,11 @@ impl RefusalCause {
     pub fn of(status: &Status) -> Option<Self> {
         match status.metadata().get(METADATA_KEY) {
             Some(name) => Self::ALL.into_iter().find(|cause| name == cause.name()),
-            None => old_messages::refusal_cause(status.message()),
+            // `swarmctl` is the only client that can meet an older daemon, and it needs no other cause.
+            None if old_messages::is_not_a_manager(status.message()) => Some(Self::NotAManager),
+            None => {
+                old_messages::is_manager_unreachable(status.message()).then_some(Self::ManagerUnreachable)
+            }
         }
     }
 }
