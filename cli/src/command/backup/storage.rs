@@ -17,7 +17,7 @@ pub struct StorageFlags {
     #[arg(long)]
     region: Option<String>,
     /// Put the S3 bucket's name in the host name (dns) or in the path [default: auto]
-    #[arg(long, value_name = "STYLE", value_parser = ["auto", "dns", "path"])]
+    #[arg(long, value_name = "STYLE", value_parser = ["auto", "dns", "path"], ignore_case = true)]
     bucket_lookup: Option<String>,
     /// Trust this CA for the S3 server, instead of the public ones
     #[arg(long, value_name = "FILE")]
@@ -38,7 +38,7 @@ impl StorageFlags {
             region: self.region.clone().unwrap_or_default(),
             ca_pem: ca_pem.unwrap_or_default(),
             host_keys: self.host_key.clone().unwrap_or_default(),
-            bucket_lookup: self.bucket_lookup.clone().unwrap_or_default(),
+            bucket_lookup: self.bucket_lookup.as_deref().unwrap_or_default().to_ascii_lowercase(),
         })
     }
 }
