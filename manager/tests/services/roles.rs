@@ -36,7 +36,7 @@ const VIEWER: &str = "Control/GetNode Control/ListNodes Control/GetTask Control/
     GetStackRevision \
     .Logs/ Summaries/ WhoAmI GetDashboard CreateLogin LogIn LogOut Images/List Operations/List Volumes/List Node/Info Node/ListEvents ListFlows \
     Backups/List Standbys/List Operations/History";
-const NOT_FOR_VIEWERS: [&str; 2] = ["Summaries/ListSecrets", "Summaries/ListConfigs"];
+const NOT_FOR_VIEWERS: [&str; 3] = ["Summaries/ListSecrets", "Summaries/ListConfigs", "Volumes/ListNodeData"];
 /// A viewer may trace only between two services.
 const OPERATOR: &str = "Control/UpdateNode RouteWeights RouteMaintenance RemoveTask Service Control/CreateNetwork Control/RemoveNetwork Secret Config Stack \
     OneOff Keys/Rotate Operations/ Diagnosis/Trace ResolveImage Policies/ Images/Upload Backups/Create Backups/Restore \

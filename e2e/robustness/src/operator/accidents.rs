@@ -1,5 +1,6 @@
 //! The steps that lose data, nodes, time or the managers' state.
 
+use std::collections::btree_map::Entry;
 use std::fs;
 use std::time::Duration;
 
@@ -71,8 +72,8 @@ impl Operator<'_> {
             Event::Isolate(node) => (node, Event::Reconnect(node)),
             _ => unreachable!("{event:?} loses no node"),
         };
-        if !self.away.contains_key(&node) {
-            self.away.insert(node, repair);
+        if let Entry::Vacant(entry) = self.away.entry(node) {
+            entry.insert(repair);
             self.disturb(event);
         }
     }

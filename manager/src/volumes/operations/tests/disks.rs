@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};
+use std::time::{Duration, SystemTime};
 
 use proto::copy::command::Kind;
 use proto::copy::{
@@ -23,7 +24,7 @@ pub struct Disks {
     /// An activation may take writes back.
     pub accepts_loss: bool,
     last_generation: u64,
-    /// The start of the latest refresh.
+    /// The instant of the latest refresh.
     history_time: Option<prost_types::Timestamp>,
 }
 
@@ -68,7 +69,9 @@ impl Disks {
                 Some(outcome::Kind::SetAside(SetAside { copies: self.states(node) }))
             }
             Kind::Receive(receive) => {
-                self.history_time = receive.history_time;
+                // A refresh sees its instant a little after its start.
+                let start = receive.history_time.and_then(|time| SystemTime::try_from(time).ok());
+                self.history_time = start.map(|start| (start + Duration::from_micros(100)).into());
                 None
             }
             Kind::Thin(thin) => {
