@@ -94,7 +94,7 @@ impl Reconciler for Placer {
         match action {
             Action::End { standby, reason } => tracing::info!(%standby, reason, "a standby has ended"),
             Action::SetAside { standby, reason } => {
-                tracing::info!(%standby, reason, "a standby was set aside")
+                tracing::info!(%standby, reason, "a standby was set aside");
             }
             Action::Add { .. } | Action::Expedite(_) | Action::FollowDisk { .. } => {}
         }

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};
-use std::time::{Duration, SystemTime};
 
 use proto::copy::command::Kind;
 use proto::copy::{
