@@ -2,6 +2,7 @@
 
 use e2e::bench::{median, seconds};
 use e2e::s3::S3;
+use e2e::wait;
 
 use crate::files;
 use crate::site::{LONG, Site};
@@ -19,10 +20,13 @@ pub fn cost(site: &Site, mib: usize) -> [f64; 4] {
     let without = timed("0");
     let with = timed("24h");
 
+    let points = || site.sh("swarmctl volume history --quiet data").lines().count();
     let before = history_mib(site);
     site.sh("swarmctl volume update --every 1s data");
     for _ in 0..KEPT_REFRESHES {
+        let earlier = points();
         files::change_one_percent(&site.data());
+        wait("the next point", LONG, || if points() > earlier { Ok(()) } else { Err("there is none") });
         site.wait_for_refresh();
     }
     [with, without, history_mib(site) - before, (KEPT_REFRESHES * mib) as f64 / 100.0]

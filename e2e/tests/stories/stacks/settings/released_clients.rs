@@ -75,7 +75,7 @@ const LISTS: &[(&str, &str, &str)] = &[
     ("stack ls", "", "bank"),
     ("stack services", "shop", "shop_at-most-one"),
     ("stack ps", "bank", "bank_db"),
-    ("stack history", "bank", "deployed"),
+    ("stack history", "bank", "Deployed"),
     ("route ls", "", "f.test"),
     ("token ls", "", "ci"),
     ("volume standby ls", "", "bank_db"),
