@@ -1,4 +1,4 @@
-//! What one workload has written, and what the operator may expect of that data.
+//! The writes of one workload, and the operator's expectations of them.
 //!
 //! The model knows nothing of placements, epochs or copies. It has three rules:
 //!

@@ -49,7 +49,7 @@ struct Operator<'a> {
     writes: BTreeMap<u32, String>,
 }
 
-/// What the operator has told the managers. A restore of their state takes it back.
+/// The operator's requests to the managers. A restore of their state takes them back.
 #[derive(Clone, Default)]
 struct Setup {
     is_shop_renamed: bool,

@@ -30,7 +30,7 @@ pub struct Violation {
 
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub struct Report {
-    /// What the operator has typed and read, and what has happened meanwhile.
+    /// The operator's commands with their output, and the events in between.
     pub transcript: Vec<String>,
     pub violation: Option<Violation>,
 }

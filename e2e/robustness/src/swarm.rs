@@ -21,7 +21,7 @@ pub struct Task {
 }
 
 pub struct Output {
-    /// False also if the operator has lost patience, and pressed Ctrl-C.
+    /// A command that the operator has interrupted counts as failed.
     pub is_success: bool,
     pub stdout: String,
     pub stderr: String,

@@ -56,7 +56,7 @@ const SIGNS: &[(ErrorKind, &[&str])] = &[
     (ErrorKind::NotFound, &["does not exist", "no such file"]),
 ];
 
-/// What restic was asked to do, as far as that changes the meaning of its complaints.
+/// The kind of call, which changes the meaning of some complaints.
 #[derive(Clone, Default)]
 pub(crate) enum Work {
     Backup,

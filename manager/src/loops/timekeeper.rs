@@ -16,9 +16,9 @@ use super::reconcile::LeaderContext;
 use crate::objects::capabilities;
 use crate::timeline;
 
-/// How often the leader reads the clocks.
+/// The time between two readings of the clocks.
 const POLL_PERIOD: Duration = Duration::from_secs(30);
-/// How often it writes while something ages. A new leader keeps that for up to this much longer.
+/// The time between two writes while data ages. A change of leader keeps that data up to this much longer.
 const RECORD_PERIOD: Duration = Duration::from_mins(10);
 /// A shorter gap is an election or a restart.
 const MIN_GAP: Duration = Duration::from_mins(1);
@@ -34,7 +34,7 @@ struct Reading {
     now: SystemTime,
     /// The time that it would be without a jump. `None` at the leader's first look.
     expected: Option<SystemTime>,
-    /// How far `now` is ahead of the machine's clock.
+    /// The lead of `now` over the machine's clock.
     lead: Duration,
 }
 

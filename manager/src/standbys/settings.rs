@@ -57,7 +57,7 @@ pub fn update(
     Ok(warnings.chain(conflict_with_file(tx, name)).collect())
 }
 
-/// Stores a volume to which `settings` were applied. A history of 0 also deletes those of earlier standbys.
+/// Stores a volume to which `settings` were applied. A history of 0 also deletes earlier standbys' histories.
 pub fn save(tx: &mut Transaction, volume: Volume, settings: &VolumeSettings) {
     let name = volume.id.clone();
     let ids = Vec::from_iter(volume.side_copies.iter().map(|copy| copy.id.clone()));

@@ -24,7 +24,7 @@ use super::{affinity, disks};
 /// The last second of the year 9999. Later times cannot be printed.
 const MAX_TIME: Duration = Duration::from_secs(253_402_300_799);
 
-/// What the nodes that have answered hold under each name.
+/// The data under each name, on the nodes that have answered.
 pub struct Sightings<'a> {
     survey: &'a Survey,
     by_name: BTreeMap<&'a str, BTreeMap<&'a NodeId, &'a InventoryItem>>,

@@ -94,7 +94,7 @@ impl Extent<'_> {
 pub trait Visitor {
     fn record(&mut self, record: &Record) -> Result<()>;
 
-    /// Starts the contents of a whole file with those of a file that never changes.
+    /// Takes the initial contents of a whole file from a file that never changes.
     fn base(&mut self, file: &File) -> Result<()>;
 
     fn extent(&mut self, extent: Extent<'_>) -> Result<()>;

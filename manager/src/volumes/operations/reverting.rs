@@ -136,7 +136,7 @@ fn check_source_of_standby(view: &Tables, copies: &CopySet) -> Result<(), Error>
     }
 }
 
-/// The copies that show the same instant as this volume's. A standby also has those of volumes that have left it.
+/// The copies that show the same instant as this volume's. A standby also keeps copies of volumes that have left it.
 pub fn made_with(view: &Tables, name: &VolumeName, id: &CopyId) -> Result<CopySet, Error> {
     let record = |name: &VolumeName| view.volumes().get(name)?.side_copy(id);
     let found = record(name).zip(CopySet::by_id(view, id));
