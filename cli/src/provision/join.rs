@@ -9,6 +9,7 @@ use super::destination::Remote as _;
 use super::machine::{Daemon, Joined, firewall_warnings};
 use super::plan::Action;
 use crate::client::{Answer as _, Client, explain, resolve};
+use crate::output::warning::warn;
 
 pub struct Joining {
     pub role: Role,
@@ -47,15 +48,14 @@ impl Joining {
 /// Adds the remedy to an error that says that the machine cannot connect to `manager`.
 async fn with_closed_port(error: Error, swarm: &Client, manager: &str) -> Error {
     let port = format!("{}/tcp", manager.rsplit(':').next().unwrap_or_default());
-    let warnings = firewall_warnings(swarm).await.unwrap_or_default();
-    let remedy = warnings.into_iter().find(|warning| warning.contains(&port)).unwrap_or_else(|| {
-        format!(
-            "open {port} from this machine to the managers, in their firewalls (\"ufw allow {port}\", \
-             \"firewall-cmd --add-port={port}\") and security groups; a manager behind NAT must advertise its \
-             public address"
-        )
-    });
-    anyhow!("{error}; {remedy}")
+    for warning in firewall_warnings(swarm).await.unwrap_or_default() {
+        warn(warning);
+    }
+    anyhow!(
+        "{error}; open {port} from this machine to the managers, in their firewalls (\"ufw allow {port}\", \
+         \"firewall-cmd --add-port={port}\") and security groups; a manager behind NAT must advertise its \
+         public address"
+    )
 }
 
 pub async fn forget_removal(daemon: Daemon, action: &Action) -> Result<Daemon> {

@@ -86,6 +86,7 @@ pub(super) fn merge(deploy: &Condition, service: &str, trouble: &Condition) -> O
         return None;
     }
 
+    // The same sentence is not shown twice.
     let reason = if deploy.reason.contains(cause::without_node(&trouble.reason)) {
         deploy.reason.clone()
     } else {
