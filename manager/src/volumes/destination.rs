@@ -4,7 +4,7 @@ use std::collections::HashSet;
 use std::time::SystemTime;
 
 use proto::capabilities::Capability;
-use proto::model::{Node, Service, Slot, Task, TaskCause};
+use proto::model::{Availability, Node, NodeState, Service, Slot, Task, TaskCause};
 use raft_store::Tables;
 
 use super::group::Group;
@@ -98,7 +98,7 @@ impl<'a> Trial<'a> {
     fn place_all(&mut self, node: &Node) -> Result<(), String> {
         let name = node.name();
         let index = self.nodes.index_of(&node.id).filter(|_| placement::accepts_tasks(self.view, node));
-        let index = index.ok_or_else(|| format!("node {name} {}", placement::condition(node)))?;
+        let index = index.ok_or_else(|| unavailable(node))?;
         if !node.can(Capability::VolumeCopies) {
             return Err(format!(
                 "node {name} runs {}, which cannot copy volumes: upgrade it",
@@ -119,6 +119,15 @@ impl<'a> Trial<'a> {
         }
         Ok(())
     }
+}
+
+fn unavailable(node: &Node) -> String {
+    let name = node.name();
+    let fact = format!("node {name} {}", placement::condition(node));
+    if node.spec.availability == Availability::Active || node.status.state == NodeState::Down {
+        return fact;
+    }
+    format!("{fact}, and takes tasks again after \"swarmctl node update --availability active {name}\"")
 }
 
 fn misfit(task: &Task, node: &str, cause: TaskCause, reason: &str) -> String {
