@@ -5,7 +5,9 @@
 use std::path::Path;
 use std::time::{Duration, SystemTime};
 
-use proto::model::{CopyPurpose, OperationKind, OperationState, Volume, VolumeKind, VolumeOperation};
+use proto::model::{
+    CopyPurpose, OperationKind, OperationState, SideCopy, Volume, VolumeKind, VolumeOperation,
+};
 use proto::stats::{Condition, ProblemCode};
 use raft_store::Tables;
 
@@ -68,19 +70,28 @@ pub(super) fn found_copy(view: &Tables, volume: &Volume) -> Option<Condition> {
     let copy =
         found.filter(|copy| !side_copies::is_superseded(volume, copy)).max_by_key(|copy| copy.taken_at)?;
     let name = &volume.id;
-    let time = side_copies::time_of(copy);
     let node = disks::hostname(view, &copy.place);
     let arguments = format!("{name} {}", copy.id);
 
-    let reason =
-        format!("the restored swarm has found a copy from {time} on node {node}, which no task uses");
-    let mut remedy = format!(
-        "See `swarmctl volume copy ls {name}` for others. To use it: `swarmctl volume revert {arguments}`"
-    );
+    let mut remedy = format!("See `swarmctl volume copy ls {name}` for others");
+    let subject = if is_incomplete(view, copy) {
+        "an incomplete copy".into()
+    } else {
+        remedy.push_str(&format!(". To use it: `swarmctl volume revert {arguments}`"));
+        format!("a copy from {}", side_copies::time_of(copy))
+    };
     if listing::is_current_certain(view, volume) {
         remedy.push_str(&format!(". To delete it: `swarmctl volume copy rm {arguments}`"));
     }
+
+    let reason = format!("the restored swarm has found {subject} on node {node}, which no task uses");
     Some(warning(ProblemCode::DataLeftBehind, "copy found", &reason, &remedy))
+}
+
+/// Returns whether the node has listed the found copy without a generation.
+fn is_incomplete(view: &Tables, copy: &SideCopy) -> bool {
+    let has_listed = view.node(copy.node()).is_some_and(|node| !node.owes_inventory);
+    has_listed && copy.generation == 0 && copy.retire_before.is_none()
 }
 
 /// Backups and standbys have problems of their own.

@@ -42,10 +42,8 @@ pub fn forget_missing(tx: &mut Transaction, node: &NodeId, states: &[SideCopySta
     };
 
     for name in Vec::from_iter(tx.volumes().with_side_copies().map(|volume| volume.id.clone())) {
-        let is_missing = |copy: &SideCopy| {
-            let is_set_aside = copy.purpose == CopyPurpose::Found && copy.retire_before.is_none();
-            is_set_aside && copy.node() == node && !is_listed(&name, &copy.id)
-        };
+        let is_missing =
+            |copy: &SideCopy| is_set_aside(copy) && copy.node() == node && !is_listed(&name, &copy.id);
         edit::change(tx, &name, |volume| volume.side_copies.retain(|copy| !is_missing(copy)));
     }
 }
@@ -69,17 +67,24 @@ fn with_copy(view: &Tables, node: &NodeId, state: &SideCopyState, now: SystemTim
         None if is_name(name.as_str()) => Volume::new(name, VolumeKind::Named),
         None => return None,
     };
-    if volume.side_copy(&id).is_some() || CopySet::by_id(view, &id).is_some_and(|known| known.node != *node) {
+    if CopySet::by_id(view, &id).is_some_and(|known| known.node != *node) {
         return None;
     }
+    if volume.side_copy(&id).is_none() {
+        volume.side_copies.push(SideCopy::new(id.clone(), view.node(node)?, CopyPurpose::Found));
+    }
 
+    // The snapshot has no generation of a standby.
+    let is_unknown = |copy: &SideCopy| is_set_aside(copy) && copy.generation == 0;
+    let copy = volume.side_copies.iter_mut().find(|copy| copy.id == id && is_unknown(copy))?;
     let taken_at = state.taken_at.and_then(|at| SystemTime::try_from(at).ok());
-    volume.side_copies.push(SideCopy {
-        generation: state.generation,
-        taken_at: taken_at.filter(|at| (SystemTime::UNIX_EPOCH..=now).contains(at)),
-        ..SideCopy::new(id, view.node(node)?, CopyPurpose::Found)
-    });
+    copy.generation = state.generation;
+    copy.taken_at = copy.taken_at.or(taken_at.filter(|at| (SystemTime::UNIX_EPOCH..=now).contains(at)));
     Some(volume)
+}
+
+fn is_set_aside(copy: &SideCopy) -> bool {
+    copy.purpose == CopyPurpose::Found && copy.retire_before.is_none()
 }
 
 fn is_name(text: &str) -> bool {

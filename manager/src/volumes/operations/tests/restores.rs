@@ -9,6 +9,7 @@ use proto::stats::{Condition, ProblemCode};
 use raft_store::{Tables, Transaction};
 use tokio::time::sleep;
 
+use super::disks::Data;
 use super::swarm::{Fault, Swarm};
 use super::{KEEP, OPTIONS, SETTLING, is_activation, start_move, succeeds};
 use crate::fixtures::node_id;
@@ -254,6 +255,29 @@ async fn a_snapshot_from_the_middle_of_a_switch_does_not_retire_the_new_data() {
         swarm.running_on(1, 2).await;
     })
     .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_a_complete_copy_that_was_found_is_offered_for_a_revert() {
+    for is_complete in [true, false] {
+        Swarm::run(async |swarm| {
+            swarm.create(1, &["db"]).await;
+            let policy = StandbyPolicy { count: 1, ..StandbyPolicy::default() };
+            let wanted = VolumeSettings { standby: Some(policy), copies: None };
+            swarm.update(|tx| settings::update(tx, &"db".into(), &wanted)).await;
+            swarm.until("a standby", |view| view.standbys().iter().find_map(|it| it.as_of)).await;
+
+            restore(swarm, &save(swarm)).await;
+            if !is_complete {
+                swarm.disks.lock().side.values_mut().for_each(|data| *data = Data::default());
+            }
+            take_inventories(swarm, &[]).await;
+
+            let problem = problems_of(swarm, "db").remove(0);
+            assert_eq!(problem.remedy.contains("volume revert"), is_complete, "{problem:?}");
+        })
+        .await;
+    }
 }
 
 #[tokio::test(start_paused = true)]
