@@ -130,7 +130,16 @@ impl Operator<'_> {
         volumes: &[String],
         wanted: &Writes,
     ) -> Checked {
+        // Without their service, the volumes may each have gone to another node.
+        let volumes_per_check = if self.ungrouped.contains(&workload) { 1 } else { volumes.len().max(1) };
+        volumes
+            .chunks(volumes_per_check)
+            .try_for_each(|together| self.require_together(workload, together, wanted))
+    }
+
+    fn require_together(&mut self, workload: Workload, volumes: &[String], wanted: &Writes) -> Checked {
         let scope = self.writes_to(volumes);
+        let wanted = &(wanted & &scope);
         let nodes = self.task(workload).map_or(WORKERS.into(), |task| vec![task.node]);
         let found = Vec::from_iter(
             nodes.into_iter().filter_map(|node| Some(&self.live_on(workload, node)? & &scope)),

@@ -31,7 +31,7 @@ const IMAGE: &str = "192.0.2.100:5000/app:1";
 const PATIENCE: Duration = Duration::from_secs(40);
 /// The most time that passes while bytes are in a unix socket. Paused time would skip to the next timer.
 const SOCKET_LATENCY: Duration = Duration::from_millis(20);
-/// That of the only member of a store in memory.
+/// A store in memory has one member, with this id.
 const RAFT_ID: u64 = 1;
 
 pub struct Simulation {
