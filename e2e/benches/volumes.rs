@@ -2,7 +2,7 @@
 //!
 //! | Environment variable | Meaning |
 //! |---|---|
-//! | `SWARMD_VOLUMES_CASES` | some of `large small database standby history rewind backup memory` |
+//! | `SWARMD_VOLUMES_CASES` | some of `large small database standby history rewind xfs backup memory` |
 //! | `SWARMD_VOLUMES_PERCENT` | scales all sizes, 100 by default |
 //! | `SWARMD_VOLUMES_ROUNDS` | the rounds behind each median, each in a new lab, 1 by default |
 
@@ -21,7 +21,7 @@ use e2e::bench::{SLOW_RUNS, Table, grouped, median, seconds};
 use e2e::s3::S3;
 use e2e::{peak_kib, reset_peak, resident_kib};
 
-use self::site::Site;
+use self::site::{ON_XFS, Site};
 
 const IDLE_REFRESHES: usize = 5;
 const PAUSES: &str = "swarm_volume_copy_pause_seconds_count";
@@ -57,13 +57,13 @@ fn main() {
             format!("history of {} such refreshes, against the changed bytes", history::KEPT_REFRESHES);
         table.compare(&name, "MiB", space, changed);
     }
-    if let Some([rewind, restore]) = measure("rewind", |site| history::downtime(site, mib)) {
-        table.compare(
-            "a rewind over one such refresh, against a restore from a backup",
-            "s",
-            rewind,
-            restore,
-        );
+    for (case, name) in [
+        ("rewind", "a rewind over one such refresh, against a restore from a backup"),
+        (ON_XFS, "the same on XFS"),
+    ] {
+        if let Some([rewind, restore]) = measure(case, |site| history::downtime(site, mib)) {
+            table.compare(name, "s", rewind, restore);
+        }
     }
     if let Some([ours, restic]) = measure("backup", |site| backup(site, mib)) {
         table.compare(&format!("first backup of {size}, against restic"), "s", ours, restic);

@@ -3,13 +3,13 @@
 
 use std::path::PathBuf;
 
-use crate::Host;
 use crate::command::run;
+use crate::{Host, Output};
 
 /// The image is sparse.
 const SIZE: &str = "4G";
 
-/// An ext4 file system in a file of the host's folder. The lab unmounts it when it ends.
+/// A file system in a file of the host's folder. The lab unmounts it when it ends.
 pub struct DataDisk<'a> {
     host: &'a Host,
     image: String,
@@ -17,10 +17,19 @@ pub struct DataDisk<'a> {
 }
 
 impl<'a> DataDisk<'a> {
-    /// The host's daemon must not have run yet.
+    /// Makes an ext4. The host's daemon must not have run yet.
     pub fn attach(host: &'a Host) -> Self {
+        Self::formatted(host, |image| run("mkfs.ext4", &["-q", "-m0", image, SIZE]))
+    }
+
+    /// Like [`attach`](Self::attach), with an XFS that has room for benchmarks.
+    pub fn attach_xfs(host: &'a Host) -> Self {
+        Self::formatted(host, |image| run("mkfs.xfs", &["-q", "-d", &format!("file,name={image},size=16g")]))
+    }
+
+    fn formatted(host: &'a Host, format: impl FnOnce(&str) -> Output) -> Self {
         let image = host.folder().join("disk.img").display().to_string();
-        run("mkfs.ext4", &["-q", "-m0", &image, SIZE]).ok();
+        format(&image).ok();
 
         let disk = Self { host, image, mount_point: host.data_root().display().to_string() };
         disk.mount();

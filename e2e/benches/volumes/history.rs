@@ -1,8 +1,10 @@
 //! The cost of a standby's history, and the time that a rewind takes.
 
+use std::time::{Duration, Instant};
+
 use e2e::bench::{median, seconds};
 use e2e::s3::S3;
-use e2e::wait;
+use e2e::{wait, wait_precisely};
 
 use crate::files;
 use crate::site::{LONG, Site};
@@ -64,9 +66,19 @@ fn timed_refresh(site: &Site) -> f64 {
     files::change_one_percent(&site.data());
     site.settle();
 
-    let took = seconds(|| site.refresh_now());
+    let called = Instant::now();
+    site.sh("swarmctl volume update --every 1s data");
+    // The page of metrics may be a second old. This age is rounded down, but the previous refresh is long past.
+    wait_precisely("a refresh", LONG, || {
+        let age = site.sh("swarmctl volume standby ls --format '{{.Age}}'");
+        proto::units::parse_duration(age.trim())
+            .filter(|age| *age <= called.elapsed().max(Duration::from_secs(1)))
+            .ok_or(age)
+    });
+    let took = called.elapsed();
+
     site.sh("swarmctl volume update --every 1h data");
-    took
+    took.as_secs_f64()
 }
 
 fn history_mib(site: &Site) -> f64 {

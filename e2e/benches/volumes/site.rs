@@ -3,9 +3,13 @@
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
+use e2e::disk::DataDisk;
 use e2e::{Background, Host, Lab, wait, wait_precisely};
 
 pub const LONG: Duration = Duration::from_secs(1200);
+
+/// The case whose nodes keep their data on a file system with reflinks.
+pub const ON_XFS: &str = "xfs";
 
 /// rsync's destination on the second node.
 pub const RSYNC_COPY: &str = "/srv/copy";
@@ -16,14 +20,16 @@ const METRICS: &str = "127.0.0.1:9323";
 const SETTLING_TIME: Duration = Duration::from_secs(3);
 
 pub struct Site {
-    _sshd: Background,
+    _sshd: Option<Background>,
     pub lab: Lab,
 }
 
 impl Site {
     pub fn new(case: &str) -> Self {
-        let lab = Lab::with_own_folders(&format!("bench volumes, {case}"), 2);
-        let sshd = lab.host(2).serve_ssh();
+        let name = format!("bench volumes, {case}");
+        let is_on_xfs = case == ON_XFS;
+        let lab = if is_on_xfs { lab_on_xfs(&name) } else { Lab::with_own_folders(&name, 2) };
+        let sshd = (!is_on_xfs).then(|| lab.host(2).serve_ssh());
         for host in lab.hosts() {
             host.launch_with_defaults_and(&["--metrics-addr", METRICS, "--insecure-registry", "0.0.0.0/0"]);
         }
@@ -69,7 +75,7 @@ impl Site {
 
     /// Makes new data like old data: it is on the disk, and was not written a moment ago.
     pub fn settle(&self) {
-        self.sh("sync --file-system /srv");
+        self.sh("sync");
         std::thread::sleep(SETTLING_TIME);
     }
 
@@ -127,4 +133,13 @@ impl Site {
         let metrics = self.sh(&format!("curl -fsS --noproxy '*' http://{METRICS}/metrics"));
         metrics.lines().find(|line| line.starts_with(name))?.rsplit(' ').next()?.parse().ok()
     }
+}
+
+/// Hosts with mounts of their own would not see the disks, so this lab cannot serve SSH.
+fn lab_on_xfs(name: &str) -> Lab {
+    let lab = Lab::new(name, 2);
+    for host in lab.hosts() {
+        DataDisk::attach_xfs(host);
+    }
+    lab
 }
