@@ -116,8 +116,10 @@ pub fn volumes(view: &Tables, scope: &BackupScope) -> BTreeSet<VolumeName> {
 
 /// Returns whether the scope has neither services nor volumes any more.
 pub fn is_gone(view: &Tables, scope: &BackupScope) -> bool {
-    let exists =
-        |name: &VolumeName| view.volumes().get(name).is_some() || group::of_volume(view, name).is_ok();
+    let exists = |name: &VolumeName| {
+        view.volumes().get(name).is_some_and(|volume| volume.has_data())
+            || group::of_volume(view, name).is_ok()
+    };
     *scope != BackupScope::Everything
         && services(view, scope).next().is_none()
         && !volumes(view, scope).iter().any(exists)

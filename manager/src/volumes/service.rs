@@ -128,7 +128,8 @@ impl Volumes {
         }
         if !survey.copy(view, volume).is_some_and(|holding| holding.exists) {
             return Err(Error::Precondition(format!(
-                "node {hostname} has no {subject}: \"swarmctl volume move\" takes the data there"
+                "node {hostname} has no {subject}: \"swarmctl volume move {} {hostname}\" takes the data there",
+                volume.id
             )));
         }
         Ok(())

@@ -51,13 +51,13 @@ pub async fn list(client: &Client) -> Result<BTreeMap<VolumeName, Volume>> {
     Ok(placed.into_iter().map(|volume| (volume.id.clone(), volume)).collect())
 }
 
-/// Drops the placement of a volume that was removed from `node`, unless it names another node.
-pub async fn forget(client: &Client, node: &NodeId, volume: &str) -> Result<()> {
+/// Drops the record of a volume that was removed from `node`. Returns whether the managers had one.
+pub async fn forget(client: &Client, node: &NodeId, volume: &str) -> Result<bool> {
     let request = RemoveVolumePlacementRequest { volume: volume.into(), node_id: node.to_string() };
     match client.control().remove_volume_placement(request).await {
         Err(status) if status.code() != Code::NotFound => Err(explain(status)).with_context(|| {
             format!("volume {volume} is removed, but its placement stays until \"swarmctl volume release {volume}\"")
         }),
-        _ => Ok(()),
+        answer => Ok(answer.is_ok()),
     }
 }

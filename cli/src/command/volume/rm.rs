@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use anyhow::Result;
 use clap::Args;
+use proto::model::Node;
 
 use super::{placements, with_hint};
 use crate::client::engine_api::{EngineApi, Refused, is_not_found};
@@ -54,23 +55,38 @@ impl Rm {
         let mut missing = if self.force || received.is_empty() { BTreeSet::new() } else { names.clone() };
         for (node, results) in received {
             for (name, result) in results {
-                missing.remove(name);
-                if result.is_ok() {
-                    try_println!("{}: {name}", node.name())?;
+                let concluded = self.conclude(client, &node, name, result).await;
+                if !matches!(concluded, Ok(false)) {
+                    missing.remove(name);
                 }
-                let result = async {
-                    result?;
-                    placements::forget(client, &node.id, name).await
-                };
-                failures.extend(result.await.err().map(|error| format!("node {}: {error:#}", node.name())));
+                failures.extend(concluded.err().map(|error| format!("node {}: {error:#}", node.name())));
             }
         }
         failures.extend(missing.iter().map(|name| self.nodes.not_found("volume", name)));
         resolve::fail_with(&failures)
     }
+
+    /// Tells the managers of a node's answer. Returns whether there was anything to remove.
+    async fn conclude(&self, client: &Client, node: &Node, name: &str, answer: Result<()>) -> Result<bool> {
+        match answer {
+            Ok(()) => {
+                try_println!("{}: {name}", node.name())?;
+                placements::forget(client, &node.id, name).await?;
+            }
+            // The managers may remember data that the node has lost.
+            Err(error) if is_not_found(&error) => {
+                if !self.discard || !placements::forget(client, &node.id, name).await? {
+                    return Ok(false);
+                }
+                try_println!("{}: {name}", node.name())?;
+            }
+            Err(error) => return Err(error),
+        }
+        Ok(true)
+    }
 }
 
-/// Returns the results for the volumes that the node has. It ends early if the node does not answer.
+/// It ends early if the node does not answer.
 async fn remove_all<'a>(
     api: &EngineApi,
     names: &BTreeSet<&'a str>,
@@ -80,9 +96,7 @@ async fn remove_all<'a>(
     for &name in names {
         let result = api.delete(&["volumes", name]).query("discard", discard).call().await;
         let is_silent = result.as_ref().is_err_and(|error| !error.is::<Refused>());
-        if !result.as_ref().is_err_and(is_not_found) {
-            results.push((name, result));
-        }
+        results.push((name, result));
         if is_silent {
             break;
         }
