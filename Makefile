@@ -96,6 +96,7 @@ sim: ## Simulate managers and leases with thousands of seeds (SEEDS=<first>..<en
 HOST_SEEDS ?= 0..3
 
 .PHONY: robustness
+robustness: SEEDS = 10000..12000
 robustness: build ## Play an operator in thousands of random histories (SEEDS=<first>..<end>), and in some on real hosts (HOST_SEEDS=)
 	@scripts/setup run demo test slow
 	SEEDS=$(SEEDS) cargo test --locked --workspace --bins --tests --quiet -- --ignored --nocapture --exact many_histories_keep_the_invariants

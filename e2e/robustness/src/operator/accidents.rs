@@ -47,7 +47,7 @@ impl Operator<'_> {
 
     /// The writes in the workload's volumes and backups, and in the copies that the swarm lists.
     pub(super) fn within_reach(&mut self, workload: Workload) -> Writes {
-        let mut ids = self.copies(workload);
+        let mut ids = Vec::from_iter(self.volumes(workload).iter().flat_map(|volume| self.copies(volume)));
         ids.extend(self.standbys(workload).iter().map(|standby| text(standby, "ID").to_owned()));
 
         let mut writes = &disks::union(&self.live_trees(workload)) | &self.writes_in_backups();

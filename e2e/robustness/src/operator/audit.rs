@@ -31,12 +31,15 @@ impl Operator<'_> {
         }
 
         let mut missing = &promised - &self.within_reach(workload);
-        for time in self.points(workload) {
-            if missing.is_empty() {
-                break;
+        for volume in self.volumes(workload) {
+            let own = self.writes_to(std::slice::from_ref(&volume));
+            for time in self.points(&volume) {
+                if missing.is_disjoint(&own) {
+                    break;
+                }
+                self.enter(&format!("volume revert --to {time} {volume}"));
+                missing = &missing - &disks::union(&self.live_trees(workload));
             }
-            self.enter(&format!("volume revert --to {time} {}", workload.volume()));
-            missing = &missing - &disks::union(&self.live_trees(workload));
         }
         Invariant::DataStays.require(missing.is_empty(), || {
             format!("A disk has {} of {}, but no command offers it.", disks::names(&missing), workload.name())

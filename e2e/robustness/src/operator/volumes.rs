@@ -1,5 +1,6 @@
 //! The steps that move volumes, and that use their standbys and other copies.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use serde_json::Value;
@@ -70,12 +71,15 @@ impl Operator<'_> {
         rows
     }
 
-    /// The ids of the copies that the swarm lists for the user.
-    pub(super) fn copies(&mut self, workload: Workload) -> Vec<String> {
+    /// The volumes to which the workload has written.
+    pub(super) fn volumes(&self, workload: Workload) -> BTreeSet<String> {
+        self.writes.values().filter(|volume| Workload::owning(volume) == Some(workload)).cloned().collect()
+    }
+
+    /// The ids of the volume's copies that the swarm lists for the user.
+    pub(super) fn copies(&mut self, volume: &str) -> Vec<String> {
         let mut rows = self.list("volume copy ls").unwrap_or_default();
-        rows.retain(|row| {
-            row["Volume"] == workload.volume() && !INTERNAL_COPIES.contains(&text(row, "Purpose"))
-        });
+        rows.retain(|row| row["Volume"] == volume && !INTERNAL_COPIES.contains(&text(row, "Purpose")));
         Vec::from_iter(rows.iter().map(|row| text(row, "ID").to_owned()))
     }
 
@@ -85,7 +89,7 @@ impl Operator<'_> {
     }
 
     pub(super) fn revert(&mut self, workload: Workload, choice: usize) -> Checked {
-        let Some(id) = pick(self.copies(workload), choice) else { return Ok(()) };
+        let Some(id) = pick(self.copies(&workload.volume()), choice) else { return Ok(()) };
         let rows = self.list("volume copy ls").unwrap_or_default();
         let members = rows.iter().filter(|row| row["ID"] == id).map(|row| text(row, "Volume").to_owned());
         let volumes = Vec::from_iter(members);
@@ -98,13 +102,13 @@ impl Operator<'_> {
     }
 
     /// The times of the points in the histories of standbys, which have no id of their own.
-    pub(super) fn points(&mut self, workload: Workload) -> Vec<String> {
-        let rows = self.list(&format!("volume history {}", workload.volume())).unwrap_or_default();
+    pub(super) fn points(&mut self, volume: &str) -> Vec<String> {
+        let rows = self.list(&format!("volume history {volume}")).unwrap_or_default();
         rows.iter().filter(|row| row["ID"] == "").map(|row| text(row, "Time").to_owned()).collect()
     }
 
     pub(super) fn rewind(&mut self, workload: Workload, choice: usize) -> Checked {
-        let Some(time) = pick(self.points(workload), choice) else { return Ok(()) };
+        let Some(time) = pick(self.points(&workload.volume()), choice) else { return Ok(()) };
         if !self.operate(workload, &format!("volume revert --to {time} {}", workload.volume())) {
             return Ok(());
         }
@@ -151,7 +155,7 @@ impl Operator<'_> {
     }
 
     pub(super) fn remove_copy(&mut self, workload: Workload, choice: usize) {
-        if let Some(id) = pick(self.copies(workload), choice) {
+        if let Some(id) = pick(self.copies(&workload.volume()), choice) {
             self.enter(&format!("volume copy rm {} {id}", workload.volume()));
         }
     }
