@@ -1,13 +1,15 @@
 //! Finds the volumes that are copied and moved together: those that tasks tie to one node.
 //!
 //! `affinity` says which volumes hold a task. This module adds the *loose* ones: named volumes outside of
-//! stacks, which have no placement until an operation pins them to the node of their tasks.
+//! stacks, which have no placement until an operation pins them to the node of their tasks. Volumes that no service
+//! mounts any more stay in the group of their last copy, since the next deploy will need them on one node again.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use proto::model::{
-    AFFINITY_LABEL, NodeId, Service, ServiceId, Slot, StackName, Task, Volume, VolumeKind, VolumeName,
+    AFFINITY_LABEL, CopyId, CopyPurpose, NodeId, Service, ServiceId, Slot, StackName, Task, Volume,
+    VolumeKind, VolumeName,
 };
 use raft_store::{Tables, Transaction};
 
@@ -155,7 +157,10 @@ impl<'a> Ties<'a> {
             let is_scattered = self.loose.get(name).is_some_and(|nodes| nodes.len() > 1);
             return if is_scattered { Err(scattered(name)) } else { Ok(None) };
         };
-        let (names, replicas) = self.connect(name, node);
+        let (mut names, replicas) = self.connect(name, node);
+        if replicas.is_empty() {
+            names.extend(self.copied_with(name, node));
+        }
 
         let members = Vec::from_iter(names.iter().map(|name| stored_or_new(self.view, name)));
         let select = |is_wanted: &dyn Fn(&Volume) -> bool| {
@@ -204,10 +209,32 @@ impl<'a> Ties<'a> {
         }
     }
 
+    /// The volumes on `node` that no service mounts, and whose last copy is also the last one of `name`.
+    fn copied_with(&self, name: &VolumeName, node: &NodeId) -> Vec<VolumeName> {
+        let Some(copy) = self.view.volumes().get(name).and_then(|volume| last_copy(volume)) else {
+            return Vec::new();
+        };
+        let is_mounted = |other: &VolumeName| {
+            self.replicas
+                .iter()
+                .any(|replica| replica.claimed.contains(other) || replica.loose.contains(other))
+        };
+
+        let copied = self.view.volumes().with_side_copies().filter(|volume| last_copy(volume) == Some(copy));
+        let names = copied.map(|volume| &volume.id);
+        names.filter(|other| self.node_of(other) == Some(node) && !is_mounted(other)).cloned().collect()
+    }
+
     fn ties_on<'r>(&self, node: &NodeId, replica: &'r Replica<'_>) -> impl Iterator<Item = &'r VolumeName> {
         let loose = replica.loose.iter().filter(move |name| self.may_pin(name, node));
         replica.claimed.iter().chain(loose).filter(move |name| self.node_of(name) == Some(node))
     }
+}
+
+/// A standby counts as the last copy, since each refresh renews it.
+fn last_copy(volume: &Volume) -> Option<&CopyId> {
+    let standby = volume.side_copies.iter().rfind(|copy| copy.purpose == CopyPurpose::Standby);
+    standby.or(volume.side_copies.last()).map(|copy| &copy.id)
 }
 
 fn may_have_volumes(view: &Tables, service: &Service) -> bool {

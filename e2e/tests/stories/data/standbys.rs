@@ -135,11 +135,8 @@ fn a_removed_volume_comes_back_from_its_last_copy() {
     deploy(manager);
 
     manager.sh("swarmctl stack rm shop").ok();
-    // Without the service, the next refresh drops the unnamed volume, which the prune must then remove.
-    wait("a standby of shop_db alone", TIMEOUT, || {
-        let copied = manager.sh("swarmctl volume standby ls --format '{{.Volumes}}'").ok();
-        if copied == "shop_db" { Ok(()) } else { Err(copied) }
-    });
+    wait_for_refresh(manager);
+    manager.sh("swarmctl volume standby ls --format '{{.Volumes}}'").prints("shop_db,shop_db.1-wal-");
     source.wait_output("swarmctl volume rm shop_db 2>&1 || true", "in use by a standby");
     source.sh("swarmctl volume prune --all --force && swarmctl volume rm --discard shop_db").ok();
     manager.wait_output("swarmctl status || true", "volume shop_db: last copy");

@@ -108,6 +108,23 @@ async fn the_standbys_follow_the_policy_and_the_group() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_group_stays_together_without_its_service() {
+    Swarm::run(async |swarm| {
+        protect(swarm).await;
+        let service = swarm.store.view().services().iter().next().unwrap().id.clone();
+        remove(&swarm.store, service).await;
+        sleep(2 * MINUTE).await;
+
+        succeeds(swarm, &promote(swarm, Loss::Refused).await).await;
+        assert_eq!(swarm.volume("wal").node(), Some(&node_id(2)));
+        sleep(2 * MINUTE).await;
+        let view = swarm.store.view();
+        assert_eq!(Vec::from_iter(view.standbys().iter().map(|standby| standby.volumes.len())), [2]);
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_standby_outlasts_a_reboot_and_a_move_but_not_a_long_outage() {
     Swarm::run(async |swarm| {
         let standby = protect(swarm).await;
