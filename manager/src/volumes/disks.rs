@@ -3,7 +3,7 @@
 //! Invariant: a copy never passes from a node that may still have it, since the other one may be its clone.
 
 use proto::capabilities::Capability;
-use proto::model::{Availability, Node, NodeId, NodeState, Volume, VolumeCopy};
+use proto::model::{Availability, Node, NodeId, NodeState, Volume, VolumeCopy, VolumeName};
 use raft_store::Tables;
 
 use crate::objects::placement;
@@ -96,6 +96,16 @@ pub fn is_lost(view: &Tables, node: Option<&Node>) -> bool {
 /// The present name of the copy's node.
 pub fn hostname<'a>(view: &'a Tables, copy: &'a VolumeCopy) -> &'a str {
     holder(view, copy).map(Node::hostname).filter(|name| !name.is_empty()).unwrap_or(&copy.hostname)
+}
+
+/// The command that brings a task's volumes together, if they are on different nodes of which none has left.
+pub fn reunion(view: &Tables, places: &[(&VolumeName, &NodeId)]) -> Option<String> {
+    let nodes = places.iter().map(|(_, node)| view.node(node).filter(|node| !node.has_left()));
+    let nodes = Option::<Vec<_>>::from_iter(nodes)?;
+
+    let target = nodes.iter().find(|node| placement::accepts_tasks(view, node))?;
+    let (stray, _) = places.iter().find(|(_, node)| **node != target.id)?;
+    Some(format!("swarmctl volume move {stray} {}", target.name()))
 }
 
 /// Completes a sentence about the copy's node, such as with "is drained".

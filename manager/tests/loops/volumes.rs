@@ -16,8 +16,8 @@ pub fn database(name: &str, replicas: u64) -> Service {
 
 fn with_affinity(mut service: Service, affinity: &str) -> Service {
     let labels = [("swarmd.affinity".into(), affinity.into())].into();
-    task_spec_of(&mut service).container.mounts[0].volume =
-        Some(VolumeOptions { labels, ..VolumeOptions::default() });
+    let mounts = &mut task_spec_of(&mut service).container.mounts;
+    mounts.last_mut().unwrap().volume = Some(VolumeOptions { labels, ..VolumeOptions::default() });
     service
 }
 
@@ -88,6 +88,23 @@ async fn a_task_waits_for_the_node_of_its_volume_until_that_is_released() {
     world.write(|tx| tx.remove(VolumeName::from("db-1"))).await;
     world.work().await;
     assert_eq!((world.running_on("db"), placements(&world)), (vec!["n2".into()], vec![Some("n2".into())]));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_task_with_volumes_on_two_nodes_is_told_to_move_one() {
+    let world = on_first_node(database("db", 1)).await;
+    let mut logs = Volume::new("logs".into(), VolumeKind::Named);
+    logs.find_on(&node("n2"));
+    world.put(logs).await;
+
+    let mut db = database("db", 1);
+    mount(&mut db, MountType::Volume, "logs");
+    let db = with_affinity(db, "required");
+    world.change_spec("db", |spec| spec.task = db.spec.task.clone()).await;
+    world.work().await;
+
+    let reason = &world.live("db")[0].status.err;
+    assert!(reason.contains("\"swarmctl volume move logs n1\" brings them together"), "{reason}");
 }
 
 #[tokio::test(start_paused = true)]

@@ -136,6 +136,14 @@ impl<'a> Placements<'a> {
             return format!("{}: {advice}", no_suitable_node(&reasons));
         }
 
+        let places = Vec::from_iter(volumes.iter().map(|volume| (&volume.name, volume.node)));
+        if let Some(command) = disks::reunion(self.view, &places) {
+            return format!(
+                "{}: \"{command}\" brings them together, while both nodes are up",
+                no_suitable_node(&reasons)
+            );
+        }
+
         let name = volumes.last().map_or("", |volume| volume.name.as_str());
         let is_gone =
             |volume: &&PlacedVolume<'_>| self.view.node(volume.node).is_none_or(|node| node.has_left());

@@ -55,6 +55,7 @@ pub(super) fn unplaced<'a>(
     let remedy = remedy_for_inventory(view, task)
         .or_else(|| choice::awaited_by(view, task).map(|volume| sentence(&choice::remedy(view, volume))))
         .or_else(|| remedy_for_data(view, task, now))
+        .or_else(|| remedy_for_scattered_data(view, task))
         .unwrap_or_else(|| remedy_for_spec(service, task));
     Some((&task.status.err, remedy))
 }
@@ -90,6 +91,14 @@ fn remedy_for_data(view: &Tables, task: &Task, now: SystemTime) -> Option<String
         }
         _ => None,
     })
+}
+
+fn remedy_for_scattered_data(view: &Tables, task: &Task) -> Option<String> {
+    let volumes = affinity::of(view, task).into_iter().filter_map(|claim| view.volumes().get(&claim.name));
+    let places =
+        volumes.filter(|volume| volume.has_data()).filter_map(|volume| Some((&volume.id, volume.node()?)));
+    let command = disks::reunion(view, &Vec::from_iter(places))?;
+    Some(format!("Bring its volumes together, while both nodes are up: `{command}`"))
 }
 
 fn remedy_for_spec(service: &Service, task: &Task) -> String {
