@@ -2,12 +2,12 @@
 //!
 //! Invariant: a listing that finds nothing new writes nothing.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use proto::model::{BackupTarget, BackupTargetId};
+use proto::model::{BackupId, BackupTarget, BackupTargetId};
 use raft_store::{Kind, Store, Tables, Term, Transaction};
 use tokio::time::Instant;
 
@@ -105,10 +105,17 @@ impl Executor for Checker {
 impl Checker {
     async fn check(&self, target: &BackupTarget, depth: Depth) -> Result<(), Failure> {
         let inspector = Inspector::new(&self.store, self.term, &self.locks, &target.name)?;
+        // A backup that is pruned during the look must not come back.
+        let known = BTreeSet::from_iter(self.store.view().backups().iter().map(|backup| backup.id.clone()));
         let of_swarm = inspector.inspect(&RepositoryId::Swarm, depth).await?;
         // The loss is a problem already, and this pass has only looked for the storage's return.
         if target.check.is_empty && of_swarm == Finding::Missing && depth == Depth::Listing {
             return Ok(());
+        }
+
+        if let Finding::Sound(stored) = &of_swarm {
+            let ids = stored.iter().map(|id| BackupId::from(id.as_str()));
+            inspector.adopt(&ids.filter(|id| !known.contains(id)).collect()).await?;
         }
 
         // One repository that cannot be read must not hide the loss of another.

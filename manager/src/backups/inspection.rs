@@ -59,6 +59,35 @@ pub(super) fn checks_run(view: &Tables) -> bool {
     is_supported(view) && view.cluster().is_some_and(|cluster| cluster.recovery.is_none())
 }
 
+/// Lists the repositories of these volumes on any manager, and describes a loss that the backup's record lacks. It
+/// leaves a storage that does not answer to the nodes.
+pub(super) async fn unrecorded_loss(
+    view: &Tables,
+    backup: &Backup,
+    volumes: &[&VolumeName],
+) -> Option<String> {
+    let access = Access::of(view, targets::find(view, &backup.target).ok()?).ok()?;
+    for (part, _) in backup.saved().filter(|(part, _)| volumes.contains(&&part.volume)) {
+        let repository = RepositoryId::of(part);
+        let listed = access.open(&repository.name()).snapshot_ids().await;
+        let finding =
+            listed.map(|ids| Finding::Listed(ids.into_iter().collect())).or_else(finding_in).ok()?;
+
+        if let Some(PartState::Lost(lost)) = losses::part_state(part, &finding) {
+            return Some(format!("backup {} has lost {}: {}", backup.id.short(), part.volume, lost.reason));
+        }
+    }
+    None
+}
+
+fn finding_in(error: restic::Error) -> Result<Finding, restic::Error> {
+    match error {
+        _ if error.is_missing() => Ok(Finding::Missing),
+        _ if error.is_damage() => Ok(Finding::Damaged(error.detail)),
+        _ => Err(error),
+    }
+}
+
 impl<'a> Inspector<'a> {
     pub fn new(store: &'a Store, term: Term, locks: &'a Locks, target: &str) -> Result<Self, Failure> {
         let view = store.view();
@@ -69,12 +98,7 @@ impl<'a> Inspector<'a> {
     /// Looks at the repository, and returns what it has found once that is recorded.
     pub async fn inspect(&self, repository: &RepositoryId, depth: Depth) -> Result<Finding, Failure> {
         let backups = losses::expected_in(&self.store.view(), &self.target.name, repository);
-        let finding = match Box::pin(self.observe(repository, depth, &backups)).await {
-            Ok(finding) => finding,
-            Err(error) if error.is_missing() => Finding::Missing,
-            Err(error) if error.is_damage() => Finding::Damaged(error.detail),
-            Err(error) => return Err(error.into()),
-        };
+        let finding = Box::pin(self.observe(repository, depth, &backups)).await.or_else(finding_in)?;
 
         self.record(repository, &backups, &finding).await?;
         Ok(finding)
@@ -163,6 +187,29 @@ impl<'a> Inspector<'a> {
         removed.retain(|backup| Some(backup.started_at) < newest && !ids.contains(&backup.id));
         for backups in removed.chunks(records::PER_ENTRY) {
             self.save(|tx| backups.iter().for_each(|backup| tx.remove(&backup.id))).await?;
+        }
+        Ok(())
+    }
+
+    /// Records this swarm's backups that the storage has and the store lacks: those that a reset has given up while the
+    /// storage was not mounted, and those made after the state from which the swarm was restored.
+    pub async fn adopt(&self, unknown: &BTreeSet<BackupId>) -> Result<(), Failure> {
+        if unknown.is_empty() {
+            return Ok(());
+        }
+
+        let lock = self.locks.lock(&self.target, restic::SWARM_REPOSITORY).await;
+        let mut listed = catalog::read_own(&self.store.view(), &self.target.name).await?;
+        drop(lock);
+
+        listed.retain(|backup| unknown.contains(&backup.id));
+        let create = |tx: &mut Transaction, backup: &Backup| {
+            if tx.backups().get(&backup.id).is_none() && tx.backups().len() < Backup::LIMIT {
+                tx.create(backup.clone());
+            }
+        };
+        for backups in listed.chunks(records::PER_ENTRY) {
+            self.save(|tx| backups.iter().for_each(|backup| create(tx, backup))).await?;
         }
         Ok(())
     }

@@ -163,7 +163,7 @@ fn state_loss(backup: &Backup, finding: &Finding) -> Option<String> {
 }
 
 /// Returns `None` if the part stays as it is.
-fn part_state(part: &BackupPart, finding: &Finding) -> Option<PartState> {
+pub(super) fn part_state(part: &BackupPart, finding: &Finding) -> Option<PartState> {
     match (&part.state, finding) {
         (PartState::Saved(snapshot), Finding::Listed(ids) | Finding::Sound(ids))
             if has(ids, &snapshot.id) =>

@@ -1,4 +1,4 @@
-//! Serves the calls about backups. Only those that test or reset a target run restic.
+//! Serves the calls about backups. Only those that test or reset a target, or restore several groups, run restic.
 
 use proto::backup::*;
 use proto::convert;
@@ -10,7 +10,7 @@ use tonic::{Request, Response, Status};
 
 use super::restore_plan::{self, Order};
 use super::target_setup::Setup;
-use super::{coverage, records, restoring, retention, saving, schedules, targets};
+use super::{coverage, inspection, records, restoring, retention, saving, schedules, targets};
 use crate::error::{Error, status};
 use crate::security::access::caller;
 use crate::volumes::operations::link::Link;
@@ -30,6 +30,23 @@ impl Backups {
 
     fn setup(&self, actor: Actor) -> Setup<'_> {
         Setup { store: &self.store, link: &self.link, actor }
+    }
+
+    /// Each group is restored on its own, so a loss that only one of them meets would leave old data beside new.
+    async fn check_storage(&self, order: &Order) -> Result<(), Status> {
+        let view = self.store.view();
+        let plan = restore_plan::plan(&view, order, self.store.clock().now());
+        let Some(plan) = plan.ok().filter(|plan| plan.steps.len() > 1) else { return Ok(()) };
+
+        let volumes = Vec::from_iter(plan.steps.iter().flat_map(|step| &step.names).map(|(name, _)| name));
+        let Some(loss) = inspection::unrecorded_loss(&view, &plan.backup, &volumes).await else {
+            return Ok(());
+        };
+        Err(Error::Precondition(format!(
+            "{loss}, so nothing was restored: run \"swarmctl backup target check {}\", and then choose another backup",
+            plan.backup.target
+        ))
+        .into())
     }
 
     async fn write<R: Send + Sync, T: Send>(
@@ -132,7 +149,11 @@ impl backups_server::Backups for Backups {
 
     async fn restore(&self, request: Request<RestoreRequest>) -> Answer<RestoreResponse> {
         let stacks = Vec::from_iter(caller::grant(&request).stacks);
-        self.write(request, |tx, request| restore(tx, request, &stacks)).await
+        let order = order(request.get_ref(), stacks)?;
+        if !request.get_ref().dry_run {
+            Box::pin(self.check_storage(&order)).await?;
+        }
+        self.write(request, |tx, request| restore(tx, &order, request.dry_run)).await
     }
 }
 
@@ -197,24 +218,23 @@ fn remove(tx: &mut Transaction, request: &RemoveRequest) -> Result<Done, Error> 
     Ok(Done {})
 }
 
-fn restore(
-    tx: &mut Transaction,
-    request: &RestoreRequest,
-    stacks: &[String],
-) -> Result<RestoreResponse, Error> {
+fn order(request: &RestoreRequest, stacks: Vec<String>) -> Result<Order, Error> {
     let given = |value: &str| (!value.is_empty()).then(|| value.to_owned());
-    let order = Order {
+    Ok(Order {
         backup: given(&request.backup),
         scope: request.scope.clone().into(),
         into: given(&request.into).map(Into::into),
         node: given(&request.node).map(Into::into),
         keep: convert::duration("keep", request.keep)?,
-        stacks: stacks.to_vec(),
-    };
-    let plan = restore_plan::plan(tx, &order, tx.now())?;
+        stacks,
+    })
+}
+
+fn restore(tx: &mut Transaction, order: &Order, is_dry_run: bool) -> Result<RestoreResponse, Error> {
+    let plan = restore_plan::plan(tx, order, tx.now())?;
 
     let mut operation_ids = Vec::new();
-    if !request.dry_run {
+    if !is_dry_run {
         for step in &plan.steps {
             operation_ids
                 .push(restoring::start(tx, &plan.backup, &step.names, &step.node, order.keep)?.into());

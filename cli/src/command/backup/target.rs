@@ -107,7 +107,7 @@ impl Command {
             Self::Add(command) => command.run(client).await,
             Self::Check(Name { name }) => {
                 let checked = check(client, &name).await?;
-                try_println!("Backups that {name} holds whole: {}.", checked.present_backups)?;
+                try_println!("Backups in {name} that have lost nothing: {}.", checked.present_backups)?;
                 resolve::fail_with(&checked.losses)
             }
             Self::Key(Name { name }) => {
@@ -168,7 +168,7 @@ impl Reset {
         if !self.force {
             let losses = check(client, &self.name).await?.losses;
             losses.iter().for_each(warn);
-            let question = "The swarm gives up what is lost, even if the storage gets it back.";
+            let question = "The swarm gives up what is lost, and no longer tries to restore it.";
             ensure!(losses.is_empty() || confirm::ask(question)?, "nothing was reset");
         }
 

@@ -263,7 +263,7 @@ fn an_unmounted_folder_gets_nothing(manager: &Host, store: &str) {
     backup(manager, "ls --format '{{.Status}}'").prints("failed\nlost");
 
     manager.sh(&format!("rmdir {store}; mv {store}.away {store}")).ok();
-    backup(manager, "target check nas").prints("holds whole: 1");
+    backup(manager, "target check nas").prints("have lost nothing: 1");
 }
 
 fn a_restore_changes_nothing_until_it_is_whole(

@@ -13,7 +13,7 @@ use tokio_util::sync::CancellationToken;
 use tonic::Status;
 
 use crate::backups::fixtures::{backup, target};
-use crate::backups::inspection::{Inspector, Unprovided};
+use crate::backups::inspection::{self, Inspector, Unprovided};
 use crate::backups::pruner::Pruner;
 use crate::backups::repositories::{Access, Locks, RepositoryId};
 use crate::backups::target_setup::Setup;
@@ -165,6 +165,28 @@ async fn what_leaves_the_storage_is_lost_until_it_comes_back_or_is_given_up() {
         assert_eq!(swarm.reset().await, 3);
         assert_eq!(swarm.statuses(), "incomplete");
         assert!(swarm.store().view().backups().iter().all(|backup| backup.saved().count() == 1));
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn backups_return_with_a_storage_that_was_reset_while_it_was_not_mounted() {
+    Swarm::run(async |swarm| {
+        swarm.back_up(1).await;
+        catalog::refresh(swarm.store(), &swarm.locks, "offsite").await.unwrap();
+        let aside = swarm.folder.with_file_name("aside");
+
+        fs::rename(&swarm.folder, &aside).unwrap();
+        let backup = Backup::clone(swarm.store().view().backups().get(&"1".into()).unwrap());
+        let loss = inspection::unrecorded_loss(&swarm.store().view(), &backup, &[&"shop_a".into()]).await;
+        assert_eq!(loss.unwrap(), "backup 1 has lost shop_a: its repository is gone from the storage");
+        assert_eq!(swarm.reset().await, 1);
+        assert_eq!(swarm.statuses(), "");
+
+        fs::remove_dir_all(&swarm.folder).unwrap();
+        fs::rename(&aside, &swarm.folder).unwrap();
+        assert_eq!(swarm.check().await, "");
+        assert_eq!(swarm.statuses(), "complete");
     })
     .await;
 }
