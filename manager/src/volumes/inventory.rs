@@ -117,6 +117,8 @@ pub fn adopt(tx: &mut Transaction, entries: &[Entry]) {
 
 /// Shortens a list with a line for each entry.
 pub fn abridge(mut lines: Vec<String>) -> Vec<String> {
+    // A volume may have several copies of one kind on a node.
+    lines.dedup();
     if lines.len() > MAX_NAMED {
         let more = lines.split_off(MAX_NAMED).len();
         lines.push(format!("{more} more, which \"swarmctl volume ls --all-nodes\" shows"));

@@ -73,11 +73,14 @@ pub(super) fn found_copy(view: &Tables, volume: &Volume) -> Option<Condition> {
     let node = disks::hostname(view, &copy.place);
     let arguments = format!("{name} {}", copy.id);
 
-    let mut remedy = format!("See `swarmctl volume copy ls {name}` for others");
+    let mut remedy = format!("`swarmctl volume history {name}` lists all copies with their times");
     let subject = if is_incomplete(view, copy) {
         "an incomplete copy".into()
     } else {
-        remedy.push_str(&format!(". To use it: `swarmctl volume revert {arguments}`"));
+        remedy.push_str(&format!(
+            ". It may be older than the present data, or have writes that no other copy has. To put it in place of the \
+             present data: `swarmctl volume revert {arguments}`"
+        ));
         format!("a copy from {}", side_copies::time_of(copy))
     };
     if listing::is_current_certain(view, volume) {
