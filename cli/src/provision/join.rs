@@ -9,7 +9,6 @@ use super::destination::Remote as _;
 use super::machine::{Daemon, Joined, firewall_warnings};
 use super::plan::Action;
 use crate::client::{Answer as _, Client, explain, resolve};
-use crate::output::warning::warn;
 
 pub struct Joining {
     pub role: Role,
@@ -48,14 +47,13 @@ impl Joining {
 /// Adds the remedy to an error that says that the machine cannot connect to `manager`.
 async fn with_closed_port(error: Error, swarm: &Client, manager: &str) -> Error {
     let port = format!("{}/tcp", manager.rsplit(':').next().unwrap_or_default());
-    for warning in firewall_warnings(swarm).await.unwrap_or_default() {
-        warn(warning);
-    }
-    anyhow!(
-        "{error}; open {port} from this machine to the managers, in their firewalls (\"ufw allow {port}\", \
+    let mut remedies = vec![format!(
+        "open {port} from this machine to the managers, in their firewalls (\"ufw allow {port}\", \
          \"firewall-cmd --add-port={port}\") and security groups; a manager behind NAT must advertise its \
          public address"
-    )
+    )];
+    remedies.extend(firewall_warnings(swarm).await.unwrap_or_default());
+    anyhow!("{error}; {}", remedies.join("; "))
 }
 
 pub async fn forget_removal(daemon: Daemon, action: &Action) -> Result<Daemon> {
