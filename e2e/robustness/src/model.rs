@@ -19,6 +19,8 @@ pub struct Model {
     pub current: Writes,
     /// The operator has agreed to go back, and no task has shown the result yet.
     pub is_going_back: bool,
+    /// The operator has deleted a copy that may be on a node which is still away, and so all that is written to it.
+    pub has_forsaken_absent_copy: bool,
     /// All writes that were ever made.
     pub written: Writes,
     /// The writes that must be somewhere, each with the end of that promise, if it has one.

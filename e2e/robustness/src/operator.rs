@@ -162,6 +162,7 @@ impl Operator<'_> {
                 model.is_going_back = true;
             } else if says(&["volume rm", "volume copy rm", "backup rm", "--standby 0"]) {
                 model.give_up_displaced();
+                model.has_forsaken_absent_copy |= !self.away.is_empty();
             }
         }
         if named == Some(Workload::Solo) && says(&["volume rm", "volume release"]) {

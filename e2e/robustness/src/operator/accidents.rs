@@ -85,6 +85,7 @@ impl Operator<'_> {
         for repair in std::mem::take(&mut self.away).into_values() {
             self.cause(repair);
         }
+        self.models.values_mut().for_each(|model| model.has_forsaken_absent_copy = false);
         self.swarm.wait(NOTICING_TIME);
     }
 

@@ -120,7 +120,7 @@ impl Operator<'_> {
                 model.adopt(&before | &new, now);
             } else {
                 model.note(&before | &new, now);
-                model.keep(&new, is_deleted.then_some(now));
+                model.keep(&new, (is_deleted || model.has_forsaken_absent_copy).then_some(now));
             }
         }
     }
