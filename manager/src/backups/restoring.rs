@@ -21,7 +21,7 @@ use crate::error::Error;
 use crate::volumes::group::{self, Group};
 use crate::volumes::operations::attempt::Attempt;
 use crate::volumes::operations::failure::Failure;
-use crate::volumes::operations::{lifecycle, reverting};
+use crate::volumes::operations::{lifecycle, preflight, reverting};
 use crate::volumes::side_copies::{self, CopySet, OldData};
 use crate::volumes::{edit, listing};
 
@@ -120,6 +120,9 @@ async fn prepare(
     restore: &Restore,
     copies: &CopySet,
 ) -> Result<(), Failure> {
+    let inspected = attempt.link.inspect(&copies.node, &copies.volumes).await?;
+    preflight::check_restore(&attempt.view(), copies, &inspected)?;
+
     let mut arriving = groups(&attempt.view(), &copies.volumes);
     arriving.retain(|group| group.node != restore.node);
 

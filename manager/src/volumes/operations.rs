@@ -27,7 +27,7 @@ pub(crate) mod lifecycle;
 pub(crate) mod link;
 pub(crate) mod moments;
 pub(crate) mod moving;
-mod preflight;
+pub(crate) mod preflight;
 pub(crate) mod preserving;
 pub(crate) mod queue;
 mod retirement;

@@ -1,6 +1,6 @@
-//! Finds what would make a move fail or do harm, before any task stops.
+//! Finds what would make a move or a restore fail or do harm, before any task stops.
 
-use proto::copy::Inspected;
+use proto::copy::{Inspected, LiveData};
 use proto::model::{CopyPurpose, NodeId, Task, TaskState, UpdateState, VolumeName};
 use proto::printable::abridged;
 use proto::units::rounded_bytes;
@@ -91,18 +91,12 @@ pub(super) fn check_target(
     target: &Inspected,
 ) -> Result<(), Failure> {
     for (name, data) in group.volumes.iter().zip(&target.volumes) {
-        let volume = view.volumes().get(name);
-        let is_known = volume.is_some_and(|volume| {
-            volume.copies().any(|copy| copy.node == *node)
-                || volume.side_copies.iter().any(|copy| copy.node() == node && copy.retire_before.is_some())
-        });
-
-        let obstacle = match volume.and_then(|volume| volume.kind.host_path()) {
+        let obstacle = match view.volumes().get(name).and_then(|volume| volume.kind.host_path()) {
             _ if !data.swap_refusal.is_empty() => data.swap_refusal.clone(),
             _ if let Some(container) = data.containers.first() => {
                 format!("container {container} uses its own {name}: stop it first")
             }
-            _ if is_known || !data.exists || data.is_empty => continue,
+            _ if !is_foreign(view, name, node, data) => continue,
             Some(path) => format!("{path} already has other data: move that away first"),
             None => format!("a volume {name} with other data exists there: save and remove that first"),
         };
@@ -121,6 +115,32 @@ pub(super) fn check_target(
         }
         _ => Ok(()),
     }
+}
+
+/// Refuses a restore onto data that the managers do not know as the volume's, which no activation replaces.
+pub fn check_restore(view: &Tables, copies: &CopySet, target: &Inspected) -> Result<(), Failure> {
+    let mut volumes = copies.volumes.iter().zip(&target.volumes);
+    let Some((name, _)) = volumes.find(|(name, data)| is_foreign(view, name, &copies.node, data)) else {
+        return Ok(());
+    };
+
+    let node = node_name(view, &copies.node);
+    let remedy = if view.volumes().get(name).is_some_and(|volume| volume.has_data()) {
+        "save and remove that first".into()
+    } else {
+        format!(
+            "after \"swarmctl volume place {name} {node}\", a restore replaces that data, and keeps it as a copy"
+        )
+    };
+    Err(Failure::Permanent(format!("node {node} has other data as {name}: {remedy}")))
+}
+
+fn is_foreign(view: &Tables, name: &VolumeName, node: &NodeId, data: &LiveData) -> bool {
+    let is_known = view.volumes().get(name).is_some_and(|volume| {
+        volume.copies().any(|copy| copy.node == *node)
+            || volume.side_copies.iter().any(|copy| copy.node() == node && copy.retire_before.is_some())
+    });
+    !is_known && data.exists && !data.is_empty
 }
 
 /// Copies on the node that a move can continue with, so that it sends only what they lack.

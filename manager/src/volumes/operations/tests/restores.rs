@@ -4,6 +4,7 @@
 
 use std::sync::Arc;
 
+use proto::copy::{Inspected, LiveData};
 use proto::model::*;
 use proto::stats::{Condition, ProblemCode};
 use raft_store::{Tables, Transaction};
@@ -17,8 +18,9 @@ use crate::monitoring::problems::{Problems, list};
 use crate::recovery::leftovers;
 use crate::standbys::promotion::{self, Loss};
 use crate::standbys::settings;
-use crate::volumes::operations::{found, moving};
+use crate::volumes::operations::{found, moving, preflight};
 use crate::volumes::restored::{self, Decision};
+use crate::volumes::side_copies::CopySet;
 use crate::volumes::survey::{Questions, Survey};
 use crate::volumes::{choice, edit, group};
 
@@ -355,6 +357,24 @@ async fn a_machine_that_joins_again_lists_its_data_under_its_new_entry() {
 
         let db = swarm.volume("db");
         assert_eq!(Vec::from_iter(db.candidates.iter().map(|it| it.place.node.clone())), [5, 4].map(node_id));
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_backup_is_not_restored_onto_data_that_the_snapshot_lacks() {
+    Swarm::run(async |swarm| {
+        swarm.create(1, &["db"]).await;
+        pin(swarm, "db").await;
+        let data = LiveData { exists: true, ..LiveData::default() };
+        let inspected = Inspected { volumes: vec![data], ..Inspected::default() };
+        let check = |name: &str| {
+            let copies = CopySet::new(&node_id(1), &[name.into()]);
+            preflight::check_restore(&swarm.store.view(), &copies, &inspected)
+        };
+
+        check("db").unwrap();
+        assert!(check("notes").unwrap_err().to_string().contains("swarmctl volume place notes host1"));
     })
     .await;
 }
