@@ -52,7 +52,7 @@ impl Operator<'_> {
         backups.retain(|backup| backup.fate == Fate::Stored && listed.contains(&backup.id));
 
         for Backup { id, workload, volumes, writes, .. } in backups {
-            if !self.enter(&format!("backup restore {id}")).is_success {
+            if !self.insist(&format!("backup restore {id}")).is_success {
                 return Invariant::AllIsWell.require(false, || format!("Backup {id} cannot be restored."));
             }
             writes.map_or(Ok(()), |wanted| self.require_live(workload, &volumes, &wanted))?;

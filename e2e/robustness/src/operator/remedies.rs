@@ -6,6 +6,7 @@ use serde_json::Value;
 
 use super::{Checked, Operator, REFRESH_TIME, SETTLING_TIME, pick, text};
 use crate::report::{Invariant, Violation};
+use crate::swarm::Output;
 
 /// The verbs of the commands that change nothing.
 const READING: [&str; 8] = ["ls", "ps", "logs", "inspect", "history", "status", "diff", "watch"];
@@ -55,15 +56,20 @@ impl Operator<'_> {
     }
 
     /// If the command fails with a remedy of its own, the operator follows that, and tries again.
-    fn follow(&mut self, line: &str) -> Checked {
+    pub(super) fn insist(&mut self, line: &str) -> Output {
         let output = self.enter(line);
         let error = output.stderr.lines().skip_while(|line| !line.starts_with("Error")).collect::<String>();
-        if let Some(advice) = commands(&error).into_iter().find(|it| is_usable(it) && it != line) {
-            self.enter(&advice);
-            self.swarm.wait(SETTLING_TIME);
-            self.enter(line);
-        }
+        let Some(advice) = commands(&error).into_iter().find(|it| is_usable(it) && it != line) else {
+            return output;
+        };
 
+        self.enter(&advice);
+        self.swarm.wait(SETTLING_TIME);
+        self.enter(line)
+    }
+
+    fn follow(&mut self, line: &str) -> Checked {
+        self.insist(line);
         self.swarm.wait(SETTLING_TIME);
         self.check_promises().map_err(|lost| Violation { invariant: Invariant::RemediesHelp, ..lost })
     }
