@@ -26,7 +26,7 @@ pub struct Cluster {
     pub is_ingress_removed: bool,
     /// Present while the swarm is recovered from its backups.
     pub recovery: Option<Box<Recovery>>,
-    /// Those of the last recovery, each until its machine has joined again.
+    /// The nodes that the last recovery has replaced, each until its machine has joined again.
     pub replaced_nodes: Vec<ReplacedNode>,
 }
 

@@ -50,7 +50,7 @@ impl Store {
     }
 
     /// Makes a store in memory as a manager finds it at its start: with the state in `view`, and with the swarm's time
-    /// beginning at that of the `wall` clock. Its only member is the manager of `node_id`.
+    /// starting from the `wall` clock. Its only member is the manager of `node_id`.
     pub fn in_memory_from(view: View, wall: Clock, node_id: NodeId, addr: &str) -> Self {
         let shared = SharedClock::new(wall);
         let clock = shared.reader();
