@@ -117,7 +117,7 @@ impl<'a> Sightings<'a> {
 
 type Items<'a> = BTreeMap<&'a NodeId, &'a InventoryItem>;
 
-/// What the node of the recorded current copy has said.
+/// The state of the recorded current copy, according to its node.
 #[derive(Clone, Copy)]
 enum Current<'a> {
     Seen(&'a InventoryItem),

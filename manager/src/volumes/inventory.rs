@@ -33,7 +33,7 @@ pub struct Entry {
     pub custody: Custody,
 }
 
-/// Who keeps the data. A `service` is its name.
+/// The owner of an entry's data. Each `service` is the name of a service.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Custody {
     /// Tasks use this copy, or will. Operations can copy it if it is in a group.

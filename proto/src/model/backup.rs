@@ -36,7 +36,7 @@ pub struct BackupTarget {
     pub new_catalogs: u32,
 }
 
-/// What the leader knows about a target's storage.
+/// The results of the leader's checks of a target's storage.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TargetCheck {
     /// These count the requests for a check, and those that a check has followed.
@@ -48,7 +48,7 @@ pub struct TargetCheck {
     pub failure: Option<String>,
     /// The repository `swarm` is gone: the storage was emptied, or is not mounted.
     pub is_empty: bool,
-    /// What is wrong with that repository, if it is there.
+    /// The damage to the repository `swarm`, if that repository exists.
     pub damage: Option<String>,
 }
 
@@ -83,7 +83,7 @@ pub struct Backup {
     /// A failure that concerns no single volume.
     pub error: Option<String>,
     pub verification: Option<Verification>,
-    /// How the storage has lost the swarm's state. Only a backup without an `error` is known to have had it.
+    /// Describes the loss of the swarm's state. Only a backup without an `error` is known to have saved that state.
     pub state_loss: Option<String>,
     /// Why the backup is being removed.
     pub removal_reason: Option<String>,

@@ -1,4 +1,4 @@
-//! What the leaders have seen of the swarm's time. See "Time" in `docs/internals/store.md`.
+//! The record of the swarm's time that leaders have seen pass. See "Time" in `docs/internals/store.md`.
 //!
 //! A stamp is a time of the swarm's clock, which may jump forward and then stay ahead. So the difference of two stamps
 //! is no age, and a stamp is no date. The timeline gives both.
