@@ -30,11 +30,13 @@ impl Operator<'_> {
             let problems = self.problems().unwrap_or_default();
             let mut offers =
                 problems.iter().flat_map(|it| remedies(it).into_iter().map(move |line| (it, line)));
-            let Some((problem, line)) = offers.find(|(_, line)| !tried.contains(line)) else { break };
+            let Some((problem, line)) = offers.find(|(it, line)| !tried.contains(&attempt(it, line))) else {
+                break;
+            };
 
             self.quote(problem);
             self.follow(&line)?;
-            tried.insert(line);
+            tried.insert(attempt(problem, &line));
             self.swarm.wait(REFRESH_TIME);
             self.check()?;
         }
@@ -43,7 +45,7 @@ impl Operator<'_> {
         let problems = self.problems().unwrap_or_default();
         let is_exhausted = |problem: &&Value| {
             let offered = commands(text(problem, "Remedy"));
-            !offered.is_empty() && offered.iter().all(|line| tried.contains(line))
+            !offered.is_empty() && offered.iter().all(|line| tried.contains(&attempt(problem, line)))
         };
         let lasting = problems.iter().find(is_exhausted).inspect(|problem| self.quote(problem));
         Invariant::RemediesHelp
@@ -73,6 +75,11 @@ impl Operator<'_> {
         self.swarm.wait(SETTLING_TIME);
         self.check_promises().map_err(|lost| Violation { invariant: Invariant::RemediesHelp, ..lost })
     }
+}
+
+/// A command that was of no use for one problem may still end another.
+fn attempt(problem: &Value, line: &str) -> [String; 3] {
+    [text(problem, "Code"), text(problem, "Name"), line].map(String::from)
 }
 
 fn remedies(problem: &Value) -> Vec<String> {
