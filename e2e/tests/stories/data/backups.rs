@@ -152,6 +152,26 @@ fn backups_that_leave_the_bucket_are_lost_until_the_target_is_reset() {
 }
 
 #[test]
+fn backups_that_have_lost_one_volume_restore_none_of_the_stack() {
+    let lab = Lab::swarm_with_own_folders("backup-half", 1, 0);
+    let manager = lab.host(1);
+    let store = lab.folder().join("nas").display().to_string();
+    let second =
+        "  cache: {image: $IMG, network_mode: none, volumes: ['cache:/data']}\nvolumes: {db: , cache: }";
+    let project = quoted(&PROJECT.replace("volumes: {db: }", second));
+
+    manager.sh(&format!("mkdir -p {store} /srv/shop; printf %s {project} >/srv/shop/compose.yaml")).ok();
+    manager.sh("cd /srv/shop; swarmctl stack deploy").ok();
+    backup(manager, &format!("target add nas {store}")).ok();
+    backup(manager, "create --stack shop").ok();
+    in_db(manager, "echo new >/data/row");
+
+    manager.sh(&format!("rm -r {store}/*/volumes/shop_cache")).ok();
+    backup(manager, "restore --stack shop --force").fails("so nothing was restored");
+    assert_eq!(in_db(manager, "cat /data/row"), "new");
+}
+
+#[test]
 fn a_clock_that_was_ahead_expires_no_copy_and_misdates_no_backup() {
     let lab = Lab::swarm_with_own_folders("backup-clock", 1, 0);
     let manager = lab.host(1);
