@@ -168,7 +168,8 @@ impl Reset {
         if !self.force {
             let losses = check(client, &self.name).await?.losses;
             losses.iter().for_each(warn);
-            let question = "The swarm gives up what is lost, and no longer tries to restore it.";
+            let question = "The swarm gives up what is lost, and can then no longer restore it. If a repository is only \
+                            damaged, \"swarmctl backup restore ID\" may still succeed, so try that first.";
             ensure!(losses.is_empty() || confirm::ask(question)?, "nothing was reset");
         }
 
