@@ -7,8 +7,8 @@ use std::time::SystemTime;
 
 use prost::Message as _;
 use proto::backup::Catalog;
-use proto::model::{Backup, BackupOrigin, BackupState, BackupTarget, Meta, PartState};
-use raft_store::{Store, Tables};
+use proto::model::{Backup, BackupId, BackupOrigin, BackupState, BackupTarget, Meta, PartState};
+use raft_store::{Store, Tables, Transaction};
 use restic::{CATALOG_FILE, CATALOG_TAG_PREFIX, Repository, SWARM_REPOSITORY, Snapshot};
 
 use super::repositories::{Access, Locks};
@@ -61,6 +61,39 @@ pub async fn read_own(view: &Tables, target: &str) -> Result<Vec<Backup>, Error>
     match newest {
         Some(snapshot) => read(&repository, &snapshot, target).await,
         None => Ok(Vec::new()),
+    }
+}
+
+/// Looks for these backups in this swarm's catalogs. The newest one lacks those that the store had forgotten by then.
+pub(super) async fn find_own(
+    repository: &Repository,
+    snapshots: &[Snapshot],
+    target: &BackupTarget,
+    mut wanted: BTreeSet<BackupId>,
+) -> Result<Vec<Backup>, Error> {
+    let mut found = Vec::new();
+    for snapshot in snapshots.iter().filter(|snapshot| is_own(snapshot, target)) {
+        if wanted.is_empty() {
+            break;
+        }
+        let listed = read(repository, snapshot, target).await?;
+        found.extend(listed.into_iter().filter(|backup| wanted.remove(&backup.id)));
+    }
+    Ok(found)
+}
+
+/// The backups among `states` that the store does not know.
+pub(super) fn unknown(view: &Tables, states: &BTreeSet<String>) -> BTreeSet<BackupId> {
+    let ids = states.iter().map(|id| BackupId::from(id.as_str()));
+    ids.filter(|id| view.backups().get(id).is_none()).collect()
+}
+
+/// Records backups that [`find_own`] has found.
+pub(super) fn adopt(tx: &mut Transaction, backups: &[Backup]) {
+    for backup in backups {
+        if tx.backups().get(&backup.id).is_none() && tx.backups().len() < Backup::LIMIT {
+            tx.create(backup.clone());
+        }
     }
 }
 

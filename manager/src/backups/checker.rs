@@ -2,19 +2,19 @@
 //!
 //! Invariant: a listing that finds nothing new writes nothing.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use proto::model::{BackupId, BackupTarget, BackupTargetId};
+use proto::model::{BackupTarget, BackupTargetId};
 use raft_store::{Kind, Store, Tables, Term, Transaction};
 use tokio::time::Instant;
 
 use super::inspection::{self, Depth, Inspector};
 use super::losses::{self, Finding};
 use super::repositories::{Locks, RepositoryId};
-use super::targets;
+use super::{catalog, targets};
 use crate::loops::operation::{self, Due, Executor, Progress};
 use crate::loops::reconcile::LeaderContext;
 use crate::volumes::operations::failure::Failure;
@@ -106,7 +106,7 @@ impl Checker {
     async fn check(&self, target: &BackupTarget, depth: Depth) -> Result<(), Failure> {
         let inspector = Inspector::new(&self.store, self.term, &self.locks, &target.name)?;
         // A backup that is pruned during the look must not come back.
-        let known = BTreeSet::from_iter(self.store.view().backups().iter().map(|backup| backup.id.clone()));
+        let before = self.store.view();
         let of_swarm = inspector.inspect(&RepositoryId::Swarm, depth).await?;
         // The loss is a problem already, and this pass has only looked for the storage's return.
         if target.check.is_empty && of_swarm == Finding::Missing && depth == Depth::Listing {
@@ -114,8 +114,7 @@ impl Checker {
         }
 
         if let Finding::Sound(stored) = &of_swarm {
-            let ids = stored.iter().map(|id| BackupId::from(id.as_str()));
-            inspector.adopt(&ids.filter(|id| !known.contains(id)).collect()).await?;
+            inspector.adopt(catalog::unknown(&before, stored)).await?;
         }
 
         // One repository that cannot be read must not hide the loss of another.

@@ -193,23 +193,19 @@ impl<'a> Inspector<'a> {
 
     /// Records this swarm's backups that the storage has and the store lacks: those that a reset has given up while the
     /// storage was not mounted, and those made after the state from which the swarm was restored.
-    pub async fn adopt(&self, unknown: &BTreeSet<BackupId>) -> Result<(), Failure> {
+    pub async fn adopt(&self, unknown: BTreeSet<BackupId>) -> Result<(), Failure> {
         if unknown.is_empty() {
             return Ok(());
         }
 
         let lock = self.locks.lock(&self.target, restic::SWARM_REPOSITORY).await;
-        let mut listed = catalog::read_own(&self.store.view(), &self.target.name).await?;
+        let repository = self.access.open(restic::SWARM_REPOSITORY);
+        let snapshots = repository.snapshots().await?;
+        let found = catalog::find_own(&repository, &snapshots, &self.target, unknown).await?;
         drop(lock);
 
-        listed.retain(|backup| unknown.contains(&backup.id));
-        let create = |tx: &mut Transaction, backup: &Backup| {
-            if tx.backups().get(&backup.id).is_none() && tx.backups().len() < Backup::LIMIT {
-                tx.create(backup.clone());
-            }
-        };
-        for backups in listed.chunks(records::PER_ENTRY) {
-            self.save(|tx| backups.iter().for_each(|backup| create(tx, backup))).await?;
+        for backups in found.chunks(records::PER_ENTRY) {
+            self.save(|tx| catalog::adopt(tx, backups)).await?;
         }
         Ok(())
     }

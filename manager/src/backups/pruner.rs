@@ -16,7 +16,7 @@ use restic::{SWARM_REPOSITORY, Snapshot};
 use super::repositories::{Access, Locks, RepositoryId};
 use super::{catalog, losses, records, targets};
 use crate::loops::operation::{Due, Executor, Progress};
-use crate::recovery::saving::unneeded_images;
+use crate::recovery::saving::{unneeded_images, whole_states};
 use crate::volumes::disks;
 use crate::volumes::operations::failure::Failure;
 use crate::volumes::operations::link::Link;
@@ -65,7 +65,7 @@ impl Executor for Pruner {
         let mut backups = marked(&self.store.view(), target);
 
         // One damaged repository must not let all others grow.
-        let mut result = Box::pin(self.prune_swarm_repository(target, &access, &backups)).await;
+        let mut result = Box::pin(self.prune_swarm_repository(target, &access, &backups, progress)).await;
         let repositories = by_repository(&backups);
         let pruned_catalogs = if result.is_ok() { target.new_catalogs } else { 0 };
         if result.is_err() {
@@ -110,10 +110,19 @@ impl Pruner {
         target: &BackupTarget,
         access: &Access,
         backups: &[Arc<Backup>],
+        progress: &Progress<'_>,
     ) -> Result<(), Failure> {
         let _lock = self.locks.lock(target, SWARM_REPOSITORY).await;
         let repository = access.open(SWARM_REPOSITORY);
         let snapshots = repository.snapshots().await?;
+
+        // An earlier catalog may be the only record of a backup that no check has found yet.
+        let unknown = catalog::unknown(&self.store.view(), &whole_states(&snapshots));
+        let found = catalog::find_own(&repository, &snapshots, target, unknown).await?;
+        for backups in found.chunks(records::PER_ENTRY) {
+            progress.save(|tx| catalog::adopt(tx, backups)).await?;
+        }
+
         let remaining = catalog::of(&self.store.view(), target);
         catalog::write(&repository, target, &remaining, self.store.clock().now()).await?;
 

@@ -19,7 +19,7 @@ use crate::backups::repositories::{Access, Locks, RepositoryId};
 use crate::backups::target_setup::Setup;
 use crate::backups::{catalog, checker, records};
 use crate::cluster::store_wait::until_found;
-use crate::fixtures::{put, store};
+use crate::fixtures::{put, remove, store};
 use crate::loops::operation;
 use crate::loops::reconcile::LeaderContext;
 use crate::nodes::requests::Events;
@@ -185,8 +185,26 @@ async fn backups_return_with_a_storage_that_was_reset_while_it_was_not_mounted()
 
         fs::remove_dir_all(&swarm.folder).unwrap();
         fs::rename(&aside, &swarm.folder).unwrap();
+        // The next backup's catalog does not list it.
+        catalog::refresh(swarm.store(), &swarm.locks, "offsite").await.unwrap();
         assert_eq!(swarm.check().await, "");
         assert_eq!(swarm.statuses(), "complete");
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_prune_deletes_no_catalog_before_the_store_knows_its_backups() {
+    Swarm::run(async |swarm| {
+        swarm.back_up(1).await;
+        catalog::refresh(swarm.store(), &swarm.locks, "offsite").await.unwrap();
+        remove(swarm.store(), &BackupId::from("1")).await;
+        catalog::refresh(swarm.store(), &swarm.locks, "offsite").await.unwrap();
+
+        put(swarm.store(), [BackupTarget { new_catalogs: 32, ..swarm.inspector().stored_target() }]).await;
+        swarm.until("the prune", |view| view.backup_targets().iter().all(|it| it.new_catalogs == 0)).await;
+        assert_eq!(swarm.statuses(), "complete");
+        assert_eq!(catalog::read_own(&swarm.store().view(), "offsite").await.unwrap().len(), 1);
     })
     .await;
 }
