@@ -51,6 +51,7 @@ pub(super) fn plan(view: &Tables, order: &Order, now: SystemTime) -> Result<Plan
     let (saved, unsaved): (Vec<_>, Vec<_>) =
         select(view, &backup, &order.scope).into_iter().partition(|part| part.recorded_snapshot().is_some());
     check_selection(view, order, &backup, &saved)?;
+    check_groups(&backup, &saved, &unsaved)?;
 
     let mut groups = BTreeMap::<_, Vec<_>>::new();
     for part in &saved {
@@ -236,6 +237,23 @@ fn check_selection(
     }
     if !may_fill(view, order, name) {
         return Err(Error::Exists { kind: "volume", name: name.to_string() });
+    }
+    Ok(())
+}
+
+/// The volumes of a group belong to one instant, so only the user may decide to take some of them back.
+fn check_groups(backup: &Backup, saved: &[&BackupPart], unsaved: &[&BackupPart]) -> Result<(), Error> {
+    let failed = unsaved.iter().filter(|part| matches!(part.state, PartState::Failed(_)));
+    for missing in failed.filter(|part| part.operation.is_some()) {
+        if let Some(BackupPart { volume, .. }) = saved.iter().find(|part| part.operation == missing.operation)
+        {
+            return Err(Error::Precondition(format!(
+                "backup {} has {volume}, but not {}, which belongs with it: choose another backup, or restore single \
+                 volumes with --volume",
+                backup.id.short(),
+                missing.volume
+            )));
+        }
     }
     Ok(())
 }

@@ -37,12 +37,27 @@ async fn a_restore_takes_the_newest_backup_with_all_of_its_scope() {
             "exists already",
         ),
         (Order { into: Some("../a".into()), ..of("shop_a") }, "letters"),
-        (Order { backup: Some("2".into()), ..Order::default() }, "lacks shop_b"),
         (Order { stacks: vec!["blog".into()], ..of("shop_a") }, "no backup has"),
     ] {
         let outcome = outcome(order);
         assert!(outcome.contains(expected), "{outcome}");
     }
+}
+
+#[tokio::test]
+async fn only_a_restore_of_single_volumes_takes_back_a_part_of_a_group() {
+    let store = swarm().await;
+    let mut of_two_groups = backup(2, "Ab");
+    of_two_groups.parts[1].operation = Some("another".into());
+    put(&store, [backup(1, "Ab"), of_two_groups]).await;
+
+    assert!(
+        effects(&store, &Order { backup: Some("2".into()), ..Order::default() }).contains("lacks shop_b")
+    );
+    let all = Order { backup: Some("1".into()), ..Order::default() };
+    assert!(effects(&store, &all).contains("has shop_a, but not shop_b, which belongs with it"));
+    let single = Order { scope: BackupScope::Volume("shop_a".into()), ..all };
+    assert!(effects(&store, &single).contains("It replaces shop_a"), "{}", effects(&store, &single));
 }
 
 #[tokio::test]
