@@ -106,6 +106,15 @@ impl Conditions {
         tokio::join!(self.monitor_disk(data_root), self.monitor_kernel()).0
     }
 
+    /// `are_silent` tells whether this node has subtracted tasks that the managers consider ready.
+    pub async fn monitor_backends<F: Future<Output = bool>>(&self, are_silent: impl Fn() -> F) -> Infallible {
+        loop {
+            let reading = if are_silent().await { Reading::Failed } else { Reading::Passed };
+            self.observe(NodeCondition::SilentBackends, reading);
+            sleep(CHECK_INTERVAL).await;
+        }
+    }
+
     async fn monitor_disk(&self, data_root: &Path) -> Infallible {
         loop {
             for check in 1..=CHECKS_PER_SYNC {

@@ -52,6 +52,8 @@ pub struct VirtualIp {
     pub stack: String,
     pub addresses: Vec<IpAddr>,
     pub aliases: Vec<String>,
+    /// A node uses only its own ready tasks, if it has any.
+    pub prefer_local: bool,
 }
 
 /// The owner of a name or of an address.
@@ -117,6 +119,18 @@ impl NetworkEndpoints {
         let endpoints = self.by_service.range((from, Bound::Unbounded));
         let endpoints = endpoints.take_while(move |((of, _), _)| *of == service);
         endpoints.map(|((_, task), endpoint)| (task, endpoint))
+    }
+
+    /// The tasks of a service that get new connections: the ready ones, and only those on the node `preferred` if
+    /// it has any.
+    pub fn backends<'a>(
+        &'a self,
+        service: &ServiceId,
+        preferred: Option<&'a NodeId>,
+    ) -> impl Iterator<Item = (&'a TaskId, &'a Arc<Endpoint>)> + use<'a> {
+        let ready = || self.of_service(service).filter(|(_, task)| task.ready);
+        let preferred = preferred.filter(|node| ready().any(|(_, task)| task.node == **node));
+        ready().filter(move |(_, task)| preferred.is_none_or(|node| task.node == *node))
     }
 
     pub fn virtual_ips(&self) -> impl Iterator<Item = (&ServiceId, &Arc<VirtualIp>)> {
@@ -284,6 +298,7 @@ mod tests {
     fn virtual_ip(service: &str, host: u8) -> VirtualIp {
         let addresses = vec![[10, 0, 9, host].into()];
         VirtualIp {
+            prefer_local: false,
             service_name: service.into(),
             stack: String::new(),
             addresses,

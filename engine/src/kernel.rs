@@ -14,7 +14,7 @@ use netdriver::wireguard::Wireguard;
 use netdriver::{
     Action, Capture, CaptureFilter, ChecksumErrors, Desired, Fences, Flow, HostChange, HostPort, Netdriver,
     Netns, NetworkKey, OverlayProbe, PathQuery, PathState, PeerReport, PortForward, PortSocket, Probe,
-    ProbeResult, Report, ResolverSockets, SandboxKey, Scope, Subject, SubnetPool, TakenPort,
+    ProbeResult, ProbeSocket, Report, ResolverSockets, SandboxKey, Scope, Subject, SubnetPool, TakenPort,
 };
 use proto::with_causes;
 use tokio::net::{TcpSocket, UdpSocket};
@@ -33,6 +33,18 @@ pub struct Outcome {
 #[async_trait]
 pub trait Kernel: Send + Sync + 'static {
     async fn ensure(&self, desired: &Desired, scope: Scope) -> Outcome;
+
+    async fn ensure_backends(&self, _: &Desired) -> Outcome {
+        Outcome::default()
+    }
+
+    async fn probe_socket(&self, _: Option<&SandboxKey>, _is_ipv6: bool) -> io::Result<ProbeSocket> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
+
+    async fn set_withdrawn(&self, _: &SandboxKey, _is_withdrawn: bool) -> io::Result<()> {
+        Ok(())
+    }
 
     fn existing_netns(&self) -> Result<Vec<Netns>, String> {
         Ok(Vec::new())
@@ -207,6 +219,18 @@ impl Kernel for Netdriver {
             _ => None,
         });
         Outcome { errors: errors.collect(), lost: lost.collect(), changes: report.changes }
+    }
+
+    async fn ensure_backends(&self, desired: &Desired) -> Outcome {
+        repairs(Self::ensure_backends(self, desired).await)
+    }
+
+    async fn probe_socket(&self, sandbox: Option<&SandboxKey>, is_ipv6: bool) -> io::Result<ProbeSocket> {
+        self.namespaces.probe_socket(sandbox, is_ipv6).await
+    }
+
+    async fn set_withdrawn(&self, sandbox: &SandboxKey, is_withdrawn: bool) -> io::Result<()> {
+        self.namespaces.set_withdrawn(sandbox, is_withdrawn).await
     }
 
     fn existing_netns(&self) -> Result<Vec<Netns>, String> {

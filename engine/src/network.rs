@@ -22,11 +22,13 @@ mod mesh_ports;
 mod node_local;
 pub mod policy;
 mod port_sockets;
+mod probing;
 pub mod published_ports;
 mod reconciler;
 mod relays;
 mod routes;
 mod service_backends;
+mod subtraction;
 mod taken_ports;
 
 use std::collections::BTreeMap;
@@ -55,6 +57,7 @@ pub use flows::Flows;
 pub(crate) use node_local::NodeLocalDrivers;
 pub use reconciler::{Membership, NetworkState, SandboxState};
 pub use routes::HostRoutes;
+pub use subtraction::{Cause, Silence, Subtraction};
 
 use crate::dns::{Resolver, Zones};
 use crate::network_config::LocalNetwork;
@@ -120,6 +123,7 @@ impl Networks {
         let claims = Claims::new(stop.clone());
         let flows = Arc::new(Flows::new(kernel.clone(), requests.clone()));
         let counting = stop.clone().run_until_cancelled_owned(flows.clone().collect_periodically());
+        let probing = probe(kernel.clone(), reconciler.watchlist.subscribe(), requests.clone(), stop.clone());
         let run = async move {
             let reconciliations = reconciler.run(received, stop);
             tokio::join!(
@@ -128,7 +132,8 @@ impl Networks {
                 checksum_errors,
                 routing,
                 ports,
-                counting
+                counting,
+                probing
             );
         };
         let networks = Self {
@@ -241,6 +246,25 @@ impl Networks {
         }
     }
 
+    /// Call this when the sandboxes of all running tasks are adopted. Unless a manager is reached soon, their
+    /// backends then follow the saved directory.
+    pub fn wait_for_manager(&self) {
+        self.send(Request::WaitForManager);
+    }
+
+    /// Makes all nodes stop sending new connections to a task of this node, or resume. It needs no manager.
+    pub async fn set_withdrawn(&self, sandbox: SandboxKey, is_withdrawn: bool) {
+        self.send(Request::Withdrawn(sandbox.clone(), is_withdrawn));
+        if let Err(error) = self.kernel.set_withdrawn(&sandbox, is_withdrawn).await {
+            tracing::warn!(%sandbox, is_withdrawn, %error, "cannot change whether a task answers the probes of other nodes");
+        }
+    }
+
+    /// The ready tasks that this node has found dead.
+    pub async fn subtractions(&self) -> Vec<Subtraction> {
+        self.request(Request::Subtractions).await.unwrap_or_default()
+    }
+
     /// Creates the task's sandbox. Returns when the sandbox exists, its networks are configured by the present
     /// directory, and its name server runs. Waits for a session if an overlay network needs one.
     ///
@@ -348,6 +372,11 @@ impl Networks {
             .flatten()
     }
 
+    /// The networks of this node's sandboxes, with their names. The ingress network is left out.
+    pub async fn network_states(&self) -> Vec<(String, NetworkState)> {
+        self.request(Request::NetworkStates).await.unwrap_or_default()
+    }
+
     pub async fn collect_metrics(&self, scrape: &metrics::Scrape) {
         // An error means that the engine has stopped.
         let _ = self.request(|done| Request::CollectMetrics(scrape.clone(), done)).await;
@@ -422,6 +451,16 @@ impl Networks {
         self.send(request(reply));
         answer.await.map_err(|_| Error::Stopped)
     }
+}
+
+async fn probe(
+    kernel: Arc<dyn Kernel>,
+    watchlist: watch::Receiver<probing::Watchlist>,
+    requests: mpsc::UnboundedSender<Request>,
+    stop: CancellationToken,
+) {
+    let report = |network, silent| drop(requests.send(Request::Silent(network, silent)));
+    stop.run_until_cancelled(probing::run(kernel, watchlist, report)).await;
 }
 
 /// Runs `following` until `stop`, and then ends the relays.

@@ -182,6 +182,7 @@ pub fn service(number: u8, networks: &[u8]) -> Service {
             ports: Vec::new(),
             rebalance_on_join: false,
             at_most_one: false,
+            prefer_local: false,
             autoscale: None,
             dependencies: Vec::new(),
             volume_group: Vec::new(),

@@ -75,6 +75,7 @@ use tonic::transport::Channel;
 pub use error::Error;
 pub use monitoring::problems::Problems;
 pub use monitoring::swarm_metrics::collect_metrics;
+pub use network::diagnosis::target::{HostAndPort, split as split_destination};
 pub use network::underlay::conflicts::shared_tunnel_address;
 #[cfg(feature = "fake")]
 pub use nodes::grants::pair as grant_pair;

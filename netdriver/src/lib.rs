@@ -47,6 +47,7 @@ mod observe;
 mod plan;
 mod policy;
 mod ports;
+mod probes;
 mod report;
 pub mod wireguard;
 
@@ -90,12 +91,14 @@ pub use kernel::state::{
 pub use kernel::xfrm::{Association, AssociationId, Policy};
 pub use load_balancer::ServiceEntry;
 pub use local::port_socket::PortSocket;
+pub use namespaces::Namespaces;
 pub use namespaces::sockets::ResolverSockets;
 pub use netdriver::Netdriver;
 pub use netdriver::probe_overlay::{ClosedPort, PeerReport};
 pub use plan::{Action, Change, LinkChange};
 pub use policy::flows::{Flow, FlowSource};
 pub use policy::recorder::FlowKind;
+pub use probes::ProbeSocket;
 pub use report::{Report, Subject};
 
 #[cfg(test)]

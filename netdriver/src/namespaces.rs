@@ -13,7 +13,7 @@ use crate::error::Error;
 use crate::kernel::netns;
 use crate::key::{Netns, SandboxKey};
 use crate::name;
-use handle::NetnsHandles;
+use handle::{MAX_CONCURRENT, NetnsHandles};
 
 /// Opens this node's namespaces, and sockets in them.
 #[derive(Debug)]
@@ -24,6 +24,11 @@ pub struct Namespaces {
 }
 
 impl Namespaces {
+    /// The namespaces by themselves, for a process that only opens sockets in them.
+    pub fn new(config: Arc<Config>) -> Self {
+        Self { config, handle_permits: Semaphore::new(MAX_CONCURRENT) }
+    }
+
     /// Removes the directory of namespaces, unless one is left in it.
     pub fn remove_netns_dir(&self) -> Result<(), Error> {
         let dir = &self.config.netns_dir;

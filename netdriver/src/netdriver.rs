@@ -11,7 +11,6 @@ use std::sync::Arc;
 
 use futures_util::stream::{self, BoxStream, StreamExt};
 use ipnet::IpNet;
-use tokio::sync::Semaphore;
 
 use crate::config::Config;
 use crate::diagnosis::Diagnosis;
@@ -34,7 +33,6 @@ use crate::kernel::netns;
 use crate::kernel::state::KernelState;
 use crate::key::Netns;
 use crate::namespaces::Namespaces;
-use crate::namespaces::handle::MAX_CONCURRENT;
 use crate::observe::{Extent, observe};
 use crate::wireguard::Wireguard;
 
@@ -83,8 +81,7 @@ impl Netdriver {
     #[expect(clippy::too_many_lines, reason = "a flat list of the parts and what each uses")]
     async fn assemble(config: Arc<Config>) -> Self {
         let sandbox_caches = Arc::default();
-        let namespaces =
-            Arc::new(Namespaces { config: config.clone(), handle_permits: Semaphore::new(MAX_CONCURRENT) });
+        let namespaces = Arc::new(Namespaces::new(config.clone()));
         let host = Arc::new(Host {
             config: config.clone(),
             namespaces: namespaces.clone(),

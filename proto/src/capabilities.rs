@@ -110,6 +110,7 @@ capabilities! {
     OneOffTasks = "one-off-tasks", "one-off tasks";
     Handover = "handover", "preparing a task while its predecessor holds its ports and volumes";
     AtMostOne = "at-most-one", "at-most-one";
+    PreferLocal = "prefer-local", "prefer-local";
     SeLinux = "selinux", "SELinux labels";
     PolicyEnforcement = "policy-enforcement", "enforcing network policy";
     OverlayCheck = "overlay-check", "checks of overlay traffic";
@@ -120,7 +121,7 @@ capabilities! {
 
 /// A set of capabilities. It is displayed as in reports: names, separated by commas.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Capabilities(u64);
+pub struct Capabilities(u128);
 
 impl Capabilities {
     /// The capabilities of this version.

@@ -40,6 +40,8 @@ pub struct Proxy {
     wanted: watch::Sender<Option<Routes>>,
     /// The routes of the last attempt, whether that has succeeded or not.
     handled: watch::Sender<Routes>,
+    /// The routes that the proxy of an earlier daemon was serving.
+    inherited: watch::Sender<Routes>,
     taken_ports: watch::Sender<Vec<u16>>,
     busy_tasks: watch::Sender<Vec<String>>,
     access_log_directory: Arc<OnceLock<PathBuf>>,
@@ -54,6 +56,10 @@ impl Proxy {
             self.wanted.send_replace(Some(routes.clone()));
             let _ = timeout(PATIENCE, self.handled.subscribe().wait_for(|handled| *handled == routes)).await;
         }
+    }
+
+    pub fn inherited_routes(&self) -> Routes {
+        self.inherited.borrow().clone()
     }
 
     /// The ports that the proxy needs, and other programs have.
@@ -112,6 +118,7 @@ impl Proxy {
         let mut supervisor =
             Supervisor { config, instance, listeners: Listeners::new(listeners.unwrap_or_default()) };
         let mut inherited = supervisor.export().await;
+        self.inherited.send_replace(inherited.clone());
         let mut wanted = self.wanted.subscribe();
 
         loop {

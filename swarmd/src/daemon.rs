@@ -9,10 +9,10 @@ use std::sync::Arc;
 use anyhow::{Context as _, Result, anyhow};
 use engine::conditions::Conditions;
 use engine::image::{AutoPrune, Images};
-use engine::network::{Networks, published_ports};
+use engine::network::{Cause, Networks, published_ports};
 use engine::runtime::containerd::Containerd;
 use engine::runtime::selinux;
-use engine::{Engine, Owner};
+use engine::{Engine, Handles, Owner};
 use identity::CertificateDir;
 use identity::peer_port::PeerPort;
 use identity::server::serve_local;
@@ -102,6 +102,7 @@ async fn run_until(
     let mut tasks = JoinSet::new();
     tasks.spawn(actor.run(stop.clone()));
     spawn_maintenance(&mut tasks, &settings, &engine, &stop);
+    tasks.spawn(monitor_backends(engine.clone(), membership.clone(), stop.clone()));
     let serves = serves_port(netdriver.clone(), networks.proxy().clone(), membership.clone());
     tasks.extend(port_status.map(|it| port_status::serve(it, serves, stop.clone())));
     let serve_metrics = |it| metrics_server::serve(it, engine.clone(), membership.clone(), stop.clone());
@@ -285,6 +286,16 @@ fn spawn_maintenance(
 
 async fn monitor(conditions: Conditions, data_root: PathBuf, stop: CancellationToken) {
     stop.run_until_cancelled(Box::pin(conditions.monitor(&data_root))).await;
+}
+
+/// Without a manager, silent tasks are expected, and the condition would only linger after its return.
+async fn monitor_backends(engine: Engine, membership: Membership, stop: CancellationToken) {
+    let Handles { conditions, networks, .. } = &engine.for_tasks;
+    let are_silent = || async {
+        let subtractions = networks.subtractions().await;
+        subtractions.iter().any(|it| it.cause != Cause::Withdrawn) && membership.status().has_manager
+    };
+    stop.run_until_cancelled(conditions.monitor_backends(are_silent)).await;
 }
 
 async fn auto_prune(engine: Engine, data_root: PathBuf, stop: CancellationToken) {

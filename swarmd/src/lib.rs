@@ -36,6 +36,7 @@ mod manager_availability;
 mod membership;
 mod metrics_server;
 mod own_images;
+mod own_view;
 mod plain_http;
 mod port_status;
 mod record;

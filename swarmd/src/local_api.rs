@@ -11,6 +11,7 @@ use engine::Engine;
 use engine::disk::Disk;
 use engine::events::Events;
 use engine::image::{ImageSummary, Images, RegistryAuth};
+use engine::network::Networks;
 use futures_util::TryStreamExt;
 use futures_util::future::try_join;
 use identity::UnlockKey;
@@ -18,15 +19,16 @@ use manager::images::Lookup;
 use netdriver::Netdriver;
 use proto::local::node_server::Node;
 use proto::local::{
-    AuditNetworkRequest, AuditNetworkResponse, ChangeAddrRequest, ChangeAddrResponse, Image, InfoRequest,
-    InfoResponse, InitRequest, InitResponse, InspectSnapshotRequest, InspectSnapshotResponse, JoinRequest,
-    JoinResponse, LeaveRequest, LeaveResponse, ListDataRequest, ListDataResponse, ListEventsRequest,
-    ListEventsResponse, ListImagesRequest, ListImagesResponse, LoadImageRequest, LoadImageResponse,
-    PruneImagesRequest, PruneImagesResponse, RemoveImageRequest, RemoveImageResponse, ResolveImageRequest,
-    ResolveImageResponse, RestoreSnapshotRequest, RestoreSnapshotResponse, SaveSnapshotRequest,
-    UnlockRequest, UnlockResponse,
+    AuditNetworkRequest, AuditNetworkResponse, ChangeAddrRequest, ChangeAddrResponse, GetStatusRequest,
+    GetStatusResponse, Image, InfoRequest, InfoResponse, InitRequest, InitResponse, InspectSnapshotRequest,
+    InspectSnapshotResponse, JoinRequest, JoinResponse, LeaveRequest, LeaveResponse, ListDataRequest,
+    ListDataResponse, ListEventsRequest, ListEventsResponse, ListImagesRequest, ListImagesResponse,
+    LoadImageRequest, LoadImageResponse, PruneImagesRequest, PruneImagesResponse, RemoveImageRequest,
+    RemoveImageResponse, ResolveImageRequest, ResolveImageResponse, RestoreSnapshotRequest,
+    RestoreSnapshotResponse, SaveSnapshotRequest, UnlockRequest, UnlockResponse,
 };
 use proto::model::SwarmImage;
+use proto::network::{TraceRequest, TraceResponse};
 use proto::volume::Survey;
 use proto::wire::{NodeRole, Platform};
 use proto::with_causes;
@@ -39,7 +41,7 @@ use crate::error::Error;
 use crate::membership::Membership;
 use crate::snapshot::{self, Part, Snapshots};
 use crate::swarm::RestoreSettings;
-use crate::{info, status, swarm_events};
+use crate::{info, own_view, status, swarm_events};
 
 /// The time in which the packet filters of this machine are read for a user, who should not have to wait for other
 /// programs that hold their lock.
@@ -51,6 +53,7 @@ pub struct LocalApi {
     images: Images,
     disk: Option<Disk>,
     events: Events,
+    networks: Networks,
     netdriver: Arc<Netdriver>,
     machine: Arc<info::Machine>,
     snapshots: Snapshots,
@@ -67,7 +70,8 @@ impl LocalApi {
         let images = engine.images.clone();
         let disk = engine.for_tasks.disk.clone();
         let events = engine.events.clone();
-        Self { membership, images, disk, events, netdriver, machine, snapshots }
+        let networks = engine.for_tasks.networks.clone();
+        Self { membership, images, disk, events, networks, netdriver, machine, snapshots }
     }
 
     /// The obstacles that keep tasks from reaching the outside and other nodes from reaching this one, in one line each.
@@ -158,6 +162,20 @@ impl Node for LocalApi {
         let networks = self.membership.networks()?;
         let mended = networks.audit().await.map_err(|error| Status::unavailable(error.to_string()))?;
         Ok(Response::new(AuditNetworkResponse { mended, network_mended: networks.mended() }))
+    }
+
+    async fn get_status(&self, _: Request<GetStatusRequest>) -> Result<Response<GetStatusResponse>, Status> {
+        let status = self.membership.status();
+        status.node_id.as_ref().ok_or(Error::NotAMember)?;
+        let subtractions = self.networks.subtractions().await;
+        Ok(Response::new(own_view::status(&status, &self.machine.hostname, &subtractions, SystemTime::now())))
+    }
+
+    async fn trace(&self, request: Request<TraceRequest>) -> Result<Response<TraceResponse>, Status> {
+        let own = self.membership.status().node_id.ok_or(Error::NotAMember)?;
+        own_view::trace(&self.networks, &own, &self.machine.hostname, request.get_ref())
+            .await
+            .map(Response::new)
     }
 
     async fn load_image(

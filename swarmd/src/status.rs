@@ -33,6 +33,8 @@ pub struct Status {
     pub manager: bool,
     pub is_drained: bool,
     pub has_session: bool,
+    /// The node has a session, and its own manager, if it has one, knows a leader.
+    pub has_manager: bool,
     pub certificate_expiry: Option<SystemTime>,
     pub root_expiry: Option<SystemTime>,
     pub managers: Vec<String>,

@@ -281,6 +281,8 @@ impl Swarm {
             let others = networks.checksum_warning().into_iter().chain(renewal_problem.borrow().clone());
             let problem = problem.or_else(|| store.as_ref()?.space_problem());
             let others = others.chain(store.as_ref().and_then(status::time_gap));
+            let has_session = session.node.is_some() && session.error.is_none();
+            let has_leader = store.as_ref().is_none_or(|store| store.leadership().borrow().leader.is_some());
             let view = store.map(|store| store.view());
             let cluster = view.as_ref().and_then(|view| view.cluster().cloned());
             let others = others.chain(status::taken_ports(session.node.as_ref(), &networks, view.as_deref()));
@@ -292,7 +294,8 @@ impl Swarm {
                     .node
                     .as_ref()
                     .is_some_and(|node| node.spec.availability == Availability::Drain),
-                has_session: session.node.is_some() && session.error.is_none(),
+                has_session,
+                has_manager: has_session && has_leader,
                 certificate_expiry: Some(credentials.identity().certificate().validity().not_after),
                 root_expiry: credentials.root().expiry(),
                 state: State::Active,

@@ -7,7 +7,7 @@
 //! Invariant: at most [`MAX_QUESTIONS`] questions are answered and [`MAX_CAPTURES`] probes captured at the same time,
 //! each for a bounded time.
 
-mod dns_query;
+pub mod dns_query;
 mod messages;
 mod overlay;
 

@@ -54,6 +54,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 pub use agent::{LocalManager, SessionView};
+pub use diagnosis::dns_query;
 pub use peers::PeerEndpoint;
 pub use slot_failures::collect_metrics;
 pub use tunnel_address::TunnelAddress;

@@ -1,9 +1,10 @@
-//! `status`: shows the managers' list of problems, and fails unless it is empty.
+//! `status`: shows the managers' list of problems with those that the node sees by itself, and fails unless it is empty.
 
 use anyhow::{Result, ensure};
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
-use proto::stats::{Count, Overview, Query};
+use proto::local::GetStatusRequest;
+use proto::stats::{Count, Overview, Problem, ProblemCode, Query};
 use serde_json::{Value, json};
 
 use crate::client::{Answer as _, Client};
@@ -22,7 +23,24 @@ pub struct Status {
 impl Status {
     pub async fn run(self, client: &Client) -> Result<()> {
         let query = Query { stack: self.stack.clone().unwrap_or_default(), ..Query::default() };
-        let overview = client.summaries().get_overview(query).await.answer()?;
+        let of_managers = client.summaries().get_overview(query).await.answer();
+        // A daemon of an earlier release, or one on another machine, has no status of its own.
+        let own = client.node().get_status(GetStatusRequest {}).await.answer().unwrap_or_default();
+
+        let overview = match of_managers {
+            Ok(mut overview) => {
+                // The managers' list has the lost quorum already.
+                let has_no_leader = overview.problems.iter().any(|it| it.code() == ProblemCode::NoLeader);
+                let is_new = |problem: &Problem| !(has_no_leader && problem.code() == ProblemCode::NoManager);
+                overview
+                    .problems
+                    .extend(own.problems.into_iter().filter(|it| self.stack.is_none() && is_new(it)));
+                overview
+            }
+            // One node cannot say that all is well.
+            Err(error) if own.problems.is_empty() => return Err(error),
+            Err(_) => Overview { tasks: own.tasks, problems: own.problems, ..Overview::default() },
+        };
 
         // A mistyped name must not look like a healthy stack.
         if let Some(stack) = &self.stack {

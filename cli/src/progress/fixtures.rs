@@ -21,6 +21,7 @@ pub fn service(condition: RestartCondition, mode: Mode) -> Service {
         ports: Vec::new(),
         rebalance_on_join: false,
         at_most_one: false,
+        prefer_local: false,
         autoscale: None,
         dependencies: Vec::new(),
         volume_group: Vec::new(),

@@ -103,10 +103,11 @@ fn reserve(condition: NodeCondition, total: u64) -> u64 {
     }
 }
 
-/// Memory has short peaks, and a machine that has just booted is about to correct its clock.
+/// Memory has short peaks, a machine that has just booted is about to correct its clock, and the managers
+/// are about to replace the tasks of a dead one.
 const fn readings_to_begin(condition: NodeCondition) -> u32 {
     match condition {
-        NodeCondition::MemoryPressure | NodeCondition::ClockSkew => 3,
+        NodeCondition::MemoryPressure | NodeCondition::ClockSkew | NodeCondition::SilentBackends => 3,
         _ => 1,
     }
 }

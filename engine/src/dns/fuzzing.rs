@@ -26,7 +26,13 @@ static ENDPOINTS: LazyLock<NetworkEndpoints> = LazyLock::new(|| {
     let mut endpoints = NetworkEndpoints::default();
     endpoints.insert_virtual_ip(
         "s1".into(),
-        VirtualIp { service_name: "web".into(), stack: String::new(), addresses, aliases: vec![] },
+        VirtualIp {
+            service_name: "web".into(),
+            stack: String::new(),
+            addresses,
+            aliases: vec![],
+            prefer_local: false,
+        },
     );
     endpoints
 });

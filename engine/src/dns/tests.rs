@@ -58,7 +58,13 @@ fn endpoint(service: &str, task: &str, address: [u8; 4], ready: bool) -> Endpoin
 
 fn virtual_ip(service: &str, address: [u8; 4]) -> VirtualIp {
     let aliases = vec![format!("{service}-alias")];
-    VirtualIp { service_name: service.into(), stack: String::new(), addresses: vec![address.into()], aliases }
+    VirtualIp {
+        service_name: service.into(),
+        stack: String::new(),
+        addresses: vec![address.into()],
+        aliases,
+        prefer_local: false,
+    }
 }
 
 /// A task id of the real length, 25 characters.

@@ -18,6 +18,24 @@ pub struct NodeAttachment {
     pub addresses: Vec<IpAddr>,
 }
 
+impl NodeAttachment {
+    /// The change that only attaches this node.
+    pub fn to_wire(&self) -> NetworkDifference {
+        let addresses = self.addresses.iter().map(ToString::to_string).collect();
+        NetworkDifference {
+            network: self.network.object.as_deref().map(Into::into),
+            set_nodes: vec![NodeEndpoint { addresses, ..NodeEndpoint::default() }],
+            ..NetworkDifference::default()
+        }
+    }
+
+    /// Reads what [`to_wire`](Self::to_wire) has written.
+    pub fn from_saved(saved: &NetworkDifference) -> Option<Self> {
+        let addresses = saved.set_nodes.first()?.addresses.iter().map(|address| address.parse().ok());
+        Some(Self { network: network_of(saved).ok()?, addresses: addresses.collect::<Option<_>>()? })
+    }
+}
+
 #[derive(Debug, Default)]
 pub struct AttachedNodes {
     own: Option<NodeAttachment>,
@@ -65,15 +83,18 @@ impl AttachedNodes {
     ) -> Result<(), String> {
         let peer: Peer = peer_from_wire(&node.vtep, &node.mac, &node.addresses)?;
         if node.node_id == own.as_str() {
-            let network = Network::try_from(difference.network.clone().ok_or("the network is missing")?);
-            let network = network.and_then(SwarmNetwork::from_model).map_err(|error| error.to_string())?;
-            self.own = Some(NodeAttachment { network: Arc::new(network), addresses: peer.addresses });
+            self.own = Some(NodeAttachment { network: network_of(difference)?, addresses: peer.addresses });
         } else {
             self.others.insert(peer_key(&node.node_id));
             peers.insert(peer_key(&node.node_id), Arc::new(peer));
         }
         Ok(())
     }
+}
+
+fn network_of(difference: &NetworkDifference) -> Result<Arc<SwarmNetwork>, String> {
+    let network = Network::try_from(difference.network.clone().ok_or("the network is missing")?);
+    network.and_then(SwarmNetwork::from_model).map(Arc::new).map_err(|error| error.to_string())
 }
 
 /// The keys of tasks are their ids, which have no colon.

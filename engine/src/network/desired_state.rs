@@ -14,8 +14,10 @@ use netdriver::{
 use proto::model::{NetworkId, NodeId};
 use proxy::Routes;
 
+use super::attached_nodes::NodeAttachment;
 use super::directory::Directory;
 use super::encryption::Memberships;
+use super::mesh_ports::MeshDirectory;
 use crate::network_config::{NetworkConfig, SwarmNetwork, network_key};
 use crate::owner::Owner;
 
@@ -231,15 +233,27 @@ impl DesiredState {
             return Mesh::Unknown;
         }
         let Some((attachment, mesh)) = self.directory.mesh() else { return Mesh::Absent };
-        match attachment.addresses[..] {
-            _ if !self.can_apply_network(&attachment.network.id) => Mesh::Unknown,
-            [IpAddr::V4(address), ..] => Mesh::Member(MeshMember {
-                network: network_key(&attachment.network.id),
-                address,
-                ports: mesh.ports().clone(),
-            }),
-            _ => Mesh::Absent,
+        if self.can_apply_network(&attachment.network.id) {
+            membership(attachment, mesh)
+        } else {
+            Mesh::Unknown
         }
+    }
+
+    /// The input of [`ensure_backends`](crate::kernel::Kernel::ensure_backends), from the directory of an earlier
+    /// process. `None` if that lacks a network which is in use.
+    pub fn saved_backends(&self) -> Option<Desired> {
+        if self.used_networks().any(|network| self.directory.endpoints(&network.id).is_none()) {
+            return None;
+        }
+
+        let mut desired = self.to_netdriver();
+        if let Some((attachment, mesh)) = self.directory.saved_mesh() {
+            let overlay = self.overlay(&attachment.network, self.underlay?)?;
+            desired.networks.insert(network_key(&attachment.network.id), overlay.into());
+            desired.mesh = membership(attachment, mesh);
+        }
+        self.underlay.map(|_| desired)
     }
 
     fn overlay(&self, network: &SwarmNetwork, underlay: Underlay) -> Option<Overlay> {
@@ -264,6 +278,15 @@ impl DesiredState {
             policy: self.directory.policy(&network.id).cloned(),
         })
     }
+}
+
+fn membership(attachment: &NodeAttachment, mesh: &MeshDirectory) -> Mesh {
+    let [IpAddr::V4(address), ..] = attachment.addresses[..] else { return Mesh::Absent };
+    Mesh::Member(MeshMember {
+        network: network_key(&attachment.network.id),
+        address,
+        ports: mesh.ports().clone(),
+    })
 }
 
 /// The parts of the kernel's networking that may differ from the desired state.

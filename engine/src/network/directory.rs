@@ -2,17 +2,20 @@
 //!
 //! Pure: updates go in; endpoints, peers and backends come out. What an earlier session received stays until the
 //! present one replaces or continues it, since the kernel is still configured by it, but it does not count as current.
-//! The directory from an earlier process of this node is used for name resolution alone: the kernel may have been configured
-//! by later updates.
+//! The directory from an earlier process of this node is used for names, and for backends if that process has saved it
+//! as it stopped. It lacks keys and policies.
+//!
+//! Backends and names derive from the *usable* endpoints: those that remain after this node's `subtraction`.
 //!
 //! Invariant: the entry of a network is complete up to its moment. Its index never decreases within a stream.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
 
 use netdriver::{NetworkPolicy, PeerKey, Peers, Services};
-use proto::model::{NetworkId, NodeId};
+use prost::Message;
+use proto::model::{NetworkId, NodeId, TaskId};
 use proto::network::network_update::Kind;
 use proto::network::{self as wire, Known, Moment, NetworkDifference, NetworkUpdate};
 
@@ -21,7 +24,8 @@ use super::encryption::KeysAndMembers;
 use super::mesh_ports::MeshDirectory;
 use super::policy::PolicyDirectory;
 use super::service_backends;
-use crate::endpoints::{Endpoint, EndpointChange, NetworkEndpoints, VirtualIp};
+use super::subtraction::{self, Silent, Subtraction};
+use crate::endpoints::{Endpoint, EndpointChange, NetworkEndpoints};
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
@@ -42,6 +46,9 @@ pub struct Directory {
     networks: BTreeMap<NetworkId, Entry>,
     /// The moment up to which the present stream has sent everything about the networks that are current.
     moment: Option<Moment>,
+    /// The tasks of this node that do not serve at the moment, whatever the managers say. An entry goes with the task's
+    /// last endpoint.
+    withdrawn: BTreeSet<TaskId>,
 }
 
 pub type Departed = BTreeMap<IpAddr, Arc<Endpoint>>;
@@ -53,6 +60,22 @@ pub struct SavedEntry {
     /// None if a manager cannot continue from this entry and has to send everything.
     pub moment: Option<Moment>,
     pub endpoints: NetworkEndpoints,
+    /// The encoded [`NetworkDifference`] with this node's attachment and the ports. Empty unless it is in the mesh.
+    pub mesh: Vec<u8>,
+    /// The process saved the entry as it stopped, so the kernel has nothing newer.
+    pub is_final: bool,
+}
+
+/// Where the contents of an entry come from.
+#[derive(Debug, Default, PartialEq, Eq)]
+enum Origin {
+    /// This process has received an update.
+    #[default]
+    Received,
+    /// An earlier process saved it as it stopped, with this node's attachment to the mesh.
+    Final { mesh: Option<NodeAttachment> },
+    /// An earlier process saved it and kept running, so the kernel may have later updates.
+    Outdated,
 }
 
 #[derive(Debug, Default)]
@@ -61,11 +84,12 @@ struct Entry {
     index: u64,
     /// The present stream has sent an update.
     is_current: bool,
-    /// This process has received an update.
-    is_received: bool,
+    origin: Origin,
     /// The moment up to which an earlier stream had sent everything; unused while the entry is current.
     moment: Option<Moment>,
     endpoints: NetworkEndpoints,
+    silent: Silent,
+    usable: NetworkEndpoints,
     nodes: AttachedNodes,
     mesh: MeshDirectory,
     policy: PolicyDirectory,
@@ -82,7 +106,7 @@ struct Entry {
 impl Directory {
     /// The directory of the node `own`.
     pub fn new(own: NodeId) -> Self {
-        Self { own, networks: BTreeMap::new(), moment: None }
+        Self { own, networks: BTreeMap::new(), moment: None, withdrawn: BTreeSet::new() }
     }
 
     /// A new stream starts. It will send each network again, or the changes since its moment.
@@ -96,10 +120,18 @@ impl Directory {
     }
 
     /// Takes over an entry that an earlier process of this node has saved.
-    pub fn restore(&mut self, network: NetworkId, SavedEntry { index, moment, endpoints }: SavedEntry) {
+    pub fn restore(&mut self, network: NetworkId, saved: SavedEntry) {
         let entry = self.networks.entry(network).or_default();
-        (entry.index, entry.moment) = (index, moment);
-        entry.replace(endpoints, &self.own);
+        entry.index = saved.index;
+        entry.moment = saved.moment;
+        entry.origin = Origin::Outdated;
+
+        if saved.is_final {
+            let mesh = NetworkDifference::decode(&*saved.mesh).unwrap_or_default();
+            entry.mesh.change(&mesh);
+            entry.origin = Origin::Final { mesh: NodeAttachment::from_saved(&mesh) };
+        }
+        entry.replace(saved.endpoints, &self.own, &self.withdrawn);
     }
 
     /// Drops all networks, so that this node is attached to none.
@@ -137,15 +169,22 @@ impl Directory {
         self.moment = moment.or(self.moment);
     }
 
-    /// The entries to save. Keys, attached nodes, ports and policies are left out, so a manager has to send a network that has them
-    /// completely.
-    pub fn to_save(&self) -> impl Iterator<Item = (&NetworkId, SavedEntry)> {
-        self.networks.iter().map(|(network, entry)| {
+    /// The entries to save. Keys, other attached nodes, routes and policies are left out, so a manager has to send a network
+    /// that has them completely.
+    pub fn to_save(&self, is_stopping: bool) -> impl Iterator<Item = (&NetworkId, SavedEntry)> {
+        self.networks.iter().map(move |(network, entry)| {
             let moment = self
                 .moment_of(entry)
                 .filter(|_| entry.encryption.is_none() && entry.nodes.is_empty() && entry.mesh.is_empty())
                 .filter(|_| entry.policy.desired().is_none());
-            (network, SavedEntry { index: entry.index, moment, endpoints: entry.endpoints.clone() })
+            let saved = SavedEntry {
+                index: entry.index,
+                moment,
+                endpoints: entry.endpoints.clone(),
+                mesh: entry.mesh_to_save(),
+                is_final: is_stopping && entry.origin != Origin::Outdated,
+            };
+            (network, saved)
         })
     }
 
@@ -179,10 +218,10 @@ impl Directory {
                 entry.mesh.change(&everything);
                 entry.nodes.change(&everything, &self.own, &mut entry.peers);
                 let mut endpoints = NetworkEndpoints::default();
-                change(&mut endpoints, &id, everything);
+                endpoints.change(&id, everything);
                 entry.mark_received(update.index);
                 entry.encryption = directory.encryption.and_then(|wire| read_encryption(&id, wire));
-                entry.replace(endpoints, &self.own);
+                entry.replace(endpoints, &self.own, &self.withdrawn);
             }
             Kind::Difference(difference) => {
                 let entry = self.networks.get_mut(&id).filter(|entry| entry.continues_at(difference.since));
@@ -199,20 +238,22 @@ impl Directory {
                 entry.policy.change(&difference);
                 entry.nodes.change(&difference, &self.own, &mut entry.peers);
                 let mut endpoints = entry.endpoints.clone();
-                change(&mut endpoints, &id, difference);
-                entry.replace(endpoints, &self.own);
+                endpoints.change(&id, difference);
+                entry.replace(endpoints, &self.own, &self.withdrawn);
             }
             Kind::Gone(_) => {
                 self.networks.remove(&id);
             }
         }
+
+        self.withdrawn.retain(|task| self.networks.values().any(|entry| entry.endpoints.get(task).is_some()));
         Ok(id)
     }
 
     /// Returns whether this process has received the network, in this session or an earlier one, so that the kernel can
     /// be configured by it.
     pub fn is_received(&self, network: &NetworkId) -> bool {
-        self.networks.get(network).is_some_and(|entry| entry.is_received)
+        self.networks.get(network).is_some_and(|entry| entry.origin == Origin::Received)
     }
 
     /// Returns whether the present stream has sent the network.
@@ -258,6 +299,72 @@ impl Directory {
         attached.find(|(attachment, _)| attachment.network.ingress)
     }
 
+    /// Like [`mesh`](Self::mesh), as an earlier process has left it. It has no routes.
+    pub fn saved_mesh(&self) -> Option<(&NodeAttachment, &MeshDirectory)> {
+        let mut saved = self.networks.values().filter(|entry| entry.origin != Origin::Received);
+        saved.find_map(|entry| Some((entry.attachment()?, &entry.mesh)))
+    }
+
+    /// Returns whether there are networks, and all of them are as an earlier process has left them in the kernel.
+    pub fn is_final_copy(&self) -> bool {
+        let is_final = |entry: &Entry| matches!(entry.origin, Origin::Final { .. });
+        !self.networks.is_empty() && self.networks.values().all(is_final)
+    }
+
+    /// Drops the saved mesh unless a manager has sent it again. Returns its network.
+    pub fn drop_saved_mesh(&mut self) -> Option<NetworkId> {
+        let network = self.saved_mesh()?.0.network.id.clone();
+        self.networks.remove(&network);
+        Some(network)
+    }
+
+    /// Returns whether this node itself is attached to the network.
+    pub fn is_attached(&self, network: &NetworkId) -> bool {
+        self.networks.get(network).is_some_and(|entry| entry.attachment().is_some())
+    }
+
+    pub fn silent(&self, network: &NetworkId) -> &Silent {
+        static NONE: Silent = Silent::new();
+        self.networks.get(network).map_or(&NONE, |entry| &entry.silent)
+    }
+
+    pub fn set_silent(&mut self, network: &NetworkId, silent: Silent) {
+        if let Some(entry) = self.networks.get_mut(network) {
+            entry.silent = silent;
+            entry.update_backends(&self.own, &self.withdrawn);
+        }
+    }
+
+    /// Withdraws a task of this node, or lets it serve again. Returns the networks that this changes.
+    pub fn set_withdrawn(&mut self, task: &TaskId, is_withdrawn: bool) -> Vec<NetworkId> {
+        let has_changed = match is_withdrawn {
+            true => self.withdrawn.insert(task.clone()),
+            false => self.withdrawn.remove(task),
+        };
+
+        let mut changed = Vec::new();
+        for (network, entry) in &mut self.networks {
+            if has_changed && entry.endpoints.get(task).is_some() {
+                entry.update_backends(&self.own, &self.withdrawn);
+                changed.push(network.clone());
+            }
+        }
+        changed
+    }
+
+    /// The ready tasks that this node has found dead, once for each of their networks.
+    pub fn subtractions(&self) -> Vec<Subtraction> {
+        let of_networks = self.networks.iter().flat_map(|(network, entry)| {
+            subtraction::list(network, &entry.endpoints, &entry.usable, &entry.silent, &self.withdrawn)
+        });
+        of_networks.collect()
+    }
+
+    /// The endpoints of a network without what this node has subtracted.
+    pub fn usable(&self, network: &NetworkId) -> Option<&NetworkEndpoints> {
+        self.networks.get(network).map(|entry| &entry.usable)
+    }
+
     /// The endpoints of a network, current or not.
     pub fn endpoints(&self, network: &NetworkId) -> Option<&NetworkEndpoints> {
         self.networks.get(network).map(|entry| &entry.endpoints)
@@ -276,7 +383,9 @@ impl Directory {
 
 impl Entry {
     fn mark_received(&mut self, index: u64) {
-        (self.index, self.is_current, self.is_received) = (index, true, true);
+        self.index = index;
+        self.is_current = true;
+        self.origin = Origin::Received;
     }
 
     /// Returns whether a change applies to this entry. `since` is 0 for a change of the last update in the same stream,
@@ -289,7 +398,7 @@ impl Entry {
     }
 
     /// Costs as much as there are differences between the old and the new endpoints.
-    fn replace(&mut self, endpoints: NetworkEndpoints, own: &NodeId) {
+    fn replace(&mut self, endpoints: NetworkEndpoints, own: &NodeId, withdrawn: &BTreeSet<TaskId>) {
         let before = std::mem::replace(&mut self.endpoints, endpoints);
         for EndpointChange { task, old, new } in self.endpoints.changes_since(&before) {
             if let (Some(old), None) = (old, new) {
@@ -301,45 +410,31 @@ impl Entry {
                 None => _ = self.peers.remove(&key),
             }
         }
-        service_backends::update(&mut self.services, &before, &self.endpoints);
         self.policy.update(&self.endpoints, own);
-        if self.nodes.own().is_some() {
-            self.mesh.update(&self.endpoints);
-        }
+        self.update_backends(own, withdrawn);
     }
-}
 
-/// Applies a change to the endpoints of a network.
-///
-/// Entries are removed first, since an address that one task lost may be given to another in the same change. An entry
-/// that cannot be read is skipped and logged, so that it does not cost the node all others; the entry that it would
-/// replace is removed.
-fn change(endpoints: &mut NetworkEndpoints, network: &NetworkId, difference: NetworkDifference) {
-    let set = difference.set_endpoints.iter().map(|endpoint| &endpoint.task_id);
-    for task in difference.removed_endpoints.iter().chain(set) {
-        endpoints.remove(&task.as_str().into());
-    }
-    let set = difference.set_virtual_ips.iter().map(|virtual_ip| &virtual_ip.service_id);
-    for service in difference.removed_virtual_ips.iter().chain(set) {
-        endpoints.remove_virtual_ip(&service.as_str().into());
-    }
-    for wire in difference.set_endpoints {
-        let task = wire.task_id.as_str().into();
-        match Endpoint::from_wire(wire) {
-            Ok(endpoint) => endpoints.insert(task, endpoint),
-            Err(reason) => {
-                tracing::warn!(%network, %task, reason, "skipped an invalid endpoint of the directory");
-            }
+    fn update_backends(&mut self, own: &NodeId, withdrawn: &BTreeSet<TaskId>) {
+        let usable = subtraction::apply(&self.endpoints, &self.silent, withdrawn);
+        let before = std::mem::replace(&mut self.usable, usable);
+
+        service_backends::update(&mut self.services, &before, &self.usable, own);
+        if self.attachment().is_some() {
+            self.mesh.update(&self.usable, own);
         }
     }
-    for wire in difference.set_virtual_ips {
-        let service = wire.service_id.as_str().into();
-        match VirtualIp::from_wire(wire) {
-            Ok(virtual_ip) => endpoints.insert_virtual_ip(service, virtual_ip),
-            Err(reason) => {
-                tracing::warn!(%network, %service, reason, "skipped an invalid virtual IP of the directory");
-            }
+
+    /// The attachment of this node itself, as received or as saved.
+    fn attachment(&self) -> Option<&NodeAttachment> {
+        match &self.origin {
+            Origin::Final { mesh } => mesh.as_ref(),
+            Origin::Received | Origin::Outdated => self.nodes.own(),
         }
+    }
+
+    fn mesh_to_save(&self) -> Vec<u8> {
+        let Some(attachment) = self.attachment() else { return Vec::new() };
+        NetworkDifference { set_ports: self.mesh.to_wire(), ..attachment.to_wire() }.encode_to_vec()
     }
 }
 
@@ -444,7 +539,7 @@ mod tests {
         before.apply(update(6, complete(vec![endpoint("b", "n2", "192.0.2.2")]))).unwrap();
         before.advance(Some(moment(6)));
         let mut directory = Directory::new("n1".into());
-        for (network, saved) in before.to_save() {
+        for (network, saved) in before.to_save(false) {
             directory.restore(network.clone(), saved);
         }
         let network = "net".into();

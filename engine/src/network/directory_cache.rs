@@ -30,6 +30,10 @@ enum Record {
     Network,
     Endpoint,
     VirtualIp,
+    /// This node's attachment and the ports of the mesh.
+    Mesh,
+    /// The index at which the process stopped. Release 0.4 neither updates nor removes this record and the one above.
+    Final,
 }
 
 impl Record {
@@ -38,6 +42,8 @@ impl Record {
             Self::Network => 'n',
             Self::Endpoint => 't',
             Self::VirtualIp => 's',
+            Self::Mesh => 'm',
+            Self::Final => 'z',
         };
         format!("{network} {letter} {id}")
     }
@@ -49,6 +55,8 @@ impl Record {
             "n" => Self::Network,
             "t" => Self::Endpoint,
             "s" => Self::VirtualIp,
+            "m" => Self::Mesh,
+            "z" => Self::Final,
             _ => return None,
         };
         Some((network, record))
@@ -72,6 +80,9 @@ impl Record {
                 let service = wire.service_id.as_str().into();
                 entry.endpoints.insert_virtual_ip(service, VirtualIp::from_wire(wire).ok()?);
             }
+            Self::Mesh => entry.mesh = value.to_vec(),
+            // Its key sorts after that of the index.
+            Self::Final => entry.is_final = value == entry.index.to_be_bytes(),
         }
         Some(())
     }
@@ -93,7 +104,10 @@ impl DirectoryCache {
         }
         for network in damaged {
             tracing::warn!(%network, "the local database has a damaged record of the network directory");
-            cache.networks.entry(network).and_modify(|entry| entry.moment = None);
+            cache.networks.entry(network).and_modify(|entry| {
+                entry.moment = None;
+                entry.is_final = false;
+            });
         }
         cache
     }
@@ -103,8 +117,9 @@ impl DirectoryCache {
     }
 
     /// The writes that bring the database to `directory`, and its contents after them.
-    pub fn plan(&self, directory: &Directory) -> (Vec<Write>, Self) {
-        let next: BTreeMap<_, _> = directory.to_save().map(|(id, entry)| (id.clone(), entry)).collect();
+    pub fn plan(&self, directory: &Directory, is_stopping: bool) -> (Vec<Write>, Self) {
+        let next: BTreeMap<_, _> =
+            directory.to_save(is_stopping).map(|(id, entry)| (id.clone(), entry)).collect();
         let empty = empty_entry();
         let mut writes = Vec::new();
         for (network, before) in &self.networks {
@@ -129,7 +144,13 @@ impl DirectoryCache {
 }
 
 fn empty_entry() -> SavedEntry {
-    SavedEntry { index: 0, moment: None, endpoints: NetworkEndpoints::default() }
+    SavedEntry {
+        index: 0,
+        moment: None,
+        endpoints: NetworkEndpoints::default(),
+        mesh: Vec::new(),
+        is_final: false,
+    }
 }
 
 fn write_changes(network: &NetworkId, before: &SavedEntry, after: &SavedEntry, writes: &mut Vec<Write>) {
@@ -141,6 +162,16 @@ fn write_changes(network: &NetworkId, before: &SavedEntry, after: &SavedEntry, w
         let virtual_ip = after.endpoints.virtual_ip(service);
         let value = virtual_ip.map(|virtual_ip| virtual_ip.to_wire(service.as_str()).encode_to_vec());
         writes.push((Record::VirtualIp.key(network, service.as_str()), value));
+    }
+    if before.mesh != after.mesh {
+        writes
+            .push((Record::Mesh.key(network, ""), Some(after.mesh.clone()).filter(|mesh| !mesh.is_empty())));
+    }
+    if before.is_final || after.is_final {
+        writes.push((
+            Record::Final.key(network, ""),
+            after.is_final.then(|| after.index.to_be_bytes().to_vec()),
+        ));
     }
 }
 
@@ -157,7 +188,7 @@ mod tests {
 
     /// Writes the directory and returns the number of writes.
     fn write(records: &mut Records, cache: &mut DirectoryCache, directory: &Directory) -> usize {
-        let (writes, next) = cache.plan(directory);
+        let (writes, next) = cache.plan(directory, false);
         *cache = next;
         let count = writes.len();
         for (key, value) in writes {

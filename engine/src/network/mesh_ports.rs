@@ -7,8 +7,8 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use netdriver::{Frontend, MeshPorts};
-use proto::model::{PortConfig, PortIndex, ServiceId};
-use proto::network::NetworkDifference;
+use proto::model::{NodeId, PortConfig, PortIndex, ServiceId};
+use proto::network::{NetworkDifference, ServicePorts};
 use proto::route::RoutedService;
 use proxy::Routes;
 
@@ -17,13 +17,19 @@ use crate::endpoints::{Endpoint, NetworkEndpoints};
 
 #[derive(Debug, Default)]
 pub struct MeshDirectory {
-    services: BTreeMap<ServiceId, Vec<PortConfig>>,
+    services: BTreeMap<ServiceId, Published>,
     /// The services whose ports have changed since `ports` was updated.
     changed: BTreeSet<ServiceId>,
     /// The endpoints for which `ports` was updated.
     endpoints: NetworkEndpoints,
     ports: MeshPorts,
     routes: Routes,
+}
+
+#[derive(Debug, Default)]
+struct Published {
+    ports: Vec<PortConfig>,
+    prefer_local: bool,
 }
 
 impl MeshDirectory {
@@ -50,7 +56,7 @@ impl MeshDirectory {
         for service in difference.removed_ports.iter().chain(set) {
             self.routes.services.remove(service.as_str());
             let removed = self.services.remove(service.as_str()).unwrap_or_default();
-            for config in removed {
+            for config in removed.ports {
                 let Some(port) = config.port() else { continue };
                 self.ports.remove(published_ports::port(port), config.host_ip);
             }
@@ -63,7 +69,10 @@ impl MeshDirectory {
                 .ports
                 .iter()
                 .filter_map(|port| PortConfig::try_from(port.clone()).inspect_err(warn).ok());
-            self.services.insert(service.clone(), ports.collect());
+            self.services.insert(
+                service.clone(),
+                Published { ports: ports.collect(), prefer_local: wire.prefer_local },
+            );
             if wire.routing.is_some() {
                 let routed = RoutedService {
                     id: service.to_string(),
@@ -77,7 +86,7 @@ impl MeshDirectory {
     }
 
     /// Brings [`ports`](Self::ports) up to date.
-    pub fn update(&mut self, endpoints: &NetworkEndpoints) {
+    pub fn update(&mut self, endpoints: &NetworkEndpoints, own: &NodeId) {
         let before = std::mem::replace(&mut self.endpoints, endpoints.clone());
         for old in endpoints.changes_since(&before).filter_map(|change| change.old) {
             self.changed.insert(old.service.clone());
@@ -88,16 +97,40 @@ impl MeshDirectory {
             self.ports.tasks.extend(new.peer.addresses.iter().copied().filter(|_| !new.lost));
         }
         for service in std::mem::take(&mut self.changed) {
+            let Some(published) = self.services.get(&service) else { continue };
+            let preferred = published.prefer_local.then_some(own);
             if let Some(routed) = self.routes.services.get_mut(&service) {
-                Arc::make_mut(routed).backends = proxy_backends(endpoints, &service);
+                Arc::make_mut(routed).backends = proxy_backends(endpoints, &service, preferred);
             }
-            let ready = endpoints.of_service(&service).map(|(_, task)| &**task).filter(|task| task.ready);
+            let ready = endpoints.backends(&service, preferred).map(|(_, task)| &**task);
             let ready = Vec::from_iter(ready.map(|task| (task, PortIndex::from_iter(&task.earlier_ports))));
-            for config in self.services.get(&service).into_iter().flatten() {
+            for config in &published.ports {
                 let Some(port) = config.port() else { continue };
                 self.ports.insert(published_ports::port(port), frontend(config, &ready));
             }
         }
+    }
+
+    /// Gives the present backends to routes that only the proxy still knows.
+    pub fn with_backends(&self, mut routes: Routes, own: &NodeId) -> Routes {
+        for (service, published) in &self.services {
+            if let Some(routed) = routes.services.get_mut(service) {
+                let preferred = published.prefer_local.then_some(own);
+                Arc::make_mut(routed).backends = proxy_backends(&self.endpoints, service, preferred);
+            }
+        }
+        routes
+    }
+
+    /// The ports of all services, without their routes, which contain keys.
+    pub fn to_wire(&self) -> Vec<ServicePorts> {
+        let services = self.services.iter().map(|(service, published)| ServicePorts {
+            service_id: service.to_string(),
+            ports: published.ports.iter().map(Into::into).collect(),
+            routing: None,
+            prefer_local: published.prefer_local,
+        });
+        services.collect()
     }
 }
 
@@ -111,9 +144,13 @@ fn frontend(config: &PortConfig, tasks: &[(&Endpoint, PortIndex<'_>)]) -> Fronte
 }
 
 /// More programs listen on IPv4 than on IPv6.
-fn proxy_backends(endpoints: &NetworkEndpoints, service: &ServiceId) -> BTreeMap<String, String> {
-    let ready = endpoints.of_service(service).filter(|(_, task)| task.ready);
-    ready
+fn proxy_backends(
+    endpoints: &NetworkEndpoints,
+    service: &ServiceId,
+    preferred: Option<&NodeId>,
+) -> BTreeMap<String, String> {
+    endpoints
+        .backends(service, preferred)
         .filter_map(|(id, task)| {
             Some((id.to_string(), task.peer.addresses.iter().min_by_key(|it| it.is_ipv6())?.to_string()))
         })
@@ -122,7 +159,7 @@ fn proxy_backends(endpoints: &NetworkEndpoints, service: &ServiceId) -> BTreeMap
 
 #[cfg(test)]
 mod tests {
-    use proto::network::{self as wire, ServicePorts};
+    use proto::network as wire;
 
     use super::*;
 
@@ -134,7 +171,7 @@ mod tests {
         let of = |(service, port): &(&str, u16)| ServicePorts {
             service_id: (*service).into(),
             ports: vec![config(*port, 80)],
-            routing: None,
+            ..ServicePorts::default()
         };
         mesh.change(&NetworkDifference {
             set_ports: ports.iter().map(of).collect(),
@@ -164,14 +201,35 @@ mod tests {
         add(&mut endpoints, 3, "a", wire::Endpoint::default());
         add(&mut endpoints, 4, "b", ready());
         publish(&mut mesh, &[("a", 8080), ("b", 8081)]);
-        mesh.update(&endpoints);
+        mesh.update(&endpoints, &"own".into());
         assert_eq!(backends(&mesh), ["8080/tcp [10.255.0.2:79]", "8081/tcp [10.255.0.4:80]"]);
         assert_eq!(mesh.ports().tasks.len(), 3);
 
         publish(&mut mesh, &[("a", 8081), ("b", 8080)]);
         add(&mut endpoints, 4, "b", wire::Endpoint { lost: true, ..wire::Endpoint::default() });
-        mesh.update(&endpoints);
+        mesh.update(&endpoints, &"own".into());
         assert_eq!(backends(&mesh), ["8080/tcp []", "8081/tcp [10.255.0.2:80]"]);
         assert_eq!(mesh.ports().tasks.len(), 2, "connections to the lost task are cut");
+    }
+
+    #[test]
+    fn a_port_that_prefers_local_tasks_uses_the_others_only_without_a_ready_one() {
+        let mut mesh = MeshDirectory::default();
+        let mut endpoints = NetworkEndpoints::default();
+        let on =
+            |node: &str, ready| wire::Endpoint { node_id: node.into(), ready, ..wire::Endpoint::default() };
+        let ports = vec![config(8080, 80)];
+        let published = ServicePorts { service_id: "a".into(), ports, routing: None, prefer_local: true };
+        mesh.change(&NetworkDifference { set_ports: vec![published], ..NetworkDifference::default() });
+
+        add(&mut endpoints, 2, "a", on("own", true));
+        add(&mut endpoints, 3, "a", on("other", true));
+        mesh.update(&endpoints, &"own".into());
+        assert_eq!(backends(&mesh), ["8080/tcp [10.255.0.2:80]"]);
+        assert_eq!(mesh.ports().tasks.len(), 2, "the other task keeps its connections");
+
+        add(&mut endpoints, 2, "a", on("own", false));
+        mesh.update(&endpoints, &"own".into());
+        assert_eq!(backends(&mesh), ["8080/tcp [10.255.0.3:80]"]);
     }
 }

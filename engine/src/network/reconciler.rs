@@ -5,6 +5,7 @@
 //! fails for the sandbox of a task, the request is answered with the error, since the task's runner decides what
 //! follows.
 
+mod backends;
 mod clients;
 mod flow_names;
 mod local_networks;
@@ -12,6 +13,7 @@ mod network_metrics;
 mod new_backends;
 mod reconciliation;
 mod repairs;
+mod states;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -21,7 +23,7 @@ use std::time::Duration;
 use backon::{BackoffBuilder, ExponentialBackoff, ExponentialBuilder};
 use compile_once::compile_once;
 use futures_util::future::BoxFuture;
-use netdriver::{FlowSource, Incarnation, Netns, SandboxKey, Services};
+use netdriver::{FlowSource, Incarnation, Netns, SandboxKey};
 use proto::model::NetworkId;
 use proto::network::{self as wire, NetworkUpdate, WatchResponse};
 use proxy::Proxy;
@@ -36,16 +38,20 @@ use super::directory_cache::writer::CacheWriter;
 use super::encryption::KeysReport;
 use super::error::Error;
 use super::flows::ledger::Names;
+use super::probing::Watchlist;
+use super::subtraction::{Silent, Subtraction};
 use crate::dns::{Zones, resolvable};
 use crate::endpoints::NetworkEndpoints;
 use crate::kernel::{Kernel, Outcome};
 use crate::network_config::{Attachment, LocalNetwork, NetworkConfig};
 use crate::owner::Owner;
+use backends::SavedBackends;
 pub(super) use clients::ClientChange;
 pub use clients::Membership;
 use local_networks::Keeping;
 use reconciliation::{Reconciliation, finished};
 use repairs::Losses;
+pub use states::{NetworkState, SandboxState};
 
 /// The time between two audits of the whole node.
 const AUDIT_PERIOD: Duration = Duration::from_secs(60);
@@ -65,7 +71,14 @@ pub(super) enum Request {
     Keep(Vec<Arc<LocalNetwork>>, Reply),
     /// All sandboxes that the owner still wants are adopted.
     FinishAdoption(Owner),
+    /// All sandboxes of tasks that run are adopted, although no manager has confirmed them yet.
+    WaitForManager,
     Client(ClientChange),
+    /// All tasks of a network that do not answer.
+    Silent(NetworkId, Silent),
+    /// Withdraws a task of this node, or lets it serve again.
+    Withdrawn(SandboxKey, bool),
+    Subtractions(oneshot::Sender<Vec<Subtraction>>),
     /// The host uses the subnet of the gateway for something else, or has another MTU.
     FollowHost,
     StartDirectory(Underlay),
@@ -74,31 +87,14 @@ pub(super) enum Request {
     Update(WatchResponse, oneshot::Sender<Result<(), directory::Error>>),
     /// The state of a task, and of the network if the task is on it; none if there is no such task.
     SandboxState(SandboxKey, Option<NetworkId>, oneshot::Sender<Option<SandboxState>>),
+    /// The networks of this node's sandboxes, with their names.
+    NetworkStates(oneshot::Sender<Vec<(String, NetworkState)>>),
     Audit(AuditReply),
     /// The owners of the addresses in each namespace that counts flows.
     FlowNames(oneshot::Sender<BTreeMap<Netns, Names>>),
     CollectMetrics(metrics::Scrape, oneshot::Sender<()>),
     /// Removes all that the owner has.
     Clear(Owner, Reply),
-}
-
-/// The state that this node's networking has for one task.
-#[derive(Debug, Clone)]
-pub struct SandboxState {
-    pub network: NetworkConfig,
-    pub underlay: Option<Underlay>,
-    /// The directory of the requested network.
-    pub directory: Option<NetworkState>,
-}
-
-/// The directory of one network, as the managers sent it.
-#[derive(Debug, Clone)]
-pub struct NetworkState {
-    pub index: u64,
-    pub endpoints: NetworkEndpoints,
-    /// The endpoints that the kernel has so far.
-    pub in_kernel: NetworkEndpoints,
-    pub services: Services,
 }
 
 pub(super) struct Reconciler {
@@ -131,6 +127,8 @@ pub(super) struct Reconciler {
     /// The parts that failed, and when they are tried again.
     retry: Option<(Instant, Dirty)>,
     deferred: Option<new_backends::Deferred>,
+    pub(super) watchlist: watch::Sender<Watchlist>,
+    saved_backends: SavedBackends,
 }
 
 impl Reconciler {
@@ -163,6 +161,8 @@ impl Reconciler {
             pauses: RETRY.build(),
             retry: None,
             deferred: None,
+            watchlist: watch::Sender::default(),
+            saved_backends: SavedBackends::Unused,
         }
     }
 
@@ -202,10 +202,13 @@ impl Reconciler {
                 if is_audit {
                     audit_timer.reset();
                 }
-                running = self.start(is_audit);
+                running = self
+                    .start(is_audit)
+                    .or_else(|| Some((Reconciliation::default(), self.apply_saved_backends()?)));
             }
             let retry_at = self.retry.as_ref().map(|(at, _)| *at);
             let release_at = self.deferred.as_ref().map(|deferred| deferred.until);
+            let backends_at = self.saved_backends.due();
             tokio::select! {
                 () = stop.cancelled() => break,
                 request = requests.recv() => match request {
@@ -216,6 +219,9 @@ impl Reconciler {
                 () = sleep_until(retry_at.unwrap_or_else(Instant::now)), if retry_at.is_some() => self.retry(),
                 () = sleep_until(release_at.unwrap_or_else(Instant::now)), if release_at.is_some() => {
                     self.release_new_backends();
+                }
+                () = sleep_until(backends_at.unwrap_or_else(Instant::now)), if backends_at.is_some() => {
+                    self.saved_backends = SavedBackends::Changed;
                 }
                 () = losses.associations.notified() => self.check_encryption(),
                 () = losses.devices.notified(), if self.desired.is_any_adopted() => {
@@ -241,6 +247,10 @@ impl Reconciler {
             Request::Detach(sandbox, network, reply) => self.detach(sandbox, &network, reply),
             Request::Keep(networks, reply) => self.keep(networks, reply),
             Request::FinishAdoption(owner) => self.finish_adoption(owner),
+            Request::WaitForManager => self.wait_for_manager(),
+            Request::Silent(network, silent) => self.set_silent(&network, silent),
+            Request::Withdrawn(sandbox, is_withdrawn) => self.set_withdrawn(&sandbox, is_withdrawn),
+            Request::Subtractions(reply) => drop(reply.send(self.desired.directory.subtractions())),
             Request::Client(change) => self.change_client(change, running).await,
             // Otherwise the whole node is reconciled soon anyway.
             Request::FollowHost => self.dirty.all |= self.desired.is_any_adopted(),
@@ -256,6 +266,7 @@ impl Reconciler {
             Request::SandboxState(sandbox, network, reply) => {
                 let _ = reply.send(self.sandbox_state(&sandbox, network.as_ref()));
             }
+            Request::NetworkStates(reply) => drop(reply.send(self.network_states())),
             Request::CollectMetrics(scrape, done) => {
                 self.collect_metrics(&scrape);
                 let _ = done.send(());
@@ -266,21 +277,12 @@ impl Reconciler {
                 self.desired.remove_all(owner);
                 if owner == Owner::SwarmTask {
                     self.cache.stop();
+                    self.watchlist.send_modify(Watchlist::clear);
                 }
                 self.dirty.all = true;
                 self.clearing.insert(owner, reply);
             }
         }
-    }
-
-    fn sandbox_state(&self, sandbox: &SandboxKey, network: Option<&NetworkId>) -> Option<SandboxState> {
-        let (attached, directory) = (self.desired.sandbox(sandbox)?.clone(), &self.desired.directory);
-        let state = network.and_then(|id| {
-            let (index, endpoints) = (directory.index(id)?, directory.endpoints(id)?.clone());
-            let in_kernel = self.in_kernel.get(id).cloned().unwrap_or_default();
-            Some(NetworkState { index, endpoints, in_kernel, services: directory.services(id) })
-        });
-        Some(SandboxState { network: attached, underlay: self.desired.underlay, directory: state })
     }
 
     fn attach(&mut self, sandbox: SandboxKey, network: NetworkConfig, reply: Reply) {
@@ -335,6 +337,7 @@ impl Reconciler {
     fn update(&mut self, response: WatchResponse) -> Result<(), directory::Error> {
         let awaited = response.updates.iter().filter(|update| update.confirm);
         let awaited = BTreeSet::from_iter(awaited.map(|update| NetworkId::from(update.network_id.as_str())));
+        self.saved_backends = SavedBackends::Unused;
         let result = response.updates.into_iter().try_for_each(|update| self.update_network(update));
         match &result {
             Ok(()) => {
@@ -342,6 +345,9 @@ impl Reconciler {
                 self.confirm_unused(&awaited);
                 // The first response of a stream has all networks that this node needs.
                 self.desired.has_unknown_attachment = false;
+                if let Some(network) = self.desired.directory.drop_saved_mesh() {
+                    self.publish_zone(&network);
+                }
             }
             Err(_) => self.desired.directory.require_complete(),
         }
@@ -387,15 +393,17 @@ impl Reconciler {
         self.confirmations.finish(updates, &desired.directory, |_| false);
     }
 
-    /// Lets name servers use the endpoints of a network that can be reached.
+    /// Lets name servers and probes use the endpoints of a network that can be reached.
     fn publish_zone(&mut self, network: &NetworkId) {
-        let Some(latest) = self.desired.directory.endpoints(network) else {
-            self.in_kernel.remove(network);
-            return self.zones.remove(network);
-        };
-        if let Some(in_kernel) = self.in_kernel.get(network) {
-            self.zones.publish(network, resolvable(latest, in_kernel));
+        match (self.desired.directory.usable(network), self.in_kernel.get(network)) {
+            (Some(latest), Some(in_kernel)) => self.zones.publish(network, resolvable(latest, in_kernel)),
+            (Some(_), None) => {}
+            (None, _) => {
+                self.in_kernel.remove(network);
+                self.zones.remove(network);
+            }
         }
+        self.watch(network);
     }
 
     /// Joins the encrypted networks of a task, unless this node uses them already.

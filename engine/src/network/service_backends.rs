@@ -11,20 +11,26 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use netdriver::{Service, Services};
-use proto::model::ServiceId;
+use proto::model::{NodeId, ServiceId};
 
 use crate::endpoints::{Endpoint, NetworkEndpoints};
 
-/// Changes `services` from those that belong to `before` to those that belong to `after`.
-pub fn update(services: &mut Services, before: &NetworkEndpoints, after: &NetworkEndpoints) {
-    let rebuilt: BTreeSet<&ServiceId> = after.virtual_ip_changes_since(before).collect();
+/// Changes `services` from those that belong to `before` to those that belong to `after`, on the node `own`.
+pub fn update(services: &mut Services, before: &NetworkEndpoints, after: &NetworkEndpoints, own: &NodeId) {
+    // If a service prefers local tasks, a change of one task can affect all others.
+    let changed = after.changes_since(before).flat_map(|change| change.old.into_iter().chain(change.new));
+    let prefers_local = |service: &&ServiceId| after.virtual_ip(service).is_some_and(|ip| ip.prefer_local);
+    let mut rebuilt: BTreeSet<&ServiceId> = changed.map(|task| &task.service).filter(prefers_local).collect();
+    rebuilt.extend(after.virtual_ip_changes_since(before));
+
     for address in rebuilt.iter().filter_map(|id| before.virtual_ip(id)).flat_map(|ip| &ip.addresses) {
         services.remove(address);
     }
     for id in &rebuilt {
-        let tasks = || after.of_service(id).map(|(_, endpoint)| &**endpoint);
-        for address in after.virtual_ip(id).into_iter().flat_map(|ip| &ip.addresses) {
-            services.insert(*address, Arc::new(build(*address, tasks())));
+        let Some(virtual_ip) = after.virtual_ip(id) else { continue };
+        let preferred = virtual_ip.prefer_local.then_some(own);
+        for address in &virtual_ip.addresses {
+            services.insert(*address, Arc::new(build(after, id, *address, preferred)));
         }
     }
     // All removals come first, since an address that one task lost may have been given to another.
@@ -58,12 +64,19 @@ fn for_each_service(
     }
 }
 
-fn build<'a>(virtual_address: IpAddr, tasks: impl Iterator<Item = &'a Endpoint>) -> Service {
+fn build(
+    endpoints: &NetworkEndpoints,
+    id: &ServiceId,
+    virtual_address: IpAddr,
+    preferred: Option<&NodeId>,
+) -> Service {
     let mut service = Service::default();
-    for task in tasks {
-        for address in addresses_of_family(task, virtual_address) {
-            add(&mut service, task, address);
-        }
+    for (_, task) in endpoints.backends(id, preferred) {
+        service.backends.extend(addresses_of_family(task, virtual_address));
+    }
+    for (_, task) in endpoints.of_service(id).filter(|(_, task)| !task.lost) {
+        let addresses = addresses_of_family(task, virtual_address);
+        service.leaving.extend(addresses.filter(|address| !service.backends.contains(address)));
     }
     service
 }
@@ -117,7 +130,7 @@ mod tests {
 
     fn build_all(endpoints: &NetworkEndpoints) -> Services {
         let mut services = Services::new();
-        update(&mut services, &NetworkEndpoints::default(), endpoints);
+        update(&mut services, &NetworkEndpoints::default(), endpoints, &"n1".into());
         services
     }
 
@@ -125,8 +138,13 @@ mod tests {
     fn ready_tasks_are_backends_and_ending_tasks_are_leaving() {
         let mut endpoints = NetworkEndpoints::default();
         let addresses = vec!["10.0.9.2".parse().unwrap(), "fd00::2".parse().unwrap()];
-        let virtual_ip =
-            VirtualIp { service_name: "web".into(), stack: String::new(), addresses, aliases: vec![] };
+        let virtual_ip = VirtualIp {
+            service_name: "web".into(),
+            stack: String::new(),
+            addresses,
+            aliases: vec![],
+            prefer_local: false,
+        };
         endpoints.insert_virtual_ip("s1".into(), virtual_ip);
         endpoints.insert("ready".into(), endpoint(3, true, false));
         endpoints.insert("ending".into(), endpoint(4, false, false));
@@ -142,6 +160,24 @@ mod tests {
         assert_eq!(shown("10.0.9.2"), (vec!["10.0.9.3".to_owned()], vec!["10.0.9.4".to_owned()]));
         assert_eq!(shown("fd00::2"), (vec!["fd00::3".to_owned()], vec!["fd00::4".to_owned()]));
         assert_eq!(services.len(), 2);
+    }
+
+    #[test]
+    fn a_service_that_prefers_local_tasks_uses_the_others_only_without_a_ready_one() {
+        let backends = |is_local_ready| {
+            let mut endpoints = NetworkEndpoints::default();
+            // Odd addresses are on this node, and the service 1 prefers them.
+            replace(
+                &mut endpoints,
+                &(vec![(0, 1, 1, is_local_ready, false), (1, 2, 1, true, false)], vec![(1, false)]),
+            );
+            let service = build_all(&endpoints).values().next().unwrap().clone();
+            [&service.backends, &service.leaving]
+                .map(|set| Vec::from_iter(set.iter().map(ToString::to_string)))
+        };
+
+        assert_eq!(backends(true), [["10.0.9.11"], ["10.0.9.12"]]);
+        assert_eq!(backends(false), [["10.0.9.12"], ["10.0.9.11"]]);
     }
 
     /// Tasks with their number, address, service, and whether they are ready and lost; services with their number and
@@ -166,14 +202,20 @@ mod tests {
         present.iter().for_each(|service| endpoints.remove_virtual_ip(service));
         for (number, host, service, ready, lost) in tasks {
             let service = format!("s{service}").as_str().into();
-            let endpoint = Endpoint { service, ..endpoint(10 + host, *ready, *lost) };
+            let node = format!("n{}", host % 2).into();
+            let endpoint = Endpoint { service, node, ..endpoint(10 + host, *ready, *lost) };
             endpoints.insert(format!("t{number}").as_str().into(), endpoint);
         }
         for (number, has_ipv6) in services {
             let v6 = has_ipv6.then(|| IpAddr::from([0xfd00, 0, 0, 0, 0, 0, 1, (*number).into()]));
             let addresses = std::iter::once([10, 0, 9, 100 + number].into()).chain(v6).collect();
-            let virtual_ip =
-                VirtualIp { service_name: "web".into(), stack: String::new(), addresses, aliases: vec![] };
+            let virtual_ip = VirtualIp {
+                service_name: "web".into(),
+                stack: String::new(),
+                addresses,
+                aliases: vec![],
+                prefer_local: *number == 1,
+            };
             endpoints.insert_virtual_ip(format!("s{number}").as_str().into(), virtual_ip);
         }
     }
@@ -186,7 +228,7 @@ mod tests {
             for entries in &history {
                 let before = endpoints.clone();
                 replace(&mut endpoints, entries);
-                update(&mut services, &before, &endpoints);
+                update(&mut services, &before, &endpoints, &"n1".into());
                 prop_assert_eq!(&services, &build_all(&endpoints));
             }
         }

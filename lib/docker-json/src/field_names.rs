@@ -2,7 +2,7 @@
 //! has sent.
 
 /// The paths that differ in more than their spelling. The first entry that fits counts.
-const PATHS: [(&str, &str); 38] = [
+const PATHS: [(&str, &str); 39] = [
     ("spec.annotations", ""),
     ("spec.task.container.pids_limit", "TaskTemplate.Resources.Limits.Pids"),
     ("spec.task.container.privileged", "Labels[swarmd.privileged]"),
@@ -24,6 +24,7 @@ const PATHS: [(&str, &str); 38] = [
     ("spec.autoscale.down_delay", "Labels[swarmd.scale-down-delay]"),
     ("spec.rebalance_on_join", "Labels[swarmd.rebalance]"),
     ("spec.at_most_one", "Labels[swarmd.at-most-one]"),
+    ("spec.prefer_local", "Labels[swarmd.prefer-local]"),
     ("spec.task_policy.allow_privileged", "Labels[swarmd.allow-privileged]"),
     ("spec.task_policy.allow_devices", "Labels[swarmd.allow-devices]"),
     ("spec.driver_config.name", "Driver"),

@@ -40,6 +40,7 @@ pub(crate) fn apply_to_service(json: &Object<'_>, spec: &mut wire::ServiceSpec) 
         autoscale,
         rebalance_on_join,
         at_most_one,
+        prefer_local,
         routes,
         inbound,
         egress,
@@ -53,6 +54,7 @@ pub(crate) fn apply_to_service(json: &Object<'_>, spec: &mut wire::ServiceSpec) 
     spec.autoscale = autoscale.as_ref().map(Into::into);
     spec.rebalance_on_join = rebalance_on_join;
     spec.at_most_one = at_most_one;
+    spec.prefer_local = prefer_local;
     spec.set_routes(&routes);
     spec.inbound = (&inbound).into();
 

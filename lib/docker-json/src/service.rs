@@ -96,6 +96,7 @@ pub fn spec(spec: &ServiceSpec) -> json::ServiceSpec {
         schedule: _,
         rebalance_on_join: _,
         at_most_one: _,
+        prefer_local: _,
         autoscale: _,
         routes: _,
         inbound: _,

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use proto::model::setting_labels::{
     ALLOW_EGRESS, ALLOW_FROM, AT_MOST_ONE, DEVICES, EGRESS_MODE, MISSED, OVERLAP, PINNED_CONFIGS,
-    PINNED_SECRETS, POLICY_MODE, PRIVILEGED, REBALANCE, REPLICAS, ROUTES, SCALE_DOWN_DELAY, SCALE_ON,
-    SCHEDULE, TIMEZONE,
+    PINNED_SECRETS, POLICY_MODE, PREFER_LOCAL, PRIVILEGED, REBALANCE, REPLICAS, ROUTES, SCALE_DOWN_DELAY,
+    SCALE_ON, SCHEDULE, TIMEZONE,
 };
 use proto::model::{Autoscale, ContainerSpec, DataKind, ScaleTarget, ServiceSpec, Spelled};
 use proto::units;
@@ -49,6 +49,7 @@ pub fn of_service(spec: &ServiceSpec) -> Labels {
     labels.extend(filled([
         (REBALANCE, REBALANCING.print(spec.rebalance_on_join)),
         (AT_MOST_ONE, SWITCH.print(spec.at_most_one)),
+        (PREFER_LOCAL, SWITCH.print(spec.prefer_local)),
         (ROUTES, join(&spec.routes)),
         (ALLOW_FROM, join(&spec.inbound.rules)),
         (POLICY_MODE, AUDITING.print(spec.inbound.is_audit)),

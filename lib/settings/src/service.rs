@@ -19,6 +19,7 @@ pub struct ServiceSettings {
     pub autoscale: Option<Autoscale>,
     pub rebalance_on_join: bool,
     pub at_most_one: bool,
+    pub prefer_local: bool,
     pub routes: Vec<Route>,
     pub inbound: Policy,
     pub egress: Policy,
@@ -47,6 +48,7 @@ pub const SETTINGS: &[Setting<Draft>] = &[
         set(&mut it.settings.rebalance_on_join, REBALANCING.parse(text)?)
     }),
     Setting::single("at-most-one", |it, text| set(&mut it.settings.at_most_one, SWITCH.parse(text)?)),
+    Setting::single("prefer-local", |it, text| set(&mut it.settings.prefer_local, SWITCH.parse(text)?)),
     Setting::single("replicas", |it, text| set(&mut it.replicas, optional(text, str::parse)?)),
     Setting::list("scale-on", |it, text| add(&mut it.targets, targets(text)?)),
     Setting::single("scale-down-delay", |it, text| set(&mut it.down_delay, optional(text, duration)?)),

@@ -17,7 +17,8 @@ pub fn write(spec: &ServiceSpec, restarts_with: &[String], declarations: &mut De
         // These are under `deploy`.
         mode: _, update: _, rollback: _, endpoint: _,
         // These are under `x-swarmd`.
-        schedule: _, rebalance_on_join: _, at_most_one: _, autoscale: _, routes: _, inbound: _,
+        schedule: _, rebalance_on_join: _, at_most_one: _, prefer_local: _,
+        autoscale: _, routes: _, inbound: _,
         // This follows from the mounts.
         volume_group: _,
     } = spec;

@@ -224,6 +224,7 @@ impl<'a> Service<'a> {
             schedule: None,
             rebalance_on_join: false,
             at_most_one: false,
+            prefer_local: false,
             autoscale: None,
             dependencies: dependencies.of_service(context, self.key),
             volume_group: Vec::new(),

@@ -20,6 +20,7 @@ pub(super) fn apply<'a>(
         autoscale,
         rebalance_on_join,
         at_most_one,
+        prefer_local,
         routes,
         inbound,
         egress,
@@ -33,6 +34,7 @@ pub(super) fn apply<'a>(
     spec.autoscale = autoscale.map(Box::new);
     spec.rebalance_on_join = rebalance_on_join;
     spec.at_most_one = at_most_one;
+    spec.prefer_local = prefer_local;
 
     spec.inbound = inbound;
     spec.inbound.rules.iter_mut().for_each(|rule| name_peer(context, rule));

@@ -14,6 +14,7 @@ const KEYS: &[(&str, &str)] = &[
     ("endpoint.ports", "ports"),
     ("ipam", "ipam"),
     ("at_most_one", "x-swarmd.at-most-one deploy.labels"),
+    ("prefer_local", "x-swarmd.prefer-local deploy.labels"),
     ("rebalance_on_join", "x-swarmd.rebalance deploy.labels"),
     ("autoscale.targets", "x-swarmd.scale-on deploy.labels"),
     ("autoscale.down_delay", "x-swarmd.scale-down-delay deploy.labels"),

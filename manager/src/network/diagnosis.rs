@@ -14,7 +14,7 @@ mod overlay;
 mod policy;
 mod published_port;
 mod route;
-mod target;
+pub(crate) mod target;
 mod trace;
 mod url;
 mod wireguard;

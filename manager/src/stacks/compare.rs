@@ -36,7 +36,7 @@ pub(crate) fn differences(old: &ServiceSpec, new: &ServiceSpec) -> Vec<String> {
         annotations: "deploy.labels", mode: "replicas", update: "update_config", rollback: "rollback_config",
         endpoint: "endpoint_mode", ports: "ports", schedule: "schedule", rebalance_on_join: "rebalance",
         dependencies: "depends_on", volume_group: "placement of volumes", autoscale: "autoscaling",
-        routes: "routes", inbound: "allow-from", at_most_one: "at-most-one"; task
+        routes: "routes", inbound: "allow-from", at_most_one: "at-most-one", prefer_local: "prefer-local"; task
     });
     let of_task = differing!(&*old.task, new.task, TaskSpec {
         limits: "resources", reservations: "resources", generic_resources: "resources", swap_bytes: "swap",

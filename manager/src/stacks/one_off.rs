@@ -103,6 +103,7 @@ fn job_spec(origin: &ServiceSpec, id: &ServiceId, request: &CreateOneOffRequest)
     job.autoscale = None;
     job.rebalance_on_join = false;
     job.at_most_one = false;
+    job.prefer_local = false;
 
     job.ports.clear();
     job.routes.clear();

@@ -18,18 +18,8 @@ use raft_store::Tables;
 
 use crate::tasks::slot::{SlotTasks, is_same_spec, is_up_to_date, may_still_run, slots};
 
-/// The delay that is doubled if the policy's is shorter: doubling none would never slow a failing task down.
-const MIN_DOUBLED_DELAY: Duration = Duration::from_secs(1);
-
-/// The longest delay, unless the policy's is longer: after a repair a task is back within a minute.
-const MAX_DOUBLED_DELAY: Duration = Duration::from_secs(60);
-
 /// After this many failures in a row the delay no longer grows, however short the policy's is.
 const FAILURES_UNTIL_MAX_DELAY: u64 = 7;
-
-/// A task has failed soon if it failed within the longest delay and this time, counted from its creation: it may have
-/// waited that long before it started.
-const SOON: Duration = Duration::from_secs(10);
 
 /// A new task waits for the one before it: for that one's grace period, and this time. A node that neither stops a task
 /// nor goes down must not keep a service from running.
@@ -66,11 +56,7 @@ fn last_ended<'a>(slot: &SlotTasks<'a>) -> Option<&'a Task> {
 }
 
 fn meets_condition(last: &Task, policy: &RestartPolicy) -> bool {
-    match policy.condition {
-        RestartCondition::None => false,
-        RestartCondition::OnFailure => last.status.state != TaskState::Complete,
-        RestartCondition::Any => true,
-    }
+    policy.restarts_after(last.status.state != TaskState::Complete)
 }
 
 fn has_used_up_attempts(slot: &SlotTasks<'_>, last: &Task, policy: &RestartPolicy) -> bool {
@@ -104,7 +90,7 @@ fn prolonged_delays(tasks: &[&Task]) -> Vec<Duration> {
             if previous.is_some_and(|previous| has_same_spec(previous, task)) { failures } else { 0 };
         failures = if has_failed_soon(task, policy) { in_a_row + 1 } else { 0 };
         previous = Some(task);
-        back_off(policy.delay, failures).saturating_sub(policy.delay)
+        policy.delay_after(failures).saturating_sub(policy.delay)
     });
     prolonged.collect()
 }
@@ -198,21 +184,13 @@ fn delay_after(tasks: &[&Task]) -> Duration {
     let policy = &last.spec.restart;
     let of_same_spec = tasks.iter().rev().take_while(|task| has_same_spec(task, last));
     let failures = of_same_spec.take_while(|task| has_failed_soon(task, policy)).count();
-    back_off(policy.delay, u32::try_from(failures).unwrap_or(u32::MAX))
-}
-
-fn back_off(delay: Duration, failures: u32) -> Duration {
-    let doublings = failures.saturating_sub(1).min(16);
-    if doublings == 0 {
-        return delay;
-    }
-    (delay.max(MIN_DOUBLED_DELAY) * 2u32.pow(doublings)).min(delay.max(MAX_DOUBLED_DELAY))
+    policy.delay_after(u32::try_from(failures).unwrap_or(u32::MAX))
 }
 
 fn has_failed_soon(task: &Task, policy: &RestartPolicy) -> bool {
     let has_failed = matches!(task.status.state, TaskState::Failed | TaskState::Rejected);
     let age = task.status.since().duration_since(task.meta.created_at).unwrap_or_default();
-    has_failed && age <= policy.delay.max(MAX_DOUBLED_DELAY) + SOON
+    has_failed && policy.is_early(age)
 }
 
 fn was_rejected(task: &Task) -> bool {
@@ -248,7 +226,11 @@ mod tests {
 
     #[test]
     fn the_delay_doubles_from_the_second_failure_on() {
-        let secs = |delay, failures| back_off(Duration::from_secs(delay), failures).as_secs();
+        let secs = |delay, failures| {
+            RestartPolicy { delay: Duration::from_secs(delay), ..RestartPolicy::default() }
+                .delay_after(failures)
+                .as_secs()
+        };
         assert_eq!([0, 1, 2, 3, 4, 5, 99].map(|failures| secs(5, failures)), [5, 5, 10, 20, 40, 60, 60]);
         assert_eq!([0, 1, 2, 3].map(|failures| secs(0, failures)), [0, 0, 2, 4]);
         assert_eq!([1, 2, 9].map(|failures| secs(300, failures)), [300, 300, 300]);

@@ -150,6 +150,7 @@ impl Cloner<'_> {
             schedule: None,
             rebalance_on_join: false,
             at_most_one: false,
+            prefer_local: false,
             dependencies,
             volume_group: Vec::new(),
             autoscale: None,

@@ -238,6 +238,7 @@ pub fn service(name: &str, replicas: u64) -> Service {
             ports: Vec::new(),
             rebalance_on_join: false,
             at_most_one: false,
+            prefer_local: false,
             autoscale: None,
             dependencies: Vec::new(),
             volume_group: Vec::new(),

@@ -149,6 +149,26 @@ impl Ports {
         report
     }
 
+    /// Updates the tables for the link to the mesh that the host has, and leaves that link as it is.
+    pub(crate) async fn ensure_mesh_backends(
+        &self,
+        member: &MeshMember,
+        desired: &Desired,
+    ) -> Result<Outcome, Error> {
+        let mut cache = self.cache.lock().await;
+        if cache.mesh_link.is_none() {
+            let mut handles = self.namespaces.handles().await;
+            let host = observe_host(&mut handles, Extent::Links(&[name::MESH_LINK])).await?;
+            let Some(mtu) = host.state.links.get(name::MESH_LINK).and_then(|link| link.mtu) else {
+                return Ok(Outcome::default());
+            };
+            cache.mesh_link = Some((member.network.clone(), member.address, mtu));
+        }
+
+        let wanted = self.wanted_ports(Some(member), desired, &cache).await;
+        self.serve(wanted, false, &mut cache).await
+    }
+
     async fn ensure_mesh_link(
         &self,
         member: Option<&MeshMember>,

@@ -147,6 +147,7 @@ pub mod verdict {
     pub const CHAIN: u16 = 2;
 
     /// Values of [`CODE`].
+    pub const DROP: u32 = 0;
     pub const ACCEPT: u32 = 1;
     pub const GOTO: u32 = -4_i32 as u32;
 }

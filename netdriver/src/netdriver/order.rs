@@ -10,7 +10,7 @@ use futures_util::future::BoxFuture;
 use futures_util::{FutureExt, StreamExt, stream};
 
 use super::Netdriver;
-use crate::desired::{Desired, Scope};
+use crate::desired::{Desired, Mesh, Scope};
 use crate::ensure::Covered;
 use crate::error::Error;
 use crate::key::Netns;
@@ -35,6 +35,24 @@ impl Netdriver {
         };
         for action in &report.changes {
             tracing::debug!("{action}");
+        }
+        report
+    }
+
+    /// Changes only the backends of virtual addresses and published ports. Of `desired`'s overlays it reads the
+    /// services and subnets, so the caller need not know their peers, keys and policies.
+    #[compile_once]
+    pub async fn ensure_backends(&self, desired: &Desired) -> Report {
+        let mut report = Report::default();
+        let services = desired.sandboxes.iter().filter_map(|(key, sandbox)| {
+            let network = &sandbox.attachments.first()?.network;
+            Some(self.sandboxes.ensure_services(key, sandbox, network, desired).boxed())
+        });
+        run_all(&mut report, services).await;
+
+        if let Mesh::Member(member) = &desired.mesh {
+            let served = self.ports.ensure_mesh_backends(member, desired).await;
+            report.append(Report::new(&Subject::Network(member.network.clone()), served));
         }
         report
     }

@@ -138,6 +138,7 @@ pub fn add_deliveries(contents: &mut Contents) -> RuleList {
             let count = FlowKind::Connections.count(ip, &Direction::Reply.flow(ip));
             format!("meta l4proto tcp {contact} @{ip}_contacts {count} accept")
         })
+        .accept_probes()
         .pings("goto contact")
         .rule("accept")
 }

@@ -5,6 +5,7 @@
 
 use crate::desired::{AllowedPorts, Transport};
 use crate::family::Family;
+use crate::probes::{ECHO_BYTES, IDENTIFIER};
 
 pub const NEIGHBOUR_DISCOVERY: &str = "icmpv6 type { nd-neighbor-solicit, nd-neighbor-advert }";
 
@@ -53,6 +54,17 @@ impl RuleList {
         self.per_family(|family| match family {
             Family::V4 => format!("icmp type echo-request {verdict}"),
             Family::V6 => format!("icmpv6 type echo-request {verdict}"),
+        })
+    }
+
+    /// Accepts the probes of nodes and their answers. They have no room for data.
+    pub fn accept_probes(self) -> Self {
+        let echoes = "type { echo-request, echo-reply }";
+        self.per_family(|family| match family {
+            Family::V4 => {
+                format!("icmp {echoes} @th,32,16 {IDENTIFIER} ip length {} accept", 20 + ECHO_BYTES)
+            }
+            Family::V6 => format!("icmpv6 {echoes} @th,32,16 {IDENTIFIER} ip6 length {ECHO_BYTES} accept"),
         })
     }
 

@@ -147,6 +147,7 @@ impl TryFrom<wire::ContainerStatus> for ContainerStatus {
             exit_code: status.exit_code,
             health: status.health.map(Health::try_from).transpose().within("health")?,
             kept_data: status.kept_data.into_iter().map(Into::into).collect(),
+            restarts: status.restarts,
         })
     }
 }
@@ -160,6 +161,7 @@ impl From<&TaskStatus> for wire::TaskStatus {
                 exit_code: container.exit_code,
                 health: container.health.as_ref().map(Into::into),
                 kept_data: container.kept_data.iter().map(Into::into).collect(),
+                restarts: container.restarts,
             })
         });
         Self {

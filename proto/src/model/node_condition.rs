@@ -17,10 +17,11 @@ pub enum NodeCondition {
     MemoryPressure,
     ClockSkew,
     ConntrackFull,
+    SilentBackends,
 }
 
 impl NodeCondition {
-    pub const ALL: [Self; 8] = [
+    pub const ALL: [Self; 9] = [
         Self::DiskStalled,
         Self::DiskErrors,
         Self::DiskFull,
@@ -29,6 +30,7 @@ impl NodeCondition {
         Self::MemoryPressure,
         Self::ClockSkew,
         Self::ConntrackFull,
+        Self::SilentBackends,
     ];
 
     /// The name in reports and metrics.
@@ -42,6 +44,7 @@ impl NodeCondition {
             Self::MemoryPressure => "memory_pressure",
             Self::ClockSkew => "clock_skew",
             Self::ConntrackFull => "conntrack_full",
+            Self::SilentBackends => "silent_backends",
         }
     }
 
@@ -56,6 +59,7 @@ impl NodeCondition {
             Self::MemoryPressure => "is low on memory",
             Self::ClockSkew => "has a clock that differs from the leader's",
             Self::ConntrackFull => "has a nearly full conntrack table",
+            Self::SilentBackends => "gets no answer from ready tasks of other nodes",
         }
     }
 
@@ -81,6 +85,9 @@ impl NodeCondition {
             }
             Self::ConntrackFull => {
                 "raise the sysctl net.netfilter.nf_conntrack_max on the node, or it drops new connections"
+            }
+            Self::SilentBackends => {
+                "run \"swarmctl status\" on the node to see which, and \"swarmctl network trace\" to see why"
             }
         }
     }

@@ -112,6 +112,8 @@ pub struct ServiceSpec {
     pub rebalance_on_join: bool,
     /// A task starts only when the earlier tasks of its slot have surely ended.
     pub at_most_one: bool,
+    /// A node sends connections to its own ready tasks, if it has any.
+    pub prefer_local: bool,
     /// A task starts only when these are met.
     pub dependencies: Vec<Dependency>,
     /// Volumes that are placed on one node, on which all tasks then run. The service need not mount them.
@@ -274,6 +276,41 @@ pub struct RestartPolicy {
     pub max_attempts: u64,
     /// Time in which attempts are counted; zero: for ever.
     pub window: Duration,
+}
+
+impl RestartPolicy {
+    /// The delay that is doubled if the policy's is shorter: doubling none would never slow a failing task down.
+    const MIN_DOUBLED_DELAY: Duration = Duration::from_secs(1);
+    /// The longest delay, unless the policy's is longer: after a repair a task is back within a minute.
+    const MAX_DOUBLED_DELAY: Duration = Duration::from_secs(60);
+    /// A failure is early within the longest delay and this time: the task may have waited that long before it started.
+    const EARLY: Duration = Duration::from_secs(10);
+
+    pub const fn restarts_after(&self, has_failed: bool) -> bool {
+        match self.condition {
+            RestartCondition::None => false,
+            RestartCondition::OnFailure => has_failed,
+            RestartCondition::Any => true,
+        }
+    }
+
+    /// Returns whether a failure at this age of the task makes the next delay longer.
+    pub fn is_early(&self, age: Duration) -> bool {
+        age <= self.longest_delay() + Self::EARLY
+    }
+
+    /// The delay after this many early failures in a row.
+    pub fn delay_after(&self, failures: u32) -> Duration {
+        let doublings = failures.saturating_sub(1).min(16);
+        if doublings == 0 {
+            return self.delay;
+        }
+        (self.delay.max(Self::MIN_DOUBLED_DELAY) * 2u32.pow(doublings)).min(self.longest_delay())
+    }
+
+    fn longest_delay(&self) -> Duration {
+        self.delay.max(Self::MAX_DOUBLED_DELAY)
+    }
 }
 
 impl Default for RestartPolicy {

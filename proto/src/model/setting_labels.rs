@@ -11,6 +11,7 @@ pub const OVERLAP: &str = "swarmd.schedule-overlap";
 pub const MISSED: &str = "swarmd.schedule-missed";
 pub const REBALANCE: &str = "swarmd.rebalance";
 pub const AT_MOST_ONE: &str = "swarmd.at-most-one";
+pub const PREFER_LOCAL: &str = "swarmd.prefer-local";
 pub const REPLICAS: &str = "swarmd.replicas";
 pub const SCALE_ON: &str = "swarmd.scale-on";
 pub const SCALE_DOWN_DELAY: &str = "swarmd.scale-down-delay";
@@ -24,13 +25,14 @@ pub const PINNED_CONFIGS: &str = "swarmd.pinned-configs";
 pub const PRIVILEGED: &str = "swarmd.privileged";
 pub const DEVICES: &str = "swarmd.devices";
 
-pub const OF_SERVICE: [&str; 18] = [
+pub const OF_SERVICE: [&str; 19] = [
     SCHEDULE,
     TIMEZONE,
     OVERLAP,
     MISSED,
     REBALANCE,
     AT_MOST_ONE,
+    PREFER_LOCAL,
     REPLICAS,
     SCALE_ON,
     SCALE_DOWN_DELAY,

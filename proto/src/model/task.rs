@@ -11,7 +11,7 @@ use super::{
 /// Compose never gives up on a container that is slow to become healthy. A swarm must, to replace a task that hangs.
 pub const SLOW_START_LIMIT: Duration = Duration::from_secs(120);
 
-/// A task never changes its node; a replacement is another task in the same slot.
+/// A task never changes its node. A replacement is another task in the same slot.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Task {
     pub id: TaskId,
@@ -215,6 +215,10 @@ impl TaskStatus {
         self.container.as_ref().is_some_and(|container| container.pid == 0)
     }
 
+    pub fn restarts(&self) -> u32 {
+        self.container.as_ref().map_or(0, |container| container.restarts)
+    }
+
     /// Returns the result of its health check; `None` if it has none.
     pub fn health(&self) -> Option<&Health> {
         self.container.as_ref()?.health.as_ref()
@@ -231,4 +235,6 @@ pub struct ContainerStatus {
     pub health: Option<Health>,
     /// Empty unless the task belongs to a stack.
     pub kept_data: Vec<super::KeptData>,
+    /// How often the node has restarted the task by itself, since it reached no manager.
+    pub restarts: u32,
 }

@@ -228,6 +228,7 @@ fn service(number: usize) -> Service {
             ports: Vec::new(),
             rebalance_on_join: false,
             at_most_one: false,
+            prefer_local: false,
             autoscale: None,
             dependencies: Vec::new(),
             volume_group: Vec::new(),

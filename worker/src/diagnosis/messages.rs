@@ -3,6 +3,7 @@
 use std::net::IpAddr;
 
 use crate::task_network::sandbox_key;
+use engine::endpoints::NameOwner;
 use engine::network::{NetworkState, SandboxState};
 use engine::network_config::{Attachment, network_key};
 use ethernet::interface_mac;
@@ -80,6 +81,8 @@ pub fn facts(state: &SandboxState, look: &wire::Look, query: &PathQuery, path: &
         index: directory.map(|directory| directory.index).unwrap_or_default(),
         told: directory.and_then(|directory| far_in_directory(directory, look)),
         told_backends: directory.map(|directory| backends_in_directory(directory, query)).unwrap_or_default(),
+        subtracted_backends: unused_backends(directory, query, false),
+        spare_backends: unused_backends(directory, query, true),
         interface: path.interface.as_ref().map(device),
         port: path.port.as_ref().map(device),
         bridge: path.bridge.as_ref().map(device),
@@ -131,6 +134,23 @@ fn far_in_directory(directory: &NetworkState, look: &wire::Look) -> Option<wire:
         mac: endpoint.peer.mac.0.to_vec(),
         vtep: endpoint.peer.vtep.to_string(),
     })
+}
+
+/// The ready tasks behind the virtual address that get no new connections from this node, and are usable or not.
+fn unused_backends(directory: Option<&NetworkState>, query: &PathQuery, are_usable: bool) -> Vec<String> {
+    let Some((directory, virtual_ip)) = directory.zip(query.virtual_ip) else { return Vec::new() };
+    let Some(NameOwner::Service(service)) = directory.endpoints.address_owner(virtual_ip) else {
+        return Vec::new();
+    };
+    let is_used = |address: &IpAddr| {
+        directory.services.get(&virtual_ip).is_some_and(|it| it.backends.contains(address))
+    };
+
+    let ready = directory.endpoints.backends(service, None);
+    let tasks = ready.filter(|(task, _)| directory.usable.get(task).is_some_and(|it| it.ready) == are_usable);
+    let addresses = tasks.flat_map(|(_, endpoint)| &endpoint.peer.addresses);
+    let unused = addresses.filter(|address| address.is_ipv4() == virtual_ip.is_ipv4() && !is_used(address));
+    unused.take(MAX_BACKENDS).map(ToString::to_string).collect()
 }
 
 fn backends_in_directory(directory: &NetworkState, query: &PathQuery) -> Vec<String> {

@@ -138,6 +138,7 @@ impl Supervisor {
         for (assigned, progress) in &started {
             self.adopt_network(assigned, progress);
         }
+        self.context.networks.wait_for_manager();
         tracing::info!(
             tasks = started.len(),
             unconfirmed = self.unconfirmed.len(),

@@ -80,6 +80,7 @@ const SERVICE: Setter = all_fields!(wire::ServiceSpec {
     ]),
     rebalance_on_join: Flag("rebalance"),
     at_most_one: Flag("at-most-one"),
+    prefer_local: Flag("prefer-local"),
     dependencies: NoFlag,
     volume_group: NoFlag,
     routes: Flag("route"),

@@ -2,6 +2,8 @@
 
 use anyhow::Result;
 use clap::Args;
+use proto::RefusalCause;
+use proto::local::GetStatusRequest;
 use proto::network::trace_step::{Seen, State};
 use proto::network::{TraceRequest, TraceResponse, TraceStep};
 use serde_json::{Value, json};
@@ -25,7 +27,21 @@ pub struct Trace {
 impl Trace {
     pub async fn run(self, client: &Client) -> Result<()> {
         let request = TraceRequest { source: self.source, destination: self.destination };
-        let traced = client.diagnosis().trace(request).await.answer()?;
+        // A daemon of an earlier release, or one on another machine, has no status of its own.
+        let own = client.node().get_status(GetStatusRequest {}).await.answer();
+        let traced = match own {
+            Ok(own) if !own.has_manager => client.node().trace(request).await,
+            _ => match client.diagnosis().trace(request.clone()).await {
+                Err(refusal)
+                    if own.is_ok() && RefusalCause::of(&refusal) == Some(RefusalCause::NotAManager) =>
+                {
+                    client.node().trace(request).await
+                }
+                traced => traced,
+            },
+        };
+
+        let traced = traced.answer()?;
         self.format.print(&lines(&traced), &object(&traced))?;
         match first_fault(&traced) {
             Some(step) => Err(error_message(step).into()),

@@ -37,6 +37,10 @@ pub struct Options {
     /// tasks)
     #[arg(long, value_enum, ignore_case = true)]
     endpoint_mode: Option<EndpointMode>,
+    /// Send connections to a task on the same node, as long as that node has a ready one
+    #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "BOOL")]
+    #[arg(value_parser = clap::builder::BoolishValueParser::new(), hide_possible_values = true)]
+    prefer_local: Option<bool>,
 
     /// Command that replaces the image's entry point
     #[arg(long, value_name = "COMMAND", value_parser = settings::words)]
@@ -135,6 +139,7 @@ impl Options {
         self.scheduling.apply(mode, spec)?;
         self.rolling.apply(mode, spec)?;
         self.traffic.apply(spec)?;
+        spec.prefer_local = self.prefer_local.unwrap_or(spec.prefer_local);
         if let Some(mode) = self.endpoint_mode {
             let mode = match mode {
                 EndpointMode::Vip => ResolutionMode::Vip,

@@ -35,7 +35,7 @@ pub struct CacheWriter {
 }
 
 impl CacheWriter {
-    /// `records` are in the database. Those of networks for which `is_needed` is false are removed. `write` writes to
+    /// `records` are in the database. Those of networks for which `is_needed` is false are removed, except the mesh. `write` writes to
     /// the database.
     pub fn new<F, E>(
         records: &[(String, Vec<u8>)],
@@ -47,7 +47,9 @@ impl CacheWriter {
         E: Error + Send + Sync + 'static,
     {
         let cache = DirectoryCache::read(records.iter().map(|(key, value)| (key.as_str(), value.as_slice())));
-        let saved = cache.networks().filter(|(network, _)| is_needed(network));
+        let saved = cache
+            .networks()
+            .filter(|(network, entry)| is_needed(network) || (entry.is_final && !entry.mesh.is_empty()));
         let saved = saved.map(|(network, entry)| (network.clone(), entry.clone())).collect();
         let write = move |writes| write(writes).map(|result| result.map_err(Into::into)).boxed();
         let due = (!records.is_empty()).then(Instant::now);
@@ -88,20 +90,24 @@ impl CacheWriter {
     }
 
     pub(crate) fn start_write(&mut self, directory: &Directory) {
+        self.start(directory, false);
+    }
+
+    fn start(&mut self, directory: &Directory, is_stopping: bool) {
         self.due = None;
         if self.is_stopped {
             return;
         }
-        let (writes, next) = self.cache.plan(directory);
+        let (writes, next) = self.cache.plan(directory, is_stopping);
         if !writes.is_empty() {
             self.writing = Some(((self.write)(writes), next));
         }
     }
 
-    /// Writes everything that is not written yet, and returns when that is done.
+    /// Writes everything that is not written yet, and returns when that is done. The kernel must not change afterwards.
     pub(crate) async fn flush(&mut self, directory: &Directory) {
         self.finish_write().await;
-        self.start_write(directory);
+        self.start(directory, true);
         self.finish_write().await;
     }
 

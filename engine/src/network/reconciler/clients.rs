@@ -7,9 +7,11 @@ use netdriver::SandboxKey;
 use proto::model::NodeId;
 use tokio::sync::oneshot;
 
+use super::backends::SavedBackends;
 use super::{Reconciler, Running};
 use crate::network::desired_state::Underlay;
 use crate::network::directory_cache::writer::CacheWriter;
+use crate::network::probing::Watchlist;
 use crate::owner::Owner;
 
 /// The node's part in a swarm, which overlay networks need.
@@ -82,14 +84,16 @@ impl Reconciler {
         self.in_kernel.clear();
         self.applied.clear();
         self.deferred = None;
+        self.saved_backends = SavedBackends::Unused;
+        self.watchlist.send_modify(Watchlist::clear);
         self.zones.clear();
         self.confirmations.clear();
         self.mended.store(0, Ordering::Relaxed);
         for (network, saved) in cache.take_saved() {
             // The earlier client had configured the kernel at least by what it had saved.
-            self.zones.publish(&network, saved.endpoints.clone());
             self.in_kernel.insert(network.clone(), saved.endpoints.clone());
-            self.desired.directory.restore(network, saved);
+            self.desired.directory.restore(network.clone(), saved);
+            self.publish_zone(&network);
         }
         self.cache = cache;
     }

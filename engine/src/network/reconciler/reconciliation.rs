@@ -22,6 +22,7 @@ use crate::network_config::network_key;
 use crate::owner::Owner;
 
 /// The state in which a reconciliation started.
+#[derive(Default)]
 pub(super) struct Reconciliation {
     covered: Dirty,
     /// Nothing was pending, so every change repairs what another program has changed.

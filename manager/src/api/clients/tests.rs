@@ -116,6 +116,7 @@ fn with_setting(label: &str) -> (Vec<Service>, u8) {
             (vec![with_task(|it| it.egress.rules = vec!["any".parse().unwrap()])], 3)
         }
         "at-most-one" => (vec![with(|spec| spec.at_most_one = true)], 4),
+        "prefer-local" => (vec![with(|spec| spec.prefer_local = true)], 5),
         "scale-on" => (vec![scaling_on("requests=5/s"), scaling_on("cpu=70%,requests=5/s")], 4),
         "routes" => {
             let long = format!("i.test/{}:80", "a".repeat(2048));

@@ -133,6 +133,11 @@ fn of_condition(view: &Tables, node: &Node, condition: NodeCondition) -> Conditi
             "conntrack full",
             "its kernel can track few more connections, or none",
         ),
+        NodeCondition::SilentBackends => (
+            ProblemCode::SilentBackends,
+            "silent backends",
+            "ready tasks of other nodes do not answer it, so it sends its connections to the remaining ones",
+        ),
     };
     let is_critical = condition.blocks_tasks() || condition == NodeCondition::DiskFull;
     let severity = if is_critical { Severity::Critical } else { Severity::Warning };

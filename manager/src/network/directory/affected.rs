@@ -325,6 +325,7 @@ fn addresses(service: &Service) -> impl PartialEq + use<'_> {
         &service.endpoint,
         (&service.spec.routes, routing::wants_tasks(service)),
         &service.spec.task.networks,
+        service.spec.prefer_local,
         service.name(),
         service.spec.annotations.stack(),
     )

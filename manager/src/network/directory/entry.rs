@@ -96,6 +96,7 @@ pub fn ports(
         service_id: service.id.to_string(),
         ports: ports(),
         routing: routing::of(tables, network, service, recipient),
+        prefer_local: service.spec.prefer_local,
     })
 }
 
@@ -252,6 +253,7 @@ fn virtual_ip(network: &NetworkId, service: &Service) -> Option<VirtualIp> {
         addresses,
         aliases: config.map(|config| config.aliases.clone()).unwrap_or_default(),
         stack: service.spec.annotations.stack().unwrap_or_default().into(),
+        prefer_local: service.spec.prefer_local,
     })
 }
 

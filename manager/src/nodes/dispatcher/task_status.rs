@@ -160,8 +160,9 @@ fn apply(tx: &mut Transaction, (node, (id, status)): Update<'_>) {
     let mut task = Task::clone(&task);
     // Both times say when the task came into its state. Users and the managers' loops count from them, so a
     // report that changes something else must not move them. A restarted node sends such reports.
+    let is_same_run = task.status.state == status.state && task.status.restarts() == status.restarts();
     let (timestamp, applied_at) = match task.status.applied_at {
-        Some(applied_at) if task.status.state == status.state => (task.status.timestamp, applied_at),
+        Some(applied_at) if is_same_run => (task.status.timestamp, applied_at),
         _ => (status.timestamp, tx.now()),
     };
     task.status = TaskStatus {

@@ -18,7 +18,8 @@ use crate::volumes::{affinity, edit};
 pub(crate) fn to_store_service(spec: &ServiceSpec) -> Capabilities {
     #[rustfmt::skip]
     let ServiceSpec {
-        mode, rebalance_on_join, at_most_one, ports, task, dependencies, volume_group, autoscale, routes, inbound,
+        mode, rebalance_on_join, at_most_one, prefer_local, ports, task, dependencies, volume_group, autoscale,
+        routes, inbound,
         // Only jobs have a schedule.
         schedule: _,
         // Every release knows these.
@@ -28,6 +29,7 @@ pub(crate) fn to_store_service(spec: &ServiceSpec) -> Capabilities {
         (mode.is_job(), Capability::Jobs),
         (*rebalance_on_join, Capability::Rebalancing),
         (*at_most_one, Capability::AtMostOne),
+        (*prefer_local, Capability::PreferLocal),
         (task.container.relabels(), Capability::SeLinux),
         (autoscale.is_some(), Capability::Autoscaling),
         (spec.scales_on(ScaleMetric::Requests), Capability::RouteTraffic),

@@ -31,6 +31,7 @@ pub fn check(spec: Option<wire::ServiceSpec>) -> Result<ServiceSpec, Error> {
     labels("spec.annotations", &spec.annotations)?;
     check_mode(&spec)?;
     check_at_most_one(&spec)?;
+    check_prefer_local(&spec)?;
     super::autoscale::check(&spec)?;
     check_update_config("spec.update", &spec.update)?;
     if let Some(rollback) = &spec.rollback {
@@ -75,6 +76,14 @@ fn check_mode(spec: &ServiceSpec) -> Result<(), Error> {
         "only a job has a schedule, and this service is {mode}: use --mode replicated-job or global-job"
     );
     Err(Error::invalid("spec.schedule.cron", &schedule.cron, remedy))
+}
+
+fn check_prefer_local(spec: &ServiceSpec) -> Result<(), Error> {
+    if spec.prefer_local && spec.endpoint != proto::model::EndpointMode::Vip && spec.routes.is_empty() {
+        let remedy = "with the endpoint mode dnsrr, clients choose a task themselves: use the mode vip";
+        return Err(Error::invalid("spec.prefer_local", true, remedy));
+    }
+    Ok(())
 }
 
 /// Refuses the settings that let two tasks of a slot overlap.

@@ -232,6 +232,7 @@ const TABLE: &[(&str, Peers, &[Call])] = &[
         internal("Init"), internal("Join"), internal("Unlock"), internal("ChangeAddr"), internal("Leave"),
         internal("AuditNetwork"), internal("LoadImage"), internal("ListImages"), internal("RemoveImage"),
         internal("PruneImages"), internal("InspectSnapshot"), internal("RestoreSnapshot"), internal("ListData"),
+        internal("GetStatus"), internal("Trace"),
     ]),
 
     // The handler records each `Finish`, under the person's name.

@@ -37,7 +37,7 @@ macro_rules! visibility {
 visibility! {
     ServiceSpec {
         visible: annotations, mode, update, rollback, networks, endpoint, schedule, rebalance_on_join,
-            dependencies, volume_group, autoscale, inbound, at_most_one;
+            dependencies, volume_group, autoscale, inbound, at_most_one, prefer_local;
         hidden: task by Hide::hide, route_specs by mask_routes, routes by mask_route_texts;
     }
     TaskSpec {

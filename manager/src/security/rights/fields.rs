@@ -41,7 +41,7 @@ classes! {
         annotations => Harmless;
         // `policy_limits` keeps what an admin has closed.
         inbound => Harmless;
-        mode, update, rollback, endpoint, schedule, rebalance_on_join, at_most_one, dependencies,
+        mode, update, rollback, endpoint, schedule, rebalance_on_join, at_most_one, prefer_local, dependencies,
             autoscale => Harmless;
     }
     Mount {

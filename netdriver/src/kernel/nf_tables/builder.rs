@@ -279,6 +279,10 @@ impl Rule {
         self.verdict(&Attributes::default().be32(verdict::CODE, verdict::ACCEPT))
     }
 
+    pub fn drop_packet(self) -> Self {
+        self.verdict(&Attributes::default().be32(verdict::CODE, verdict::DROP))
+    }
+
     pub fn go_to(self, chain: &str) -> Self {
         self.verdict(&Attributes::default().be32(verdict::CODE, verdict::GOTO).text(verdict::CHAIN, chain))
     }

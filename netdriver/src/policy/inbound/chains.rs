@@ -110,6 +110,7 @@ fn add_without_rule(contents: &mut Contents) {
         .per_family(|ip| format!("{} @{ip}_datagrams {PASS}", Reply.datagram(ip)))
         .per_family(|ip| format!("{} @{ip}_contacts jump from_contact", Reply.contact(ip)))
         .later_fragments("accept")
+        .accept_probes()
         .rule("ether type arp accept")
         .rule(format!("{NEIGHBOUR_DISCOVERY} accept"))
         .rule("oifname @audit_ports goto audited")

@@ -45,11 +45,12 @@ prop_compose! {
         ports in few(port()),
         schedule in boxed(schedule()),
         (rebalance_on_join, autoscale, routes, inbound) in (any::<bool>(), boxed(autoscale()), few(route()), policy()),
-        (dependencies, volume_group, at_most_one) in (few(dependency()), few(id()), any::<bool>()),
+        (dependencies, volume_group) in (few(dependency()), few(id())),
+        (at_most_one, prefer_local) in any::<(bool, bool)>(),
     ) -> Arc<ServiceSpec> {
         Arc::new(ServiceSpec {
             annotations, task, mode, update, rollback, endpoint, ports, schedule, rebalance_on_join, dependencies,
-            volume_group, autoscale, routes, inbound, at_most_one,
+            volume_group, autoscale, routes, inbound, at_most_one, prefer_local,
         })
     }
 }

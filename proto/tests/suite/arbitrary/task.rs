@@ -67,8 +67,9 @@ prop_compose! {
         exit_code: i32,
         health in option::of(health()),
         kept_data in few(prop_oneof![text().prop_map(KeptData::UnnamedVolume), text().prop_map(KeptData::HostPath)]),
+        restarts in any::<u32>(),
     ) -> ContainerStatus {
-        ContainerStatus { container_id, pid, exit_code, health, kept_data }
+        ContainerStatus { container_id, pid, exit_code, health, kept_data, restarts }
     }
 }
 

@@ -84,6 +84,7 @@ pub fn service(id: &str, networks: &[&str]) -> Service {
             ports: Vec::new(),
             rebalance_on_join: false,
             at_most_one: false,
+            prefer_local: false,
             autoscale: None,
             dependencies: Vec::new(),
             volume_group: Vec::new(),

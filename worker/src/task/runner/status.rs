@@ -70,7 +70,8 @@ impl Runner {
         let health = self.checker.as_ref().map(|checker| checker.health().clone());
         let container_id = self.id().to_string();
         let kept_data = self.kept_data.clone();
-        status.container = Some(ContainerStatus { container_id, pid, exit_code, health, kept_data });
+        status.container =
+            Some(ContainerStatus { container_id, pid, exit_code, health, kept_data, restarts: 0 });
         status
     }
 

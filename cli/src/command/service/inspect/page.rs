@@ -63,6 +63,7 @@ pub fn page(service: &Service, networks: &[Network]) -> Page {
     page.words("Depends On", spec.dependencies.iter().map(|dependency| &dependency.service));
     page.words("Placed With", &spec.volume_group);
     page.field("Endpoint Mode", if spec.endpoint == EndpointMode::Vip { "vip" } else { "dnsrr" });
+    page.optional("Prefer Local", spec.prefer_local.then_some("true"));
     let ports = if service.endpoint.ports.is_empty() { &spec.ports } else { &service.endpoint.ports };
     page.section("Ports", |page| ports.iter().for_each(|config| port(page, config)));
     page
@@ -213,6 +214,7 @@ mod tests {
             schedule: Some(Box::new(Schedule { cron: "@daily".into(), ..Default::default() })),
             rebalance_on_join: false,
             at_most_one: false,
+            prefer_local: false,
             autoscale: None,
             dependencies: Vec::new(),
             volume_group: Vec::new(),

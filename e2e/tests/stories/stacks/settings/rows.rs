@@ -49,6 +49,7 @@ pub const ROWS: &[Row] = &[
     row("schedule-missed", Job, "skip", "schedule"),
     row("rebalance", Idle, "on-join", "rebalance"),
     row("at-most-one", Idle, "true", "at-most-one").protects(),
+    row("prefer-local", Idle, "true", "prefer-local"),
     row("replicas", Autoscaled, "1..4", "autoscaling"),
     row("scale-on", Autoscaled, "connections=900/s", "autoscaling"),
     row("scale-down-delay", Autoscaled, "9m", "autoscaling"),

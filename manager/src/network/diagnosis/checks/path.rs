@@ -52,14 +52,17 @@ pub fn name(node: &str, name: &Name) -> TraceStep {
 
 pub fn service(evidence: &Evidence, service: &Service) -> TraceStep {
     let (mut step, node) = (StepBuilder::new("service"), &evidence.source.node);
-    let facts = match &evidence.near {
-        Ok(facts) => facts,
-        Err(_) => return step.unknown(format!("{node} did not answer")),
-    };
+    let Ok(facts) = &evidence.near else { return step.unknown(format!("{node} did not answer")) };
     let (vip, task) = (service.virtual_ip, &evidence.source.name);
     let has: BTreeSet<IpAddr> = addresses(&facts.backends);
     let received: BTreeSet<IpAddr> = addresses(&facts.told_backends);
-    let wanted: BTreeSet<IpAddr> = service.ready.keys().copied().collect();
+    // The later steps find out why a task does not answer.
+    let unused = [
+        ("subtracted, since they do not answer", addresses(&facts.subtracted_backends)),
+        ("not used while a local task is ready", addresses(&facts.spare_backends)),
+    ];
+    let is_used = |address: &IpAddr| unused.iter().all(|(_, addresses)| !addresses.contains(address));
+    let wanted: BTreeSet<IpAddr> = service.ready.keys().copied().filter(is_used).collect();
     let altered = |what: String| (what, format!("table `inet swarmd` of {task} on {node}: {AUDIT_REMEDY}"));
     let name_of = |address: &IpAddr| match service.ready.get(address) {
         Some(name) => format!("{address} ({name})"),
@@ -74,6 +77,9 @@ pub fn service(evidence: &Evidence, service: &Service) -> TraceStep {
         Table::Without | Table::NotAsked => format!("{vip} is not in the table"),
     };
     step.saw(node, shown);
+    for (reason, addresses) in unused.iter().filter(|(_, addresses)| !addresses.is_empty()) {
+        step.saw(node, format!("{reason}: {}", list(addresses)));
+    }
     let fault = match facts.table() {
         Table::Absent => Some(altered(format!("{task} on {node} has no table of service addresses"))),
         Table::Strange => {

@@ -39,6 +39,8 @@ fn facts(own: &End, other: &End) -> Facts {
             vtep: other.vtep.unwrap().to_string(),
         }),
         told_backends: vec!["10.0.9.4".into()],
+        subtracted_backends: Vec::new(),
+        spare_backends: Vec::new(),
         interface: device("eth0", ""),
         port: device("v1", "br0"),
         bridge: device("br0", ""),
