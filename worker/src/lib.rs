@@ -1,8 +1,8 @@
 //! The worker of a node: its session with a manager, and its tasks.
 //!
 //! The `agent` keeps a session with one manager, receives assignments and reports statuses. For each assignment, `task` starts a
-//! runner, which has the engine pull the image, set up the networks and run the container. The worker decides nothing: managers
-//! choose which tasks run here, and replace those that end.
+//! runner, which has the engine pull the image, set up the networks and run the container. Managers choose which tasks
+//! run here, and replace those that end. Only while it reaches none does the worker restart its tasks itself.
 //!
 //! ```no_run
 //! # async fn example(config: worker::Config) -> Result<(), worker::Error> {

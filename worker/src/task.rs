@@ -10,6 +10,7 @@ mod container;
 mod data;
 mod health;
 mod health_check;
+mod restarts;
 mod runner;
 #[cfg(test)]
 pub(crate) mod samples;

@@ -72,6 +72,12 @@ impl TaskStatuses {
         self.notify();
     }
 
+    /// Sends the last status of a task again. `status` is used if there is none.
+    pub fn resend_or_report(&self, task: &TaskId, status: impl FnOnce() -> TaskStatus) {
+        let last = self.shared.entries.lock().get(task).map(|entry| entry.status.clone());
+        self.report(task, last.unwrap_or_else(status));
+    }
+
     pub fn remove(&self, task: &TaskId) {
         self.shared.entries.lock().remove(task);
         self.notify();

@@ -344,7 +344,7 @@ impl Directory {
 
         let mut changed = Vec::new();
         for (network, entry) in &mut self.networks {
-            if has_changed && entry.endpoints.get(task).is_some() {
+            if has_changed && entry.endpoints.get(task).is_some_and(|endpoint| endpoint.ready) {
                 entry.update_backends(&self.own, &self.withdrawn);
                 changed.push(network.clone());
             }

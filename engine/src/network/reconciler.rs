@@ -287,6 +287,7 @@ impl Reconciler {
 
     fn attach(&mut self, sandbox: SandboxKey, network: NetworkConfig, reply: Reply) {
         self.join_encrypted(&network);
+        self.set_withdrawn(&sandbox, false);
         if let Some(before) = self.desired.insert(sandbox.clone(), network.clone()) {
             self.leave_networks_of(&sandbox, &before);
         }
@@ -298,6 +299,8 @@ impl Reconciler {
     }
 
     fn detach(&mut self, sandbox: SandboxKey, network: &NetworkConfig, reply: Reply) {
+        // Without a manager, the directory would go on naming the task.
+        self.set_withdrawn(&sandbox, Owner::SwarmTask.has(sandbox.as_str()));
         self.desired.remove(&sandbox);
         self.departed.extend(flow_names::of_sandbox(&sandbox, network));
         self.sandboxes.remove(&sandbox);

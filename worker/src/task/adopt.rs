@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use std::time::SystemTime;
 
 use engine::runtime::ContainerState;
-use proto::model::{HealthState, TaskId, TaskState, TaskStatus};
+use proto::model::{HealthState, Task, TaskId, TaskState, TaskStatus};
 use proto::wire;
 
 use super::assigned::AssignedTask;
@@ -46,7 +46,7 @@ pub fn plan(
                 continue;
             }
         };
-        let progress = progress(reported, adoption.strays.remove(&id), boot_id);
+        let progress = progress(&assigned.task, reported, adoption.strays.remove(&id), boot_id);
         if progress.state >= TaskState::Starting || progress.container != Container::Absent {
             adoption.started.push((assigned, progress));
         } else {
@@ -64,11 +64,12 @@ pub struct ReportedStatus {
     started: Option<SystemTime>,
     /// Set if the task was found unhealthy, or its start has failed. It has then failed, however its container ends.
     failure: Option<Failure>,
+    restarts: u32,
 }
 
 impl Default for ReportedStatus {
     fn default() -> Self {
-        Self { state: TaskState::New, started: None, failure: None }
+        Self { state: TaskState::New, started: None, failure: None, restarts: 0 }
     }
 }
 
@@ -77,18 +78,20 @@ impl From<&wire::TaskStatus> for ReportedStatus {
         let state = TaskState::from(status.state());
         let at = status.timestamp.and_then(|at| SystemTime::try_from(at).ok());
         // A starting task is saved with an error only if it has failed.
+        let model = TaskStatus::try_from(status.clone()).ok();
         let failure = match state {
             TaskState::Starting if !status.err.is_empty() => Some(Failure::failed(&status.err)),
-            _ => TaskStatus::try_from(status.clone()).ok().as_ref().and_then(health_failure),
+            _ => model.as_ref().and_then(health_failure),
         };
-        Self { state, started: at.filter(|_| state == TaskState::Starting), failure }
+        let restarts = model.as_ref().map_or(0, TaskStatus::restarts);
+        Self { state, started: at.filter(|_| state == TaskState::Starting), failure, restarts }
     }
 }
 
 impl From<&TaskStatus> for ReportedStatus {
     fn from(status: &TaskStatus) -> Self {
         let started = (status.state == TaskState::Starting).then_some(status.timestamp);
-        Self { state: status.state, started, failure: health_failure(status) }
+        Self { state: status.state, started, failure: health_failure(status), restarts: status.restarts() }
     }
 }
 
@@ -97,16 +100,23 @@ fn health_failure(status: &TaskStatus) -> Option<Failure> {
 }
 
 /// The progress of a task that this process or an earlier one may have started. `container` is the one that exists now.
-pub fn progress(reported: ReportedStatus, container: Option<ContainerState>, boot_id: &str) -> Progress {
+pub fn progress(
+    task: &Task,
+    reported: ReportedStatus,
+    container: Option<ContainerState>,
+    boot_id: &str,
+) -> Progress {
+    // A job must not run twice, and a reboot has taken the task's sandbox.
+    let has_rebooted = container.as_ref().is_some_and(|container| is_of_earlier_boot(container, boot_id));
+    let may_restart = task.job_iteration == 0 && !has_rebooted && !reported.state.is_terminal();
+
     let has_container = container.is_some();
     let was_running = reported.state == TaskState::Running;
     let health = ContainerHealth::Unknown { was_running, started: reported.started };
     let state = match reported.state {
         ended if ended.is_terminal() => ended,
         TaskState::Starting | TaskState::Running => TaskState::Starting,
-        _ if container.as_ref().is_some_and(|container| is_of_earlier_boot(container, boot_id)) => {
-            TaskState::Starting
-        }
+        _ if has_rebooted => TaskState::Starting,
         _ => TaskState::New,
     };
     let container = container.map_or(Container::Absent, |container| container.status.into());
@@ -114,7 +124,16 @@ pub fn progress(reported: ReportedStatus, container: Option<ContainerState>, boo
     // A task that was only prepared is prepared again: the image is still there, but the sandbox may be gone.
     let container = if was_started { container } else { Container::Absent };
     let has_network = was_started || has_container;
-    Progress { state, container, health, has_network, has_container, failure: reported.failure }
+    Progress {
+        state,
+        container,
+        health,
+        has_network,
+        has_container,
+        failure: reported.failure,
+        may_restart,
+        earlier_restarts: reported.restarts,
+    }
 }
 
 fn is_of_earlier_boot(container: &ContainerState, boot_id: &str) -> bool {

@@ -10,6 +10,7 @@ mod files;
 mod gate;
 mod health;
 mod prepare;
+mod restart;
 mod status;
 
 use std::sync::Arc;
@@ -24,11 +25,13 @@ use engine::{Containers, Verdict};
 use proto::model::{ContainerSpec, KeptData, TaskId, TaskState, TaskStatus};
 use proto::with_causes;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::assigned::{AssignedTask, Goal};
 use super::data::{DataStore, TaskData};
 use super::health_check::HealthChecker;
+use super::restarts::Restarts;
 use super::step::{Container, ContainerHealth, Ending, Failure, Progress, TaskAction, step};
 use crate::database::{Change, Database};
 use crate::description::NodeInfo;
@@ -73,6 +76,7 @@ pub struct Runner {
     /// The time at which the task reached its present state.
     since: SystemTime,
     failures: Arc<SlotFailures>,
+    restarts: Restarts,
     /// Known once the task has a container.
     kept_data: Vec<KeptData>,
     /// `None` once the task has ended.
@@ -90,6 +94,7 @@ impl Runner {
         context.data.collect(&assigned.task.spec.container, &mut data);
         Self {
             failures: SlotFailures::of(&assigned.task),
+            restarts: Restarts::new(progress.earlier_restarts, &assigned.task.spec.restart, Instant::now()),
             ticket: gate::register(&context, &assigned, &progress),
             context,
             assigned,
@@ -134,6 +139,7 @@ impl Runner {
                 }
                 TaskAction::Wait => self.until_goal_changes().await,
                 TaskAction::Stop => self.stop().await,
+                TaskAction::Recover => self.recover().await,
                 TaskAction::Detach => self.detach().await,
                 TaskAction::End(ending) => self.end(ending).await,
                 TaskAction::Clean => self.clean().await,

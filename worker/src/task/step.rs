@@ -3,7 +3,8 @@
 //! Pure: the goal and the progress of the task go in, the next step comes out. Waiting, retries and reports are left to
 //! the runner.
 //!
-//! Invariants: a container is started at most once. The task's network is removed before the end of the task is
+//! Invariants: a container is started at most once, and only `Recover` gives a task another one.
+//! The task's network is removed before the end of the task is
 //! reported, since the managers then give its addresses to other tasks.
 
 use std::time::SystemTime;
@@ -39,6 +40,10 @@ pub struct Progress {
     pub has_container: bool,
     /// The reason why the task cannot go on.
     pub failure: Option<Failure>,
+    /// If its process ends, this node may restart the task, unless a manager takes note.
+    pub may_restart: bool,
+    /// How often an earlier process has done that.
+    pub earlier_restarts: u32,
 }
 
 /// The health of a running container.
@@ -106,6 +111,8 @@ pub enum TaskAction {
     /// Wait until the goal changes.
     Wait,
     Stop,
+    /// Restart the task, or leave that to the managers.
+    Recover,
     /// Remove the task from its networks.
     Detach,
     /// Report the end of the task to the managers.
@@ -153,6 +160,9 @@ pub fn step(goal: Goal, progress: &Progress) -> TaskAction {
         } else {
             TaskAction::Wait
         });
+    }
+    if progress.may_restart && matches!(progress.container, Container::Exited(_)) && !goal.ends() {
+        return TaskAction::Recover;
     }
     if progress.failure.is_some() || goal.ends() {
         return end(goal, progress);
@@ -240,6 +250,8 @@ mod tests {
     /// The progress of a task that was just assigned.
     fn new() -> Progress {
         Progress {
+            may_restart: false,
+            earlier_restarts: 0,
             state: TaskState::New,
             container: Container::Absent,
             health: UNKNOWN,
@@ -253,10 +265,29 @@ mod tests {
         Exit { code, oom: false, lost_logger: false, at: SystemTime::UNIX_EPOCH }
     }
 
+    #[test]
+    fn a_task_whose_process_has_ended_may_recover_unless_it_must_end() {
+        let exited = Progress {
+            state: TaskState::Running,
+            container: Container::Exited(exit(1)),
+            has_network: true,
+            ..new()
+        };
+        let restartable = Progress { may_restart: true, ..exited.clone() };
+        let unhealthy = Progress { failure: Some(Failure::failed("unhealthy")), ..restartable.clone() };
+        let run = Goal { run: true, ..Goal::default() };
+
+        assert_eq!(step(run, &restartable), TaskAction::Recover);
+        assert_eq!(step(run, &unhealthy), TaskAction::Recover);
+        assert_eq!(step(Goal { stop: true, ..run }, &restartable), TaskAction::Detach);
+        assert_eq!(step(run, &exited), TaskAction::Detach);
+    }
+
     /// The progress after a step that succeeds.
     fn perform(step: &TaskAction, progress: &mut Progress) {
         match step {
             TaskAction::Report(state) => progress.state = *state,
+            TaskAction::Recover => progress.may_restart = false,
             TaskAction::Prepare => {
                 (progress.container, progress.has_network, progress.has_container) =
                     (Container::Created, true, true);
@@ -341,6 +372,7 @@ mod tests {
             has_network: true,
             has_container: true,
             failure: None,
+            ..new()
         };
         let stopped = TaskAction::End(Ending::Stopped(Some(exit(143))));
         assert_eq!(
@@ -363,6 +395,7 @@ mod tests {
             has_network,
             has_container: true,
             failure: None,
+            ..new()
         };
         for has_network in [false, true] {
             let gone = life(RUN, begun(Container::Absent, has_network));
@@ -389,7 +422,7 @@ mod tests {
             has_network: bool, failed: bool,
         ) -> Progress {
             let failure = failed.then(|| Failure::failed("x"));
-            Progress { state, has_container: container != Container::Absent, container, health, has_network, failure }
+            Progress { state, has_container: container != Container::Absent, container, health, has_network, failure, ..new() }
         }
     }
 

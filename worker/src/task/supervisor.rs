@@ -279,7 +279,7 @@ impl Supervisor {
         let id = assigned.id();
         let container = self.strays.remove(id.as_str());
         let reported = ReportedStatus::from(&assigned.task.status);
-        let mut progress = adopt::progress(reported, container, &self.context.node.boot_id);
+        let mut progress = adopt::progress(&assigned.task, reported, container, &self.context.node.boot_id);
         if let Some((_, before)) = self.unconfirmed.remove(id) {
             progress.has_network |= before.has_network;
             progress.has_container |= before.has_container;
@@ -290,7 +290,12 @@ impl Supervisor {
     }
 
     fn adopt_network(&self, assigned: &AssignedTask, progress: &Progress) {
-        if assigned.has_sandbox() && matches!(progress.container, Container::Running { .. }) {
+        let is_in_use = match progress.container {
+            Container::Running { .. } => true,
+            Container::Exited(_) => progress.may_restart,
+            Container::Absent | Container::Created => false,
+        };
+        if assigned.has_sandbox() && is_in_use {
             self.context.networks.adopt(sandbox_key(assigned.id()), assigned.network.clone());
         }
     }

@@ -7,13 +7,11 @@ use backon::BackoffBuilder;
 use proto::model::{HealthState, TaskState, TaskStatus};
 use proto::with_causes;
 
+use super::restart::ACKNOWLEDGE_TIMEOUT;
 use super::{RETRY, Runner};
 use crate::task::health::{HealthReports, StartRules};
 use crate::task::health_check::HealthChecker;
 use crate::task::step::{ContainerHealth, Failure};
-
-/// The time that an unhealthy task waits for a manager to acknowledge that, before it is stopped in any case.
-const ACKNOWLEDGE_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl Runner {
     /// If there is no container, the task counts as healthy; the runner notices the loss when it watches the container.
@@ -91,8 +89,7 @@ impl Runner {
 
         // Managers know when a task has to stop, but not that it is unhealthy until they have acknowledged that.
         if self.progress.health == ContainerHealth::Unhealthy {
-            let acknowledged = self.context.statuses.until_acknowledged(self.id());
-            if tokio::time::timeout(ACKNOWLEDGE_TIMEOUT, acknowledged).await.is_err() {
+            if !self.is_failure_acknowledged(ACKNOWLEDGE_TIMEOUT).await {
                 return;
             }
             // The task may never answer its open requests.

@@ -94,6 +94,26 @@ pub(super) async fn preflight(
     Ok(())
 }
 
+/// Replaces the task's container, which has ended, by a new one from the same image. The task keeps its sandbox, so
+/// this needs neither a manager nor a registry.
+pub(super) async fn recreate(
+    context: &RunnerContext,
+    assigned: &AssignedTask,
+    data: TaskData,
+) -> Result<(), Failure> {
+    let id = assigned.id().as_str();
+    let config = container_config(context, assigned, data).await?;
+    let image = context.containers.inspect(id).await?.ok_or_else(Failure::lost)?.image;
+
+    let mut config = ContainerConfig { image, image_name: config.image.clone(), ..config };
+    add_hosts_of_gateway(context, assigned, &mut config, watch::channel(true).1).await;
+    context.containers.remove(id).await?;
+    match create(context, &config).await? {
+        true => Ok(()),
+        false => Err(Failure::failed("task: its image was removed before it could be restarted")),
+    }
+}
+
 async fn container_config(
     context: &RunnerContext,
     assigned: &AssignedTask,

@@ -13,6 +13,9 @@ use crate::task::step::{Container, Ending};
 
 impl Runner {
     pub(super) async fn report(&mut self, state: TaskState) {
+        if state == TaskState::Running && self.restarts.count() > 0 {
+            self.set_withdrawn(false).await;
+        }
         self.report_state(state);
         if state == TaskState::Running && self.checker.is_some() {
             // Otherwise the next process would assume that the health check has never succeeded.
@@ -53,6 +56,9 @@ impl Runner {
     pub(super) fn status(&self, state: TaskState) -> TaskStatus {
         let message = match state {
             TaskState::Ready => "prepared",
+            TaskState::Running if self.restarts.count() > 0 => {
+                "restarted by its node, which reached no manager"
+            }
             TaskState::Running => "started",
             TaskState::Complete => "finished",
             other => other.name(),
@@ -70,8 +76,9 @@ impl Runner {
         let health = self.checker.as_ref().map(|checker| checker.health().clone());
         let container_id = self.id().to_string();
         let kept_data = self.kept_data.clone();
+        let restarts = self.restarts.count();
         status.container =
-            Some(ContainerStatus { container_id, pid, exit_code, health, kept_data, restarts: 0 });
+            Some(ContainerStatus { container_id, pid, exit_code, health, kept_data, restarts });
         status
     }
 
