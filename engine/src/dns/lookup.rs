@@ -62,6 +62,11 @@ pub trait Names {
     /// The addresses of `name`, which is in lower case, in any order; none if no network knows the name.
     fn addresses(&self, name: &str) -> Option<Vec<IpAddr>>;
 
+    /// Returns whether this address of `name` must come first in an answer.
+    fn comes_first(&self, _name: &str, _address: IpAddr) -> bool {
+        false
+    }
+
     fn reverse_name(&self, address: IpAddr) -> ReverseName;
 }
 
@@ -83,6 +88,13 @@ impl Names for Lookup<'_> {
             .find_map(unqualified)
             .or_else(|| scopes().find_map(qualified))
             .or_else(|| self.zones.iter().find_map(of_container))
+    }
+
+    /// A task of a stack that listens on its service's name, or checks its health there, takes the first address.
+    fn comes_first(&self, name: &str, address: IpAddr) -> bool {
+        let mut own = self.zones.iter().filter_map(|zone| zone.endpoints.get(self.task));
+        !TASKS_PREFIXES.iter().any(|(prefix, _)| name.starts_with(prefix))
+            && own.any(|own| !own.stack.is_empty() && own.peer.addresses.contains(&address))
     }
 
     fn reverse_name(&self, address: IpAddr) -> ReverseName {
@@ -140,22 +152,17 @@ impl Lookup<'_> {
         }
     }
 
-    /// As under Compose, a task of a stack finds itself by its service's name. The virtual IP would refuse its health check
-    /// until it is healthy, and cannot be listened on.
+    /// As under Compose, a task of a stack finds itself and the other replicas by its service's name. The virtual IP would
+    /// refuse its health check until it is healthy, cannot be listened on, and hides the members of a cluster.
     fn addresses_of_service(&self, endpoints: &NetworkEndpoints, service: &ServiceId) -> Vec<IpAddr> {
         let own = endpoints.get(self.task).filter(|own| own.service == *service && !own.stack.is_empty());
-
-        match (endpoints.virtual_ip(service), own) {
-            (Some(_), Some(own)) => own.peer.addresses.clone(),
-            (Some(virtual_ip), None) => virtual_ip.addresses.clone(),
-            (None, own) => {
-                let mut addresses = Vec::from_iter(selected_addresses(endpoints, service, READY));
-                if let Some(own) = own.filter(|own| !own.ready) {
-                    addresses.extend(&own.peer.addresses);
-                }
-                addresses
-            }
+        if let (Some(virtual_ip), None) = (endpoints.virtual_ip(service), own) {
+            return virtual_ip.addresses.clone();
         }
+
+        let mut addresses = Vec::from_iter(selected_addresses(endpoints, service, READY));
+        addresses.extend(own.filter(|own| !own.ready).into_iter().flat_map(|own| &own.peer.addresses));
+        addresses
     }
 
     /// A task finds itself from its start; others find it only when it is ready.

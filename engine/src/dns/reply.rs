@@ -31,13 +31,16 @@ pub fn decide(message: &[u8], lookup: &impl Names, transport: Transport, random:
     let reply = |code, name: Option<Name>| {
         Decision::Reply(encode::reply(&query, transport, code, name.as_ref().map(Answer::Name)))
     };
-    let addresses = match question.query_class {
-        DNSClass::IN => text(&question.name).and_then(|name| lookup.addresses(&name)),
-        _ => None,
+    let name = text(&question.name).filter(|_| question.query_class == DNSClass::IN);
+    let addresses = name.as_deref().and_then(|name| lookup.addresses(name));
+    let reply_with = |found, is_of_family| {
+        let comes_first = |address| name.as_deref().is_some_and(|name| lookup.comes_first(name, address));
+        let answers = in_order(found, is_of_family, comes_first, random).into_iter().map(Answer::Address);
+        Decision::Reply(encode::reply(&query, transport, ResponseCode::NoError, answers))
     };
     match (question.query_type, addresses) {
-        (RecordType::A, Some(found)) => reply_with(&query, transport, found, IpAddr::is_ipv4, random),
-        (RecordType::AAAA, Some(found)) => reply_with(&query, transport, found, IpAddr::is_ipv6, random),
+        (RecordType::A, Some(found)) => reply_with(found, IpAddr::is_ipv4),
+        (RecordType::AAAA, Some(found)) => reply_with(found, IpAddr::is_ipv6),
         // An alias may be a real domain, whose other records are not ours.
         (_, Some(_)) if question.name.iter().len() > 1 => Decision::Forward(ResponseCode::NoError),
         (_, Some(_)) => reply(ResponseCode::NoError, None),
@@ -101,22 +104,21 @@ fn text(name: &Name) -> Option<String> {
     Some(text)
 }
 
-/// Replies with the addresses of one family. They are rotated by `random`, so that clients that take the first one
-/// spread over all.
-fn reply_with(
-    query: &Message,
-    transport: Transport,
+/// Selects the addresses of one family. Unless one of them comes first, they are rotated by `random`, so that
+/// clients that take the first one spread over all.
+fn in_order(
     mut addresses: Vec<IpAddr>,
     is_of_family: fn(&IpAddr) -> bool,
+    comes_first: impl Fn(IpAddr) -> bool,
     random: u32,
-) -> Decision {
+) -> Vec<IpAddr> {
     addresses.retain(is_of_family);
-    if !addresses.is_empty() {
-        let first = random as usize % addresses.len();
+    if addresses.len() > 1 {
+        let first = addresses.iter().position(|address| comes_first(*address));
+        let first = first.unwrap_or(random as usize % addresses.len());
         addresses.rotate_left(first);
     }
-    let answers = addresses.into_iter().map(Answer::Address);
-    Decision::Reply(encode::reply(query, transport, ResponseCode::NoError, answers))
+    addresses
 }
 
 /// None if the name is too long for DNS or has labels that host names must not have.
