@@ -2,7 +2,8 @@
 //! `docs/internals/task-model.md`.
 //!
 //! A service has [`slot`]s, and each slot is filled by one task after another. `global` says which nodes have
-//! a slot. `restart`, `dependencies` and `at_most_one` say when a slot's next task may start.
+//! a slot. `restart`, `dependencies` and `at_most_one` say when a slot's next task may start. `stranded` says
+//! which task outlasts the loss of its node, and `slot_addresses` which addresses the next one inherits.
 //!
 //! `update_state` and `job` read how far an update or a run has come. From all this, [`convergence`] judges
 //! whether a change has succeeded, and [`wait_reason`] explains what a task waits for.
@@ -21,7 +22,9 @@ pub(crate) mod job;
 pub(crate) mod pending_task;
 pub(crate) mod restart;
 pub mod slot;
+pub(crate) mod slot_addresses;
 pub(crate) mod status;
+pub(crate) mod stranded;
 pub(crate) mod update_state;
 pub(crate) mod wait_phrase;
 pub mod wait_reason;

@@ -189,9 +189,8 @@ pub(crate) fn service_status(tables: &Tables, service_id: String) -> ServiceStat
     let desired_tasks = service.map_or(0, |service| count::desired_tasks(tables, service));
     let present_run = service.and_then(|service| service.job_status.as_ref()).map(|job| job.iteration);
     let mut status = ServiceStatus { service_id, desired_tasks, running_tasks: 0, completed_tasks: 0 };
-    if service.is_some_and(|service| !service.spec.mode.is_job()) {
-        let load = tables.tasks().load().of_service(&id);
-        return ServiceStatus { running_tasks: load.live - load.starting, ..status };
+    if let Some(service) = service.filter(|service| !service.spec.mode.is_job()) {
+        return ServiceStatus { running_tasks: count::running_tasks(tables, service), ..status };
     }
     for task in tables.tasks().by_service(&id) {
         match (task.status.state, task.desired) {

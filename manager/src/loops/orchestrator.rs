@@ -131,6 +131,10 @@ fn task_matters(change: &Change) -> bool {
     let is_held = after.job_iteration > 0 || after.desired == TaskState::Ready;
     let first_state = if is_held { TaskState::Ready } else { TaskState::Running };
     before.desired != after.desired
+        || (after.desired == TaskState::Ready
+            && after.job_iteration == 0
+            && !before.is_placed()
+            && after.is_placed())
         || (before.status.state != after.status.state && after.status.state >= first_state)
         || (before.status.err != after.status.err
             && (before.status.err.is_empty() || waits_for_path(after) || slot::is_refused_move(after)))

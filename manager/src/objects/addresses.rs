@@ -13,6 +13,8 @@ use proto::model::{
 };
 use raft_store::{AddressOwner, Tables};
 
+use crate::tasks::slot_addresses;
+
 pub(crate) struct AddressAllocator<'a> {
     view: &'a Tables,
     network: &'a NetworkId,
@@ -20,7 +22,7 @@ pub(crate) struct AddressAllocator<'a> {
     state: NetworkState,
     /// The addresses handed out in this plan, each with its holder as error messages name it.
     taken: HashMap<IpAddr, String>,
-    /// The addresses that users have chosen for a service: only its tasks get them.
+    /// The addresses that users have chosen for a service, or that a slot keeps: only their tasks get them.
     chosen: HashSet<IpAddr>,
     /// The address that was handed out last in each subnet.
     last: HashMap<IpNet, IpAddr>,
@@ -30,7 +32,8 @@ pub(crate) struct AddressAllocator<'a> {
 impl<'a> AddressAllocator<'a> {
     pub(crate) fn new(view: &'a Tables, network: &'a NetworkId, name: &'a str, state: NetworkState) -> Self {
         let (taken, full) = (HashMap::new(), HashSet::new());
-        let chosen = chosen_addresses(view, network).collect();
+        let chosen =
+            slot_addresses::chosen(view, network).chain(slot_addresses::reserved(view, network)).collect();
         Self { view, network, name, state, taken, chosen, last: HashMap::new(), full }
     }
 
@@ -145,13 +148,6 @@ impl<'a> AddressAllocator<'a> {
 
 fn with_mask(address: IpAddr, subnet: &Subnet) -> IpNet {
     IpNet::new(address, subnet.net.prefix_len()).expect("the address is of the subnet's family")
-}
-
-/// The addresses that the specs of services on the network request.
-fn chosen_addresses<'a>(view: &'a Tables, network: &'a NetworkId) -> impl Iterator<Item = IpAddr> {
-    let configs = view.services().by_network(network).flat_map(|service| &service.spec.task.networks);
-    let configs = configs.filter(move |config| config.network == *network);
-    configs.flat_map(|config| &config.addresses).filter_map(|address| address.parse().ok())
 }
 
 /// Describes the owner of an address for users.

@@ -3,7 +3,7 @@
 use proto::model::{Mode, Service};
 use raft_store::Tables;
 
-use super::{global, job};
+use super::{global, job, stranded};
 
 /// Returns how many tasks the service should have now.
 pub fn desired_tasks(view: &Tables, service: &Service) -> u64 {
@@ -16,4 +16,10 @@ pub fn desired_tasks(view: &Tables, service: &Service) -> u64 {
         Mode::Global => global::desired_tasks(view, service) as u64,
         Mode::ReplicatedJob { .. } | Mode::GlobalJob => job::desired_tasks(view, service) as u64,
     }
+}
+
+/// Returns how many tasks of a service that is no job run on nodes that are not down.
+pub fn running_tasks(view: &Tables, service: &Service) -> u64 {
+    let load = view.tasks().load().of_service(&service.id);
+    load.live - load.starting - stranded::count(view, service) as u64
 }

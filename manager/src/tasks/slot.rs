@@ -153,7 +153,7 @@ pub(crate) fn is_viable(view: &Tables, task: &Task) -> bool {
 }
 
 /// Returns whether the task has joined the network namespace of another task, which has ended or is told to.
-fn has_lost_network(view: &Tables, task: &Task) -> bool {
+pub(super) fn has_lost_network(view: &Tables, task: &Task) -> bool {
     let is_live =
         |owner: &Arc<Task>| owner.desired <= TaskState::Running && !owner.status.state.is_terminal();
     task.network_owner.as_ref().is_some_and(|owner| !view.task(owner).is_some_and(is_live))
@@ -200,7 +200,7 @@ fn needs_disk_to_start(task: &Task) -> bool {
 
 /// A paused node keeps its tasks, whatever their constraints say. A drained one keeps those whose volumes
 /// are about to move.
-fn may_keep(view: &Tables, node: &Node, task: &Task) -> bool {
+pub(super) fn may_keep(view: &Tables, node: &Node, task: &Task) -> bool {
     match view.nodes().availability(node) {
         Availability::Active => placement::may_stay(&task.spec, node),
         Availability::Pause => true,

@@ -14,6 +14,7 @@ use super::{Action, INPUT_STATE, Item, is_waiting, mesh};
 use crate::loops::reconcile::WorkItems;
 use crate::objects::addresses::AddressAllocator;
 use crate::tasks::allocation::without_virtual_ips;
+use crate::tasks::slot_addresses;
 
 pub(super) fn plan(view: &Tables, items: &WorkItems<Item>) -> Vec<Action> {
     let worklist = match items {
@@ -207,7 +208,7 @@ impl<'a> Planner<'a> {
         // A task without its service is about to be removed.
         let Some(service) = self.view.service(&task.service) else { return };
         let endpoint = self.endpoint(service);
-        match endpoint.and_then(|endpoint| Ok((self.attachments(task, &endpoint)?, endpoint))) {
+        match endpoint.and_then(|endpoint| Ok((self.attachments(service, task, &endpoint)?, endpoint))) {
             Ok((attachments, mut endpoint)) => {
                 endpoint.has_policy =
                     attachments.iter().any(|it| self.view.network_usage().has_policy(&it.network));
@@ -221,7 +222,12 @@ impl<'a> Planner<'a> {
     }
 
     /// Returns the task's attachments to all of its networks, and last to that of its ports. If one fails, the addresses of the others are released.
-    fn attachments(&mut self, task: &Task, endpoint: &Endpoint) -> Result<Vec<Attachment>, String> {
+    fn attachments(
+        &mut self,
+        service: &Service,
+        task: &Task,
+        endpoint: &Endpoint,
+    ) -> Result<Vec<Attachment>, String> {
         let mut attachments = Vec::with_capacity(task.spec.networks.len());
         let holder = format!("task {}", task.annotations.name);
         let ingress = endpoint.ingress.clone().map(|network| AttachmentConfig {
@@ -230,9 +236,19 @@ impl<'a> Planner<'a> {
             addresses: Vec::new(),
             options: Default::default(),
         });
+        let keeps_addresses = slot_addresses::are_kept(self.view, service);
         for config in task.spec.networks.iter().chain(&ingress) {
-            let addresses = self.network(&config.network);
-            match addresses.and_then(|addresses| addresses.take(&config.addresses, &holder)) {
+            let kept = keeps_addresses
+                .then(|| slot_addresses::available(self.view, task, &config.network))
+                .flatten();
+            let kept = kept.map(|addresses| Vec::from_iter(addresses.iter().map(ToString::to_string)));
+
+            let taken = self.network(&config.network).and_then(|addresses| {
+                // Another task of the slot may have got them in this plan.
+                let inherited = kept.and_then(|kept| addresses.take(&kept, &holder).ok());
+                inherited.map_or_else(|| addresses.take(&config.addresses, &holder), Ok)
+            });
+            match taken {
                 Ok(addresses) => attachments.push(attachment(config, addresses)),
                 Err(reason) => {
                     attachments.iter().for_each(|attachment| self.release(attachment));

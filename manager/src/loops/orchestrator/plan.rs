@@ -11,7 +11,7 @@ use super::slot_index::Selection;
 use super::update::{self, Candidate, UpdateProgress};
 use super::{Action, eviction, handover, job, large_update, rebalance, replicated, stopped};
 use crate::tasks::slot::{Goal, SlotId, SlotTasks, is_alive, is_up_to_date, is_viable, may_still_run, slots};
-use crate::tasks::{at_most_one, dependencies, global, restart, update_state};
+use crate::tasks::{at_most_one, dependencies, global, restart, slot_addresses, stranded, update_state};
 
 /// `now` is ahead of the wall clock by `lead`.
 pub(super) fn service(view: &Tables, id: &ServiceId, now: SystemTime, lead: Duration) -> ServicePlan {
@@ -62,8 +62,20 @@ fn plan_slots(
     let unmet = dependencies::unmet(view, service, now);
     unmet.as_ref().and_then(|unmet| unmet.until).into_iter().for_each(|at| plan.wake_up_at(at));
     let is_held = unmet.is_some();
-    Planner { view, service, now, plan, progress, stopping: Vec::new(), moving, staying, is_held }
-        .plan(slots, goals)
+    let keeps_addresses = slot_addresses::are_kept(view, service);
+    Planner {
+        view,
+        service,
+        now,
+        plan,
+        progress,
+        stopping: Vec::new(),
+        moving,
+        staying,
+        is_held,
+        keeps_addresses,
+    }
+    .plan(slots, goals)
 }
 
 const EMPTY_SLOT: &SlotTasks<'static> = &SlotTasks { tasks: Vec::new() };
@@ -82,6 +94,8 @@ struct Planner<'a> {
     staying: BTreeSet<&'a SlotId>,
     /// A dependency is not met, so no task may start.
     is_held: bool,
+    /// Each slot keeps its addresses from one task to the next.
+    keeps_addresses: bool,
 }
 
 impl<'a> Planner<'a> {
@@ -97,9 +111,14 @@ impl<'a> Planner<'a> {
                 Goal::Remove => {
                     slot.tasks.iter().for_each(|task| self.plan.raise_desired_state(task, TaskState::Remove));
                 }
-                Goal::Stop => slot.live().for_each(|task| self.stop(task)),
+                Goal::Stop => {
+                    let (view, service) = (self.view, self.service);
+                    slot.live()
+                        .filter(|task| !stranded::is_stranded(view, service, task))
+                        .for_each(|task| self.stop(task));
+                }
                 Goal::Keep => {
-                    self.stop_surplus_tasks(slot);
+                    self.stop_surplus_tasks(id, slot);
                 }
                 Goal::Run if self.staying.contains(id) => self.stay(slot),
                 Goal::Run => self.run(id, slot),
@@ -177,7 +196,7 @@ impl<'a> Planner<'a> {
     /// Brings the slot to one viable task. Whether a task of an earlier spec is replaced now is up to `update`: here
     /// the slot only becomes a candidate.
     fn run(&mut self, id: &'a SlotId, slot: &'a SlotTasks<'a>) {
-        let (up_to_date, outdated) = self.stop_surplus_tasks(slot);
+        let (up_to_date, outdated) = self.stop_surplus_tasks(id, slot);
         self.progress.beside_old.extend(up_to_date.filter(|_| outdated.is_some()));
         self.progress.is_stopping |= !self.stopping.is_empty();
         for task in slot.tasks.iter().filter(|task| task.desired > TaskState::Running) {
@@ -209,11 +228,21 @@ impl<'a> Planner<'a> {
     }
 
     /// Leaves at most one viable task of the current spec and one of an earlier spec, and returns them. Starts them if
-    /// it is time, and stops all others: also those that were lost with their node, as they may still run.
-    fn stop_surplus_tasks(&mut self, slot: &SlotTasks<'a>) -> (Option<&'a Task>, Option<&'a Task>) {
+    /// it is time, and stops all others. A stranded task is stopped only once another one has a node.
+    fn stop_surplus_tasks(
+        &mut self,
+        id: &SlotId,
+        slot: &SlotTasks<'a>,
+    ) -> (Option<&'a Task>, Option<&'a Task>) {
         let (view, service) = (self.view, self.service);
-        let (viable, others): (Vec<&Task>, Vec<&Task>) = slot.live().partition(|task| is_viable(view, task));
+        let can_go_on =
+            |task: &&Task| is_viable(view, task) && !stranded::has_ended_with_reboot(view, slot, task);
+        let (viable, mut others): (Vec<&Task>, Vec<&Task>) = slot.live().partition(can_go_on);
+        if viable.iter().all(|task| !task.is_placed() && task.desired == TaskState::Ready) {
+            others.retain(|task| !stranded::is_stranded(view, service, task));
+        }
         others.into_iter().for_each(|task| self.stop(task));
+
         let up_to_date = self.furthest(&viable, |task| is_up_to_date(service, task));
         let outdated = self.furthest(&viable, |task| !is_up_to_date(service, task));
         if let (Some(new), Some(old)) = (up_to_date, outdated)
@@ -231,10 +260,10 @@ impl<'a> Planner<'a> {
                 return (Some(up_to_date), Some(outdated));
             }
             self.stop(outdated);
-            self.start(slot, up_to_date);
+            self.start(id, slot, up_to_date);
             return (Some(up_to_date), None);
         }
-        up_to_date.into_iter().chain(outdated).for_each(|task| self.start(slot, task));
+        up_to_date.into_iter().chain(outdated).for_each(|task| self.start(id, slot, task));
         (up_to_date, outdated)
     }
 
@@ -252,19 +281,38 @@ impl<'a> Planner<'a> {
         tasks.sort_by_key(|task| std::cmp::Reverse((task.desired, task.status.state)));
         let mut tasks = tasks.into_iter();
         let furthest = tasks.next();
-        tasks.for_each(|task| self.stop(task));
+        for task in tasks {
+            // The replacement of a stranded task that has returned is not worth a place in the history.
+            if task.desired == TaskState::Ready && furthest.is_some_and(is_alive) {
+                self.plan.raise_desired_state(task, TaskState::Remove);
+            } else {
+                self.stop(task);
+            }
+        }
         furthest
     }
 
     /// Lets a task that is held back run, if it is time.
-    fn start(&mut self, slot: &SlotTasks<'a>, task: &Task) {
-        if task.desired >= TaskState::Running || self.is_held {
+    fn start(&mut self, id: &SlotId, slot: &SlotTasks<'a>, task: &Task) {
+        if task.desired >= TaskState::Running || self.is_held || self.spares_stranded_task(slot) {
             return;
         }
         // The commit that stops a task leads to the next plan.
         let must_wait = self.stopping.iter().any(|task| may_still_run(self.view, task));
         if must_wait || at_most_one::holds_back(self.view, self.service, slot) {
             return;
+        }
+
+        if self.keeps_addresses && task.status.state == TaskState::New {
+            // The allocator may have planned before the slot's addresses were free.
+            return;
+        }
+        if self.keeps_addresses
+            && is_up_to_date(self.service, task)
+            && slot_addresses::are_missed_by(self.view, task)
+        {
+            self.plan.raise_desired_state(task, TaskState::Remove);
+            return self.create(id, TaskState::Ready);
         }
 
         let at = restart::start_of(self.view, slot, task);
@@ -283,8 +331,15 @@ impl<'a> Planner<'a> {
             return self.plan.wake_up_at(at);
         }
         let at = restart::start_of_new_task(self.view, self.service, slot, &self.stopping, self.now);
-        let may_start = at <= self.now && !at_most_one::holds_back(self.view, self.service, slot);
+        let may_start = at <= self.now
+            && !at_most_one::holds_back(self.view, self.service, slot)
+            && !self.spares_stranded_task(slot);
         self.create(id, if may_start { TaskState::Running } else { TaskState::Ready });
+    }
+
+    fn spares_stranded_task(&self, slot: &SlotTasks<'a>) -> bool {
+        let is_spared = |task: &Task| self.stopping.iter().all(|stopped| stopped.id != task.id);
+        slot.live().any(|task| stranded::is_stranded(self.view, self.service, task) && is_spared(task))
     }
 
     fn create(&mut self, slot: &SlotId, desired: TaskState) {
