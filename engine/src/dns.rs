@@ -4,7 +4,10 @@
 //! for users' containers from [`LocalNames`].
 //! The rules of the task's network namespace, which `netdriver` makes, redirect 127.0.0.11:53 to the sockets.
 //!
-//! Invariant: once [`Resolver::stop_serving`] has returned, nothing here keeps the task's network namespace open.
+//! While no daemon runs, the [`standby`] answers.
+//!
+//! Invariant: once [`Resolver::stop_serving`] has returned, the task's sockets close within moments. Until then they keep its
+//! network namespace open.
 
 mod container_name;
 mod datagrams;
@@ -18,6 +21,7 @@ mod reply;
 mod search;
 mod server;
 mod sockets;
+pub mod standby;
 mod upstream;
 mod zones;
 
@@ -35,7 +39,6 @@ use backon::{BackoffBuilder, ExponentialBuilder};
 use futures_util::future::join_all;
 use netdriver::{ResolverSockets, SandboxKey};
 use parking_lot::Mutex;
-use tokio::sync::Semaphore;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -45,11 +48,11 @@ pub use lookup::SHORT_ID;
 pub use sockets::SocketsBySandbox;
 pub use zones::{Zones, resolvable};
 
-use forward::SilentServers;
 use lookup::{Lookup, Names};
-use server::{Shared, Shutdown, TaskServer};
+use server::{ServerConfig, Shared, Shutdown, TaskServer};
 use sockets::SocketTable;
-use upstream::{NodeServers, Upstream};
+use standby::takeover::Takeover;
+use upstream::Upstream;
 
 use crate::kernel::Kernel;
 use crate::network_config::NetworkConfig;
@@ -58,11 +61,15 @@ use crate::owner::Owner;
 /// The address of the name server inside a task, the same as Docker's.
 pub const ADDRESS: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 11);
 
+/// The file that lists the node's own name servers.
+const RESOLV_CONF: &str = "/etc/resolv.conf";
+
 const RETRY: ExponentialBuilder = backoff::between(Duration::from_millis(50), Duration::from_secs(5));
 
 /// The name servers of a node's tasks.
 #[derive(Clone)]
 pub struct Resolver {
+    kernel: Arc<dyn Kernel>,
     shared: Arc<Shared>,
     servers: Arc<Mutex<BTreeMap<SandboxKey, RunningServer>>>,
     sockets: Arc<SocketTable>,
@@ -76,15 +83,17 @@ struct RunningServer {
 }
 
 impl Resolver {
-    /// Serves until `stop`. `resolv_conf` is the node's `/etc/resolv.conf`.
-    pub fn new(kernel: Arc<dyn Kernel>, zones: Zones, resolv_conf: &Path, stop: CancellationToken) -> Self {
-        let node_servers = NodeServers::new(resolv_conf);
-        let waiting = Arc::new(Semaphore::new(server::MAX_WAITING_PER_NODE));
-        let silent_node_servers = SilentServers::default();
-        let local_names = LocalNames::default();
-        let shared =
-            Arc::new(Shared { kernel, zones, local_names, node_servers, silent_node_servers, waiting });
-        Self { shared, servers: Arc::default(), sockets: Arc::default(), tracker: TaskTracker::new(), stop }
+    /// Serves until `stop`.
+    pub fn new(kernel: Arc<dyn Kernel>, zones: Zones, stop: CancellationToken) -> Self {
+        let shared = Arc::new(Shared::new(Arc::new(kernel.clone()), zones, Path::new(RESOLV_CONF)));
+        Self {
+            kernel,
+            shared,
+            servers: Arc::default(),
+            sockets: Arc::default(),
+            tracker: TaskTracker::new(),
+            stop,
+        }
     }
 
     /// Starts the name server of a task whose network namespace exists. Once this has returned, it receives queries.
@@ -94,8 +103,8 @@ impl Resolver {
             self.sockets.close(sandbox);
             return Ok(());
         }
-        let sockets = self.sockets.open(&*self.shared.kernel, sandbox).await?;
         let server = self.task_server(sandbox, network);
+        let sockets = self.sockets.open(&*self.kernel, sandbox, &server.config).await?;
         self.spawn(sandbox, |shutdown| server::serve(server, sockets, shutdown));
         Ok(())
     }
@@ -108,8 +117,9 @@ impl Resolver {
         }
         let server = self.task_server(sandbox, network);
         let table = self.sockets.clone();
+        let kernel = self.kernel.clone();
         self.spawn(sandbox, |shutdown| async move {
-            let opening = reopen_sockets(&table, &server);
+            let opening = reopen_sockets(&*kernel, &table, &server);
             let sockets = shutdown.graceful.run_until_cancelled(opening).await;
             if let Some(sockets) = sockets {
                 server::serve(server, sockets, shutdown).await;
@@ -159,16 +169,24 @@ impl Resolver {
         join_all(self.take_servers(owner).into_iter().map(RunningServer::finish)).await;
     }
 
-    /// Ends all name servers, and returns their sockets for the next process.
-    pub async fn hand_over(&self) -> SocketsBySandbox {
-        join_all(Owner::ALL.map(|owner| self.pause(owner))).await;
-        self.sockets.take_all()
+    /// Keeps a standby ready until `hand_over`, and then lets it serve. `cgroup` is a directory that outlives the daemon's own.
+    pub async fn feed_standby(
+        &self,
+        paths: &standby::Paths,
+        cgroup: Option<&Path>,
+        hand_over: CancellationToken,
+    ) {
+        standby::feed::run(&self.shared, &self.sockets, paths, cgroup, hand_over).await;
     }
 
-    /// Takes the sockets of the previous process. Call this before any sandbox is adopted.
-    pub fn inherit(&self, mut sockets: SocketsBySandbox) {
-        sockets.retain(|sandbox, _| self.shared.kernel.sandbox_path(sandbox).exists());
+    /// Takes the sockets of earlier processes. Call this before any sandbox is adopted. The future ends their standbys.
+    pub fn inherit(&self, mut takeover: Takeover) -> impl Future<Output = ()> + Send + use<> {
+        let mut sockets = std::mem::take(&mut takeover.sockets);
+        sockets.retain(|sandbox, _| self.kernel.sandbox_path(sandbox).exists());
         self.sockets.extend(sockets);
+
+        let table = self.sockets.clone();
+        async move { takeover.finish(&table).await }
     }
 
     /// Closes the owner's sockets that have no name server.
@@ -182,7 +200,7 @@ impl Resolver {
         self.stop.cancelled().await;
         self.tracker.close();
         self.tracker.wait().await;
-        drop(self.sockets.take_all());
+        self.sockets.close_if(|_| true);
     }
 
     async fn stop_server(&self, sandbox: &SandboxKey) {
@@ -198,17 +216,7 @@ impl Resolver {
     }
 
     fn task_server(&self, sandbox: &SandboxKey, network: &NetworkConfig) -> Arc<TaskServer> {
-        Arc::new(TaskServer {
-            shared: self.shared.clone(),
-            task: sandbox.as_str().into(),
-            sandbox: sandbox.clone(),
-            attachments: network.attachments.clone(),
-            is_local: network.local.is_some(),
-            upstream: Upstream::of(network),
-            silent_servers: SilentServers::default(),
-            resolver: network.resolver.clone(),
-            waiting: Arc::new(Semaphore::new(server::MAX_WAITING_PER_TASK)),
-        })
+        Arc::new(TaskServer::new(self.shared.clone(), sandbox, Arc::new(ServerConfig::of(network))))
     }
 
     fn spawn<F>(&self, sandbox: &SandboxKey, serve: impl FnOnce(Shutdown) -> F)
@@ -234,7 +242,11 @@ impl RunningServer {
     }
 }
 
-async fn reopen_sockets(table: &SocketTable, server: &TaskServer) -> Arc<ResolverSockets> {
+async fn reopen_sockets(
+    kernel: &dyn Kernel,
+    table: &SocketTable,
+    server: &TaskServer,
+) -> Arc<ResolverSockets> {
     let sandbox = &server.sandbox;
     if table.contains(sandbox) {
         // More queries may have queued up than the server would let wait.
@@ -243,7 +255,7 @@ async fn reopen_sockets(table: &SocketTable, server: &TaskServer) -> Arc<Resolve
 
     let mut pauses = RETRY.build();
     loop {
-        match table.open(&*server.shared.kernel, sandbox).await {
+        match table.open(kernel, sandbox, &server.config).await {
             Ok(sockets) => return sockets,
             Err(error) => tracing::warn!(%sandbox, %error, "cannot start the name server of a task yet"),
         }

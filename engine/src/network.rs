@@ -33,7 +33,7 @@ mod taken_ports;
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
@@ -70,8 +70,6 @@ use relays::Relays;
 
 /// The time that an audit waits for other changes to finish.
 const AUDIT_TIMEOUT: Duration = Duration::from_secs(20);
-/// The file that lists the node's own name servers.
-const RESOLV_CONF: &str = "/etc/resolv.conf";
 
 /// A handle of the node's networking, for the sandboxes of one owner. All handles send their requests to the one reconciler.
 #[derive(Clone)]
@@ -110,7 +108,7 @@ impl Networks {
         let reconciler = Reconciler::new(kernel.clone(), zones.clone(), mended.clone(), reports);
         let proxy = reconciler.proxy.clone();
         let applied_updates = reconciler.applied_updates();
-        let resolver = Resolver::new(kernel.clone(), zones, Path::new(RESOLV_CONF), stop.clone());
+        let resolver = Resolver::new(kernel.clone(), zones, stop.clone());
         let name_servers = resolver.clone();
         let (warnings, checksum_warning) = watch::channel(None);
         let checksum_errors = checksum_errors::monitor(kernel.clone(), warnings, stop.clone());

@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use anyhow::{Context as _, Result, anyhow};
 use engine::conditions::Conditions;
+use engine::dns::standby::takeover::Takeover;
 use engine::image::{AutoPrune, Images};
 use engine::network::{Cause, Networks, published_ports};
 use engine::runtime::containerd::Containerd;
@@ -29,7 +30,8 @@ use tokio_util::sync::CancellationToken;
 use tower::util::BoxCloneService;
 
 use crate::config::{Settings, Switch};
-use crate::dns_handover::{self, StoredSockets};
+use crate::dns_handover::StoredSockets;
+use crate::dns_standby::{DnsStandby, standby_paths};
 use crate::docker_listeners::{DockerApi, TunnelApi};
 use crate::info::Machine;
 use crate::local_api::LocalApi;
@@ -69,6 +71,7 @@ async fn run_until(
     dns_sockets: StoredSockets,
 ) -> Result<()> {
     let _locks = claim_roots(&settings, purpose)?;
+    let earlier_dns = (Takeover::begin(&standby_paths(&settings).directory).await, dns_sockets);
     let socket = sockets::listen(&settings.socket).await?;
     sockets::share(&settings.socket, settings.group.as_deref())?;
     let docker_api = DockerApi::listen(&settings).await?;
@@ -85,7 +88,8 @@ async fn run_until(
     let mut warnings = check::examine(&netdriver, &containerd).await?;
     // The engine ends after its clients.
     let stop_engine = CancellationToken::new();
-    let (networks, engine_work) = start_networks(&netdriver, &proxy, dns_sockets, &stop_engine);
+    let (networks, engine_work) = start_networks(&netdriver, &proxy, earlier_dns, &stop_engine);
+    let dns_standby = DnsStandby::start(&networks, standby_paths(&settings), proxy.cgroup.clone());
     let engine =
         Engine::open(containerd.clone(), &networks, &settings.data_root, &settings.buildkit_host).await?;
     warnings.extend(engine::local_damage::warnings(&settings.data_root));
@@ -101,8 +105,7 @@ async fn run_until(
 
     let mut tasks = JoinSet::new();
     tasks.spawn(actor.run(stop.clone()));
-    spawn_maintenance(&mut tasks, &settings, &engine, &stop);
-    tasks.spawn(monitor_backends(engine.clone(), membership.clone(), stop.clone()));
+    spawn_maintenance(&mut tasks, &settings, &engine, &membership, &stop);
     let serves = serves_port(netdriver.clone(), networks.proxy().clone(), membership.clone());
     tasks.extend(port_status.map(|it| port_status::serve(it, serves, stop.clone())));
     let serve_metrics = |it| metrics_server::serve(it, engine.clone(), membership.clone(), stop.clone());
@@ -118,13 +121,13 @@ async fn run_until(
     if shuts_down {
         shutdown::stop_containers(&membership, &engine).await;
     }
-    // The overlays' names go with the worker, so users' queries must stay in their sockets from here on.
+    // The overlays' names go with the worker, so all queries are left to the standby from here on.
+    dns_standby.hand_over().await;
     networks.resolver().pause(Owner::User).await;
     stop.cancel();
     while tasks.join_next().await.is_some() {}
     snapshots.wait().await;
     engine.containers.shutdown().await;
-    dns_handover::store(networks.resolver()).await;
     stop_engine.cancel();
     engine_work.join_all().await;
     containerd.shutdown().await;
@@ -221,14 +224,15 @@ fn proxy_config(settings: &Settings, delegated: Option<&Cgroups>) -> proxy::Conf
 fn start_networks(
     netdriver: &Arc<Netdriver>,
     proxy: &proxy::Config,
-    dns_sockets: StoredSockets,
+    (takeover, stored): (Takeover, StoredSockets),
     stop: &CancellationToken,
 ) -> (Networks, JoinSet<()>) {
     let (networks, reconciling) = Networks::new(netdriver.clone(), Owner::User, stop.clone());
-    networks.resolver().inherit(dns_sockets.claim());
+    let inheriting = networks.resolver().inherit(takeover.with(stored.claim()));
+    let inheriting = stop.clone().run_until_cancelled_owned(inheriting);
     let supervising =
         stop.clone().run_until_cancelled_owned(networks.proxy().clone().supervise(proxy.clone()));
-    (networks, JoinSet::from_iter([async { _ = tokio::join!(reconciling, supervising) }]))
+    (networks, JoinSet::from_iter([async { _ = tokio::join!(reconciling, supervising, inheriting) }]))
 }
 
 async fn start_containerd(
@@ -273,8 +277,10 @@ fn spawn_maintenance(
     tasks: &mut JoinSet<()>,
     settings: &Settings,
     engine: &Engine,
+    membership: &Membership,
     stop: &CancellationToken,
 ) {
+    tasks.spawn(monitor_backends(engine.clone(), membership.clone(), stop.clone()));
     tasks.spawn(monitor(engine.for_tasks.conditions.clone(), settings.data_root.clone(), stop.clone()));
     if settings.auto_prune == Switch::On {
         tasks.spawn(auto_prune(engine.clone(), settings.data_root.clone(), stop.clone()));

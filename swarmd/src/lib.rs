@@ -22,6 +22,7 @@ mod config;
 mod daemon;
 mod dashboard_server;
 mod dns_handover;
+mod dns_standby;
 mod docker_clients;
 mod docker_listeners;
 mod docker_tcp;

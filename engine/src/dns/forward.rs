@@ -9,12 +9,14 @@
 use std::collections::BTreeSet;
 use std::io;
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
+use compile_once::async_trait;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use hickory_proto::op::ResponseCode;
-use netdriver::SandboxKey;
+use netdriver::{Namespaces, SandboxKey};
 use parking_lot::Mutex;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpSocket, TcpStream, UdpSocket};
@@ -40,7 +42,37 @@ const MAX_UDP_BYTES: usize = 4096;
 #[derive(Clone, Copy)]
 pub enum Source<'a> {
     Node,
-    Sandbox(&'a dyn Kernel, &'a SandboxKey),
+    Sandbox(&'a dyn SandboxSockets, &'a SandboxKey),
+}
+
+/// Opens sockets in sandboxes. The standby has no [`Kernel`], since it must not change anything.
+#[async_trait]
+pub trait SandboxSockets: Send + Sync {
+    async fn udp(&self, sandbox: &SandboxKey, remote: SocketAddr) -> io::Result<UdpSocket>;
+
+    async fn tcp(&self, sandbox: &SandboxKey, remote: SocketAddr) -> io::Result<TcpSocket>;
+}
+
+#[async_trait]
+impl SandboxSockets for Arc<dyn Kernel> {
+    async fn udp(&self, sandbox: &SandboxKey, remote: SocketAddr) -> io::Result<UdpSocket> {
+        self.udp_towards(sandbox, remote).await
+    }
+
+    async fn tcp(&self, sandbox: &SandboxKey, remote: SocketAddr) -> io::Result<TcpSocket> {
+        self.tcp_towards(sandbox, remote).await
+    }
+}
+
+#[async_trait]
+impl SandboxSockets for Namespaces {
+    async fn udp(&self, sandbox: &SandboxKey, remote: SocketAddr) -> io::Result<UdpSocket> {
+        self.udp_towards(sandbox, remote).await
+    }
+
+    async fn tcp(&self, sandbox: &SandboxKey, remote: SocketAddr) -> io::Result<TcpSocket> {
+        self.tcp_towards(sandbox, remote).await
+    }
 }
 
 /// The servers that have left the last query without a reply. The next servers do not wait long for them, so that a
@@ -269,7 +301,7 @@ fn end_of_question(message: &[u8]) -> Option<usize> {
 impl Source<'_> {
     async fn udp_socket(self, server: SocketAddr) -> io::Result<UdpSocket> {
         match self {
-            Self::Sandbox(kernel, key) => kernel.udp_towards(key, server).await,
+            Self::Sandbox(sockets, key) => sockets.udp(key, server).await,
             Self::Node => {
                 let any = if server.is_ipv4() { "0.0.0.0:0" } else { "[::]:0" };
                 let socket = UdpSocket::bind(any).await?;
@@ -281,7 +313,7 @@ impl Source<'_> {
 
     async fn tcp_stream(self, server: SocketAddr) -> io::Result<TcpStream> {
         let socket = match self {
-            Self::Sandbox(kernel, key) => kernel.tcp_towards(key, server).await?,
+            Self::Sandbox(sockets, key) => sockets.tcp(key, server).await?,
             Self::Node if server.is_ipv4() => TcpSocket::new_v4()?,
             Self::Node => TcpSocket::new_v6()?,
         };

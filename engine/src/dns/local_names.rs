@@ -7,13 +7,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
 
+use imbl::OrdMap;
 use ipnet::IpNet;
 use parking_lot::RwLock;
+use serde::{Deserialize, Serialize};
+use tokio::sync::watch;
 
 use super::lookup::{Names, ReverseName};
 
 /// A container on one network.
-#[derive(Debug, Clone, Default)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Member {
     pub network: String,
     pub subnets: Vec<IpNet>,
@@ -26,11 +29,18 @@ pub struct Member {
 
 /// A handle; all clones share the same names.
 #[derive(Debug, Clone, Default)]
-pub struct LocalNames(Arc<RwLock<Index>>);
+pub struct LocalNames {
+    index: Arc<RwLock<Index>>,
+    /// A copy of the index's members.
+    containers: watch::Sender<Containers>,
+}
+
+/// The networks of each running container, by its id.
+pub(super) type Containers = OrdMap<String, Vec<Member>>;
 
 #[derive(Debug, Default)]
 struct Index {
-    members: BTreeMap<String, Vec<Member>>,
+    members: Containers,
     /// The ids of containers, by network and by name in lower case.
     by_name: BTreeMap<(String, String), BTreeSet<String>>,
     /// The names of containers, by network and address.
@@ -46,13 +56,20 @@ pub struct LocalLookup<'a> {
 impl LocalNames {
     /// Replaces all names of the container with this id.
     pub fn publish(&self, container: &str, members: Vec<Member>) {
-        let mut index = self.0.write();
+        let mut index = self.index.write();
         index.remove(container);
         index.insert(container, members);
+        self.containers.send_replace(index.members.clone());
     }
 
     pub fn remove(&self, container: &str) {
-        self.0.write().remove(container);
+        let mut index = self.index.write();
+        index.remove(container);
+        self.containers.send_replace(index.members.clone());
+    }
+
+    pub(super) fn subscribe(&self) -> watch::Receiver<Containers> {
+        self.containers.subscribe()
     }
 }
 
@@ -115,7 +132,7 @@ impl Index {
 
 impl Names for LocalLookup<'_> {
     fn addresses(&self, name: &str) -> Option<Vec<IpAddr>> {
-        let index = self.names.0.read();
+        let index = self.names.index.read();
         let own = index.members(self.container);
         let qualified = |own: &Member| {
             index.find(own, name.strip_suffix(&own.network.to_ascii_lowercase())?.strip_suffix('.')?)
@@ -124,7 +141,7 @@ impl Names for LocalLookup<'_> {
     }
 
     fn reverse_name(&self, address: IpAddr) -> ReverseName {
-        let index = self.names.0.read();
+        let index = self.names.index.read();
         let own = index.members(self.container);
         let found = own.iter().find_map(|Member { network, .. }| {
             Some(format!("{}.{network}", index.by_address.get(&(network.clone(), address))?))

@@ -4,6 +4,7 @@
 //! or for the directory, gets a tokio task that this server owns. Their number is limited.
 
 use std::io;
+use std::path::Path;
 use std::pin::pin;
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
@@ -22,21 +23,20 @@ use tokio_util::sync::CancellationToken;
 use super::ADDRESS;
 use super::datagrams;
 use super::encode::Transport;
-use super::forward::{Servers, SilentServers, Source, TIMEOUT, write_framed};
+use super::forward::{SandboxSockets, Servers, SilentServers, Source, TIMEOUT, write_framed};
 use super::local_names::{LocalLookup, LocalNames};
 use super::lookup::Lookup;
 use super::reply::{self, Decision};
 use super::search;
 use super::upstream::{NodeServers, Upstream};
 use super::zones::Zones;
-use crate::kernel::Kernel;
-use crate::network_config::Attachment;
+use crate::network_config::{NetworkConfig, SwarmNetwork};
 use crate::resolv_conf::Dns;
 
 /// Queries of one task that may wait at the same time.
-pub const MAX_WAITING_PER_TASK: usize = 64;
+const MAX_WAITING_PER_TASK: usize = 64;
 /// Queries of all tasks of a node that may wait at the same time.
-pub const MAX_WAITING_PER_NODE: usize = 1024;
+const MAX_WAITING_PER_NODE: usize = 1024;
 /// TCP connections of one task.
 const MAX_CONNECTIONS: usize = 32;
 /// Names have up to 255 bytes; the rest is room for EDNS options.
@@ -59,7 +59,7 @@ static QUERIES: LazyLock<Counter<1>> = LazyLock::new(|| {
 
 /// The state that the name servers of all tasks of a node share.
 pub struct Shared {
-    pub kernel: Arc<dyn Kernel>,
+    sandboxes: Arc<dyn SandboxSockets>,
     pub zones: Zones,
     pub local_names: LocalNames,
     pub node_servers: NodeServers,
@@ -68,19 +68,51 @@ pub struct Shared {
     pub waiting: Arc<Semaphore>,
 }
 
-pub struct TaskServer {
-    pub shared: Arc<Shared>,
-    pub task: TaskId,
-    pub sandbox: SandboxKey,
-    pub attachments: Vec<Attachment>,
+impl Shared {
+    /// `resolv_conf` is the node's `/etc/resolv.conf`.
+    pub fn new(sandboxes: Arc<dyn SandboxSockets>, zones: Zones, resolv_conf: &Path) -> Self {
+        Self {
+            sandboxes,
+            zones,
+            local_names: LocalNames::default(),
+            node_servers: NodeServers::new(resolv_conf),
+            silent_node_servers: SilentServers::default(),
+            waiting: Arc::new(Semaphore::new(MAX_WAITING_PER_NODE)),
+        }
+    }
+}
+
+/// The settings of one sandbox's name server.
+#[derive(Clone, PartialEq, Eq)]
+pub struct ServerConfig {
+    /// In the order of the sandbox's interfaces.
+    pub networks: Vec<Arc<SwarmNetwork>>,
     /// The sandbox is that of a user's container, whose networks of this machine are searched first.
     pub is_local: bool,
     pub upstream: Upstream,
-    pub silent_servers: SilentServers,
     /// The task's settings for search domains and resolver options.
     pub resolver: Dns,
+}
+
+impl ServerConfig {
+    pub fn of(network: &NetworkConfig) -> Self {
+        Self {
+            networks: network.attachments.iter().map(|attachment| attachment.network.clone()).collect(),
+            is_local: network.local.is_some(),
+            upstream: Upstream::of(network),
+            resolver: network.resolver.clone(),
+        }
+    }
+}
+
+pub struct TaskServer {
+    shared: Arc<Shared>,
+    task: TaskId,
+    pub sandbox: SandboxKey,
+    pub config: Arc<ServerConfig>,
+    silent_servers: SilentServers,
     /// One permit for each query of this task that waits.
-    pub waiting: Arc<Semaphore>,
+    waiting: Arc<Semaphore>,
 }
 
 enum NextStep {
@@ -217,11 +249,22 @@ async fn read_framed(stream: &mut TcpStream) -> io::Result<Vec<u8>> {
 }
 
 impl TaskServer {
+    pub fn new(shared: Arc<Shared>, sandbox: &SandboxKey, config: Arc<ServerConfig>) -> Self {
+        Self {
+            shared,
+            task: sandbox.as_str().into(),
+            sandbox: sandbox.clone(),
+            config,
+            silent_servers: SilentServers::default(),
+            waiting: Arc::new(Semaphore::new(MAX_WAITING_PER_TASK)),
+        }
+    }
+
     fn next_step(&self, query: &[u8], transport: Transport) -> NextStep {
         match self.decide(query, transport) {
             Some(Decision::Reply(reply)) => counted("answered", NextStep::Reply(reply)),
             Some(Decision::Ignore) => NextStep::Ignore,
-            Some(Decision::Forward(code)) if self.upstream == Upstream::None => {
+            Some(Decision::Forward(code)) if self.config.upstream == Upstream::None => {
                 counted("answered", reply_with_error(query, code))
             }
             Some(Decision::Forward(_)) | None => match self.acquire_permits() {
@@ -233,14 +276,14 @@ impl TaskServer {
 
     /// None as long as the directory of one of the task's networks was not received.
     fn decide(&self, query: &[u8], transport: Transport) -> Option<Decision> {
-        if self.is_local {
+        if self.config.is_local {
             let lookup = LocalLookup { names: &self.shared.local_names, container: self.sandbox.as_str() };
             let decision = reply::decide(query, &lookup, transport, rand::random());
-            if decision != Decision::Forward(ResponseCode::NXDomain) || self.attachments.is_empty() {
+            if decision != Decision::Forward(ResponseCode::NXDomain) || self.config.networks.is_empty() {
                 return Some(decision);
             }
         }
-        let networks = self.attachments.iter().map(|attachment| attachment.network.as_ref());
+        let networks = self.config.networks.iter().map(Arc::as_ref);
         let lookup = Lookup { task: &self.task, zones: self.shared.zones.get(networks)? };
         Some(reply::decide(query, &lookup, transport, rand::random()))
     }
@@ -252,7 +295,7 @@ impl TaskServer {
     }
 
     pub async fn wait_for_directory(&self) {
-        let networks = self.attachments.iter().map(|attachment| attachment.network.as_ref());
+        let networks = self.config.networks.iter().map(Arc::as_ref);
         // After a timeout, `decide` still returns none.
         let _ = timeout(DIRECTORY_TIMEOUT, self.shared.zones.until_known(networks)).await;
     }
@@ -270,7 +313,7 @@ impl TaskServer {
     /// A task that may ask no other server gets a reply with `code`.
     async fn forward(&self, query: &[u8], transport: Transport, code: ResponseCode) -> Option<Vec<u8>> {
         let node_servers;
-        let servers = match &self.upstream {
+        let servers = match &self.config.upstream {
             Upstream::None => return counted("answered", reply::failure(query, code)),
             Upstream::Node => {
                 node_servers = self.shared.node_servers.get();
@@ -278,12 +321,13 @@ impl TaskServer {
                 Servers { addresses: &node_servers, source: Source::Node, silent }
             }
             Upstream::Task(addresses) => {
-                let source = Source::Sandbox(self.shared.kernel.as_ref(), &self.sandbox);
+                let source = Source::Sandbox(&*self.shared.sandboxes, &self.sandbox);
                 Servers { addresses, source, silent: &self.silent_servers }
             }
         };
         let reply = if search::is_searched(query) {
-            let conf = self.resolver.resolv_conf(ADDRESS.into(), &self.shared.node_servers.resolv_conf());
+            let conf =
+                self.config.resolver.resolv_conf(ADDRESS.into(), &self.shared.node_servers.resolv_conf());
             search::search(query, conf.unused_search(), &servers, transport).await
         } else {
             servers.ask(query, transport, Instant::now() + TIMEOUT).await

@@ -5,49 +5,74 @@ use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 
+use imbl::OrdMap;
 use netdriver::{ResolverSockets, SandboxKey};
-use parking_lot::Mutex;
+use tokio::sync::watch;
 
+use super::server::ServerConfig;
 use crate::kernel::Kernel;
 
 pub type SocketsBySandbox = BTreeMap<SandboxKey, Arc<ResolverSockets>>;
+pub(super) type Entries = OrdMap<SandboxKey, Entry>;
+
+#[derive(Clone)]
+pub(super) struct Entry {
+    pub sockets: Arc<ResolverSockets>,
+    /// `None` if the sockets are those of an earlier process, and this one has not served them yet.
+    pub config: Option<Arc<ServerConfig>>,
+}
+
+impl PartialEq for Entry {
+    fn eq(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.sockets, &other.sockets) && self.config == other.config
+    }
+}
 
 #[derive(Default)]
-pub(super) struct SocketTable(Mutex<SocketsBySandbox>);
+pub(super) struct SocketTable(watch::Sender<Entries>);
 
 impl SocketTable {
     /// Reuses the known sockets only if the port is taken. If it is free, they belong to an earlier namespace
     /// with the same key, and would never receive a query.
-    pub async fn open(&self, kernel: &dyn Kernel, sandbox: &SandboxKey) -> io::Result<Arc<ResolverSockets>> {
-        match kernel.resolver_sockets(sandbox).await.map(Arc::new) {
-            Ok(sockets) => {
-                self.0.lock().insert(sandbox.clone(), sockets.clone());
-                Ok(sockets)
-            }
+    pub async fn open(
+        &self,
+        kernel: &dyn Kernel,
+        sandbox: &SandboxKey,
+        config: &Arc<ServerConfig>,
+    ) -> io::Result<Arc<ResolverSockets>> {
+        let sockets = match kernel.resolver_sockets(sandbox).await {
+            Ok(sockets) => Arc::new(sockets),
             Err(error) if error.kind() == io::ErrorKind::AddrInUse => {
-                self.0.lock().get(sandbox).cloned().ok_or(error)
+                self.0.borrow().get(sandbox).ok_or(error)?.sockets.clone()
             }
-            Err(error) => Err(error),
-        }
+            Err(error) => return Err(error),
+        };
+
+        let entry = Entry { sockets: sockets.clone(), config: Some(config.clone()) };
+        self.0.send_modify(|entries| _ = entries.insert(sandbox.clone(), entry));
+        Ok(sockets)
+    }
+
+    pub fn subscribe(&self) -> watch::Receiver<Entries> {
+        self.0.subscribe()
     }
 
     pub fn contains(&self, sandbox: &SandboxKey) -> bool {
-        self.0.lock().contains_key(sandbox)
+        self.0.borrow().contains_key(sandbox)
     }
 
     pub fn extend(&self, sockets: SocketsBySandbox) {
-        self.0.lock().extend(sockets);
+        let inherited =
+            sockets.into_iter().map(|(sandbox, sockets)| (sandbox, Entry { sockets, config: None }));
+        self.0.send_modify(|entries| entries.extend(inherited));
     }
 
     pub fn close(&self, sandbox: &SandboxKey) {
-        self.0.lock().remove(sandbox);
+        self.0.send_if_modified(|entries| entries.remove(sandbox).is_some());
     }
 
     pub fn close_if(&self, condition: impl Fn(&SandboxKey) -> bool) {
-        self.0.lock().retain(|sandbox, _| !condition(sandbox));
-    }
-
-    pub fn take_all(&self) -> SocketsBySandbox {
-        std::mem::take(&mut *self.0.lock())
+        let closed = Vec::from_iter(self.0.borrow().keys().filter(|sandbox| condition(sandbox)).cloned());
+        closed.iter().for_each(|sandbox| self.close(sandbox));
     }
 }

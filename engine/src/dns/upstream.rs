@@ -8,13 +8,14 @@ use std::time::SystemTime;
 
 use nix::net::if_::if_nametoindex;
 use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
 
 use crate::network_config::NetworkConfig;
 use crate::resolv_conf::{Nameserver, ResolvConf};
 
 const DNS_PORT: u16 = 53;
 
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Upstream {
     /// The task has internal networks only, so there is no server that could know the name.
     None,

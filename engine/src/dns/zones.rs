@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use proto::model::NetworkId;
+use proto::network::NetworkDifference;
 use tokio::sync::watch;
 
 use crate::endpoints::{Endpoint, EndpointChange, NetworkEndpoints};
@@ -14,8 +15,10 @@ use crate::network_config::SwarmNetwork;
 
 #[derive(Debug, Clone, Default)]
 pub struct Zones {
-    published: watch::Sender<BTreeMap<NetworkId, Arc<NetworkEndpoints>>>,
+    published: watch::Sender<Published>,
 }
+
+pub(super) type Published = BTreeMap<NetworkId, Arc<NetworkEndpoints>>;
 
 /// A network that a task is attached to, with the endpoints that its name server may answer from.
 #[derive(Debug)]
@@ -27,6 +30,16 @@ pub struct Zone<'a> {
 impl Zones {
     pub fn publish(&self, network: &NetworkId, endpoints: NetworkEndpoints) {
         self.published.send_modify(|published| _ = published.insert(network.clone(), Arc::new(endpoints)));
+    }
+
+    pub(super) fn change(&self, network: &NetworkId, difference: NetworkDifference) {
+        self.published.send_modify(|published| {
+            Arc::make_mut(published.entry(network.clone()).or_default()).change(network, difference);
+        });
+    }
+
+    pub(super) fn subscribe(&self) -> watch::Receiver<Published> {
+        self.published.subscribe()
     }
 
     pub fn remove(&self, network: &NetworkId) {

@@ -5,7 +5,9 @@
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 
+use socket2::{Socket, Type};
 use tokio::net::{TcpListener, TcpSocket, UdpSocket};
 
 use crate::desired::RESOLVER_PORT;
@@ -22,6 +24,33 @@ const RESOLVER: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 11);
 pub struct ResolverSockets {
     pub udp: UdpSocket,
     pub tcp: TcpListener,
+}
+
+impl ResolverSockets {
+    /// For another process, which gets the sockets back with `try_from`.
+    pub fn descriptors(&self) -> [BorrowedFd<'_>; 2] {
+        [self.udp.as_fd(), self.tcp.as_fd()]
+    }
+}
+
+/// The descriptors may come in any order.
+impl TryFrom<Vec<OwnedFd>> for ResolverSockets {
+    type Error = io::Error;
+
+    fn try_from(descriptors: Vec<OwnedFd>) -> io::Result<Self> {
+        let mismatch = || io::Error::other("expected one socket for UDP and one for TCP");
+        let [first, second] =
+            <[OwnedFd; 2]>::try_from(descriptors).map_err(|_| mismatch())?.map(Socket::from);
+        let (udp, tcp) = match (first.r#type()?, second.r#type()?) {
+            (Type::DGRAM, Type::STREAM) => (first, second),
+            (Type::STREAM, Type::DGRAM) => (second, first),
+            _ => return Err(mismatch()),
+        };
+
+        udp.set_nonblocking(true)?;
+        tcp.set_nonblocking(true)?;
+        Ok(Self { udp: UdpSocket::from_std(udp.into())?, tcp: TcpListener::from_std(tcp.into())? })
+    }
 }
 
 impl Namespaces {
@@ -67,5 +96,24 @@ impl Namespaces {
         let missing = || io::Error::new(io::ErrorKind::NotFound, format!("sandbox {key} does not exist"));
         let namespace = netns::open(&self.sandbox_path(key))?.ok_or_else(missing)?;
         netns::run_in(Some(&namespace), work).await?
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_pair_is_one_socket_of_each_protocol_in_any_order() {
+        let udp = || OwnedFd::from(std::net::UdpSocket::bind("127.0.0.1:0").unwrap());
+        let tcp = || OwnedFd::from(std::net::TcpListener::bind("127.0.0.1:0").unwrap());
+
+        for descriptors in [vec![udp(), tcp()], vec![tcp(), udp()]] {
+            let pair = ResolverSockets::try_from(descriptors).unwrap();
+            assert_eq!(socket2::SockRef::from(&pair.udp).r#type().unwrap(), Type::DGRAM);
+        }
+        for descriptors in [vec![udp()], vec![udp(), udp()], vec![udp(), tcp(), udp(), tcp()]] {
+            ResolverSockets::try_from(descriptors).unwrap_err();
+        }
     }
 }

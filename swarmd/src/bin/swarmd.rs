@@ -1,4 +1,4 @@
-//! The daemon of a node, and its proxy for routes.
+//! The daemon of a node, its proxy for routes, and its standby name server.
 
 use std::process::ExitCode;
 
@@ -7,5 +7,5 @@ use std::process::ExitCode;
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
-    proxy::run_if_invoked().unwrap_or_else(swarmd::main)
+    proxy::run_if_invoked().or_else(engine::dns::standby::run_if_invoked).unwrap_or_else(swarmd::main)
 }

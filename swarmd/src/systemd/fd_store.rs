@@ -1,17 +1,14 @@
-//! Speaks the protocol of systemd's file descriptor store, which keeps descriptors open across a restart.
+//! Takes descriptors out of systemd's file descriptor store, which keeps descriptors open across a restart.
 //!
 //! Invariant: no function waits for systemd longer than [`TIMEOUT`].
 
 use std::collections::BTreeMap;
-use std::io::{self, IoSlice};
-use std::os::fd::{AsRawFd, BorrowedFd, OwnedFd, RawFd};
+use std::os::fd::{OwnedFd, RawFd};
 use std::os::unix::net::UnixDatagram;
 use std::path::Path;
 use std::time::{Duration, Instant};
-use std::{env, process};
+use std::{env, io};
 
-use nix::errno::Errno;
-use nix::sys::socket::{ControlMessage, MsgFlags, sendmsg};
 use rustix::process::{PidfdFlags, PidfdGetfdFlags, getpid, pidfd_getfd, pidfd_open};
 
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -35,23 +32,10 @@ fn take_ownership(number: RawFd) -> io::Result<OwnedFd> {
     Ok(copy?)
 }
 
-pub fn add<'a>(entries: impl IntoIterator<Item = (&'a str, Vec<BorrowedFd<'a>>)>) -> io::Result<()> {
-    // systemd would return the descriptors to the wrapper that has forked this process.
-    if env::var("SYSTEMD_EXEC_PID").is_ok_and(|pid| pid != process::id().to_string()) {
-        return Ok(());
-    }
-
-    let Some(connection) = Connection::to_systemd()? else { return Ok(()) };
-    for (name, descriptors) in entries {
-        connection.send(&format!("FDSTORE=1\nFDPOLL=0\nFDNAME={name}"), &descriptors)?;
-    }
-    Ok(())
-}
-
 pub fn remove<'a>(names: impl IntoIterator<Item = &'a str>) -> io::Result<()> {
     let Some(connection) = Connection::to_systemd()? else { return Ok(()) };
     for name in names {
-        connection.send(&format!("FDSTOREREMOVE=1\nFDNAME={name}"), &[])?;
+        connection.send(&format!("FDSTOREREMOVE=1\nFDNAME={name}"))?;
     }
     Ok(())
 }
@@ -73,11 +57,7 @@ impl Connection {
         Ok(Self { socket, deadline: Instant::now() + timeout })
     }
 
-    fn send(&self, message: &str, descriptors: &[BorrowedFd<'_>]) -> io::Result<()> {
-        let numbers = Vec::from_iter(descriptors.iter().map(AsRawFd::as_raw_fd));
-        let rights = [ControlMessage::ScmRights(&numbers)];
-        let text = [IoSlice::new(message.as_bytes())];
-
+    fn send(&self, message: &str) -> io::Result<()> {
         loop {
             let remaining = self.deadline.saturating_duration_since(Instant::now());
             if remaining.is_zero() {
@@ -85,10 +65,10 @@ impl Connection {
             }
 
             self.socket.set_write_timeout(Some(remaining))?;
-            match sendmsg::<()>(self.socket.as_raw_fd(), &text, &rights, MsgFlags::empty(), None) {
-                Ok(_) => return Ok(()),
-                Err(Errno::EINTR | Errno::EAGAIN) => {}
-                Err(error) => return Err(error.into()),
+            match self.socket.send(message.as_bytes()) {
+                Err(error)
+                    if matches!(error.kind(), io::ErrorKind::Interrupted | io::ErrorKind::WouldBlock) => {}
+                sent => return sent.map(drop),
             }
         }
     }
@@ -105,7 +85,7 @@ mod tests {
         let _systemd = UnixDatagram::bind(&path).unwrap();
         let connection = Connection::open(&path, Duration::from_millis(50)).unwrap();
 
-        let error = std::iter::repeat_with(|| connection.send("FDSTORE=1", &[])).find_map(Result::err);
+        let error = std::iter::repeat_with(|| connection.send("FDSTOREREMOVE=1")).find_map(Result::err);
 
         assert_eq!(error.unwrap().kind(), io::ErrorKind::TimedOut);
     }
