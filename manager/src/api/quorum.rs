@@ -1,5 +1,7 @@
 //! Refuses the demotion of a manager without which the others would have no quorum.
 
+use std::sync::Arc;
+
 use proto::model::{Node, NodeId, Reachability, Role};
 use raft_store::{Member, Tables};
 
@@ -22,6 +24,16 @@ pub fn check_demotion(tables: &Tables, node: &Node, members: &[Member]) -> Resul
     let voters = voters().count();
     if has_quorum(reachable, voters) {
         return Ok(());
+    }
+
+    let has_vote = |id: &NodeId| members.iter().any(|member| member.voter && member.node_id == *id);
+    let is_joining = |other: &&Arc<Node>| remains(&other.id) && !has_vote(&other.id);
+    if let Some(joining) = tables.nodes().iter().find(is_joining).filter(|_| reachable == voters) {
+        let joining = joining.hostname();
+        return Err(Error::Precondition(format!(
+            "{name} is still needed, since node {joining} is not a manager yet: try again when \"swarmctl node ls\" \
+             shows {joining} as Reachable"
+        )));
     }
     Err(Error::Precondition(format!(
         "without {name} only {reachable} of {voters} managers would be reachable, which is no majority: bring \
