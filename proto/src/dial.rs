@@ -1,5 +1,7 @@
 //! The trait through which the managers of a swarm are reached.
 
+use std::net::{IpAddr, SocketAddr};
+
 use tonic::transport::Channel;
 
 /// Makes channels to managers: with mutual TLS in a swarm, over plain TCP in tests.
@@ -11,5 +13,10 @@ pub trait Dial: Send + Sync + 'static {
     /// Like [`channel`](Self::channel), for a caller that detects a silent manager by its own heartbeats.
     fn channel_without_pings(&self, addr: &str) -> Channel {
         self.channel(addr)
+    }
+
+    /// The address from which connections to `target` are made. `None` leaves the choice to the kernel.
+    fn source(&self, _target: SocketAddr) -> Option<IpAddr> {
+        None
     }
 }

@@ -8,6 +8,7 @@ mod assignment;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs as _};
 
+use ipnet::IpNet;
 use netdriver::{HostAddress, Netdriver, Reach};
 use worker::local_address;
 
@@ -28,6 +29,11 @@ pub enum Error {
         "cannot choose an address to advertise: this machine has {found}; name one with --advertise-addr"
     )]
     Ambiguous { found: String },
+    #[error(
+        "cannot choose an address to advertise: this machine reaches the manager from {narrow}, which may be a floating \
+         address, and also has {wide}; name the one that stays on this machine with --advertise-addr"
+    )]
+    MayFloat { narrow: IpAddr, wide: IpAddr },
     #[error("{field} {value:?}: others cannot reach it; name an address of this machine")]
     Unspecified { field: &'static str, value: String },
     #[error(
@@ -121,7 +127,15 @@ pub fn source_address(manager: &str) -> Result<IpAddr, Error> {
             break;
         }
     }
-    outcome.map_err(no_route)
+    let source = outcome.map_err(no_route)?;
+
+    // The kernel prefers an address with a narrower mask, which floating addresses often have.
+    let around = local_address::around(source).map_err(no_route)?;
+    let own_mask = around.iter().find(|net| net.addr() == source).map(IpNet::prefix_len);
+    match around.iter().find(|net| Some(net.prefix_len()) < own_mask) {
+        Some(wider) => Err(Error::MayFloat { narrow: source, wide: wider.addr() }),
+        None => Ok(source),
+    }
 }
 
 fn ipv4_first(addresses: impl Iterator<Item = SocketAddr>) -> Vec<SocketAddr> {
@@ -211,7 +225,7 @@ pub async fn locals(netdriver: &Netdriver) -> Result<Vec<HostAddress>, Error> {
     Ok(locals)
 }
 
-fn is_link_local(addr: IpAddr) -> bool {
+pub fn is_link_local(addr: IpAddr) -> bool {
     match addr {
         IpAddr::V4(addr) => addr.is_link_local(),
         IpAddr::V6(addr) => addr.is_unicast_link_local(),
@@ -223,7 +237,12 @@ mod tests {
     use super::*;
 
     fn local(device: &str, address: &str) -> HostAddress {
-        HostAddress { device: device.into(), address: address.parse().unwrap(), reach: Reach::Others }
+        HostAddress {
+            device: device.into(),
+            address: address.parse().unwrap(),
+            prefix_len: 24,
+            reach: Reach::Others,
+        }
     }
 
     fn with_reach(reach: Reach, device: &str, address: &str) -> HostAddress {

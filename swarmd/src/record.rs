@@ -54,6 +54,9 @@ pub struct Record {
     /// The devices on which the addresses above were last seen.
     #[serde(default)]
     pub assignments: Vec<Assignment>,
+    /// The address that a worker had before it followed its machine to the present one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub former: Option<IpAddr>,
 }
 
 impl Record {
@@ -67,7 +70,16 @@ impl Record {
         let NodeAddresses { listen, advertise } = addr::choose(listen, advertise, default, locals)?;
         let data_path = addr::data_path(data_path, locals)?;
         let (managers, assignments) = (Vec::new(), Vec::new());
-        Ok(Self { listen, advertise, follows: false, data_path, managers, is_copy: false, assignments })
+        Ok(Self {
+            listen,
+            advertise,
+            follows: false,
+            data_path,
+            managers,
+            is_copy: false,
+            assignments,
+            former: None,
+        })
     }
 }
 
@@ -129,6 +141,7 @@ mod tests {
         let root = tempfile::tempdir().unwrap();
         assert_eq!(load(root.path()).unwrap(), None);
         let record = Record {
+            former: None,
             listen: "0.0.0.0:2377".parse().unwrap(),
             advertise: "192.168.77.12:2377".parse().unwrap(),
             follows: true,

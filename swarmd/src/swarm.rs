@@ -38,6 +38,7 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
+use worker::own_address::OwnAddress;
 use worker::{LocalManager, PeerEndpoint, SessionView, TunnelAddress, Worker};
 
 use crate::config::Settings;
@@ -159,9 +160,10 @@ impl Swarm {
     ) -> Result<Self, Error> {
         let (tls, tls_receiver) = watch::channel(credentials.current().tls_info());
         let local_manager = watch::Sender::new(manager.is_some().then(|| local_manager(&record)));
-        let config = worker_config(context, &record, &credentials, local_manager.subscribe(), tls_receiver);
-        let (machine, watching) =
-            MachineAddresses::watch(context.netdriver.clone(), config.data_path_addr.is_none()).await;
+        let (machine, watching) = MachineAddresses::watch(context, &record, &credentials).await;
+        let own = machine.own.clone();
+        let config =
+            worker_config(context, &record, &credentials, own, local_manager.subscribe(), tls_receiver);
         let worker = match Worker::start(config) {
             Ok(worker) => worker,
             Err(error) => {
@@ -401,6 +403,7 @@ fn worker_config(
     context: &Context,
     record: &Record,
     credentials: &Credentials,
+    own: OwnAddress,
     local_manager: watch::Receiver<Option<LocalManager>>,
     tls: watch::Receiver<TlsInfo>,
 ) -> worker::Config {
@@ -411,7 +414,7 @@ fn worker_config(
         generic_resources: context.settings.generic_resources.clone(),
         tunnel_socket: context.settings.tunnel_socket(),
         upgrade_socket: context.settings.upgrade_socket(),
-        dial: Some(Arc::new(Dialer::new(credentials.clone()))),
+        dial: Some(Arc::new(addresses::dialer(own, credentials.clone()))),
         peer_endpoint: Some(PeerEndpoint {
             credentials: credentials.clone(),
             port: context.peer_port.clone(),

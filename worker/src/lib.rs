@@ -28,6 +28,7 @@ mod leases;
 pub mod local_address;
 mod log_publisher;
 mod manager_call;
+pub mod own_address;
 mod peers;
 mod slot_failures;
 mod task;
@@ -263,7 +264,7 @@ impl Worker {
         let services = config.engine.services.clone();
         services.expect_manager();
         SessionContext {
-            dial,
+            dial: dial.clone(),
             local_manager: config.local_manager.clone(),
             containers: config.engine.containers.clone(),
             services,
@@ -271,6 +272,7 @@ impl Worker {
             node,
             tunnel_address: TunnelAddressMonitor::new(
                 config.data_path_addr,
+                Some(dial.clone()),
                 self.networks.kernel().clone(),
                 address_sender,
             ),

@@ -14,6 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use engine::kernel::Kernel;
+use proto::Dial;
 use tokio::sync::watch;
 
 use crate::local_address;
@@ -52,6 +53,8 @@ pub(crate) struct TunnelEnd {
 pub(crate) struct TunnelAddressMonitor {
     /// The address that the operator has set.
     configured: Option<IpAddr>,
+    /// Knows the source of sessions, if that is not the kernel's choice.
+    dial: Option<Arc<dyn Dial>>,
     kernel: Arc<dyn Kernel>,
     published: watch::Sender<TunnelAddress>,
 }
@@ -59,10 +62,11 @@ pub(crate) struct TunnelAddressMonitor {
 impl TunnelAddressMonitor {
     pub fn new(
         configured: Option<IpAddr>,
+        dial: Option<Arc<dyn Dial>>,
         kernel: Arc<dyn Kernel>,
         published: watch::Sender<TunnelAddress>,
     ) -> Self {
-        Self { configured, kernel, published }
+        Self { configured, dial, kernel, published }
     }
 
     /// The source address for a session with the manager at `manager` (`host:port`).
@@ -108,7 +112,11 @@ impl TunnelAddressMonitor {
     async fn source(&self, manager: &str) -> io::Result<IpAddr> {
         match self.configured {
             Some(configured) => local_address::behind(configured),
-            None => resolve(manager).await.and_then(local_address::towards),
+            None => {
+                let manager = resolve(manager).await?;
+                let chosen = self.dial.as_ref().and_then(|dial| dial.source(manager));
+                chosen.map_or_else(|| local_address::towards(manager), Ok)
+            }
         }
     }
 
@@ -183,7 +191,7 @@ mod tests {
     #[tokio::test]
     async fn tunnels_start_at_a_local_address_if_no_device_has_the_configured_one() {
         let (sender, published) = watch::channel(TunnelAddress::default());
-        let monitor = TunnelAddressMonitor::new("127.9.9.9".parse().ok(), Arc::new(SmallMtu), sender);
+        let monitor = TunnelAddressMonitor::new("127.9.9.9".parse().ok(), None, Arc::new(SmallMtu), sender);
         assert_eq!(monitor.determine("127.0.0.1:2377").await.unwrap().to_string(), "127.0.0.1");
         assert!(published.borrow().mtu_problem.as_ref().unwrap().contains("1300"));
     }
@@ -191,7 +199,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_changed_address_or_mtu_is_noticed() {
         let (sender, published) = watch::channel(TunnelAddress::default());
-        let monitor = TunnelAddressMonitor::new(None, Arc::new(SmallMtu), sender);
+        let monitor = TunnelAddressMonitor::new(None, None, Arc::new(SmallMtu), sender);
         let local = monitor.determine("127.0.0.1:2377").await.unwrap();
         assert_eq!(published.borrow().local, Some(local));
         let before: IpAddr = "127.9.9.9".parse().unwrap();

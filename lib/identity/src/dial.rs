@@ -5,7 +5,7 @@
 
 use std::error::Error as _;
 use std::io;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ use proto::{Connector, Dial, causes, root_cause, with_causes};
 use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
 use tokio::io::AsyncBufReadExt as _;
-use tokio::net::TcpStream;
+use tokio::net::{TcpSocket, TcpStream};
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 use tonic::transport::{Channel, Endpoint, Uri};
@@ -68,14 +68,22 @@ pub enum Pings {
     Off,
 }
 
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub struct Dialer {
     credentials: Credentials,
+    source: Option<Arc<ChooseSource>>,
 }
+
+/// Returns the local address for a connection to a target. `None` leaves the choice to the kernel.
+type ChooseSource = dyn Fn(SocketAddr) -> Option<IpAddr> + Send + Sync;
 
 impl Dialer {
     pub const fn new(credentials: Credentials) -> Self {
-        Self { credentials }
+        Self { credentials, source: None }
+    }
+
+    pub fn with_source(self, choose: impl Fn(SocketAddr) -> Option<IpAddr> + Send + Sync + 'static) -> Self {
+        Self { source: Some(Arc::new(choose)), ..self }
     }
 
     /// Returns a channel to the manager that answers at `addr` (`host:port`).
@@ -92,12 +100,20 @@ impl Dialer {
             let (dialer, addr) = (dialer.clone(), target.clone());
             async move {
                 let config = || dialer.credentials.current().client();
-                connect(&addr, config, tls::manager_name()).await.map(CoalescingWriter::new)
+                connect_from(dialer.source.as_deref(), &addr, config, tls::manager_name())
+                    .await
+                    .map(CoalescingWriter::new)
             }
         });
         // The connector refuses an invalid address, so that the first call returns the reason.
         let uri = uri(addr).unwrap_or_else(|_| Uri::from_static("http://unusable.invalid"));
         connector.connect_lazily(&endpoint(uri, pings))
+    }
+}
+
+impl std::fmt::Debug for Dialer {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Dialer").field("credentials", &self.credentials).finish_non_exhaustive()
     }
 }
 
@@ -109,6 +125,10 @@ impl Dial for Dialer {
     fn channel_without_pings(&self, addr: &str) -> Channel {
         self.channel_with(addr, Pings::Off)
     }
+
+    fn source(&self, target: SocketAddr) -> Option<IpAddr> {
+        self.source.as_ref()?(target)
+    }
 }
 
 /// Makes one connection, and waits until the manager has accepted this node. `config` is called once the manager is
@@ -118,11 +138,20 @@ pub async fn connect(
     config: impl FnOnce() -> Arc<ClientConfig>,
     name: ServerName<'static>,
 ) -> Result<TlsStream<TcpStream>, Error> {
+    connect_from(None, addr, config, name).await
+}
+
+async fn connect_from(
+    source: Option<&ChooseSource>,
+    addr: &str,
+    config: impl FnOnce() -> Arc<ClientConfig>,
+    name: ServerName<'static>,
+) -> Result<TlsStream<TcpStream>, Error> {
     uri(addr)?;
     let unrecognised = |error| Error::Handshake { addr: addr.to_owned(), source: legible(error) };
     let refused = |error| Error::Refused { addr: addr.to_owned(), source: legible(error) };
     let connecting = async {
-        let stream = open(addr).await?;
+        let stream = open(source, addr).await?;
         let handshake = TlsConnector::from(config()).connect(name, stream);
         let mut stream = handshake.await.map_err(unrecognised)?;
         accepted(&mut stream).await.map_err(refused)?;
@@ -186,12 +215,12 @@ pub fn endpoint(uri: Uri, pings: Pings) -> Endpoint {
     }
 }
 
-async fn open(addr: &str) -> Result<TcpStream, Error> {
+async fn open(source: Option<&ChooseSource>, addr: &str) -> Result<TcpStream, Error> {
     let resolved = tokio::net::lookup_host(addr).await;
     let resolved = resolved.map_err(|source| Error::Resolve { addr: addr.to_owned(), source })?;
     let mut last = io::Error::from(io::ErrorKind::AddrNotAvailable);
     for target in resolved {
-        match open_one(target).await {
+        match open_one(source.and_then(|choose| choose(target)), target).await {
             Ok(stream) => return Ok(stream),
             Err(error) => last = error,
         }
@@ -199,8 +228,13 @@ async fn open(addr: &str) -> Result<TcpStream, Error> {
     Err(Error::Connect { addr: addr.to_owned(), source: last })
 }
 
-async fn open_one(target: SocketAddr) -> io::Result<TcpStream> {
-    let stream = TcpStream::connect(target).await?;
+async fn open_one(source: Option<IpAddr>, target: SocketAddr) -> io::Result<TcpStream> {
+    let socket = if target.is_ipv4() { TcpSocket::new_v4()? } else { TcpSocket::new_v6()? };
+    if let Some(source) = source {
+        socket.bind(SocketAddr::new(source, 0))?;
+    }
+
+    let stream = socket.connect(target).await?;
     socket::tune(&stream)?;
     Ok(stream)
 }

@@ -18,6 +18,7 @@ use crate::key::Netns;
 pub struct HostAddress {
     pub device: String,
     pub address: IpAddr,
+    pub prefix_len: u8,
     pub reach: Reach,
 }
 
@@ -52,7 +53,12 @@ impl Host {
                 Reach::Others if !address::is_lasting(message) => Reach::Uncertain,
                 reach => reach,
             };
-            Some(HostAddress { device: device.name.clone(), address: net.addr(), reach })
+            Some(HostAddress {
+                device: device.name.clone(),
+                address: net.addr(),
+                prefix_len: net.prefix_len(),
+                reach,
+            })
         });
         Ok(addresses.collect())
     }

@@ -7,19 +7,20 @@
 //! earlier one. A machine that starts at another address may be a copy, and must not take the vote of the original.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
-use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::StreamExt as _;
-use netdriver::{HostAddress, Netdriver};
+use identity::{Credentials, Dialer};
+use netdriver::HostAddress;
 use proto::local::ChangeAddrRequest;
 use proto::model::Role;
 use proto::with_causes;
 use tokio::sync::watch;
 use tokio::time::timeout;
 use worker::local_address;
+use worker::own_address::{Known, OwnAddress};
 
-use super::Swarm;
+use super::{Context, Swarm, data_path};
 use crate::addr::{self, Assignment};
 use crate::error::Error;
 use crate::record::{self, Record};
@@ -37,11 +38,18 @@ pub struct MachineAddresses {
     has_had_advertised: bool,
     /// The worker has no fixed tunnel address: it advertises the address from which it reaches its manager.
     worker_follows: bool,
+    pub own: OwnAddress,
 }
 
 impl MachineAddresses {
     /// Reads the addresses, and returns them with the work that keeps them current.
-    pub async fn watch(netdriver: Arc<Netdriver>, worker_follows: bool) -> (Self, impl Future<Output = ()>) {
+    pub async fn watch(
+        context: &Context,
+        record: &Record,
+        credentials: &Credentials,
+    ) -> (Self, impl Future<Output = ()> + use<>) {
+        let netdriver = context.netdriver.clone();
+        let worker_follows = data_path(record, credentials.current().identity().subject().role).is_none();
         let changes = netdriver.host.route_changes().await;
         let (sender, locals) = watch::channel(addr::locals(&netdriver).await.ok());
         let work = async move {
@@ -58,7 +66,8 @@ impl MachineAddresses {
                 }
             }
         };
-        (Self { locals, has_had_advertised: false, worker_follows }, work)
+        let own = OwnAddress::new(known_address(record, worker_follows));
+        (Self { locals, has_had_advertised: false, worker_follows, own }, work)
     }
 }
 
@@ -108,7 +117,9 @@ impl Swarm {
         if !self.follows_session() || local == known || local.is_ipv4() != known.is_ipv4() {
             return;
         }
+        self.record.former = (self.record.former != Some(local)).then_some(known);
         self.record.advertise.set_ip(local);
+        self.machine.own.set(known_address(&self.record, true));
         if let Err(error) = record::save(&self.context.settings.data_root, &self.record) {
             tracing::error!(error = with_causes(&error), "cannot save this node's new address");
         }
@@ -155,6 +166,21 @@ impl Swarm {
     }
 }
 
+/// Connects the worker to managers, from the node's own address.
+pub fn dialer(own: OwnAddress, credentials: Credentials) -> Dialer {
+    // A link-local address could not be bound without its device.
+    let source = move |target| own.towards(target).ok().filter(|source| !addr::is_link_local(*source));
+    Dialer::new(credentials).with_source(source)
+}
+
+fn known_address(record: &Record, worker_follows: bool) -> Known {
+    let advertised = record.advertise.ip();
+    match worker_follows {
+        true => Known::Following { current: advertised, former: record.former },
+        false => Known::Fixed(advertised),
+    }
+}
+
 pub fn addresses(record: &Record) -> (SocketAddr, SocketAddr, Option<IpAddr>) {
     (record.listen, record.advertise, record.data_path)
 }
@@ -165,7 +191,8 @@ fn with_successors(known: &Record, locals: &[HostAddress], may_advertise_another
     let mut present = |address: IpAddr, may_change: bool| {
         let earlier = known.assignments.iter().find(|earlier| earlier.address == address);
         let assignment = match (Assignment::find(address, locals), earlier) {
-            (Some(found), Some(earlier)) if found.device == earlier.device => earlier.clone(),
+            (_, Some(earlier)) if let Some(returned) = earlier.returned(locals) => returned,
+            (Some(found), Some(earlier)) if found.device == earlier.device => earlier.refreshed(&found),
             (Some(found), _) => found,
             (None, Some(earlier)) => {
                 earlier.successor(locals).filter(|_| may_change).unwrap_or_else(|| earlier.clone())
@@ -263,7 +290,12 @@ mod tests {
     use super::*;
 
     fn eth0(address: &str) -> [HostAddress; 1] {
-        [HostAddress { device: "eth0".into(), address: address.parse().unwrap(), reach: Reach::Others }]
+        [HostAddress {
+            device: "eth0".into(),
+            address: address.parse().unwrap(),
+            prefix_len: 24,
+            reach: Reach::Others,
+        }]
     }
 
     /// The record of a node whose machine has 192.0.2.1.

@@ -7,6 +7,7 @@ use identity::Credentials;
 use proto::model::{NodeId, Role, TlsInfo};
 use tokio::sync::watch;
 use worker::Worker;
+use worker::own_address::{Known, OwnAddress};
 
 use super::{Context, data_path, worker_config};
 use crate::error::Error;
@@ -18,7 +19,9 @@ pub fn start_locked_worker(context: &Context, node: NodeId) -> Result<Worker, Er
     if let (Some(record), Some((identity, root))) = (&record, context.certificates.load_from_keyring()?) {
         let credentials = Credentials::new(identity, root)?;
         let tls = watch::channel(credentials.current().tls_info()).1;
-        return Ok(Worker::start(worker_config(context, record, &credentials, watch::channel(None).1, tls))?);
+        let own = OwnAddress::new(Known::Fixed(record.advertise.ip()));
+        let config = worker_config(context, record, &credentials, own, watch::channel(None).1, tls);
+        return Ok(Worker::start(config)?);
     }
     let config = worker::Config {
         node_id: node,
