@@ -46,7 +46,7 @@ use tokio_util::task::TaskTracker;
 pub use local_names::{LocalNames, Member};
 pub use lookup::SHORT_ID;
 pub use sockets::SocketsBySandbox;
-pub use zones::{Zones, resolvable};
+pub use zones::{Zones, only_on, resolvable};
 
 use lookup::{Lookup, Names};
 use server::{ServerConfig, Shared, Shutdown, TaskServer};

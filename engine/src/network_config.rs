@@ -191,6 +191,10 @@ impl SwarmNetwork {
         self.vni().is_some()
     }
 
+    pub fn is_bridge(&self) -> bool {
+        self.object.as_ref().is_some_and(|object| object.spec.is_bridge())
+    }
+
     pub fn from_model(network: Network) -> Result<Self, Error> {
         let state = network.state.as_ref().ok_or_else(|| Error::missing("driver_state"))?;
         let driver = match (state.driver, network.spec.is_node_local()) {

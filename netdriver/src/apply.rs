@@ -341,6 +341,7 @@ async fn request(
         }
         LinkChange::SetMac(mac) => Request::new(link::set_mac(index, *mac), Change),
         LinkChange::SetMtu(mtu) => Request::new(link::set_mtu(index, *mtu), Change),
+        LinkChange::SetGsoMaxSize(bytes) => Request::new(link::set_gso_max_size(index, *bytes), Change),
         LinkChange::SetAlias(alias) => Request::new(link::set_alias(index, alias), Change),
         LinkChange::SetBridgePort(port) => Request::new(link::set_bridge_port(index, *port), Change),
         // A kernel without IPv6 has nothing to disable.

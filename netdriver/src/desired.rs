@@ -89,6 +89,8 @@ pub struct Overlay {
     pub ingress: bool,
     /// Multicast and broadcast frames go to each node that has a peer.
     pub multicast: bool,
+    /// So do ARP and neighbour discovery, which the VXLAN device otherwise answers itself. It needs `multicast`.
+    pub floating_addresses: bool,
     /// `None`: the network is not encrypted.
     pub encryption: Option<Encryption>,
     /// The network's endpoints. Those with this node's [VTEP](Self::vtep) are on this node and are passed over.

@@ -5,6 +5,7 @@ pub(crate) mod encryption_support;
 pub(super) mod filters;
 pub(crate) mod monitor;
 pub(crate) mod mtu;
+pub(crate) mod offloads;
 mod route_changes;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -106,8 +107,9 @@ impl Host {
         handles: &mut NetnsHandles<'_>,
         local: IpAddr,
     ) -> Result<(String, u32), Error> {
-        let (device, mtu) = device_with(handles, local).await?;
-        Ok((device, self.config.mtu.map_or(mtu, |configured| configured.min(mtu))))
+        let device = device_with(handles, local).await?;
+        let mtu = device.link.mtu.ok_or(Error::NoUnderlay { local })?;
+        Ok((device.name, self.config.mtu.map_or(mtu, |configured| configured.min(mtu))))
     }
 }
 
@@ -120,7 +122,7 @@ pub(crate) fn other_networks(routes: &[Route]) -> Vec<OtherNetwork> {
 }
 
 /// The host's device that has the address `local`, and its MTU.
-async fn device_with(handles: &mut NetnsHandles<'_>, local: IpAddr) -> Result<(String, u32), Error> {
+async fn device_with(handles: &mut NetnsHandles<'_>, local: IpAddr) -> Result<link::ParsedLink, Error> {
     let not_found = || Error::NoUnderlay { local };
     let host = handles.open(&Netns::Host).await?.ok_or_else(not_found)?;
     let failed = |cause| Error::Read { what: "the host's addresses".to_owned(), cause };
@@ -128,6 +130,5 @@ async fn device_with(handles: &mut NetnsHandles<'_>, local: IpAddr) -> Result<(S
     let mut addresses = addresses.iter().filter_map(address::parse);
     let (index, _) = addresses.find(|(_, net)| net.addr() == local).ok_or_else(not_found)?;
     let replies = host.netlink.get(link::get_index(index)).await.map_err(failed)?;
-    let link = replies.iter().find_map(link::parse);
-    link.and_then(|link| Some((link.name, link.link.mtu?))).ok_or_else(not_found)
+    replies.iter().find_map(link::parse).ok_or_else(not_found)
 }

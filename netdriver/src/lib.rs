@@ -82,6 +82,7 @@ pub use feature::{Feature, MissingFeature, Provider};
 pub use fence::Fences;
 pub use host::addresses::{HostAddress, Reach};
 pub use host::monitor::HostChange;
+pub use host::offloads::{DisabledOffload, Offload};
 pub use kernel::netlink::NetlinkError;
 pub use kernel::sockets::PortHolder;
 pub use kernel::state::{

@@ -115,6 +115,8 @@ capabilities! {
     PolicyEnforcement = "policy-enforcement", "enforcing network policy";
     OverlayCheck = "overlay-check", "checks of overlay traffic";
     Multicast = "multicast", "multicast on overlay networks";
+    FloatingAddresses = "floating-addresses", "floating addresses on overlay networks";
+    SwarmBridges = "swarm-bridges", "bridge networks of the swarm";
     Underlay = "underlay", "the WireGuard underlay";
     Wireguard = "wireguard", "WireGuard in the kernel";
 }

@@ -102,9 +102,9 @@ pub use lease::Lease;
 pub use meta::{Annotations, Driver, Meta};
 pub use name_rule::NameRule;
 pub use network::{
-    Attachment, CONFIG_ONLY_DRIVER, DEFAULT_VXLAN_PORT, DriverState, ENCRYPTED, HOST_GATEWAY,
-    IPV6_SUBNET_SIZE, IpamConfig, MAX_IPV4_MASK, MAX_VNI, MULTICAST, Network, NetworkSpec, NetworkState,
-    OVERLAY_DRIVER, Subnet, VXLAN_ID_LIST, is_node_local_driver,
+    Attachment, CONFIG_ONLY_DRIVER, DEFAULT_VXLAN_PORT, DriverState, ENCRYPTED, FLOATING_ADDRESSES,
+    HOST_GATEWAY, IPV6_SUBNET_SIZE, IpamConfig, MAX_IPV4_MASK, MAX_VNI, MULTICAST, Network, NetworkSpec,
+    NetworkState, OVERLAY_DRIVER, Subnet, VXLAN_ID_LIST, is_node_local_driver,
 };
 pub use node::{
     Availability, Certificate, ContainerAttachment, ENCRYPTION_LABEL, EngineDescription, IPV6_EGRESS_LABEL,

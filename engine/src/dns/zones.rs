@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use proto::model::NetworkId;
+use proto::model::{NetworkId, NodeId};
 use proto::network::NetworkDifference;
 use tokio::sync::watch;
 
@@ -67,6 +67,15 @@ impl Zones {
         let known = published.wait_for(are_known).await;
         debug_assert!(known.is_ok(), "the sender lives as long as self");
     }
+}
+
+/// The endpoints of a network on which only those of the node `own` can be reached.
+pub fn only_on(own: &NodeId, endpoints: &NetworkEndpoints) -> NetworkEndpoints {
+    let mut local = endpoints.clone();
+    for (task, endpoint) in endpoints.iter().filter(|(_, endpoint)| endpoint.node != *own) {
+        local.insert(task.clone(), Endpoint { ready: false, starting: false, ..(**endpoint).clone() });
+    }
+    local
 }
 
 /// The part of `latest` that names may resolve to while the kernel's tables contain `in_kernel`.

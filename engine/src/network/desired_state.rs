@@ -271,6 +271,7 @@ impl DesiredState {
             internal: network.internal,
             ingress: network.ingress,
             multicast: network.multicast,
+            floating_addresses: network.object.as_ref().is_some_and(|object| object.has_floating_addresses()),
             // A network without keys is not configured yet. If it were, it must not be created without encryption.
             encryption: network.encrypted.then(|| encryption().unwrap_or_else(Encryption::without_keys)),
             peers: self.directory.peers(&network.id),

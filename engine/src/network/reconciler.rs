@@ -40,10 +40,10 @@ use super::error::Error;
 use super::flows::ledger::Names;
 use super::probing::Watchlist;
 use super::subtraction::{Silent, Subtraction};
-use crate::dns::{Zones, resolvable};
+use crate::dns::{Zones, only_on, resolvable};
 use crate::endpoints::NetworkEndpoints;
 use crate::kernel::{Kernel, Outcome};
-use crate::network_config::{Attachment, LocalNetwork, NetworkConfig};
+use crate::network_config::{Attachment, LocalNetwork, NetworkConfig, SwarmNetwork};
 use crate::owner::Owner;
 use backends::SavedBackends;
 pub(super) use clients::ClientChange;
@@ -241,7 +241,9 @@ impl Reconciler {
             Request::Adopt(sandbox, network) => {
                 self.sandboxes.insert(sandbox.clone());
                 self.join_encrypted(&network);
-                self.desired.insert(sandbox, network);
+                self.desired.insert(sandbox, network.clone());
+                // Only now is it known which of the saved networks are bridges.
+                network.networks().for_each(|network| self.publish_zone(network));
             }
             Request::Attach(sandbox, network, reply) => self.attach(sandbox, network, reply),
             Request::Detach(sandbox, network, reply) => self.detach(sandbox, &network, reply),
@@ -399,6 +401,12 @@ impl Reconciler {
     /// Lets name servers and probes use the endpoints of a network that can be reached.
     fn publish_zone(&mut self, network: &NetworkId) {
         match (self.desired.directory.usable(network), self.in_kernel.get(network)) {
+            (Some(latest), Some(in_kernel))
+                if self.desired.network(network).is_some_and(SwarmNetwork::is_bridge) =>
+            {
+                self.zones
+                    .publish(network, only_on(self.desired.directory.own(), &resolvable(latest, in_kernel)));
+            }
             (Some(latest), Some(in_kernel)) => self.zones.publish(network, resolvable(latest, in_kernel)),
             (Some(_), None) => {}
             (None, _) => {

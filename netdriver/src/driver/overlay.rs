@@ -6,7 +6,8 @@
 //!   take another's traffic, and no stale entry remains when an address moves. Frames to other addresses go to the
 //!   VXLAN device.
 //! - The VXLAN device answers ARP requests and neighbour solicitations from its permanent neighbours. It sends to the
-//!   MAC addresses in its forwarding database and drops all other frames, or copies them to its flood list.
+//!   MAC addresses in its forwarding database and drops all other frames, or copies them to its flood list. With
+//!   floating addresses it floods those requests too.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -40,14 +41,16 @@ pub fn attach(
     attachment: &Attachment,
     interface: String,
     mtu: u32,
+    gso_max_size: Option<u32>,
 ) {
     let port =
         LinkRef { netns: Netns::Network(attachment.network.clone()), name: name::network_port(sandbox) };
     let addresses = attachment.addresses.iter().copied().collect();
     let routes = attachment.subnets.iter().map(IpNet::trunc).collect();
-    let inside = Link { routes, ..eth(port.clone(), attachment.mac, Some(mtu), addresses) };
+    let inside = Link { routes, gso_max_size, ..eth(port.clone(), attachment.mac, Some(mtu), addresses) };
     let peer = LinkRef { netns: Netns::Sandbox(sandbox.clone()), name: interface.clone() };
-    let outside = Link { alias: Some(sandbox.to_string()), ..bridge_port(peer, attachment.mac, mtu) };
+    let outside =
+        Link { alias: Some(sandbox.to_string()), gso_max_size, ..bridge_port(peer, attachment.mac, mtu) };
     state.entry(Netns::Sandbox(sandbox.clone())).or_default().links.insert(interface, inside);
     state.entry(port.netns).or_default().links.insert(port.name, outside);
 }
@@ -107,7 +110,7 @@ fn vxlan(overlay: &Overlay, mtu: u32) -> Link {
         port: overlay.port,
         local: Some(overlay.local),
         learning: false,
-        proxy: true,
+        proxy: !overlay.floating_addresses,
     };
     Link {
         mtu: Some(mtu),

@@ -194,6 +194,7 @@ mod tests {
             services: Default::default(),
             ingress: false,
             multicast: true,
+            floating_addresses: false,
             policy: None,
         }
     }

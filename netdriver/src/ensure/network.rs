@@ -38,6 +38,8 @@ pub struct NetworkCache {
     ///
     /// The lock is held for writing while they may change, and for reading while sandboxes are being attached.
     pub mtu: RwLock<Option<u32>>,
+    /// The GSO size of the VXLAN device, which sandboxes copy. It changes only while `mtu` is locked for writing.
+    pub gso_max_size: parking_lot::Mutex<Option<u32>>,
     /// The entries that the VXLAN device was given, if all of them were accepted.
     pub tables: Mutex<Option<VxlanTables>>,
     pub policy: Mutex<PolicyCache>,
@@ -183,7 +185,35 @@ impl Overlays {
         *cached_tables = applied.errors.is_empty().then(|| VxlanTables::new(overlay)).flatten();
         outcome.append(applied);
         outcome.errors.extend(unreachable_peers(overlay, cached_tables.as_ref()));
+
+        let gso_max_size = self.ensure_gso_max_size(&mut handles, &netns, overlay, &mut outcome).await?;
+        *cache.gso_max_size.lock() = gso_max_size;
         Ok(outcome)
+    }
+
+    /// Gives the VXLAN device the card's GSO size, as far as the kernel allows. Returns the size that it then has.
+    async fn ensure_gso_max_size(
+        &self,
+        handles: &mut NetnsHandles<'_>,
+        netns: &Netns,
+        overlay: &Overlay,
+        outcome: &mut Outcome,
+    ) -> Result<Option<u32>, Error> {
+        // The kernel segments what it encrypts, and what the mesh carries may leave through any card.
+        if overlay.encryption.is_some() || overlay.ingress {
+            return Ok(None);
+        }
+        let Some(handle) = handles.open(netns).await? else { return Ok(None) };
+        let device = handle.link(name::VXLAN).await.map_err(Error::read("the VXLAN device"))?;
+        let sizes = device.and_then(|device| device.link.gso_max_size.zip(device.tso_max_size));
+        let Some((current, limit)) = sizes else { return Ok(None) };
+
+        let wanted = self.host.gso_max_size(handles, overlay.local).await?.min(limit);
+        if wanted != current {
+            let action = Action::link(netns, name::VXLAN, LinkChange::SetGsoMaxSize(wanted));
+            outcome.append(apply::apply(handles, vec![action]).await);
+        }
+        Ok(Some(wanted))
     }
 
     /// The table that sees the frames of the network's bridge; most networks have none.

@@ -175,8 +175,11 @@ impl Sandboxes {
         inbound.outbound.extend(outbound_ipv6);
         let caches = self.overlay_caches(sandbox, desired);
         let (mtus, locks) = lock_mtus(&caches).await?;
+        let gso_max_sizes =
+            caches.iter().map(|(key, cache)| ((*key).clone(), *cache.gso_max_size.lock())).collect();
         let context = wanted::Context {
             mtus: &mtus,
+            gso_max_sizes,
             host_mtu: self.host.host_mtu(),
             outbound,
             outbound_ipv6,

@@ -95,7 +95,17 @@ mod tests {
     fn device(index: u32, kind: LinkKind, master_index: Option<u32>) -> ParsedLink {
         let link = Link { up: true, ..Link::new(kind) };
         let name = format!("dev{index}");
-        ParsedLink { index, name, peer_index: None, master_index, is_ours: false, has_carrier: true, link }
+        ParsedLink {
+            gso_ipv6_max_size: None,
+            tso_max_size: None,
+            index,
+            name,
+            peer_index: None,
+            master_index,
+            is_ours: false,
+            has_carrier: true,
+            link,
+        }
     }
 
     fn other(kind: &str) -> LinkKind {

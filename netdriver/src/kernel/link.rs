@@ -36,6 +36,9 @@ pub struct ParsedLink {
     pub is_ours: bool,
     /// The device is connected: a bridge has carrier while one of its ports has.
     pub has_carrier: bool,
+    pub gso_ipv6_max_size: Option<u32>,
+    /// The upper limit of the two GSO sizes.
+    pub tso_max_size: Option<u32>,
     pub link: Link,
 }
 
@@ -217,6 +220,12 @@ pub fn set_mac(index: u32, mac: Mac) -> RouteNetlinkMessage {
     new_link(existing(index).address(mac.0.to_vec()).build())
 }
 
+pub fn set_gso_max_size(index: u32, bytes: u32) -> RouteNetlinkMessage {
+    let mut message = existing(index).build();
+    message.attributes.extend([LinkAttribute::GsoMaxSize(bytes), LinkAttribute::GsoIpv4MaxSize(bytes)]);
+    new_link(message)
+}
+
 pub fn set_mtu(index: u32, mtu: u32) -> RouteNetlinkMessage {
     new_link(existing(index).mtu(mtu).build())
 }
@@ -269,6 +278,8 @@ pub fn parse(message: &RouteNetlinkMessage) -> Option<ParsedLink> {
         master_index,
         is_ours: false,
         has_carrier,
+        gso_ipv6_max_size: None,
+        tso_max_size: None,
         link,
     };
     if message.header.flags.contains(LinkFlags::Loopback) {
@@ -287,6 +298,9 @@ fn read(attribute: &LinkAttribute, parsed: &mut ParsedLink) {
         LinkAttribute::Controller(index) => parsed.master_index = Some(*index),
         LinkAttribute::Group(group) => parsed.is_ours = *group == GROUP,
         LinkAttribute::Mtu(mtu) => parsed.link.mtu = Some(*mtu),
+        LinkAttribute::GsoIpv4MaxSize(bytes) => parsed.link.gso_max_size = Some(*bytes),
+        LinkAttribute::GsoMaxSize(bytes) => parsed.gso_ipv6_max_size = Some(*bytes),
+        LinkAttribute::TsoMaxSize(bytes) => parsed.tso_max_size = Some(*bytes),
         LinkAttribute::IfAlias(alias) => parsed.link.alias = Some(alias.clone()),
         LinkAttribute::Address(octets) => parsed.link.mac = octets.as_slice().try_into().ok().map(Mac),
         LinkAttribute::LinkInfo(infos) => infos.iter().for_each(|info| read_info(info, &mut parsed.link)),

@@ -16,6 +16,9 @@ use crate::desired::{IpvlanMode, MacvlanMode};
 use crate::family::Family;
 use crate::key::Netns;
 
+/// `GSO_LEGACY_MAX_SIZE`, which a new device has.
+pub const DEFAULT_GSO_MAX_SIZE: u32 = 65_536;
+
 /// The kernel's names for kinds of devices.
 pub const DUMMY: &str = "dummy";
 pub const VLAN: &str = "vlan";
@@ -107,6 +110,9 @@ pub struct Link {
     /// True if a VXLAN device leaves the checksums of what it sends to the device below. `None`: left as it is, or not
     /// read.
     pub checksum_offload: Option<bool>,
+    /// Bytes of the largest packet before segmentation. It is read for IPv4, and set for both families. `None`: left as
+    /// it is, or the kernel has no BIG TCP for IPv4.
+    pub gso_max_size: Option<u32>,
     /// The parameters that are written before the device is set up. They are not read.
     pub sysctls: &'static [DeviceSysctl],
 }
@@ -211,6 +217,7 @@ impl Link {
             flood_list: BTreeSet::new(),
             neighbours: BTreeMap::new(),
             checksum_offload: None,
+            gso_max_size: None,
             sysctls: &[],
         }
     }
@@ -228,6 +235,7 @@ impl Link {
             master,
             no_ipv6_autoconf: *netns != Netns::Host,
             checksum_offload: matches!(wanted.kind, LinkKind::Vxlan(_)).then_some(true),
+            gso_max_size: wanted.gso_max_size.map(|_| DEFAULT_GSO_MAX_SIZE),
             ..Self::new(wanted.kind.clone())
         }
     }

@@ -18,6 +18,7 @@ use crate::driver::gateway::{self, Gateway};
 use crate::family::Family;
 use crate::feature::{Feature, MissingFeature};
 use crate::host::encryption_support;
+use crate::host::offloads::DisabledOffload;
 use crate::kernel::link::{self, VethPeer};
 use crate::kernel::netlink::{Mode, Netlink, NetlinkError};
 use crate::kernel::state::{Link, LinkKind, Vxlan};
@@ -42,6 +43,11 @@ impl Netdriver {
                 .push(MissingFeature { feature: Feature::WIREGUARD, reason: "the kernel lacks it".into() });
         }
         missing
+    }
+
+    /// Like [`Host::disabled_offloads`](crate::host::Host::disabled_offloads), without opening a driver.
+    pub async fn check_offloads(config: Config) -> Vec<DisabledOffload> {
+        Self::assemble(Arc::new(config)).await.host.disabled_offloads().await.unwrap_or_default()
     }
 
     /// The features that are missing. If `nft` is not installed, those that need it are not tried.

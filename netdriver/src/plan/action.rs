@@ -84,6 +84,7 @@ pub enum LinkChange {
     SetMaster(String),
     SetMac(Mac),
     SetMtu(u32),
+    SetGsoMaxSize(u32),
     SetAlias(String),
     SetBridgePort(BridgePort),
     SetChecksumOffload(bool),
@@ -192,6 +193,7 @@ impl fmt::Display for LinkChange {
             Self::SetMaster(master) => write!(f, "set master {master}"),
             Self::SetMac(mac) => write!(f, "set MAC address {mac}"),
             Self::SetMtu(mtu) => write!(f, "set MTU {mtu}"),
+            Self::SetGsoMaxSize(bytes) => write!(f, "set GSO size {bytes}"),
             Self::SetAlias(alias) => write!(f, "set alias {alias}"),
             Self::SetBridgePort(port) => write!(
                 f,

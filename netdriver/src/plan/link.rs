@@ -35,6 +35,9 @@ fn attributes(wanted: &Link, current: &Link) -> Vec<LinkChange> {
     if let Some(mtu) = difference(&wanted.mtu, &current.mtu) {
         changes.push(LinkChange::SetMtu(mtu));
     }
+    if let Some(bytes) = difference(&wanted.gso_max_size, &current.gso_max_size) {
+        changes.push(LinkChange::SetGsoMaxSize(bytes));
+    }
     if let Some(alias) = difference(&wanted.alias, &current.alias) {
         changes.push(LinkChange::SetAlias(alias));
     }

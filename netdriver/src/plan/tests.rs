@@ -76,6 +76,7 @@ fn apply_link(kernel: &mut KernelState, netns: &Netns, name: &str, change: &Link
         }
         LinkChange::SetMac(mac) => link.mac = Some(*mac),
         LinkChange::SetMtu(mtu) => link.mtu = Some(*mtu),
+        LinkChange::SetGsoMaxSize(bytes) => link.gso_max_size = Some(*bytes),
         LinkChange::SetChecksumOffload(on) => link.checksum_offload = Some(*on),
         LinkChange::SetAlias(alias) => link.alias = Some(alias.clone()),
         LinkChange::SetBridgePort(port) => {
@@ -153,6 +154,7 @@ fn network(vni: u32, peers: &[(u8, u8)]) -> Overlay {
         services: Default::default(),
         ingress: false,
         multicast: false,
+        floating_addresses: false,
         policy: None,
     }
 }
@@ -189,6 +191,7 @@ fn node(vnis: &[u32], peers: &[(u8, u8)], sandboxes: &[(u8, bool, bool)], mtu: u
         let outbound = outbound.then_some((gateway, [172, 18, 0, *number].into()));
         let context = wanted::Context {
             mtus: &mtus,
+            gso_max_sizes: BTreeMap::new(),
             host_mtu: 1500,
             outbound,
             host_link: None,

@@ -237,6 +237,7 @@ pub fn overlay(vni: u8, local: IpAddr) -> Overlay {
         services: Default::default(),
         ingress: false,
         multicast: false,
+        floating_addresses: false,
         policy: None,
     }
 }

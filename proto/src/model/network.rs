@@ -35,6 +35,9 @@ pub const HOST_GATEWAY: &str = "host-gateway";
 pub const ENCRYPTED: &str = "encrypted";
 /// The driver option that makes an overlay carry multicast and broadcast between nodes.
 pub const MULTICAST: &str = "multicast";
+/// The managers add this option to the state of a network with multicast, if all nodes know it. ARP and neighbour
+/// discovery then cross the network. It cannot be added later, since a node without it swallows the answers of its tasks.
+pub const FLOATING_ADDRESSES: &str = "swarmd.floating-addresses";
 
 /// Returns whether the driver is macvlan, ipvlan or a plugin. Such a driver connects the containers of each node by itself, and the
 /// swarm gives only addresses and names.
@@ -52,6 +55,10 @@ pub struct Network {
 }
 
 impl Network {
+    pub fn has_floating_addresses(&self) -> bool {
+        self.state.as_ref().is_some_and(|state| state.options.contains_key(FLOATING_ADDRESSES))
+    }
+
     pub fn name(&self) -> &str {
         &self.spec.annotations.name
     }
@@ -100,6 +107,11 @@ impl NetworkSpec {
 
     pub fn is_encrypted(&self) -> bool {
         self.is_on(ENCRYPTED)
+    }
+
+    /// Returns whether each node has a bridge of its own for the network, so that only its own tasks reach each other.
+    pub fn is_bridge(&self) -> bool {
+        self.driver.name == "bridge"
     }
 
     pub fn has_multicast(&self) -> bool {

@@ -12,7 +12,7 @@ use std::path::PathBuf;
 use std::time::SystemTime;
 
 use engine::runtime::Controller;
-use netdriver::{Feature, MissingFeature, Provider};
+use netdriver::{DisabledOffload, Feature, MissingFeature, Offload, Provider};
 
 use super::program::Program;
 use super::report::Finding;
@@ -43,6 +43,7 @@ pub enum Lack {
     /// The binary that `--oci-runtime` names.
     NamedRuntime(PathBuf),
     Network(MissingFeature),
+    Offload(DisabledOffload),
     NeighbourTables {
         commands: Vec<String>,
     },
@@ -119,6 +120,7 @@ impl Lack {
             // These warnings contain their remedy.
             Self::SelinuxPolicy { warning } | Self::DiskSpace { warning } => Finding::new(Warning, warning),
             Self::SwapProtection { areas } => exposed_secrets(&areas).fix([system.protect_swap()]),
+            Self::Offload(disabled) => disabled_offload(&disabled),
             Self::OverlayModule => {
                 Finding::new(Warning, COPIED_IMAGES).fix(system.provide_modules("overlay"))
             }
@@ -165,6 +167,19 @@ fn old_program(program: Program, version: &str) -> Finding {
     let name = program.name();
     let minimum = program.min_version();
     Finding::new(Warning, format!("{name} {version} is too old: swarmd supports {minimum} and later"))
+}
+
+fn disabled_offload(DisabledOffload { device, offload }: &DisabledOffload) -> Finding {
+    let feature = offload.feature();
+    let cost = match offload {
+        Offload::Segmentation | Offload::TunnelSegmentation => {
+            "the kernel splits each large packet that tasks send"
+        }
+        Offload::Coalescing => "the kernel handles each packet that tasks receive by itself",
+    };
+    let problem =
+        format!("{feature} is off on {device}: {cost}, which can make overlay networks several times slower");
+    Finding::new(Warning, problem).fix([format!("ethtool -K {device} {feature} on")])
 }
 
 fn exposed_secrets(areas: &[String]) -> Finding {

@@ -35,6 +35,8 @@ pub async fn machine(settings: &Settings) -> Vec<Lack> {
     if geteuid().is_root() {
         let features = Netdriver::check_machine(netdriver::Config::new(settings.netns_dir())).await;
         lacks.extend(features.into_iter().map(Lack::Network));
+        let offloads = Netdriver::check_offloads(netdriver::Config::new(settings.netns_dir())).await;
+        lacks.extend(offloads.into_iter().map(Lack::Offload));
         lacks.extend(storage(settings, disk));
         lacks.extend(selinux_policy(settings));
         lacks.extend(exposed_secrets());

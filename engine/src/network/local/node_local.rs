@@ -19,8 +19,9 @@ use serde::{Deserialize, Serialize};
 use super::container::{EndpointConfig, Lease, Leases};
 use super::network::{Network, NetworkSpec, id_from};
 use super::state::{Entry, Instance, NodeLocalMember, State};
-use super::{Error, LocalNetworks, Scope, Shared, options, readable, spec_rules};
+use super::{Error, LocalNetworks, Scope, Shared, options, readable, spec_rules, subnets};
 use crate::Owner;
+use crate::network_config::LocalDriver;
 
 #[derive(Serialize, Deserialize)]
 struct Record {
@@ -139,6 +140,24 @@ impl Shared {
     }
 
     /// The caller has the turn of the network, and removes the member after an error.
+    /// A bridge takes its subnets away from whatever else the node reaches there.
+    async fn check_bridge_subnets(&self, network: &model::Network) -> Result<(), Error> {
+        let mut taken = Vec::from_iter(self.kernel.kernel().routes().await);
+        let kept = self.state.lock().kept();
+        let bridges = kept.iter().filter(|other| matches!(other.driver, LocalDriver::Bridge { .. }));
+        taken.extend(bridges.flat_map(|bridge| &bridge.subnets).map(|subnet| subnet.net));
+
+        for subnet in network.state.iter().flat_map(|state| &state.subnets) {
+            if let Some(other) = taken.iter().find(|other| subnets::overlap(other, &subnet.net)) {
+                return Err(Error::Forbidden(format!(
+                    "its subnet {} overlaps {other}, which the node already uses: create the network with another subnet",
+                    subnet.net
+                )));
+            }
+        }
+        Ok(())
+    }
+
     async fn add_member(
         &self,
         sandbox: &str,
@@ -146,6 +165,9 @@ impl Shared {
         config: &EndpointConfig,
         mut lease: Lease,
     ) -> Result<Lease, Error> {
+        if network.spec.is_bridge() && !self.state.lock().instances.contains_key(network.id.as_str()) {
+            self.check_bridge_subnets(network).await?;
+        }
         let (entry, is_first) = {
             let mut state = self.state.lock();
             let present = state.instances.get(network.id.as_str()).map(|instance| instance.entry.clone());

@@ -68,11 +68,11 @@ impl Reconciler {
     /// Has the endpoints that the kernel contains probed.
     pub(super) fn watch(&self, network: &NetworkId) {
         let directory = &self.desired.directory;
-        let is_mesh = self.desired.network(network).is_some_and(|used| used.ingress);
+        let is_isolated = self.desired.network(network).is_some_and(|used| used.ingress || used.is_bridge());
         let from_host = directory.is_attached(network);
 
-        // Tasks do not reach each other over the ingress network.
-        let endpoints = self.in_kernel.get(network).filter(|_| from_host || !is_mesh);
+        // Tasks reach those of other nodes neither over the ingress network nor over a bridge.
+        let endpoints = self.in_kernel.get(network).filter(|_| from_host || !is_isolated);
         self.watchlist.send_modify(|watchlist| match endpoints {
             Some(endpoints) => {
                 let watched = Watched {

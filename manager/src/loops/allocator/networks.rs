@@ -9,9 +9,10 @@ use std::collections::{BTreeMap, HashSet};
 use std::net::{IpAddr, Ipv6Addr};
 
 use ipnet::{IpNet, Ipv6Net};
+use proto::capabilities::Capability;
 use proto::model::{
-    Cluster, ClusterId, DriverState, Family, Hosts, IPV6_SUBNET_SIZE, IpamConfig, MAX_IPV4_MASK, MAX_VNI,
-    Network, NetworkState, Subnet, VXLAN_ID_LIST, number,
+    Cluster, ClusterId, DriverState, FLOATING_ADDRESSES, Family, Hosts, IPV6_SUBNET_SIZE, IpamConfig,
+    MAX_IPV4_MASK, MAX_VNI, Network, NetworkState, Node, Subnet, VXLAN_ID_LIST, number,
 };
 use raft_store::Tables;
 
@@ -69,7 +70,14 @@ impl<'a> NetworkAllocator<'a> {
             }
         }
         self.taken_subnets.extend(subnets.iter().map(|subnet| subnet.net));
-        Ok(NetworkState { driver, subnets, options: network.spec.driver.options.clone() })
+
+        let mut options = network.spec.driver.options.clone();
+        let knows_floating =
+            |node: &Node| node.can(Capability::FloatingAddresses) || !node.can(Capability::Multicast);
+        if network.spec.has_multicast() && self.view.nodes().iter().all(|node| knows_floating(node)) {
+            options.insert(FLOATING_ADDRESSES.into(), true.to_string());
+        }
+        Ok(NetworkState { driver, subnets, options })
     }
 
     /// Returns the identifier that the user has chosen. Without one, identifiers are allocated in turn, so that a

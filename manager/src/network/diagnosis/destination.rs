@@ -100,10 +100,14 @@ impl Trace<'_> {
         // A network that the task is not on may have the same subnet as the node's own.
         let node = self.source.node.as_ref().and_then(|node| view.node(node));
         let is_routed = node.is_some_and(|node| node.routes().any(|route| route.contains(&address)));
-        if own.iter().any(|id| within(&id)) {
+        if let Some(network) = own.iter().find(within).and_then(|id| view.networks().get(id)) {
+            if network.has_floating_addresses() {
+                return self.trace_floating(step, address).await;
+            }
             step.wrong(
                 format!("nobody has {address} on {names}"),
-                "it may belong to a task that has ended: resolve the name again",
+                "it may belong to a task that has ended: resolve the name again; an address that tasks assign themselves \
+                 reaches other nodes only on a network that was created with `--opt multicast`",
             );
         } else if let Some(id) = all.iter().find(within).filter(|_| !is_routed) {
             let name = target::network_names(view, std::slice::from_ref(id));
@@ -112,6 +116,26 @@ impl Trace<'_> {
             step.wrong(format!("{address} is on network {name}, and {task} is on {names}"), remedy);
         } else {
             return self.trace_outside(step, address).await;
+        }
+        vec![step.done()]
+    }
+
+    /// Only the tasks know which of them holds a floating address, so there is no path to check.
+    async fn trace_floating(&self, mut step: StepBuilder, address: IpAddr) -> Vec<TraceStep> {
+        match self.probe_outside(address).await {
+            Err(reason) => return vec![step.unknown(reason)],
+            Ok(probed) if probed.small.as_ref().is_some_and(|echo| echo.answered) => {
+                step.saw(
+                    &self.source_node,
+                    format!("{address} is a floating address, and its holder answers"),
+                );
+            }
+            Ok(_) => {
+                step.wrong(
+                    format!("no task answers at {address}, which the swarm has given to none"),
+                    "check which task holds this floating address; on a network with a policy, none may",
+                );
+            }
         }
         vec![step.done()]
     }

@@ -72,6 +72,8 @@ pub(crate) fn to_run(tables: &Tables, task: &Task, networks: &[&Network]) -> Cap
         (ports().any(|port| port.host_ip.is_some() || !port.allow.is_empty()), Capability::RestrictedPorts),
         (networks.iter().any(|network| !network.spec.is_node_local()), Capability::Overlays),
         (networks.iter().any(|network| network.spec.has_multicast()), Capability::Multicast),
+        (networks.iter().any(|network| network.has_floating_addresses()), Capability::FloatingAddresses),
+        (networks.iter().any(|network| network.spec.is_bridge()), Capability::SwarmBridges),
         (
             task.spec.egress.is_set()
                 || networks.iter().any(|network| tables.network_usage().has_policy(&network.id)),

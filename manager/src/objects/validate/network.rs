@@ -102,8 +102,9 @@ fn check_driver(spec: &mut NetworkSpec) -> Result<(), Error> {
 fn check_node_local(field: &str, spec: &NetworkSpec) -> Result<(), Error> {
     let Driver { name, options } = &spec.driver;
     limits::length("spec.driver_config.name", name)?;
-    if ["bridge", "host"].contains(&name.as_str()) || !name.bytes().all(|byte| byte.is_ascii_graphic()) {
-        let remedy = "the swarm does not support this driver: use overlay, macvlan, ipvlan or a plugin";
+    if name == "host" || !name.bytes().all(|byte| byte.is_ascii_graphic()) {
+        let remedy =
+            "the swarm does not support this driver: use overlay, bridge, macvlan, ipvlan or a plugin";
         return Err(Error::invalid("spec.driver_config.name", name, remedy));
     }
     limits::map(field, options)?;
@@ -288,7 +289,8 @@ mod tests {
         assert!(with("macvlan", "parent", false).unwrap().is_node_local());
         assert!(with("macvlan", "parent", true).unwrap_err().contains("spec.ingress"));
         assert!(with("weave", ENCRYPTED, false).unwrap_err().contains("only the overlay driver"));
-        assert!(with("bridge", "note", false).unwrap_err().contains("does not support this driver"));
+        assert!(with("bridge", "note", false).unwrap().is_bridge());
+        assert!(with("host", "note", false).unwrap_err().contains("does not support this driver"));
     }
 
     #[test]

@@ -26,6 +26,7 @@ const FIRST_INBOUND_TABLE: u32 = 100;
 pub struct Context<'a> {
     /// The MTUs of the networks that have devices.
     pub mtus: &'a BTreeMap<NetworkKey, u32>,
+    pub gso_max_sizes: BTreeMap<NetworkKey, Option<u32>>,
     /// The MTU of the interfaces that lead through the host.
     pub host_mtu: u32,
     /// The gateway, and the sandbox's address on its bridge, if the sandbox has outbound access.
@@ -44,7 +45,8 @@ pub fn wanted(key: &SandboxKey, sandbox: &Sandbox, context: &Context<'_>) -> Ker
     for (interface, attachment) in interface_names(sandbox) {
         // The networks `host` and `none` have no devices, and so no MTU.
         if let Some(mtu) = context.mtus.get(&attachment.network) {
-            overlay::attach(&mut state, key, attachment, interface, *mtu);
+            let gso_max_size = context.gso_max_sizes.get(&attachment.network).copied().flatten();
+            overlay::attach(&mut state, key, attachment, interface, *mtu, gso_max_size);
         }
     }
     let mut inside = state.remove(&own).unwrap_or_default();
