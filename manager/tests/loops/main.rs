@@ -32,6 +32,7 @@ mod scheduler;
 mod schedules;
 mod simulation;
 mod size;
+mod slots_that_stay;
 mod stack_commands;
 mod stacks;
 mod support;

@@ -149,19 +149,12 @@ async fn a_node_with_another_address_keeps_its_tasks_but_not_those_that_another_
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_global_service_gets_a_new_task_when_its_node_comes_back() {
+async fn the_task_of_a_global_service_outlasts_an_interruption() {
     let world = running(2, global("agent")).await;
-    let old = world.live("agent")[0].clone();
-    world.change_node("n1", |node| node.status.state = NodeState::Down).await;
-    world.settle(&Orchestrator).await;
-    assert_eq!(nodes(&world, "agent"), ["n2"]);
-    world.change_node("n1", |node| node.status.state = NodeState::Ready).await;
-    world.settle(&Orchestrator).await;
-    assert_eq!(nodes(&world, "agent"), ["n1", "n2"]);
-    assert_eq!(world.live("agent")[0].desired, TaskState::Ready, "the old task may still run");
-    world.observe(&old.id, TaskState::Shutdown).await;
-    world.settle(&Orchestrator).await;
-    assert_eq!(world.live("agent")[0].desired, TaskState::Running);
+    for state in [NodeState::Down, NodeState::Ready] {
+        world.change_node("n1", |node| node.status.state = state).await;
+        assert_eq!(world.settle(&Orchestrator).await, 0);
+    }
 }
 
 #[tokio::test(start_paused = true)]

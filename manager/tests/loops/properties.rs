@@ -170,9 +170,15 @@ fn places(world: &World) -> BTreeMap<(Slot, Option<NodeId>), Vec<bool>> {
     for task in world.live("web") {
         let node = task.node.clone().filter(|_| task.slot == Slot(0));
         let of_place = places.entry((task.slot, node)).or_default();
-        of_place.extend((!is_on_drained_node(world, &task)).then_some(task.spec_version == 1));
+        let counts = !is_on_drained_node(world, &task) && !is_on_down_node(world, &task);
+        of_place.extend(counts.then_some(task.spec_version == 1));
     }
     places
+}
+
+fn is_on_down_node(world: &World, task: &Task) -> bool {
+    let view = world.store.view();
+    task.node.as_ref().and_then(|id| view.node(id)).is_some_and(|node| node.status.state == NodeState::Down)
 }
 
 /// Counts the tasks in each place, and returns the highest count. A running task counts as 10, and all stopping tasks
@@ -226,10 +232,13 @@ async fn check(given: Given) {
     world.settle(&Allocator).await;
     world.settle(&Scheduler).await;
     world.settle(&Reaper).await;
-    // A drain goes on when the scheduler has found no node for a replacement.
-    let is_draining = world.live("web").iter().any(|task| is_on_drained_node(&world, task));
+    // A drain goes on when the scheduler has found no node for a replacement, and so does a failover when it has found one.
+    let is_leaving = world
+        .live("web")
+        .iter()
+        .any(|task| is_on_drained_node(&world, task) || is_on_down_node(&world, task));
     let is_at_rest = world.actions(&Orchestrator).is_empty();
-    assert!(is_at_rest || is_draining, "the orchestrator does not replace removed tasks");
+    assert!(is_at_rest || is_leaving, "the orchestrator does not replace removed tasks");
     assert!(world.actions(&Allocator).is_empty());
     let mut seen = BTreeSet::new();
     for address in world.tasks("web").iter().flat_map(|task| addresses_of(task)) {

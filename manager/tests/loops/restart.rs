@@ -189,7 +189,7 @@ async fn a_task_is_replaced_at_once_when_its_node_is_down() {
     let old = world.live("web")[0].clone();
     let node = old.node.clone().unwrap();
     world.change_node(node.as_str(), |node| node.status.state = NodeState::Down).await;
-    world.settle(&Orchestrator).await;
+    world.plan_all().await;
     let new = world.live("web")[0].clone();
     assert_eq!((new.slot, new.desired), (old.slot, TaskState::Running));
     assert_eq!(world.store.view().task(&old.id).unwrap().desired, TaskState::Shutdown);

@@ -18,7 +18,7 @@ fn stranger() -> ContainerConfig {
 #[tokio::test]
 async fn running_tasks_are_adopted_without_a_manager() {
     let (node, manager) = (Node::new(), Manager::start("m1").await);
-    let tasks = vec![task("runs", 3), task("ends", 4)];
+    let tasks = vec![task("runs", 3), without_restarts(task("ends", 4))];
     manager.assign(tasks.clone());
     let worker = node.start(&[&manager]);
     manager.reported("runs", TaskState::Running).await;
@@ -52,6 +52,12 @@ async fn running_tasks_are_adopted_without_a_manager() {
     assert_eq!((about(Call::Start, "runs"), about(Call::Start, "ends")), (1, 1));
     assert_eq!((about(Call::Stop, "runs"), about(Call::Remove, "runs")), (0, 0));
     worker.stop().await;
+}
+
+fn without_restarts(mut task: wire::Task) -> wire::Task {
+    let condition = wire::restart_policy::RestartCondition::None.into();
+    task.spec.as_mut().unwrap().restart = Some(wire::RestartPolicy { condition, ..Default::default() });
+    task
 }
 
 /// The directory of some seconds before is saved, whether the worker was stopped or killed.

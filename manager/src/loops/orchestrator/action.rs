@@ -12,6 +12,7 @@ use raft_store::{Tables, Transaction};
 use super::{rollback, task_id};
 use crate::tasks::slot::SlotId;
 use crate::tasks::status::{job_status, rebalance_started_at};
+use crate::tasks::stranded::is_stranded;
 use crate::tasks::{allocation, dependencies};
 
 #[derive(Clone, Debug, PartialEq)]
@@ -173,7 +174,7 @@ fn lacks_task(tx: &Transaction, service: &Service, slot: &SlotId) -> bool {
     let fills_slot = |task: &Arc<Task>| {
         task.service == service.id
             && task.spec_version == service.spec_version
-            && tx.task(&task.id).is_some_and(|task| is_live(task))
+            && tx.task(&task.id).is_some_and(|task| is_live(task) && !is_stranded(tx, service, task))
     };
     match slot {
         SlotId::Number(slot) => !tx.base().tasks().by_slot(&service.id, *slot).any(fills_slot),

@@ -68,6 +68,11 @@ impl Trace<'_> {
                 let service = view.service(&id).cloned();
                 self.resolve_target(service.map(Target::Service), &network, ipv6, vec![])
             }
+            Some((network, AddressOwner::Reserved(_)))
+                if view.networks().get(&network).is_some_and(|network| network.has_floating_addresses()) =>
+            {
+                Err(self.trace_floating(step, address).await)
+            }
             Some((network, owner)) => {
                 let name = target::network_names(view, &[network]);
                 step.saw("", format!("{address} on {name}: {owner}"));
@@ -75,6 +80,10 @@ impl Trace<'_> {
                     AddressOwner::Node(_) => {
                         format!("{address} belongs to a container that a user runs on {owner}")
                     }
+                    AddressOwner::Reserved(_) => format!(
+                        "{address} is reserved; if a task holds it, other nodes reach it only on a network that was created \
+                         with `--opt multicast`"
+                    ),
                     _ => format!("{address} belongs to the network {name} itself: {owner}"),
                 };
                 step.wrong(reason, "trace to a task or a service");

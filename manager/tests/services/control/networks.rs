@@ -38,7 +38,7 @@ async fn bad_networks_are_refused() {
         (network_spec("FRONT", ""), Code::AlreadyExists, "network \"front\" exists already"),
         (network_spec("a b", ""), Code::InvalidArgument, "spec.annotations.name has the value \"a b\""),
         (network_spec("", ""), Code::InvalidArgument, "a name is needed"),
-        (driver("bridge"), Code::InvalidArgument, "\"bridge\": the swarm does not support this driver"),
+        (driver("host"), Code::InvalidArgument, "\"host\": the swarm does not support this driver"),
         (ingress, Code::InvalidArgument, "an ingress network cannot be attachable"),
     ] {
         let result = create_network(&mut control, spec).await;

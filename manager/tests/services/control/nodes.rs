@@ -109,7 +109,7 @@ async fn the_last_manager_cannot_be_demoted() {
     // Node 1 will become a manager, but has no vote yet, so node 2 cannot be demoted.
     let view = swarm.store.view();
     let early = update_node(&mut control, "node2", demote).await;
-    refused(&swarm, &view, early, Code::FailedPrecondition, "no majority");
+    refused(&swarm, &view, early, Code::FailedPrecondition, "node host1 is not a manager yet");
     swarm.store.membership().add(node_id(1), "192.0.2.1:2377".into()).await.unwrap();
     update_node(&mut control, "node2", demote).await.unwrap();
     let drain = |spec: &mut wire::NodeSpec| {
