@@ -6,6 +6,7 @@
 mod control;
 mod meter;
 mod steps;
+mod watcher;
 mod worker;
 
 use std::collections::HashMap;

@@ -6,7 +6,7 @@ use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 
 use super::control::{Control, Service};
 use super::worker::{self, Error, OVERLAY_LABEL};
-use super::{Fleet, launch};
+use super::{Fleet, launch, watcher};
 
 const SMALL_SERVICE_TASKS: usize = 10;
 const SERVICES_PER_OVERLAY: usize = 5;
@@ -25,7 +25,7 @@ const fn step(name: &'static str, run: fn(&mut Fleet) -> usize) -> Step {
     Step { name, run, kills_managers: false, min_managers: 1 }
 }
 
-pub const STEPS: [Step; 18] = [
+pub const STEPS: [Step; 19] = [
     step("join", join),
     step("monitoring", monitoring),
     step("problems", problems),
@@ -44,6 +44,7 @@ pub const STEPS: [Step; 18] = [
     step("service-ls", |fleet| command(fleet, "swarmctl service ls")),
     step("node-ls", |fleet| command(fleet, "swarmctl node ls")),
     step("dashboard", dashboard),
+    step("watcher", watcher::watch_all),
 ];
 
 fn join(fleet: &mut Fleet) -> usize {

@@ -84,6 +84,18 @@ impl TaskProcess {
         self.lookup_as(RecordType::A, name)
     }
 
+    /// Like [`lookup`](Self::lookup), but sends a single query.
+    pub fn lookup_once(self, name: &str, timeout: Duration) -> io::Result<Answer> {
+        let socket = self.in_netns(|| UdpSocket::bind("127.0.0.1:0"))?;
+        socket.connect(RESOLVER)?;
+        socket.set_read_timeout(Some(timeout))?;
+        socket.send(&encode_query(name, RecordType::A))?;
+
+        let mut reply = [0; 4096];
+        let length = socket.recv(&mut reply)?;
+        Ok(Answer::read(&reply[..length]))
+    }
+
     /// Asks the task's name server for the IPv6 addresses of a name.
     #[track_caller]
     pub fn lookup_v6(self, name: &str) -> Answer {

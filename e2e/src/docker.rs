@@ -11,6 +11,9 @@ use crate::lab::Lab;
 use crate::registry;
 use crate::wait::wait;
 
+/// Where `scripts/setup` unpacks a current Docker.
+pub const CURRENT: &str = "/usr/local/lib/swarmd-tests/docker";
+
 /// A swarm of dockerd, one on each host of a lab.
 #[derive(Debug)]
 pub struct DockerSwarm<'a> {
@@ -66,7 +69,8 @@ impl<'a> Daemon<'a> {
     /// Starts the daemon, without waiting until it answers.
     pub fn start(host: &'a Host) -> Self {
         let folder = host.folder().display();
-        let mut command = host.command("dockerd");
+        let mut command = host.command(&format!("{CURRENT}/usr/sbin/dockerd"));
+        command.args(["--userland-proxy-path", &format!("{CURRENT}/usr/sbin/docker-proxy")]);
         command.args([
             "--data-root",
             &format!("{folder}/docker"),
@@ -115,7 +119,7 @@ impl<'a> Daemon<'a> {
     /// Runs Docker's client without a shell, whose time must not count in a benchmark.
     pub fn docker(&self, arguments: &[&str]) -> Output {
         let socket = Self::socket(self.host);
-        run("docker", &[&["-H", &socket], arguments].concat())
+        run(&format!("{CURRENT}/usr/bin/docker"), &[&["-H", &socket], arguments].concat())
     }
 
     #[track_caller]

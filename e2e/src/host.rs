@@ -1,5 +1,6 @@
 //! A host of a lab: a network namespace with an address on the bridge, folders of its own, and a `swarmd`.
 
+mod card;
 mod mounts;
 mod state;
 mod system;
@@ -115,6 +116,11 @@ impl Host {
     /// The cgroup that holds the host's containers, as a path relative to each cgroup hierarchy.
     pub fn cgroup(&self) -> String {
         format!("{}/{}", self.paths.name, self.name)
+    }
+
+    /// Returns whether the task is one of this host's.
+    pub fn runs(&self, task: crate::TaskProcess) -> bool {
+        crate::process::in_cgroup(&self.cgroup()).contains(&task.pid)
     }
 
     /// Returns the path of the host's log of this kind, in the lab's log folder.
@@ -240,13 +246,6 @@ impl Host {
         run("install", &["-Dt", &folder, &program("swarmd"), &program("swarm-logger")]).ok();
         let mut command = self.command(&format!("{folder}/swarmd"));
         command.args(self.usual_arguments());
-        self.spawn(command);
-    }
-
-    /// Starts `swarmd` through a Bash script, which gets the usual command line as its arguments.
-    pub(crate) fn launch_through(&self, script: &str) {
-        let mut command = self.command("bash");
-        command.args(["-c", script, "bash", &program("swarmd")]).args(self.usual_arguments());
         self.spawn(command);
     }
 

@@ -44,6 +44,13 @@ impl TaskProcess {
         run_in_netns(&self.netns(), program, arguments)
     }
 
+    /// Returns the number of answers to pings that the task has received. It includes those to its node's probes.
+    pub fn echo_replies(self) -> u64 {
+        let counters = self.net("nstat", &["-asz", "IcmpInEchoReps"]).ok();
+        let count = counters.split_whitespace().find_map(|word| word.parse().ok());
+        count.unwrap_or_else(|| panic!("no count in {counters:?}"))
+    }
+
     /// Runs a script with the image's shell inside the container.
     pub fn sh(self, script: &str) -> Output {
         self.sh_within(command::TIMEOUT, script)

@@ -170,10 +170,7 @@ impl Orchestrator for DockerSwarm<'_> {
     }
 
     fn command_on(&self, number: usize, arguments: &[&str]) -> Output {
-        // Docker accepts `json` as a format only in later versions.
-        let arguments: Vec<_> =
-            arguments.iter().map(|word| if *word == "json" { "{{json .}}" } else { word }).collect();
-        self.daemons()[number - 1].docker(&arguments)
+        self.daemons()[number - 1].docker(arguments)
     }
 
     fn inspect_task(&self, id: &str) -> Output {

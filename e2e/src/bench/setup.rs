@@ -20,7 +20,7 @@ const SOURCES: [&str; 12] = [
 
 /// Each peer or runtime, with the command that prints its version.
 const PEERS: [(&str, &str); 11] = [
-    ("Docker", "dockerd --version"),
+    ("Docker", "/usr/local/lib/swarmd-tests/docker/usr/sbin/dockerd --version"),
     ("etcd", "etcd --version"),
     ("containerd", "containerd --version"),
     ("runc", "runc --version"),

@@ -1,4 +1,4 @@
-//! Builds images of nginx, databases and BuildKit from the files on this machine.
+//! Builds images of real programs from the files on this machine.
 //!
 //! Like the official ones, the nginx and PostgreSQL images have a user, a volume, a stop signal and a health check.
 
@@ -83,6 +83,19 @@ cp $(command -v oauth2-proxy || echo oauth2-proxy) bin/
 copy_libraries /bin/sh
 ";
 
+const INSTALL_KEEPALIVED: &str = "
+cp /usr/sbin/keepalived bin/
+copy_libraries bin/keepalived
+mkdir -p run
+";
+
+const INSTALL_CLUSTERS: &str = "
+for program in etcd etcdctl redis-server redis-cli nats-server; do
+    cp $(command -v $program) bin/
+    copy_libraries bin/$program
+done
+";
+
 impl Lab {
     /// Adds nginx with the tags 1 and 2; returns its reference without a tag. It runs as user 33, and answers each request
     /// to port 80 with `nginx on <host name>`.
@@ -131,6 +144,18 @@ impl Lab {
     pub fn oauth2_proxy_image(&self) -> String {
         let config = json!({ "Entrypoint": ["oauth2-proxy"] });
         format!("{}:1", self.publish_software("oauth2-proxy", INSTALL_OAUTH2_PROXY, &[], config))
+    }
+
+    /// Adds the web image with keepalived, which reads `/keepalived.conf`; returns the image's reference.
+    pub fn keepalived_image(&self) -> String {
+        let config =
+            json!({ "Cmd": ["sh", "-c", "httpd -h /www && exec keepalived -nlP -f /keepalived.conf"] });
+        format!("{}:1", self.publish_software("keepalived", INSTALL_KEEPALIVED, &[], config))
+    }
+
+    /// Adds etcd, Redis and NATS with the tags 1 and 2; returns its reference without a tag.
+    pub fn clusters_image(&self) -> String {
+        self.publish_software("clusters", INSTALL_CLUSTERS, &[], json!({}))
     }
 
     /// The script `install` runs in the root of an image that has busybox.

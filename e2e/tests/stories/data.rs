@@ -8,6 +8,6 @@ mod freezes;
 mod moves;
 pub mod peers;
 mod recovery;
-mod robustness;
+pub mod robustness;
 mod standbys;
 mod verification;

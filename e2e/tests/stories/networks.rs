@@ -1,15 +1,19 @@
 //! Overlay networks, service discovery and published ports, and the networks of the hosts below them.
 
 pub mod addresses;
-mod dns_handover;
+mod bridges;
+mod clusters;
+mod dns_standby;
 pub mod encryption;
 mod firewalls;
+mod floating;
 mod guest_modules;
 mod ipv6_egress;
 pub mod load_balancing;
 mod many_networks;
 mod multicast;
 pub mod names;
+mod offloads;
 mod old_kernel;
 pub mod overlay_basics;
 mod overlay_check;
@@ -17,9 +21,11 @@ mod packet_filters;
 mod policy;
 pub mod published_ports;
 mod relays;
+mod robustness;
 mod routes;
 mod system_container;
 mod tasks;
 mod trace;
 mod underlay;
 pub mod wireguard;
+mod without_managers;

@@ -150,8 +150,11 @@ pub async fn create(daemon: &Daemon, networks: &LocalNetworks, mut request: Requ
         "" => is_overlay || is_global,
         LOCAL if is_overlay => return Err(Error::invalid("an overlay network cannot have the scope local")),
         LOCAL => false,
-        SWARM if !is_config_only && ["", "bridge", "host", "null"].contains(&driver.as_str()) => {
-            return Err(Error::unsupported("the scope swarm with the driver bridge, host or null"));
+        SWARM if !is_config_only && ["host", "null"].contains(&driver.as_str()) => {
+            return Err(Error::unsupported("the scope swarm with the driver host or null"));
+        }
+        SWARM if !is_config_only && driver.is_empty() => {
+            return Err(Error::invalid("the scope swarm needs a driver, such as overlay or bridge"));
         }
         SWARM => true,
         _ => return Err(json.error("Scope", format!("{scope:?} is not one of local, swarm")).into()),

@@ -1,6 +1,7 @@
 //! Plays the random histories of the crate `robustness` on real hosts, with real containers, Raft and restic.
 
 use std::collections::BTreeSet;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 use std::{env, thread};
@@ -17,13 +18,16 @@ struct RealSwarm {
     off: BTreeSet<Node>,
 }
 
+pub fn host_seeds() -> Range<u64> {
+    let seeds = env::var("HOST_SEEDS").unwrap_or_else(|_| "0..1".into());
+    let (first, end) = seeds.split_once("..").expect("HOST_SEEDS is <first>..<end>");
+    first.parse().unwrap()..end.parse().unwrap()
+}
+
 #[test]
 #[ignore = "make robustness"]
 fn histories_keep_the_invariants_on_real_hosts() {
-    let seeds = env::var("HOST_SEEDS").unwrap_or_else(|_| "0..1".into());
-    let (first, end) = seeds.split_once("..").expect("HOST_SEEDS is <first>..<end>");
-
-    for seed in first.parse().unwrap()..end.parse().unwrap() {
+    for seed in host_seeds() {
         let mut steps = robustness::generate(seed);
         steps.retain(|step| !matches!(step.action, Action::WaitLong | Action::WaitADay));
 

@@ -1,64 +1,59 @@
-//! DNS while the daemon restarts. `make machine` has the proof with the real systemd.
+//! DNS while no daemon runs. `make machine` has the proof with the real systemd.
 
-use std::fs;
-use std::net::{SocketAddr, TcpListener, TcpStream, UdpSocket};
+use e2e::{Host, Lab, TIMEOUT};
 
-use e2e::dns::RESOLVER;
-use e2e::{FdStore, Lab, TIMEOUT, wait};
-
-use super::tasks::{create, run_container};
+use super::tasks::{create, run_container, wait_until};
 
 #[test]
-fn queries_wait_for_the_next_daemon() {
-    let lab = Lab::new("dns handover", 1);
+fn names_resolve_while_the_daemon_is_stopped_killed_or_fails_to_start() {
+    let lab = Lab::swarm("dns standby", 1, 0);
     let host = lab.host(1);
-    let mut store = FdStore::new(host);
-    store.launch("");
-    host.wait_ready();
-    host.sh("swarmctl swarm init && swarmctl network create --driver overlay --internal --attachable net")
-        .ok();
-
+    host.sh(
+        "swarmctl network create --driver overlay --attachable net && swarmctl network create -d bridge lan",
+    )
+    .ok();
     let task = create(&lab, "web", "h1", "--network net");
-    let clients = [task, run_container(host, "own", "--network net")];
-    let expected = task.wait_lookup("the name", TIMEOUT, "web.", |answer| !answer.records.is_empty());
+    let attached = run_container(host, "attached", "--network net");
+    let standalone = run_container(host, "standalone", "--network lan");
 
-    // The queries also outlast a daemon that fails to start.
-    assert!(host.terminate().success());
-    let lookups = clients.map(|client| client.begin_lookup("web."));
-    store.launch("--group no-such-group");
-    assert!(!host.wait_exit().success());
-    let orphan = add_foreign_sockets(&mut store, "removed");
-    store.launch("");
-    host.wait_ready();
+    let questions =
+        [(task, "web."), (attached, "tasks.web."), (task, "attached."), (standalone, "standalone.")];
+    let expected = questions.map(|(client, name)| {
+        client.wait_lookup("the name", TIMEOUT, name, |answer| !answer.records.is_empty())
+    });
+    let assert_answered = || {
+        for ((client, name), expected) in questions.iter().zip(&expected) {
+            assert_eq!(
+                client.begin_lookup(name).answers().unwrap(),
+                [expected.clone(), expected.clone()],
+                "{name}"
+            );
+        }
+    };
 
-    for answer in lookups.into_iter().flat_map(|lookup| lookup.answers().unwrap()) {
-        assert_eq!(answer, expected);
-    }
-    assert!(store.contents().is_empty());
-    wait("the sockets without a sandbox to close", TIMEOUT, || UdpSocket::bind(orphan));
-    let environment = fs::read(format!("/proc/{}/environ", host.processes("containerd")[0])).unwrap();
-    assert!(!String::from_utf8_lossy(&environment).contains("LISTEN_FDS="));
+    let stops: [fn(&Host); 2] = [|host| assert!(host.terminate().success()), Host::kill];
+    for stop in stops {
+        stop(host);
+        assert_answered();
 
-    // One sandbox gets the sockets of another namespace, and the other gets half a pair.
-    assert!(host.terminate().success());
-    let (sandbox, _) = store.contents().pop().unwrap();
-    store.contents().truncate(1);
-    add_foreign_sockets(&mut store, &sandbox);
-    store.launch("");
-    host.wait_ready();
+        host.launch_with_more(&["--group", "no-such-group"]);
+        assert!(!host.wait_exit().success());
+        assert_answered();
 
-    assert!(store.contents().is_empty());
-    for client in clients {
-        wait("new sockets", TIMEOUT, || client.in_netns(|| TcpStream::connect(RESOLVER)));
-        assert_eq!(client.lookup("web."), expected);
+        host.launch();
+        assert_answered();
+        host.wait_ready();
+        assert_answered();
+
+        // The daemon has taken over when it answers with a name that the standby cannot know.
+        let late = run_container(host, "late", "--network net");
+        task.wait_lookup("a new name", TIMEOUT, "late.", |answer| !answer.records.is_empty());
+        late.wait_lookup("an old name", TIMEOUT, "web.", |answer| *answer == expected[0]);
+        host.sh("swarmctl container rm --force late").ok();
+        wait_until("the old standby to exit", || standbys(host) == 1);
     }
 }
 
-/// Returns the address of the UDP socket.
-fn add_foreign_sockets(store: &mut FdStore<'_>, sandbox: &str) -> SocketAddr {
-    let udp = UdpSocket::bind("127.0.0.1:0").unwrap();
-    let tcp = TcpListener::bind("127.0.0.1:0").unwrap();
-    let address = udp.local_addr().unwrap();
-    store.contents().extend([(sandbox.to_owned(), udp.into()), (sandbox.to_owned(), tcp.into())]);
-    address
+fn standbys(host: &Host) -> usize {
+    std::fs::read_dir(host.exec_root().join("dns")).unwrap().count()
 }

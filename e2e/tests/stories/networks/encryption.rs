@@ -348,3 +348,11 @@ pub fn tasks_of_encrypted_networks_run_or_report_what_the_kernel_lacks(lab: &Lab
     let refused = h1.sh("swarmctl network rotate-key unsealed").refused();
     assert!(refused.contains("network \"unsealed\" is not encrypted"), "{refused}");
 }
+
+#[test]
+#[ignore = "needs ESP"]
+fn a_node_drops_a_dead_machine_without_a_manager() {
+    let lab = Lab::swarm_with("encrypted without managers", 1, 1, super::wireguard::SLOW);
+    lab.host(1).sh("swarmctl network create -d overlay --subnet 10.0.9.0/24 --opt encrypted net").ok();
+    super::without_managers::lose_the_managers_machine(&lab);
+}

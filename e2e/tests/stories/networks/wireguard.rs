@@ -183,3 +183,11 @@ fn a_running_swarm_switches_over_and_back() {
         wait_until("WireGuard to go", || !has_wireguard(host));
     }
 }
+
+#[test]
+#[ignore = "needs WireGuard"]
+fn a_node_drops_a_dead_machine_without_a_manager() {
+    let lab = Lab::swarm_with("wireguard without managers", 1, 1, &format!("--underlay wireguard {SLOW}"));
+    lab.host(1).create_network("net", "10.0.9.0/24");
+    super::without_managers::lose_the_managers_machine(&lab);
+}

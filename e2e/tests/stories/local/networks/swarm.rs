@@ -49,8 +49,7 @@ fn the_swarm_gives_the_addresses_of_macvlan_and_plugin_networks() {
 fn each_node_has_its_own_parent([h1, h2, h3]: &[User<'_>; 3]) {
     let create = "network create -d macvlan --scope swarm --config-from lan-conf --attachable lan";
     h1.sh(&format!("docker {create}")).fails("network lan-conf not found");
-    h1.sh("docker network create -d bridge --scope swarm wide")
-        .fails("the scope swarm with the driver bridge");
+    h1.sh("docker network create -d host --scope swarm wide").fails("the scope swarm with the driver host");
     h1.sh(&format!("docker {CONFIG} -o parent=eth1 lan-conf")).ok();
     h2.sh(&format!("swarmctl {CONFIG} -o parent=eth1 lan-conf")).ok();
     h1.sh(&format!("swarmctl {create}")).ok();

@@ -5,10 +5,10 @@ use e2e::Load;
 use super::*;
 
 /// Creates the service `graceful` on port 8080, and calls it from outside through each of `entries`.
-fn start_load(lab: &Lab, replicas: usize, entries: &[Host]) -> Load {
+fn start_load(lab: &Lab, replicas: usize, flags: &str, entries: &[Host]) -> Load {
     let (h1, image, count) = (lab.host(1), format!("{}:1", lab.graceful_image()), replicas.to_string());
     h1.sh(&format!(
-        "swarmctl service create --detach --name graceful --replicas {count} -p 8080:80 \
+        "swarmctl service create --detach --name graceful --replicas {count} -p 8080:80 {flags} \
          {image} /bin/graceful"
     ))
     .ok();
@@ -18,7 +18,10 @@ fn start_load(lab: &Lab, replicas: usize, entries: &[Host]) -> Load {
         let task = lab.enter(task);
         wait("the program", TIMEOUT, || task.in_netns(|| TcpStream::connect("127.0.0.1:80")));
     }
-    entries.iter().for_each(|node| _ = wait_page(outside(lab), at(node, 8080), &tasks[0]));
+    for node in entries {
+        let nearest = tasks.iter().find(|task| task.node == node.name()).unwrap_or(&tasks[0]);
+        wait_page(outside(lab), at(node, 8080), nearest);
+    }
     let paths = entries
         .iter()
         .enumerate()
@@ -35,10 +38,10 @@ fn replace_all_tasks(lab: &Lab, flags: &str) {
     });
 }
 
-fn lose_no_request(story: &str, replicas: usize) {
+fn lose_no_request(story: &str, replicas: usize, flags: &str) {
     let lab = lab(story, 3, 0, "");
     let h1 = lab.host(1);
-    let load = start_load(&lab, replicas, nodes(&lab));
+    let load = start_load(&lab, replicas, flags, nodes(&lab));
     replace_all_tasks(&lab, "--update-order stop-first");
     replace_all_tasks(&lab, "--update-order start-first --publish-add 8081:80");
     h1.sh("swarmctl node update --availability drain h3").ok();
@@ -61,11 +64,16 @@ fn lose_no_request(story: &str, replicas: usize) {
 
 #[test]
 fn no_request_is_lost_in_updates_a_drain_and_restarts() {
-    lose_no_request("the mesh under load", 3);
+    lose_no_request("the mesh under load", 3, "");
+}
+
+#[test]
+fn no_request_is_lost_when_nodes_prefer_local_tasks() {
+    lose_no_request("local tasks under load", 3, "--prefer-local");
 }
 
 #[test]
 #[ignore = "takes minutes"]
 fn no_request_is_lost_with_30_replicas() {
-    lose_no_request("the mesh under load with 30 replicas", 30);
+    lose_no_request("the mesh under load with 30 replicas", 30, "");
 }

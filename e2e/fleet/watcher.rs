@@ -1,0 +1,65 @@
+//! The step in which a real node probes one task on each simulated worker. See `docs/internals/self-healing.md`.
+
+use std::time::Duration;
+
+use e2e::{Host, TaskProcess, TaskRow, cpu_ticks};
+
+use super::{Fleet, worker};
+
+const SUBNET: &str = "172.21.0.0/16";
+const PERIOD_PER_PEER: Duration = Duration::from_millis(30);
+
+/// Prints the share of a core that the real node's daemon uses.
+pub fn watch_all(fleet: &mut Fleet) -> usize {
+    let peers = fleet.workers.len();
+    fleet.lab.add_host();
+    let manager = &fleet.managers()[0];
+    let node = fleet.lab.hosts().last().expect("a host was just added");
+    node.sh(&format!("ip route add {} via {}", worker::ADDRESSES, fleet.host().addr())).ok();
+    node.launch_with_defaults();
+    node.wait_ready();
+    node.join(&manager.token("worker"), manager).ok();
+
+    manager.create_network("watched", SUBNET);
+    manager.sh("swarmctl service create -d --name watched --mode global --network watched $IMG").ok();
+    let tasks = manager.wait_running_within(fleet.time_limit(), "watched", peers + 1);
+    let own = tasks.iter().find(|task| task.node == node.name()).expect("the service is global");
+    let source = fleet.lab.enter(own);
+    answer_probes(fleet.host(), manager, own, source);
+    fleet.wait("an answer from each peer", || {
+        (source.echo_replies() >= peers as u64).then_some(()).ok_or("some are missing".into())
+    });
+
+    let period = PERIOD_PER_PEER * peers as u32;
+    let counters = || (cpu_ticks(node.pid()).expect("the daemon runs"), source.echo_replies());
+    let (ticks_before, answers_before) = counters();
+    std::thread::sleep(period);
+    let (ticks, answers) = counters();
+
+    let percent = (ticks - ticks_before) as f64 / period.as_secs_f64();
+    let rate = (answers - answers_before) as f64 / period.as_secs_f64();
+    eprintln!(
+        "A node with {peers} peers uses {percent:.2} % of a core, and gets {rate:.0} answers a second."
+    );
+    peers
+}
+
+/// Gives the fleet's host a tunnel that answers at all addresses of the network, except for that of the real task.
+fn answer_probes(host: &Host, manager: &Host, task: &TaskRow, process: TaskProcess) {
+    let network = manager.inspect("network", "watched");
+    let vni = network["Options"]["com.docker.network.driver.overlay.vxlanid_list"].as_str();
+    let vni = vni.expect("an overlay has a VNI");
+    let address = task.address("172.21.");
+    let mac = process.sh("cat /sys/class/net/eth0/address").ok();
+    host.sh(&format!(
+        "ip link add tasks up type vxlan id {vni} dstport 4789 local {}
+         nft 'table netdev tasks {{
+             chain ingress {{ type filter hook ingress device tasks priority 0; meta pkttype set host; }}
+         }}'
+         ip route add {address} dev tasks table local
+         ip route add local {SUBNET} dev lo
+         ip neigh add {address} lladdr {mac} dev tasks",
+        worker::address(0),
+    ))
+    .ok();
+}
