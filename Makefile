@@ -15,7 +15,7 @@ TARGET := $(or $(CARGO_TARGET_DIR),target)
 
 # The proofs that keep a core busy for a long time: guests, crashes at every step, worn machines, churn, real databases, and Docker Compose.
 SLOW_TESTS := binary(churn) | test(/(^|::)in_a_guest$$/) | test(/^(kill_points|simulation::tests|size)::/) \
-	| package(e2e) & test(/^dashboard::data::/) \
+	| package(e2e) & test(/^(dashboard::data|networks::clusters)::/) \
 	| package(tree-copy) & test(/_at_each_step$$/) \
 	| package(manager) & test(/_lives_lose_no_data$$/) \
 	| package(e2e) & test(/^data::(databases|freezes)::/) \
@@ -100,7 +100,8 @@ robustness: SEEDS = 10000..12000
 robustness: build ## Play an operator in thousands of random histories (SEEDS=<first>..<end>), and in some on real hosts (HOST_SEEDS=)
 	@scripts/setup run demo test slow
 	SEEDS=$(SEEDS) cargo test --locked --workspace --bins --tests --quiet -- --ignored --nocapture --exact many_histories_keep_the_invariants
-	HOST_SEEDS=$(HOST_SEEDS) cargo test --locked --workspace --bins --tests --quiet -- --ignored --nocapture data::robustness::
+	HOST_SEEDS=$(HOST_SEEDS) cargo test --locked --workspace --bins --tests --quiet -- --ignored --nocapture --test-threads=1 \
+		data::robustness:: networks::robustness::
 
 FUZZ_SECONDS ?= 30
 
@@ -222,7 +223,7 @@ fix: ## Format, and apply the linters' automatic fixes
 	cargo fmt --all
 
 BENCHES ?= creates snapshot data_path esp converge services stacks first_request memory engine_api fleet leaderless failover \
-	wireguard policy routes ingress dns volumes
+	without_managers wireguard policy routes ingress prefer_local dns volumes
 
 # Builds the lab's binaries and one benchmark, and runs it.
 package_of = $(if $(wildcard swarmd/benches/$(1).rs),swarmd,e2e)

@@ -1,8 +1,9 @@
 //! Measures the network between two tasks on two hosts, and the layers below it: throughput of one TCP
 //! stream, and round trips of one byte.
 
+use e2e::bench::Table;
 use e2e::bench::baseline::Baseline;
-use e2e::bench::turns::{Path, Plan};
+use e2e::bench::turns::{Path, Plan, Times};
 use e2e::docker::DockerSwarm;
 use e2e::{Lab, Orchestrator, Swarmd};
 
@@ -11,7 +12,15 @@ const MTU: u32 = 1450;
 /// The index of the path that the ratios refer to.
 const BY_HAND: usize = 3;
 
-const STREAM: Plan = Plan::stream(300, 16 << 20);
+/// Each column's heading, and the features of the hosts' cards. A veth never segments unless it is told that it cannot pass
+/// large packets on. A real card that does not segment still coalesces what it receives.
+const CARDS: [(&str, &str); 3] = [
+    ("Gbit/s", "tso on"),
+    ("without VXLAN offload", "tx-udp_tnl-segmentation off tx-udp_tnl-csum-segmentation off"),
+    ("without segmentation offload", "tso off gro on"),
+];
+
+const STREAM: Plan = Plan::stream(200, 16 << 20);
 const ROUND_TRIPS: Plan = Plan::round_trips(1000);
 
 fn main() {
@@ -33,19 +42,33 @@ fn main() {
     ];
 
     let (names, paths): (Vec<_>, Vec<_>) = rows.into_iter().unzip();
-    let streams = STREAM.run(&paths);
     let trips = ROUND_TRIPS.run(&paths);
+    let streams = CARDS.map(|(_, features)| {
+        for host in our_lab.hosts().iter().chain(their_lab.hosts()) {
+            host.sh(&format!("ethtool -K eth0 {features}")).ok();
+        }
+        STREAM.run(&paths)
+    });
 
-    println!("\n| path | Gbit/s | round trip | 99th percentile |\n|---|---:|---:|---:|");
+    let headings = [&CARDS.map(|(heading, _)| heading)[..], &["round trip", "99th percentile"]].concat();
+    let table = Table::with_columns("path", &headings);
     for (at, name) in names.iter().enumerate() {
-        println!(
-            "| {name} | {:.1} ({:.2}) | {:.1} µs ({:.2}) | {:.1} µs |",
-            STREAM.bits_per_second(&streams[at]) / 1e9,
-            streams[BY_HAND].relative_to(&streams[at]),
-            trips[at].percentile(50) * 1e6,
-            trips[at].relative_to(&trips[BY_HAND]),
-            trips[at].percentile(99) * 1e6,
-        );
+        let stream = |times: &Vec<Times>| {
+            format!(
+                "{:.1} ({:.2})",
+                STREAM.bits_per_second(&times[at]) / 1e9,
+                times[BY_HAND].relative_to(&times[at])
+            )
+        };
+        let trip = [
+            format!(
+                "{:.1} µs ({:.2})",
+                trips[at].percentile(50) * 1e6,
+                trips[at].relative_to(&trips[BY_HAND])
+            ),
+            format!("{:.1} µs", trips[at].percentile(99) * 1e6),
+        ];
+        table.row(name, &Vec::from_iter(streams.iter().map(stream).chain(trip)));
     }
 }
 
