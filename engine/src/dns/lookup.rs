@@ -16,11 +16,11 @@ use crate::endpoints::{Endpoint, NameOwner, NetworkEndpoints};
 /// Chooses among the tasks of a service.
 type Selection = fn(&Endpoint) -> bool;
 const READY: Selection = |endpoint| endpoint.ready;
+const READY_OR_STARTING: Selection = |endpoint| endpoint.ready || endpoint.starting;
 
 /// With one of these prefixes, the name of a service means the addresses of its tasks instead of its virtual IP. The second
 /// one is for members of a cluster, which must find each other before any of them is healthy.
-const TASKS_PREFIXES: [(&str, Selection); 2] =
-    [("tasks.", READY), ("all.tasks.", |endpoint| endpoint.ready || endpoint.starting)];
+const TASKS_PREFIXES: [(&str, Selection); 2] = [("tasks.", READY), ("all.tasks.", READY_OR_STARTING)];
 /// The length of a short id, as in Docker: the first characters of a task's id, which are by default its host name.
 pub const SHORT_ID: usize = 12;
 
@@ -156,13 +156,17 @@ impl Lookup<'_> {
     /// refuse its health check until it is healthy, cannot be listened on, and hides the members of a cluster.
     fn addresses_of_service(&self, endpoints: &NetworkEndpoints, service: &ServiceId) -> Vec<IpAddr> {
         let own = endpoints.get(self.task).filter(|own| own.service == *service && !own.stack.is_empty());
-        if let (Some(virtual_ip), None) = (endpoints.virtual_ip(service), own) {
-            return virtual_ip.addresses.clone();
+        match (own, endpoints.virtual_ip(service)) {
+            (Some(own), _) => {
+                // A predecessor must not answer the health check of the task that is to replace it.
+                let replicas = endpoints.of_service(service).map(|(_, endpoint)| endpoint);
+                let others =
+                    replicas.filter(|other| READY_OR_STARTING(other) && slot_name(other) != slot_name(own));
+                others.flat_map(|other| &other.peer.addresses).chain(&own.peer.addresses).copied().collect()
+            }
+            (None, Some(virtual_ip)) => virtual_ip.addresses.clone(),
+            (None, None) => selected_addresses(endpoints, service, READY).collect(),
         }
-
-        let mut addresses = Vec::from_iter(selected_addresses(endpoints, service, READY));
-        addresses.extend(own.filter(|own| !own.ready).into_iter().flat_map(|own| &own.peer.addresses));
-        addresses
     }
 
     /// A task finds itself from its start; others find it only when it is ready.
@@ -179,6 +183,11 @@ impl Lookup<'_> {
             }
         }
     }
+}
+
+/// The task's name without its id.
+fn slot_name(endpoint: &Endpoint) -> &str {
+    endpoint.task_name.rsplit_once('.').map_or(&endpoint.task_name, |(slot, _)| slot)
 }
 
 /// Returns the first part of `<name>.<network>`, if the network is that of `zone`.

@@ -198,17 +198,16 @@ fn addresses_for(client: &mut Client, task: &str, name: &str) -> Option<String> 
 #[test]
 fn a_task_of_a_stack_finds_itself_by_the_name_of_its_service() {
     let mut client = client_with_stack();
-    // It also finds its ready peers, with or without a virtual IP.
-    assert_eq!(addresses_for(&mut client, "t52", "web-api.").unwrap(), "10.0.1.51 10.0.1.52");
-    assert_eq!(addresses_for(&mut client, "t51", "web-api.").unwrap(), "10.0.1.51");
+    // It also finds the tasks of the other slots, with or without a virtual IP.
+    assert_eq!(addresses_for(&mut client, "t52", "web-api.").unwrap(), "10.0.1.50 10.0.1.51 10.0.1.52");
+    assert_eq!(addresses_for(&mut client, "t51", "web-api.").unwrap(), "10.0.1.51 10.0.1.52");
 
     let virtual_ip = VirtualIp { stack: "my-shop".into(), ..virtual_ip("my-shop_web-api", [10, 0, 1, 5]) };
     client.endpoints[0].insert_virtual_ip("id-my-shop_web-api".into(), virtual_ip);
     for (task, name, expected) in [
-        ("t51", "web-api.", "10.0.1.51"),
-        ("t52", "web-api.", "10.0.1.51 10.0.1.52"),
-        ("t52", "my-shop_web-api.", "10.0.1.51 10.0.1.52"),
-        ("t52", "web-api.front.", "10.0.1.51 10.0.1.52"),
+        ("t50", "web-api.", "10.0.1.50 10.0.1.52"),
+        ("t51", "my-shop_web-api.", "10.0.1.51 10.0.1.52"),
+        ("t51", "web-api.front.", "10.0.1.51 10.0.1.52"),
         ("t52", "tasks.web-api.", "10.0.1.51"),
         ("t52", "web.", "10.0.1.2"),
         ("t1", "web-api.", "10.0.1.5"),

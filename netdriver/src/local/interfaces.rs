@@ -40,9 +40,6 @@ pub fn validate(key: &SandboxKey, sandbox: &Sandbox, local: &LocalInterfaces) ->
         if !networks.insert(&network.id) {
             return invalid("attachment", &network.name, "a sandbox attaches to a network once");
         }
-        if local.is_of_task && network.bridge().is_some() {
-            return invalid("network", &network.name, "a task cannot be on a bridge of users");
-        }
         if !ports.is_empty() && (network.bridge().is_none() || network.internal) {
             return invalid(
                 "network",

@@ -1,4 +1,4 @@
-//! Puts tasks and users' containers on the swarm's networks whose driver is macvlan, ipvlan or a plugin. See `docs/guides/local-networks.md`.
+//! Puts tasks and users' containers on the swarm's networks whose driver is bridge, macvlan, ipvlan or a plugin. See `docs/guides/local-networks.md`.
 //!
 //! The managers give the addresses. The node has an *instance* of such a network, which is a local network without a name of its own,
 //! exactly while it has a member.
@@ -139,7 +139,6 @@ impl Shared {
         }
     }
 
-    /// The caller has the turn of the network, and removes the member after an error.
     /// A bridge takes its subnets away from whatever else the node reaches there.
     async fn check_bridge_subnets(&self, network: &model::Network) -> Result<(), Error> {
         let mut taken = Vec::from_iter(self.kernel.kernel().routes().await);
@@ -158,6 +157,7 @@ impl Shared {
         Ok(())
     }
 
+    /// The caller has the turn of the network, and removes the member after an error.
     async fn add_member(
         &self,
         sandbox: &str,
