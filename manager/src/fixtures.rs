@@ -202,6 +202,7 @@ pub fn service(number: u8, networks: &[u8]) -> Service {
         update_status: None,
         job_status: None,
         rebalance_status: None,
+        kept_attachments: Vec::new(),
         scalings: Vec::new(),
         stopped_at: None,
         one_off: None,

@@ -39,6 +39,7 @@ pub fn service(condition: RestartCondition, mode: Mode) -> Service {
         update_status: None,
         job_status: None,
         rebalance_status: None,
+        kept_attachments: Vec::new(),
         scalings: Vec::new(),
         stopped_at: None,
         one_off: None,

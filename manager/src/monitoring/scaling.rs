@@ -17,6 +17,7 @@ use proto::units;
 use raft_store::Tables;
 
 use super::stats::{self, Sample, Stats, Subject, is_fresh};
+use crate::tasks::count;
 use crate::tasks::update_state::is_updating;
 
 /// The load may exceed the target by this factor before the service grows.
@@ -70,12 +71,11 @@ pub(crate) fn decide(stats: &Stats, view: &Tables, service: &Service, now: Syste
     }
 
     let settings = service.spec.autoscale.as_deref()?;
-    let load = view.tasks().load().of_service(&service.id);
     Some(plan(&Situation {
         settings,
         task: &service.spec.task,
         replicas: service.spec.mode.replicas()?,
-        running: load.live - load.starting,
+        running: count::running_tasks(view, service),
         is_updating: is_updating(view, service),
         changed_at: service.meta.updated_at,
         samples: &stats.recent(&Subject::Service(service.id.clone())),

@@ -26,6 +26,7 @@ use self::task_loads::TaskLoads;
 pub use self::traffic::RouteKey;
 use self::traffic::{Rates, TrafficHistory};
 use crate::nodes::heartbeat;
+use crate::tasks::count;
 
 const MIN_INTERVAL: Duration = Duration::from_secs(1);
 const MAX_INTERVAL: Duration = Duration::from_secs(120);
@@ -182,9 +183,10 @@ impl Stats {
 
         let mut history = self.history.lock();
         for (subject, mut sample) in samples {
-            if let Subject::Service(id) = &subject {
-                let load = tables.tasks().load().of_service(id);
-                sample.is_complete &= u64::from(sample.tasks) >= load.live - load.starting;
+            if let Subject::Service(id) = &subject
+                && let Some(service) = tables.service(id)
+            {
+                sample.is_complete &= u64::from(sample.tasks) >= count::running_tasks(tables, service);
             }
             history.entry(subject).or_default().push(sample);
         }

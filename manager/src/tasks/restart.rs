@@ -63,7 +63,8 @@ fn has_used_up_attempts(slot: &SlotTasks<'_>, last: &Task, policy: &RestartPolic
     policy.max_attempts > 0 && attempts(slot, last, policy.window) >= policy.max_attempts
 }
 
-/// Counts the restarts before `last` ended: the ends of earlier tasks of the same spec within the window.
+/// Counts the restarts before `last` ended: the ends of earlier tasks of the same spec within the window, and the
+/// restarts that nodes have made in place.
 ///
 /// The time by which doubling has prolonged the delays does not count. Otherwise the attempts of a task that always
 /// fails would leave the window before they are used up.
@@ -77,7 +78,9 @@ fn attempts(slot: &SlotTasks<'_>, last: &Task, window: Duration) -> u64 {
         let is_within_window = window.is_zero() || age.saturating_sub(prolonged_since) <= window;
         ended_by_itself(task) && has_same_spec(task, last) && is_within_window
     });
-    earlier.count() as u64
+    let in_place =
+        |task: &Task| task.status.container.as_ref().map_or(0, |container| u64::from(container.restarts));
+    in_place(last) + earlier.map(|(task, _)| 1 + in_place(task)).sum::<u64>()
 }
 
 /// For each of the tasks, which are ordered by age, the time by which the delay after it was longer than the policy's.

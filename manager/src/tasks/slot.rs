@@ -133,6 +133,13 @@ impl<'a> SlotTasks<'a> {
         self.tasks.iter().copied().filter(|task| task.desired <= TaskState::Running)
     }
 
+    /// Returns whether a task that may still run is on a node that is down.
+    pub(crate) fn is_on_down_node(&self, view: &Tables) -> bool {
+        let may_run = |task: &&&Task| task.is_placed() && !task.status.state.is_terminal();
+        let mut nodes = self.tasks.iter().filter(may_run).filter_map(|task| view.node(task.node.as_ref()?));
+        nodes.any(|node| node.status.state == NodeState::Down)
+    }
+
     /// The live tasks that can continue to run.
     pub(crate) fn viable(&self, view: &Tables) -> impl DoubleEndedIterator<Item = &'a Task> {
         self.live().filter(|task| is_viable(view, task))

@@ -1,15 +1,16 @@
 //! Finds the addresses that a slot keeps together with its volume. See `docs/internals/self-healing.md`.
 //!
-//! Members of a cluster store each other's addresses with their data. Nothing is recorded for this: the addresses are
-//! those of the slot's last task that has run.
+//! Members of a cluster store each other's addresses with their data. The addresses are those of the slot's last task
+//! that has run. Only when the slot is given up, and its tasks with it, are they recorded in the service.
 
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use ipnet::IpNet;
 use proto::model::{Attachment, NetworkId, Service, Slot, Task, TaskState};
 use raft_store::Tables;
 
-use crate::tasks::slot::slots;
+use crate::tasks::slot::{SlotId, SlotTasks, slots};
 use crate::volumes::affinity;
 
 pub(crate) fn are_kept(view: &Tables, service: &Service) -> bool {
@@ -22,9 +23,14 @@ pub(crate) fn are_kept(view: &Tables, service: &Service) -> bool {
 pub(crate) fn reserved(view: &Tables, network: &NetworkId) -> Vec<IpAddr> {
     let mut addresses = Vec::new();
     for service in view.services().by_network(network).filter(|service| are_kept(view, service)) {
-        let holders = slots(view, service).into_values().filter_map(|slot| last_run(slot.tasks));
-        let attachments = holders.flat_map(|task| attachment_to(task, network));
-        addresses.extend(attachments.flat_map(|attachment| &attachment.addresses).map(IpNet::addr));
+        let recorded = service.kept_attachments.iter().filter(|(_, kept)| kept.network == *network);
+        let mut attachments = BTreeMap::from_iter(recorded.map(|(slot, kept)| (SlotId::Number(*slot), kept)));
+        for (id, slot) in slots(view, service) {
+            attachments
+                .extend(last_run(slot.tasks).and_then(|task| Some((id, attachment_to(task, network)?))));
+        }
+        addresses
+            .extend(attachments.into_values().flat_map(|attachment| &attachment.addresses).map(IpNet::addr));
     }
     addresses
 }
@@ -40,8 +46,11 @@ pub(crate) fn available<'a>(view: &'a Tables, task: &Task, network: &NetworkId) 
             .collect(),
         (slot, _) => view.tasks().by_slot(&task.service, slot).map(AsRef::as_ref).collect(),
     };
-    let holder = last_run(in_slot.into_iter().filter(|other| other.id != task.id))?;
-    let addresses = &attachment_to(holder, network)?.addresses;
+    let attachment = match last_run(in_slot.into_iter().filter(|other| other.id != task.id)) {
+        Some(holder) => attachment_to(holder, network)?,
+        None => recorded(view.service(&task.service)?, task.slot, network)?,
+    };
+    let addresses = &attachment.addresses;
 
     // An address that a user has chosen, here or for another service, takes precedence.
     let has_own =
@@ -56,6 +65,11 @@ pub(crate) fn available<'a>(view: &'a Tables, task: &Task, network: &NetworkId) 
 /// Returns whether the task was given other addresses than those of its slot, which have become free since.
 pub(crate) fn are_missed_by(view: &Tables, task: &Task) -> bool {
     task.requested_attachments().any(|attachment| available(view, task, &attachment.network).is_some())
+}
+
+/// The attachments to record for a slot that is about to be given up.
+pub(crate) fn to_record(slot: &SlotTasks<'_>) -> Vec<Attachment> {
+    last_run(slot.tasks.iter().copied()).into_iter().flat_map(Task::requested_attachments).cloned().collect()
 }
 
 /// The addresses that the specs of services on the network request.
@@ -79,6 +93,12 @@ fn last_run<'a>(tasks: impl IntoIterator<Item = &'a Task>) -> Option<&'a Task> {
         let runs = !task.status.state.is_terminal() && task.desired <= TaskState::Running;
         (runs, task.status.since())
     })
+}
+
+fn recorded<'a>(service: &'a Service, slot: Slot, network: &NetworkId) -> Option<&'a Attachment> {
+    let mut kept = service.kept_attachments.iter();
+    kept.find(|(of, attachment)| *of == slot && attachment.network == *network)
+        .map(|(_, attachment)| attachment)
 }
 
 fn attachment_to<'a>(task: &'a Task, network: &NetworkId) -> Option<&'a Attachment> {

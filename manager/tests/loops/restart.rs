@@ -184,6 +184,17 @@ async fn attempts_are_used_up_also_after_many_tasks_that_ran_for_longer() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_restarts_that_a_node_has_made_itself_count_as_attempts() {
+    let world = running(RestartPolicy { max_attempts: 2, ..RestartPolicy::default() }).await;
+    let task = world.live("web")[0].id.clone();
+    let container = ContainerStatus { restarts: 2, ..ContainerStatus::default() };
+    world.change_task(&task, |task| task.status.container = Some(container.clone())).await;
+    world.observe(&task, TaskState::Failed).await;
+    world.settle(&Orchestrator).await;
+    assert!(world.live("web").is_empty());
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_task_is_replaced_at_once_when_its_node_is_down() {
     let world = running(RestartPolicy::default()).await;
     let old = world.live("web")[0].clone();

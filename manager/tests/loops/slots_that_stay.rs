@@ -71,3 +71,33 @@ async fn a_slot_keeps_its_address_through_a_crash_an_update_and_a_power_cut() {
     world.work().await;
     assert_eq!(addresses(&world, "db"), before);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_slot_gets_its_address_back_after_scaling_to_zero() {
+    let world = cluster_of_three().await;
+    let before = addresses(&world, "db");
+
+    world.scale("db", 0).await;
+    world.work().await;
+    assert!(world.tasks("db").is_empty());
+    let mut web = service("web", 250);
+    attach(&mut web, "net");
+    world.put(web).await;
+    world.work().await;
+
+    world.scale("db", 3).await;
+    world.work().await;
+    assert_eq!(addresses(&world, "db"), before);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_slot_keeps_its_address_in_an_update_while_its_node_is_away() {
+    let world = cluster_of_three().await;
+    let before = addresses(&world, "db");
+
+    set_state(&world, &["n1"], NodeState::Down).await;
+    world.force("db").await;
+    world.work().await;
+    set_state(&world, &["n1"], NodeState::Ready).await;
+    assert_eq!(addresses(&world, "db"), before);
+}

@@ -252,6 +252,7 @@ pub fn service(name: &str, replicas: u64) -> Service {
         update_status: None,
         job_status: None,
         rebalance_status: None,
+        kept_attachments: Vec::new(),
         scalings: Vec::new(),
         stopped_at: None,
         one_off: None,

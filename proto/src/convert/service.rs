@@ -12,7 +12,7 @@ use super::task::{failed_task_in, failed_task_out};
 use super::{Error, Within};
 use crate::model::{
     Dependency, Endpoint, EndpointMode, Mode, OneOff, PortConfig, RebalanceStatus, Service, ServiceSpec,
-    UpdateConfig, UpdateStatus, VirtualIp,
+    Slot, UpdateConfig, UpdateStatus, VirtualIp,
 };
 use crate::{old_messages, wire};
 
@@ -39,6 +39,12 @@ impl TryFrom<wire::Service> for Service {
             scalings: each("scalings", service.scalings, TryInto::try_into)?,
             stopped_at: time_in("stopped_at", service.stopped_at)?,
             one_off: boxed("one_off", service.one_off)?,
+            kept_attachments: each("kept_attachments", service.kept_attachments, |kept| {
+                Ok((
+                    Slot(kept.slot),
+                    required("attachment", kept.attachment)?.try_into().within("attachment")?,
+                ))
+            })?,
         })
     }
 }
@@ -63,6 +69,9 @@ impl From<&Service> for wire::Service {
             scalings: service.scalings.iter().map(Into::into).collect(),
             stopped_at: service.stopped_at.map(Into::into),
             one_off: service.one_off.as_deref().map(Into::into),
+            kept_attachments: Vec::from_iter(service.kept_attachments.iter().map(|(slot, attachment)| {
+                wire::KeptAttachment { slot: slot.0, attachment: Some(attachment.into()) }
+            })),
         }
     }
 }

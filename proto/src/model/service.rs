@@ -7,8 +7,9 @@ use std::time::{Duration, SystemTime};
 use ipnet::IpNet;
 
 use super::{
-    Annotations, Autoscale, ContainerSpec, Driver, JobStatus, Meta, Mount, NetworkId, OneOff, Platform,
-    Policy, PortConfig, PortIndex, Route, ScaleMetric, Scaling, Schedule, ServiceId, TaskId, VolumeName,
+    Annotations, Attachment, Autoscale, ContainerSpec, Driver, JobStatus, Meta, Mount, NetworkId, OneOff,
+    Platform, Policy, PortConfig, PortIndex, Route, ScaleMetric, Scaling, Schedule, ServiceId, Slot, TaskId,
+    VolumeName,
 };
 
 #[derive(Clone, Debug, PartialEq)]
@@ -32,6 +33,8 @@ pub struct Service {
     pub stopped_at: Option<SystemTime>,
     /// Set for the job of a one-off task.
     pub one_off: Option<Box<OneOff>>,
+    /// The addresses that slots with volumes had when the service was scaled down.
+    pub kept_attachments: Vec<(Slot, Attachment)>,
 }
 
 impl Service {

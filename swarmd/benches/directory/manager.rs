@@ -248,6 +248,7 @@ fn service(number: usize) -> Service {
         update_status: None,
         job_status: None,
         rebalance_status: None,
+        kept_attachments: Vec::new(),
         scalings: Vec::new(),
         stopped_at: None,
         one_off: None,

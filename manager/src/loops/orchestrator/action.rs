@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use proto::model::{
-    Annotations, JobState, JobStatus, Meta, NodeId, RebalanceStatus, Service, ServiceId, Slot, Task, TaskId,
-    TaskState, TaskStatus, UpdateStatus,
+    Annotations, Attachment, JobState, JobStatus, Meta, NodeId, RebalanceStatus, Service, ServiceId, Slot,
+    Task, TaskId, TaskState, TaskStatus, UpdateStatus,
 };
 use raft_store::{Tables, Transaction};
 
@@ -48,6 +48,12 @@ pub enum Action {
     RaiseDesiredState {
         task: TaskId,
         desired: TaskState,
+    },
+    /// Records the addresses of a slot that is given up, for the day when it returns.
+    KeepAddresses {
+        service: ServiceId,
+        slot: Slot,
+        attachments: Vec<Attachment>,
     },
     /// Marks the last task of a slot whose restarts are used up, and puts a note before its error.
     GiveUp {
@@ -108,6 +114,12 @@ pub(super) fn apply(action: &Action, now: SystemTime, tx: &mut Transaction) -> O
         Action::RaiseDesiredState { task, desired } => {
             let task = Task::clone(tx.task(task).filter(|task| task.desired < *desired)?);
             tx.update(Task { desired: *desired, ..task });
+        }
+        Action::KeepAddresses { service, slot, attachments } => {
+            let mut service = Service::clone(tx.service(service)?);
+            service.kept_attachments.retain(|(other, _)| other != slot);
+            service.kept_attachments.extend(attachments.iter().map(|attachment| (*slot, attachment.clone())));
+            tx.update(service);
         }
         Action::GiveUp { task, note } => {
             let task = tx.task(task).filter(|task| !task.status.is_given_up)?;

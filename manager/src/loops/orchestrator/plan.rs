@@ -108,9 +108,7 @@ impl<'a> Planner<'a> {
             let slot = slots.get(id).unwrap_or(EMPTY_SLOT);
             self.stopping.clear();
             match goal {
-                Goal::Remove => {
-                    slot.tasks.iter().for_each(|task| self.plan.raise_desired_state(task, TaskState::Remove));
-                }
+                Goal::Remove => self.give_up(id, slot),
                 Goal::Stop => {
                     let (view, service) = (self.view, self.service);
                     slot.live()
@@ -151,6 +149,18 @@ impl<'a> Planner<'a> {
             rebalance::begin_moves(self.view, self.service, self.now, &mut self.plan);
         }
         self.plan
+    }
+
+    fn give_up(&mut self, id: &SlotId, slot: &SlotTasks<'a>) {
+        let attachments = if self.keeps_addresses { slot_addresses::to_record(slot) } else { Vec::new() };
+        if let (SlotId::Number(slot), false) = (id, attachments.is_empty()) {
+            self.plan.actions.push(Action::KeepAddresses {
+                service: self.service.id.clone(),
+                slot: *slot,
+                attachments,
+            });
+        }
+        slot.tasks.iter().for_each(|task| self.plan.raise_desired_state(task, TaskState::Remove));
     }
 
     fn update(&mut self, candidate: &Candidate<'a>, start_first: bool) {
@@ -303,8 +313,9 @@ impl<'a> Planner<'a> {
             return;
         }
 
-        if self.keeps_addresses && task.status.state == TaskState::New {
-            // The allocator may have planned before the slot's addresses were free.
+        // The slot's addresses may still become free, or may have done so since the allocator planned.
+        let may_miss_addresses = self.keeps_addresses && task.status.state == TaskState::New;
+        if may_miss_addresses || (!task.is_placed() && self.awaits_addresses(slot)) {
             return;
         }
         if self.keeps_addresses
@@ -333,8 +344,14 @@ impl<'a> Planner<'a> {
         let at = restart::start_of_new_task(self.view, self.service, slot, &self.stopping, self.now);
         let may_start = at <= self.now
             && !at_most_one::holds_back(self.view, self.service, slot)
-            && !self.spares_stranded_task(slot);
+            && !self.spares_stranded_task(slot)
+            && !self.awaits_addresses(slot);
         self.create(id, if may_start { TaskState::Running } else { TaskState::Ready });
+    }
+
+    /// The slot's addresses become free if its node returns.
+    fn awaits_addresses(&self, slot: &SlotTasks<'a>) -> bool {
+        self.keeps_addresses && slot.is_on_down_node(self.view)
     }
 
     fn spares_stranded_task(&self, slot: &SlotTasks<'a>) -> bool {

@@ -10,6 +10,7 @@ use super::failover;
 use crate::monitoring::condition::{condition, explained, resting, sentence, warning};
 use crate::standbys::records::awaits_promotion;
 use crate::tasks::global;
+use crate::tasks::slot::SlotTasks;
 use crate::volumes::affinity::{self, Affinity};
 use crate::volumes::{choice, disks, restored};
 
@@ -38,11 +39,15 @@ pub(super) fn unplaced<'a>(
     service: &Service,
     now: SystemTime,
 ) -> Option<(&'a str, String)> {
+    let is_missed = |task: &Task| match task.desired {
+        TaskState::Ready => SlotTasks::read(view, service, task.slot).is_on_down_node(view),
+        desired => matches!(desired, TaskState::Running | TaskState::Complete),
+    };
     let refused_in = |state| {
         view.tasks()
             .waiting()
             .by_service(&service.id, state)
-            .find(|task| matches!(task.desired, TaskState::Running | TaskState::Complete))
+            .find(|task| is_missed(task))
             .filter(|task| !task.status.err.is_empty())
     };
 

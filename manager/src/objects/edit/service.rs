@@ -52,6 +52,7 @@ pub(crate) fn create(
         update_status: None,
         job_status,
         rebalance_status: None,
+        kept_attachments: Vec::new(),
         scalings: Vec::new(),
         stopped_at: None,
         one_off: None,

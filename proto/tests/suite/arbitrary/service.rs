@@ -23,8 +23,9 @@ prop_compose! {
         rebalance_status in boxed(rebalance_status()),
         scalings in few(scaling()),
         (stopped_at, one_off) in (option::of(time()), boxed(one_off())),
+        kept_attachments in few((any::<u64>().prop_map(Slot), super::task::attachment())),
     ) -> Service {
-        Service { id, meta, spec, spec_version, spec_written_after, previous_spec, endpoint, update_status, job_status, rebalance_status, scalings, stopped_at, one_off }
+        Service { id, meta, spec, spec_version, spec_written_after, previous_spec, endpoint, update_status, job_status, rebalance_status, scalings, stopped_at, one_off, kept_attachments }
     }
 }
 

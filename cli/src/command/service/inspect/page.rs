@@ -231,6 +231,7 @@ mod tests {
             update_status: None,
             job_status: Some(Default::default()),
             rebalance_status: None,
+            kept_attachments: Vec::new(),
             scalings: Vec::new(),
             stopped_at: None,
             one_off: None,
