@@ -252,7 +252,7 @@ impl Reconciler {
             Request::WaitForManager => self.wait_for_manager(),
             Request::Silent(network, silent) => self.set_silent(&network, silent),
             Request::Withdrawn(sandbox, is_withdrawn) => self.set_withdrawn(&sandbox, is_withdrawn),
-            Request::Subtractions(reply) => drop(reply.send(self.desired.directory.subtractions())),
+            Request::Subtractions(reply) => drop(reply.send(self.subtractions())),
             Request::Client(change) => self.change_client(change, running).await,
             // Otherwise the whole node is reconciled soon anyway.
             Request::FollowHost => self.dirty.all |= self.desired.is_any_adopted(),

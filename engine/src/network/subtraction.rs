@@ -39,6 +39,8 @@ pub enum Cause {
     Silent(Silence),
     /// The task is on this node, and has exited or is unhealthy.
     Withdrawn,
+    /// The task was on this node, and has ended for good.
+    Ended,
 }
 
 /// Returns the endpoints in which the dead tasks are not ready.

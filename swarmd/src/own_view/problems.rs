@@ -34,24 +34,26 @@ pub fn status(
     }
 
     let mut by_node = BTreeMap::<_, Vec<_>>::new();
-    let mut restarting = 0;
+    let mut count = Count { healthy: status.tasks_running, total: status.tasks_running };
     for subtraction in by_task.into_values() {
         match subtraction.cause {
             Cause::Silent(silence) => {
                 by_node.entry(&subtraction.endpoint.node).or_default().push((subtraction, silence.since));
             }
-            Cause::Withdrawn if status.has_manager => {}
+            Cause::Withdrawn | Cause::Ended if status.has_manager => {}
             Cause::Withdrawn => {
-                restarting += 1;
-                problems.push(withdrawn(subtraction));
+                count.healthy = count.healthy.saturating_sub(1);
+                problems.push(restarting(subtraction));
+            }
+            Cause::Ended => {
+                count.total += 1;
+                problems.push(ended(subtraction));
             }
         }
     }
     problems.extend(by_node.values().map(|tasks| silent(tasks, hostname, now)));
 
-    let tasks =
-        Count { healthy: status.tasks_running.saturating_sub(restarting), total: status.tasks_running };
-    GetStatusResponse { has_manager: status.has_manager, tasks: Some(tasks), problems }
+    GetStatusResponse { has_manager: status.has_manager, tasks: Some(count), problems }
 }
 
 fn no_manager(status: &Status, hostname: &str) -> Option<Problem> {
@@ -74,23 +76,33 @@ fn no_manager(status: &Status, hostname: &str) -> Option<Problem> {
     Some(problem("node", id, hostname.into(), condition))
 }
 
-fn withdrawn(subtraction: &Subtraction) -> Problem {
-    let Subtraction { task, endpoint, .. } = subtraction;
-    let effect = if subtraction.is_last_resort {
-        "its service has no other task"
-    } else {
-        "it gets no new connections"
-    };
+fn restarting(subtraction: &Subtraction) -> Problem {
     let condition = Condition {
         severity: Severity::Warning.into(),
         code: ProblemCode::TaskRestarting.into(),
-        state: "down".into(),
-        reason: format!(
-            "it has exited or is unhealthy, and {effect}; this node restarts it if its policy allows that"
-        ),
-        remedy: format!("See its output: `swarmctl container logs {task}`"),
+        state: "restarting".into(),
+        reason: "it has exited or is unhealthy, so this node restarts it after its restart delay".into(),
+        remedy: format!("See its output: `swarmctl container logs {}`", subtraction.task),
         ..Condition::default()
     };
+    task_problem(subtraction, condition)
+}
+
+fn ended(subtraction: &Subtraction) -> Problem {
+    let condition = Condition {
+        severity: Severity::Warning.into(),
+        code: ProblemCode::TasksFailing.into(),
+        state: "ended".into(),
+        reason: "this node does not restart it: it belongs to a job, its restart policy allows no further attempt, or its \
+                 secrets or configs were lost in a restart of swarmd"
+            .into(),
+        remedy: format!("Bring the managers back. `swarmctl service logs {}` then shows its output.", subtraction.task),
+        ..Condition::default()
+    };
+    task_problem(subtraction, condition)
+}
+
+fn task_problem(Subtraction { task, endpoint, .. }: &Subtraction, condition: Condition) -> Problem {
     Problem {
         stack: endpoint.stack.clone(),
         ..problem("task", task.to_string(), display_name(task, endpoint), condition)

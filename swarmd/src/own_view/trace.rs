@@ -126,7 +126,7 @@ impl Trace<'_> {
             let name = format!("{} ({address}) on {}", display_name(task, endpoint), endpoint.peer.vtep);
 
             if state.usable.get(task).is_none_or(|usable| !usable.ready) {
-                seen.push(format!("{name}: subtracted, since it does not answer or is restarting"));
+                seen.push(format!("{name}: avoided, since it does not answer or is down"));
                 subtracted.push(name);
             } else if balanced.is_some_and(|service| !service.backends.contains(&address)) {
                 seen.push(format!("{name}: not used while a local task is ready"));
@@ -143,7 +143,7 @@ impl Trace<'_> {
             None
         } else {
             Some((
-                format!("{} has subtracted {}", self.hostname, subtracted.join(", ")),
+                format!("{} avoids {}", self.hostname, subtracted.join(", ")),
                 "see why: `swarmctl status`",
             ))
         };
@@ -183,7 +183,7 @@ impl Trace<'_> {
                 Err(text) => {
                     seen.push(format!("{name} {text}"));
                     let remedy =
-                        "check that task, its machine and its policy; a manager can trace the whole path";
+                        "see whether `swarmctl status` names that task; a manager can trace the whole path";
                     fault.get_or_insert((format!("{name} {text}"), remedy));
                 }
             }

@@ -134,7 +134,7 @@ fn a_node_stops_using_dead_machines_and_says_so() {
     site.wait_all_paths_use(&["h2", "h3"]);
     h2.wait_output("swarmctl status", "no manager");
     h2.wait_output("swarmctl status", "sends no new connections to");
-    h2.wait_output("swarmctl network trace client web:80", "subtracted");
+    h2.wait_output("swarmctl network trace client web:80", "avoided");
 
     // The node goes on after a restart.
     assert!(h2.terminate().success());
@@ -205,7 +205,7 @@ fn a_node_restarts_its_own_tasks_and_reports_that_later() {
     let [h1, h3] = [1, 3].map(|number| lab.host(number));
     h1.sh("echo sesame | swarmctl secret create word -").ok();
     let site = Site::create(&lab, "--secret word --restart-delay 1s");
-    let on_h3 = "-d --constraint node.hostname==h3 --restart-delay 1s --mount type=volume,src=runs,dst=/runs";
+    let on_h3 = "-d --network net --constraint node.hostname==h3 --restart-delay 1s --mount type=volume,src=runs,dst=/runs";
     let count_and_wait = |name| format!("sh -c 'echo run >>/runs/{name}; exec sleep 1000'");
     h1.sh(&format!(
         "swarmctl service create {on_h3} --name job --mode replicated-job $IMG {}
@@ -223,10 +223,13 @@ fn a_node_restarts_its_own_tasks_and_reports_that_later() {
     h1.kill();
     h3.sh(&format!("kill -9 {} {} {}", ending[0].pid, ending[1].pid, process.pid)).ok();
     site.wait_uses(&["h1", "h2"]);
-    h3.wait_output("swarmctl status", "web");
+    h3.wait_output("swarmctl status", ": restarting");
+    h3.sh(&format!("swarmctl container logs {}", crashing.id)).prints("serving as h3");
     site.wait_uses(&["h1", "h2", "h3"]);
     h3.sh("cat $(find . -path '*volumes/runs/*' -type f \\( -name job -o -name once \\)) | wc -l")
         .prints("2");
+
+    h3.wait_output("swarmctl status", "task once.1: ended");
 
     h1.start();
     wait_until("the report", || {
@@ -264,6 +267,7 @@ fn a_short_interruption_restarts_only_what_can_run_elsewhere() {
     h2.disconnect();
     h1.wait_status("h2", "Down", TIMEOUT);
     h1.wait_tasks("a replacement to wait", TIMEOUT, "db", |tasks| (tasks.len() == 2).then_some(()));
+    h1.wait_output("swarmctl status", "service db: down");
     h2.reconnect();
     h1.wait_status("h2", "Ready", TIMEOUT);
 

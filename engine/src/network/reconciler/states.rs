@@ -6,6 +6,7 @@ use proto::model::NetworkId;
 use super::Reconciler;
 use crate::endpoints::NetworkEndpoints;
 use crate::network::desired_state::Underlay;
+use crate::network::subtraction::{Cause, Subtraction};
 use crate::network_config::NetworkConfig;
 
 /// The state that this node's networking has for one task.
@@ -40,6 +41,16 @@ impl Reconciler {
             underlay: self.desired.underlay,
             directory: network.and_then(|network| self.network_state(network)),
         })
+    }
+
+    pub(super) fn subtractions(&self) -> Vec<Subtraction> {
+        let mut subtractions = self.desired.directory.subtractions();
+        for subtraction in subtractions.iter_mut().filter(|it| it.cause == Cause::Withdrawn) {
+            if self.desired.sandbox(&subtraction.task.as_str().into()).is_none() {
+                subtraction.cause = Cause::Ended;
+            }
+        }
+        subtractions
     }
 
     pub(super) fn network_states(&self) -> Vec<(String, NetworkState)> {
