@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use e2e::{Host, TaskProcess, TaskRow, cpu_ticks};
+use e2e::{Host, TaskProcess, TaskRow, cpu_ticks, registry};
 
 use super::{Fleet, worker};
 
@@ -16,7 +16,7 @@ pub fn watch_all(fleet: &mut Fleet) -> usize {
     let manager = &fleet.managers()[0];
     let node = fleet.lab.hosts().last().expect("a host was just added");
     node.sh(&format!("ip route add {} via {}", worker::ADDRESSES, fleet.host().addr())).ok();
-    node.launch_with_defaults();
+    node.launch_with_defaults_and(&["--insecure-registry", registry::ADDRESS]);
     node.wait_ready();
     node.join(&manager.token("worker"), manager).ok();
 

@@ -118,11 +118,6 @@ impl Host {
         format!("{}/{}", self.paths.name, self.name)
     }
 
-    /// Returns whether the task is one of this host's.
-    pub fn runs(&self, task: crate::TaskProcess) -> bool {
-        crate::process::in_cgroup(&self.cgroup()).contains(&task.pid)
-    }
-
     /// Returns the path of the host's log of this kind, in the lab's log folder.
     pub(crate) fn log_file(&self, kind: &str) -> PathBuf {
         self.paths.logs.join(format!("{}.{kind}", self.name))

@@ -6,11 +6,18 @@ use serde_json::Value;
 
 use crate::command::{self, Output, run_in_netns, run_within};
 use crate::host::Host;
-use crate::netns;
+use crate::{netns, process};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct TaskProcess {
     pub pid: i32,
+}
+
+impl Host {
+    /// Returns whether the task is one of this host's.
+    pub fn runs(&self, task: TaskProcess) -> bool {
+        process::in_cgroup(&self.cgroup()).contains(&task.pid)
+    }
 }
 
 impl TaskProcess {
