@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use e2e::{Host, Lab, wait};
+use e2e::{Host, Lab, TaskProcess, wait};
 
 /// A failover waits for the node to be down, for the lease, and for the new task.
 const BOUND: Duration = Duration::from_secs(120);
@@ -143,6 +143,38 @@ fn a_node_that_reaches_only_its_standby_and_its_clients_is_cut_off() {
 
     unblock(lab.host(1));
     assert_old_node_steps_back(&lab);
+}
+
+#[test]
+fn a_task_that_its_node_restarts_stays_behind_the_fence() {
+    let lab = armed(Lab::swarm("restart behind a fence", 1, 2));
+    let writer = lab.host(2);
+    let crash = || {
+        let mut servers = e2e::find_processes("httpd", "/tmp").into_iter().map(|pid| TaskProcess { pid });
+        let server = servers.find(|server| writer.runs(*server)).unwrap();
+        writer.sh(&format!("kill -9 {}", server.pid)).ok();
+    };
+    let wait_restarts = |count| {
+        wait("a restart", BOUND, || {
+            let restarts = writer.read_log().matches("restarting a task").count();
+            if restarts == count { Ok(()) } else { Err(restarts) }
+        });
+    };
+
+    // The standby's node renews the lease.
+    lab.host(1).kill();
+    crash();
+    wait_restarts(1);
+    assert!(wait_write(&lab, 2, "restarted").contains("copied"));
+
+    block(writer, &format!("ip saddr {}", lab.host(3).addr()));
+    wait("the fence to close", BOUND, || write(&lab, 2, "early").err().ok_or("it is open"));
+    crash();
+    wait_restarts(2);
+    assert!(write(&lab, 2, "fenced").is_err());
+
+    unblock(writer);
+    assert!(!wait_write(&lab, 2, "open").contains("fenced"));
 }
 
 #[test]

@@ -1,8 +1,8 @@
 //! Bridge networks of the swarm, of which each node has its own.
 
-use e2e::Lab;
+use e2e::{Lab, TIMEOUT, wait};
 
-use super::tasks::{create, wait_ping, wait_resolves};
+use super::tasks::{create, wait_ping, wait_resolves, wait_until};
 
 #[test]
 fn services_share_a_bridge_with_the_tasks_of_their_node() {
@@ -18,11 +18,11 @@ fn services_share_a_bridge_with_the_tasks_of_their_node() {
 
     wait_resolves(client, "agent.", &agents, "10.0.9.");
     wait_ping(client, h1.addr());
-    e2e::wait("the page", e2e::TIMEOUT, || {
+    wait("the page", TIMEOUT, || {
         let page = client.get("agent");
         page.stdout.contains("hostname=h2").then_some(()).ok_or(page)
     });
 
     h1.sh("swarmctl service rm agent client").ok();
-    super::tasks::wait_until("the bridge to go", || h2.kernel_state() == before);
+    wait_until("the bridge to go", || h2.kernel_state() == before);
 }

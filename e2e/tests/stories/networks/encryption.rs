@@ -65,6 +65,15 @@ fn inject(intruder: &Host, target: &Host, task: &TaskRow) {
     intruder.sh(&script).ok();
 }
 
+/// Shows how many packets of [`inject`] have reached the task since the first call.
+fn injected(task: TaskProcess) -> String {
+    let chain = format!("type filter hook prerouting priority -500; ip saddr {PREFIX}66 counter;");
+    let script = format!(
+        "nft list table ip story || {{ nft 'table ip story {{ chain count {{ {chain} }}; }}'; nft list table ip story; }}"
+    );
+    task.net("sh", &["-c", &script]).ok()
+}
+
 /// Returns the association with which a host sends to another, as arguments of `ip xfrm state add`.
 fn keys_towards(from: &Host, to: &Host) -> String {
     let state = from.sh("ip xfrm state").ok();
@@ -131,9 +140,9 @@ fn assert_only_esp_passes(capture: &Capture, inside: TaskProcess, one: &TaskRow,
 
 /// Asserts that a host drops packets that arrive in cleartext.
 fn assert_cleartext_is_dropped(intruder: &Host, host: &Host, inside: TaskProcess, task: &TaskRow) {
-    let (reached, refused) = (inside.sh("cat /sys/class/net/eth0/statistics/rx_packets").ok(), dropped(host));
+    let (reached, refused) = (injected(inside), dropped(host));
     inject(intruder, host, task);
-    assert_eq!(inside.sh("cat /sys/class/net/eth0/statistics/rx_packets").ok(), reached);
+    assert_eq!(injected(inside), reached);
     assert_eq!(dropped(host), refused + 5);
 }
 
@@ -216,11 +225,10 @@ fn assert_flushes_are_repaired(lab: &Lab, inside: TaskProcess, to: &TaskRow) {
 fn assert_old_keys_are_useless(lab: &Lab, kept: &str, inside: TaskProcess, task: &TaskRow, gone: &TaskRow) {
     let [h2, h3] = [2, 3].map(|number| lab.host(number));
     let capture = Capture::start(lab);
-    let received = || inside.sh("cat /sys/class/net/eth0/statistics/rx_packets").ok();
-    let reached = received();
+    let reached = injected(inside);
     assert!(!inside.reaches(gone.address(PREFIX)), "a task that is gone answers");
     inject_with(kept, h3, h2, task);
-    assert_eq!(received(), reached);
+    assert_eq!(injected(inside), reached);
     let [to, from] = ["dst", "src"].map(|end| format!("{end} host {} and ip proto 50", h3.addr()));
     assert_eq!((capture.count(&to), capture.count(&from)), (0, 5));
 }

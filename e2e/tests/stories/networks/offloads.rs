@@ -2,7 +2,7 @@
 
 use e2e::Lab;
 
-use super::tasks::{addresses, create, wait_ping};
+use super::tasks::{addresses, create, tunnel, wait_ping};
 
 #[test]
 fn check_names_a_disabled_offload() {
@@ -27,9 +27,8 @@ fn tasks_send_packets_as_large_as_the_card_takes() {
     wait_ping(big, addresses(usual)[0]);
 
     // Older kernels give VXLAN devices a lower limit.
-    let tunnel = super::tasks::tunnel(&lab, h1, "net");
-    let expected = if tunnel.contains("tso_max_size 65536") { 65_536 } else { BIG };
+    let expected = if tunnel(&lab, h1, "net").contains("tso_max_size 65536") { 65_536 } else { BIG };
     big.net("ip", &["-d", "link", "show", "eth0"]).prints(&format!("gso_max_size {expected}"));
     usual.net("ip", &["-d", "link", "show", "eth0"]).prints("gso_max_size 65536");
-    assert!(super::tasks::tunnel(&lab, h2, "net").contains("gso_max_size 65536"));
+    assert!(tunnel(&lab, h2, "net").contains("gso_max_size 65536"));
 }

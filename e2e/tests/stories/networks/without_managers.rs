@@ -45,6 +45,7 @@ impl<'a> Site<'a> {
     /// The network must exist, with the subnet 10.0.9.0/24. Each task has the host name of its node.
     fn create(lab: &'a Lab, flags: &str) -> Self {
         let manager = lab.host(1);
+        let client = create(lab, "client", "h2", "--network net");
         manager
             .sh(&format!(
                 "swarmctl service create -d --name web --mode global --hostname '{{{{.Node.Hostname}}}}' \
@@ -52,7 +53,6 @@ impl<'a> Site<'a> {
             ))
             .ok();
         let tasks = manager.wait_running("web", lab.hosts().len());
-        let client = create(lab, "client", "h2", "--network net");
         Self { lab, client, vip: virtual_address(lab), tasks }
     }
 
@@ -165,7 +165,10 @@ fn a_node_prefers_its_own_task_while_that_is_ready() {
 fn a_daemon_that_hangs_accuses_nobody_and_its_tasks_stay_in_use() {
     let lab = lab("hanging daemon", 3);
     let [h1, h3, h4] = [1, 3, 4].map(|number| lab.host(number));
-    let site = Site::create(&lab, "");
+    let site = Site::create(&lab, "--allow-from client:80");
+    // Its policy allows nothing, but probes pass.
+    let closed = create(&lab, "closed", "h3", "--network net --allow-from none");
+    wait_until("a probe", || closed.net("nstat", &["-as", "IcmpOutEchoReps"]).ok().contains("EchoReps"));
     site.wait_uses(&["h1", "h2", "h3", "h4"]);
     site.wait_probed();
 
