@@ -115,12 +115,7 @@ pub(super) fn apply(action: &Action, now: SystemTime, tx: &mut Transaction) -> O
             let task = Task::clone(tx.task(task).filter(|task| task.desired < *desired)?);
             tx.update(Task { desired: *desired, ..task });
         }
-        Action::KeepAddresses { service, slot, attachments } => {
-            let mut service = Service::clone(tx.service(service)?);
-            service.kept_attachments.retain(|(other, _)| other != slot);
-            service.kept_attachments.extend(attachments.iter().map(|attachment| (*slot, attachment.clone())));
-            tx.update(service);
-        }
+        Action::KeepAddresses { service, slot, attachments } => keep(tx, service, *slot, attachments)?,
         Action::GiveUp { task, note } => {
             let task = tx.task(task).filter(|task| !task.status.is_given_up)?;
             tx.update(given_up(task, note));
@@ -149,6 +144,14 @@ pub(super) fn apply(action: &Action, now: SystemTime, tx: &mut Transaction) -> O
             tx.update(Service { rebalance_status: Some(Box::new(status.clone())), ..service });
         }
     }
+    Some(())
+}
+
+fn keep(tx: &mut Transaction, service: &ServiceId, slot: Slot, attachments: &[Attachment]) -> Option<()> {
+    let mut service = Service::clone(tx.service(service)?);
+    service.kept_attachments.retain(|(other, _)| *other != slot);
+    service.kept_attachments.extend(attachments.iter().map(|attachment| (slot, attachment.clone())));
+    tx.update(service);
     Some(())
 }
 
