@@ -16,7 +16,7 @@ use serde_json::Value;
 
 const REQUESTS: &str = "tests/stories/clients/same_as_dockerd/requests.txt";
 const DIFFERENCES: &str = "../docs/reference/docker-api-differences.md";
-/// The version of Docker 20.10.
+/// The version of Debian 12's client.
 const API_VERSION: &str = "v1.41";
 
 /// A line of the list of requests.
