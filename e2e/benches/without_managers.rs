@@ -94,7 +94,8 @@ fn lose_the_manager(side: &dyn Orchestrator) -> f64 {
 fn failed_queries(client: TaskProcess, disruption: impl FnOnce()) -> String {
     let is_over = AtomicBool::new(false);
     let query = || {
-        let (mut failed, mut sent) = (0, 0);
+        let mut failed = 0;
+        let mut sent = 0;
         while !is_over.load(Ordering::Relaxed) {
             let answer = client.lookup_once(NAME, QUERY_TIMEOUT);
             failed += usize::from(!answer.is_ok_and(|answer| answer.records.len() == usize::from(HOSTS)));

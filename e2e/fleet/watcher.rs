@@ -44,7 +44,7 @@ pub fn watch_all(fleet: &mut Fleet) -> usize {
     peers
 }
 
-/// Gives the fleet's host a tunnel that answers at all addresses of the network, except for that of the real task.
+/// Gives the fleet's host a tunnel that answers at every address of the network except the real task's.
 fn answer_probes(host: &Host, manager: &Host, task: &TaskRow, process: TaskProcess) {
     let network = manager.inspect("network", "watched");
     let vni = network["Options"]["com.docker.network.driver.overlay.vxlanid_list"].as_str();

@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 
 use crate::local_address;
 
-/// What the node knows about its own address. All clones share it.
+/// The node's own address, which all clones share.
 #[derive(Debug, Clone)]
 pub struct OwnAddress(Arc<Mutex<Known>>);
 

@@ -18,7 +18,7 @@ pub(super) type Entries = OrdMap<SandboxKey, Entry>;
 #[derive(Clone)]
 pub(super) struct Entry {
     pub sockets: Arc<ResolverSockets>,
-    /// `None` if the sockets are those of an earlier process, and this one has not served them yet.
+    /// `None` if the sockets come from an earlier daemon, and this daemon does not serve them yet.
     pub config: Option<Arc<ServerConfig>>,
 }
 

@@ -69,7 +69,7 @@ impl Zones {
     }
 }
 
-/// The endpoints of a network on which only those of the node `own` can be reached.
+/// Hides the tasks of other nodes than `own`, for a network that does not reach them.
 pub fn only_on(own: &NodeId, endpoints: &NetworkEndpoints) -> NetworkEndpoints {
     let mut local = endpoints.clone();
     for (task, endpoint) in endpoints.iter().filter(|(_, endpoint)| endpoint.node != *own) {

@@ -81,7 +81,7 @@ impl Record {
                 entry.endpoints.insert_virtual_ip(service, VirtualIp::from_wire(wire).ok()?);
             }
             Self::Mesh => entry.mesh = value.to_vec(),
-            // Its key sorts after that of the index.
+            // The index has been read already, since its key sorts first.
             Self::Final => entry.is_final = value == entry.index.to_be_bytes(),
         }
         Some(())

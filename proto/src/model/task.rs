@@ -235,6 +235,6 @@ pub struct ContainerStatus {
     pub health: Option<Health>,
     /// Empty unless the task belongs to a stack.
     pub kept_data: Vec<super::KeptData>,
-    /// How often the node has restarted the task by itself, since it reached no manager.
+    /// The number of restarts that the node has made by itself while it reached no manager.
     pub restarts: u32,
 }

@@ -42,7 +42,7 @@ pub struct Progress {
     pub failure: Option<Failure>,
     /// If its process ends, this node may restart the task, unless a manager takes note.
     pub may_restart: bool,
-    /// How often an earlier process has done that.
+    /// The number of restarts in place that an earlier daemon has made.
     pub earlier_restarts: u32,
 }
 

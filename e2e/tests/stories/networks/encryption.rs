@@ -140,7 +140,8 @@ fn assert_only_esp_passes(capture: &Capture, inside: TaskProcess, one: &TaskRow,
 
 /// Asserts that a host drops packets that arrive in cleartext.
 fn assert_cleartext_is_dropped(intruder: &Host, host: &Host, inside: TaskProcess, task: &TaskRow) {
-    let (reached, refused) = (injected(inside), dropped(host));
+    let reached = injected(inside);
+    let refused = dropped(host);
     inject(intruder, host, task);
     assert_eq!(injected(inside), reached);
     assert_eq!(dropped(host), refused + 5);

@@ -33,7 +33,7 @@ const RESTART_PAUSE: Duration = Duration::from_secs(1);
 /// A standby that reads nothing for this long is replaced.
 const SEND_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// What the standby has received.
+/// The sockets and names that the standby has received.
 #[derive(Default)]
 struct Sent {
     sandboxes: Entries,

@@ -35,8 +35,8 @@ pub struct CacheWriter {
 }
 
 impl CacheWriter {
-    /// `records` are in the database. Those of networks for which `is_needed` is false are removed, except the mesh. `write` writes to
-    /// the database.
+    /// `records` are in the database, and `write` changes it. A network's records are removed unless it `is_needed` or is
+    /// the mesh.
     pub fn new<F, E>(
         records: &[(String, Vec<u8>)],
         is_needed: impl Fn(&NetworkId) -> bool,
