@@ -1,8 +1,9 @@
-//! The process that answers DNS queries while no daemon runs. See `docs/internals/self-healing.md`.
+//! The process that answers DNS queries while the daemon does not. See `docs/internals/self-healing.md`.
 //!
 //! It goes through two states:
 //!
-//! 1. *Following*: its daemon's `feed` sends it the sandboxes' sockets and all names. It reads no query.
+//! 1. *Following*: its daemon's `feed` sends it the sandboxes' sockets and all names. When queries arrive, it knocks
+//!    at the daemon. It reads them only while a knock is unanswered for too long.
 //! 2. *Serving*: that connection has ended. It answers queries, and lends the sockets to each new daemon, whose
 //!    `takeover` releases them one by one. It exits when none is left.
 //!
@@ -12,31 +13,36 @@
 mod channel;
 pub(super) mod feed;
 mod message;
+mod sandboxes;
 pub mod takeover;
 
-use std::collections::BTreeMap;
+use std::convert::Infallible;
 use std::io;
-use std::os::fd::{AsFd, OwnedFd};
+use std::os::fd::AsFd;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
 
-use netdriver::{Namespaces, ResolverSockets, SandboxKey};
-use parking_lot::Mutex;
+use futures_util::FutureExt;
+use netdriver::Namespaces;
 use tokio::net::{UnixListener, UnixStream};
-use tokio::time::timeout;
-use tokio_util::sync::CancellationToken;
-use tokio_util::task::TaskTracker;
+use tokio::sync::Notify;
+use tokio::time::{sleep, timeout};
 
-use super::server::{self, ServerConfig, Shared, Shutdown, TaskServer};
+use super::server::Shared;
 use super::zones::Zones;
 use channel::Channel;
 use message::Message;
+use sandboxes::Sandboxes;
 
 const NAME: &str = "swarm-dns";
 /// While it serves, the standby checks this often whether it is still needed.
 const CHECK_PERIOD: Duration = Duration::from_secs(1);
+/// A daemon that has not answered a knock for this long hangs.
+const PATIENCE: Duration = Duration::from_millis(500);
+/// Together with the patience, it is less than the second after which impatient resolvers give up.
+const KNOCK_PAUSE: Duration = Duration::from_millis(250);
 
 /// The paths that the daemon and its standby share.
 #[derive(Debug, Clone)]
@@ -71,32 +77,58 @@ async fn run(paths: &Paths) -> io::Result<()> {
 
     let namespaces = Arc::new(Namespaces::new(Arc::new(netdriver::Config::new(&paths.netns_dir))));
     let shared = Arc::new(Shared::new(namespaces.clone(), Zones::default(), Path::new(super::RESOLV_CONF)));
-    let sandboxes = follow(&daemon, &shared).await;
+    let sandboxes = Sandboxes::new(shared.clone())?;
+    let alive = Notify::new();
+    tokio::select! {
+        () = follow(&daemon, &shared, &sandboxes, &alive) => {}
+        // After an error, the last messages may still have to be read.
+        () = stand_in(&daemon, &sandboxes, &alive).then(|_| std::future::pending()) => {}
+    }
 
-    let standby = Standby::start(sandboxes, &shared);
-    standby.serve(&listener, &namespaces, || is_foreign_daemon(&paths.daemon_socket, parent)).await;
+    sandboxes.start_servers();
+    while !sandboxes.is_empty() {
+        // A daemon that knows standbys connects before it listens, so it is accepted below.
+        let is_replaced = is_foreign_daemon(&paths.daemon_socket, parent).await;
+        match timeout(CHECK_PERIOD, listener.accept()).await {
+            // If this daemon fails, another one will come.
+            Ok(Ok((successor, _))) => drop(lend(&sandboxes, &Channel(successor)).await),
+            _ => sandboxes.retain(|key| !is_replaced && namespaces.sandbox_path(key).exists()),
+        }
+    }
+    sandboxes.finish().await;
     std::fs::remove_file(&socket)
 }
 
-/// Returns the sandboxes that the daemon has when its connection ends.
-async fn follow(daemon: &Channel, shared: &Shared) -> BTreeMap<SandboxKey, (ServerConfig, Vec<OwnedFd>)> {
-    let mut sandboxes = BTreeMap::new();
+/// Applies the daemon's messages until its connection ends.
+async fn follow(daemon: &Channel, shared: &Shared, sandboxes: &Sandboxes, alive: &Notify) {
     while let Ok((bytes, descriptors)) = daemon.receive().await {
         match Message::decode(&bytes) {
-            Some(Message::Sandbox(key, Some(config))) => {
-                _ = sandboxes.insert(key.into(), (config, descriptors));
-            }
-            Some(Message::Sandbox(key, None)) => _ = sandboxes.remove(&SandboxKey::from(key)),
+            Some(Message::Sandbox(key, Some(config))) => sandboxes.insert(key.into(), config, descriptors),
+            Some(Message::Sandbox(key, None)) => sandboxes.remove(&key.into()),
             Some(Message::Zone(network, Some(difference))) => {
                 shared.zones.change(&network.into(), difference.0);
             }
             Some(Message::Zone(network, None)) => shared.zones.remove(&network.into()),
             Some(Message::Container(id, Some(members))) => shared.local_names.publish(&id, members),
             Some(Message::Container(id, None)) => shared.local_names.remove(&id),
+            Some(Message::Alive) => alive.notify_one(),
             None => {}
         }
     }
-    sandboxes
+}
+
+/// Answers queries for as long as the daemon hangs. Without queries, neither process wakes.
+async fn stand_in(daemon: &Channel, sandboxes: &Sandboxes, alive: &Notify) -> io::Result<Infallible> {
+    loop {
+        sandboxes.until_queried().await?;
+        daemon.knock().await?;
+        if timeout(PATIENCE, alive.notified()).await.is_err() {
+            sandboxes.start_servers();
+            alive.notified().await;
+            sandboxes.stop_servers();
+        }
+        sleep(KNOCK_PAUSE).await;
+    }
 }
 
 /// Returns whether another daemon than `parent` runs. It would wait for the sandboxes' ports in vain.
@@ -105,63 +137,17 @@ async fn is_foreign_daemon(socket: &Path, parent: Option<i32>) -> bool {
     listener.is_ok_and(|credentials| credentials.pid() != parent)
 }
 
-struct Standby {
-    sandboxes: Mutex<BTreeMap<SandboxKey, (Arc<ResolverSockets>, Shutdown)>>,
-    servers: TaskTracker,
-}
-
-impl Standby {
-    fn start(sandboxes: BTreeMap<SandboxKey, (ServerConfig, Vec<OwnedFd>)>, shared: &Arc<Shared>) -> Self {
-        let servers = TaskTracker::new();
-        let started = sandboxes.into_iter().filter_map(|(key, (config, descriptors))| {
-            let sockets = Arc::new(ResolverSockets::try_from(descriptors).ok()?);
-            let shutdown = Shutdown::new(&CancellationToken::new());
-            let server = Arc::new(TaskServer::new(shared.clone(), &key, Arc::new(config)));
-            servers.spawn(server::serve(server, sockets.clone(), shutdown.clone()));
-            Some((key, (sockets, shutdown)))
-        });
-        Self { sandboxes: Mutex::new(started.collect()), servers }
+/// Sends all sockets to a daemon, and stops serving those that it releases.
+async fn lend(sandboxes: &Sandboxes, successor: &Channel) -> io::Result<()> {
+    for (key, sockets) in sandboxes.sockets() {
+        let descriptors = Vec::from_iter(sockets.iter().map(AsFd::as_fd));
+        successor.send(key.as_str().as_bytes(), &descriptors).await?;
     }
+    successor.send(&[], &[]).await?;
 
-    async fn serve<F>(&self, listener: &UnixListener, namespaces: &Namespaces, is_replaced: impl Fn() -> F)
-    where
-        F: Future<Output = bool>,
-    {
-        while !self.sandboxes.lock().is_empty() {
-            // A daemon that knows standbys connects before it listens, so it is accepted below.
-            let is_replaced = is_replaced().await;
-            match timeout(CHECK_PERIOD, listener.accept()).await {
-                // If this daemon fails, another one will come.
-                Ok(Ok((successor, _))) => drop(self.lend(&Channel(successor)).await),
-                _ => self.release(|key| is_replaced || !namespaces.sandbox_path(key).exists()),
-            }
-        }
-        self.servers.close();
-        self.servers.wait().await;
+    while !sandboxes.is_empty() {
+        let (released, _) = successor.receive().await?;
+        sandboxes.remove(&String::from_utf8_lossy(&released).into_owned().into());
     }
-
-    /// Sends all sockets to a daemon, and stops serving those that it releases.
-    async fn lend(&self, successor: &Channel) -> io::Result<()> {
-        let sandboxes = self.sandboxes.lock().clone();
-        for (key, (sockets, _)) in sandboxes {
-            successor.send(key.as_str().as_bytes(), &sockets.descriptors()).await?;
-        }
-        successor.send(&[], &[]).await?;
-
-        while !self.sandboxes.lock().is_empty() {
-            let (released, _) = successor.receive().await?;
-            let key = SandboxKey::from(String::from_utf8_lossy(&released).into_owned());
-            if let Some((_, shutdown)) = self.sandboxes.lock().remove(&key) {
-                shutdown.graceful.cancel();
-            }
-        }
-        Ok(())
-    }
-
-    fn release(&self, condition: impl Fn(&SandboxKey) -> bool) {
-        let mut sandboxes = self.sandboxes.lock();
-        sandboxes
-            .extract_if(.., |key, _| condition(key))
-            .for_each(|(_, (_, shutdown))| shutdown.graceful.cancel());
-    }
+    Ok(())
 }

@@ -1,11 +1,11 @@
-//! DNS while no daemon runs. `make machine` has the proof with the real systemd.
+//! DNS while the daemon does not answer. `make machine` has the proof with the real systemd.
 
 use e2e::{Host, Lab, TIMEOUT};
 
 use super::tasks::{create, run_container, wait_until};
 
 #[test]
-fn names_resolve_while_the_daemon_is_stopped_killed_or_fails_to_start() {
+fn names_resolve_while_the_daemon_hangs_is_stopped_killed_or_fails_to_start() {
     let lab = Lab::swarm("dns standby", 1, 0);
     let host = lab.host(1);
     host.sh(
@@ -33,6 +33,10 @@ fn names_resolve_while_the_daemon_is_stopped_killed_or_fails_to_start() {
 
     let stops: [fn(&Host); 2] = [|host| assert!(host.terminate().success()), Host::kill];
     for stop in stops {
+        host.freeze();
+        assert_answered();
+        host.resume();
+
         stop(host);
         assert_answered();
 

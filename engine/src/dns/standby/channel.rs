@@ -38,6 +38,16 @@ impl Channel {
         Ok((message, descriptors))
     }
 
+    /// Sends a single byte, in a direction that carries no messages.
+    pub async fn knock(&self) -> io::Result<()> {
+        self.write_all(&[0], &[]).await
+    }
+
+    /// Waits for a knock. It may be cancelled.
+    pub async fn knocked(&self) -> io::Result<()> {
+        self.read_exact(&mut [0]).await.map(drop)
+    }
+
     async fn write_all(&self, mut bytes: &[u8], mut descriptors: &[BorrowedFd<'_>]) -> io::Result<()> {
         while !bytes.is_empty() {
             let write = || {

@@ -115,6 +115,12 @@ async fn feed(
         }
 
         tokio::select! {
+            // A stream of changes must not make this daemon look dead.
+            biased;
+            knocked = channel.knocked() => {
+                knocked?;
+                timeout(SEND_TIMEOUT, channel.send(&Message::Alive.encode(), &[])).await??;
+            }
             _ = sandboxes.changed() => {}
             _ = zones.changed() => {}
             _ = containers.changed() => {}

@@ -14,13 +14,15 @@ use crate::dns::upstream::Upstream;
 use crate::network_config::SwarmNetwork;
 use crate::resolv_conf::Dns;
 
-/// Each message sets one entry by its id, or removes it.
+/// A message with an id sets that entry, or removes it.
 #[derive(Serialize, Deserialize)]
 pub(super) enum Message {
     /// It comes with the sandbox's two sockets.
     Sandbox(String, Option<ServerConfig>),
     Zone(String, Option<Box<Protobuf<NetworkDifference>>>),
     Container(String, Option<Vec<Member>>),
+    /// The answer to a knock.
+    Alive,
 }
 
 impl Message {
