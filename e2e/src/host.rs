@@ -468,6 +468,9 @@ impl Host {
     }
 
     pub(crate) fn describe(&self) -> String {
+        if !Path::new(&self.netns()).exists() {
+            return "The host is powered off.".into();
+        }
         let views = ["node ls", "service ls", "task ls --format json", "info"];
         let views =
             views.map(|view| self.sh_within(Duration::from_secs(5), &format!("swarmctl {view}")).to_string());

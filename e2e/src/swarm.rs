@@ -246,9 +246,10 @@ impl Host {
     }
 }
 
-/// Returns the running tasks if there are exactly `count` and no other task should run.
+/// Returns the running tasks if there are exactly `count`, and no other task should run or waits to. A task on a node that is
+/// down counts as running for as long as its replacement waits.
 fn all_running(tasks: &[TaskRow], count: usize) -> Option<Vec<TaskRow>> {
-    let wanted = tasks.iter().filter(|task| task.should_run()).count();
+    let wanted = tasks.iter().filter(|task| task.should_run() || task.desired_state == "Ready").count();
     let running: Vec<_> = tasks.iter().filter(|task| task.running()).cloned().collect();
     (running.len() == count && wanted == count).then_some(running)
 }

@@ -119,6 +119,8 @@ fn jobs_volumes_and_configs_outlast_the_loss_of_a_node() {
     h2.wait_tasks("the other tasks to move", TIMEOUT, "spread", |tasks| {
         (tasks.iter().filter(|task| task.running() && task.node != "h1").count() == 3).then_some(())
     });
+    let table = h2.sh("swarmctl service ps --filter node=h1 db").ok();
+    assert!(table.contains("its node is down"), "{table}");
     lab.host(2).sh(&format!("touch end; swarmctl volume release {volume}")).ok();
     assert!(h2.wait_running("db", 3).iter().all(|task| task.node != "h1"));
 

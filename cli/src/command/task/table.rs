@@ -1,12 +1,12 @@
 //! The table of tasks that `task ls`, `service ps` and `node ps` print.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::SystemTime;
 
 use anyhow::Result;
 use clap::Args;
 use docker_json::{capitalized, port};
-use proto::model::{Node, Service, Slot, Task, TaskCause, TaskState, TaskStatus};
+use proto::model::{Node, NodeId, NodeState, Service, Slot, Task, TaskCause, TaskState};
 use proto::wire::list_tasks_request::Filters;
 use serde_json::{Value, json};
 
@@ -86,7 +86,7 @@ impl TaskTable {
             "Node": if self.no_resolve { node } else { names.node(node) },
             "DesiredState": capitalized(task.desired.name()),
             "CurrentState": format!("{state} {}", units::ago(task.status.timestamp, now).to_lowercase()),
-            "Error": self.error(&task.status),
+            "Error": self.error(task, names),
             "Addresses": addresses.map(ToString::to_string).collect::<Vec<_>>().join(", "),
             "Ports": port::list(task.host_ports().filter(|_| task.status.state == TaskState::Running)).join(","),
             "TaskID": task.id.as_str(),
@@ -98,14 +98,12 @@ impl TaskTable {
         })
     }
 
-    /// Tables also show what a task waits for. Programs find that in `Message`, since they take any error for a failure.
-    fn error(&self, status: &TaskStatus) -> String {
-        let error = self.shortened(&status.err, SHORT_ERROR);
-        if !self.format.is_table() || status.cause != TaskCause::HeldBack {
-            return error;
-        }
+    /// Only tables show remarks here, since programs take any error for a failure.
+    fn error(&self, task: &Task, names: &Names) -> String {
+        let error = self.shortened(&task.status.err, SHORT_ERROR);
+        let Some(remark) = remark(task, names).filter(|_| self.format.is_table()) else { return error };
         let separator = if error.is_empty() { "" } else { "; " };
-        format!("{error}{separator}{}", status.message)
+        format!("{error}{separator}{remark}")
     }
 
     /// Shortens `text` in tables. JSON and templates are for programs, which need all of it.
@@ -116,6 +114,15 @@ impl TaskTable {
         let cut: String = text.chars().take(length).collect();
         if length == SHORT_ID { cut } else { with_cause(&cut, text) }
     }
+}
+
+/// What a task waits for, or why its state may be out of date.
+fn remark<'a>(task: &'a Task, names: &Names) -> Option<&'a str> {
+    let is_on_down_node = task.node.as_ref().is_some_and(|node| names.down_nodes.contains(node));
+    if is_on_down_node && !task.status.state.is_terminal() {
+        return Some("its node is down; this is the last known state");
+    }
+    (task.status.cause == TaskCause::HeldBack).then_some(&task.status.message)
 }
 
 async fn matching_tasks(client: &Client, mut filters: Filters, conditions: Conditions) -> Result<Vec<Task>> {
@@ -177,13 +184,16 @@ fn with_cause(cut: &str, error: &str) -> String {
 struct Names {
     nodes: BTreeMap<String, String>,
     services: BTreeMap<String, String>,
+    down_nodes: BTreeSet<NodeId>,
 }
 
 impl Names {
     async fn read(client: &Client) -> Result<Self> {
         let nodes = Node::list(client, vec![], vec![]).await?;
         let services = Service::list(client, vec![], vec![]).await?;
+        let down = nodes.iter().filter(|node| node.status.state == NodeState::Down);
         Ok(Self {
+            down_nodes: down.map(|node| node.id.clone()).collect(),
             nodes: nodes.iter().map(|node| (node.id.to_string(), node.hostname().to_owned())).collect(),
             services: services
                 .iter()

@@ -109,12 +109,7 @@ impl<'a> Planner<'a> {
             self.stopping.clear();
             match goal {
                 Goal::Remove => self.give_up(id, slot),
-                Goal::Stop => {
-                    let (view, service) = (self.view, self.service);
-                    slot.live()
-                        .filter(|task| !stranded::is_stranded(view, service, task))
-                        .for_each(|task| self.stop(task));
-                }
+                Goal::Stop => self.stop_unless_stranded(slot.live()),
                 Goal::Keep => {
                     self.stop_surplus_tasks(id, slot);
                 }
@@ -247,11 +242,12 @@ impl<'a> Planner<'a> {
         let (view, service) = (self.view, self.service);
         let can_go_on =
             |task: &&Task| is_viable(view, task) && !stranded::has_ended_with_reboot(view, slot, task);
-        let (viable, mut others): (Vec<&Task>, Vec<&Task>) = slot.live().partition(can_go_on);
+        let (viable, others): (Vec<&Task>, Vec<&Task>) = slot.live().partition(can_go_on);
         if viable.iter().all(|task| !task.is_placed() && task.desired == TaskState::Ready) {
-            others.retain(|task| !stranded::is_stranded(view, service, task));
+            self.stop_unless_stranded(others);
+        } else {
+            others.into_iter().for_each(|task| self.stop(task));
         }
-        others.into_iter().for_each(|task| self.stop(task));
 
         let up_to_date = self.furthest(&viable, |task| is_up_to_date(service, task));
         let outdated = self.furthest(&viable, |task| !is_up_to_date(service, task));
@@ -280,6 +276,14 @@ impl<'a> Planner<'a> {
     fn stop(&mut self, task: &'a Task) {
         self.plan.raise_desired_state(task, TaskState::Shutdown);
         self.stopping.push(task);
+    }
+
+    fn stop_unless_stranded(&mut self, tasks: impl IntoIterator<Item = &'a Task>) {
+        for task in tasks {
+            if !stranded::is_stranded(self.view, self.service, task) {
+                self.stop(task);
+            }
+        }
     }
 
     /// Returns the viable task that has come furthest among those that `belongs` accepts, and stops the others: there
