@@ -8,7 +8,6 @@ use std::sync::Arc;
 use netdriver::{ResolverSockets, SandboxKey};
 use parking_lot::Mutex;
 use rustix::event::epoll;
-use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tokio_util::task::TaskTracker;
@@ -69,8 +68,12 @@ impl Sandboxes {
     }
 
     /// Waits for a query to any sandbox, without reading it.
+    #[expect(
+        deprecated,
+        reason = "its successor is unsafe, for types that change their descriptor; BorrowedFd does not"
+    )]
     pub async fn until_queried(&self) -> io::Result<()> {
-        let queries = AsyncFd::with_interest(self.queries.as_fd(), Interest::READABLE)?;
+        let queries = AsyncFd::new(self.queries.as_fd())?;
         queries.readable().await.map(drop)
     }
 
