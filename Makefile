@@ -252,7 +252,7 @@ fleet: export SWARMD_FLEET_MANAGERS = $(MANAGERS)
 fleet: export SWARMD_FLEET_PARALLELISM = $(PARALLELISM)
 fleet: export SWARMD_FLEET_STEPS = $(STEPS)
 fleet: release ## Measure managers with simulated workers (NODES=100 TASKS=10000 MANAGERS=1 STEPS=<names>)
-	@scripts/setup build run demo
+	@scripts/setup build run demo test
 	$(call study,fleet)
 
 MINUTES ?= 20
