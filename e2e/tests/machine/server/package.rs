@@ -55,13 +55,14 @@ pub fn an_upgrade_adopts_the_containers_where_they_are(server: &Server) {
     server.guest.wait("the earlier daemon", "swarmctl info");
     server.sh(&format!(
         "swarmctl swarm init --advertise-addr {ADDRESS}
-        swarmctl service create --detach --name my-web --publish 8080:80 {}:1
+        swarmctl network create --driver overlay net
+        swarmctl service create --detach --name my-web --network net --publish 8080:80 {}:1
         docker run -d --name old -m 64m --stop-timeout 1 $IMG",
         server.nginx
     ));
     swarm::wait_for_replicas(server, "my-web", 1);
     unit::without_interruption(server, || {
-        server.sh(&format!("{APT} install ./swarmd.deb"));
+        unit::queries_outlast(server, &format!("{APT} install ./swarmd.deb"));
         server.sh("systemctl restart swarmd");
     });
     let journal = server.sh("journalctl -u swarmd -o cat | tac | sed '/^Stopping /q'");

@@ -8,6 +8,8 @@ use e2e::{quoted, wait};
 use super::{ADDRESS, Server, swarm};
 use crate::requests;
 
+const ONE_RECORD_EACH: &str = "0001\n0001";
+
 /// Checks that the guest keeps its nginx, and answers every request to the published port, while `work` runs.
 pub fn without_interruption(server: &Server, work: impl FnOnce()) {
     wait_for_port(server, 8080);
@@ -19,8 +21,10 @@ pub fn without_interruption(server: &Server, work: impl FnOnce()) {
 pub fn a_restart_or_a_stop_interrupts_nothing(server: &Server) {
     without_interruption(server, || {
         server.sh("systemctl restart swarmd && swarmctl info");
-        queries_outlast_a_restart(server);
-        server.sh("systemctl stop swarmd; systemctl start swarmd && docker ps");
+        server.sh("systemctl stop swarmd");
+        let answers = server.guest.sh(&ask_for_own_name("true"));
+        server.sh("systemctl start swarmd && docker ps");
+        assert_eq!(answers.ok(), ONE_RECORD_EACH);
     });
     let journal = server.sh("journalctl -u swarmd -o cat");
     assert!(!journal.contains("left-over") && !journal.contains("remains running"), "{journal}");
@@ -29,28 +33,37 @@ pub fn a_restart_or_a_stop_interrupts_nothing(server: &Server) {
     assert!(cgroup.starts_with("0::/system.slice/swarmd-containers.service/"), "{cgroup}");
 }
 
-/// A drop-in holds the new daemon back until nginx's sandbox has sent one query over UDP and one over TCP.
-fn queries_outlast_a_restart(server: &Server) {
-    let client = r#"query='\0\7\1\0\0\1\0\0\0\0\0\0\6my-web\0\0\1\0\1'
+/// A script in which nginx's sandbox sends one query over UDP and one over TCP, runs `meanwhile`, and prints the number of
+/// records in each answer.
+fn ask_for_own_name(meanwhile: &str) -> String {
+    let client = format!(
+        r#"query='\0\7\1\0\0\1\0\0\0\0\0\0\6my-web\0\0\1\0\1'
         exec 3<>/dev/udp/127.0.0.11/53 4<>/dev/tcp/127.0.0.11/53
         printf "$query" >&3
         printf "\0\30$query" >&4
-        touch /run/asked
-        timeout 120 head -c 8 <&3 | tail -c 2 | od -An -tx1
-        timeout 120 head -c 10 <&4 | tail -c 2 | od -An -tx1"#;
-    let record_counts = server.sh(&format!(
+        {meanwhile}
+        timeout 120 head -c 8 <&3 | tail -c 2 | od -An -tx1 | tr -d ' '
+        timeout 120 head -c 10 <&4 | tail -c 2 | od -An -tx1 | tr -d ' '"#
+    );
+    format!("nsenter --net --target $(pgrep --oldest nginx) bash -ec {}", quoted(&client))
+}
+
+/// Runs a command that restarts the daemon. A drop-in holds the new daemon back until nginx's sandbox has sent its queries.
+pub fn queries_outlast(server: &Server, restart: &str) {
+    let answers = server.sh(&format!(
         r#"mkdir -p /run/systemd/system/swarmd.service.d
         gate=/run/systemd/system/swarmd.service.d/gate.conf
         printf '[Service]\nExecStartPre=/bin/sh -c "until rm /run/asked 2>/dev/null; do sleep 0.2; done"\n' >$gate
         trap 'touch /run/asked; systemctl start swarmd; rm -f $gate /run/asked; systemctl daemon-reload' EXIT
         systemctl daemon-reload
-        systemctl restart --no-block swarmd
+        {restart} >&2 &
         until systemctl show --property SubState swarmd | grep -q start-pre; do sleep 0.2; done
-        nsenter --net --target $(pgrep --oldest nginx) bash -ec {}"#,
-        quoted(client)
+        {}
+        wait $!"#,
+        ask_for_own_name("touch /run/asked")
     ));
 
-    assert_eq!(Vec::from_iter(record_counts.lines().map(str::trim)), ["00 01", "00 01"]);
+    assert_eq!(answers, ONE_RECORD_EACH);
     assert_eq!(server.sh("systemctl show --value --property NFileDescriptorStore swarmd"), "0");
 }
 
