@@ -1,11 +1,15 @@
-//! The operators' API: one file for each kind of object, and each call works the same way: it validates the request,
-//! makes one update of the store, and replies.
+//! The top floor. [`access`] checks every call, and `accounts` and `sign_in` give people their tokens.
+//!
+//! The other files are the control API, one for each kind of object. Each call validates the request, makes one update of
+//! the store, and replies. A feature's own service, such as that for backups, lives with the feature.
 //!
 //! The API decides which requests are valid. The control loops find the result in the store and act on it. Objects are
 //! identified by id alone: the client resolves names and prefixes with the filters of the lists.
 //!
 //! Invariant: a call that fails has changed nothing.
 
+pub mod access;
+pub(crate) mod accounts;
 mod clients;
 mod clusters;
 pub mod consistency;
@@ -22,6 +26,7 @@ mod route_certificates;
 mod route_maintenance;
 mod route_weights;
 mod services;
+pub(crate) mod sign_in;
 mod stack_commands;
 mod stacks;
 mod tasks;
@@ -37,10 +42,9 @@ use proto::wire::{self, control_server};
 use raft_store::{Actor, Store};
 use tonic::{Request, Response, Status};
 
-pub(crate) use self::services::service_status;
-use crate::cluster::managers::Managers;
-use crate::security::access::caller;
-use crate::volumes::Surveyor;
+use crate::features::copies::inventory::surveyor::Surveyor;
+use crate::infra::caller;
+use crate::infra::managers::Managers;
 use clients::{Client, Executables};
 use request_id::RequestId;
 

@@ -11,17 +11,17 @@ use proto::model::{self, Device, ScaleTarget, Signal, template};
 use proto::network::{Endpoint, EndpointBatch};
 use proto::wire::{ContainerSpec, Mount};
 
-use crate::nodes::requests::exec_request;
-use crate::objects::placement::constraint::{self, KEYS};
-use crate::security::access::request_size::count_values;
-use crate::security::audit::tunnel::summarize;
+use crate::api::access::request_size::count_values;
+use crate::infra::audit::tunnel::summarize;
+use crate::infra::nodes::requests::exec_request;
+use crate::rules::placement::constraint::{self, KEYS};
 
 pub const TARGETS: &[Target] = &[
     Target { name: "placeholders", seeds: || texts(PLACEHOLDERS), check: placeholders },
     Target { name: "constraints", seeds: constraint_seeds, check: constraint },
     Target { name: "signals", seeds: || texts(&["SIGTERM", "9", "RTMIN+3", "rtmax-1"]), check: signal },
     Target { name: "devices", seeds: || texts(DEVICES), check: device },
-    crate::monitoring::notify::fuzzing::URLS,
+    crate::features::monitoring::notify::fuzzing::URLS,
     Target { name: "request-values", seeds: container_seeds, check: request_values },
     Target { name: "endpoint-batches", seeds: batch_seeds, check: batch },
     Target {

@@ -1,32 +1,24 @@
 //! Runs a manager: the services for operators and nodes and, while it leads, the control loops.
 //!
-//! | module | job |
+//! It has five floors, which `ls` lists from the top. Code uses only the floors below it.
+//!
+//! | floor | job |
 //! |---|---|
-//! | [`api`] | answers operators |
-//! | [`security`] | decides who may do what, and records it |
-//! | [`objects`], [`tasks`], `timeline` | hold the rules that the API and the loops share |
-//! | [`loops`] | brings the swarm to its desired state, on the leader |
-//! | [`stacks`], [`volumes`], [`images`], `standbys`, `backups`, `upgrades` | hold one feature each, with its own loops |
-//! | [`recovery`], `verification` | bring a swarm back from its backups, and test them |
-//! | `nodes`, `network` | send each node its tasks and networks |
-//! | [`cluster`] | creates the swarm, and keeps track of its managers |
-//! | `monitoring` | shows how the swarm is doing |
-//! | `services` | puts the parts together |
+//! | [`api`] | checks each call, and answers operators |
+//! | [`control`] | creates tasks, places them, and sends them to their nodes |
+//! | [`features`] | stacks, copies of volumes, networks, images, monitoring and more, one folder each |
+//! | [`infra`] | drives control loops, and reaches nodes and other managers |
+//! | [`rules`] | pure functions of the store |
 //!
-//! The parts meet in the store. A service reaches a node like this:
+//! `assembly` puts them together. `docs/internals/architecture.md` follows a `service create` and a deploy through them.
 //!
-//! 1. [`security::access`] checks the caller's role.
-//! 2. [`api`] [validates](objects::validate) the spec and writes it.
-//! 3. The leader's [`loops`] create tasks, give them addresses, and choose their nodes.
-//! 4. `nodes::dispatcher` sends each node its tasks, and `network::directory` sends their networks.
-//!
-//! A control loop is a pure function from a view of the store to actions, which [`loops::reconcile`] commits.
+//! A control loop is a pure function from a view of the store to actions, which [`infra::reconcile`] commits.
 //! So you can ask a loop what it would do:
 //!
 //! ```no_run
 //! # fn example(store: raft_store::Store) {
-//! use manager::loops::orchestrator::Orchestrator;
-//! use manager::loops::reconcile::{Reconciler as _, WorkItems};
+//! use manager::control::orchestrator::Orchestrator;
+//! use manager::infra::reconcile::{Reconciler as _, WorkItems};
 //!
 //! let plan = Orchestrator.plan(&store.view(), &WorkItems::All, store.clock().now());
 //! assert!(plan.actions.is_empty(), "every service has the tasks that it needs");
@@ -38,31 +30,16 @@
 //! Invariant: nothing runs after `stop` has returned, and each call is checked against the access table.
 
 pub mod api;
-mod backups;
-pub mod cluster;
+mod assembly;
+pub mod control;
 mod error;
-mod failover;
+pub mod features;
 #[cfg(test)]
 mod fixtures;
 #[cfg(any(test, feature = "fuzzing"))]
 pub mod fuzzing;
-pub mod images;
-pub mod loops;
-mod monitoring;
-mod network;
-mod nodes;
-pub mod objects;
-mod peers;
-pub mod recovery;
-pub mod security;
-mod services;
-pub mod stacks;
-mod standbys;
-pub mod tasks;
-mod timeline;
-mod upgrades;
-mod verification;
-pub mod volumes;
+pub mod infra;
+pub mod rules;
 
 use std::sync::Arc;
 
@@ -72,21 +49,22 @@ use raft_store::Store;
 use tonic::service::Routes;
 use tonic::transport::Channel;
 
+pub use api::accounts::{DashboardLink, Served};
 pub use error::Error;
-pub use monitoring::problems::Problems;
-pub use monitoring::swarm_metrics::collect_metrics;
-pub use network::diagnosis::target::{HostAndPort, split as split_destination};
-pub use network::underlay::conflicts::shared_tunnel_address;
+pub use features::ca::manager_certificate;
+pub use features::monitoring::problems::Problems;
+pub use features::monitoring::swarm_metrics::collect_metrics;
+pub use features::network::diagnosis::target::{HostAndPort, split as split_destination};
+pub use features::network::underlay::conflicts::shared_tunnel_address;
+pub use infra::audit::{Audit, DockerClient};
 #[cfg(feature = "fake")]
-pub use nodes::grants::pair as grant_pair;
+pub use infra::nodes::grants::pair as grant_pair;
 #[cfg(feature = "fake")]
-pub use nodes::liveness::ping::NoPing;
-pub use nodes::liveness::ping::{Icmp, Ping};
-pub use security::accounts::{DashboardLink, Served};
-pub use security::audit::{Audit, DockerClient};
-pub use security::ca::manager_certificate;
+pub use infra::nodes::liveness::ping::NoPing;
+pub use infra::nodes::liveness::ping::{Icmp, Ping};
 
-use services::{Services, Tasks};
+use crate::features::images;
+use assembly::{Services, Tasks};
 
 pub struct Config {
     pub store: Store,
@@ -116,7 +94,7 @@ impl Manager {
     /// Starts the services and the loops. The store must be open, but need not have caught up.
     pub fn start(config: Config) -> Self {
         let tasks = Tasks::default();
-        let services = services::start(config, &tasks);
+        let services = assembly::start(config, &tasks);
         tasks.tracker.close();
         Self { services, tasks }
     }

@@ -15,7 +15,7 @@ use engine::network::Networks;
 use futures_util::TryStreamExt;
 use futures_util::future::try_join;
 use identity::UnlockKey;
-use manager::images::Lookup;
+use manager::features::images::Lookup;
 use netdriver::Netdriver;
 use proto::local::node_server::Node;
 use proto::local::{
@@ -219,7 +219,7 @@ impl Node for LocalApi {
 
         let passphrase = zeroize::Zeroizing::new(first.passphrase);
         let backup = self.snapshots.read(passphrase.clone(), first.data, rest).await?;
-        settings.recovery = manager::recovery::plan(&backup.view(), &passphrase, purpose)?;
+        settings.recovery = manager::features::copies::recovery::plan(&backup.view(), &passphrase, purpose)?;
 
         let node_id = self.membership.restore(settings, backup).await?;
         Ok(Response::new(RestoreSnapshotResponse { node_id: node_id.into() }))

@@ -5,7 +5,7 @@ use std::io;
 use engine::image::Images;
 use futures_util::future::BoxFuture;
 use futures_util::{FutureExt as _, StreamExt as _, TryStreamExt as _};
-use manager::images::{ByteChunks, Loaded, OwnImages};
+use manager::features::images::{ByteChunks, Loaded, OwnImages};
 use proto::model::Platform;
 use proto::requests::Blob;
 use proto::with_causes;

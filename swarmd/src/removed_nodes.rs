@@ -1,6 +1,6 @@
 //! Closes the connections of nodes that were removed from the swarm, and of managers that have become workers.
 //!
-//! Each call is checked when it begins (`manager::security::access`). This ends the calls that have begun before.
+//! Each call is checked when it begins (`manager::api::access`). This ends the calls that have begun before.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -225,7 +225,7 @@ async fn request_join(dialer: &Dialer, own: &str, addr: &str) -> Result<(), Erro
                 Code::FailedPrecondition | Code::InvalidArgument | Code::PermissionDenied | Code::NotFound
             );
             let removal = (status.code() == Code::PermissionDenied).then(|| {
-                let is_removed = status.metadata().contains_key(manager::security::access::REMOVED);
+                let is_removed = status.metadata().contains_key(manager::api::access::REMOVED);
                 if is_removed { Removal::FromSwarm } else { Removal::FromManagers }
             });
             Err(Error::Join { reason: identity::dial::explain(&status), refused, removal })

@@ -122,7 +122,7 @@ pub fn describe(backup: &Backup, passphrase: &str) -> InspectSnapshotResponse {
         services: count(view.services().len()),
         tasks: count(view.tasks().len()),
         networks: count(view.networks().len()),
-        contents: manager::recovery::contents(view, passphrase),
+        contents: manager::features::copies::recovery::contents(view, passphrase),
     }
 }
 

@@ -1,21 +1,39 @@
-//! The rule that files do not import each other in a circle.
+//! The rule that files do not import each other in a circle, and the search for circles.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use crate::modules::Import;
-use crate::source::Segments;
 
 /// The swarm's objects refer to each other, such as a task and the data that it keeps in volumes.
 const EXEMPT_DIRECTORY: &str = "proto/src/model";
 
 const REMEDY: &str = "Move what these files share into a file that imports none of them.";
 
-type ImportsByModule<'a> = BTreeMap<&'a Segments, Vec<&'a Import<'a>>>;
+/// An import, seen as a dependency between its own modules or between modules around them.
+#[derive(Clone, Copy)]
+pub struct Arrow<'a> {
+    pub from: &'a [String],
+    pub to: &'a [String],
+    pub import: &'a Import<'a>,
+}
+
+type ArrowsByModule<'a> = BTreeMap<&'a [String], Vec<Arrow<'a>>>;
 
 pub fn check(imports: &[Import<'_>]) -> Vec<String> {
-    let mut by_module = ImportsByModule::new();
-    for import in imports.iter().filter(|import| !is_exempt(import)) {
-        by_module.entry(&import.from.name).or_default().push(import);
+    let checked = imports.iter().filter(|import| !is_exempt(import));
+    let circles = find(checked.map(|import| Arrow { from: &import.from.name, to: &import.to.name, import }));
+    circles.iter().map(|steps| format!("Files import each other in a circle:\n  {steps}\n{REMEDY}")).collect()
+}
+
+fn is_exempt(import: &Import<'_>) -> bool {
+    import.from.file.starts_with(EXEMPT_DIRECTORY) && import.to.file.starts_with(EXEMPT_DIRECTORY)
+}
+
+/// Returns the imports of each circle, one a line.
+pub fn find<'a>(arrows: impl Iterator<Item = Arrow<'a>>) -> Vec<String> {
+    let mut by_module = ArrowsByModule::new();
+    for arrow in arrows {
+        by_module.entry(arrow.from).or_default().push(arrow);
     }
 
     let mut circles = Vec::from_iter(by_module.keys().filter_map(|start| shortest_circle(&by_module, start)));
@@ -23,39 +41,33 @@ pub fn check(imports: &[Import<'_>]) -> Vec<String> {
 
     // One wrong import may close many circles, and the shortest one shows it best.
     let mut reported = BTreeSet::new();
-    let mut messages = Vec::new();
+    let mut found = Vec::new();
     for circle in circles {
-        let members = BTreeSet::from_iter(circle.iter().map(|import| &import.from.name));
+        let members = BTreeSet::from_iter(circle.iter().map(|arrow| arrow.from));
         if reported.is_disjoint(&members) {
             reported.extend(members);
-            let steps = Vec::from_iter(circle.iter().map(ToString::to_string)).join("\n  ");
-            messages.push(format!("Files import each other in a circle:\n  {steps}\n{REMEDY}"));
+            found.push(Vec::from_iter(circle.iter().map(|arrow| arrow.import.to_string())).join("\n  "));
         }
     }
-    messages
+    found
 }
 
-fn is_exempt(import: &Import<'_>) -> bool {
-    import.from.file.starts_with(EXEMPT_DIRECTORY) && import.to.file.starts_with(EXEMPT_DIRECTORY)
-}
-
-/// Searches breadth first for a chain of imports that leads back to `start`.
-fn shortest_circle<'a>(by_module: &ImportsByModule<'a>, start: &'a Segments) -> Option<Vec<&'a Import<'a>>> {
+/// Searches breadth first for a chain of arrows that leads back to `start`.
+fn shortest_circle<'a>(by_module: &ArrowsByModule<'a>, start: &'a [String]) -> Option<Vec<Arrow<'a>>> {
     let mut reached = BTreeSet::new();
     let mut queue = VecDeque::from([(start, Vec::new())]);
 
     while let Some((module, chain)) = queue.pop_front() {
-        for &import in by_module.get(module).into_iter().flatten() {
-            let next = &import.to.name;
-            if !reached.insert(next) {
+        for &arrow in by_module.get(module).into_iter().flatten() {
+            if !reached.insert(arrow.to) {
                 continue;
             }
 
-            let chain = [chain.as_slice(), &[import]].concat();
-            if next == start {
+            let chain = [chain.as_slice(), &[arrow]].concat();
+            if arrow.to == start {
                 return Some(chain);
             }
-            queue.push_back((next, chain));
+            queue.push_back((arrow.to, chain));
         }
     }
     None

@@ -2,11 +2,12 @@
 //! `docs/internals/architecture.md`.
 //!
 //! `source` reads the paths that one file names, and `modules` resolves them to other files of the crate.
-//! `circles` and `loops` each check one rule. A test of this crate applies both to the workspace.
+//! `circles`, `floors` and `loops` each check one rule. A test of this crate applies them to the workspace.
 //!
 //! Only paths count as imports. A method call does not, nor does code that exists only for tests.
 
 mod circles;
+mod floors;
 mod loops;
 mod modules;
 mod source;
@@ -23,5 +24,5 @@ pub fn check(root: &Path, read: &impl Fn(&Path) -> io::Result<String>) -> io::Re
     let modules = Modules::load(root, read)?;
     let imports = modules.imports();
 
-    Ok([circles::check(&imports), loops::check(&modules, &imports)].concat())
+    Ok([circles::check(&imports), floors::check(&imports), loops::check(&modules, &imports)].concat())
 }

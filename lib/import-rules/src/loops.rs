@@ -9,10 +9,10 @@ const LOOP_TRAITS: [&str; 2] = ["Reconciler", "Executor"];
 const LOOP_CONTEXT: &str = "LeaderContext";
 
 /// The modules that drive and start the loops.
-const WIRING: [&str; 4] = ["loops::reconcile", "loops::operation", "loops::leader", "services"];
+const WIRING: [&str; 4] = ["infra::reconcile", "infra::operation", "control::leader", "assembly"];
 
 const REMEDY: &str = "Loops meet only in the store. Move the shared rule out of the loop, for example to \
-                      manager/src/tasks or manager/src/objects.";
+                      manager/src/rules.";
 
 pub fn check(modules: &Modules, imports: &[Import<'_>]) -> Vec<String> {
     let loops = Vec::from_iter(modules.iter().filter(|module| is_loop(module)));

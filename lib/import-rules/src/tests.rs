@@ -38,16 +38,20 @@ fn crate_roots(directory: &Path) -> Vec<PathBuf> {
 
 /// Checks a crate whose root declares the given top-level files.
 fn violations(files: &[(&str, &str)]) -> Vec<String> {
+    violations_in(Path::new(""), files)
+}
+
+fn violations_in(directory: &Path, files: &[(&str, &str)]) -> Vec<String> {
     let modules = files.iter().map(|(name, _)| name.trim_end_matches(".rs"));
     let root =
         String::from_iter(modules.filter(|name| !name.contains('/')).map(|name| format!("mod {name};")));
     let files = [files, &[("lib.rs", &root)]].concat();
 
-    let read = |file: &Path| match files.iter().find(|(name, _)| Path::new(name) == file) {
+    let read = |file: &Path| match files.iter().find(|(name, _)| directory.join(name) == file) {
         Some((_, text)) => Ok(text.to_string()),
         None => Err(io::ErrorKind::NotFound.into()),
     };
-    check(Path::new("lib.rs"), &read).unwrap()
+    check(&directory.join("lib.rs"), &read).unwrap()
 }
 
 #[test]
@@ -132,6 +136,30 @@ fn only_the_wiring_imports_a_loop() {
         ])
     };
 
-    assert!(imported_by("services.rs").is_empty());
+    assert!(imported_by("assembly.rs").is_empty());
     assert_eq!(imported_by("api.rs").len(), 1);
+}
+
+#[test]
+fn the_managers_imports_lead_to_lower_floors() {
+    for (from, to, count) in [("api", "rules", 0), ("rules", "api", 1), ("annex", "rules", 1)] {
+        let files = [(&*format!("{from}.rs"), &*format!("use crate::{to}::X;")), (&*format!("{to}.rs"), "")];
+        assert_eq!(violations_in(Path::new("manager/src"), &files).len(), count, "{from} to {to}");
+    }
+}
+
+#[test]
+fn the_managers_folders_form_no_circle_through_different_files() {
+    let files = [
+        ("features.rs", "mod a; mod b;"),
+        ("features/a.rs", "mod rules; mod service;"),
+        ("features/a/rules.rs", ""),
+        ("features/a/service.rs", "use crate::features::b::B;"),
+        ("features/b.rs", "use super::a::rules::f;"),
+    ];
+
+    let found = violations_in(Path::new("manager/src"), &files);
+    let [message] = &found[..] else { panic!("{found:?}") };
+    assert!(message.starts_with("Folders import each other in a circle"), "{message}");
+    assert!(violations(&files).is_empty(), "the rule holds only in the manager");
 }

@@ -20,7 +20,7 @@ use tonic::Request;
 
 pub(super) use self::executable::Executables;
 use crate::error::Error;
-use crate::objects::capabilities::needs;
+use crate::rules::capabilities::needs;
 
 /// The sender of a request.
 #[derive(Clone, Copy, Debug)]

@@ -18,13 +18,13 @@ use super::clients::Client;
 use super::filter::common;
 use super::{Control, write};
 use crate::error::{Error, status};
-use crate::network::routes::{acme_secrets, default_certificate};
-use crate::network::underlay;
-use crate::objects::capabilities;
-use crate::objects::edit::task_policy;
-use crate::objects::validate::{self, limits};
-use crate::security::ca::join_token;
-use crate::security::ca::settings::{self, NextRoot};
+use crate::features::ca::join_token;
+use crate::features::ca::settings::{self, NextRoot};
+use crate::features::network::underlay;
+use crate::rules::capabilities;
+use crate::rules::edit::task_policy;
+use crate::rules::routes::{acme_secrets, default_certificate};
+use crate::rules::validate::{self, limits};
 
 /// A root certificate that an operator gives must still be valid for a year, as in Docker.
 const MIN_ROOT_LIFETIME: Duration = Duration::from_secs(365 * 24 * 3600);

@@ -17,7 +17,7 @@ use super::filter::CommonFilters;
 use super::request_id::RequestId;
 use super::{Control, write};
 use crate::error::{Error, status};
-use crate::objects::{capabilities, edit, validate};
+use crate::rules::{capabilities, edit, validate};
 
 /// Converts a version for a client.
 fn shown<M: for<'a> From<&'a DataObject>>(version: &DataObject, with_data: bool) -> M {

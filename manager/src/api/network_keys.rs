@@ -8,9 +8,9 @@ use proto::network::{RotateRequest, RotateResponse};
 use tonic::{Request, Response, Status};
 
 use super::Control;
-use crate::cluster::store_wait::until_found;
 use crate::error::{Error, status};
-use crate::security::access::caller;
+use crate::infra::caller;
+use crate::infra::store_wait::until_found;
 
 /// A call waits for the rotation twice as long as its three phases take at most.
 const ROTATION_TIMEOUT: Duration = Duration::from_secs(180);

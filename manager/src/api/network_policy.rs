@@ -7,8 +7,8 @@ use tonic::{Request, Response, Status};
 
 use super::Control;
 use crate::error::{Error, status};
-use crate::objects::edit::policy;
-use crate::security::access::caller;
+use crate::infra::caller;
+use crate::rules::edit::policy;
 
 #[compile_once::async_trait]
 impl Policies for Control {

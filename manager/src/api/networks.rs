@@ -17,10 +17,9 @@ use super::filter::common;
 use super::request_id::RequestId;
 use super::{Control, write};
 use crate::error::{Error, status};
-use crate::objects::edit::network::is_about_to_be_unused;
-use crate::objects::edit::{self};
-use crate::objects::published_ports::ingress;
-use crate::objects::{capabilities, validate};
+use crate::rules::edit::network::is_about_to_be_unused;
+use crate::rules::published_ports::ingress;
+use crate::rules::{capabilities, edit, validate};
 
 /// The most lost tasks that one entry of the log gives up, if they do not all fit into one.
 const MAX_TASKS_PER_ENTRY: usize = 2000;

@@ -14,12 +14,12 @@ use tonic::Status;
 use super::filter::{common, has_labels, matches_any};
 use super::{Control, page, quorum};
 use crate::error::{Error, status};
-use crate::objects::capabilities;
-use crate::objects::orphaned_task::orphan_all;
-use crate::objects::validate::{self, limits};
-use crate::recovery::losses;
-use crate::security::ca::Ca;
-use crate::volumes::operations::drain;
+use crate::features::ca::Ca;
+use crate::features::copies::operations::drain;
+use crate::rules::capabilities;
+use crate::rules::tasks::orphaned_task::orphan_all;
+use crate::rules::validate::{self, limits};
+use crate::rules::volumes::losses;
 
 pub(super) async fn get(api: &Control, request: GetNodeRequest) -> Result<GetNodeResponse, Status> {
     let members = api.managers.status().await;

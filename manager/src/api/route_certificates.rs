@@ -12,12 +12,12 @@ use tonic::{Request, Response, Status};
 
 use super::Control;
 use crate::error::{Error, status};
-use crate::network::routes::internal_ca;
-use crate::network::routes::renewals::{self, Refusal};
-use crate::network::routes::settings::wall_time;
-use crate::objects::capabilities;
-use crate::objects::validate::limits;
-use crate::security::access::caller;
+use crate::features::network::routes::internal_ca;
+use crate::features::network::routes::renewals::{self, Refusal};
+use crate::infra::caller;
+use crate::rules::capabilities;
+use crate::rules::routes::settings::wall_time;
+use crate::rules::validate::limits;
 
 /// Each host name rewrites its certificate, and an entry of the log has a limited size.
 const HOSTS_PER_TRANSACTION: usize = 16;

@@ -7,8 +7,8 @@ use tonic::Status;
 
 use super::Control;
 use crate::error::{Error, status};
-use crate::objects::edit;
-use crate::objects::validate::limits;
+use crate::rules::edit;
+use crate::rules::validate::limits;
 
 pub(super) async fn set(
     api: &Control,

@@ -10,10 +10,10 @@ use tonic::Status;
 
 use super::Control;
 use crate::error::{Error, enumerate, status};
-use crate::network::routes::shares::fraction;
-use crate::network::routes::status::is_served;
-use crate::objects::edit;
-use crate::objects::validate::limits;
+use crate::features::network::routes::status::is_served;
+use crate::rules::edit;
+use crate::rules::routes::shares::fraction;
+use crate::rules::validate::limits;
 
 pub(super) async fn set(
     api: &Control,

@@ -1,12 +1,11 @@
 //! Creates, lists, changes and removes services.
 
-mod rebalance;
+pub(crate) mod rebalance;
 
 use std::collections::HashSet;
 use std::sync::Arc;
 
-use proto::model::{Service, ServiceId, ServiceSpec, Task, TaskState};
-use proto::wire::list_service_statuses_response::ServiceStatus;
+use proto::model::{Service, ServiceId, ServiceSpec, Task};
 use proto::wire::update_service_request::Rollback;
 use proto::wire::{
     CreateServiceRequest, CreateServiceResponse, GetServiceRequest, GetServiceResponse,
@@ -22,12 +21,12 @@ use super::filter::{common, matches_any};
 use super::request_id::RequestId;
 use super::{Control, page, write};
 use crate::error::{Error, status};
-use crate::objects::edit::service::protections::RouteTransition;
-use crate::objects::edit::service::warnings;
-use crate::objects::edit::{self};
-use crate::objects::validate::{self, limits};
-use crate::stacks::{check_data_is_settled, check_may_start};
-use crate::tasks::count;
+use crate::features::stacks::{check_data_is_settled, check_may_start};
+use crate::rules::edit;
+use crate::rules::edit::service::protections::RouteTransition;
+use crate::rules::edit::service::warnings;
+use crate::rules::tasks::count::service_status;
+use crate::rules::validate::{self, limits};
 
 /// The only runtime of tasks. Filters may ask for it.
 pub(super) const RUNTIME: &str = "container";
@@ -181,27 +180,6 @@ fn surplus_ids(tables: &Tables, ids: &[String]) -> usize {
     let known: HashSet<&String> =
         ids.iter().filter(|id| tables.service(&id.as_str().into()).is_some()).collect();
     ids.len() - known.len()
-}
-
-pub(crate) fn service_status(tables: &Tables, service_id: String) -> ServiceStatus {
-    let id = ServiceId::from(service_id.as_str());
-    let service = tables.service(&id);
-    let desired_tasks = service.map_or(0, |service| count::desired_tasks(tables, service));
-    let present_run = service.and_then(|service| service.job_status.as_ref()).map(|job| job.iteration);
-    let mut status = ServiceStatus { service_id, desired_tasks, running_tasks: 0, completed_tasks: 0 };
-    if let Some(service) = service.filter(|service| !service.spec.mode.is_job()) {
-        return ServiceStatus { running_tasks: count::running_tasks(tables, service), ..status };
-    }
-    for task in tables.tasks().by_service(&id) {
-        match (task.status.state, task.desired) {
-            (TaskState::Running, TaskState::Running | TaskState::Complete) => status.running_tasks += 1,
-            (TaskState::Complete, _) if present_run == Some(task.job_iteration) => {
-                status.completed_tasks += 1;
-            }
-            _ => {}
-        }
-    }
-    status
 }
 
 fn find<'a>(tables: &'a Tables, id: &str) -> Result<&'a Arc<Service>, Error> {

@@ -12,8 +12,8 @@ use super::request_id::RequestId;
 use super::stacks::{Examined, examine};
 use super::{Control, write};
 use crate::error::{Error, status};
-use crate::objects::validate::limits;
-use crate::stacks;
+use crate::features::stacks;
+use crate::rules::validate::limits;
 
 /// Changes the named services of a stack, and returns those whose progress counts.
 type Command = fn(&mut Transaction, &str, &[String]) -> Result<Vec<String>, Error>;

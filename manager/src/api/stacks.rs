@@ -15,12 +15,12 @@ use tonic::Status;
 use super::clients::Client;
 use super::{Control, write};
 use crate::error::{Error, status};
-use crate::objects::edit::service::protections::RouteTransition;
-use crate::objects::validate;
-use crate::stacks::volumes::folders;
-use crate::stacks::{self, Options, Outcome, Premises};
-use crate::volumes::removal;
-use crate::volumes::survey::{Questions, Survey};
+use crate::features::copies::inventory::survey::{Questions, Survey};
+use crate::features::stacks::volumes::folders;
+use crate::features::stacks::{self, Options, Outcome, Premises};
+use crate::features::volumes::removal;
+use crate::rules::edit::service::protections::RouteTransition;
+use crate::rules::validate;
 
 /// A valid request, with what the nodes have said about its data.
 pub(super) struct Examined {

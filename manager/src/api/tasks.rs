@@ -15,7 +15,7 @@ use super::filter::{common, matches_any};
 use super::services::{RUNTIME, is_up_to_date};
 use super::{Control, page};
 use crate::error::{Error, status};
-use crate::tasks::wait_reason::wait_reasons_of;
+use crate::rules::tasks::wait_reason::wait_reasons_of;
 
 pub(super) async fn get(
     api: &Control,

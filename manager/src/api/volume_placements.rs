@@ -10,9 +10,9 @@ use tonic::Status;
 
 use super::Control;
 use crate::error::{Error, status};
-use crate::volumes::affinity::{self, Affinity};
-use crate::volumes::operations::lifecycle;
-use crate::volumes::{disks, edit, listing};
+use crate::features::copies::operations::lifecycle;
+use crate::rules::volumes::affinity::{self, Affinity};
+use crate::rules::volumes::{disks, edit, listing};
 
 pub(super) async fn list(
     api: &Control,

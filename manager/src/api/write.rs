@@ -4,7 +4,7 @@ use raft_store::{Actor, Kind, ObjectId, Store, Tables, Transaction, UpdateError,
 use tonic::Status;
 
 use crate::error::{Error, status};
-use crate::objects::published_ports::Attempt;
+use crate::rules::published_ports::Attempt;
 
 /// The attempts to write while other requests take the same ports, create the ingress network, or change the same secret.
 const MAX_ATTEMPTS: u128 = 10;

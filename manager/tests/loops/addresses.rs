@@ -1,9 +1,9 @@
 //! Subnets of several families and pools, addresses that users choose, and that whatever happens no address or
 //! identifier is in use twice or leaked.
 
-use manager::loops::allocator::Allocator;
-use manager::loops::orchestrator::Orchestrator;
-use manager::loops::reaper::Reaper;
+use manager::control::allocator::Allocator;
+use manager::control::orchestrator::Orchestrator;
+use manager::control::reaper::Reaper;
 use proptest::prelude::*;
 use proto::model::*;
 

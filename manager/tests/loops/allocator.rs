@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use manager::loops::allocator::Allocator;
-use manager::loops::orchestrator::Orchestrator;
+use manager::control::allocator::Allocator;
+use manager::control::orchestrator::Orchestrator;
 use proto::model::*;
 
 use crate::support::*;

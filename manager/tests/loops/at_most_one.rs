@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use manager::tasks::convergence::{Convergence, convergence};
-use manager::tasks::wait_reason::wait_reasons;
+use manager::rules::tasks::convergence::{Convergence, convergence};
+use manager::rules::tasks::wait_reason::wait_reasons;
 use proto::model::*;
 use tokio::time::advance;
 

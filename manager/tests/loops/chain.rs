@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use manager::loops::leader;
+use manager::control::leader;
 use proto::model::*;
 use raft_store::{Actor, Leadership, RaftId, Store, Tables, Term};
 use tokio::task::JoinSet;

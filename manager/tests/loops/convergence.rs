@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::SystemTime;
 
-use manager::tasks::convergence::{Convergence, settled_convergence};
+use manager::rules::tasks::convergence::{Convergence, settled_convergence};
 use proto::model::*;
 use tokio::time::advance;
 

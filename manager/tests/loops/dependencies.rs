@@ -1,6 +1,6 @@
 //! The orchestrator holds tasks back until the dependencies of their service are met.
 
-use manager::tasks::wait_reason::wait_reasons;
+use manager::rules::tasks::wait_reason::wait_reasons;
 use proto::model::*;
 
 use crate::simulation::EXITS;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, SystemTime};
 
-use manager::loops::reconcile::{self, LeaderContext, Plan, Reconciler, WorkItems};
+use manager::infra::reconcile::{self, LeaderContext, Plan, Reconciler, WorkItems};
 use proto::Clock;
 use proto::model::*;
 use raft_store::{Change, Object, Store, Tables, Term, Transaction};

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use manager::tasks::wait_reason::wait_reasons;
+use manager::rules::tasks::wait_reason::wait_reasons;
 use proto::model::*;
 use tokio::time::advance;
 

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use manager::tasks::convergence::{Convergence, settled_convergence};
+use manager::rules::tasks::convergence::{Convergence, settled_convergence};
 use proto::model::*;
 
 use crate::support::*;

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use manager::stacks::{self, Options, Outcome, Rollouts};
+use manager::features::stacks::{self, Options, Outcome, Rollouts};
 use proto::model::*;
 use raft_store::Transaction;
 use tokio::time::advance;

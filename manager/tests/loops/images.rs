@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use manager::images::{self, Holders, Pushed};
+use manager::features::images::{self, Holders, Pushed};
 use proto::model::*;
 use tokio::time::advance;
 

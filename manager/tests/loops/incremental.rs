@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use manager::loops::allocator::Allocator;
-use manager::loops::orchestrator::Orchestrator;
-use manager::loops::reaper::Reaper;
-use manager::loops::scheduler::Scheduler;
+use manager::control::allocator::Allocator;
+use manager::control::orchestrator::Orchestrator;
+use manager::control::reaper::Reaper;
+use manager::control::scheduler::Scheduler;
 use proptest::prelude::*;
 use proptest::sample::{Index, select};
 use proto::model::*;

@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use manager::loops::orchestrator::Orchestrator;
-use manager::loops::reconcile::Reconciler;
-use manager::tasks::count::desired_tasks;
-use manager::tasks::wait_reason::wait_reasons;
+use manager::control::orchestrator::Orchestrator;
+use manager::infra::reconcile::Reconciler;
+use manager::rules::tasks::count::desired_tasks;
+use manager::rules::tasks::wait_reason::wait_reasons;
 use proptest::prelude::*;
 use proto::model::*;
 

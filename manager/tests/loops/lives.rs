@@ -5,8 +5,8 @@ mod machines;
 mod plans;
 mod project;
 
-use manager::stacks::{self, Options, Outcome, Premises, Rollouts};
-use manager::volumes::Records;
+use manager::features::stacks::{self, Options, Outcome, Premises, Rollouts};
+use manager::features::volumes::Records;
 use proto::model::*;
 use proto::volume::planned::State;
 use raft_store::{Actor, Transaction};

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use manager::loops::allocator::Allocator;
-use manager::loops::orchestrator::Orchestrator;
-use manager::loops::reaper::Reaper;
-use manager::loops::scheduler::Scheduler;
+use manager::control::allocator::Allocator;
+use manager::control::orchestrator::Orchestrator;
+use manager::control::reaper::Reaper;
+use manager::control::scheduler::Scheduler;
 use proto::model::*;
 
 use crate::support::*;
@@ -167,7 +167,7 @@ async fn tasks_of_a_removed_node_are_orphaned_and_removed() {
     let orphan = world.actions(&Reaper);
     world
         .write(|tx| {
-            use manager::loops::reconcile::Reconciler;
+            use manager::infra::reconcile::Reconciler;
             orphan.iter().for_each(|action| Reaper.apply(action, now, tx));
         })
         .await;

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use manager::loops::allocator::Allocator;
-use manager::loops::orchestrator::Orchestrator;
-use manager::loops::scheduler::Scheduler;
+use manager::control::allocator::Allocator;
+use manager::control::orchestrator::Orchestrator;
+use manager::control::scheduler::Scheduler;
 use proto::model::*;
 
 use crate::support::*;

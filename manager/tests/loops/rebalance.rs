@@ -105,7 +105,7 @@ async fn a_moved_task_that_fails_ends_the_rebalance_and_the_old_one_stays() {
 async fn a_move_that_finds_no_room_ends_the_rebalance() {
     let world = uneven(2, 2, |web| task_spec_of(web).reservations.memory_bytes = 1 << 30).await;
     request(&world).await;
-    world.settle(&manager::loops::orchestrator::Orchestrator).await;
+    world.settle(&manager::control::orchestrator::Orchestrator).await;
     world.change_node("n2", |node| node.description.as_mut().unwrap().memory_bytes = 0).await;
     world.work().await;
     assert!(end(&world).unwrap().contains("insufficient memory"));

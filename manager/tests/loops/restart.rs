@@ -1,8 +1,8 @@
 //! The restart policy: whether and when an ended task is replaced.
 
-use manager::loops::orchestrator::Orchestrator;
-use manager::loops::reaper::Reaper;
-use manager::tasks::wait_reason::wait_reasons;
+use manager::control::orchestrator::Orchestrator;
+use manager::control::reaper::Reaper;
+use manager::rules::tasks::wait_reason::wait_reasons;
 use proto::model::*;
 use tokio::time::advance;
 

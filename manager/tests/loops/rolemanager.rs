@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use manager::cluster::node_status::manager_status;
-use manager::loops::reconcile::LeaderContext;
-use manager::loops::rolemanager::{self, Action, RaftGroup, plan};
+use manager::control::rolemanager::{self, Action, RaftGroup, plan};
+use manager::features::cluster::node_status::manager_status;
+use manager::infra::reconcile::LeaderContext;
 use parking_lot::Mutex;
 use proto::model::*;
 use raft_store::{Member, RaftId, Term};

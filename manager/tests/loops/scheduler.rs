@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use manager::loops::allocator::Allocator;
-use manager::loops::orchestrator::Orchestrator;
-use manager::loops::reconcile::Reconciler as _;
-use manager::loops::scheduler::Scheduler;
+use manager::control::allocator::Allocator;
+use manager::control::orchestrator::Orchestrator;
+use manager::control::scheduler::Scheduler;
+use manager::infra::reconcile::Reconciler as _;
 use proto::model::*;
 
 use crate::support::*;

@@ -1,7 +1,7 @@
 //! Jobs that run at the times of their schedules.
 
-use manager::loops::orchestrator::Orchestrator;
-use manager::loops::reconcile::{Reconciler, WorkItems};
+use manager::control::orchestrator::Orchestrator;
+use manager::infra::reconcile::{Reconciler, WorkItems};
 use proto::model::*;
 use tokio::time::advance;
 

@@ -5,11 +5,11 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Instant;
 
-use manager::loops::allocator::{self, Allocator};
-use manager::loops::orchestrator::Orchestrator;
-use manager::loops::reaper::Reaper;
-use manager::loops::reconcile::{Reconciler, WorkItems};
-use manager::loops::scheduler::Scheduler;
+use manager::control::allocator::{self, Allocator};
+use manager::control::orchestrator::Orchestrator;
+use manager::control::reaper::Reaper;
+use manager::control::scheduler::Scheduler;
+use manager::infra::reconcile::{Reconciler, WorkItems};
 use proto::model::*;
 
 use crate::support::*;

@@ -4,7 +4,7 @@ mod environment;
 
 use std::sync::Arc;
 
-use manager::stacks::{self, OneOffReaper, Options, Rollouts};
+use manager::features::stacks::{self, OneOffReaper, Options, Rollouts};
 use proto::model::*;
 use proto::stack::{CreateOneOffRequest, ProjectName};
 use raft_store::Transaction;

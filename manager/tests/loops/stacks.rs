@@ -3,7 +3,7 @@
 mod reservations;
 mod switches;
 
-use manager::stacks::{self, Options, Outcome, Premises, Rollouts};
+use manager::features::stacks::{self, Options, Outcome, Premises, Rollouts};
 use proto::model::*;
 use raft_store::Transaction;
 use tokio::time::advance;

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use manager::loops::orchestrator::{IncrementalOrchestrator, Orchestrator};
-use manager::loops::reconcile::{Plan, Reconciler, WorkItems};
+use manager::control::orchestrator::{IncrementalOrchestrator, Orchestrator};
+use manager::infra::reconcile::{Plan, Reconciler, WorkItems};
 use proto::Clock;
 use proto::capabilities::{self, Capabilities};
 use proto::model::*;

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use manager::loops::allocator::Allocator;
-use manager::loops::orchestrator::Orchestrator;
-use manager::loops::scheduler::Scheduler;
+use manager::control::allocator::Allocator;
+use manager::control::orchestrator::Orchestrator;
+use manager::control::scheduler::Scheduler;
 use proto::model::Sensitive;
 use proto::model::*;
 use tokio::time::advance;

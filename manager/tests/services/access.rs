@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use manager::security::access::{Callers, Membership, paths, rule};
+use manager::api::access::{Callers, Membership, paths, rule};
 use proto::network::WatchRequest;
 use proto::network::directory_client::DirectoryClient;
 use proto::wire::ca_client::CaClient;

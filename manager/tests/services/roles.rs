@@ -13,9 +13,9 @@ mod stacks;
 
 use std::sync::Arc;
 
-use manager::loops::reconcile::{Reconciler as _, WorkItems};
-use manager::security::access::paths;
-use manager::stacks::Rollouts;
+use manager::api::access::paths;
+use manager::features::stacks::Rollouts;
+use manager::infra::reconcile::{Reconciler as _, WorkItems};
 use proto::account::accounts_client::AccountsClient;
 use proto::account::{CreateTokenRequest, Grant, ListAuditRequest, Role};
 use proto::model::*;

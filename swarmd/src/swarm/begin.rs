@@ -6,7 +6,7 @@ use std::time::{Duration, SystemTime};
 use engine::Containers;
 use identity::bootstrap::Join;
 use identity::{Credentials, Dialer, JoinToken, RootCa, Subject, UnlockKey, issuance};
-use manager::cluster::{FirstNode, Init, NetworkDefaults};
+use manager::features::cluster::{FirstNode, Init, NetworkDefaults};
 use proto::local::{InitRequest, JoinRequest};
 use proto::model::{Availability, ClusterId, ClusterSpec, NodeId, Role};
 use proto::raft::IdentifyRequest;
@@ -105,9 +105,8 @@ impl InitSettings {
     fn read(request: InitRequest) -> Result<Self, Error> {
         let too_large = |field, value: u32| Error::Invalid { field, reason: format!("{value} is too large") };
         let mut spec = request.spec.unwrap_or_default();
-        spec.annotations.get_or_insert_default().name =
-            manager::objects::validate::DEFAULT_CLUSTER_NAME.into();
-        let spec = manager::objects::validate::cluster(Some(spec))?;
+        spec.annotations.get_or_insert_default().name = manager::rules::validate::DEFAULT_CLUSTER_NAME.into();
+        let spec = manager::rules::validate::cluster(Some(spec))?;
         if !spec.ca.external.is_empty() {
             let reason = "a new swarm begins with a root of its own, for which no external CA can sign: change to its \
                           root afterwards";
@@ -165,7 +164,7 @@ async fn create(context: &Arc<Context>, record: Record, settings: InitSettings) 
         };
         let (cluster, spec, network) = (subject.cluster, settings.spec, settings.network);
         let init = Init { cluster, spec, root_ca: &root_ca, unlock_key, network, node: first };
-        store.bootstrap(manager::cluster::create(init)?).await?;
+        store.bootstrap(manager::features::cluster::create(init)?).await?;
         record::save(&context.settings.data_root, &record)?;
         failpoint::reached("init: certificate");
         Ok(context.certificates.save(&identity, &root)?)

@@ -1,9 +1,9 @@
 //! Makes this manager the only one of its swarm, after the others were lost (`swarm init --force-new-cluster`).
 //!
 //! The others are demoted in the same entry of the store that makes this one the only member
-//! (`manager::cluster::force_new_cluster`), so no crash leaves a swarm that waits for lost managers.
+//! (`manager::features::copies::recovery::force_new_cluster`), so no crash leaves a swarm that waits for lost managers.
 
-use manager::cluster::force_new_cluster;
+use manager::features::copies::recovery::force_new_cluster;
 use proto::local::{ChangeAddrRequest, InitRequest};
 use proto::model::Role;
 use raft_store::Store;

@@ -1,13 +1,14 @@
 //! Creates a swarm from a snapshot, with this node as its only manager.
 //!
-//! The managers of the old swarm are demoted in the store's first entry (`manager::cluster::force_new_cluster`), so no
+//! The managers of the old swarm are demoted in the store's first entry (`manager::features::copies::recovery::force_new_cluster`), so no
 //! crash leaves a swarm that waits for them.
 
 use std::sync::Arc;
 use std::time::SystemTime;
 
 use identity::{Credentials, Signers, UnlockKey};
-use manager::cluster::{FirstNode, force_new_cluster};
+use manager::features::cluster::FirstNode;
+use manager::features::copies::recovery::force_new_cluster;
 use manager::manager_certificate;
 use netdriver::Netdriver;
 use proto::Clock;
@@ -74,7 +75,7 @@ async fn restore(context: &Arc<Context>, settings: RestoreSettings, backup: Back
     Store::restore(&store_options(&local_node), backup, move |tx, raft_id| {
         let first = FirstNode { id: node, availability, raft_id, addr, certificate };
         match recovery {
-            Some(recovery) => manager::recovery::begin(tx, first, &hostname, recovery),
+            Some(recovery) => manager::features::copies::recovery::begin(tx, first, &hostname, recovery),
             None => force_new_cluster::replace_managers(tx, first, &hostname),
         }
     })?;

@@ -1,4 +1,4 @@
-//! `backup recover`: brings a lost swarm back on empty machines. See `docs/internals/recovery.md`.
+//! `backup recover`: brings a lost swarm back on empty machines. See `docs/internals/backups.md#recovery`.
 //!
 //! Invariant: nothing changes until the state has been downloaded and read, and each later step can be repeated.
 

@@ -11,7 +11,8 @@ use std::time::{Duration, SystemTime};
 
 use identity::{Connection, Peer, RootCa, Signers};
 use manager::Manager;
-use manager::cluster::{FirstNode, Init, NetworkDefaults, force_new_cluster};
+use manager::features::cluster::{FirstNode, Init, NetworkDefaults};
+use manager::features::copies::recovery::force_new_cluster;
 use proto::Clock;
 use proto::model::{self, Availability, ClusterSpec, NodeId, NodeSpec, NodeStatus, Role};
 use raft_store::{Actor, Leadership, Object, Store, Term, Transaction, View};
@@ -252,7 +253,7 @@ fn first_objects(machines: &BTreeMap<Node, Machine>) -> Vec<Object> {
         network: NetworkDefaults::default(),
         node: first_node(machines[&MANAGER].id.clone()),
     };
-    let mut objects = manager::cluster::create(init).unwrap();
+    let mut objects = manager::features::cluster::create(init).unwrap();
 
     let Some(Object::Node(manager)) = objects.last().cloned() else { panic!("the node comes last") };
     objects.extend(WORKERS.map(|node| {

@@ -1,6 +1,6 @@
 //! A worker is cut off from the others: its tasks soon run elsewhere, and its return disturbs nothing.
 //!
-//! The tests of `manager::nodes::liveness` prove when a node is given up. These stories show what follows.
+//! The tests of `manager::infra::nodes::liveness` prove when a node is given up. These stories show what follows.
 
 use std::time::Duration;
 

@@ -20,8 +20,8 @@ macro_rules! calls {
             use crate::api::data::{self, shown};
             use crate::api::filter::common;
             use crate::api::{Control, RequestId};
-            use crate::network::routes::certificate_secrets::update_warning;
-            use crate::objects::validate;
+            use crate::rules::routes::certificate_secrets::update_warning;
+            use crate::rules::validate;
 
             pub async fn get(api: &Control, request: $get) -> Result<$got, Status> {
                 let view = api.store.view();

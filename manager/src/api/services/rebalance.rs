@@ -11,9 +11,9 @@ use tonic::Status;
 use crate::api::Control;
 use crate::api::clients::Client;
 use crate::error::{Error, status};
-use crate::objects::capabilities;
-use crate::objects::placement::moves::{self, Move};
-use crate::tasks::update_state::is_updating;
+use crate::rules::capabilities;
+use crate::rules::placement::moves::{self, Move};
+use crate::rules::tasks::update_state::is_updating;
 
 pub(in crate::api) async fn rebalance(
     api: &Control,

@@ -2,8 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use manager::volumes::survey::{Questions, Survey};
-use manager::volumes::{edit, reports, restored};
+use manager::features::copies::inventory::survey::{Questions, Survey};
+use manager::features::copies::recovery::restored;
+use manager::rules::volumes::{edit, reports};
 use proto::model::*;
 use proto::volume::{Holding, InventoryItem, Report};
 use raft_store::Tables;

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use manager::stacks::{self, Options, Outcome};
+use manager::features::stacks::{self, Options, Outcome};
 use proto::model::*;
 use proto::volume::Planned;
 use proto::volume::planned::State;

@@ -1,6 +1,6 @@
 //! An image that belongs to a stack is closed to the tokens of other stacks.
 
-use manager::images::Lookup;
+use manager::features::images::Lookup;
 use proto::image::images_client::ImagesClient;
 use proto::image::{ListRequest, PushRequest, RemoveRequest, UploadRequest};
 use proto::local::ResolveImageResponse;

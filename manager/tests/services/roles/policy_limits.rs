@@ -1,6 +1,6 @@
 //! A stack's token cannot loosen the network policy that an admin has set.
 
-use manager::loops::orchestrator::{Action, Cause, Orchestrator};
+use manager::control::orchestrator::{Action, Cause, Orchestrator};
 
 use super::*;
 

@@ -1,0 +1,183 @@
+//! Judges nodes: whether the managers reach them, and what they report about their machines.
+
+use proto::model::{Availability, Node, NodeCondition, NodeConditions, NodeState, Reachability, Role};
+use proto::stats::{Condition, ProblemCode, Severity};
+use raft_store::Tables;
+
+use super::diverged;
+use super::snapshot::Snapshot;
+use crate::features::copies::state::side_copies;
+use crate::features::monitoring::stats::Subject;
+use crate::rules::condition::{condition, critical, problem, sentence, warning, worst};
+use crate::rules::volumes::disks;
+use crate::rules::volumes::losses::Losses;
+
+/// Beyond this share of a machine's memory, the kernel may soon kill tasks.
+const MEMORY_WARNING: f32 = 0.95;
+
+/// The node's most urgent problem, or else its state.
+pub fn judge(snapshot: &Snapshot, node: &Node) -> Condition {
+    worst(problems(snapshot, node)).unwrap_or_else(|| match (node.status.state, node.availability()) {
+        (NodeState::Down, _) => condition(Severity::Idle, "off"),
+        (NodeState::Unknown, _) => condition(Severity::Changing, "connecting"),
+        (_, Availability::Drain) => condition(Severity::Idle, "drained"),
+        (_, Availability::Pause) => condition(Severity::Idle, "paused"),
+        (_, Availability::Active) => condition(Severity::Healthy, "ready"),
+    })
+}
+
+pub(super) fn problems(snapshot: &Snapshot, node: &Node) -> Vec<Condition> {
+    let mut problems = Vec::from_iter(outage(snapshot, node));
+    problems.extend(conditions(snapshot, node).to_show().map(|it| of_condition(&snapshot.tables, node, it)));
+
+    // The reports of any other node are outdated.
+    if node.status.state == NodeState::Ready {
+        problems.extend(lost_tunnel(node));
+        problems.extend(taken_port(node));
+        problems.extend(low_memory(snapshot, node));
+    }
+
+    problems.extend(snapshot.certificates.problem(&snapshot.tables, node, snapshot.wall_time));
+    problems
+}
+
+fn outage(snapshot: &Snapshot, node: &Node) -> Option<Condition> {
+    let member = snapshot.members.iter().find(|member| member.node_id == node.id);
+    let is_unreachable = member.is_some_and(|member| member.reachability == Reachability::Unreachable);
+    let message = &node.status.message;
+
+    match node.status.state {
+        NodeState::Down if node.role == Role::Worker && node.availability() == Availability::Drain => None,
+        NodeState::Down => {
+            let remedy = remedy_for_absence(&snapshot.tables, node);
+            Some(critical(ProblemCode::NodeDown, "down", message, &remedy))
+        }
+        _ if is_unreachable => Some(critical(
+            ProblemCode::ManagerUnreachable,
+            "unreachable",
+            "it does not answer the other managers",
+            "Check its daemon and its network. Changes need a majority of the managers.",
+        )),
+        NodeState::Disconnected => {
+            let remedy = remedy_for_absence(&snapshot.tables, node);
+            Some(warning(ProblemCode::NodeDisconnected, "disconnected", message, &remedy))
+        }
+        NodeState::Ready | NodeState::Unknown => None,
+    }
+}
+
+fn remedy_for_absence(view: &Tables, node: &Node) -> String {
+    let remove = format!("`swarmctl node rm --force {}`", node.id);
+    let was_manager = node.certificate.role == Role::Manager && node.manager.is_none();
+
+    let remedy = if Losses::of(view).is_some_and(|losses| losses.has_node(&node.id)) {
+        "Keep its entry: `swarmctl backup recover` passes its labels and volumes on to a new machine.".into()
+    } else if node.has_left() {
+        format!("Remove its entry, which deletes no data: {remove}")
+    } else if let Some(advice) = disks::handover_advice(view, node) {
+        advice
+    } else if was_manager {
+        format!(
+            "It was a manager, so after a restore it may run a second copy of the swarm. If so, run \
+             `swarmctl swarm leave --force` there, which stops its tasks and keeps its volumes, and add it again. \
+             If it is gone for good: {remove}"
+        )
+    } else if node.status.state == NodeState::Disconnected {
+        "Check its daemon: `systemctl status swarmd`".into()
+    } else {
+        format!("Check its power, network and daemon. If it is gone for good: {remove}")
+    };
+    Vec::from_iter(diverged::caution(view, node).into_iter().chain([remedy])).join(" ")
+}
+
+/// A store whose disk is full or stalls cannot record its own node's report about that.
+fn conditions(snapshot: &Snapshot, node: &Node) -> NodeConditions {
+    let reported = node.conditions().iter().filter(|_| node.status.state == NodeState::Ready);
+    let of_store = snapshot.store_condition.filter(|_| snapshot.own_node.as_ref() == Some(&node.id));
+    reported.chain(of_store).collect()
+}
+
+fn of_condition(view: &Tables, node: &Node, condition: NodeCondition) -> Condition {
+    let (code, state, reason) = match condition {
+        NodeCondition::DiskStalled => {
+            (ProblemCode::DiskStalled, "disk stalled", "writes to its data root hang, so it starts no tasks")
+        }
+        NodeCondition::DiskErrors => {
+            (ProblemCode::DiskErrors, "disk errors", "writes to its data root fail, so it starts no tasks")
+        }
+        NodeCondition::DiskFull if node.role == Role::Manager => (
+            ProblemCode::DiskFull,
+            "disk full",
+            "its data root has no space left for tasks, or for changes to the swarm",
+        ),
+        NodeCondition::DiskFull => {
+            (ProblemCode::DiskFull, "disk full", "its data root has no space left for tasks")
+        }
+        NodeCondition::LowDiskSpace => (
+            ProblemCode::LowDiskSpace,
+            "low on disk space",
+            "images, volumes and logs may soon fill its data root",
+        ),
+        NodeCondition::LowInodes => {
+            (ProblemCode::LowInodes, "low on inodes", "its data root has room for few more files, or none")
+        }
+        NodeCondition::MemoryPressure => (
+            ProblemCode::MemoryPressure,
+            "memory pressure",
+            "so little is available that the kernel may kill tasks",
+        ),
+        NodeCondition::ClockSkew => {
+            (ProblemCode::ClockSkew, "wrong clock", "its time differs from the leader's")
+        }
+        NodeCondition::ConntrackFull => (
+            ProblemCode::ConntrackFull,
+            "conntrack full",
+            "its kernel can track few more connections, or none",
+        ),
+        NodeCondition::SilentBackends => (
+            ProblemCode::SilentBackends,
+            "silent backends",
+            "ready tasks of other nodes do not answer it, so it sends its connections to the remaining ones",
+        ),
+    };
+    let is_critical = condition.blocks_tasks() || condition == NodeCondition::DiskFull;
+    let severity = if is_critical { Severity::Critical } else { Severity::Warning };
+
+    problem(code, severity, state, reason, &remedy_for_condition(view, node, condition))
+}
+
+fn remedy_for_condition(view: &Tables, node: &Node, condition: NodeCondition) -> String {
+    let lacks_room =
+        matches!(condition, NodeCondition::DiskFull | NodeCondition::LowDiskSpace | NodeCondition::LowInodes);
+    let mut kept = view.volumes().with_side_copies().flat_map(|volume| side_copies::kept(volume));
+
+    let mut remedy = sentence(condition.remedy());
+    if lacks_room && kept.any(|copy| *copy.node() == node.id) {
+        remedy.push_str(
+            " It also keeps earlier data of volumes, which `swarmctl volume copy ls` lists and \
+             `swarmctl volume copy rm` deletes.",
+        );
+    }
+    remedy
+}
+
+fn lost_tunnel(node: &Node) -> Option<Condition> {
+    let reason = "it does not reach all of its WireGuard peers";
+    let remedy = "See `swarmctl node ls`. The managers must accept 2377/udp.";
+    let is_cut_off = node.wireguard.as_ref()?.report.is_cut_off();
+    is_cut_off.then(|| warning(ProblemCode::TunnelDown, "tunnel down", reason, remedy))
+}
+
+fn taken_port(node: &Node) -> Option<Condition> {
+    let reason = node.taken_ports.first()?.describe(node.name());
+    Some(warning(ProblemCode::PortTaken, "port taken", &reason, "Free the port, or publish another one."))
+}
+
+fn low_memory(snapshot: &Snapshot, node: &Node) -> Option<Condition> {
+    let used = snapshot.usage(&Subject::Node(node.id.clone()))?.memory_bytes;
+    let size = node.description.as_ref()?.memory_bytes as f32;
+
+    let reason = "more than 95% of its memory is in use";
+    let remedy = "Give its services memory reservations, or add a node.";
+    (used > size * MEMORY_WARNING).then(|| warning(ProblemCode::LowMemory, "low on memory", reason, remedy))
+}

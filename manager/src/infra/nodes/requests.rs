@@ -1,0 +1,81 @@
+//! Sends requests to nodes: subscriptions to logs, questions of a diagnosis, and tunnels. See `docs/internals/node-requests.md`.
+//!
+//! A request travels on the node's stream in the [`Registry`]. The node replies with a call of its own, which finds the
+//! waiting caller in a [`Pending`]. The content of requests and replies is left to `logbroker`, `diagnosis` and `tunnels`.
+//!
+//! Invariant: only the node that got a request can reply to it.
+
+mod exec_gate;
+pub(crate) mod exec_request;
+mod pending;
+mod registry;
+mod tunnels;
+
+use std::sync::Arc;
+
+use futures_util::stream::BoxStream;
+use futures_util::{StreamExt as _, TryStreamExt as _};
+use proto::model::AccessRole;
+use proto::requests::{Chunk, NodeRequest, WatchRequest, node_requests_server};
+use tonic::{Request, Response, Status, Streaming};
+
+pub use pending::{Pending, Ticket};
+pub use registry::{Registry, Scope};
+pub use tunnels::{Events, MAX_MESSAGE_BYTES, Tunnels};
+
+use self::exec_gate::ExecGate;
+use crate::infra::audit::Audit;
+use crate::infra::audit::tunnel::Recording;
+use crate::infra::caller;
+use crate::infra::chunks::Chunks;
+use crate::infra::nodes::sessions::Sessions;
+
+/// The reason why a node has not replied.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Unanswered {
+    /// The node has no stream open here.
+    NotConnected,
+    /// The node has too many requests already.
+    Busy,
+    TimedOut,
+}
+
+pub struct NodeRequests {
+    pub sessions: Arc<Sessions>,
+    pub registry: Arc<Registry>,
+    pub tunnels: Arc<Tunnels>,
+    pub audit: Audit,
+}
+
+#[compile_once::async_trait]
+impl node_requests_server::NodeRequests for NodeRequests {
+    type WatchStream = BoxStream<'static, Result<NodeRequest, Status>>;
+    type AcceptStream = Chunks;
+    type OpenStream = Chunks;
+
+    async fn watch(&self, request: Request<WatchRequest>) -> Result<Response<Self::WatchStream>, Status> {
+        let node = caller::node_id(&request)?;
+        let ended = self.sessions.find(&node, &request.get_ref().session_id)?;
+        let requests = self.registry.listen(node, Scope::All, ended);
+        Ok(Response::new(requests.map_ok(|kind| NodeRequest { kind: Some(kind) }).boxed()))
+    }
+
+    async fn accept(&self, request: Request<Streaming<Chunk>>) -> Result<Response<Chunks>, Status> {
+        let node = caller::node_id(&request)?;
+        self.tunnels.accept(&node, request.into_inner()).await.map(Response::new)
+    }
+
+    async fn open(&self, request: Request<Streaming<Chunk>>) -> Result<Response<Chunks>, Status> {
+        let is_relayed = caller::is_relayed(&request, tunnels::RELAYED);
+        let recording = (!is_relayed)
+            .then(|| Recording::new(self.audit.clone(), self.audit.attempt(request.extensions(), "")));
+
+        let grant = caller::grant(&request);
+        let gate = (grant.role < AccessRole::Admin).then(|| ExecGate {
+            grant,
+            audit: self.audit.clone(),
+            attempt: self.audit.attempt(request.extensions(), "access to a task or node"),
+        });
+        self.tunnels.open(request.into_inner(), recording, gate).await.map(Response::new)
+    }
+}

@@ -1,7 +1,0 @@
-//! The account, the HTTP client and the errors that all requests to an ACME CA (RFC 8555) share.
-
-pub(super) mod account;
-mod client;
-mod error;
-
-pub(super) use self::error::Error;

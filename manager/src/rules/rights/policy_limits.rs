@@ -1,0 +1,262 @@
+//! Keeps a stack's token from loosening the network policy that an admin has set.
+//!
+//! Each policy that a caller with rights over the whole swarm changes becomes the limit for the name of its
+//! service or network. A policy that the token has set itself has no limit.
+
+pub(crate) mod replaced;
+
+use std::sync::Arc;
+
+use proto::model::{
+    AccessRole, Annotations, Grant, Meta, NetworkSpec, Policy, PolicyLimit, PolicyLimitId, PolicyRule,
+    Selector, ServiceSpec,
+};
+use raft_store::{Tables, Transaction};
+
+use super::foreign::find_network;
+use super::refusal::needs_role;
+
+/// The policy of an object that does not exist.
+static OPEN: Policy = Policy { rules: Vec::new(), is_audit: false };
+
+/// Records the change of a service. `None` stands for one that does not exist.
+pub(crate) fn record_service(tx: &mut Transaction, old: Option<&ServiceSpec>, new: Option<&ServiceSpec>) {
+    let Some(spec) = new.or(old).filter(|spec| spec.annotations.stack().is_some()) else { return };
+    record(tx, &spec.annotations, service_id(&spec.annotations.name), |limit| {
+        follow(&mut limit.inbound, old.map(|it| &it.inbound), new.map(|it| &it.inbound));
+        follow(&mut limit.egress, old.map(|it| &it.task.egress), new.map(|it| &it.task.egress));
+    });
+}
+
+pub(crate) fn record_network(tx: &mut Transaction, old: Option<&NetworkSpec>, new: Option<&NetworkSpec>) {
+    let Some(spec) = new.or(old).filter(|spec| spec.annotations.stack().is_some()) else { return };
+    record(tx, &spec.annotations, network_id(spec), |limit| {
+        follow(&mut limit.inbound, old.map(default_of).as_ref(), new.map(default_of).as_ref());
+    });
+}
+
+fn record(
+    tx: &mut Transaction,
+    object: &Annotations,
+    id: PolicyLimitId,
+    change: impl FnOnce(&mut PolicyLimit),
+) {
+    let old = tx.policy_limits().get(&id).cloned();
+    edit(tx, id, change);
+
+    if let Some(old) = old {
+        replaced::save(tx, object, &old);
+    }
+}
+
+fn follow(limit: &mut Policy, old: Option<&Policy>, new: Option<&Policy>) {
+    if old != new {
+        limit.clone_from(new.unwrap_or(&OPEN));
+    }
+}
+
+fn edit(tx: &mut Transaction, id: PolicyLimitId, change: impl FnOnce(&mut PolicyLimit)) {
+    let stored = tx.policy_limits().get(&id).cloned();
+    let unlimited = || PolicyLimit { id, meta: Meta::default(), inbound: OPEN.clone(), egress: OPEN.clone() };
+    let mut limit = stored.as_deref().map_or_else(unlimited, Clone::clone);
+    change(&mut limit);
+
+    if !limit.inbound.is_set() && !limit.egress.is_set() {
+        tx.remove(limit.id);
+    } else if stored.is_none() {
+        tx.create(limit);
+    } else if stored.as_deref() != Some(&limit) {
+        tx.update(limit);
+    }
+}
+
+/// `name` is the service whose limit applies.
+pub(crate) fn check_service(
+    tables: &Tables,
+    grant: &Grant,
+    name: &str,
+    current: Option<&ServiceSpec>,
+    spec: &ServiceSpec,
+) -> Result<(), String> {
+    if grant.is_for_whole_swarm() {
+        return Ok(());
+    }
+
+    let limit = tables.policy_limits().get(&service_id(name));
+    let inbound = limit.map_or(&OPEN, |limit| &limit.inbound);
+    let egress = limit.map_or(&OPEN, |limit| &limit.egress);
+
+    // In the network namespace of another service, that service's rules apply.
+    let owner = spec.task.network_owner.as_ref();
+    let escapes = owner.is_some() && owner != current.and_then(|it| it.task.network_owner.as_ref());
+
+    for (setting, limit, old, new) in [
+        ("allow-from", inbound, current.map(|it| &it.inbound), &spec.inbound),
+        ("allow-egress", egress, current.map(|it| &it.task.egress), &spec.task.egress),
+    ] {
+        if loosens(limit, old, if escapes { &OPEN } else { new }) {
+            let rules = Vec::from_iter(limit.words()).join(" ");
+            return Err(refusal(&format!("service {name} to {setting} {rules}"), grant));
+        }
+    }
+
+    if is_enforced(inbound) { Ok(()) } else { check_exceptions(tables, grant, current, spec) }
+}
+
+/// Replaces the rules in `spec` that would loosen a limit, and returns whether there were any.
+pub(crate) fn confine_service(tables: &Tables, grant: &Grant, spec: &mut ServiceSpec) -> bool {
+    let name = &spec.annotations.name;
+    let current = tables.services().by_name(name).map(|service| &*service.spec);
+    if check_service(tables, grant, name, current, spec).is_ok() {
+        return false;
+    }
+
+    let limit = tables.policy_limits().get(&service_id(name));
+    let inbound = limit.map_or(&OPEN, |limit| &limit.inbound);
+    let egress = limit.map_or(&OPEN, |limit| &limit.egress);
+
+    if loosens(egress, current.map(|it| &it.task.egress), &spec.task.egress) {
+        Arc::make_mut(&mut spec.task).egress.clone_from(egress);
+    }
+    if loosens(inbound, current.map(|it| &it.inbound), &spec.inbound) {
+        spec.inbound.clone_from(inbound);
+    }
+    if !is_enforced(inbound) && check_exceptions(tables, grant, current, spec).is_err() {
+        spec.inbound = current.map(|it| it.inbound.clone()).unwrap_or_default();
+    }
+    true
+}
+
+/// A service's own rules replace the default of its networks. Where an admin denies by default, a token must
+/// name each service that it lets in.
+fn check_exceptions(
+    tables: &Tables,
+    grant: &Grant,
+    current: Option<&ServiceSpec>,
+    spec: &ServiceSpec,
+) -> Result<(), String> {
+    let mut unnamed = spec.inbound.clone();
+    unnamed.rules.retain(|rule| !matches!(rule.peer, Selector::None | Selector::Service(_)));
+    if !unnamed.is_set() {
+        return Ok(());
+    }
+
+    for network in spec.task.networks.iter().filter_map(|config| find_network(tables, config)) {
+        let is_denied =
+            tables.policy_limits().get(&network_id(&network.spec)).is_some_and(|it| is_enforced(&it.inbound));
+        let attached =
+            current.filter(|it| it.task.networks.iter().any(|config| config.network == network.id));
+        let was_allowed = attached.is_some_and(|it| it.inbound.is_set() && is_within(&unnamed, &it.inbound));
+
+        if is_denied && !was_allowed {
+            let what = format!(
+                "an admin has limited network {} to the default deny: enforce rules that name the clients of \
+                 service {}, since anything wider",
+                network.name(),
+                spec.annotations.name
+            );
+            return Err(needs_role(&what, AccessRole::Admin, grant));
+        }
+    }
+    Ok(())
+}
+
+pub(crate) fn check_network(
+    tables: &Tables,
+    grant: &Grant,
+    current: Option<&NetworkSpec>,
+    spec: &NetworkSpec,
+) -> Result<(), String> {
+    let Some(limit) = tables.policy_limits().get(&network_id(spec)) else { return Ok(()) };
+    if grant.is_for_whole_swarm()
+        || !loosens(&limit.inbound, current.map(default_of).as_ref(), &default_of(spec))
+    {
+        return Ok(());
+    }
+
+    let default = if limit.inbound.is_audit { "audit" } else { "deny" };
+    Err(refusal(&format!("network {} to the default {default}", spec.annotations.name), grant))
+}
+
+fn refusal(limit: &str, grant: &Grant) -> String {
+    let what = format!("an admin has limited {limit}: keep that, also in the stack file, since loosening it");
+    needs_role(&what, AccessRole::Admin, grant)
+}
+
+/// The present policy may exceed the limit, such as after an admin's deploy has failed.
+fn loosens(limit: &Policy, old: Option<&Policy>, new: &Policy) -> bool {
+    !is_within(new, limit) && old.is_none_or(|old| !is_within(new, old))
+}
+
+const fn is_enforced(policy: &Policy) -> bool {
+    policy.is_set() && !policy.is_audit
+}
+
+/// Returns whether `policy` allows nothing that `limit` would drop or count.
+fn is_within(policy: &Policy, limit: &Policy) -> bool {
+    if !limit.is_set() {
+        return true;
+    }
+    // An unset policy allows everything, and one that only audits drops nothing.
+    if !policy.is_set() || (policy.is_audit && !limit.is_audit) {
+        return false;
+    }
+
+    let mut allowing = policy.rules.iter().filter(|rule| rule.peer != Selector::None);
+    allowing.all(|rule| limit.rules.iter().any(|wider| includes(wider, rule)))
+}
+
+fn includes(wider: &PolicyRule, rule: &PolicyRule) -> bool {
+    let has_peer = match (&wider.peer, &rule.peer) {
+        (Selector::Any, _) => true,
+        (Selector::Subnet(wider), Selector::Subnet(subnet)) => wider.contains(subnet),
+        (wider, peer) => wider == peer,
+    };
+    let has_ports = wider.ports.is_none_or(|wider| {
+        rule.ports.is_some_and(|it| {
+            it.protocol == wider.protocol && wider.first <= it.first && it.last <= wider.last
+        })
+    });
+    has_peer && has_ports
+}
+
+fn default_of(network: &NetworkSpec) -> Policy {
+    network.default_policy().policy().unwrap_or_default()
+}
+
+fn service_id(name: &str) -> PolicyLimitId {
+    format!("service/{}", name.to_ascii_lowercase()).into()
+}
+
+fn network_id(network: &NetworkSpec) -> PolicyLimitId {
+    format!("network/{}", network.annotations.name.to_ascii_lowercase()).into()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn policy(text: &str) -> Policy {
+        let rules = text.trim_end_matches("(audit)").split_whitespace().map(|rule| rule.parse().unwrap());
+        Policy { rules: rules.collect(), is_audit: text.ends_with("(audit)") }
+    }
+
+    #[test]
+    fn a_policy_is_within_another_only_if_it_allows_nothing_more() {
+        for (tighter, looser) in [
+            ("any", ""),
+            ("none", "api"),
+            ("api", "api web"),
+            ("api:80", "api"),
+            ("api:80", "any:80"),
+            ("api:80-81", "api:80-82"),
+            ("api:53", "api:53 api:53/udp"),
+            ("10.0.1.0/24:443", "10.0.0.0/8:443"),
+            ("api", "api (audit)"),
+            ("(audit)", ""),
+        ] {
+            assert!(is_within(&policy(tighter), &policy(looser)), "{tighter:?} in {looser:?}");
+            assert!(!is_within(&policy(looser), &policy(tighter)), "{looser:?} in {tighter:?}");
+        }
+    }
+}
