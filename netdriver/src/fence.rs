@@ -1,5 +1,5 @@
 //! Cuts a sandbox off at a deadline, even if this process is frozen or dead by then. See
-//! `docs/internals/fencing.md`.
+//! `docs/internals/standbys.md#leases-and-fencing`.
 //!
 //! A fence changes every few seconds and is no part of the desired state: its owner renews it, which also
 //! repairs it. This module finds the places for its tables, and `table` writes them.

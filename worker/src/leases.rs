@@ -1,4 +1,4 @@
-//! This node's part in automatic failovers. See `docs/internals/fencing.md`.
+//! This node's part in automatic failovers. See `docs/internals/standbys.md#leases-and-fencing`.
 //!
 //! The `keeper` runs one role for each lease: `holder` on the node with the live data, and `standby` on the
 //! other one. Tasks pass the `gate` before they start. The crate `lease` makes the decisions.

@@ -1,4 +1,4 @@
-//! Byte streams to other nodes. See `docs/internals/peer-streams.md`.
+//! Byte streams to other nodes. See `docs/internals/volume-copies.md#peer-streams`.
 //!
 //! Both nodes dial each other (`direct`), and one also asks its manager for a `relay`. Incoming connections
 //! find their caller in the `rendezvous`. This file chooses among the connections.

@@ -1,5 +1,5 @@
 //! Serves the history of a standby: thins it, lists its points, and rebuilds one of them. See
-//! `docs/internals/history.md`.
+//! `docs/internals/standbys.md#history`.
 
 use std::collections::BTreeSet;
 use std::num::NonZeroU64;

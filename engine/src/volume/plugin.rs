@@ -1,4 +1,9 @@
 //! The calls of Docker's protocol for volume plugins.
+//!
+//! A volume is created with `Get`, then `Create` if the plugin lacks it. `Mount` and `Unmount` carry the container's id, and a
+//! restart of the daemon makes no calls for running containers. A plugin that is down when a container ends gets the `Unmount`
+//! at the next start of the daemon, or before the volume is removed. A mount without a driver asks all plugins for an unknown
+//! volume, which is `local` if none has it.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};

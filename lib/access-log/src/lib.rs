@@ -1,4 +1,4 @@
-//! The access log of an entry node. See `docs/internals/route-traffic.md`.
+//! The access log of an entry node. See `docs/internals/routes.md#traffic`.
 //!
 //! The proxy writes a [`Record`] for a request. The daemon's [`Reader`] finds the records that pass a [`Filter`],
 //! and clients display them.

@@ -1,4 +1,4 @@
-//! Direct connections between any two nodes, on the swarm's port. See `docs/internals/peer-streams.md`.
+//! Direct connections between any two nodes, on the swarm's port. See `docs/internals/volume-copies.md#peer-streams`.
 //!
 //! This module identifies the other node. The worker decides whether that node is welcome.
 //!

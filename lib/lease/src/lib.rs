@@ -1,4 +1,4 @@
-//! The protocol that cuts off a lost writer before a standby replaces it. See `docs/internals/fencing.md`.
+//! The protocol that cuts off a lost writer before a standby replaces it. See `docs/internals/standbys.md#leases-and-fencing`.
 //!
 //! The node with the live data is the [`Holder`] of a lease. The managers and the standby are each a
 //! [`Grantor`], and either renews it. The [`promotion`] of the standby revokes it at both, and waits it out.

@@ -1,4 +1,4 @@
-//! Runs lego, which knows the APIs of DNS providers. See `docs/internals/route-certificates.md`.
+//! Runs lego, which knows the APIs of DNS providers. See `docs/internals/routes.md#certificates`.
 //!
 //! [`obtain`] carries out one [`Order`] with an existing ACME account. Dropping its future kills lego.
 //!

@@ -1,6 +1,8 @@
 //! restic's commands on one repository.
 //!
 //! Reads take no lock, so they work on storage that is full or read-only. The caller must keep them apart from a prune.
+//!
+//! Each call costs about half a second of key derivation, so callers make as few as they can.
 
 use std::cmp::Reverse;
 use std::fs::File;

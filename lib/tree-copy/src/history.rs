@@ -1,4 +1,4 @@
-//! The earlier states of a side copy. See `docs/internals/history.md`.
+//! The earlier states of a side copy. See `docs/internals/standbys.md#history`.
 //!
 //! Each state is a *point*, and the newest one is the tree itself. A *step* holds what it takes to get from a point
 //! back to the one before it.

@@ -2,7 +2,7 @@
 //!
 //! A [`Sender`] makes passes over a group of trees. Their [`SideCopy`]s apply the changes, in the same process
 //! or through [`receive()`] at the far end of a stream. The caller keeps the trees still for the last pass.
-//! All calls block, and need root. `docs/internals/tree-copy.md` explains the method.
+//! All calls block, and need root. `docs/internals/volume-copies.md#passes` explains the method.
 //!
 //! | Module | Job |
 //! |---|---|

@@ -2,6 +2,9 @@
 //!
 //! Not every kernel tracks connections on a bridge, so `inbound` recognises replies by these sets. `flows`
 //! reads their counters. Each set exists once for each address family.
+//!
+//! An entry of `contacts` stays for 2 minutes after a SYN, a new datagram flow or a ping. A TCP connection is recorded
+//! from its first SYN-ACK.
 
 use super::rules::RuleList;
 use super::table::Contents;

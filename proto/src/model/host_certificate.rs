@@ -1,4 +1,4 @@
-//! The certificates of routes, and their issuers. See `docs/internals/route-certificates.md`.
+//! The certificates of routes, and their issuers. See `docs/internals/routes.md#certificates`.
 
 use std::time::SystemTime;
 

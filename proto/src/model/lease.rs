@@ -1,4 +1,4 @@
-//! The leases that fence an automatic failover. See `docs/internals/fencing.md`.
+//! The leases that fence an automatic failover. See `docs/internals/standbys.md#leases-and-fencing`.
 
 use std::collections::BTreeSet;
 use std::path::Path;

@@ -1,4 +1,4 @@
-//! The recovery of a swarm from its backups. See `docs/internals/recovery.md`.
+//! The recovery of a swarm from its backups. See `docs/internals/backups.md#recovery`.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! The verification of a backup, and the sandboxes in which it runs services. See `docs/internals/recovery.md`.
+//! The verification of a backup, and the sandboxes in which it runs services. See `docs/internals/backups.md#recovery`.
 
 use std::time::Duration;
 

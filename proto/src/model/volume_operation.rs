@@ -1,4 +1,4 @@
-//! Long work on a group of volumes, which the leader carries out. See `docs/internals/volume-operations.md`.
+//! Long work on a group of volumes, which the leader carries out. See `docs/internals/volume-copies.md#operations`.
 
 use std::fmt;
 use std::num::NonZeroU64;

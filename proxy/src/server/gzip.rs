@@ -1,5 +1,8 @@
 //! Compresses a body as it passes.
 //!
+//! gzip is the only encoding, because every client accepts it. An encoder takes about 350 KiB, so encoders are reused
+//! and their number is limited: beyond it, responses pass uncompressed.
+//!
 //! Invariant: the client can decode all that the task has sent so far, and a body that breaks off never gets
 //! a valid end.
 

@@ -1,5 +1,5 @@
 //! The options of a route that decide who gets in, and that change its answers. See
-//! `docs/internals/route-options.md`.
+//! `docs/internals/routes.md#options`.
 //!
 //! The table prepares a `gate` and the `edits` of each route. Every request passes `screening`. If its route has
 //! options, `serve` then leads it through the `checkpoint`, to a task, and back.

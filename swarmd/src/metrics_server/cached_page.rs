@@ -1,4 +1,6 @@
 //! Builds a page on demand and shares it for a while, which bounds its cost for any number of clients.
+//!
+//! A client that disconnects does not cancel the build, so it cannot make the work start again.
 
 use std::time::Duration;
 

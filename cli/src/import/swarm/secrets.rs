@@ -1,5 +1,8 @@
 //! Reads the values of Docker's secrets, which its API shows to nobody but tasks.
 //!
+//! A helper in Docker's swarm mounts the secrets on the manager. If that manager is drained, a helper in this swarm
+//! reads them from the memory file system of a Docker task that has them.
+//!
 //! Invariant: a value passes only through memory.
 
 use std::collections::BTreeMap;

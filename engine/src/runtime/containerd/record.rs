@@ -1,6 +1,8 @@
 //! The data that this module saves with each container in containerd, for later processes.
 //!
 //! It is an extension of the container, since containerd limits the size of labels.
+//!
+//! The settings of the health check are part of the record, so they survive even if the image loses its name.
 
 use std::collections::BTreeMap;
 

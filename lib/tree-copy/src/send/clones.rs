@@ -1,4 +1,7 @@
 //! Preserves the contents of files with reflinks, on file systems that have them.
+//!
+//! A frozen pass then only clones the changed files, unless they are small, and compares the clones after the thaw.
+//! That keeps the pause short.
 
 use std::fs::File;
 use std::os::unix::fs::MetadataExt;
