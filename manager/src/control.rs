@@ -1,7 +1,7 @@
 //! Runs tasks: the leader's control loops, which [`leader`] starts with a term, and the `dispatcher` on every manager.
 //!
 //! The [`orchestrator`] creates a task, the [`allocator`] gives it addresses, and the [`scheduler`] chooses its node. The
-//! `dispatcher` sends it there and records its states, and the [`reaper`] removes it. A loop that serves one feature, such
+//! `dispatcher` sends it there and records its states, and the [`reaper`] removes it. `task_log` says why. A loop that serves one feature, such
 //! as stacks or backups, lives with that feature.
 //!
 //! Invariant: only the code that starts a loop imports it. Loops meet in the store, and share [`crate::rules`].
@@ -16,4 +16,5 @@ pub mod reaper;
 pub mod rolemanager;
 pub mod scheduler;
 mod secret_reaper;
+mod task_log;
 mod timekeeper;

@@ -18,7 +18,7 @@ use super::orchestrator::IncrementalOrchestrator;
 use super::reaper::Reaper;
 use super::scheduler::Scheduler;
 use super::secret_reaper::DataReaper;
-use super::timekeeper;
+use super::{task_log, timekeeper};
 use crate::features::ca::rotation::Rotation;
 use crate::features::volumes::Records;
 use crate::infra::reconcile::{self, LeaderContext};
@@ -62,6 +62,7 @@ pub fn control_loops() -> Vec<ControlLoop> {
         ControlLoop::new("reaper", |context| reconcile::run(context, Reaper)),
         ControlLoop::new("data reaper", |context| reconcile::run(context, DataReaper)),
         ControlLoop::new("root rotation", |context| reconcile::run(context, Rotation)),
+        ControlLoop::new("task log", task_log::run),
         ControlLoop::new("timekeeper", timekeeper::run),
     ]
 }

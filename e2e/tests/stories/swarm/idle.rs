@@ -1,4 +1,4 @@
-//! An idle swarm writes no log entries and uses hardly any CPU time.
+//! An idle swarm writes nothing to its store, logs nothing, and uses hardly any CPU time.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -16,10 +16,11 @@ const MAX_CPU_SHARE: f64 = 0.15;
 
 type Files = BTreeMap<String, (u64, SystemTime)>;
 
-/// The stores and CPU times of all hosts at one moment.
+/// The stores, logs and CPU times of all hosts at one moment.
 struct Sample {
     taken_at: Instant,
     stores: Vec<Files>,
+    last_lines: Vec<Option<String>>,
     cpu_times: Vec<Duration>,
 }
 
@@ -28,6 +29,7 @@ impl Sample {
         Self {
             taken_at: Instant::now(),
             stores: lab.hosts().iter().map(store).collect(),
+            last_lines: lab.hosts().iter().map(last_line).collect(),
             cpu_times: lab.hosts().iter().map(cpu_time).collect(),
         }
     }
@@ -42,6 +44,12 @@ fn store(host: &Host) -> Files {
         Some((file.file_name().into_string().unwrap(), (about.len(), about.modified().unwrap())))
     });
     files.collect()
+}
+
+/// Returns the last line that `swarmd` would have logged at its default level.
+fn last_line(host: &Host) -> Option<String> {
+    let is_shown = |line: &&str| [" INFO ", " WARN ", " ERROR "].iter().any(|level| line.contains(level));
+    host.read_log().lines().rfind(is_shown).map(String::from)
 }
 
 /// Returns the CPU time that `swarmd` has used so far.
@@ -61,11 +69,15 @@ fn an_idle_swarm_writes_nothing_and_uses_little_cpu_time() {
     let mut last_write = Sample::take(&lab);
     let quiet = wait("the managers to stop writing", 5 * QUIET, || {
         let sample = Sample::take(&lab);
-        if sample.stores != last_write.stores {
+        if sample.stores != last_write.stores || sample.last_lines != last_write.last_lines {
             last_write = sample;
         }
         let quiet = last_write.taken_at.elapsed();
-        if quiet >= QUIET { Ok(quiet) } else { Err(format!("the last write was {quiet:?} ago")) }
+        if quiet >= QUIET {
+            Ok(quiet)
+        } else {
+            Err(format!("the last write was {quiet:?} ago; the logs end with {:?}", last_write.last_lines))
+        }
     });
 
     for (host, before) in lab.hosts().iter().zip(last_write.cpu_times) {

@@ -160,7 +160,7 @@ pub(crate) fn is_viable(view: &Tables, task: &Task) -> bool {
 }
 
 /// Returns whether the task has joined the network namespace of another task, which has ended or is told to.
-pub(super) fn has_lost_network(view: &Tables, task: &Task) -> bool {
+pub(crate) fn has_lost_network(view: &Tables, task: &Task) -> bool {
     let is_live =
         |owner: &Arc<Task>| owner.desired <= TaskState::Running && !owner.status.state.is_terminal();
     task.network_owner.as_ref().is_some_and(|owner| !view.task(owner).is_some_and(is_live))
@@ -187,7 +187,7 @@ pub(crate) fn cause(task: &Task) -> &str {
 
 /// A node whose daemon or disk is silent keeps the tasks that it has started, but will not start the others
 /// soon.
-fn is_lost(node: &Node, task: &Task) -> bool {
+pub(crate) fn is_lost(node: &Node, task: &Task) -> bool {
     match node.status.state {
         NodeState::Down => true,
         NodeState::Disconnected => !task.status.state.is_started(),

@@ -10,7 +10,7 @@ use super::last_heartbeats::Silence;
 use super::machines::MachineState;
 
 /// A node whose machine is up keeps its tasks for so many times the limit of silence, a minute by default. That is enough
-/// for a slow restart. Its tasks have no name server meanwhile, so they cannot stay for ever.
+/// for a slow restart. Its tasks learn of no change meanwhile, so they cannot stay for ever.
 const GRACE: u32 = 4;
 
 /// The number of nodes whose state one entry of the log changes: so many of the largest nodes fit.
@@ -64,7 +64,9 @@ pub async fn write(store: &Store, term: Term, verdicts: &[Verdict]) -> Result<()
             Ok(())
         });
         written.await?;
-        verdicts.iter().for_each(log);
+
+        let view = store.view();
+        verdicts.iter().for_each(|verdict| log(&view, verdict));
     }
     Ok(())
 }
@@ -77,13 +79,14 @@ fn message(state: NodeState) -> &'static str {
     }
 }
 
-fn log(Verdict { node, state }: &Verdict) {
+fn log(view: &Tables, Verdict { node, state }: &Verdict) {
+    let name = view.node(node).map(|node| node.name());
     match state {
-        NodeState::Down => tracing::warn!(%node, "a node was silent for too long and counts as down"),
+        NodeState::Down => tracing::warn!(%node, name, "a node was silent for too long and counts as down"),
         NodeState::Disconnected => {
-            tracing::warn!(%node, "a node is silent, but its machine is up: it keeps its tasks");
+            tracing::warn!(%node, name, "a node is silent, but its machine is up: it keeps its tasks");
         }
-        NodeState::Ready | NodeState::Unknown => tracing::info!(%node, "a node sends heartbeats again"),
+        NodeState::Ready | NodeState::Unknown => tracing::info!(%node, name, "a node sends heartbeats again"),
     }
 }
 
