@@ -252,9 +252,13 @@ macro_rules! lives {
     )+};
 }
 
-lives! {
-    the_first_lives_lose_no_data: 0,
-    the_second_lives_lose_no_data: 1,
-    the_third_lives_lose_no_data: 2,
-    the_fourth_lives_lose_no_data: 3,
+mod slow {
+    use super::*;
+
+    lives! {
+        the_first_lives_lose_no_data: 0,
+        the_second_lives_lose_no_data: 1,
+        the_third_lives_lose_no_data: 2,
+        the_fourth_lives_lose_no_data: 3,
+    }
 }

@@ -1,5 +1,8 @@
 //! Volumes go to S3, SFTP or a folder with the real restic, and come back.
 
+mod robustness;
+mod slow;
+
 use std::time::Duration;
 
 use e2e::disk::DataDisk;
@@ -113,65 +116,6 @@ fn a_token_sees_only_its_own_stack(manager: &Host) {
 }
 
 #[test]
-fn backups_that_leave_the_bucket_are_lost_until_the_target_is_reset() {
-    let lab = Lab::swarm_with_own_folders("backup-lost", 1, 0);
-    let manager = lab.host(1);
-    let s3 = S3::start(&lab);
-    let bucket = lab.folder().join("s3/backups").display().to_string();
-    let statuses = || backup(manager, "ls --format '{{.Status}}'").ok();
-    let status = || manager.sh("swarmctl status 2>&1 || true");
-
-    s3.add_target(manager, "offsite");
-    deploy_shop(manager);
-    in_db(manager, "echo one >/data/row");
-    backup(manager, "create --stack shop").ok();
-
-    manager.sh(&format!("rm -r {bucket}/*/volumes/shop_db")).ok();
-    backup(manager, "create --stack shop").prints("the storage has lost 1 of the earlier backups");
-    assert_eq!(statuses(), "complete\nlost");
-    status().prints("its repository is gone from the storage");
-
-    manager.sh(&format!("rm -r {bucket}/swarmd-*")).ok();
-    backup(manager, "restore --stack shop --force").fails("has lost shop_db");
-    backup(manager, "create --stack shop")
-        .fails("start afresh with \"swarmctl backup target reset offsite\"");
-    backup(manager, "target update offsite").fails("was emptied");
-    backup(manager, "target reset offsite").fails("use --force");
-    backup(manager, "target reset --force offsite").prints("given up: 2");
-    backup(manager, "create --stack shop").ok();
-    assert_eq!(statuses(), "complete\nfailed");
-    manager.wait_output("swarmctl status || true", "All is well");
-
-    in_db(manager, "rm /data/row");
-    backup(manager, "create --stack shop").prints("Warning: shop_db is empty in its newest backup");
-    status().prints("swarmctl backup restore --volume shop_db");
-
-    for line in ["a backup is lost", "a lost backup is forgotten"] {
-        assert!(manager.read_log().contains(line), "{line}");
-    }
-}
-
-#[test]
-fn backups_that_have_lost_one_volume_restore_none_of_the_stack() {
-    let lab = Lab::swarm_with_own_folders("backup-half", 1, 0);
-    let manager = lab.host(1);
-    let store = lab.folder().join("nas").display().to_string();
-    let second =
-        "  cache: {image: $IMG, network_mode: none, volumes: ['cache:/data']}\nvolumes: {db: , cache: }";
-    let project = quoted(&PROJECT.replace("volumes: {db: }", second));
-
-    manager.sh(&format!("mkdir -p {store} /srv/shop; printf %s {project} >/srv/shop/compose.yaml")).ok();
-    manager.sh("cd /srv/shop; swarmctl stack deploy").ok();
-    backup(manager, &format!("target add nas {store}")).ok();
-    backup(manager, "create --stack shop").ok();
-    in_db(manager, "echo new >/data/row");
-
-    manager.sh(&format!("rm -r {store}/*/volumes/shop_cache")).ok();
-    backup(manager, "restore --stack shop --force").fails("so nothing was restored");
-    assert_eq!(in_db(manager, "cat /data/row"), "new");
-}
-
-#[test]
 fn a_clock_that_was_ahead_expires_no_copy_and_misdates_no_backup() {
     let lab = Lab::swarm_with_own_folders("backup-clock", 1, 0);
     let manager = lab.host(1);
@@ -223,49 +167,6 @@ fn a_renamed_stack_learns_that_its_volume_has_left_the_schedule() {
     manager.wait_output("swarmctl status || true", "All is well");
 }
 
-#[test]
-fn backups_in_a_folder_survive_damage_kills_and_a_dead_node() {
-    let lab = Lab::with_own_folders("backup-folder", 2);
-    let manager = lab.host(1);
-    let worker = lab.host(2);
-    let disk = DataDisk::attach(worker);
-    // A host with its own folders does not see the machine's later mounts.
-    worker
-        .sh(&format!("mount -o loop {}/disk.img {}", worker.folder().display(), worker.data_root().display()))
-        .ok();
-    manager.launch_with_failpoint("backup: uploaded");
-    worker.launch();
-    lab.form(1, "");
-
-    let store = lab.folder().join("store").display().to_string();
-    backup(manager, "target add nas /srv").fails("node h2: the folder lacks");
-    manager.sh(&format!("mkdir {store}; swarmctl node update --availability pause h1")).ok();
-    let key = backup(manager, &format!("target add nas {store}")).ok();
-    deploy_shop(manager);
-    manager.sh("swarmctl node update --availability active h1").ok();
-    in_db(manager, "echo one >/data/row; head -c 3000000 /dev/urandom >/data/large");
-
-    backup(manager, "create --stack shop --detach").ok();
-    manager.wait_exit();
-    manager.start();
-    wait_for_backups(manager, "complete");
-
-    an_unmounted_folder_gets_nothing(manager, &store);
-    a_restore_changes_nothing_until_it_is_whole(manager, worker, &disk, &store);
-
-    worker.power_off();
-    manager.wait_status("h2", "Down", TIMEOUT);
-    worker.power_on();
-    backup(manager, "restore --stack shop --force").fails("choose another one with --node");
-    backup(manager, "restore --stack shop --force --node h1").prints("until you remove it");
-    assert_eq!(in_db(manager, "cat /data/row"), "one");
-
-    // The snapshot of the attempt that the leader did not survive goes too.
-    backup(manager, "rm $(swarmctl backup ls --quiet)").ok();
-    with_restic_alone(manager, &store, key.trim(), "echo left: $(ls $RESTIC_REPOSITORY/snapshots | wc -l)")
-        .prints("left: 0");
-}
-
 /// `statuses` has a line for each backup, the newest first.
 #[track_caller]
 fn wait_for_backups(manager: &Host, statuses: &str) {
@@ -273,96 +174,4 @@ fn wait_for_backups(manager: &Host, statuses: &str) {
         let listed = backup(manager, "ls --format '{{.Status}}{{.Error}}'");
         if listed.stdout.trim() == statuses { Ok(()) } else { Err(listed) }
     });
-}
-
-fn an_unmounted_folder_gets_nothing(manager: &Host, store: &str) {
-    manager.sh(&format!("mv {store} {store}.away; mkdir {store}")).ok();
-    backup(manager, "create --stack shop").fails("mount the same storage");
-    manager.wait_output("swarmctl status --format json || true", "backup_failed");
-    manager.wait_output("swarmctl status --format json || true", "backup_storage_lost");
-    backup(manager, "ls --format '{{.Status}}'").prints("failed\nlost");
-
-    manager.sh(&format!("rmdir {store}; mv {store}.away {store}")).ok();
-    backup(manager, "target check nas").prints("have lost nothing: 1");
-}
-
-fn a_restore_changes_nothing_until_it_is_whole(
-    manager: &Host,
-    worker: &Host,
-    disk: &DataDisk<'_>,
-    store: &str,
-) {
-    in_db(manager, "echo two >/data/row");
-    let task = manager.wait_running("shop_db", 1).remove(0);
-    let pack = manager.sh(&format!("ls -S {store}/*/volumes/shop_db/data/*/* | sed -n 1p")).ok();
-
-    manager.wait_output("swarmctl volume copy ls --quiet | wc -l", "0");
-    let filling = disk.fill(1 << 20);
-    backup(manager, "restore --stack shop --force").fails("not enough space");
-    drop(filling);
-
-    manager.sh(&format!("cp {pack} /srv/pack; echo damage | dd of={pack} bs=1 seek=1000 conv=notrunc")).ok();
-    backup(manager, "restore --stack shop --force").fails("the repository is damaged");
-    backup(manager, "restore --stack shop --force").fails("is lost");
-
-    // A pipe in place of the file keeps restic waiting until its daemon is killed.
-    manager.sh(&format!("rm {pack}; mkfifo {pack}")).ok();
-    let operation = backup(manager, "restore --force --detach $(swarmctl backup ls --quiet | tail -1)").ok();
-    let restics = || find_processes("restic", store).len();
-    wait("restic", TIMEOUT, || (restics() > 0).then_some(()).ok_or("none runs"));
-    assert_eq!(manager.wait_running("shop_db", 1)[0].id, task.id);
-    assert_eq!(in_db(manager, "cat /data/row"), "two");
-
-    worker.kill();
-    wait("the end of restic", TIMEOUT, || (restics() == 0).then_some(()).ok_or("it runs"));
-    manager.sh(&format!("mv /srv/pack {pack}")).ok();
-    worker.start();
-    manager.sh_within(PATIENCE, &format!("swarmctl volume operation watch {operation}")).ok();
-    assert_eq!(in_db(manager, "cat /data/row; echo three >/data/row"), "one");
-}
-
-#[test]
-fn backups_over_sftp_follow_a_schedule_and_reach_another_swarm() {
-    let lab = Lab::with_own_folders("backup-sftp", 3);
-    let [first, second, server] = [1, 2, 3].map(|number| lab.host(number));
-    let _sshd = server.serve_ssh();
-    let id = lab.folder().join("id").display().to_string();
-    for manager in [first, second] {
-        manager.start();
-        manager.init("");
-        manager.sh(&format!("sed 's/$/\\r/' {id} | swarmctl secret create ssh-key -")).ok();
-    }
-
-    let add = format!("target add nas sftp:root@{}:/srv/backups --secret ssh-key", server.addr());
-    backup(first, &format!("{add} --host-key \"$(cat {id}.pub)\"")).fails("not the expected one");
-    let key = backup(first, &add).ok();
-    deploy_shop(first);
-    in_db(first, "echo one >/data/row");
-
-    // The second schedule keeps the retention, but its time is months away.
-    backup(first, "create --stack shop --schedule '* * * * * *' --keep last=1").ok();
-    wait("a second backup", PATIENCE, || {
-        let listed = backup(first, "ls --quiet").ok();
-        if listed.lines().count() > 1 { Ok(()) } else { Err(listed) }
-    });
-    backup(first, "create --stack shop --schedule \"0 0 1 $(date -d '6 months' +%-m) *\" --keep last=1").ok();
-    wait_for_backups(first, "complete");
-    assert_eq!(server.sh("ls /srv/backups/*/volumes/shop_db/snapshots | wc -l").ok(), "1");
-
-    first.sh("swarmctl volume copy ls").prints("shadow");
-    backup(first, "schedule rm stack/shop@nas").ok();
-    first.wait_output("swarmctl volume copy ls --quiet | wc -l", "0");
-
-    second.sh(&format!("echo {key} >/srv/key; echo SWMBAK-1-{} >/srv/wrong", "0".repeat(64))).ok();
-    backup(second, &format!("{add} --key-file /srv/wrong")).fails("check the URL and the recovery key");
-    backup(second, &format!("{add} --key-file /srv/key")).ok();
-    backup(second, "rm $(swarmctl backup ls --quiet)").fails("another swarm may rely on it");
-    backup(second, "target update nas --read-only").ok();
-    backup(second, "rm $(swarmctl backup ls --quiet)").fails("read-only");
-    backup(second, "restore --volume shop_db --into yesterday").ok();
-    second.sh(&format!("cat {}/volumes/yesterday/_data/row", second.data_root().display())).prints("one");
-
-    backup(second, "restore --stack shop").ok();
-    deploy_shop(second);
-    assert_eq!(in_db(second, "cat /data/row"), "one");
 }

@@ -1,5 +1,7 @@
 //! Services run on their backup in a sandbox, which touches nothing else and always goes away.
 
+mod robustness;
+
 use std::time::Duration;
 
 use e2e::s3::S3;
@@ -91,34 +93,6 @@ fn a_good_backup_passes_with_the_services_of_its_time_and_an_empty_one_fails() {
 }
 
 #[test]
-fn sandboxes_are_closed_and_go_away_after_a_new_leader_a_cancellation_or_a_crash() {
-    let lab = Lab::swarm_with_own_folders("sandbox-ends", 1, 0);
-    let manager = lab.host(1);
-    let s3 = S3::start(&lab);
-    deploy_shop(manager, &s3);
-    in_db(manager, "touch /data/hang");
-    backup(manager, "create --stack shop").ok();
-
-    let operation = backup(manager, "verify --detach").ok();
-    let first = wait_for_clone(manager, "none");
-    for address in [format!("{} 8080", manager.addr()), "192.168.77.1 9000".into()] {
-        manager.sh(&format!("swarmctl exec {first} nc -w 1 {address}")).fails("unreachable");
-    }
-    assert!(!manager.sh("swarmctl status").stdout.contains("verif"));
-
-    manager.kill();
-    manager.start();
-    wait_for_clone(manager, &first);
-    manager.sh(&format!("swarmctl volume operation cancel {operation}")).ok();
-    wait_until_swept(manager);
-
-    in_db(manager, "echo 'invalid page in block 7' >/data/crash");
-    backup(manager, "create --stack shop").ok();
-    backup(manager, "verify").fails("invalid page in block 7");
-    wait_until_swept(manager);
-}
-
-#[test]
 fn a_clone_reads_the_files_of_a_host_folder_but_reaches_no_program_through_it() {
     let lab = Lab::swarm_with_own_folders("sandbox-pipes", 1, 0);
     let manager = lab.host(1);
@@ -168,10 +142,4 @@ fn a_schedule_verifies_its_backups() {
 
     backup(manager, "schedule rm stack/shop@offsite").ok();
     wait_until_swept(manager);
-}
-
-/// Returns the container of a clone of `db`.
-fn wait_for_clone(manager: &Host, except: &str) -> String {
-    let find = format!("swarmctl ps -q --filter name=verify-shop-db | grep -v {except}");
-    manager.sh_within(PATIENCE, &format!("until {find}; do sleep 0.2; done")).ok()
 }
