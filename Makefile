@@ -13,19 +13,15 @@ DESTDIR ?=
 UNITDIR ?= /lib/systemd/system
 TARGET := $(or $(CARGO_TARGET_DIR),target)
 
-# The proofs that keep a core busy for a long time: guests, crashes at every step, worn machines, churn, real databases, and Docker Compose.
-SLOW_TESTS := binary(churn) | test(/(^|::)in_a_guest$$/) | test(/^(kill_points|simulation::tests|size)::/) \
-	| package(e2e) & test(/^(dashboard::data|networks::clusters)::/) \
-	| package(tree-copy) & test(/_at_each_step$$/) \
-	| package(manager) & test(/_lives_lose_no_data$$/) \
-	| package(e2e) & test(/^data::(databases|freezes)::/) \
-	| package(e2e) & test(/^data::moves::a_move_survives/) \
-	| package(e2e) & test(/^data::(standbys::a_standby_takes_over|checkpoints::(a_project_declares|an_atomic))/) \
-	| package(e2e) & test(/^data::failover::/) \
-	| package(e2e) & test(/^data::backups::backups_/) \
-	| package(e2e) & test(/^data::(recovery::|verification::sandboxes_)/) \
-	| package(e2e) & test(/^(wear|stacks::settings|swarm::(adding|conditions|notifications|remote_upgrade))::/) \
-	| package(e2e) & test(/^(services::(endurance|real_software)|stacks::(data::second_day|example|import|lives|postgres)|swarm::(histories|role_changes))::/)
+# The modules of the tests that keep a core busy for a long time. A module named `slow` has such tests of an otherwise quick topic.
+SLOW_MODULES := kill_points simulation::tests size tests::crashes wear \
+	dashboard::data networks::clusters services::endurance services::real_software \
+	data::databases data::failover data::freezes data::recovery \
+	stacks::data::second_day stacks::example stacks::import stacks::lives stacks::postgres stacks::settings \
+	swarm::adding swarm::conditions swarm::histories swarm::notifications swarm::remote_upgrade swarm::role_changes
+# A filter for the tests in these modules.
+in_modules = test(/^($(subst $() ,|,$(strip $(1))))::/)
+SLOW_TESTS := $(call in_modules,$(SLOW_MODULES)) | test(::slow::) | test(/(^|::)in_a_guest$$/) | binary(churn)
 
 .PHONY: help
 help: ## List these targets
@@ -39,8 +35,6 @@ demo: ## Show a swarm of three hosts on this machine (KEEP=1 leaves it running)
 demo-clean: ## Remove what `make demo KEEP=1` left running
 	@scripts/demo --clean
 
-# With `--lib`, cargo would build the macros of `compile-once` with other settings than the tests do, and so compile all their
-# users twice.
 .PHONY: build
 build: ## Build programs and tests for development
 	@scripts/setup build
@@ -78,7 +72,7 @@ durability: build ## Move, restore, fail over and rewind real databases, with ki
 golden: build ## Rewrite the golden files and the generated reference from what the binaries print
 	@scripts/setup run demo
 	UPDATE_EXPECT=1 cargo test --locked --workspace --bins --tests --quiet -- golden:: the_reference_lists_the_differences \
-		the_reference_has_the_table_of_keys
+		the_reference_has_
 
 .PHONY: screenshots
 screenshots: ## Take screenshots of every page of the dashboard, in target/tmp/screenshots
@@ -101,7 +95,15 @@ robustness: build ## Play an operator in thousands of random histories (SEEDS=<f
 	@scripts/setup run demo test slow
 	SEEDS=$(SEEDS) cargo test --locked --workspace --bins --tests --quiet -- --ignored --nocapture --exact many_histories_keep_the_invariants
 	HOST_SEEDS=$(HOST_SEEDS) cargo test --locked --workspace --bins --tests --quiet -- --ignored --nocapture --test-threads=1 \
-		data::robustness:: networks::robustness::
+		::robustness::
+
+# The tests that reach each executor of the manager.
+REPEATED_MODULES := features::copies features::upgrades networks::routes::acme data::backups data::verification
+
+.PHONY: repeats
+repeats: build ## Prove that each step of each executor is safe to repeat
+	@scripts/setup run demo test slow
+	scripts/repeat-steps cargo nextest run --locked --workspace -E '$(call in_modules,$(REPEATED_MODULES))'
 
 FUZZ_SECONDS ?= 30
 

@@ -10,11 +10,11 @@
 
 pub mod access;
 pub(crate) mod accounts;
-mod clients;
 mod clusters;
 pub mod consistency;
 mod data;
 mod filter;
+mod legacy;
 mod network_keys;
 mod network_policy;
 mod networks;
@@ -45,7 +45,7 @@ use tonic::{Request, Response, Status};
 use crate::features::copies::inventory::surveyor::Surveyor;
 use crate::infra::caller;
 use crate::infra::managers::Managers;
-use clients::{Client, Executables};
+use legacy::{Client, Executables};
 use request_id::RequestId;
 
 #[derive(Clone)]

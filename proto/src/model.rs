@@ -136,7 +136,7 @@ pub use service::{
     TaskSpec, UpdateConfig, UpdateOrder, UpdateState, UpdateStatus, VirtualIp,
 };
 pub use service_name::default_service_name;
-pub use side_copy::{CopyPurpose, CopySettings, SideCopy};
+pub use side_copy::{ActivationState, CopyPurpose, CopySettings, Expiry, SideCopy};
 pub use signal::{Signal, UnknownSignal};
 pub use stack::{
     Effect, Failure, Obsolete, PROJECT_FILES_LABEL, Revision, RevisionStatus, Rollout, RolloutState,

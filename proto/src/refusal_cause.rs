@@ -3,7 +3,7 @@
 use tonic::Status;
 use tonic::metadata::MetadataValue;
 
-use crate::old_messages;
+use crate::legacy;
 
 const METADATA_KEY: &str = "swarm-cause";
 
@@ -39,10 +39,8 @@ impl RefusalCause {
         match status.metadata().get(METADATA_KEY) {
             Some(name) => Self::ALL.into_iter().find(|cause| name == cause.name()),
             // `swarmctl` is the only client that can meet an older daemon, and it needs no other cause.
-            None if old_messages::is_not_a_manager(status.message()) => Some(Self::NotAManager),
-            None => {
-                old_messages::is_manager_unreachable(status.message()).then_some(Self::ManagerUnreachable)
-            }
+            None if legacy::is_not_a_manager(status.message()) => Some(Self::NotAManager),
+            None => legacy::is_manager_unreachable(status.message()).then_some(Self::ManagerUnreachable),
         }
     }
 }

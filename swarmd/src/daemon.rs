@@ -30,10 +30,10 @@ use tokio_util::sync::CancellationToken;
 use tower::util::BoxCloneService;
 
 use crate::config::{Settings, Switch};
-use crate::dns_handover::StoredSockets;
 use crate::dns_standby::{DnsStandby, standby_paths};
 use crate::docker_listeners::{DockerApi, TunnelApi};
 use crate::info::Machine;
+use crate::legacy::StoredSockets;
 use crate::local_api::LocalApi;
 use crate::local_router::LocalRouter;
 use crate::manager_availability::ManagerAvailability;

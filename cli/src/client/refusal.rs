@@ -2,12 +2,11 @@
 //!
 //! The daemon's status names the field of the request. The user typed a flag, so the flag takes the field's place.
 
-mod flags;
-
 use std::fmt;
 
 use clap::Command;
 use proto::field::FieldError;
+use settings::spellings;
 
 /// The daemon's refusal of one field of a request.
 #[derive(Debug)]
@@ -28,10 +27,12 @@ impl Refusal {
     /// Returns a message that names a flag of `command` instead of the field, or `None` if no flag sets the field.
     pub fn in_terms_of(&self, command: &Command) -> Option<String> {
         let FieldError { field, value, reason } = &self.cause;
-        let words = flags::for_path(&without_indexes(field))?;
-        let (flag, keys) = words.split_at(words.find(' ').unwrap_or(words.len()));
+        let path = without_indexes(field);
+        let (words, rest) = spellings::flag(&path)?;
+        let (flag, key) = words.split_at(words.find(' ').unwrap_or(words.len()));
+        let rest = rest.replacen('.', " ", 1);
         let value = value.as_ref().map(|value| format!(" {value:?}")).unwrap_or_default();
-        Some(format!("{}{keys}{value}: {reason}", spelling(command, flag)))
+        Some(format!("{}{key}{rest}{value}: {reason}", spelling(command, flag)))
     }
 }
 
@@ -88,7 +89,7 @@ mod tests {
         let root = all_commands();
         let commands: Vec<_> =
             root.get_subcommands().flat_map(Command::get_subcommands).chain(root.get_subcommands()).collect();
-        for words in flags::all(flags::REQUEST) {
+        for words in spellings::all_flags() {
             let flag = words.split(' ').next().unwrap();
             assert!(commands.iter().any(|command| spelling(command, flag) != flag), "{flag}");
         }

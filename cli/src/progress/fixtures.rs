@@ -4,9 +4,8 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use proto::model::{
-    Annotations, ContainerStatus, Endpoint, EndpointMode, Meta, Mode, RestartCondition, RestartPolicy,
-    Service, ServiceSpec, Slot, Task, TaskSpec, TaskState, TaskStatus, UpdateConfig, UpdateState,
-    UpdateStatus,
+    Annotations, ContainerStatus, Endpoint, Meta, Mode, RestartCondition, RestartPolicy, Service,
+    ServiceSpec, Slot, Task, TaskSpec, TaskState, TaskStatus, UpdateState, UpdateStatus,
 };
 
 pub fn service(condition: RestartCondition, mode: Mode) -> Service {
@@ -15,19 +14,7 @@ pub fn service(condition: RestartCondition, mode: Mode) -> Service {
         annotations: Annotations { name: "job".into(), ..Annotations::default() },
         task: Arc::new(TaskSpec { restart, ..TaskSpec::default() }),
         mode,
-        update: UpdateConfig::default(),
-        rollback: None,
-        endpoint: EndpointMode::Vip,
-        ports: Vec::new(),
-        rebalance_on_join: false,
-        at_most_one: false,
-        prefer_local: false,
-        autoscale: None,
-        dependencies: Vec::new(),
-        volume_group: Vec::new(),
-        schedule: None,
-        routes: Vec::new(),
-        inbound: Default::default(),
+        ..Default::default()
     };
     Service {
         id: "s1".into(),

@@ -50,7 +50,7 @@ pub struct SwarmInfo {
 impl SwarmInfo {
     /// Returns whether the machine has learned that it was removed from its swarm.
     pub fn is_removed(&self) -> bool {
-        self.removed.unwrap_or_else(|| proto::old_messages::is_removed(&self.error))
+        self.removed.unwrap_or_else(|| proto::legacy::is_removed(&self.error))
     }
 }
 

@@ -1,48 +1,6 @@
 //! Translates the path of a field in the protocol to its path in Docker's JSON, so that an error names what the client
 //! has sent.
 
-/// The paths that differ in more than their spelling. The first entry that fits counts.
-const PATHS: [(&str, &str); 39] = [
-    ("spec.annotations", ""),
-    ("spec.task.container.pids_limit", "TaskTemplate.Resources.Limits.Pids"),
-    ("spec.task.container.privileged", "Labels[swarmd.privileged]"),
-    ("spec.task.container.devices", "Labels[swarmd.devices]"),
-    ("spec.task.container", "TaskTemplate.ContainerSpec"),
-    ("spec.task.restart", "TaskTemplate.RestartPolicy"),
-    ("spec.task", "TaskTemplate"),
-    ("spec.update", "UpdateConfig"),
-    ("spec.rollback", "RollbackConfig"),
-    ("spec.endpoint", "EndpointSpec"),
-    ("spec.schedule.cron", "Labels[swarmd.schedule]"),
-    ("spec.schedule.timezone", "Labels[swarmd.schedule-timezone]"),
-    ("spec.schedule", "Labels[swarmd.schedule]"),
-    ("spec.inbound.rules", "Labels[swarmd.allow-from]"),
-    ("spec.task.egress.rules", "Labels[swarmd.allow-egress]"),
-    ("spec.routes", "Labels[swarmd.routes]"),
-    ("spec.autoscale.max_replicas", "Labels[swarmd.replicas]"),
-    ("spec.autoscale.targets", "Labels[swarmd.scale-on]"),
-    ("spec.autoscale.down_delay", "Labels[swarmd.scale-down-delay]"),
-    ("spec.rebalance_on_join", "Labels[swarmd.rebalance]"),
-    ("spec.at_most_one", "Labels[swarmd.at-most-one]"),
-    ("spec.prefer_local", "Labels[swarmd.prefer-local]"),
-    ("spec.task_policy.allow_privileged", "Labels[swarmd.allow-privileged]"),
-    ("spec.task_policy.allow_devices", "Labels[swarmd.allow-devices]"),
-    ("spec.driver_config.name", "Driver"),
-    ("spec.driver_config", ""),
-    ("spec.ipam.driver.name", "IPAM.Driver"),
-    ("spec.ipam.driver", "IPAM"),
-    ("spec.ipam.configs", "IPAM.Config"),
-    ("spec.ipv6_enabled", "EnableIPv6"),
-    ("spec.desired_role", "Role"),
-    ("spec.ca_config.external_cas", "CAConfig.ExternalCAs"),
-    ("spec", ""),
-    ("data_path_port", "DataPathPort"),
-    ("default_addr_pool_mask_length", "SubnetSize"),
-    ("default_addr_pool", "DefaultAddrPool"),
-    ("advertise_addr", "AdvertiseAddr"),
-    ("listen_addr", "ListenAddr"),
-    ("data_path_addr", "DataPathAddr"),
-];
 /// The names that are more than their words with capitals.
 const NAMES: [(&str, &str); 10] = [
     ("driver_attachment_opts", "DriverOpts"),
@@ -60,11 +18,7 @@ const ACRONYMS: [&str; 8] = ["ca", "dns", "gid", "id", "ip", "ipam", "uid", "url
 
 /// Returns `None` for a field that no request of Docker's API sets.
 pub fn json_field(field: &str) -> Option<String> {
-    let (mut rest, path) = PATHS.iter().find_map(|(inner, path)| {
-        let rest = field.strip_prefix(inner)?;
-        (rest.is_empty() || rest.starts_with(['.', '['])).then_some((rest, path))
-    })?;
-    let mut path = (*path).to_owned();
+    let (mut path, mut rest) = settings::spellings::docker_path(field)?;
     loop {
         let length = if let Some(key) = rest.strip_prefix(".options.") {
             path.extend([if path.is_empty() { "" } else { "." }, "Options[", key, "]"]);

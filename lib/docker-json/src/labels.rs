@@ -9,7 +9,8 @@ use proto::model::setting_labels::{
 use proto::wire;
 use settings::labels::{Labels, filled};
 pub use settings::labels::{of_container, of_service};
-use settings::{SWITCH, ServiceSettings, Words};
+use settings::service::TaskSettings;
+use settings::{SWITCH, Words};
 
 use crate::object::{Error, Object};
 
@@ -35,28 +36,22 @@ pub(crate) fn of_swarm(spec: &ClusterSpec) -> Labels {
 /// Moves the settings among a service's labels into its fields. `json` is the request.
 pub(crate) fn apply_to_service(json: &Object<'_>, spec: &mut wire::ServiceSpec) -> Result<(), Error> {
     let labels = &mut spec.annotations.get_or_insert_default().labels;
-    let ServiceSettings {
-        schedule,
-        autoscale,
-        rebalance_on_join,
-        at_most_one,
-        prefer_local,
-        routes,
-        inbound,
-        egress,
-        pinned_secrets,
-        pinned_configs,
-        privileged,
-        devices,
-    } = settings::labels::take(labels).map_err(|error| invalid(json, &error.label(), error.reason))?;
+    let settings =
+        settings::labels::take(labels).map_err(|error| invalid(json, &error.label(), error.reason))?;
+    let TaskSettings { egress, pinned_secrets, pinned_configs, privileged, devices } = settings.task;
 
-    spec.schedule = schedule.as_ref().map(Into::into);
-    spec.autoscale = autoscale.as_ref().map(Into::into);
-    spec.rebalance_on_join = rebalance_on_join;
-    spec.at_most_one = at_most_one;
-    spec.prefer_local = prefer_local;
-    spec.set_routes(&routes);
-    spec.inbound = (&inbound).into();
+    // Docker's fields come from the request, and all others from the labels.
+    *spec = wire::ServiceSpec {
+        annotations: spec.annotations.take(),
+        task: spec.task.take(),
+        mode: spec.mode.take(),
+        update: spec.update.take(),
+        rollback: spec.rollback.take(),
+        endpoint: spec.endpoint.take(),
+        dependencies: std::mem::take(&mut spec.dependencies),
+        volume_group: std::mem::take(&mut spec.volume_group),
+        ..(&settings.spec).into()
+    };
 
     let task = spec.task.get_or_insert_default();
     task.egress = (&egress).into();
@@ -108,15 +103,19 @@ fn invalid(json: &Object<'_>, key: &str, reason: String) -> Error {
 #[cfg(test)]
 mod tests {
     use proto::model::Annotations;
-    use proto::model::setting_labels::{OF_SERVICE, PRIVILEGED, ROUTES};
+    use proto::model::setting_labels::ROUTES;
+    use settings::labels::OF_SERVICE;
 
     use super::*;
     use crate::parts::annotations_with;
 
     #[test]
     fn a_stored_label_is_not_shown_as_a_setting() {
-        let labels =
-            filled([(PRIVILEGED, "true".into()), (ROUTES, "bank.test:80".into()), ("team", "a".into())]);
+        let labels = filled([
+            ("swarmd.privileged", "true".into()),
+            (ROUTES, "bank.test:80".into()),
+            ("team", "a".into()),
+        ]);
         let stored = Annotations { name: "web".into(), labels: labels.into() };
 
         let shown = annotations_with(&stored, &OF_SERVICE, filled([(ROUTES, "shop.test:80".into())]));

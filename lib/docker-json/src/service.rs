@@ -1,11 +1,11 @@
 //! The JSON of a service, as `service inspect` prints it.
 
-use proto::model::setting_labels::OF_SERVICE;
 use proto::model::{
     AttachmentConfig, EndpointMode, FailureAction, GenericResource, JobState, Mode, Placement, PortConfig,
     Preference, RestartCondition, RestartPolicy, Service, ServiceSpec, TaskSpec, UpdateConfig, UpdateOrder,
     UpdateState,
 };
+use settings::labels::OF_SERVICE;
 
 use crate::answer::common::{Empty, Version};
 use crate::answer::service as json;
@@ -84,25 +84,8 @@ fn endpoint_spec(mode: EndpointMode, ports: &[PortConfig]) -> json::EndpointSpec
 }
 
 pub fn spec(spec: &ServiceSpec) -> json::ServiceSpec {
-    // `labels` shows the last two, which Docker lacks.
-    let ServiceSpec {
-        annotations,
-        task,
-        mode,
-        update,
-        rollback,
-        endpoint,
-        ports,
-        schedule: _,
-        rebalance_on_join: _,
-        at_most_one: _,
-        prefer_local: _,
-        autoscale: _,
-        routes: _,
-        inbound: _,
-        dependencies: _,
-        volume_group: _,
-    } = spec;
+    // `labels` shows the settings that Docker lacks.
+    let ServiceSpec { annotations, task, mode, update, rollback, endpoint, ports, .. } = spec;
     json::ServiceSpec {
         annotations: parts::annotations_with(annotations, &OF_SERVICE, labels::of_service(spec)),
         task_template: task_template(task),

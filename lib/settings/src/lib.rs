@@ -1,12 +1,13 @@
 //! Reads the settings that Docker lacks from their text, and writes them as labels. See
 //! `docs/internals/settings.md`.
 //!
-//! Labels and the `x-swarmd` section of stack files share one table, [`service::SETTINGS`].
+//! Labels and the `x-swarmd` section of stack files share one table, [`service::DECLARATIONS`]. [`spellings`]
+//! names any field of a request as its user has written it.
 //!
 //! ```
 //! let mut labels = [("swarmd.allow-from".into(), "api:80, backup".into())].into();
 //! let settings = settings::labels::take(&mut labels).unwrap();
-//! assert_eq!(settings.inbound.rules.len(), 2);
+//! assert_eq!(settings.spec.inbound.rules.len(), 2);
 //! assert!(labels.is_empty());
 //! ```
 
@@ -14,6 +15,7 @@ pub mod backup;
 pub mod labels;
 pub mod service;
 mod setting;
+pub mod spellings;
 mod values;
 pub mod volume;
 mod words;

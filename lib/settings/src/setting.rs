@@ -27,6 +27,15 @@ pub struct Error {
     pub reason: String,
 }
 
+// Deriving these would demand them of `T`.
+impl<T> Copy for Setting<T> {}
+
+impl<T> Clone for Setting<T> {
+    fn clone(&self) -> Self {
+        *self
+    }
+}
+
 impl<T> Setting<T> {
     pub const fn single(name: &'static str, parse: Parse<T>) -> Self {
         Self { name, shape: Shape::Single, parse }

@@ -18,11 +18,12 @@ impl<T: Copy + Default + PartialEq> Words<T> {
         match self.0.iter().find(|(word, _)| word.eq_ignore_ascii_case(text)) {
             Some((_, value)) => Ok(*value),
             None if text.is_empty() => Ok(T::default()),
-            None => {
-                let words = Vec::from_iter(self.0.iter().map(|(word, _)| *word)).join(", ");
-                Err(format!("{text:?} is not one of {words}"))
-            }
+            None => Err(format!("{text:?} is not one of {}", self.names().join(", "))),
         }
+    }
+
+    pub fn names(&self) -> Vec<&'static str> {
+        self.0.iter().map(|(word, _)| *word).collect()
     }
 
     pub fn print(&self, value: T) -> String {

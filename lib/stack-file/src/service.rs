@@ -11,17 +11,8 @@ use crate::values::{bytes, filled, if_set, merged, texts};
 use crate::{container, deploy};
 
 pub fn write(spec: &ServiceSpec, restarts_with: &[String], declarations: &mut Declarations<'_>) -> Value {
-    #[rustfmt::skip]
-    let ServiceSpec {
-        annotations, task, ports, dependencies,
-        // These are under `deploy`.
-        mode: _, update: _, rollback: _, endpoint: _,
-        // These are under `x-swarmd`.
-        schedule: _, rebalance_on_join: _, at_most_one: _, prefer_local: _,
-        autoscale: _, routes: _, inbound: _,
-        // This follows from the mounts.
-        volume_group: _,
-    } = spec;
+    // The volume group follows from the mounts, and all else is under `deploy` and `x-swarmd`.
+    let ServiceSpec { annotations, task, ports, dependencies, .. } = spec;
 
     let depends_on =
         dependencies.iter().map(|it| (declarations.short_name(&it.service), dependency(it, restarts_with)));

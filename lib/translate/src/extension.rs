@@ -3,6 +3,8 @@
 //!
 //! Invariant: each key of a section takes effect or is refused.
 
+#[cfg(test)]
+mod reference;
 mod route;
 mod section;
 #[cfg(test)]
@@ -88,7 +90,7 @@ pub fn check_settings(project: &mut Project, warn: &mut dyn FnMut(Diagnostic)) -
     let mut route_data = BTreeSet::new();
     for (_, service) in root.entries("services") {
         let (settings, _) = of_service(service)?;
-        let named = settings.routes.iter().flat_map(Route::data_names);
+        let named = settings.spec.routes.iter().flat_map(Route::data_names);
         route_data.extend(named.map(|(kind, key)| (kind, key.to_owned())));
         service.items("ports").iter().try_for_each(|port| allowed_clients(port).map(drop))?;
     }
@@ -146,7 +148,7 @@ fn near_miss(parent: &str, name: &str) -> Option<String> {
     let name = name.to_ascii_lowercase().replace('_', "-");
     let key = name.strip_prefix("x-")?;
     let is_setting = match parent {
-        "services" | "services.deploy" => has(SETTINGS, key) || has(OF_SERVICE, key),
+        "services" | "services.deploy" => has(&SETTINGS, key) || has(OF_SERVICE, key),
         "services.ports" => has(OF_PORT, key),
         "networks" => has(OF_NETWORK, key),
         "volumes" => has(OF_VOLUME, key) || has(volume::SETTINGS, key) || has(backup::SETTINGS, key),
@@ -164,7 +166,7 @@ pub(super) fn of_service(service: &Node) -> Result<(ServiceSettings, Pairs)> {
     let mut section = Section::of(service)?;
     let mut draft = Draft::default();
 
-    for setting in SETTINGS {
+    for setting in SETTINGS.iter() {
         let key = setting.label();
         let Some(label) = service.at(&["deploy", "labels", &key]) else { continue };
         if let Some(twin) = service.at(&[SECTION, setting.name]) {
@@ -174,7 +176,7 @@ pub(super) fn of_service(service: &Node) -> Result<(ServiceSettings, Pairs)> {
         setting.read(&mut draft, &text).map_err(|error| label.says(error.reason))?;
     }
 
-    section.read(SETTINGS, &mut draft)?;
+    section.read(&SETTINGS, &mut draft)?;
     section.read(OF_SERVICE, &mut labels)?;
     section.finish()?;
 

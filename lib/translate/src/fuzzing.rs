@@ -46,13 +46,13 @@ fn settings(input: &[u8]) -> Option<()> {
 
     for (_, service) in project.root().entries("services") {
         let (settings, _) = extension::of_service(service).expect("the project was checked");
-        for route in settings.routes {
+        for route in settings.spec.routes {
             let text = route.to_string();
             assert_eq!(Route::split_list(&text), [text.as_str()]);
             assert_eq!(text.parse::<Route>().as_ref(), Ok(&route));
             assert_eq!(Route::try_from(wire::RouteSpec::from(&route)), Ok(route));
         }
-        for policy in [settings.inbound, settings.egress] {
+        for policy in [settings.spec.inbound, settings.task.egress] {
             assert_eq!(Policy::try_from(Option::<wire::Policy>::from(&policy)), Ok(policy));
         }
     }

@@ -221,17 +221,10 @@ impl<'a> Service<'a> {
             endpoint: deploy::endpoint_mode(self.node)?,
             ports: networks::ports(context, self, &task)?,
             task: Arc::new(task),
-            schedule: None,
-            rebalance_on_join: false,
-            at_most_one: false,
-            prefer_local: false,
-            autoscale: None,
             dependencies: dependencies.of_service(context, self.key),
-            volume_group: Vec::new(),
-            routes: Vec::new(),
-            inbound: Default::default(),
+            ..settings.spec
         };
-        own_settings::apply(context, self, settings, &mut spec);
+        own_settings::apply(context, self, settings.task, &mut spec);
 
         Ok(StackService {
             spec,

@@ -1,45 +1,23 @@
-//! Gives a service swarmd's own settings, and gives the objects in them their names in the swarm. Names that
-//! the project does not have stay as they are.
+//! Gives a service's tasks swarmd's own settings, and gives the objects in all such settings their names in the swarm.
+//! Names that the project does not have stay as they are.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use proto::model::{ContainerSpec, DataKind, PolicyRule, Route, Selector, ServiceSpec};
-use settings::ServiceSettings;
+use settings::service::TaskSettings;
 
 use super::{Context, Service, names};
 
 pub(super) fn apply<'a>(
     context: &mut Context<'a>,
     service: &Service<'a>,
-    settings: ServiceSettings,
+    settings: TaskSettings,
     spec: &mut ServiceSpec,
 ) {
-    let ServiceSettings {
-        schedule,
-        autoscale,
-        rebalance_on_join,
-        at_most_one,
-        prefer_local,
-        routes,
-        inbound,
-        egress,
-        pinned_secrets,
-        pinned_configs,
-        privileged,
-        devices,
-    } = settings;
+    let TaskSettings { egress, pinned_secrets, pinned_configs, privileged, devices } = settings;
 
-    spec.schedule = schedule.map(Box::new);
-    spec.autoscale = autoscale.map(Box::new);
-    spec.rebalance_on_join = rebalance_on_join;
-    spec.at_most_one = at_most_one;
-    spec.prefer_local = prefer_local;
-
-    spec.inbound = inbound;
     spec.inbound.rules.iter_mut().for_each(|rule| name_peer(context, rule));
-
-    spec.routes = routes;
     spec.routes.iter_mut().for_each(|route| name_route_objects(context, route));
 
     let task = Arc::make_mut(&mut spec.task);

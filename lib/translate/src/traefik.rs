@@ -46,7 +46,7 @@ pub fn convert(project: &Project, mut setup: Setup) -> BTreeMap<String, Conversi
         }
 
         routers.extend(Router::all(&setup, key, node, &labels));
-        if extension::of_service(node).is_ok_and(|(settings, _)| settings.routes.is_empty()) {
+        if extension::of_service(node).is_ok_and(|(settings, _)| settings.spec.routes.is_empty()) {
             conversions.insert(key.clone(), Conversion::default());
         }
     }

@@ -14,8 +14,8 @@ use raft_store::{Tables, Transaction};
 use tonic::Status;
 use zeroize::Zeroizing;
 
-use super::clients::Client;
 use super::filter::common;
+use super::legacy::Client;
 use super::{Control, write};
 use crate::error::{Error, status};
 use crate::features::ca::join_token;

@@ -12,8 +12,8 @@ use proto::wire::{
 use raft_store::{Store, Tables, Transaction, UpdateError};
 use tonic::Status;
 
-use super::clients::Client;
 use super::filter::common;
+use super::legacy::Client;
 use super::request_id::RequestId;
 use super::{Control, write};
 use crate::error::{Error, status};

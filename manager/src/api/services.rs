@@ -16,8 +16,8 @@ use raft_store::Tables;
 use tonic::Status;
 
 pub(super) use self::rebalance::rebalance;
-use super::clients::Client;
 use super::filter::{common, matches_any};
+use super::legacy::Client;
 use super::request_id::RequestId;
 use super::{Control, page, write};
 use crate::error::{Error, status};

@@ -12,7 +12,7 @@ use proto::volume::Holding;
 use raft_store::{Transaction, View};
 use tonic::Status;
 
-use super::clients::Client;
+use super::legacy::Client;
 use super::{Control, write};
 use crate::error::{Error, status};
 use crate::features::copies::inventory::survey::{Questions, Survey};

@@ -10,8 +10,8 @@ use proto::wire::{
 use raft_store::Tables;
 use tonic::Status;
 
-use super::clients::Client;
 use super::filter::{common, matches_any};
+use super::legacy::Client;
 use super::services::{RUNTIME, is_up_to_date};
 use super::{Control, page};
 use crate::error::{Error, status};

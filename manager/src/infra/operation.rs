@@ -8,7 +8,10 @@
 //!
 //! Invariant: an attempt writes only during its leader's term, and only while its operation is in the store.
 
+mod repetition;
+
 use std::fmt;
+use std::panic::Location;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
@@ -18,6 +21,7 @@ use raft_store::{Actor, Change, Kind, Tables, Transaction, UpdateError, Watch};
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
+use self::repetition::Repetition;
 use crate::infra::reconcile::LeaderContext;
 
 /// The longest time between two passes. A backoff ends at a time of day, and clocks can be set.
@@ -79,11 +83,26 @@ pub type SaveError = UpdateError<Cancelled>;
 pub struct Progress<'a> {
     context: &'a LeaderContext,
     is_cancelled: &'a (dyn Fn(&Tables) -> bool + Sync),
+    repetition: &'a Repetition,
 }
 
 impl Progress<'_> {
     /// Commits `write`, unless the operation was cancelled or the term has ended.
-    pub async fn save(&self, write: impl Fn(&mut Transaction) + Send + Sync) -> Result<(), SaveError> {
+    #[track_caller]
+    pub fn save(
+        &self,
+        write: impl Fn(&mut Transaction) + Send + Sync,
+    ) -> impl Future<Output = Result<(), SaveError>> {
+        self.save_at(Location::caller(), write)
+    }
+
+    async fn save_at(
+        &self,
+        step: &'static Location<'static>,
+        write: impl Fn(&mut Transaction) + Send + Sync,
+    ) -> Result<(), SaveError> {
+        self.repetition.before_saving(step).await;
+
         let guarded = |tx: &mut Transaction| {
             if (self.is_cancelled)(tx.base()) {
                 return Err(Cancelled);
@@ -175,11 +194,24 @@ impl<E: Executor> Driver<'_, E> {
     }
 }
 
-async fn attempt_and_record<E: Executor>(context: &LeaderContext, executor: &E, id: &E::Id, state: E::State) {
+async fn attempt_and_record<E: Executor>(
+    context: &LeaderContext,
+    executor: &E,
+    id: &E::Id,
+    mut state: E::State,
+) {
     let is_cancelled = |view: &Tables| executor.load(view, id).is_none();
-    let progress = Progress { context, is_cancelled: &is_cancelled };
+    let repetition = Repetition::of(E::NAME);
+    let progress = Progress { context, is_cancelled: &is_cancelled, repetition: &repetition };
 
-    let result = executor.attempt(&state, &progress).await;
+    while repetition.interrupts(attempt_once(executor, id, state, &progress)).await {
+        let Some(saved) = executor.load(&context.store.view(), id) else { return };
+        state = saved;
+    }
+}
+
+async fn attempt_once<E: Executor>(executor: &E, id: &E::Id, state: E::State, progress: &Progress<'_>) {
+    let result = executor.attempt(&state, progress).await;
     let record = |tx: &mut Transaction| match &result {
         Ok(output) => executor.complete(&state, output, tx),
         Err(error) => executor.fail(&state, error, tx),

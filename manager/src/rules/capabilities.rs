@@ -2,7 +2,7 @@
 //!
 //! A manager without a capability could not apply such an entry of the log, or would drop the unknown part when it writes
 //! the object again. So a feature is refused while one manager lacks it, and a node that lacks a feature in use cannot
-//! become a manager. `needs` says what objects need, the scheduler filters workers, and `api::clients` serves clients.
+//! become a manager. `needs` says what objects need, the scheduler filters workers, and `api::legacy` serves clients.
 
 pub(crate) mod needs;
 

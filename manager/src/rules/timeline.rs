@@ -6,7 +6,7 @@
 
 use std::time::{Duration, SystemTime};
 
-use proto::model::{CopySettings, SideCopy};
+use proto::model::{CopySettings, Expiry, SideCopy};
 use raft_store::Tables;
 
 /// The time that the leaders have seen pass since `stamp`. It lags by up to ten minutes, and changes only with the
@@ -32,18 +32,18 @@ pub fn has_expired(view: &Tables, copy: &SideCopy, now: SystemTime) -> bool {
 pub fn expiry(view: &Tables, copy: &SideCopy) -> Option<SystemTime> {
     let (since, _) = lifetime(copy)?;
     let unseen = view.timeline().map_or(Duration::ZERO, |timeline| timeline.unseen_since(since));
-    copy.expires_at.map(|end| if end > since { end + unseen } else { end })
+    copy.expiry.time().map(|end| if end > since { end + unseen } else { end })
 }
 
 /// Replaces the copy's stamps with dates, for a client.
 pub fn show_dates(view: &Tables, copy: &mut SideCopy) {
-    copy.expires_at = expiry(view, copy).map(|stamp| date(view, stamp));
+    copy.expiry = Expiry::from_time(expiry(view, copy).map(|stamp| date(view, stamp)));
     copy.taken_at = copy.taken_at.map(|stamp| date(view, stamp));
 }
 
 /// Since when the copy is kept, and for how long. A discarded one has no time at all.
 fn lifetime(copy: &SideCopy) -> Option<(SystemTime, Duration)> {
-    let end = copy.expires_at?;
+    let end = copy.expiry.time()?;
     let unknown =
         || end.checked_sub(CopySettings::DEFAULT_KEEP).filter(|since| *since > SystemTime::UNIX_EPOCH);
     let since = copy.taken_at.or_else(unknown).unwrap_or(end);

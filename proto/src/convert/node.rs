@@ -12,7 +12,7 @@ use crate::model::{
     Attachment, Certificate, ContainerAttachment, EngineDescription, ManagerStatus, Node, NodeDescription,
     NodeSpec, NodeStatus, Platform, Registration, TakenPort, TlsInfo,
 };
-use crate::{old_messages, wire};
+use crate::{legacy, wire};
 
 impl TryFrom<wire::Node> for Node {
     type Error = Error;
@@ -204,7 +204,7 @@ impl TryFrom<wire::NodeStatus> for NodeStatus {
         let state = enum_in::<wire::node_status::State, _>("state", status.state)?;
         let rebooted_at = time_in("rebooted_at", status.rebooted_at)?;
         let registration =
-            status.registration.map_or_else(|| old_messages::registration(&status.message), Into::into);
+            status.registration.map_or_else(|| legacy::registration(&status.message), Into::into);
         Ok(Self { state, message: status.message, addr: status.addr, rebooted_at, registration })
     }
 }

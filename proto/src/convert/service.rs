@@ -14,7 +14,7 @@ use crate::model::{
     Dependency, Endpoint, EndpointMode, Mode, OneOff, PortConfig, RebalanceStatus, Service, ServiceSpec,
     Slot, UpdateConfig, UpdateStatus, VirtualIp,
 };
-use crate::{old_messages, wire};
+use crate::{legacy, wire};
 
 impl TryFrom<wire::Service> for Service {
     type Error = Error;
@@ -305,7 +305,7 @@ impl TryFrom<wire::UpdateStatus> for UpdateStatus {
             completed_at: time_in("completed_at", status.completed_at)?,
             is_automatic_rollback: match status.failed_task_id {
                 Some(_) => status.is_automatic_rollback,
-                None => old_messages::is_automatic_rollback(&status.message),
+                None => legacy::is_automatic_rollback(&status.message),
             },
             failed_task: failed_task_in(status.failed_task_id, &status.message),
             message: status.message,

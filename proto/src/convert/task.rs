@@ -12,7 +12,7 @@ use super::{Error, Within};
 use crate::model::{
     Attachment, ContainerStatus, Endpoint, Health, Slot, Task, TaskId, TaskSpec, TaskState, TaskStatus,
 };
-use crate::{old_messages, wire};
+use crate::{legacy, wire};
 
 impl TryFrom<wire::Task> for Task {
     type Error = Error;
@@ -105,8 +105,8 @@ impl TryFrom<wire::TaskStatus> for TaskStatus {
             // The cause of a later release counts as any other.
             Some(_) => (status.cause().into(), status.is_given_up),
             None => (
-                old_messages::task_cause(state, &status.message, &status.err),
-                old_messages::is_given_up(state, &status.err),
+                legacy::task_cause(state, &status.message, &status.err),
+                legacy::is_given_up(state, &status.err),
             ),
         };
 
@@ -130,7 +130,7 @@ impl TryFrom<wire::TaskStatus> for TaskStatus {
 
 /// Reads the task that the status of a service blames. Releases up to 0.4 name it only in their `message`.
 pub(super) fn failed_task_in(id: Option<String>, message: &str) -> Option<TaskId> {
-    id.map_or_else(|| old_messages::failed_task(message), optional_id)
+    id.map_or_else(|| legacy::failed_task(message), optional_id)
 }
 
 pub(super) fn failed_task_out(task: Option<&TaskId>) -> String {

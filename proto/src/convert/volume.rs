@@ -6,8 +6,8 @@ use super::scalar::{
     boxed, duration, duration_out, each, id, meta_in, meta_out, optional_id, required, time_in, time_out,
 };
 use crate::model::{
-    Candidate, CopyOptions, CopyPurpose, CopySettings, KeptData, SideCopy, Slot, SlotMount, Volume,
-    VolumeCopy, VolumeKind,
+    ActivationState, Candidate, CopyOptions, CopyPurpose, CopySettings, Expiry, KeptData, SideCopy, Slot,
+    SlotMount, Volume, VolumeCopy, VolumeKind,
 };
 use crate::wire::side_copy::Purpose;
 use crate::wire::{self, volume_placement::Kind};
@@ -153,8 +153,8 @@ fn side_copy_in(copy: wire::SideCopy) -> Result<SideCopy, Error> {
         },
         generation: copy.generation,
         taken_at: time_in("taken_at", copy.taken_at)?,
-        expires_at: time_in("expires_at", copy.expires_at)?,
-        retire_before: copy.retire_before,
+        expiry: Expiry::from_time(time_in("expires_at", copy.expires_at)?),
+        activation: ActivationState::from_epoch(copy.retire_before),
     })
 }
 
@@ -166,8 +166,8 @@ fn side_copy_out(copy: &SideCopy) -> wire::SideCopy {
         is_history: copy.purpose == CopyPurpose::History,
         generation: copy.generation,
         taken_at: copy.taken_at.and_then(time_out),
-        expires_at: copy.expires_at.and_then(time_out),
-        retire_before: copy.retire_before,
+        expires_at: copy.expiry.time().and_then(time_out),
+        retire_before: copy.activation.retire_before(),
     }
 }
 

@@ -100,7 +100,7 @@ impl Service {
     }
 }
 
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub struct ServiceSpec {
     pub annotations: Annotations,
     pub task: Arc<TaskSpec>,
@@ -167,6 +167,12 @@ pub enum Mode {
     },
     /// One task on each node that fits runs to its end.
     GlobalJob,
+}
+
+impl Default for Mode {
+    fn default() -> Self {
+        Self::Replicated { replicas: 1 }
+    }
 }
 
 impl Mode {

@@ -15,10 +15,35 @@ pub struct SideCopy {
     pub generation: u64,
     /// The instant that the copy shows. It is unknown for the data of a node that was lost with its swarm.
     pub taken_at: Option<SystemTime>,
-    pub expires_at: Option<SystemTime>,
-    /// Set while the data may still be live on its node. The node then has to retire what it has activated
-    /// before this epoch.
-    pub retire_before: Option<u64>,
+    pub expiry: Expiry,
+    pub activation: ActivationState,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Expiry {
+    /// A feature uses the copy, or only a person may remove it.
+    Never,
+    At(SystemTime),
+    /// The copy is to be deleted, and nothing may use it.
+    Discarded,
+}
+
+/// Whether the copy's node may still offer it to containers as the volume.
+///
+/// ```text
+///              a switch begins                  the switch commits
+/// SetAside ───────────────────────▶ MayBeLive ─────────────────────▶ the current copy
+///     ▲                              │     ▲                                │
+///     └──────────────────────────────┘     └────────────────────────────────┘
+///      the node refuses, or retires it        a switch to another node commits
+/// ```
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ActivationState {
+    SetAside,
+    /// The node has to retire whatever it has activated before this epoch of a switch.
+    MayBeLive {
+        retire_before: u64,
+    },
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -56,11 +81,59 @@ impl SideCopy {
     }
 
     pub const fn at(id: CopyId, place: VolumeCopy, purpose: CopyPurpose) -> Self {
-        Self { id, place, purpose, generation: 0, taken_at: None, expires_at: None, retire_before: None }
+        Self {
+            id,
+            place,
+            purpose,
+            generation: 0,
+            taken_at: None,
+            expiry: Expiry::Never,
+            activation: ActivationState::SetAside,
+        }
     }
 
     pub const fn node(&self) -> &NodeId {
         &self.place.node
+    }
+
+    pub const fn may_be_live(&self) -> bool {
+        matches!(self.activation, ActivationState::MayBeLive { .. })
+    }
+
+    pub const fn is_discarded(&self) -> bool {
+        matches!(self.expiry, Expiry::Discarded)
+    }
+}
+
+impl Expiry {
+    /// The stored form, in which a discarded copy has expired in 1970.
+    pub const fn time(self) -> Option<SystemTime> {
+        match self {
+            Self::Never => None,
+            Self::At(time) => Some(time),
+            Self::Discarded => Some(SystemTime::UNIX_EPOCH),
+        }
+    }
+
+    pub fn from_time(time: Option<SystemTime>) -> Self {
+        match time {
+            None => Self::Never,
+            Some(time) if time == SystemTime::UNIX_EPOCH => Self::Discarded,
+            Some(time) => Self::At(time),
+        }
+    }
+}
+
+impl ActivationState {
+    pub const fn retire_before(self) -> Option<u64> {
+        match self {
+            Self::SetAside => None,
+            Self::MayBeLive { retire_before } => Some(retire_before),
+        }
+    }
+
+    pub fn from_epoch(retire_before: Option<u64>) -> Self {
+        retire_before.map_or(Self::SetAside, |retire_before| Self::MayBeLive { retire_before })
     }
 }
 

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
 use super::{
-    ContainerSpec, CopyId, CopyPurpose, CopySettings, DataTarget, DiskId, Driver, FILES_IMAGE_LABEL,
+    ContainerSpec, CopyId, CopyPurpose, CopySettings, DataTarget, DiskId, Driver, Expiry, FILES_IMAGE_LABEL,
     HistoryPolicy, Meta, Node, NodeId, NodeState, OperationId, SideCopy, Slot, StackName, StandbyPolicy,
     Task, TaskStatus, VolumeName,
 };
@@ -158,7 +158,8 @@ impl Volume {
 
     /// Returns whether the volume asks for a standby, or is in the standby of its group.
     pub fn has_standby(&self) -> bool {
-        let is_standby = |copy: &SideCopy| copy.purpose == CopyPurpose::Standby && copy.expires_at.is_none();
+        let is_standby =
+            |copy: &SideCopy| copy.purpose == CopyPurpose::Standby && copy.expiry == Expiry::Never;
         self.standby.is_some() || self.side_copies.iter().any(is_standby)
     }
 

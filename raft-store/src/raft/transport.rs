@@ -1,4 +1,4 @@
-//! Sends the messages of openraft over gRPC, as `swarm.raft.v1`. `raft_service` receives them.
+//! Sends the messages of openraft over gRPC, as `swarm.raft.v1`. `service` receives them.
 //!
 //! Heartbeats, votes and forwarded proposals have a connection of their own, so that they never wait behind entries or
 //! a snapshot. Every message names the member that it is for: another member may have taken over the address, and its

@@ -1,6 +1,6 @@
 //! Warns of the writes that only one node has, before a user gives up its machine.
 
-use proto::model::{CopyPurpose, Node, NodeId, NodeState, SideCopy, Volume};
+use proto::model::{CopyPurpose, Expiry, Node, NodeId, NodeState, SideCopy, Volume};
 
 use crate::command::volume::known::KnownVolumes;
 
@@ -19,7 +19,8 @@ fn warning(volume: &Volume, node: &NodeId, state: NodeState) -> Option<String> {
         return Some(format!("the latest writes to {name}: \"swarmctl volume promote {name}\" {effect}"));
     }
 
-    let is_undecided = |copy: &&SideCopy| copy.purpose == CopyPurpose::Diverged && copy.expires_at.is_none();
+    let is_undecided =
+        |copy: &&SideCopy| copy.purpose == CopyPurpose::Diverged && copy.expiry == Expiry::Never;
     let copy = volume.side_copies.iter().filter(is_undecided).find(|copy| copy.node() == node)?;
     Some(format!("the diverged copy {} of {name}: see \"swarmctl status\" before you wipe its disk", copy.id))
 }

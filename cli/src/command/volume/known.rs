@@ -147,6 +147,6 @@ fn side_copy_json(copy: &SideCopy) -> Value {
         "NodeID": copy.node().as_str(),
         "Purpose": copy.purpose.to_string(),
         "TakenAt": copy.taken_at.map(units::timestamp),
-        "ExpiresAt": copy.expires_at.map(units::timestamp),
+        "ExpiresAt": copy.expiry.time().map(units::timestamp),
     })
 }

@@ -130,6 +130,6 @@ fn row(known: &Known, copy: &SideCopy) -> Value {
         "Node": format!("{}{mark}", copy.place.hostname),
         "Purpose": copy.purpose.to_string(),
         "Taken": copy.taken_at.map_or_else(|| undated.into(), |at| units::ago(at, now)),
-        "Expires": copy.expires_at.map(expiry).unwrap_or_default(),
+        "Expires": copy.expiry.time().map(expiry).unwrap_or_default(),
     })
 }

@@ -7,7 +7,7 @@ mod rows;
 mod ways;
 
 use e2e::{Lab, Output, TIMEOUT, wait};
-use proto::model::setting_labels::{OF_SERVICE, PREFIX};
+use proto::model::setting_labels::PREFIX;
 use serde_json::Value;
 
 use self::Verdict::{Changed, Kept, Overwritten, Refused, TakenBack};
@@ -58,7 +58,7 @@ const STEPS: &[(Way, Verdict, State)] = &[
 
 #[test]
 fn every_setting_has_a_row() {
-    for label in OF_SERVICE {
+    for label in ::settings::labels::OF_SERVICE.iter() {
         assert!(ROWS.iter().any(|row| label.strip_prefix(PREFIX) == Some(row.name)), "{label}");
     }
 }

@@ -83,7 +83,7 @@ fn the_schema_and_the_reference_have_the_keys_of_the_tables() {
         table.iter().map(|setting| (setting.name.into(), setting.shape == Shape::List)).collect()
     }
     let reference = include_str!("../../../../docs/reference/x-swarmd.md");
-    let of_service = [shapes(SETTINGS), shapes(OF_SERVICE)].concat();
+    let of_service = [shapes(&SETTINGS), shapes(OF_SERVICE)].concat();
     let of_volume = [shapes(OF_VOLUME), shapes(volume::SETTINGS), shapes(backup::SETTINGS)].concat();
     let of_stack = [shapes(OF_STACK), shapes(backup::SETTINGS)].concat();
     let tables = [of_service, shapes(OF_PORT), shapes(OF_NETWORK), of_volume, of_stack];
@@ -280,7 +280,7 @@ fn a_repeated_port_keeps_its_section_but_no_other_extension() {
 
 #[test]
 fn a_later_value_adds_to_a_list_and_replaces_any_other_setting() {
-    for Setting { name, shape, .. } in SETTINGS {
+    for Setting { name, shape, .. } in SETTINGS.iter() {
         let section = |value: &str| format!("x-swarmd: {{{name}: {value}}}");
         let cases: &[_] = match shape {
             Shape::Single => &[("a", "b", "b")],
@@ -320,7 +320,10 @@ fn a_later_list_that_allows_nothing_replaces_the_rules() {
     for later in ["[]", "none", "[None]"] {
         for service in merged(&section("any"), &section(later)) {
             let (settings, _) = of_service(&service).unwrap();
-            assert_eq!(Vec::from_iter(settings.inbound.words().chain(settings.egress.words())), ["none"; 2]);
+            assert_eq!(
+                Vec::from_iter(settings.spec.inbound.words().chain(settings.task.egress.words())),
+                ["none"; 2]
+            );
         }
     }
 }

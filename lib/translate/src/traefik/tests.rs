@@ -204,7 +204,7 @@ fn the_printed_file_gives_the_project_its_routes() {
     let project = load(&files);
 
     let (settings, _) = extension::of_service(project.root().at(&["services", "web"]).unwrap()).unwrap();
-    assert_eq!(settings.routes, conversions["web"].routes);
+    assert_eq!(settings.spec.routes, conversions["web"].routes);
     assert!(convert(&project, Setup::default()).is_empty());
 }
 

@@ -9,7 +9,7 @@ use raft_store::{Tables, Transaction};
 use tonic::Status;
 
 use crate::api::Control;
-use crate::api::clients::Client;
+use crate::api::legacy::Client;
 use crate::error::{Error, status};
 use crate::rules::capabilities;
 use crate::rules::placement::moves::{self, Move};

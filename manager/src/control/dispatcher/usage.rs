@@ -55,7 +55,7 @@ fn is_copied(view: &Tables, node: &NodeId, name: &str) -> bool {
         return volume.has_standby() || view.volume_operations().by_volume(&volume.id).next().is_some();
     }
     // Such data is about to become current, or to be set aside.
-    volume.side_copies.iter().any(|copy| copy.node() == node && copy.retire_before.is_some())
+    volume.side_copies.iter().any(|copy| copy.node() == node && copy.may_be_live())
 }
 
 fn with_services<'a>(

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 use proto::Clock;
-use proto::model::{CopyPurpose, SideCopy, Volume, VolumeKind};
+use proto::model::{CopyPurpose, Expiry, SideCopy, Volume, VolumeKind};
 use raft_store::Store;
 use tokio_util::sync::CancellationToken;
 
@@ -24,7 +24,7 @@ async fn store_with_checkpoint() -> (Store, Arc<Mutex<Duration>>) {
 
     let checkpoint = SideCopy {
         taken_at: Some(day(0)),
-        expires_at: Some(day(1)),
+        expiry: Expiry::At(day(1)),
         ..SideCopy::new("copy".into(), &node(1), CopyPurpose::Checkpoint)
     };
     put(&store, [cluster()]).await;

@@ -21,7 +21,6 @@ use raft_store::{Tables, Transaction};
 
 use self::survey::{Questions, Survey};
 use super::state::group;
-use super::state::side_copies::DISCARDED;
 use crate::rules::volumes::{affinity, disks, edit, listing};
 
 /// The most entries that a command names.
@@ -200,7 +199,7 @@ fn recorded(view: &Tables, volume: &Volume) -> Vec<Entry> {
         entries.extend(volume.former.iter().map(|copy| entry(copy, Custody::Former)));
     }
 
-    for copy in volume.side_copies.iter().filter(|copy| copy.expires_at != Some(DISCARDED)) {
+    for copy in volume.side_copies.iter().filter(|copy| !copy.is_discarded()) {
         if copy.purpose.is_kept() || copy.purpose == CopyPurpose::Standby {
             entries.push(entry(&copy.place, Custody::SideCopy(copy.purpose)));
         }
@@ -300,7 +299,7 @@ impl<'a> Clerk<'a> {
     fn custody(&self, node: &NodeId, name: &VolumeName, item: &InventoryItem) -> Option<Custody> {
         let stored = self.view.volumes().get(name);
         let mut side_copies = stored.iter().flat_map(|volume| &volume.side_copies);
-        if side_copies.any(|copy| copy.node() == node && copy.retire_before.is_some()) {
+        if side_copies.any(|copy| copy.node() == node && copy.may_be_live()) {
             return None;
         }
 

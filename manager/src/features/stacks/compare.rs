@@ -5,11 +5,11 @@
 use std::sync::Arc;
 
 use proto::model::{
-    ContainerSpec, DataKind, DataTarget, Mount, MountType, NetworkSpec, Route, STACK_IMAGE_LABEL,
-    ServiceSpec, StackService, StackSpec, TaskSpec, capability,
+    ContainerSpec, DataKind, DataTarget, Mount, MountType, Route, STACK_IMAGE_LABEL, ServiceSpec,
+    StackService, StackSpec, TaskSpec, capability,
 };
 
-use super::resources::CLOSED_LABEL;
+use super::legacy::as_attachable;
 use super::volumes::groups::mounts_on_disk;
 use crate::rules::validate::LOCAL_VOLUME_DRIVER;
 
@@ -88,14 +88,6 @@ pub(super) fn is_same_stack(old: &StackSpec, new: &StackSpec) -> bool {
         && old.storage == new.storage
         && old.services.len() == new.services.len()
         && old.services.iter().zip(&new.services).all(is_same)
-}
-
-/// Release 0.3 made networks attachable only on request. That difference must not make a revision, which would run the
-/// stack's migrations again.
-fn as_attachable(network: &NetworkSpec) -> NetworkSpec {
-    let mut network = NetworkSpec { attachable: true, ..network.clone() };
-    network.annotations.labels.remove(CLOSED_LABEL);
-    network
 }
 
 /// Completes the image of `new` with what `known` has for the same one: its digest if the registry was away, and its login.

@@ -1,4 +1,11 @@
-//! Carries out the stored upgrade on the leader, one step for each attempt.
+//! Carries out the stored upgrade on the leader. Each attempt takes one step, for one node or one batch:
+//!
+//! ```text
+//! Planned ──▶ Staged ──▶ Switching ──▶ Upgraded
+//!    └───────────────────────┴───────▶ Failed    which stops the upgrade
+//! ```
+//!
+//! All nodes receive and verify their package first. Then `order` chooses one node at a time, which installs it.
 //!
 //! Every attempt starts from the store, so a new leader continues in the same way as the old one would.
 

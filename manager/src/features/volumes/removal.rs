@@ -6,7 +6,7 @@
 use std::time::{Duration, SystemTime};
 
 use proto::capabilities::Capability;
-use proto::model::{CopyPurpose, Volume, VolumeKind, VolumeName};
+use proto::model::{CopyPurpose, Expiry, Volume, VolumeKind, VolumeName};
 use proto::stack::RemoveStackRequest;
 use proto::volume::Question;
 use raft_store::{Actor, Store, Tables, Transaction, View};
@@ -19,7 +19,7 @@ use crate::features::copies::inventory::surveyor::Surveyor;
 use crate::features::copies::inventory::{self, discovery};
 use crate::features::copies::operations::describe::node_name;
 use crate::features::copies::operations::lifecycle;
-use crate::features::copies::state::side_copies::{self, CopySet, DISCARDED};
+use crate::features::copies::state::side_copies::{self, CopySet};
 use crate::infra::store_wait::until_found;
 use crate::rules::capabilities;
 use crate::rules::volumes::{edit, listing};
@@ -237,6 +237,6 @@ fn forget_with_side_copies(tx: &mut Transaction, volume: &Volume) {
     }
 
     let mut side_copies = volume.side_copies.clone();
-    side_copies.iter_mut().for_each(|copy| copy.expires_at = Some(DISCARDED));
+    side_copies.iter_mut().for_each(|copy| copy.expiry = Expiry::Discarded);
     edit::save(tx, Volume { side_copies, ..Volume::new(volume.id.clone(), volume.kind.clone()) });
 }

@@ -237,7 +237,8 @@ async fn cancelling_drops_only_that_attempt_and_frees_its_slot() {
 #[tokio::test(start_paused = true)]
 async fn a_cancelled_attempt_saves_nothing() {
     let leader = Leader::with_operations(&[]).await;
-    let progress = Progress { context: &leader.context, is_cancelled: &|_| true };
+    let repetition = Repetition::of(Scripted::NAME);
+    let progress = Progress { context: &leader.context, is_cancelled: &|_| true, repetition: &repetition };
 
     let saved = progress.save(|tx| tx.create(operation("a.test", "half"))).await;
     assert!(matches!(saved, Err(UpdateError::Aborted(Cancelled))));

@@ -3,8 +3,9 @@
 //!
 //! An object keeps the labels that it has already, which an earlier release may have accepted.
 
-use proto::model::setting_labels::{OF_SERVICE, OF_VOLUME, PREFIX};
+use proto::model::setting_labels::{OF_VOLUME, PREFIX};
 use proto::model::{AFFINITY_LABEL, FILES_DIGEST_LABEL, FILES_IMAGE_LABEL, Labels, NetworkSpec, ServiceSpec};
+use settings::labels::OF_SERVICE;
 
 use crate::error::Error;
 
@@ -115,7 +116,7 @@ fn intended_setting(key: &str) -> Option<&'static str> {
 }
 
 fn nearest_setting(key: &str) -> Option<&'static str> {
-    let settings = OF_SERVICE.into_iter().chain([AFFINITY_LABEL]);
+    let settings = OF_SERVICE.iter().copied().chain([AFFINITY_LABEL]);
     let candidates = settings.filter(|setting| setting.len().abs_diff(key.len()) <= MAX_TYPOS);
     let (typos, setting) = candidates.map(|setting| (strsim::osa_distance(key, setting), setting)).min()?;
     (typos <= MAX_TYPOS).then_some(setting)

@@ -55,7 +55,10 @@ async fn a_token_reaches_no_operation_or_copy_of_another_stack() {
         .remove_copy(RemoveCopyRequest { volume: "shop_db".into(), copy_id: "shared".into() })
         .await
         .unwrap();
-    assert_eq!(swarm.store.view().volumes().get(&"bank_db".into()).unwrap().side_copies[0].expires_at, None);
+    assert_eq!(
+        swarm.store.view().volumes().get(&"bank_db".into()).unwrap().side_copies[0].expiry,
+        Expiry::Never
+    );
     swarm.stop().await;
 }
 

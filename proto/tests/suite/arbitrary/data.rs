@@ -60,10 +60,10 @@ prop_compose! {
         (id, place, generation) in (id(), volume_copy(), any::<u64>()),
         purpose in prop_oneof![value::<proto::wire::side_copy::Purpose, _>(), Just(CopyPurpose::History)],
         taken_at in proptest::option::of(time()),
-        expires_at in proptest::option::of(time()),
-        retire_before in any::<Option<u64>>(),
+        expiry in proptest::option::of(time()).prop_map(Expiry::from_time),
+        activation in any::<Option<u64>>().prop_map(ActivationState::from_epoch),
     ) -> SideCopy {
-        SideCopy { id, place, purpose, generation, taken_at, expires_at, retire_before }
+        SideCopy { id, place, purpose, generation, taken_at, expiry, activation }
     }
 }
 

@@ -8,9 +8,9 @@ use std::time::SystemTime;
 
 use proto::model::{
     Annotations, Attachment, AttachmentConfig, Certificate, Cluster, ClusterSpec, Driver, DriverState,
-    Endpoint, EndpointMode, IpamConfig, Meta, Mode, Network, NetworkSpec, NetworkState, Node, NodeSpec,
-    NodeStatus, RaftConfig, Role, RootCa, Service, ServiceSpec, Slot, Subnet, Task, TaskSpec, TaskState,
-    TaskStatus, UpdateConfig, VirtualIp,
+    Endpoint, IpamConfig, Meta, Mode, Network, NetworkSpec, NetworkState, Node, NodeSpec, NodeStatus,
+    RaftConfig, Role, RootCa, Service, ServiceSpec, Slot, Subnet, Task, TaskSpec, TaskState, TaskStatus,
+    VirtualIp,
 };
 
 fn named(name: &str) -> Annotations {
@@ -78,19 +78,7 @@ pub fn service(id: &str, networks: &[&str]) -> Service {
             annotations: named(id),
             task: Arc::new(task),
             mode: Mode::Replicated { replicas: 1 },
-            update: UpdateConfig::default(),
-            rollback: None,
-            endpoint: EndpointMode::Vip,
-            ports: Vec::new(),
-            rebalance_on_join: false,
-            at_most_one: false,
-            prefer_local: false,
-            autoscale: None,
-            dependencies: Vec::new(),
-            volume_group: Vec::new(),
-            schedule: None,
-            routes: Vec::new(),
-            inbound: Default::default(),
+            ..Default::default()
         }),
         spec_version: 1,
         previous_spec: None,

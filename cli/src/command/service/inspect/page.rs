@@ -207,19 +207,8 @@ mod tests {
             annotations: proto::model::Annotations { name: "backup".into(), ..Default::default() },
             task: TaskSpec { container: container.try_into().unwrap(), ..Default::default() }.into(),
             mode: Mode::ReplicatedJob { max_concurrent: 0, completions: 3 },
-            update: UpdateConfig::default(),
-            rollback: None,
-            endpoint: EndpointMode::Vip,
-            ports: Vec::new(),
             schedule: Some(Box::new(Schedule { cron: "@daily".into(), ..Default::default() })),
-            rebalance_on_join: false,
-            at_most_one: false,
-            prefer_local: false,
-            autoscale: None,
-            dependencies: Vec::new(),
-            volume_group: Vec::new(),
-            routes: Vec::new(),
-            inbound: Default::default(),
+            ..Default::default()
         };
         let service = Service {
             id: "s1".into(),

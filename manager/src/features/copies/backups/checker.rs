@@ -1,5 +1,9 @@
 //! Checks each target's backups against its storage: a listing every hour, and an examination every day or on request.
 //!
+//! 1. Inspect the repository `swarm`, and adopt the backups that only its catalog knows.
+//! 2. Inspect each volume's repository, and record which backups are lost or have returned.
+//! 3. Forget the backups that were removed from the storage.
+//!
 //! Invariant: a listing that finds nothing new writes nothing.
 
 use std::collections::HashMap;

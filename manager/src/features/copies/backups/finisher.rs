@@ -1,4 +1,8 @@
-//! Ends a backup once the operations of all its groups have ended, and applies its schedule's retention.
+//! Takes a backup from `Running` to `Finished`, once the operations of all its groups have ended.
+//!
+//! 1. Mark the parts that are still pending as failed. For a scheduled backup of everything, name the data that it lacks.
+//! 2. Write the catalog and the swarm's state to the storage. If that fails, the backup ends with an error.
+//! 3. End the backup, and mark those that its schedule no longer keeps as `Removing`, for the `pruner`.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,4 +1,8 @@
-//! Deletes the data of the backups that are marked for removal, and the catalogs that newer ones have replaced.
+//! Deletes the data of the backups that are `Removing`, and the catalogs that newer ones have replaced.
+//!
+//! 1. Write a catalog without these backups, and delete the earlier catalogs and the backups' states of the swarm.
+//! 2. Delete their snapshots from each volume's repository.
+//! 3. Remove the records of the backups that have no snapshot left. The others wait for the next attempt.
 //!
 //! Invariant: a record goes only after all its snapshots, unless their repository is too damaged to delete them.
 

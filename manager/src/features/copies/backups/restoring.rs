@@ -1,4 +1,11 @@
-//! Restores one group: restic fills incoming copies while the tasks run, and a switch makes them current.
+//! Restores one group from a backup.
+//!
+//! 1. Record the incoming copies, check their node, and pull the images there.
+//! 2. Have restic fill the copies while the tasks run. After a permanent failure they are discarded.
+//! 3. Hold the volumes, which stops the tasks. Those on a lost node are not waited for.
+//! 4. [Switch](crate::features::copies::operations::switch).
+//!
+//! An attempt that finds that the copies may be live continues with step 3.
 //!
 //! Invariant: nothing stops and nothing is replaced until all copies are complete.
 
@@ -92,7 +99,7 @@ pub(super) fn outage(view: &Tables, volumes: &[VolumeName], node: &NodeId) -> Op
 
 pub async fn run(attempt: &Attempt<'_>, locks: &Locks, restore: &Restore) -> Result<(), Failure> {
     let copies = attempt.side_copies(&restore.node, CopyPurpose::Incoming).await?;
-    let may_be_live = copies.records(&attempt.view()).any(|copy| copy.retire_before.is_some());
+    let may_be_live = copies.records(&attempt.view()).any(|copy| copy.may_be_live());
     if !may_be_live {
         let prepared = Box::pin(prepare(attempt, locks, restore, &copies)).await;
         if let Err(Failure::Permanent(_)) = prepared {

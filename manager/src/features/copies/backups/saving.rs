@@ -1,5 +1,10 @@
 //! Starts a backup, and saves each of its groups in an operation. The `finisher` then ends the backup.
 //!
+//! 1. Record the *shadows*: side copies on the group's own node, which stay for the next backup.
+//! 2. Create the missing repositories, and bring the shadows to one instant of the data.
+//! 3. Have the node upload each shadow with restic, while the tasks run.
+//! 4. Record the snapshots, in the transaction that ends the operation. The group's parts go from `Pending` to `Saved`.
+//!
 //! Invariant: the snapshots of a group are recorded together, and come from one generation of its shadows.
 
 use std::collections::BTreeMap;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use proto::model::{CopyPurpose, SideCopy, Volume};
+use proto::model::{CopyPurpose, Expiry, SideCopy, Volume};
 use raft_store::Tables;
 
 use super::coverage;
@@ -38,5 +38,8 @@ fn reusable(volume: &Volume) -> Option<&SideCopy> {
 }
 
 fn shadows(volume: &Volume) -> impl Iterator<Item = &SideCopy> {
-    volume.side_copies.iter().filter(|copy| copy.purpose == CopyPurpose::Shadow && copy.expires_at.is_none())
+    volume
+        .side_copies
+        .iter()
+        .filter(|copy| copy.purpose == CopyPurpose::Shadow && copy.expiry == Expiry::Never)
 }

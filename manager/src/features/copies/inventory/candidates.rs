@@ -188,7 +188,7 @@ impl Judge<'_> {
         self.volume.side_copies.iter().any(|copy| {
             copy.place.has_data
                 && disks::is_on(self.view, &copy.place, &node.id)
-                && copy.retire_before.is_some_and(|epoch| item.activation_epoch < epoch)
+                && copy.activation.retire_before().is_some_and(|epoch| item.activation_epoch < epoch)
         })
     }
 }

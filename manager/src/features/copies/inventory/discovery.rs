@@ -68,7 +68,7 @@ fn with_new_copies(view: &Tables, stack: &str, survey: &Survey, patterns: &[Stri
 
 /// Data that is about to be set aside is still live, but the store knows it.
 fn has_copy_on(view: &Tables, volume: &Volume, node: &Node) -> bool {
-    let retiring = volume.side_copies.iter().filter(|copy| copy.retire_before.is_some());
+    let retiring = volume.side_copies.iter().filter(|copy| copy.may_be_live());
     let mut places = volume.copies().chain(retiring.map(|copy| &copy.place));
     places.any(|place| disks::is_on(view, place, &node.id))
 }

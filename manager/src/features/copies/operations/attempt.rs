@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use futures_util::TryFutureExt as _;
 use proto::copy::command::Kind;
 use proto::copy::copy_group::Mode;
 use proto::copy::{Copied, SetAside};
@@ -51,18 +52,26 @@ impl Attempt<'_> {
         self.reporter.announce(step.into());
     }
 
-    pub async fn save(&self, write: impl Fn(&mut Transaction) + Send + Sync) -> Result<(), Failure> {
-        Ok(self.commit(write).await?)
+    #[track_caller]
+    pub fn save(
+        &self,
+        write: impl Fn(&mut Transaction) + Send + Sync,
+    ) -> impl Future<Output = Result<(), Failure>> {
+        self.commit(write).err_into()
     }
 
     /// Like [`Self::save`], for a caller that tells the store's errors apart.
-    pub async fn commit(&self, write: impl Fn(&mut Transaction) + Send + Sync) -> Result<(), SaveError> {
-        let guarded = |tx: &mut Transaction| {
+    #[track_caller]
+    pub fn commit(
+        &self,
+        write: impl Fn(&mut Transaction) + Send + Sync,
+    ) -> impl Future<Output = Result<(), SaveError>> {
+        let guarded = move |tx: &mut Transaction| {
             // A client may be cancelling the operation at this very moment.
             tx.expect_unchanged(&self.operation.id);
             write(tx);
         };
-        Box::pin(self.progress.save(guarded)).await
+        Box::pin(self.progress.save(guarded))
     }
 
     pub async fn save_kind(&self, kind: OperationKind) -> Result<(), Failure> {
@@ -245,7 +254,7 @@ impl Attempt<'_> {
 
     async fn activate(&self, switch: &Switch<'_>) -> Result<SetAside, Failure> {
         let CopySet { node, volumes, .. } = switch.copies;
-        let is_first = switch.copies.records(&self.view()).all(|copy| copy.retire_before.is_none());
+        let is_first = switch.copies.records(&self.view()).all(|copy| !copy.may_be_live());
 
         // Past the point of no return, a user's container would keep the service down for as long as it runs.
         if is_first && switch.is_in_place(&self.view()) {

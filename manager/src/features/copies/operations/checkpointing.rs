@@ -1,8 +1,12 @@
-//! Copies a group into a checkpoint on its own node.
+//! Copies a group into a checkpoint on its own node, to which a deploy can return.
+//!
+//! 1. Record the copies.
+//! 2. Fill them with one instant of the data, by freezing or stopping the tasks.
+//! 3. Give them their expiry, in the transaction that ends the operation.
 
 use std::time::Duration;
 
-use proto::model::CopyPurpose;
+use proto::model::{CopyPurpose, Expiry};
 use raft_store::Transaction;
 
 use super::attempt::Attempt;
@@ -16,7 +20,7 @@ pub(crate) async fn run(attempt: &Attempt<'_>, keep: Duration) -> Result<(), Fai
 
     let set_expiry = |tx: &mut Transaction| {
         let expires_at = tx.now() + keep;
-        copies.edit(tx, |copy| copy.expires_at = Some(expires_at));
+        copies.edit(tx, |copy| copy.expiry = Expiry::At(expires_at));
     };
     let outcome = format!("The checkpoint of {} is complete.", volume_names(&copies.volumes));
     attempt.finish(&outcome, set_expiry).await

@@ -84,7 +84,7 @@ fn with_copy(view: &Tables, node: &NodeId, state: &SideCopyState, now: SystemTim
 }
 
 fn is_set_aside(copy: &SideCopy) -> bool {
-    copy.purpose == CopyPurpose::Found && copy.retire_before.is_none()
+    copy.purpose == CopyPurpose::Found && !copy.may_be_live()
 }
 
 fn is_name(text: &str) -> bool {

@@ -1,5 +1,10 @@
-//! Cleans up after operations, whenever the nodes are ready for it: retires data that is no longer current,
-//! and deletes the side copies that have expired.
+//! Cleans up after operations, whenever the nodes are ready for it. Each side copy needs at most one `Chore` at a time:
+//!
+//! | the copy | its node | chore |
+//! |---|---|---|
+//! | may be live, and no operation will activate it | is ready | set the data aside |
+//! | has expired or was discarded, and no operation needs it | is ready | delete it, and then its record |
+//! | has expired or was discarded, and no operation needs it | was removed | forget it |
 //!
 //! Invariant: only recorded copies are deleted, and none expires while it may be the only data left. After a
 //! restore, nothing is touched until the nodes have listed their data, and the current copy is certain.
@@ -11,7 +16,9 @@ use std::time::{Duration, SystemTime};
 use proto::Clock;
 use proto::copy::command::Kind as Command;
 use proto::copy::{Remove, SetAside};
-use proto::model::{CopyId, CopyPurpose, NodeId, NodeState, OperationKind, OperationState, SideCopy, Volume};
+use proto::model::{
+    CopyId, CopyPurpose, Expiry, NodeId, NodeState, OperationKind, OperationState, SideCopy, Volume,
+};
 use raft_store::{Kind, Store, Tables, Transaction};
 
 use super::describe::{node_name, volume_names};
@@ -19,7 +26,7 @@ use super::failure::Failure;
 use super::found;
 use super::link::Link;
 use super::retirement::Retirement;
-use crate::features::copies::state::side_copies::{self, CopySet, DISCARDED};
+use crate::features::copies::state::side_copies::{self, CopySet};
 use crate::infra::operation::{self, Due, Executor, Progress};
 use crate::infra::reconcile::LeaderContext;
 use crate::rules::timeline;
@@ -156,9 +163,9 @@ impl Janitor {
 
 impl Reason {
     fn of(copy: &SideCopy) -> Self {
-        match copy.expires_at.filter(|at| *at != DISCARDED) {
-            Some(at) => Self::Expired(copy.purpose, at),
-            None => Self::Discarded(copy.purpose),
+        match copy.expiry {
+            Expiry::At(at) => Self::Expired(copy.purpose, at),
+            Expiry::Never | Expiry::Discarded => Self::Discarded(copy.purpose),
         }
     }
 }
@@ -183,7 +190,7 @@ fn due_at(view: &Tables, volume: &Volume, copy: &SideCopy) -> Option<SystemTime>
     }
 
     let mut operations = view.volume_operations().by_volume(&volume.id);
-    if copy.retire_before.is_some() && node.is_some() {
+    if copy.may_be_live() && node.is_some() {
         // Only a copy that an operation has tried to activate has a generation, and it may try again.
         let may_activate = |state: OperationState| match state {
             OperationState::Queued => copy.generation > 0,
@@ -199,9 +206,12 @@ fn due_at(view: &Tables, volume: &Volume, copy: &SideCopy) -> Option<SystemTime>
     });
     let may_be_last =
         copy.purpose.is_kept() && (listing::outage(view, volume).is_some() || !volume.has_data());
-    // Without a timeline, the clock decides at the time that is returned.
-    let is_over = |at: SystemTime| timeline::has_expired(view, copy, at);
-    copy.expires_at.filter(|at| !is_needed && (*at == DISCARDED || (!may_be_last && is_over(*at))))
+    match copy.expiry {
+        Expiry::Discarded if !is_needed => Some(SystemTime::UNIX_EPOCH),
+        // Without a timeline, the clock decides at the time that is returned.
+        Expiry::At(at) if !is_needed && !may_be_last => timeline::has_expired(view, copy, at).then_some(at),
+        _ => None,
+    }
 }
 
 /// Also removes the records of volumes that have stayed only for these copies.

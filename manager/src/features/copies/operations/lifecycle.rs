@@ -1,5 +1,16 @@
 //! Starts, retries and ends operations in a transaction.
 //!
+//! ```text
+//! Queued ──▶ Running ──▶ Switching ──▶ Switched ──▶ Done
+//!    ▲          │
+//!    └──────────┤  a transient failure
+//!               ├──▶ Failed
+//!               └──▶ Cancelled
+//! ```
+//!
+//! An operation without a switch goes from `Running` to `Done`. Only a switch that replaces data on the same node passes
+//! through `Switching`, from where the operation cannot be cancelled.
+//!
 //! Invariant: only an active operation holds volumes.
 
 use std::cmp::Reverse;
@@ -8,7 +19,8 @@ use std::time::Duration;
 
 use proto::capabilities::Capability;
 use proto::model::{
-    CopyPurpose, Meta, OperationId, OperationKind, OperationState, StackName, VolumeName, VolumeOperation,
+    CopyPurpose, Expiry, Meta, OperationId, OperationKind, OperationState, StackName, VolumeName,
+    VolumeOperation,
 };
 use raft_store::{Tables, Transaction};
 
@@ -184,7 +196,9 @@ pub(crate) fn end(tx: &mut Transaction, id: &OperationId, state: OperationState,
     for name in &operation.volumes {
         volumes::edit::change(tx, name, |volume| {
             for copy in volume.side_copies.iter_mut().filter(|copy| copy.purpose == CopyPurpose::Incoming) {
-                copy.expires_at.get_or_insert(expires_at);
+                if copy.expiry == Expiry::Never {
+                    copy.expiry = Expiry::At(expires_at);
+                }
             }
         });
     }

@@ -121,8 +121,7 @@ impl Link {
                 |copy: &SideCopyRef| copy.id == copies.id.as_str() && copy.volume_name() == name.as_str();
             let state = inspected.side_copies.iter().find(|state| state.copy.as_ref().is_some_and(is_wanted));
             // An earlier attempt may have activated the copy, and can repeat that.
-            let activated =
-                || view.volumes().get(name)?.side_copy(&copies.id).filter(|it| it.retire_before.is_some());
+            let activated = || view.volumes().get(name)?.side_copy(&copies.id).filter(|it| it.may_be_live());
             state.map(|state| state.generation).or_else(|| Some(activated()?.generation))
         };
 

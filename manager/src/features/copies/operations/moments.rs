@@ -17,7 +17,7 @@ use super::failure::Failure;
 use super::link::Link;
 use super::reverting;
 use crate::error::Error;
-use crate::features::copies::state::side_copies::{CopySet, DISCARDED};
+use crate::features::copies::state::side_copies::CopySet;
 use crate::features::copies::state::standbys::retention;
 use crate::rules::timeline;
 use crate::rules::volumes::disks;
@@ -182,7 +182,7 @@ fn with_history(view: &Tables, first: &VolumeName, id: &CopyId) -> Result<CopySe
     let mut copies = CopySet::by_id(view, id).ok_or_else(|| Error::not_found("copy", id))?;
     copies.volumes.retain(|name| {
         let record = view.volumes().get(name).and_then(|volume| volume.side_copy(id));
-        name != first && record.is_some_and(|copy| copy.expires_at != Some(DISCARDED))
+        name != first && record.is_some_and(|copy| !copy.is_discarded())
     });
     copies.volumes.insert(0, first.clone());
     Ok(copies)
@@ -214,7 +214,7 @@ fn describe(moment: &Moment, next: Option<&Moment>, Selection { copies, absent }
 fn is_listed(view: &Tables, copy: &SideCopy) -> bool {
     match view.standbys().get(&copy.id).filter(|_| copy.purpose == CopyPurpose::Standby) {
         Some(standby) => standby.as_of.is_some(),
-        None => copy.purpose.is_kept() && copy.expires_at != Some(DISCARDED),
+        None => copy.purpose.is_kept() && !copy.is_discarded(),
     }
 }
 

@@ -1,13 +1,19 @@
-//! Moves a group to another node: copies while its tasks run, stops them, copies the rest, and switches.
+//! Moves a group to another node, and stops its tasks only for the last changes.
 //!
-//! A move saves no steps. Each attempt starts from the beginning, and the nodes skip what is already there.
+//! 1. Choose and check the target, and record the incoming copies.
+//! 2. Pull the images there, and copy while the tasks run.
+//! 3. Hold the volumes, which stops the tasks, and copy the rest.
+//! 4. [Switch](super::switch).
+//!
+//! Each attempt starts from the beginning, and the nodes skip what is already there. One that finds the hold skips step 2.
 
 use std::time::Duration;
 
 use proto::copy::copy_group::Mode;
 use proto::copy::{CopyGroup, Inspected};
 use proto::model::{
-    CopyOptions, CopyPurpose, Move, NodeId, NodeState, OperationId, OperationKind, OperationState, Volume,
+    CopyOptions, CopyPurpose, Expiry, Move, NodeId, NodeState, OperationId, OperationKind, OperationState,
+    Volume,
 };
 use raft_store::{Tables, Transaction};
 
@@ -234,7 +240,7 @@ async fn incoming_copies(attempt: &Attempt<'_>, group: &Group, target: &NodeId) 
 
     let record = |tx: &mut Transaction| {
         copies.record(tx, CopyPurpose::Incoming);
-        copies.edit(tx, |copy| copy.expires_at = None);
+        copies.edit(tx, |copy| copy.expiry = Expiry::Never);
     };
     attempt.save(record).await?;
     Ok(copies)

@@ -138,7 +138,7 @@ pub fn check_restore(view: &Tables, copies: &CopySet, target: &Inspected) -> Res
 fn is_foreign(view: &Tables, name: &VolumeName, node: &NodeId, data: &LiveData) -> bool {
     let is_known = view.volumes().get(name).is_some_and(|volume| {
         volume.copies().any(|copy| copy.node == *node)
-            || volume.side_copies.iter().any(|copy| copy.node() == node && copy.retire_before.is_some())
+            || volume.side_copies.iter().any(|copy| copy.node() == node && copy.may_be_live())
     });
     !is_known && data.exists && !data.is_empty
 }

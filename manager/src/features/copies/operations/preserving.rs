@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use proto::model::{CopyPurpose, HistoryPolicy};
+use proto::model::{CopyPurpose, Expiry, HistoryPolicy};
 use raft_store::Transaction;
 
 use super::attempt::Attempt;
@@ -20,7 +20,7 @@ pub async fn preserve(attempt: &Attempt<'_>, copies: &CopySet) -> Result<(), Fai
     let standby = view.standbys().get(&copies.id);
 
     // An earlier attempt has come past this step.
-    if record.retire_before.is_some() {
+    if record.may_be_live() {
         return Ok(());
     }
     let Some(keep) = keep_time(attempt, copies).await? else { return Ok(()) };
@@ -38,7 +38,7 @@ pub async fn preserve(attempt: &Attempt<'_>, copies: &CopySet) -> Result<(), Fai
         duplicate.record(tx, CopyPurpose::History);
         duplicate.edit(tx, |copy| {
             copy.taken_at = taken_at;
-            copy.expires_at = Some(expires_at);
+            copy.expiry = Expiry::At(expires_at);
         });
     };
     attempt.announce(format!("saving the history on {}", node_name(&view, &copies.node)));

@@ -5,7 +5,7 @@
 
 use proto::copy::command::Kind;
 use proto::copy::{self, Retire, SetAside, SideCopyRef};
-use proto::model::{CopyId, NodeId, VolumeName};
+use proto::model::{ActivationState, CopyId, NodeId, VolumeName};
 use raft_store::{Tables, Transaction};
 
 use super::failure::Failure;
@@ -31,7 +31,7 @@ impl Retirement {
         let mut retirement = Self { node: node.clone(), pending: Vec::new(), command: Retire::default() };
         for volume in side_copies::stored(view, volumes) {
             for copy in volume.side_copies.iter().filter(|copy| copy.node() == node && is_chosen(&copy.id)) {
-                let Some(epoch) = copy.retire_before else { continue };
+                let ActivationState::MayBeLive { retire_before: epoch } = copy.activation else { continue };
                 let item = copy::Retirement { copy: Some(SideCopyRef::new(volume, &copy.id)), epoch };
                 if volume.node() != Some(node) {
                     retirement.command.volumes.push(item.clone());
@@ -64,15 +64,17 @@ impl Retirement {
             let is_missing = state.is_none() && self.command.volumes.contains(item);
 
             edit::change(tx, &reference.volume_name().into(), |volume| {
+                let activation = ActivationState::MayBeLive { retire_before: item.epoch };
                 let mut copies = volume.side_copies.iter();
-                let found = copies
-                    .position(|it| it.id.as_str() == reference.id && it.retire_before == Some(item.epoch));
+                let found =
+                    copies.position(|it| it.id.as_str() == reference.id && it.activation == activation);
                 let Some(index) = found else { return };
 
-                volume.side_copies[index].retire_before = None;
-                volume.side_copies[index].generation = state.map_or(0, |state| state.generation);
+                let copy = &mut volume.side_copies[index];
+                copy.activation = ActivationState::SetAside;
+                copy.generation = state.map_or(0, |state| state.generation);
                 // The janitor forgets a discarded copy, together with a record that exists only for it.
-                if is_missing && volume.side_copies[index].expires_at != Some(side_copies::DISCARDED) {
+                if is_missing && !copy.is_discarded() {
                     volume.side_copies.remove(index);
                 }
             });

@@ -1,7 +1,12 @@
 //! Returns to a side copy or to a point of its history, on any node. The data that was current becomes a side copy in turn.
 //!
-//! An ordinary copy becomes live itself. A standby and its history stay as they are: their node rebuilds the chosen
-//! state in an incoming copy while the tasks still run, and that one becomes live.
+//! 1. Pull the images on the copy's node.
+//! 2. Prepare the copy while the tasks run. An ordinary copy becomes live itself, once its history is saved. A standby and
+//!    its history stay as they are, so their node rebuilds the chosen state in an incoming copy.
+//! 3. Hold the volumes, which stops the tasks.
+//! 4. [Switch](super::switch).
+//!
+//! An attempt that finds the operation `Switching` continues with step 3.
 
 use std::num::NonZeroU64;
 use std::time::{Duration, SystemTime};
@@ -19,7 +24,7 @@ use super::{lifecycle, link, preserving};
 use crate::error::Error;
 use crate::features::copies::state::destination;
 use crate::features::copies::state::group::{self, Group};
-use crate::features::copies::state::side_copies::{self, CopySet, DISCARDED, OldData};
+use crate::features::copies::state::side_copies::{self, CopySet, OldData};
 use crate::features::copies::state::standbys::retention;
 
 pub fn start(tx: &mut Transaction, copy: &CopyId, keep: Option<Duration>) -> Result<OperationId, Error> {
@@ -74,7 +79,7 @@ fn being_activated(attempt: &Attempt<'_>, chosen: &CopySet) -> Option<CopySet> {
     let view = attempt.view();
     let rebuilt = CopySet { id: attempt.operation.id.as_str().into(), ..chosen.clone() };
     let may_be_live =
-        |copies: &CopySet| copies.records(&view).any(|it| it.retire_before.is_some() && it.generation > 0);
+        |copies: &CopySet| copies.records(&view).any(|it| it.may_be_live() && it.generation > 0);
 
     let has_begun_switch = attempt.operation.state == OperationState::Switching;
     [rebuilt, chosen.clone()].into_iter().find(may_be_live).filter(|_| has_begun_switch)
@@ -113,7 +118,7 @@ fn is_rebuilt(view: &Tables, copies: &CopySet, point: Option<NonZeroU64>) -> boo
 }
 
 fn check_present(view: &Tables, copies: &CopySet) -> Result<(), Error> {
-    let present = copies.records(view).filter(|copy| copy.expires_at != Some(DISCARDED));
+    let present = copies.records(view).filter(|copy| !copy.is_discarded());
     if present.count() < copies.volumes.len() {
         return Err(Error::not_found("copy", &copies.id));
     }

@@ -1,4 +1,15 @@
-//! The transactions before and after a node activates a side copy.
+//! Makes a side copy the current one. Moves, reverts, restores and promotions all end with this switch.
+//!
+//! 1. [`Switch::prepare`] records that the copy [may be live](ActivationState), and the place for any data that it displaces.
+//! 2. The node activates one *generation* of the copy, which is the result of one complete pass of copying.
+//! 3. [`Switch::commit`] makes it current, turns the old data into a side copy, and lets the tasks start.
+//! 4. The janitor has the old node set its data aside, as soon as that node is ready.
+//!
+//! If the node refuses the first attempt at step 2, [`Switch::abandon`] takes step 1 back. Without an answer, the copy
+//! may be live until a later attempt commits, or the janitor retires it.
+//!
+//! Each attempt has an *epoch*, by which a node orders activations and retirements that arrive late. A volume's own
+//! epoch is something else: it counts the changes of its current copy.
 //!
 //! Invariant: the store records each place where the data may end up before the node hears of it, and only
 //! [`Switch::commit`] changes which copy is current.
@@ -8,8 +19,8 @@ use std::time::{Duration, SystemTime};
 
 use proto::copy::{Activate, Activation, SetAside, SideCopyRef};
 use proto::model::{
-    CopyId, CopyPurpose, Node, NodeId, NodeState, OperationKind, OperationState, STACK_LABEL, SideCopy,
-    Volume, VolumeCopy, VolumeKind, VolumeOperation,
+    ActivationState, CopyId, CopyPurpose, Expiry, Node, NodeId, NodeState, OperationKind, OperationState,
+    STACK_LABEL, SideCopy, Volume, VolumeCopy, VolumeKind, VolumeOperation,
 };
 use raft_store::{Tables, Transaction};
 
@@ -42,7 +53,7 @@ impl Switch<'_> {
         self.displaced(tx).record(tx, CopyPurpose::Replaced);
         self.copies.edit(tx, |copy| {
             copy.generation = self.generation;
-            copy.retire_before = Some(self.epoch + 1);
+            copy.activation = ActivationState::MayBeLive { retire_before: self.epoch + 1 };
         });
     }
 
@@ -61,7 +72,7 @@ impl Switch<'_> {
     /// Takes [`prepare`](Self::prepare) back after the node has refused its first activation.
     pub fn abandon(&self, tx: &mut Transaction) {
         self.displaced(tx).forget(tx);
-        self.copies.edit(tx, |copy| copy.retire_before = None);
+        self.copies.edit(tx, |copy| copy.activation = ActivationState::SetAside);
     }
 
     /// Writes nothing and returns false if a volume or the node was removed meanwhile.
@@ -121,16 +132,17 @@ impl Switch<'_> {
             Some(old) if view.node(&old.node).is_none() && self.old != OldData::Diverged => {
                 volume.former.push(old);
             }
-            Some(old) => volume
-                .side_copies
-                .push(SideCopy { retire_before: Some(self.epoch), ..self.kept(view, old, now) }),
+            Some(old) => {
+                let activation = ActivationState::MayBeLive { retire_before: self.epoch };
+                volume.side_copies.push(SideCopy { activation, ..self.kept(view, old, now) });
+            }
             None => {}
         }
         volume.find_on(node);
     }
 
     fn kept(&self, view: &Tables, old: VolumeCopy, now: SystemTime) -> SideCopy {
-        let expires_at = self.keep_time(view, &old.node).map(|keep| now + keep);
+        let expiry = self.keep_time(view, &old.node).map_or(Expiry::Never, |keep| Expiry::At(now + keep));
         let purpose = match self.old {
             OldData::Replaced { .. } => CopyPurpose::Replaced,
             OldData::Diverged => CopyPurpose::Diverged,
@@ -140,7 +152,7 @@ impl Switch<'_> {
             OldData::Diverged if is_of_lost_swarm(view, &old.node) => None,
             _ => Some(lost_at(view, &old.node).unwrap_or(now)),
         };
-        SideCopy { taken_at, expires_at, ..SideCopy::at(self.id_of_old_data(&old.node), old, purpose) }
+        SideCopy { taken_at, expiry, ..SideCopy::at(self.id_of_old_data(&old.node), old, purpose) }
     }
 
     /// Data on a node that is down does not expire, since nobody has had a chance to look at it.

@@ -135,7 +135,7 @@ async fn a_refused_move_restarts_the_service_and_the_next_one_resumes() {
             let failed = swarm.ended(&start_move(swarm, "db", 2).await).await;
             assert!(failed.error.ends_with("the disk is full"), "{failed:?}");
             swarm.running_on(1, 1).await;
-            assert!(swarm.volume("db").side_copies[0].expires_at.is_some());
+            assert!(matches!(swarm.volume("db").side_copies[0].expiry, Expiry::At(_)));
 
             succeeds(swarm, &start_move(swarm, "db", 2).await).await;
             assert_tidy(swarm).await;
@@ -329,7 +329,7 @@ async fn a_copy_that_may_be_the_only_data_does_not_expire() {
         };
         swarm.update(restore_store).await;
         let copy = swarm.volume("db").side_copies[0].clone();
-        assert_eq!((copy.purpose, copy.expires_at), (CopyPurpose::Found, None));
+        assert_eq!((copy.purpose, copy.expiry), (CopyPurpose::Found, Expiry::Never));
 
         swarm.update(|tx| Ok(CopySet::by_id(tx, &copy.id).inspect(|copies| copies.discard(tx)))).await;
         sleep(SETTLING).await;

@@ -152,7 +152,7 @@ pub(super) fn expected_services(view: &Tables) -> impl Iterator<Item = &Service>
 fn without_lost_places(losses: Losses<'_>) -> Vec<Volume> {
     let mut volumes = Vec::from_iter(losses.view.volumes().iter().map(|volume| Volume::clone(volume)));
     for volume in &mut volumes {
-        volume.side_copies.retain(|copy| copy.retire_before.is_some() || !losses.has_copy(&copy.place));
+        volume.side_copies.retain(|copy| copy.may_be_live() || !losses.has_copy(&copy.place));
         if !losses::holds_data(volume) {
             volume.current.take_if(|copy| losses.has_copy(copy));
         }

@@ -1,4 +1,11 @@
 //! Makes a standby current: by a move if its source can still send the latest writes, and otherwise by force.
+//!
+//! A forced promotion cancels the other operations on its volumes, and then takes these steps:
+//!
+//! 1. Hold the volumes, without waiting for tasks whose node may never report.
+//! 2. Fence the old node, so that no peer hears from its tasks.
+//! 3. Save the standby's history, if its node can.
+//! 4. [Switch](crate::features::copies::operations::switch). The old data stays as a diverged copy.
 
 use std::time::{Duration, SystemTime};
 

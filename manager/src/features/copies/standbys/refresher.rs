@@ -1,5 +1,11 @@
 //! Refreshes the standbys on the leader, and checks that their nodes could take over.
 //!
+//! 1. Record side copies for the volumes that have joined the group.
+//! 2. Copy one instant of the data. If the tasks must stop for that, `stopped_refresh` does it.
+//! 3. Thin out the standby's history.
+//! 4. Check that nothing on its node is in the way of a promotion, and pull the images there.
+//! 5. Record the new generation, unless the volumes have switched meanwhile.
+//!
 //! Invariant: unless the group has changed or its tasks must stop, a refresh writes only the standby, once.
 
 use std::collections::HashMap;
@@ -10,8 +16,8 @@ use parking_lot::Mutex;
 use proto::copy::Copied;
 use proto::copy::copy_group::Mode;
 use proto::model::{
-    CopyId, CopyOptions, CopyPurpose, History, OperationKind, OperationState, SideCopy, Standby, Volume,
-    VolumeName,
+    CopyId, CopyOptions, CopyPurpose, Expiry, History, OperationKind, OperationState, SideCopy, Standby,
+    Volume, VolumeName,
 };
 use raft_store::{Kind, Store, Tables, Transaction};
 use tokio::time::timeout;
@@ -154,7 +160,7 @@ impl Refresher {
         copies: &CopySet,
         progress: &Progress<'_>,
     ) -> Result<(), Failure> {
-        let recorded = copies.records(&self.store.view()).filter(|copy| copy.expires_at.is_none()).count();
+        let recorded = copies.records(&self.store.view()).filter(|copy| copy.expiry == Expiry::Never).count();
         if recorded == copies.volumes.len() {
             return Ok(());
         }
@@ -256,7 +262,7 @@ fn may_refresh(view: &Tables, standby: &Standby) -> bool {
         _ => is_held,
     });
 
-    let may_be_live = records::side_copy(view, standby).is_some_and(|copy| copy.retire_before.is_some());
+    let may_be_live = records::side_copy(view, standby).is_some_and(|copy| copy.may_be_live());
     let is_undecided =
         standby.volumes.keys().any(|it| view.volumes().get(it).is_some_and(|it| it.is_undecided()));
     // A copy within one node would not keep the history.
@@ -284,7 +290,7 @@ fn obstacle(view: &Tables, standby: &Standby, live: &proto::copy::LiveData) -> O
     let name = live.name.as_str();
     let node = node_name(view, &standby.node);
     let is_known = |volume: &Volume| {
-        let retiring = volume.side_copies.iter().filter(|copy| copy.retire_before.is_some());
+        let retiring = volume.side_copies.iter().filter(|copy| copy.may_be_live());
         volume.copies().chain(retiring.map(|copy| &copy.place)).any(|copy| copy.node == standby.node)
     };
 

@@ -1,4 +1,8 @@
-//! Refreshes a standby whose volumes ask to stop their tasks. Only an operation can hold them.
+//! Refreshes a standby whose volumes ask to stop their tasks. Only an operation can hold them, so the refresher requests one.
+//!
+//! 1. Check that the standby's node answers. Send the bulk of a first copy while the tasks run.
+//! 2. Hold the volumes, which stops the tasks, and copy the rest.
+//! 3. Record the generation, in the transaction that ends the operation and its hold.
 
 use proto::copy::copy_group::Mode;
 use proto::model::{CopyId, OperationId, OperationKind, OperationState};

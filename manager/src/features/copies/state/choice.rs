@@ -8,7 +8,8 @@ use std::time::SystemTime;
 use humantime::format_rfc3339_seconds;
 use proto::capabilities::Capability;
 use proto::model::{
-    Candidate, CopyId, CopyPurpose, Node, NodeId, NodeState, SideCopy, Task, Volume, VolumeName,
+    ActivationState, Candidate, CopyId, CopyPurpose, Node, NodeId, NodeState, SideCopy, Task, Volume,
+    VolumeName,
 };
 use raft_store::{Tables, Transaction};
 
@@ -130,13 +131,13 @@ fn set_aside(view: &Tables, volume: &mut Volume, rejected: Candidate, id: CopyId
     let node = &rejected.place.node;
     volume.former.retain(|copy| !disks::is_on(view, copy, node));
     // An operation that the snapshot has caught would set the same data aside, but only for a day.
-    volume.side_copies.retain(|copy| copy.node() != node || copy.retire_before.is_none());
+    volume.side_copies.retain(|copy| copy.node() != node || !copy.may_be_live());
 
     let latest = rejected.activated_at.map_or(now, |activation| activation.max(now));
     let epoch = latest.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_micros() as u64;
     volume.side_copies.push(SideCopy {
         taken_at: rejected.last_write,
-        retire_before: Some(epoch + 1),
+        activation: ActivationState::MayBeLive { retire_before: epoch + 1 },
         ..SideCopy::at(id, rejected.place, CopyPurpose::Found)
     });
 }

@@ -2,20 +2,17 @@
 //!
 //! Invariant: a side copy is recorded before a node creates it, and stays recorded until it is deleted.
 
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use proto::copy::SideCopyRef;
 use proto::model::{
-    CopyId, CopyOptions, CopyPurpose, CopySettings, NodeId, SideCopy, Stack, Volume, VolumeName,
+    CopyId, CopyOptions, CopyPurpose, CopySettings, Expiry, NodeId, SideCopy, Stack, Volume, VolumeName,
 };
 use raft_store::{Tables, Transaction};
 use ring::digest::{SHA256, digest};
 
 use crate::error::Error;
 use crate::rules::volumes::edit;
-
-/// The expiry of a copy that is deleted on purpose, and not because its time is up.
-pub const DISCARDED: SystemTime = SystemTime::UNIX_EPOCH;
 
 /// The side copies that were made together: one for each volume.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -41,9 +38,7 @@ impl CopySet {
     pub fn find(view: &Tables, volumes: &[VolumeName], node: &NodeId, purpose: CopyPurpose) -> Option<Self> {
         let of_first = view.volumes().get(volumes.first()?)?.side_copies.iter();
         of_first
-            .filter(|copy| {
-                copy.node() == node && copy.purpose == purpose && copy.expires_at != Some(DISCARDED)
-            })
+            .filter(|copy| copy.node() == node && copy.purpose == purpose && !copy.is_discarded())
             .map(|copy| Self { id: copy.id.clone(), node: node.clone(), volumes: volumes.to_vec() })
             .find(|copies| copies.records(view).count() == volumes.len())
     }
@@ -89,7 +84,7 @@ impl CopySet {
 
     /// Has the janitor delete the copies, and then their records.
     pub fn discard(&self, tx: &mut Transaction) {
-        self.edit(tx, |copy| copy.expires_at = Some(DISCARDED));
+        self.edit(tx, |copy| copy.expiry = Expiry::Discarded);
     }
 
     /// Drops the records of copies that their node does not have.
@@ -112,7 +107,7 @@ pub fn stored<'a>(view: &'a Tables, names: &[VolumeName]) -> impl Iterator<Item 
 
 /// The copies to which a user can return.
 pub fn kept(volume: &Volume) -> impl Iterator<Item = &SideCopy> {
-    volume.side_copies.iter().filter(|copy| copy.purpose.is_kept() && copy.expires_at != Some(DISCARDED))
+    volume.side_copies.iter().filter(|copy| copy.purpose.is_kept() && !copy.is_discarded())
 }
 
 pub fn newest_kept(volume: &Volume) -> Option<&SideCopy> {

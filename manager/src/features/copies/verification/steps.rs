@@ -1,4 +1,10 @@
-//! Carries out a verification: for one sandbox after the other, restores the volumes and watches the services.
+//! Carries out a verification. For one sandbox after the other:
+//!
+//! 1. Name the sandbox in the operation, and create its networks and scratch volumes.
+//! 2. Restore the backup's volumes into these.
+//! 3. Start clones of the services, and watch them until each has a finding.
+//!
+//! Then the verdict is recorded in the backup. Each attempt starts again with the first stack, in a new sandbox.
 //!
 //! Nothing here cleans up. A sandbox is swept away as soon as the operation no longer names it.
 

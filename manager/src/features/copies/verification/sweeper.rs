@@ -7,12 +7,11 @@
 
 use std::time::{Duration, SystemTime};
 
-use proto::model::{OperationKind, SandboxId, ServiceId, Volume};
+use proto::model::{ActivationState, Expiry, OperationKind, SandboxId, ServiceId, Volume};
 use raft_store::{Change, Object, Tables, Transaction};
 
 use super::request;
 use super::sandbox::SCRATCH_EPOCH;
-use crate::features::copies::state::side_copies::DISCARDED;
 use crate::infra::reconcile::{Plan, Reconciler, WorkItems};
 use crate::rules::edit;
 
@@ -94,8 +93,8 @@ fn discard_volumes(tx: &mut Transaction, sandbox: &SandboxId) {
     let scratches = tx.volumes().with_side_copies().filter(|volume| sandbox.contains(volume.id.as_str()));
     for mut volume in Vec::from_iter(scratches.map(|volume| Volume::clone(volume))) {
         for copy in &mut volume.side_copies {
-            copy.retire_before = Some(SCRATCH_EPOCH + 1);
-            copy.expires_at = Some(DISCARDED);
+            copy.activation = ActivationState::MayBeLive { retire_before: SCRATCH_EPOCH + 1 };
+            copy.expiry = Expiry::Discarded;
         }
         tx.update(volume);
     }

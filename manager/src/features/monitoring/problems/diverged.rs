@@ -42,7 +42,7 @@ fn copies(volume: &Volume) -> impl Iterator<Item = &SideCopy> {
 /// A node that returns sets its data aside at once.
 fn is_written_off(view: &Tables, copy: &SideCopy) -> bool {
     let is_ready = disks::holder(view, &copy.place).is_some_and(|node| node.status.state == NodeState::Ready);
-    side_copies::was_lost_with_swarm(copy) && copy.retire_before.is_some() && !is_ready
+    side_copies::was_lost_with_swarm(copy) && copy.may_be_live() && !is_ready
 }
 
 fn judge(view: &Tables, volume: &Volume, copy: &SideCopy) -> Condition {

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::time::{Duration, SystemTime};
 
 use proto::model::{
-    CopyPurpose, OperationKind, OperationState, SideCopy, Volume, VolumeKind, VolumeOperation,
+    CopyPurpose, Expiry, OperationKind, OperationState, SideCopy, Volume, VolumeKind, VolumeOperation,
 };
 use proto::stats::{Condition, ProblemCode};
 use raft_store::Tables;
@@ -67,7 +67,7 @@ pub(super) fn found_copy(view: &Tables, volume: &Volume) -> Option<Condition> {
     }
 
     let found =
-        volume.side_copies.iter().filter(|it| it.purpose == CopyPurpose::Found && it.expires_at.is_none());
+        volume.side_copies.iter().filter(|it| it.purpose == CopyPurpose::Found && it.expiry == Expiry::Never);
     let copy =
         found.filter(|copy| !side_copies::is_superseded(volume, copy)).max_by_key(|copy| copy.taken_at)?;
     let name = &volume.id;
@@ -95,7 +95,7 @@ pub(super) fn found_copy(view: &Tables, volume: &Volume) -> Option<Condition> {
 /// Returns whether the node has listed the found copy without a generation.
 fn is_incomplete(view: &Tables, copy: &SideCopy) -> bool {
     let has_listed = view.node(copy.node()).is_some_and(|node| !node.owes_inventory);
-    has_listed && copy.generation == 0 && copy.retire_before.is_none()
+    has_listed && copy.generation == 0 && !copy.may_be_live()
 }
 
 /// Backups and standbys have problems of their own.

@@ -22,7 +22,7 @@ use crate::features::stacks::obsolete::{self, Names};
 use crate::features::stacks::trial::{Trial, change};
 use crate::features::stacks::volumes::{self, Premises};
 use crate::features::stacks::{
-    compare, data_step, default_policies, history, relabelling, replaced_data, resources, scratch, storage,
+    compare, data_step, default_policies, history, legacy, replaced_data, resources, scratch, storage,
 };
 use crate::rules::capabilities;
 use crate::rules::routes::certificate_secrets;
@@ -90,7 +90,7 @@ impl Draft {
         stack.replaced_policies = policies.replaced;
         let mut placement = volumes::Context::new(name, premises, kind);
         volumes::place(tx, &mut placement, &mut target.spec)?;
-        relabelling::drop_needless(tx, &mut target.spec);
+        legacy::drop_needless_relabelling(tx, &mut target.spec);
         let revision = choose_revision(current.as_deref(), &target, &resources.versions);
 
         let storage = storage::apply(tx, name, current.as_ref().map(|it| &it.spec), &target.spec, kind)?;

@@ -84,7 +84,7 @@ pub fn record(tx: &mut Transaction, stack: &mut Stack, step: &DataStep) {
     let records = Vec::from_iter(sets.iter().flat_map(|copies| copies.records(tx)));
     let checkpoint = Checkpoint {
         taken_at: records.iter().filter_map(|copy| copy.taken_at).min().unwrap_or(tx.now()),
-        expires_at: records.iter().filter_map(|copy| copy.expires_at).min().unwrap_or(tx.now()),
+        expires_at: records.iter().filter_map(|copy| copy.expiry.time()).min().unwrap_or(tx.now()),
         copies,
     };
 

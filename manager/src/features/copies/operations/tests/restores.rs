@@ -250,7 +250,7 @@ async fn a_snapshot_from_the_middle_of_a_switch_does_not_retire_the_new_data() {
         let id = start_move(swarm, "db", 2).await;
         sleep(SETTLING).await;
         let snapshot = save(swarm);
-        assert!(snapshot[0].side_copies[0].retire_before.is_some());
+        assert!(snapshot[0].side_copies[0].may_be_live());
         succeeds(swarm, &id).await;
 
         restore(swarm, &snapshot).await;

@@ -299,8 +299,8 @@ async fn a_released_volume_never_overwrites_its_standby() {
         sleep(2 * MINUTE).await;
         let kept = swarm.volume("db").side_copy(&standby.id).cloned().unwrap();
         assert_eq!(
-            (kept.purpose, kept.taken_at, kept.expires_at),
-            (CopyPurpose::Diverged, standby.as_of, None)
+            (kept.purpose, kept.taken_at, kept.expiry),
+            (CopyPurpose::Diverged, standby.as_of, Expiry::Never)
         );
     })
     .await;

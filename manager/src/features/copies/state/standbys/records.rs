@@ -7,20 +7,20 @@ use std::time::SystemTime;
 
 use proto::copy::Copied;
 use proto::model::{
-    CopyId, CopyPurpose, Node, NodeId, NodeState, OperationKind, SideCopy, Standby, Volume, VolumeName,
-    VolumeOperation,
+    CopyId, CopyPurpose, Expiry, Node, NodeId, NodeState, OperationKind, SideCopy, Standby, Volume,
+    VolumeName, VolumeOperation,
 };
 use raft_store::{Tables, Transaction};
 
 use super::retention;
-use crate::features::copies::state::side_copies::{self, CopySet, DISCARDED};
+use crate::features::copies::state::side_copies::{self, CopySet};
 use crate::rules::availability;
 use crate::rules::volumes::{disks, edit as volumes};
 
 /// Returns `None` once the copy was promoted or discarded.
 pub fn side_copy<'a>(view: &'a Tables, standby: &Standby) -> Option<&'a SideCopy> {
     let copy = view.volumes().get(&standby.anchor)?.side_copy(&standby.id)?;
-    copy.expires_at.is_none().then_some(copy)
+    (copy.expiry == Expiry::Never).then_some(copy)
 }
 
 /// Returns whether the volumes still have the data from which the standby was made.
@@ -130,7 +130,7 @@ pub fn give_up_history(tx: &mut Transaction, id: &CopyId) {
     let Some(copies) = CopySet::by_id(tx, id) else { return };
     copies.edit(tx, |copy| {
         if copy.purpose == CopyPurpose::History {
-            copy.expires_at = Some(DISCARDED);
+            copy.expiry = Expiry::Discarded;
         }
     });
 }
@@ -142,10 +142,10 @@ fn keep_for_history(tx: &mut Transaction, standby: &Standby, copies: &CopySet) {
     for name in &copies.volumes {
         let expires_at = end_of_history.filter(|_| standby.volumes.contains_key(name));
         volumes::change(tx, name, |volume| {
-            let is_active = |copy: &&mut SideCopy| copy.id == standby.id && copy.expires_at.is_none();
+            let is_active = |copy: &&mut SideCopy| copy.id == standby.id && copy.expiry == Expiry::Never;
             let Some(copy) = volume.side_copies.iter_mut().find(is_active) else { return };
 
-            copy.expires_at = expires_at.or(Some(DISCARDED));
+            copy.expiry = expires_at.map_or(Expiry::Discarded, Expiry::At);
             if expires_at.is_some() {
                 copy.purpose = CopyPurpose::History;
                 copy.taken_at = standby.as_of;

@@ -38,8 +38,11 @@ async fn each_diverged_copy_is_listed_whatever_becomes_of_its_node() {
 async fn the_data_of_a_lost_swarm_is_listed_once_its_machine_returns() {
     let store = store().await;
     let mut volume = failed_over(&store).await;
-    volume.side_copies =
-        vec![SideCopy { taken_at: None, retire_before: Some(1), ..volume.side_copies.remove(0) }];
+    volume.side_copies = vec![SideCopy {
+        taken_at: None,
+        activation: ActivationState::MayBeLive { retire_before: 1 },
+        ..volume.side_copies.remove(0)
+    }];
     put(&store, [volume]).await;
     remove(&store, node_id(2)).await;
     assert!(listed(&snapshot(&store, 0)).is_empty());

@@ -1,8 +1,8 @@
 //! Each released client against a service for each of today's settings.
 
-use proto::model::setting_labels::OF_SERVICE;
 use proto::model::*;
 use raft_store::Transaction;
+use settings::labels::OF_SERVICE;
 
 use super::*;
 use crate::fixtures::{service, store};
@@ -129,7 +129,7 @@ fn with_setting(label: &str) -> (Vec<Service>, u8) {
 #[test]
 fn each_release_reads_every_setting_and_updates_only_those_that_it_knows() {
     let swap = (vec![with_task(|task| task.swappiness = Some(10))], 2);
-    for (services, since) in OF_SERVICE.into_iter().map(with_setting).chain([swap]) {
+    for (services, since) in OF_SERVICE.iter().copied().map(with_setting).chain([swap]) {
         for (service, minor) in services.iter().flat_map(|service| (1..=4).map(move |minor| (service, minor)))
         {
             let shown = release(minor).service(service);

@@ -1,18 +1,17 @@
-//! Keeps the mount options `z` and `Z` from disturbing a swarm in which they have no effect.
-//!
-//! Releases up to 0.3 dropped them, and many Compose files have them. Such a file must neither restart its
-//! tasks after an upgrade, nor be refused during one.
+//! Keeps a Compose file that release 0.3 has deployed from changing anything after an upgrade.
 
 use std::sync::Arc;
 
 use proto::capabilities::Capability;
-use proto::model::{Mount, Relabel, StackSpec};
+use proto::model::{Mount, NetworkSpec, Relabel, StackSpec};
 use raft_store::Tables;
 
+use super::resources::CLOSED_LABEL;
 use crate::rules::capabilities;
 
-/// Removes the options that would only disturb. The first deploy after a node has begun to confine keeps them.
-pub(super) fn drop_needless(view: &Tables, spec: &mut StackSpec) {
+/// Removes the mount options `z` and `Z` where they have no effect. Releases up to 0.3 dropped them, and many files have
+/// them. The first deploy after a node has begun to confine keeps them.
+pub(super) fn drop_needless_relabelling(view: &Tables, spec: &mut StackSpec) {
     let is_used = spec.services.iter().any(|service| service.spec.task.container.relabels());
     if !is_used || view.nodes().iter().any(|node| node.has_selinux()) {
         return;
@@ -32,4 +31,12 @@ pub(super) fn drop_needless(view: &Tables, spec: &mut StackSpec) {
             }
         }
     }
+}
+
+/// Release 0.3 made networks attachable only on request. That difference must not make a revision, which would run the
+/// stack's migrations again.
+pub(super) fn as_attachable(network: &NetworkSpec) -> NetworkSpec {
+    let mut network = NetworkSpec { attachable: true, ..network.clone() };
+    network.annotations.labels.remove(CLOSED_LABEL);
+    network
 }
