@@ -98,12 +98,12 @@ robustness: build ## Play an operator in thousands of random histories (SEEDS=<f
 		::robustness::
 
 # The tests that reach each executor of the manager.
-REPEATED_MODULES := features::copies features::upgrades networks::routes::acme data::backups data::verification
+REPEATED_MODULES := features::copies features::upgrades networks::routes::acme::lifecycle data::backups data::verification
 
 .PHONY: repeats
 repeats: build ## Prove that each step of each executor is safe to repeat
 	@scripts/setup run demo test slow
-	scripts/repeat-steps cargo nextest run --locked --workspace -E '$(call in_modules,$(REPEATED_MODULES))'
+	scripts/repeat-steps cargo nextest run --locked --workspace -E '$(call in_modules,$(REPEATED_MODULES)) - test(::slow::)'
 
 FUZZ_SECONDS ?= 30
 

@@ -8,7 +8,7 @@
 //!
 //! Invariant: an attempt writes only during its leader's term, and only while its operation is in the store.
 
-mod repetition;
+pub mod repetition;
 
 use std::fmt;
 use std::panic::Location;

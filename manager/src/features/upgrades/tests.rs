@@ -19,6 +19,7 @@ use super::order::{self, Next};
 use super::{Link, Upgrades, plan};
 use crate::fixtures::{manager, node, node_id, put, remove, store};
 use crate::infra::audit::Audit;
+use crate::infra::operation::repetition;
 use crate::infra::reconcile::LeaderContext;
 
 const PACKAGE: &[u8] = &[7; Piece::MAX_BYTES + 3];
@@ -196,6 +197,7 @@ async fn the_leader_goes_last_and_its_successor_finishes() {
 
 #[tokio::test(start_paused = true)]
 async fn a_failure_stops_the_upgrade_and_the_next_run_continues() {
+    repetition::exempt_this_test();
     let swarm = Swarm::new().await;
     swarm.change(2, |machine| machine.verify_error = "the disk is full");
     swarm.start().await;

@@ -15,6 +15,15 @@ use tokio::sync::Notify;
 /// Switches the mode on, in a debug build only. It names a file, which gets a line for each step that is repeated.
 const VARIABLE: &str = "SWARMD_REPEAT_STEPS";
 
+#[cfg(test)]
+thread_local!(static IS_EXEMPT: std::cell::Cell<bool> = const { std::cell::Cell::new(false) });
+
+/// For a test whose result depends on the number of attempts, such as one whose node refuses only once.
+#[cfg(test)]
+pub fn exempt_this_test() {
+    IS_EXEMPT.set(true);
+}
+
 type Step = &'static Location<'static>;
 
 pub(super) struct Repetition {
@@ -27,6 +36,9 @@ pub(super) struct Repetition {
 impl Repetition {
     pub fn of(executor: &'static str) -> Self {
         let report = cfg!(debug_assertions).then(|| std::env::var_os(VARIABLE)).flatten();
+        #[cfg(test)]
+        let report = report.filter(|_| !IS_EXEMPT.get());
+
         Self {
             executor,
             report: report.map(PathBuf::from),

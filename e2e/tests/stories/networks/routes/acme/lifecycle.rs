@@ -37,7 +37,9 @@ fn a_wildcard_is_ordered_over_dns_and_can_be_renewed_and_revoked() {
     a_revocation_includes_the_predecessors(h1, &ca);
     a_failed_order_does_not_hold_up_a_revocation(h1, &ca);
 
-    assert_eq!(h1.sh("grep -c 'accounts in memory' pebble.out").ok(), "1");
+    // A registration that was not saved leaves an unused account with the CA.
+    let accounts = if env::var_os("SWARMD_REPEAT_STEPS").is_some() { "2" } else { "1" };
+    assert_eq!(h1.sh("grep -c 'accounts in memory' pebble.out").ok(), accounts);
     // Only the name server may have had a key on disk.
     fs::remove_file(h1.srv().join("knot.conf")).unwrap();
     for key in [HMAC_KEY, TSIG_KEY] {

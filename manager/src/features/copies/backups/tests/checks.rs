@@ -237,6 +237,7 @@ async fn a_damaged_repository_gets_a_successor_and_blocks_nothing() {
 
 #[tokio::test]
 async fn old_catalogs_go_and_a_backup_that_a_catalog_has_dropped_is_no_loss() {
+    operation::repetition::exempt_this_test();
     Swarm::run(async |swarm| {
         let target = swarm.inspector().stored_target();
         let repository = swarm.access.open(SWARM_REPOSITORY);

@@ -27,6 +27,7 @@ use crate::features::copies::operations::link::{Link, Transport};
 use crate::features::stacks::Rollouts;
 use crate::fixtures::{cluster, node, node_id, put, service, service_id};
 use crate::infra::nodes::requests::Events;
+use crate::infra::operation::repetition;
 use crate::infra::reconcile;
 use crate::infra::store_wait::until_found;
 use crate::rules::volumes::{affinity, reports};
@@ -191,6 +192,9 @@ impl Swarm {
 
     /// The fault hits the first command that `trigger` accepts.
     pub fn inject(&self, fault: Fault, trigger: impl FnMut(&Kind) -> bool + Send + 'static) {
+        if fault == Fault::Refusal {
+            repetition::exempt_this_test();
+        }
         *self.fault.lock() = Some((fault, Box::new(trigger)));
     }
 
