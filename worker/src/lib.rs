@@ -19,11 +19,11 @@
 //! The next manager gets their statuses.
 
 mod agent;
+mod connection_draining;
 mod copies;
 mod database;
 pub mod description;
 mod diagnosis;
-mod draining;
 mod leases;
 pub mod local_address;
 mod log_publisher;
@@ -61,10 +61,10 @@ pub use slot_failures::collect_metrics;
 pub use tunnel_address::TunnelAddress;
 
 use agent::{Agent, SessionContext};
+use connection_draining::DrainingTasks;
 use copies::Commands;
 use database::{Change, Database, SavedState};
 use description::NodeInfo;
-use draining::DrainingTasks;
 use leases::{Gate, Leases};
 use log_publisher::LogPublisher;
 use peers::Peers;

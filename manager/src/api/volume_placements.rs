@@ -58,7 +58,8 @@ pub(super) async fn remove(
 /// The copy of a project's files is released once the project has its data, which a running task would outdate.
 fn check_at_rest(view: &Tables, name: &VolumeName) -> Result<(), Error> {
     let Some(volume) = view.volumes().get(name) else { return Ok(()) };
-    let Some(node) = disks::node_of(view, volume).filter(|node| !disks::is_lost(view, Some(node))) else {
+    let Some(node) = disks::node_of(view, volume).filter(|node| !disks::is_down_or_drained(view, Some(node)))
+    else {
         return Ok(());
     };
     let writes_to_copy = |task: &Task| {

@@ -5,7 +5,7 @@
 //! - `replicated` chooses the slots to add or give up, and `stopped` empties a service that was stopped.
 //! - `update` orders the replacement of outdated tasks, and `handover` picks the moment when each one stops.
 //! - `rollback` takes a failed update back.
-//! - `rebalance` moves tasks to other nodes, and `eviction` empties a drained node.
+//! - `rebalance` moves tasks to other nodes, and `eviction` paces those that `slot::may_keep` sends off a drained node.
 //! - `job` plans the services that run to an end.
 //!
 //! The rules in [`crate::rules::tasks`] say when a slot's next task may start. Addresses are left to the allocator,

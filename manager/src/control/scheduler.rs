@@ -1,9 +1,9 @@
 //! Chooses a node for every task that waits for one.
 //!
-//! `placement` decides which nodes fit and which of them is best. Tasks of global services and of a rebalance already
-//! have their node, and others go to that of their `volumes` or their `network_owner`: for them only the filters are
-//! checked. A task that fits on no node stays PENDING and says why; it is planned again when a node, a task or a placement
-//! changes, or when a missing path is tried again.
+//! [`crate::rules::placement`] decides which nodes fit and which of them is best. Tasks of global services and of a
+//! rebalance already have their node, and others go to that of their `volumes` or their `network_owner`: for them only the
+//! filters are checked. A task that fits on no node stays PENDING and says why; it is planned again when a node, a task or
+//! a placement changes, or when a missing path is tried again.
 //!
 //! Invariant: a task that the plan has placed counts for the rest of the plan, so no node is promised more than it has.
 //! Only a task and its `predecessor`, which never run together, may be promised the same room.

@@ -42,9 +42,9 @@ use tonic::transport::Channel;
 use tonic::{Code, Streaming};
 
 use super::LocalManager;
+use crate::connection_draining::DrainingTasks;
 use crate::database::{Change, Database};
 use crate::description::{NodeInfo, with_routes};
-use crate::draining::DrainingTasks;
 use crate::leases::Leases;
 use crate::log_publisher::LogPublisher;
 use crate::manager_call::{self, next_message};

@@ -2,6 +2,9 @@
 //!
 //! The table lists all fields of its messages, so a new field does not compile until it has a place here.
 //! The compiler then suggests `..` in the macro, which would defeat that.
+//!
+//! That check covers only these specs. `redact` edits events and the other answers by hand, and a route has
+//! [`Route::redacted`]. The texts of statuses and problems reach every reader, so they must quote nothing that is hidden.
 
 use std::collections::BTreeMap;
 

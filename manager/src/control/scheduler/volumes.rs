@@ -149,7 +149,7 @@ impl<'a> Placements<'a> {
         let is_gone =
             |volume: &&PlacedVolume<'_>| self.view.node(volume.node).is_none_or(|node| node.has_left());
         let is_lost = |volume: &&PlacedVolume<'_>| {
-            disks::is_lost(self.view, self.view.node(volume.node).map(|it| &**it))
+            disks::is_down_or_drained(self.view, self.view.node(volume.node).map(|it| &**it))
         };
         let way_back = if volumes.iter().any(is_gone) {
             "it returns when that machine joins again; "
@@ -174,7 +174,7 @@ fn stored_node<'a>(view: &'a Tables, name: &VolumeName) -> Option<&'a NodeId> {
 /// A project's folder is released so that the next deploy can give it another place. Until then, its tasks stay with it.
 fn node_until_deploy<'a>(view: &'a Tables, volume: &Volume) -> Option<&'a NodeId> {
     let node = disks::holder(view, volume.released_copy()?)?;
-    (volume.kind.is_in_place() && !disks::is_lost(view, Some(node))).then_some(&node.id)
+    (volume.kind.is_in_place() && !disks::is_down_or_drained(view, Some(node))).then_some(&node.id)
 }
 
 /// Returns whether a volume on `node` keeps its task from running elsewhere.
@@ -182,7 +182,7 @@ fn holds(view: &Tables, name: &VolumeName, affinity: Affinity, node: &NodeId) ->
     match affinity {
         Affinity::Required => true,
         _ if holds::awaits_move(view, name) => true,
-        Affinity::UnlessLost => !disks::is_lost(view, view.node(node).map(|node| &**node)),
+        Affinity::UnlessLost => !disks::is_down_or_drained(view, view.node(node).map(|node| &**node)),
         Affinity::Preferred => false,
     }
 }

@@ -89,25 +89,27 @@ pub fn renew_one_off(
 }
 
 fn job_spec(origin: &ServiceSpec, id: &ServiceId, request: &CreateOneOffRequest) -> ServiceSpec {
-    let mut job = origin.clone();
-    job.annotations = annotations(&origin.annotations, id, request);
-    job.mode = Mode::ReplicatedJob { max_concurrent: 0, completions: 1 };
-    if request.skip_dependencies {
-        job.dependencies.clear();
-    }
+    let mut job = ServiceSpec {
+        annotations: annotations(&origin.annotations, id, request),
+        task: Arc::clone(&origin.task),
+        mode: Mode::ReplicatedJob { max_concurrent: 0, completions: 1 },
+        dependencies: if request.skip_dependencies { Vec::new() } else { origin.dependencies.clone() },
+        volume_group: origin.volume_group.clone(),
+        inbound: origin.inbound.clone(),
 
-    // These are for services that keep running.
-    job.update = UpdateConfig::default();
-    job.rollback = None;
-    job.schedule = None;
-    job.autoscale = None;
-    job.rebalance_on_join = false;
-    job.at_most_one = false;
-    job.prefer_local = false;
+        // These are for services that keep running.
+        update: UpdateConfig::default(),
+        rollback: None,
+        schedule: None,
+        autoscale: None,
+        rebalance_on_join: false,
+        at_most_one: false,
+        prefer_local: false,
 
-    job.ports.clear();
-    job.routes.clear();
-    job.endpoint = EndpointMode::DnsRoundRobin;
+        ports: Vec::new(),
+        routes: Vec::new(),
+        endpoint: EndpointMode::DnsRoundRobin,
+    };
 
     let task = Arc::make_mut(&mut job.task);
     adapt_task(task, &origin.annotations.name);

@@ -223,7 +223,7 @@ fn check_unused(view: &Tables, volume: &Volume, node: &NodeId) -> Result<(), Err
 
 /// The replica would fail over again at once.
 fn check_may_return(view: &Tables, volume: &Volume, node: &Node) -> Result<(), Error> {
-    if matches!(volume.kind, VolumeKind::Unnamed(_)) && disks::is_lost(view, Some(node)) {
+    if matches!(volume.kind, VolumeKind::Unnamed(_)) && disks::is_down_or_drained(view, Some(node)) {
         return Err(Error::Precondition(format!(
             "node {} {}, so the replica would start elsewhere without {}: make the node active first",
             node.hostname(),

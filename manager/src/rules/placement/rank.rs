@@ -5,6 +5,8 @@
 //! fewest tasks of all services. Equals follow in the order of their ids, so that a commit writes neighbours in the store's
 //! trees. A hash of the service decides where that order begins: small services do not all land on the node with the lowest
 //! id, and the same input always gives the same plan.
+//!
+//! The scheduler's `plan` chooses the candidates. It tries the nodes of a task's volumes and of its stack first.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
@@ -18,8 +20,15 @@ use super::node_set::{NodeInfo, NodeSet, TaskCount};
 /// From this many recent failures on, a node is taken only if no other fits.
 pub(super) const TOO_MANY_FAILURES: u64 = 5;
 
-/// The smallest rank is the best. The last field is the node's index.
-type Rank = (u64, u64, u64, bool, usize);
+/// The smallest rank is the best. The fields count in this order.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Rank {
+    failures: u64,
+    tasks_of_service: u64,
+    all_tasks: u64,
+    is_before_first_node: bool,
+    index: usize,
+}
 
 /// The candidates, as a tree: each placement preference is a level, and each value of its label a branch.
 pub struct Ranking {
@@ -118,7 +127,7 @@ impl Branch {
     fn pop(&mut self, requirements: &Requirements<'_>, nodes: &NodeSet<'_>) -> Option<usize> {
         match &mut self.children {
             Children::Nodes(heap) => {
-                let mut best_first = std::iter::from_fn(|| heap.pop()).map(|Reverse(rank)| rank.4);
+                let mut best_first = std::iter::from_fn(|| heap.pop()).map(|Reverse(rank)| rank.index);
                 best_first.find(|index| filter::fits(requirements, nodes, *index))
             }
             Children::Branches { by_label, order } => {
@@ -139,7 +148,7 @@ impl Branch {
         self.tasks += 1;
         match (&mut self.children, preferences.split_first()) {
             (Children::Branches { by_label, order }, Some((preference, deeper))) => {
-                let label = label(preference, nodes.info(rank.4).node);
+                let label = label(preference, nodes.info(rank.index).node);
                 if let Some(branch) = by_label.get_mut(&label) {
                     order.remove(&(branch.tasks, label.clone()));
                     branch.put_back(deeper, nodes, rank);
@@ -160,7 +169,7 @@ fn best(
 ) -> BinaryHeap<Reverse<Rank>> {
     let mut kept = BinaryHeap::new();
     for rank in ranks {
-        if (kept.len() < count || Some(&rank) < kept.peek()) && fits(rank.4) {
+        if (kept.len() < count || Some(&rank) < kept.peek()) && fits(rank.index) {
             kept.push(rank);
         }
         if kept.len() > count {
@@ -174,7 +183,13 @@ fn rank(requirements: &Requirements<'_>, nodes: &NodeSet<'_>, index: usize, coun
     let info = nodes.info(index);
     let failures = if count.recent_failures >= TOO_MANY_FAILURES { count.recent_failures } else { 0 };
     let failures = if count.has_wrong_platform { u64::MAX } else { failures };
-    (failures, count.live, info.live_tasks, index < requirements.first_node, index)
+    Rank {
+        failures,
+        tasks_of_service: count.live,
+        all_tasks: info.live_tasks,
+        is_before_first_node: index < requirements.first_node,
+        index,
+    }
 }
 
 /// The node's value of what the preference spreads over. Nodes without one have the empty value and form a branch of

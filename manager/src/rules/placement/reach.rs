@@ -11,7 +11,7 @@ use crate::rules::volumes::{disks, listing, slot_names};
 pub fn check(view: &Tables, service: &ServiceSpec) -> Result<(), Error> {
     let holds_replica = |volume: &&Volume| match affinity::slot_affinity(volume, &service.task) {
         Affinity::Required => true,
-        Affinity::UnlessLost => !disks::is_lost(view, disks::node_of(view, volume)),
+        Affinity::UnlessLost => !disks::is_down_or_drained(view, disks::node_of(view, volume)),
         Affinity::Preferred => false,
     };
     let of_slots = view.volumes().by_service(&service.annotations.name).map(|volume| &**volume);

@@ -102,10 +102,10 @@ pub(crate) fn fits_job(view: &Tables, node: &Node, service: &Service) -> bool {
 }
 
 fn goal_on(view: &Tables, node: &Node, service: &Service, if_ineligible: Goal) -> Goal {
-    let is_lost = node.status.state == NodeState::Down
+    let must_stop = node.status.state == NodeState::Down
         || node.availability() == Availability::Drain
         || node.spec.membership != Membership::Accepted;
-    if is_lost {
+    if must_stop {
         return Goal::Stop;
     }
     if node.status.state != NodeState::Ready || node.conditions().blocking().is_some() {

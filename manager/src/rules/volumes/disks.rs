@@ -42,7 +42,7 @@ pub(crate) fn unlisted_nodes(view: &Tables) -> impl Iterator<Item = &Node> {
 
 /// Returns a node that may yet report newer data than a restored store knows. Tasks and operations wait for it.
 pub fn awaited_node(view: &Tables) -> Option<&Node> {
-    unlisted_nodes(view).find(|node| !is_lost(view, Some(node)))
+    unlisted_nodes(view).find(|node| !is_down_or_drained(view, Some(node)))
 }
 
 /// Returns the ready node that has the disk of a node that is down: its machine has joined again, or has a clone.
@@ -87,7 +87,7 @@ pub fn last_node_of<'a>(view: &'a Tables, volume: &Volume) -> Option<&'a Node> {
 }
 
 /// Returns whether tasks leave this node even if their unnamed volumes are there.
-pub fn is_lost(view: &Tables, node: Option<&Node>) -> bool {
+pub fn is_down_or_drained(view: &Tables, node: Option<&Node>) -> bool {
     node.is_none_or(|node| {
         node.status.state == NodeState::Down || view.nodes().availability(node) == Availability::Drain
     })

@@ -12,7 +12,7 @@ use proto::network::directory_client::DirectoryClient;
 use tonic::Code;
 use tonic::transport::Channel;
 
-use crate::draining::DrainingTasks;
+use crate::connection_draining::DrainingTasks;
 
 /// The pause before a request is sent again, because the task was busy or the manager could not answer.
 const RETRY: Duration = Duration::from_millis(200);

@@ -90,7 +90,7 @@ fn remedy_for_data(view: &Tables, task: &Task, now: SystemTime) -> Option<String
             let command = format!("swarmctl node update --availability active {}", node.name());
             Some(format!("Activate the node that has its data: `{command}`"))
         }
-        node if disks::is_lost(view, node) => {
+        node if disks::is_down_or_drained(view, node) => {
             let handover = node.and_then(|node| disks::handover_advice(view, node));
             let promotion = awaits_promotion(view, volume)
                 .then(|| failover::remedy_for_lost_source(view, &volume.id, now));

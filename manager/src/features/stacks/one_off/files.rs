@@ -13,7 +13,7 @@ use crate::rules::volumes::{affinity, disks};
 pub(super) fn borrow(view: &Tables, origin: &Annotations, job: &mut ServiceSpec) {
     set_sources(view, job, |file, _| {
         let copies = replicas_copies(view, origin, file);
-        let reachable = copies.filter(|copy| !disks::is_lost(view, disks::node_of(view, copy)));
+        let reachable = copies.filter(|copy| !disks::is_down_or_drained(view, disks::node_of(view, copy)));
         let is_of_origin =
             |copy: &&Volume| copy.kind.slot_mount().is_some_and(|it| it.service == origin.name);
         reachable.max_by_key(is_of_origin).map(|copy| copy.id.clone())

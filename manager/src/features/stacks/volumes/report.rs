@@ -143,7 +143,7 @@ fn in_use(view: &Tables, context: &Context<'_>, service: &ServiceSpec, volume: &
     let may_fail_over = affinity::slot_affinity(volume, &service.task) == Affinity::UnlessLost
         && !service.mode.is_global()
         && !service.volume_group.contains(&volume.id);
-    if may_fail_over && volume.has_data() && disks::is_lost(view, disks::node_of(view, volume)) {
+    if may_fail_over && volume.has_data() && disks::is_down_or_drained(view, disks::node_of(view, volume)) {
         let condition = disks::condition(view, volume.current.as_ref()?);
         let remark = format!("that node {condition}, so the replica starts elsewhere with an empty volume");
         return Some(line(view, context, volume, State::LeftBehind, remark));

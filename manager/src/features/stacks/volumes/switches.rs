@@ -59,7 +59,7 @@ pub(super) fn check(view: &Tables, context: &mut Context<'_>, spec: &StackSpec) 
 fn is_still_in_slot(view: &Tables, volume: &Volume, spec: &StackSpec) -> bool {
     let Some(slot) = volume.kind.slot_mount() else { return false };
     let Some(wanted) = spec.services.iter().find(|it| it.name() == slot.service) else { return false };
-    let node = disks::node_of(view, volume).filter(|node| !disks::is_lost(view, Some(node)));
+    let node = disks::node_of(view, volume).filter(|node| !disks::is_down_or_drained(view, Some(node)));
 
     affinity::is_file_of_replica(volume, &as_scaled(view, &wanted.spec))
         && node.is_none_or(|node| placement::may_stay(&wanted.spec.task, node))

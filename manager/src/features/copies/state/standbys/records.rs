@@ -48,7 +48,8 @@ pub fn is_reachable(view: &Tables, volume: &VolumeName) -> bool {
 /// Returns whether the volume's node is lost or drained, and a standby has its data.
 pub fn awaits_promotion(view: &Tables, volume: &Volume) -> bool {
     let mut standbys = volume.side_copies.iter().filter_map(|copy| view.standbys().get(&copy.id));
-    standbys.any(|standby| standby.as_of.is_some()) && disks::is_lost(view, disks::node_of(view, volume))
+    standbys.any(|standby| standby.as_of.is_some())
+        && disks::is_down_or_drained(view, disks::node_of(view, volume))
 }
 
 pub fn edit(tx: &mut Transaction, id: &CopyId, change: impl FnOnce(&mut Standby)) {
