@@ -8,7 +8,7 @@
 //! A manager that cannot reach the leader for a whole period closes its sessions, and its nodes move to other managers.
 //!
 //! Invariant: a node that sends its heartbeats in time, to any manager, is not declared down while that manager
-//! reaches the leader.
+//! reaches the leader. The time for which the leader itself is held up counts against no node.
 
 mod last_heartbeats;
 mod machines;
@@ -116,9 +116,13 @@ impl Liveness {
 
     async fn watch_nodes(&self, store: &Store, ping: &dyn Ping) {
         let (mut limit, mut machines) = (SilenceLimit::default(), Machines::default());
+        let mut due = Instant::now();
         loop {
             let (view, now) = (store.view(), Instant::now());
             let (limit, round) = (limit.update(heartbeat::period(&view), now), round(&view));
+            let pause = now.saturating_duration_since(due);
+            due = now + round;
+
             match store.leadership().borrow().leading {
                 Some(term) => self.begin_term(term),
                 None => self.end_term(),
@@ -129,7 +133,7 @@ impl Liveness {
                 .map(Arc::as_ref)
                 .filter(|node| node.status.state != NodeState::Down)
                 .collect();
-            if let Some((term, silences)) = self.silences(&up, now) {
+            if let Some((term, silences)) = self.silences(&up, pause, now) {
                 let nodes = || up.iter().copied().zip(silences.iter().copied());
                 machines.probe(
                     ping,
@@ -185,9 +189,10 @@ impl Liveness {
     }
 
     /// Returns the silence of each node. None if this manager does not lead.
-    fn silences(&self, nodes: &[&Node], now: Instant) -> Option<(Term, Vec<Silence>)> {
+    fn silences(&self, nodes: &[&Node], pause: Duration, now: Instant) -> Option<(Term, Vec<Silence>)> {
         let mut heartbeats = self.heartbeats.lock();
         let (term, last) = heartbeats.leading.as_mut()?;
+        last.discount(pause, now);
         Some((*term, last.silences(nodes.iter().map(|node| &node.id), now)))
     }
 

@@ -55,6 +55,13 @@ impl LastHeartbeats {
         self.by_node.insert(node, SilentSince::Heartbeat(now));
     }
 
+    /// Takes a time in which this leader was held up, and so could hear nobody, off the silence of every node.
+    pub fn discount(&mut self, pause: Duration, now: Instant) {
+        for SilentSince::Heartbeat(at) | SilentSince::Watched(at) in self.by_node.values_mut() {
+            *at = now.min(*at + pause);
+        }
+    }
+
     pub fn forget(&mut self, node: &NodeId) {
         self.by_node.remove(node);
     }

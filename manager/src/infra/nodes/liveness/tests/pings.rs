@@ -113,6 +113,20 @@ async fn a_leader_that_loses_most_nodes_at_once_waits_for_three_periods() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_leader_that_was_held_up_blames_no_node() {
+    Swarm::run(async |swarm| {
+        swarm.pass(15, ALL, ALL).await;
+        tokio::time::advance(Duration::from_mins(2)).await;
+
+        // The nodes need a moment to open new sessions.
+        assert_eq!(swarm.pass(10, &[], ALL).await, [Ready, Ready]);
+        swarm.pass(2, ALL, ALL).await;
+        assert_eq!(swarm.pass(4, &[1, 2], &[1, 2]).await, [Ready, Down]);
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_new_leader_finds_the_dead_machine_of_the_old_one_at_once() {
     Swarm::run(async |swarm| {
         swarm.store.set_leadership(Leadership { leading: None, leader: Some(3) });
