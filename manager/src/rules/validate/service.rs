@@ -73,7 +73,8 @@ fn check_mode(spec: &ServiceSpec) -> Result<(), Error> {
         return Ok(());
     }
     let remedy = format!(
-        "only a job has a schedule, and this service is {mode}: use --mode replicated-job or global-job"
+        "only a job has a schedule, and this service is {mode}: use --mode replicated-job or global-job, \
+         or deploy.mode in a stack file"
     );
     Err(Error::invalid("spec.schedule.cron", &schedule.cron, remedy))
 }
