@@ -244,7 +244,7 @@ impl Store {
     ///
     /// # Errors
     /// See [`UpdateError`]. Nothing was changed, except perhaps after `Unknown` and `Stopped`.
-    pub async fn update<T, E>(
+    pub async fn update<T: Send, E>(
         &self,
         actor: &Actor,
         change: impl FnMut(&mut Transaction) -> Result<T, E> + Send,
@@ -258,7 +258,7 @@ impl Store {
     ///
     /// # Errors
     /// See [`UpdateError`].
-    pub async fn update_once<T, E>(
+    pub async fn update_once<T: Send, E>(
         &self,
         actor: &Actor,
         request: u128,
@@ -279,7 +279,7 @@ impl Store {
     ///
     /// # Errors
     /// See [`UpdateError`].
-    pub async fn update_as_leader<T, E>(
+    pub async fn update_as_leader<T: Send, E>(
         &self,
         actor: &Actor,
         term: Term,

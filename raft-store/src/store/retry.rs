@@ -26,20 +26,37 @@ async fn catches_up(store: &Store, base: u64) -> Result<bool, ReadError> {
     Ok(store.view().index() > base)
 }
 
-pub(super) async fn update<T, E>(
+pub(super) async fn update<T: Send, E>(
     store: &Store,
     actor: &Actor,
     term: Option<Term>,
     mut ids: impl FnMut() -> ProposalId + Send,
     mut change: impl FnMut(&mut Transaction) -> Result<T, E> + Send,
 ) -> Result<T, Error<E>> {
+    let mut latest = None;
+    let mut attempt = |transaction: &mut Transaction| {
+        latest = Some(change(transaction)?);
+        Ok(())
+    };
+    repeat(store, actor, term, &mut ids, &mut attempt).await?;
+    Ok(latest.expect("an update succeeds only after its closure has"))
+}
+
+/// Takes trait objects, because hundreds of callers would each get a copy of this loop otherwise.
+async fn repeat<E>(
+    store: &Store,
+    actor: &Actor,
+    term: Option<Term>,
+    ids: &mut (dyn FnMut() -> ProposalId + Send),
+    change: &mut (dyn FnMut(&mut Transaction) -> Result<(), E> + Send),
+) -> Result<(), Error<E>> {
     let mut current = term.is_some();
     for _ in 0..MAX_ATTEMPTS {
         let view = store.view();
         let base = view.index();
         let mut transaction = Transaction::new(view, store.now());
-        let value = match change(&mut transaction) {
-            Ok(value) => value,
+        match change(&mut transaction) {
+            Ok(()) => {}
             // The reason may be outdated, such as a name that was in use, and another client may know that already.
             // Without a quorum the present view has to suffice.
             Err(_)
@@ -49,7 +66,7 @@ pub(super) async fn update<T, E>(
                 continue;
             }
             Err(error) => return Err(Error::Aborted(error)),
-        };
+        }
         if transaction.is_outdated() {
             return Err(Error::Conflict);
         }
@@ -60,7 +77,7 @@ pub(super) async fn update<T, E>(
             if writes && !std::mem::replace(&mut current, true) && catches_up(store, base).await? {
                 continue;
             }
-            return Ok(value);
+            return Ok(());
         };
         match store.propose(proposal).await? {
             Outcome::Applied { index } => {
@@ -71,7 +88,7 @@ pub(super) async fn update<T, E>(
                         "the change is made, but this manager lags behind: check its connection to the leader"
                     );
                 }
-                return Ok(value);
+                return Ok(());
             }
             Outcome::Conflict { index } | Outcome::Forgotten { index } => {
                 if timeout(CATCH_UP_TIMEOUT, store.applied(index)).await.is_err() {

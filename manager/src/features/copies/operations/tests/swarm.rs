@@ -118,7 +118,7 @@ impl Swarm {
         self.update(report).await;
     }
 
-    pub async fn update<T>(&self, write: impl FnMut(&mut Transaction) -> Result<T, Error> + Send) -> T {
+    pub async fn update<T: Send>(&self, write: impl FnMut(&mut Transaction) -> Result<T, Error> + Send) -> T {
         self.store.update(&Actor::System, write).await.unwrap()
     }
 
