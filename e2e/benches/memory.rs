@@ -1,10 +1,12 @@
 //! Measures the memory of a manager and a worker, idle and with tasks, and what a task costs the whole machine.
 
+use std::fs::File;
 use std::time::Duration;
 
 use e2e::bench::{RUNS, Table, figure, median};
-use e2e::docker::DockerSwarm;
-use e2e::{Host, Lab, Orchestrator, Swarmd, anonymous_kib, find_processes, resident_kib};
+use e2e::docker::{CURRENT, DockerSwarm};
+use e2e::{Host, Lab, Orchestrator, Swarmd, anonymous_kib, find_processes, program, resident_kib};
+use nix::fcntl::{PosixFadviseAdvice, posix_fadvise};
 
 const TASKS: usize = 20;
 /// The number of further tasks from which the cost of one follows.
@@ -13,6 +15,9 @@ const MORE_TASKS: usize = 50;
 const IN_USE: [&str; 6] = ["AnonPages", "Shmem", "SUnreclaim", "KernelStack", "PageTables", "Percpu"];
 
 fn main() {
+    evict(&program("swarmd"));
+    evict(&format!("{CURRENT}/usr/sbin/dockerd"));
+
     let (our_lab, their_lab) = (Lab::quiet_swarm("bench memory", 1, 1), Lab::new("bench memory, docker", 2));
     let (ours, theirs) = (Swarmd(&our_lab), DockerSwarm::form(&their_lab, 1));
     let sides = [&ours as &dyn Orchestrator, &theirs];
@@ -36,6 +41,16 @@ fn main() {
         (sample_mib(machine_kib) - before) / MORE_TASKS as f64
     });
     table.compare("the whole machine, for each further task", "MiB", our_cost, their_cost);
+}
+
+/// Removes a program from the page cache, so that it is read from disk as after a boot. The kernel keeps a file that was just
+/// written in large folios, and maps more of it.
+fn evict(program: &str) {
+    let evicted = File::open(program).and_then(|file| {
+        file.sync_all()?;
+        Ok(posix_fadvise(&file, 0, 0, PosixFadviseAdvice::POSIX_FADV_DONTNEED)?)
+    });
+    evicted.unwrap_or_else(|error| panic!("cannot evict {program}: {error}"));
 }
 
 fn start(side: &dyn Orchestrator, service: &str, replicas: usize) {
