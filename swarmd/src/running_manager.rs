@@ -197,13 +197,17 @@ impl RunningManager {
     }
 }
 
-/// Asks the managers, one after the other, to add the one at the address `own`.
-pub async fn ask_to_join(dialer: &Dialer, own: SocketAddr, managers: &[String]) -> Result<(), Error> {
+/// Asks the managers, one after the other, to add the one at the address `own`. Returns the version that its node had
+/// then.
+pub async fn ask_to_join(dialer: &Dialer, own: SocketAddr, managers: &[String]) -> Result<u64, Error> {
     let own = own.to_string();
     let mut outcome =
         Err(Error::Join { reason: "no other manager is known".into(), refused: false, removal: None });
     for addr in managers.iter().filter(|addr| **addr != own) {
-        let Err(error) = request_join(dialer, &own, addr).await else { return Ok(()) };
+        let error = match request_join(dialer, &own, addr).await {
+            Ok(node_version) => return Ok(node_version),
+            Err(error) => error,
+        };
         // A refusal says more than the failure to reach the next manager.
         let was_refused = matches!(outcome, Err(Error::Join { refused: true, removal: None, .. }));
         if !was_refused || matches!(error, Error::Join { refused: true, .. }) {
@@ -213,12 +217,12 @@ pub async fn ask_to_join(dialer: &Dialer, own: SocketAddr, managers: &[String]) 
     outcome
 }
 
-async fn request_join(dialer: &Dialer, own: &str, addr: &str) -> Result<(), Error> {
+async fn request_join(dialer: &Dialer, own: &str, addr: &str) -> Result<u64, Error> {
     let failed = |reason, refused| Error::Join { reason, refused, removal: None };
     let mut client = RaftMembershipClient::new(proto::capabilities::reporting(dialer.channel(addr)));
     let request = JoinRequest { addr: own.into(), version: env!("CARGO_PKG_VERSION").into() };
     match tokio::time::timeout(JOIN_TIMEOUT, client.join(request)).await {
-        Ok(Ok(_)) => Ok(()),
+        Ok(Ok(answer)) => Ok(answer.into_inner().node_version),
         Ok(Err(status)) => {
             let refused = matches!(
                 status.code(),

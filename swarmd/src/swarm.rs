@@ -107,7 +107,9 @@ pub struct Swarm {
     stop: CancellationToken,
     manager: Option<RunningManager>,
     /// At most one task, which asks the other managers to add this one.
-    joining: JoinSet<Result<(), Error>>,
+    joining: JoinSet<Result<u64, Error>>,
+    /// The version that this node had in the store when the other managers last added it, or 0.
+    joined_at_version: u64,
     retry: Retry,
     /// The removal that the last answers of the other managers report, and the number of these answers.
     removal: Option<(Removal, u32)>,
@@ -211,6 +213,7 @@ impl Swarm {
             stop,
             manager,
             joining: JoinSet::new(),
+            joined_at_version: 0,
             retry,
             removal: None,
             idle_since: None,

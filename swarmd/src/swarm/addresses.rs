@@ -152,7 +152,7 @@ impl Swarm {
             self.joining.shutdown().await;
             let (group, addr) = (store.membership(), self.record.advertise.to_string());
             let added = match timeout(ANNOUNCE_TIMEOUT, group.add(self.node_id(), addr)).await {
-                Ok(added) => added.map(drop).map_err(|error| error.to_string()),
+                Ok(added) => added.map(|_| self.joined_at_version).map_err(|error| error.to_string()),
                 Err(_) => Err("most managers did not answer".to_owned()),
             };
             self.handle_answer(Ok(added.map_err(|reason| Error::Join {

@@ -205,7 +205,7 @@ async fn become_manager(
     let manager = open_manager(context, record, credentials, &record.managers).await?;
     let dialer = Dialer::new(credentials.clone());
     match ask_to_join(&dialer, record.advertise, &record.managers).await {
-        Ok(()) => Ok((Some(manager), None)),
+        Ok(_) => Ok((Some(manager), None)),
         Err(error) if error.is_refusal() => {
             manager.stop(ManagerAvailability::Absent).await;
             Err(with_closed_port(context, record, error).await)

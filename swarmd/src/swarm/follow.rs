@@ -65,12 +65,8 @@ impl Swarm {
         if self.follow_machine() {
             return Outcome::Moved;
         }
-        let role = match self.apply_session() {
-            // A replica that catches up passes through the node's earlier demotions. Discarding it now could
-            // cost the group a vote that it has just granted, so the answer to the join comes first.
-            Some(Role::Worker) if !self.joining.is_empty() => None,
-            role => role,
-        };
+        self.apply_session();
+        let role = self.current_role();
         self.record_managers();
         if let Some(role) = role {
             self.renewal.expect(role);
@@ -84,8 +80,8 @@ impl Swarm {
         Outcome::Continues
     }
 
-    /// Applies what the session has received: the certificate, the root and the managers. Returns the node's role.
-    fn apply_session(&mut self) -> Option<Role> {
+    /// Applies what the session has received: the certificate, the root and the managers.
+    fn apply_session(&mut self) {
         let tls = self.certificate.borrow_and_update().tls_info();
         self.tls.send_if_modified(|current| {
             let changed = *current != tls;
@@ -108,7 +104,17 @@ impl Swarm {
             managers.clone_from(&session.managers);
             changed
         });
-        session.node.as_ref().map(|node| node.role)
+    }
+
+    /// Returns the role that the session reports, unless that may be a demotion which a promotion has overtaken.
+    ///
+    /// A replica that catches up passes through the node's earlier demotions, and the session can show one even after
+    /// the join. Discarding the replica then would cost the group a vote that it has just granted.
+    fn current_role(&self) -> Option<Role> {
+        let session = self.session.borrow();
+        let node = session.node.as_ref()?;
+        let may_be_outdated = !self.joining.is_empty() || node.meta.version < self.joined_at_version;
+        (node.role == Role::Manager || !may_be_outdated).then_some(node.role)
     }
 
     /// Lets a worker that has lost its database find a manager, even if the one through which it joined is gone.
@@ -194,6 +200,7 @@ impl Swarm {
     /// worker's session with it. The worker then connects to another manager, and learns the node's current role there.
     async fn close_removed(&mut self) {
         self.removal = None;
+        self.joined_at_version = 0;
         if let Some(manager) = self.manager.take() {
             self.joining.shutdown().await;
             let error = Error::Stopped("the others do not know this node as a manager any more".into());
@@ -236,9 +243,10 @@ impl Swarm {
         }
     }
 
-    pub(super) fn handle_answer(&mut self, answer: Result<Result<(), Error>, JoinError>) {
+    pub(super) fn handle_answer(&mut self, answer: Result<Result<u64, Error>, JoinError>) {
         match answer {
-            Ok(Ok(())) => {
+            Ok(Ok(node_version)) => {
+                self.joined_at_version = node_version;
                 self.removal = None;
                 self.publish_problem(None);
             }

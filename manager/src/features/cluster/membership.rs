@@ -84,7 +84,8 @@ impl raft_membership_server::RaftMembership for Membership {
         self.set_status(&node, Some(manager_status(raft_id, addr))).await?;
         tracing::info!(%node, "a manager has joined");
         let members = group.members().into_iter().map(to_wire).collect();
-        Ok(Response::new(JoinResponse { raft_id, members, removed_members: Vec::new() }))
+        let node_version = self.store.view().node(&node).map_or(0, |node| node.meta.version);
+        Ok(Response::new(JoinResponse { raft_id, members, removed_members: Vec::new(), node_version }))
     }
 
     /// A manager may remove only itself. A node that could not become a manager is removed from the swarm.
