@@ -28,7 +28,7 @@ pub enum Expiry {
     Discarded,
 }
 
-/// Whether the copy's node may still offer it to containers as the volume.
+/// Says whether the copy's node may still offer it to containers as the volume.
 ///
 /// ```text
 ///              a switch begins                  the switch commits

@@ -116,7 +116,7 @@ impl TaskTable {
     }
 }
 
-/// What a task waits for, or why its state may be out of date.
+/// Returns the reason why a task waits, or why its state may be out of date.
 fn remark<'a>(task: &'a Task, names: &Names) -> Option<&'a str> {
     let is_on_down_node = task.node.as_ref().is_some_and(|node| names.down_nodes.contains(node));
     if is_on_down_node && !task.status.state.is_terminal() {

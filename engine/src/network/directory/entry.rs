@@ -1,4 +1,4 @@
-//! What the directory has about one network, and the peers and backends that follow from it.
+//! The directory's entry for one network, and the peers and backends that follow from it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
