@@ -11,6 +11,7 @@ pub mod fixtures;
 pub(crate) mod interrupt;
 mod job;
 mod legacy;
+pub(crate) mod queue;
 mod rebalance;
 pub(crate) mod renewals;
 pub(crate) mod rollout;
@@ -77,6 +78,10 @@ impl WaitOptions {
 
     pub const fn is_quiet(self) -> bool {
         self.quiet
+    }
+
+    pub const fn is_detached(self) -> bool {
+        self.detach.detach
     }
 
     pub const fn shows_progress(self) -> bool {

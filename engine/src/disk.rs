@@ -14,6 +14,7 @@ use proto::volume::holding::Storage;
 use crate::Error;
 use crate::blocking::blocking;
 use crate::container::standalone::UserContainers;
+use crate::image::Images;
 use crate::name::random_id;
 use crate::records;
 use crate::services::Services;
@@ -29,6 +30,8 @@ pub struct Disk {
     pub(crate) volumes: Volumes,
     /// `None` if the runtime has only tasks.
     pub(crate) containers: Option<UserContainers>,
+    /// `None` if the runtime has no store of images.
+    pub(crate) images: Option<Images>,
     pub(crate) services: Services,
 }
 

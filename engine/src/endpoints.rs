@@ -44,6 +44,14 @@ pub struct Endpoint {
     pub peer: Arc<Peer>,
 }
 
+impl Endpoint {
+    /// Returns whether the task answers for its names while no ready task does. As under Compose, the services of a
+    /// stack may need each other to become healthy. On the ingress network no task has a stack, so outside traffic waits.
+    pub const fn can_stand_in(&self) -> bool {
+        self.starting && !self.stack.is_empty()
+    }
+}
+
 /// The address of a service. Its backends are the endpoints of the service that are ready.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct VirtualIp {
@@ -122,15 +130,23 @@ impl NetworkEndpoints {
     }
 
     /// The tasks of a service that get new connections: the ready ones, and only those on the node `preferred` if
-    /// it has any.
+    /// it has any. Without a ready one, they are the [stand-ins](Endpoint::can_stand_in).
     pub fn backends<'a>(
         &'a self,
         service: &ServiceId,
         preferred: Option<&'a NodeId>,
     ) -> impl Iterator<Item = (&'a TaskId, &'a Arc<Endpoint>)> + use<'a> {
-        let ready = || self.of_service(service).filter(|(_, task)| task.ready);
-        let preferred = preferred.filter(|node| ready().any(|(_, task)| task.node == **node));
-        ready().filter(move |(_, task)| preferred.is_none_or(|node| task.node == *node))
+        let has_ready = self.has_ready_task(service);
+        let usable = || {
+            self.of_service(service)
+                .filter(move |(_, it)| if has_ready { it.ready } else { it.can_stand_in() })
+        };
+        let preferred = preferred.filter(|node| usable().any(|(_, task)| task.node == **node));
+        usable().filter(move |(_, task)| preferred.is_none_or(|node| task.node == *node))
+    }
+
+    pub fn has_ready_task(&self, service: &ServiceId) -> bool {
+        self.of_service(service).any(|(_, task)| task.ready)
     }
 
     pub fn virtual_ips(&self) -> impl Iterator<Item = (&ServiceId, &Arc<VirtualIp>)> {

@@ -74,6 +74,18 @@ impl Error {
         }
     }
 
+    /// Appends another remedy to an error about a field.
+    #[must_use]
+    pub fn with_advice(mut self, advice: &str) -> Self {
+        if let Self::Invalid { remedy: text, .. }
+        | Self::Refused { reason: text, .. }
+        | Self::Conflict { reason: text, .. } = &mut self
+        {
+            *text = format!("{text}, {advice}");
+        }
+        self
+    }
+
     /// The field of the request that the error is about.
     pub fn field(&self) -> Option<FieldError> {
         let (field, value, reason) = match self.clone() {

@@ -111,6 +111,9 @@ capabilities! {
     Handover = "handover", "preparing a task while its predecessor holds its ports and volumes";
     AtMostOne = "at-most-one", "at-most-one";
     PreferLocal = "prefer-local", "prefer-local";
+    DeployQueue = "deploy-queue", "deploys that wait for their turn";
+    TimeLimits = "time-limits", "time limits of jobs and deploys";
+    OneNodeStacks = "one-node-stacks", "stacks that stay on one node";
     SeLinux = "selinux", "SELinux labels";
     PolicyEnforcement = "policy-enforcement", "enforcing network policy";
     OverlayCheck = "overlay-check", "checks of overlay traffic";

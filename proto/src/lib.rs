@@ -78,6 +78,7 @@ mod clock;
 mod connector;
 pub mod consistency;
 pub mod convert;
+pub mod decisions;
 mod dial;
 pub mod field;
 pub mod frames;

@@ -139,8 +139,8 @@ pub use service_name::default_service_name;
 pub use side_copy::{ActivationState, CopyPurpose, CopySettings, Expiry, SideCopy};
 pub use signal::{Signal, UnknownSignal};
 pub use stack::{
-    Effect, Failure, Obsolete, PROJECT_FILES_LABEL, Revision, RevisionStatus, Rollout, RolloutState,
-    STACK_IMAGE_LABEL, STACK_LABEL, Stack, StackService, StackSpec, Step, StepState,
+    Effect, Failure, Obsolete, PROJECT_FILES_LABEL, PastRollout, Revision, RevisionStatus, Rollout,
+    RolloutState, STACK_IMAGE_LABEL, STACK_LABEL, Stack, StackService, StackSpec, Step, StepState,
 };
 pub use stack_data::{Checkpoint, DataStep, DataStepKind, StorageSpec};
 pub use standby::{Failover, History, HistoryPolicy, Standby, StandbyPolicy, VolumeSettings};

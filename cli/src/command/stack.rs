@@ -12,6 +12,7 @@ mod held_layer;
 mod history;
 mod images;
 mod lifecycle;
+mod local_networks;
 mod logs;
 mod ls;
 mod members;

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, anyhow, bail};
 use proto::model::{self, Effect, Rollout, RolloutState, Stack, Step, StepState, Task};
-use proto::stack::ListStacksRequest;
+use proto::stack::{ListStacksRequest, ListStacksResponse};
 use tonic::Code;
 
 use super::display::Display;
@@ -28,15 +28,17 @@ pub async fn find(client: &Client, name: &str) -> Result<Option<Stack>> {
     Ok(read(client, name, Duration::ZERO).await?.map(|(stack, _)| stack))
 }
 
-/// Repeats the request for the time `patience` if the daemon is away.
 async fn read(client: &Client, name: &str, patience: Duration) -> Result<Option<(Stack, Progress)>> {
+    let answer = list(client, name, patience).await?;
+    Ok(resolve::model(answer.stacks)?.pop().map(|stack| (stack, answer.progress)))
+}
+
+/// Repeats the request for the time `patience` if the daemon is away.
+pub(super) async fn list(client: &Client, name: &str, patience: Duration) -> Result<ListStacksResponse> {
     let since = Instant::now();
     loop {
         match Box::pin(client.control().list_stacks(ListStacksRequest { name: name.into() })).await {
-            Ok(answer) => {
-                let answer = answer.into_inner();
-                return Ok(resolve::model(answer.stacks)?.pop().map(|stack| (stack, answer.progress)));
-            }
+            Ok(answer) => return Ok(answer.into_inner()),
             Err(status) if is_outage(&status) && since.elapsed() < patience => {
                 tokio::time::sleep(SLOW_POLL_PERIOD).await;
             }
@@ -65,12 +67,12 @@ pub(super) async fn until_ended(client: &Client, begun: &Stack, display: &mut Di
         let (stack, progress) = read(client, name, MAX_OUTAGE)
             .await?
             .ok_or_else(|| anyhow!("somebody has removed stack {name}"))?;
+        let stack = as_left_by(stack, number)
+            .ok_or_else(|| anyhow!("another command has changed stack {name} meanwhile"))?;
         let rollout = &stack.rollout;
-        match rollout.cause.as_ref().filter(|_| rollout.number == number + 1) {
-            // The rollback may remove the task.
-            Some(failure) if cause.is_none() => cause = Some(with_output(client, failure).await),
-            None if rollout.number > number => bail!("another command has changed stack {name} meanwhile"),
-            _ => {}
+        // The rollback may remove the task.
+        if let Some(failure) = rollout.cause.as_ref().filter(|_| rollout.number > number && cause.is_none()) {
+            cause = Some(with_output(client, failure).await);
         }
         // The manager on this machine may not have the rollout yet.
         if rollout.number >= number {
@@ -90,6 +92,16 @@ pub(super) async fn until_ended(client: &Client, begun: &Stack, display: &mut Di
         return Ok(format!("stack {name} is at revision {}", stack.revision()));
     }
     Err(report(client, &stack, cause).await.into())
+}
+
+/// Returns the stack with the rollout `number` or its automatic rollback, even if the next deploy has begun since.
+/// `None` if another command has interrupted it.
+fn as_left_by(stack: Stack, number: u64) -> Option<Stack> {
+    let is_own = |it: &Rollout| it.number == number || (it.number == number + 1 && it.cause.is_some());
+    if stack.rollout.number < number || is_own(&stack.rollout) {
+        return Some(stack);
+    }
+    stack.after_previous_rollout().filter(|past| is_own(&past.rollout) && !past.rollout.is_in_progress())
 }
 
 fn show(display: &mut Display, rollout: &Rollout, progress: &Progress) -> Result<()> {

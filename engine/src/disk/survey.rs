@@ -1,4 +1,4 @@
-//! Answers a manager's questions about volumes and host paths.
+//! Answers a manager's questions about volumes, host paths and images.
 
 use std::cell::LazyCell;
 use std::io;
@@ -30,7 +30,8 @@ struct Writers {
 
 impl Disk {
     pub async fn survey(&self, mut survey: Survey) -> Report {
-        let mut report = Report::default();
+        let missing_images = self.missing_images(&survey.images).await;
+        let mut report = Report { missing_images, ..Report::default() };
         if survey.take_inventory {
             match self.inventory(&survey).await {
                 Ok(inventory) => report.inventory = inventory,
@@ -83,6 +84,15 @@ impl Disk {
             report
         })
         .await
+    }
+
+    /// Names none if the images cannot be listed.
+    async fn missing_images(&self, names: &[String]) -> Vec<String> {
+        let Some(images) = &self.images else { return Vec::new() };
+        let Ok(found) = images.ids(names.iter().map(String::as_str).collect()).await else {
+            return Vec::new();
+        };
+        names.iter().filter(|name| !found.contains_key(name.as_str())).cloned().collect()
     }
 
     /// The copy of a project's file stays if a task has written to it, and the answer names the file as a conflict.

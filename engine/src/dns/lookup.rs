@@ -135,8 +135,9 @@ impl Lookup<'_> {
             None => services,
         };
         if !owners.is_empty() {
-            let addresses = owners.into_iter().flat_map(|owner| self.addresses_of(endpoints, owner));
-            return Some(addresses.collect());
+            let addresses =
+                Vec::from_iter(owners.iter().flat_map(|owner| self.addresses_of(endpoints, owner)));
+            return Some(if addresses.is_empty() { stand_ins(endpoints, &owners) } else { addresses });
         }
         let (task, endpoint) = find_task(endpoints, name)?;
         Some(self.addresses_of_task(task, endpoint).to_vec())
@@ -165,7 +166,9 @@ impl Lookup<'_> {
                 others.flat_map(|other| &other.peer.addresses).chain(&own.peer.addresses).copied().collect()
             }
             (None, Some(virtual_ip)) => virtual_ip.addresses.clone(),
-            (None, None) => selected_addresses(endpoints, service, READY).collect(),
+            (None, None) => {
+                endpoints.backends(service, None).flat_map(|(_, it)| &it.peer.addresses).copied().collect()
+            }
         }
     }
 
@@ -183,6 +186,15 @@ impl Lookup<'_> {
             }
         }
     }
+}
+
+/// The addresses of the starting tasks among the owners of a host name.
+fn stand_ins(endpoints: &NetworkEndpoints, owners: &[&NameOwner]) -> Vec<IpAddr> {
+    let tasks = owners.iter().filter_map(|owner| match owner {
+        NameOwner::Task(task) => endpoints.get(task),
+        NameOwner::Service(_) => None,
+    });
+    tasks.filter(|task| task.can_stand_in()).flat_map(|task| &task.peer.addresses).copied().collect()
 }
 
 /// The task's name without its id.

@@ -17,10 +17,16 @@ use crate::endpoints::{Endpoint, NetworkEndpoints};
 
 /// Changes `services` from those that belong to `before` to those that belong to `after`, on the node `own`.
 pub fn update(services: &mut Services, before: &NetworkEndpoints, after: &NetworkEndpoints, own: &NodeId) {
-    // If a service prefers local tasks, a change of one task can affect all others.
+    // If a service prefers local tasks, or has only starting ones, a change of one task can affect all others.
     let changed = after.changes_since(before).flat_map(|change| change.old.into_iter().chain(change.new));
-    let prefers_local = |service: &&ServiceId| after.virtual_ip(service).is_some_and(|ip| ip.prefer_local);
-    let mut rebuilt: BTreeSet<&ServiceId> = changed.map(|task| &task.service).filter(prefers_local).collect();
+    let is_interdependent = |service: &&ServiceId| {
+        let has_stand_ins = || !(before.has_ready_task(service) && after.has_ready_task(service));
+        after
+            .virtual_ip(service)
+            .is_some_and(|ip| ip.prefer_local || (!ip.stack.is_empty() && has_stand_ins()))
+    };
+    let mut rebuilt: BTreeSet<&ServiceId> = changed.map(|task| &task.service).collect();
+    rebuilt.retain(is_interdependent);
     rebuilt.extend(after.virtual_ip_changes_since(before));
 
     for address in rebuilt.iter().filter_map(|id| before.virtual_ip(id)).flat_map(|ip| &ip.addresses) {
@@ -178,6 +184,33 @@ mod tests {
 
         assert_eq!(backends(true), [["10.0.9.11"], ["10.0.9.12"]]);
         assert_eq!(backends(false), [["10.0.9.12"], ["10.0.9.11"]]);
+    }
+
+    #[test]
+    fn the_starting_tasks_of_a_stack_are_backends_only_while_none_is_ready() {
+        let starting =
+            |host| Endpoint { stack: "shop".into(), starting: true, ..endpoint(host, false, false) };
+        let virtual_ip = VirtualIp {
+            service_name: "shop_web".into(),
+            stack: "shop".into(),
+            addresses: vec!["10.0.9.2".parse().unwrap()],
+            aliases: vec![],
+            prefer_local: false,
+        };
+        let mut endpoints = NetworkEndpoints::default();
+        endpoints.insert_virtual_ip("s1".into(), virtual_ip);
+        let mut services = build_all(&endpoints);
+
+        let mut backends_with = |task: &str, endpoint| {
+            let before = endpoints.clone();
+            endpoints.insert(task.into(), endpoint);
+            update(&mut services, &before, &endpoints, &"n1".into());
+            Vec::from_iter(services.values().flat_map(|it| &it.backends).map(ToString::to_string)).join(" ")
+        };
+        assert_eq!(backends_with("a", starting(3)), "10.0.9.3");
+        assert_eq!(backends_with("b", starting(4)), "10.0.9.3 10.0.9.4");
+        assert_eq!(backends_with("b", Endpoint { ready: true, starting: false, ..starting(4) }), "10.0.9.4");
+        assert_eq!(backends_with("b", Endpoint { starting: false, ..starting(4) }), "10.0.9.3");
     }
 
     /// Tasks with their number, address, service, and whether they are ready and lost; services with their number and

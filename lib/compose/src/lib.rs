@@ -75,7 +75,9 @@ pub fn load(
     consistency::check(&project, &disabled)?;
     let inactive = profiles::remove_unused(&mut project, disabled);
     complete::read_variable_files(&mut reader, &mut project, &found.scope.variables)?;
-    Ok(Project::new(project, found.scope.directory, reader.contents, inactive))
+
+    let is_name_chosen = found.is_name_chosen || options.name.is_some();
+    Ok(Project::new(project, found.scope.directory, is_name_chosen, reader.contents, inactive))
 }
 
 /// The name of a project.

@@ -13,13 +13,25 @@ use crate::schema::{Key, PROJECT, Shown, Type};
 pub struct Project {
     tree: Node,
     directory: PathBuf,
+    is_name_chosen: bool,
     contents: Contents,
     inactive: Inactive,
 }
 
 impl Project {
-    pub(crate) const fn new(tree: Node, directory: PathBuf, contents: Contents, inactive: Inactive) -> Self {
-        Self { tree, directory, contents, inactive }
+    pub(crate) const fn new(
+        tree: Node,
+        directory: PathBuf,
+        is_name_chosen: bool,
+        contents: Contents,
+        inactive: Inactive,
+    ) -> Self {
+        Self { tree, directory, is_name_chosen, contents, inactive }
+    }
+
+    /// Returns whether the name comes from a key, a variable or an argument, and not from the project's directory.
+    pub const fn is_name_chosen(&self) -> bool {
+        self.is_name_chosen
     }
 
     /// The names of the services that no active profile selects.

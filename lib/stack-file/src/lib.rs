@@ -50,7 +50,7 @@ impl StackFile {
         let mut file = declarations.into_sections();
         file["name"] = stack.into();
         file["services"] = services;
-        file["x-swarmd"] = section;
+        file["x-swarmd"] = values::merged([section, json!({ "one-node": spec.one_node })]);
         Ok(Self(values::filled(file)))
     }
 

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use proto::decisions::Decision;
 use proto::model::{AFFINITY_LABEL, Mount, MountType, ServiceSpec};
 
 use super::Context;
@@ -10,8 +11,12 @@ pub(super) fn declare(context: &mut Context<'_>, key: &str, service: &mut Servic
     let mounts = &mut Arc::make_mut(&mut service.task).container.mounts;
     for mount in mounts.iter().filter(|mount| is_placed(mount)) {
         if service.mode.is_global() {
-            let decision = format!("is global, so each node has its own {}", mount.source);
-            context.decide(key, &decision, "use network storage to share it");
+            let decision = Decision {
+                one: "is global, so each node has its own volumes",
+                many: "are global, so each node has its own volumes",
+                alternative: "use network storage to share them",
+            };
+            context.decisions.add(key, decision);
         } else if !service.volume_group.contains(&mount.source.as_str().into()) {
             service.volume_group.push(mount.source.as_str().into());
         }

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use compose::Node;
+use proto::decisions::Decision;
 use serde_json::json;
 
 use super::{Context, FileTree, Result, amount, container, is_set, names};
@@ -59,13 +60,14 @@ pub(super) fn all(context: &mut Context<'_>) -> Result<Vec<Build>> {
         let Some(node) = service.get("build") else { continue };
         let image = names::image(context.stack, key, service);
         if !built.contains_key(key.as_str()) {
-            let alternative = "it is built if its Dockerfile exists, unless pull_policy is \"always\"";
-            context.decide(key, &format!("{image} is pulled, not built"), alternative);
+            let decision = Decision {
+                one: &format!("{image} is pulled, not built"),
+                many: "their images are pulled, not built",
+                alternative: "it is built if its Dockerfile exists, unless pull_policy is \"always\"",
+            };
+            context.decisions.add(key, decision);
             continue;
         }
-
-        let decision = format!("{image} is built here when its files have changed, and the swarm holds it");
-        context.decide(key, &decision, "--no-build uses the image that the swarm or its registry has");
 
         let build = translate(context, image, service, node, &built)?;
         let dependencies = service.entries("depends_on").filter_map(|(key, _)| built.get(key.as_str()));

@@ -1,12 +1,19 @@
 //! Translates the keys under `deploy`, and those of a service that mean the same, such as `restart` and `mem_limit`.
 
 use compose::Node;
+use proto::decisions::Decision;
 use proto::model::{
     Driver, EndpointMode, FailureAction, Mode, Platform, Preference, Resources, RestartCondition,
     RestartPolicy, TaskSpec, UpdateConfig, UpdateOrder,
 };
 
 use super::{Context, Result, Service, amount, choice, parse};
+
+pub(super) const RESTARTED_AFTER_FAILURES: Decision<'_> = Decision {
+    one: "runs again after each failure, since it has no \"restart\"",
+    many: "run again after each failure, since they have no \"restart\"",
+    alternative: "\"restart: no\" runs a script only once",
+};
 
 /// Compose also accepts the values of `restart` here.
 const CONDITIONS: [(&str, RestartCondition); 6] = [
@@ -36,9 +43,14 @@ pub(super) fn mode(context: &mut Context<'_>, service: &Service<'_>, waiter: Opt
         return Err(replicas.says("a global service has one task on each node; leave this key out"));
     }
     let Some(waiter) = waiter.filter(|_| !mode.is_job()) else { return Ok(mode) };
-    let decision =
-        format!("becomes a job that runs once for each revision, since {waiter} waits for it to complete");
-    context.decide(service.key, &decision, "another condition in depends_on keeps it a service");
+    let decision = Decision {
+        one: &format!(
+            "becomes a job that runs once for each revision, since {waiter} waits for it to complete"
+        ),
+        many: "become jobs that run once for each revision, since other services wait for them to complete",
+        alternative: "another condition in depends_on keeps it a service",
+    };
+    context.decisions.add(service.key, decision);
     Ok(if mode.is_global() { Mode::GlobalJob } else { job })
 }
 

@@ -64,16 +64,26 @@ const OF_SERVICE: &[Setting<Pairs>] = &[Setting::single("affinity", |labels, tex
     insert(labels, AFFINITY_LABEL, words.parse(text)?)
 })];
 
-const OF_STACK: &[Setting<StorageSpec>] = &[
-    Setting::single("checkpoint", |spec, text| {
-        spec.takes_checkpoints = SWITCH.parse(text)?;
+const OF_STACK: &[Setting<StackSection>] = &[
+    Setting::single("checkpoint", |section, text| {
+        section.storage.takes_checkpoints = SWITCH.parse(text)?;
         Ok(())
     }),
-    Setting::single("checkpoint-keep", |spec, text| {
-        spec.checkpoint_keep = Some(positive_duration(text)?);
+    Setting::single("checkpoint-keep", |section, text| {
+        section.storage.checkpoint_keep = Some(positive_duration(text)?);
+        Ok(())
+    }),
+    Setting::single("one-node", |section, text| {
+        section.one_node = (!text.is_empty()).then(|| SWITCH.parse(text)).transpose()?;
         Ok(())
     }),
 ];
+
+#[derive(Default)]
+pub(super) struct StackSection {
+    pub storage: StorageSpec,
+    pub one_node: Option<bool>,
+}
 
 pub(super) struct VolumeSection {
     /// The volume's `labels`, with those that the section sets.
@@ -218,17 +228,17 @@ pub(super) fn of_volume(root: &Node, volume: &Node) -> Result<VolumeSection> {
 }
 
 /// Returns the settings of the whole stack, without its volumes' settings.
-pub(super) fn of_stack(root: &Node) -> Result<StorageSpec> {
-    let mut spec = StorageSpec::default();
+pub(super) fn of_stack(root: &Node) -> Result<StackSection> {
+    let mut stack = StackSection::default();
     let mut backup = backup::Draft::default();
 
     let mut section = Section::of(root)?;
-    section.read(OF_STACK, &mut spec)?;
+    section.read(OF_STACK, &mut stack)?;
     section.read(backup::SETTINGS, &mut backup)?;
     section.finish()?;
 
-    spec.stack_backup = backup.finish().map_err(|error| in_section(root, &error))?;
-    Ok(spec)
+    stack.storage.stack_backup = backup.finish().map_err(|error| in_section(root, &error))?;
+    Ok(stack)
 }
 
 fn in_section(parent: &Node, error: &settings::Error) -> Diagnostic {

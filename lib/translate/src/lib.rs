@@ -34,6 +34,7 @@ use std::str::FromStr;
 use std::sync::Arc;
 
 use compose::{Diagnostic, Node, Project};
+use proto::decisions::{Decision, Decisions};
 use proto::model::{
     Annotations, DataKind, DataSpec, STACK_IMAGE_LABEL, STACK_LABEL, ServiceSpec, StackService, TaskSpec,
 };
@@ -57,8 +58,7 @@ pub struct Translation {
     /// Each comes after its bases.
     pub builds: Vec<Build>,
     pub large_folders: Vec<LargeFolder>,
-    /// One line for each decision, with the way to override it.
-    pub decisions: Vec<String>,
+    pub decisions: Decisions,
 }
 
 /// Reads the project's mounted files, secrets and configs from `tree`. Ignores the key `build` unless it `may_build`.
@@ -86,7 +86,7 @@ pub fn translate(
         tree,
         stack,
         warn,
-        decisions: Vec::new(),
+        decisions: Decisions::default(),
         creatable_paths: BTreeSet::new(),
         route_data: BTreeSet::new(),
     };
@@ -103,7 +103,12 @@ pub fn translate(
         services.insert(key.as_str(), service);
     }
     for (key, conversion) in traefik::convert(project, traefik::Setup::default()) {
-        context.decide(&key, "its labels need a running Traefik", &conversion.advice());
+        let decision = Decision {
+            one: "its labels need a running Traefik",
+            many: "their labels need a running Traefik",
+            alternative: &conversion.advice(),
+        };
+        context.decisions.add(&key, decision);
     }
 
     let Shipment { configs, large_folders, folders } = files.into_shipment(&context);
@@ -115,6 +120,8 @@ pub fn translate(
             services: services.values().map(Into::into).collect(),
             networks: networks.iter().map(Into::into).collect(),
             storage: storage::spec(root)?.to_wire(),
+            one_node: extension::of_stack(root)?.one_node,
+            ..stack::StackSpec::default()
         }),
         secrets: of_kind(DataKind::Secret).map(Into::into).collect(),
         configs: of_kind(DataKind::Config).map(Into::into).collect(),
@@ -139,7 +146,7 @@ struct Context<'a> {
     tree: &'a dyn FileTree,
     stack: &'a str,
     warn: &'a mut dyn FnMut(Diagnostic),
-    decisions: Vec<String>,
+    decisions: Decisions,
     creatable_paths: BTreeSet<String>,
     /// The keys of the secrets and configs that routes use. No container needs to get them.
     route_data: BTreeSet<(DataKind, String)>,
@@ -175,10 +182,6 @@ impl<'a> Context<'a> {
     fn annotations(&self, section: &str, node: &Node) -> Annotations {
         Annotations { name: names::object(section, node), labels: self.labels(Some(node)).into() }
     }
-
-    fn decide(&mut self, subject: &str, decision: &str, alternative: &str) {
-        self.decisions.push(format!("{subject}: {decision} ({alternative})"));
-    }
 }
 
 struct Service<'a> {
@@ -212,6 +215,9 @@ impl<'a> Service<'a> {
         let restart = deploy::restart_policy(self.node, mode)?;
         let has_default_restart = restart.is_none();
         task.restart = restart.unwrap_or_else(|| deploy::default_restart_policy(mode));
+        if has_default_restart && !mode.is_job() {
+            context.decisions.add(self.key, deploy::RESTARTED_AFTER_FAILURES);
+        }
         let (update, rollback) = deploy::update_configs(context, self.node, mode)?;
         let mut spec = ServiceSpec {
             annotations: Annotations { name: self.name.clone(), labels: labels.into() },

@@ -1,6 +1,7 @@
 //! Translates the mounts of a service. Those of the project's own files are left to `project_files`.
 
 use compose::Node;
+use proto::decisions::Decision;
 use proto::model::{
     BindOptions, ContainerSpec, Driver, Mount, MountType, Propagation, Relabel, TmpfsOptions, VolumeOptions,
 };
@@ -48,8 +49,12 @@ pub(super) fn add<'a>(
             files.mount(context, mount, &targets, container);
         } else {
             if kind == MountType::Bind {
-                let decision = format!("{} is a path on the node", mount.source);
-                context.decide(service.key, &decision, "a relative path travels with the stack");
+                let decision = Decision {
+                    one: "is a path on the node",
+                    many: "are paths on the node",
+                    alternative: "a relative path travels with the stack",
+                };
+                context.decisions.add(&mount.source, decision);
             }
             container.mounts.push(mount);
         }

@@ -3,6 +3,7 @@
 //! Invariant: these names never change between releases, or a deploy would lose track of its services and volumes.
 
 use compose::{Node, Project};
+use proto::decisions::Decision;
 use proto::model::{DataKind, NameRule, Volume, VolumeKind};
 use proto::stack::ResourceNames;
 
@@ -84,8 +85,12 @@ pub(super) fn announce_changes(context: &mut Context<'_>) {
         root.entries(section).map(move |(key, node)| (key, usual(node), object(section, node)))
     });
     for (key, usual, name) in services.chain(objects).filter(|(_, usual, name)| usual != name) {
-        let decision = format!("is named {name}, since a swarm does not allow {usual}");
-        context.decide(key, &decision, "a shorter name with only letters, digits and inner hyphens is kept");
+        let decision = Decision {
+            one: &format!("is named {name}, since a swarm does not allow {usual}"),
+            many: "get shorter or simpler names, since a swarm does not allow theirs",
+            alternative: "a shorter name with only letters, digits and inner hyphens is kept",
+        };
+        context.decisions.add(key, decision);
     }
 }
 

@@ -4,6 +4,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use compose::Node;
+use proto::decisions::Decision;
 use proto::model::{
     AttachmentConfig, Driver, ENCRYPTED, IpamConfig, MULTICAST, NetworkMode, NetworkSpec, OVERLAY_DRIVER,
     POLICY_OPTION, PortConfig, Protocol, PublishMode, TaskSpec, parse_address_or_subnet,
@@ -38,11 +39,12 @@ fn spec(context: &mut Context<'_>, key: &str, node: &Node) -> Result<NetworkSpec
             (context.warn)(option.says(why_dropped(name)));
             driver.options.remove(name);
         }
-        context.decide(
-            &format!("network {key}"),
-            "becomes an overlay, which spans the nodes",
-            "set another \"driver\"",
-        );
+        let decision = Decision {
+            one: "becomes an overlay, which spans the nodes",
+            many: "become overlays, which span the nodes",
+            alternative: "set another \"driver\"",
+        };
+        context.decisions.add(&format!("network {key}"), decision);
     }
     let ipam = node.get("ipam");
     ipam.map(|ipam| choice(ipam, "driver", &[("default", ())])).transpose()?;
@@ -139,8 +141,12 @@ pub(super) fn attach<'a>(
         task.network_mode = NetworkMode::of_network(mode);
         if let Some(owner) = namespace_owner(context.root(), service.node) {
             (task.network_mode, task.network_owner) = (NetworkMode::None, Some(context.service_name(owner)));
-            let decision = format!("runs beside the first task of {owner}, and is replaced with it");
-            context.decide(service.key, &decision, "use \"networks\" instead of network_mode");
+            let decision = Decision {
+                one: &format!("runs beside the first task of {owner}, and is replaced with it"),
+                many: "run beside the first task of the service whose network they share, and are replaced with it",
+                alternative: "use \"networks\" instead of network_mode",
+            };
+            context.decisions.add(service.key, decision);
         } else if !["host", "none", "bridge", "default"].contains(&mode) {
             let expected =
                 "host, none, bridge, service:<name> or container:<a container_name of the project>";
@@ -195,8 +201,12 @@ pub(super) fn ports(
     if ports.iter().any(PortConfig::is_in_mesh) {
         let place =
             if ports.iter().any(|port| port.host_ip.is_some()) { " that has their address" } else { "" };
-        let decision = format!("its ports are published on every node{place}");
-        context.decide(service.key, &decision, "\"mode: host\" publishes one only on the nodes of the tasks");
+        let decision = Decision {
+            one: &format!("its ports are published on every node{place}"),
+            many: "their ports are published on every node, or on those that have a port's address",
+            alternative: "\"mode: host\" publishes one only on the nodes of the tasks",
+        };
+        context.decisions.add(service.key, decision);
     }
     Ok(ports)
 }

@@ -18,6 +18,7 @@ use std::sync::Arc;
 
 use compose::Node;
 use folder_copy::{Access, Folder, Kind};
+use proto::decisions::Decision;
 use proto::model::{
     ARCHIVE_TARGET, Annotations, ContainerSpec, DataKind, DataReference, DataSpec, FILES_IMAGE_LABEL, Mount,
     MountType, PROJECT_FILES_LABEL, Relabel, Sensitive, VolumeOptions,
@@ -242,13 +243,17 @@ impl ProjectFiles {
         let host_path = folder.host_path.display();
         let release = format!("\"swarmctl volume release {}:{host_path}\"", context.stack);
         let reason = self.reasons.get(&folder.path).map(|it| format!(", since {it}")).unwrap_or_default();
-        context.decide(
-            &shown.to_string(),
-            &format!(
+        let decision = Decision {
+            one: &format!(
                 "is used in place, as {host_path} on its node{reason}; only an admin can deploy the stack"
             ),
-            &format!("after {release}, a deploy decides anew"),
-        );
+            many: "are used in place on their node; only an admin can deploy the stack",
+            alternative: &format!(
+                "after \"swarmctl volume release {}:PATH\", a deploy decides anew",
+                context.stack
+            ),
+        };
+        context.decisions.add(&shown.to_string(), decision);
         if self.folders.is_on_node && absolute(&folder.path, &self.directory) != folder.host_path {
             let elsewhere = mount.says(format!(
                 "the stack uses {shown} in place at {host_path}, so tasks do not see this directory; {release} ends that"
@@ -378,26 +383,34 @@ impl Copy {
     fn announce(&self, context: &mut Context<'_>) {
         let name = &self.name;
         let on_node = "an absolute path is one on the node";
-        let (decision, alternative) = match (self.sharing, self.shape) {
+        let (one, many, alternative) = match (self.sharing, self.shape) {
             (Sharing::NamedVolume, Shape::Missing) => (
-                format!("does not exist here, so the volume {name} stays as it is, or starts empty"),
+                format!(
+                    "does not exist here, so tasks write to the volume {name}: this folder will not show their data, and \
+                     its backups miss them"
+                ),
+                "do not exist here, so tasks write to volumes: this folder will not show their data, and its backups miss them",
                 IN_PLACE,
             ),
             (Sharing::NamedVolume, _) => (
                 format!(
                     "is copied into the volume {name}: each deploy delivers your edits, but you do not see what tasks write"
                 ),
+                "are copied into volumes: each deploy delivers your edits, but you do not see what tasks write",
                 IN_PLACE,
             ),
-            (_, Shape::Missing) => {
-                ("does not exist here, so it stays as it was deployed, or is empty".into(), on_node)
-            }
+            (_, Shape::Missing) => (
+                "does not exist here, so it stays as it was deployed, or is empty".into(),
+                "do not exist here, so they stay as they were deployed, or are empty",
+                on_node,
+            ),
             (Sharing::EachReplica, _) => (
                 "travels with the stack, and each replica of each service writes to its own copy".into(),
+                "travel with the stack, and each replica of each service writes to its own copy",
                 IN_PLACE,
             ),
-            (Sharing::EachTask, _) => ("travels with the stack".into(), on_node),
+            (Sharing::EachTask, _) => ("travels with the stack".into(), "travel with the stack", on_node),
         };
-        context.decide(&self.shown, &decision, alternative);
+        context.decisions.add(&self.shown, Decision { one: &one, many, alternative });
     }
 }

@@ -6,7 +6,7 @@ use proto::model::StorageSpec;
 use super::{Result, extension, names};
 
 pub(super) fn spec(root: &Node) -> Result<StorageSpec> {
-    let mut spec = extension::of_stack(root)?;
+    let mut spec = extension::of_stack(root)?.storage;
 
     for (_, volume) in root.entries("volumes") {
         let name = names::object("volumes", volume);

@@ -16,6 +16,7 @@ use super::legacy::Client;
 use super::{Control, write};
 use crate::error::{Error, status};
 use crate::features::copies::inventory::survey::{Questions, Survey};
+use crate::features::stacks::queue::{self, Admission, Turn};
 use crate::features::stacks::volumes::folders;
 use crate::features::stacks::{self, Options, Outcome, Premises};
 use crate::features::volumes::removal;
@@ -36,9 +37,19 @@ pub(super) async fn deploy(
 ) -> Result<RolloutResponse, Status> {
     let name = request.name.clone();
     let project = request.project.clone();
-    let options = Options { prune: request.prune, atomic: request.atomic, checkpoint: request.checkpoint };
+    let turn = Turn::of(request.ticket, request.force);
+    let is_named_after_directory = request.is_named_after_directory;
+
+    let timeout = proto::convert::duration("timeout", request.timeout).map_err(Error::from)?;
+    timeout.map_or(Ok(()), |timeout| validate::limits::timeout("timeout", timeout))?;
+    let options =
+        Options { prune: request.prune, atomic: request.atomic, checkpoint: request.checkpoint, timeout };
+
     let deploy = |tx: &mut Transaction, Examined { spec, data, premises }: &Examined| {
         stacks::check_name(tx, &name, spec, project.as_ref())?;
+        if is_named_after_directory {
+            stacks::check_directory(tx, &name, spec, &premises.inactive_services)?;
+        }
         client.check_deploy(tx, &name, spec)?;
         stacks::deploy(tx, &name, spec, data, options, premises)
     };
@@ -52,7 +63,7 @@ pub(super) async fn deploy(
         }
         return Ok(response(outcome));
     }
-    begin(api, &|tx| deploy(tx, &examined)).await
+    begin(api, &name, turn, &|tx| deploy(tx, &examined)).await
 }
 
 /// `change` is what the caller does with the result. Nodes are asked only if the client may do that.
@@ -64,20 +75,28 @@ pub(super) async fn examine(
     #[rustfmt::skip]
     let DeployStackRequest {
         name, spec, secrets, configs, dry_run, found_volumes, folders, client_node_id, creatable_paths,
-        inactive_services, inactive_resources,
+        inactive_services, inactive_resources, awaits_result, denied_images,
         // These are the caller's.
-        prune: _, atomic: _, checkpoint: _, project: _,
+        prune: _, atomic: _, checkpoint: _, project: _, ticket: _, force: _, timeout: _,
+        is_named_after_directory: _,
     } = request;
     validate::stack_name(&name)?;
     let spec = validate::stack_spec(&name, spec.unwrap_or_default())?;
     let data = validate::stack_data(&name, secrets, configs)?;
     validate::stack_folders(&folders, &creatable_paths)?;
+    validate::limits::count("denied_images", denied_images.len())?;
+    for text in denied_images.keys().chain(denied_images.values()) {
+        validate::limits::length("denied_images", text)?;
+    }
+
     let premises = Premises {
         folders,
         client_node: Some(client_node_id).filter(|id| !id.is_empty()).map(Into::into),
         creatable_paths: creatable_paths.iter().map(|path| clean_path(path)).collect(),
         inactive_services: inactive_services.into_iter().collect(),
         inactive_resources: inactive_resources.unwrap_or_default(),
+        denied_images,
+        awaits_result,
         is_dry_run: dry_run,
         ..Premises::default()
     };
@@ -96,19 +115,19 @@ pub(super) async fn roll_back(
     api: &Control,
     request: RollBackStackRequest,
 ) -> Result<RolloutResponse, Status> {
-    let RollBackStackRequest { name, revision: number } = request;
+    let RollBackStackRequest { name, revision: number, force } = request;
     let roll_back =
         |tx: &mut Transaction, premises: &Premises| stacks::roll_back(tx, &name, number, premises);
 
     let premises = examine_revision(api, &name, number, &roll_back).await?;
-    begin(api, &|tx| roll_back(tx, &premises)).await
+    begin(api, &name, Turn::of(None, force), &|tx| roll_back(tx, &premises)).await
 }
 
 pub(super) async fn plan_rollback(
     api: &Control,
     request: RollBackStackRequest,
 ) -> Result<RolloutResponse, Status> {
-    let RollBackStackRequest { name, revision: number } = request;
+    let RollBackStackRequest { name, revision: number, force: _ } = request;
     let roll_back =
         |tx: &mut Transaction, premises: &Premises| stacks::roll_back(tx, &name, number, premises);
 
@@ -120,7 +139,7 @@ pub(super) async fn roll_back_with_data(
     api: &Control,
     request: DataRollbackRequest,
 ) -> Result<RolloutResponse, Status> {
-    let DataRollbackRequest { name, revision: number, dry_run } = request;
+    let DataRollbackRequest { name, revision: number, dry_run, force } = request;
     let roll_back =
         |tx: &mut Transaction, premises: &Premises| stacks::roll_back_with_data(tx, &name, number, premises);
 
@@ -128,7 +147,7 @@ pub(super) async fn roll_back_with_data(
     if dry_run {
         return plan(api, &|tx| roll_back(tx, &premises));
     }
-    begin(api, &|tx| roll_back(tx, &premises)).await
+    begin(api, &name, Turn::of(None, force), &|tx| roll_back(tx, &premises)).await
 }
 
 /// Like [`examine`], for the target of a rollback.
@@ -217,6 +236,7 @@ pub(super) async fn list(api: &Control, request: ListStacksRequest) -> Result<Li
     Ok(view.stacks().by_name(&request.name).map_or_else(Default::default, |stack| ListStacksResponse {
         stacks: vec![(&**stack).into()],
         progress: stacks::progress(&view, stack, api.store.clock().now()),
+        busy_with: queue::busy_with(&view, stack).unwrap_or_default(),
     }))
 }
 
@@ -276,10 +296,23 @@ fn add_found_volumes(survey: &mut Survey, found: Vec<FoundVolume>) {
     }
 }
 
-async fn begin(api: &Control, rollout: &Change<'_, Outcome>) -> Result<RolloutResponse, Status> {
+async fn begin(
+    api: &Control,
+    name: &str,
+    turn: Turn,
+    rollout: &Change<'_, Outcome>,
+) -> Result<RolloutResponse, Status> {
+    let try_out = |trial: &mut Transaction| {
+        rollout(trial)?;
+        api.actor.review(trial).map_err(Error::Denied)
+    };
+
     let mut answer = RolloutResponse::default();
     let begun = write::once(&api.store, &api.actor, rand::random(), |tx, _| {
-        answer = response(rollout(tx)?);
+        answer = match queue::admit(tx, name, turn, &try_out)? {
+            Admission::Now => response(rollout(tx)?),
+            Admission::Later(waits_for) => RolloutResponse { waits_for, ..RolloutResponse::default() },
+        };
         Ok(())
     });
     begun.await.map_err(status)?;
@@ -307,5 +340,6 @@ fn response(outcome: Outcome) -> RolloutResponse {
         volumes,
         decisions,
         would_be_refused,
+        waits_for: String::new(),
     }
 }

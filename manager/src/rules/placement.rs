@@ -12,6 +12,7 @@ pub mod missing_paths;
 pub mod moves;
 mod node_faults;
 pub mod node_set;
+pub mod one_node;
 pub mod platform;
 pub mod predecessor;
 pub mod rank;

@@ -93,8 +93,8 @@ impl World {
     }
 }
 
-const ATOMIC: Options = Options { atomic: true, prune: false, checkpoint: None };
-const PRUNE: Options = Options { atomic: false, prune: true, checkpoint: None };
+const ATOMIC: Options = Options { atomic: true, prune: false, checkpoint: None, timeout: None };
+const PRUNE: Options = Options { atomic: false, prune: true, checkpoint: None, timeout: None };
 
 #[tokio::test(start_paused = true)]
 async fn the_same_spec_writes_nothing_while_its_rollout_runs_or_after_it() {

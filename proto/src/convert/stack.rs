@@ -3,10 +3,13 @@
 use std::time::SystemTime;
 
 use super::enums::enum_in;
-use super::scalar::{each, id, meta_in, meta_out, optional_id, required, time_in, time_out};
+use super::scalar::{
+    duration, duration_out, each, id, meta_in, meta_out, optional_id, required, time_in, time_out,
+};
 use super::{Error, Within};
 use crate::model::{
-    DefaultPolicy, Failure, Obsolete, Revision, RevisionStatus, Rollout, Stack, StackService, StackSpec, Step,
+    DefaultPolicy, Failure, Obsolete, PastRollout, Revision, RevisionStatus, Rollout, Stack, StackService,
+    StackSpec, Step,
 };
 use crate::stack as wire;
 
@@ -46,6 +49,9 @@ impl TryFrom<wire::StackSpec> for StackSpec {
             services: each("services", spec.services, service)?,
             networks: each("networks", spec.networks, TryInto::try_into)?,
             storage: spec.storage.unwrap_or_default().try_into()?,
+            one_node: spec.one_node,
+            home: optional_id(spec.home_node_id),
+            directory: spec.directory,
         })
     }
 }
@@ -56,6 +62,9 @@ impl From<&StackSpec> for wire::StackSpec {
             services: spec.services.iter().map(Into::into).collect(),
             networks: spec.networks.iter().map(Into::into).collect(),
             storage: spec.storage.to_wire(),
+            one_node: spec.one_node,
+            home_node_id: spec.home.as_ref().map(ToString::to_string).unwrap_or_default(),
+            directory: spec.directory.clone(),
         }
     }
 }
@@ -87,6 +96,9 @@ impl TryFrom<wire::Stack> for Stack {
         };
         let policy =
             |(network, policy)| Ok((network, enum_in::<DefaultPolicy, _>("replaced_policies", policy)?));
+        let past = |wire::PastRollout { revision, rollout }| {
+            Ok(Box::new(PastRollout { revision, rollout: required("rollout", rollout)?.try_into()? }))
+        };
 
         Ok(Self {
             id: id("name", stack.name)?,
@@ -98,6 +110,8 @@ impl TryFrom<wire::Stack> for Stack {
                 .into_iter()
                 .map(policy)
                 .collect::<Result<_, Error>>()?,
+            next_ticket: Some(stack.next_ticket).filter(|id| *id != 0),
+            previous: stack.previous.map(past).transpose().within("previous")?,
         })
     }
 }
@@ -123,6 +137,11 @@ impl From<&Stack> for wire::Stack {
                 .iter()
                 .map(|(network, policy)| (network.clone(), (*policy).into()))
                 .collect(),
+            next_ticket: stack.next_ticket.unwrap_or_default(),
+            previous: stack.previous.as_deref().map(|PastRollout { revision, rollout }| wire::PastRollout {
+                revision: *revision,
+                rollout: Some(rollout.into()),
+            }),
         }
     }
 }
@@ -137,6 +156,7 @@ impl TryFrom<wire::Rollout> for Rollout {
             number: rollout.number,
             state: enum_in::<wire::rollout::State, _>("state", rollout.state)?,
             started_at: time("started_at", rollout.started_at)?,
+            timeout: duration("timeout", rollout.timeout)?,
             is_rollback: rollout.is_rollback,
             grant: rollout.grant.map(TryInto::try_into).transpose().within("grant")?,
             fallback: rollout.fallback,
@@ -160,6 +180,7 @@ impl From<&Rollout> for wire::Rollout {
             number: rollout.number,
             state: wire::rollout::State::from(rollout.state).into(),
             started_at: time_out(rollout.started_at),
+            timeout: rollout.timeout.and_then(duration_out),
             is_rollback: rollout.is_rollback,
             grant: rollout.grant.as_ref().map(Into::into),
             fallback: rollout.fallback,

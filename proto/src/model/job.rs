@@ -47,6 +47,18 @@ impl JobStatus {
         }
     }
 
+    /// Ends the present run. `task` is the one whose failure is the cause.
+    #[must_use]
+    pub fn failed(&self, message: String, task: Option<super::TaskId>) -> Self {
+        Self {
+            state: JobState::Failed,
+            last_failure: message.clone(),
+            message,
+            failed_task: task,
+            ..self.clone()
+        }
+    }
+
     /// The reason why the last run that has ended has failed, if it has.
     pub fn failure(&self) -> Option<&str> {
         if self.last_failure.is_empty() {

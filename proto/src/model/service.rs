@@ -111,6 +111,8 @@ pub struct ServiceSpec {
     pub ports: Vec<PortConfig>,
     /// Only jobs have one.
     pub schedule: Option<Box<Schedule>>,
+    /// A run of the job fails if it has not ended after this time.
+    pub timeout: Option<Duration>,
     /// The tasks are spread evenly again when a node becomes available.
     pub rebalance_on_join: bool,
     /// A task starts only when the earlier tasks of its slot have surely ended.

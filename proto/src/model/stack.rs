@@ -1,11 +1,11 @@
 //! Stacks, their revisions, and the progress of their rollouts. See `docs/internals/stacks.md`.
 
 use std::collections::BTreeMap;
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use super::{
-    Checkpoint, DataId, DataStep, DefaultPolicy, Grant, Meta, NetworkId, NetworkSpec, RevisionId, ServiceId,
-    ServiceSpec, StackName, StorageSpec, TaskId,
+    Checkpoint, DataId, DataStep, DefaultPolicy, Grant, Meta, NetworkId, NetworkSpec, NodeId, RevisionId,
+    ServiceId, ServiceSpec, StackName, StorageSpec, TaskId,
 };
 
 /// The label with the name of the stack that an object belongs to, as in Docker.
@@ -23,6 +23,12 @@ pub struct StackSpec {
     pub services: Vec<StackService>,
     pub networks: Vec<NetworkSpec>,
     pub storage: StorageSpec,
+    /// `None` leaves it to the managers whether all services run on one node.
+    pub one_node: Option<bool>,
+    /// Set if all services run on one node: the node that the deploy has chosen.
+    pub home: Option<NodeId>,
+    /// The project's directory on the machine of the client. Empty if it is unknown.
+    pub directory: String,
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -59,6 +65,16 @@ pub struct Stack {
     pub rollout: Rollout,
     /// By the name of the network: the defaults that were set by hand, and that a revision has replaced.
     pub replaced_policies: BTreeMap<String, DefaultPolicy>,
+    /// The ticket of the deploy that waits for its turn.
+    pub next_ticket: Option<u64>,
+    pub previous: Option<Box<PastRollout>>,
+}
+
+/// The result of the rollout before the last one. Its client may not have read it yet.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PastRollout {
+    pub revision: u64,
+    pub rollout: Rollout,
 }
 
 impl Stack {
@@ -78,6 +94,13 @@ impl Stack {
     /// The newest revision before `number` that is still kept.
     pub fn revision_before(&self, number: u64) -> Option<u64> {
         self.history.iter().map(|status| status.number).rfind(|earlier| *earlier < number)
+    }
+
+    /// Returns the stack as the previous rollout has left it.
+    pub fn after_previous_rollout(&self) -> Option<Self> {
+        let PastRollout { revision, rollout } = self.previous.as_deref()?.clone();
+        let history = self.history.iter().filter(|status| status.number <= revision).cloned().collect();
+        Some(Self { history, rollout, previous: None, ..self.clone() })
     }
 
     /// The revisions that were deployed successfully, the newest first.
@@ -107,6 +130,8 @@ pub struct Rollout {
     pub number: u64,
     pub state: RolloutState,
     pub started_at: SystemTime,
+    /// It fails if its steps have not ended this long after its start.
+    pub timeout: Option<Duration>,
     pub is_rollback: bool,
     /// The rights with which the leader carries it out. `None`: those of an admin.
     pub grant: Option<Grant>,
@@ -131,6 +156,7 @@ impl Rollout {
             number,
             state,
             started_at,
+            timeout: None,
             is_rollback: false,
             grant: None,
             fallback: None,

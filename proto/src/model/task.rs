@@ -89,11 +89,9 @@ impl Task {
     }
 
     /// The time from its start in which a stack's task may become healthy, however often its check has failed. `None`
-    /// outside of stacks, and if the service has a start period of its own.
+    /// outside of stacks. Only a longer start period changes that time.
     pub fn slow_start_limit(&self) -> Option<Duration> {
-        let start_period = self.spec.container.health_check.as_ref().and_then(|check| check.start_period);
-        let is_unset = start_period.is_none_or(|period| period.is_zero());
-        (is_unset && self.service_annotations.stack().is_some()).then_some(SLOW_START_LIMIT)
+        self.service_annotations.stack().map(|_| SLOW_START_LIMIT)
     }
 
     /// Returns whether the spec switches IPv6 off in the task's namespace, which then loses its addresses of that family.

@@ -109,10 +109,21 @@ impl HealthReports {
             line.push('…');
         }
 
-        if self.health.state != HealthState::Unhealthy {
-            return format!("health check: {line}");
-        }
-        format!("unhealthy container: {line}{}", self.advice().unwrap_or_default())
+        let is_unhealthy = self.health.state == HealthState::Unhealthy;
+        let advice = match lacks_program(last.exit_code, &line) {
+            true if !self.health.succeeded => Some(self.advice_for_missing_program()),
+            _ => self.advice().filter(|_| is_unhealthy),
+        };
+        let state = if is_unhealthy { "unhealthy container" } else { "health check" };
+        format!("{state}: {line}{}", advice.unwrap_or_default())
+    }
+
+    fn advice_for_missing_program(&self) -> String {
+        let switch =
+            if self.rules.is_in_stack { "\"healthcheck: {disable: true}\"" } else { "--no-healthcheck" };
+        format!(
+            "; the check cannot run in this image: use a program that it has, or disable the check with {switch}"
+        )
     }
 
     /// Names the remedy for a stack's task that may only have been slow to start.
@@ -127,6 +138,14 @@ impl HealthReports {
             units::duration(allowed)
         ))
     }
+}
+
+/// Many checks end with `|| exit 1`, so only the words of the shell or the OCI runtime tell that their program is missing.
+fn lacks_program(exit_code: i32, last_line: &str) -> bool {
+    const NOT_FOUND: i32 = 127;
+    exit_code == NOT_FOUND
+        || [": not found", ": command not found"].iter().any(|end| last_line.ends_with(end))
+        || last_line.contains("executable file not found")
 }
 
 fn to_model(health: &engine::health::Health, has_succeeded: bool) -> Health {
@@ -219,6 +238,18 @@ mod tests {
             "{problem}"
         );
         assert!(problem.contains("start_period"), "{problem}");
+    }
+
+    #[test]
+    fn a_check_whose_program_is_missing_is_not_taken_for_a_slow_start() {
+        let rules = StartRules { slow_start_limit: Some(seconds(120)), is_in_stack: true };
+        let mut reports = HealthReports::new(monitor(0).check().clone(), rules, false);
+
+        for age in [30, 60, 120] {
+            reports.record(output(1, "/bin/sh: curl: not found"), seconds(age));
+            let problem = reports.problem();
+            assert!(problem.contains("cannot run") && problem.ends_with("{disable: true}\""), "{problem}");
+        }
     }
 
     #[test]

@@ -1,25 +1,26 @@
 //! `stack deploy` and `stack diff`, which sends the same request as a dry run.
 
+use std::time::Duration;
+
 use anyhow::{Context as _, Result, ensure};
 use clap::Args;
 use clap::builder::BoolishValueParser;
 use compose::Project;
 use proto::model::RolloutState;
-use proto::stack::{Change, DeployStackRequest, Effect, RolloutResponse};
+use proto::stack::{Change, DeployStackRequest, Effect, RolloutResponse, Ticket};
 use proto::standby;
 use translate::{Folders, Translation};
 
 use super::images::deployed::Deployed;
-use super::images::{self, Building};
-use super::{changes, data_step, folders};
+use super::{changes, data_step, folders, images, local_networks};
 use crate::client::host::HostOptions;
 use crate::client::refusal::Refusal;
 use crate::client::{Answer as _, Client, idempotent};
 use crate::command::service::image::ImageOptions;
-use crate::exit;
 use crate::input::compose_files::{ComposeFiles, LocalFiles};
 use crate::output::warning::{note, warn};
-use crate::progress::{WaitOptions, rollout};
+use crate::progress::{WaitOptions, queue, rollout};
+use crate::{exit, units};
 
 #[derive(Debug, Args)]
 struct Source {
@@ -51,6 +52,12 @@ pub struct Deploy {
     /// Build the images even if their files have not changed
     #[arg(long, conflicts_with = "no_build")]
     build: bool,
+    /// Fail if the deploy takes longer than this, or has to wait longer for its turn
+    #[arg(long, value_name = "DURATION", value_parser = units::duration)]
+    timeout: Option<Duration>,
+    /// Do not wait for an earlier deploy, and stop its migration if one runs
+    #[arg(long)]
+    force: bool,
     #[command(flatten)]
     wait_options: WaitOptions,
 }
@@ -64,42 +71,96 @@ pub struct Diff {
     exit_code: bool,
 }
 
+/// A project that is translated for the swarm. Its images are not chosen yet.
+struct Prepared {
+    client: Client,
+    project: Project,
+    deployed: Deployed,
+    translation: Translation,
+}
+
 impl Deploy {
     pub async fn run(self, host: &HostOptions) -> Result<()> {
-        let building = Building::Real { is_forced: self.build, is_quiet: self.wait_options.is_quiet() };
-        let (client, project, Translation { request, decisions, .. }) =
-            self.source.prepare(host, building).await?;
-        let name = &request.name;
+        let is_quiet = self.wait_options.is_quiet();
+        let Prepared { client, project, deployed, mut translation } =
+            self.source.prepare(host, false).await?;
+        let choosing =
+            images::choose(&client, &project, &deployed, &mut translation, self.source.images, self.build);
+        let builds = Box::pin(choosing).await?;
+
+        let mut request = DeployStackRequest {
+            atomic: self.atomic,
+            checkpoint: self.checkpoint,
+            force: self.force,
+            timeout: self.timeout.map(TryInto::try_into).transpose()?,
+            awaits_result: !self.wait_options.is_detached(),
+            ..translation.request
+        };
+        let name = &deployed.stack;
         if rollout::find(&client, name).await?.is_some_and(|it| it.rollout.state == RolloutState::Removing) {
             note(format_args!("waiting until stack {name} is removed"));
             WaitOptions::wait_for_removal(&client, name).await?;
         }
 
-        let request = DeployStackRequest { atomic: self.atomic, checkpoint: self.checkpoint, ..request };
-        let answer = send(&client, &project, request).await?;
-        if !self.wait_options.is_quiet() {
-            let is_new = |change: &Change| change.effect() == Effect::Create && change.kind != "checkpoint";
+        if !builds.outdated().is_empty() {
+            let mut trial = DeployStackRequest { dry_run: true, ..request.clone() };
+            builds.pretend(&mut trial);
+            check(&client, &project, trial).await?;
+        }
+        Box::pin(builds.run(&mut request, is_quiet)).await?;
+
+        let answer = Box::pin(self.send_in_turn(&client, &project, request)).await?;
+        let is_new = |change: &Change| change.effect() == Effect::Create && change.kind != "checkpoint";
+        if !is_quiet && (answer.is_first || !answer.changes.is_empty()) {
             if answer.is_first || answer.changes.iter().any(is_new) {
-                decisions.iter().chain(&answer.decisions).try_for_each(|line| try_println!("{line}"))?;
+                print_decisions(&translation.decisions.lines(), &answer)?;
             }
-            if answer.is_first || !answer.changes.is_empty() {
-                changes::print_volumes(&answer.volumes)?;
-            }
+            changes::print_volumes(&answer.volumes)?;
             changes::print(&answer.changes)?;
         }
+        // They come last, so that a long plan does not hide them.
+        answer.warnings.iter().for_each(warn);
+
         data_step::follow(&client, self.wait_options, &answer).await?;
         self.wait_options.wait_for_rollout(&client, answer.stack).await
+    }
+
+    async fn send_in_turn(
+        &self,
+        client: &Client,
+        project: &Project,
+        mut request: DeployStackRequest,
+    ) -> Result<RolloutResponse> {
+        let mut ticket = Ticket { id: rand::random_range(1..=u64::MAX), has_waited: false };
+        let mut waiting = queue::Waiting::new(client, &request.name, ticket.id, self.timeout);
+        loop {
+            request.ticket = Some(ticket);
+            let answer = ask(client, project, request.clone()).await?;
+            if answer.waits_for.is_empty() {
+                return Ok(answer);
+            }
+
+            waiting.until_turn(answer.waits_for).await?;
+            ticket.has_waited = true;
+        }
     }
 }
 
 impl Diff {
     pub async fn run(self, host: &HostOptions) -> Result<()> {
-        let (client, project, Translation { request, decisions, .. }) =
-            self.source.prepare(host, Building::DryRun).await?;
-        let answer = send(&client, &project, request).await?;
-        decisions.iter().chain(&answer.decisions).try_for_each(|line| try_println!("{line}"))?;
+        let Prepared { client, project, deployed, mut translation } = self.source.prepare(host, true).await?;
+        let choosing =
+            images::choose(&client, &project, &deployed, &mut translation, self.source.images, false);
+        let builds = Box::pin(choosing).await?;
+        builds.outdated().iter().try_for_each(|build| try_println!("build image {}", build.image))?;
+
+        let mut request = DeployStackRequest { awaits_result: true, ..translation.request };
+        builds.pretend(&mut request);
+        let answer = ask(&client, &project, request).await?;
+        print_decisions(&translation.decisions.lines(), &answer)?;
         changes::print_volumes(&answer.volumes)?;
         changes::print(&answer.changes)?;
+        answer.warnings.iter().for_each(warn);
 
         ensure!(!answer.would_be_refused, "the deploy would be refused: see the warnings above");
         if answer.changes.is_empty() {
@@ -111,7 +172,7 @@ impl Diff {
 
 impl Source {
     /// An error in the project needs no daemon to be found.
-    async fn prepare(self, host: &HostOptions, building: Building) -> Result<(Client, Project, Translation)> {
+    async fn prepare(&self, host: &HostOptions, is_dry_run: bool) -> Result<Prepared> {
         let project = self.files.load()?;
         let client = match Client::connect(host).await {
             Ok(client) => client,
@@ -122,21 +183,31 @@ impl Source {
         };
         let deployed = Deployed::start_reading(&client, project.root().text_of("name").unwrap_or_default());
         let mut translation = Box::pin(translate(&client, &project, self.in_place, !self.no_build)).await?;
-        translation.request.dry_run = matches!(building, Building::DryRun);
-        translation.request.prune = self.prune;
-        translation.request.project = self.files.project_name(&project);
-        Box::pin(images::assign(
-            &client,
-            &project,
-            &deployed.await?,
-            &mut translation,
-            self.images,
-            building,
-        ))
-        .await?;
-        Box::pin(folders::send(&client, &translation.large_folders, &mut translation.request)).await?;
-        Ok((client, project, translation))
+
+        let request = &mut translation.request;
+        request.dry_run = is_dry_run;
+        request.prune = self.prune;
+        request.project = self.files.project_name(&project);
+        request.is_named_after_directory = !project.is_name_chosen();
+        request.spec.get_or_insert_default().directory = project.directory().to_string_lossy().into();
+
+        Box::pin(folders::send(&client, &translation.large_folders, request)).await?;
+        Ok(Prepared { client, project, deployed: deployed.await?, translation })
     }
+}
+
+/// Fails if the managers would refuse the deploy, so that nothing is built for it.
+async fn check(client: &Client, project: &Project, trial: DeployStackRequest) -> Result<()> {
+    let answer = ask(client, project, trial).await?;
+    if answer.would_be_refused {
+        answer.warnings.iter().for_each(warn);
+    }
+    ensure!(!answer.would_be_refused, "nothing was built or deployed: see the warnings above");
+    Ok(())
+}
+
+fn print_decisions(own: &[String], answer: &RolloutResponse) -> Result<()> {
+    Ok(own.iter().chain(&answer.decisions).try_for_each(|line| try_println!("{line}"))?)
 }
 
 /// Returns the request of `stack deploy --in-place --no-build`, with the images as the project names them.
@@ -157,8 +228,9 @@ pub async fn request_for_service(
     translation.retain_service(&translate::service_name(&translation.request.name, key));
 
     let deployed = Deployed::read(client, &translation.request.name).await?;
-    let building = Building::Real { is_forced: false, is_quiet: false };
-    Box::pin(images::assign(client, project, &deployed, &mut translation, options, building)).await?;
+    let builds =
+        Box::pin(images::choose(client, project, &deployed, &mut translation, options, false)).await?;
+    Box::pin(builds.run(&mut translation.request, false)).await?;
     Box::pin(folders::send(client, &translation.large_folders, &mut translation.request)).await?;
     Ok(translation.request)
 }
@@ -197,11 +269,14 @@ pub async fn ask(client: &Client, project: &Project, request: DeployStackRequest
     check_copies_are_supported(client, &request).await?;
     let answer =
         idempotent::send(request, async |request| client.control().deploy_stack(request).await).await;
-    answer.map_err(|error| {
-        let located =
-            error.downcast_ref::<Refusal>().and_then(|refusal| translate::locate(project, &refusal.cause));
-        located.map_or(error, Into::into)
-    })
+    let Err(error) = answer else { return answer };
+
+    let located =
+        error.downcast_ref::<Refusal>().and_then(|refusal| translate::locate(project, &refusal.cause));
+    if located.is_some() {
+        local_networks::explain(client, project).await?;
+    }
+    Err(located.map_or(error, Into::into))
 }
 
 /// A manager of an earlier release would skip these fields, and deploy without the protection.

@@ -22,14 +22,20 @@ use crate::output::warning::note;
 pub async fn recall(client: &Client, project: &Project, in_place: bool) -> Result<(Folders, String)> {
     let mut folders = Folders::default();
     folders.wants_in_place = in_place;
+    folders.is_on_node = client.is_local();
+    let mut node_id = String::new();
+    if client.is_local() {
+        node_id = client.node().info(InfoRequest::QUICK).await.answer()?.node_id;
+    }
     if !in_place && !translate::mounts_own_files(project) {
-        return Ok((folders, String::new()));
+        return Ok((folders, node_id));
     }
 
     let stack = project.root().text_of("name").unwrap_or_default().into();
     let listed = match client.volumes().list(ListRequest { stack, ..ListRequest::default() }).await {
         // A manager of 0.3.0 knows no folders, and places none. It refuses calls that it does not know.
         Err(status) if matches!(status.code(), Code::Unimplemented | Code::PermissionDenied) => {
+            folders.is_on_node = false;
             return Ok((folders, String::new()));
         }
         listed => listed.answer()?,
@@ -37,12 +43,7 @@ pub async fn recall(client: &Client, project: &Project, in_place: bool) -> Resul
     let volumes: Vec<Volume> =
         resolve::model(listed.volumes.into_iter().filter_map(|it| it.volume).collect())?;
     volumes.iter().for_each(|volume| folders.remember(volume));
-
-    if !client.is_local() {
-        return Ok((folders, String::new()));
-    }
-    folders.is_on_node = true;
-    Ok((folders, client.node().info(InfoRequest::QUICK).await.answer()?.node_id))
+    Ok((folders, node_id))
 }
 
 /// A dry run only works out the references.

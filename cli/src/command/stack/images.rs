@@ -6,6 +6,7 @@ pub mod deployed;
 pub mod lookup;
 mod plan;
 pub mod policy;
+mod published;
 pub mod pulled;
 mod versions;
 
@@ -13,47 +14,75 @@ use std::collections::BTreeMap;
 
 use anyhow::Result;
 use compose::Project;
-use translate::{Translation, service_name};
+use proto::decisions::Decision;
+use proto::stack::DeployStackRequest;
+use proto::wire::TaskSpec;
+use translate::{Build, Translation, service_name};
 
+use self::policy::PullPolicy;
 use crate::client::Client;
 use crate::command::service::image::ImageOptions;
-pub use builds::Building;
+pub use builds::Builds;
 use deployed::Deployed;
 
-/// Sets the image, the platforms and the login of each service in the request.
-pub async fn assign(
-    client: &Client,
+/// Sets the image, the platforms and the login of each service that is not built. The result builds the others.
+pub async fn choose<'a>(
+    client: &'a Client,
     project: &Project,
-    deployed: &Deployed,
+    deployed: &'a Deployed,
     translation: &mut Translation,
     options: ImageOptions,
-    building: Building,
-) -> Result<()> {
-    let Translation { request, builds, .. } = translation;
+    forces_builds: bool,
+) -> Result<Builds<'a>> {
+    let Translation { request, builds, decisions, .. } = translation;
+    let keys = project.root().entries("services");
+    let keys = BTreeMap::from_iter(keys.map(|(key, node)| (service_name(&request.name, key), (key, node))));
 
-    let nodes = project.root().entries("services");
-    let nodes = BTreeMap::from_iter(nodes.map(|(key, node)| (service_name(&request.name, key), node)));
-    let specs = request.spec.iter_mut().flat_map(|spec| &mut spec.services).flat_map(|it| &mut it.spec);
     let mut services = Vec::new();
     let mut users = builds::Users::new();
-    for spec in specs {
-        let name = spec.annotations.as_ref().map(|it| it.name.clone()).unwrap_or_default();
-        let policy = policy::PullPolicy::of(nodes[&name]);
-        let task = spec.task.get_or_insert_default();
+    for (name, task) in tasks(request) {
+        let policy = keys.get(&name).map_or(PullPolicy::Always, |(_, node)| PullPolicy::of(node));
         users.entry(task.container_mut().image.clone()).or_default().push(name.clone());
         services.push(versions::Wanted { name, policy, task });
     }
 
-    let built = Box::pin(builds::ensure(client, builds, &users, deployed, building)).await?;
-    let mut pulled = Vec::new();
-    for service in services {
-        match built.get(&service.task.container_mut().image) {
-            Some(held) => {
-                service.task.container_mut().image.clone_from(&held.image);
-                service.task.placement.get_or_insert_default().platforms = vec![held.platform.clone()];
-            }
-            None => pulled.push(service),
+    let mut wanted = std::mem::take(builds);
+    let may_pull = |build: &&Build| {
+        let mut nodes = users[&build.image].iter().filter_map(|name| keys.get(name));
+        options.resolves() && !forces_builds && nodes.all(|(_, node)| policy::pulls_before_building(node))
+    };
+    let candidates =
+        Vec::from_iter(wanted.iter().filter(|it| users.contains_key(&it.image)).filter(may_pull));
+    let published = published::among(client, options, deployed, &users, &wanted, &candidates).await?;
+
+    for Build { image, .. } in &wanted {
+        let built = Decision {
+            one: &format!("{image} is built here when its files have changed, and the swarm holds it"),
+            many: "their images are built here when their files have changed, and the swarm holds them",
+            alternative: "--no-build uses the image that the swarm or its registry has",
+        };
+        let pulled = Decision {
+            one: &format!("{image} is pulled, since its registry has it"),
+            many: "their images are pulled, since their registries have them",
+            alternative: "--build or \"pull_policy: build\" builds from your files",
+        };
+        for (key, _) in users.get(image).into_iter().flatten().filter_map(|name| keys.get(name)) {
+            decisions.add(key, if published.contains(image) { pulled } else { built });
         }
     }
-    Box::pin(versions::assign(client, options, deployed, pulled)).await
+    wanted.retain(|build| !published.contains(&build.image));
+
+    services
+        .retain_mut(|service| wanted.iter().all(|build| build.image != service.task.container_mut().image));
+    request.denied_images = Box::pin(versions::assign(client, options, deployed, services)).await?;
+    Builds::plan(client, wanted, &users, deployed, forces_builds).await
+}
+
+/// The name of each service, with its tasks' spec.
+fn tasks(request: &mut DeployStackRequest) -> impl Iterator<Item = (String, &mut TaskSpec)> {
+    let specs = request.spec.iter_mut().flat_map(|spec| &mut spec.services).flat_map(|it| &mut it.spec);
+    specs.map(|spec| {
+        let name = spec.annotations.as_ref().map(|it| it.name.clone()).unwrap_or_default();
+        (name, spec.task.get_or_insert_default())
+    })
 }

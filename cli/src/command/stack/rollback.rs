@@ -18,7 +18,7 @@ pub struct Rollback {
     /// Only show what the rollback would change
     #[arg(long, conflicts_with = "quiet")]
     dry_run: bool,
-    /// Do not ask for confirmation
+    /// Do not ask for confirmation, and roll back even while a migration runs
     #[arg(short, long)]
     force: bool,
     #[command(flatten)]
@@ -45,7 +45,7 @@ impl Rollback {
         let answer = if self.with_data {
             self.begin_with_data(client, name, revision).await?
         } else {
-            let request = RollBackStackRequest { name, revision };
+            let request = RollBackStackRequest { name, revision, force: self.force };
             let answer =
                 idempotent::send(request, async |request| client.control().roll_back_stack(request).await)
                     .await?;
@@ -77,10 +77,14 @@ impl Rollback {
 
     async fn show_plan(&self, client: &Client, name: String, revision: u64) -> Result<RolloutResponse> {
         let plan = if self.with_data {
-            let request = DataRollbackRequest { name, revision, dry_run: true };
+            let request = DataRollbackRequest { name, revision, dry_run: true, force: self.force };
             client.control().roll_back_stack_with_data(request).await.answer()?
         } else {
-            client.control().plan_stack_rollback(RollBackStackRequest { name, revision }).await.answer()?
+            client
+                .control()
+                .plan_stack_rollback(RollBackStackRequest { name, revision, force: self.force })
+                .await
+                .answer()?
         };
 
         self.show(&plan)?;
@@ -93,7 +97,7 @@ impl Rollback {
         let plan = self.show_plan(client, name.clone(), revision).await?;
         ensure!(self.force || confirm::ask(&question)?, "nothing was rolled back");
 
-        let request = DataRollbackRequest { name, revision, dry_run: false };
+        let request = DataRollbackRequest { name, revision, dry_run: false, force: self.force };
         let answer = client.control().roll_back_stack_with_data(request).await.answer()?;
         answer.warnings.iter().filter(|warning| !plan.warnings.contains(warning)).for_each(warn);
         Ok(answer)

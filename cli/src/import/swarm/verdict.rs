@@ -172,7 +172,7 @@ fn dry_run(
     let services = vec![StackService { spec: Some(spec), ..StackService::default() }];
     Ok(DeployStackRequest {
         name: format!("import-{}", random_suffix()),
-        spec: Some(StackSpec { services, networks, storage: None }),
+        spec: Some(StackSpec { services, networks, ..StackSpec::default() }),
         secrets: missing_secrets(docker, ours, planned).into_iter().map(stand_in).collect(),
         configs,
         dry_run: true,

@@ -82,9 +82,7 @@ fn only_adds_backends(before: &NetworkEndpoints, after: &NetworkEndpoints) -> bo
         (**new? == ready).then_some(ready.service)
     };
     let services: Option<BTreeSet<_>> = after.changes_since(before).map(service).collect();
-    services.is_some_and(|services| {
-        services.iter().all(|service| before.of_service(service).any(|(_, endpoint)| endpoint.ready))
-    })
+    services.is_some_and(|services| services.iter().all(|service| before.has_ready_task(service)))
 }
 
 #[cfg(test)]

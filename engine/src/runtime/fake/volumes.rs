@@ -32,7 +32,7 @@ impl Fake {
 
         let fake = Arc::new(Self { volumes: Some(volumes.clone()), ..Self::default() });
         let copies = Some(Copies::open_on(fake.clone()).await);
-        let disk = Some(Disk { volumes, containers: None, services: services.clone() });
+        let disk = Some(Disk { volumes, containers: None, images: None, services: services.clone() });
         let handles = Handles::new(Owner::SwarmTask, fake.clone(), networks, Default::default(), services);
         Ok((fake, Handles { disk, copies, ..handles }))
     }

@@ -86,6 +86,15 @@ pub const DECLARATIONS: &[Declaration] = &[
         ..BLANK
     },
     Declaration {
+        setting: Setting::single("timeout", |it, text| set(&mut it.spec.timeout, optional(text, duration)?)),
+        print: Print::Service(|spec| spec.timeout.map(proto::units::duration).unwrap_or_default()),
+        fields: &["timeout"],
+        about: "Stops and fails a run of a job that takes longer than this.",
+        example: r#""30m""#,
+        guide: Some("jobs.md#limit-the-time-of-a-run"),
+        ..BLANK
+    },
+    Declaration {
         setting: Setting::single("rebalance", |it, text| {
             set(&mut it.spec.rebalance_on_join, REBALANCING.parse(text)?)
         }),

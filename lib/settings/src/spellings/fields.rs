@@ -112,6 +112,7 @@ const SERVICE: Field = all_fields!(wire::ServiceSpec {
     networks: UNNAMED,
     endpoint: parts(&[("ports", flag("publish").compose("ports"))]).docker("EndpointSpec"),
     schedule: OWN,
+    timeout: OWN,
     rebalance_on_join: OWN,
     at_most_one: OWN,
     prefer_local: OWN,

@@ -55,7 +55,8 @@ impl Reader<'_> {
 
     fn stack(&self, stack: &mut stack::Stack) -> bool {
         // It may name other stacks.
-        stack.rollout.iter_mut().for_each(|rollout| rollout.grant = None);
+        let previous = stack.previous.iter_mut().flat_map(|past| &mut past.rollout);
+        stack.rollout.iter_mut().chain(previous).for_each(|rollout| rollout.grant = None);
         self.grant.covers(Some(&stack.name))
     }
 

@@ -40,7 +40,7 @@ macro_rules! visibility {
 visibility! {
     ServiceSpec {
         visible: annotations, mode, update, rollback, networks, endpoint, schedule, rebalance_on_join,
-            dependencies, volume_group, autoscale, inbound, at_most_one, prefer_local;
+            dependencies, volume_group, autoscale, inbound, at_most_one, prefer_local, timeout;
         hidden: task by Hide::hide, route_specs by mask_routes, routes by mask_route_texts;
     }
     TaskSpec {
@@ -69,7 +69,7 @@ visibility! {
     }
 
     StackSpec {
-        visible: networks;
+        visible: networks, one_node, home_node_id, directory;
         hidden: services by Hide::hide, storage by Hide::hide;
     }
     StackService {

@@ -117,6 +117,7 @@ fn with_setting(label: &str) -> (Vec<Service>, u8) {
         }
         "at-most-one" => (vec![with(|spec| spec.at_most_one = true)], 4),
         "prefer-local" => (vec![with(|spec| spec.prefer_local = true)], 5),
+        "timeout" => (vec![with(|spec| spec.timeout = Some(std::time::Duration::from_secs(60)))], 5),
         "scale-on" => (vec![scaling_on("requests=5/s"), scaling_on("cpu=70%,requests=5/s")], 4),
         "routes" => {
             let long = format!("i.test/{}:80", "a".repeat(2048));
@@ -188,7 +189,7 @@ async fn a_deploy_is_refused_if_it_would_drop_what_its_client_cannot_read() {
         });
         let spec = ServiceSpec::clone(&service.spec);
         let services = vec![StackService { spec, has_default_restart: false, restarts_with: Vec::new() }];
-        let project = StackSpec { services, networks: Vec::new(), storage };
+        let project = StackSpec { services, storage, ..StackSpec::default() };
 
         let rollout = Some(proto::stack::Rollout {
             number: 1,

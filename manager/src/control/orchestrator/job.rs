@@ -8,19 +8,20 @@ mod schedule;
 
 use std::time::{Duration, SystemTime};
 
-use proto::model::{JobState, Service, Task, TaskId, TaskState};
+use proto::model::{JobState, JobStatus, Service, Task, TaskId, TaskState};
+use proto::units;
 use raft_store::Tables;
 use ring::digest::{SHA256, digest};
 
 use super::Action;
 use super::service_plan::ServicePlan;
-use crate::rules::tasks::job::{Run, has_completed};
+use crate::rules::tasks::job::{Run, has_completed, stopped_run};
 use crate::rules::tasks::slot::SlotId;
 use crate::rules::tasks::status::job_status;
 
 pub(super) fn plan(view: &Tables, service: &Service, now: SystemTime, lead: Duration) -> ServicePlan {
     let before = job_status(service);
-    let (mut plan, mut status) = run::plan(&Run::of(view, service, &before), now);
+    let (mut plan, mut status) = plan_run(view, service, &before, now);
     if let Some(schedule) = &service.spec.schedule {
         let until = before.scheduled_until.unwrap_or(service.meta.updated_at);
         let was_running = before.state == JobState::Running;
@@ -28,7 +29,7 @@ pub(super) fn plan(view: &Tables, service: &Service, now: SystemTime, lead: Dura
         if next.status.iteration == before.iteration {
             status = next.status;
         } else {
-            (plan, status) = run::plan(&Run::of(view, service, &next.status), now);
+            (plan, status) = plan_run(view, service, &next.status, now);
         }
         next.wake_up.into_iter().for_each(|at| plan.wake_up_at(at));
     }
@@ -37,6 +38,25 @@ pub(super) fn plan(view: &Tables, service: &Service, now: SystemTime, lead: Dura
         plan.actions.insert(0, Action::SetJobStatus { service, spec_version, before, status });
     }
     plan
+}
+
+/// A run that has passed its time limit fails, which makes its tasks history.
+fn plan_run(
+    view: &Tables,
+    service: &Service,
+    status: &JobStatus,
+    now: SystemTime,
+) -> (ServicePlan, JobStatus) {
+    let (mut plan, next) = run::plan(&Run::of(view, service, status), now);
+    let limit = service.spec.timeout.zip(next.started_at).filter(|_| next.state == JobState::Running);
+    let Some((timeout, started_at)) = limit else { return (plan, next) };
+
+    if started_at + timeout > now {
+        plan.wake_up_at(started_at + timeout);
+        return (plan, next);
+    }
+    let message = format!("job failed since it reached its time limit of {}", units::duration(timeout));
+    run::plan(&Run::of(view, service, &stopped_run(view, service, &next, message)), now)
 }
 
 /// Stops a task, and keeps the record that it has completed.

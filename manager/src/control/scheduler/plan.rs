@@ -1,6 +1,6 @@
 //! Plans which waiting task goes to which node.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::time::SystemTime;
 
 use proto::model::{Node, ServiceId, ServiceSpec, Slot, Task, TaskCause};
@@ -14,7 +14,7 @@ use crate::infra::reconcile::Plan;
 use crate::rules::placement::filter::{self, Requirements};
 use crate::rules::placement::node_set::{NodeInfo, NodeSet};
 use crate::rules::placement::rank::Ranking;
-use crate::rules::placement::{is_eligible, missing_paths, predecessor};
+use crate::rules::placement::{is_eligible, missing_paths, one_node, predecessor};
 use crate::rules::volumes::{affinity, disks, holds, losses};
 
 /// Places all waiting tasks. Takes O(groups × nodes + waiting tasks × log nodes) steps.
@@ -35,6 +35,7 @@ pub fn plan(view: &Tables, now: SystemTime) -> Plan<(), Action> {
         nodes,
         placements: Placements::new(view),
         awaited_node: disks::awaited_node(view),
+        stack_nodes: HashMap::new(),
         actions: Vec::new(),
         handovers: Vec::new(),
     };
@@ -91,6 +92,8 @@ struct Planner<'a> {
     placements: Placements<'a>,
     /// A node that has not listed its volumes since a restore.
     awaited_node: Option<&'a Node>,
+    /// For each stack that runs on one node: the index of that node, unless the stack has yet to get one.
+    stack_nodes: HashMap<&'a str, Option<usize>>,
     actions: Vec<Action>,
     /// The assignments to the room of a predecessor, which `slot_runs` must not give to other slots.
     handovers: Vec<Action>,
@@ -140,6 +143,11 @@ impl<'a> Planner<'a> {
         let unused = self.placements.release_unused(task);
         self.actions.extend(unused.into_iter().map(|volume| Action::Release { volume }));
         let volumes = self.placements.of(task);
+        if volumes.first().is_none_or(|first| !first.is_required)
+            && self.place_on_stack_node(task, requirements)
+        {
+            return true;
+        }
         let Some(first) = volumes.first() else { return false };
         if let Some(other) = volumes.iter().find(|other| other.is_required && other.node != first.node) {
             self.set_reason(task, &self.placements.explain(&[first, other], Vec::new()));
@@ -169,6 +177,26 @@ impl<'a> Planner<'a> {
                 self.set_cause(task, refusal.cause, &self.placements.explain(&[first], refusal.reasons));
             }
             _ => return false,
+        }
+        true
+    }
+
+    /// Decides about a task whose stack runs on one node. Returns false if the task may go to any node.
+    fn place_on_stack_node(&mut self, task: &'a Task, requirements: &Requirements<'_>) -> bool {
+        let Some(stack) = task.service_annotations.stack().filter(|_| one_node::binds(&task.spec)) else {
+            return false;
+        };
+        let Some(spec) = one_node::spec_of(self.view, stack) else { return false };
+        let find = || self.nodes.index_of(&one_node::node(self.view, spec)?.id);
+        let Some(index) = *self.stack_nodes.entry(stack).or_insert_with(find) else { return false };
+
+        if filter::fits(requirements, &self.nodes, index) {
+            self.nodes.place(index, task);
+            self.assign(task, index);
+        } else if !self.place_at_predecessor(task, requirements, Some(index)) {
+            let mut refusal = filter::refusal(requirements, &self.nodes, std::iter::once(index));
+            refusal.reasons.push(format!("stack {stack} runs on one node"));
+            self.set_cause(task, refusal.cause, &filter::no_suitable_node(&refusal.reasons));
         }
         true
     }
@@ -296,6 +324,10 @@ impl<'a> Planner<'a> {
 
     /// Assigns a task that `nodes` counts already.
     fn assign(&mut self, task: &'a Task, index: usize) {
+        let stack = task.service_annotations.stack().filter(|_| one_node::binds(&task.spec));
+        if let Some(node) = stack.and_then(|stack| self.stack_nodes.get_mut(stack)) {
+            node.get_or_insert(index);
+        }
         self.actions.push(assignment(&mut self.nodes, &mut self.placements, task, index));
     }
 

@@ -38,7 +38,7 @@ impl Lookup {
         Self { name: request.get_ref().image.clone(), grant: Grant { stacks, ..Grant::FULL } }
     }
 
-    /// Awaits the answer of the `registry` only if the swarm has no image of this name for the client.
+    /// Awaits the answer of the `registry` only if nobody has pushed an image of this name to the swarm for the client.
     pub async fn resolve(
         &self,
         store: &Store,
@@ -46,7 +46,15 @@ impl Lookup {
     ) -> Result<ResolveImageResponse, Status> {
         let held = store.view().swarm_images().resolve(&self.name).cloned();
         if let Some(image) = held.as_ref().filter(|image| image.is_open_to(&self.grant)) {
-            return Ok(describe(image));
+            if !self.is_built_under_name_of_registry(image) {
+                return Ok(describe(image));
+            }
+            return match registry.await {
+                Err(status) if status.metadata().contains_key(SwarmImage::DENIED_BY_REGISTRY) => {
+                    Ok(describe(image))
+                }
+                answer => answer,
+            };
         }
 
         match (registry.await, held) {
@@ -79,6 +87,16 @@ impl Lookup {
         });
         admitted.await.map_err(status)?;
         Ok(describe(&copy))
+    }
+
+    /// A deploy builds for its own stack, so its image stands in for the name only if the registry has none.
+    fn is_built_under_name_of_registry(&self, image: &SwarmImage) -> bool {
+        let Ok(name) = self.name.parse::<ImageReference>() else { return false };
+        let is_built = image.tags.get(&name.with_tag()).is_some_and(|input| !input.is_empty());
+        is_built
+            && name.digest.is_none()
+            && self.name.contains('/')
+            && name.registry != SwarmImage::STACK_REGISTRY
     }
 
     fn has_registry_of(&self, image: &SwarmImage) -> bool {

@@ -31,7 +31,7 @@ use super::members::Members;
 use super::trial::change;
 use super::volumes::{self, Premises};
 use super::{history, obsolete, reservations, resources};
-use crate::error::Error;
+use crate::error::{Error, enumerate};
 use crate::features::copies::backups::schedules;
 use crate::rules::volumes::listing;
 use crate::rules::{capabilities, validate};
@@ -46,7 +46,31 @@ pub fn deploy(
     premises: &Premises,
 ) -> Result<Outcome, Error> {
     check_labels(tx, spec)?;
-    begin(tx, name, Target::deploy(spec, data, options), premises)
+    if options.timeout.is_some() {
+        capabilities::check(tx, Capability::TimeLimits)?;
+    }
+
+    let mut untouched = tx.trial();
+    begin(tx, name, Target::deploy(spec, data, options), premises).map_err(|error| {
+        let pruning = Target::deploy(spec, data, Options { prune: true, ..options });
+        match (!options.prune).then(|| begin(&mut untouched, name, pruning, premises)) {
+            Some(Ok(outcome)) if outcome.refusals.is_empty() => advise_pruning(error, &outcome),
+            _ => error,
+        }
+    })
+}
+
+/// `pruned` is the outcome that the refused deploy would have with `--prune`.
+fn advise_pruning(error: Error, pruned: &Outcome) -> Error {
+    let removals = pruned.changes.iter().filter(|it| Effect::from(it.effect()) == Effect::Remove);
+    let names = Vec::from_iter(removals.filter(|it| it.kind == "service").map(|it| it.name.clone()));
+    if names.is_empty() {
+        return error;
+    }
+    error.with_advice(&format!(
+        "or add --prune to remove {}, which the project no longer has",
+        enumerate(&names)
+    ))
 }
 
 /// Makes a new revision that equals an earlier one, and removes what was added since.
@@ -145,6 +169,7 @@ pub fn remove(tx: &mut Transaction, name: &str) -> Result<(), Error> {
     checkpoint::abandon(tx, &stack);
     schedules::set_owned(tx, &stack.id, Vec::new(), tx.now())?;
 
+    stack.next_ticket = None;
     stack.rollout = history::next_rollout(tx, &stack, RolloutState::Removing);
     stack.rollout.obsolete = obsolete::ids(&members);
     history::save(tx, stack);

@@ -36,7 +36,8 @@ pub(crate) fn differences(old: &ServiceSpec, new: &ServiceSpec) -> Vec<String> {
         annotations: "deploy.labels", mode: "replicas", update: "update_config", rollback: "rollback_config",
         endpoint: "endpoint_mode", ports: "ports", schedule: "schedule", rebalance_on_join: "rebalance",
         dependencies: "depends_on", volume_group: "placement of volumes", autoscale: "autoscaling",
-        routes: "routes", inbound: "allow-from", at_most_one: "at-most-one", prefer_local: "prefer-local"; task
+        routes: "routes", inbound: "allow-from", at_most_one: "at-most-one", prefer_local: "prefer-local",
+        timeout: "timeout"; task
     });
     let of_task = differing!(&*old.task, new.task, TaskSpec {
         limits: "resources", reservations: "resources", generic_resources: "resources", swap_bytes: "swap",
@@ -86,6 +87,8 @@ pub(super) fn is_same_stack(old: &StackSpec, new: &StackSpec) -> bool {
     };
     old.networks.iter().map(as_attachable).eq(new.networks.iter().map(as_attachable))
         && old.storage == new.storage
+        && old.one_node == new.one_node
+        && old.home.is_some() == new.home.is_some()
         && old.services.len() == new.services.len()
         && old.services.iter().zip(&new.services).all(is_same)
 }

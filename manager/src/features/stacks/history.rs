@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use proto::model::{
-    DataId, Meta, Revision, RevisionStatus, Rollout, RolloutState, Service, ServiceSpec, Stack, StackService,
-    StackSpec,
+    DataId, Meta, PastRollout, Revision, RevisionStatus, Rollout, RolloutState, Service, ServiceSpec, Stack,
+    StackService, StackSpec,
 };
 use raft_store::{Tables, Transaction};
 
@@ -25,6 +25,8 @@ pub(super) fn new_stack(name: &str, now: SystemTime) -> Stack {
         history: Vec::new(),
         rollout,
         replaced_policies: BTreeMap::new(),
+        next_ticket: None,
+        previous: None,
     }
 }
 
@@ -143,8 +145,15 @@ pub(super) fn set_state(stack: &mut Stack, state: RolloutState) {
     }
 }
 
-pub(super) fn save(tx: &mut Transaction, stack: Stack) {
-    if tx.stacks().by_name(stack.id.as_str()).is_some() { tx.update(stack) } else { tx.create(stack) }
+/// If the stack has a new rollout, it keeps the result of the stored one.
+pub(super) fn save(tx: &mut Transaction, mut stack: Stack) {
+    let Some(stored) = tx.stacks().by_name(stack.id.as_str()) else { return tx.create(stack) };
+
+    if stored.rollout.number != stack.rollout.number {
+        let rollout = stored.rollout.clone();
+        stack.previous = Some(Box::new(PastRollout { revision: stored.revision(), rollout }));
+    }
+    tx.update(stack);
 }
 
 /// Removes the stack's own object, and its revisions.

@@ -5,13 +5,14 @@
 //!
 //! ```text
 //! Waiting ──▶ Applied ──▶ Done
-//!    ├───────────┼──────▶ Failed    the spec is refused, or the tasks fail
+//!    ├───────────┼──────▶ Failed    the spec is refused, the tasks fail, or the time is up
 //!    └───────────┴──────▶ Skipped   a dependency has failed
 //! ```
 //!
 //! `stacks::steps` knows which step waits for which, `planner` decides the next work, and `work` writes it.
 
 mod planner;
+mod time_limit;
 mod work;
 
 use std::time::SystemTime;

@@ -4,8 +4,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use proto::model::{
-    Condition, Effect, JobState, Service, ServiceId, Stack, StackService, StackSpec, Step, StepState, Task,
-    TaskState,
+    Condition, Effect, JobState, NodeId, Service, ServiceId, Stack, StackService, StackSpec, Step, StepState,
+    Task, TaskState,
 };
 use proto::stack::{self, Change};
 use raft_store::Transaction;
@@ -17,6 +17,7 @@ use crate::error::Error;
 use crate::features::stacks::replica_count;
 use crate::rules::edit::service::protections::RouteTransition;
 use crate::rules::edit::service::warnings::{self, Neighbours};
+use crate::rules::placement::one_node;
 use crate::rules::routes::options;
 
 pub(super) struct Trial<'a> {
@@ -28,6 +29,8 @@ pub(super) struct Trial<'a> {
     migrations: BTreeSet<&'a str>,
     /// The services whose tasks are replaced.
     restarted: BTreeSet<String>,
+    /// The node of a stack that runs on one.
+    home: Option<&'a NodeId>,
     neighbours: Neighbours,
     findings: Findings,
 }
@@ -55,16 +58,18 @@ impl<'a> Trial<'a> {
             revision,
             migrations: BTreeSet::new(),
             restarted: BTreeSet::new(),
+            home: None,
             neighbours: Neighbours::default(),
             findings: Findings::default(),
         }
     }
 
     /// The rollout removes the `obsolete` services at its end.
-    pub fn run(mut self, spec: &'a StackSpec, obsolete: &[ServiceId]) -> Result<Findings, Error> {
+    pub fn run(&mut self, spec: &'a StackSpec, obsolete: &[ServiceId]) -> Result<Findings, Error> {
         let dependencies = spec.services.iter().flat_map(|service| &service.spec.dependencies);
         let awaited = dependencies.filter(|dependency| dependency.condition == Condition::Completed);
         self.migrations = awaited.map(|dependency| dependency.service.as_str()).collect();
+        self.home = spec.home.as_ref().filter(|_| self.kind == Kind::Deploy);
 
         for wanted in &spec.services {
             self.apply(wanted).map_err(|error| error.about("service", wanted.name()))?;
@@ -81,7 +86,12 @@ impl<'a> Trial<'a> {
         let transition = RouteTransition::of_stack(&self.tx, self.stack.id.as_str());
         self.findings.lost_protections.extend(transition.losses());
         self.findings.warnings.extend(transition.dropped_routes());
-        Ok(self.findings)
+        Ok(std::mem::take(&mut self.findings))
+    }
+
+    /// The store as the rollout would leave it.
+    pub const fn tables(&self) -> &Transaction {
+        &self.tx
     }
 
     fn apply(&mut self, wanted: &StackService) -> Result<(), Error> {
@@ -181,6 +191,11 @@ impl<'a> Trial<'a> {
         }
         if let Some(dependency) = wanted.restarts_with.iter().find(|name| self.restarted.contains(*name)) {
             return Some(format!("it restarts with {dependency}"));
+        }
+        if let Some(home) = self.home.and_then(|home| self.tx.node(home))
+            && one_node::strays(&self.tx, current, &home.id).next().is_some()
+        {
+            return Some(format!("it joins the stack on node {}", home.hostname()));
         }
         if self.kind == Kind::Deploy
             && let Some(last) = self.stack.rollout.steps.get(name)

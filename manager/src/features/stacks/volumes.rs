@@ -36,6 +36,7 @@ use raft_store::Transaction;
 
 pub(super) use context::Context;
 pub use context::Premises;
+pub(super) use host_paths::storage;
 pub(super) use owners::{disown_external, forget_unused};
 pub use questions::questions;
 pub(super) use report::{after_rollout, report};

@@ -19,7 +19,7 @@ pub(crate) fn to_store_service(spec: &ServiceSpec) -> Capabilities {
     #[rustfmt::skip]
     let ServiceSpec {
         mode, rebalance_on_join, at_most_one, prefer_local, ports, task, dependencies, volume_group, autoscale,
-        routes, inbound,
+        routes, inbound, timeout,
         // Only jobs have a schedule.
         schedule: _,
         // Every release knows these.
@@ -30,6 +30,7 @@ pub(crate) fn to_store_service(spec: &ServiceSpec) -> Capabilities {
         (*rebalance_on_join, Capability::Rebalancing),
         (*at_most_one, Capability::AtMostOne),
         (*prefer_local, Capability::PreferLocal),
+        (timeout.is_some(), Capability::TimeLimits),
         (task.container.relabels(), Capability::SeLinux),
         (autoscale.is_some(), Capability::Autoscaling),
         (spec.scales_on(ScaleMetric::Requests), Capability::RouteTraffic),
@@ -105,6 +106,7 @@ pub(crate) fn to_manage(tables: &Tables) -> Capabilities {
         (tables.standbys().iter().any(|standby| standby.history.is_some()), Capability::VolumeHistory),
         (tables.count(Kind::Lease) > 0, Capability::VolumeCopies),
         (tables.count(Kind::Stack) > 0, Capability::Stacks),
+        (tables.revisions().iter().any(|revision| revision.spec.home.is_some()), Capability::OneNodeStacks),
         (tables.services().iter().any(|service| service.is_stopped()), Capability::StoppedServices),
         (tables.services().one_offs().next().is_some(), Capability::OneOffTasks),
         (tables.count(Kind::SwarmImage) > 0, Capability::SwarmImages),

@@ -2,6 +2,7 @@
 
 mod attachment;
 mod job;
+mod last_good;
 pub(crate) mod protections;
 mod references;
 mod task_limit;
@@ -16,10 +17,10 @@ use std::time::SystemTime;
 use proto::model::{Mode, Service, ServiceId, ServiceSpec, UpdateState, UpdateStatus};
 use raft_store::{Tables, Transaction};
 
+pub(super) use self::last_good::unproven_since;
 use super::{policy, task_policy};
 use crate::error::Error;
 use crate::rules::published_ports::{self, Attempt};
-use crate::rules::tasks::update_state::is_updating;
 use crate::rules::{capabilities, validate};
 
 /// Makes the checks for a new service that need no store.
@@ -139,55 +140,7 @@ fn with_spec(tx: &Transaction, current: &Service, spec: &ServiceSpec) -> Result<
     }
 
     let job_status = job::updated(current, &spec, tx.now()).map(Box::new);
-    let previous_spec = Some(Arc::clone(rollback_target(tx, current, &spec)));
-    Ok(Service { job_status, previous_spec, ..current.with_spec(Arc::new(spec)) })
-}
-
-/// The spec to which a rollback returns after an update to `next`.
-fn rollback_target<'a>(tables: &Tables, current: &'a Service, next: &ServiceSpec) -> &'a Arc<ServiceSpec> {
-    let is_paused = current.update_status.as_ref().is_some_and(|status| status.state == UpdateState::Paused);
-
-    match unproven_since(tables, current) {
-        // The current spec has failed. An update back to the proven one swaps the two, as a rollback does.
-        Some(proven) if is_paused && **proven != *next && has_same_access(proven, &current.spec) => proven,
-        // `docker stack deploy` writes new secrets and configs first, and then the service. A rollback must
-        // undo both.
-        Some(proven) if references::differ_in_versions_only(proven, &current.spec) => proven,
-        _ => &current.spec,
-    }
-}
-
-/// Returns whether the specs differ only in what their tasks run, and where. Any other setting may be a
-/// restriction by an admin, which the rollback of somebody else's later update must not undo.
-fn has_same_access(proven: &ServiceSpec, failed: &ServiceSpec) -> bool {
-    let mut rest =
-        ServiceSpec { update: proven.update.clone(), rollback: proven.rollback.clone(), ..failed.clone() };
-
-    let task = Arc::make_mut(&mut rest.task);
-    task.placement.clone_from(&proven.task.placement);
-    task.limits = proven.task.limits;
-    task.reservations = proven.task.reservations;
-    task.force_update = proven.task.force_update;
-
-    let earlier = &proven.task.container;
-    let container = &mut task.container;
-    container.image.clone_from(&earlier.image);
-    container.registry_auth.clone_from(&earlier.registry_auth);
-    container.command.clone_from(&earlier.command);
-    container.args.clone_from(&earlier.args);
-    container.env.clone_from(&earlier.env);
-    container.health_check.clone_from(&earlier.health_check);
-
-    rest == *proven
-}
-
-/// Returns the previous spec if the update from it has not succeeded yet.
-pub(super) fn unproven_since<'a>(tables: &Tables, service: &'a Service) -> Option<&'a Arc<ServiceSpec>> {
-    let is_unproven = match service.update_status.as_ref().map(|status| status.state) {
-        Some(state) => matches!(state, UpdateState::Updating | UpdateState::Paused),
-        None => !service.spec.mode.is_job() && is_updating(tables, service),
-    };
-    service.previous_spec.as_ref().filter(|_| is_unproven)
+    Ok(Service { job_status, ..last_good::updated(tx, current, spec) })
 }
 
 /// Checks the spec against the other objects, and gives it the ids of those that it names. `current` is the service before

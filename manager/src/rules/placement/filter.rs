@@ -173,6 +173,20 @@ pub fn lacks_only_room(requirements: &Requirements<'_>, nodes: &NodeSet<'_>, ind
     refused_by(requirements, nodes, index).is_some_and(|filter| filter > MISSING_PATH)
 }
 
+/// Explains why none of the nodes at `indexes` would fit even if it had no other tasks. `None` if one would.
+pub fn lasting_refusal(
+    requirements: &Requirements<'_>,
+    nodes: &NodeSet<'_>,
+    indexes: &[usize],
+) -> Option<Vec<String>> {
+    let may_fit = |index: &usize| match refused_by(requirements, nodes, *index) {
+        Some(filter) if filter < MISSING_PATH => false,
+        _ => nodes.info(*index).is_large_enough(requirements.spec.reservations),
+    };
+    let is_refused = !indexes.is_empty() && !indexes.iter().any(may_fit);
+    is_refused.then(|| refusal(requirements, nodes, indexes.iter().copied()).reasons)
+}
+
 /// Why none of several nodes fits.
 pub struct Refusal {
     pub cause: TaskCause,

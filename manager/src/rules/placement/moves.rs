@@ -13,6 +13,7 @@ use super::filter::{self, Requirements};
 use super::is_eligible;
 use super::missing_paths::MissingPaths;
 use super::node_set::NodeSet;
+use super::one_node;
 use super::rank::TOO_MANY_FAILURES;
 use super::spread::{Share, Spread};
 use crate::rules::availability::accepts_tasks;
@@ -34,7 +35,8 @@ pub fn plan<'a>(
     limit: usize,
 ) -> Vec<Move<'a>> {
     let spec = &service.spec.task;
-    if affinity::has_placed_volumes(view, service) || spec.network_owner.is_some() {
+    let is_on_one_node = service.member_of().is_some_and(|stack| one_node::spec_of(view, stack).is_some());
+    if affinity::has_placed_volumes(view, service) || spec.network_owner.is_some() || is_on_one_node {
         return Vec::new();
     }
     // This first look reads only the service's own tasks, and mostly finds it even.

@@ -224,6 +224,13 @@ impl<'a> NodeInfo<'a> {
         }
     }
 
+    /// Returns whether the node could make these reservations if it had no other tasks.
+    pub fn is_large_enough(&self, reservations: Resources) -> bool {
+        self.node.description.as_ref().is_none_or(|total| {
+            reservations.nano_cpus <= total.nano_cpus && reservations.memory_bytes <= total.memory_bytes
+        })
+    }
+
     /// A node that reports no memory has no limit.
     pub fn has_memory_for_task(&self) -> bool {
         self.memory_bytes == 0 || self.live_tasks < self.memory_bytes / MIN_TASK_BYTES

@@ -42,7 +42,7 @@ classes! {
         // `policy_limits` keeps what an admin has closed.
         inbound => Harmless;
         mode, update, rollback, endpoint, schedule, rebalance_on_join, at_most_one, prefer_local, dependencies,
-            autoscale => Harmless;
+            autoscale, timeout => Harmless;
     }
     Mount {
         kind, source, read_only, relabel, bind, volume

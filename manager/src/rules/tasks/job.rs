@@ -38,6 +38,20 @@ pub(crate) fn has_completed(task: &Task) -> bool {
         && (task.status.state == TaskState::Complete || task.desired == TaskState::Complete)
 }
 
+/// Returns a task of the present run that may be at work.
+pub(crate) fn working_task<'a>(view: &'a Tables, service: &Service) -> Option<&'a Task> {
+    let run = service.job_status.as_ref().filter(|run| run.state == JobState::Running)?;
+    let mut tasks = view.tasks().by_service(&service.id).map(|task| &**task);
+    tasks.find(|task| {
+        task.job_iteration == run.iteration && task.desired == TaskState::Running && may_still_run(view, task)
+    })
+}
+
+/// Returns the status of a run that the managers cut short. It blames a task whose output may tell why it took so long.
+pub(crate) fn stopped_run(view: &Tables, service: &Service, run: &JobStatus, message: String) -> JobStatus {
+    run.failed(message, working_task(view, service).map(|task| task.id.clone()))
+}
+
 pub(crate) struct Run<'a> {
     pub view: &'a Tables,
     pub service: &'a Service,

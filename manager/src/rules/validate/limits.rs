@@ -2,12 +2,16 @@
 //!
 //! The path of a field is formatted only for an error, so callers pass `format_args!`.
 
+use std::ops::RangeInclusive;
+use std::time::Duration;
+
 use std::fmt::Display;
 
 use prost::Message;
 
 use crate::error::Error;
 
+const TIMEOUTS: RangeInclusive<Duration> = Duration::from_secs(1)..=Duration::from_hours(365 * 24);
 /// The largest encoded spec. An object holds at most two specs, and an entry of the log 4 MiB.
 const MAX_SPEC_BYTES: usize = 1 << 20;
 /// The largest encoded description that a node gives of itself.
@@ -70,4 +74,12 @@ pub fn map<'a>(
 /// Truncates a text that is only shown to users.
 pub fn shorten(text: &mut String, max_bytes: usize) {
     text.truncate(text.floor_char_boundary(max_bytes));
+}
+
+/// Checks the time limit of a job or a deploy.
+pub fn timeout(field: &str, timeout: Duration) -> Result<(), Error> {
+    if TIMEOUTS.contains(&timeout) {
+        return Ok(());
+    }
+    Err(Error::invalid(field, proto::units::duration(timeout), "a time limit is between 1s and a year"))
 }

@@ -30,6 +30,7 @@ pub fn check(spec: Option<wire::ServiceSpec>) -> Result<ServiceSpec, Error> {
     service_name("spec.annotations.name", &spec.annotations.name)?;
     labels("spec.annotations", &spec.annotations)?;
     check_mode(&spec)?;
+    check_job_timeout(&spec)?;
     check_at_most_one(&spec)?;
     check_prefer_local(&spec)?;
     super::autoscale::check(&spec)?;
@@ -77,6 +78,15 @@ fn check_mode(spec: &ServiceSpec) -> Result<(), Error> {
          or deploy.mode in a stack file"
     );
     Err(Error::invalid("spec.schedule.cron", &schedule.cron, remedy))
+}
+
+fn check_job_timeout(spec: &ServiceSpec) -> Result<(), Error> {
+    let Some(timeout) = spec.timeout else { return Ok(()) };
+    if !spec.mode.is_job() {
+        let remedy = format!("only a job has a time limit, and this service is {}", spec.mode.name());
+        return Err(Error::invalid("spec.timeout", proto::units::duration(timeout), remedy));
+    }
+    limits::timeout("spec.timeout", timeout)
 }
 
 fn check_prefer_local(spec: &ServiceSpec) -> Result<(), Error> {

@@ -22,6 +22,7 @@ pub fn spec(stack: &str, spec: stack::StackSpec) -> Result<StackSpec, Error> {
     limits::size("spec", prost::Message::encoded_len(&spec), MAX_SPEC_BYTES)?;
     limits::count("spec.services", spec.services.len())?;
     limits::count("spec.networks", spec.networks.len())?;
+    limits::length("spec.directory", &spec.directory)?;
     let (mut members, mut services, mut networks) = (Members::new(stack), BTreeMap::new(), Vec::new());
     for stack::StackService { spec, has_default_restart, restarts_with } in spec.services {
         let name = name_in(spec.as_ref().and_then(|spec| spec.annotations.as_ref()));
@@ -37,7 +38,14 @@ pub fn spec(stack: &str, spec: stack::StackSpec) -> Result<StackSpec, Error> {
     }
     networks.sort_by(|a, b| a.annotations.name.cmp(&b.annotations.name));
     let storage = spec.storage.unwrap_or_default().try_into()?;
-    Ok(StackSpec { services: in_start_order(services)?, networks, storage })
+    Ok(StackSpec {
+        services: in_start_order(services)?,
+        networks,
+        storage,
+        one_node: spec.one_node,
+        home: None,
+        directory: spec.directory,
+    })
 }
 
 /// Gives each secret and config the label of the stack.

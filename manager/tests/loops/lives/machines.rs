@@ -180,7 +180,12 @@ impl Machines {
                 .collect();
             survey.reports.insert(
                 node.id.clone(),
-                Report { volumes, paths: request.paths.into_iter().map(holding).collect(), inventory },
+                Report {
+                    volumes,
+                    paths: request.paths.into_iter().map(holding).collect(),
+                    inventory,
+                    ..Report::default()
+                },
             );
         }
         survey

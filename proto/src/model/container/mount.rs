@@ -48,6 +48,11 @@ impl Mount {
         self.local_option("device").filter(|_| binds)
     }
 
+    /// Returns whether this gives the container the API of its node.
+    pub fn is_docker_socket(&self) -> bool {
+        self.kind == MountType::Bind && self.source.ends_with("/docker.sock")
+    }
+
     /// Returns whether this is a volume whose files are in the memory of its node.
     pub fn is_volume_in_memory(&self) -> bool {
         self.local_option("type") == Some("tmpfs")

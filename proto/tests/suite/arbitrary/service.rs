@@ -44,14 +44,14 @@ prop_compose! {
         rollback in boxed(update_config()),
         endpoint in value::<wire::endpoint_spec::ResolutionMode, _>(),
         ports in few(port()),
-        schedule in boxed(schedule()),
+        (schedule, timeout) in (boxed(schedule()), option::of(duration())),
         (rebalance_on_join, autoscale, routes, inbound) in (any::<bool>(), boxed(autoscale()), few(route()), policy()),
         (dependencies, volume_group) in (few(dependency()), few(id())),
         (at_most_one, prefer_local) in any::<(bool, bool)>(),
     ) -> Arc<ServiceSpec> {
         Arc::new(ServiceSpec {
             annotations, task, mode, update, rollback, endpoint, ports, schedule, rebalance_on_join, dependencies,
-            volume_group, autoscale, routes, inbound, at_most_one, prefer_local,
+            volume_group, autoscale, routes, inbound, at_most_one, prefer_local, timeout,
         })
     }
 }

@@ -1,4 +1,5 @@
 use std::sync::Arc;
+use std::time::Duration;
 
 use proptest::collection::btree_map;
 use proptest::option;
@@ -16,10 +17,11 @@ prop_compose! {
         (id, meta, data) in (id(), meta(), few(id())),
         services in few(service().boxed()),
         networks in few(network().prop_map(|network| network.spec).boxed()),
-        takes_checkpoints in any::<bool>(),
+        (takes_checkpoints, one_node) in any::<(bool, Option<bool>)>(),
+        (home, directory) in (option::of(id()), text()),
     ) -> Revision {
         let storage = StorageSpec { takes_checkpoints, ..StorageSpec::default() };
-        Revision { id, meta, spec: StackSpec { services, networks, storage }, data }
+        Revision { id, meta, spec: StackSpec { services, networks, storage, one_node, home, directory }, data }
     }
 }
 
@@ -33,8 +35,11 @@ prop_compose! {
     pub fn stack()(
         id in id(), meta in meta(), history in few(status()), rollout in rollout(),
         replaced_policies in btree_map(text(), Just(DefaultPolicy::Audit), 0..2),
+        next_ticket in option::of(1..u64::MAX),
+        previous in option::of((any::<u64>(), rollout().boxed())),
     ) -> Stack {
-        Stack { id, meta, history, rollout, replaced_policies }
+        let previous = previous.map(|(revision, rollout)| Box::new(PastRollout { revision, rollout }));
+        Stack { id, meta, history, rollout, replaced_policies, next_ticket, previous }
     }
 }
 
@@ -54,7 +59,7 @@ prop_compose! {
         (number, is_rollback, fallback) in any::<(u64, bool, Option<u64>)>(),
         state in value::<wire::rollout::State, _>(),
         (started_at, cause, warnings) in (time(), option::of(failure()), few(text())),
-        grant in option::of(grant()),
+        (grant, timeout) in (option::of(grant()), option::of((1..1000u64).prop_map(Duration::from_secs))),
         data_step in option::of(data_step()),
         steps in btree_map(text(), step(), 0..3),
         (displaced, services, networks, data) in (few(id()), few(id()), few(id()), few(id())),
@@ -62,7 +67,7 @@ prop_compose! {
         let obsolete = Obsolete { services, networks, data };
         Rollout {
             number, state, started_at, is_rollback, grant, fallback, cause, data_step, steps, displaced,
-            obsolete, warnings,
+            obsolete, warnings, timeout,
         }
     }
 }

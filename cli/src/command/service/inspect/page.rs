@@ -60,6 +60,7 @@ pub fn page(service: &Service, networks: &[Network]) -> Page {
     page.words("Allow From", spec.inbound.words());
     page.words("Allow Egress", spec.task.egress.words());
     page.optional("Network Of", spec.task.network_owner.as_ref());
+    page.optional("Timeout", spec.timeout.map(proto::units::duration));
     page.words("Depends On", spec.dependencies.iter().map(|dependency| &dependency.service));
     page.words("Placed With", &spec.volume_group);
     page.field("Endpoint Mode", if spec.endpoint == EndpointMode::Vip { "vip" } else { "dnsrr" });

@@ -1,6 +1,6 @@
-//! The options for the schedule of a job.
+//! The options for the schedule and the time limit of a job.
 
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use anyhow::{Result, anyhow, bail};
 use clap::{Args, ValueEnum};
@@ -24,6 +24,9 @@ pub struct Scheduling {
     /// Action for runs that were missed while the managers were down: run-once for all of them, or skip [default: run-once]
     #[arg(long, value_enum, ignore_case = true, value_name = "ACTION")]
     schedule_missed: Option<Missed>,
+    /// Stop and fail a run of the job that takes longer than this; 0 removes the limit
+    #[arg(long, value_name = "DURATION", value_parser = units::duration)]
+    timeout: Option<Duration>,
 }
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
@@ -41,6 +44,9 @@ enum Missed {
 
 impl Scheduling {
     pub fn apply(&self, mode: Mode, spec: &mut wire::ServiceSpec) -> Result<()> {
+        if let Some(timeout) = self.timeout {
+            spec.timeout = (!timeout.is_zero()).then(|| timeout.try_into()).transpose()?;
+        }
         match self.schedule.as_deref().map(str::trim) {
             None => {}
             Some("") => spec.schedule = None,

@@ -13,6 +13,8 @@ use flate2::write::GzEncoder;
 use indicatif::ProgressBar;
 use proto::local::InfoRequest;
 use proto::model::SwarmImage;
+use proto::stack::DeployStackRequest;
+use proto::wire::Platform;
 use translate::Build;
 
 use super::deployed::Deployed;
@@ -27,54 +29,21 @@ use crate::output::warning::note;
 
 const WITHOUT_BUILD: &str = "push the images to a registry, and deploy with --no-build";
 
-#[derive(Clone, Copy)]
-pub enum Building {
-    /// Nothing is built. An image that would be built gets the digest of its input.
-    DryRun,
-    /// `is_forced`: even if the swarm holds an image from the same input.
-    Real { is_forced: bool, is_quiet: bool },
-}
-
 /// The builds of one deploy.
-struct Builds<'a> {
+pub struct Builds<'a> {
     client: &'a Client,
     stack: &'a str,
     /// Each comes after its bases.
-    all: &'a [Build],
+    all: Vec<Build>,
     digests: BTreeMap<String, InputDigests>,
     /// The images that the swarm holds from the present input, by their names.
     current: BTreeMap<String, Held>,
+    /// The platform of each image that the swarm holds from any input.
+    platforms: BTreeMap<String, Platform>,
 }
 
 /// The names of the project's services, by the image that they name.
 pub type Users = BTreeMap<String, Vec<String>>;
-
-/// Returns the versions by the names of the images.
-pub async fn ensure(
-    client: &Client,
-    all: &[Build],
-    users: &Users,
-    deployed: &Deployed,
-    building: Building,
-) -> Result<BTreeMap<String, Held>> {
-    let digests = build::input_digests(all)?;
-    let candidates = candidates(client, all, users, deployed).await?;
-    let current = match building {
-        Building::Real { is_forced: true, .. } => BTreeMap::new(),
-        _ => plan::current(all, &digests, &candidates),
-    };
-
-    let mut builds = Builds { client, stack: &deployed.stack, all, digests, current };
-    match building {
-        _ if builds.outdated().is_empty() => {}
-        Building::DryRun => builds.pretend(&candidates)?,
-        Building::Real { is_quiet, .. } if client.manager_host().is_some() => {
-            builds.run_here(is_quiet).await?;
-        }
-        Building::Real { is_quiet, .. } => builds.run_on_daemon(is_quiet).await?,
-    }
-    Ok(builds.current)
-}
 
 async fn candidates<'a>(
     client: &Client,
@@ -101,18 +70,46 @@ async fn candidates<'a>(
 }
 
 impl<'a> Builds<'a> {
-    fn outdated(&self) -> Vec<&'a Build> {
-        self.all.iter().filter(|build| !self.current.contains_key(&build.image)).collect()
+    /// `is_forced`: all are built, even if the swarm holds an image from the same input.
+    pub(super) async fn plan(
+        client: &'a Client,
+        all: Vec<Build>,
+        users: &Users,
+        deployed: &'a Deployed,
+        is_forced: bool,
+    ) -> Result<Self> {
+        let digests = build::input_digests(&all)?;
+        let candidates = candidates(client, &all, users, deployed).await?;
+        let current = if is_forced { BTreeMap::new() } else { plan::current(&all, &digests, &candidates) };
+
+        let platforms =
+            candidates.iter().filter_map(|(image, held)| Some((*image, &held.first()?.held.platform)));
+        let platforms = platforms.map(|(image, platform)| (image.to_owned(), platform.clone())).collect();
+        Ok(Self { client, stack: &deployed.stack, all, digests, current, platforms })
     }
 
-    fn pretend(&mut self, candidates: &BTreeMap<&str, Vec<Candidate>>) -> Result<()> {
+    pub fn outdated(&self) -> Vec<Build> {
+        self.all.iter().filter(|build| !self.current.contains_key(&build.image)).cloned().collect()
+    }
+
+    /// Prepares a dry run, in which an image that would be built has the digest of its input.
+    pub fn pretend(&self, request: &mut DeployStackRequest) {
+        let mut images = self.current.clone();
         for Build { image, .. } in self.outdated() {
-            try_println!("build image {image}")?;
-            let platform =
-                candidates[&**image].first().map(|it| it.held.platform.clone()).unwrap_or_default();
-            let held = Held { image: image_name::with_digest(image, &self.digests[image].whole), platform };
-            self.current.insert(image.clone(), held);
+            let platform = self.platforms.get(&image).cloned().unwrap_or_default();
+            let held = Held { image: image_name::with_digest(&image, &self.digests[&image].whole), platform };
+            images.insert(image, held);
         }
+        assign(&images, request);
+    }
+
+    pub async fn run(mut self, request: &mut DeployStackRequest, is_quiet: bool) -> Result<()> {
+        match self.client.manager_host() {
+            _ if self.outdated().is_empty() => {}
+            Some(_) => self.run_here(is_quiet).await?,
+            None => self.run_on_daemon(is_quiet).await?,
+        }
+        assign(&self.current, request);
         Ok(())
     }
 
@@ -133,7 +130,7 @@ impl<'a> Builds<'a> {
             references.insert(image.clone(), image_name::with_digest(image, &digest));
         }
 
-        for Build { image, .. } in outdated.into_iter().rev() {
+        for Build { image, .. } in outdated.iter().rev() {
             let origin = swarm::Origin {
                 build_digest: &self.digests[image].whole,
                 built_for: self.stack,
@@ -156,7 +153,7 @@ impl<'a> Builds<'a> {
         })?;
         let platform = self.platform_of_manager().await?;
 
-        for build in with_bases(self.all, &outdated) {
+        for build in with_bases(&self.all, &outdated) {
             announce(&build.image, is_quiet);
             let built = tool.build(build, platform.as_deref(), is_quiet);
             built.with_context(|| {
@@ -164,7 +161,7 @@ impl<'a> Builds<'a> {
             })?;
         }
 
-        for Build { image, .. } in outdated.into_iter().rev() {
+        for Build { image, .. } in outdated.iter().rev() {
             let held = Box::pin(self.upload(tool, image, is_quiet)).await;
             let held = held.with_context(|| format!("cannot upload {image} (or {WITHOUT_BUILD})"))?;
             self.current.insert(image.clone(), held);
@@ -207,8 +204,18 @@ impl<'a> Builds<'a> {
     }
 }
 
+/// `images` are by the names that the project gives them.
+fn assign(images: &BTreeMap<String, Held>, request: &mut DeployStackRequest) {
+    for (_, task) in super::tasks(request) {
+        if let Some(held) = images.get(&task.container_mut().image) {
+            task.container_mut().image.clone_from(&held.image);
+            task.placement.get_or_insert_default().platforms = vec![held.platform.clone()];
+        }
+    }
+}
+
 /// Adds the bases of the `outdated` builds. A tool on this machine cannot read them from the swarm.
-fn with_bases<'a>(all: &'a [Build], outdated: &[&'a Build]) -> Vec<&'a Build> {
+fn with_bases<'a>(all: &'a [Build], outdated: &'a [Build]) -> Vec<&'a Build> {
     let mut needed = BTreeSet::from_iter(outdated.iter().map(|build| &build.image));
     for build in all.iter().rev() {
         if needed.contains(&build.image) {

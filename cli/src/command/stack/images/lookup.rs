@@ -7,6 +7,9 @@ use proto::wire::Platform;
 use crate::client::{Client, explain};
 use crate::image_name;
 
+/// The number of images whose digests are looked up at a time.
+pub const CONCURRENT_LOOKUPS: usize = 8;
+
 #[derive(Clone, Debug, PartialEq)]
 pub struct Version {
     /// The name with its digest, if that is known.

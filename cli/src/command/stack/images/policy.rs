@@ -21,3 +21,8 @@ impl PullPolicy {
         }
     }
 }
+
+/// Returns whether a service with `build` takes the image of its registry, if that has one.
+pub fn pulls_before_building(service: &Node) -> bool {
+    !matches!(service.text_of("pull_policy"), Some("build" | "never"))
+}

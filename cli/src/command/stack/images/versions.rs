@@ -7,19 +7,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use anyhow::{Result, bail};
 use futures_util::{StreamExt as _, stream};
 use proto::model::{Service, SwarmImage};
+use proto::printable;
 use proto::wire::TaskSpec;
 
 use super::deployed::{Deployed, image_of, is_version_of};
-use super::lookup::{self, Failure, Login, Version};
+use super::lookup::{self, CONCURRENT_LOOKUPS, Failure, Login, Version};
 use super::policy::PullPolicy;
 use super::pulled::Pulled;
 use crate::client::Client;
 use crate::command::image::swarm;
 use crate::command::service::image::ImageOptions;
 use crate::output::warning::warn;
-
-/// The number of images whose digests are looked up at a time.
-const CONCURRENT_LOOKUPS: usize = 8;
 
 /// A service of the project.
 pub struct Wanted<'a> {
@@ -41,12 +39,13 @@ struct Fallback {
     warning: Option<String>,
 }
 
+/// Returns the images that their registries have denied, each with the answer. The managers look for them on the nodes.
 pub async fn assign(
     client: &Client,
     options: ImageOptions,
     deployed: &Deployed,
     mut services: Vec<Wanted<'_>>,
-) -> Result<()> {
+) -> Result<BTreeMap<String, String>> {
     let logins = set_logins(options, deployed, &mut services)?;
     let mut pulled = Pulled::default();
     if services.iter().any(|service| service.policy == PullPolicy::Missing) {
@@ -73,6 +72,7 @@ pub async fn assign(
     let answers: BTreeMap<_, _> = stream::iter(lookups).buffer_unordered(CONCURRENT_LOOKUPS).collect().await;
 
     let mut warnings = BTreeSet::new();
+    let mut denied = BTreeMap::new();
     for ((service, plan), login) in services.into_iter().zip(&plans).zip(&logins) {
         let version = match plan {
             Plan::Use(version) => version.clone(),
@@ -82,6 +82,11 @@ pub async fn assign(
                     // A pulled version counts only if its registry confirms it, since a token can write that record.
                     let image = &service.task.container_mut().image;
                     let fallback = fall_back(image, deployed.user_of(&service.name, image), failure)?;
+                    if let Failure::Denied(answer) = failure
+                        && fallback.version.image == *image
+                    {
+                        denied.insert(image.clone(), printable::abridged(answer).into_owned());
+                    }
                     warnings.extend(fallback.warning);
                     fallback.version
                 }
@@ -90,7 +95,7 @@ pub async fn assign(
         apply(version, service.task);
     }
     warnings.iter().for_each(warn);
-    Ok(())
+    Ok(denied)
 }
 
 /// Adds the user's logins to the tasks, and returns the login for each service's lookup.
@@ -143,10 +148,11 @@ fn fall_back(image: &str, user: Option<&Service>, failure: &Failure) -> Result<F
         return Ok(Fallback { version: as_written(image), warning: None });
     }
     let Some(user) = user.filter(|user| image_of(user).contains('@')) else {
-        // The nodes may have the image, so even a denial is no error.
-        let warning =
-            format!("nodes may run different versions of {image}, since its digest is unknown: {failure}");
-        return Ok(Fallback { version: as_written(image), warning: Some(warning) });
+        // The managers judge a denial, since the nodes may have the image.
+        let warning = matches!(failure, Failure::Other(_)).then(|| {
+            format!("nodes may run different versions of {image}, since its digest is unknown: {failure}")
+        });
+        return Ok(Fallback { version: as_written(image), warning });
     };
 
     let name = user.name();
@@ -233,11 +239,7 @@ mod tests {
 
         assert!(fall_back("example.com/db", Some(&db), &denied).is_err());
         assert!(
-            fall_back("example.com/db", None, &denied)
-                .unwrap()
-                .warning
-                .unwrap()
-                .contains("different versions")
+            fall_back("example.com/db", None, &busy).unwrap().warning.unwrap().contains("different versions")
         );
 
         let uploaded = running(&format!("stack.invalid/shop-app:shop@sha256:{:064}", 1));

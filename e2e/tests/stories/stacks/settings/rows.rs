@@ -47,6 +47,7 @@ pub const ROWS: &[Row] = &[
     row("schedule-timezone", Job, "Europe/Berlin", "schedule"),
     row("schedule-overlap", Job, "queue", "schedule"),
     row("schedule-missed", Job, "skip", "schedule"),
+    row("timeout", Job, "5m", "timeout"),
     row("rebalance", Idle, "on-join", "rebalance"),
     row("at-most-one", Idle, "true", "at-most-one").protects(),
     row("prefer-local", Idle, "true", "prefer-local"),

@@ -150,12 +150,5 @@ fn final_status(run: &Run<'_>, now: SystemTime) -> JobStatus {
         }
     };
 
-    let failed_task = find(Progress::GivenUp).map(|slot| slot.last.id.clone());
-    JobStatus {
-        state: JobState::Failed,
-        last_failure: message.clone(),
-        message,
-        failed_task,
-        ..run.status.clone()
-    }
+    run.status.failed(message, find(Progress::GivenUp).map(|slot| slot.last.id.clone()))
 }

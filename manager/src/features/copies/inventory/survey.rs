@@ -75,6 +75,7 @@ impl Questions {
             let mut request = self.by_node.get(&node.id).cloned().unwrap_or_default();
             request.volumes.extend(self.to_all.volumes.clone());
             request.paths.extend(self.to_all.paths.clone());
+            request.images.clone_from(&self.to_all.images);
             request.paths.sort();
             request.paths.dedup();
             request.project.clone_from(&self.project);

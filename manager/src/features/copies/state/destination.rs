@@ -12,6 +12,7 @@ use crate::error::Error;
 use crate::rules::availability;
 use crate::rules::placement::filter::{self, Requirements};
 use crate::rules::placement::node_set::NodeSet;
+use crate::rules::placement::one_node;
 use crate::rules::tasks::future_task::future_task;
 use crate::rules::volumes::{affinity, listing};
 
@@ -21,7 +22,8 @@ pub fn check(view: &Tables, group: &Group, node: &Node, now: SystemTime) -> Resu
     Trial::new(view, &tasks, now).place_all(node).map_err(Error::Precondition)
 }
 
-/// The other nodes that pass the [`check`]: healthy ones first, and then those with the fewest tasks.
+/// The other nodes that pass the [`check`]: first the one to which the rest of a stack on one node has moved, then
+/// healthy ones, and then those with the fewest tasks.
 pub fn candidates<'a>(view: &'a Tables, group: &Group, now: SystemTime) -> Vec<&'a Node> {
     if check_movable(view, group).is_err() {
         return Vec::new();
@@ -31,8 +33,14 @@ pub fn candidates<'a>(view: &'a Tables, group: &Group, now: SystemTime) -> Vec<&
 
     let others = view.nodes().iter().map(|node| &**node).filter(|node| node.id != group.node);
     let mut nodes = Vec::from_iter(others.filter(|node| trial.place_all(node).is_ok()));
+    let stack = group.stack.as_ref().and_then(|stack| one_node::spec_of(view, stack.as_str()));
+    let with_data = stack.map(|spec| one_node::nodes_with_data(view, spec)).unwrap_or_default();
     nodes.sort_by_cached_key(|node| {
-        (!node.conditions().is_empty(), view.tasks().load().on_node(&node.id).live_tasks)
+        (
+            !with_data.contains(&node.id),
+            !node.conditions().is_empty(),
+            view.tasks().load().on_node(&node.id).live_tasks,
+        )
     });
     nodes
 }

@@ -151,6 +151,7 @@ impl Cloner<'_> {
             rebalance_on_join: false,
             at_most_one: false,
             prefer_local: false,
+            timeout: None,
             dependencies,
             volume_group: Vec::new(),
             autoscale: None,

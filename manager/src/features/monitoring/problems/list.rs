@@ -183,7 +183,12 @@ fn of_services_and_stacks(snapshot: &Snapshot, judged: Vec<Judged<'_>>) -> Vec<P
         }
     }
 
-    for (name, deploy) in deploys {
+    let splits = snapshot
+        .tables
+        .stacks()
+        .iter()
+        .filter_map(|stack| Some((stack.id.as_str(), stacks::judge_placement(&snapshot.tables, stack)?)));
+    for (name, deploy) in deploys.into_iter().chain(splits) {
         list.extend(Object::new("stack", name, name).in_stack(Some(name)).with([deploy]));
     }
     list

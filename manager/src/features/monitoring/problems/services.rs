@@ -7,7 +7,8 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use proto::model::{
-    JobState, JobStatus, Node, NodeCondition, RestartCondition, Service, Slot, Task, TaskState, UpdateState,
+    JobState, JobStatus, Node, NodeCondition, Overlap, RestartCondition, Rollout, RolloutState, Service,
+    Slot, Task, TaskState, UpdateState,
 };
 use proto::stats::{Condition, Count, ProblemCode, Rest, Severity};
 use raft_store::Tables;
@@ -71,11 +72,23 @@ pub(super) fn recent_rollback(view: &Tables, service: &Service, now: SystemTime)
 /// A failure counts until a run completes, so that a schedule does not end the problem with each attempt.
 fn of_job(snapshot: &Snapshot, service: &Service, job: &JobStatus) -> Condition {
     // The client of a one-off task reports its exit code.
-    if let Some(reason) = job.failure().filter(|_| service.one_off.is_none()) {
+    if let Some(reason) =
+        job.failure().filter(|_| service.one_off.is_none() && !is_superseded(snapshot, service, job))
+    {
         let name = service.name();
         let remedy = format!("{}. Run it again: `swarmctl service update --force {name}`", read_logs(name));
         let reason = cause::of_status(&snapshot.tables, reason, job.failed_task.as_ref());
         return warning(ProblemCode::JobFailed, "failed", &reason, &remedy);
+    }
+    if let Some(reason) = skipped_runs(service, job, snapshot.now) {
+        let name = service.name();
+        let remedy = match job.state {
+            JobState::Running => {
+                format!("{}. Limit its runs: `swarmctl service update --timeout 1h {name}`", read_logs(name))
+            }
+            _ => format!("Run it now: `swarmctl service update --force {name}`"),
+        };
+        return warning(ProblemCode::RunsSkipped, "runs skipped", reason, &remedy);
     }
 
     match job.state {
@@ -84,6 +97,29 @@ fn of_job(snapshot: &Snapshot, service: &Service, job: &JobStatus) -> Condition 
         JobState::Complete => resting(Rest::Completed, condition(Severity::Healthy, "completed")),
         JobState::Failed => explained(Severity::Idle, "failed", &job.message),
     }
+}
+
+/// Returns whether the failed run belongs to a deploy that a rollback or a good deploy has followed.
+fn is_superseded(snapshot: &Snapshot, service: &Service, job: &JobStatus) -> bool {
+    let stack = service.member_of().and_then(|name| snapshot.tables.stacks().by_name(name));
+    let is_later = |rollout: &Rollout| job.started_at < Some(rollout.started_at);
+    service.spec.schedule.is_none()
+        && job.state == JobState::Failed
+        && stack.is_some_and(|it| it.rollout.state == RolloutState::Deployed && is_later(&it.rollout))
+}
+
+/// Says why a time of the schedule got no run. That counts until the next run begins.
+fn skipped_runs<'a>(service: &Service, job: &'a JobStatus, now: SystemTime) -> Option<&'a str> {
+    let schedule = service.spec.schedule.as_ref().filter(|_| job.state != JobState::Failed)?;
+    if !job.message.is_empty() {
+        return Some(&job.message);
+    }
+
+    // Only one run can be queued.
+    let queued = schedule.next_after(job.scheduled_until.filter(|_| job.state == JobState::Running)?).ok()?;
+    let is_late =
+        schedule.overlap == Overlap::Queue && schedule.next_after(queued).is_ok_and(|next| next <= now);
+    is_late.then_some("scheduled runs were skipped, since the one before had not ended")
 }
 
 /// A run whose restarts have no limit never fails, however often its tasks do.

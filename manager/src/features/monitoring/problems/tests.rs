@@ -468,6 +468,8 @@ fn a_failed_deploy_of_a_revision_that_has_run_before_is_left_to_its_services() {
         history: Vec::new(),
         rollout: Rollout::new(1, RolloutState::Failed, now),
         replaced_policies: Default::default(),
+        next_ticket: None,
+        previous: None,
     };
 
     for (state, is_listed) in [(RolloutState::Failed, true), (RolloutState::Deployed, false)] {

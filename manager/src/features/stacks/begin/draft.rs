@@ -22,7 +22,8 @@ use crate::features::stacks::obsolete::{self, Names};
 use crate::features::stacks::trial::{Trial, change};
 use crate::features::stacks::volumes::{self, Premises};
 use crate::features::stacks::{
-    compare, data_step, default_policies, history, legacy, replaced_data, resources, scratch, storage,
+    compare, data_step, default_policies, history, legacy, one_node, preflight, replaced_data, resources,
+    scratch, storage,
 };
 use crate::rules::capabilities;
 use crate::rules::routes::certificate_secrets;
@@ -90,6 +91,7 @@ impl Draft {
         stack.replaced_policies = policies.replaced;
         let mut placement = volumes::Context::new(name, premises, kind);
         volumes::place(tx, &mut placement, &mut target.spec)?;
+        one_node::choose(tx, &mut placement, &mut target.spec, current.as_ref().map(|it| &it.spec))?;
         legacy::drop_needless_relabelling(tx, &mut target.spec);
         let revision = choose_revision(current.as_deref(), &target, &resources.versions);
 
@@ -113,24 +115,28 @@ impl Draft {
         if checkpoint.is_empty() && target.revert.is_none() {
             rollout.displaced.iter().for_each(|service| tx.remove(service));
         }
-        let trial = Trial::new(copy, &stack, kind, revision).run(&target.spec, &rollout.obsolete.services)?;
-        rollout.steps = trial.steps;
+        let mut trial = Trial::new(copy, &stack, kind, revision);
+        let findings = trial.run(&target.spec, &rollout.obsolete.services)?;
+        if kind == Kind::Deploy {
+            preflight::check(trial.tables(), &mut placement, &target.spec, &findings.steps)?;
+        }
+        rollout.steps = findings.steps;
 
         // Nobody reads the outcome of an automatic rollback, so its rollout keeps these warnings.
         let lost_protections =
-            [policies.warnings, storage.warnings, trial.lost_protections, regained].concat();
+            [policies.warnings, storage.warnings, findings.lost_protections, regained].concat();
         if kind == Kind::AutomaticRollback {
             rollout.warnings.extend_from_slice(&lost_protections);
         }
 
         let mut outcome = Outcome {
-            changes: [resources.changes.clone(), trial.changes].concat(),
-            warnings: [placement.warnings, trial.warnings, lost_protections].concat(),
+            changes: [resources.changes.clone(), findings.changes].concat(),
+            warnings: [placement.warnings, findings.warnings, lost_protections].concat(),
             refusals: placement.refusals,
             stack,
             is_first,
             volumes,
-            decisions: placement.decisions,
+            decisions: placement.decisions.lines(),
         };
         outcome.changes.extend(obsolete::changes(&obsolete));
         outcome.warnings.extend(resources::opened_networks(tx, &target.spec.networks));
@@ -248,12 +254,15 @@ fn new_rollout(tx: &Transaction, stack: &Stack, request: &Request, obsolete: &Me
     rollout.obsolete = obsolete::ids(obsolete);
 
     match request {
-        Request::Deploy(Options { atomic: true, .. }) => rollout.fallback = Some(fallback::last_good(stack)),
+        Request::Deploy(options) => {
+            rollout.fallback = options.atomic.then(|| fallback::last_good(stack));
+            rollout.timeout = options.timeout;
+        }
         Request::AutomaticRollback { cause, warnings, .. } => {
             rollout.cause = Some(cause.clone());
             rollout.warnings.clone_from(warnings);
         }
-        Request::Deploy(_) | Request::Rollback(_) => {}
+        Request::Rollback(_) => {}
     }
     rollout
 }

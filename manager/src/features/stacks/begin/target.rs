@@ -1,6 +1,7 @@
 //! Turns a request into the state that its stack should reach. It only reads the store.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use proto::model::{DataId, DataObject, DataSpec, DataStep, Failure, Revision, Stack, StackSpec};
 use raft_store::Tables;
@@ -21,6 +22,8 @@ pub struct Options {
     pub atomic: bool,
     /// Copies the volumes before any service changes. `None`: as the spec says.
     pub checkpoint: Option<bool>,
+    /// The deploy fails if it has not ended after this time.
+    pub timeout: Option<Duration>,
 }
 
 pub(super) struct Target {

@@ -10,7 +10,7 @@ use raft_store::Tables;
 use super::work::{StepEnd, Work};
 use crate::features::stacks::kind::Kind;
 use crate::features::stacks::steps::{Entry, Steps};
-use crate::features::stacks::{data_step, history, obsolete};
+use crate::features::stacks::{data_step, history, obsolete, queue};
 use crate::rules::tasks::convergence::{Convergence, convergence};
 
 /// An automatic rollback waits this long before it removes services, so that the client can read the output
@@ -29,11 +29,25 @@ pub(super) struct Next {
 pub(super) fn plan(view: &Tables, stack: &Stack, now: SystemTime) -> Next {
     let mut planner = Planner { view, stack, now, steps: Steps::of(view, stack), next: Next::default() };
 
-    match Phase::of(&stack.rollout) {
+    let phase = Phase::of(&stack.rollout);
+    // The migration may be working on the database that the rollback would restart.
+    let awaits_migration =
+        matches!(phase, Phase::FallingBack { .. }) && !queue::running_migrations(view, stack).is_empty();
+    if let Some(timeout) = stack.rollout.timeout
+        && (awaits_migration || matches!(phase, Phase::Copying(_) | Phase::Applying))
+    {
+        planner.add_at(stack.rollout.started_at + timeout, Work::TimeOut(timeout));
+        if !planner.next.work.is_empty() {
+            return planner.next;
+        }
+    }
+
+    match phase {
         Phase::Copying(step) => {
             planner.next.work.extend(data_step::result(view, &stack.rollout, step).map(Work::EndDataStep));
         }
         Phase::Applying => planner.plan_steps(),
+        Phase::FallingBack { .. } if awaits_migration => {}
         Phase::FallingBack { revision, cause } => {
             planner.add(Work::RollBack { revision, cause: cause.clone() });
         }

@@ -1,10 +1,13 @@
 //! The changes that advance a rollout, and how each is written to the store.
 
+use std::time::Duration;
+
 use proto::model::{
     DataStep, DataStepKind, Effect, Failure, Rollout, RolloutState, Stack, StackService, StepState,
 };
 use raft_store::Transaction;
 
+use super::time_limit;
 use crate::error::Error;
 use crate::features::stacks::data_step::{checkpoint, revert};
 use crate::features::stacks::kind::Kind;
@@ -25,6 +28,8 @@ pub(super) enum Work {
     EndStep { service: String, end: StepEnd },
     /// Replaces the rollout with an automatic rollback.
     RollBack { revision: u64, cause: Failure },
+    /// Fails whatever has not ended within this time limit.
+    TimeOut(Duration),
     /// Ends the rollout as failed.
     Fail,
     /// Removes the obsolete services.
@@ -74,6 +79,14 @@ impl Work {
                 Ok(()) => rollout_results::record_fallback(tx, &stack, *revision),
                 Err(error) => abandon_fallback(tx, stack, &error),
             },
+            Self::TimeOut(timeout) => {
+                let cause = time_limit::cause(*timeout);
+                match stack.rollout.data_step.clone() {
+                    Some(step) => fail_data_step(tx, &mut stack, step, &cause),
+                    None => time_limit::end_steps(tx, &mut stack, &cause),
+                }
+                save(tx, stack);
+            }
             Self::Fail => {
                 replaced::restore_stack(tx, stack.id.as_str());
                 history::set_state(&mut stack, RolloutState::Failed);

@@ -1,7 +1,8 @@
 //! The inputs of the decisions about a stack's data, and their messages for the user.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
+use proto::decisions::Decisions;
 use proto::model::{NodeId, ServiceSpec};
 use proto::stack::ResourceNames;
 use proto::volume::ProjectFolder;
@@ -16,7 +17,7 @@ use crate::features::stacks::kind::Kind;
 pub struct Premises {
     pub survey: Survey,
     pub folders: Vec<ProjectFolder>,
-    /// The node that has the folders which are used in place.
+    /// The node on which the client runs. It has the folders that are used in place.
     pub client_node: Option<NodeId>,
     /// The host paths that are created if no node has them.
     pub creatable_paths: BTreeSet<String>,
@@ -24,6 +25,10 @@ pub struct Premises {
     pub inactive_services: BTreeSet<String>,
     /// The networks, secrets and configs that only these services use.
     pub inactive_resources: ResourceNames,
+    /// The images that their registries have denied to the client, each with the registry's answer.
+    pub denied_images: BTreeMap<String, String>,
+    /// The client waits for the result, so it would not leave tasks waiting for a node that is yet to come.
+    pub awaits_result: bool,
     pub is_dry_run: bool,
 }
 
@@ -33,21 +38,20 @@ pub struct Context<'a> {
     pub kind: Kind,
     /// The spec describes a one-off task, so the deployed services keep their mounts.
     pub is_one_off: bool,
-    /// One line for each decision, with the way to override it.
-    pub decisions: Vec<String>,
+    pub decisions: Decisions,
     pub warnings: Vec<String>,
     /// The reasons for which a dry run would have been refused.
     pub refusals: Vec<String>,
 }
 
 impl<'a> Context<'a> {
-    pub const fn new(stack: &'a str, premises: &'a Premises, kind: Kind) -> Self {
+    pub fn new(stack: &'a str, premises: &'a Premises, kind: Kind) -> Self {
         Self {
             stack,
             premises,
             kind,
             is_one_off: false,
-            decisions: Vec::new(),
+            decisions: Decisions::default(),
             warnings: Vec::new(),
             refusals: Vec::new(),
         }
@@ -66,10 +70,6 @@ impl<'a> Context<'a> {
     pub fn key<'s>(&self, spec: &'s ServiceSpec) -> &'s str {
         let name = &spec.annotations.name;
         name.strip_prefix(self.stack).and_then(|rest| rest.strip_prefix('_')).unwrap_or(name)
-    }
-
-    pub fn decide(&mut self, subject: &str, decision: &str, alternative: &str) {
-        self.decisions.push(format!("{subject}: {decision} ({alternative})"));
     }
 
     /// Refuses because of something on a node that the user can change at any time, so a dry run continues.

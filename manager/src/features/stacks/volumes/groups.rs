@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use proto::decisions::Decision;
 use proto::model::{AFFINITY_LABEL, Mount, MountType, ServiceSpec, StackSpec, VolumeName};
 use raft_store::Tables;
 
@@ -133,6 +134,9 @@ fn announce(view: &Tables, context: &mut Context<'_>, spec: &StackSpec, group: &
     } else {
         format!("the volume label {AFFINITY_LABEL}=none gives each node its own")
     };
-    let decision = format!("always {verb} on the one node that has {}", places.join(", "));
-    context.decide(&Vec::from_iter(keys).join(", "), &decision, &alternative);
+    let one = &format!("always {verb} on the one node that has {}", places.join(", "));
+    let many = "always run on the nodes that have their data";
+    context
+        .decisions
+        .add(&Vec::from_iter(keys).join(", "), Decision { one, many, alternative: &alternative });
 }

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
 
+use proto::decisions::Decision;
 use proto::model::{
     AFFINITY_LABEL, Mount, MountType, Node, NodeId, PublishMode, Service, ServiceSpec, StackSpec, TaskState,
     Volume, VolumeKind, VolumeName, WHOLE_PROJECT, clean_path,
@@ -108,11 +109,8 @@ fn record_path(tx: &mut Transaction, context: &mut Context<'_>, path: &str, user
     nodes.extend(of_slots.iter().filter_map(|name| tx.volumes().get(name)?.node().cloned()));
     if nodes.len() > 1 || users.iter().any(|service| needs_several_nodes(service)) {
         let alternative = format!("the label {AFFINITY_LABEL}=none under deploy.labels lets them move");
-        return context.decide(
-            path,
-            "each node has its own, and each replica stays on its node",
-            &alternative,
-        );
+        let text = "each node has its own, and each replica stays on its node";
+        return context.decisions.add(path, Decision { one: text, many: text, alternative: &alternative });
     }
 
     let mut volume = new_path(context.stack, path);
@@ -178,7 +176,7 @@ fn silent_holder<'a>(
 }
 
 /// Returns `None` if no node was asked. A file server counts even if one node lacks its mount.
-pub(super) fn storage(context: &Context<'_>, path: &str) -> Option<Storage> {
+pub(in crate::features::stacks) fn storage(context: &Context<'_>, path: &str) -> Option<Storage> {
     let path = clean_path(path);
     let answers = Vec::from_iter(context.survey().path(&path).map(|(_, holding)| holding));
     let exists = answers.iter().any(|holding| holding.exists);

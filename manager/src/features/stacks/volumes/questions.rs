@@ -29,6 +29,7 @@ pub fn questions(
         takes_inventory: discovery::is_due(view, stack),
         ..Questions::default()
     };
+    questions.to_all.images.extend(premises.denied_images.keys().cloned());
     for volume in view.volumes().by_owner(stack) {
         questions.about_copy(view, volume, Question::default());
     }

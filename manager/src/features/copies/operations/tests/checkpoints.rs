@@ -15,7 +15,7 @@ use crate::features::copies::standbys::settings;
 use crate::features::stacks::{self, Options, Outcome, Premises};
 use crate::fixtures::{node_id, service};
 
-const CHECKPOINT: Options = Options { checkpoint: Some(true), prune: true, atomic: false };
+const CHECKPOINT: Options = Options { checkpoint: Some(true), prune: true, atomic: false, timeout: None };
 
 /// Each service but `web` has a volume of its own.
 fn shop(image: &str) -> StackSpec {
@@ -43,8 +43,8 @@ fn shop(image: &str) -> StackSpec {
     let storage = StorageSpec { checkpoint_keep: Some(KEEP), ..StorageSpec::default() };
     StackSpec {
         services: ["shop_db", "shop_queue", "shop_web"].map(member).into(),
-        networks: Vec::new(),
         storage,
+        ..StackSpec::default()
     }
 }
 
