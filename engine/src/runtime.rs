@@ -153,6 +153,10 @@ pub trait Runtime: Send + Sync + 'static {
     /// there is one at a time.
     async fn probe(&self, id: &str, check: &HealthCheck) -> Result<Probed, Error>;
 
+    /// Runs a hook of the container like a [`probe`](Runtime::probe), and kills it after `limit`.
+    async fn run_lifecycle_hook(&self, id: &str, hook: &ExecConfig, limit: Duration)
+    -> Result<Probed, Error>;
+
     /// Removes the container with everything that belongs to it, except its logs and named volumes. Kills it if it
     /// runs. Succeeds if there is no such container.
     async fn remove(&self, id: &str) -> Result<(), Error>;

@@ -223,7 +223,7 @@ pub fn task(number: u8, of: &Service, node: u8, networks: &[u8]) -> Task {
         log_driver: None,
         generic_resources: Default::default(),
         job_iteration: 0,
-        network_owner: None,
+        namespace_owner: None,
         swarm_image: None,
         healthy_dependencies: Vec::new(),
     }

@@ -114,6 +114,8 @@ capabilities! {
     DeployQueue = "deploy-queue", "deploys that wait for their turn";
     TimeLimits = "time-limits", "time limits of jobs and deploys";
     OneNodeStacks = "one-node-stacks", "stacks that stay on one node";
+    Namespaces = "namespaces", "shared PID and IPC namespaces";
+    Hooks = "hooks", "post_start and pre_stop";
     SeLinux = "selinux", "SELinux labels";
     PolicyEnforcement = "policy-enforcement", "enforcing network policy";
     OverlayCheck = "overlay-check", "checks of overlay traffic";

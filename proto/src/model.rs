@@ -72,8 +72,9 @@ pub use cluster::{
 pub use container::{
     AFFINITY_LABEL, AppArmorMode, BindOptions, Consistency, ContainerSpec, Device, DnsConfig,
     FILES_DIGEST_LABEL, FILES_IMAGE_LABEL, GPU_PREFIX, HealthCheck, HealthTest, HostAddress, HostEntry,
-    InvalidDevice, InvalidHostEntry, InvalidLabelOption, Mount, MountType, Privileges, Propagation, Relabel,
-    SeLinuxContext, Seccomp, SeccompMode, Spelled, TmpfsOptions, Ulimit, VolumeOptions, gpus,
+    InvalidDevice, InvalidHostEntry, InvalidLabelOption, LifecycleHook, Mount, MountType, Namespace,
+    Privileges, Propagation, Relabel, SeLinuxContext, Seccomp, SeccompMode, Spelled, TmpfsOptions, Ulimit,
+    VolumeOptions, gpus,
 };
 pub use copy_options::{CopyOptions, FreezeOptions, Hook, HooksNeedTasks};
 pub use data::{ARCHIVE_TARGET, DataKind, DataObject, DataReference, DataSpec, DataTarget, ENV_TARGET};

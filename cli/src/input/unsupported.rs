@@ -45,6 +45,16 @@ const FLAGS_OF_RUN: [(&str, &str); 14] = [
     ("-v", "--mount type=bind|volume,source=<path|name>,target=<path>"),
 ];
 
+/// Flags of `docker compose up`, and what to do instead.
+const FLAGS_OF_UP: [(&str, &str); 6] = [
+    ("--force-recreate", "use \"swarmctl stack restart\""),
+    ("--pull", "each deploy looks for the newest images, unless pull_policy says otherwise"),
+    ("--remove-orphans", "use --prune"),
+    ("--scale", "use \"swarmctl service scale\""),
+    ("--wait", "it waits unless you add --detach"),
+    ("--wait-timeout", "use --timeout"),
+];
+
 /// Commands of Docker, and what to use here. Nothing: this version does not have the feature.
 const COMMANDS: [(&str, &str); 11] = [
     ("build", ""),
@@ -106,6 +116,10 @@ fn explain_flag(path: &str, command: &Command, flag: &str) -> Option<String> {
     if path.starts_with("service ") && matches!(flag, "-i" | "--interactive") {
         return Some(format!("{path} has no {flag}: tasks have no standard input; leave it out"));
     }
+    if let Some((_, instead)) = FLAGS_OF_UP.iter().find(|(known, _)| *known == flag && path == "stack deploy")
+    {
+        return Some(format!("{path} has no {flag}: {instead}"));
+    }
     if flag.parse::<i64>().is_ok() {
         return Some(format!("{path}: a value is negative: expected 0 or more"));
     }
@@ -156,6 +170,7 @@ mod tests {
             ("service create --env-add A=1 nginx", "use --env"),
             ("service create -v /a:/b nginx", "use --mount type=bind"),
             ("service create -it nginx", "tasks have no standard input"),
+            ("stack up --remove-orphans", "use --prune"),
             ("service create --rm nginx", "use --restart-condition none"),
             ("swarm update --cert-expiry -1s", "a value is negative"),
             ("service update --name other web", "a service keeps its name"),

@@ -56,7 +56,7 @@ pub fn task(service: &Service, slot: u64, state: TaskState, exit_code: i32) -> T
         log_driver: None,
         generic_resources: Default::default(),
         job_iteration: 0,
-        network_owner: None,
+        namespace_owner: None,
         swarm_image: None,
         healthy_dependencies: Vec::new(),
     }

@@ -18,7 +18,7 @@ use crate::logs::{LogQuery, LogStream};
 use crate::owner::Owner;
 use crate::runtime::containerd::Containerd;
 use crate::runtime::{
-    ContainerConfig, ContainerState, Counters, Exit, OnExit, Resources, Runtime, Signal, Started,
+    ContainerConfig, ContainerState, Counters, ExecConfig, Exit, OnExit, Resources, Runtime, Signal, Started,
 };
 use crate::services::Bytes;
 
@@ -115,6 +115,15 @@ impl<R: Runtime + ?Sized> Containers<R> {
         let start = SystemTime::now();
         let Probed { exit_code, output } = self.runtime_for(id)?.probe(id, check).await?;
         Ok(Probe { start, end: SystemTime::now(), exit_code, output })
+    }
+
+    pub async fn run_lifecycle_hook(
+        &self,
+        id: &str,
+        hook: &ExecConfig,
+        limit: Duration,
+    ) -> Result<Probed, Error> {
+        self.runtime_for(id)?.run_lifecycle_hook(id, hook, limit).await
     }
 
     /// Shows the results of a task's health check to the users of this machine.

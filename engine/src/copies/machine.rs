@@ -8,8 +8,8 @@ use tokio_util::sync::CancellationToken;
 
 use crate::Error;
 use crate::health::Probed;
-use crate::runtime::ProcessId;
 use crate::runtime::containerd::{Barrier, Containerd, DataUser, Scope};
+use crate::runtime::{ExecConfig, ProcessId};
 use crate::volume::Volumes;
 
 #[async_trait]
@@ -70,6 +70,7 @@ impl Machine for Containerd {
         limit: Duration,
         cancel: &CancellationToken,
     ) -> Result<Probed, Error> {
-        self.probes.run(process, command, limit, cancel).await
+        let config = ExecConfig { command: command.to_vec(), ..ExecConfig::default() };
+        self.probes.run(process, &config, limit, cancel).await
     }
 }

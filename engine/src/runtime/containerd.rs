@@ -49,6 +49,7 @@ use parking_lot::Mutex;
 use proto::requests::Blob;
 use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinSet;
+use tokio_util::sync::CancellationToken;
 use tonic::Code;
 
 use super::apparmor::AppArmor;
@@ -60,7 +61,8 @@ use super::rootfs::RootFs;
 use super::selinux::SeLinux;
 use super::supervisor::Supervisor;
 use super::{
-    Config, ContainerConfig, ContainerState, Controller, Exit, OnExit, ProcessId, Runtime, Signal, Started,
+    Config, ContainerConfig, ContainerState, Controller, ExecConfig, Exit, OnExit, ProcessId, Runtime,
+    Signal, Started,
 };
 use crate::Error;
 use crate::containerd::{Client, NAMESPACE, failed, garbage, or_absent};
@@ -377,6 +379,16 @@ impl Runtime for Containerd {
 
     async fn probe(&self, id: &str, check: &HealthCheck) -> Result<Probed, Error> {
         self.probes.run_probe(id, check).await
+    }
+
+    async fn run_lifecycle_hook(
+        &self,
+        id: &str,
+        hook: &ExecConfig,
+        limit: Duration,
+    ) -> Result<Probed, Error> {
+        let process = ProcessId { container: id, exec: "lifecycle-hook" };
+        self.probes.run(process, hook, limit, &CancellationToken::new()).await
     }
 
     async fn remove(&self, id: &str) -> Result<(), Error> {

@@ -12,7 +12,9 @@ use parking_lot::{Mutex, MutexGuard};
 use proto::requests::Blob;
 use tokio::sync::watch;
 
-use super::{ContainerConfig, ContainerState, Controller, Exit, OnExit, Runtime, Signal, Started, Status};
+use super::{
+    ContainerConfig, ContainerState, Controller, ExecConfig, Exit, OnExit, Runtime, Signal, Started, Status,
+};
 use crate::Error;
 use crate::health::{HealthCheck, HealthSettings, Probed};
 use crate::image::{PullPhase, PullProgress, RegistryAuth, ResolvedImage};
@@ -30,6 +32,7 @@ pub enum Call {
     Kill,
     Stop,
     Probe,
+    Hook,
     Remove,
     List,
 }
@@ -354,6 +357,12 @@ impl Runtime for Fake {
             }
         })
         .await
+    }
+
+    /// The hook `false` fails.
+    async fn run_lifecycle_hook(&self, id: &str, hook: &ExecConfig, _: Duration) -> Result<Probed, Error> {
+        let probed = Probed { exit_code: Some((hook.command == ["false"]).into()), output: String::new() };
+        self.act(Call::Hook, id, |_| Ok(probed)).await
     }
 
     async fn remove(&self, id: &str) -> Result<(), Error> {

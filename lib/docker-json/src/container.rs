@@ -44,6 +44,8 @@ pub fn inspect(spec: &ContainerSpec) -> json::ContainerSpec {
         image, labels, command, args, env, dir, user, groups, init, tty, open_stdin, stop_signal, stop_grace_period,
         health_check, hostname, hosts, dns, read_only, mounts, privileges, capability_add, capability_drop, sysctls, ulimits,
         oom_score_adj, data_references: _,
+        // Docker has these only for the containers of Compose.
+        pid: _, ipc: _, post_start: _, pre_stop: _,
         // Docker has the limit among the resources, and `labels` shows the settings that Docker lacks.
         pids_limit: _, privileged: _, devices: _,
         // A login is never shown.

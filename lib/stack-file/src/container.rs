@@ -3,8 +3,8 @@
 use std::hash::{DefaultHasher, Hasher as _};
 
 use proto::model::{
-    AppArmorMode, ContainerSpec, DataKind, DataReference, DnsConfig, HealthCheck, Privileges, SeLinuxContext,
-    Seccomp, SeccompMode, Ulimit,
+    AppArmorMode, ContainerSpec, DataKind, DataReference, DnsConfig, HealthCheck, LifecycleHook, Namespace,
+    Privileges, SeLinuxContext, Seccomp, SeccompMode, Ulimit,
 };
 use serde_json::{Value, json};
 
@@ -17,7 +17,7 @@ pub fn write(container: &ContainerSpec, declarations: &mut Declarations<'_>) -> 
     let ContainerSpec {
         image, labels, command, args, env, dir, user, groups, init, tty, open_stdin, stop_signal, stop_grace_period,
         health_check, hostname, hosts, dns, read_only, mounts, data_references, privileges, capability_add,
-        capability_drop, sysctls, ulimits, oom_score_adj,
+        capability_drop, sysctls, ulimits, oom_score_adj, pid, ipc, post_start, pre_stop,
         // These are under `x-swarmd` and `deploy`.
         privileged: _, devices: _, pids_limit: _,
         registry_auth: _,
@@ -37,6 +37,8 @@ pub fn write(container: &ContainerSpec, declarations: &mut Declarations<'_>) -> 
         "stop_signal": stop_signal.as_ref().map(|signal| signal.text()),
         "stop_grace_period": duration(stop_grace_period),
         "healthcheck": health_check.as_deref().map(healthcheck),
+        "post_start": Value::from_iter(post_start.iter().map(hook)),
+        "pre_stop": Value::from_iter(pre_stop.iter().map(hook)),
     });
     let confinement = json!({
         "user": user,
@@ -48,6 +50,8 @@ pub fn write(container: &ContainerSpec, declarations: &mut Declarations<'_>) -> 
         "sysctls": sysctls,
         "ulimits": Value::from_iter(ulimits.iter().map(ulimit)),
         "oom_score_adj": if_set(oom_score_adj),
+        "pid": namespace(pid, declarations),
+        "ipc": namespace(ipc, declarations),
     });
     let names = json!({
         "hostname": hostname,
@@ -77,6 +81,23 @@ fn extra_hosts(line: &str) -> impl Iterator<Item = String> {
     let mut words = line.split_whitespace();
     let address = words.next().unwrap_or_default();
     words.map(move |name| format!("{name}={address}"))
+}
+
+fn hook(LifecycleHook { command, env, dir, user, privileged }: &LifecycleHook) -> Value {
+    filled(json!({
+        "command": command,
+        "environment": Value::from_iter(env.iter().map(|entry| variable(entry))),
+        "working_dir": dir,
+        "user": user,
+        "privileged": if_set(privileged),
+    }))
+}
+
+fn namespace(namespace: &Namespace, declarations: &Declarations<'_>) -> String {
+    match namespace.service() {
+        Some(owner) => Namespace::Service(declarations.short_name(owner).to_string()).to_string(),
+        None => namespace.to_string(),
+    }
 }
 
 fn healthcheck(check: &HealthCheck) -> Value {

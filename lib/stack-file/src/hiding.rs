@@ -20,6 +20,7 @@ pub fn hide(file: &mut Value, earlier: &Value) {
 fn hide_below(path: &[&str], value: &mut Value, earlier: &Value) {
     match path {
         ["services", _, "environment", _]
+        | ["services", _, "post_start" | "pre_stop", .., "environment", _]
         | ["services", _, "logging", "options", _]
         | ["volumes", _, "driver_opts", _]
         | ["volumes", _, "x-swarmd", "before-copy" | "after-copy"] => {

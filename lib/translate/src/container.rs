@@ -7,7 +7,7 @@ use proto::model::{
     Seccomp, SeccompMode, Spelled, Ulimit,
 };
 
-use super::{Context, Result, amount, is_set, names, parse, parsed};
+use super::{Context, Result, amount, hooks, is_set, names, namespaces, parse, parsed};
 
 pub(super) fn spec(context: &mut Context<'_>, key: &str, service: &Node) -> Result<ContainerSpec> {
     let text = |key| service.text_of(key).unwrap_or_default().to_owned();
@@ -45,6 +45,10 @@ pub(super) fn spec(context: &mut Context<'_>, key: &str, service: &Node) -> Resu
         ulimits: service.entries("ulimits").map(ulimit).collect(),
         pids_limit: pids.and_then(Node::integer).unwrap_or_default(),
         oom_score_adj: service.integer_of("oom_score_adj").unwrap_or_default(),
+        pid: namespaces::pid(context, service)?,
+        ipc: namespaces::ipc(context, key, service)?,
+        post_start: hooks::in_container(service, "post_start")?,
+        pre_stop: hooks::in_container(service, "pre_stop")?,
         mounts: Vec::new(),
         data_references: Vec::new(),
         registry_auth: None,
@@ -62,7 +66,7 @@ fn entrypoint(service: &Node) -> Vec<String> {
 }
 
 /// A swarm fills in placeholders such as `{{.Task.Slot}}`. Any other template is meant for the program.
-fn escape_braces(entry: String) -> String {
+pub(super) fn escape_braces(entry: String) -> String {
     let example = Example { service: &Annotations::default(), is_global: false };
     let is_for_swarm = || {
         let (_, errors) =

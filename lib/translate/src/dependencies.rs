@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, VecDeque};
 use compose::Node;
 use proto::model::{Condition, Dependency};
 
-use super::networks::namespace_owner;
+use super::namespaces::any_owner;
 use super::{Context, is_set};
 
 pub(super) struct Dependencies<'a> {
@@ -46,9 +46,9 @@ impl<'a> Dependencies<'a> {
         found.into_values().collect()
     }
 
-    /// A task that shares the network of another one is replaced with it in any case.
+    /// A task that shares a namespace of another one is replaced with it in any case.
     pub fn restarts_with(&self, context: &Context<'_>, service: &Node) -> Vec<String> {
-        let owner = namespace_owner(self.root, service);
+        let owner = any_owner(self.root, service);
         let restarting = service.entries("depends_on").filter(|(key, node)| {
             is_set(node, "restart")
                 && Some(key.as_str()) != owner
@@ -71,8 +71,8 @@ impl<'a> Dependencies<'a> {
                 };
                 (key.as_str(), condition, node.bool_of("required") == Some(false))
             });
-        // Compose lists the owner only if `network_mode` names it as a service.
-        let owner = service.and_then(|service| namespace_owner(root, service));
+        // Compose lists the owner only if the project names it as a service.
+        let owner = service.and_then(|service| any_owner(root, service));
         listed.chain(owner.map(|key| (key, Condition::Started, false)))
     }
 }

@@ -41,6 +41,16 @@ pub(super) const KEYS: &[(&str, &str, Support)] = &[
         "network_mode",
         Works("`host`, `none`, `bridge`, `service:<name>` or `container:<container_name>`."),
     ),
+    ("services.", "ipc pid", Works("A task can share the namespaces of only one service.")),
+    (
+        "services.",
+        "pre_start",
+        Works(
+            "Each step becomes a job that runs once for each revision. `per_replica` needs a single replica.",
+        ),
+    ),
+    ("services.", "post_start", Works("The task fails if a hook fails, or if all take over ten minutes.")),
+    ("services.", "pre_stop", Works("The hooks get a `stop_grace_period` of their own.")),
     ("services.", "networks ports volumes", Works("")),
     (
         "services.",
@@ -107,14 +117,9 @@ pub(super) const KEYS: &[(&str, &str, Support)] = &[
          networks.mac_address",
         Warned("the swarm sets up the interfaces of tasks"),
     ),
-    ("services.", "cgroup ipc pid uts", Refused("a task shares only its network namespace")),
+    ("services.", "cgroup uts", Refused("a task shares only its network, PID and IPC namespaces")),
     ("services.", "credential_spec isolation", Refused("it is only for Windows")),
     ("services.", "device_cgroup_rules", Refused("name the devices in \"devices\"")),
-    (
-        "services.",
-        "post_start pre_start pre_stop",
-        Refused("tasks have no hooks; use the entrypoint, or a service in depends_on"),
-    ),
     ("services.", "runtime", Refused("each node has one runtime; for GPUs, use \"gpus\"")),
     ("services.", "use_api_socket", Refused("mount /run/swarmd/docker.sock instead")),
     ("services.", "volumes.image", Refused("tasks cannot mount images")),
@@ -124,7 +129,7 @@ pub(super) const KEYS: &[(&str, &str, Support)] = &[
 ];
 
 /// Values of refused keys that ask for what every task has anyway.
-const DEFAULTS: [(&str, &str); 2] = [("services.ipc", "private"), ("services.isolation", "default")];
+const DEFAULTS: [(&str, &str); 1] = [("services.isolation", "default")];
 
 pub(super) fn paths(row: &(&'static str, &'static str, Support)) -> impl Iterator<Item = String> {
     row.1.split_whitespace().map(|end| format!("{}{end}", row.0))

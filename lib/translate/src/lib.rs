@@ -14,9 +14,11 @@ mod extension;
 mod folders;
 #[cfg(any(test, feature = "fuzzing"))]
 pub mod fuzzing;
+mod hooks;
 mod keys;
 mod mounts;
 mod names;
+mod namespaces;
 mod networks;
 mod one_service;
 mod own_settings;
@@ -55,6 +57,8 @@ type Result<T> = std::result::Result<T, Diagnostic>;
 
 pub struct Translation {
     pub request: DeployStackRequest,
+    /// The key in the project from which each service comes, by the name of the service.
+    pub keys: BTreeMap<String, String>,
     /// Each comes after its bases.
     pub builds: Vec<Build>,
     pub large_folders: Vec<LargeFolder>,
@@ -95,12 +99,18 @@ pub fn translate(
     let networks = networks::specs(&mut context)?;
     let files = ProjectFiles::read(&mut context, folders)?;
     let (links, dependencies) = (Links::of(root), Dependencies::of(root));
-    let mut services = BTreeMap::new();
+    let mut services = Vec::new();
+    let mut keys = BTreeMap::new();
     for (key, node) in root.entries("services") {
         let service = Service { key, node, name: context.service_name(key) };
-        let mut service = service.translate(&mut context, &files, &links, &dependencies)?;
-        affinity::declare(&mut context, key, &mut service.spec);
-        services.insert(key.as_str(), service);
+        let mut main = service.translate(&mut context, &files, &links, &dependencies)?;
+        affinity::declare(&mut context, key, &mut main.spec);
+
+        let jobs = hooks::pre_start_jobs(&mut context, &service, &mut main.spec)?;
+        for translated in jobs.into_iter().chain([main]) {
+            keys.insert(translated.name().to_owned(), key.clone());
+            services.push(translated);
+        }
     }
     for (key, conversion) in traefik::convert(project, traefik::Setup::default()) {
         let decision = Decision {
@@ -117,7 +127,7 @@ pub fn translate(
     let request = DeployStackRequest {
         name: stack.into(),
         spec: Some(stack::StackSpec {
-            services: services.values().map(Into::into).collect(),
+            services: services.iter().map(Into::into).collect(),
             networks: networks.iter().map(Into::into).collect(),
             storage: storage::spec(root)?.to_wire(),
             one_node: extension::of_stack(root)?.one_node,
@@ -131,7 +141,7 @@ pub fn translate(
         inactive_resources: Some(names::inactive_resources(project)),
         ..DeployStackRequest::default()
     };
-    Ok(Translation { request, builds, large_folders, decisions: context.decisions })
+    Ok(Translation { request, keys, builds, large_folders, decisions: context.decisions })
 }
 
 /// Returns whether the project mounts a relative path or one in its directory, so that its translation depends on [`Folders`].

@@ -10,7 +10,7 @@ use proto::model::{
     POLICY_OPTION, PortConfig, Protocol, PublishMode, TaskSpec, parse_address_or_subnet,
 };
 
-use super::{Context, Result, Service, choice, extension, is_set, parse, parsed};
+use super::{Context, Result, Service, choice, extension, is_set, namespaces, parse, parsed};
 
 /// Tells the managers that the project itself says `attachable: false`, so that they close a network that is open.
 const CLOSED_LABEL: &str = "swarmd.closed";
@@ -118,19 +118,6 @@ impl<'a> Links<'a> {
     }
 }
 
-/// Returns the key of the service whose network namespace `service` joins.
-pub(super) fn namespace_owner<'a>(root: &'a Node, service: &'a Node) -> Option<&'a str> {
-    match service.text_of("network_mode")?.split_once(':')? {
-        ("service", key) => Some(key),
-        ("container", name) => {
-            let owner =
-                root.entries("services").find(|(_, other)| other.text_of("container_name") == Some(name));
-            owner.map(|(key, _)| key.as_str())
-        }
-        _ => None,
-    }
-}
-
 pub(super) fn attach<'a>(
     context: &mut Context<'a>,
     service: &Service<'a>,
@@ -139,7 +126,7 @@ pub(super) fn attach<'a>(
 ) -> Result<()> {
     if let Some((place, mode)) = service.node.get("network_mode").zip(service.node.text_of("network_mode")) {
         task.network_mode = NetworkMode::of_network(mode);
-        if let Some(owner) = namespace_owner(context.root(), service.node) {
+        if let Some(owner) = namespaces::owner(context.root(), service.node, "network_mode") {
             (task.network_mode, task.network_owner) = (NetworkMode::None, Some(context.service_name(owner)));
             let decision = Decision {
                 one: &format!("runs beside the first task of {owner}, and is replaced with it"),

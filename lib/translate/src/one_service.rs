@@ -15,6 +15,10 @@ impl Translation {
 
         let services = &mut spec.services;
         services.retain(|it| it.spec.iter().flat_map(|spec| &spec.annotations).any(|own| own.name == name));
+        // The jobs of its `pre_start` steps are not deployed either.
+        for spec in services.iter_mut().filter_map(|service| service.spec.as_mut()) {
+            spec.dependencies.retain(|it| self.keys.get(&it.service) != self.keys.get(name));
+        }
 
         let mut images = BTreeSet::new();
         let mut folders = BTreeSet::new();

@@ -29,7 +29,8 @@ pub(super) fn mounts<'a>(
     while let Some((key, service, read_only)) = unread.pop_front() {
         for node in service.items("volumes") {
             let target = node.text_of("target").unwrap_or_default();
-            let is_shared = is_unnamed(node) && has_one_task(service) && has_heirs(context.root(), key);
+            let is_wanted = || has_heirs(context.root(), key) || !service.items("pre_start").is_empty();
+            let is_shared = is_unnamed(node) && has_one_task(service) && is_wanted();
             let slot =
                 || SlotMount { service: context.service_name(key), slot: Slot(1), path: target.into() };
 

@@ -1,14 +1,14 @@
 //! Chooses a node for every task that waits for one.
 //!
 //! [`crate::rules::placement`] decides which nodes fit and which of them is best. Tasks of global services and of a
-//! rebalance already have their node, and others go to that of their `volumes` or their `network_owner`: for them only the
+//! rebalance already have their node, and others go to that of their `volumes` or their `namespace_owner`: for them only the
 //! filters are checked. A task that fits on no node stays PENDING and says why; it is planned again when a node, a task or
 //! a placement changes, or when a missing path is tried again.
 //!
 //! Invariant: a task that the plan has placed counts for the rest of the plan, so no node is promised more than it has.
 //! Only a task and its `predecessor`, which never run together, may be promised the same room.
 
-mod network_owner;
+mod namespace_owner;
 mod plan;
 mod slot_runs;
 mod volumes;
@@ -54,7 +54,7 @@ impl Reconciler for Scheduler {
     fn affected(&self, change: &Change, view: &Tables) -> Vec<()> {
         match change.object() {
             Object::Node(_) if node_matters(change) => vec![()],
-            Object::Task(_) if task_matters(change) || network_owner::has_started(change, view) => vec![()],
+            Object::Task(_) if task_matters(change) || namespace_owner::has_started(change, view) => vec![()],
             Object::Volume(_) if change.before.is_some() => vec![()],
             Object::VolumeOperation(_) => vec![()],
             Object::Cluster(cluster) if cluster.recovery.is_some() => vec![()],
@@ -76,14 +76,15 @@ impl Reconciler for Scheduler {
                 if !accepts(tx.base(), &node, &task) {
                     return;
                 }
-                let owner =
-                    network_owner::of(tx.base(), &task).filter(|owner| owner.node.as_ref() == Some(&node.id));
+                let owner = namespace_owner::of(tx.base(), &task)
+                    .filter(|owner| owner.node.as_ref() == Some(&node.id));
                 let owner = owner.map(|owner| owner.id.clone());
-                if owner.is_some() != task.spec.network_owner.is_some() || !volumes::record(tx, &task, &node)
+                if owner.is_some() != task.spec.namespace_owner().is_some()
+                    || !volumes::record(tx, &task, &node)
                 {
                     return;
                 }
-                task.network_owner = owner;
+                task.namespace_owner = owner;
                 task.node = Some(node.id.clone());
                 task.generic_resources.clone_from(generic_resources);
                 let configs = task.endpoint.iter_mut().flat_map(|endpoint| &mut endpoint.ports);

@@ -9,7 +9,7 @@ use raft_store::{Commit, Object, Tables};
 
 use crate::infra::reconcile::{LeaderContext, versions};
 use crate::rules::placement;
-use crate::rules::tasks::slot::{self, has_lost_network};
+use crate::rules::tasks::slot::{self, has_lost_namespace};
 use crate::rules::volumes::{affinity, holds};
 
 /// A large service must not flood the journal.
@@ -109,8 +109,8 @@ fn why_placed(view: &Tables, service: &Service, task: &Task) -> String {
     if service.spec.mode.is_global() {
         return "its service runs on every suitable node".into();
     }
-    if task.network_owner.is_some() {
-        return "it shares the network of a task there".into();
+    if task.namespace_owner.is_some() {
+        return "it shares a namespace of a task there".into();
     }
 
     let is_older = |claim: &affinity::Claim| {
@@ -131,7 +131,7 @@ fn why_stopped(view: &Tables, service: &Service, task: &Task) -> String {
         "its stack was stopped"
     } else if let Some(reason) = unfit_node(view, task) {
         reason
-    } else if has_lost_network(view, task) {
+    } else if has_lost_namespace(view, task) {
         "the task whose network it shares has ended"
     } else if !slot::is_up_to_date(service, task) {
         "its service was updated"

@@ -149,7 +149,7 @@ async fn build(given: &Given) -> World {
                 log_driver: None,
                 generic_resources: Default::default(),
                 job_iteration: 0,
-                network_owner: None,
+                namespace_owner: None,
                 swarm_image: None,
                 healthy_dependencies: Vec::new(),
             })

@@ -8,7 +8,7 @@ mod references;
 
 use super::Error;
 use super::scalar::{boxed, duration, duration_out, each, parse, parse_optional};
-use crate::model::{ContainerSpec, DnsConfig, HealthCheck, HealthTest, Sensitive, Ulimit};
+use crate::model::{ContainerSpec, DnsConfig, HealthCheck, HealthTest, LifecycleHook, Sensitive, Ulimit};
 use crate::wire::{self, container_spec};
 
 const SIGNAL: &str = "a signal such as SIGTERM or 15";
@@ -62,6 +62,10 @@ impl TryFrom<wire::ContainerSpec> for ContainerSpec {
             ulimits: spec.ulimits.into_iter().map(Into::into).collect(),
             pids_limit: spec.pids_limit,
             oom_score_adj: spec.oom_score_adj,
+            pid: parse("pid", &spec.pid, "host or service:<name>")?,
+            ipc: parse("ipc", &spec.ipc, "private, shareable, none, host or service:<name>")?,
+            post_start: spec.post_start.into_iter().map(Into::into).collect(),
+            pre_stop: spec.pre_stop.into_iter().map(Into::into).collect(),
         })
     }
 }
@@ -103,7 +107,24 @@ impl From<&ContainerSpec> for wire::ContainerSpec {
             pids_limit: spec.pids_limit,
             oom_score_adj: spec.oom_score_adj,
             isolation: container_spec::Isolation::IsolationDefault.into(),
+            pid: spec.pid.to_string(),
+            ipc: spec.ipc.to_string(),
+            post_start: spec.post_start.iter().map(Into::into).collect(),
+            pre_stop: spec.pre_stop.iter().map(Into::into).collect(),
         }
+    }
+}
+
+impl From<wire::LifecycleHook> for LifecycleHook {
+    fn from(wire::LifecycleHook { command, env, dir, user, privileged }: wire::LifecycleHook) -> Self {
+        Self { command, env, dir, user, privileged }
+    }
+}
+
+impl From<&LifecycleHook> for wire::LifecycleHook {
+    fn from(hook: &LifecycleHook) -> Self {
+        let LifecycleHook { command, env, dir, user, privileged } = hook.clone();
+        Self { command, env, dir, user, privileged }
     }
 }
 

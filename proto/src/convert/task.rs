@@ -44,7 +44,7 @@ impl Task {
             endpoint: task.endpoint.map(Endpoint::try_from).transpose().within("endpoint")?,
             log_driver: task.log_driver.map(Into::into),
             job_iteration: version_in(task.job_iteration),
-            network_owner: optional_id(task.network_owner_id),
+            namespace_owner: optional_id(task.network_owner_id),
             swarm_image: optional_id(task.swarm_image_digest),
             healthy_dependencies: task.healthy_dependency_ids.into_iter().map(Into::into).collect(),
             generic_resources: each(
@@ -84,7 +84,7 @@ impl wire::Task {
             job_iteration: version_out(task.job_iteration).filter(|_| task.job_iteration > 0),
             healthy_dependency_ids: task.healthy_dependencies.iter().map(ToString::to_string).collect(),
             swarm_image_digest: task.swarm_image.as_ref().map(ToString::to_string).unwrap_or_default(),
-            network_owner_id: task.network_owner.as_ref().map(ToString::to_string).unwrap_or_default(),
+            network_owner_id: task.namespace_owner.as_ref().map(ToString::to_string).unwrap_or_default(),
             assigned_generic_resources: task.generic_resources.iter().map(Into::into).collect(),
         }
     }

@@ -15,6 +15,7 @@ mod device;
 mod health_check;
 mod host_entry;
 mod mount;
+mod namespace;
 mod privileges;
 mod selinux;
 mod spec;
@@ -27,7 +28,8 @@ pub use mount::{
     AFFINITY_LABEL, BindOptions, Consistency, FILES_DIGEST_LABEL, FILES_IMAGE_LABEL, Mount, MountType,
     Propagation, TmpfsOptions, VolumeOptions,
 };
+pub use namespace::Namespace;
 pub use privileges::{AppArmorMode, Privileges, Seccomp, SeccompMode};
 pub use selinux::{InvalidLabelOption, Relabel, SeLinuxContext};
-pub use spec::{ContainerSpec, DnsConfig, Ulimit};
+pub use spec::{ContainerSpec, DnsConfig, LifecycleHook, Ulimit};
 pub use spelled::Spelled;

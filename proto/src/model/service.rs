@@ -265,6 +265,15 @@ pub struct TaskSpec {
 }
 
 impl TaskSpec {
+    /// The service whose network, PID or IPC namespace the task joins. A valid spec names only one.
+    pub fn namespace_owner(&self) -> Option<&String> {
+        self.namespace_owners().next()
+    }
+
+    pub fn namespace_owners(&self) -> impl Iterator<Item = &String> {
+        self.network_owner.iter().chain(self.container.pid.service()).chain(self.container.ipc.service())
+    }
+
     pub fn has_volume_of_plugin(&self) -> bool {
         let mut drivers = self.container.mounts.iter().filter_map(Mount::volume_driver);
         drivers.any(|driver| !matches!(driver.name.as_str(), "" | "local"))

@@ -36,8 +36,8 @@ pub struct Task {
     pub job_iteration: u64,
     /// Set by the scheduler, for the reservations of the spec.
     pub generic_resources: Vec<GenericResource>,
-    /// The task whose network namespace this one joins. Set by the scheduler.
-    pub network_owner: Option<TaskId>,
+    /// The task whose namespaces this one joins. Set by the scheduler.
+    pub namespace_owner: Option<TaskId>,
     /// Set if the swarm holds the image, so that no registry is asked for it.
     pub swarm_image: Option<ImageDigest>,
     /// The services on its overlay networks that had to be healthy first. Its node must reach them before it starts.

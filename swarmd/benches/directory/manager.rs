@@ -270,7 +270,7 @@ fn task(id: &str, address: usize, node: usize, of: usize) -> Task {
         log_driver: None,
         generic_resources: Default::default(),
         job_iteration: 0,
-        network_owner: None,
+        namespace_owner: None,
         swarm_image: None,
         healthy_dependencies: Vec::new(),
     }

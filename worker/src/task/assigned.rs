@@ -22,7 +22,19 @@ impl AssignedTask {
 
     /// Returns whether the task has a network namespace of its own.
     pub fn has_sandbox(&self) -> bool {
-        self.task.spec.network_mode != NetworkMode::Host && self.task.network_owner.is_none()
+        self.task.spec.network_mode != NetworkMode::Host && self.network_owner().is_none()
+    }
+
+    /// The task whose network namespace this one joins.
+    pub fn network_owner(&self) -> Option<&TaskId> {
+        self.task.namespace_owner.as_ref().filter(|_| self.task.spec.network_owner.is_some())
+    }
+
+    /// The task whose PID or IPC namespace this one joins.
+    pub fn process_owner(&self) -> Option<&TaskId> {
+        let container = &self.task.spec.container;
+        let joins = container.pid.service().or(container.ipc.service()).is_some();
+        self.task.namespace_owner.as_ref().filter(|_| joins)
     }
 
     /// Returns whether the task is on no network but reaches the outside. Its host name then stands for the address that it has for this.
@@ -40,9 +52,11 @@ impl AssignedTask {
         Goal::new(self.task.desired, self.task.status.state)
     }
 
-    /// Returns whether the task needs something that its predecessor holds until it has stopped.
+    /// Returns whether the task needs something that its predecessor holds until it has stopped, or a
+    /// process that may have ended by then.
     pub fn has_exclusive_resources(&self) -> bool {
         !self.network.host_ports.is_empty()
+            || self.process_owner().is_some()
             || self.task.spec.has_volume_of_plugin()
             || self.network.attachments.iter().any(|attachment| !attachment.network.is_overlay())
     }

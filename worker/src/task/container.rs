@@ -10,11 +10,12 @@ mod privileges;
 use std::collections::BTreeMap;
 
 use engine::health::HealthSettings;
-use engine::runtime::{ContainerConfig, Resources, Ulimit};
+use engine::runtime::{ContainerConfig, Resources, SharedMemory, Ulimit};
 use proto::log_driver;
 use proto::model::template::{self, Context};
 use proto::model::{
-    ContainerSpec, Driver, GenericResource, HOST_GATEWAY, HealthCheck, ONE_OFF_LABEL, Task, TaskSpec,
+    ContainerSpec, Driver, GenericResource, HOST_GATEWAY, HealthCheck, Namespace, ONE_OFF_LABEL, Task,
+    TaskSpec,
 };
 
 pub use data::add_data;
@@ -54,7 +55,9 @@ pub fn config(assigned: &AssignedTask, node: &NodeInfo, netns: Netns) -> Result<
     let ContainerSpec {
         image, command, args, env, dir, user, groups, init, tty, open_stdin, stop_signal, stop_grace_period, health_check,
         hostname, read_only, mounts, privileged, privileges, devices, capability_add, capability_drop, sysctls, ulimits,
-        oom_score_adj, labels,
+        oom_score_adj, labels, pid, ipc,
+        // The runner executes these.
+        post_start: _, pre_stop: _,
         // See `network`, `resources` and `data`. The login is only for the pull.
         hosts: _, dns: _, pids_limit: _, data_references: _, registry_auth: _,
     } = spec;
@@ -100,6 +103,13 @@ pub fn config(assigned: &AssignedTask, node: &NodeInfo, netns: Netns) -> Result<
             .collect(),
         oom_score_adj: i32::try_from(oom_score_adj).ok().filter(|score| *score != 0),
         hostname,
+        host_pid: pid == Namespace::Host,
+        host_ipc: ipc == Namespace::Host,
+        shared_memory: match ipc {
+            Namespace::Shareable => SharedMemory::Shareable,
+            Namespace::None => SharedMemory::Absent,
+            Namespace::Private | Namespace::Host | Namespace::Service(_) => SharedMemory::Private,
+        },
         ..ContainerConfig::default()
     };
     network::apply(&mut config, assigned, node, netns)?;

@@ -9,6 +9,7 @@ mod dependencies;
 mod files;
 mod gate;
 mod health;
+mod hooks;
 mod prepare;
 mod restart;
 mod status;
@@ -130,7 +131,11 @@ impl Runner {
                 TaskAction::Report(state) => self.report(state).await,
                 TaskAction::Prepare => self.prepare().await,
                 TaskAction::Start => self.start().await,
-                TaskAction::ReadHealthCheck => self.read_health_check().await,
+                TaskAction::ReadHealthCheck => {
+                    if self.run_post_start().await.is_continue() {
+                        self.read_health_check().await;
+                    }
+                }
                 TaskAction::Watch => self.watch().await,
                 TaskAction::Wait if self.progress.state.is_terminal() => {
                     if self.context.shutdown.run_until_cancelled(self.until_goal_changes()).await.is_none() {
@@ -250,7 +255,8 @@ impl Runner {
         loop {
             match self.context.containers.start(self.id().as_str()).await {
                 Ok(started) => {
-                    let health = if started.is_checked { unknown } else { ContainerHealth::Healthy };
+                    let is_ready = !started.is_checked && !self.has_post_start();
+                    let health = if is_ready { ContainerHealth::Healthy } else { unknown };
                     return Ok((Container::Running { pid: started.pid }, health));
                 }
                 Err(engine::Error::Exists { .. }) => {}
@@ -345,6 +351,8 @@ impl Runner {
                 _ = self.until_exit() => {}
             }
         }
+        self.run_pre_stop().await;
+
         let mut pauses = RETRY.build();
         while let Err(error) =
             self.context.containers.stop(self.id().as_str(), None, self.stop_grace_period()).await

@@ -104,7 +104,7 @@ pub enum TaskAction {
     /// Pull the image, create the network and create the container.
     Prepare,
     Start,
-    /// Find out whether the container has a health check.
+    /// Run the hooks that follow the start, and find out whether the container has a health check.
     ReadHealthCheck,
     /// Wait until the container ends, or its health or the goal changes.
     Watch,

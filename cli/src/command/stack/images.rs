@@ -17,7 +17,7 @@ use compose::Project;
 use proto::decisions::Decision;
 use proto::stack::DeployStackRequest;
 use proto::wire::TaskSpec;
-use translate::{Build, Translation, service_name};
+use translate::{Build, Translation};
 
 use self::policy::PullPolicy;
 use crate::client::Client;
@@ -34,9 +34,11 @@ pub async fn choose<'a>(
     options: ImageOptions,
     forces_builds: bool,
 ) -> Result<Builds<'a>> {
-    let Translation { request, builds, decisions, .. } = translation;
-    let keys = project.root().entries("services");
-    let keys = BTreeMap::from_iter(keys.map(|(key, node)| (service_name(&request.name, key), (key, node))));
+    let Translation { request, keys, builds, decisions, .. } = translation;
+    let with_node = |(name, key): (&String, &String)| {
+        Some((name.clone(), (key.clone(), project.root().at(&["services", key])?)))
+    };
+    let keys = BTreeMap::from_iter(keys.iter().filter_map(with_node));
 
     let mut services = Vec::new();
     let mut users = builds::Users::new();

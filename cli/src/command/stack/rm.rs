@@ -1,7 +1,5 @@
 //! `stack rm`: removes stacks, and on request their volumes.
 
-use std::collections::BTreeSet;
-
 use anyhow::{Context as _, Result};
 use clap::Args;
 use compose::Project;
@@ -64,14 +62,19 @@ async fn remove_with_volumes(client: &Client, stack: &str, project: Option<&Proj
     send(client, RemoveStackRequest { name: stack.into(), remove_volumes: true, kept_volumes: kept.clone() })
         .await?;
 
-    let left = BTreeSet::from_iter(volumes_of(client, stack).await?.into_iter().map(|volume| volume.id));
+    let left = volumes_of(client, stack).await?;
     for name in before.iter().filter(|it| it.kind.host_path().is_none()).map(|volume| &volume.id) {
-        if !left.contains(name) {
-            note(format_args!("deleted volume {name}"));
-        } else if !kept.contains(&name.to_string()) {
-            note(format_args!(
-                "volume {name} stays, since it has the project's files and what tasks have written there"
-            ));
+        match left.iter().find(|volume| volume.id == *name) {
+            None => note(format_args!("deleted volume {name}")),
+            Some(_) if kept.contains(&name.to_string()) => {}
+            Some(volume) => {
+                let node = volume.current.iter().map(|copy| format!(" --node {}", copy.hostname));
+                note(format_args!(
+                    "volume {name} stays, since it has the project's files and what tasks have written there; \"swarmctl \
+                     volume rm --discard{} {name}\" deletes it",
+                    String::from_iter(node)
+                ));
+            }
         }
     }
     for name in kept {

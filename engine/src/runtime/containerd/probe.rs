@@ -50,29 +50,29 @@ pub(crate) struct Probes {
 impl Probes {
     pub(super) async fn run_probe(&self, id: &str, check: &HealthCheck) -> Result<Probed, Error> {
         let process = ProcessId { container: id, exec: HEALTH };
+        let config = ExecConfig { command: check.command.clone(), ..ExecConfig::default() };
         let never = CancellationToken::new();
         let may_have_been_frozen = self.execs.barriers.observe(id);
 
-        let probed = self.run(process, &check.command, check.timeout, &never).await?;
+        let probed = self.run(process, &config, check.timeout, &never).await?;
         if probed.exit_code == Some(0) || !may_have_been_frozen() {
             return Ok(probed);
         }
         // The second result counts in any case, or frequent copies would hide a check that hangs.
-        self.run(process, &check.command, check.timeout, &never).await
+        self.run(process, &config, check.timeout, &never).await
     }
 
     /// The process is killed after `limit`, or when `cancel` fires.
     pub(crate) async fn run(
         &self,
         process: ProcessId<'_>,
-        command: &[String],
+        config: &ExecConfig,
         limit: Duration,
         cancel: &CancellationToken,
     ) -> Result<Probed, Error> {
         const ACTION: &str = "start a process in the container";
         let id = process.container;
-        let config = ExecConfig { command: command.to_vec(), ..ExecConfig::default() };
-        let spec = self.execs.exec_spec(id, &config).await?;
+        let spec = self.execs.exec_spec(id, config).await?;
         let mut output = Output::open(files::directory(&self.config.container_dir(id)).join(process.exec))?;
 
         let permit = self.execs.barriers.permit(id).await?;

@@ -54,6 +54,11 @@ pub(super) fn container(json: &Object<'_>) -> Result<wire::ContainerSpec, Error>
         privileged: false,
         devices: Vec::new(),
         pull_options: None,
+        // Only a Compose file sets these.
+        pid: String::new(),
+        ipc: String::new(),
+        post_start: Vec::new(),
+        pre_stop: Vec::new(),
     })
 }
 

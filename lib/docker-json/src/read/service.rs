@@ -47,6 +47,15 @@ pub fn service_spec(json: &Object<'_>, current: &wire::ServiceSpec) -> Result<wi
     if task.networks == attached {
         task.network_owner = current.task.as_ref().map(|task| task.network_owner.clone()).unwrap_or_default();
     }
+    if let Some(wire::task_spec::Runtime::Container(kept)) =
+        current.task.as_ref().and_then(|it| it.runtime.as_ref())
+    {
+        let container = task.container_mut();
+        container.pid.clone_from(&kept.pid);
+        container.ipc.clone_from(&kept.ipc);
+        container.post_start.clone_from(&kept.post_start);
+        container.pre_stop.clone_from(&kept.pre_stop);
+    }
 
     let mut spec = wire::ServiceSpec {
         task: Some(task),

@@ -231,6 +231,10 @@ const CONTAINER: Field = all_fields!(wire::ContainerSpec {
     capability_drop: flag("cap-drop").compose("cap_drop"),
     ulimits: flag("ulimit"),
     oom_score_adj: flag("oom-score-adj"),
+    pid: UNNAMED.compose("pid"),
+    ipc: UNNAMED.compose("ipc"),
+    post_start: UNNAMED.compose("post_start"),
+    pre_stop: UNNAMED.compose("pre_stop"),
     privileged: OWN.compose("privileged"),
     devices: OWN.compose("devices gpus"),
 });

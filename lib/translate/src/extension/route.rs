@@ -2,6 +2,8 @@
 //!
 //! Invariant: an option without a value is an error, so an unset variable cannot open a route.
 
+use std::collections::BTreeSet;
+
 use compose::Node;
 use proto::model::Route;
 use proto::model::setting_labels::ROUTES;
@@ -24,6 +26,23 @@ pub(super) fn read(item: &Node) -> Result<String> {
         return Err(item.says(format!("{option} is an option, not a route: {NEEDS_QUOTES}")));
     }
     Ok(text)
+}
+
+/// A later file adds to the list. Its route does not replace an earlier one, which could drop a protection unnoticed.
+pub(super) fn check_unique(items: &[(&Node, String)]) -> Result<()> {
+    let mut seen = BTreeSet::new();
+    for (item, text) in items {
+        let routes = Route::split_list(text).into_iter().filter_map(|text| text.parse::<Route>().ok());
+        for location in routes.map(|route| route.location()) {
+            if !seen.insert(location.clone()) {
+                return Err(item.says(format!(
+                    "{location} has a route already: give each host name and path once, or write \"routes: !override\" \
+                     to replace the routes of an earlier file"
+                )));
+            }
+        }
+    }
+    Ok(())
 }
 
 /// In `labels: [swarmd.routes=a:80,allow=::1]`, the protection is a label of its own, and the route is open.

@@ -75,6 +75,9 @@ fn values<'a>(section: &'a Node, key: &str, shape: Shape) -> Result<Vec<(&'a Nod
         }
     }
 
+    if key == "routes" {
+        route::check_unique(&values)?;
+    }
     if values.is_empty() {
         values.push((node, String::new()));
     }

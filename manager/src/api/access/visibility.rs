@@ -14,8 +14,8 @@ use proto::standby::VolumeSettings;
 use proto::wire::mount::VolumeOptions;
 use proto::wire::task_spec::Runtime;
 use proto::wire::{
-    AcmeConfig, CaConfig, Cluster, ClusterSpec, ContainerSpec, Driver, Mount, NetworkSpec, NodeSpec, RootCa,
-    RouteSpec, ServiceSpec, TaskDefaults, TaskSpec,
+    AcmeConfig, CaConfig, Cluster, ClusterSpec, ContainerSpec, Driver, LifecycleHook, Mount, NetworkSpec,
+    NodeSpec, RootCa, RouteSpec, ServiceSpec, TaskDefaults, TaskSpec,
 };
 
 const HIDDEN: &str = "[hidden]";
@@ -52,8 +52,13 @@ visibility! {
         visible: image, labels, command, args, hostname, dir, user, groups, privileges, init, tty, open_stdin,
             read_only, stop_signal, stop_grace_period, secrets, configs, hosts, dns_config, healthcheck,
             isolation, pids_limit, sysctls, capability_add, capability_drop, ulimits, oom_score_adj,
-            privileged, devices;
-        hidden: env by mask_variables, pull_options by remove, mounts by Hide::hide;
+            privileged, devices, pid, ipc;
+        hidden: env by mask_variables, pull_options by remove, mounts by Hide::hide, post_start by Hide::hide,
+            pre_stop by Hide::hide;
+    }
+    LifecycleHook {
+        visible: command, dir, user, privileged;
+        hidden: env by mask_variables;
     }
     Mount {
         visible: r#type, source, target, readonly, consistency, relabel, bind_options, tmpfs_options;

@@ -229,7 +229,7 @@ fn new_task(
         log_driver: service.spec.task.log_driver.clone().or_else(default_log_driver),
         generic_resources: Vec::new(),
         job_iteration: 0,
-        network_owner: None,
+        namespace_owner: None,
         healthy_dependencies: dependencies::to_reach(tables, service),
         swarm_image: tables
             .swarm_images()

@@ -80,7 +80,7 @@ fn with_previous_spec(tx: &mut Transaction, service: &Service) -> Result<Service
     project_files::check_unreleased(tx, previous).map_err(|reason| format!("the previous spec {reason}"))?;
     let policy = tx.cluster().map(|cluster| cluster.spec.task_policy).unwrap_or_default();
     let container = &previous.task.container;
-    if (container.privileged && !policy.allow_privileged)
+    if (container.has_privileged_process() && !policy.allow_privileged)
         || !(container.devices.is_empty() || policy.allow_devices)
     {
         return Err("the swarm no longer allows the privileges or devices of the previous spec".into());

@@ -220,8 +220,8 @@ fn keys(view: &Tables, service: &Service, slot: &SlotTasks<'_>) -> Vec<Key> {
 
 /// Returns `None` if the slot, whose only live task is `task`, is not settled.
 fn task_keys(view: &Tables, service: &Service, slot: &SlotTasks<'_>, task: &Task) -> Option<Vec<Key>> {
-    // Whether a task that shares a network namespace is viable depends on another service.
-    if !is_viable(view, task) || task.network_owner.is_some() {
+    // Whether a task that shares a namespace is viable depends on another service.
+    if !is_viable(view, task) || task.namespace_owner.is_some() {
         return None;
     }
     let is_stopping =

@@ -34,7 +34,7 @@ pub(super) fn affected(change: &Change, view: &Tables) -> Vec<ServiceId> {
 
     let names = dependent.spec.dependencies.iter().map(|dependency| &dependency.service);
     let needed =
-        names.chain(&dependent.spec.task.network_owner).filter_map(|name| view.services().by_name(name));
+        names.chain(dependent.spec.task.namespace_owner()).filter_map(|name| view.services().by_name(name));
     needed.filter(|service| service.is_stopped()).map(|service| service.id.clone()).collect()
 }
 

@@ -7,7 +7,7 @@ use proto::model::{Node, ServiceId, ServiceSpec, Slot, Task, TaskCause};
 use raft_store::Tables;
 
 use super::volumes::{self, Placements};
-use super::{Action, INPUT_STATE, network_owner, slot_runs};
+use super::{Action, INPUT_STATE, namespace_owner, slot_runs};
 use crate::features::copies::recovery::restored;
 use crate::features::copies::state::choice;
 use crate::infra::reconcile::Plan;
@@ -112,13 +112,13 @@ impl<'a> Planner<'a> {
         is_decided
     }
 
-    /// Decides about a task that was created for a node, as those of global services are, or that joins the network
+    /// Decides about a task that was created for a node, as those of global services are, or that joins a
     /// namespace of another task. Returns false for others.
     fn place_on_own_node(&mut self, task: &'a Task, requirements: &Requirements<'_>) -> bool {
-        let owner = network_owner::of(self.view, task);
+        let owner = namespace_owner::of(self.view, task);
         let Some(node) = &owner.unwrap_or(task).node else {
-            let Some(service) = &task.spec.network_owner else { return false };
-            self.set_reason(task, &format!("no task of {service} runs, whose network it shares"));
+            let Some(service) = task.spec.namespace_owner() else { return false };
+            self.set_reason(task, &format!("no task of {service} runs, whose namespace it shares"));
             return true;
         };
         // If the node was removed, the orchestrator removes the task.

@@ -51,7 +51,8 @@ pub(crate) fn differences(old: &ServiceSpec, new: &ServiceSpec) -> Vec<String> {
         stop_grace_period: "stop_grace_period", health_check: "healthcheck", hostname: "hostname",
         hosts: "extra_hosts", dns: "dns", read_only: "read_only", mounts: "volumes", privileged: "privileged",
         privileges: "security_opt", devices: "devices", capability_add: "cap_add", capability_drop: "cap_drop",
-        sysctls: "sysctls", ulimits: "ulimits", pids_limit: "pids_limit", oom_score_adj: "oom_score_adj";
+        sysctls: "sysctls", ulimits: "ulimits", pids_limit: "pids_limit", oom_score_adj: "oom_score_adj",
+        pid: "pid", ipc: "ipc", post_start: "post_start", pre_stop: "pre_stop";
         env, data_references, registry_auth
     });
     let variables = in_only_one(&old_container.env, &new_container.env);

@@ -75,7 +75,7 @@ pub(super) fn start_dependencies(
     let mut needed = Selection::new();
     while let Some(dependent) = dependents.pop() {
         let names = dependent.spec.dependencies.iter().map(|dependency| &dependency.service);
-        for name in names.chain(&dependent.spec.task.network_owner) {
+        for name in names.chain(dependent.spec.task.namespace_owner()) {
             let Ok(service) = members::service(tx, stack, name) else { continue };
             if needed.insert(name.clone(), Arc::clone(service)).is_none() {
                 dependents.push(Arc::clone(service));

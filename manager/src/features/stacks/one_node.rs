@@ -128,6 +128,9 @@ fn use_of_machine(context: &Context<'_>, service: &ServiceSpec) -> Option<String
     if service.task.network_mode == NetworkMode::Host {
         return Some("the host's network".into());
     }
+    if container.uses_namespace_of_host() {
+        return Some("a namespace of the host".into());
+    }
     if container.host_gateway_entry().is_some() {
         return Some("host-gateway".into());
     }

@@ -114,6 +114,8 @@ fn job_spec(origin: &ServiceSpec, id: &ServiceId, request: &CreateOneOffRequest)
 
     let task = Arc::make_mut(&mut job.task);
     adapt_task(task, &origin.annotations.name);
+    task.container.post_start.clear();
+    task.container.pre_stop.clear();
     apply_overrides(&mut task.container, request);
     job
 }

@@ -6,9 +6,9 @@ use std::sync::Arc;
 
 use proto::capabilities::{Capabilities, Capability};
 use proto::model::{
-    ContainerSpec, DataTarget, FILES_IMAGE_LABEL, HostCertificate, Issuer, MountType, Network, NetworkMode,
-    PortConfig, PortIndex, ScaleMetric, SeLinuxContext, SeccompMode, ServiceId, ServiceSpec, Task,
-    TaskPolicy, TaskSpec,
+    ContainerSpec, DataTarget, FILES_IMAGE_LABEL, HostCertificate, Issuer, MountType, Namespace, Network,
+    NetworkMode, PortConfig, PortIndex, ScaleMetric, SeLinuxContext, SeccompMode, ServiceId, ServiceSpec,
+    Task, TaskPolicy, TaskSpec,
 };
 use raft_store::{Kind, Tables};
 
@@ -189,7 +189,7 @@ fn of_container(task: &Task) -> impl Iterator<Item = Capability> + use<> {
     let container @ ContainerSpec {
         data_references, privileges, open_stdin, mounts: _,
         // See `of_task_spec`.
-        privileged: _, devices: _,
+        privileged: _, devices: _, pid: _, ipc: _, post_start: _, pre_stop: _,
         // Every release runs these.
         image: _, registry_auth: _, labels: _, command: _, args: _, env: _, dir: _, user: _, groups: _, init: _, tty: _,
         stop_signal: _, stop_grace_period: _, health_check: _, hostname: _, hosts: _, dns: _, read_only: _,
@@ -238,6 +238,8 @@ fn of_task_spec(spec: &TaskSpec) -> impl Iterator<Item = Capability> + use<> {
         (container.files_images().next().is_some(), Capability::VolumeObjects),
         (!container.data_references.is_empty(), Capability::Data),
         (container.privileged, Capability::Privileged),
+        (container.pid != Namespace::Private || container.ipc != Namespace::Private, Capability::Namespaces),
+        (container.hooks().next().is_some(), Capability::Hooks),
         (selinux.is_some_and(SeLinuxContext::chooses_label), Capability::SeLinux),
         (egress.is_set(), Capability::Policy),
         (!container.devices.is_empty(), Capability::Devices),

@@ -22,7 +22,7 @@ const PERMISSIONS: [Permission; 2] = [
     Permission {
         name: "privileged",
         what: "privileged tasks",
-        is_needed: |task| task.container.privileged,
+        is_needed: |task| task.container.has_privileged_process(),
         is_given: |policy| policy.allow_privileged,
     },
     Permission {

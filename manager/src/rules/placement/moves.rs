@@ -36,7 +36,7 @@ pub fn plan<'a>(
 ) -> Vec<Move<'a>> {
     let spec = &service.spec.task;
     let is_on_one_node = service.member_of().is_some_and(|stack| one_node::spec_of(view, stack).is_some());
-    if affinity::has_placed_volumes(view, service) || spec.network_owner.is_some() || is_on_one_node {
+    if affinity::has_placed_volumes(view, service) || spec.namespace_owner().is_some() || is_on_one_node {
         return Vec::new();
     }
     // This first look reads only the service's own tasks, and mostly finds it even.

@@ -4,12 +4,12 @@
 //! The compiler then suggests `..` in the macro, which would defeat that.
 
 use proto::model::{
-    AttachmentConfig, ContainerSpec, DataReference, Mount, PortConfig, Route, RouteAccess, ServiceSpec,
-    TaskSpec, VolumeOptions,
+    AttachmentConfig, ContainerSpec, DataReference, Mount, PortConfig, Route, RouteAccess, Service,
+    ServiceSpec, TaskSpec, VolumeOptions,
 };
 use raft_store::Tables;
 
-use self::Class::{Harmless, Nested, OtherStacks, PowerOverNode};
+use self::Class::{Harmless, Nested, OtherStacks, PowerOfOthers, PowerOverNode};
 use super::foreign::{self, ForeignResource};
 use super::ownership::Ownership;
 use super::{credentials, host_access};
@@ -21,6 +21,8 @@ enum Class {
     OtherStacks(fn(&Ownership<'_>, &ServiceSpec) -> Vec<ForeignResource>),
     /// The function describes the value if it gives that power.
     PowerOverNode(fn(&Tables, &ServiceSpec) -> Option<String>),
+    /// The same for power that comes from another service. It does not pass on, since services could form a circle.
+    PowerOfOthers(fn(&Tables, &ServiceSpec) -> Option<String>),
     /// The field's type has rows of its own, or the function of the enclosing field reads it.
     Nested,
 }
@@ -57,7 +59,8 @@ classes! {
     TaskSpec {
         container, networks => Nested, PowerOverNode(host_access::sandbox);
         network_mode => PowerOverNode(host_access::network_mode);
-        network_owner => PowerOverNode(shared_network), OtherStacks(foreign::network_owner);
+        // These functions also read `pid` and `ipc`.
+        network_owner => PowerOfOthers(shared_namespaces), OtherStacks(foreign::namespace_owner);
         log_driver => OtherStacks(foreign::log_destination);
         // See `inbound`.
         egress => Harmless;
@@ -70,7 +73,8 @@ classes! {
     }
     ContainerSpec {
         mounts, data_references => Nested;
-        privileged => PowerOverNode(host_access::privileged);
+        pid, ipc => Nested, PowerOverNode(host_access::namespaces);
+        privileged, post_start, pre_stop => PowerOverNode(host_access::privileged);
         privileges => PowerOverNode(host_access::security_profile);
         devices => PowerOverNode(host_access::devices);
         capability_add => PowerOverNode(host_access::capabilities);
@@ -111,7 +115,7 @@ classes! {
 /// Describes the first setting that gives the service's tasks power over their nodes.
 pub(crate) fn power_over_node(tables: &Tables, spec: &ServiceSpec) -> Option<String> {
     CLASSES.iter().find_map(|class| match class {
-        PowerOverNode(describe) => describe(tables, spec),
+        PowerOverNode(describe) | PowerOfOthers(describe) => describe(tables, spec),
         Harmless | OtherStacks(_) | Nested => None,
     })
 }
@@ -120,16 +124,28 @@ pub(crate) fn power_over_node(tables: &Tables, spec: &ServiceSpec) -> Option<Str
 pub(crate) fn foreign_resources(ownership: &Ownership<'_>, spec: &ServiceSpec) -> Vec<ForeignResource> {
     let of_class = |class: &Class| match class {
         OtherStacks(list) => list(ownership, spec),
-        Harmless | PowerOverNode(_) | Nested => Vec::new(),
+        Harmless | PowerOverNode(_) | PowerOfOthers(_) | Nested => Vec::new(),
     };
     CLASSES.iter().flat_map(of_class).collect()
 }
 
-fn shared_network(tables: &Tables, spec: &ServiceSpec) -> Option<String> {
-    let owner = tables.services().by_name(spec.task.network_owner.as_ref()?)?;
+/// A task reaches into those whose namespaces it joins, and into those that join its PID namespace.
+fn shared_namespaces(tables: &Tables, spec: &ServiceSpec) -> Option<String> {
+    let name = &spec.annotations.name;
+    let owner = spec.task.namespace_owner().and_then(|owner| tables.services().by_name(owner));
+    let shared = spec.task.container.pid.service().unwrap_or(name);
+    let dependents = tables.services().dependents(shared).filter_map(|id| tables.service(id));
+    let guests = dependents.filter(|it| it.spec.task.container.pid.service() == Some(shared));
 
-    // Owners could form a circle.
-    let mut alone = ServiceSpec::clone(&owner.spec);
-    std::sync::Arc::make_mut(&mut alone.task).network_owner = None;
-    power_over_node(tables, &alone).map(|_| format!("the network of the privileged service {}", owner.name()))
+    let has_power = |other: &Service| {
+        let mut own = CLASSES.iter().filter_map(|class| match class {
+            PowerOverNode(describe) => Some(describe),
+            Harmless | OtherStacks(_) | Nested | PowerOfOthers(_) => None,
+        });
+        own.any(|describe| describe(tables, &other.spec).is_some())
+    };
+    let mut others = owner.map(|it| &**it).into_iter().chain(guests.map(|it| &**it));
+    let powerful = others.find(|other| other.name() != name && has_power(other))?;
+    let kind = if spec.task.network_owner.is_some() { "the network" } else { "a namespace" };
+    Some(format!("{kind} of the privileged service {}", powerful.name()))
 }

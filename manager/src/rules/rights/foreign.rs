@@ -173,8 +173,8 @@ fn has_guests(tables: &Tables, network: &Network) -> bool {
     others.flat_map(|service| &service.spec.task.networks).any(|config| config.network == network.id)
 }
 
-pub(super) fn network_owner(ownership: &Ownership<'_>, spec: &ServiceSpec) -> Vec<ForeignResource> {
-    let Some(name) = &spec.task.network_owner else { return Vec::new() };
+pub(super) fn namespace_owner(ownership: &Ownership<'_>, spec: &ServiceSpec) -> Vec<ForeignResource> {
+    let Some(name) = spec.task.namespace_owner() else { return Vec::new() };
     if is_own_service(ownership, spec, name) {
         Vec::new()
     } else {

@@ -4,8 +4,8 @@
 //! it gives that power.
 
 use proto::model::{
-    AppArmorMode, ContainerSpec, DEFAULT_CAPABILITIES, Driver, Mount, MountType, NetworkMode, Privileges,
-    SandboxId, SeccompMode, ServiceSpec, Volume, capability,
+    AppArmorMode, ContainerSpec, DEFAULT_CAPABILITIES, Driver, Mount, MountType, Namespace, NetworkMode,
+    Privileges, SandboxId, SeccompMode, ServiceSpec, Volume, capability,
 };
 use raft_store::Tables;
 
@@ -18,6 +18,9 @@ const PRIORITY_LIMITS: [&str; 2] = ["rtprio", "nice"];
 /// Drops the settings that give a container power over its node, except for its mounts.
 pub(crate) fn confine(container: &mut ContainerSpec) {
     container.privileged = false;
+    container.post_start.iter_mut().chain(&mut container.pre_stop).for_each(|hook| hook.privileged = false);
+    container.pid = Namespace::Private;
+    container.ipc = Namespace::Private;
     container.devices.clear();
     container.capability_add.retain(|name| is_default_capability(name));
     container.oom_score_adj = container.oom_score_adj.max(0);
@@ -45,7 +48,11 @@ pub(super) fn mounts(tables: &Tables, spec: &ServiceSpec) -> Option<String> {
 }
 
 pub(super) fn privileged(_: &Tables, spec: &ServiceSpec) -> Option<String> {
-    spec.task.container.privileged.then(|| "privileged mode".into())
+    spec.task.container.has_privileged_process().then(|| "privileged mode".into())
+}
+
+pub(super) fn namespaces(_: &Tables, spec: &ServiceSpec) -> Option<String> {
+    spec.task.container.uses_namespace_of_host().then(|| "a namespace of the host".into())
 }
 
 pub(super) fn devices(_: &Tables, spec: &ServiceSpec) -> Option<String> {

@@ -86,9 +86,9 @@ pub(crate) fn check_service(
     let inbound = limit.map_or(&OPEN, |limit| &limit.inbound);
     let egress = limit.map_or(&OPEN, |limit| &limit.egress);
 
-    // In the network namespace of another service, that service's rules apply.
-    let owner = spec.task.network_owner.as_ref();
-    let escapes = owner.is_some() && owner != current.and_then(|it| it.task.network_owner.as_ref());
+    // In the namespaces of another service, a task can connect by that service's rules.
+    let owner = spec.task.namespace_owner();
+    let escapes = owner.is_some() && owner != current.and_then(|it| it.task.namespace_owner());
 
     for (setting, limit, old, new) in [
         ("allow-from", inbound, current.map(|it| &it.inbound), &spec.inbound),

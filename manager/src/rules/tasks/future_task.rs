@@ -25,7 +25,7 @@ pub(crate) fn future_task(service: &Service, spec: &ServiceSpec, slot: Slot) -> 
         log_driver: None,
         generic_resources: Vec::new(),
         job_iteration: 0,
-        network_owner: None,
+        namespace_owner: None,
         swarm_image: None,
         healthy_dependencies: Vec::new(),
     }

@@ -149,7 +149,7 @@ impl<'a> SlotTasks<'a> {
 /// Returns whether the task can continue to run: it has not ended, and its node is neither removed, down nor drained,
 /// and still meets the task's constraints.
 pub(crate) fn is_viable(view: &Tables, task: &Task) -> bool {
-    if task.status.state.is_terminal() || is_refused_move(task) || has_lost_network(view, task) {
+    if task.status.state.is_terminal() || is_refused_move(task) || has_lost_namespace(view, task) {
         return false;
     }
     match task.node.as_ref().map(|id| view.node(id)) {
@@ -159,11 +159,11 @@ pub(crate) fn is_viable(view: &Tables, task: &Task) -> bool {
     }
 }
 
-/// Returns whether the task has joined the network namespace of another task, which has ended or is told to.
-pub(crate) fn has_lost_network(view: &Tables, task: &Task) -> bool {
+/// Returns whether the task has joined a namespace of another task, which has ended or is told to.
+pub(crate) fn has_lost_namespace(view: &Tables, task: &Task) -> bool {
     let is_live =
         |owner: &Arc<Task>| owner.desired <= TaskState::Running && !owner.status.state.is_terminal();
-    task.network_owner.as_ref().is_some_and(|owner| !view.task(owner).is_some_and(is_live))
+    task.namespace_owner.as_ref().is_some_and(|owner| !view.task(owner).is_some_and(is_live))
 }
 
 /// Returns whether a rebalance has created the task for a node, and it gets no address or no room there.
@@ -172,12 +172,12 @@ pub(crate) fn is_refused_move(task: &Task) -> bool {
     waits && task.slot != Slot(0) && task.node.is_some()
 }
 
-/// Returns whether the task was refused a node or an address. Waiting for the owner of its network namespace
+/// Returns whether the task was refused a node or an address. Waiting for the owner of its namespaces
 /// does not count.
 pub(crate) fn finds_no_node(task: &Task) -> bool {
     task.status.state <= TaskState::Pending
         && !task.status.err.is_empty()
-        && task.spec.network_owner.is_none()
+        && task.spec.namespace_owner().is_none()
 }
 
 /// The reason why the task has ended, or waits.

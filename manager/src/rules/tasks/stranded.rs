@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 use proto::model::{NodeState, Service, Task, TaskState};
 use raft_store::Tables;
 
-use crate::rules::tasks::slot::{SlotTasks, has_lost_network, is_alive, is_up_to_date, may_keep};
+use crate::rules::tasks::slot::{SlotTasks, has_lost_namespace, is_alive, is_up_to_date, may_keep};
 
 /// Returns whether the task would be viable and current, were its node not down.
 pub(crate) fn is_stranded(view: &Tables, service: &Service, task: &Task) -> bool {
@@ -20,7 +20,7 @@ pub(crate) fn is_stranded(view: &Tables, service: &Service, task: &Task) -> bool
         && is_alive(task)
         && is_up_to_date(service, task)
         && may_keep(view, node, task)
-        && !has_lost_network(view, task)
+        && !has_lost_namespace(view, task)
 }
 
 /// Returns whether the task's node has returned from a reboot, so that the task's replacement is needed after all.

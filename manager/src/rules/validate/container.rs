@@ -3,7 +3,7 @@
 
 use std::fmt::{self, Display};
 
-use proto::model::{ContainerSpec, ImageReference};
+use proto::model::{ContainerSpec, ImageReference, LifecycleHook, Namespace};
 
 use super::{health, limits, mount, name_resolution};
 use crate::error::Error;
@@ -12,12 +12,12 @@ pub fn check(field: &str, container: &ContainerSpec) -> Result<(), Error> {
     #[rustfmt::skip]
     let ContainerSpec {
         image, labels, command, args, env, dir, user, groups, health_check, hosts, dns, mounts, devices, capability_add,
-        capability_drop, sysctls, ulimits,
+        capability_drop, sysctls, ulimits, pid, post_start, pre_stop,
         // Checked by `runnable` and `data`.
         hostname: _, privileges: _, oom_score_adj: _, data_references: _,
         // Every value is valid.
         registry_auth: _, init: _, tty: _, open_stdin: _, stop_signal: _, stop_grace_period: _, read_only: _,
-        privileged: _, pids_limit: _,
+        privileged: _, pids_limit: _, ipc: _,
     } = container;
     let at = |name: &'static str| fmt::from_fn(move |f| write!(f, "{field}.{name}"));
     image
@@ -42,6 +42,11 @@ pub fn check(field: &str, container: &ContainerSpec) -> Result<(), Error> {
     for (name, texts) in [("command", command), ("args", args), ("env", env), ("groups", groups)] {
         texts.iter().try_for_each(|text| check_no_nul(at(name), text))?;
     }
+    if matches!(pid, Namespace::Shareable | Namespace::None) {
+        return Err(Error::invalid(at("pid"), pid, "host or service:<name> is needed"));
+    }
+    check_hooks(at("post_start"), post_start)?;
+    check_hooks(at("pre_stop"), pre_stop)?;
     check_no_nul(at("dir"), dir)?;
     check_no_nul(at("user"), user)?;
     if !dir.is_empty() && !dir.starts_with('/') {
@@ -57,6 +62,22 @@ pub fn check(field: &str, container: &ContainerSpec) -> Result<(), Error> {
         limits::length(format_args!("{field}.devices[{i}]"), device.text())?;
     }
     mount::check(at("mounts"), mounts)
+}
+
+fn check_hooks(field: impl fmt::Display, hooks: &[LifecycleHook]) -> Result<(), Error> {
+    limits::count(&field, hooks.len())?;
+    for (index, LifecycleHook { command, env, dir, user, privileged: _ }) in hooks.iter().enumerate() {
+        let field = format!("{field}[{index}]");
+        if command.first().is_none_or(String::is_empty) {
+            return Err(Error::Refused { field, reason: "a hook needs a command".into() });
+        }
+        if !dir.is_empty() && !dir.starts_with('/') {
+            return Err(Error::invalid(format!("{field}.dir"), dir, "an absolute path is needed"));
+        }
+        check_env(format!("{field}.env"), env)?;
+        command.iter().chain(env).chain([dir, user]).try_for_each(|text| check_no_nul(&field, text))?;
+    }
+    Ok(())
 }
 
 fn check_env(field: impl Display, env: &[String]) -> Result<(), Error> {

@@ -126,21 +126,34 @@ fn check_other_services(spec: &ServiceSpec) -> Result<(), Error> {
     limits::count("spec.volume_group", spec.volume_group.len())?;
     spec.volume_group.iter().try_for_each(|name| limits::length("spec.volume_group", name.as_str()))?;
     let dependencies = spec.dependencies.iter().map(|dependency| ("spec.dependencies", &dependency.service));
-    let owner = spec.task.network_owner.as_ref().map(|name| ("spec.task.network_owner", name));
-    for (field, name) in dependencies.chain(owner) {
+    let container = &spec.task.container;
+    let owners = [
+        ("spec.task.network_owner", spec.task.network_owner.as_ref()),
+        ("spec.task.container.pid", container.pid.service()),
+        ("spec.task.container.ipc", container.ipc.service()),
+    ];
+    let owners = Vec::from_iter(owners.into_iter().filter_map(|(field, name)| Some((field, name?))));
+    for (field, name) in dependencies.chain(owners.iter().copied()) {
         service_name(field, name)?;
         if *name == spec.annotations.name {
             return Err(Error::invalid(field, name, "another service is needed"));
         }
     }
-    match owner {
-        Some((field, name)) if spec.mode.is_global() => {
-            Err(Error::invalid(field, name, "a global service cannot share the network of another service"))
+
+    let Some(&(field, name)) = owners.first() else { return Ok(()) };
+    match owners.iter().find(|(_, other)| *other != name) {
+        Some((field, other)) => Err(Error::invalid(
+            field,
+            other,
+            format!("a task shares the namespaces of only one service, here {name}"),
+        )),
+        None if spec.mode.is_global() => {
+            Err(Error::invalid(field, name, "a global service cannot share a namespace of another service"))
         }
-        Some((field, name)) if spec.task.network_mode != NetworkMode::None => {
+        None if spec.task.network_owner.is_some() && spec.task.network_mode != NetworkMode::None => {
             Err(Error::invalid(field, name, "it needs the network none"))
         }
-        _ => Ok(()),
+        None => Ok(()),
     }
 }
 

@@ -8,6 +8,7 @@ use super::device::Device;
 use super::health_check::HealthCheck;
 use super::host_entry::{HostAddress, HostEntry};
 use super::mount::{Mount, MountType};
+use super::namespace::Namespace;
 use super::privileges::Privileges;
 use super::selinux::Relabel;
 use super::spelled::Spelled;
@@ -42,6 +43,10 @@ pub struct ContainerSpec {
     /// The time from the stop signal to SIGKILL.
     pub stop_grace_period: Option<Duration>,
     pub health_check: Option<Box<HealthCheck>>,
+    /// These run in order after the start. The task runs only when all have succeeded.
+    pub post_start: Vec<LifecycleHook>,
+    /// These run in order before the stop signal.
+    pub pre_stop: Vec<LifecycleHook>,
 
     /// May contain placeholders. Empty: the beginning of the task's id.
     pub hostname: String,
@@ -65,6 +70,19 @@ pub struct ContainerSpec {
     /// 0 and -1: no limit.
     pub pids_limit: i64,
     pub oom_score_adj: i64,
+    pub pid: Namespace,
+    pub ipc: Namespace,
+}
+
+/// A command in a running container. For an empty field, the container's value applies.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct LifecycleHook {
+    pub command: Vec<String>,
+    /// `NAME=value`
+    pub env: Vec<String>,
+    pub dir: String,
+    pub user: String,
+    pub privileged: bool,
 }
 
 impl ContainerSpec {
@@ -73,6 +91,19 @@ impl ContainerSpec {
     /// Returns the first entry for `/etc/hosts` that names the task's node.
     pub fn host_gateway_entry(&self) -> Option<&Spelled<HostEntry>> {
         self.hosts.iter().find(|entry| entry.address == HostAddress::Gateway)
+    }
+
+    pub fn hooks(&self) -> impl Iterator<Item = &LifecycleHook> {
+        self.post_start.iter().chain(&self.pre_stop)
+    }
+
+    /// Returns whether the container or one of its hooks is privileged.
+    pub fn has_privileged_process(&self) -> bool {
+        self.privileged || self.hooks().any(|hook| hook.privileged)
+    }
+
+    pub fn uses_namespace_of_host(&self) -> bool {
+        self.pid == Namespace::Host || self.ipc == Namespace::Host
     }
 
     pub fn mounts_of(&self, kind: MountType) -> impl Iterator<Item = &Mount> {

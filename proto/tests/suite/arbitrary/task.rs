@@ -13,7 +13,7 @@ prop_compose! {
         spec in task_spec().boxed(),
         spec_version: u64,
         (service, slot, healthy_dependencies) in (id(), any::<u64>().prop_map(Slot), few(id())),
-        (node, network_owner, swarm_image) in (option::of(id()), option::of(id()), option::of(id())),
+        (node, namespace_owner, swarm_image) in (option::of(id()), option::of(id()), option::of(id())),
         (annotations, service_annotations) in (annotations(), annotations()),
         status in status(),
         desired in value::<wire::TaskState, _>(),
@@ -38,7 +38,7 @@ prop_compose! {
             log_driver,
             job_iteration,
             generic_resources,
-            network_owner,
+            namespace_owner,
             swarm_image,
             healthy_dependencies,
         }

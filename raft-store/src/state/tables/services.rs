@@ -238,7 +238,7 @@ pub(crate) fn networks(service: &Service) -> impl Iterator<Item = &NetworkId> {
 
 fn needed_services(service: &Service) -> impl Iterator<Item = Text> {
     let dependencies = service.spec.dependencies.iter().map(|dependency| &dependency.service);
-    dependencies.chain(&service.spec.task.network_owner).map(|name| name.as_str().into())
+    dependencies.chain(service.spec.task.namespace_owner()).map(|name| name.as_str().into())
 }
 
 pub(crate) fn ports(service: &Service) -> impl Iterator<Item = (Port, &PortConfig)> {

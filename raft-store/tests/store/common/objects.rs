@@ -150,7 +150,7 @@ pub fn task(id: &str, service: &str, slot: u64) -> Task {
         log_driver: None,
         generic_resources: Default::default(),
         job_iteration: 0,
-        network_owner: None,
+        namespace_owner: None,
         swarm_image: None,
         healthy_dependencies: Vec::new(),
     }

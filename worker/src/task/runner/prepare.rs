@@ -7,7 +7,7 @@ use std::time::{Duration, SystemTime};
 use crate::task_network::sandbox_key;
 use backon::{BackoffBuilder, ExponentialBuilder};
 use engine::image::{PullPhase, PullProgress, RegistryAuth};
-use engine::runtime::{ContainerConfig, HostEntry, Status};
+use engine::runtime::{ContainerConfig, HostEntry, RunningContainer, Status};
 use engine::timed::timed;
 use engine::{Verdict, network};
 use proto::model::{Task, TaskCause, TaskState, TaskStatus};
@@ -124,13 +124,30 @@ async fn container_config(
     let config = config.map_err(|error| Failure::rejected(error.to_string()))?;
     let mut config = Box::pin(data::add(context, assigned, data, config)).await?;
     Box::pin(files::provide(context, &assigned.task, &mut config)).await?;
+    join_namespaces(context, assigned, &mut config).await?;
     Ok(config)
 }
 
+async fn join_namespaces(
+    context: &RunnerContext,
+    assigned: &AssignedTask,
+    config: &mut ContainerConfig,
+) -> Result<(), Failure> {
+    let Some(id) = assigned.process_owner() else { return Ok(()) };
+    let Some(Status::Running { pid }) = context.containers.inspect(id.as_str()).await?.map(|it| it.status)
+    else {
+        return Err(Failure::rejected(format!("task {id}, whose namespace it shares, has ended")));
+    };
+
+    let owner = RunningContainer { id: id.to_string(), pid };
+    let container = &assigned.task.spec.container;
+    config.pid_of = container.pid.service().map(|_| owner.clone());
+    config.ipc_of = container.ipc.service().map(|_| owner);
+    Ok(())
+}
+
 async fn netns(context: &RunnerContext, assigned: &AssignedTask) -> Netns {
-    if let Some(owner) =
-        assigned.task.network_owner.as_ref().or(assigned.has_sandbox().then_some(assigned.id()))
-    {
+    if let Some(owner) = assigned.network_owner().or(assigned.has_sandbox().then_some(assigned.id())) {
         return Netns::Sandbox(context.networks.sandbox_path(&sandbox_key(owner)));
     }
     // A node need not have the file.

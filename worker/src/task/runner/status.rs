@@ -17,8 +17,8 @@ impl Runner {
             self.set_withdrawn(false).await;
         }
         self.report_state(state);
-        if state == TaskState::Running && self.checker.is_some() {
-            // Otherwise the next process would assume that the health check has never succeeded.
+        if state == TaskState::Running && (self.checker.is_some() || self.has_post_start()) {
+            // Otherwise the next process would assume that the health check and the hooks have never succeeded.
             self.save(self.status(state)).await;
         }
     }

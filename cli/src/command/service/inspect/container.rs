@@ -12,7 +12,7 @@ pub fn describe(page: &mut Page, spec: &ContainerSpec) {
         capability_add, capability_drop, sysctls, ulimits, mounts, health_check, data_references: _,
         // See `process`.
         image: _, command: _, args: _, env: _, labels: _, dir: _, init: _, user: _, groups: _, hostname: _, hosts: _, dns: _,
-        tty: _, read_only: _, privileged: _, devices: _, oom_score_adj: _, stop_signal: _, stop_grace_period: _,
+        tty: _, read_only: _, privileged: _, devices: _, oom_score_adj: _, pid: _, ipc: _, post_start: _, pre_stop: _, stop_signal: _, stop_grace_period: _,
         // The page has this among the resources.
         pids_limit: _,
         // The login is never shown, and only the JSON has the others.
@@ -62,6 +62,10 @@ fn process(page: &mut Page, spec: &ContainerSpec) {
     page.optional(" Privileged", unless_zero(spec.privileged));
     page.words(" Devices", spec.devices.iter().map(Spelled::text));
     page.optional(" OomScoreAdj", unless_zero(spec.oom_score_adj));
+    page.optional(" PID", Some(spec.pid.to_string()).filter(|text| !text.is_empty()));
+    page.optional(" IPC", Some(spec.ipc.to_string()).filter(|text| !text.is_empty()));
+    spec.post_start.iter().for_each(|hook| _ = page.words(" Post Start", &hook.command));
+    spec.pre_stop.iter().for_each(|hook| _ = page.words(" Pre Stop", &hook.command));
     page.optional(" Stop signal", spec.stop_signal.as_ref());
     page.optional(" Stop grace period", spec.stop_grace_period.map(units::exact));
 }

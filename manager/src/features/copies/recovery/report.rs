@@ -96,7 +96,7 @@ fn runnable_services(losses: Losses<'_>) -> Vec<&Service> {
     while let Some(name) = blocked.pop().map(Service::name) {
         blocked.extend(runnable.extract_if(.., |service| {
             service.name() == name
-                || service.spec.task.network_owner.as_deref() == Some(name)
+                || service.spec.task.namespace_owner().is_some_and(|owner| owner == name)
                 || service.spec.dependencies.iter().any(|dependency| dependency.service == name)
         }));
     }

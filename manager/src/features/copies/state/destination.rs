@@ -60,10 +60,10 @@ fn check_movable(view: &Tables, group: &Group) -> Result<(), Error> {
     }
 
     for service in group.services.iter().filter_map(|id| view.service(id)) {
-        let owner = service.spec.task.network_owner.as_ref().and_then(|name| view.services().by_name(name));
+        let owner = service.spec.task.namespace_owner().and_then(|name| view.services().by_name(name));
         if let Some(owner) = owner.filter(|owner| !group.services.contains(&owner.id)) {
             return Err(Error::Precondition(format!(
-                "service {} shares the network of {}, which would stay behind: keep its data in a named volume, \
+                "service {} shares a namespace of {}, which would stay behind: keep its data in a named volume, \
                  which ties both",
                 service.name(),
                 owner.name()

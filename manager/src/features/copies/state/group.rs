@@ -194,7 +194,7 @@ impl<'a> Ties<'a> {
 
         loop {
             let is_tied = |replica: &Replica<'_>| {
-                let owner = replica.service.spec.task.network_owner.as_deref();
+                let owner = replica.service.spec.task.namespace_owner();
                 self.ties_on(node, replica).any(|name| names.contains(name))
                     || owner.is_some_and(|owner| members.iter().any(|it| it.service.name() == owner))
             };
@@ -242,7 +242,7 @@ fn may_have_volumes(view: &Tables, service: &Service) -> bool {
     let has_any = affinity::has_placed_volumes(view, service)
         || affinity::plain_names(&spec.task).next().is_some()
         || view.volumes().by_service(service.name()).next().is_some()
-        || spec.task.network_owner.is_some();
+        || spec.task.namespace_owner().is_some();
     has_any && !spec.mode.is_global() && service.one_off.is_none() && !service.id.is_sandboxed()
 }
 

@@ -1,6 +1,6 @@
 //! Finds the services that must run on one node.
 //!
-//! Services form a *group* if they share a volume, a host path or a network namespace, directly or through others. Each gets the
+//! Services form a *group* if they share a volume, a host path or a namespace, directly or through others. Each gets the
 //! volumes of the whole group, which are then placed at once.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -22,7 +22,7 @@ pub(super) struct Group {
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 enum Tie {
     Volume(VolumeName),
-    /// The network namespace of the service with this name.
+    /// The namespaces of the service with this name.
     Namespace(String),
 }
 
@@ -87,7 +87,7 @@ fn shared_in_memory(spec: &StackSpec) -> BTreeSet<VolumeName> {
 fn connect(spec: &StackSpec, volumes: &[BTreeSet<VolumeName>]) -> Vec<Group> {
     let ties = |index: usize| {
         let service = &spec.services[index].spec;
-        let namespace = service.task.network_owner.as_ref().unwrap_or(&service.annotations.name);
+        let namespace = service.task.namespace_owner().unwrap_or(&service.annotations.name);
         volumes[index].iter().cloned().map(Tie::Volume).chain([Tie::Namespace(namespace.clone())])
     };
     let mut unseen =

@@ -1,4 +1,4 @@
-//! Finds the task whose network namespace another task joins, as with Compose's `network_mode: service:…`.
+//! Finds the task whose namespaces another task joins, as with `service:…` in Compose's `network_mode`, `pid` or `ipc`.
 
 use proto::model::{Task, TaskState};
 use raft_store::{Change, Object, Tables};
@@ -7,7 +7,7 @@ use crate::infra::reconcile::versions;
 
 /// Returns the newest task that runs in the first slot of the service that `task` names.
 pub(super) fn of<'a>(view: &'a Tables, task: &Task) -> Option<&'a Task> {
-    let service = view.services().by_name(task.spec.network_owner.as_ref()?)?;
+    let service = view.services().by_name(task.spec.namespace_owner()?)?;
     let running = view.tasks().by_service(&service.id).map(|owner| &**owner);
     let running = running.filter(|owner| owner.desired == TaskState::Running && owner.has_process());
     running.min_by_key(|owner| (owner.slot, std::cmp::Reverse(owner.meta.created_at)))
