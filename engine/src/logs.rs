@@ -18,6 +18,7 @@ pub mod program;
 mod reader;
 pub(crate) mod record;
 pub(crate) mod remote;
+mod search;
 mod store;
 mod tail;
 pub mod timestamp;
@@ -31,10 +32,11 @@ use std::time::SystemTime;
 use futures_util::stream::{self, BoxStream};
 use futures_util::{StreamExt, TryStreamExt};
 use proto::log_driver::LogConfig;
+use proto::log_pattern::Pattern;
 
 pub(crate) use files::current as current_file;
 pub(crate) use store::ATTRIBUTES;
-pub use store::Logs;
+pub use store::{Logs, saved_attributes};
 use tokio::task::JoinHandle;
 
 pub use attributes::attributes;
@@ -73,11 +75,21 @@ pub struct LogQuery {
     pub follow: bool,
     pub stdout: bool,
     pub stderr: bool,
+    /// Selects the lines that match, and all parts of long lines.
+    pub pattern: Option<Pattern>,
 }
 
 impl Default for LogQuery {
     fn default() -> Self {
-        Self { tail: None, since: None, until: None, follow: false, stdout: true, stderr: true }
+        Self {
+            tail: None,
+            since: None,
+            until: None,
+            follow: false,
+            stdout: true,
+            stderr: true,
+            pattern: None,
+        }
     }
 }
 

@@ -39,6 +39,7 @@ mod usage;
 mod volumes;
 
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use compile_once::async_trait;
@@ -173,6 +174,9 @@ pub trait Runtime: Send + Sync + 'static {
 
     /// The labels and variables that the options of the log driver select. They are kept as long as the output.
     fn log_attributes(&self, id: &str) -> BTreeMap<String, String>;
+
+    /// The directory with the output, if that is in files. It may be moved away once the container is removed.
+    fn log_directory(&self, id: &str) -> Option<PathBuf>;
 
     /// Deletes the output of a removed container. Succeeds if there is none.
     async fn remove_logs(&self, id: &str) -> Result<(), Error>;

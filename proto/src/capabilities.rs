@@ -116,6 +116,7 @@ capabilities! {
     OneNodeStacks = "one-node-stacks", "stacks that stay on one node";
     Namespaces = "namespaces", "shared PID and IPC namespaces";
     Hooks = "hooks", "post_start and pre_stop";
+    KeptLogs = "kept-logs", "logs that outlive their task";
     SeLinux = "selinux", "SELinux labels";
     PolicyEnforcement = "policy-enforcement", "enforcing network policy";
     OverlayCheck = "overlay-check", "checks of overlay traffic";

@@ -17,6 +17,8 @@ use crate::wire::{LogAttr, LogMessage};
 
 /// Lines in one batch at most.
 pub const MAX_LINES: usize = 100;
+/// The idle timeout of a search through existing output, in which a source may read for long without a match.
+pub const SEARCH_TIMEOUT: Duration = Duration::from_secs(30);
 /// The attributes of a line beyond this size are dropped. So a batch of the longest lines still fits into a message.
 const MAX_ATTRS_BYTES: usize = 8 << 10;
 /// An attribute takes this much beside its content, at most.

@@ -24,6 +24,7 @@ mod copies;
 mod database;
 pub mod description;
 mod diagnosis;
+mod kept_logs;
 mod leases;
 pub mod local_address;
 mod log_publisher;
@@ -65,6 +66,7 @@ use connection_draining::DrainingTasks;
 use copies::Commands;
 use database::{Change, Database, SavedState};
 use description::NodeInfo;
+use kept_logs::KeptLogs;
 use leases::{Gate, Leases};
 use log_publisher::LogPublisher;
 use peers::Peers;
@@ -154,6 +156,7 @@ pub struct Worker {
     networks: Networks,
     peers: Peers,
     leases: Leases,
+    kept_logs: KeptLogs,
     draining: DrainingTasks,
     database: Database,
     instructions: mpsc::Sender<Instruction>,
@@ -196,6 +199,7 @@ impl Worker {
             networks,
             peers,
             leases,
+            kept_logs: KeptLogs::new(&config.data_root),
             draining: DrainingTasks::default(),
             database,
             instructions,
@@ -215,6 +219,9 @@ impl Worker {
         let paths = async move { Some(kernel.wireguard()?.maintain().await) };
         worker.tracker.spawn(worker.stop_agent.clone().run_until_cancelled_owned(Box::pin(paths)));
         worker.tracker.spawn(worker.stop.clone().run_until_cancelled_owned(worker.peers.clone().listen()));
+        worker
+            .tracker
+            .spawn(worker.stop.clone().run_until_cancelled_owned(worker.kept_logs.clone().maintain()));
         if let Some(copies) = config.engine.copies.clone() {
             let hooks = async move { copies.run_pending_hooks().await };
             worker.tracker.spawn(worker.stop.clone().run_until_cancelled_owned(hooks));
@@ -242,6 +249,7 @@ impl Worker {
             database: self.database.clone(),
             gate: Arc::clone(&self.leases.gate),
             data: Default::default(),
+            kept_logs: self.kept_logs.clone(),
             node,
             starts: Arc::new(Semaphore::new(config.parallel_starts.max(1))),
             shutdown: CancellationToken::new(),
@@ -260,6 +268,7 @@ impl Worker {
             node: config.node_id.clone(),
             containers: config.engine.containers.clone(),
             local_tasks: self.local_tasks.clone(),
+            kept: self.kept_logs.clone(),
         };
         let services = config.engine.services.clone();
         services.expect_manager();
@@ -298,6 +307,7 @@ impl Worker {
             containers: config.engine.containers.clone(),
             disk: config.engine.disk.clone(),
             peers: self.peers.clone(),
+            kept_logs: self.kept_logs.clone(),
             commands: Commands::new(config, self.peers.clone()),
         };
         Tunnels::new(destinations, self.tracker.clone(), self.stop_agent.clone())
@@ -387,6 +397,7 @@ impl Worker {
         let (removed, all_removed) = oneshot::channel();
         let _ = self.instructions.send(Instruction::RemoveAll(removed)).await;
         let _ = all_removed.await;
+        self.kept_logs.remove_all().await;
         let networks_removed = self.networks.clear().await;
         self.networks.set_wireguard(None).await;
         if let Err(error) = self.database.write(vec![Change::Clear]).await {

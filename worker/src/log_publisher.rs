@@ -1,9 +1,10 @@
-//! Sends the output of this node's tasks, or its access log, to a manager that has subscribed to it for a client.
+//! Sends the output of this node's present or former tasks, or its access log, to a manager that has subscribed to it for a client.
 //!
 //! Decides which tasks a subscription selects, brings their output into the order of time, and limits what is sent at
 //! the same time. A subscription ends with the session, with its client, or when everything is sent. Only in the last
 //! case the manager is told that it is complete.
 
+mod kept;
 mod requests;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,11 +16,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, SystemTime};
 
 use engine::Containers;
-use engine::logs::{LogLine, LogQuery, LogSource};
+use engine::logs::{self, LogLine, LogQuery, LogSource};
 use engine::network::Networks;
 use futures_util::stream::BoxStream;
 use futures_util::{FutureExt, StreamExt};
-use proto::log_order::{MAX_LINES, Merged, limit_attributes};
+use proto::log_order::{MAX_LINES, Merged, SEARCH_TIMEOUT, limit_attributes};
 use proto::model::{NodeId, ServiceId, TaskId};
 use proto::wire::log_broker_client::LogBrokerClient;
 use proto::wire::{
@@ -34,6 +35,7 @@ use tokio_util::sync::CancellationToken;
 use tonic::Status;
 use tonic::transport::Channel;
 
+use crate::kept_logs::KeptLogs;
 use crate::task::LocalTasks;
 
 /// Each client that reads logs has a subscription. The limit bounds the memory for lines that wait to be sent.
@@ -55,9 +57,11 @@ pub(crate) struct LogPublisher {
     pub containers: Containers,
     pub networks: Networks,
     pub local_tasks: watch::Receiver<LocalTasks>,
+    pub kept: KeptLogs,
 }
 
-type Lines = Merged<BoxStream<'static, Vec<LogMessage>>>;
+type Batches = BoxStream<'static, Vec<LogMessage>>;
+type Lines = Merged<Batches>;
 
 impl LogPublisher {
     /// Serves the subscriptions of a session, and publishes on `connection`. They all end when the future is dropped.
@@ -132,27 +136,37 @@ impl LogPublisher {
     async fn read(&self, subscription: SubscriptionMessage, sender: mpsc::Sender<PublishLogsMessage>) {
         let selector = subscription.selector.unwrap_or_default();
         let options = subscription.options.unwrap_or_default();
+        let query = query(&options);
         if let Some(selector) = selector.access_log {
             let directory = self.networks.proxy().access_log_directory();
-            return requests::publish(subscription.id, directory, selector, query(&options), sender).await;
+            return requests::publish(subscription.id, directory, selector, query, sender).await;
+        }
+
+        let mut lines = Lines::new(idle_timeout(&query));
+        let reading = Reading {
+            query,
+            skipped_lines: usize::try_from(options.tail).unwrap_or(0),
+            is_complete: Arc::new(AtomicBool::new(true)),
+        };
+        if let Some(selector) = &selector.kept {
+            kept::sources(&self.kept, selector, &reading).await.for_each(|source| lines.push(source));
         }
 
         let mut local_tasks = self.local_tasks.clone();
         let mut joined = BTreeSet::new();
-        let mut lines = Lines::new(if options.follow { FOLLOW_IDLE_TIMEOUT } else { IDLE_TIMEOUT });
-        let is_complete = Arc::new(AtomicBool::new(true));
         let mut add_tasks = |lines: &mut Lines, tasks: &LocalTasks| {
             for (task, service) in tasks {
                 if selects(&selector, &self.node, task, service) && joined.insert(task.clone()) {
-                    lines.push(self.lines(task, service.clone(), &options, is_complete.clone()));
+                    lines.push(self.output_of(task, service, &reading));
                 }
             }
         };
         add_tasks(&mut lines, &local_tasks.borrow_and_update());
-        let (mut is_following, mut end) = (options.follow, pin!(until(query(&options).until)));
-        loop {
+        let (mut is_following, mut end) = (options.follow, pin!(until(reading.query.until)));
+        while is_following || !lines.is_empty() {
             tokio::select! {
-                Some(first) = lines.next() => {
+                next = lines.next(), if !lines.is_empty() => {
+                    let Some(first) = next else { continue };
                     let messages = fill_batch(first, &mut lines);
                     if sender.send(publication(subscription.id.clone(), messages, false)).await.is_err() {
                         return;
@@ -162,35 +176,50 @@ impl LogPublisher {
                     add_tasks(&mut lines, &local_tasks.borrow_and_update());
                 }
                 () = &mut end, if is_following => is_following = false,
-                () = sender.closed(), if is_following => return,
-                else => break,
+                () = sender.closed() => return,
             }
         }
+        let is_complete = reading.is_complete.load(Ordering::Relaxed);
         // The client may be gone.
-        let _ =
-            sender.send(publication(subscription.id, Vec::new(), is_complete.load(Ordering::Relaxed))).await;
+        let _ = sender.send(publication(subscription.id, Vec::new(), is_complete)).await;
     }
 
-    /// The output of a task. `is_complete` becomes false if some of it cannot be read.
-    fn lines(
-        &self,
-        task: &TaskId,
-        service: ServiceId,
-        options: &LogSubscriptionOptions,
-        is_complete: Arc<AtomicBool>,
-    ) -> BoxStream<'static, Vec<LogMessage>> {
+    fn output_of(&self, task: &TaskId, service: &ServiceId, reading: &Reading) -> Batches {
         let context = LogContext {
-            service_id: service.into(),
+            service_id: service.to_string(),
             node_id: self.node.to_string(),
             task_id: task.to_string(),
+            former: None,
         };
-        let lines = self.containers.logs(task.as_str(), query(options));
-        let lines = lines.skip(usize::try_from(options.tail).unwrap_or(0));
-        // A task that is followed from its beginning has no attributes yet.
-        let (containers, mut attributes) = (self.containers.clone(), None);
-        let batches = lines.ready_chunks(MAX_LINES).map(move |lines| {
+        let lines = self.containers.logs(task.as_str(), reading.query.clone());
+        let containers = self.containers.clone();
+        reading.batches(context, lines, move |task| containers.log_attributes(task))
+    }
+}
+
+/// How one subscription reads the output of each of its tasks.
+#[derive(Clone)]
+struct Reading {
+    query: LogQuery,
+    skipped_lines: usize,
+    /// Becomes false if some output cannot be read.
+    is_complete: Arc<AtomicBool>,
+}
+
+impl Reading {
+    /// `read_attributes` is called at the first line, since a task that is followed from its beginning has none yet.
+    fn batches(
+        &self,
+        context: LogContext,
+        lines: logs::LogStream,
+        read_attributes: impl Fn(&str) -> BTreeMap<String, String> + Send + 'static,
+    ) -> Batches {
+        let is_complete = self.is_complete.clone();
+        let mut attributes = None;
+
+        let batches = lines.skip(self.skipped_lines).ready_chunks(MAX_LINES).map(move |lines| {
             let attributes: &Vec<LogAttr> = attributes.get_or_insert_with(|| {
-                let attributes = containers.log_attributes(&context.task_id).into_iter();
+                let attributes = read_attributes(&context.task_id).into_iter();
                 let mut attributes = attributes.map(|(key, value)| LogAttr { key, value }).collect();
                 limit_attributes(&mut attributes);
                 attributes
@@ -208,6 +237,14 @@ impl LogPublisher {
             batch
         });
         batches.boxed()
+    }
+}
+
+const fn idle_timeout(query: &LogQuery) -> Duration {
+    match (query.follow, &query.pattern) {
+        (true, _) => FOLLOW_IDLE_TIMEOUT,
+        (false, Some(_)) => SEARCH_TIMEOUT,
+        (false, None) => IDLE_TIMEOUT,
     }
 }
 
@@ -275,6 +312,8 @@ fn query(options: &LogSubscriptionOptions) -> LogQuery {
         follow: options.follow,
         stdout: wants(LogStream::Stdout),
         stderr: wants(LogStream::Stderr),
+        // The manager has checked it.
+        pattern: options.pattern.parse().ok().filter(|_| !options.pattern.is_empty()),
     }
 }
 

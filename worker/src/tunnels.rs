@@ -21,7 +21,7 @@ use prost::Message as _;
 use proto::requests::node_requests_client::NodeRequestsClient;
 use proto::requests::{BlobTunnel, Chunk, InternalTunnel, Purpose};
 use proto::tunnel::{MAX_CHUNK_BYTES, Tunnel};
-use proto::volume::Survey;
+use proto::volume::{Report, Survey};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::UnixStream;
 use tokio::sync::Semaphore;
@@ -32,6 +32,7 @@ use tonic::Status;
 use tonic::transport::Channel;
 
 use crate::copies::Commands;
+use crate::kept_logs::KeptLogs;
 use crate::peers::Peers;
 
 /// Each tunnel has two file descriptors, and buffers some megabytes if it stalls.
@@ -51,6 +52,7 @@ pub(crate) struct Destinations {
     pub containers: Containers,
     pub disk: Option<Disk>,
     pub peers: Peers,
+    pub kept_logs: KeptLogs,
     pub commands: Commands,
 }
 
@@ -76,7 +78,7 @@ impl Tunnels {
     }
 
     pub fn start_internal(&self, tunnel: InternalTunnel, connection: Channel) {
-        let Destinations { upgrade_socket, containers, disk, peers, .. } = &self.destinations;
+        let Destinations { upgrade_socket, containers, disk, peers, kept_logs, .. } = &self.destinations;
         let purpose = tunnel.purpose();
         let id = tunnel.id;
 
@@ -86,7 +88,7 @@ impl Tunnels {
                 let Some(disk) = disk.clone() else { return };
                 self.spawn(
                     "answer a manager's questions about volumes",
-                    answer_survey(disk, id, connection).boxed(),
+                    answer_survey(disk, kept_logs.clone(), id, connection).boxed(),
                 );
             }
             Purpose::Command => self.run_command(id, connection),
@@ -162,12 +164,15 @@ async fn serve_command(
         .await
 }
 
-async fn answer_survey(disk: Disk, id: String, connection: Channel) -> io::Result<()> {
+async fn answer_survey(disk: Disk, logs: KeptLogs, id: String, connection: Channel) -> io::Result<()> {
     let (mut tunnel, call_ended) = accept_in_time(&id, connection).await?;
     let mut request = Vec::new();
     (&mut tunnel).take(MAX_SURVEY_BYTES).read_to_end(&mut request).await?;
 
-    let report = disk.survey(Survey::decode(&request[..])?).await;
+    let survey = Survey::decode(&request[..])?;
+    let had_logs =
+        survey.remove_logs && !survey.project.is_empty() && logs.remove_stack(&survey.project).await;
+    let report = Report { had_logs, ..disk.survey(survey).await };
     tunnel.write_all(&report.encode_to_vec()).await?;
     tunnel.shutdown().await?;
     call_ended.cancelled().await;

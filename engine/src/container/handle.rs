@@ -1,6 +1,7 @@
 //! The handle with which one owner drives its containers in the runtime.
 
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
@@ -158,6 +159,10 @@ impl<R: Runtime + ?Sized> Containers<R> {
     /// For a container of another owner, the stream ends at once.
     pub fn logs(&self, id: &str, query: LogQuery) -> LogStream {
         self.runtime_for(id).map_or_else(|_| stream::empty().boxed(), |runtime| runtime.logs(id, query))
+    }
+
+    pub fn log_directory(&self, id: &str) -> Option<PathBuf> {
+        self.runtime_for(id).ok()?.log_directory(id)
     }
 
     pub fn log_attributes(&self, id: &str) -> BTreeMap<String, String> {

@@ -13,6 +13,7 @@ use std::time::{Duration, SystemTime};
 
 use super::files::{self, OpenFile};
 use super::record::Decoder;
+use super::search::Search;
 use super::{LogLine, LogQuery, lines, tail};
 
 /// The first part is small, so that its lines are on their way early. The following ones grow.
@@ -24,6 +25,7 @@ const FILE_TIME_ERROR: Duration = Duration::from_secs(2);
 pub(super) struct Reader {
     directory: PathBuf,
     query: LogQuery,
+    search: Option<Search>,
     /// The files that are not read completely, the oldest first.
     files: VecDeque<OpenFile>,
     /// The first part of a record that is not complete yet.
@@ -44,9 +46,19 @@ pub(super) enum ReadResult {
 }
 
 impl Reader {
-    pub(super) fn new(directory: PathBuf, query: LogQuery) -> Self {
+    pub(super) fn new(directory: PathBuf, mut query: LogQuery) -> Self {
+        let search = query.pattern.take().map(Search::new);
         let (files, partial) = Default::default();
-        Self { directory, query, files, partial, read_bytes: MIN_READ_BYTES, is_open: false, ended: false }
+        Self {
+            directory,
+            query,
+            search,
+            files,
+            partial,
+            read_bytes: MIN_READ_BYTES,
+            is_open: false,
+            ended: false,
+        }
     }
 
     pub(super) fn read(&mut self) -> io::Result<ReadResult> {
@@ -124,7 +136,11 @@ impl Reader {
             is_past = self.query.until.is_some_and(|until| time > until);
             self.query.wants(source, time)
         };
-        let lines = lines::whole(&text).filter_map(|record| decoder.decode(record, &mut wants)).collect();
+        let decode = |record: &[u8]| decoder.decode(record, &mut wants);
+        let lines = match &mut self.search {
+            Some(search) => search.find(&text, decode),
+            None => lines::whole(&text).filter_map(decode).collect(),
+        };
         if is_past {
             (self.files, self.ended) = (VecDeque::new(), true);
         }

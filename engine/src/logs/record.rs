@@ -172,7 +172,7 @@ fn escape(mut text: &[u8], out: &mut Vec<u8>) {
 }
 
 /// The number of bytes before the first one that JSON has to escape.
-fn plain_length(text: &[u8]) -> usize {
+pub(super) fn plain_length(text: &[u8]) -> usize {
     const BLOCK: usize = 16;
     let is_special = |byte: &u8| (*byte < 0x20) | (*byte == b'"') | (*byte == b'\\');
     // The compiler can test a whole block at once, since the fold has no early exit.

@@ -32,8 +32,7 @@ impl Logs {
 
     /// The labels and environment variables that the options of the log driver select.
     pub fn attributes(&self, id: &str) -> BTreeMap<String, String> {
-        let saved = std::fs::read(self.directory(id).join(ATTRIBUTES)).ok();
-        saved.and_then(|json| serde_json::from_slice(&json).ok()).unwrap_or_default()
+        saved_attributes(&self.directory(id))
     }
 
     /// Deletes the output of a removed container. Succeeds if there is none.
@@ -49,4 +48,10 @@ impl Logs {
     pub(crate) fn directory(&self, id: &str) -> PathBuf {
         self.containers.join(id).join("log")
     }
+}
+
+/// The attributes of the lines in this directory.
+pub fn saved_attributes(directory: &Path) -> BTreeMap<String, String> {
+    let saved = std::fs::read(directory.join(ATTRIBUTES)).ok();
+    saved.and_then(|json| serde_json::from_slice(&json).ok()).unwrap_or_default()
 }

@@ -411,6 +411,10 @@ impl Runtime for Containerd {
         self.logs.read(id, query)
     }
 
+    fn log_directory(&self, id: &str) -> Option<PathBuf> {
+        Some(self.logs.directory(id))
+    }
+
     async fn remove_logs(&self, id: &str) -> Result<(), Error> {
         self.logs.remove(id).await
     }

@@ -393,6 +393,10 @@ impl Runtime for Fake {
         futures_util::stream::iter(lines).map(Ok).boxed()
     }
 
+    fn log_directory(&self, _id: &str) -> Option<PathBuf> {
+        None
+    }
+
     async fn remove_logs(&self, _id: &str) -> Result<(), Error> {
         Ok(())
     }

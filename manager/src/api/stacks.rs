@@ -10,7 +10,7 @@ use proto::stack::{
 };
 use proto::volume::Holding;
 use raft_store::{Transaction, View};
-use tonic::Status;
+use tonic::{Code, Status};
 
 use super::legacy::Client;
 use super::{Control, write};
@@ -219,10 +219,22 @@ pub(super) async fn remove(
         warnings = RouteTransition::of_stack(tx, name).check_removal()?;
         Ok(())
     });
-    removed.await.map_err(status)?;
+    let removed = removed.await.map_err(status);
 
-    if remove_volumes {
-        warnings.extend(removal::run(&api.store, &api.actor, &api.surveyor, &request).await?);
+    match removed {
+        Ok(_) if remove_volumes => {
+            let volumes = removal::run(&api.store, &api.actor, &api.surveyor, &request).await?;
+            let logs = stacks::logs::remove(&api.store.view(), &api.surveyor, name).await;
+            warnings.extend(volumes.into_iter().chain(logs.warning));
+        }
+        // The logs outlive their stack too.
+        Err(missing) if remove_volumes && missing.code() == Code::NotFound => {
+            let logs = stacks::logs::remove(&api.store.view(), &api.surveyor, name).await;
+            if !logs.has_found_logs {
+                return Err(missing);
+            }
+        }
+        removed => _ = removed?,
     }
     Ok(RemoveStackResponse { warnings })
 }

@@ -19,6 +19,7 @@ mod interim;
 mod kind;
 mod legacy;
 mod lifecycle;
+pub mod logs;
 mod maintenance;
 mod members;
 mod moved_ports;

@@ -3,6 +3,7 @@
 use std::time::{Duration, SystemTime};
 
 use prost_types::Timestamp;
+use proto::log_pattern::Pattern;
 use proto::stats::Incident;
 use swarm_client::{shell_word, time};
 use tonic::Status;
@@ -13,9 +14,6 @@ use crate::api::Result;
 /// The time around an incident that its link shows.
 const BEFORE_INCIDENT: Duration = Duration::from_secs(5 * 60);
 const AFTER_INCIDENT: Duration = Duration::from_secs(30);
-
-/// The page's search ignores colours too.
-const STRIP_COLOURS: &str = r"sed -u 's/\x1b\[[0-9;:?]*[A-Za-z]//g'";
 
 #[derive(Clone, Copy)]
 pub enum Source<'a> {
@@ -68,6 +66,13 @@ impl<'a> LogView<'a> {
         self.since.is_none() && self.until.is_none()
     }
 
+    /// The search as the nodes apply it. They cannot search requests, whose text is made here.
+    pub fn pattern(&self) -> Result<Option<Pattern>> {
+        let is_for_nodes = !self.search.is_empty() && !matches!(self.source, Source::Route { .. });
+        let pattern = is_for_nodes.then(|| Pattern::of_plain_text(self.search)).transpose();
+        pattern.map_err(|error| Status::invalid_argument(error.to_string()))
+    }
+
     /// `area` is `logs`, `stream` or `download`.
     pub fn address(&self, area: &str) -> Address {
         let address = Address::new(&[area]).with("q", self.search);
@@ -93,9 +98,11 @@ impl<'a> LogView<'a> {
         let mut words = vec![format!("swarmctl {command}")];
         words.extend(self.is_live().then(|| "-f".to_owned()));
         words.extend(self.range().map(|(name, time)| format!("--{name} {time}")));
+        let pattern = self.pattern().ok().flatten();
+        words.extend(pattern.as_ref().map(|pattern| format!("--grep {}", shell_word(pattern.as_str()))));
         words.push(shell_word(object));
-        if !self.search.is_empty() {
-            words.push(format!("2>&1 | {STRIP_COLOURS} | grep -iFe {}", shell_word(self.search)));
+        if pattern.is_none() && !self.search.is_empty() {
+            words.push(format!("| grep -iFe {}", shell_word(self.search)));
         }
         words.join(" ")
     }

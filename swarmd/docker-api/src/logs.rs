@@ -78,6 +78,7 @@ fn options(request: &Request) -> Result<LogSubscriptionOptions, Error> {
     let Selection { stdout, stderr, tail, since } = Selection::read(request)?;
     let streams = [stdout.then_some(LogStream::Stdout), stderr.then_some(LogStream::Stderr)];
     Ok(LogSubscriptionOptions {
+        pattern: String::new(),
         streams: streams.into_iter().flatten().map(Into::into).collect(),
         follow: request.flag("follow"),
         // In the protocol, 0 is the whole output, -1 no line, -2 one line and so on.

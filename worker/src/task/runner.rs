@@ -37,6 +37,7 @@ use super::step::{Container, ContainerHealth, Ending, Failure, Progress, TaskAct
 use crate::connection_draining::DrainingTasks;
 use crate::database::{Change, Database};
 use crate::description::NodeInfo;
+use crate::kept_logs::KeptLogs;
 use crate::leases::{Gate, Ticket};
 use crate::slot_failures::SlotFailures;
 use crate::task_network::sandbox_key;
@@ -55,6 +56,7 @@ pub struct RunnerContext {
     pub statuses: TaskStatuses,
     pub database: Database,
     pub data: DataStore,
+    pub kept_logs: KeptLogs,
     pub node: Arc<NodeInfo>,
     /// Limits how many containers are created and started at the same time.
     pub starts: Arc<Semaphore>,
@@ -419,6 +421,12 @@ impl Runner {
     }
 
     async fn forget(&self) {
+        let has_failed = self.progress.state == TaskState::Failed;
+        if let Some(log) = self.context.containers.log_directory(self.id().as_str())
+            && let Err(error) = self.context.kept_logs.keep(&self.assigned.task, has_failed, &log).await
+        {
+            tracing::warn!(task = %self.id(), %error, "cannot keep the output of the task");
+        }
         if let Err(error) = self.context.containers.remove_logs(self.id().as_str()).await {
             tracing::warn!(task = %self.id(), error = with_causes(&error), "cannot remove the output of the task");
         }

@@ -1,10 +1,10 @@
 //! `logs`: shows the output of a container.
 
-use anyhow::Result;
+use anyhow::{Result, anyhow};
 use clap::Args;
 
-use crate::client::engine_api::EngineApi;
 use crate::client::engine_api::frames::Printer;
+use crate::client::engine_api::{EngineApi, is_not_found};
 use crate::units;
 
 #[derive(Debug, Args)]
@@ -32,7 +32,13 @@ pub struct Logs {
 
 impl Logs {
     pub async fn run(self, api: &EngineApi) -> Result<()> {
-        let container = api.inspect_container(&self.container).await?;
+        let container = api.inspect_container(&self.container).await.map_err(|error| {
+            if is_not_found(&error) {
+                anyhow!("{error:#}: for a service, use \"swarmctl stack logs\" or \"swarmctl service logs\"")
+            } else {
+                error
+            }
+        })?;
         let request = api
             .get(&["containers", &container.id, "logs"])
             .query("stdout", true)

@@ -52,7 +52,9 @@ impl Logs {
         let access_log = Some(AccessLogSelector { only_errors: self.errors, ..selector });
         let mut printer =
             Printer { format: self.format, nodes: HashMap::new(), out: BufWriter::new(io::stdout()) };
-        self.range.print(client, LogSelector { access_log, ..LogSelector::default() }, &mut printer).await
+        self.range
+            .print(client, LogSelector { access_log, ..LogSelector::default() }, None, &mut printer)
+            .await
     }
 }
 

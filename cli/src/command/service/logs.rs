@@ -4,10 +4,11 @@ mod position;
 mod printer;
 mod subscription;
 
-use anyhow::{Result, bail};
+use anyhow::{Error, Result, anyhow};
 use clap::Args;
+use proto::log_pattern::Pattern;
 use proto::model::{Service, ServiceId, Task, TaskId};
-use proto::wire::LogSelector;
+use proto::wire::{KeptLogSelector, LogSelector};
 
 use self::printer::{LineFormat, Printer};
 pub(crate) use self::subscription::{LogRange, Print};
@@ -26,21 +27,28 @@ pub struct Logs {
 pub struct LogOptions {
     #[command(flatten)]
     range: LogRange,
+    /// Only show lines that match this regular expression, such as 'timeout|refused' or '(?i)error'
+    #[arg(long, value_name = "PATTERN", allow_hyphen_values = true)]
+    grep: Option<Pattern>,
     #[command(flatten)]
     format: LineFormat,
 }
 
 impl Logs {
-    /// A service takes precedence over a task.
+    /// A service takes precedence over a task, and both over a service that was removed.
     pub async fn run(self, client: &Client) -> Result<()> {
         self.options.check()?;
         if let Some(service) = resolve::find_optional::<Service>(client, &self.target).await? {
-            return self.options.print(client, vec![service.id], None).await;
+            let kept = KeptLogSelector { service_names: vec![service.name().into()], ..Default::default() };
+            return self.options.print_services(client, &[service], kept).await;
         }
-        let Some(task) = resolve::find_optional::<Task>(client, &self.target).await? else {
-            bail!("no such service or task: {}", self.target);
-        };
-        self.options.print(client, vec![task.service], Some(task.id)).await
+        if let Some(task) = resolve::find_optional::<Task>(client, &self.target).await? {
+            let selector = LogSelector { task_ids: vec![task.id.to_string()], ..Default::default() };
+            return self.options.print(client, vec![task.service], selector).await;
+        }
+
+        let kept = KeptLogSelector { service_names: vec![self.target.clone()], ..Default::default() };
+        self.options.print_removed(client, kept, anyhow!("no such service or task: {}", self.target)).await
     }
 }
 
@@ -49,16 +57,44 @@ impl LogOptions {
         self.range.check()
     }
 
-    /// Prints the output of `services`, or only of their one `task`.
-    pub async fn print(self, client: &Client, services: Vec<ServiceId>, task: Option<TaskId>) -> Result<()> {
-        let selector = match task {
-            Some(task) => LogSelector { task_ids: vec![task.to_string()], ..Default::default() },
-            None => LogSelector {
-                service_ids: services.iter().map(ServiceId::to_string).collect(),
-                ..Default::default()
-            },
+    /// Prints the output of `services`, with their part of the `kept` logs. A search reads all of those, and so also
+    /// finds the output of removed services.
+    pub async fn print_services(
+        self,
+        client: &Client,
+        services: &[Service],
+        kept: KeptLogSelector,
+    ) -> Result<()> {
+        let service_ids = Vec::from_iter(services.iter().map(|service| service.id.to_string()));
+        let kept = if self.grep.is_some() || self.range.has_times() {
+            Some(kept)
+        } else {
+            // The tail of each former task would bury the recent lines.
+            (!self.range.has_tail()).then(|| KeptLogSelector { ids: service_ids.clone(), ..kept })
         };
-        self.range.print(client, selector, &mut Printer::new(self.format, services)).await
+
+        let selector = LogSelector { service_ids, kept, ..Default::default() };
+        self.print(client, services.iter().map(|service| service.id.clone()).collect(), selector).await
+    }
+
+    /// Prints the logs of something that does not exist. Fails with `missing` if the nodes keep none either.
+    pub async fn print_removed(
+        mut self,
+        client: &Client,
+        kept: KeptLogSelector,
+        missing: Error,
+    ) -> Result<()> {
+        let selector = LogSelector { kept: Some(kept), ..Default::default() };
+        if !subscription::has_lines(client, selector.clone()).await {
+            return Err(missing);
+        }
+
+        self.range.follow = false;
+        self.print(client, Vec::new(), selector).await
+    }
+
+    async fn print(self, client: &Client, services: Vec<ServiceId>, selector: LogSelector) -> Result<()> {
+        self.range.print(client, selector, self.grep, &mut Printer::new(self.format, services)).await
     }
 }
 

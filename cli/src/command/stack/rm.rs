@@ -19,7 +19,7 @@ use crate::progress::{Detach, WaitOptions};
 pub struct Rm {
     #[command(flatten)]
     detach: Detach,
-    /// Also delete the stacks' volumes with their data, except external ones
+    /// Also delete the stacks' logs, and their volumes with their data, except external ones
     #[arg(short, long)]
     volumes: bool,
     /// Names of the stacks [default: the project in the current directory]

@@ -10,8 +10,15 @@ use crate::logs::writer::{Limits, Writer};
 use crate::logs::{LogSource, LogStream};
 
 const LIMITS: Limits = Limits { max_bytes: 4000, max_files: 3 };
-const FOLLOW: LogQuery =
-    LogQuery { tail: None, since: None, until: None, follow: true, stdout: true, stderr: true };
+const FOLLOW: LogQuery = LogQuery {
+    tail: None,
+    since: None,
+    until: None,
+    follow: true,
+    stdout: true,
+    stderr: true,
+    pattern: None,
+};
 
 struct Logger {
     writer: Writer,

@@ -47,6 +47,9 @@ impl Complete for wire::SubscribeLogsRequest {
         if let Some(requests) = self.selector.as_mut().and_then(|selector| selector.access_log.as_mut()) {
             select_stacks(&mut requests.stack, &mut requests.more_stacks, grant);
         }
+        if let Some(kept) = self.selector.as_mut().and_then(|selector| selector.kept.as_mut()) {
+            select_stacks(&mut kept.stack, &mut kept.more_stacks, grant);
+        }
     }
 }
 

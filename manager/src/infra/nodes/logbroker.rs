@@ -2,7 +2,8 @@
 //!
 //! A node learns of subscriptions from the manager to which it is connected, and that need not be the client's. So the
 //! client's manager subscribes at the other managers as well. A node can publish only for its own tasks, and only for
-//! those that the subscription selects. The `access_logs` of entry nodes travel the same way.
+//! those that the subscription selects. The `access_logs` of entry nodes travel the same way, and so do the logs that
+//! nodes keep of former tasks.
 //!
 //! Invariant: buffers are bounded. A client that reads slowly slows the nodes down; when it goes, the nodes stop
 //! sending.
@@ -18,7 +19,9 @@ use std::time::SystemTime;
 
 use futures_util::stream::BoxStream;
 use futures_util::{StreamExt as _, TryStreamExt as _};
+use proto::log_pattern::Pattern;
 use proto::model::NodeId;
+use proto::printable;
 use proto::requests::node_request::Kind;
 use proto::wire::{
     ListenSubscriptionsRequest, PublishLogsMessage, PublishLogsResponse, SubscribeLogsMessage,
@@ -79,6 +82,15 @@ impl logs_server::Logs for Logs {
         let mut selector = selector.unwrap_or_default();
         let mut options = options.unwrap_or_default();
         selection::resolve(&self.store.view(), &mut selector)?;
+
+        if let Err(error) = options.pattern.parse::<Pattern>() {
+            return Err(Error::invalid(
+                "options.pattern",
+                printable::abridged(&options.pattern),
+                error.to_string(),
+            )
+            .into());
+        }
 
         let time = |until: prost_types::Timestamp| {
             SystemTime::try_from(until)

@@ -3,13 +3,14 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
+use proto::log_pattern::Pattern;
 use proto::long_lines::LongLines;
 use proto::stats::Query;
 use proto::wire::{
-    AccessLogSelector, LogContext, LogMessage, LogSelector, LogSubscriptionOptions, SubscribeLogsMessage,
-    SubscribeLogsRequest,
+    AccessLogSelector, FormerTask, KeptLogSelector, LogContext, LogMessage, LogSelector,
+    LogSubscriptionOptions, SubscribeLogsMessage, SubscribeLogsRequest,
 };
-use tonic::{Status, Streaming};
+use tonic::{Code, Status, Streaming};
 
 use super::line::Line;
 use crate::api::{Result, missing};
@@ -42,6 +43,8 @@ pub struct Subscription {
     pub omits_tasks: bool,
     /// Includes the lines that do not match.
     pub read_lines: u64,
+    /// The nodes that have not sent the logs of their former tasks.
+    silent_nodes: Vec<String>,
 }
 
 /// The tasks that write the lines, or the nodes that log the requests.
@@ -64,8 +67,12 @@ impl Subscription {
             since: view.since.map(Into::into),
             until: view.until.map(Into::into),
             can_resubscribe: true,
+            pattern: view.pattern()?.as_ref().map_or("", Pattern::as_str).into(),
             ..Default::default()
         };
+        if matches!(extent, Extent::Range) {
+            selector.kept = kept_logs(view.source);
+        }
 
         if let Extent::Live { past_lines } = extent {
             let each = (past_lines / writers.names.len().max(1)).max(MIN_PAST_LINES_PER_WRITER);
@@ -78,8 +85,17 @@ impl Subscription {
                 LogSelector { task_ids: writers.names.keys().cloned().collect(), ..Default::default() };
         }
 
-        let request = SubscribeLogsRequest { selector: Some(selector), options: Some(options) };
-        let batches = swarm_client::logs::subscribe(writers.visit.api.transport(), request).await?;
+        let subscribe = |selector| {
+            let request = SubscribeLogsRequest { selector: Some(selector), options: Some(options.clone()) };
+            swarm_client::logs::subscribe(writers.visit.api.transport(), request)
+        };
+        let batches = match (subscribe(selector.clone()).await, selector.kept) {
+            // The managers have deleted the task.
+            (Err(error), kept @ Some(_)) if error.code() == Code::NotFound => {
+                subscribe(LogSelector { kept, ..Default::default() }).await?
+            }
+            (batches, _) => batches?,
+        };
         Ok(Self {
             writers,
             batches: Some(batches),
@@ -87,19 +103,29 @@ impl Subscription {
             search: view.search.to_lowercase(),
             omits_tasks,
             read_lines: 0,
+            silent_nodes: Vec::new(),
         })
     }
 
     /// Returns the next lines that match. Nothing follows an error.
     pub async fn next(&mut self) -> Option<Result<Vec<Line>>> {
-        let mut batches = self.batches.take()?;
+        let Some(mut batches) = self.batches.take() else {
+            let names =
+                Some(std::mem::take(&mut self.silent_nodes).join(", ")).filter(|names| !names.is_empty())?;
+            let gap = format!("no answer from {names}: any logs of former tasks there are missing");
+            return Some(Err(Status::unavailable(gap)));
+        };
         let messages: Vec<LogMessage> = match batches.message().await {
             Ok(Some(batch)) => {
                 self.batches = Some(batches);
+                self.silent_nodes.extend(batch.silent_nodes);
                 batch.messages.into_iter().filter_map(|part| self.long_lines.join(part)).collect()
             }
             Ok(None) => self.long_lines.rest().collect(),
-            Err(error) => return Some(Err(error)),
+            Err(error) => {
+                self.silent_nodes.clear();
+                return Some(Err(error));
+            }
         };
         self.read_lines += messages.len() as u64;
         tokio::time::sleep(TIME_PER_LINE * messages.len() as u32).await;
@@ -116,6 +142,16 @@ impl Subscription {
             lines.extend(line.filter(|line| line.contains(&self.search)));
         }
         Some(Ok(lines))
+    }
+}
+
+fn kept_logs(source: Source<'_>) -> Option<KeptLogSelector> {
+    let all = KeptLogSelector::default();
+    match source {
+        Source::Stack(name) => Some(KeptLogSelector { stack: name.into(), ..all }),
+        Source::Service(name) => Some(KeptLogSelector { service_names: vec![name.into()], ..all }),
+        Source::Task { id, .. } => Some(KeptLogSelector { ids: vec![id.into()], ..all }),
+        Source::Route { .. } => None,
     }
 }
 
@@ -155,6 +191,10 @@ impl Writers {
 
     /// A writer whose name cannot be read is shown by its id.
     async fn name(&mut self, context: &LogContext) -> String {
+        if let Some(FormerTask { service_name, slot, .. }) = &context.former {
+            return if *slot == 0 { service_name.clone() } else { format!("{service_name}.{slot}") };
+        }
+
         let is_node = context.task_id.is_empty();
         let id = if is_node { &context.node_id } else { &context.task_id };
 

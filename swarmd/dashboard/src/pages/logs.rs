@@ -16,7 +16,8 @@ use crate::visit::Visit;
 
 const MAX_CHOICES: u32 = 200;
 /// The ranges that one click chooses, with their minutes.
-const RECENT_RANGES: [(&str, u64); 2] = [("Last hour", 60), ("Last day", 24 * 60)];
+const RECENT_RANGES: [(&str, u64); 3] =
+    [("Last hour", 60), ("Last day", 24 * 60), ("Last week", 7 * 24 * 60)];
 
 pub async fn page(visit: &Visit) -> Result<Page> {
     let view = LogView::parse(&visit.address)?;

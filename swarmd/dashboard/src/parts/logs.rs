@@ -10,7 +10,9 @@ pub fn window(view: LogView<'_>) -> Markup {
     let stream = view.address("stream");
     let placeholder = match view.source {
         _ if !view.is_live() => "Reading the time range",
-        _ if !view.search.is_empty() => "No recent line matches. Waiting for new ones",
+        _ if !view.search.is_empty() => {
+            "No recent line matches. Waiting for new ones. A time range searches all lines"
+        }
         Source::Route { .. } => "Waiting for requests",
         _ => "Waiting for output",
     };

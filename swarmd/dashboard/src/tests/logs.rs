@@ -13,7 +13,8 @@ async fn get(area: &str, parameters: &str, lines: impl IntoIterator<Item = Strin
         data: line.into_bytes(),
         ..LogMessage::default()
     };
-    let batch = SubscribeLogsMessage { messages: lines.into_iter().map(message).collect() };
+    let batch =
+        SubscribeLogsMessage { silent_nodes: Vec::new(), messages: lines.into_iter().map(message).collect() };
 
     let request = Request::get(format!("/{area}?service=web&task=t1&{parameters}"))
         .header(AUTHORIZATION, "Bearer token");

@@ -33,7 +33,7 @@ pub fn logs(engine: &Engine, container: &Container, request: &Request) -> Answer
     let details =
         log.filter(|_| request.flag("details")).map(|log| details(container, &log)).unwrap_or_default();
     let follow = request.flag("follow") && container.state.status.has_process();
-    let query = LogQuery { tail: tail.map(u64::from), since, until, follow, stdout, stderr };
+    let query = LogQuery { pattern: None, tail: tail.map(u64::from), since, until, follow, stdout, stderr };
     let format = Format::read(request, config.tty);
     // The time and the details stand only before the first part of a long line.
     let (mut stdout_is_within_line, mut stderr_is_within_line) = (false, false);

@@ -5,10 +5,10 @@ use std::io::{self, Write};
 
 use anyhow::Result;
 use clap::Args;
-use proto::model::{Node, ServiceId, Slot, Task};
+use proto::model::{ServiceId, Slot};
 use proto::printable;
 use proto::wire::list_tasks_request::Filters;
-use proto::wire::{LogMessage, LogStream};
+use proto::wire::{LogContext, LogMessage, LogStream};
 
 use super::position;
 use super::subscription::Print;
@@ -44,19 +44,19 @@ impl LineFormat {
         Self { raw: true, ..Self::default() }
     }
 
-    fn name(self, task: &Task, hostname: &str) -> String {
-        let slot = if task.slot == Slot(0) { String::new() } else { format!(".{}", task.slot.0) };
-        let (service, id) = (&task.service_annotations.name, task.id.as_str());
-        match (self.no_resolve, self.no_task_ids) {
-            (true, true) => {
-                format!("{}{slot}@{}", task.service, task.node.as_ref().map_or("", |node| node.as_str()))
-            }
-            (true, false) => id.into(),
+    fn name(self, context: &LogContext, service: &str, slot: Slot, hostname: &str) -> String {
+        let LogContext { service_id, node_id, task_id: id, .. } = context;
+        let slot = if slot == Slot(0) { String::new() } else { format!(".{}", slot.0) };
+
+        let name = match (self.no_resolve, self.no_task_ids) {
+            (true, true) => format!("{service_id}{slot}@{node_id}"),
+            (true, false) => id.clone(),
             (false, true) => format!("{service}{slot}@{hostname}"),
             (false, false) => {
                 format!("{service}{slot}.{}@{hostname}", if self.no_trunc { id } else { short_id(id) })
             }
-        }
+        };
+        printable::line(&name).into_owned()
     }
 }
 
@@ -65,6 +65,7 @@ pub struct Printer {
     services: Vec<ServiceId>,
     /// The names of the tasks, by their ids.
     names: HashMap<String, String>,
+    hostnames: HashMap<String, String>,
     /// The lines that are not written yet. They belong to one stream, so that the order holds if both go to one file.
     buffer: Vec<u8>,
     is_stderr: bool,
@@ -78,6 +79,7 @@ impl Printer {
             format,
             services,
             names: HashMap::new(),
+            hostnames: HashMap::new(),
             buffer: Vec::new(),
             is_stderr: false,
             is_verbatim: false,
@@ -88,6 +90,11 @@ impl Printer {
     pub fn verbatim() -> Self {
         Self { is_verbatim: true, ..Self::new(LineFormat::raw(), Vec::new()) }
     }
+
+    fn add_name(&mut self, context: &LogContext, service: &str, slot: Slot) {
+        let hostname = self.hostnames.get(&context.node_id).map_or("", String::as_str);
+        self.names.insert(context.task_id.clone(), self.format.name(context, service, slot, hostname));
+    }
 }
 
 impl Print for Printer {
@@ -97,18 +104,38 @@ impl Print for Printer {
         }
         let service_ids = self.services.iter().map(ServiceId::to_string).collect();
         let filters = Filters { service_ids, ..Default::default() };
-        let (nodes, tasks) = tokio::try_join!(resolve::nodes(client), resolve::tasks(client, filters))?;
-        let hostnames: HashMap<_, _> = nodes.iter().map(|node| (&node.id, Node::hostname(node))).collect();
+        let tasks = async {
+            if self.services.is_empty() { Ok(Vec::new()) } else { resolve::tasks(client, filters).await }
+        };
+        let (nodes, tasks) = tokio::try_join!(resolve::nodes(client), tasks)?;
+        self.hostnames = nodes.iter().map(|node| (node.id.to_string(), node.hostname().to_owned())).collect();
+
         // A task without a node has no output yet, and would keep a name without one.
         for (task, node) in tasks.iter().filter_map(|task| Some((task, task.node.as_ref()?))) {
-            let hostname = hostnames.get(node).copied().unwrap_or_default();
-            self.names.insert(task.id.to_string(), self.format.name(task, &printable::line(hostname)));
+            let context = LogContext {
+                service_id: task.service.to_string(),
+                node_id: node.to_string(),
+                task_id: task.id.to_string(),
+                former: None,
+            };
+            self.add_name(&context, &task.service_annotations.name, task.slot);
         }
         Ok(())
     }
 
     async fn name_new_sources(&mut self, client: &Client, messages: &[LogMessage]) {
-        if self.format.raw || messages.iter().all(|message| self.names.contains_key(task_id(message))) {
+        if self.format.raw {
+            return;
+        }
+        for context in messages.iter().filter_map(|message| message.context.as_ref()) {
+            if let Some(former) =
+                context.former.as_ref().filter(|_| !self.names.contains_key(&context.task_id))
+            {
+                self.add_name(context, &former.service_name, Slot(former.slot));
+            }
+        }
+
+        if messages.iter().all(|message| self.names.contains_key(task_id(message))) {
             return;
         }
         // If the managers do not answer, the lines have the ids of their tasks.
@@ -164,7 +191,7 @@ fn task_id(message: &LogMessage) -> &str {
 
 #[cfg(test)]
 mod tests {
-    use proto::wire::{LogAttr, LogContext};
+    use proto::wire::LogAttr;
 
     use super::*;
 

@@ -3,12 +3,14 @@
 //! The managers end a stream that follows the output when a node or manager goes. Then the command subscribes again and
 //! continues where it was, also after a restart of the daemon on this machine.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::time::{Duration, SystemTime};
 
 use anyhow::{Result, bail};
 use backon::{BackoffBuilder as _, ExponentialBuilder};
 use clap::Args;
+use proto::log_pattern::Pattern;
 use proto::long_lines::LongLines;
 use proto::wire::{
     LogMessage, LogSelector, LogSubscriptionOptions, SubscribeLogsMessage, SubscribeLogsRequest,
@@ -19,6 +21,7 @@ use tonic::{Code, Status, Streaming};
 
 use super::position::{self, Position};
 use crate::client::{Client, explain};
+use crate::output::warning::warn;
 use crate::units;
 
 /// The pause before a follower that was interrupted subscribes again. It doubles while subscriptions do not last.
@@ -78,13 +81,31 @@ struct Output {
     options: LogSubscriptionOptions,
     long_lines: LongLines,
     position: Position,
+    pattern: Option<Pattern>,
+    /// The nodes of which the user was warned.
+    silent_nodes: BTreeSet<String>,
 }
 
 impl Output {
     /// Prints the lines whose ends have not come.
     fn flush(&mut self, printer: &mut impl Print) -> Result<()> {
-        self.long_lines.rest().try_for_each(|line| printer.push(&line))?;
+        self.long_lines.rest().try_for_each(|line| self.print(&line, printer))?;
         Ok(printer.flush()?)
+    }
+
+    fn print(&self, line: &LogMessage, printer: &mut impl Print) -> io::Result<()> {
+        let is_wanted = self.pattern.as_ref().is_none_or(|pattern| pattern.matches(&line.data));
+        if is_wanted { printer.push(line) } else { Ok(()) }
+    }
+
+    fn warn_of(&mut self, mut silent_nodes: Vec<String>) {
+        silent_nodes.retain(|node| self.silent_nodes.insert(node.clone()));
+        if !silent_nodes.is_empty() {
+            warn(format_args!(
+                "no answer from {}: any logs of former tasks there are missing",
+                silent_nodes.join(", ")
+            ));
+        }
     }
 }
 
@@ -102,24 +123,33 @@ impl LogRange {
         Ok(())
     }
 
+    pub const fn has_times(&self) -> bool {
+        self.since.is_some() || self.until.is_some()
+    }
+
+    pub const fn has_tail(&self) -> bool {
+        self.tail != ALL
+    }
+
     /// Prints this range of the selected logs.
     pub(crate) async fn print(
         &self,
         client: &Client,
         selector: LogSelector,
+        pattern: Option<Pattern>,
         printer: &mut impl Print,
     ) -> Result<()> {
         if self.tail == 0 && !self.follow {
             return Ok(());
         }
 
-        let mut output = self.output(selector);
+        let mut output = self.output(selector, pattern);
         let ended = Box::pin(self.print_all(client, &mut output, printer)).await;
         output.flush(printer)?;
         ended
     }
 
-    fn output(&self, selector: LogSelector) -> Output {
+    fn output(&self, selector: LogSelector, pattern: Option<Pattern>) -> Output {
         let options = LogSubscriptionOptions {
             streams: vec![],
             follow: self.follow,
@@ -128,8 +158,16 @@ impl LogRange {
             since: self.since.map(Into::into),
             can_resubscribe: true,
             until: self.until.map(Into::into),
+            pattern: pattern.as_ref().map_or("", Pattern::as_str).into(),
         };
-        Output { selector, options, long_lines: LongLines::default(), position: Position::default() }
+        Output {
+            selector,
+            options,
+            long_lines: LongLines::default(),
+            position: Position::default(),
+            pattern,
+            silent_nodes: BTreeSet::new(),
+        }
     }
 
     /// Prints until everything has come, or until a follower cannot continue.
@@ -168,7 +206,10 @@ impl LogRange {
     ) -> Result<Option<Status>> {
         loop {
             let batch = match messages.message().await {
-                Ok(Some(batch)) => batch.messages,
+                Ok(Some(SubscribeLogsMessage { messages, silent_nodes })) => {
+                    output.warn_of(silent_nodes);
+                    messages
+                }
                 Ok(None) => return Ok(None),
                 Err(status) => return Ok(Some(status)),
             };
@@ -180,7 +221,7 @@ impl LogRange {
                     && (!self.follow || output.position.advance(&message, now))
                     && let Some(line) = output.long_lines.join(message)
                 {
-                    printer.push(&line)?;
+                    output.print(&line, printer)?;
                 }
             }
             printer.flush()?;
@@ -206,7 +247,7 @@ pub(super) async fn follow_until<T>(
     end: impl Future<Output = Result<T>>,
 ) -> Result<T> {
     let options = LogRange { follow: true, tail: ALL, since: None, until: None };
-    let mut output = options.output(selector);
+    let mut output = options.output(selector, None);
 
     let ended = tokio::select! {
         ended = end => ended?,
@@ -221,6 +262,20 @@ pub(super) async fn follow_until<T>(
     output.flush(printer)?;
 
     failure.map_or(Ok(ended), |status| Err(explain(status)))
+}
+
+/// Managers of 0.4 and earlier refuse a selector of kept logs, which is the right answer.
+pub(super) async fn has_lines(client: &Client, selector: LogSelector) -> bool {
+    let last_line = LogSubscriptionOptions { tail: -2, ..Default::default() };
+    let request = SubscribeLogsRequest { selector: Some(selector), options: Some(last_line) };
+    let Ok(mut batches) = client.logs(request).await else { return false };
+
+    while let Ok(Some(batch)) = batches.message().await {
+        if !batch.messages.is_empty() {
+            return true;
+        }
+    }
+    false
 }
 
 async fn subscribe(client: &Client, output: &Output) -> Result<Streaming<SubscribeLogsMessage>, Status> {

@@ -122,7 +122,8 @@ fn logs(tables: &Tables, selector: &wire::LogSelector) -> Target {
     let tasks = selector.task_ids.iter().map(|id| task(tables, id));
     let nodes = selector.node_ids.iter().map(|id| node(tables, id));
     let stacks = selector.access_log.clone().map(|log| Target::of_stacks(log.stack, log.more_stacks));
-    Target::several(services.chain(tasks).chain(nodes).chain(stacks))
+    let former = selector.kept.clone().map(|kept| Target::of_stacks(kept.stack, kept.more_stacks));
+    Target::several(services.chain(tasks).chain(nodes).chain(stacks).chain(former))
 }
 
 /// A trace sends packets from inside a task, which must not let a viewer scan other machines.

@@ -76,6 +76,7 @@ impl Questions {
             request.volumes.extend(self.to_all.volumes.clone());
             request.paths.extend(self.to_all.paths.clone());
             request.images.clone_from(&self.to_all.images);
+            request.remove_logs = self.to_all.remove_logs;
             request.paths.sort();
             request.paths.dedup();
             request.project.clone_from(&self.project);

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use futures_util::{Stream, StreamExt};
 use proto::log_order::limit_attributes;
 use proto::model::NodeId;
-use proto::wire::{LogMessage, LogSelector, PublishLogsMessage};
+use proto::wire::{KeptLogSelector, LogMessage, LogSelector, PublishLogsMessage};
 use raft_store::{Store, Tables};
 use tokio::sync::mpsc;
 use tonic::Status;
@@ -64,6 +64,9 @@ fn admitted(
     if selector.access_log.is_some() {
         return Ok(messages.into_iter().map(|line| access_logs::attribute(node, line)).collect());
     }
+    if let Some(selector) = &selector.kept {
+        return messages.into_iter().map(|line| admit_kept(node, selector, line)).collect();
+    }
 
     for lines in messages.chunk_by_mut(|line, next| line.context == next.context) {
         let id = lines[0].context.as_ref().map_or("", |context| &context.task_id);
@@ -81,9 +84,20 @@ fn admitted(
             let context = line.context.get_or_insert_default();
             node.clone_into(&mut context.node_id);
             service.clone_into(&mut context.service_id);
+            context.former = None;
             limit_attributes(&mut line.attrs);
         }
     }
     messages.retain(|line| line.context.is_some());
     Ok(messages)
+}
+
+/// Nothing proves that the task has run there, but the line bears the name of the node that claims so.
+fn admit_kept(node: &NodeId, selector: &KeptLogSelector, mut line: LogMessage) -> Result<LogMessage, Status> {
+    let Some(context) = line.context.as_mut().filter(|context| selector.selects(context)) else {
+        return Err(Status::permission_denied("this kept log is not in the subscription"));
+    };
+    context.node_id = node.to_string();
+    limit_attributes(&mut line.attrs);
+    Ok(line)
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use proto::capabilities::Capability;
 use proto::model::{Node, NodeId, Task};
 use proto::wire::LogSelector;
 use raft_store::Tables;
@@ -13,12 +14,18 @@ use crate::rules::validate::limits;
 
 /// Refuses a selector that names nothing, or something that does not exist.
 pub fn resolve(tables: &Tables, selector: &mut LogSelector) -> Result<(), Error> {
-    let LogSelector { service_ids, node_ids, task_ids, access_log } = selector;
+    let LogSelector { service_ids, node_ids, task_ids, access_log, kept } = selector;
+    for names in kept.iter().flat_map(|it| [&it.more_stacks, &it.service_names, &it.ids]) {
+        limits::count("selector.kept", names.len())?;
+    }
+
     let ids = service_ids.len() + node_ids.len() + task_ids.len();
     match (access_log, ids) {
-        (Some(requests), 0) => return access_logs::resolve(tables, requests),
+        (Some(requests), 0) if kept.is_none() => return access_logs::resolve(tables, requests),
         (Some(_), _) => return Err(Error::invalid("selector", "", "select either tasks or the access log")),
-        (None, 0) => return Err(Error::invalid("selector", "", "a service, a node or a task is needed")),
+        (None, 0) if kept.is_none() => {
+            return Err(Error::invalid("selector", "", "a service, a node or a task is needed"));
+        }
         (None, _) => limits::count("selector", ids)?,
     }
 
@@ -44,7 +51,16 @@ pub fn selects_access_log(selector: &LogSelector, node: &Node) -> bool {
     selector.access_log.is_some() && access_logs::is_sent_by(node)
 }
 
-/// The nodes that have some of the selected output.
+/// The nodes that may keep logs of former tasks. The managers do not remember where those have run.
+pub fn keepers(tables: &Tables, selector: &LogSelector) -> BTreeSet<NodeId> {
+    if selector.kept.is_none() {
+        return BTreeSet::new();
+    }
+    let nodes = tables.nodes().iter().filter(|node| node.can(Capability::KeptLogs) && !node.has_left());
+    nodes.map(|node| node.id.clone()).collect()
+}
+
+/// The nodes that have some of the selected output, apart from kept logs.
 pub fn nodes(tables: &Tables, selector: &LogSelector) -> BTreeSet<NodeId> {
     if selector.access_log.is_some() {
         let entry_nodes = tables.nodes().iter().filter(|node| access_logs::is_sent_by(node));

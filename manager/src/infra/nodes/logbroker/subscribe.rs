@@ -16,7 +16,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use futures_util::stream::{self, BoxStream};
 use futures_util::{Stream, StreamExt as _};
-use proto::log_order::Merged;
+use proto::log_order::{Merged, SEARCH_TIMEOUT};
 use proto::model::NodeId;
 use proto::wire::logs_client::LogsClient;
 use proto::wire::{
@@ -29,7 +29,7 @@ use tonic::{Request, Status, Streaming};
 
 use super::{Logs, RELAYED, access_logs, selection};
 use crate::infra::managers::Managers;
-use gaps::Gap;
+use gaps::{Gap, Gaps, Reports};
 use subscription::Subscription;
 
 /// A manager that takes longer to answer is left out: the client should not have to wait for it.
@@ -41,7 +41,6 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(2);
 const FOLLOW_IDLE_TIMEOUT: Duration = Duration::from_millis(300);
 
 type Lines = BoxStream<'static, Vec<LogMessage>>;
-type Gaps = mpsc::UnboundedSender<Gap>;
 
 /// Returns the output from the nodes at this manager. A client also gets that from the nodes at the other managers.
 ///
@@ -55,24 +54,37 @@ pub async fn stream(
 ) -> impl Stream<Item = Result<SubscribeLogsMessage, Status>> + Send {
     let (mut watch, mut arrivals, follow) = (logs.store.watch(), logs.registry.arrivals(), options.follow);
     let (gaps, mut found) = mpsc::unbounded_channel();
+    let (silent, mut found_silent) = mpsc::unbounded_channel();
+    let mut merged = Merged::new(idle_timeout(&options, relayed));
+
     let mut subscription = Subscription::new(&logs, &selector, &options, &gaps);
-    let mut merged = Merged::new(idle_timeout(follow, relayed));
     let selected = selection::nodes(&watch.view, &selector).into_iter();
     selected.filter_map(|node| subscription.announce(node)).for_each(|lines| merged.push(lines));
-    let nodes = subscription.nodes();
+    let mut kept = Subscription::of_kept_logs(&logs, &selector, &options, &silent);
+    let keepers = selection::keepers(&watch.view, &selector).into_iter();
+    keepers.filter_map(|node| kept.announce(node)).for_each(|lines| merged.push(lines));
+
+    let nodes = Vec::from_iter(BTreeSet::from_iter([subscription.nodes(), kept.nodes()].concat()));
     if !relayed {
-        let others = from_others(&logs, &watch.view, &selector, &options, &nodes, &gaps).await;
+        let reports = Reports { output: gaps.clone(), kept_logs: silent };
+        let others = from_others(&logs, &watch.view, &selector, &options, &nodes, &reports).await;
         others.into_iter().for_each(|lines| merged.push(lines));
     }
     async_stream::stream! {
         if relayed {
             yield Ok(node_list(&nodes));
         }
-        while follow || !merged.is_empty() {
+        while follow || !merged.is_empty() || !found_silent.is_empty() {
             let candidates = tokio::select! {
+                Some(first) = found_silent.recv() => {
+                    let all = std::iter::once(first).chain(std::iter::from_fn(|| found_silent.try_recv().ok()));
+                    let warning = gaps::warning(&logs.store.view(), all);
+                    yield Ok(warning);
+                    continue;
+                }
                 lines = merged.next(), if !merged.is_empty() => {
                     if let Some(messages) = lines {
-                        yield Ok(SubscribeLogsMessage { messages });
+                        yield Ok(SubscribeLogsMessage { messages, ..Default::default() });
                     }
                     continue;
                 }
@@ -94,6 +106,7 @@ pub async fn stream(
             });
             candidates.into_iter().filter_map(|node| subscription.announce(node)).for_each(|lines| merged.push(lines));
         }
+        drop(kept);
         let all = std::iter::from_fn(|| found.try_recv().ok()).collect();
         let quorum_problem = Managers::of(&logs.store).quorum_problem();
         if let Some(error) = gaps::explain(&logs.store.view(), all, quorum_problem) {
@@ -110,13 +123,20 @@ async fn from_others(
     selector: &LogSelector,
     options: &LogSubscriptionOptions,
     here: &[NodeId],
-    gaps: &Gaps,
+    reports: &Reports,
 ) -> Vec<Lines> {
-    let relays = relay(logs, selector, options, gaps).await;
+    let gaps = &reports.output;
+    let relays = relay(logs, selector, options, reports).await;
     let answered: BTreeSet<String> = relays.iter().map(|relay| relay.addr.clone()).collect();
     let mut missing = selection::nodes(tables, selector);
-    let connected = here.iter().chain(relays.iter().flat_map(|relay| &relay.nodes));
-    connected.for_each(|node| _ = missing.remove(node));
+    let mut silent = selection::keepers(tables, selector);
+    for node in here.iter().chain(relays.iter().flat_map(|relay| &relay.nodes)) {
+        missing.remove(node);
+        silent.remove(node);
+    }
+    silent.retain(|node| options.follow || !missing.contains(node));
+    silent.into_iter().for_each(|node| _ = reports.kept_logs.send(Gap::Node(node)));
+
     let mut lines: Vec<Lines> = relays.into_iter().map(|relay| relay.lines).collect();
     if !options.follow {
         missing.into_iter().for_each(|node| _ = gaps.send(Gap::Node(node)));
@@ -131,8 +151,12 @@ async fn from_others(
     lines
 }
 
-fn idle_timeout(follow: bool, relayed: bool) -> Duration {
-    let idle_timeout = if follow { FOLLOW_IDLE_TIMEOUT } else { IDLE_TIMEOUT };
+fn idle_timeout(options: &LogSubscriptionOptions, relayed: bool) -> Duration {
+    let idle_timeout = match options.follow {
+        true => FOLLOW_IDLE_TIMEOUT,
+        false if options.pattern.is_empty() => IDLE_TIMEOUT,
+        false => SEARCH_TIMEOUT,
+    };
     if relayed { idle_timeout / 2 } else { idle_timeout }
 }
 
@@ -165,14 +189,14 @@ async fn relay(
     logs: &Logs,
     selector: &LogSelector,
     options: &LogSubscriptionOptions,
-    gaps: &Gaps,
+    reports: &Reports,
 ) -> Vec<Relay> {
     let relays = logs.other_managers().into_iter().map(|addr| async move {
         let answer = ask(logs, &addr, selector.clone(), options.clone()).await;
         let answer = answer
             .inspect_err(|error| tracing::info!(%addr, %error, "another manager does not relay output"));
         let (nodes, lines) = answer.ok()?;
-        Some(Relay { lines: relayed_lines(addr.clone(), lines, gaps.clone()), addr, nodes })
+        Some(Relay { lines: relayed_lines(addr.clone(), lines, reports.clone()), addr, nodes })
     });
     join_all(relays).await.into_iter().flatten().collect()
 }
@@ -196,15 +220,18 @@ async fn ask(
     answer.unwrap_or_else(|_| Err(Status::deadline_exceeded("no answer")))
 }
 
-fn relayed_lines(addr: String, mut output: Streaming<SubscribeLogsMessage>, gaps: Gaps) -> Lines {
+fn relayed_lines(addr: String, mut output: Streaming<SubscribeLogsMessage>, reports: Reports) -> Lines {
     let lines = async_stream::stream! {
         loop {
             match output.message().await {
-                Ok(Some(SubscribeLogsMessage { messages })) => yield messages,
+                Ok(Some(SubscribeLogsMessage { messages, silent_nodes })) => {
+                    silent_nodes.into_iter().for_each(|name| _ = reports.kept_logs.send(Gap::Other(name)));
+                    yield messages;
+                }
                 Ok(None) => return,
                 Err(status) => {
                     // The client may have gone.
-                    gaps::read(&addr, &status).into_iter().for_each(|gap| _ = gaps.send(gap));
+                    gaps::read(&addr, &status).into_iter().for_each(|gap| _ = reports.output.send(gap));
                     return;
                 }
             }
@@ -250,7 +277,7 @@ fn node_list(nodes: &[NodeId]) -> SubscribeLogsMessage {
         context: Some(LogContext { node_id: node.to_string(), ..Default::default() }),
         ..Default::default()
     });
-    SubscribeLogsMessage { messages: messages.collect() }
+    SubscribeLogsMessage { messages: messages.collect(), ..Default::default() }
 }
 
 fn listed_nodes(node_list: SubscribeLogsMessage) -> Vec<NodeId> {

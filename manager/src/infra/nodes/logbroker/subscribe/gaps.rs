@@ -6,7 +6,9 @@
 use std::collections::BTreeSet;
 
 use proto::model::NodeId;
+use proto::wire::SubscribeLogsMessage;
 use raft_store::Tables;
+use tokio::sync::mpsc;
 use tonic::Status;
 use tonic::metadata::AsciiMetadataValue;
 
@@ -14,6 +16,17 @@ use tonic::metadata::AsciiMetadataValue;
 const NODES: &str = "swarm-logs-missing";
 /// Nodes that are named at most: the metadata and the message of a status are headers, whose size is limited.
 const MAX_NODES: usize = 100;
+
+/// Takes the gaps of one client's stream.
+#[derive(Clone)]
+pub struct Reports {
+    /// These end the stream with an error.
+    pub output: Gaps,
+    /// These are only [warned of](warning). Another manager reports its nodes by their names.
+    pub kept_logs: Gaps,
+}
+
+pub type Gaps = mpsc::UnboundedSender<Gap>;
 
 /// A part of the output that a client does not get.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -34,11 +47,7 @@ pub fn explain(tables: &Tables, gaps: Vec<Gap>, quorum_problem: Option<&str>) ->
         }
     }
     if !nodes.is_empty() {
-        let name = |id: &NodeId| match tables.node(id).map(|node| node.hostname()) {
-            None | Some("") => id.to_string(),
-            Some(hostname) => hostname.to_owned(),
-        };
-        let names: Vec<String> = nodes.iter().take(MAX_NODES).map(name).collect();
+        let names: Vec<String> = nodes.iter().take(MAX_NODES).map(|id| name(tables, id)).collect();
         let names = names.join(", ");
         let reason = match quorum_problem {
             Some(problem) => format!("cannot reach {names}: {problem}"),
@@ -55,6 +64,22 @@ pub fn explain(tables: &Tables, gaps: Vec<Gap>, quorum_problem: Option<&str>) ->
         status.metadata_mut().insert(NODES, ids);
     }
     Some(status)
+}
+
+/// Names the nodes whose kept logs are missing. Most have never had a selected task, so this is no error.
+pub fn warning(tables: &Tables, gaps: impl Iterator<Item = Gap>) -> SubscribeLogsMessage {
+    let names = gaps.map(|gap| match gap {
+        Gap::Node(node) => name(tables, &node),
+        Gap::Other(name) => name,
+    });
+    SubscribeLogsMessage { silent_nodes: names.collect(), ..Default::default() }
+}
+
+fn name(tables: &Tables, id: &NodeId) -> String {
+    match tables.node(id).map(|node| node.hostname()) {
+        None | Some("") => id.to_string(),
+        Some(hostname) => hostname.to_owned(),
+    }
 }
 
 /// The gaps in the output from the nodes at the manager `addr`, whose stream has ended with this status.

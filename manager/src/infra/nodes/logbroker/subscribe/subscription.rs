@@ -34,12 +34,29 @@ pub struct Subscription {
 }
 
 impl Subscription {
+    /// Subscribes to all but the kept logs.
     pub fn new(logs: &Logs, selector: &LogSelector, options: &LogSubscriptionOptions, gaps: &Gaps) -> Self {
         Self {
             logs: logs.clone(),
-            selector: Arc::new(selector.clone()),
+            selector: Arc::new(LogSelector { kept: None, ..selector.clone() }),
             options: options.clone(),
             gaps: (!options.follow || options.can_resubscribe).then(|| gaps.clone()),
+            announced: BTreeMap::new(),
+        }
+    }
+
+    /// Subscribes only to the kept logs, which nobody can follow.
+    pub fn of_kept_logs(
+        logs: &Logs,
+        selector: &LogSelector,
+        options: &LogSubscriptionOptions,
+        gaps: &Gaps,
+    ) -> Self {
+        Self {
+            logs: logs.clone(),
+            selector: Arc::new(LogSelector { kept: selector.kept.clone(), ..LogSelector::default() }),
+            options: LogSubscriptionOptions { follow: false, ..options.clone() },
+            gaps: Some(gaps.clone()),
             announced: BTreeMap::new(),
         }
     }

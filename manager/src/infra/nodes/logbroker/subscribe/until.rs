@@ -28,7 +28,7 @@ pub fn limit(
                 () = &mut ending, if follow => None,
             };
             let Some(mut next) = next else { break };
-            if let Ok(SubscribeLogsMessage { messages }) = &mut next
+            if let Ok(SubscribeLogsMessage { messages, .. }) = &mut next
                 && !messages.is_empty()
             {
                 messages.retain(|line| !is_late(line, until));
