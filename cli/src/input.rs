@@ -1,5 +1,6 @@
 //! Reads what users give to several commands: option values, files, logins and confirmations.
 
+pub(crate) mod checkout;
 pub(crate) mod compose_files;
 pub(crate) mod confirm;
 pub(crate) mod csv;

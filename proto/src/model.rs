@@ -71,10 +71,10 @@ pub use cluster::{
 };
 pub use container::{
     AFFINITY_LABEL, AppArmorMode, BindOptions, Consistency, ContainerSpec, Device, DnsConfig,
-    FILES_DIGEST_LABEL, FILES_IMAGE_LABEL, GPU_PREFIX, HealthCheck, HealthTest, HostAddress, HostEntry,
-    InvalidDevice, InvalidHostEntry, InvalidLabelOption, LifecycleHook, Mount, MountType, Namespace,
-    Privileges, Propagation, Relabel, SeLinuxContext, Seccomp, SeccompMode, Spelled, TmpfsOptions, Ulimit,
-    VolumeOptions, gpus,
+    FILES_DIGEST_LABEL, FILES_IMAGE_LABEL, FILES_UNTRACKED_LABEL, GPU_PREFIX, HealthCheck, HealthTest,
+    HostAddress, HostEntry, InvalidDevice, InvalidHostEntry, InvalidLabelOption, LifecycleHook, Mount,
+    MountType, Namespace, Privileges, Propagation, Relabel, SeLinuxContext, Seccomp, SeccompMode, Spelled,
+    TmpfsOptions, Ulimit, VolumeOptions, gpus,
 };
 pub use copy_options::{CopyOptions, FreezeOptions, Hook, HooksNeedTasks};
 pub use data::{ARCHIVE_TARGET, DataKind, DataObject, DataReference, DataSpec, DataTarget, ENV_TARGET};

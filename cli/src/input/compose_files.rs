@@ -148,4 +148,8 @@ impl Tree for LocalFiles {
     fn resolve(&self, path: &Path) -> PathBuf {
         LocalTree.resolve(path)
     }
+
+    fn tracked_files(&self, folder: &Path) -> Vec<PathBuf> {
+        super::checkout::tracked_files(folder)
+    }
 }

@@ -82,9 +82,12 @@ impl Delivery<'_> {
 
     pub fn preview(&self, mut new: Index) -> io::Result<Preview> {
         let delivered = self.delivered()?;
-        let retained = new.keep_missing_folders(&delivered);
+        let retained = new.keep_unknown_to_sender(&delivered);
         let plan = merge::plan(&delivered, &self.adopted()?, &new, &Target::open(self.files)?)?;
-        Ok(Preview { retained, ..plan.preview(&delivered) })
+
+        let mut preview = Preview { retained, ..plan.preview(&delivered) };
+        preview.dropped.extend(preview.conflicts.extract_if(.., |path| new.overwrites(path)));
+        Ok(preview)
     }
 
     /// The delivered files that a container has changed since.
@@ -123,8 +126,8 @@ impl Delivery<'_> {
 
     /// Reads `archive` twice. Entries without an owner get the `reader` as theirs.
     ///
-    /// The return to the version before sets conflicting files aside. It is the rollback of a failed deploy, whose task has
-    /// written them, and nobody may be there to resolve a conflict.
+    /// Conflicting files are set aside if the archive overwrites them, and on the return to the version before. That is the
+    /// rollback of a failed deploy, whose task has written them, and nobody may be there to resolve a conflict.
     pub fn deliver(
         &self,
         version: &str,
@@ -139,14 +142,17 @@ impl Delivery<'_> {
 
         let delivered = self.delivered()?;
         let mut new = Index::of_archive(&mut archive)?;
-        new.keep_missing_folders(&delivered);
+        new.keep_unknown_to_sender(&delivered);
         let target = Target::open(self.files)?;
         let removed = self.state.join(REMOVED).join(unique_name());
         let mut plan = merge::plan(&delivered, &self.adopted()?, &new, &target)?;
-        if !plan.conflicts.is_empty() && self.names(PREVIOUS_VERSION, version) {
+        let is_return = self.names(PREVIOUS_VERSION, version);
+        if !plan.conflicts.is_empty() && plan.conflicts.iter().all(|path| is_return || new.overwrites(path)) {
             for path in &plan.conflicts {
-                if matches!(target.find(path)?, Found::Entry(Content::File(_))) {
-                    set_aside(path, &target, &removed)?;
+                match target.find(path)? {
+                    Found::Entry(Content::File(_)) => set_aside(path, &target, &removed)?,
+                    Found::Entry(_) if new.overwrites(path) => set_aside(path, &target, &removed)?,
+                    _ => {}
                 }
             }
             plan = merge::plan(&delivered, &self.adopted()?, &new, &target)?;

@@ -17,6 +17,7 @@ use prost::Message;
 use sha2::{Digest as _, Sha256};
 use tar::{Archive, EntryType};
 
+use crate::origin::{Mark, Unknown};
 use crate::{MAX_BYTES, MAX_ENTRIES, MAX_SMALL_BYTES};
 
 /// The name of an archive's first entry.
@@ -39,6 +40,7 @@ pub(crate) struct Entry {
     pub mode: u32,
     /// `None` stands for the user and the group of the container.
     pub owner: Option<(u32, u32)>,
+    pub mark: Mark,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -89,7 +91,8 @@ impl Index {
             } else {
                 None
             };
-            index.insert(path, Entry { content, mode: header.mode()? & 0o7777, owner })?;
+            let mark = Mark::parse(header.groupname().ok().flatten().unwrap_or_default());
+            index.insert(path, Entry { content, mode: header.mode()? & 0o7777, owner, mark })?;
         }
         Ok(index)
     }
@@ -113,17 +116,20 @@ impl Index {
         Ok(())
     }
 
-    /// Gives each folder that the sender did not have the entries that were delivered there, so that none is dropped. Returns
-    /// the files among them.
-    pub(crate) fn keep_missing_folders(&mut self, delivered: &Self) -> Vec<PathBuf> {
+    /// Adds the delivered entries that the sender has never had, so that none is dropped: those of other checkouts, and
+    /// those in a folder that it lacks. Returns the files among them.
+    pub(crate) fn keep_unknown_to_sender(&mut self, delivered: &Self) -> Vec<PathBuf> {
         let missing = match self.0.len() {
             0 => vec![PathBuf::new()],
             _ if self.is_coarse() => Vec::new(),
             _ => Vec::from_iter(self.0.keys().filter(|path| self.lacks_folder(path, delivered)).cloned()),
         };
+        let missing = Vec::from_iter(missing.into_iter().filter(|folder| !self.overwrites(folder)));
+        let foreign = self.never_had(delivered, Unknown::Stays).into_iter();
+        let foreign = foreign.filter_map(|path| delivered.0.get_key_value(path));
 
         let mut files = Vec::new();
-        for (path, entry) in missing.iter().flat_map(|folder| delivered.within(folder)) {
+        for (path, entry) in missing.iter().flat_map(|folder| delivered.within(folder)).chain(foreign) {
             if self.0.insert(path.clone(), entry.clone()).is_none() && entry.content != Content::Folder {
                 files.push(path.clone());
             }
@@ -162,7 +168,12 @@ impl Index {
 
     /// Returns whether a container would find the same in both. Checkouts differ in their times, and often in their owner and
     /// their umask, which mean nothing for a file that everybody can read and nobody can write.
+    ///
+    /// `other` is the newer one. It differs if it overwrites more.
     pub fn means_the_same(&self, other: &Self, access: Access) -> bool {
+        if other.0.iter().any(|(path, entry)| entry.mark.overwrites && !self.overwrites(path)) {
+            return false;
+        }
         if self.is_coarse() || other.is_coarse() {
             return self.coarse_entries().eq(other.coarse_entries());
         }
@@ -172,7 +183,8 @@ impl Index {
     /// A digest that is the same for indexes which mean the same, as `sha256:…`.
     pub fn digest(&self, access: Access) -> String {
         let mut hash = Sha256::new();
-        for (path, entry) in self.significant_entries(access) {
+        for (path, mut entry) in self.significant_entries(access) {
+            entry.mark.overwrites = access == Access::Writable && self.0[path].mark.overwrites;
             hash.update(Record::new(path, &entry).encode_length_delimited_to_vec());
         }
         hash.finalize().iter().fold("sha256:".into(), |text, byte| format!("{text}{byte:02x}"))
@@ -180,7 +192,7 @@ impl Index {
 
     fn significant_entries(&self, access: Access) -> impl Iterator<Item = (&Path, Entry)> {
         self.0.iter().map(move |(path, entry)| {
-            let mut entry = entry.clone();
+            let mut entry = Entry { mark: Mark::default(), ..entry.clone() };
             let is_public = entry.mode & 0o7004 == 0o004;
             if access == Access::ReadOnly && is_public {
                 entry.mode &= !0o222;
@@ -286,13 +298,15 @@ struct Record {
     user: Option<u32>,
     #[prost(uint32, optional, tag = 6)]
     group: Option<u32>,
+    #[prost(string, tag = 7)]
+    mark: String,
 }
 
 impl Record {
     fn new(path: &Path, entry: &Entry) -> Self {
         let (user, group) = entry.owner.unzip();
         let path = path.as_os_str().as_bytes().into();
-        let record = Self { path, mode: entry.mode, user, group, ..Self::default() };
+        let record = Self { path, mode: entry.mode, user, group, mark: entry.mark.text(), ..Self::default() };
         match &entry.content {
             Content::File(hash) => Self { hash: Some(hash.into()), ..record },
             Content::Symlink(target) => Self { target: Some(target.as_os_str().as_bytes().into()), ..record },
@@ -307,6 +321,14 @@ impl Record {
             (None, Some(target)) => Content::Symlink(OsString::from_vec(target).into()),
             (None, None) => Content::Folder,
         };
-        Ok((path, Entry { content, mode: self.mode, owner: self.user.zip(self.group) }))
+        Ok((
+            path,
+            Entry {
+                content,
+                mode: self.mode,
+                owner: self.user.zip(self.group),
+                mark: Mark::parse(&self.mark),
+            },
+        ))
     }
 }

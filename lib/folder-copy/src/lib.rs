@@ -3,18 +3,20 @@
 //! ```text
 //! pack      a folder → a tar archive with gzip
 //! index     an archive → its paths, with their owners, modes and hashes
+//! origin    the checkout that each path comes from
 //! merge     the delivered index, the new one and the copy → steps, or conflicts
 //! target    the copy on disk, in which no symlink is followed
 //! deliver   carries the steps out
 //! ```
 //!
-//! Invariant: no delivery destroys what somebody has written to the copy.
+//! Invariant: no delivery destroys what somebody has written to the copy, or drops what its sender never had.
 
 mod deliver;
 #[cfg(any(test, feature = "fuzzing"))]
 pub mod fuzzing;
 mod index;
 mod merge;
+mod origin;
 mod pack;
 mod target;
 #[cfg(test)]
@@ -23,6 +25,7 @@ mod tests;
 pub use deliver::{Delivery, Error, LOCK, STATE_FILES};
 pub use index::{Access, Index};
 pub use merge::Preview;
+pub use origin::{Checkout, carry_over};
 pub use pack::{Folder, Kind, LocalTree, Metadata, Tree};
 
 /// The most bytes of files that a folder may have.

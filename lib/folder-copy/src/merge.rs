@@ -35,7 +35,7 @@ pub struct Preview {
     pub dropped: Vec<PathBuf>,
     /// The files that the folder has dropped, and that stay because a container has changed them.
     pub kept: Vec<PathBuf>,
-    /// The files that stay because the new version lacks their folder, or only marks it.
+    /// The files that stay because the sender of the new version has never had them.
     pub retained: Vec<PathBuf>,
 }
 
@@ -73,7 +73,8 @@ pub(crate) fn plan<'a>(
             // A coarse version says nothing about owners, which its containers may rely on. An entry that a container has
             // given to another user stays as it is.
             let is_exact = !delivered.is_coarse() && !new.is_coarse();
-            if let Some(old) = old.filter(|old| is_exact && *old != wanted)
+            if let Some(old) =
+                old.filter(|old| is_exact && (old.mode, old.owner) != (wanted.mode, wanted.owner))
                 && target.owner_of(path)?.is_some_and(|owner| old.owner.is_none_or(|old| old == owner))
             {
                 plan.adjust.push(path);

@@ -1,6 +1,6 @@
 //! Lists a folder or a file, and packs it as a tar archive with gzip.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Read, Write};
 use std::os::unix::fs::MetadataExt as _;
@@ -11,6 +11,7 @@ use flate2::write::GzEncoder;
 use tar::{Builder, EntryType, Header};
 
 use crate::index::{ROOT, SUITS_READER};
+use crate::origin::{Checkout, Mark, Origin};
 use crate::{MAX_BYTES, MAX_ENTRIES};
 
 /// The most that an entry takes in an archive beside its content, unless its name is very long.
@@ -31,6 +32,11 @@ pub trait Tree {
     /// Returns the path without symlinks. It need not exist.
     fn resolve(&self, path: &Path) -> PathBuf {
         path.into()
+    }
+
+    /// Returns the files in `folder` that Git tracks, by their paths from there.
+    fn tracked_files(&self, _folder: &Path) -> Vec<PathBuf> {
+        Vec::new()
     }
 }
 
@@ -57,11 +63,20 @@ pub enum Kind {
 
 /// The entries of an archive.
 pub struct Folder {
-    /// Each with its name in the archive and its path in the tree. A folder comes before its content.
-    entries: Vec<(PathBuf, PathBuf, Metadata)>,
+    /// The root is the first, and a folder comes before its content.
+    entries: Vec<Listed>,
     bytes: u64,
     /// The sockets, pipes and devices, which no archive has.
     pub skipped: Vec<PathBuf>,
+}
+
+struct Listed {
+    /// In the archive.
+    name: PathBuf,
+    /// In the tree.
+    path: PathBuf,
+    metadata: Metadata,
+    mark: Mark,
 }
 
 impl Metadata {
@@ -109,13 +124,43 @@ impl Folder {
             Kind::File { size_bytes } => self.bytes = self.bytes.saturating_add(size_bytes),
             Kind::Folder | Kind::Symlink(_) => {}
         }
-        self.entries.push((name, path, metadata));
+        self.entries.push(Listed { name, path, metadata, mark: Mark::default() });
 
         if self.bytes > MAX_BYTES || self.entries.len() > MAX_ENTRIES {
             let reason = format!("it has more than {} GiB or {MAX_ENTRIES} files", MAX_BYTES >> 30);
             return Err(io::Error::new(ErrorKind::FileTooLarge, reason));
         }
         Ok(())
+    }
+
+    /// Records the origin of each entry, so that no other checkout takes away what only this one has.
+    pub fn mark(&mut self, tree: &dyn Tree, checkout: &Checkout) {
+        let Some((root, below)) = self.entries.split_first_mut() else { return };
+        root.mark.overwrites = checkout.overwritten.iter().any(|path| root.path.starts_with(path));
+        if root.metadata == Metadata::NEW_FOLDER {
+            return;
+        }
+        root.mark.origin = Origin::Checkout(checkout.id);
+
+        let files = if below.is_empty() { Vec::new() } else { tree.tracked_files(&root.path) };
+        let tracked = BTreeSet::from_iter(files.iter().flat_map(|file| file.ancestors()));
+        for entry in below {
+            let is_everywhere = tracked.contains(&*entry.name) || entry.metadata == Metadata::NEW_FOLDER;
+            let origin = if is_everywhere { Origin::Git } else { root.mark.origin };
+            entry.mark = Mark { origin, overwrites: checkout.overwritten.contains(&entry.path) };
+        }
+    }
+
+    /// Returns whether a marked folder has files that Git does not track.
+    pub fn has_untracked_files(&self) -> bool {
+        let mut files = self.entries.iter().filter(|entry| entry.metadata.kind != Kind::Folder);
+        files.any(|file| matches!(file.mark.origin, Origin::Checkout(_)))
+    }
+
+    /// Returns whether this is a marked folder as a fresh clone has it, and does not ask to replace the deployed one.
+    pub fn is_of_fresh_clone(&self) -> bool {
+        let is_plain = |root: &Listed| root.mark.origin != Origin::Unknown && !root.mark.overwrites;
+        self.entries.first().is_some_and(is_plain) && !self.has_untracked_files()
     }
 
     /// The most bytes that the archive has without its compression.
@@ -127,8 +172,9 @@ impl Folder {
     pub fn pack<Out: Write>(&self, tree: &dyn Tree, out: Out) -> io::Result<Out> {
         let level = if self.bytes < QUICK_FROM_BYTES { Compression::default() } else { Compression::fast() };
         let mut builder = Builder::new(GzEncoder::new(out, level));
-        for (name, path, metadata) in &self.entries {
+        for Listed { name, path, metadata, mark } in &self.entries {
             let mut header = header(metadata)?;
+            header.set_groupname(&mark.text())?;
             match &metadata.kind {
                 Kind::Symlink(target) => builder.append_link(&mut header, name, target)?,
                 Kind::File { size_bytes } => {
@@ -255,7 +301,7 @@ impl<Text: AsRef<str>> Tree for BTreeMap<&str, Text> {
     fn entries(&self, folder: &Path) -> io::Result<Vec<(PathBuf, Metadata)>> {
         let steps =
             self.keys().filter_map(|file| Path::new(file).ancestors().find(|it| it.parent() == Some(folder)));
-        let steps = std::collections::BTreeSet::from_iter(steps);
+        let steps = BTreeSet::from_iter(steps);
         steps.into_iter().map(|path| Ok((path.to_owned(), self.metadata(path)?))).collect()
     }
 

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Component, Path, PathBuf};
 
+use folder_copy::Checkout;
 use proto::model::{Volume, VolumeKind, WHOLE_PROJECT};
 
 /// The folders of a project that are copied or used in place. Paths of the project are written as in it: `./data`.
@@ -12,6 +13,8 @@ pub struct Folders {
     pub is_on_node: bool,
     /// The user has asked for all folders in place.
     pub wants_in_place: bool,
+    /// Without it, the archives do not say where their files come from.
+    pub checkout: Option<Checkout>,
     /// The folders that have a volume.
     pub(crate) copied: BTreeSet<PathBuf>,
     /// The folders that are used in place, each with its path on the node.

@@ -6,7 +6,7 @@ use proto::model::{
     BindOptions, ContainerSpec, Driver, Mount, MountType, Propagation, Relabel, TmpfsOptions, VolumeOptions,
 };
 
-use super::project_files::{ProjectFiles, is_relative};
+use super::project_files::{ProjectFiles, is_of_project};
 use super::volumes_from::{self, Declared};
 use super::{Context, Result, Service, amount, choice, extension, is_set};
 
@@ -45,7 +45,7 @@ pub(super) fn add<'a>(
         }
 
         let position = container.mounts.len();
-        if kind == MountType::Bind && is_relative(node) {
+        if kind == MountType::Bind && is_of_project(context, node) {
             files.mount(context, mount, &targets, container);
         } else {
             if kind == MountType::Bind {

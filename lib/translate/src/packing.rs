@@ -3,7 +3,7 @@
 use std::io::{self, ErrorKind, Write};
 
 use folder_copy::{Access, Folder, Index, MAX_SMALL_BYTES, Tree};
-use proto::model::{DataKind, FILES_DIGEST_LABEL, FILES_IMAGE_LABEL};
+use proto::model::{DataKind, FILES_DIGEST_LABEL, FILES_IMAGE_LABEL, FILES_UNTRACKED_LABEL};
 use proto::stack::DeployStackRequest;
 
 /// The part of a request's secrets and configs that archives may take.
@@ -33,6 +33,9 @@ impl LargeFolder {
         {
             labels.insert(FILES_IMAGE_LABEL.into(), image.into());
             labels.insert(FILES_DIGEST_LABEL.into(), index.digest(self.access));
+            if self.access == Access::ReadOnly && self.folder.has_untracked_files() {
+                labels.insert(FILES_UNTRACKED_LABEL.into(), self.name.clone());
+            }
         }
 
         let encoded = index.encode();

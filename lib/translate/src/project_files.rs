@@ -1,4 +1,4 @@
-//! Decides how the files and folders reach the tasks that a project mounts by a relative path. Each is used in place, or travels
+//! Decides how the files and folders reach the tasks that a project mounts from its directory. Each is used in place, or travels
 //! as an archive that the node delivers into a volume.
 //!
 //! | A path that is mounted | gets |
@@ -26,7 +26,7 @@ use proto::model::{
 use proto::volume::ProjectFolder;
 
 use self::sources::{Source, Sources};
-pub(super) use self::sources::{has_one_task, is_relative};
+pub(super) use self::sources::{has_one_task, is_of_project, is_relative};
 use super::folders::{Folders, InPlace, absolute, relative, within};
 use super::packing::{self, BUDGET_BYTES, LargeFolder};
 use super::{Context, Result, names};
@@ -55,6 +55,7 @@ struct Copy {
     shown: String,
     sharing: Sharing,
     shape: Shape,
+    is_of_fresh_clone: bool,
     carrier: Carrier,
 }
 
@@ -99,6 +100,9 @@ impl ProjectFiles {
         };
         for folder in sources.also_absolute(context, folders)? {
             files.use_in_place(folder, "the stack also has it as an absolute path");
+        }
+        for folder in sources.absolute_on_node(context, folders) {
+            files.use_in_place(folder, "its path is absolute");
         }
 
         // Writable paths come first, since the folders above them leave out their content. Among them, the outer ones do.
@@ -183,8 +187,10 @@ impl ProjectFiles {
             *inner != path && (self.has_volume(inner) || self.volume_above(inner) == Some(inner))
         };
         let hollow = Vec::from_iter(needed.iter().copied().filter(has_own_volume));
-        let packed = Folder::list(context.tree, path, &needed, &hollow)
-            .and_then(|folder| Ok((packing::pack_small(&folder, context.tree)?, folder)));
+        let packed = Folder::list(context.tree, path, &needed, &hollow).and_then(|mut folder| {
+            self.folders.checkout.iter().for_each(|checkout| folder.mark(context.tree, checkout));
+            Ok((packing::pack_small(&folder, context.tree)?, folder))
+        });
 
         // A folder that cannot travel in a config mostly holds a database, or the sockets of one.
         let is_simple =
@@ -220,6 +226,7 @@ impl ProjectFiles {
             );
         }
 
+        let is_of_fresh_clone = folder.is_of_fresh_clone();
         let carrier = match archive.filter(|archive| self.inline_bytes + archive.len() <= BUDGET_BYTES) {
             Some(archive) => {
                 self.inline_bytes += archive.len();
@@ -232,7 +239,14 @@ impl ProjectFiles {
             Some(Kind::Folder) => Shape::Folder,
             Some(_) => Shape::File,
         };
-        let copy = Copy { name: names::project_files(context.stack, &shown), shown, sharing, shape, carrier };
+        let copy = Copy {
+            name: names::project_files(context.stack, &shown),
+            shown,
+            sharing,
+            shape,
+            is_of_fresh_clone,
+            carrier,
+        };
         copy.announce(context);
         self.copies.insert(path.into(), copy);
         Ok(())
@@ -342,12 +356,13 @@ impl ProjectFiles {
             shipment.folders.push(ProjectFolder { path, host_path, ..ProjectFolder::default() });
         }
 
-        for Copy { name, shown, sharing, shape, carrier } in self.copies.into_values() {
+        for Copy { name, shown, sharing, shape, is_of_fresh_clone, carrier } in self.copies.into_values() {
             let is_missing = shape == Shape::Missing;
             shipment.folders.push(ProjectFolder {
                 path: shown.clone(),
                 name: name.clone(),
                 is_missing,
+                is_of_fresh_clone,
                 ..Default::default()
             });
             match carrier {

@@ -1,7 +1,5 @@
 //! Begins the rollouts of stacks, and shows how far they are.
 
-use std::collections::BTreeMap;
-
 use proto::model::{DataSpec, StackSpec, clean_path};
 use proto::stack::{
     DataRollbackRequest, DeployStackRequest, FoundVolume, GetRevisionRequest, GetRevisionResponse,
@@ -102,10 +100,10 @@ pub(super) async fn examine(
     };
 
     let view = current_view(api).await?;
-    let Settled { spec, data, indexes } = settle(&view, &name, spec, data, &premises).await?;
-    let questions = stacks::volumes::questions(&view, &name, &spec, &premises, &indexes);
+    let Settled { spec, data, changes } = settle(&view, &name, spec, data, &premises).await?;
+    let questions = stacks::volumes::questions(&view, &name, &spec, &premises, &changes.indexes);
 
-    let mut examined = Examined { spec, data, premises };
+    let mut examined = Examined { spec, data, premises: Premises { warnings: changes.warnings, ..premises } };
     examined.premises.survey = survey(api, &view, &questions, &|tx| change(tx, &examined)).await;
     add_found_volumes(&mut examined.premises.survey, found_volumes);
     Ok(examined)
@@ -168,8 +166,8 @@ async fn examine_revision(
         let mut spec = revision.spec.clone();
         stacks::volumes::keep_in_rollback(&view, name, &mut spec);
 
-        let Settled { spec, indexes, .. } = settle(&view, name, spec, data, &premises).await?;
-        let questions = stacks::volumes::questions(&view, name, &spec, &premises, &indexes);
+        let Settled { spec, changes, .. } = settle(&view, name, spec, data, &premises).await?;
+        let questions = stacks::volumes::questions(&view, name, &spec, &premises, &changes.indexes);
         premises.survey = survey(api, &view, &questions, &|tx| roll_back(tx, &premises).map(drop)).await;
     }
     Ok(premises)
@@ -258,7 +256,7 @@ type Change<'a, T> = dyn Fn(&mut Transaction) -> Result<T, Error> + Sync + 'a;
 struct Settled {
     spec: StackSpec,
     data: Vec<DataSpec>,
-    indexes: BTreeMap<String, Vec<u8>>,
+    changes: folders::Changes,
 }
 
 /// An outdated view could make a change look unnecessary.
@@ -282,8 +280,8 @@ async fn settle(
     let stack = stack.to_owned();
     let folders = premises.folders.clone();
     let settling = tokio::task::spawn_blocking(move || {
-        let indexes = folders::settle(&view, &stack, &mut spec, &mut data, &folders)?;
-        Ok(Settled { spec, data, indexes })
+        let changes = folders::settle(&view, &stack, &mut spec, &mut data, &folders)?;
+        Ok(Settled { spec, data, changes })
     });
     settling.await.map_err(|error| Status::internal(error.to_string()))?
 }

@@ -25,8 +25,8 @@ pub use device::{Device, GPU_PREFIX, InvalidDevice, gpus};
 pub use health_check::{HealthCheck, HealthTest};
 pub use host_entry::{HostAddress, HostEntry, InvalidHostEntry};
 pub use mount::{
-    AFFINITY_LABEL, BindOptions, Consistency, FILES_DIGEST_LABEL, FILES_IMAGE_LABEL, Mount, MountType,
-    Propagation, TmpfsOptions, VolumeOptions,
+    AFFINITY_LABEL, BindOptions, Consistency, FILES_DIGEST_LABEL, FILES_IMAGE_LABEL, FILES_UNTRACKED_LABEL,
+    Mount, MountType, Propagation, TmpfsOptions, VolumeOptions,
 };
 pub use namespace::Namespace;
 pub use privileges::{AppArmorMode, Privileges, Seccomp, SeccompMode};

@@ -1,5 +1,6 @@
 //! `stack deploy` and `stack diff`, which sends the same request as a dry run.
 
+use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
@@ -17,6 +18,7 @@ use crate::client::host::HostOptions;
 use crate::client::refusal::Refusal;
 use crate::client::{Answer as _, Client, idempotent};
 use crate::command::service::image::ImageOptions;
+use crate::input::checkout;
 use crate::input::compose_files::{ComposeFiles, LocalFiles};
 use crate::output::warning::{note, warn};
 use crate::progress::{WaitOptions, queue, rollout};
@@ -35,6 +37,9 @@ struct Source {
     /// Use the project's folders where they are on this node, as Compose does; the stack remembers it
     #[arg(long)]
     in_place: bool,
+    /// Make this file or folder of the project as it is here; other versions and other checkouts' files are set aside
+    #[arg(long, value_name = "PATH")]
+    overwrite: Vec<PathBuf>,
     #[command(flatten)]
     images: ImageOptions,
 }
@@ -182,7 +187,8 @@ impl Source {
             }
         };
         let deployed = Deployed::start_reading(&client, project.root().text_of("name").unwrap_or_default());
-        let mut translation = Box::pin(translate(&client, &project, self.in_place, !self.no_build)).await?;
+        let mut translation =
+            Box::pin(translate(&client, &project, self.in_place, &self.overwrite, !self.no_build)).await?;
 
         let request = &mut translation.request;
         request.dry_run = is_dry_run;
@@ -212,7 +218,7 @@ fn print_decisions(own: &[String], answer: &RolloutResponse) -> Result<()> {
 
 /// Returns the request of `stack deploy --in-place --no-build`, with the images as the project names them.
 pub async fn request_in_place(client: &Client, project: &Project) -> Result<DeployStackRequest> {
-    let mut translation = Box::pin(translate(client, project, true, false)).await?;
+    let mut translation = Box::pin(translate(client, project, true, &[], false)).await?;
     Box::pin(folders::send(client, &translation.large_folders, &mut translation.request)).await?;
     Ok(translation.request)
 }
@@ -224,7 +230,7 @@ pub async fn request_for_service(
     key: &str,
     options: ImageOptions,
 ) -> Result<DeployStackRequest> {
-    let mut translation = Box::pin(translate(client, project, false, true)).await?;
+    let mut translation = Box::pin(translate(client, project, false, &[], true)).await?;
     translation.retain_service(&translate::service_name(&translation.request.name, key));
 
     let deployed = Deployed::read(client, &translation.request.name).await?;
@@ -239,6 +245,7 @@ async fn translate(
     client: &Client,
     project: &Project,
     in_place: bool,
+    overwritten: &[PathBuf],
     may_build: bool,
 ) -> Result<Translation> {
     ensure!(
@@ -246,7 +253,8 @@ async fn translate(
         "--in-place uses the folders of this machine, which tasks cannot reach: run the deploy on a manager, in the \
          project's directory"
     );
-    let (folders, node_id) = folders::recall(client, project, in_place).await?;
+    let (mut folders, node_id) = folders::recall(client, project, in_place).await?;
+    folders.checkout = Some(checkout::identify(project.directory(), overwritten)?);
 
     let mut translation = translate::translate(project, &LocalFiles, &folders, may_build, &mut warn)?;
     translation.request.client_node_id = node_id;

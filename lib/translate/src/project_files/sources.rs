@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use compose::Node;
+use folder_copy::Kind;
 
 use crate::folders::{Folders, InPlace, absolute, relative, within};
 use crate::{Context, Result, is_set};
@@ -17,6 +18,8 @@ pub(super) struct Source<'a> {
     /// One of these mounts, for messages.
     pub mount: &'a Node,
     pub is_written: bool,
+    /// A mount names it by an absolute path.
+    is_absolute: bool,
     /// The services with these mounts, by their keys.
     services: BTreeMap<&'a str, &'a Node>,
 }
@@ -32,7 +35,7 @@ pub(super) struct Sources<'a> {
 
 impl<'a> Source<'a> {
     const fn new(mount: &'a Node) -> Self {
-        Self { mount, is_written: false, services: BTreeMap::new() }
+        Self { mount, is_written: false, is_absolute: false, services: BTreeMap::new() }
     }
 }
 
@@ -44,6 +47,7 @@ impl<'a> Sources<'a> {
                 sources.add(context, (key, service), mount)?;
             }
         }
+        sources.share_with_tools(context);
 
         let copied = folders.copied().map(|path| absolute(path, context.project.directory()));
         let copied = Vec::from_iter(copied);
@@ -66,11 +70,27 @@ impl<'a> Sources<'a> {
             return Err(mount.says(format!("{} does not exist", path.display())));
         }
 
-        let sources = if is_relative(mount) { &mut self.relative } else { &mut self.absolute };
+        let sources = if is_of_project(context, mount) { &mut self.relative } else { &mut self.absolute };
         let source = sources.entry(path.into()).or_insert_with(|| Source::new(mount));
         source.is_written |= !is_set(mount, "read_only");
+        source.is_absolute |= !is_relative(mount);
         source.services.extend([service]);
         Ok(())
+    }
+
+    /// A service whose profile is off may run at any time. The others must see what it writes into their folders.
+    fn share_with_tools(&mut self, context: &Context<'a>) {
+        let mounts = context.project.inactive_mounts().iter();
+        for mount in mounts.filter(|it| it.text_of("type") == Some("bind") && !is_set(it, "read_only")) {
+            let path = Path::new(mount.text_of("source").unwrap_or_default());
+            let is_folder = || context.tree.metadata(path).map_or(true, |found| found.kind == Kind::Folder);
+            // The whole project is a tool's workbench, and no folder that it shares.
+            let is_part = is_of_project(context, mount) && !context.project.directory().starts_with(path);
+
+            if is_part && self.relative.keys().any(|other| overlap(path, other)) && is_folder() {
+                self.relative.entry(path.into()).or_insert_with(|| Source::new(mount)).is_written = true;
+            }
+        }
     }
 
     /// Gives a folder the spelling that its volume has, or else the one without symlinks.
@@ -173,6 +193,19 @@ impl<'a> Sources<'a> {
         Ok(found)
     }
 
+    /// On a node, an absolute path means the folder itself, unless that has a copy already.
+    pub fn absolute_on_node(&self, context: &Context<'_>, folders: &Folders) -> Vec<InPlace> {
+        let directory = context.project.directory();
+        let named = self.relative.iter().filter(|(_, source)| source.is_absolute && folders.is_on_node);
+        let found =
+            named.map(|(path, _)| InPlace { path: relative(path, directory), host_path: path.clone() });
+        found
+            .filter(|it| {
+                !folders.has_copy_around(&it.path) && folders.in_place(&it.path, directory).is_none()
+            })
+            .collect()
+    }
+
     /// Returns whether several services reach the file, and the project lets them all run on one node.
     pub fn is_shared_on_one_node(&self, file: &Path) -> bool {
         let reaching = file.ancestors().filter_map(|path| self.relative.get(path));
@@ -186,6 +219,17 @@ impl<'a> Sources<'a> {
 
         services.len() > 1 && constraints.len() <= 1 && services.values().all(|it| has_one_task(it))
     }
+}
+
+/// Returns whether the mount means a file or folder of the project, as `./data` and `${PWD}/data` do.
+pub(crate) fn is_of_project(context: &Context<'_>, mount: &Node) -> bool {
+    let Some(source) = mount.get("source") else { return false };
+    let path = Path::new(source.text().unwrap_or_default());
+    let directory = context.project.directory();
+
+    // A literal path that is not here may be meant for a node that has the project in the same place.
+    let is_inside = directory.parent().is_some() && path.starts_with(directory);
+    source.was_relative() || (is_inside && (source.had_variable() || context.tree.exists(path)))
 }
 
 /// Returns whether the mount names its source by a relative path.

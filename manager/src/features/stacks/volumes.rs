@@ -17,6 +17,7 @@
 //!
 //! Invariant: each decision follows from the store, the request and the survey, so it is the same for every client.
 
+mod checkouts;
 mod context;
 mod earlier_data;
 pub mod folders;

@@ -4,7 +4,10 @@
 //! An object keeps the labels that it has already, which an earlier release may have accepted.
 
 use proto::model::setting_labels::{OF_VOLUME, PREFIX};
-use proto::model::{AFFINITY_LABEL, FILES_DIGEST_LABEL, FILES_IMAGE_LABEL, Labels, NetworkSpec, ServiceSpec};
+use proto::model::{
+    AFFINITY_LABEL, FILES_DIGEST_LABEL, FILES_IMAGE_LABEL, FILES_UNTRACKED_LABEL, Labels, NetworkSpec,
+    ServiceSpec,
+};
 use settings::labels::OF_SERVICE;
 
 use crate::error::Error;
@@ -13,8 +16,14 @@ use crate::error::Error;
 const MAX_TYPOS: usize = 2;
 
 /// The beginnings of the labels with which swarmd marks objects for itself.
-const MARKS: [&str; 5] =
-    [FILES_DIGEST_LABEL, FILES_IMAGE_LABEL, "swarmd.import", "swarmd.one-off", "swarmd.unnamed"];
+const MARKS: [&str; 6] = [
+    FILES_DIGEST_LABEL,
+    FILES_IMAGE_LABEL,
+    FILES_UNTRACKED_LABEL,
+    "swarmd.import",
+    "swarmd.one-off",
+    "swarmd.unnamed",
+];
 
 /// The kind of object that has a label.
 #[derive(Clone, Copy)]

@@ -27,6 +27,8 @@ pub const AFFINITY_LABEL: &str = "swarmd.affinity";
 pub const FILES_IMAGE_LABEL: &str = "swarmd.files-image";
 /// Beside it, a digest that stays the same as long as those files mean the same.
 pub const FILES_DIGEST_LABEL: &str = "swarmd.files-digest";
+/// Also beside it, the name of the folder, if that is read-only and has files that Git does not track.
+pub const FILES_UNTRACKED_LABEL: &str = "swarmd.files-untracked";
 
 impl Mount {
     pub fn volume_label(&self, name: &str) -> Option<&str> {

@@ -30,6 +30,8 @@ pub struct Premises {
     /// The client waits for the result, so it would not leave tasks waiting for a node that is yet to come.
     pub awaits_result: bool,
     pub is_dry_run: bool,
+    /// The findings about the project's files, which are made before the transaction.
+    pub warnings: Vec<String>,
 }
 
 pub struct Context<'a> {
@@ -52,7 +54,7 @@ impl<'a> Context<'a> {
             kind,
             is_one_off: false,
             decisions: Decisions::default(),
-            warnings: Vec::new(),
+            warnings: premises.warnings.clone(),
             refusals: Vec::new(),
         }
     }

@@ -6,19 +6,27 @@ use std::sync::Arc;
 
 use folder_copy::{Access, Index};
 use proto::model::{
-    DataKind, DataSpec, DataTarget, FILES_DIGEST_LABEL, FILES_IMAGE_LABEL, Mount, MountType,
-    PROJECT_FILES_LABEL, ServiceSpec, StackSpec, Volume, VolumeKind, clean_path,
+    DataKind, DataSpec, DataTarget, FILES_DIGEST_LABEL, FILES_IMAGE_LABEL, FILES_UNTRACKED_LABEL, Mount,
+    MountType, PROJECT_FILES_LABEL, ServiceSpec, StackSpec, Volume, VolumeKind, clean_path,
 };
 use proto::volume::ProjectFolder;
 use raft_store::{Tables, Transaction};
 
+use super::checkouts;
 use super::context::{Context, hostname};
 use crate::error::{Error, enumerate};
 use crate::rules::volumes::project_files::reference_at;
 use crate::rules::volumes::{edit, listing};
 
+#[derive(Default)]
+pub struct Changes {
+    /// The index of each folder that is delivered, by its name.
+    pub indexes: BTreeMap<String, Vec<u8>>,
+    pub warnings: Vec<String>,
+}
+
 /// Puts the deployed files into the request wherever the project's are missing or mean the same, so that no task restarts for
-/// them. Returns the index of each other folder, by its name.
+/// them.
 ///
 /// It reads archives, so it must not run in a transaction.
 pub fn settle(
@@ -27,7 +35,7 @@ pub fn settle(
     spec: &mut StackSpec,
     data: &mut Vec<DataSpec>,
     folders: &[ProjectFolder],
-) -> Result<BTreeMap<String, Vec<u8>>, Error> {
+) -> Result<Changes, Error> {
     let in_images = folders.iter().filter(|folder| !folder.index.is_empty());
     let mut indexes =
         BTreeMap::from_iter(in_images.map(|folder| (folder.name.clone(), folder.index.clone())));
@@ -39,6 +47,7 @@ pub fn settle(
 
     let missing = BTreeSet::from_iter(folders.iter().filter(|it| it.is_missing).map(|it| it.name.as_str()));
     let mut kept_forms = BTreeMap::new();
+    let mut warnings = Vec::new();
 
     for config in data.iter_mut().filter(|it| it.annotations.labels.contains_key(PROJECT_FILES_LABEL)) {
         let name = config.annotations.name.clone();
@@ -46,14 +55,24 @@ pub fn settle(
         let present = present.filter(|present| present.annotations.stack() == Some(stack));
 
         let is_missing = missing.contains(name.as_str());
+        let access = access(spec, &name);
+        let mut warning = None;
+        // A rollback comes from no checkout, and names no folders.
+        if let Some(folder) = folders.iter().find(|folder| folder.name == name)
+            && let Some(present) = present.filter(|it| access == Access::ReadOnly && it.data != config.data)
+        {
+            warning = checkouts::carry_over(config, present, &folder.path)?;
+        }
+
         let is_kept = match present {
             _ if is_missing => true,
             Some(present) if present.data == config.data => true,
-            Some(present) => index_of(present)?.means_the_same(&index_of(config)?, access(spec, &name)),
+            Some(present) => index_of(present)?.means_the_same(&index_of(config)?, access),
             None => false,
         };
         if !is_kept {
             indexes.insert(name, index_of(config)?.encode());
+            warnings.extend(warning);
             continue;
         }
 
@@ -70,6 +89,7 @@ pub fn settle(
     }
 
     if let Some(deployed) = deployed {
+        checkouts::check_large_folders(view, spec, deployed, folders)?;
         keep_mounts(spec, deployed, &kept_forms);
         keep_images(spec, deployed);
     }
@@ -79,7 +99,7 @@ pub fn settle(
     data.retain(|it| {
         !missing.contains(it.annotations.name.as_str()) || referenced.contains(&it.annotations.name)
     });
-    Ok(indexes)
+    Ok(Changes { indexes, warnings })
 }
 
 fn index_of(config: &DataSpec) -> Result<Index, Error> {
@@ -141,17 +161,21 @@ fn keep_mounts(spec: &mut StackSpec, deployed: &StackSpec, forms: &BTreeMap<Stri
 /// Another checkout gives another image, even if its files mean the same.
 fn keep_images(spec: &mut StackSpec, deployed: &StackSpec) {
     let old_mounts = deployed.services.iter().flat_map(|service| &service.spec.task.container.mounts);
-    let old_images = old_mounts
-        .filter_map(|it| it.volume_label(FILES_DIGEST_LABEL).zip(it.volume_label(FILES_IMAGE_LABEL)));
-    let old_images = BTreeMap::from_iter(old_images);
+    let old_mounts =
+        BTreeMap::from_iter(old_mounts.filter_map(|it| Some((it.volume_label(FILES_DIGEST_LABEL)?, it))));
 
-    for service in spec.services.iter_mut().filter(|_| !old_images.is_empty()) {
+    for service in spec.services.iter_mut().filter(|_| !old_mounts.is_empty()) {
         let mounts = &mut Arc::make_mut(&mut service.spec.task).container.mounts;
         for labels in mounts.iter_mut().filter_map(|mount| Some(&mut mount.volume.as_mut()?.labels)) {
-            if let Some(image) =
-                labels.get(FILES_DIGEST_LABEL).and_then(|digest| old_images.get(digest.as_str()))
-            {
-                labels.insert(FILES_IMAGE_LABEL.into(), (*image).into());
+            let Some(old) = labels.get(FILES_DIGEST_LABEL).and_then(|digest| old_mounts.get(digest.as_str()))
+            else {
+                continue;
+            };
+            for key in [FILES_IMAGE_LABEL, FILES_UNTRACKED_LABEL] {
+                match old.volume_label(key) {
+                    Some(value) => _ = labels.insert(key.into(), value.into()),
+                    None => _ = labels.remove(key),
+                }
             }
         }
     }
@@ -252,9 +276,8 @@ pub(super) fn check_conflicts(view: &Tables, context: &mut Context<'_>) -> Resul
         )
     } else {
         format!(
-            "both a task and the project have changed {files}: make both the same, with \"swarmctl task cp -a\" to keep \
-             the task's version, or \"swarmctl stack exec SERVICE tee PATH <FILE\" to keep yours; if no task runs, move it \
-             away in the directory that \"swarmctl volume inspect\" shows on that node"
+            "both a task and the project have changed {files}: deploy with \"--overwrite PATH\" to keep the project's \
+             version, which sets the task's aside; or fetch the task's with \"swarmctl task cp -a\""
         )
     })
 }

@@ -52,6 +52,14 @@ pub fn questions(
             }
         }
     }
+
+    // A replica's former copy of a file matters only if a task has written to it.
+    for service in spec.services.iter().map(|service| &service.spec) {
+        let moved = view.volumes().by_service(&service.annotations.name).filter(|it| !it.former.is_empty());
+        for volume in moved.filter(|volume| affinity::is_file_of_replica(volume, service)) {
+            questions.about_all_copies(view, volume, &Question { find_written: true, ..Question::default() });
+        }
+    }
     questions
 }
 

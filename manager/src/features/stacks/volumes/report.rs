@@ -137,7 +137,11 @@ fn volumes_of(view: &Tables, service: &ServiceSpec) -> Vec<Volume> {
 
 fn in_use(view: &Tables, context: &Context<'_>, service: &ServiceSpec, volume: &Volume) -> Option<Planned> {
     let is_project_file = affinity::slot_affinity(volume, &service.task) == Affinity::Preferred;
-    if is_project_file && volume.former.is_empty() {
+    let is_unwritten = |copy| {
+        let holding = context.survey().holding(view, volume, copy);
+        holding.is_some_and(|it| it.written.is_empty() && it.conflicts.is_empty() && it.error.is_empty())
+    };
+    if is_project_file && volume.former.iter().all(is_unwritten) {
         return None;
     }
     let may_fail_over = affinity::slot_affinity(volume, &service.task) == Affinity::UnlessLost
@@ -194,7 +198,9 @@ fn findings_of_node(volume: &Volume, holding: &Holding) -> Vec<String> {
     }
     if !holding.retained.is_empty() {
         let files = enumerate(&holding.retained);
-        remarks.push(format!("it keeps {files}, whose folder is missing here or only marked"));
+        remarks.push(format!(
+            "it keeps {files}, which this checkout does not have, unless you --overwrite their folder"
+        ));
     }
     if volume.has_data() && !holding.exists && holding.error.is_empty() {
         remarks.push("it has disappeared since".into());
