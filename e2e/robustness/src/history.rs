@@ -16,6 +16,8 @@ const STEPS: usize = 16;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Action {
     Deploy,
+    /// Deploys and edits of one stack overlap.
+    Release,
     Write,
     Wait,
     WaitLong,
@@ -94,6 +96,7 @@ const THEMES: &[Theme] = {
         theme(0.05, None, &[(WrongClock, 1)]),
         theme(0.5, None, &[(PowerOff, 3), (Isolate, 2), (Repair, 2)]),
         theme(0.15, None, &[(LoseQuorum, 1)]),
+        theme(0.2, Some(Release), &[(Release, 10)]),
     ]
 };
 

@@ -21,5 +21,5 @@ mod workload;
 pub use history::{Action, Step, generate, shrink};
 pub use operator::play;
 pub use report::{Invariant, Report, Violation};
-pub use swarm::{Event, MANAGER, Node, Output, Swarm, Task, WORKERS};
+pub use swarm::{Command, Event, MANAGER, Node, Output, Swarm, Task, WORKERS};
 pub use workload::Workload;

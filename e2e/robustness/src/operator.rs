@@ -7,6 +7,7 @@ mod accidents;
 mod audit;
 mod backups;
 mod checks;
+mod releases;
 mod remedies;
 mod services;
 mod volumes;
@@ -47,6 +48,8 @@ struct Operator<'a> {
     ungrouped: Vec<Workload>,
     /// The volume to which each write went. The numbers begin at 1.
     writes: BTreeMap<u32, String>,
+    /// For each version that was released, whether it works. The versions begin at 1.
+    releases: Vec<bool>,
 }
 
 /// The operator's requests to the managers. A restore of their state takes them back.
@@ -72,6 +75,7 @@ pub fn play(swarm: &mut dyn Swarm, steps: &[Step]) -> Report {
         has_quorum: true,
         ungrouped: Vec::new(),
         writes: BTreeMap::new(),
+        releases: Vec::new(),
     };
     if steps.iter().any(|step| step.action == Action::BackUp) {
         operator.add_target();
@@ -101,6 +105,7 @@ impl Operator<'_> {
     fn act(&mut self, Step { action, workload, choice }: Step) -> Checked {
         match action {
             Action::Deploy => self.deploy(workload)?,
+            Action::Release => self.release(choice)?,
             Action::Write => self.write(),
             Action::Wait => self.wait(REFRESH_TIME),
             Action::WaitLong => self.wait(Duration::from_mins(11)),

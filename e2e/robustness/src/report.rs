@@ -14,6 +14,7 @@ pub enum Invariant {
     AllIsWell,
     RemediesHelp,
     OneWriter,
+    ReleaseIsWhole,
     /// The swarm has panicked or hung.
     KeepsRunning,
 }
@@ -57,6 +58,9 @@ impl Invariant {
             Self::AllIsWell => "if all is well, every listed backup and standby can be restored",
             Self::RemediesHelp => "no remedy deletes the newest data, and the remedies end the problem",
             Self::OneWriter => "a volume never has two writers",
+            Self::ReleaseIsWhole => {
+                "a stack ends on a version that somebody deployed, and its status is true"
+            }
             Self::KeepsRunning => "the swarm neither panics nor hangs",
         }
     }

@@ -18,6 +18,14 @@ pub struct Task {
     pub service: String,
     /// The directories of its volumes.
     pub mounts: Vec<PathBuf>,
+    /// The value of its label `version`.
+    pub version: Option<usize>,
+}
+
+/// A line for `swarmctl` that somebody types after a delay.
+pub struct Command {
+    pub delay: Duration,
+    pub line: String,
 }
 
 pub struct Output {
@@ -50,6 +58,9 @@ pub trait Swarm {
     /// Runs `swarmctl` on the manager, without a terminal.
     fn swarmctl(&mut self, arguments: &[&str]) -> Output;
 
+    /// Runs the commands side by side, and returns which of them have succeeded.
+    fn overlap(&mut self, commands: &[Command]) -> Vec<bool>;
+
     fn cause(&mut self, event: Event);
 
     fn wait(&mut self, duration: Duration);
@@ -67,7 +78,7 @@ pub trait Swarm {
     /// A directory that all nodes see.
     fn shared_folder(&self) -> &Path;
 
-    /// An image whose containers run until they are stopped.
+    /// An image whose containers run until they are stopped, or run `sh -c 'sleep <seconds>; exit <code>'`.
     fn image(&self) -> &str;
 }
 

@@ -11,10 +11,11 @@ use crate::clients::{bad_input, commands, engine_api};
 use crate::networks::published_ports::{self, host_mode, mesh};
 use crate::networks::{addresses, encryption, load_balancing, names, overlay_basics};
 use crate::services::{everyday, jobs, placement, reach, registry, secrets, tasks, text, volumes};
-use crate::stacks::data::{copies, host_paths, volumes as stack_volumes};
+use crate::stacks::data::{checkouts, copies, host_paths, volumes as stack_volumes};
 use crate::stacks::images::{names as compose_names, versions};
 use crate::stacks::{
-    commands as stack_commands, deploys, docker_client, failures, images, machines, one_offs, order,
+    commands as stack_commands, deploys, docker_client, failures, images, machines, one_node, one_offs,
+    order, turns,
 };
 
 type Story = (&'static str, fn(&Lab));
@@ -177,4 +178,16 @@ group! {
     machines::settings_for_one_machine_mean_what_they_mean_in_compose,
     machines::one_port_leads_to_another_service_on_each_address,
     order::services_start_in_order_and_a_migration_runs_once_for_each_revision,
+}
+
+group! {
+    with_projects_for_one_machine in |name| Lab::swarm(name, 1, 2);
+    checkouts::a_fresh_clone_takes_away_only_what_git_has_deleted,
+    checkouts::overwrite_keeps_the_projects_version_of_a_file_that_a_task_has_written,
+    one_node::a_hook_that_fails_is_named,
+    one_node::services_on_the_network_of_the_host_reach_each_other_until_the_stack_is_spread,
+    one_node::traefik_with_its_docker_provider_finds_all_sites,
+    turns::a_deploy_that_cannot_work_changes_nothing,
+    turns::a_migration_that_hangs_ends_by_a_time_limit_or_by_force,
+    turns::deploys_wait_for_a_migration_and_the_newest_wins,
 }

@@ -12,11 +12,14 @@ pub mod failures;
 pub mod images;
 mod import;
 mod lives;
+mod logs;
 pub mod machines;
+pub mod one_node;
 pub mod one_offs;
 pub mod order;
 mod postgres;
 mod settings;
+pub mod turns;
 
 use std::collections::BTreeSet;
 use std::fs;

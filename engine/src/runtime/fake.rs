@@ -47,8 +47,8 @@ pub enum Fault {
     Hang,
 }
 
-/// A started container runs until [`exit`](Fake::exit), a signal that it does not ignore, or [`Runtime::remove`]. Each
-/// call takes the next fault of its kind.
+/// A started container runs until [`exit`](Fake::exit), a signal that it does not ignore, the end of its script, or
+/// [`Runtime::remove`]. Each call takes the next fault of its kind.
 #[derive(Default)]
 pub struct Fake {
     state: Mutex<Records>,
@@ -232,6 +232,12 @@ impl Container {
     }
 }
 
+/// Understands the one script `sleep <seconds>; exit <code>`.
+fn scripted_end(script: &str) -> Option<(Duration, u32)> {
+    let (seconds, code) = script.strip_prefix("sleep ")?.split_once("; exit ")?;
+    Some((Duration::from_secs(seconds.parse().ok()?), code.parse().ok()?))
+}
+
 fn digest(image: &str) -> String {
     format!("sha256:{:064x}", image.len())
 }
@@ -307,7 +313,20 @@ impl Runtime for Fake {
             Some(container) => container.exit().map(Ok),
             None => Some(Err(Error::NoSuchContainer { id: id.to_owned() })),
         });
-        let exit = ended.await?;
+        let script = async {
+            if let Some((duration, code)) =
+                self.config(id).and_then(|config| scripted_end(config.args.last()?))
+            {
+                tokio::time::sleep(duration).await;
+                self.exit(id, code);
+            }
+            std::future::pending().await
+        };
+        let exit = tokio::select! {
+            biased;
+            ended = ended => ended?,
+            never = script => never,
+        };
         on_exit(&exit);
         self.release_volumes(id).await;
         Ok(exit)

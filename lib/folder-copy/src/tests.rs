@@ -377,3 +377,36 @@ proptest! {
         }
     }
 }
+
+/// The archive of a project that has these files, from the checkout `id`. Git tracks none of them.
+fn from_checkout(id: u64, files: &[&'static str], overwritten: &[&str]) -> Vec<u8> {
+    let tree = BTreeMap::from_iter(files.iter().map(|file| (*file, id.to_string())));
+    let mut folder = Folder::list(&tree, Path::new("/p"), &[], &[]).unwrap();
+    folder.mark(&tree, &Checkout { id, overwritten: overwritten.iter().map(PathBuf::from).collect() });
+    folder.pack(&tree, Vec::new()).unwrap()
+}
+
+#[test]
+fn a_file_leaves_only_with_its_own_checkout_or_if_its_folder_is_overwritten() {
+    let pair = Pair::new();
+    let deliver = |version: &str, archive: Vec<u8>| {
+        let delivery = Delivery { files: &pair.path("copy"), state: pair.0.path() };
+        delivery.deliver(version, Cursor::new(archive), (7, 7)).unwrap();
+        pair.listing("copy")
+    };
+
+    deliver("1", from_checkout(1, &["/p/a", "/p/key", "/p/up/1"], &[]));
+    assert_eq!(deliver("2", from_checkout(2, &["/p/a", "/p/b"], &[])), "a=2 b=2 key=1 up/1=1");
+    assert_eq!(deliver("3", from_checkout(1, &["/p/a", "/p/up/1"], &[])), "a=1 b=2 up/1=1");
+    assert_eq!(deliver("4", from_checkout(3, &["/p/a", "/p/up/2"], &["/p/up"])), "a=3 b=2 up/2=3");
+}
+
+#[test]
+fn a_read_only_archive_takes_over_the_files_of_another_checkout() {
+    let first = from_checkout(1, &["/p/a", "/p/keys/tls"], &[]);
+    let merged = carry_over(&from_checkout(2, &["/p/a"], &[]), &first).unwrap().unwrap();
+
+    let paths = Vec::from_iter(Index::of_small_archive(&merged).unwrap().0.into_keys());
+    assert_eq!(paths, ["", "a", "keys", "keys/tls"].map(PathBuf::from));
+    assert_eq!(carry_over(&from_checkout(1, &["/p/a"], &[]), &merged).unwrap(), None);
+}

@@ -72,3 +72,18 @@ async fn missed_times_begin_one_run_or_none() {
         assert_eq!(after_minutes(&world, 50 - away).await.0, expected + 1, "{missed:?}");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_run_that_hangs_fails_at_its_time_limit_and_lets_the_next_one_begin() {
+    let world = World::with_nodes(1).await;
+    let mut job = scheduled(&world, "*/10 * * * *", |_| {});
+    spec_of(&mut job).timeout = Some(300 * SECOND);
+    world.put(job).await;
+
+    assert_eq!(after_minutes(&world, 10).await, (1, JobState::Running));
+    assert_eq!(after_minutes(&world, 4).await, (1, JobState::Running));
+    assert_eq!(after_minutes(&world, 1).await, (1, JobState::Failed));
+    assert_eq!(message(&world), "job failed since it reached its time limit of 5m");
+    assert!(world.running_on("job").is_empty());
+    assert_eq!(after_minutes(&world, 5).await, (2, JobState::Running));
+}

@@ -14,6 +14,9 @@ impl Operator<'_> {
         self.wait(REFRESH_TIME);
         self.check()?;
 
+        if !self.releases.is_empty() {
+            self.release_alone()?;
+        }
         self.solve_problems()?;
         for workload in Workload::ALL.into_iter().filter(|workload| *workload != Workload::Cache) {
             self.require_within_reach(workload)?;

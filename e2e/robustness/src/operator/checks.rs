@@ -34,7 +34,7 @@ impl Operator<'_> {
 
     /// A task on a node that is cut off writes to a copy that the operator has given up.
     fn check_writers(&mut self) -> Checked {
-        let tasks = self.swarm.tasks();
+        let tasks = Vec::from_iter(self.swarm.tasks().into_iter().filter(|task| task.version.is_none()));
         for (index, one) in tasks.iter().enumerate() {
             for other in &tasks[..index] {
                 let is_shared = one.mounts.iter().any(|mount| other.mounts.contains(mount));

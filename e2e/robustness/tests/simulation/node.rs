@@ -108,6 +108,7 @@ impl Machine {
             node: self.node,
             service: config.labels[SERVICE_LABEL].clone(),
             mounts,
+            version: config.labels.get("version").and_then(|version| version.parse().ok()),
         })
     }
 }

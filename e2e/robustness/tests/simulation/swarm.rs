@@ -9,6 +9,7 @@ use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use futures_util::future::join_all;
 use identity::{Connection, Peer, RootCa, Signers};
 use manager::Manager;
 use manager::features::cluster::{FirstNode, Init, NetworkDefaults};
@@ -16,7 +17,7 @@ use manager::features::copies::recovery::force_new_cluster;
 use proto::Clock;
 use proto::model::{self, Availability, ClusterSpec, NodeId, NodeSpec, NodeStatus, Role};
 use raft_store::{Actor, Leadership, Object, Store, Term, Transaction, View};
-use robustness::{Event, MANAGER, Node, Output, Swarm, Task, WORKERS};
+use robustness::{Command, Event, MANAGER, Node, Output, Swarm, Task, WORKERS};
 use tokio::net::UnixListener;
 use tokio::runtime::{Builder, Runtime};
 use tokio::time::{sleep, timeout};
@@ -63,23 +64,36 @@ impl Simulation {
     }
 }
 
+impl Simulation {
+    /// Returns whether the command has succeeded in time.
+    async fn run(&self, arguments: Vec<&str>, patience: Duration) -> bool {
+        let host = format!("--host=unix://{}", self.parts.machines[&MANAGER].socket().display());
+        let line = Vec::from_iter(["swarmctl", &host].into_iter().chain(arguments).map(OsString::from));
+        let ticker = self.parts.port.tasks.spawn(async {
+            loop {
+                sleep(SOCKET_LATENCY).await;
+            }
+        });
+
+        let code = timeout(patience, Box::pin(cli::run(line))).await;
+        ticker.abort();
+        code == Ok(ExitCode::SUCCESS)
+    }
+}
+
 impl Swarm for Simulation {
     fn swarmctl(&mut self, arguments: &[&str]) -> Output {
-        let host = format!("--host=unix://{}", self.parts.machines[&MANAGER].socket().display());
-        let line = Vec::from_iter(["swarmctl", &host].iter().chain(arguments).map(OsString::from));
-        let running = async {
-            let ticker = self.parts.port.tasks.spawn(async {
-                loop {
-                    sleep(SOCKET_LATENCY).await;
-                }
-            });
-            let code = timeout(PATIENCE, Box::pin(cli::run(line))).await;
-            ticker.abort();
-            code == Ok(ExitCode::SUCCESS)
-        };
-
-        let (is_success, stdout, stderr) = host::capture(|| self.runtime.block_on(running));
+        let (is_success, stdout, stderr) =
+            host::capture(|| self.runtime.block_on(self.run(arguments.into(), PATIENCE)));
         Output { is_success, stdout, stderr }
+    }
+
+    fn overlap(&mut self, commands: &[Command]) -> Vec<bool> {
+        let running = commands.iter().map(async |Command { delay, line }| {
+            sleep(*delay).await;
+            self.run(line.split_whitespace().collect(), 3 * PATIENCE).await
+        });
+        host::capture(|| self.runtime.block_on(join_all(running))).0
     }
 
     fn cause(&mut self, event: Event) {

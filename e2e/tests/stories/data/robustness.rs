@@ -7,7 +7,7 @@ use std::time::{Duration, SystemTime};
 use std::{env, thread};
 
 use e2e::{Host, Lab, quoted};
-use robustness::{Action, Event, MANAGER, Node, Output, Swarm, Task, WORKERS};
+use robustness::{Action, Command, Event, MANAGER, Node, Output, Swarm, Task, WORKERS};
 
 /// The operator presses Ctrl-C after this time.
 const PATIENCE: Duration = Duration::from_secs(90);
@@ -52,6 +52,19 @@ impl Swarm for RealSwarm {
         let words = Vec::from_iter(arguments.iter().map(|word| quoted(word))).join(" ");
         let output = self.host(MANAGER).sh_within(PATIENCE, &format!("swarmctl {words}"));
         Output { is_success: output.succeeded(), stdout: output.stdout, stderr: output.stderr }
+    }
+
+    fn overlap(&mut self, commands: &[Command]) -> Vec<bool> {
+        let manager = self.host(MANAGER);
+        let run = |Command { delay, line }: &Command| {
+            manager
+                .sh_within(3 * PATIENCE, &format!("sleep {}; swarmctl {line}", delay.as_secs()))
+                .succeeded()
+        };
+        thread::scope(|scope| {
+            let running = Vec::from_iter(commands.iter().map(|command| scope.spawn(move || run(command))));
+            running.into_iter().map(|command| command.join().unwrap()).collect()
+        })
     }
 
     fn cause(&mut self, event: Event) {
@@ -104,7 +117,7 @@ impl Swarm for RealSwarm {
     }
 
     fn tasks(&mut self) -> Vec<Task> {
-        let template = r#"{{.State.Running}} {{index .Config.Labels "com.docker.swarm.service.name"}}{{range .Mounts}} {{.Source}}{{end}}"#;
+        let template = r#"{{.State.Running}} {{index .Config.Labels "com.docker.swarm.service.name"}} v{{index .Config.Labels "version"}}{{range .Mounts}} {{.Source}}{{end}}"#;
         // A container may go between the two commands.
         let script = format!(
             "for id in $(swarmctl ps -q); do swarmctl inspect -f {} $id || true; done",
@@ -117,7 +130,8 @@ impl Swarm for RealSwarm {
             {
                 let mut words = line.split(' ');
                 let service = words.next().unwrap().to_owned();
-                tasks.push(Task { node, service, mounts: words.map(PathBuf::from).collect() });
+                let version = words.next().unwrap()[1..].parse().ok();
+                tasks.push(Task { node, service, version, mounts: words.map(PathBuf::from).collect() });
             }
         }
         tasks

@@ -1,5 +1,6 @@
 //! The data of a stack outlive updates, renames and rejoins. Each host has its own `/srv`.
 
+pub mod checkouts;
 pub mod copies;
 pub mod host_paths;
 mod second_day;

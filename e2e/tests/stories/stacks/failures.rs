@@ -63,7 +63,7 @@ pub fn an_atomic_deploy_takes_the_whole_stack_back(lab: &Lab) {
 
 pub fn a_refused_project_names_its_line_and_changes_nothing(lab: &Lab) {
     for (service, error) in [
-        ("pid: host", "compose.yaml:4: services.b.pid: it cannot work on a swarm"),
+        ("uts: host", "compose.yaml:4: services.b.uts: "),
         ("privileged: true", "compose.yaml:4: services.b.privileged: "),
         ("deploy: {placement: {constraints: [zone]}}", "compose.yaml:4: services.b.deploy.placement: "),
         ("ports: ['8106:80']", "compose.yaml:4: services.b.ports: "),

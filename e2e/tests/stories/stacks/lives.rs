@@ -8,6 +8,7 @@ mod life;
 mod run;
 mod services;
 mod side;
+mod starts;
 mod verdict;
 mod view;
 mod volumes;
@@ -19,6 +20,11 @@ use self::life::Folders;
 #[test]
 fn services_change_as_under_compose() {
     run::compare(&services::life());
+}
+
+#[test]
+fn services_start_and_reach_each_other_as_under_compose() {
+    run::compare(&starts::life());
 }
 
 #[test]

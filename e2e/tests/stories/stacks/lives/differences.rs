@@ -98,7 +98,7 @@ pub fn page() -> String {
 
 A [stack](../guides/stacks.md) behaves as its project does under Docker Compose. [Tests](../internals/testing.md#compose-as-the-judge)
 take projects through the same changes with both, and compare the files, owners, modes, environment variables and names that the
-services see, and which containers restart. They allow only the differences below, and `make golden` writes this page from their list.
+services see, whom they reach, in which order they start, and which containers restart. They allow only the differences below, and `make golden` writes this page from their list.
 
 [Compose keys](compose-keys.md) says which keys a stack supports.
 

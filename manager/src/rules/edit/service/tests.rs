@@ -43,6 +43,21 @@ async fn an_update_on_top_of_a_paused_one_keeps_the_last_working_spec() {
 }
 
 #[tokio::test]
+async fn scaling_during_an_update_keeps_its_supervision_and_the_last_working_tasks() {
+    let scaled = |image| ServiceSpec {
+        mode: proto::model::Mode::Replicated { replicas: 7 },
+        ..ServiceSpec::clone(&with_image(image))
+    };
+    let updating = changed(UpdateState::Updating, false);
+
+    let next =
+        store().await.update(&Actor::System, |tx| with_spec(tx, &updating, &scaled("second"))).await.unwrap();
+
+    assert_eq!(next.previous_spec, Some(Arc::new(scaled("first"))));
+    assert_eq!(next.update_status, updating.update_status);
+}
+
+#[tokio::test]
 async fn the_same_spec_clears_an_automatic_rollback_once_it_has_completed() {
     let completed = changed(UpdateState::RollbackCompleted, true);
     let next = update_to(&completed, "second").await;
