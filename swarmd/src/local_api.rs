@@ -294,10 +294,14 @@ fn to_wire(image: ImageSummary) -> Image {
 }
 
 fn failed_lookup(error: engine::Error) -> Status {
-    let is_denied = matches!(error, engine::Error::Denied { .. });
+    let mark = match error {
+        engine::Error::Denied { .. } => Some(SwarmImage::DENIED_BY_REGISTRY),
+        engine::Error::NoSuchImage { .. } => Some(SwarmImage::UNKNOWN_TO_REGISTRY),
+        _ => None,
+    };
     let mut status = refused(error);
-    if is_denied {
-        status.metadata_mut().insert(SwarmImage::DENIED_BY_REGISTRY, MetadataValue::from_static("yes"));
+    if let Some(mark) = mark {
+        status.metadata_mut().insert(mark, MetadataValue::from_static("yes"));
     }
     status
 }

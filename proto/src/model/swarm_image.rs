@@ -29,6 +29,8 @@ impl SwarmImage {
     pub const STACK_REGISTRY: &str = "stack.invalid";
     /// Marks, in its metadata, the failure of a lookup that the registry has refused.
     pub const DENIED_BY_REGISTRY: &str = "swarm-registry-denied";
+    /// The same for a name or a tag that the registry does not have.
+    pub const UNKNOWN_TO_REGISTRY: &str = "swarm-registry-lacks";
 
     /// One of its names, for messages.
     pub fn name(&self) -> &str {

@@ -49,8 +49,9 @@ impl Lookup {
             if !self.is_built_under_name_of_registry(image) {
                 return Ok(describe(image));
             }
+            let refusals = [SwarmImage::DENIED_BY_REGISTRY, SwarmImage::UNKNOWN_TO_REGISTRY];
             return match registry.await {
-                Err(status) if status.metadata().contains_key(SwarmImage::DENIED_BY_REGISTRY) => {
+                Err(status) if refusals.iter().any(|mark| status.metadata().contains_key(*mark)) => {
                     Ok(describe(image))
                 }
                 answer => answer,

@@ -19,9 +19,12 @@ pub struct Version {
 
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum Failure {
-    /// The registry has answered. Waiting does not help.
+    /// The registry refuses access. Waiting does not help.
     #[error("{0}")]
     Denied(String),
+    /// The registry does not have the name or the tag.
+    #[error("{0}")]
+    Unknown(String),
     #[error("{0}")]
     Other(String),
 }
@@ -67,6 +70,9 @@ async fn ask(client: &Client, image: &str, login: &str) -> Result<Version, Failu
         Ok(answer) => answer.into_inner(),
         Err(status) if status.metadata().contains_key(SwarmImage::DENIED_BY_REGISTRY) => {
             return Err(Failure::Denied(status.message().into()));
+        }
+        Err(status) if status.metadata().contains_key(SwarmImage::UNKNOWN_TO_REGISTRY) => {
+            return Err(Failure::Unknown(status.message().into()));
         }
         Err(status) => return Err(Failure::Other(format!("{:#}", explain(status)))),
     };

@@ -82,7 +82,7 @@ pub async fn assign(
                     // A pulled version counts only if its registry confirms it, since a token can write that record.
                     let image = &service.task.container_mut().image;
                     let fallback = fall_back(image, deployed.user_of(&service.name, image), failure)?;
-                    if let Failure::Denied(answer) = failure
+                    if let Failure::Denied(answer) | Failure::Unknown(answer) = failure
                         && fallback.version.image == *image
                     {
                         denied.insert(image.clone(), printable::abridged(answer).into_owned());
@@ -163,7 +163,7 @@ fn fall_back(image: &str, user: Option<&Service>, failure: &Failure) -> Result<F
             "cannot look for a newer version of {image} for {name}: {failure}; to keep the deployed versions, add \
              --no-resolve-image"
         ),
-        Failure::Other(_) => {
+        Failure::Unknown(_) | Failure::Other(_) => {
             Some(format!("{name} keeps its version of {image}, since the newest one is unknown: {failure}"))
         }
     };

@@ -1,6 +1,6 @@
 //! The life of a project whose services start in a certain order, need each other, and share namespaces.
 
-use super::life::Action::{Edit, EditWithoutEffect, Write};
+use super::life::Action::{Edit, EditWithoutEffect, RemoveAndDeploy, Write};
 use super::life::{Folders, Life, step};
 
 /// `/mnt/log/starts` shows the order. `ping` and `pong` become healthy only by calling each other. `back` is on another
@@ -21,11 +21,10 @@ services:
       - {command: [sh, -c, 'sleep 1; echo post_start $$WHO $$(id -u) >>/mnt/log/starts'], environment: [WHO=hook]}
   second:
     <<: *logging
-    environment: [N=1]
     depends_on: [first]
-    command: [sh, -c, 'echo second $$N >>/mnt/log/starts; exec serve']
+    command: [sh, -c, 'echo second >>/mnt/log/starts; exec serve']
     pre_stop:
-      - {command: [sh, -c, 'echo pre_stop $$N >>/mnt/log/starts']}
+      - {command: [sh, -c, 'echo pre_stop >>/mnt/log/starts']}
   back: {<<: *quick, networks: [inner], ipc: shareable, environment: [OWNER=back]}
   debugger: {<<: *quick, networks: [inner], pid: 'service:back', ipc: 'service:back'}
 networks: {inner: }
@@ -35,7 +34,6 @@ pub fn life() -> Life {
     let steps = vec![
         step("deploy", Edit("true")),
         step("deploy again", EditWithoutEffect("true")),
-        step("replace a service with pre_stop", Edit("sed -i s/N=1/N=2/ compose.yaml")),
         step(
             "write to shared memory",
             Write { service: "back", script: "mkdir /mnt; echo shared | tee /mnt/sent >/dev/shm/note" },
@@ -44,6 +42,7 @@ pub fn life() -> Life {
             "read it in another service",
             Write { service: "debugger", script: "mkdir /mnt; cp /dev/shm/note /mnt" },
         ),
+        step("stop with pre_stop, and start again", RemoveAndDeploy),
     ];
 
     Life { name: "life of starts", folders: Folders::Copied, compose: COMPOSE, steps }

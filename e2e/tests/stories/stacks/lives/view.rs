@@ -81,10 +81,16 @@ pub fn state(side: &Side<'_>, containers: &Containers) -> Facts {
     let mut facts = parse("project", &listed);
 
     let callees = callees(containers);
-    for (name, process) in containers {
-        facts.extend(parse(name, &process.sh(&format!("{DESCRIBE}{FILES_AND_VARIABLES}"))));
-        facts.extend(calls(name, *process, &callees));
-    }
+    let observe = |name: &str, process: TaskProcess| {
+        let mut seen = parse(name, &process.sh(&format!("{DESCRIBE}{FILES_AND_VARIABLES}")));
+        seen.extend(calls(name, process, &callees));
+        seen
+    };
+    // A call that nobody answers takes seconds.
+    std::thread::scope(|scope| {
+        let observers = containers.iter().map(|(name, process)| scope.spawn(move || observe(name, *process)));
+        facts.extend(Vec::from_iter(observers).into_iter().flat_map(|observer| observer.join().unwrap()));
+    });
     facts
 }
 
