@@ -4,7 +4,7 @@
 //!
 //! Invariant: each path of an index is relative and has no `..`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
 use std::io::{self, Read, Write as _};
 use std::os::unix::ffi::{OsStrExt as _, OsStringExt as _};
@@ -17,7 +17,7 @@ use prost::Message;
 use sha2::{Digest as _, Sha256};
 use tar::{Archive, EntryType};
 
-use crate::origin::{Mark, Unknown};
+use crate::origin::{Mark, Origin, Unknown};
 use crate::{MAX_BYTES, MAX_ENTRIES, MAX_SMALL_BYTES};
 
 /// The name of an archive's first entry.
@@ -135,6 +135,38 @@ impl Index {
             }
         }
         files
+    }
+
+    pub(crate) fn overwrites(&self, path: &Path) -> bool {
+        path.ancestors().any(|above| self.0.get(above).is_some_and(|entry| entry.mark.overwrites))
+    }
+
+    /// Returns the entries of `earlier` that the sender of this version has never had, with the folders above them.
+    pub(crate) fn never_had<'a>(&self, earlier: &'a Self, unknown: Unknown) -> BTreeSet<&'a Path> {
+        let Some(Origin::Checkout(sender)) = self.0.get(Path::new("")).map(|root| root.mark.origin) else {
+            return BTreeSet::new();
+        };
+        let is_foreign = |origin| match origin {
+            Origin::Unknown => unknown == Unknown::Stays,
+            Origin::Git => false,
+            Origin::Checkout(other) => other != sender,
+        };
+        let has_room = |path: &Path| {
+            path.ancestors()
+                .all(|above| self.0.get(above).is_none_or(|entry| entry.content == Content::Folder))
+        };
+
+        let lacking = earlier.0.iter().filter(|(path, _)| !self.0.contains_key(*path));
+        let foreign = lacking
+            .filter(|(path, it)| is_foreign(it.mark.origin) && has_room(path) && !self.overwrites(path));
+        let with_folders = foreign.flat_map(|(path, _)| path.ancestors());
+        with_folders.filter(|path| !self.0.contains_key(*path) && earlier.0.contains_key(*path)).collect()
+    }
+
+    /// The files of a read-only folder that this version lacks only because it comes from another checkout.
+    pub fn lacks_files_of(&self, earlier: &Self) -> Vec<PathBuf> {
+        let paths = self.never_had(earlier, Unknown::Goes).into_iter();
+        paths.filter(|path| earlier.0[*path].content != Content::Folder).map(PathBuf::from).collect()
     }
 
     /// A fresh checkout has a folder whose content Git ignores either not at all, or with nothing but a marker.

@@ -11,6 +11,7 @@
 //!
 //! Invariant: no delivery destroys what somebody has written to the copy, or drops what its sender never had.
 
+mod carry;
 mod deliver;
 #[cfg(any(test, feature = "fuzzing"))]
 pub mod fuzzing;
@@ -22,10 +23,11 @@ mod target;
 #[cfg(test)]
 mod tests;
 
+pub use carry::carry_over;
 pub use deliver::{Delivery, Error, LOCK, STATE_FILES};
 pub use index::{Access, Index};
 pub use merge::Preview;
-pub use origin::{Checkout, carry_over};
+pub use origin::Checkout;
 pub use pack::{Folder, Kind, LocalTree, Metadata, Tree};
 
 /// The most bytes of files that a folder may have.

@@ -24,6 +24,7 @@ mod one_service;
 mod own_settings;
 mod packing;
 mod places;
+mod pre_start;
 mod project_files;
 mod storage;
 pub mod traefik;
@@ -106,7 +107,7 @@ pub fn translate(
         let mut main = service.translate(&mut context, &files, &links, &dependencies)?;
         affinity::declare(&mut context, key, &mut main.spec);
 
-        let jobs = hooks::pre_start_jobs(&mut context, &service, &mut main.spec)?;
+        let jobs = pre_start::jobs(&mut context, &service, &mut main.spec)?;
         for translated in jobs.into_iter().chain([main]) {
             keys.insert(translated.name().to_owned(), key.clone());
             services.push(translated);

@@ -126,7 +126,9 @@ fn a_key_without_effect_warns_and_one_that_cannot_work_is_refused() {
         ]
     );
     for (setting, error) in [
-        ("pid: host", "services.a.pid: it cannot work on a swarm"),
+        ("uts: host", "services.a.uts: it cannot work on a swarm"),
+        ("pid: guest", "services.a.pid: expected host, service:<name>"),
+        ("pre_stop: [{user: root}]", "services.a.pre_stop"),
         ("restart: sometimes", "services.a.restart: expected no, always"),
         ("network_mode: 'container:x'", "services.a.network_mode: expected host"),
         ("mem_limit: 2g, memswap_limit: 1g", "must be at least mem_limit"),
@@ -342,7 +344,7 @@ fn a_writable_file_is_shared_if_its_services_can_run_on_one_node() {
 }
 
 #[test]
-fn a_folder_that_is_also_mounted_by_its_absolute_path_is_never_copied() {
+fn a_folder_that_is_also_mounted_by_its_absolute_path_has_one_copy_or_none() {
     let sources = |a: &str, b: &str, folders: &Folders| {
         let project =
             format!("services: {{a: {{image: a, volumes: [{a}]}}, b: {{image: a, volumes: [{b}]}}}}");
@@ -357,10 +359,35 @@ fn a_folder_that_is_also_mounted_by_its_absolute_path_is_never_copied() {
     assert_eq!(sources("./data:/a", "'/shop:/b:ro'", &on_node).unwrap(), "/shop/data /a rw, /shop /b ro");
     assert_eq!(sources("./data:/a", "'/:/b:ro'", &on_node).unwrap(), "shop_data /a rw, / /b ro");
     assert_eq!(sources("./data:/a", "", &recorded).unwrap(), "/shop/data /a rw");
-    assert!(sources("./data:/a", "/shop/data:/b", &elsewhere).unwrap_err().contains("as a relative path"));
     assert!(
-        sources("/shop/data:/a", "", &copied).unwrap_err().contains("the data of ./data are in the volume")
+        sources("./data:/a", "/shop/data/new:/b", &elsewhere).unwrap_err().contains("as a relative path")
     );
+    assert!(
+        sources("/shop/data/new:/a", "", &copied)
+            .unwrap_err()
+            .contains("the data of ./data are in the volume")
+    );
+
+    // A path that the project has is one of its folders, however it is spelled.
+    assert_eq!(
+        sources("./data:/a", "/shop/data:/b", &elsewhere).unwrap(),
+        "shop_data /a rw, shop_data /b rw"
+    );
+    assert_eq!(sources("/shop/data:/a", "", &copied).unwrap(), "shop_data /a rw");
+    assert_eq!(sources("'${NONE:-/shop}/new:/a'", "", &elsewhere).unwrap(), "shop_new /a rw");
+    assert_eq!(sources("/shop/data:/a", "", &on_node).unwrap(), "/shop/data /a rw");
+}
+
+#[test]
+fn a_tool_whose_profile_is_off_shares_its_folder_but_not_the_whole_project() {
+    for (written, is_shared) in [("./certs", true), (".", false)] {
+        let project = format!(
+            "services: {{web: {{image: a, volumes: ['./certs:/certs:ro']}}, \
+             tool: {{image: a, profiles: [tools], volumes: ['{written}:/work']}}}}"
+        );
+        let stack = translate_with(&project, &[("/shop/certs/readme", "1")], &Folders::default()).unwrap();
+        assert_eq!(mounts(&stack, "web")[0].starts_with("shop_certs"), is_shared, "{written}");
+    }
 }
 
 /// The files of this machine.

@@ -53,6 +53,21 @@ async fn a_failed_update_goes_back_and_keeps_the_reason() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn scaling_down_in_a_paused_update_keeps_the_tasks_that_work() {
+    let world = running(|spec| spec.update.failure_action = FailureAction::Pause).await;
+    world.change_spec("web", |spec| set_image(spec, "bad")).await;
+    world.work_with(bad_exits).await;
+    // Between its crashes, the new version runs.
+    world.work_for(10, |_| None).await;
+    assert_eq!((world.update_status("web").0, world.running_on("web").len()), (UpdateState::Paused, 3));
+
+    world.change_service("web", |web| spec_of(web).mode = Mode::Replicated { replicas: 2 }).await;
+    world.work().await;
+
+    assert_eq!(images(&world), ["good", "good"]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_rollback_names_the_protection_that_it_takes_back_even_if_it_fails() {
     let route = |text: &str| vec![text.parse::<Route>().unwrap()];
 

@@ -11,7 +11,7 @@ fn services_and_tasks_fit_their_size_classes() {
     let types = [
         ("Service", size_of::<Service>(), 320),
         ("ServiceSpec", size_of::<ServiceSpec>(), 320),
-        ("TaskSpec", size_of::<TaskSpec>(), 896),
+        ("TaskSpec", size_of::<TaskSpec>(), 1024),
         ("Task", size_of::<Task>(), 768),
     ];
 

@@ -123,7 +123,7 @@ fn no_command_deletes_what_a_service_needs() {
     on(1, "swarmctl node update --availability active h2; swarmctl service scale -d db=1").ok();
     wait_error(&lab, "db", &["db-1 has disappeared", "volume release"]);
     std::fs::rename(&moved, &volume).unwrap();
-    wait_lines(&lab, "db", &["3"]);
+    wait_lines(&lab, "db", &["1", "2", "3"]);
 
     // A volume that a user removes is not lost.
     on(1, "swarmctl service scale db=0").ok();
@@ -132,5 +132,5 @@ fn no_command_deletes_what_a_service_needs() {
         if removed.succeeded() { Ok(()) } else { Err(removed) }
     });
     on(1, "swarmctl service scale -d db=1").ok();
-    wait_lines(&lab, "db", &["1"]);
+    wait_lines(&lab, "db", &["1", "1", "2", "3"]);
 }

@@ -140,7 +140,7 @@ pub fn names_that_only_compose_allows_still_work(lab: &Lab) {
     let long = "x".repeat(60);
     let project = Project::new(lab, "renamed", &text.replace("LONG", &long));
 
-    assert_has(&project.deploy(""), &["shop.test: is named renamed_shoptest-"]);
+    assert_has(&project.deploy(""), &["get shorter or simpler names", "create service renamed_shoptest-"]);
 
     let name = project.sh("swarmctl stack services --format {{.Name}} renamed | sed -n s/renamed_x/x/p").ok();
     wait_page("hostname=shop", || lab.enter(&project.task(&name)).get("shop.test"));

@@ -229,7 +229,8 @@ pub(crate) fn is_of_project(context: &Context<'_>, mount: &Node) -> bool {
 
     // A literal path that is not here may be meant for a node that has the project in the same place.
     let is_inside = directory.parent().is_some() && path.starts_with(directory);
-    source.was_relative() || (is_inside && (source.had_variable() || context.tree.exists(path)))
+    let has_variable = source.had_variable() || mount.had_variable();
+    source.was_relative() || (is_inside && (has_variable || context.tree.exists(path)))
 }
 
 /// Returns whether the mount names its source by a relative path.

@@ -43,10 +43,13 @@ pub(super) fn choose(
         check_request(tx, context, spec)?;
     }
     let is_supported = capabilities::obstacle(tx, Capability::OneNodeStacks).is_none();
-    let Some(cause) = cause(context, spec).filter(|_| is_supported) else { return Ok(()) };
+    let earlier_home = current.and_then(|current| current.home.clone());
+    let Some(cause) = cause(context, spec).filter(|_| is_supported) else {
+        explain_own_placement(context, spec, earlier_home.is_some());
+        return Ok(());
+    };
 
     let stack = context.stack;
-    let earlier_home = current.and_then(|current| current.home.clone());
     let has_run_spread = earlier_home.is_none()
         && current
             .is_some_and(|current| current.one_node.is_none() && self::cause(context, current).is_some());
@@ -104,10 +107,30 @@ fn cause(context: &Context<'_>, spec: &StackSpec) -> Option<String> {
         Some(true) => Some("its file says so".into()),
         Some(false) => None,
         None if services(spec).any(has_placement) => None,
-        None => services(spec).find_map(|service| {
-            Some(format!("{} uses {}", context.key(service), use_of_machine(context, service)?))
-        }),
+        None => first_use_of_machine(context, spec),
     }
+}
+
+/// A constraint for one service sets all of them free, which they may show only at their next restart.
+fn explain_own_placement(context: &mut Context<'_>, spec: &StackSpec, was_together: bool) {
+    let placed = services(spec).find(|service| has_placement(service)).filter(|_| spec.one_node.is_none());
+    let Some((placed, usage)) = placed.zip(first_use_of_machine(context, spec)) else { return };
+
+    let reason = format!("although {usage}, since {} has a placement of its own", context.key(placed));
+    let remedy = "give a constraint to each service that needs the same machine";
+    if was_together {
+        context
+            .warnings
+            .push(format!("stack {} no longer stays on one node, {reason}: {remedy}", context.stack));
+    } else {
+        announce(context, &format!("may spread over the nodes, {reason}"), remedy);
+    }
+}
+
+fn first_use_of_machine(context: &Context<'_>, spec: &StackSpec) -> Option<String> {
+    services(spec).find_map(|service| {
+        Some(format!("{} uses {}", context.key(service), use_of_machine(context, service)?))
+    })
 }
 
 fn has_placement(service: &ServiceSpec) -> bool {

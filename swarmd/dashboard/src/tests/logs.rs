@@ -65,11 +65,8 @@ async fn a_problem_links_to_the_minutes_before_its_incident() {
 }
 
 #[test]
-fn the_command_for_a_search_ignores_colours_too() {
-    let view = LogView { search: "error disk", ..LogView::live(Source::Service("web")) };
-    let script =
-        format!(r"swarmctl() {{ printf '\033[1;31mERROR\033[0m disk\nfine\n'; }}; {}", view.command());
+fn the_command_for_a_search_has_its_text_as_a_pattern() {
+    let view = LogView { search: "main() fails", ..LogView::live(Source::Service("web")) };
 
-    let output = std::process::Command::new("sh").args(["-c", &script]).output().unwrap();
-    assert_eq!(output.stdout, b"ERROR disk\n");
+    assert_eq!(view.command(), r"swarmctl service logs -t -f --grep '(?i)main\(\) fails' web");
 }

@@ -18,10 +18,11 @@ pub(super) fn updated(tables: &Tables, current: &Service, next: ServiceSpec) -> 
     let Some(proven) = unproven_since(tables, current) else { return service };
 
     if next.task == current.spec.task && proven.task != next.task {
+        // Other rules for the update are a request to continue a paused one.
+        let keeps_status = is_under_way(current) || next.update == current.spec.update;
         return Service {
             previous_spec: Some(Arc::new(with_edit(proven, &current.spec, &next))),
-            // A paused update continues after any change.
-            update_status: current.update_status.clone().filter(|_| is_under_way(current)),
+            update_status: current.update_status.clone().filter(|_| keeps_status),
             ..service
         };
     }

@@ -48,13 +48,17 @@ async fn scaling_during_an_update_keeps_its_supervision_and_the_last_working_tas
         mode: proto::model::Mode::Replicated { replicas: 7 },
         ..ServiceSpec::clone(&with_image(image))
     };
-    let updating = changed(UpdateState::Updating, false);
 
-    let next =
-        store().await.update(&Actor::System, |tx| with_spec(tx, &updating, &scaled("second"))).await.unwrap();
+    for current in [UpdateState::Updating, UpdateState::Paused].map(|state| changed(state, false)) {
+        let next = store()
+            .await
+            .update(&Actor::System, |tx| with_spec(tx, &current, &scaled("second")))
+            .await
+            .unwrap();
 
-    assert_eq!(next.previous_spec, Some(Arc::new(scaled("first"))));
-    assert_eq!(next.update_status, updating.update_status);
+        assert_eq!(next.previous_spec, Some(Arc::new(scaled("first"))));
+        assert_eq!(next.update_status, current.update_status);
+    }
 }
 
 #[tokio::test]
