@@ -193,16 +193,15 @@ impl Swarm {
         let mut background = JoinSet::new();
         background.spawn(renewal.run(stop.clone()));
         background.spawn(stop.clone().run_until_cancelled_owned(watching).map(drop));
-        let (session, tunnel_address) = (worker.session(), worker.tunnel_address());
         Ok(Self {
             context: context.clone(),
             record,
             certificate: credentials.subscribe(),
             dialer: Dialer::new(credentials.clone()),
             credentials,
+            session: worker.session(),
+            tunnel_address: worker.tunnel_address(),
             worker,
-            session,
-            tunnel_address,
             machine,
             managers,
             local_manager,

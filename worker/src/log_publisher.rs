@@ -101,7 +101,7 @@ impl LogPublisher {
                 open.insert(id.clone(), close.clone());
                 let publisher = self.clone();
                 running.spawn(async move {
-                    match publisher.publish(subscription, connection.clone(), &close).await {
+                    match Box::pin(publisher.publish(subscription, connection.clone(), &close)).await {
                         Err(status) if !close.is_cancelled() => {
                             tracing::debug!(reason = status.message(), "a log subscription ended early");
                             report_gap(id, connection).await

@@ -113,14 +113,7 @@ pub fn translate(
             services.push(translated);
         }
     }
-    for (key, conversion) in traefik::convert(project, traefik::Setup::default()) {
-        let decision = Decision {
-            one: "its labels need a running Traefik",
-            many: "their labels need a running Traefik",
-            alternative: &conversion.advice(),
-        };
-        context.decisions.add(&key, decision);
-    }
+    announce_traefik_labels(&mut context);
 
     let Shipment { configs, large_folders, folders } = files.into_shipment(&context);
     let data = Vec::from_iter(data::specs(&context)?.into_iter().chain(configs));
@@ -143,6 +136,17 @@ pub fn translate(
         ..DeployStackRequest::default()
     };
     Ok(Translation { request, keys, builds, large_folders, decisions: context.decisions })
+}
+
+fn announce_traefik_labels(context: &mut Context<'_>) {
+    for (key, conversion) in traefik::convert(context.project, traefik::Setup::default()) {
+        let decision = Decision {
+            one: "its labels need a running Traefik",
+            many: "their labels need a running Traefik",
+            alternative: &conversion.advice(),
+        };
+        context.decisions.add(&key, decision);
+    }
 }
 
 /// Returns whether the project mounts a relative path or one in its directory, so that its translation depends on [`Folders`].

@@ -181,16 +181,7 @@ impl ProjectFiles {
         let shown = relative(path, &self.directory);
         let kind = context.tree.metadata(path).ok().map(|metadata| metadata.kind);
         let sharing = self.sharing(path, kind.as_ref(), source, sources);
-
-        let needed = Vec::from_iter(within(&sources.relative, path).map(|(inner, _)| inner));
-        let has_own_volume = |inner: &&Path| {
-            *inner != path && (self.has_volume(inner) || self.volume_above(inner) == Some(inner))
-        };
-        let hollow = Vec::from_iter(needed.iter().copied().filter(has_own_volume));
-        let packed = Folder::list(context.tree, path, &needed, &hollow).and_then(|mut folder| {
-            self.folders.checkout.iter().for_each(|checkout| folder.mark(context.tree, checkout));
-            Ok((packing::pack_small(&folder, context.tree)?, folder))
-        });
+        let packed = self.pack(context, path, sources);
 
         // A folder that cannot travel in a config mostly holds a database, or the sockets of one.
         let is_simple =
@@ -250,6 +241,26 @@ impl ProjectFiles {
         copy.announce(context);
         self.copies.insert(path.into(), copy);
         Ok(())
+    }
+
+    /// Returns the archive, if it fits into a config, and its entries.
+    fn pack(
+        &self,
+        context: &Context<'_>,
+        path: &Path,
+        sources: &Sources<'_>,
+    ) -> io::Result<(Option<Vec<u8>>, Folder)> {
+        let needed = Vec::from_iter(within(&sources.relative, path).map(|(inner, _)| inner));
+        let has_own_volume = |inner: &&Path| {
+            *inner != path && (self.has_volume(inner) || self.volume_above(inner) == Some(inner))
+        };
+        let hollow = Vec::from_iter(needed.iter().copied().filter(has_own_volume));
+
+        let mut folder = Folder::list(context.tree, path, &needed, &hollow)?;
+        if let Some(checkout) = &self.folders.checkout {
+            folder.mark(context.tree, checkout);
+        }
+        Ok((packing::pack_small(&folder, context.tree)?, folder))
     }
 
     fn announce_in_place(&self, context: &mut Context<'_>, folder: &InPlace, mount: &Node) -> Result<()> {

@@ -220,7 +220,7 @@ pub(super) async fn remove(
     let removed = removed.await.map_err(status);
 
     match removed {
-        Ok(_) if remove_volumes => {
+        Ok(()) if remove_volumes => {
             let volumes = removal::run(&api.store, &api.actor, &api.surveyor, &request).await?;
             let logs = stacks::logs::remove(&api.store.view(), &api.surveyor, name).await;
             warnings.extend(volumes.into_iter().chain(logs.warning));
@@ -232,7 +232,7 @@ pub(super) async fn remove(
                 return Err(missing);
             }
         }
-        removed => _ = removed?,
+        removed => removed?,
     }
     Ok(RemoveStackResponse { warnings })
 }

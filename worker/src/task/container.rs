@@ -97,26 +97,32 @@ pub fn config(assigned: &AssignedTask, node: &NodeInfo, netns: Netns) -> Result<
         cap_add: capability_add,
         cap_drop: capability_drop,
         sysctls,
-        ulimits: ulimits
-            .into_iter()
-            .map(|limit| Ulimit { name: limit.name, soft: limit.soft, hard: limit.hard })
-            .collect(),
+        ulimits: ulimits.into_iter().map(ulimit).collect(),
         oom_score_adj: i32::try_from(oom_score_adj).ok().filter(|score| *score != 0),
         hostname,
-        host_pid: pid == Namespace::Host,
-        host_ipc: ipc == Namespace::Host,
-        shared_memory: match ipc {
-            Namespace::Shareable => SharedMemory::Shareable,
-            Namespace::None => SharedMemory::Absent,
-            Namespace::Private | Namespace::Host | Namespace::Service(_) => SharedMemory::Private,
-        },
         ..ContainerConfig::default()
     };
+    set_namespaces(&mut config, &pid, &ipc);
     network::apply(&mut config, assigned, node, netns)?;
     privileges::confine(&mut config, *privileges.unwrap_or_default());
     privileges::share_private_mounts(&mut config, &task.service_annotations);
     privileges::add_devices(&mut config, &devices, &task.generic_resources);
     Ok(config)
+}
+
+fn ulimit(proto::model::Ulimit { name, soft, hard }: proto::model::Ulimit) -> Ulimit {
+    Ulimit { name, soft, hard }
+}
+
+/// The runner adds the container whose namespaces this one joins.
+fn set_namespaces(config: &mut ContainerConfig, pid: &Namespace, ipc: &Namespace) {
+    config.host_pid = *pid == Namespace::Host;
+    config.host_ipc = *ipc == Namespace::Host;
+    config.shared_memory = match ipc {
+        Namespace::Shareable => SharedMemory::Shareable,
+        Namespace::None => SharedMemory::Absent,
+        Namespace::Private | Namespace::Host | Namespace::Service(_) => SharedMemory::Private,
+    };
 }
 
 fn health(check: HealthCheck) -> HealthSettings {

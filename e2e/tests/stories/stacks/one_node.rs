@@ -77,7 +77,11 @@ pub fn a_hook_that_fails_is_named(lab: &Lab) {
     );
     project.sh("swarmctl stack deploy").fails("post_start hook 1 has failed: exit code 4: no schema");
 
-    project.edit("compose.yaml", "command: [sh, -c, 'echo no schema; exit 4']", "user: root");
+    project.edit("compose.yaml", "echo no schema; exit 4", "sleep 999");
+    project.sh("swarmctl stack deploy --detach").ok();
+    wait_page("post_start is still running", || project.sh("swarmctl stack ps --no-trunc"));
+
+    project.edit("compose.yaml", "command: [sh, -c, 'sleep 999']", "user: root");
     project.sh("swarmctl stack deploy").fails("compose.yaml:3: services.app.post_start");
     project.remove();
 }

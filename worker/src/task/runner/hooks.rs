@@ -3,21 +3,25 @@
 //! Invariant: a task is reported as running only after all its `post_start` hooks have succeeded. If the daemon
 //! restarts before that, they run again.
 
+use std::convert::Infallible;
+use std::future::pending;
 use std::ops::ControlFlow;
 use std::time::Duration;
 
 use engine::health::Probed;
 use engine::runtime::ExecConfig;
-use proto::model::LifecycleHook;
+use proto::model::{LifecycleHook, TaskStatus};
 use proto::printable::abridged_to;
 use proto::with_causes;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 
 use super::{Runner, until_it_must_end};
 use crate::task::step::{Container, ContainerHealth, Failure};
 
 /// The time that all `post_start` hooks of a task may take together.
 const POST_START_LIMIT: Duration = Duration::from_mins(10);
+/// After this time, the task says what it waits for.
+const SLOW_HOOK: Duration = Duration::from_secs(2);
 const MAX_LINE_BYTES: usize = 200;
 
 impl Runner {
@@ -38,6 +42,7 @@ impl Runner {
         let outcome = tokio::select! {
             outcome = self.run_hooks(hooks, POST_START_LIMIT) => outcome,
             () = until_it_must_end(&mut goal) => return ControlFlow::Break(()),
+            never = self.report_slow_hook() => match never {},
         };
 
         // The end of the container kills its hooks, and is the better explanation.
@@ -48,6 +53,15 @@ impl Runner {
             }
             _ => ControlFlow::Continue(()),
         }
+    }
+
+    async fn report_slow_hook(&self) -> Infallible {
+        sleep(SLOW_HOOK).await;
+        let status = self.status(self.progress.state);
+        let status =
+            TaskStatus { timestamp: self.since, err: "post_start is still running".into(), ..status };
+        self.context.statuses.report(self.id(), status);
+        pending().await
     }
 
     /// The hooks get a grace period of their own. If one fails, the task stops all the same.

@@ -64,8 +64,8 @@ fn process(page: &mut Page, spec: &ContainerSpec) {
     page.optional(" OomScoreAdj", unless_zero(spec.oom_score_adj));
     page.optional(" PID", Some(spec.pid.to_string()).filter(|text| !text.is_empty()));
     page.optional(" IPC", Some(spec.ipc.to_string()).filter(|text| !text.is_empty()));
-    spec.post_start.iter().for_each(|hook| _ = page.words(" Post Start", &hook.command));
-    spec.pre_stop.iter().for_each(|hook| _ = page.words(" Pre Stop", &hook.command));
+    spec.post_start.iter().for_each(|hook| page.words(" Post Start", &hook.command));
+    spec.pre_stop.iter().for_each(|hook| page.words(" Pre Stop", &hook.command));
     page.optional(" Stop signal", spec.stop_signal.as_ref());
     page.optional(" Stop grace period", spec.stop_grace_period.map(units::exact));
 }

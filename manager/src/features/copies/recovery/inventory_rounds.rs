@@ -69,7 +69,7 @@ fn log(decision: &Decision) {
 }
 
 enum Round {
-    Ask(Questions),
+    Ask(Box<Questions>),
     AllAnswered,
 }
 
@@ -81,5 +81,5 @@ fn next_round(view: &Tables) -> Option<Round> {
     // Nothing can be recorded until the first manager has said what it can store.
     let is_registered = view.nodes().managers().all(|manager| manager.description.is_some());
     let questions = questions(view);
-    (is_registered && !questions.is_empty()).then_some(Round::Ask(questions))
+    (is_registered && !questions.is_empty()).then_some(Round::Ask(Box::new(questions)))
 }
