@@ -20,7 +20,7 @@ use parking_lot::{Mutex, MutexGuard};
 use self::mounts::MountNamespace;
 use crate::command::{Background, run, run_in_netns, start_logged};
 use crate::paths::{LabPaths, Srv, program};
-use crate::process::find_processes;
+use crate::process::{find_processes, is_stopped};
 use crate::registry;
 use crate::wait::wait;
 use crate::{clean, netns};
@@ -376,6 +376,11 @@ impl Host {
     pub fn freeze(&self) {
         kill(Pid::from_raw(self.pid()), Signal::SIGSTOP)
             .unwrap_or_else(|error| panic!("cannot stop swarmd: {error}"));
+
+        // Until a thread has handled the signal, the others may still take a request that they will never answer.
+        wait("all threads of swarmd to stop", READY, || {
+            is_stopped(self.pid()).then_some(()).ok_or("some still run")
+        });
     }
 
     pub fn resume(&self) {

@@ -130,6 +130,13 @@ pub(crate) fn start_time(pid: i32) -> Option<u64> {
     stat(pid, 19)?.parse().ok()
 }
 
+/// Returns whether no thread of the process runs, or could be woken.
+pub(crate) fn is_stopped(pid: i32) -> bool {
+    let threads = folders(Path::new(&format!("/proc/{pid}/task")));
+    let mut states = threads.iter().filter_map(|thread| stat(thread.file_name()?.to_str()?.parse().ok()?, 0));
+    states.all(|state| state != "R" && state != "S")
+}
+
 /// Returns field `3 + index` of `/proc/<pid>/stat` (proc(5)). Fields are counted from the end of the
 /// program's name, which may contain spaces and parentheses.
 fn stat(pid: i32, index: usize) -> Option<String> {
