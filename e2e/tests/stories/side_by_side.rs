@@ -14,8 +14,8 @@ use crate::services::{everyday, jobs, placement, reach, registry, secrets, tasks
 use crate::stacks::data::{checkouts, copies, host_paths, volumes as stack_volumes};
 use crate::stacks::images::{names as compose_names, versions};
 use crate::stacks::{
-    commands as stack_commands, deploys, docker_client, failures, images, machines, one_node, one_offs,
-    order, turns,
+    commands as stack_commands, deploys, docker_client, failures, images, machines, mistakes, one_node,
+    one_offs, order, turns,
 };
 
 type Story = (&'static str, fn(&Lab));
@@ -190,4 +190,12 @@ group! {
     turns::a_deploy_that_cannot_work_changes_nothing,
     turns::a_migration_that_hangs_ends_by_a_time_limit_or_by_force,
     turns::deploys_wait_for_a_migration_and_the_newest_wins,
+}
+
+group! {
+    with_mistaken_projects in |name| Lab::swarm(name, 1, 0);
+    mistakes::a_job_that_hangs_through_its_next_times_is_a_problem,
+    mistakes::a_project_does_not_take_over_another_one_whose_folder_has_the_same_name,
+    mistakes::an_image_with_a_build_is_pulled_first_and_a_build_stays_in_its_stack,
+    mistakes::errors_name_the_command_or_flag_that_helps,
 }

@@ -14,6 +14,7 @@ mod import;
 mod lives;
 mod logs;
 pub mod machines;
+pub mod mistakes;
 pub mod one_node;
 pub mod one_offs;
 pub mod order;
