@@ -22,11 +22,13 @@ async fn kept_tasks(logs: &KeptLogs) -> Vec<String> {
 }
 
 #[tokio::test]
-async fn a_log_with_lines_outlasts_a_restart_and_a_half_removed_one_does_not() {
+async fn a_log_with_lines_outlasts_a_restart_and_a_half_removed_or_damaged_one_does_not() {
     let root = TempDir::new().unwrap();
     let logs = KeptLogs::new(root.path());
     keep(&logs, &root, "loud", "shop", &format!("{LINE}\n")).await;
     keep(&logs, &root, "quiet", "shop", "").await;
+    keep(&logs, &root, "damaged", "shop", &format!("{LINE}\n")).await;
+    fs::write(root.path().join(FOLDER).join("damaged").join(RECORD), "garbage").await.unwrap();
     let half_removed = root.path().join(FOLDER).join("half");
     fs::create_dir(&half_removed).await.unwrap();
 

@@ -49,6 +49,8 @@ pub const TESTED_ELSEWHERE: &[&str] = &[
     // `data::databases` with its power cuts, and the tests of `tree-copy` and of the engine's copies.
     "volumes/.copies/",
     "frozen/",
+    // The tests of `worker::kept_logs`, and those of the engine's log reader.
+    "task-logs/<id>/",
     // The tests of `swarmd::config`.
     "--config",
     // The tests of `swarmd::upgrade`.
