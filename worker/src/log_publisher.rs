@@ -162,7 +162,9 @@ impl LogPublisher {
             }
         };
         add_tasks(&mut lines, &local_tasks.borrow_and_update());
-        let (mut is_following, mut end) = (options.follow, pin!(until(reading.query.until)));
+
+        let mut is_following = options.follow;
+        let mut end = pin!(until(reading.query.until));
         while is_following || !lines.is_empty() {
             tokio::select! {
                 next = lines.next(), if !lines.is_empty() => {
@@ -197,7 +199,7 @@ impl LogPublisher {
     }
 }
 
-/// How one subscription reads the output of each of its tasks.
+/// The settings with which one subscription reads the output of its tasks.
 #[derive(Clone)]
 struct Reading {
     query: LogQuery,

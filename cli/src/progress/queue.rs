@@ -16,7 +16,7 @@ pub struct Waiting<'a> {
     ticket: u64,
     since: Instant,
     timeout: Option<Duration>,
-    /// What the user was last told that the deploy waits for.
+    /// The last reason for waiting that was printed.
     announced: String,
 }
 

@@ -116,8 +116,8 @@ impl Index {
         Ok(())
     }
 
-    /// Adds the delivered entries that the sender has never had, so that none is dropped: those of other checkouts, and
-    /// those in a folder that it lacks. Returns the files among them.
+    /// Adds the delivered entries that the sender has never had, so that none is dropped. They come from other
+    /// checkouts, or are in a folder that the sender lacks. Returns the files among them.
     pub(crate) fn keep_unknown_to_sender(&mut self, delivered: &Self) -> Vec<PathBuf> {
         let missing = match self.0.len() {
             0 => vec![PathBuf::new()],

@@ -1,7 +1,7 @@
 //! Chooses a node for every task that waits for one.
 //!
 //! [`crate::rules::placement`] decides which nodes fit and which of them is best. Tasks of global services and of a
-//! rebalance already have their node, and others go to that of their `volumes` or their `namespace_owner`: for them only the
+//! rebalance already have their node, and others follow their `volumes` or their `namespace_owner`. For them, only the
 //! filters are checked. A task that fits on no node stays PENDING and says why; it is planned again when a node, a task or
 //! a placement changes, or when a missing path is tried again.
 //!

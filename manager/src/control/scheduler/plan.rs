@@ -112,7 +112,7 @@ impl<'a> Planner<'a> {
         is_decided
     }
 
-    /// Decides about a task that was created for a node, as those of global services are, or that joins a
+    /// Decides about a task that was created for a node, as in a global service, or that joins a
     /// namespace of another task. Returns false for others.
     fn place_on_own_node(&mut self, task: &'a Task, requirements: &Requirements<'_>) -> bool {
         let owner = namespace_owner::of(self.view, task);

@@ -14,7 +14,7 @@ pub enum Namespace {
     /// Only for IPC: it is the container's own, and there is no `/dev/shm`.
     None,
     Host,
-    /// That of a task of the service with this name.
+    /// The container joins a task of the service with this name.
     Service(String),
 }
 

@@ -49,7 +49,7 @@ pub const TESTED_ELSEWHERE: &[&str] = &[
     // `data::databases` with its power cuts, and the tests of `tree-copy` and of the engine's copies.
     "volumes/.copies/",
     "frozen/",
-    // The tests of `worker::kept_logs`, and those of the engine's log reader.
+    // The tests of `worker::kept_logs` and `engine::logs::reader`.
     "task-logs/<id>/",
     // The tests of `swarmd::config`.
     "--config",

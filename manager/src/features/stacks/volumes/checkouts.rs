@@ -21,7 +21,8 @@ pub(super) fn carry_over(
     present: &DataSpec,
     path: &str,
 ) -> Result<Option<String>, Error> {
-    let (new, old) = (config.data.expose(), present.data.expose());
+    let new = config.data.expose();
+    let old = present.data.expose();
     let Some(merged) = folder_copy::carry_over(new, old).map_err(|error| damaged(path, &error))? else {
         return Ok(None);
     };
