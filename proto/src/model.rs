@@ -15,6 +15,7 @@ mod cluster;
 mod container;
 mod copy_options;
 mod data;
+mod endpoint;
 mod generic;
 mod health;
 mod host_certificate;
@@ -50,8 +51,10 @@ mod standby;
 mod state;
 mod swarm_image;
 mod task;
+mod task_spec;
 mod text;
 mod timeline;
+mod update;
 mod upgrade;
 mod volume;
 mod volume_operation;
@@ -78,6 +81,7 @@ pub use container::{
 };
 pub use copy_options::{CopyOptions, FreezeOptions, Hook, HooksNeedTasks};
 pub use data::{ARCHIVE_TARGET, DataKind, DataObject, DataReference, DataSpec, DataTarget, ENV_TARGET};
+pub use endpoint::{Endpoint, EndpointMode, VirtualIp};
 pub use generic::GenericResource;
 pub use health::{Health, HealthState, Probe};
 pub use host_certificate::{
@@ -131,11 +135,7 @@ pub use route::{
 };
 pub use sandbox::{SandboxId, Verify};
 pub use secret::Sensitive;
-pub use service::{
-    AttachmentConfig, Condition, Dependency, Endpoint, EndpointMode, FailureAction, Mode, NetworkMode,
-    Placement, Preference, RebalanceStatus, Resources, RestartCondition, RestartPolicy, Service, ServiceSpec,
-    TaskSpec, UpdateConfig, UpdateOrder, UpdateState, UpdateStatus, VirtualIp,
-};
+pub use service::{Condition, Dependency, Mode, Service, ServiceSpec};
 pub use service_name::default_service_name;
 pub use side_copy::{ActivationState, CopyPurpose, CopySettings, Expiry, SideCopy};
 pub use signal::{Signal, UnknownSignal};
@@ -148,8 +148,13 @@ pub use standby::{Failover, History, HistoryPolicy, Standby, StandbyPolicy, Volu
 pub use state::TaskState;
 pub use swarm_image::{Holder, SwarmImage};
 pub use task::{ContainerStatus, SLOW_START_LIMIT, Slot, Task, TaskCause, TaskStatus};
+pub use task_spec::{
+    AttachmentConfig, NetworkMode, Placement, Preference, Resources, RestartCondition, RestartPolicy,
+    TaskSpec,
+};
 pub use text::Text;
 pub use timeline::{ClockCorrection, TimeGap, Timeline};
+pub use update::{FailureAction, RebalanceStatus, UpdateConfig, UpdateOrder, UpdateState, UpdateStatus};
 pub use upgrade::Upgrade;
 pub use volume::{
     Candidate, DISK_LABEL, KeptData, SlotMount, Volume, VolumeCopy, VolumeKind, WHOLE_PROJECT, clean_path,
