@@ -141,6 +141,11 @@ impl OpenFile {
         Ok(Some(Self { file, is_compressed, inode, original, skipped: 0, decoder: None }))
     }
 
+    /// Both share their position.
+    pub(super) fn try_clone(&self) -> io::Result<Self> {
+        Ok(Self { file: self.file.try_clone()?, decoder: None, ..*self })
+    }
+
     /// Sets the position, in bytes of records.
     pub(super) fn start_at(&mut self, offset: u64) -> io::Result<()> {
         (self.skipped, self.decoder) = (offset, None);

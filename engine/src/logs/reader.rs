@@ -11,6 +11,8 @@ use std::io::{self, Read};
 use std::path::PathBuf;
 use std::time::{Duration, SystemTime};
 
+use proto::long_lines::is_continued;
+
 use super::files::{self, OpenFile};
 use super::record::Decoder;
 use super::search::Search;
@@ -26,6 +28,8 @@ pub(super) struct Reader {
     directory: PathBuf,
     query: LogQuery,
     search: Option<Search>,
+    /// The number of matching lines that come before the wanted tail.
+    surplus: u64,
     /// The files that are not read completely, the oldest first.
     files: VecDeque<OpenFile>,
     /// The first part of a record that is not complete yet.
@@ -48,13 +52,13 @@ pub(super) enum ReadResult {
 impl Reader {
     pub(super) fn new(directory: PathBuf, mut query: LogQuery) -> Self {
         let search = query.pattern.take().map(Search::new);
-        let (files, partial) = Default::default();
         Self {
             directory,
             query,
             search,
-            files,
-            partial,
+            surplus: 0,
+            files: VecDeque::new(),
+            partial: Vec::new(),
             read_bytes: MIN_READ_BYTES,
             is_open: false,
             ended: false,
@@ -66,7 +70,8 @@ impl Reader {
             return Ok(ReadResult::Absent);
         }
         loop {
-            if let Some(lines) = self.read_lines()? {
+            if let Some(mut lines) = self.read_lines()? {
+                self.drop_surplus(&mut lines);
                 return Ok(ReadResult::Lines(lines));
             }
             if self.files.len() > 1 {
@@ -88,7 +93,9 @@ impl Reader {
         let mut files = files::open_all(&self.directory)?;
         self.is_open = self.ended || !files.is_empty();
         // If there is no file yet, all lines are new.
-        if let Some(lines) = self.query.tail.take() {
+        let tail = self.query.tail.take();
+        let matches = tail.filter(|lines| *lines > 0 && self.search.is_some());
+        if let Some(lines) = tail.filter(|_| matches.is_none()) {
             tail::seek(&mut files, lines)?;
         }
         if let Some(since) = self.query.since.and_then(|since| since.checked_sub(FILE_TIME_ERROR)) {
@@ -97,8 +104,48 @@ impl Reader {
                 files.pop();
             }
         }
+        if let Some(lines) = matches {
+            self.seek_matches(&mut files, lines)?;
+        }
         self.files = files.into_iter().rev().collect();
         Ok(self.is_open)
+    }
+
+    /// The tail of a search is its last matches. This keeps those of `files` that contain them, the newest first.
+    fn seek_matches(&mut self, files: &mut Vec<OpenFile>, wanted: u64) -> io::Result<()> {
+        let mut found = 0;
+        let mut kept = 0;
+        while found < wanted && kept < files.len() {
+            found += self.count_matches(&mut files[kept])?;
+            kept += 1;
+        }
+
+        files.truncate(kept);
+        self.surplus = found.saturating_sub(wanted);
+        Ok(())
+    }
+
+    fn count_matches(&self, file: &mut OpenFile) -> io::Result<u64> {
+        let mut counter = Self::new(PathBuf::new(), self.query.clone());
+        counter.search.clone_from(&self.search);
+        counter.files.push_back(file.try_clone()?);
+
+        let mut count = 0;
+        while let Some(lines) = counter.read_lines()? {
+            count += lines.iter().filter(|line| !is_continued(&line.data)).count() as u64;
+        }
+        file.start_at(0)?;
+        Ok(count)
+    }
+
+    fn drop_surplus(&mut self, lines: &mut Vec<LogLine>) {
+        lines.retain(|line| {
+            let is_wanted = self.surplus == 0;
+            if !is_wanted && !is_continued(&line.data) {
+                self.surplus -= 1;
+            }
+            is_wanted
+        });
     }
 
     /// At the end of the newest known file, finds out whether it was rotated and whether the output has ended. If so, the

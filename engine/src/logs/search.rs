@@ -14,6 +14,7 @@ use super::{LogLine, lines, record};
 /// Colours may stand in the middle of a required text.
 const ENCODED_ESCAPE: &[u8] = br"\u001b";
 
+#[derive(Clone)]
 pub(super) struct Search {
     pattern: Pattern,
     /// Finds a place in each record that may match.

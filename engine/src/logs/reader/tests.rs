@@ -87,6 +87,26 @@ fn lines_are_selected_across_files() {
 }
 
 #[test]
+fn the_tail_of_a_search_is_its_last_matches() {
+    for compress in [false, true] {
+        let directory = tempfile::tempdir().unwrap();
+        Logger::start(directory.path(), Limits { max_files: 10, ..LIMITS }, compress).write(0..300);
+
+        let search = |tail, until: Option<u32>| {
+            let pattern = Some("^[0-9]*50$".parse().unwrap());
+            let query = LogQuery { tail: Some(tail), until: until.map(time), pattern, ..LogQuery::default() };
+            let mut numbers = Vec::new();
+            drain(&mut Reader::new(directory.path().to_owned(), query), &mut numbers);
+            numbers
+        };
+        assert_eq!(search(0, None), [0; 0]);
+        assert_eq!(search(2, None), [150, 250]);
+        assert_eq!(search(9, None), [50, 150, 250]);
+        assert_eq!(search(1, Some(200)), [150]);
+    }
+}
+
+#[test]
 fn the_tail_counts_a_long_line_once() {
     for compress in [false, true] {
         let directory = tempfile::tempdir().unwrap();
