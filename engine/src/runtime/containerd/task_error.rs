@@ -52,7 +52,8 @@ fn with_flag(reason: String) -> String {
         return "the container's shim was killed".to_owned();
     }
     if reason.starts_with("error setting rlimit") || reason.starts_with("setrlimit") {
-        return format!("a --ulimit is above what this node allows: {reason}");
+        let flag = ulimit_in(&reason).map_or("a --ulimit".into(), |name| format!("--ulimit {name}"));
+        return format!("{flag} is above what this node allows: {reason}");
     }
     if reason.starts_with("open /proc/sys/") || reason.starts_with("sysctl ") {
         return format!("a --sysctl cannot be set in a container on this node: {reason}");
@@ -67,6 +68,14 @@ fn with_flag(reason: String) -> String {
             .to_owned();
     }
     reason
+}
+
+/// runc gives the number of the resource, as in `asm-generic/resource.h`.
+fn ulimit_in(reason: &str) -> Option<&'static str> {
+    const NAMES: &str =
+        "cpu fsize data stack core rss nproc nofile memlock as locks sigpending msgqueue nice rtprio rttime";
+    let (number, _) = reason.split_once("rlimit type ")?.1.split_once(':')?;
+    NAMES.split(' ').nth(number.parse().ok()?)
 }
 
 fn reason(message: &str) -> String {
@@ -92,6 +101,13 @@ mod tests {
         assert!(
             with_flag("sethostname: invalid argument".to_owned()).starts_with("--hostname has more than 64")
         );
+    }
+
+    #[test]
+    fn a_limit_that_is_too_high_is_named() {
+        let reason =
+            "error setting rlimits for ready process: error setting rlimit type 8: operation not permitted";
+        assert!(with_flag(reason.into()).starts_with("--ulimit memlock is above what this node allows"));
     }
 
     #[test]
