@@ -132,7 +132,7 @@ fn why_stopped(view: &Tables, service: &Service, task: &Task) -> String {
     } else if let Some(reason) = unfit_node(view, task) {
         reason
     } else if has_lost_namespace(view, task) {
-        "the task whose network it shares has ended"
+        "the task whose namespace it shares has ended"
     } else if !slot::is_up_to_date(service, task) {
         "its service was updated"
     } else if service.spec.mode.is_job() {

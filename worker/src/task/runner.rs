@@ -84,6 +84,8 @@ pub struct Runner {
     kept_data: Vec<KeptData>,
     /// `None` once the task has ended.
     ticket: Option<Ticket>,
+    /// Set if a `pre_stop` hook has failed.
+    stop_warning: Option<String>,
 }
 
 impl Runner {
@@ -108,6 +110,7 @@ impl Runner {
             checker: None,
             since: SystemTime::now(),
             kept_data: Vec::new(),
+            stop_warning: None,
         }
     }
 

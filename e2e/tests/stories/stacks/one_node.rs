@@ -83,5 +83,14 @@ pub fn a_hook_that_fails_is_named(lab: &Lab) {
 
     project.edit("compose.yaml", "command: [sh, -c, 'sleep 999']", "user: root");
     project.sh("swarmctl stack deploy").fails("compose.yaml:3: services.app.post_start");
+
+    project.edit(
+        "compose.yaml",
+        "post_start: [{user: root",
+        "stop_grace_period: 9s, init: true, pre_stop: [{command: 'false'",
+    );
+    project.deploy("--force");
+    project.sh("swarmctl stack restart").ok();
+    wait_page("warning: pre_stop hook 1 has failed", || project.sh("swarmctl stack ps --no-trunc"));
     project.remove();
 }

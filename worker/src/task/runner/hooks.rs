@@ -64,13 +64,14 @@ impl Runner {
         pending().await
     }
 
-    /// The hooks get a grace period of their own. If one fails, the task stops all the same.
-    pub(super) async fn run_pre_stop(&self) {
+    /// The hooks get a grace period of their own. If one fails, the task stops all the same, with a warning.
+    pub(super) async fn run_pre_stop(&mut self) {
         let hooks = &self.assigned.task.spec.container.pre_stop;
         if matches!(self.progress.container, Container::Running { .. })
             && let Err(reason) = self.run_hooks(hooks, self.stop_grace_period()).await
         {
             tracing::warn!(task = %self.id(), "pre_stop {reason}");
+            self.stop_warning = Some(format!("warning: pre_stop {reason}"));
         }
     }
 

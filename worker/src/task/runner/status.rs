@@ -102,7 +102,9 @@ impl Runner {
         let (state, message, err) = match ending {
             Ending::Exited(exit) if exit.code == 0 => (TaskState::Complete, "finished", String::new()),
             Ending::Exited(exit) => (TaskState::Failed, "started", describe(&exit)),
-            Ending::Stopped(_) => (TaskState::Shutdown, "shutdown", String::new()),
+            Ending::Stopped(_) => {
+                (TaskState::Shutdown, "shutdown", self.stop_warning.clone().unwrap_or_default())
+            }
             Ending::Failure(failure) if failure.rejected => (TaskState::Rejected, "preparing", failure.err),
             Ending::Failure(failure) if self.progress.state < TaskState::Running => {
                 (TaskState::Failed, "starting", failure.err)
