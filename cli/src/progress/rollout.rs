@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, anyhow, bail};
+use anyhow::{Error, Result, anyhow, bail};
 use proto::model::{self, Effect, Rollout, RolloutState, Stack, Step, StepState, Task};
 use proto::stack::{ListStacksRequest, ListStacksResponse};
 use tonic::Code;
@@ -64,11 +64,8 @@ pub(super) async fn until_ended(client: &Client, begun: &Stack, display: &mut Di
     let (name, number, start) = (begun.id.as_str(), begun.rollout.number, Instant::now());
     let mut cause = None;
     let stack = loop {
-        let (stack, progress) = read(client, name, MAX_OUTAGE)
-            .await?
-            .ok_or_else(|| anyhow!("somebody has removed stack {name}"))?;
-        let stack = as_left_by(stack, number)
-            .ok_or_else(|| anyhow!("another command has changed stack {name} meanwhile"))?;
+        let (stack, progress) = read(client, name, MAX_OUTAGE).await?.ok_or_else(|| removed(name))?;
+        let stack = as_left_by(stack, number)?;
         let rollout = &stack.rollout;
         // The rollback may remove the task.
         if let Some(failure) = rollout.cause.as_ref().filter(|_| rollout.number > number && cause.is_none()) {
@@ -95,13 +92,32 @@ pub(super) async fn until_ended(client: &Client, begun: &Stack, display: &mut Di
 }
 
 /// Returns the stack with the rollout `number` or its automatic rollback, even if the next deploy has begun since.
-/// `None` if another command has interrupted it.
-fn as_left_by(stack: Stack, number: u64) -> Option<Stack> {
+/// Fails if another command has interrupted it.
+fn as_left_by(stack: Stack, number: u64) -> Result<Stack> {
     let is_own = |it: &Rollout| it.number == number || (it.number == number + 1 && it.cause.is_some());
     if stack.rollout.number < number || is_own(&stack.rollout) {
-        return Some(stack);
+        return Ok(stack);
     }
-    stack.after_previous_rollout().filter(|past| is_own(&past.rollout) && !past.rollout.is_in_progress())
+
+    let interruption = interruption(&stack);
+    let past = stack.after_previous_rollout();
+    past.filter(|past| is_own(&past.rollout) && !past.rollout.is_in_progress()).ok_or(interruption)
+}
+
+fn interruption(stack: &Stack) -> Error {
+    let name = stack.id.as_str();
+    match stack.history.last() {
+        Some(last) if stack.rollout.state != RolloutState::Removing => anyhow!(
+            "another command has changed stack {name} meanwhile, to revision {} ({}): see \"swarmctl stack history {name}\"",
+            last.number,
+            last.description
+        ),
+        _ => removed(name),
+    }
+}
+
+fn removed(name: &str) -> Error {
+    anyhow!("somebody has removed stack {name}")
 }
 
 fn show(display: &mut Display, rollout: &Rollout, progress: &Progress) -> Result<()> {

@@ -208,13 +208,14 @@ pub(super) async fn remove(
 
     let mut warnings = Vec::new();
     let removed = write::once(&api.store, &api.actor, rand::random(), |tx, _| {
+        warnings = queue::removal_warnings(tx, name);
         match stacks::remove(tx, name) {
             // The volumes outlive their stack.
             Err(Error::NotFound { .. }) if remove_volumes && tx.volumes().by_owner(name).next().is_some() => {
             }
             removed => removed?,
         }
-        warnings = RouteTransition::of_stack(tx, name).check_removal()?;
+        warnings.extend(RouteTransition::of_stack(tx, name).check_removal()?);
         Ok(())
     });
     let removed = removed.await.map_err(status);

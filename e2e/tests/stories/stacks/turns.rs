@@ -82,7 +82,15 @@ pub fn a_migration_that_hangs_ends_by_a_time_limit_or_by_force(lab: &Lab) {
     project.sh("V=1 swarmctl stack deploy --force").ok();
     let status = project.sh("swarmctl status").stdout;
     assert!(!status.contains("hanging"), "{status}");
-    project.remove();
+
+    thread::scope(|scope| {
+        let deploy = scope.spawn(|| project.sh("V=4 swarmctl stack deploy"));
+        lab.host(1).wait_running("hanging_migrate", 1);
+        project
+            .sh("swarmctl stack rm 2>&1")
+            .prints("the migration hanging_migrate is stopped before its end");
+        deploy.join().unwrap().fails("somebody has removed stack hanging");
+    });
 }
 
 pub fn a_deploy_that_cannot_work_changes_nothing(lab: &Lab) {

@@ -99,6 +99,13 @@ pub fn busy_with(view: &Tables, stack: &Stack) -> Option<String> {
     Some(migration.map_or(rollout.clone(), |migration| format!("{rollout}, which runs {migration}")))
 }
 
+/// A removal waits for nothing, but the data that it leaves behind may be migrated only in part.
+pub fn removal_warnings(view: &Tables, name: &str) -> Vec<String> {
+    let migrations =
+        view.stacks().by_name(name).into_iter().flat_map(|stack| running_migrations(view, stack));
+    migrations.map(|job| format!("the migration {} is stopped before its end", job.name())).collect()
+}
+
 /// The jobs at work for which the rollout or another service waits.
 pub(super) fn running_migrations<'a>(view: &'a Tables, stack: &Stack) -> Vec<&'a Service> {
     let is_awaited = |name: &str| {
