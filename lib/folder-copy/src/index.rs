@@ -212,6 +212,18 @@ impl Index {
         self.significant_entries(access).eq(other.significant_entries(access))
     }
 
+    /// Returns the first path whose owner or mode differs, if `other` is another checkout of the same files.
+    pub fn differs_only_in_access<'a>(&'a self, other: &Self, access: Access) -> Option<&'a Path> {
+        let sender = |index: &Self| index.0.get(Path::new("")).map(|root| root.mark.origin);
+        if self.0.len() != other.0.len() || sender(self) == sender(other) {
+            return None;
+        }
+
+        let pairs = || self.significant_entries(access).zip(other.significant_entries(access));
+        let has_same_files = pairs().all(|(old, new)| old.0 == new.0 && old.1.content == new.1.content);
+        pairs().find(|(old, new)| has_same_files && old != new).map(|((path, _), _)| path)
+    }
+
     /// A digest that is the same for indexes which mean the same, as `sha256:…`.
     pub fn digest(&self, access: Access) -> String {
         let mut hash = Sha256::new();

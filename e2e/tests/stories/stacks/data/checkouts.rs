@@ -26,6 +26,9 @@ pub fn a_fresh_clone_takes_away_only_what_git_has_deleted(lab: &Lab) {
     assert_has(&said, &["it keeps uploads/1.jpg", "./conf keeps secret.key"]);
     assert_eq!(files(), "/conf/secret.key /conf/site.conf /data/app.ini /data/uploads/1.jpg");
     project.sh(&format!("{in_clone}; swarmctl stack deploy")).prints("is up to date");
+    let said =
+        project.sh(&format!("umask 002; {}; swarmctl stack diff 2>&1", in_clone.replace("/ci", "/other")));
+    said.prints("./data differs from the deployed checkout only in owners or modes");
 
     project.sh(&format!("{in_clone}; swarmctl stack deploy --overwrite .")).ok();
     assert_eq!(files(), "/conf/site.conf /data/app.ini");

@@ -4,9 +4,10 @@
 
 use std::collections::BTreeSet;
 use std::io;
+use std::path::Path;
 use std::sync::Arc;
 
-use folder_copy::Index;
+use folder_copy::{Access, Index};
 use proto::model::{
     DataKind, DataSpec, FILES_DIGEST_LABEL, FILES_UNTRACKED_LABEL, Mount, Sensitive, StackSpec,
 };
@@ -68,6 +69,16 @@ pub(super) fn check_large_folders(
         }
     }
     Ok(())
+}
+
+/// Explains a restart for which no edit is the cause.
+pub(super) fn access_warning(old: &Index, new: &Index, access: Access, path: &str) -> Option<String> {
+    let example = Path::new(path).join(old.differs_only_in_access(new, access)?);
+    Some(format!(
+        "{path} differs from the deployed checkout only in owners or modes, first at {}: deploy as the same user and \
+         with the same umask, and its tasks keep running",
+        example.display()
+    ))
 }
 
 fn kept_warning(path: &str, files: &str) -> String {

@@ -58,7 +58,8 @@ pub fn settle(
         let access = access(spec, &name);
         let mut warning = None;
         // A rollback comes from no checkout, and names no folders.
-        if let Some(folder) = folders.iter().find(|folder| folder.name == name)
+        let folder = folders.iter().find(|folder| folder.name == name);
+        if let Some(folder) = folder
             && let Some(present) = present.filter(|it| access == Access::ReadOnly && it.data != config.data)
         {
             warning = checkouts::carry_over(config, present, &folder.path)?;
@@ -71,7 +72,11 @@ pub fn settle(
             None => false,
         };
         if !is_kept {
-            indexes.insert(name, index_of(config)?.encode());
+            let index = index_of(config)?;
+            if let Some((folder, present)) = folder.zip(present) {
+                warnings.extend(checkouts::access_warning(&index_of(present)?, &index, access, &folder.path));
+            }
+            indexes.insert(name, index.encode());
             warnings.extend(warning);
             continue;
         }
