@@ -11,7 +11,8 @@ use std::process::Command;
 ///
 /// Panics if a story fails.
 pub fn run_ignored(module: &str) {
-    run_self(&["--ignored", "--test-threads=1", module]);
+    // Captured output would be lost if the guest hangs.
+    run_self(&["--ignored", "--nocapture", "--test-threads=1", module]);
 }
 
 /// Runs the calling program in a guest with these arguments, unless it already runs in one. Returns whether
