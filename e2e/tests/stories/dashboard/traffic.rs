@@ -55,6 +55,7 @@ fn requests_become_figures_logs_problems_and_replicas() {
     browser.set_time_zone("Asia/Tokyo");
     a_problem_leads_to_its_logs(&browser);
     a_stack_has_one_log(&browser, &lab);
+    a_search_finds_the_log_of_a_removed_service(&browser, h1);
 
     h2.wait_output("swarmctl service ps shop_web 2>&1", "scaled from 1 to 2: requests at");
     let routes = h2.sh("swarmctl route stats --stack shop --format json").objects();
@@ -108,6 +109,18 @@ fn a_problem_leads_to_its_logs(browser: &Browser<'_>) {
     browser.wait_until(
         r"/^\d{4}-\d\d-\d\d \d\d:\d\d:\d\d$/.test(document.querySelector('.log time').textContent)",
     );
+}
+
+fn a_search_finds_the_log_of_a_removed_service(browser: &Browser<'_>, manager: &Host) {
+    manager
+        .sh("swarmctl service create --name shop_seed --label com.docker.stack.namespace=shop \
+                    --mode replicated-job $IMG echo Quota exceeded
+                swarmctl service rm shop_seed")
+        .ok();
+    manager.wait_output("swarmctl stack logs --grep Quota shop", "exceeded");
+
+    visit(browser, "/logs?stack=shop&q=quota&until=2120-01-01T00:00:00Z", ".log", "Quota exceeded");
+    browser.wait_text(".log b", "shop_seed.");
 }
 
 fn a_stack_has_one_log(browser: &Browser<'_>, lab: &Lab) {

@@ -257,6 +257,20 @@ fn merged(earlier: &str, later: &str) -> [Node; 2] {
 }
 
 #[test]
+fn a_later_file_replaces_a_route_only_if_it_says_so() {
+    let project = |tag| {
+        format!(
+            "services: {{a: {{image: a, x-swarmd: {{routes: ['a.test:80']}}}}}}\n---\n\
+             services: {{a: {{x-swarmd: {{routes: {tag} ['a.test:80,tls=none']}}}}}}"
+        )
+    };
+
+    let error = request(&project("")).unwrap_err();
+    assert!(error.starts_with("compose.yaml:3: ") && error.contains("routes: !override"), "{error}");
+    request(&project("!override")).unwrap();
+}
+
+#[test]
 fn a_repeated_port_keeps_its_section_but_no_other_extension() {
     let with = |section: &str| format!("[{{target: 80, published: 9000, x-swarmd: {section}}}]");
     let earlier = "ports: [{target: 80, published: 9000, x-other: 1, x-swarmd: {allow: 192.0.2.0/24}}]";

@@ -14,6 +14,8 @@ fn volumes_outlive_crashes_renames_and_the_node_that_has_them() {
     an_unnamed_volume_fails_over_and_its_old_data_can_be_returned_to(&cache);
     cache.sh("swarmctl stack rm --volumes").ok();
 
+    a_file_that_no_task_has_written_leaves_no_data_behind(&LocalProject::new(&lab, "site"));
+
     let shop = LocalProject::new(&lab, "shop");
     a_named_volume_outlives_the_name_of_its_service(&shop);
     a_named_volume_is_found_after_its_node_has_joined_again(&shop);
@@ -62,6 +64,21 @@ fn an_unnamed_volume_fails_over_and_its_old_data_can_be_returned_to(cache: &Loca
     cache.sh(place).fails("service cache_db runs with volume cache_db.1-db-");
     cache.sh(&format!("swarmctl stack stop; {place}; swarmctl stack start")).ok();
     assert_eq!(cache.exec("db", "cat /db/table"), "row");
+}
+
+fn a_file_that_no_task_has_written_leaves_no_data_behind(site: &LocalProject<'_>) {
+    site.set(&["web: {<<: *quick, volumes: ['./site.conf:/site.conf']}"]);
+    site.sh("echo port=80 >site.conf").ok();
+    deploy_on_worker(site);
+
+    let first = site.task("web");
+    site.sh("swarmctl node update --availability drain h2").ok();
+    site.lab.host(1).wait_running_without(&first, "site_web", 1);
+    site.sh("swarmctl node update --availability active h2").ok();
+
+    let plan = site.sh("swarmctl stack diff 2>&1").ok();
+    assert!(!plan.contains("have stayed"), "{plan}");
+    site.sh("swarmctl stack rm --volumes").ok();
 }
 
 fn a_named_volume_outlives_the_name_of_its_service(shop: &LocalProject<'_>) {

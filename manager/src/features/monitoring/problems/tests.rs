@@ -1,6 +1,7 @@
 mod copies;
 mod incidents;
 mod remedies;
+mod rollouts;
 
 use std::time::{Duration, SystemTime};
 
