@@ -224,7 +224,7 @@ fix: ## Format, and apply the linters' automatic fixes
 	cargo clippy --workspace --all-targets --fix --allow-dirty --allow-staged
 	cargo fmt --all
 
-BENCHES ?= creates snapshot data_path esp converge services stacks first_request memory engine_api fleet leaderless failover \
+BENCHES ?= creates snapshot data_path esp converge services stacks logs first_request memory engine_api fleet leaderless failover \
 	without_managers wireguard policy routes ingress prefer_local dns volumes
 
 # Builds the lab's binaries and one benchmark, and runs it.
