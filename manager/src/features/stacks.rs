@@ -6,6 +6,7 @@
 //!
 //! Invariant: a request for what the swarm already runs writes nothing.
 
+mod abort;
 mod begin;
 mod compare;
 mod data_step;

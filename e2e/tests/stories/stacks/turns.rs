@@ -79,7 +79,12 @@ pub fn a_migration_that_hangs_ends_by_a_time_limit_or_by_force(lab: &Lab) {
 
     project.sh("V=3 swarmctl stack deploy --detach").ok();
     lab.host(1).wait_running("hanging_migrate", 1);
-    project.sh("V=1 swarmctl stack deploy --force").ok();
+    project.sh("V=3 swarmctl stack deploy --detach 2>&1").prints("is already being deployed");
+    project.sh("V=3 swarmctl stack deploy --timeout 1s").fails("nothing was deployed: waited 1s");
+    project.sh("V=3 swarmctl stack deploy --detach --force").ok();
+    project.wait_lines("migrate", &["begin 1", "begin 2", "begin 3", "begin 3", "end 1"]);
+
+    project.sh("swarmctl stack rollback --force").ok();
     let status = project.sh("swarmctl status").stdout;
     assert!(!status.contains("hanging"), "{status}");
 

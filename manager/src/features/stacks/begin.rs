@@ -193,6 +193,12 @@ fn begin(tx: &mut Transaction, name: &str, target: Target, premises: &Premises) 
         Verdict::RollOut => start(tx, draft),
         Verdict::UnderWay | Verdict::UpToDate => {
             let mut outcome = draft.outcome;
+            if matches!(verdict, Verdict::UnderWay) {
+                let revision = outcome.stack.revision();
+                outcome
+                    .warnings
+                    .push(format!("revision {revision} is the same, and is already being deployed"));
+            }
             if !premises.is_dry_run {
                 outcome.warnings.extend(listing::failover_warnings(tx, tx.volumes().by_owner(name)));
             }

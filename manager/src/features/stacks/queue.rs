@@ -3,13 +3,13 @@
 //! Invariant: of all requests that have passed their checks, only the newest one can still begin a rollout.
 
 use proto::capabilities::Capability;
-use proto::model::{Condition, RolloutState, Service, Stack, StepState};
+use proto::model::{RolloutState, Stack};
 use proto::stack::Ticket;
 use raft_store::{Tables, Transaction};
 
+use super::abort::{self, running_migrations};
 use crate::error::Error;
 use crate::rules::capabilities;
-use crate::rules::tasks::job::working_task;
 
 /// The way in which a request treats a rollout that is under way.
 #[derive(Clone, Copy, Debug)]
@@ -17,6 +17,7 @@ pub enum Turn {
     Wait(Ticket),
     /// The request replaces the rollout, unless a migration runs.
     Interrupt,
+    /// The request stops a running migration, and replaces the rollout.
     Force,
 }
 
@@ -45,7 +46,7 @@ pub fn admit(
     turn: Turn,
     try_out: &dyn Fn(&mut Transaction) -> Result<(), Error>,
 ) -> Result<Admission, Error> {
-    let stack = tx.stacks().by_name(name).cloned();
+    let stack = tx.stacks().by_name(name).map(|stack| Stack::clone(stack));
     let begins_rollout = |tx: &Transaction| {
         let mut trial = tx.trial();
         try_out(&mut trial)?;
@@ -59,10 +60,17 @@ pub fn admit(
     {
         return if begins_rollout(tx).unwrap_or(true) { Err(superseded(name)) } else { Ok(Admission::Now) };
     }
-    let Some(stack) = stack else { return Ok(Admission::Now) };
+    let Some(mut stack) = stack else { return Ok(Admission::Now) };
 
     match turn {
-        Turn::Force => {}
+        Turn::Force => {
+            if !running_migrations(tx, &stack).is_empty()
+                && (stack.rollout.state == RolloutState::Deploying || begins_rollout(tx)?)
+            {
+                abort::end_steps(tx, &mut stack, "another command was forced");
+                tx.update(stack.clone());
+            }
+        }
         Turn::Wait(ticket) if capabilities::obstacle(tx, Capability::DeployQueue).is_none() => {
             if let Some(obstacle) = busy_with(tx, &stack)
                 && begins_rollout(tx)?
@@ -104,21 +112,6 @@ pub fn removal_warnings(view: &Tables, name: &str) -> Vec<String> {
     let migrations =
         view.stacks().by_name(name).into_iter().flat_map(|stack| running_migrations(view, stack));
     migrations.map(|job| format!("the migration {} is stopped before its end", job.name())).collect()
-}
-
-/// The jobs at work for which the rollout or another service waits.
-pub(super) fn running_migrations<'a>(view: &'a Tables, stack: &Stack) -> Vec<&'a Service> {
-    let is_awaited = |name: &str| {
-        let dependents = view.services().dependents(name).filter_map(|id| view.service(id));
-        let mut dependencies = dependents.flat_map(|it| &it.spec.dependencies);
-        dependencies.any(|it| it.service == name && it.condition == Condition::Completed)
-    };
-    let jobs = stack.rollout.steps.iter().filter_map(|(name, step)| {
-        let job = view.services().by_name(name).filter(|job| job.spec.schedule.is_none())?;
-        working_task(view, job)?;
-        (step.state == StepState::Applied || is_awaited(name)).then_some(&**job)
-    });
-    jobs.collect()
 }
 
 fn set_ticket(tx: &mut Transaction, stack: &Stack, ticket: Option<u64>) {

@@ -12,7 +12,6 @@
 //! `stacks::steps` knows which step waits for which, `planner` decides the next work, and `work` writes it.
 
 mod planner;
-mod time_limit;
 mod work;
 
 use std::time::SystemTime;

@@ -36,7 +36,13 @@ impl Verdict {
 /// Updates of services do not count, since the running rollout may not have reached them yet.
 fn adds_nothing_to(running: &Rollout, draft: &Draft) -> bool {
     let prunes_more = draft.rollout.obsolete.services.len() > running.obsolete.services.len();
-    draft.resources.changes.is_empty() && !prunes_more
+    let sets_limit = draft.rollout.timeout.is_some() && draft.rollout.timeout != running.timeout;
+    // No revision falls back to itself.
+    let fallback = draft.rollout.fallback.filter(|revision| *revision != draft.outcome.stack.revision());
+    let sets_fallback = fallback.is_some() && running.fallback.is_none();
+    let is_retry = running.failures().next().is_some();
+
+    draft.resources.changes.is_empty() && !prunes_more && !sets_limit && !sets_fallback && !is_retry
 }
 
 /// An automatic rollback is listed as a problem until the next rollout, even if that changes no service.

@@ -10,7 +10,7 @@ use raft_store::Tables;
 use super::work::{StepEnd, Work};
 use crate::features::stacks::kind::Kind;
 use crate::features::stacks::steps::{Entry, Steps};
-use crate::features::stacks::{data_step, history, obsolete, queue};
+use crate::features::stacks::{abort, data_step, history, obsolete};
 use crate::rules::tasks::convergence::{Convergence, convergence};
 
 /// An automatic rollback waits this long before it removes services, so that the client can read the output
@@ -32,7 +32,7 @@ pub(super) fn plan(view: &Tables, stack: &Stack, now: SystemTime) -> Next {
     let phase = Phase::of(&stack.rollout);
     // The migration may be working on the database that the rollback would restart.
     let awaits_migration =
-        matches!(phase, Phase::FallingBack { .. }) && !queue::running_migrations(view, stack).is_empty();
+        matches!(phase, Phase::FallingBack { .. }) && !abort::running_migrations(view, stack).is_empty();
     if let Some(timeout) = stack.rollout.timeout
         && (awaits_migration || matches!(phase, Phase::Copying(_) | Phase::Applying))
     {

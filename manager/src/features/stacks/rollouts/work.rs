@@ -7,8 +7,8 @@ use proto::model::{
 };
 use raft_store::Transaction;
 
-use super::time_limit;
 use crate::error::Error;
+use crate::features::stacks::abort;
 use crate::features::stacks::data_step::{checkpoint, revert};
 use crate::features::stacks::kind::Kind;
 use crate::features::stacks::moved_ports::MovedPorts;
@@ -80,10 +80,11 @@ impl Work {
                 Err(error) => abandon_fallback(tx, stack, &error),
             },
             Self::TimeOut(timeout) => {
-                let cause = time_limit::cause(*timeout);
+                let cause =
+                    format!("the deploy reached its time limit of {}", proto::units::duration(*timeout));
                 match stack.rollout.data_step.clone() {
                     Some(step) => fail_data_step(tx, &mut stack, step, &cause),
-                    None => time_limit::end_steps(tx, &mut stack, &cause),
+                    None => abort::end_steps(tx, &mut stack, &cause),
                 }
                 save(tx, stack);
             }

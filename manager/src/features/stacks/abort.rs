@@ -1,24 +1,32 @@
-//! Ends the steps of a deploy that has reached its time limit.
+//! Cuts a rollout short, at its time limit or for a forced command. Only these two stop a migration.
 
-use std::time::Duration;
+use proto::model::{Condition, Failure, JobState, Service, Stack, StepState, TaskState};
+use raft_store::{Tables, Transaction};
 
-use proto::model::{Failure, JobState, Service, Stack, StepState, TaskState};
-use proto::units;
-use raft_store::Transaction;
-
-use crate::features::stacks::{progress, queue};
+use super::progress;
 use crate::rules::tasks::dependencies;
-use crate::rules::tasks::job::stopped_run;
+use crate::rules::tasks::job::{stopped_run, working_task};
 
-pub(super) fn cause(timeout: Duration) -> String {
-    format!("the deploy reached its time limit of {}", units::duration(timeout))
+/// The jobs at work for which the rollout or another service waits.
+pub(super) fn running_migrations<'a>(view: &'a Tables, stack: &Stack) -> Vec<&'a Service> {
+    let is_awaited = |name: &str| {
+        let dependents = view.services().dependents(name).filter_map(|id| view.service(id));
+        let mut dependencies = dependents.flat_map(|it| &it.spec.dependencies);
+        dependencies.any(|it| it.service == name && it.condition == Condition::Completed)
+    };
+    let jobs = stack.rollout.steps.iter().filter_map(|(name, step)| {
+        let job = view.services().by_name(name).filter(|job| job.spec.schedule.is_none())?;
+        working_task(view, job)?;
+        (step.state == StepState::Applied || is_awaited(name)).then_some(&**job)
+    });
+    jobs.collect()
 }
 
 /// Fails the steps that were at work, skips those that waited for them, and stops the jobs.
 pub(super) fn end_steps(tx: &mut Transaction, stack: &mut Stack, cause: &str) {
     let now = tx.now();
     let phrases = progress(tx, stack, now);
-    let mut jobs = Vec::from_iter(queue::running_migrations(tx, stack).into_iter().cloned());
+    let mut jobs = Vec::from_iter(running_migrations(tx, stack).into_iter().cloned());
 
     let is_at_work = |name: &&String| {
         let service =
