@@ -11,7 +11,7 @@ use proto::wire::{
 };
 use tonic::{Code, Status, Streaming};
 
-use crate::fixtures::{in_state, manager, node, node_id, put, service, store, task};
+use crate::fixtures::{in_state, manager, node, node_id, put, remove, service, store, task};
 use crate::swarm::{Client, Swarm, soon};
 
 struct Node {
@@ -183,6 +183,21 @@ async fn output_of_nodes_at_another_manager_is_relayed() {
     assert!(end.is_none(), "{end:?}");
     first.stop().await;
     second.stop().await;
+}
+
+#[tokio::test]
+async fn no_output_is_expected_from_a_node_that_is_no_longer_a_member() {
+    let swarm = Swarm::start().await;
+    let web = service(1, &[]);
+    put(&swarm.store, [web.clone()]).await;
+    put(&swarm.store, [node(1)]).await;
+    put(&swarm.store, [in_state(task(1, &web, 1, &[]), TaskState::Shutdown)]).await;
+    remove(&swarm.store, node_id(1)).await;
+
+    let lines = LogsClient::new(swarm.local()).subscribe_logs(logs_of("service1", false)).await.unwrap();
+    let (_, error) = text(lines.into_inner()).await;
+    assert!(error.is_none(), "{error:?}");
+    swarm.stop().await;
 }
 
 #[tokio::test]

@@ -72,5 +72,7 @@ pub fn nodes(tables: &Tables, selector: &LogSelector) -> BTreeSet<NodeId> {
     let by_node = selector.node_ids.iter().flat_map(|id| tables.tasks().by_node(&id.as_str().into()));
     let by_id = selector.task_ids.iter().filter_map(|id| tables.task(&id.as_str().into()));
     let holder = |task: &Arc<Task>| task.node.clone();
-    by_service.chain(by_node).chain(by_id).filter_map(holder).collect()
+    // A node that has left the swarm has deleted its logs.
+    let is_member = |id: &NodeId| tables.node(id).is_some_and(|node| !node.has_left());
+    by_service.chain(by_node).chain(by_id).filter_map(holder).filter(is_member).collect()
 }
