@@ -12,7 +12,7 @@ impl KeptLogSelector {
         let has_name = self.service_names.is_empty() || self.service_names.contains(&former.service_name);
         let has_id = self.ids.is_empty()
             || self.ids.contains(&context.service_id)
-            || self.ids.contains(&context.task_id);
+            || self.ids.iter().any(|id| context.task_id.starts_with(id));
         is_of_stack && has_name && has_id
     }
 }

@@ -307,6 +307,8 @@ fn selects(selector: &LogSelector, node: &NodeId, task: &TaskId, service: &Servi
 /// that of the lines to skip.
 fn query(options: &LogSubscriptionOptions) -> LogQuery {
     let wants = |stream: LogStream| options.streams.is_empty() || options.streams.contains(&stream.into());
+    // The tail of a search counts only the selected lines, and the empty pattern matches each one.
+    let is_search = !options.pattern.is_empty() || (options.tail < 0 && options.until.is_some());
     LogQuery {
         tail: (options.tail < 0).then(|| options.tail.unsigned_abs() - 1),
         since: options.since.and_then(|since| since.try_into().ok()),
@@ -315,7 +317,7 @@ fn query(options: &LogSubscriptionOptions) -> LogQuery {
         stdout: wants(LogStream::Stdout),
         stderr: wants(LogStream::Stderr),
         // The manager has checked it.
-        pattern: options.pattern.parse().ok().filter(|_| !options.pattern.is_empty()),
+        pattern: options.pattern.parse().ok().filter(|_| is_search),
     }
 }
 
@@ -335,6 +337,9 @@ mod tests {
         assert_eq!(query(&options(-11, &[])).tail, Some(10));
         let only = query(&options(5, &[LogStream::Stderr]));
         assert_eq!((only.tail, only.stdout, only.stderr), (None, false, true));
+
+        let before = LogSubscriptionOptions { until: Some(SystemTime::now().into()), ..options(-11, &[]) };
+        assert!(query(&before).pattern.is_some_and(|pattern| pattern.matches(b"any line\n")));
     }
 
     #[test]

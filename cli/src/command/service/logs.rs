@@ -14,6 +14,9 @@ use self::printer::{LineFormat, Printer};
 pub(crate) use self::subscription::{LogRange, Print};
 use crate::client::{Client, resolve};
 
+/// Each printed line has so much of its task's id.
+const SHORT_ID_DIGITS: usize = 12;
+
 #[derive(Debug, Args)]
 pub struct Logs {
     #[command(flatten)]
@@ -47,8 +50,14 @@ impl Logs {
             return self.options.print(client, vec![task.service], selector).await;
         }
 
-        let kept = KeptLogSelector { service_names: vec![self.target.clone()], ..Default::default() };
-        self.options.print_removed(client, kept, anyhow!("no such service or task: {}", self.target)).await
+        let target = vec![self.target.clone()];
+        let mut candidates = vec![KeptLogSelector { service_names: target.clone(), ..Default::default() }];
+        if self.target.len() >= SHORT_ID_DIGITS {
+            candidates.push(KeptLogSelector { ids: target, ..Default::default() });
+        }
+        self.options
+            .print_removed(client, candidates, anyhow!("no such service or task: {}", self.target))
+            .await
     }
 }
 
@@ -77,20 +86,22 @@ impl LogOptions {
         self.print(client, services.iter().map(|service| service.id.clone()).collect(), selector).await
     }
 
-    /// Prints the logs of something that does not exist. Fails with `missing` if the nodes keep none either.
+    /// Prints the logs of something that does not exist, by the first of the `candidates` that the nodes know. Fails
+    /// with `missing` if they know none.
     pub async fn print_removed(
         mut self,
         client: &Client,
-        kept: KeptLogSelector,
+        candidates: Vec<KeptLogSelector>,
         missing: Error,
     ) -> Result<()> {
-        let selector = LogSelector { kept: Some(kept), ..Default::default() };
-        if !subscription::has_lines(client, selector.clone()).await {
-            return Err(missing);
-        }
-
         self.range.follow = false;
-        self.print(client, Vec::new(), selector).await
+        for kept in candidates {
+            let selector = LogSelector { kept: Some(kept), ..Default::default() };
+            if subscription::has_lines(client, selector.clone()).await {
+                return self.print(client, Vec::new(), selector).await;
+            }
+        }
+        Err(missing)
     }
 
     async fn print(self, client: &Client, services: Vec<ServiceId>, selector: LogSelector) -> Result<()> {

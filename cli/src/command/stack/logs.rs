@@ -25,7 +25,7 @@ impl Logs {
             Ok(services) => services,
             Err(missing) => {
                 let Some(kept) = self.of_removed_services() else { return Err(missing) };
-                return self.options.print_removed(client, kept, missing).await;
+                return self.options.print_removed(client, vec![kept], missing).await;
             }
         };
 

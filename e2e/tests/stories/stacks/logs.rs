@@ -41,6 +41,9 @@ fn the_first_failure_of_a_crash_loop_is_kept_until_the_stack_goes_with_its_volum
         if logs.stdout.lines().eq(expected.iter().copied()) { Ok(()) } else { Err(logs) }
     });
 
+    let task = &found["shop_db.1.".len()..found.find('@').unwrap()];
+    assert_eq!(h1.sh(&format!("swarmctl service logs --raw {task}")).ok(), "disk quota exceeded");
+
     a_namesake_inherits_no_rights(&lab);
 
     lab.host(3).kill();
