@@ -82,7 +82,7 @@ impl Runner {
             let LifecycleHook { command, env, dir, user, privileged } = hook.clone();
             let config = ExecConfig { command, env, dir, user, privileged, ..ExecConfig::default() };
 
-            let left = limit.saturating_sub(start.elapsed());
+            let left = limit.saturating_sub(Duration::from_secs(start.elapsed().as_secs()));
             let reason =
                 match self.context.containers.run_lifecycle_hook(self.id().as_str(), &config, left).await {
                     Ok(Probed { exit_code: Some(0), .. }) => continue,
