@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use anyhow::Result;
 use proto::model::{NodeId, VolumeKind};
 use proto::operation::DrainRequest;
+use proto::stack::GetRevisionRequest;
 use proto::volume::ListRequest;
 
 use super::last_writes;
@@ -35,16 +36,36 @@ pub async fn warnings(client: &Client, name: &str) -> Result<Vec<String>> {
         )
     };
     let of_services = services_with_data(volumes.values(), &node.id).into_iter().map(warning);
-    Ok(of_services.chain(last_writes::warnings(&volumes, &node)).collect())
+    let mut warnings = Vec::from_iter(of_services);
+
+    let stacks = with_data(volumes.values(), &node.id).filter_map(|known| known.volume.owner.as_ref());
+    for stack in BTreeSet::from_iter(stacks) {
+        if runs_on_one_node(client, stack.as_str()).await {
+            warnings
+                .push(format!("stack {stack} runs on one node, so all its services stay down with its data"));
+        }
+    }
+    warnings.extend(last_writes::warnings(&volumes, &node));
+    Ok(warnings)
+}
+
+/// A volume may outlive its stack.
+async fn runs_on_one_node(client: &Client, stack: &str) -> bool {
+    let request = GetRevisionRequest { name: stack.into(), revision: 0 };
+    let spec =
+        client.control().get_stack_revision(request).await.ok().and_then(|answer| answer.into_inner().spec);
+    spec.is_some_and(|spec| !spec.home_node_id.is_empty())
+}
+
+fn services_with_data<'a>(volumes: impl Iterator<Item = &'a Known>, node: &NodeId) -> BTreeSet<&'a String> {
+    with_data(volumes, node).flat_map(|known| &known.users).collect()
 }
 
 /// Unnamed volumes do not count, since a task leaves them behind on a drained node.
-fn services_with_data<'a>(volumes: impl Iterator<Item = &'a Known>, node: &NodeId) -> BTreeSet<&'a String> {
+fn with_data<'a>(volumes: impl Iterator<Item = &'a Known>, node: &NodeId) -> impl Iterator<Item = &'a Known> {
     volumes
-        .filter(|known| known.volume.node() == Some(node) && known.volume.has_data())
+        .filter(move |known| known.volume.node() == Some(node) && known.volume.has_data())
         .filter(|known| !matches!(known.volume.kind, VolumeKind::Unnamed(_)))
-        .flat_map(|known| &known.users)
-        .collect()
 }
 
 #[cfg(test)]

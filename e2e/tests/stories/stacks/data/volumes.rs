@@ -15,6 +15,7 @@ fn volumes_outlive_crashes_renames_and_the_node_that_has_them() {
     cache.sh("swarmctl stack rm --volumes").ok();
 
     a_file_that_no_task_has_written_leaves_no_data_behind(&LocalProject::new(&lab, "site"));
+    a_stack_on_one_node_waits_as_a_whole_for_its_data(&LocalProject::new(&lab, "home"));
 
     let shop = LocalProject::new(&lab, "shop");
     a_named_volume_outlives_the_name_of_its_service(&shop);
@@ -79,6 +80,20 @@ fn a_file_that_no_task_has_written_leaves_no_data_behind(site: &LocalProject<'_>
     let plan = site.sh("swarmctl stack diff 2>&1").ok();
     assert!(!plan.contains("have stayed"), "{plan}");
     site.sh("swarmctl stack rm --volumes").ok();
+}
+
+fn a_stack_on_one_node_waits_as_a_whole_for_its_data(home: &LocalProject<'_>) {
+    home.set(&[
+        "hub: {<<: *quick, network_mode: host, command: [sleep, infinity]}",
+        "db: {<<: *quick, volumes: ['data:/db']}",
+        "volumes: {data: }",
+    ]);
+    deploy_on_worker(home);
+
+    home.sh("swarmctl node update --availability drain h2 2>&1").prints("all its services stay down");
+    home.lab.host(1).wait_output("swarmctl status", "Activate the node on which its stack runs");
+
+    home.sh("swarmctl node update --availability active h2; swarmctl stack rm --volumes").ok();
 }
 
 fn a_named_volume_outlives_the_name_of_its_service(shop: &LocalProject<'_>) {

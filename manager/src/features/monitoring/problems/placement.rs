@@ -11,6 +11,7 @@ use crate::features::copies::recovery::restored;
 use crate::features::copies::state::choice;
 use crate::features::copies::state::standbys::records::awaits_promotion;
 use crate::rules::condition::{condition, explained, resting, sentence, warning};
+use crate::rules::placement::one_node;
 use crate::rules::tasks::global;
 use crate::rules::tasks::slot::SlotTasks;
 use crate::rules::volumes::affinity::{self, Affinity};
@@ -62,6 +63,7 @@ pub(super) fn unplaced<'a>(
     let remedy = remedy_for_inventory(view, task)
         .or_else(|| choice::awaited_by(view, task).map(|volume| sentence(&choice::remedy(view, volume))))
         .or_else(|| remedy_for_data(view, task, now))
+        .or_else(|| remedy_for_stack_node(view, task))
         .or_else(|| remedy_for_scattered_data(view, task))
         .unwrap_or_else(|| remedy_for_spec(service, task));
     Some((&task.status.err, remedy))
@@ -97,6 +99,22 @@ fn remedy_for_data(view: &Tables, task: &Task, now: SystemTime) -> Option<String
             Some(handover.or(promotion).unwrap_or_else(|| "Bring back the node that has its data.".into()))
         }
         _ => None,
+    })
+}
+
+/// A task without data waits with the rest of a stack that runs on one node.
+fn remedy_for_stack_node(view: &Tables, task: &Task) -> Option<String> {
+    let stack = task.service_annotations.stack().filter(|_| one_node::binds(&task.spec))?;
+    let node = one_node::node(view, one_node::spec_of(view, stack)?)?;
+    let name = node.name();
+
+    if node.status.state == NodeState::Down {
+        return Some(format!("Bring back node {name}, on which its stack runs."));
+    }
+    (node.spec.availability != Availability::Active).then(|| {
+        format!(
+            "Activate the node on which its stack runs: `swarmctl node update --availability active {name}`"
+        )
     })
 }
 
