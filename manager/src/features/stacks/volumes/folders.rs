@@ -99,12 +99,17 @@ pub fn settle(
         keep_images(spec, deployed);
     }
 
+    drop_unreferenced(data, spec, &missing);
+    Ok(Changes { indexes, warnings })
+}
+
+/// Drops the configs of `missing` folders that no mount needs any more.
+fn drop_unreferenced(data: &mut Vec<DataSpec>, spec: &StackSpec, missing: &BTreeSet<&str>) {
     let references = spec.services.iter().flat_map(|service| &service.spec.task.container.data_references);
     let referenced = BTreeSet::from_iter(references.map(|reference| &reference.name));
     data.retain(|it| {
         !missing.contains(it.annotations.name.as_str()) || referenced.contains(&it.annotations.name)
     });
-    Ok(Changes { indexes, warnings })
 }
 
 fn index_of(config: &DataSpec) -> Result<Index, Error> {
