@@ -67,14 +67,16 @@ fn answer_probes(host: &Host, manager: &Host, task: &TaskRow, process: TaskProce
     let vni = vni.expect("an overlay has a VNI");
     let address = task.address("172.21.");
     let mac = process.sh("cat /sys/class/net/eth0/address").ok();
+
+    // Probes are arriving already, and an answer would create an incomplete neighbour. So the routes come last.
     host.sh(&format!(
         "ip link add tasks up type vxlan id {vni} dstport 4789 local {}
          nft 'table netdev tasks {{
              chain ingress {{ type filter hook ingress device tasks priority 0; meta pkttype set host; }}
          }}'
+         ip neigh add {address} lladdr {mac} dev tasks
          ip route add {address} dev tasks table local
-         ip route add local {SUBNET} dev lo
-         ip neigh add {address} lladdr {mac} dev tasks",
+         ip route add local {SUBNET} dev lo",
         worker::address(0),
     ))
     .ok();
