@@ -163,20 +163,20 @@ fn a_task_that_its_node_restarts_stays_behind_the_fence() {
         });
     };
 
-    // The standby's node renews the lease.
+    // Both grantors go silent together, since the holder would ask a remaining one to waive the fence.
     lab.host(1).kill();
-    crash();
-    wait_restarts(1);
-    assert!(wait_write(&lab, 2, "restarted").contains("copied"));
-
     block(writer, &format!("ip saddr {}", lab.host(3).addr()));
     wait("the fence to close", BOUND, || write(&lab, 2, "early").err().ok_or("it is open"));
     crash();
-    wait_restarts(2);
+    wait_restarts(1);
     assert!(write(&lab, 2, "fenced").is_err());
 
+    // The standby's node answers again.
     unblock(writer);
     assert!(!wait_write(&lab, 2, "open").contains("fenced"));
+    crash();
+    wait_restarts(2);
+    assert!(wait_write(&lab, 2, "restarted").contains("copied"));
 }
 
 #[test]
