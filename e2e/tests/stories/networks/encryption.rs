@@ -114,8 +114,13 @@ fn assert_a_wrong_key_is_named(h1: &Host, h2: &Host, one: &TaskRow, two: &TaskRo
              flag esn aead 'rfc4106(gcm(aes))' 0x{} 128 sel src {from}/32 dst {to}/32 proto udp dport 4789",
         "ab".repeat(20)
     );
-    h2.sh(&script).ok();
-    let output = h1.sh_within(GUEST_TIMEOUT, &trace);
+
+    // The daemon repairs the key by itself, sometimes before the trace reads it.
+    let output = wait("the trace to see the wrong key", GUEST_TIMEOUT, || {
+        h2.sh(&script).ok();
+        let output = h1.sh_within(GUEST_TIMEOUT, &trace);
+        if output.succeeded() { Err(output) } else { Ok(output) }
+    });
     assert!(output.code == 1 && output.stdout.contains("\"Wrong\":\"key\""), "{output}");
     assert!(output.stderr.contains("key: h1 and h2 have different keys for 0x"), "{output}");
 }
