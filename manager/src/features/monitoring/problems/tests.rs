@@ -460,29 +460,34 @@ async fn a_recorded_failure_gets_the_node_of_its_task() {
     assert_eq!(cause::of_deploy(&view, &failure), "web: disk full (on node host1)");
 }
 
-#[test]
-fn a_failed_deploy_of_a_revision_that_has_run_before_is_left_to_its_services() {
-    let now = SystemTime::UNIX_EPOCH;
-    let mut stack = Stack {
+/// The stack `shop` with one revision in this `state`.
+fn stack_with(rollout: Rollout, state: RolloutState) -> Stack {
+    let revision = RevisionStatus {
+        number: 1,
+        state,
+        description: "deploy".into(),
+        created_at: rollout.started_at,
+        checkpoint: None,
+        author: String::new(),
+        is_edit: false,
+    };
+    Stack {
         id: "shop".into(),
-        meta: Default::default(),
-        history: Vec::new(),
-        rollout: Rollout::new(1, RolloutState::Failed, now),
+        meta: Meta::default(),
+        history: vec![revision],
+        rollout,
         replaced_policies: Default::default(),
         next_ticket: None,
         previous: None,
-    };
+    }
+}
+
+#[test]
+fn a_failed_deploy_of_a_revision_that_has_run_before_is_left_to_its_services() {
+    let now = SystemTime::UNIX_EPOCH;
 
     for (state, is_listed) in [(RolloutState::Failed, true), (RolloutState::Deployed, false)] {
-        stack.history = vec![RevisionStatus {
-            number: 2,
-            state,
-            description: "deploy".into(),
-            created_at: now,
-            checkpoint: None,
-            author: String::new(),
-            is_edit: false,
-        }];
+        let stack = stack_with(Rollout::new(1, RolloutState::Failed, now), state);
         assert_eq!(stacks::judge_rollout(&Tables::default(), &stack, now).is_some(), is_listed);
     }
 }

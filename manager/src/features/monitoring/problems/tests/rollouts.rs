@@ -23,24 +23,8 @@ async fn stack_on(store: &Store, nodes: [u8; 2], state: RolloutState) -> Stack {
         replicas: None,
         failure: None,
     };
-    let status = RevisionStatus {
-        number: 1,
-        state,
-        description: "deploy".into(),
-        created_at: now,
-        checkpoint: None,
-        author: String::new(),
-        is_edit: false,
-    };
-    let stack = Stack {
-        id: "shop".into(),
-        meta: Meta::default(),
-        history: vec![status],
-        rollout: Rollout { steps: [(web.name().into(), step)].into(), ..Rollout::new(1, state, now) },
-        replaced_policies: Default::default(),
-        next_ticket: None,
-        previous: None,
-    };
+    let rollout = Rollout { steps: [(web.name().into(), step)].into(), ..Rollout::new(1, state, now) };
+    let stack = stack_with(rollout, state);
 
     let member = StackService {
         spec: ServiceSpec::clone(&web.spec),
