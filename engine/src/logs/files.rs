@@ -141,7 +141,7 @@ impl OpenFile {
         Ok(Some(Self { file, is_compressed, inode, original, skipped: 0, decoder: None }))
     }
 
-    /// Both share their position.
+    /// The clone shares its position with the original.
     pub(super) fn try_clone(&self) -> io::Result<Self> {
         Ok(Self { file: self.file.try_clone()?, decoder: None, ..*self })
     }

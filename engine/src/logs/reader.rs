@@ -111,7 +111,7 @@ impl Reader {
         Ok(self.is_open)
     }
 
-    /// The tail of a search is its last matches. This keeps those of `files` that contain them, the newest first.
+    /// Keeps only the files that contain the last `wanted` matches. `files` starts with the newest.
     fn seek_matches(&mut self, files: &mut Vec<OpenFile>, wanted: u64) -> io::Result<()> {
         let mut found = 0;
         let mut kept = 0;

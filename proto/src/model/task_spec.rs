@@ -149,7 +149,7 @@ pub enum NetworkMode {
     /// One of its own, with the networks of the spec.
     #[default]
     Attached,
-    /// That of its node.
+    /// The node's namespace.
     Host,
     /// One of its own, with only the loopback interface.
     None,

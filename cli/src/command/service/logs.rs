@@ -14,7 +14,7 @@ use self::printer::{LineFormat, Printer};
 pub(crate) use self::subscription::{LogRange, Print};
 use crate::client::{Client, resolve};
 
-/// Each printed line has so much of its task's id.
+/// The length of the task id in each printed line.
 const SHORT_ID_DIGITS: usize = 12;
 
 #[derive(Debug, Args)]

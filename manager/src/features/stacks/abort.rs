@@ -1,4 +1,4 @@
-//! Cuts a rollout short, at its time limit or for a forced command. Only these two stop a migration.
+//! Cuts a rollout short, at its time limit or for a forced command.
 
 use proto::model::{Condition, Failure, JobState, Service, Stack, StepState, TaskState};
 use raft_store::{Tables, Transaction};

@@ -76,7 +76,7 @@ pub(super) fn access_warning(old: &Index, new: &Index, access: Access, path: &st
     let example = Path::new(path).join(old.differs_only_in_access(new, access)?);
     Some(format!(
         "{path} differs from the deployed checkout only in owners or modes, first at {}, so its tasks restart with \
-         those of this one: to avoid that, always deploy as the same user and with the same umask",
+         this checkout's permissions: to avoid that, always deploy as the same user and with the same umask",
         example.display()
     ))
 }
