@@ -2,6 +2,7 @@
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use zeroize::Zeroizing;
 
@@ -10,8 +11,16 @@ const MAX_KIB: usize = 64;
 const MIN_SECRET_BYTES: usize = 4;
 /// lego's other variables would override the order, run hooks, or log requests with their credentials.
 const DNS_SETTINGS: [&str; 2] = ["LEGO_DISABLE_CNAME_SUPPORT", "LEGO_EXPERIMENTAL_DNS_TCP_ONLY"];
+/// Only lego 5 reads this variable, so it becomes an argument.
+pub(crate) const PROPAGATION_WAIT: &str = "LEGO_DNS_PROPAGATION_WAIT";
+/// The wait must fit into the time limit of an order.
+const MAX_WAIT_SECONDS: u64 = 3600;
 
-pub struct Credentials(BTreeMap<String, Zeroizing<String>>);
+pub struct Credentials {
+    variables: BTreeMap<String, Zeroizing<String>>,
+    /// A pause that replaces the queries to the domain's name servers, which some networks block.
+    pub(crate) propagation_wait: Option<Duration>,
+}
 
 /// No message repeats a value.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
@@ -24,6 +33,8 @@ pub enum InvalidCredentials {
     OpenQuote(usize),
     #[error("{0} is not a setting of a DNS provider: remove it")]
     Reserved(String),
+    #[error("{PROPAGATION_WAIT} must be a time from 1s to 60m, such as 90s or 5m")]
+    Wait,
 }
 
 impl Credentials {
@@ -48,11 +59,15 @@ impl Credentials {
             let value = read_value(start, lines.by_ref().map(|(line, _)| line));
             variables.insert(name.to_owned(), value.ok_or(InvalidCredentials::OpenQuote(number))?);
         }
-        Ok(Self(variables))
+
+        let wait = variables.remove(PROPAGATION_WAIT);
+        let propagation_wait =
+            wait.map(|text| read_wait(&text).ok_or(InvalidCredentials::Wait)).transpose()?;
+        Ok(Self { variables, propagation_wait })
     }
 
     pub(crate) fn variables(&self) -> impl Iterator<Item = (&str, &str)> {
-        self.0.iter().map(|(name, value)| (name.as_str(), value.as_str()))
+        self.variables.iter().map(|(name, value)| (name.as_str(), value.as_str()))
     }
 
     /// Replaces each value in `text` with its variable's name.
@@ -75,7 +90,16 @@ fn split_assignment(line: &str) -> Option<(&str, &str)> {
 }
 
 fn is_reserved(name: &str) -> bool {
-    name == "PATH" || name.starts_with("LD_") || (name.starts_with("LEGO_") && !DNS_SETTINGS.contains(&name))
+    let is_dns_setting = DNS_SETTINGS.contains(&name) || name == PROPAGATION_WAIT;
+    name == "PATH" || name.starts_with("LD_") || (name.starts_with("LEGO_") && !is_dns_setting)
+}
+
+fn read_wait(text: &str) -> Option<Duration> {
+    let seconds = match text.strip_suffix('m') {
+        Some(minutes) => minutes.parse::<u64>().ok()?.checked_mul(60)?,
+        None => text.strip_suffix('s')?.parse().ok()?,
+    };
+    (1..=MAX_WAIT_SECONDS).contains(&seconds).then(|| Duration::from_secs(seconds))
 }
 
 /// A value in quotes may span lines, as a key in JSON or PEM does.
@@ -104,11 +128,11 @@ fn read_value<'a>(start: &'a str, mut more: impl Iterator<Item = &'a str>) -> Op
 
 #[cfg(test)]
 mod tests {
-    use super::InvalidCredentials::{Malformed, OpenQuote, Reserved};
+    use super::InvalidCredentials::{Malformed, OpenQuote, Reserved, Wait};
     use super::*;
 
     fn value(file: &[u8]) -> String {
-        Credentials::parse(file).unwrap().0["DNS_KEY"].to_string()
+        Credentials::parse(file).unwrap().variables["DNS_KEY"].to_string()
     }
 
     #[test]
@@ -141,6 +165,8 @@ mod tests {
             ("A=1\nB='hunter2\n", OpenQuote(2)),
             ("LEGO_SERVER=x", Reserved("LEGO_SERVER".into())),
             ("LD_PRELOAD=x", Reserved("LD_PRELOAD".into())),
+            ("LEGO_DNS_PROPAGATION_WAIT=90", Wait),
+            ("LEGO_DNS_PROPAGATION_WAIT=61m", Wait),
         ] {
             assert_eq!(Credentials::parse(text.as_bytes()).err(), Some(error));
         }

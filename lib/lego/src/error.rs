@@ -3,6 +3,8 @@
 use std::io;
 use std::time::Duration;
 
+use crate::credentials::PROPAGATION_WAIT;
+
 const UPSTREAM: &str = "https://go-acme.github.io/lego";
 
 #[derive(Debug, thiserror::Error)]
@@ -14,6 +16,8 @@ pub enum Error {
          because distributions leave providers out ({UPSTREAM})"
     )]
     UnknownProvider(String),
+    #[error("{PROPAGATION_WAIT} needs lego 4.19 or later: install it on every manager ({UPSTREAM})")]
+    CannotWait,
     #[error("lego says: {0}")]
     Failed(String),
     #[error("lego has not finished within {} minutes", .0.as_secs() / 60)]

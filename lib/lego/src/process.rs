@@ -38,7 +38,7 @@ pub async fn obtain(order: &Order<'_>) -> Result<String, Error> {
     let workspace = Workspace::create(order, version)?;
 
     let mut lego = command();
-    lego.args(order.arguments(version))
+    lego.args(order.arguments(version)?)
         .current_dir(workspace.path())
         .envs(order.credentials.variables())
         .stdin(key_file(order.account_key_der)?);

@@ -27,14 +27,14 @@ impl Workspace {
         let authority = order.directory.split(['/', '?']).nth(2).unwrap_or_default();
         let account = folder.path().join("accounts").join(authority.replace(':', "_")).join(ACCOUNT);
         let keys = match version {
-            Version::V4 => account.join("keys"),
+            Version::V4 { .. } => account.join("keys"),
             Version::V5 => account.clone(),
         };
         fs::create_dir_all(&keys)?;
         symlink("/proc/self/fd/0", keys.join(format!("{ACCOUNT}.key")))?;
 
         let registration = match version {
-            Version::V4 => json!({ "uri": order.account_url, "body": { "status": "valid" } }),
+            Version::V4 { .. } => json!({ "uri": order.account_url, "body": { "status": "valid" } }),
             Version::V5 => json!({ "accountURL": order.account_url, "status": "valid" }),
         };
         let description = json!({ "email": ACCOUNT, "registration": registration });

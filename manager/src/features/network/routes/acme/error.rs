@@ -24,6 +24,9 @@ pub(in crate::features::network::routes) enum Error {
     RateLimited { detail: String, retry_after: Duration },
     #[error("the CA has not finished the order yet")]
     Unfinished,
+    /// The CA has failed to validate the name, but keeps the order open.
+    #[error("the CA cannot validate the name yet: {}", summary(.0))]
+    NotValidated(#[source] Box<Problem>),
     #[error("the CA says: {}", summary(.0))]
     Problem(#[source] Box<Problem>),
     #[error("the CA's answer is not valid ACME: {0}")]
@@ -82,10 +85,14 @@ impl Error {
     pub fn kind(&self) -> FailureKind {
         match self {
             Self::RateLimited { retry_after, .. } => FailureKind::RateLimit { retry_after: *retry_after },
-            Self::Unreachable(_) | Self::ServerFailed { .. } | Self::Unfinished | Self::Store(_) => {
-                FailureKind::Outage
-            }
-            Self::Lego(lego::Error::NotInstalled | lego::Error::UnknownProvider(_)) => FailureKind::Outage,
+            Self::Unreachable(_)
+            | Self::ServerFailed { .. }
+            | Self::Unfinished
+            | Self::NotValidated(_)
+            | Self::Store(_) => FailureKind::Outage,
+            Self::Lego(
+                lego::Error::NotInstalled | lego::Error::UnknownProvider(_) | lego::Error::CannotWait,
+            ) => FailureKind::Outage,
             // A CA may refuse any nonce, and expects the request again (RFC 8555, section 6.5).
             Self::Problem(_) if self.is_problem("badNonce") => FailureKind::Outage,
             Self::Problem(_)
