@@ -43,8 +43,8 @@ impl Http01 {
         let mut order = self.ensure_order(account, stored, progress).await?;
 
         if order.state().status == OrderStatus::Pending {
-            self.answer_challenge(&mut order, stored, progress).await?;
-            order.poll_ready(&POLLING).await?;
+            let answered = self.answer_challenge(&mut order, stored, progress).await;
+            await_validation(&mut order, answered).await?;
         }
         if order.state().status == OrderStatus::Invalid {
             return Err(rejection(&mut order).await);
@@ -125,6 +125,22 @@ async fn place(
     Ok(account.new_order(&NewOrder::new(names)).await?)
 }
 
+/// A CA may leave a challenge open after a failure, and give the reason only there (RFC 8555, section 8.2).
+async fn await_validation(order: &mut Order, answered: Result<(), Error>) -> Result<(), Error> {
+    let result = match answered {
+        Ok(()) => order.poll_ready(&POLLING).await.map(drop).map_err(Error::from),
+        Err(error) => Err(error),
+    };
+
+    // step-ca validates before it responds, so a firewall that drops its packets makes our own request time out.
+    if let Err(Error::Unfinished | Error::Unreachable(_)) = result
+        && let Ok(Some(problem)) = challenge_problem(order).await
+    {
+        return Err(Error::NotValidated(Box::new(problem)));
+    }
+    result
+}
+
 /// CAs give the reason for a rejection in the challenge, not in the order.
 async fn rejection(order: &mut Order) -> Error {
     match challenge_problem(order).await {
@@ -139,4 +155,68 @@ async fn challenge_problem(order: &mut Order) -> Result<Option<Problem>, Error> 
     let Some(mut authorization) = authorizations.next().await.transpose()? else { return Ok(None) };
     let state = authorization.refresh().await?;
     Ok(state.challenges.iter().find_map(|challenge| challenge.error.clone()))
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::future::BoxFuture;
+    use http::{Request, Response};
+    use http_body_util::Full;
+    use instant_acme::{BodyWrapper, BytesResponse, HttpClient, Key};
+    use prost::bytes::Bytes;
+    use serde_json::{Value, json};
+
+    use super::*;
+    use crate::features::network::routes::retry::FailureKind;
+
+    /// A CA whose order stays pending, and that asks for more patience than an attempt has.
+    struct StalledCa {
+        challenge_error: Value,
+    }
+
+    impl HttpClient for StalledCa {
+        fn request(
+            &self,
+            request: Request<BodyWrapper<Bytes>>,
+        ) -> BoxFuture<'static, Result<BytesResponse, instant_acme::Error>> {
+            let url = |path| format!("https://ca.test/{path}");
+            let body = match request.uri().path() {
+                "/order" => {
+                    json!({ "status": "pending", "authorizations": [url("authz")], "finalize": url("") })
+                }
+                "/authz" => json!({
+                    "identifier": { "type": "dns", "value": "shop.test" },
+                    "status": "pending",
+                    "challenges": [
+                        { "type": "http-01", "url": url(""), "status": "pending", "error": self.challenge_error },
+                    ],
+                }),
+                _ => json!({ "newNonce": url(""), "newAccount": url(""), "newOrder": url("") }),
+            };
+
+            let response = Response::builder().header("replay-nonce", "1").header("retry-after", "3600");
+            let response = response.body(Full::new(Bytes::from(body.to_string()))).unwrap();
+            Box::pin(async { Ok(response.into()) })
+        }
+    }
+
+    async fn failure(challenge_error: Value, answered: Result<(), Error>) -> Error {
+        let builder = Account::builder_with_http(Box::new(StalledCa { challenge_error }));
+        let (_, key) = Key::generate_pkcs8().unwrap();
+        let account = builder.from_parts("account".into(), key, "https://ca.test/".into()).await.unwrap();
+
+        let mut order = account.order("https://ca.test/order".into()).await.unwrap();
+        await_validation(&mut order, answered).await.unwrap_err()
+    }
+
+    #[tokio::test]
+    async fn a_challenge_that_stays_pending_gives_its_reason() {
+        for answered in [Ok(()), Err(Error::unreachable("timed out"))] {
+            let error = failure(json!({ "detail": "port 80 is closed" }), answered).await;
+            assert_eq!(error.to_string(), "the CA cannot validate the name yet: port 80 is closed");
+            assert_eq!(error.kind(), FailureKind::Outage);
+        }
+
+        assert!(matches!(failure(Value::Null, Ok(())).await, Error::Unfinished));
+    }
 }
