@@ -159,8 +159,14 @@ groups:
           summary: The swarm cannot get a certificate for {{ $labels.host }}
           description: Run "swarmctl route ls" to see why.
 
+      # Some certificates last only a day. A renewal is due while at least a quarter of the lifetime is left.
       - alert: SwarmRouteCertificateExpiresSoon
-        expr: (max by (job, host) (swarm_route_certificate_expiry_timestamp_seconds) - time()) / 86400 < 7 > 0
+        expr: >-
+          (max by (job, host) (swarm_route_certificate_expiry_timestamp_seconds) - time()) / 86400 < 7 > 0
+          unless max by (job, host) (
+            (swarm_route_certificate_expiry_timestamp_seconds - time())
+            / (swarm_route_certificate_expiry_timestamp_seconds - swarm_route_certificate_start_timestamp_seconds)
+          ) > 0.2
         for: 1h
         labels:
           severity: warning

@@ -5,6 +5,7 @@
 
 mod acme;
 mod availability;
+mod cors;
 mod logins;
 mod own_certificates;
 mod secrets;
@@ -127,6 +128,7 @@ fn a_stack_brings_its_own_certificate(lab: &Lab) {
 
     metrics(h1).prints("swarm_route_responses_total{");
     metrics(h1).prints(r#"swarm_route_certificate_failing{host="*.shop.test"} 0"#);
+    metrics(h1).prints(r#"swarm_route_certificate_start_timestamp_seconds{host="*.shop.test"} 1"#);
     h1.sh("curl -s --noproxy '*' 127.0.0.1:9323/metrics | promtool check metrics").ok();
     h1.sh("swarmctl stack rm shop").ok();
 }

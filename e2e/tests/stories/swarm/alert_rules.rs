@@ -3,6 +3,7 @@
 use serde_json::json;
 
 const RULES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../dist/monitoring/alerts.yml");
+const START: &str = r#"swarm_route_certificate_start_timestamp_seconds{host="a"}"#;
 const EXPIRY: &str = r#"swarm_route_certificate_expiry_timestamp_seconds{host="a"}"#;
 
 /// `series` have a value each minute, and exactly `alerts` must fire after three hours.
@@ -29,6 +30,13 @@ fn the_certificate_of_a_route_raises_alerts_before_and_after_its_end() {
     assert_firing(&[(EXPIRY, "9000000+0x180")], &[]);
     assert_firing(&[(EXPIRY, "86400+0x180")], &["SwarmRouteCertificateExpiresSoon"]);
     assert_firing(&[(EXPIRY, "3600+0x180")], &["SwarmRouteCertificateExpired"]);
+}
+
+#[test]
+fn a_certificate_for_one_day_raises_an_alert_only_if_its_renewal_is_overdue() {
+    // These have eight and three hours left.
+    assert_firing(&[(START, "-46800+0x180"), (EXPIRY, "39600+0x180")], &[]);
+    assert_firing(&[(START, "-64800+0x180"), (EXPIRY, "21600+0x180")], &["SwarmRouteCertificateExpiresSoon"]);
 }
 
 #[test]

@@ -139,6 +139,11 @@ fn multicast(scrape: &Scrape, view: &Tables) {
 }
 
 fn routes(scrape: &Scrape, view: &Tables) {
+    let start = scrape.gauge(
+        "swarm_route_certificate_start_timestamp_seconds",
+        "The start of a host name's certificate.",
+        ["host"],
+    );
     let expiry = scrape.gauge(
         "swarm_route_certificate_expiry_timestamp_seconds",
         "The end of a host name's certificate.",
@@ -153,6 +158,7 @@ fn routes(scrape: &Scrape, view: &Tables) {
         let labels = [certificate.id.as_str()];
         failing.add(labels, certificate.failure.is_some().into());
         if let Some(issued) = &certificate.issued {
+            start.add(labels, metrics::timestamp(issued.not_before));
             expiry.add(labels, metrics::timestamp(issued.not_after));
         }
     }
