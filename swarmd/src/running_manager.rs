@@ -209,8 +209,7 @@ pub async fn ask_to_join(dialer: &Dialer, own: SocketAddr, managers: &[String]) 
             Err(error) => error,
         };
         // A refusal says more than the failure to reach the next manager.
-        let was_refused = matches!(outcome, Err(Error::Join { refused: true, removal: None, .. }));
-        if !was_refused || matches!(error, Error::Join { refused: true, .. }) {
+        if error.is_refusal() || !outcome.as_ref().is_err_and(Error::is_refusal) {
             outcome = Err(error);
         }
     }

@@ -69,6 +69,10 @@ async fn a_session_makes_the_node_ready_and_lists_the_managers() {
     let cluster_port = swarm.store.view().cluster().unwrap().vxlan_port;
     assert_eq!(joined.first.node.as_ref().unwrap().vxlan_udp_port, u32::from(cluster_port));
 
+    // Without it, a manager that has joined takes its demotion for an earlier one.
+    let meta = joined.first.node.as_ref().unwrap().meta.unwrap();
+    assert!(meta.version.unwrap().index >= registered.meta.version);
+
     // When another manager joins, every node gets the new list.
     group.add(node_id(3), "192.0.2.3:2377".into()).await.unwrap();
     let next = soon("news of the manager", joined.messages.message()).await.unwrap().unwrap();

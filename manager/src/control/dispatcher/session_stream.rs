@@ -53,8 +53,9 @@ pub fn messages(
                 }
             };
             drop(view);
-            if last.as_ref() != Some(&message) {
-                last = Some(message.clone());
+            let content = Some(without_metadata(message.clone()));
+            if last != content {
+                last = content;
                 yield Ok(message);
             }
             tokio::select! {
@@ -73,8 +74,6 @@ fn message(tables: &Tables, session: &Session, node: &Node, managers: &Managers)
     let held = tables.swarm_images().by_holder(&node.id);
     let held = held.map(|it| (format!("{}@{}", it.repository, it.id), it.holders[&node.id] == Holder::Has));
     let (held_images, mut node) = (held.collect(), wire::Node::from(node));
-    // The metadata changes with every write to the node, also with those that change nothing for it.
-    node.meta = None;
     // The port is a setting of the cluster. Workers look for it in the node.
     node.vxlan_udp_port = tables.cluster().map_or(0, |cluster| cluster.vxlan_port.into());
     SessionMessage {
@@ -87,6 +86,13 @@ fn message(tables: &Tables, session: &Session, node: &Node, managers: &Managers)
         leases: assignments(tables, session.node()),
         root_ca: tables.cluster().map(|cluster| cluster.root_ca.cert.clone()).unwrap_or_default(),
     }
+}
+
+/// The metadata changes with every write to the node, so it alone causes no message. But a manager needs the version,
+/// to tell its demotion from an earlier one.
+fn without_metadata(mut message: SessionMessage) -> SessionMessage {
+    message.node.iter_mut().for_each(|node| node.meta = None);
+    message
 }
 
 /// Notes that the content of a session's message may have changed. The message itself is made from the store each time.
