@@ -34,6 +34,11 @@ pub fn name(node: &str, name: &Name) -> TraceStep {
             format!("the task's name server (127.0.0.11 on {node}) does not reply"),
             format!("see the log of swarmd on {node}; {AUDIT_REMEDY}"),
         );
+    } else if found.is_empty() && resolved.known && !name.expected.is_empty() {
+        // The later steps find out why.
+        return step.unknown(format!(
+            "{node} has no address for {query}: the task is not ready, or does not answer it"
+        ));
     } else if found.is_empty() {
         let code = &resolved.code;
         let remedy = match name.kind {

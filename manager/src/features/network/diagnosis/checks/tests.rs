@@ -456,7 +456,7 @@ fn a_name_must_resolve_to_the_expected_address() {
         let answer = Ok(Resolved {
             code: code.into(),
             addresses: addresses.iter().map(|text| (*text).to_owned()).collect(),
-            known: !addresses.is_empty(),
+            known: code == "NOERROR",
             forwarded_to: vec!["192.0.2.53".into()],
         });
         let expected = vec![IpAddr::from([10, 0, 9, 2])];
@@ -464,6 +464,8 @@ fn a_name_must_resolve_to_the_expected_address() {
     };
     assert_eq!(fault("NOERROR", &["10.0.9.2"]), "");
     assert_eq!(fault("NOERROR", &["10.0.9.3"]), "web resolves to 10.0.9.3 instead of 10.0.9.2");
+    // A node leaves out a task that it cannot reach, and the cause lies on the path.
+    assert_eq!(fault("NOERROR", &[]), "");
     assert_eq!(fault("", &[]), "the task's name server (127.0.0.11 on h1) does not reply");
     assert_eq!(
         fault("NXDOMAIN", &[]),
