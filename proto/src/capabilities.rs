@@ -72,6 +72,7 @@ capabilities! {
     NetworkModes = "network-modes", "the networks host and none";
     Volumes = "volumes", "volumes";
     VolumePlacements = "volume-placements", "placements of volumes";
+    PluginReports = "plugin-reports", "reports of volume plugins";
     BindOptions = "bind-options", "these options of bind mounts";
     FilesOnlyBinds = "files-only-binds", "host paths in verifications";
     LogDrivers = "log-drivers", "this log driver";
@@ -106,6 +107,8 @@ capabilities! {
     Policy = "policy", "network policy";
     RuleMessages = "rule-messages", "routes and rules as messages";
     RouteOptions = "route-options", "these options of routes";
+    RouteCors = "route-cors", "cors, trust-header and auth-keep-method of routes";
+    RouteLimits = "route-limits", "an admin's protections of routes";
     StoppedServices = "stopped-services", "stopped services";
     OneOffTasks = "one-off-tasks", "one-off tasks";
     Handover = "handover", "preparing a task while its predecessor holds its ports and volumes";
@@ -184,7 +187,7 @@ impl Capabilities {
     /// A Docker engine, 20.10 or later. Its overlay networks depend on gossip, in which swarmd takes no part.
     pub const DOCKER: Self = {
         use Capability::*;
-        Self::of(&[Data, PublishedPorts, Volumes, LogDrivers, LogOptions, OpenStdin])
+        Self::of(&[Data, PublishedPorts, Volumes, PluginReports, LogDrivers, LogOptions, OpenStdin])
     };
 
     const fn of(mut capabilities: &[Capability]) -> Self {

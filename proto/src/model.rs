@@ -130,8 +130,8 @@ pub use port::{
 pub use recovery::{Recovery, ReplacedNode};
 pub use registry::Registry;
 pub use route::{
-    AuthUrl, ForwardAuth, HTTP_PORT, HTTPS_PORT, HeaderEdit, Hsts, Maintenance, ProxyProtocol, RateLimit,
-    Redirect, Route, RouteAccess, RouteFileRole, RouteOption, TaskRoots, TaskTls, Tls,
+    AuthUrl, Cors, ForwardAuth, HTTP_PORT, HTTPS_PORT, HeaderEdit, Hsts, Maintenance, ProxyProtocol,
+    RateLimit, Redirect, Route, RouteAccess, RouteFileRole, RouteOption, TaskRoots, TaskTls, Tls,
 };
 pub use sandbox::{SandboxId, Verify};
 pub use secret::Sensitive;

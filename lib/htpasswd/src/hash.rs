@@ -43,6 +43,16 @@ pub enum HashError {
 }
 
 impl Hash {
+    /// The bytes that tell this hash from any other. They are as secret as the hash.
+    pub fn checksum(&self) -> &[u8] {
+        match &self.0 {
+            Scheme::Bcrypt(text) | Scheme::ShaCrypt(text) | Scheme::Md5Crypt { checksum: text, .. } => {
+                text.as_bytes()
+            }
+            Scheme::Sha1 { checksum, .. } => checksum,
+        }
+    }
+
     /// Blocks the thread, for up to a few seconds.
     pub fn verify(&self, password: &[u8]) -> bool {
         if password.len() > MAX_PASSWORD_BYTES {

@@ -146,7 +146,7 @@ async fn next_acme(
 
 fn check_proxy_change(tx: &Transaction, current: &ProxyConfig, next: &ProxyConfig) -> Result<(), Error> {
     if next != current && *next != ProxyConfig::default() {
-        capabilities::check_proxies(tx)?;
+        capabilities::check_proxies(tx, Capability::RouteOptions)?;
     }
 
     match &next.default_certificate {

@@ -224,7 +224,8 @@ impl<'a> Check<'a> {
                 self.before.data_objects().by_name(version.spec.kind, version.name()).map(|last| &last.spec)
             }
         };
-        self.member(earlier.map(|spec| &spec.annotations), &version.spec.annotations)
+        self.member(earlier.map(|spec| &spec.annotations), &version.spec.annotations)?;
+        policy_limits::logins::check(self.before, self.after, self.grant, version)
     }
 
     fn node(&self, before: Option<&Object>, node: &Node) -> Result<(), String> {

@@ -32,14 +32,13 @@ pub(crate) fn check_service(
     let stored = current.map(needs::to_store_service).unwrap_or_default();
     let mut new = needs::to_store_service(spec).iter().filter(|capability| !stored.has(*capability));
     new.try_for_each(|capability| match capability {
-        Capability::RouteOptions => check_proxies(tables),
+        Capability::RouteOptions | Capability::RouteCors => check_proxies(tables, capability),
         _ => check(tables, capability),
     })
 }
 
 /// Refuses newer options of routes while a running entry node would close such a route.
-pub(crate) fn check_proxies(tables: &Tables) -> Result<(), Error> {
-    let needed = Capability::RouteOptions;
+pub(crate) fn check_proxies(tables: &Tables, needed: Capability) -> Result<(), Error> {
     check(tables, needed)?;
 
     let mut entry_nodes = tables.nodes().iter().filter(|node| {

@@ -6,6 +6,7 @@ mod credentials;
 mod images;
 mod operations;
 mod policy_limits;
+mod route_limits;
 mod routes;
 mod sign_in;
 mod split_routes;

@@ -39,6 +39,8 @@ impl TryFrom<wire::PolicyLimit> for PolicyLimit {
             meta: meta_in(limit.meta)?,
             inbound: Policy::try_from(limit.inbound).within("inbound")?,
             egress: Policy::try_from(limit.egress).within("egress")?,
+            routes: super::route::routes_in(limit.routes, Vec::new())?,
+            revoked_logins: limit.revoked_logins,
         })
     }
 }
@@ -50,6 +52,8 @@ impl From<&PolicyLimit> for wire::PolicyLimit {
             meta: meta_out(&limit.meta),
             inbound: (&limit.inbound).into(),
             egress: (&limit.egress).into(),
+            routes: limit.routes.iter().map(Into::into).collect(),
+            revoked_logins: limit.revoked_logins.clone(),
         }
     }
 }

@@ -5,7 +5,7 @@ use std::fmt;
 use std::net::SocketAddr;
 use std::time::SystemTime;
 
-use super::{DashboardId, Meta, Policy, PolicyLimitId, Sensitive, TokenId};
+use super::{DashboardId, Meta, Policy, PolicyLimitId, Route, Sensitive, TokenId};
 
 /// Each role includes those before it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -79,7 +79,7 @@ impl fmt::Display for Grant {
     }
 }
 
-/// The network policy that an admin has given a service or a network, which a stack's token cannot loosen.
+/// The protections that an admin has given a service, a network or a list of users. A stack's token cannot loosen them.
 ///
 /// It is stored by name and apart from that object, so that removing the object does not lift it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -89,6 +89,31 @@ pub struct PolicyLimit {
     /// For a network: the policy of a service that has none of its own.
     pub inbound: Policy,
     pub egress: Policy,
+    /// The routes that an admin has closed, and the exceptions that an admin has made.
+    pub routes: Vec<Route>,
+    /// For a secret of `basic-auth`: digests of the removed users and of the replaced hashes, the newest last.
+    pub revoked_logins: Vec<String>,
+}
+
+impl PolicyLimit {
+    pub fn unlimited(id: PolicyLimitId) -> Self {
+        Self {
+            id,
+            meta: Meta::default(),
+            inbound: Policy::default(),
+            egress: Policy::default(),
+            routes: Vec::new(),
+            revoked_logins: Vec::new(),
+        }
+    }
+
+    pub const fn limits_policy(&self) -> bool {
+        self.inbound.is_set() || self.egress.is_set()
+    }
+
+    pub const fn limits_routes(&self) -> bool {
+        !self.routes.is_empty() || !self.revoked_logins.is_empty()
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -5,6 +5,7 @@
 mod access;
 mod answers;
 mod check;
+mod cors;
 mod location;
 mod options;
 #[cfg(test)]
@@ -18,6 +19,7 @@ use ipnet::IpNet;
 
 pub use self::access::{AuthUrl, ForwardAuth, RateLimit, RouteAccess};
 pub use self::answers::{HeaderEdit, Hsts, Maintenance, Redirect};
+pub use self::cors::Cors;
 pub use self::options::RouteOption;
 pub use self::transport::{ProxyProtocol, TaskRoots, TaskTls, Tls};
 use super::{DataKind, HostName};
@@ -46,9 +48,12 @@ pub struct Route {
     pub timeout: Duration,
     /// The longest pause within a response.
     pub idle_timeout: Duration,
-    /// The load balancers whose forwarding headers are kept.
+    /// The load balancers whose `X-Forwarded-For` and `X-Forwarded-Proto` count.
     pub trusted: Vec<IpNet>,
+    /// Their other forwarding headers that reach the tasks. A final `*` matches any rest.
+    pub trusted_headers: Vec<String>,
     pub access: RouteAccess,
+    pub cors: Option<Cors>,
     pub redirect: Option<Redirect>,
     pub request_headers: Vec<HeaderEdit>,
     pub response_headers: Vec<HeaderEdit>,
@@ -93,7 +98,9 @@ impl Route {
             timeout: Self::DEFAULT_TIMEOUT,
             idle_timeout: Self::DEFAULT_IDLE_TIMEOUT,
             trusted: Vec::new(),
+            trusted_headers: Vec::new(),
             access: RouteAccess::default(),
+            cors: None,
             redirect: None,
             request_headers: Vec::new(),
             response_headers: Vec::new(),
@@ -149,6 +156,14 @@ impl Route {
     /// Returns whether the route's path is a prefix of `path`, in whole segments.
     pub fn matches_path(&self, path: &str) -> bool {
         path.strip_prefix(&self.path).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+    }
+
+    /// The one of `routes` that gets the requests for this route's location.
+    pub fn served_by<'a>(&self, routes: &'a [Self]) -> Option<&'a Self> {
+        HostName::candidates(self.host.as_str()).find_map(|host| {
+            let matching = routes.iter().filter(|route| route.host == host && route.matches_path(&self.path));
+            matching.max_by_key(|route| route.path.len())
+        })
     }
 
     /// The name of the swarm's service that `forward-auth` asks.

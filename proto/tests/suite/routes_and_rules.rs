@@ -6,7 +6,7 @@ use proto::route::Routing;
 use proto::wire::rule_spec::{Peer, Ports};
 use proto::wire::{self, RouteSpec, RuleSpec, route_spec};
 
-const ROUTES: [&str; 11] = [
+const ROUTES: [&str; 13] = [
     "a:1,basic-auth=secret:u,forward-auth=https://[::1]:9/v?x,auth-header=X-*,allow=10.0.0.0/8",
     "b:1,rate-limit=5/10m,burst=2,max-body=1025,weight=0",
     "c,redirect=https://d/e,redirect-status=302,hsts=0s,hsts-subdomains,hsts-preload",
@@ -18,6 +18,8 @@ const ROUTES: [&str; 11] = [
     "shop.example.com/a:80,tls=internal,h2c",
     "wiki:1,tls=none,log",
     "*.a.lan/v1:81,tls=secret:a,strip-prefix,timeout=5s,idle-timeout=9s,trust=10.0.0.0/8",
+    "g:1,trust=::1,trust-header=X-Forwarded-*,forward-auth=http://a/,auth-keep-method",
+    "h:1,cors=http://a:81,cors-methods=PUT,cors-headers=A,cors-expose=B,cors-credentials,cors-max-age=0s",
 ];
 const RULES: [&str; 6] = ["none", "any:53/udp", "service=any", "api:1-9", "stack=Shop", "[fd00::/64]:443"];
 

@@ -146,6 +146,7 @@ fn record_policy(tx: &mut Transaction, change: &Change) {
             let (old, new) = versions(change, Object::as_network);
             policy_limits::record_network(tx, old.map(|it| &it.spec), new.map(|it| &it.spec));
         }
+        Object::DataObject(version) => policy_limits::logins::record(tx, version),
         _ => {}
     }
 }

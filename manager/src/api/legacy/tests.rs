@@ -28,6 +28,12 @@ const NEWER_ROUTES: [&str; 9] = [
     "h.test:80,tls=default",
     "*:80,tls=none",
 ];
+/// Each route has something that 0.4 does not know.
+const NEWEST_ROUTES: [&str; 3] = [
+    "j.test:80,cors=https://a.test,cors-methods=PUT,cors-headers=A,cors-expose=B,cors-credentials,cors-max-age=1m",
+    "k.test:80,trust=192.0.2.1,trust-header=X-Forwarded-Host",
+    "l.test:80,forward-auth=http://login:80,auth-keep-method",
+];
 const BASIC_ROUTE: &str =
     "shop.test/api:80,tls=none,sticky,strip-prefix,h2c,log,timeout=5s,idle-timeout=5s,trust=192.0.2.1";
 
@@ -130,7 +136,8 @@ fn with_setting(label: &str) -> (Vec<Service>, u8) {
 #[test]
 fn each_release_reads_every_setting_and_updates_only_those_that_it_knows() {
     let swap = (vec![with_task(|task| task.swappiness = Some(10))], 2);
-    for (services, since) in OF_SERVICE.iter().copied().map(with_setting).chain([swap]) {
+    let newest_routes = (NEWEST_ROUTES.map(with_route).into(), 5);
+    for (services, since) in OF_SERVICE.iter().copied().map(with_setting).chain([swap, newest_routes]) {
         for (service, minor) in services.iter().flat_map(|service| (1..=4).map(move |minor| (service, minor)))
         {
             let shown = release(minor).service(service);
@@ -149,7 +156,8 @@ fn each_release_reads_every_setting_and_updates_only_those_that_it_knows() {
 
 #[test]
 fn the_routes_of_this_test_have_every_option() {
-    let routes = NEWER_ROUTES.into_iter().chain([BASIC_ROUTE]).map(|text| text.parse::<Route>().expect(text));
+    let texts = NEWER_ROUTES.into_iter().chain(NEWEST_ROUTES).chain([BASIC_ROUTE]);
+    let routes = texts.map(|text| text.parse::<Route>().expect(text));
     let used = Vec::from_iter(routes.flat_map(|route| route.options()).map(|option| option.name));
     assert_eq!(Route::OPTION_NAMES.iter().find(|name| !used.contains(name)), None);
 }

@@ -22,6 +22,8 @@ pub(crate) fn to_store_service(spec: &ServiceSpec) -> Capabilities {
         routes, inbound, timeout,
         // Only jobs have a schedule.
         schedule: _,
+        // No task notices if a manager drops it.
+        has_empty_limits: _,
         // Every release knows these.
         annotations: _, update: _, rollback: _, endpoint: _,
     } = spec;
@@ -36,6 +38,7 @@ pub(crate) fn to_store_service(spec: &ServiceSpec) -> Capabilities {
         (spec.scales_on(ScaleMetric::Requests), Capability::RouteTraffic),
         (!routes.is_empty(), Capability::Routes),
         (has_route_options(spec), Capability::RouteOptions),
+        (has_cors_options(spec), Capability::RouteCors),
         (inbound.is_set(), Capability::Policy),
         (!ports.is_empty(), Capability::PublishedPorts),
         (affinity::are_placed(spec), Capability::VolumePlacements),
@@ -124,6 +127,8 @@ pub(crate) fn to_manage(tables: &Tables) -> Capabilities {
         (tables.cluster().is_some_and(|cluster| cluster.spec.wireguard_underlay), Capability::Underlay),
         (uses_certificate_control(tables), Capability::CertificateControl),
         (keeps_route_options(tables), Capability::RouteOptions),
+        (recorded_specs(tables).any(has_cors_options), Capability::RouteCors),
+        (tables.policy_limits().iter().any(|limit| limit.limits_routes()), Capability::RouteLimits),
         (has_policy, Capability::TaskPolicy),
         (tables.networks().iter().any(|network| network.spec.has_policy()), Capability::Policy),
         (tables.networks().ingress().is_some(), Capability::PublishedPorts),
@@ -160,11 +165,18 @@ fn has_route_options(spec: &ServiceSpec) -> bool {
     spec.routes.iter().any(|route| !route.is_basic())
 }
 
+fn has_cors_options(spec: &ServiceSpec) -> bool {
+    spec.routes.iter().any(|route| route.needed_capability() == Capability::RouteCors)
+}
+
 /// Looks beyond the services: at the proxy's settings, and at the history of stacks.
 fn keeps_route_options(tables: &Tables) -> bool {
-    let mut recorded = tables.revisions().iter().flat_map(|revision| &revision.spec.services);
     tables.cluster().is_some_and(|cluster| cluster.spec.proxy != Default::default())
-        || recorded.any(|service| has_route_options(&service.spec))
+        || recorded_specs(tables).any(has_route_options)
+}
+
+fn recorded_specs(tables: &Tables) -> impl Iterator<Item = &ServiceSpec> {
+    tables.revisions().iter().flat_map(|revision| &revision.spec.services).map(|service| &service.spec)
 }
 
 fn uses_stack_rights(tables: &Tables) -> bool {

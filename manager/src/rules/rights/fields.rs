@@ -44,7 +44,7 @@ classes! {
         // `policy_limits` keeps what an admin has closed.
         inbound => Harmless;
         mode, update, rollback, endpoint, schedule, rebalance_on_join, at_most_one, prefer_local, dependencies,
-            autoscale, timeout => Harmless;
+            autoscale, timeout, has_empty_limits => Harmless;
     }
     Mount {
         kind, source, read_only, relabel, bind, volume
@@ -95,10 +95,10 @@ classes! {
         host, path, tls, weight => OtherStacks(foreign::routes::locations);
         maintenance, task_tls => OtherStacks(foreign::routes::data);
         access => Nested;
-        port, is_h2c, is_sticky, strips_prefix, is_logged, timeout, idle_timeout, trusted, proxy_protocol,
-            http_port => Harmless;
+        port, is_h2c, is_sticky, strips_prefix, is_logged, timeout, idle_timeout, trusted, trusted_headers,
+            proxy_protocol, http_port => Harmless;
         // The tasks could do the same.
-        redirect, request_headers, response_headers, hsts, compresses => Harmless;
+        cors, redirect, request_headers, response_headers, hsts, compresses => Harmless;
     }
     RouteAccess {
         // `foreign::routes::data` lists all secrets and configs of a route.

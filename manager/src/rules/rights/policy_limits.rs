@@ -1,20 +1,25 @@
 //! Keeps a stack's token from loosening the network policy that an admin has set.
 //!
 //! Each policy that a caller with rights over the whole swarm changes becomes the limit for the name of its
-//! service or network. A policy that the token has set itself has no limit.
+//! service or network. A policy that the token has set itself has no limit. `routes` and `logins` apply the same
+//! rule to the protections of a site.
 
+pub(crate) mod logins;
 pub(crate) mod replaced;
+mod routes;
 
 use std::sync::Arc;
 
+use proto::capabilities::Capability;
 use proto::model::{
-    AccessRole, Annotations, Grant, Meta, NetworkSpec, Policy, PolicyLimit, PolicyLimitId, PolicyRule,
+    AccessRole, Annotations, Grant, NetworkSpec, Policy, PolicyLimit, PolicyLimitId, PolicyRule, Route,
     Selector, ServiceSpec,
 };
 use raft_store::{Tables, Transaction};
 
 use super::foreign::find_network;
 use super::refusal::needs_role;
+use crate::rules::capabilities;
 
 /// The policy of an object that does not exist.
 static OPEN: Policy = Policy { rules: Vec::new(), is_audit: false };
@@ -22,10 +27,24 @@ static OPEN: Policy = Policy { rules: Vec::new(), is_audit: false };
 /// Records the change of a service. `None` stands for one that does not exist.
 pub(crate) fn record_service(tx: &mut Transaction, old: Option<&ServiceSpec>, new: Option<&ServiceSpec>) {
     let Some(spec) = new.or(old).filter(|spec| spec.annotations.stack().is_some()) else { return };
+    let keeps_routes = can_limit_routes(tx);
+
     record(tx, &spec.annotations, service_id(&spec.annotations.name), |limit| {
         follow(&mut limit.inbound, old.map(|it| &it.inbound), new.map(|it| &it.inbound));
         follow(&mut limit.egress, old.map(|it| &it.task.egress), new.map(|it| &it.task.egress));
+        if keeps_routes {
+            routes::follow(&mut limit.routes, routes_of(old), routes_of(new));
+        }
     });
+}
+
+fn routes_of(spec: Option<&ServiceSpec>) -> &[Route] {
+    spec.map_or(&[], |spec| &spec.routes)
+}
+
+/// An older manager would drop these parts of a limit.
+fn can_limit_routes(tables: &Tables) -> bool {
+    capabilities::obstacle(tables, Capability::RouteLimits).is_none()
 }
 
 pub(crate) fn record_network(tx: &mut Transaction, old: Option<&NetworkSpec>, new: Option<&NetworkSpec>) {
@@ -57,11 +76,10 @@ fn follow(limit: &mut Policy, old: Option<&Policy>, new: Option<&Policy>) {
 
 fn edit(tx: &mut Transaction, id: PolicyLimitId, change: impl FnOnce(&mut PolicyLimit)) {
     let stored = tx.policy_limits().get(&id).cloned();
-    let unlimited = || PolicyLimit { id, meta: Meta::default(), inbound: OPEN.clone(), egress: OPEN.clone() };
-    let mut limit = stored.as_deref().map_or_else(unlimited, Clone::clone);
+    let mut limit = stored.as_deref().map_or_else(|| PolicyLimit::unlimited(id), Clone::clone);
     change(&mut limit);
 
-    if !limit.inbound.is_set() && !limit.egress.is_set() {
+    if !limit.limits_policy() && !limit.limits_routes() {
         tx.remove(limit.id);
     } else if stored.is_none() {
         tx.create(limit);
@@ -100,6 +118,7 @@ pub(crate) fn check_service(
         }
     }
 
+    routes::check(tables, grant, routes_of(current), &spec.routes)?;
     if is_enforced(inbound) { Ok(()) } else { check_exceptions(tables, grant, current, spec) }
 }
 
@@ -124,6 +143,7 @@ pub(crate) fn confine_service(tables: &Tables, grant: &Grant, spec: &mut Service
     if !is_enforced(inbound) && check_exceptions(tables, grant, current, spec).is_err() {
         spec.inbound = current.map(|it| it.inbound.clone()).unwrap_or_default();
     }
+    routes::confine(tables, routes_of(current), &mut spec.routes);
     true
 }
 

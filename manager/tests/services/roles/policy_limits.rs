@@ -184,7 +184,7 @@ async fn change_web(swarm: &Swarm, client: &Client, rules: &str) -> Result<Servi
 }
 
 /// Rolls `shop_web` back, as the orchestrator does when its new tasks fail.
-async fn fail_update(swarm: &Swarm) {
+pub(super) async fn fail_update(swarm: &Swarm) {
     let Service { id, spec_version, .. } = stored(swarm, "shop_web");
     let cause = Cause { phrase: "due to a failure".into(), task: None };
     let action = Action::RollBack { service: id, spec_version, cause };
@@ -198,7 +198,7 @@ async fn fail_update(swarm: &Swarm) {
 }
 
 /// Applies the rollout of `shop`, and ends its steps as its tasks would.
-async fn end_steps(swarm: &Swarm, state: StepState) {
+pub(super) async fn end_steps(swarm: &Swarm, state: StepState) {
     roll_out(swarm).await;
     set_steps(swarm, state).await;
 }

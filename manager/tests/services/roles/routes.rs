@@ -51,7 +51,7 @@ async fn a_token_keeps_an_admins_auth_server_but_cannot_ask_it_for_another_path(
     let token = with_token(&swarm, Role::Operator, "shop").await;
     let web = create(&swarm.local(), &routed("shop:80,forward-auth=http://sso/verify")).await.unwrap();
 
-    let elsewhere = routed("shop:80,forward-auth=http://sso/users");
+    let elsewhere = routed("blog:80,forward-auth=http://sso/users");
     assert_refused(update(&token, &web, Some(elsewhere)).await, "external server sso");
     update(&token, &web, Some(routed("shop:81,forward-auth=http://sso/verify"))).await.unwrap();
     swarm.stop().await;

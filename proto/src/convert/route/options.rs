@@ -5,8 +5,8 @@ use ipnet::IpNet;
 use crate::convert::scalar::{duration, duration_or_zero, duration_out, each, narrow, parse, subnet};
 use crate::convert::{Error, Within};
 use crate::model::{
-    DataKind, ForwardAuth, HeaderEdit, Hsts, Maintenance, ProxyProtocol, RateLimit, Redirect, RouteAccess,
-    TaskRoots, TaskTls,
+    Cors, DataKind, ForwardAuth, HeaderEdit, Hsts, Maintenance, ProxyProtocol, RateLimit, Redirect,
+    RouteAccess, TaskRoots, TaskTls,
 };
 use crate::wire::route_spec as wire;
 use crate::wire::route_spec::task_tls::Roots;
@@ -71,13 +71,17 @@ impl TryFrom<wire::ForwardAuth> for ForwardAuth {
     type Error = Error;
 
     fn try_from(auth: wire::ForwardAuth) -> Result<Self, Error> {
-        Ok(Self { url: parse("url", &auth.url, "an HTTP or HTTPS URL")?, headers: auth.headers })
+        Ok(Self {
+            url: parse("url", &auth.url, "an HTTP or HTTPS URL")?,
+            headers: auth.headers,
+            keeps_method: auth.keep_method,
+        })
     }
 }
 
 impl From<&ForwardAuth> for wire::ForwardAuth {
     fn from(auth: &ForwardAuth) -> Self {
-        Self { url: auth.url.to_string(), headers: auth.headers.clone() }
+        Self { url: auth.url.to_string(), headers: auth.headers.clone(), keep_method: auth.keeps_method }
     }
 }
 
@@ -96,6 +100,34 @@ impl TryFrom<wire::RateLimit> for RateLimit {
 impl From<RateLimit> for wire::RateLimit {
     fn from(limit: RateLimit) -> Self {
         Self { requests: limit.requests, period: duration_out(limit.period), burst: Some(limit.burst) }
+    }
+}
+
+impl TryFrom<wire::Cors> for Cors {
+    type Error = Error;
+
+    fn try_from(cors: wire::Cors) -> Result<Self, Error> {
+        Ok(Self {
+            origins: cors.origins,
+            methods: cors.methods,
+            headers: cors.headers,
+            exposed_headers: cors.exposed_headers,
+            allows_credentials: cors.credentials,
+            max_age: duration("max_age", cors.max_age)?,
+        })
+    }
+}
+
+impl From<&Cors> for wire::Cors {
+    fn from(cors: &Cors) -> Self {
+        Self {
+            origins: cors.origins.clone(),
+            methods: cors.methods.clone(),
+            headers: cors.headers.clone(),
+            exposed_headers: cors.exposed_headers.clone(),
+            credentials: cors.allows_credentials,
+            max_age: cors.max_age.and_then(duration_out),
+        }
     }
 }
 

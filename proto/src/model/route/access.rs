@@ -43,6 +43,8 @@ pub struct ForwardAuth {
     pub url: AuthUrl,
     /// The headers that tasks get from the server's answer, and never from the client. A final `*` matches any rest.
     pub headers: Vec<String>,
+    /// The server is asked with the client's method, rather than with GET.
+    pub keeps_method: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
+use super::answers::check_header_name;
 use super::location::is_server_name;
-use super::{HeaderEdit, Hsts, PORT, Redirect, Route, TIMEOUT, Tls, is_data_name, require};
+use super::{Cors, HeaderEdit, Hsts, PORT, Redirect, Route, TIMEOUT, Tls, is_data_name, require};
 use crate::field::Expected;
 
 const MAX_ROUTE_BYTES: usize = 8192;
@@ -12,8 +13,18 @@ pub(super) const WEIGHT: Expected = Expected("a number from 0 to 1000 after weig
 pub(super) const PLAIN_PORT: Expected = Expected("a port from 1 to 65535 after http-port=");
 
 /// The options that need no look into an encrypted request.
-const PASSTHROUGH_OPTIONS: [&str; 9] =
-    ["tls", "allow", "proxy-protocol", "http-port", "weight", "log", "trust", "timeout", "idle-timeout"];
+const PASSTHROUGH_OPTIONS: [&str; 10] = [
+    "tls",
+    "allow",
+    "proxy-protocol",
+    "http-port",
+    "weight",
+    "log",
+    "trust",
+    "trust-header",
+    "timeout",
+    "idle-timeout",
+];
 
 /// The options that act only on a request to a task.
 const TASK_OPTIONS: [&str; 9] = [
@@ -49,7 +60,9 @@ impl Route {
         let task_name = self.task_tls.as_ref().and_then(|tls| tls.name.as_deref());
         require(task_name.is_none_or(is_server_name), Expected("a host name after task-tls-name="))?;
 
+        self.trusted_headers.iter().try_for_each(|name| check_trusted_header(name))?;
         self.access.check()?;
+        self.cors.iter().try_for_each(Cors::check)?;
         self.redirect.iter().try_for_each(Redirect::check)?;
         self.hsts.iter().try_for_each(Hsts::check)?;
         HeaderEdit::check_all(&self.request_headers)?;
@@ -86,6 +99,9 @@ impl Route {
         if self.strips_prefix && self.path.is_empty() {
             return Err(Expected("a path together with strip-prefix, as in example.com/api:8000"));
         }
+        if !self.trusted_headers.is_empty() && self.trusted.is_empty() {
+            return Err(Expected("trust together with trust-header"));
+        }
         if self.hsts.is_some() && self.tls == Tls::None && self.trusted.is_empty() {
             return Err(Expected(
                 "HTTPS together with hsts: remove tls=none, or add trust= for the balancer that has TLS",
@@ -107,4 +123,12 @@ impl Route {
 
 fn is_timeout(time: Duration) -> bool {
     !time.is_zero() && time.subsec_nanos() == 0 && time <= Route::MAX_TIMEOUT
+}
+
+fn check_trusted_header(name: &str) -> Result<(), Expected> {
+    require(
+        name.to_ascii_lowercase().starts_with("x-forwarded-"),
+        Expected("a forwarding header, as in trust-header=X-Forwarded-Host or trust-header=X-Forwarded-*"),
+    )?;
+    check_header_name(name.strip_suffix("-*").unwrap_or(name))
 }

@@ -8,7 +8,8 @@ use std::time::Duration;
 use ipnet::IpNet;
 
 use super::answers::DAY_SECONDS;
-use super::{Hsts, ProxyProtocol, Redirect, Route, RouteAccess, TaskRoots, TaskTls, Tls};
+use super::{Cors, Hsts, ProxyProtocol, Redirect, Route, RouteAccess, TaskRoots, TaskTls, Tls};
+use crate::capabilities::Capability;
 use crate::model::address_or_subnet;
 use crate::units;
 
@@ -31,6 +32,7 @@ impl Route {
         let mut list = List::default();
         list.add_basic(self);
         list.add_access(&self.access);
+        self.cors.iter().for_each(|cors| list.add_cors(cors));
         list.add_answers(self);
         list.add_transport(self);
         list.0
@@ -42,6 +44,18 @@ impl Route {
         let mut required = Vec::from_iter(names.filter(|name| !BASIC.contains(name) && *name != "compress"));
         required.dedup();
         required
+    }
+
+    /// The newest capability that it takes to read the route.
+    pub fn needed_capability(&self) -> Capability {
+        let keeps_method = self.access.forward_auth.as_ref().is_some_and(|auth| auth.keeps_method);
+        if self.cors.is_some() || !self.trusted_headers.is_empty() || keeps_method {
+            Capability::RouteCors
+        } else if self.is_basic() {
+            Capability::Routes
+        } else {
+            Capability::RouteOptions
+        }
     }
 
     /// Returns whether release 0.3 can read the route.
@@ -82,6 +96,7 @@ impl List {
             unless(route.idle_timeout, Route::DEFAULT_IDLE_TIMEOUT).map(units::duration),
         );
         self.subnets("trust", &route.trusted);
+        self.values("trust-header", &route.trusted_headers);
     }
 
     fn add_access(&mut self, access: &RouteAccess) {
@@ -91,6 +106,7 @@ impl List {
         if let Some(auth) = forward_auth {
             self.values("forward-auth", [&auth.url]);
             self.values("auth-header", &auth.headers);
+            self.switch("auth-keep-method", auth.keeps_method);
         }
         self.subnets("allow", allowed);
 
@@ -99,6 +115,15 @@ impl List {
             self.values("burst", unless(limit.burst, limit.requests));
         }
         self.values("max-body", max_body_bytes.map(size));
+    }
+
+    fn add_cors(&mut self, cors: &Cors) {
+        self.values("cors", &cors.origins);
+        self.values("cors-methods", &cors.methods);
+        self.values("cors-headers", &cors.headers);
+        self.values("cors-expose", &cors.exposed_headers);
+        self.switch("cors-credentials", cors.allows_credentials);
+        self.values("cors-max-age", cors.max_age.map(units::duration));
     }
 
     fn add_answers(&mut self, route: &Route) {

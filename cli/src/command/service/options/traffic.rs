@@ -13,7 +13,9 @@ use crate::output::warning::warn;
 pub struct Traffic {
     /// Serve the service over HTTPS on every node: HOST[/PATH]:PORT[,OPTION...]; an update replaces all routes. Options:
     /// tls=acme|acme-dns|internal|secret:NAME|default|passthrough|none, basic-auth=secret:NAME, forward-auth=URL,
-    /// auth-header=NAME, allow=SUBNET, rate-limit=100/s, burst=N, max-body=SIZE, trust=SUBNET, redirect=URL,
+    /// auth-header=NAME, auth-keep-method, allow=SUBNET, rate-limit=100/s, burst=N, max-body=SIZE, trust=SUBNET,
+    /// trust-header=NAME, cors=ORIGIN, cors-methods=METHOD, cors-headers=NAME, cors-expose=NAME, cors-credentials,
+    /// cors-max-age=10m, redirect=URL,
     /// redirect-status=308, request-header=NAME:VALUE, response-header=NAME:VALUE, hsts[=365d], hsts-subdomains,
     /// hsts-preload, compress, maintenance[=config:NAME], maintenance-allow=SUBNET, log, strip-prefix, sticky, weight=N,
     /// h2c, timeout=1m, idle-timeout=10m, task-tls[=config:CA|insecure], task-tls-name=NAME, proxy-protocol[=v1],

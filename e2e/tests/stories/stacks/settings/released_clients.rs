@@ -17,7 +17,7 @@ use super::ways::Way;
 /// The variable with the folder of the released programs.
 const RELEASED: &str = "SWARMD_UPGRADE_FROM";
 
-const ROUTES: [&str; 9] = [
+const ROUTES: [&str; 11] = [
     "a.test:80,allow=192.0.2.1,rate-limit=5/s,burst=9,max-body=1m,compress,weight=5",
     "b.test:80,basic-auth=secret:users,forward-auth=http://192.168.77.1:9,auth-header=X-User",
     "c.test,redirect=https://a.test,redirect-status=302",
@@ -26,6 +26,8 @@ const ROUTES: [&str; 9] = [
     "f.test:443,tls=passthrough,http-port=80,proxy-protocol",
     "g.test/api:80,sticky,strip-prefix,h2c,log,timeout=5s,idle-timeout=5s,trust=192.0.2.1",
     "h.test:80,tls=none",
+    "j.test:80,cors=https://a.test,cors-methods=PUT,cors-headers=A,cors-expose=B,cors-credentials,cors-max-age=1m",
+    "k.test:80,trust=192.0.2.1,trust-header=X-Forwarded-Host,forward-auth=http://192.168.77.1:9,auth-keep-method",
     "*:80,tls=none",
 ];
 

@@ -26,8 +26,8 @@ pub(crate) struct RouteJudge<'a> {
     now: SystemTime,
     /// It is the same for all routes.
     entry_problem: Option<Condition>,
-    /// It concerns the routes that release 0.3 cannot read.
-    old_proxy: Option<Condition>,
+    /// Each concerns the routes that need this capability.
+    old_proxies: Vec<(Capability, Condition)>,
     /// The name of the secret, and its certificate.
     default_certificate: Option<(&'a str, Bundle)>,
 }
@@ -37,9 +37,9 @@ impl<'a> RouteJudge<'a> {
         // A swarm without routes is spared the pass over its nodes.
         let has_routes = tables.routes().hosts().next().is_some();
         let entry_problem = if has_routes { entry_problem(tables) } else { None };
-        let old_proxy = if has_routes { old_proxy(tables) } else { None };
+        let old_proxies = if has_routes { old_proxies(tables) } else { Vec::new() };
         let default_certificate = default_certificate::find(tables);
-        Self { tables, now, entry_problem, old_proxy, default_certificate }
+        Self { tables, now, entry_problem, old_proxies, default_certificate }
     }
 
     pub fn judge(&self, service: &Service, route: &Route) -> Condition {
@@ -50,7 +50,8 @@ impl<'a> RouteJudge<'a> {
     pub fn problems(&self, service: &Service, route: &Route) -> Vec<Condition> {
         let entry = self.entry_problem.clone();
         let certificate = Served::find(self.tables, route).and_then(|served| served.problem(self.now));
-        let old_proxy = self.old_proxy.clone().filter(|_| !route.is_basic());
+        let old_proxy = self.old_proxies.iter().find(|(needed, _)| route.needed_capability() == *needed);
+        let old_proxy = old_proxy.map(|(_, problem)| problem.clone());
         let needs_tasks = route.redirect.is_none() && route.maintenance.is_none();
         let tasks = self.share_problem(service, route).filter(|_| needs_tasks);
 
@@ -136,9 +137,13 @@ fn entry_problem(tables: &Tables) -> Option<Condition> {
     Some(warning(ProblemCode::RouteNotServed, "not on all nodes", &reason, remedy))
 }
 
-fn old_proxy(tables: &Tables) -> Option<Condition> {
-    let node =
-        tables.nodes().iter().find(|node| is_entry_node(node) && !node.can(Capability::RouteOptions))?;
+fn old_proxies(tables: &Tables) -> Vec<(Capability, Condition)> {
+    let capabilities = [Capability::RouteOptions, Capability::RouteCors];
+    capabilities.into_iter().filter_map(|needed| Some((needed, old_proxy(tables, needed)?))).collect()
+}
+
+fn old_proxy(tables: &Tables, needed: Capability) -> Option<Condition> {
+    let node = tables.nodes().iter().find(|node| is_entry_node(node) && !node.can(needed))?;
     let name = node.name();
 
     let reason = format!("node {name} does not know all options of this route");

@@ -6,18 +6,22 @@
 //! Invariant: only a limit that an admin has set comes back, and never in place of a tighter one.
 
 use proto::model::{
-    Annotations, NetworkSpec, Policy, PolicyLimit, PolicyLimitId, RolloutState, Service, ServiceSpec,
+    Annotations, NetworkSpec, Policy, PolicyLimit, PolicyLimitId, RolloutState, Route, Service, ServiceSpec,
     UpdateState,
 };
 use raft_store::{Object, Tables, Transaction};
 
-use super::{OPEN, default_of, edit, is_within, network_id, service_id};
+use super::{OPEN, default_of, edit, is_within, network_id, routes, service_id};
+
+/// Begins the id of each saved limit.
+const SAVED: &str = "replaced/";
 
 /// Saves the policies of `old` that its successor exceeds. After several changes, the tightest one stays.
 pub(super) fn save(tx: &mut Transaction, object: &Annotations, old: &PolicyLimit) {
     let new = tx.policy_limits().get(&old.id).cloned();
     let inbound = new.as_ref().map_or(&OPEN, |limit| &limit.inbound);
     let egress = new.as_ref().map_or(&OPEN, |limit| &limit.egress);
+    let loosened = routes::loosened(&old.routes, new.as_ref().map_or(&[], |limit| &limit.routes));
 
     let keep = |saved: &mut Policy, old: &Policy, new: &Policy| {
         if !is_within(new, old) && is_within(old, saved) {
@@ -27,12 +31,14 @@ pub(super) fn save(tx: &mut Transaction, object: &Annotations, old: &PolicyLimit
     edit(tx, saved_id(object, &old.id), |saved| {
         keep(&mut saved.inbound, &old.inbound, inbound);
         keep(&mut saved.egress, &old.egress, egress);
+        routes::restore(&mut saved.routes, &loosened, &loosened);
     });
 }
 
 /// `spec` is the spec that the service keeps or returns to.
 pub(crate) fn restore_service(tx: &mut Transaction, spec: &ServiceSpec) {
-    restore(tx, &spec.annotations, service_id(&spec.annotations.name), &spec.inbound, &spec.task.egress);
+    let id = service_id(&spec.annotations.name);
+    restore(tx, &spec.annotations, id, &spec.inbound, &spec.task.egress, &spec.routes);
 }
 
 /// Restores the limits of the stack's objects that lack the policy that an admin has asked for.
@@ -53,10 +59,17 @@ pub(crate) fn restore_stack(tx: &mut Transaction, stack: &str) {
 }
 
 fn restore_network(tx: &mut Transaction, spec: &NetworkSpec) {
-    restore(tx, &spec.annotations, network_id(spec), &default_of(spec), &OPEN);
+    restore(tx, &spec.annotations, network_id(spec), &default_of(spec), &OPEN, &[]);
 }
 
-fn restore(tx: &mut Transaction, object: &Annotations, id: PolicyLimitId, inbound: &Policy, egress: &Policy) {
+fn restore(
+    tx: &mut Transaction,
+    object: &Annotations,
+    id: PolicyLimitId,
+    inbound: &Policy,
+    egress: &Policy,
+    actual_routes: &[Route],
+) {
     let Some(saved) = tx.policy_limits().get(&saved_id(object, &id)).cloned() else { return };
 
     edit(tx, id, |limit| {
@@ -66,6 +79,7 @@ fn restore(tx: &mut Transaction, object: &Annotations, id: PolicyLimitId, inboun
         if comes_back(&saved.egress, &limit.egress, egress) {
             limit.egress.clone_from(&saved.egress);
         }
+        routes::restore(&mut limit.routes, &saved.routes, actual_routes);
     });
 }
 
@@ -117,6 +131,10 @@ fn is_updating(tables: &Tables, service: &Service) -> bool {
     status.is_some_and(|status| matches!(status.state, UpdateState::Updating | UpdateState::Paused))
 }
 
+pub(super) fn is_saved(id: &PolicyLimitId) -> bool {
+    id.as_str().starts_with(SAVED)
+}
+
 fn saved_in(tables: &Tables, stack: &str) -> Vec<PolicyLimitId> {
     let prefix = prefix(stack);
     let ids = tables.policy_limits().iter().map(|limit| &limit.id);
@@ -128,5 +146,5 @@ fn saved_id(object: &Annotations, id: &PolicyLimitId) -> PolicyLimitId {
 }
 
 fn prefix(stack: &str) -> String {
-    format!("replaced/{stack}/")
+    format!("{SAVED}{stack}/")
 }

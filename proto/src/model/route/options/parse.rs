@@ -11,15 +11,16 @@ use crate::field::Expected;
 use crate::model::route::access::{BODY_SIZE, BURST};
 use crate::model::route::answers::{MAX_AGE, STATUS};
 use crate::model::route::check::{PLAIN_PORT, WEIGHT};
+use crate::model::route::cors::CORS_MAX_AGE;
 use crate::model::route::location::split_target;
 use crate::model::route::{PORT, TIMEOUT, data_name, require};
 use crate::model::{
-    DataKind, ForwardAuth, Hsts, Maintenance, ProxyProtocol, Redirect, Route, TaskRoots, TaskTls,
+    Cors, DataKind, ForwardAuth, Hsts, Maintenance, ProxyProtocol, Redirect, Route, TaskRoots, TaskTls,
     parse_address_or_subnet,
 };
 use crate::units;
 
-const NAMES: [&str; 30] = [
+const NAMES: [&str; 38] = [
     "tls",
     "sticky",
     "strip-prefix",
@@ -28,13 +29,21 @@ const NAMES: [&str; 30] = [
     "timeout",
     "idle-timeout",
     "trust",
+    "trust-header",
     "basic-auth",
     "forward-auth",
     "auth-header",
+    "auth-keep-method",
     "allow",
     "rate-limit",
     "burst",
     "max-body",
+    "cors",
+    "cors-methods",
+    "cors-headers",
+    "cors-expose",
+    "cors-credentials",
+    "cors-max-age",
     "redirect",
     "redirect-status",
     "request-header",
@@ -53,18 +62,29 @@ const NAMES: [&str; 30] = [
 ];
 
 const UNKNOWN: Expected = Expected(
-    "only the options tls, sticky, strip-prefix, h2c, log, timeout, idle-timeout, trust, basic-auth, forward-auth, \
-     auth-header, allow, rate-limit, burst, max-body, redirect, redirect-status, request-header, response-header, \
+    "only the options tls, sticky, strip-prefix, h2c, log, timeout, idle-timeout, trust, trust-header, basic-auth, \
+     forward-auth, auth-header, auth-keep-method, allow, rate-limit, burst, max-body, cors, cors-methods, cors-headers, \
+     cors-expose, cors-credentials, cors-max-age, redirect, redirect-status, request-header, response-header, \
      hsts, hsts-subdomains, hsts-preload, compress, maintenance, maintenance-allow, task-tls, task-tls-name, \
      http-port, proxy-protocol and weight. Repeat an option for several values, and put one that contains a comma \
      in double quotes",
 );
 
-const REPEATABLE: [&str; 5] =
-    ["allow", "auth-header", "maintenance-allow", "request-header", "response-header"];
+/// These options can be repeated, and a comma in their values separates several items.
+const LISTS: [&str; 9] = [
+    "allow",
+    "auth-header",
+    "cors",
+    "cors-expose",
+    "cors-headers",
+    "cors-methods",
+    "maintenance-allow",
+    "trust",
+    "trust-header",
+];
 
-/// In the values of these options, a comma separates several items.
-const LISTS: [&str; 4] = ["allow", "auth-header", "maintenance-allow", "trust"];
+/// These can be repeated too, but a comma belongs to the header's value.
+const HEADER_EDITS: [&str; 2] = ["request-header", "response-header"];
 
 impl Route {
     pub const OPTION_NAMES: &[&str] = &NAMES;
@@ -87,15 +107,15 @@ impl Route {
         let mut refinements = Vec::new();
         for (name, value) in options {
             let name = Self::option_name(name.as_ref()).ok_or(UNKNOWN)?;
+            let is_list = LISTS.contains(&name);
 
             // A second login must not replace the first one unnoticed. Release 0.3 lets the last value count.
-            let may_repeat = REPEATABLE.contains(&name) || BASIC.contains(&name);
+            let may_repeat = is_list || HEADER_EDITS.contains(&name) || BASIC.contains(&name);
             require(
                 may_repeat || seen.insert(name),
                 Expected("each option once, except for addresses and headers"),
             )?;
 
-            let is_list = LISTS.contains(&name);
             for item in value.as_ref().split(|c: char| is_list && c == ',').map(str::trim) {
                 match route.set(name, item) {
                     Err(UNKNOWN) => refinements.push((name, item.to_owned())),
@@ -126,14 +146,18 @@ impl Route {
             "timeout" => self.timeout = units::parse_duration(value).ok_or(TIMEOUT)?,
             "idle-timeout" => self.idle_timeout = units::parse_duration(value).ok_or(TIMEOUT)?,
             "trust" => self.trusted.push(subnet(value, "an address or a subnet after trust=")?),
+            "trust-header" => self.trusted_headers.push(value.into()),
 
             "basic-auth" => self.access.basic_auth = Some(users(value)?),
             "forward-auth" => {
-                self.access.forward_auth = Some(ForwardAuth { url: value.parse()?, headers: Vec::new() });
+                let url = value.parse()?;
+                self.access.forward_auth =
+                    Some(ForwardAuth { url, headers: Vec::new(), keeps_method: false });
             }
             "allow" => self.access.allowed.push(subnet(value, "an address or a subnet after allow=")?),
             "rate-limit" => self.access.rate_limit = Some(value.parse()?),
             "max-body" => self.access.max_body_bytes = Some(units::parse_bytes(value).or(Err(BODY_SIZE))?),
+            "cors" => self.cors.get_or_insert_default().origins.push(Cors::parse_origin(value)?),
 
             "redirect" => {
                 self.redirect = Some(Redirect { target: value.into(), status: Redirect::DEFAULT_STATUS });
@@ -168,6 +192,11 @@ impl Route {
                 let auth = needed(&mut self.access.forward_auth, "forward-auth together with auth-header")?;
                 auth.headers.push(value.into());
             }
+            "auth-keep-method" => {
+                let auth =
+                    needed(&mut self.access.forward_auth, "forward-auth together with auth-keep-method")?;
+                auth.keeps_method = switch(value)?;
+            }
             "burst" => {
                 let limit = needed(&mut self.access.rate_limit, "rate-limit together with burst")?;
                 limit.burst = number(value, BURST)?;
@@ -193,10 +222,26 @@ impl Route {
                 let tls = needed(&mut self.task_tls, "task-tls together with task-tls-name")?;
                 tls.name = Some(value.into());
             }
-            _ => return Err(UNKNOWN),
+            _ => refine_cors(
+                needed(&mut self.cors, "cors=ORIGIN together with the other cors options")?,
+                name,
+                value,
+            )?,
         }
         Ok(())
     }
+}
+
+fn refine_cors(cors: &mut Cors, name: &str, value: &str) -> Result<(), Expected> {
+    match name {
+        "cors-methods" => cors.methods.push(value.to_ascii_uppercase()),
+        "cors-headers" => cors.headers.push(value.into()),
+        "cors-expose" => cors.exposed_headers.push(value.into()),
+        "cors-credentials" => cors.allows_credentials = switch(value)?,
+        "cors-max-age" => cors.max_age = Some(max_age(value).or(Err(CORS_MAX_AGE))?),
+        _ => return Err(UNKNOWN),
+    }
+    Ok(())
 }
 
 fn needed<'a, T>(option: &'a mut Option<T>, expected: &'static str) -> Result<&'a mut T, Expected> {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use proto::model::{HostName, Route, TaskRoots, Tls};
+use proto::model::{Route, TaskRoots, Tls};
 
 use crate::error::enumerate;
 
@@ -13,21 +13,13 @@ pub(super) fn weakened(before: &[Route], after: &[Route]) -> Option<String> {
     }
 
     let findings = before.iter().chain(after).filter_map(|place| {
-        let old = serving(before, place)?;
-        let new = serving(after, place).filter(|new| new.redirect.is_none())?;
+        let old = place.served_by(before)?;
+        let new = place.served_by(after).filter(|new| new.redirect.is_none())?;
         Some(format!("{} is served {}", place.location(), weakening(old, &[new])?))
     });
 
     let findings = Vec::from_iter(BTreeSet::from_iter(findings));
     (!findings.is_empty()).then(|| enumerate(&findings))
-}
-
-/// The route that gets the requests for the location of `place`.
-fn serving<'a>(routes: &'a [Route], place: &Route) -> Option<&'a Route> {
-    HostName::candidates(place.host.as_str()).find_map(|host| {
-        let matching = routes.iter().filter(|route| route.host == host && route.matches_path(&place.path));
-        matching.max_by_key(|route| route.path.len())
-    })
 }
 
 /// Completes the sentence "The location is served …". A request must pass the protections of all `shares`.

@@ -1,0 +1,136 @@
+//! A stack's token cannot open a site that an admin has closed.
+
+use super::policy_limits::{end_steps, fail_update};
+use super::*;
+
+const LIMITED: &str = "an admin has limited the route shop";
+const OPEN: &str = "shop:80";
+const CLOSED: &str = "shop:80,allow=10.0.0.0/8";
+
+const ANN: &str = "ann:{SHA}W6ph5Mm5Pz8GgiULbPgzG37mj9g=\n";
+const ANN_LATER: &str = "ann:{SHA}5en6G6MezRroT3XKqkdPOmY/BfQ=\n";
+const BOB: &str = "bob:{SHA}W6ph5Mm5Pz8GgiULbPgzG37mj9g=\n";
+const EVE: &str = "eve:{SHA}W6ph5Mm5Pz8GgiULbPgzG37mj9g=\n";
+
+fn web(routes: &str) -> ServiceSpec {
+    ServiceSpec {
+        routes: routes.split_whitespace().map(|route| route.parse().unwrap()).collect(),
+        ..spec("shop", |_| {})
+    }
+}
+
+async fn change(swarm: &Swarm, client: &Client, routes: &str) -> Result<Service, Status> {
+    update(client, &stored(swarm, "shop_web"), Some(web(routes))).await
+}
+
+/// Returns a swarm in which the token has deployed an open site, and an admin has closed it.
+async fn closed_shop() -> (Swarm, Client) {
+    let swarm = swarm().await;
+    let token = with_token(&swarm, Role::Operator, "shop").await;
+    deploy(&token, &web(OPEN)).await.unwrap();
+    end_steps(&swarm, StepState::Done).await;
+    change(&swarm, &swarm.local(), CLOSED).await.unwrap();
+    (swarm, token)
+}
+
+#[tokio::test]
+async fn an_admins_protection_holds_on_every_path_until_an_admin_lifts_it() {
+    let (swarm, token) = closed_shop().await;
+    assert_refused(update(&token, &stored(&swarm, "shop_web"), None).await, LIMITED);
+    for looser in [
+        OPEN,
+        "shop:80,allow=10.0.0.0/7",
+        &format!("{CLOSED},trust=192.0.2.1"),
+        &format!("{CLOSED} shop/app:80"),
+    ] {
+        assert_refused(deploy(&token, &web(looser)).await, "to allow=10.0.0.0/8");
+        assert_refused(change(&swarm, &token, looser).await, LIMITED);
+    }
+    change(&swarm, &token, "shop:81,allow=10.1.0.0/16,log blog:80").await.unwrap();
+
+    remove(&token, &stored(&swarm, "shop_web")).await;
+    let renamed = ServiceSpec { annotations: in_stack("shop", "app"), ..web(OPEN) };
+    assert_refused(create(&token, &renamed).await, LIMITED);
+    create(&token, &web(CLOSED)).await.unwrap();
+
+    change(&swarm, &swarm.local(), OPEN).await.unwrap();
+    change(&swarm, &token, CLOSED).await.unwrap();
+    change(&swarm, &token, OPEN).await.unwrap();
+    swarm.stop().await;
+}
+
+#[tokio::test]
+async fn a_token_keeps_the_exception_that_an_admin_has_made() {
+    let (swarm, token) = closed_shop().await;
+    let with_exception = format!("{CLOSED} shop/health:80");
+    change(&swarm, &swarm.local(), &with_exception).await.unwrap();
+
+    change(&swarm, &token, CLOSED).await.unwrap();
+    change(&swarm, &token, &with_exception).await.unwrap();
+    assert_refused(change(&swarm, &token, &format!("{CLOSED} shop/admin:80")).await, "opening shop/admin");
+    swarm.stop().await;
+}
+
+#[tokio::test]
+async fn an_automatic_rollback_keeps_the_protection_that_its_revision_lacks() {
+    let swarm = swarm().await;
+    let token = with_token(&swarm, Role::Operator, "shop").await;
+    let version = |routes, argument: &str| {
+        let mut spec = web(routes);
+        Arc::make_mut(&mut spec.task).container.args = vec![argument.into()];
+        project(&[&spec])
+    };
+    send(&token, version(OPEN, "good")).await.unwrap();
+    end_steps(&swarm, StepState::Done).await;
+    send(&swarm.local(), version(CLOSED, "broken")).await.unwrap();
+    end_steps(&swarm, StepState::Failed).await;
+
+    send(&token, stack::DeployStackRequest { atomic: true, ..version(CLOSED, "bad") }).await.unwrap();
+    end_steps(&swarm, StepState::Failed).await;
+
+    let spec = stored(&swarm, "shop_web").spec;
+    assert_eq!(spec.task.container.args, ["good"]);
+    assert_eq!(spec.routes, web(CLOSED).routes);
+    swarm.stop().await;
+}
+
+#[tokio::test]
+async fn an_admins_update_that_is_rolled_back_lifts_no_limit() {
+    let (swarm, token) = closed_shop().await;
+    let mut opened = web(OPEN);
+    Arc::make_mut(&mut opened.task).container.args = vec!["bad".into()];
+    update(&swarm.local(), &stored(&swarm, "shop_web"), Some(opened)).await.unwrap();
+    fail_update(&swarm).await;
+
+    assert_eq!(stored(&swarm, "shop_web").spec.routes, web(CLOSED).routes);
+    assert_refused(change(&swarm, &token, OPEN).await, LIMITED);
+    swarm.stop().await;
+}
+
+#[tokio::test]
+async fn a_login_that_an_admin_has_taken_away_does_not_return() {
+    let swarm = swarm().await;
+    let token = with_token(&swarm, Role::Operator, "shop").await;
+    let deploy = async |client: &Client, users: &[&str]| -> Result<(), Status> {
+        let Annotations { name, labels } = in_stack("shop", "users");
+        let annotations = Some(wire::Annotations { name, labels: labels.to_map() });
+        let secrets =
+            vec![wire::SecretSpec { annotations, data: users.concat().into(), ..Default::default() }];
+
+        let site = project(&[&web("shop:80,basic-auth=secret:shop_users")]);
+        send(client, stack::DeployStackRequest { secrets, ..site }).await?;
+        end_steps(&swarm, StepState::Done).await;
+        Ok(())
+    };
+    deploy(&token, &[ANN, BOB]).await.unwrap();
+    deploy(&swarm.local(), &[ANN_LATER]).await.unwrap();
+
+    assert_refused(deploy(&token, &[ANN, BOB]).await, "2 logins");
+    assert_refused(deploy(&token, &[ANN_LATER, BOB]).await, "1 login");
+    deploy(&token, &[ANN_LATER, EVE]).await.unwrap();
+
+    deploy(&swarm.local(), &[ANN_LATER, BOB]).await.unwrap();
+    deploy(&token, &[ANN_LATER]).await.unwrap();
+    deploy(&token, &[ANN_LATER, BOB]).await.unwrap();
+    swarm.stop().await;
+}
