@@ -3,7 +3,7 @@
 //! A request passes these modules: `protocol` reads it, `request` finds its route in the `table`, the
 //! route's `options` may refuse it, and `forward` rewrites its `headers`. Then `delivery` sends it to a
 //! `backend` of the `service`, and to another one if `retry` allows that. A connection whose `hello` names a
-//! `passthrough` route skips all of this.
+//! `passthrough` route skips all of this. Whatever stays open needs its `permit`.
 
 mod access_log;
 mod admission;
@@ -17,6 +17,7 @@ mod dial;
 mod draining;
 mod error;
 mod error_log;
+mod escaping;
 mod expect;
 mod fields;
 mod forward;
@@ -31,9 +32,11 @@ mod meter;
 mod observation;
 mod options;
 mod passthrough;
+mod permit;
 mod pool;
 mod protocol;
 mod proxy_protocol;
+mod received;
 mod refusal;
 mod reply;
 mod request;

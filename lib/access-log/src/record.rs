@@ -13,6 +13,9 @@ pub struct Record {
     /// The arrival of the request, in RFC 3339.
     pub time: String,
     pub client: String,
+    /// The user whom a login has named, even with a wrong password.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub user: Option<String>,
     pub method: String,
     pub host: String,
     pub path: String,
@@ -35,6 +38,9 @@ pub struct Record {
     pub cause: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub error: Option<String>,
+    /// Why the proxy has turned the client away.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub refusal: Option<String>,
 }
 
 impl Record {
@@ -66,6 +72,12 @@ impl fmt::Display for Record {
 
         if let Some(task) = self.failed_task.as_ref().or(self.task.as_ref()) {
             write!(f, " (task {task:.SHORT_ID_DIGITS$})")?;
+        }
+        if let Some(user) = &self.user {
+            write!(f, " as {user}")?;
+        }
+        if let Some(refusal) = &self.refusal {
+            write!(f, ": refused ({refusal})")?;
         }
         self.cause.iter().chain(&self.error).try_for_each(|detail| write!(f, ": {detail}"))
     }

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use http::header::CONTENT_TYPE;
 use http::request::Parts;
-use http::{HeaderValue, Request, Response};
+use http::{HeaderMap, HeaderValue, Request, Response};
 use hyper::body::{Body, Incoming};
 use parking_lot::Mutex;
 use tokio::time::Instant;
@@ -138,7 +138,7 @@ impl Backend {
                     self.has_answered.store(true, Ordering::Relaxed);
                 }
 
-                let open = (!may_be_endless(&response)).then_some(open);
+                let open = (!may_be_endless(response.headers(), response.body())).then_some(open);
                 let lease = Lease { backend: self, transport: transport.clone(), sender, _request: open };
                 Ok(Answer { response, lease })
             }
@@ -169,12 +169,11 @@ impl Backend {
 }
 
 /// Such a stream often ends only when its task is told to stop.
-fn may_be_endless(response: &Response<Incoming>) -> bool {
+pub fn may_be_endless(headers: &HeaderMap, body: &impl Body) -> bool {
     const STREAMS: [&[u8]; 3] = [b"text/event-stream", b"application/grpc", b"multipart/x-mixed-replace"];
 
     let is_stream = |kind: &HeaderValue| STREAMS.iter().any(|stream| kind.as_bytes().starts_with(stream));
-    response.body().size_hint().exact().is_none()
-        && response.headers().get(CONTENT_TYPE).is_some_and(is_stream)
+    body.size_hint().exact().is_none() && headers.get(CONTENT_TYPE).is_some_and(is_stream)
 }
 
 impl Lease {

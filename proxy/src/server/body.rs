@@ -12,7 +12,17 @@ use super::access_log::Entry;
 use super::backend::Lease;
 use super::connection::Exchange;
 use super::gzip::Gzip;
+use super::permit::{Permit, Stream};
+use super::refusal::Refusal;
 use super::upload::Progress;
+
+#[derive(Debug, thiserror::Error)]
+pub enum BodyError {
+    #[error("cannot read the task's response")]
+    Task(#[from] hyper::Error),
+    #[error("the client no longer passes the route's protections")]
+    Revoked,
+}
 
 pub enum Content {
     Own(Full<Bytes>),
@@ -34,16 +44,13 @@ pub struct ResponseBody {
     pub content: Content,
     pub exchange: Exchange,
     pub log: Option<Box<Entry>>,
+    /// It moves into `revocation` when the body turns out to be a stream.
+    pub permit: Option<(Permit, Stream)>,
+    pub revocation: Option<Pin<Box<dyn Future<Output = ()> + Send>>>,
 }
 
-impl Body for ResponseBody {
-    type Data = Bytes;
-    type Error = hyper::Error;
-
-    fn poll_frame(
-        mut self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-    ) -> Poll<Option<hyper::Result<Frame<Bytes>>>> {
+impl ResponseBody {
+    fn poll_content(&mut self, context: &mut Context<'_>) -> Poll<Option<hyper::Result<Frame<Bytes>>>> {
         let frame = match &mut self.content {
             Content::Own(text) => ready!(Pin::new(text).poll_frame(context)).map(|Ok(frame)| frame),
             Content::Task { body, has_ended, gzip: Some(gzip), .. } => {
@@ -57,6 +64,35 @@ impl Body for ResponseBody {
                 frame
             }
         };
+        Poll::Ready(frame.map(Ok))
+    }
+
+    fn is_revoked(&mut self, context: &mut Context<'_>) -> bool {
+        if let Some((permit, stream)) = self.permit.take() {
+            self.revocation = Some(Box::pin(permit.revoked(stream)));
+        }
+        self.revocation.take_if(|revocation| revocation.as_mut().poll(context).is_ready()).is_some()
+    }
+}
+
+impl Body for ResponseBody {
+    type Data = Bytes;
+    type Error = BodyError;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, BodyError>>> {
+        let polled = self.poll_content(context);
+        let has_ended = matches!(polled, Poll::Ready(None)) || self.is_end_stream();
+        if !has_ended && self.is_revoked(context) {
+            self.log
+                .iter_mut()
+                .for_each(|entry| entry.record.refusal = Some(Refusal::Revoked.label().into()));
+            return Poll::Ready(Some(Err(BodyError::Revoked)));
+        }
+
+        let frame = ready!(polled).transpose()?;
         if let Some((entry, data)) = self.log.as_mut().zip(frame.as_ref().and_then(Frame::data_ref)) {
             entry.bytes += data.len();
         }

@@ -7,13 +7,14 @@ use std::time::Duration;
 
 use http::request::Parts;
 use http_body_util::{BodyExt, Either, Full};
-use hyper::body::{Body, Incoming};
+use hyper::body::Body;
 use tokio::time::{Instant, timeout_at};
 
 use super::backend::{Answer, Backend, TaskFailure};
 use super::error::Error;
 use super::error_log::ErrorLog;
 use super::expect::Expectation;
+use super::received::Received;
 use super::refusal::Refusal;
 use super::retry::{Attempts, Verdict};
 use super::service::Service;
@@ -72,7 +73,7 @@ pub fn report(errors: &ErrorLog, service: &Service, port: u16, failure: &TaskFai
 
 impl Delivery<'_> {
     /// All attempts share the timeout, which starts again with each part of the body.
-    pub async fn run(&self, body: Incoming) -> Result<Answer, Unanswered> {
+    pub async fn run(&self, body: Received) -> Result<Answer, Unanswered> {
         let deadline = || self.progress.last() + self.timeout;
         let mut awaited = None;
 
@@ -108,7 +109,7 @@ impl Delivery<'_> {
     /// `awaited` receives the task of each attempt.
     async fn send_with_retries(
         &self,
-        body: Incoming,
+        body: Received,
         awaited: &mut Option<Arc<Backend>>,
     ) -> Result<Answer, Unanswered> {
         let service = &self.target.service;
@@ -140,7 +141,7 @@ impl Delivery<'_> {
         }
     }
 
-    async fn buffer_if_small(&self, body: Incoming) -> Result<RequestBody, Refusal> {
+    async fn buffer_if_small(&self, body: Received) -> Result<RequestBody, Refusal> {
         if body.is_end_stream() {
             return Ok(Either::Left(Full::default()));
         }

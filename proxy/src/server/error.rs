@@ -10,6 +10,8 @@ pub enum Error {
     Certificate(#[source] identity::web::Error),
     #[error("the TLS handshake failed")]
     Handshake(#[source] io::Error),
+    #[error("cannot read the request")]
+    Request(#[source] hyper::Error),
     #[error("cannot connect")]
     Connect(#[source] io::Error),
     #[error("the TLS handshake with the task failed")]
@@ -54,6 +56,7 @@ pub enum Cause {
     Certificate,
     Tls,
     TlsAbandoned,
+    BadRequest,
     ConnectRefused,
     ConnectTimeout,
     Connect,
@@ -79,6 +82,7 @@ impl Error {
                 ErrorKind::InvalidData => Cause::Tls,
                 _ => Cause::TlsAbandoned,
             },
+            Self::Request(_) => Cause::BadRequest,
             Self::Connect(error) => match error.kind() {
                 ErrorKind::ConnectionRefused => Cause::ConnectRefused,
                 ErrorKind::TimedOut => Cause::ConnectTimeout,
@@ -97,11 +101,12 @@ impl Error {
 
 impl Cause {
     /// The causes that an [`Error`] can have.
-    pub const ALL: [Self; 13] = [
+    pub const ALL: [Self; 14] = [
         Self::Accept,
         Self::Certificate,
         Self::Tls,
         Self::TlsAbandoned,
+        Self::BadRequest,
         Self::ConnectRefused,
         Self::ConnectTimeout,
         Self::Connect,
@@ -120,6 +125,7 @@ impl Cause {
             Self::Certificate => "certificate",
             Self::Tls => "tls",
             Self::TlsAbandoned => "tls_abandoned",
+            Self::BadRequest => "bad_request",
             Self::ConnectRefused => "connect_refused",
             Self::ConnectTimeout => "connect_timeout",
             Self::Connect => "connect",

@@ -28,7 +28,15 @@ pub fn words(name: &str) -> impl Iterator<Item = &str> {
     name.split(|c: char| !c.is_ascii_alphanumeric())
 }
 
-/// Both names are in lower case.
 pub fn is_alias(one: &str, other: &str) -> bool {
-    one.len() == other.len() && words(one).eq(words(other))
+    one.len() == other.len()
+        && words(one).zip(words(other)).all(|(one, other)| one.eq_ignore_ascii_case(other))
+}
+
+/// A final `*` in the pattern matches any rest.
+pub fn matches_pattern(name: &str, pattern: &str) -> bool {
+    match pattern.strip_suffix('*') {
+        Some(prefix) => name.get(..prefix.len()).is_some_and(|start| is_alias(start, prefix)),
+        None => is_alias(name, pattern),
+    }
 }

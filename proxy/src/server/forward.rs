@@ -19,6 +19,7 @@ use super::error::Error;
 use super::expect::Expectation;
 use super::headers;
 use super::options::edits::RequestChanges;
+use super::received::Received;
 use super::refusal::Refusal;
 use super::target::Target;
 use super::timeouts;
@@ -30,7 +31,7 @@ pub async fn forward(
     connection: &Arc<Connection>,
     target: &Target,
     authority: Authority,
-    request: Request<Incoming>,
+    request: Request<Received>,
     changes: Option<&RequestChanges<'_>>,
 ) -> Result<Response<Content>, Unanswered> {
     let Connection { shared, client, .. } = &**connection;
@@ -77,7 +78,7 @@ pub async fn forward(
     };
     let Answer { mut response, lease } = delivery.run(body).await?;
 
-    if let Err(error) = translate_response(connection, &mut response, upgrade) {
+    if let Err(error) = translate_response(&mut response, upgrade) {
         let failure = TaskFailure { backend: lease.backend, error };
         delivery.report(&failure);
         return Err(Unanswered::Failed(failure));
@@ -100,7 +101,7 @@ fn choose_transport(
     target: &Target,
     authority: &Authority,
     head: &Parts,
-    body: &Incoming,
+    body: &Received,
     is_upgrade: bool,
 ) -> Result<Transport, Refusal> {
     let route = &target.route;
@@ -130,14 +131,10 @@ fn dedicate_after_login(connection: &Connection, head: &Parts, transport: &mut T
     }
 }
 
-fn translate_response(
-    connection: &Arc<Connection>,
-    response: &mut Response<Incoming>,
-    upgrade: Option<Box<Upgrade>>,
-) -> Result<(), Error> {
+fn translate_response(response: &mut Response<Incoming>, upgrade: Option<Box<Upgrade>>) -> Result<(), Error> {
     *response.version_mut() = Version::HTTP_11;
     if response.status() == StatusCode::SWITCHING_PROTOCOLS {
-        return upgrade.ok_or(Error::UnexpectedUpgrade)?.switch(connection, response);
+        return upgrade.ok_or(Error::UnexpectedUpgrade)?.switch(response);
     }
 
     headers::remove_hop_by_hop(response.headers_mut());

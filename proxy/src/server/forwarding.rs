@@ -8,12 +8,14 @@ use http::{HeaderMap, HeaderName, HeaderValue};
 use ipnet::IpNet;
 
 use super::client::Client;
-use super::fields::{has_token, items, remove_if, words};
+use super::fields::{has_token, items, matches_pattern, remove_if, words};
 
 pub static FORWARDED_HOST: HeaderName = HeaderName::from_static("x-forwarded-host");
 pub static FORWARDED_PREFIX: HeaderName = HeaderName::from_static("x-forwarded-prefix");
 pub static FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
 pub static FORWARDED_PROTO: HeaderName = HeaderName::from_static("x-forwarded-proto");
+/// Marks a subrequest of `forward-auth`, in case its URL leads back to a route.
+pub static SUBREQUEST: HeaderName = HeaderName::from_static("swarm-forward-auth");
 static REAL_IP: HeaderName = HeaderName::from_static("x-real-ip");
 
 /// Stands for a hop that is not an address. Such a client must not inherit the load balancer's rights.
@@ -44,10 +46,12 @@ pub fn is_within(address: IpAddr, subnets: &[IpNet]) -> bool {
     subnets.iter().any(|subnet| subnet.contains(&address))
 }
 
+/// A CDN passes on whatever a visitor sends, so only the `trusted_headers` of a load balancer are kept.
 pub fn add(
     headers: &mut HeaderMap,
     client: &Client,
     trusted: &[IpNet],
+    trusted_headers: &[String],
     host: &HeaderValue,
 ) -> http::Result<()> {
     let scheme = if is_https(client, trusted, headers) { "https" } else { "http" };
@@ -56,7 +60,12 @@ pub fn add(
         let origin = origin(client, trusted, headers);
         let chain = Vec::from_iter(hops(headers).chain([client.address_header.as_bytes()])).join(&b", "[..]);
 
-        remove_if(headers, |name| is_forwarding(name) && !is_from_load_balancer(name));
+        // `request::decide` has refused any subrequest whose description must not be believed.
+        let is_subrequest = headers.contains_key(&SUBREQUEST);
+        let is_trusted =
+            |name: &str| is_subrequest || trusted_headers.iter().any(|it| matches_pattern(name, it));
+
+        remove_if(headers, |name| is_forwarding(name) && !(is_from_load_balancer(name) && is_trusted(name)));
         headers.insert(&REAL_IP, origin.to_string().try_into()?);
         headers.insert(&FORWARDED_FOR, chain.try_into()?);
     } else {

@@ -17,8 +17,11 @@ use super::headers;
 use super::request::{Decision, decide};
 use super::table::{Match, Table};
 
-pub const TARGETS: &[Target] =
-    &[Target { name: "proxy-requests", seeds, check }, super::options::fuzzing::PATHS];
+pub const TARGETS: &[Target] = &[
+    Target { name: "proxy-requests", seeds, check },
+    super::options::fuzzing::PATHS,
+    super::escaping::fuzzing::STREAMS,
+];
 
 const STRANGER: &str = "192.0.2.1";
 const LOAD_BALANCER: &str = "192.0.2.2";

@@ -39,10 +39,18 @@ pub fn check<B>(request: &Request<B>) -> Result<Authority, Refusal> {
         return Err(Refusal::Path);
     }
 
-    let mut hosts = headers.get_all(HOST).iter();
-    let named = hosts.next().and_then(|host| Authority::try_from(host.as_bytes()).ok());
-    let authority = request.uri().authority().cloned().or(named);
-    authority.filter(|it| hosts.next().is_none() && !it.as_str().contains('@')).ok_or(Refusal::Host)
+    let has_two_hosts = headers.get_all(HOST).iter().nth(1).is_some();
+    authority(request).filter(|it| !has_two_hosts && !it.as_str().contains('@')).ok_or(Refusal::Host)
+}
+
+pub fn authority<B>(request: &Request<B>) -> Option<Authority> {
+    let named = || Authority::try_from(request.headers().get(HOST)?.as_bytes()).ok();
+    request.uri().authority().cloned().or_else(named)
+}
+
+/// The name by which a request is routed.
+pub fn host_name(authority: &Authority) -> String {
+    authority.host().trim_end_matches('.').to_ascii_lowercase()
 }
 
 /// Such a segment could lead out of a route's prefix. Some servers split at a backslash, or ignore what follows a semicolon.
@@ -78,7 +86,7 @@ pub fn rewrite(
     if accepts_trailers {
         headers.insert(TE, HeaderValue::from_static("trailers"));
     }
-    forwarding::add(headers, client, &route.trusted, &host)?;
+    forwarding::add(headers, client, &route.trusted, &route.trusted_headers, &host)?;
 
     let mut path = origin_form(&head.uri)?;
     if let Some(rest) = path.as_str().strip_prefix(&route.path).filter(|_| route.strips_prefix) {

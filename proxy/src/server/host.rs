@@ -66,6 +66,10 @@ impl Host {
         (self.key_authorization.split_once('.')?.0 == token).then(|| self.key_authorization.clone())
     }
 
+    pub const fn has_challenge(&self) -> bool {
+        !self.key_authorization.is_empty()
+    }
+
     fn routes(&self) -> impl Iterator<Item = &Route> {
         self.by_path.values().flat_map(Split::routes)
     }

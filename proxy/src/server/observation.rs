@@ -113,9 +113,24 @@ impl<'a> Observation<'a> {
             Refusal::NoTask => Cause::NoTask,
             Refusal::SlowTask => Cause::Timeout,
             Refusal::NoCertificate => Cause::Certificate,
-            _ => return,
+            _ => return self.name_refusal(refusal.label()),
         };
         self.explanation = Some(Explanation::new(cause, None));
+    }
+
+    pub fn name_refusal(&mut self, label: &str) {
+        if let Some(entry) = &mut self.entry {
+            entry.record.refusal = Some(label.into());
+        }
+    }
+
+    /// `user` is called only if the request is logged.
+    pub fn name_user(&mut self, user: impl FnOnce() -> Option<String>) {
+        if let Some(entry) = &mut self.entry
+            && let Some(user) = user()
+        {
+            entry.record.user = Some(short(&user));
+        }
     }
 
     fn record_error(&mut self, task: Option<&str>) {

@@ -10,17 +10,19 @@ mod auth_server;
 mod basic_auth;
 mod checkpoint;
 mod compression;
+mod cors;
 pub mod edits;
 mod forward_auth;
 #[cfg(any(test, feature = "fuzzing"))]
 pub mod fuzzing;
 pub mod gate;
+mod prefix;
 mod rate;
 mod redirect;
 mod screening;
 mod serve;
 mod spelling;
 
-pub use self::forward_auth::is_untrusted_subrequest;
+pub use self::checkpoint::{Checkpoint, Denial};
 pub use self::screening::screen;
 pub use self::serve::serve;

@@ -18,6 +18,7 @@ use super::dial;
 use super::error::Error;
 use super::hello::{Hello, server_name};
 use super::observation::Observation;
+use super::permit::{Permit, Stream};
 use super::refusal::Refusal;
 use super::target::Target;
 
@@ -28,9 +29,16 @@ const BUFFER_BYTES: usize = 33 << 10;
 const ACCESS_DENIED: [u8; 7] = [21, 3, 3, 0, 2, 2, 49];
 const INTERNAL_ERROR: [u8; 7] = [21, 3, 3, 0, 2, 2, 80];
 
-pub async fn relay(connection: &Connection, target: &Target, mut client: TcpStream, hello: Box<Hello>) {
-    let mut observation = observe(connection, target, &hello);
+pub async fn relay(connection: &Arc<Connection>, target: &Target, mut client: TcpStream, hello: Box<Hello>) {
+    let name = Authority::try_from(server_name(&hello.accepted.client_hello()));
+    let name = name.unwrap_or_else(|_| Authority::from_static("-"));
+    let mut request = Request::new(());
+    *request.method_mut() = Method::CONNECT;
+
+    let log = &connection.shared.access_log;
+    let mut observation = Observation::begin(log, target, connection.client.address, &name, &request);
     if !target.gates.iter().all(|gate| gate.allows(connection.client.address)) {
+        observation.refused(Refusal::Address);
         observation.finish(StatusCode::FORBIDDEN, None);
         let _ = client.write_all(&ACCESS_DENIED).await;
         return;
@@ -40,7 +48,7 @@ pub async fn relay(connection: &Connection, target: &Target, mut client: TcpStre
     match connect(connection, target, hello.bytes).await {
         Ok((backend, task)) => {
             let entry = observation.finish(StatusCode::OK, Some(&backend.task));
-            let bytes = copy(client, task).await;
+            let bytes = copy(client, task, Permit::new(connection, target, &name, &request)).await;
             if let Some(mut entry) = entry {
                 entry.bytes = bytes;
             }
@@ -51,15 +59,6 @@ pub async fn relay(connection: &Connection, target: &Target, mut client: TcpStre
             let _ = client.write_all(&INTERNAL_ERROR).await;
         }
     }
-}
-
-fn observe<'a>(connection: &'a Connection, target: &'a Target, hello: &Hello) -> Observation<'a> {
-    let name = Authority::try_from(server_name(&hello.accepted.client_hello()));
-    let name = name.unwrap_or_else(|_| Authority::from_static("-"));
-
-    let mut request = Request::new(());
-    *request.method_mut() = Method::CONNECT;
-    Observation::begin(&connection.shared.access_log, target, connection.client.address, &name, &request)
 }
 
 /// Sends the hello to the first task that accepts a connection.
@@ -89,11 +88,15 @@ async fn connect(
 }
 
 /// Returns the number of bytes that the task has sent, even if the connection ends with a reset.
-async fn copy(mut client: TcpStream, task: TcpStream) -> usize {
+async fn copy(mut client: TcpStream, task: TcpStream, permit: Permit) -> usize {
     let mut sent = 0;
     let mut task = InspectReader::new(task, |bytes: &[u8]| sent += bytes.len());
 
-    let _ = io::copy_bidirectional_with_sizes(&mut client, &mut task, BUFFER_BYTES, BUFFER_BYTES).await;
+    tokio::select! {
+        _ = io::copy_bidirectional_with_sizes(&mut client, &mut task, BUFFER_BYTES, BUFFER_BYTES) => {}
+        // Nothing tells what the connection carries.
+        () = permit.revoked(Stream::Transfer) => {}
+    }
     drop(task);
     sent
 }

@@ -21,6 +21,7 @@ use tokio_rustls::TlsAcceptor;
 use super::admission::Ticket;
 use super::connection::{Connection, Exchange};
 use super::error::Error;
+use super::escaping::{Escaping, Scanner};
 use super::headers::MAX_HEAD_BYTES;
 use super::hello::{Hello, server_name};
 use super::proxy_protocol::{self, Endpoints};
@@ -36,6 +37,9 @@ const RETIREMENT_DELAY: Duration = Duration::from_secs(5);
 const GOODBYE_TIMEOUT: Duration = Duration::from_secs(1);
 
 const MAX_STREAMS: u32 = 128;
+
+/// hyper refuses a larger head by itself. A smaller one that is too large gets as far as its route's access log.
+const MAX_READ_HEAD_BYTES: u32 = 2 * MAX_HEAD_BYTES;
 
 pub fn tls_acceptor(certificates: Arc<dyn ResolvesServerCert>) -> TlsAcceptor {
     let mut tls = ServerConfig::builder_with_provider(ring::default_provider().into())
@@ -121,10 +125,17 @@ async fn serve_http(
     stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
 ) {
     let mut builder = Builder::new(TokioExecutor::new());
-    builder.http1().max_buf_size(MAX_HEAD_BYTES as usize).header_read_timeout(None).title_case_headers(true);
-    builder.http2().max_header_list_size(MAX_HEAD_BYTES).max_concurrent_streams(MAX_STREAMS);
+    builder
+        .http1()
+        .max_buf_size(MAX_READ_HEAD_BYTES as usize)
+        .header_read_timeout(None)
+        .title_case_headers(true);
+    builder.http2().max_header_list_size(MAX_READ_HEAD_BYTES).max_concurrent_streams(MAX_STREAMS);
 
+    let scanner = Arc::<Scanner>::default();
+    let stream = Escaping::new(stream, scanner.clone());
     let service = service_fn(|request| {
+        scanner.follow(&request);
         let exchange = Exchange::begin(connection.clone());
         // hyper and tokio move this future several times, and it takes kilobytes.
         Box::pin(async move { Ok::<_, Infallible>(request::handle(exchange, request).await) })
@@ -137,7 +148,8 @@ async fn serve_http(
     };
     tokio::select! {
         biased;
-        _ = &mut http => return,
+        result = &mut http => return report(connection, result),
+        () = scanner.spent.cancelled() => {}
         () = connection.watchdog() => {}
         () = retired => {}
     }
@@ -147,5 +159,15 @@ async fn serve_http(
     tokio::select! {
         _ = &mut http => {}
         () = connection.watchdog() => drop(timeout(GOODBYE_TIMEOUT, http).await),
+    }
+}
+
+/// hyper has answered a request that it cannot read, and nobody knows its route.
+fn report(connection: &Connection, result: Result<(), Box<dyn std::error::Error + Send + Sync>>) {
+    if let Some(error) = result.err().and_then(|error| error.downcast::<hyper::Error>().ok())
+        && error.is_parse()
+    {
+        let Connection { shared, client, .. } = connection;
+        shared.errors.record(format_args!("client {}", client.address), &Error::Request(*error));
     }
 }

@@ -26,6 +26,12 @@ pub enum Refusal {
     Rate { wait_secs: u32 },
     #[error("This site needs a valid user name and password.")]
     Password,
+    #[error("Your address has tried too many wrong passwords.")]
+    FailedLogins { wait_secs: u32 },
+    #[error("Pages of this origin may not call this site.")]
+    CrossOrigin,
+    #[error("You may no longer use this site.")]
+    Revoked,
     #[error("Too many passwords are waiting to be checked.")]
     TooManyLogins,
     #[error("Logins cannot be checked at the moment.")]
@@ -33,7 +39,8 @@ pub enum Refusal {
     #[error("The authentication server is itself behind forward-auth. It needs a route without that option.")]
     AuthLoop,
     #[error(
-        "The URL of forward-auth leads to a route. Name the service instead, or add trust= to that route."
+        "The URL of forward-auth leads to a route. Name the service instead, or add trust= and \
+         trust-header=X-Forwarded-* to that route."
     )]
     UntrustedSubrequest,
     #[error("The request's body is too large.")]
@@ -56,15 +63,47 @@ impl Refusal {
             Self::Host | Self::Path | Self::AmbiguousPath | Self::Framing => StatusCode::BAD_REQUEST,
             Self::HeadTooLarge => StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE,
             Self::BodyTooLarge => StatusCode::PAYLOAD_TOO_LARGE,
-            Self::Address | Self::AuthLoop | Self::UntrustedSubrequest => StatusCode::FORBIDDEN,
+            Self::Address
+            | Self::CrossOrigin
+            | Self::Revoked
+            | Self::AuthLoop
+            | Self::UntrustedSubrequest => StatusCode::FORBIDDEN,
             Self::Password => StatusCode::UNAUTHORIZED,
-            Self::Flood | Self::Rate { .. } | Self::TooManyLogins => StatusCode::TOO_MANY_REQUESTS,
+            Self::Flood | Self::Rate { .. } | Self::FailedLogins { .. } | Self::TooManyLogins => {
+                StatusCode::TOO_MANY_REQUESTS
+            }
             Self::NoRoute => StatusCode::NOT_FOUND,
             Self::Misdirected => StatusCode::MISDIRECTED_REQUEST,
             Self::SlowBody => StatusCode::REQUEST_TIMEOUT,
             Self::NoCertificate | Self::NoTask | Self::AuthUnavailable => StatusCode::SERVICE_UNAVAILABLE,
             Self::TaskFailed => StatusCode::BAD_GATEWAY,
             Self::SlowTask => StatusCode::GATEWAY_TIMEOUT,
+        }
+    }
+
+    /// The name in the access log, on which users rely. A server error has a cause instead.
+    pub const fn label(self) -> &'static str {
+        match self {
+            Self::Host => "host",
+            Self::Path | Self::AmbiguousPath => "path",
+            Self::Framing => "framing",
+            Self::HeadTooLarge => "head_size",
+            Self::Flood => "flood",
+            Self::NoRoute | Self::Misdirected => "no_route",
+            Self::Address => "allow",
+            Self::Rate { .. } => "rate_limit",
+            Self::Password => "password",
+            Self::FailedLogins { .. } | Self::TooManyLogins => "login_limit",
+            Self::CrossOrigin => "cors",
+            Self::Revoked => "revoked",
+            Self::AuthLoop | Self::UntrustedSubrequest => "subrequest",
+            Self::BodyTooLarge => "max_body",
+            Self::SlowBody => "timeout",
+            Self::AuthUnavailable
+            | Self::NoCertificate
+            | Self::NoTask
+            | Self::TaskFailed
+            | Self::SlowTask => "error",
         }
     }
 }

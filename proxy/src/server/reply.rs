@@ -20,7 +20,9 @@ pub fn refuse(refusal: Refusal) -> Response<Content> {
     response.headers_mut().extend(match refusal {
         Refusal::Framing => Some((CONNECTION, HeaderValue::from_static("close"))),
         Refusal::Password => Some((WWW_AUTHENTICATE, HeaderValue::from_static(BASIC_CHALLENGE))),
-        Refusal::Rate { wait_secs } => Some((RETRY_AFTER, wait_secs.into())),
+        Refusal::Rate { wait_secs } | Refusal::FailedLogins { wait_secs } => {
+            Some((RETRY_AFTER, wait_secs.into()))
+        }
         _ => None,
     });
     response

@@ -3,16 +3,19 @@
 use std::collections::{HashMap, HashSet};
 use std::fmt;
 use std::iter::{once, once_with};
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
+use std::time::SystemTime;
 
 use http::HeaderMap;
-use identity::web::Bundle;
+use identity::PrivateKey;
+use identity::web::{self, Bundle};
 use parking_lot::RwLock;
 use proto::model::HostName;
 use proto::route::proxy_command::Kind;
 use proto::route::{ProxyCommand, Routing, ServiceTraffic};
 use rustls::server::{ClientHello, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
+use tokio::sync::watch;
 
 use super::draining::Draining;
 use super::error::Error;
@@ -25,8 +28,15 @@ use super::service::Service;
 use super::target::Target;
 use super::task_tls::TlsClient;
 
+/// A CDN may redirect the first ACME challenge of a name to HTTPS, and then needs a certificate, even an untrusted one.
+static PLACEHOLDER: LazyLock<Option<Arc<CertifiedKey>>> = LazyLock::new(|| placeholder().ok());
+
 #[derive(Default)]
-pub struct Table(RwLock<Maps>);
+pub struct Table {
+    maps: RwLock<Maps>,
+    /// Notified when a location may have got other protections.
+    protections: watch::Sender<()>,
+}
 
 #[derive(Default)]
 struct Maps {
@@ -47,7 +57,7 @@ pub struct Match {
 impl Table {
     /// An exact host name comes before a wildcard and the catch-all, and a longer path before a shorter one.
     pub fn find(&self, host: &str, path: &str, headers: &HeaderMap) -> Option<Match> {
-        let maps = self.0.read();
+        let maps = self.maps.read();
         let mut target: Option<&Arc<Target>> = None;
         let mut neighbours = Vec::new();
 
@@ -67,7 +77,7 @@ impl Table {
     }
 
     pub fn service(&self, id: &str) -> Option<Arc<Service>> {
-        self.0.read().services.get(id).map(|(service, _)| service.clone())
+        self.maps.read().services.get(id).map(|(service, _)| service.clone())
     }
 
     pub fn certificate(&self, host: &str) -> Option<Arc<CertifiedKey>> {
@@ -76,14 +86,14 @@ impl Table {
     }
 
     fn default_certificate(&self) -> Option<Arc<CertifiedKey>> {
-        self.0.read().default_certificate.clone()
+        self.maps.read().default_certificate.clone()
     }
 
     /// An empty `pem` removes the certificate, and a damaged one keeps the previous certificate.
     pub fn set_default_certificate(&self, pem: &[u8]) -> Result<(), Error> {
         let bundle =
             (!pem.is_empty()).then(|| Bundle::from_pem(pem)).transpose().map_err(Error::Certificate)?;
-        self.0.write().default_certificate = bundle.map(|bundle| bundle.key);
+        self.maps.write().default_certificate = bundle.map(|bundle| bundle.key);
         Ok(())
     }
 
@@ -97,19 +107,28 @@ impl Table {
     }
 
     fn of_host<T>(&self, host: &str, get: impl Fn(&Host) -> Option<T>) -> Option<T> {
-        self.0.read().matching(host).find_map(get)
+        self.maps.read().matching(host).find_map(get)
+    }
+
+    /// Returns whether some route's `forward-auth` has this URL.
+    pub fn is_auth_url(&self, host: &str, path: &str) -> bool {
+        self.maps.read().gates.has_auth_url(host, path)
+    }
+
+    pub fn protection_changes(&self) -> watch::Receiver<()> {
+        self.protections.subscribe()
     }
 
     pub fn busy_tasks(&self) -> Vec<String> {
-        self.0.write().draining.busy_tasks()
+        self.maps.write().draining.busy_tasks()
     }
 
     pub fn traffic(&self) -> Vec<ServiceTraffic> {
-        self.0.read().services.values().map(|(service, _)| service.traffic()).collect()
+        self.maps.read().services.values().map(|(service, _)| service.traffic()).collect()
     }
 
     pub fn update(&self, command: ProxyCommand, errors: &ErrorLog) {
-        let maps = &mut *self.0.write();
+        let maps = &mut *self.maps.write();
         let outdated = match command.kind() {
             Kind::Replace => Vec::from_iter(maps.services.keys().cloned()),
             _ => command.set.iter().map(|service| service.id.clone()).chain(command.removed).collect(),
@@ -137,6 +156,11 @@ impl Table {
                 maps.draining.add(service, service.ready_tasks());
             }
         }
+        let current = command.set.iter().filter_map(|routed| maps.services.get(&routed.id));
+        if !maps.gates.is_empty() && protections(earlier.values()) != protections(current) {
+            self.protections.send_replace(());
+        }
+
         maps.gates.forget_unused();
         for host in touched {
             if maps.hosts.get(host).is_some_and(Host::is_empty) {
@@ -184,9 +208,28 @@ impl Maps {
     }
 }
 
+/// Each location of the services, with the addresses of its gates.
+fn protections<'a>(
+    services: impl Iterator<Item = &'a (Arc<Service>, Vec<Arc<Target>>)>,
+) -> HashSet<(String, Vec<*const Gate>)> {
+    let targets = services.flat_map(|(_, targets)| targets);
+    targets.map(|target| (target.route.location(), target.gates.iter().map(Arc::as_ptr).collect())).collect()
+}
+
+fn placeholder() -> Result<Arc<CertifiedKey>, web::Error> {
+    let key = PrivateKey::generate()?;
+    let root = web::new_root(&key, "The certificate has not been issued yet", SystemTime::now())?;
+    let pem = web::sign(&root, &key, "not-issued-yet.invalid", SystemTime::now())?;
+    Ok(Bundle::from_pem(pem.as_bytes())?.key)
+}
+
 impl ResolvesServerCert for Table {
     fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
-        self.certificate(server_name(&hello)).or_else(|| self.default_certificate())
+        let name = server_name(&hello);
+        let placeholder = || {
+            self.of_host(name, |host| host.has_challenge().then_some(())).and_then(|()| PLACEHOLDER.clone())
+        };
+        self.certificate(name).or_else(|| self.default_certificate()).or_else(placeholder)
     }
 }
 

@@ -27,6 +27,8 @@ impl Target {
         self.gates.is_empty()
             && self.edits.is_empty()
             && self.route.redirect.is_none()
+            && self.route.cors.is_none()
+            && !self.route.strips_prefix
             && !self.route.compresses
     }
 }

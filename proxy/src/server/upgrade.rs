@@ -3,7 +3,7 @@
 //! Invariant: they never switch to a form of HTTP, whose requests would pass the proxy unchecked.
 
 use std::convert::Infallible;
-use std::sync::{Arc, OnceLock};
+use std::sync::OnceLock;
 
 use bytes::Bytes;
 use http::header::{CONNECTION, UPGRADE};
@@ -17,10 +17,10 @@ use hyper::upgrade::OnUpgrade;
 use hyper_util::rt::TokioIo;
 use tokio::io;
 
-use super::connection::Connection;
 use super::error::Error;
 use super::fields::items;
 use super::headers::remove_hop_by_hop;
+use super::permit::{Permit, Stream};
 
 /// A request with the headers of RFC 6455. Some servers and clients know them only in this spelling.
 const SPELLING_SAMPLE: &[u8] = b"GET / HTTP/1.0\r\n\
@@ -35,6 +35,13 @@ pub struct Upgrade {
     client: OnUpgrade,
     protocols: HeaderValue,
     spelling: Extensions,
+}
+
+/// The two connections of an accepted offer. It travels in the extensions of the 101.
+#[derive(Clone)]
+pub struct Tunnel {
+    client: OnUpgrade,
+    task: OnUpgrade,
 }
 
 impl Upgrade {
@@ -52,12 +59,8 @@ impl Upgrade {
         head.extensions.extend(self.spelling.clone());
     }
 
-    /// Rewrites the task's 101 for the client, and joins the two connections.
-    pub fn switch(
-        self,
-        connection: &Arc<Connection>,
-        response: &mut Response<Incoming>,
-    ) -> Result<(), Error> {
+    /// Rewrites the task's 101 for the client, and adds the [`Tunnel`].
+    pub fn switch(self, response: &mut Response<Incoming>) -> Result<(), Error> {
         if !items(response.headers(), &UPGRADE, b',').all(|protocol| self.offers(protocol)) {
             return Err(Error::UnexpectedUpgrade);
         }
@@ -67,8 +70,8 @@ impl Upgrade {
         announce(response.headers_mut(), chosen);
         response.extensions_mut().extend(self.spelling);
 
-        let task = hyper::upgrade::on(response);
-        connection.shared.connections.spawn(tunnel(connection.clone(), self.client, task));
+        let task = hyper::upgrade::on(&mut *response);
+        response.extensions_mut().insert(Tunnel { client: self.client, task });
         Ok(())
     }
 
@@ -114,9 +117,16 @@ async fn websocket_spelling() -> Extensions {
     SPELLING.get().cloned().unwrap_or_default()
 }
 
-/// `_connection` still counts against the limits.
-async fn tunnel(_connection: Arc<Connection>, client: OnUpgrade, task: OnUpgrade) {
-    if let Ok((client, task)) = tokio::try_join!(client, task) {
-        let _ = io::copy_bidirectional(&mut TokioIo::new(client), &mut TokioIo::new(task)).await;
+impl Tunnel {
+    /// Through the permit, the connection still counts against the limits.
+    pub async fn run(self, permit: Permit) {
+        let Ok((client, task)) = tokio::try_join!(self.client, self.task) else { return };
+        let mut client = TokioIo::new(client);
+        let mut task = TokioIo::new(task);
+
+        tokio::select! {
+            _ = io::copy_bidirectional(&mut client, &mut task) => {}
+            () = permit.revoked(Stream::Endless) => {}
+        }
     }
 }

@@ -9,11 +9,12 @@ use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
 use http_body_util::{Either, Full};
-use hyper::body::{Body, Frame, Incoming, SizeHint};
+use hyper::body::{Body, Frame, SizeHint};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::expect::Permission;
+use super::received::Received;
 use super::refusal::Refusal;
 
 pub type RequestBody = Either<Full<Bytes>, Upload>;
@@ -34,7 +35,7 @@ pub struct Progress {
 }
 
 impl Progress {
-    pub fn new(body: &Incoming, max_bytes: Option<u64>) -> Arc<Self> {
+    pub fn new(body: &Received, max_bytes: Option<u64>) -> Arc<Self> {
         Arc::new(Self {
             last: Instant::now().into(),
             is_complete: body.is_end_stream().into(),
@@ -60,7 +61,7 @@ impl Progress {
 
 /// A client's body, which reports its progress.
 pub struct Upload {
-    body: Incoming,
+    body: Received,
     progress: Arc<Progress>,
     received_bytes: u64,
     /// The body is not read until this completes.
@@ -68,7 +69,7 @@ pub struct Upload {
 }
 
 impl Upload {
-    pub const fn new(body: Incoming, progress: Arc<Progress>) -> Self {
+    pub const fn new(body: Received, progress: Arc<Progress>) -> Self {
         Self { body, progress, received_bytes: 0, permission: None }
     }
 }

@@ -32,8 +32,33 @@ const SUBTYPES: [&str; 14] = [
     "yaml",
 ];
 
+/// Ends the entity tag of a compressed response. A weak tag would fail in `If-Match`.
+const MARKED_END: &str = "-swarm-gzip\"";
+
+/// `If-Range` keeps the mark, since a range of the task's bytes does not continue a compressed response.
+const CONDITIONS: [&str; 3] = ["if-match", "if-none-match", "if"];
+
+/// What a request says about compression.
+#[derive(Clone, Copy)]
+pub struct Negotiation {
+    accepts_gzip: bool,
+    has_compressed_copy: bool,
+}
+
+/// Gives the task its own entity tags back.
+pub fn negotiate(request: &mut HeaderMap) -> Negotiation {
+    let mut has_compressed_copy = false;
+    for (_, value) in request.iter_mut().filter(|(name, _)| CONDITIONS.contains(&name.as_str())) {
+        if let Some(tags) = str::from_utf8(value.as_bytes()).ok().filter(|tags| tags.contains(MARKED_END)) {
+            *value = tags.replace(MARKED_END, "\"").try_into().expect("the rest is valid in a header");
+            has_compressed_copy = true;
+        }
+    }
+    Negotiation { accepts_gzip: is_accepted(request), has_compressed_copy }
+}
+
 /// Reads `Accept-Encoding` (RFC 9110, section 12.5.3).
-pub fn is_accepted(request: &HeaderMap) -> bool {
+fn is_accepted(request: &HeaderMap) -> bool {
     let verdict_on = |coding: &[u8]| {
         items(request, &ACCEPT_ENCODING, b',').find_map(|item| {
             let mut parts = item.split(|byte| *byte == b';').map(<[u8]>::trim_ascii);
@@ -47,7 +72,7 @@ fn is_zero_weight(parameter: &[u8]) -> bool {
     matches!(parameter, [b'q' | b'Q', b'=', weight @ ..] if weight.iter().all(|byte| b"0.".contains(byte)))
 }
 
-pub fn apply(head: &mut Parts, content: &mut Content, is_accepted: bool) {
+pub fn apply(head: &mut Parts, content: &mut Content, negotiation: Negotiation) {
     let Content::Task { body, gzip, .. } = content else { return };
     let headers = &mut head.headers;
 
@@ -58,13 +83,16 @@ pub fn apply(head: &mut Parts, content: &mut Content, is_accepted: bool) {
     if !has_token(headers, &VARY, "accept-encoding") {
         headers.append(VARY, HeaderValue::from_static("Accept-Encoding"));
     }
+    if head.status == StatusCode::NOT_MODIFIED && negotiation.has_compressed_copy {
+        mark_tag(headers);
+    }
 
     let is_small = body.is_end_stream() || body.size_hint().upper().is_some_and(|bytes| bytes < MIN_BYTES);
     let is_whole = !matches!(
         head.status,
         StatusCode::NO_CONTENT | StatusCode::PARTIAL_CONTENT | StatusCode::NOT_MODIFIED
     );
-    if is_accepted
+    if negotiation.accepts_gzip
         && is_whole
         && !is_small
         && let Some(reserved) = Gzip::reserve()
@@ -99,11 +127,15 @@ fn describe_as_compressed(headers: &mut HeaderMap) {
     headers.remove(CONTENT_LENGTH);
     headers.remove(ACCEPT_RANGES);
     remove_if(headers, |name| matches!(name, "content-digest" | "content-md5" | "digest" | "repr-digest"));
+    mark_tag(headers);
+}
 
+fn mark_tag(headers: &mut HeaderMap) {
     if let Some(tag) = headers.get_mut(ETAG)
-        && tag.as_bytes().starts_with(b"\"")
+        && let [start @ .., b'"'] = tag.as_bytes()
+        && start.starts_with(b"\"")
     {
-        *tag = [b"W/", tag.as_bytes()].concat().try_into().expect("both parts are valid in a header");
+        *tag = [start, MARKED_END.as_bytes()].concat().try_into().expect("both parts are valid in a header");
     }
 }
 

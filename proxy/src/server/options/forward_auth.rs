@@ -2,7 +2,7 @@
 //!
 //! The headers are the ones that Traefik and Caddy send. Reaching the server is left to `auth_server`.
 //!
-//! Invariant: the server judges the real client, and the host, path and method that were routed.
+//! Invariant: these headers describe the real client, and the host, path and method that were routed.
 
 use http::header::{HOST, PROXY_AUTHORIZATION};
 use http::request::Parts;
@@ -13,24 +13,22 @@ use proto::model;
 
 use super::auth_server::AuthServer;
 use crate::server::client::Client;
-use crate::server::fields::{is_alias, remove_if, words};
-use crate::server::forwarding::{self, FORWARDED_FOR, FORWARDED_HOST, FORWARDED_PROTO};
-use crate::server::headers::{join_cookies, origin_form, remove_hop_by_hop};
-
-/// Marks a subrequest, in case the URL leads back to a route.
-pub static SUBREQUEST: HeaderName = HeaderName::from_static("swarm-forward-auth");
+use crate::server::fields::{matches_pattern, remove_if, words};
+use crate::server::forwarding::{self, FORWARDED_FOR, FORWARDED_HOST, FORWARDED_PROTO, SUBREQUEST};
+use crate::server::headers::{host_name, join_cookies, origin_form, remove_hop_by_hop};
 
 pub struct ForwardAuth {
     pub server: AuthServer,
-    /// The values of `auth-header`, in lower case.
+    /// The values of `auth-header`.
     patterns: Vec<String>,
+    keeps_method: bool,
     public_port: Option<u16>,
 }
 
 impl ForwardAuth {
     pub fn new(auth: &model::ForwardAuth, public_port: Option<u16>) -> Self {
-        let patterns = auth.headers.iter().map(|name| name.to_ascii_lowercase()).collect();
-        Self { server: AuthServer::new(&auth.url), patterns, public_port }
+        let server = AuthServer::new(&auth.url);
+        Self { server, patterns: auth.headers.clone(), keeps_method: auth.keeps_method, public_port }
     }
 
     /// Returns whether a request must lose this header. Even under `auth-header=X-Forwarded-*`, the proxy needs
@@ -41,25 +39,23 @@ impl ForwardAuth {
 
     /// Returns whether tasks expect this header to come from the server.
     fn vouches_for(&self, name: &str) -> bool {
-        self.patterns.iter().any(|pattern| match pattern.strip_suffix('*') {
-            Some(prefix) => name.get(..prefix.len()).is_some_and(|start| is_alias(start, prefix)),
-            None => is_alias(name, pattern),
-        })
+        self.patterns.iter().any(|pattern| matches_pattern(name, pattern))
     }
 
-    /// Returns a GET request with the client's headers.
+    /// Returns a request with the client's headers, and without a body.
     pub fn subrequest(
         &self,
         request: &Parts,
         authority: &Authority,
         client: &Client,
         trusted: &[IpNet],
+        trusted_headers: &[String],
     ) -> http::Result<Parts> {
         let mut headers = request.headers.clone();
         let host = canonical_host(authority, self.public_port)?;
         remove_hop_by_hop(&mut headers);
         join_cookies(&mut headers)?;
-        forwarding::add(&mut headers, client, trusted, &host)?;
+        forwarding::add(&mut headers, client, trusted, trusted_headers, &host)?;
 
         remove_if(&mut headers, misleads_server);
         if let Some(credentials) = request.headers.get(PROXY_AUTHORIZATION) {
@@ -78,6 +74,9 @@ impl ForwardAuth {
 
         let (mut head, ()) = Request::get(self.server.url.path.as_str()).body(())?.into_parts();
         head.headers = headers;
+        if self.keeps_method {
+            head.method = request.method.clone();
+        }
         Ok(head)
     }
 
@@ -87,9 +86,11 @@ impl ForwardAuth {
     }
 }
 
-/// Such a request would lose its `X-Forwarded-` headers. The server would then judge its own URL, which is often public.
-pub fn is_untrusted_subrequest(client: &Client, trusted: &[IpNet], headers: &HeaderMap) -> bool {
-    headers.contains_key(&SUBREQUEST) && !forwarding::is_within(client.address, trusted)
+/// Servers name the user in `Remote-User`, `X-Auth-Request-User`, `X-Authentik-Username` and the like.
+pub fn user(approval: &HeaderMap) -> Option<String> {
+    let names_user = |name: &HeaderName| matches!(words(name.as_str()).last(), Some("user" | "username"));
+    let (_, user) = approval.iter().find(|(name, value)| names_user(name) && !value.is_empty())?;
+    Some(String::from_utf8_lossy(user.as_bytes()).into())
 }
 
 fn misleads_server(name: &str) -> bool {
@@ -104,7 +105,7 @@ fn misleads_server(name: &str) -> bool {
 
 /// Another spelling of the routed name, or a port that the client has invented, could miss the server's rule for it.
 fn canonical_host(authority: &Authority, public_port: Option<u16>) -> http::Result<HeaderValue> {
-    let name = authority.host().trim_end_matches('.').to_ascii_lowercase();
+    let name = host_name(authority);
     let host = match public_port {
         None | Some(model::HTTP_PORT | model::HTTPS_PORT) => name,
         Some(port) => format!("{name}:{port}"),

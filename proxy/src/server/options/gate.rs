@@ -10,7 +10,7 @@ use std::sync::{Arc, Weak};
 use bytes::Bytes;
 use htpasswd::Users;
 use ipnet::IpNet;
-use proto::model::{DataKind, Maintenance, Route, RouteAccess};
+use proto::model::{AuthUrl, DataKind, Maintenance, Route, RouteAccess};
 use proto::route::Routing;
 use tokio::time::Instant;
 
@@ -33,6 +33,7 @@ pub struct Gate {
 pub struct Settings {
     pub path: String,
     pub trusted: Vec<IpNet>,
+    pub trusted_headers: Vec<String>,
     pub access: RouteAccess,
     pub maintenance: Option<Maintenance>,
     pub page: Bytes,
@@ -61,6 +62,13 @@ impl GateCache {
         Some(gate)
     }
 
+    pub fn has_auth_url(&self, host: &str, path: &str) -> bool {
+        let is_wanted =
+            |url: &AuthUrl| url.host.eq_ignore_ascii_case(host) && url.path.split('?').next() == Some(path);
+        let mut gates = self.0.values().flatten().filter_map(Weak::upgrade);
+        gates.any(|gate| gate.forward_auth.as_ref().is_some_and(|auth| is_wanted(&auth.server.url)))
+    }
+
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
@@ -84,6 +92,7 @@ impl Settings {
         Self {
             path: route.path.clone(),
             trusted: route.trusted.clone(),
+            trusted_headers: route.trusted_headers.clone(),
             access: route.access.clone(),
             maintenance: route.maintenance.clone(),
             page: file(DataKind::Config, page).unwrap_or(Bytes::from_static(MAINTENANCE_PAGE)),

@@ -43,14 +43,38 @@ impl RateLimiter {
         let mut clients = self.clients.lock();
         let full_at = clients.entry(client(address), now);
 
-        let ahead = full_at.saturating_duration_since(now);
-        if ahead > self.tolerance {
-            return Err(ahead - self.tolerance);
-        }
-
-        *full_at = now + ahead + self.interval;
+        self.judge(*full_at, now)?;
+        *full_at = now.max(*full_at) + self.interval;
         Ok(())
     }
+
+    /// Does the same without counting.
+    pub fn check(&self, address: IpAddr, now: Instant) -> Result<(), Duration> {
+        let mut clients = self.clients.lock();
+        if clients.full_at.len() >= MAX_CLIENTS {
+            return self.judge(*clients.entry(client(address), now), now);
+        }
+        clients.full_at.get(&client(address)).map_or(Ok(()), |full_at| self.judge(*full_at, now))
+    }
+
+    /// Takes back the count of one request.
+    pub fn refund(&self, address: IpAddr, now: Instant) {
+        let mut clients = self.clients.lock();
+        let full_at = clients.entry(client(address), now);
+        *full_at = now + full_at.saturating_duration_since(now).saturating_sub(self.interval);
+    }
+
+    fn judge(&self, full_at: Instant, now: Instant) -> Result<(), Duration> {
+        match full_at.saturating_duration_since(now).saturating_sub(self.tolerance) {
+            Duration::ZERO => Ok(()),
+            wait => Err(wait),
+        }
+    }
+}
+
+/// The value of `Retry-After`.
+pub fn whole_seconds(wait: Duration) -> u32 {
+    wait.as_secs_f64().ceil() as u32
 }
 
 impl Clients {

@@ -1,67 +1,72 @@
 //! Answers a request to which options apply: checks it, redirects or forwards it, and edits the response.
 
 use std::sync::Arc;
-use std::time::Duration;
 
-use http::header::{CACHE_CONTROL, EXPECT, SET_COOKIE};
+use http::header::{CACHE_CONTROL, SET_COOKIE};
+use http::request::Parts;
 use http::uri::Authority;
-use http::{HeaderMap, HeaderValue, Request, Response, Version};
-use http_body_util::BodyExt as _;
-use hyper::body::{Body as _, Incoming};
-use tokio::time::timeout;
+use http::{HeaderMap, HeaderValue, Request, Response, StatusCode};
+use hyper::body::Body as _;
 
 use super::checkpoint::{Checkpoint, Denial, Pass};
 use super::edits::RequestChanges;
-use super::{compression, redirect};
+use super::{compression, cors, prefix, redirect};
 use crate::server::body::Content;
 use crate::server::connection::Connection;
 use crate::server::fields::items;
 use crate::server::forward::forward;
 use crate::server::observation::Observation;
+use crate::server::received::Received;
 use crate::server::refusal::Refusal;
 use crate::server::target::Target;
 use crate::server::{forwarding, reply};
 
-const DISCARD_TIMEOUT: Duration = Duration::from_secs(5);
+/// The name in the access log for a denial by the authentication server.
+const SERVER_REFUSAL: &str = "forward_auth";
+
+/// What becomes of a request that is not denied.
+enum Admission {
+    Pass(Pass),
+    Preflight(Response<Content>),
+}
 
 pub async fn serve(
     connection: &Arc<Connection>,
     target: &Target,
     screening: Result<(), Refusal>,
     authority: Authority,
-    request: Request<Incoming>,
+    request: Request<Received>,
     observation: &mut Observation<'_>,
 ) -> Response<Content> {
     let route = &target.route;
-    let is_https = forwarding::is_https(&connection.client, &route.trusted, request.headers());
-    let accepts_gzip = route.compresses && compression::is_accepted(request.headers());
-
     let (mut head, body) = request.into_parts();
-    let declared_bytes = body.size_hint().lower();
-    let checkpoint = Checkpoint { connection, target, authority: &authority, declared_bytes };
-    let verdict = match screening {
-        Ok(()) => checkpoint.check(&mut head).await,
-        Err(refusal) => Err(refusal.into()),
-    };
+    let is_https = forwarding::is_https(&connection.client, &route.trusted, &head.headers);
+    let negotiation = route.compresses.then(|| compression::negotiate(&mut head.headers));
+    let allowed_origin = route.cors.as_ref().and_then(|cors| cors::allowed_origin(cors, &head.headers));
 
-    let request = Request::from_parts(head, body);
+    let checkpoint = Checkpoint { connection, target, authority: &authority };
+    observation.name_user(|| checkpoint.claimed_user(&head.headers));
+    let verdict = judge(&checkpoint, screening, &mut head, body.size_hint().lower()).await;
+
     let is_denied = verdict.is_err();
     let (response, cookies) = match verdict {
-        Ok(Pass { identity, cookies, max_body_bytes }) => {
+        Ok(Admission::Pass(Pass { identity, user, cookies, max_body_bytes })) => {
+            observation.name_user(|| user);
             let changes = RequestChanges { edits: &target.edits, identity, max_body_bytes };
-            (admit(connection, target, authority, request, &changes, observation).await, cookies)
+            (admit(connection, target, authority, head, body, &changes, observation).await, cookies)
         }
-        Err(denial) => {
-            discard_body(connection, request);
-            (deny(connection, target, denial, observation), Vec::new())
-        }
+        Ok(Admission::Preflight(response)) => (response, Vec::new()),
+        Err(denial) => (deny(connection, target, denial, observation), Vec::new()),
     };
 
     let (mut head, mut content) = response.into_parts();
+    if let Some(cors) = &route.cors {
+        cors::apply(cors, allowed_origin, &mut head.headers);
+    }
     target.edits.apply_to_response(&mut head.headers, is_https);
     renew_session(&mut head.headers, cookies);
-    if route.compresses {
-        compression::apply(&mut head, &mut content, accepts_gzip);
+    if let Some(negotiation) = negotiation {
+        compression::apply(&mut head, &mut content, negotiation);
     }
 
     // A lifetime that is meant for the content must not let a cache keep a denial or an outage.
@@ -72,25 +77,54 @@ pub async fn serve(
     Response::from_parts(head, content)
 }
 
+async fn judge(
+    checkpoint: &Checkpoint<'_>,
+    screening: Result<(), Refusal>,
+    head: &mut Parts,
+    declared_bytes: u64,
+) -> Result<Admission, Denial> {
+    screening?;
+
+    match &checkpoint.target.route.cors {
+        Some(cors) if cors::is_preflight(head) => {
+            checkpoint.check_preflight(head)?;
+            Ok(Admission::Preflight(cors::answer_preflight(cors, &head.headers)?))
+        }
+        _ => checkpoint.check(head, declared_bytes).await.map(Admission::Pass),
+    }
+}
+
 async fn admit(
     connection: &Arc<Connection>,
     target: &Target,
     authority: Authority,
-    request: Request<Incoming>,
+    head: Parts,
+    body: Received,
     changes: &RequestChanges<'_>,
     observation: &mut Observation<'_>,
 ) -> Response<Content> {
-    if let Some(moved) = &target.route.redirect {
-        let response = redirect::answer(moved, &target.route.path, request.uri());
-        discard_body(connection, request);
-        return response.unwrap_or_else(reply::refuse);
+    let route = &target.route;
+    if let Some(moved) = &route.redirect {
+        return redirect::answer(moved, &route.path, &head.uri).unwrap_or_else(reply::refuse);
+    }
+    if let Some(location) = prefix::with_slash(route, &head) {
+        return reply::redirect(StatusCode::TEMPORARY_REDIRECT, location).unwrap_or_else(reply::refuse);
     }
 
     observation.forwarding();
-    forward(connection, target, authority, request, Some(changes)).await.unwrap_or_else(|unanswered| {
-        observation.unanswered(&unanswered);
-        reply::refuse(unanswered.refusal())
-    })
+    match forward(connection, target, authority.clone(), Request::from_parts(head, body), Some(changes)).await
+    {
+        Ok(mut response) => {
+            if route.strips_prefix {
+                prefix::restore(&connection.shared.table, route, &authority, response.headers_mut());
+            }
+            response
+        }
+        Err(unanswered) => {
+            observation.unanswered(&unanswered);
+            reply::refuse(unanswered.refusal())
+        }
+    }
 }
 
 fn deny(
@@ -100,8 +134,14 @@ fn deny(
     observation: &mut Observation<'_>,
 ) -> Response<Content> {
     match denial {
-        Denial::Refused(refusal) => reply::refuse(refusal),
-        Denial::Answered(answer) => (*answer).map(|body| Content::Own(body.into())),
+        Denial::Refused(refusal) => {
+            observation.refused(refusal);
+            reply::refuse(refusal)
+        }
+        Denial::Answered(answer) => {
+            observation.name_refusal(SERVER_REFUSAL);
+            (*answer).map(|body| Content::Own(body.into()))
+        }
         Denial::Maintenance(page) => {
             observation.in_maintenance();
             reply::maintenance(page)
@@ -130,14 +170,4 @@ fn renew_session(headers: &mut HeaderMap, cookies: Vec<HeaderValue>) {
 
     let value = directives.join(&b", "[..]);
     headers.insert(CACHE_CONTROL, value.try_into().expect("all parts are valid in a header"));
-}
-
-/// Closing a socket with unread data resets it, and a client that is still sending would never see the response.
-fn discard_body(connection: &Connection, request: Request<Incoming>) {
-    let is_sending = !request.body().is_end_stream() && !request.headers().contains_key(EXPECT);
-    if is_sending && request.version() < Version::HTTP_2 {
-        let mut body = request.into_body();
-        let reading = async move { while let Some(Ok(_)) = body.frame().await {} };
-        connection.shared.connections.spawn(timeout(DISCARD_TIMEOUT, reading));
-    }
 }

@@ -11,7 +11,7 @@ use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 
 use super::scripted::{ScriptedTask, answer, send};
-use super::setup::Setup;
+use super::setup::{Setup, assert_has};
 
 const HTML: &str = "200 OK\nContent-Type: text/html";
 
@@ -42,7 +42,7 @@ async fn text_and_noise_arrive_whole() {
 
         let headers = response.headers();
         assert_eq!(headers["content-encoding"], "gzip");
-        assert_eq!(headers["etag"], "W/\"1\"");
+        assert_eq!(headers["etag"], "\"1-swarm-gzip\"");
         assert!(!headers.contains_key("accept-ranges"));
 
         let (_, body) = tokio::join!(task.write_all(page), response.collect());
@@ -97,4 +97,18 @@ async fn other_responses_pass_unchanged() {
         assert_eq!(response.headers()["content-length"], length, "{head}");
         assert_eq!(response.headers().contains_key("vary"), varies, "{head}");
     }
+}
+
+#[tokio::test]
+async fn the_task_gets_its_own_tag_back_in_conditions() {
+    let (setup, task) = ScriptedTask::behind_proxy(",compress").await;
+    let conditions =
+        "If-Match: \"1-swarm-gzip\"\nIf-None-Match: \"0\", \"1-swarm-gzip\"\nIf-Range: \"1-swarm-gzip\"\n";
+    let answering = async { answer(&mut task.accept().await, "HTTP/1.1 304 Same\nETag: \"1\"\n\n").await };
+
+    let (response, request) = tokio::join!(setup.ask("GET /", conditions), answering);
+    for header in [r#"If-Match: "1""#, r#"If-None-Match: "0", "1""#, r#"If-Range: "1-swarm-gzip""#] {
+        assert_has(&request, header);
+    }
+    assert_has(&response, r#"Etag: "1-swarm-gzip""#);
 }

@@ -61,6 +61,27 @@ async fn the_server_judges_the_real_request() {
 }
 
 #[tokio::test]
+async fn the_server_can_be_asked_with_the_clients_method() {
+    let site = Site::new(",auth-keep-method").await;
+    let (subrequest, response) = site.exchange("DELETE /", "Content-Length: 6\n\nbody", NO_CONTENT).await;
+
+    assert!(subrequest.starts_with("DELETE /verify") && !subrequest.contains("Length: 6"), "{subrequest}");
+    assert!(response.ends_with("body\r\n"), "{response}");
+}
+
+#[tokio::test]
+async fn the_log_names_the_servers_user_or_refusal() {
+    for (verdict, field, expected) in [
+        ("204 OK\nRemote-User: ann", "user", "ann"),
+        ("401 No\nContent-Length: 0", "refusal", "forward_auth"),
+    ] {
+        let site = Site::new(",log").await;
+        site.exchange("GET /", "", &format!("HTTP/1.1 {verdict}\n\n")).await;
+        assert_eq!(site.setup.access_entry().await[field], expected);
+    }
+}
+
+#[tokio::test]
 async fn only_the_server_names_the_user() {
     let site = Site::new(IDENTITY).await;
     let forged = "Remote_User: forged\nRemote.User: forged\nX_Authentik_Groups: forged\n\

@@ -38,8 +38,20 @@ async fn the_client_is_the_last_untrusted_hop() {
 }
 
 #[tokio::test]
-async fn the_headers_of_a_trusted_load_balancer_are_kept() {
-    let setup = Setup::new(",trust=127.0.0.1").await;
+async fn a_visitor_cannot_forge_links_through_a_trusted_cdn() {
+    let setup = Setup::new(",trust=127.0.0.1,trust-header=X-Forwarded-Port").await;
+    let sent = "X-Forwarded-Host: forged\nX-Forwarded-Prefix: /forged\nX-Forwarded-Port: 8443\n";
+
+    let answer = setup.ask("GET /", sent).await;
+    assert!(!answer.contains("forged") && answer.contains("x-forwarded-port: 8443"), "{answer}");
+
+    let as_subrequest = setup.ask("GET /", &format!("{sent}Swarm-Forward-Auth: 1\n")).await;
+    assert_has(&as_subrequest, "403 Forbidden");
+}
+
+#[tokio::test]
+async fn the_trusted_headers_of_a_load_balancer_are_kept() {
+    let setup = Setup::new(",trust=127.0.0.1,trust-header=X-Forwarded-*").await;
     let kept = "x-forwarded-host: shop.test\nx-forwarded-port: 8443\nx-forwarded-user: ann\n";
 
     let answer = setup.ask("GET /", &format!("{kept}X-Forwarded_User: forged\nProxy: forged\n")).await;

@@ -97,17 +97,3 @@ async fn a_response_over_http2_may_have_a_large_head() {
     assert_eq!(status(&answer), "200");
     assert!(answer.len() > 32_000);
 }
-
-#[tokio::test]
-async fn only_the_documented_characters_must_be_encoded() {
-    let setup = Setup::new("").await;
-    for (start, expected) in [("/a", "<>`"), ("/?q=", "\"<>")] {
-        let mut refused = String::new();
-        for character in ('!'..='~').filter(char::is_ascii_punctuation).chain(['é']) {
-            if status(&setup.ask(&format!("GET {start}{character}"), "").await) != "200" {
-                refused.push(character);
-            }
-        }
-        assert_eq!(refused, expected);
-    }
-}

@@ -136,3 +136,10 @@ async fn a_failed_accept_is_logged() {
 
     assert_has(&setup.next_error_line().await, "HTTP port: cannot accept a connection: Invalid argument");
 }
+
+#[tokio::test]
+async fn a_request_that_cannot_be_read_is_in_the_error_log() {
+    let setup = Setup::new("").await;
+    assert_eq!(status(&setup.ask("GET /", &"Many: x\n".repeat(101)).await), "431");
+    assert_has(&setup.next_error_line().await, "bad_request (1 so far): client 127.0.0.1");
+}

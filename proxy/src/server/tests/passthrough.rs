@@ -39,6 +39,21 @@ async fn the_task_finishes_the_handshake_even_after_a_fragmented_hello() {
 }
 
 #[tokio::test]
+async fn a_connection_ends_when_its_address_is_excluded() {
+    let setup = Setup::new("").await;
+    let task = ScriptedTask::new().await;
+    let certificate = Certificate::new("old.test");
+    setup.update(task.routing("old.test", ",tls=passthrough"), LOOPBACK);
+
+    let accepting = async { certificate.acceptor().accept(task.accept().await).await.unwrap() };
+    let connecting = connect(&setup, trusting(&certificate.root, &TLS13), "old.test");
+    let (_server, client) = tokio::join!(Box::pin(accepting), Box::pin(connecting));
+
+    setup.update(task.routing("old.test", ",tls=passthrough,allow=192.0.2.1"), LOOPBACK);
+    assert_eq!(until_closed(client.unwrap()).await, "");
+}
+
+#[tokio::test]
 async fn a_refused_connection_gets_an_alert_and_a_line_in_the_log() {
     for (options, alert, status, attempts) in
         [(",allow=192.0.2.0/24", "AccessDenied", 403, 0), (",allow=127.0.0.1", "InternalError", 502, 2)]

@@ -1,6 +1,7 @@
 //! Passwords, addresses, rates and sizes, and the attempts to get around them.
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
+use futures_util::future::join_all;
 use proto::model::DataKind;
 use proto::route::{RouteFile, Routing};
 use tokio::io::AsyncWriteExt;
@@ -10,16 +11,16 @@ use super::setup::{Setup, assert_has, read_until, status, until_closed};
 use super::tasks::WORKING;
 
 /// The passwords are `secret` and `other`.
-const USERS: &str = "ann:$2y$05$4pAg31AS18Eh14fjGrrMa.clYhT.PRl0KbFFZ4ypUxbErhUpAnbJm";
-const LATER_USERS: &str = "ann:$2y$05$Y0Lz989rW5566QMzfQ4J5ulAQLZObTRum7zTiG1E/TKNebg0qG3mG";
+pub const USERS: &str = "ann:$2y$05$4pAg31AS18Eh14fjGrrMa.clYhT.PRl0KbFFZ4ypUxbErhUpAnbJm";
+pub const LATER_USERS: &str = "ann:$2y$05$Y0Lz989rW5566QMzfQ4J5ulAQLZObTRum7zTiG1E/TKNebg0qG3mG";
 
-fn protect(setup: &Setup, options: &str, users: &str) {
+pub fn protect(setup: &Setup, options: &str, users: &str) {
     let routing = setup.routing("web", &format!(",basic-auth=secret:users{options}"));
     let files = vec![RouteFile::new(DataKind::Secret, "users", users)];
     setup.update(Routing { files, ..routing }, &WORKING);
 }
 
-fn login(credentials: &str) -> String {
+pub fn login(credentials: &str) -> String {
     format!("Authorization: basic {}\n", BASE64_STANDARD.encode(credentials))
 }
 
@@ -57,6 +58,45 @@ async fn a_replaced_password_stops_working_at_once() {
     protect(&setup, "", LATER_USERS);
     assert_eq!(get(&setup, &login("ann:secret")).await, "401");
     assert_eq!(get(&setup, &login("ann:other")).await, "200");
+}
+
+#[tokio::test]
+async fn guessing_is_limited_even_for_a_remembered_password() {
+    let setup = Setup::new("").await;
+    protect(&setup, ",trust=127.0.0.1", USERS);
+    assert_eq!(get(&setup, &login("ann:secret")).await, "200");
+
+    for _ in 0..20 {
+        assert_eq!(get(&setup, &login("ann:outdated")).await, "401");
+    }
+    assert_eq!(get(&setup, &login("ann:secret")).await, "200");
+
+    let guesses = (0..30).map(|n| login(&format!("ann:{n}")));
+    let answers = join_all(guesses.map(async |guess| get(&setup, &guess).await)).await;
+    assert!(answers.iter().filter(|status| *status == "429").count() >= 15, "{answers:?}");
+
+    let answer = setup.ask("GET /", &login("ann:secret")).await;
+    assert!(status(&answer) == "429" && answer.contains("Retry-After"), "{answer}");
+    assert_eq!(get(&setup, &(login("ann:secret") + "X-Forwarded-For: 192.0.2.1\n")).await, "200");
+}
+
+#[tokio::test]
+async fn the_log_names_the_user_and_the_refusal() {
+    let big = format!("Big: {}\n", "x".repeat(66_000));
+    for (line, headers, user, refusal) in [
+        ("GET /", login("ann:secret"), Some("ann"), None),
+        ("GET /", login("ann:wrong"), Some("ann"), Some("password")),
+        ("GET /", login("secret:"), None, Some("password")),
+        ("GET /a/../b", String::new(), None, Some("path")),
+        ("GET /", big, None, Some("head_size")),
+    ] {
+        let setup = Setup::new("").await;
+        protect(&setup, ",log", USERS);
+        setup.ask(line, &headers).await;
+
+        let entry = setup.access_entry().await;
+        assert_eq!([entry["user"].as_str(), entry["refusal"].as_str()], [user, refusal], "{entry}");
+    }
 }
 
 #[tokio::test]
@@ -147,6 +187,23 @@ async fn a_client_that_sends_before_it_reads_gets_its_refusal() {
     client.write_all(&body).await.unwrap();
 
     assert_eq!(status(&read_head(&mut client).await), "413");
+}
+
+#[tokio::test]
+async fn curl_gets_every_early_answer_to_a_large_upload_over_http2() {
+    let setup = Setup::new("").await;
+    protect(&setup, "", USERS);
+    setup.route("small", ",max-body=5", &WORKING);
+    setup.route("idle", "", &[]);
+    let file = tempfile::NamedTempFile::new().unwrap();
+    file.as_file().set_len(4 << 20).unwrap();
+
+    for (host, expected) in [("web", "401"), ("small", "413"), ("unknown", "404"), ("idle", "503")] {
+        let upload = format!("@{}", file.path().display());
+        let arguments =
+            ["-o/dev/null", "-w%{http_code}", "--data-binary", &upload, &format!("http://{host}/")];
+        assert_eq!(setup.curl(&arguments).await, expected);
+    }
 }
 
 #[tokio::test]

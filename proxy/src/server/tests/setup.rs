@@ -16,6 +16,7 @@ use serde_json::Value;
 use tempfile::TempDir;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
+use tokio::process::Command;
 use tokio::time::{Instant, sleep};
 
 use super::tasks::{self, WORKING};
@@ -111,6 +112,18 @@ impl Setup {
         let (mut client, connection) = http2::handshake(TokioExecutor::new(), stream).await.unwrap();
         tokio::spawn(connection);
         client.send_request(request.body(String::new()).unwrap()).await.unwrap()
+    }
+
+    /// Returns what curl prints. It uses HTTP/2, and asks for the host `web`.
+    pub async fn curl(&self, arguments: &[&str]) -> String {
+        let output = Command::new("curl")
+            .args(["-sSg", "--noproxy", "*", "--http2-prior-knowledge", "--connect-to"])
+            .arg(format!("::{}", self.address))
+            .args(arguments)
+            .output()
+            .await
+            .expect("curl is installed");
+        String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into()
     }
 
     /// Returns all that the proxy sends until it closes the connection.

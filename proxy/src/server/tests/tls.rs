@@ -10,6 +10,7 @@ use rustls::version::{TLS12, TLS13};
 use rustls::{ClientConfig, RootCertStore, SupportedProtocolVersion};
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
+use tokio::process::Command;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
@@ -94,6 +95,23 @@ async fn http_answers_the_challenge_and_redirects_once_there_is_a_certificate() 
     let answer = setup.ask("GET /page?q=1", "").await;
     assert_eq!(status(&answer), "308");
     assert_has(&answer, "Location: https://web/page?q=1\r\n");
+}
+
+#[tokio::test]
+async fn a_cdn_can_fetch_the_first_challenge_over_https() {
+    let setup = Setup::new("").await;
+    let fetch = async || {
+        let entry = format!("web:443:{}", setup.tls_address);
+        let url = "https://web/.well-known/acme-challenge/token";
+        let curl = Command::new("curl").args(["-ks", "--noproxy", "*", "--connect-to", &entry, url]).output();
+        curl.await.unwrap().stdout
+    };
+
+    install(&setup, HostKeys { host: "web".into(), pem: Vec::new(), key_authorization: "token.key".into() });
+    assert_eq!(fetch().await, b"token.key");
+
+    install(&setup, HostKeys { host: "web".into(), ..HostKeys::default() });
+    assert_eq!(fetch().await, b"");
 }
 
 #[tokio::test]
