@@ -27,6 +27,11 @@ pub struct Browser<'a> {
 impl<'a> Browser<'a> {
     /// The host should run no tasks: Chromium aborts its requests whenever a network device appears.
     pub fn start(host: &'a Host) -> Self {
+        Self::start_with_names(host, "~NOTFOUND")
+    }
+
+    /// All names resolve to `address`.
+    pub fn start_with_names(host: &'a Host, address: &str) -> Self {
         // It does the same when a new host's link-local address passes duplicate address detection.
         wait("the host's addresses to settle", TIMEOUT, || {
             let link = host.sh("ip address show eth0").ok();
@@ -39,12 +44,13 @@ impl<'a> Browser<'a> {
             _driver: host.start_program("chromedriver", &["--port=9515"]),
         };
         let profile = format!("--user-data-dir={}/chromium", host.folder().display());
+        let names = format!("--host-resolver-rules=MAP * {address}, EXCLUDE 192.168.*, EXCLUDE 127.*");
         let capabilities = json!({ "capabilities": { "alwaysMatch": {
             "acceptInsecureCerts": true,
             "goog:loggingPrefs": { "browser": "SEVERE" },
             "goog:chromeOptions": { "args": [
                 "--headless", "--no-sandbox", "--disable-gpu", "--disable-dev-shm-usage", "--hide-scrollbars", "--no-proxy-server",
-                "--disable-component-update", "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 192.168.*, EXCLUDE 127.*", profile,
+                "--disable-component-update", names, profile,
             ] },
         } } });
         let session = wait("Chromium to start", TIMEOUT, || browser.try_call("POST", "", &capabilities));
