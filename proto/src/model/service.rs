@@ -116,6 +116,8 @@ pub struct ServiceSpec {
     pub at_most_one: bool,
     /// A node sends connections to its own ready tasks, if it has any.
     pub prefer_local: bool,
+    /// A client of Docker's API has sent `Limits` without any limit. It affects only what that API shows.
+    pub has_empty_limits: bool,
     /// A task starts only when these are met.
     pub dependencies: Vec<Dependency>,
     /// Volumes that are placed on one node, on which all tasks then run. The service need not mount them.

@@ -100,7 +100,9 @@ pub async fn inspect(daemon: &Daemon, engine: &Engine, name: &str, request: Requ
         spec.rollback_config.get_or_insert_with(|| spec.update_config.clone());
     } else {
         let resources = &mut template.resources;
-        resources.limits = resources.limits.take().and_then(non_empty);
+        if !service.spec.has_empty_limits {
+            resources.limits = resources.limits.take().and_then(non_empty);
+        }
         resources.reservations = resources.reservations.take().and_then(non_empty);
     }
     Ok(response::json(&shown))
@@ -114,7 +116,7 @@ fn insert_defaults(template: &mut json::TaskSpec) {
 }
 
 pub async fn create(daemon: &Daemon, engine: &Engine, mut request: Request) -> Answer {
-    let mut spec = read::service_spec(&read::Object::new(&request.json().await?)?, &Default::default())?;
+    let mut spec = read_spec(&request.json().await?, &Default::default())?;
     name_built_in_networks(engine, &mut spec)?;
     let image = container(&mut spec).image.clone();
     let name = &mut spec.annotations.get_or_insert_default().name;
@@ -146,6 +148,15 @@ pub async fn update(daemon: &Daemon, engine: &Engine, name: &str, mut request: R
     Ok(response::json(&Updated { warnings }))
 }
 
+fn read_spec(json: &Value, current: &wire::ServiceSpec) -> Result<wire::ServiceSpec, Error> {
+    let json = read::Object::new(json)?;
+    let spec = read::service_spec(&json, current)?;
+
+    let limits = json.object("TaskTemplate")?.object("Resources")?.object("Limits")?;
+    let values: [i64; 3] = [limits.get("NanoCPUs")?, limits.get("MemoryBytes")?, limits.get("Pids")?];
+    Ok(wire::ServiceSpec { has_empty_limits: limits.is_present() && values == [0; 3], ..spec })
+}
+
 fn new_spec(
     engine: &Engine,
     json: &Value,
@@ -153,7 +164,7 @@ fn new_spec(
     request: &Request,
 ) -> Result<wire::ServiceSpec, Error> {
     let current = wire::ServiceSpec::from(&*service.spec);
-    let mut spec = read::service_spec(&read::Object::new(json)?, &current)?;
+    let mut spec = read_spec(json, &current)?;
     name_built_in_networks(engine, &mut spec)?;
     // The protocol has several forms for one setting, such as none and an empty one. A change between them would replace the
     // tasks.
@@ -165,6 +176,7 @@ fn new_spec(
     };
     if sent.is_some_and(|sent| shown(&sent) == shown(&service.spec.task)) {
         spec.task = current.task;
+        spec.has_empty_limits = current.has_empty_limits;
     }
     let earlier: Option<&ServiceSpec> = match request.parameter("registryAuthFrom") {
         "" | "spec" => Some(&service.spec),

@@ -123,7 +123,7 @@ fn swarmpit_creates_and_shows_a_service(host: &Host, image: &str) {
     let template = &service["Spec"]["TaskTemplate"];
     assert_eq!(
         (&template["ContainerSpec"]["Isolation"], &template["Resources"]),
-        (&json!("default"), &json!({}))
+        (&json!("default"), &json!({ "Limits": {} }))
     );
     // It shows a service's network only if that is named by its id.
     let network = fetch(host, "/networks/net", "/Created /IPAM/Config/0/Subnet /IPAM/Config/0/Gateway");

@@ -116,6 +116,7 @@ const SERVICE: Field = all_fields!(wire::ServiceSpec {
     rebalance_on_join: OWN,
     at_most_one: OWN,
     prefer_local: OWN,
+    has_empty_limits: UNNAMED,
     dependencies: UNNAMED.compose("depends_on"),
     volume_group: UNNAMED,
     routes: OWN,

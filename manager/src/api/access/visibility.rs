@@ -40,7 +40,7 @@ macro_rules! visibility {
 visibility! {
     ServiceSpec {
         visible: annotations, mode, update, rollback, networks, endpoint, schedule, rebalance_on_join,
-            dependencies, volume_group, autoscale, inbound, at_most_one, prefer_local, timeout;
+            dependencies, volume_group, autoscale, inbound, at_most_one, prefer_local, timeout, has_empty_limits;
         hidden: task by Hide::hide, route_specs by mask_routes, routes by mask_route_texts;
     }
     TaskSpec {

@@ -37,7 +37,7 @@ pub(crate) fn differences(old: &ServiceSpec, new: &ServiceSpec) -> Vec<String> {
         endpoint: "endpoint_mode", ports: "ports", schedule: "schedule", rebalance_on_join: "rebalance",
         dependencies: "depends_on", volume_group: "placement of volumes", autoscale: "autoscaling",
         routes: "routes", inbound: "allow-from", at_most_one: "at-most-one", prefer_local: "prefer-local",
-        timeout: "timeout"; task
+        timeout: "timeout"; task, has_empty_limits
     });
     let of_task = differing!(&*old.task, new.task, TaskSpec {
         limits: "resources", reservations: "resources", generic_resources: "resources", swap_bytes: "swap",
@@ -116,7 +116,8 @@ pub(super) fn is_without_digest(tag: &str, other: &str) -> bool {
 }
 
 pub(super) fn canonical(spec: &ServiceSpec) -> ServiceSpec {
-    let mut spec = ServiceSpec { task: Arc::new(canonical_task(&spec.task)), ..spec.clone() };
+    let mut spec =
+        ServiceSpec { task: Arc::new(canonical_task(&spec.task)), has_empty_limits: false, ..spec.clone() };
     spec.ports.sort_by_key(|port| (port.published, port.target, port.protocol, port.mode, port.host_ip));
     spec.routes.sort_by_cached_key(Route::location);
     spec.inbound.rules.sort();

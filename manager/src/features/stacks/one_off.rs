@@ -105,6 +105,7 @@ fn job_spec(origin: &ServiceSpec, id: &ServiceId, request: &CreateOneOffRequest)
         rebalance_on_join: false,
         at_most_one: false,
         prefer_local: false,
+        has_empty_limits: false,
         timeout: None,
 
         ports: Vec::new(),

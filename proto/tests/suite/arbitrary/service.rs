@@ -47,11 +47,11 @@ prop_compose! {
         (schedule, timeout) in (boxed(schedule()), option::of(duration())),
         (rebalance_on_join, autoscale, routes, inbound) in (any::<bool>(), boxed(autoscale()), few(route()), policy()),
         (dependencies, volume_group) in (few(dependency()), few(id())),
-        (at_most_one, prefer_local) in any::<(bool, bool)>(),
+        (at_most_one, prefer_local, has_empty_limits) in any::<(bool, bool, bool)>(),
     ) -> Arc<ServiceSpec> {
         Arc::new(ServiceSpec {
             annotations, task, mode, update, rollback, endpoint, ports, schedule, rebalance_on_join, dependencies,
-            volume_group, autoscale, routes, inbound, at_most_one, prefer_local, timeout,
+            volume_group, autoscale, routes, inbound, at_most_one, prefer_local, timeout, has_empty_limits,
         })
     }
 }

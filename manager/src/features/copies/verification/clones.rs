@@ -151,6 +151,7 @@ impl Cloner<'_> {
             rebalance_on_join: false,
             at_most_one: false,
             prefer_local: false,
+            has_empty_limits: false,
             timeout: None,
             dependencies,
             volume_group: Vec::new(),

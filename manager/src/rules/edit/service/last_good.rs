@@ -62,7 +62,7 @@ fn with_edit(proven: &ServiceSpec, before: &ServiceSpec, after: &ServiceSpec) ->
     #[rustfmt::skip]
     let mut spec = merged!(
         mode, update, rollback, endpoint, ports, schedule, timeout, rebalance_on_join, at_most_one, prefer_local,
-        dependencies, volume_group, autoscale, routes, inbound
+        dependencies, volume_group, autoscale, routes, inbound, has_empty_limits
     );
     edit_labels(&mut spec.annotations.labels, &before.annotations.labels, &after.annotations.labels);
     spec
