@@ -1,6 +1,7 @@
 //! Creates, repairs and removes one sandbox: its namespace, its ports on the bridges of its networks, and its port on
 //! the gateway bridge, and its part of published ports.
 
+mod announce;
 mod load_balancer;
 mod local;
 pub(crate) mod tables;
@@ -228,7 +229,11 @@ impl Sandboxes {
             sandbox.local.as_ref().is_some_and(|local| !local.is_of_task && *local == before.interfaces);
         let is_settled = before.is_complete && is_unchanged && !local::unsettles(&actions);
         actions.retain(|action| !is_settled || !matches!(action.netns, Netns::Sandbox(_)));
+        let unannounced = announce::due(attachments, &actions);
         outcome.append(name_missing_kind(apply(handles, actions).await));
+        if outcome.errors.is_empty() {
+            announce::send(handles, key, &unannounced).await;
+        }
         let has_routes = !attachments.is_empty() || !earlier.is_empty();
         if outcome.errors.is_empty() && has_routes && !is_settled {
             outcome.append(local::ensure_routes(handles, key, attachments, earlier).await?);

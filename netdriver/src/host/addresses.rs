@@ -104,6 +104,7 @@ mod tests {
             master_index,
             is_ours: false,
             has_carrier: true,
+            is_running: true,
             link,
         }
     }

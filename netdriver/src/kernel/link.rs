@@ -36,6 +36,8 @@ pub struct ParsedLink {
     pub is_ours: bool,
     /// The device is connected: a bridge has carrier while one of its ports has.
     pub has_carrier: bool,
+    /// The kernel has acted on the carrier, so a bridge forwards the frames of such a port.
+    pub is_running: bool,
     pub gso_ipv6_max_size: Option<u32>,
     /// The upper limit of the two GSO sizes.
     pub tso_max_size: Option<u32>,
@@ -278,6 +280,7 @@ pub fn parse(message: &RouteNetlinkMessage) -> Option<ParsedLink> {
         master_index,
         is_ours: false,
         has_carrier,
+        is_running: message.header.flags.contains(LinkFlags::Running),
         gso_ipv6_max_size: None,
         tso_max_size: None,
         link,

@@ -19,6 +19,9 @@ use crate::plan::Change;
 /// The address may have been that of another sandbox, whose MAC address the neighbours still know.
 const ANNOUNCE: &[DeviceSysctl] =
     &[DeviceSysctl::new("ipv4", "arp_notify", "1"), DeviceSysctl::new("ipv6", "ndisc_notify", "1")];
+/// As in Docker, an interface without an IPv6 address takes no part in IPv6, so no neighbour can reach it that way.
+const ANNOUNCE_WITHOUT_IPV6: &[DeviceSysctl] =
+    &[DeviceSysctl::new("ipv4", "arp_notify", "1"), DeviceSysctl::new("ipv6", "disable_ipv6", "1")];
 
 pub fn validate(key: &SandboxKey, sandbox: &Sandbox, local: &LocalInterfaces) -> Result<(), Error> {
     let invalid =
@@ -92,7 +95,7 @@ fn interface(key: &SandboxKey, attachment: &LocalAttachment, host_mtu: u32) -> L
         no_ipv6_autoconf: true,
         up: true,
         addresses,
-        sysctls: ANNOUNCE,
+        sysctls: if has_ipv6 { ANNOUNCE } else { ANNOUNCE_WITHOUT_IPV6 },
         ..Link::new(kind)
     }
 }

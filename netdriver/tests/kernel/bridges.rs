@@ -180,3 +180,40 @@ async fn a_host_with_an_address_on_a_macvlan_network_and_its_sandboxes_reach_eac
     ensure_all(host, &local(&[])).await;
     assert_eq!(host.traces(), before);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn neighbours_learn_the_new_mac_address_of_an_address() {
+    let (hosts, _switch) = hosts(1).await;
+    let host = &hosts[0];
+    let network = bridge(1, true);
+    let neighbour = [on(&network, 0, 2)];
+    let old = on(&network, 0, 3);
+    let new = LocalAttachment { mac: on(&network, 0, 4).mac, ..old.clone() };
+    let mac = new.mac.to_string();
+
+    ensure_all(host, &local(&[("a", &neighbour), ("old", &[old])])).await;
+    wait_reached(host, &[("a", "10.1.0.3"), ("a", "fd00:1::3")]).await;
+    ensure_all(host, &local(&[("a", &neighbour)])).await;
+    ensure_all(host, &local(&[("a", &neighbour), ("new", &[new])])).await;
+
+    // Nothing is sent meanwhile, so only an announcement can change the entries.
+    for address in ["10.1.0.3", "fd00:1::3"] {
+        let entry = || succeeded(&host.in_sandbox("a", &format!("ip neighbour show {address}")));
+        wait_until(&format!("the new entry for {address}"), || entry().contains(&mac)).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn ipv6_is_off_on_an_interface_without_such_an_address() {
+    let (hosts, _switch) = hosts(1).await;
+    let host = &hosts[0];
+    let mut ipv4_only = on(&bridge(2, true), 1, 2);
+    ipv4_only.addresses.retain(|address| address.addr().is_ipv4());
+
+    ensure_all(host, &local(&[("a", &[on(&bridge(1, true), 0, 2), ipv4_only])])).await;
+
+    for (interface, expected) in [("eth0", "0"), ("eth1", "1")] {
+        let value = host.in_sandbox("a", &format!("sysctl -n net.ipv6.conf.{interface}.disable_ipv6"));
+        assert_eq!(succeeded(&value).trim(), expected, "{interface}");
+    }
+}
