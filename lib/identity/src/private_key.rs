@@ -2,6 +2,8 @@
 //!
 //! The key is kept as PEM, in memory that is wiped when it is dropped. The copies in rustls and ring are not wiped.
 
+mod sec1;
+
 use std::fmt;
 
 use rcgen::{CertificateParams, DistinguishedName, KeyPair, PKCS_ECDSA_P256_SHA256};
@@ -10,10 +12,7 @@ use zeroize::Zeroizing;
 
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    #[error(
-        "not a P-256 private key in PKCS#8 PEM, without a passphrase: \"openssl pkcs8 -topk8 -nocrypt\" converts \
-         P-256 keys of other forms"
-    )]
+    #[error("not a P-256 private key in PEM (PKCS#8 or SEC 1), without a passphrase")]
     Unsupported(#[source] rcgen::Error),
     #[error("cannot generate a private key")]
     Generate(#[source] rcgen::Error),
@@ -30,8 +29,12 @@ impl PrivateKey {
         Ok(Self(Zeroizing::new(pair.serialize_pem())))
     }
 
-    /// Reads PKCS#8 PEM. Only P-256 keys are accepted.
+    /// Reads PKCS#8 or SEC 1 PEM. Only P-256 keys are accepted.
     pub fn from_pem(pem: &str) -> Result<Self, Error> {
+        if let Some(der) = sec1::to_pkcs8(pem) {
+            return Self::from_der(&der);
+        }
+
         parse(pem)?;
         Ok(Self(Zeroizing::new(pem.to_owned())))
     }
@@ -96,6 +99,21 @@ mod tests {
         let p384 = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P384_SHA384).unwrap().serialize_pem();
         for pem in [p384.as_str(), "", "-----BEGIN PRIVATE KEY-----\nAA==\n-----END PRIVATE KEY-----\n"] {
             assert!(matches!(PrivateKey::from_pem(pem), Err(Error::Unsupported(_))));
+        }
+    }
+
+    #[test]
+    fn a_key_from_openssl_ecparam_is_kept_as_pkcs8() {
+        let read = |curve: &str| {
+            let mut openssl = std::process::Command::new("openssl");
+            let generated = openssl.args(["ecparam", "-genkey", "-name", curve]).output().unwrap();
+            assert!(generated.status.success());
+            PrivateKey::from_pem(str::from_utf8(&generated.stdout).unwrap())
+        };
+
+        assert!(read("prime256v1").unwrap().expose_pem().starts_with("-----BEGIN PRIVATE KEY-----"));
+        for other in ["secp256k1", "secp384r1"] {
+            assert!(matches!(read(other), Err(Error::Unsupported(_))), "{other}");
         }
     }
 }

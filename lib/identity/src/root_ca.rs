@@ -71,7 +71,7 @@ impl RootCa {
         Ok(Self { certificate: RootCertificate::from_pem(&certificate.pem())?, key, intermediate: None })
     }
 
-    /// Reads a stored certificate and its PKCS#8 key, both in PEM.
+    /// Reads a stored certificate and its key, both in PEM.
     pub fn from_pem(certificate: &str, key: &str) -> Result<Self, Error> {
         let ca = Self {
             certificate: RootCertificate::from_pem(certificate)?,

@@ -29,7 +29,7 @@ pub struct Ca {
     /// New root certificate (PEM); give its key with --ca-key, or the --external-ca that holds the key
     #[arg(long, value_name = "FILE", requires = "rotate")]
     ca_cert: Option<PathBuf>,
-    /// Private key of --ca-cert (PKCS#8 PEM, on the curve P-256)
+    /// Private key of --ca-cert (PEM, on the curve P-256)
     #[arg(long, value_name = "FILE", requires_all = ["rotate", "ca_cert"])]
     ca_key: Option<PathBuf>,
     /// External CA that signs with the key of the new root: protocol=cfssl,url=https://...[,cacert=FILE]; repeatable [default of cacert: --ca-cert]
