@@ -20,7 +20,8 @@ const KILLED_SHIMS: usize = 5;
 /// Parts of the errors of tasks that have failed because swarmd or containerd was killed during their start.
 const INTERRUPTED: [&str; 2] = ["the node may have been restarted", "containerd ended during the start"];
 /// Parts of the errors of removals that meet an election. One that got no answer may take effect after the next listing.
-const WITHOUT_LEADER: [&str; 4] = ["no leader", "no answer within", "lost the leadership", "no such service"];
+const WITHOUT_LEADER: [&str; 5] =
+    ["no leader", "does not have a leader", "no answer within", "lost the leadership", "no such service"];
 
 /// A way in which tasks fail.
 struct Failure {

@@ -81,7 +81,7 @@ pub enum Error {
     NoSuchContainer { id: String },
     #[error(transparent)]
     NotOwned(#[from] NotOwned),
-    #[error("container {id} exists already")]
+    #[error("container {id} already exists")]
     Exists { id: String },
     #[error("container {id} is not running")]
     NotRunning { id: String },

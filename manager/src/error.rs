@@ -26,8 +26,10 @@ pub enum Error {
     Unsupported { field: String, what: &'static str },
     #[error("{kind} {name:?} was not found")]
     NotFound { kind: &'static str, name: String },
-    #[error("{kind} {name:?} exists already: choose another name")]
+    #[error("{kind} {name:?} already exists: choose another name")]
     Exists { kind: &'static str, name: String },
+    #[error("ingress network ({present}) is already present: remove it before you create another")]
+    SecondIngress { present: String },
     #[error("update out of sequence: {kind} {id} has changed since it was read; read it again and repeat")]
     OutOfSequence { kind: &'static str, id: String },
     /// The request is valid, but does not fit the state of the swarm.
@@ -107,7 +109,7 @@ impl Error {
                 Code::InvalidArgument
             }
             Self::NotFound { .. } => Code::NotFound,
-            Self::Exists { .. } => Code::AlreadyExists,
+            Self::Exists { .. } | Self::SecondIngress { .. } => Code::AlreadyExists,
             Self::OutOfSequence { .. } => Code::Aborted,
             Self::Precondition(_) | Self::Conflict { .. } => Code::FailedPrecondition,
             Self::Denied(_) => Code::PermissionDenied,

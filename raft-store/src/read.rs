@@ -15,7 +15,7 @@ use parking_lot::Mutex;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
     #[error(
-        "no leader with a majority of the managers within {} s: most managers must be up and reach each other", .0.as_secs()
+        "the swarm does not have a leader with a majority (waited {} s): most managers must be up and reach each other", .0.as_secs()
     )]
     NoQuorum(Duration),
     #[error("this manager lags behind the others and has not caught up within {} s: check its connection to them", .0.as_secs())]

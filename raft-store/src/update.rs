@@ -32,7 +32,7 @@ pub enum Error<E> {
     #[error("this manager has lost the leadership: try again")]
     LostLeadership,
     /// Nothing was changed.
-    #[error("no leader within {} s: most managers must be up and reach each other", .0.as_secs())]
+    #[error("the swarm does not have a leader (waited {} s): most managers must be up and reach each other", .0.as_secs())]
     NoQuorum(Duration),
     /// The update was sent, and no answer came. It may have been applied, or may be applied later.
     #[error("no answer within {} s: the change may have been made or not; look before trying again", .0.as_secs())]

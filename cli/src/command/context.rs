@@ -63,7 +63,7 @@ impl Command {
                 );
                 ensure!(
                     contexts.get(name).is_err(),
-                    "context {name} exists already: change it with \"swarmctl context update\""
+                    "context {name} already exists: change it with \"swarmctl context update\""
                 );
                 ensure!(
                     NameRule::OBJECT.check(name).is_ok(),

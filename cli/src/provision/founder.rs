@@ -21,7 +21,7 @@ pub async fn earlier_swarm(machine: &Machine) -> Result<Option<Client>> {
         return Ok(None);
     }
 
-    machine.report("the swarm exists already, and keeps its settings");
+    machine.report("the swarm already exists, and keeps its settings");
     Client::connect_to(host, None).await.map(Some)
 }
 

@@ -72,7 +72,7 @@ async fn a_device_is_in_use_until_the_task_ends_also_over_a_restart() {
     assert!(node.stdout_of(&reader).await.starts_with("hello\ntmpfs 1024 "));
     assert_eq!(
         rejection(&node, volume(Some("db"), "/d", in_memory("password=hush"))).await,
-        "volume db exists already with other options (\"o\" differs): choose another name, or delete it with its data by \
+        "volume db already exists with other options (\"o\" differs): choose another name, or delete it with its data by \
          \"swarmctl volume rm --discard db\" on this node"
     );
     let other = rejection(&node, volume(Some("db"), "/d", options("nas", &[]))).await;

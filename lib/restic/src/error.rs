@@ -82,7 +82,7 @@ impl ErrorKind {
             Self::NotMounted => {
                 "the folder lacks the backups of this recovery key: mount the same storage there on every node"
             }
-            Self::AlreadyExists => "the repository exists already",
+            Self::AlreadyExists => "the repository already exists",
             Self::WrongKey => "the recovery key does not open the repository",
             Self::WrongCredentials => {
                 "the storage refuses access: check the credentials and their permissions"

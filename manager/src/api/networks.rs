@@ -62,11 +62,6 @@ pub(super) async fn create(
     let spec = validate::network(request.spec)?;
     validate::network_labels(&spec, None)?;
     let id = NetworkId::from_random(once);
-    if let Some(old) = api.store.view().networks().ingress().filter(|old| spec.ingress && old.id != id) {
-        let old = RemoveNetworkRequest { network_id: old.id.to_string(), name: String::new() };
-        // The outcome does not matter: the update checks again whether the network is in use.
-        let _ = tokio::time::timeout(TASKS_END_TIMEOUT, wait_for_ending_tasks(&api.store, &old)).await;
-    }
     let created = api.store.update_once(&api.actor, once, |tx| {
         if tx.networks().get(&id).is_some() {
             return Ok(());

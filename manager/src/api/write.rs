@@ -94,7 +94,7 @@ mod tests {
             yield_to_twin(&store, &Actor::System, service_id(own).into(), "service", twin)
         };
         let (first, second) = tokio::join!(check(1, 2), check(2, 1));
-        assert!(first.unwrap_err().message().starts_with("service \"svc2\" exists already"));
+        assert!(first.unwrap_err().message().starts_with("service \"svc2\" already exists"));
         second.unwrap();
         assert_eq!(Vec::from_iter(store.view().services().iter().map(|service| service.name())), ["svc2"]);
     }

@@ -32,7 +32,7 @@ pub struct Member {
 pub enum Error {
     #[error("this manager is not the leader")]
     NotLeader,
-    #[error("no leader within {} s: most managers must be up and reach each other", .0.as_secs())]
+    #[error("the swarm does not have a leader (waited {} s): most managers must be up and reach each other", .0.as_secs())]
     NoQuorum(Duration),
     #[error("manager {addr} cannot be reached from the leader: {reason}")]
     Unreachable { addr: String, reason: String },

@@ -52,7 +52,7 @@ pub struct Create {
     /// Allow standalone containers to join the network
     #[arg(long)]
     attachable: bool,
-    /// Create the ingress network for published ports, replacing the current one if no service uses it
+    /// Create the ingress network for published ports
     #[arg(long)]
     ingress: bool,
     /// Scope of the network [default: swarm for an overlay, a global plugin, and --config-only without a parent; else local]

@@ -54,7 +54,7 @@ pub(super) fn check_owner(kind: &str, existing: &Annotations, stack: Option<&str
     }
     let owner = existing.stack().map_or_else(|| "no stack".into(), |other| format!("stack {other}"));
     Err(Error::Precondition(format!(
-        "{kind} {:?} exists already, and belongs to {owner}: choose another name",
+        "{kind} {:?} already exists, and belongs to {owner}: choose another name",
         existing.name
     )))
 }

@@ -20,9 +20,6 @@ pub(crate) fn create(tx: &mut Transaction, id: NetworkId, mut spec: NetworkSpec)
     }
     if spec.ingress {
         ingress::check_new(tx, &spec)?;
-        if let Some(old) = tx.networks().ingress().cloned() {
-            remove(tx, &old, usize::MAX)?;
-        }
     }
     if spec.is_node_local() {
         capabilities::check(tx, Capability::NodeLocalNetworks)?;

@@ -66,9 +66,13 @@ fn default_network(tables: &Tables, id: NetworkId) -> Network {
     Network { id, meta: Default::default(), spec, state: None }
 }
 
-/// Each node gets routes to the subnets of the ingress network, so these must not be in use there.
+/// A swarm has one ingress network. Each node gets routes to the subnets of the ingress network, so these must not be in use there.
 pub(crate) fn check_new(tables: &Tables, spec: &NetworkSpec) -> Result<(), Error> {
     capabilities::check(tables, Capability::PublishedPorts)?;
+    if let Some(present) = tables.networks().ingress() {
+        return Err(Error::SecondIngress { present: present.name().to_owned() });
+    }
+
     for (i, subnet) in spec.ipam.iter().map(|config| config.subnet).enumerate() {
         for node in tables.nodes().iter() {
             let addresses =

@@ -107,7 +107,7 @@ async fn bad_secrets_are_refused() {
     create(&mut control, &"n".repeat(64), &vec![1; 500 << 10]).await.unwrap();
     let view = swarm.store.view();
     for (name, bytes, code, says) in [
-        ("db", 1, Code::AlreadyExists, "secret \"db\" exists already"),
+        ("db", 1, Code::AlreadyExists, "secret \"db\" already exists"),
         ("a/b", 1, Code::InvalidArgument, "only letters, digits"),
         ("empty", 0, Code::InvalidArgument, "the secret is empty"),
         ("large", (500 << 10) + 1, Code::InvalidArgument, "at most 500 KiB"),

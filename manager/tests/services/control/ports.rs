@@ -163,6 +163,9 @@ async fn the_ingress_network_of_a_new_swarm_is_replaced_as_in_docker() {
     assert!(refusal.message().contains("network create --ingress"), "{refusal}");
     let own = wire::NetworkSpec { ingress: true, ..network_spec("ingress", "10.11.0.0/16") };
     let own = create_network(&mut control, own).await.unwrap();
+    let second = wire::NetworkSpec { ingress: true, ..network_spec("second", "10.12.0.0/16") };
+    let refusal = create_network(&mut control, second).await.unwrap_err();
+    assert_eq!(refusal.code(), Code::AlreadyExists, "{refusal}");
     let web = create_service(&mut control, publishing("web", 8080)).await.unwrap();
     assert_eq!(web.endpoint.unwrap().ingress_network_id, own.id);
     swarm.stop().await;

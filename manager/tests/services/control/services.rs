@@ -39,7 +39,7 @@ const BAD_SERVICES: [BadService; 22] = [
     (
         |s| s.annotations.as_mut().unwrap().name = "web".into(),
         Code::AlreadyExists,
-        "service \"web\" exists already",
+        "service \"web\" already exists",
     ),
     (
         |s| s.annotations.as_mut().unwrap().name = "a.b".into(),

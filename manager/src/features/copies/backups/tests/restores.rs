@@ -34,7 +34,7 @@ async fn a_restore_takes_the_newest_backup_with_all_of_its_scope() {
         (Order { into: Some("shop_a".into()), ..of("shop_b") }, "It replaces shop_a on host1."),
         (
             Order { into: Some("blog_a".into()), stacks: vec!["shop".into()], ..of("shop_a") },
-            "exists already",
+            "already exists",
         ),
         (Order { into: Some("../a".into()), ..of("shop_a") }, "letters"),
         (Order { stacks: vec!["blog".into()], ..of("shop_a") }, "no backup has"),
