@@ -18,7 +18,7 @@ use crate::image::Images;
 use crate::name::random_id;
 use crate::records;
 use crate::services::Services;
-use crate::volume::Volumes;
+use crate::volume::{Drivers, Volumes};
 
 /// The file among the volumes with the identity of their disk. No name of a volume begins with a dot.
 const IDENTITY: &str = ".disk";
@@ -55,6 +55,11 @@ impl Disk {
         let identity = random_id()[..IDENTITY_DIGITS].to_owned();
         records::write_atomically(&path, identity.as_bytes()).map_err(Error::io("write", &path))?;
         Ok(identity)
+    }
+
+    /// The plugins that can provide further volumes.
+    pub async fn drivers(&self) -> Drivers {
+        self.volumes.drivers().await
     }
 
     /// The unnamed volumes and writable local paths of a stack's task that has a container.

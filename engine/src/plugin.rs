@@ -24,6 +24,8 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 const START_TIMEOUT: Duration = Duration::from_secs(15);
 const START_POLL: ExponentialBuilder =
     backoff::between(Duration::from_millis(50), Duration::from_millis(500));
+/// The time that a plugin has to say of which kind it is. The node's registration waits for that.
+const KIND_TIMEOUT: Duration = Duration::from_millis(500);
 const MAX_ANSWER_BYTES: usize = 1 << 20;
 
 #[derive(Debug, thiserror::Error)]
@@ -34,6 +36,8 @@ pub enum Error {
     Call { name: String, call: &'static str, reason: String },
     #[error("plugin {name}: {call}: {reason}")]
     NotListening { name: String, call: &'static str, reason: String },
+    #[error("plugin {name}: Plugin.Activate: it does not implement {interface}")]
+    OtherKind { name: String, interface: String },
 }
 
 pub(super) struct Plugins {
@@ -87,10 +91,30 @@ impl Plugins {
 
     /// The plugins that answer and have the interface, by name. `timeout` applies to their further calls too.
     pub(super) async fn activate_all(&self, interface: &str, timeout: Duration) -> Vec<Plugin> {
-        let entries = self.directories.iter().flat_map(std::fs::read_dir).flatten().flatten();
-        let names: BTreeSet<String> = entries.filter_map(|entry| plugin_name(&entry.path())).collect();
+        let names = self.names();
         let activated = join_all(names.iter().map(|name| self.activate_within(name, interface, timeout)));
         activated.await.into_iter().flatten().collect()
+    }
+
+    /// The plugins of all kinds that have a socket or a file with their address. No plugin is called.
+    pub(super) fn names(&self) -> BTreeSet<String> {
+        let mut names = BTreeSet::new();
+        for directory in &self.directories {
+            let entries = std::fs::read_dir(directory).into_iter().flatten().flatten();
+            let candidates = entries.filter_map(|entry| plugin_name(&entry.path()));
+            names.extend(candidates.filter(|name| address(directory, name).is_some()));
+        }
+        names
+    }
+
+    /// Those of `names` that may have the interface. A plugin that does not answer counts, since it may be starting.
+    pub(super) async fn of_kind(&self, names: &BTreeSet<String>, interface: &str) -> BTreeSet<String> {
+        let answers =
+            join_all(names.iter().map(|name| self.activate_within(name, interface, KIND_TIMEOUT))).await;
+
+        let fitting =
+            names.iter().zip(answers).filter(|(_, answer)| !matches!(answer, Err(Error::OtherKind { .. })));
+        fitting.map(|(name, _)| name.clone()).collect()
     }
 
     async fn activate_within(&self, name: &str, interface: &str, timeout: Duration) -> Result<Plugin, Error> {
@@ -109,7 +133,7 @@ impl Plugins {
         if implements.iter().any(|implemented| implemented.eq_ignore_ascii_case(interface)) {
             return Ok(plugin);
         }
-        Err(failed(format!("it does not implement {interface}")))
+        Err(Error::OtherKind { name: name.to_owned(), interface: interface.to_owned() })
     }
 }
 

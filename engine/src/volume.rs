@@ -6,6 +6,7 @@
 
 mod containers;
 mod directory;
+mod drivers;
 mod error;
 pub(crate) mod mount_table;
 mod mounting;
@@ -24,9 +25,11 @@ use futures_util::future::join_all;
 use lock_map::KeyedLocks;
 use parking_lot::Mutex;
 use proto::with_causes;
+use tokio_util::sync::CancellationToken;
 
 pub(crate) use containers::{Held, digest};
 pub(crate) use directory::{measure, size_bytes};
+pub use drivers::Drivers;
 pub use error::Error;
 pub use removal::Pruned;
 pub(crate) use slots::Replica;
@@ -120,6 +123,8 @@ pub struct Volumes {
     users: Arc<Mutex<Users>>,
     /// A lock for each volume that is being changed. A mount that waits for a server delays no other volume.
     locks: Arc<KeyedLocks>,
+    /// Cancelled when the daemon stops.
+    stop: CancellationToken,
 }
 
 #[derive(Default)]
@@ -151,7 +156,13 @@ impl Volumes {
             services,
             users,
             locks,
+            stop: CancellationToken::new(),
         })
+    }
+
+    /// Interrupts the changes that wait for a plugin. The next process finds their volumes as it would after a crash.
+    pub fn shutdown(&self) {
+        self.stop.cancel();
     }
 
     /// The runtime opens the volumes before the engine has events.
@@ -231,7 +242,8 @@ impl Volumes {
         if spec.driver.is_empty() {
             // A name alone may mean a volume that a plugin has from another node.
             let is_name_alone = spec.options.is_empty() && !spec.labels.contains_key(ANONYMOUS);
-            let found = is_name_alone.then(|| block_on(VolumePlugin::search(&self.plugins, name))).flatten();
+            let found =
+                if is_name_alone { self.wait_for(VolumePlugin::search(&self.plugins, name))? } else { None };
             spec.driver = found.map_or_else(|| DRIVER.to_owned(), |volume| volume.driver);
         }
         let volume = directory.create(spec, owner)?;
@@ -248,7 +260,7 @@ impl Volumes {
         if ["", DRIVER].contains(&driver) {
             return Ok(());
         }
-        block_on(self.started_plugin(name, driver)?.ensure(name, options)).map_err(Error::plugin(name))
+        self.wait_for(self.started_plugin(name, driver)?.ensure(name, options))?.map_err(Error::plugin(name))
     }
 
     /// A volume whose plugin does not answer is shown as this machine has recorded it.
@@ -371,14 +383,27 @@ impl Volumes {
         .await
     }
 
-    /// Blocks, so it is only for the work of a [`change`](Self::change).
+    /// Waits for a call to plugins. It blocks, so it is only for the work of a [`change`](Self::change).
+    fn wait_for<T>(&self, call: impl Future<Output = T>) -> Result<T, Error> {
+        block_on(async {
+            tokio::select! {
+                // A change outlives the async runtime, whose timers panic if they are polled after its end.
+                biased;
+                () = self.stop.cancelled() => Err(Error::Interrupted),
+                answer = call => Ok(answer),
+            }
+        })
+    }
+
+    /// Blocks like [`wait_for`](Self::wait_for).
     fn plugin(&self, name: &str, driver: &str) -> Result<VolumePlugin, Error> {
-        block_on(VolumePlugin::activate(&self.plugins, driver)).map_err(Error::plugin(name))
+        self.wait_for(VolumePlugin::activate(&self.plugins, driver))?.map_err(Error::plugin(name))
     }
 
     /// Like [`plugin`](Self::plugin), but waits for one that has not started yet.
     fn started_plugin(&self, name: &str, driver: &str) -> Result<VolumePlugin, Error> {
-        block_on(VolumePlugin::activate_when_started(&self.plugins, driver)).map_err(Error::plugin(name))
+        self.wait_for(VolumePlugin::activate_when_started(&self.plugins, driver))?
+            .map_err(Error::plugin(name))
     }
 
     fn publish(&self, action: &str, name: &str, driver: &str, container: Option<&str>) {

@@ -128,6 +128,7 @@ async fn run_until(
     while tasks.join_next().await.is_some() {}
     snapshots.wait().await;
     engine.containers.shutdown().await;
+    engine.volumes.shutdown();
     stop_engine.cancel();
     engine_work.join_all().await;
     containerd.shutdown().await;

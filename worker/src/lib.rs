@@ -278,6 +278,7 @@ impl Worker {
             containers: config.engine.containers.clone(),
             services,
             conditions: config.engine.conditions.clone(),
+            disk: config.engine.disk.clone(),
             node,
             tunnel_address: TunnelAddressMonitor::new(
                 config.data_path_addr,

@@ -22,12 +22,12 @@ pub enum Error {
     #[error("invalid volume option {option:?}: {reason}")]
     Option { option: String, reason: &'static str },
     #[error(
-        "volume {name} exists already with other options ({option:?} differs): choose another name, or delete \
+        "volume {name} already exists with other options ({option:?} differs): choose another name, or delete \
          it with its data by \"swarmctl volume rm --discard {name}\" on this node"
     )]
     OtherOptions { name: String, option: String },
     #[error(
-        "volume {name} exists already with the driver {driver:?}, not {wanted:?}: choose another name, or \
+        "volume {name} already exists with the driver {driver:?}, not {wanted:?}: choose another name, or \
          delete it with its data by \"swarmctl volume rm --discard {name}\" on this node"
     )]
     OtherDriver { name: String, driver: String, wanted: String },
@@ -59,6 +59,8 @@ pub enum Error {
     Mount { name: String, device: String, source: io::Error },
     #[error("volume {name}")]
     Plugin { name: String, source: plugin::Error },
+    #[error("the call to a volume plugin was interrupted, since swarmd is stopping")]
+    Interrupted,
     #[error("cannot {action} {}", path.display())]
     Io { action: &'static str, path: PathBuf, source: io::Error },
 }

@@ -7,7 +7,7 @@ use proto::with_causes;
 
 use super::directory::{self, Directory};
 use super::options::Device;
-use super::{DRIVER, Error, Volume, Volumes, block_on};
+use super::{DRIVER, Error, Volume, Volumes};
 use crate::Owner;
 use crate::blocking::blocking;
 
@@ -48,7 +48,7 @@ impl Volumes {
         }
         let (name, plugin) = (&volume.name, self.started_plugin(&volume.name, &volume.driver)?);
         directory.add_holder(container)?;
-        let mounted = block_on(plugin.mount(name, container)).map_err(Error::plugin(name));
+        let mounted = self.wait_for(plugin.mount(name, container))?.map_err(Error::plugin(name));
         let path = mounted.inspect_err(|_| _ = directory.remove_holder(container))?;
         directory.set_mountpoint_of(container, Some(&path))?;
         self.publish("mount", name, &volume.driver, Some(container));
@@ -82,7 +82,7 @@ impl Volumes {
         }
         directory.set_mountpoint_of(container, None)?;
         let (name, plugin) = (&volume.name, self.plugin(&volume.name, &volume.driver)?);
-        let unmounted = block_on(plugin.unmount(name, container)).map_err(Error::plugin(name));
+        let unmounted = self.wait_for(plugin.unmount(name, container))?.map_err(Error::plugin(name));
         directory.remove_holder(container)?;
         self.publish("unmount", name, &volume.driver, Some(container));
         unmounted

@@ -16,7 +16,7 @@ use super::{MAX_NAME_BYTES, Volume};
 use crate::name::is_name;
 use crate::plugin::{Answer, Error, Plugin, Plugins};
 
-const INTERFACE: &str = "VolumeDriver";
+pub(super) const INTERFACE: &str = "VolumeDriver";
 /// The time for a call that may create or attach a disk of a cloud. It is the same as Docker's.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(120);
 /// The time for each call when all plugins are asked, so that one that hangs does not stop the work with other volumes.

@@ -8,7 +8,7 @@ use proto::with_causes;
 
 use super::directory::Directory;
 use super::plugin::VolumePlugin;
-use super::{DRIVER, Error, Volume, Volumes, block_on};
+use super::{DRIVER, Error, Volume, Volumes};
 use crate::blocking::blocking;
 use crate::services::{Unanswered, Usage};
 
@@ -120,8 +120,9 @@ impl Volumes {
             match directory.read() {
                 Ok(volume) if volume.has_plugin() => volumes.remove_at_plugin(directory, &volume)?,
                 Err(error @ Error::NotFound { .. }) => {
-                    let volume =
-                        block_on(VolumePlugin::search(&volumes.plugins, directory.name())).ok_or(error)?;
+                    let volume = volumes
+                        .wait_for(VolumePlugin::search(&volumes.plugins, directory.name()))?
+                        .ok_or(error)?;
                     volumes.remove_at_plugin(directory, &volume)?;
                     volumes.publish("destroy", &volume.name, &volume.driver, None);
                     return Ok(());
@@ -153,7 +154,7 @@ impl Volumes {
             // If the plugin still needs this call, it refuses the next one too.
             let _ = self.unmount_by_plugin(directory, volume, &holder);
         }
-        block_on(plugin.remove(&volume.name)).map_err(Error::plugin(&volume.name))
+        self.wait_for(plugin.remove(&volume.name))?.map_err(Error::plugin(&volume.name))
     }
 
     fn remove_directory(&self, directory: &Directory) -> Result<(), Error> {

@@ -87,3 +87,17 @@ async fn a_node_without_a_manager_keeps_what_a_service_may_need() {
         assert!(matches!(volumes.remove(name).await, Err(Error::NotFound { .. })), "{name}");
     }
 }
+
+#[tokio::test]
+async fn a_shutdown_interrupts_the_wait_for_a_plugin() {
+    let root = tempfile::tempdir().unwrap();
+    let volumes = Volumes::open(root.path(), Vec::new()).await.unwrap();
+    let spec = VolumeSpec { driver: "missing".into(), ..named("db") };
+    let mut creation = Box::pin(volumes.create(spec, None));
+    assert!(futures_util::poll!(&mut creation).is_pending());
+
+    volumes.shutdown();
+
+    assert!(matches!(creation.await, Err(Error::Interrupted)));
+    assert!(!root.path().join("volumes/db").exists());
+}

@@ -180,6 +180,39 @@ async fn platform_plugins_and_the_most_replicas_per_node_are_respected() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_task_waits_for_a_node_with_its_volume_plugin() {
+    let world = World::with_nodes(2).await;
+    let report = async |name: &str, version: &str, driver: &str| {
+        let plugins = vec![("Volume".to_owned(), driver.to_owned())];
+        let engine = EngineDescription { version: version.into(), plugins, ..Default::default() };
+        world.change_node(name, |node| node.description.as_mut().unwrap().engine = engine.clone()).await;
+    };
+    let using = |name: &str, driver: &str| {
+        let driver = Some(Driver { name: driver.into(), ..Driver::default() });
+        let volume = Some(VolumeOptions { driver, ..VolumeOptions::default() });
+        let mount = Mount { kind: MountType::Volume, target: "/v".into(), volume, ..Mount::default() };
+        let mut service = service(name, 1);
+        task_spec_of(&mut service).container.mounts.push(mount);
+        service
+    };
+    report("n1", "", "local").await;
+    report("n2", "", "local").await;
+
+    scheduled(&world, using("db", "shelf")).await;
+    let err = &world.live("db")[0].status.err.clone();
+    assert!(err.starts_with("no suitable node (missing volume plugin shelf on 2 nodes"), "{err}");
+
+    report("n2", "", "shelf").await;
+    settle(&world).await;
+    assert_eq!(spread(&world, "db"), counts(&[("n2", 1)]));
+
+    // An earlier release lists only the built-in driver, whatever it has.
+    report("n1", "0.2.0", "local").await;
+    scheduled(&world, using("cache", "drawer")).await;
+    assert_eq!(spread(&world, "cache"), counts(&[("n1", 1)]));
+}
+
+#[tokio::test(start_paused = true)]
 async fn one_rejection_steers_a_service_away_from_all_nodes_of_that_platform() {
     let world = World::with_nodes(3).await;
     for name in ["n1", "n2"] {

@@ -41,8 +41,13 @@ impl TaskSpec {
     }
 
     pub fn has_volume_of_plugin(&self) -> bool {
-        let mut drivers = self.container.mounts.iter().filter_map(Mount::volume_driver);
-        drivers.any(|driver| !matches!(driver.name.as_str(), "" | "local"))
+        self.volume_plugins().next().is_some()
+    }
+
+    /// The names of the plugins that the mounts ask for.
+    pub fn volume_plugins(&self) -> impl Iterator<Item = &str> {
+        let drivers = self.container.mounts.iter().filter_map(Mount::volume_driver);
+        drivers.map(|driver| driver.name.as_str()).filter(|name| !matches!(*name, "" | "local"))
     }
 }
 

@@ -125,6 +125,7 @@ impl From<volume::Error> for Error {
             Name { .. } | Option { .. } | Driver { .. } => StatusCode::BAD_REQUEST,
             OtherOptions { .. } | OtherDriver { .. } | InUse { .. } | Mounted { .. } => StatusCode::CONFLICT,
             Needed { .. } | Copied { .. } | MayBeNeeded { .. } | Lost { .. } => StatusCode::CONFLICT,
+            Interrupted => StatusCode::SERVICE_UNAVAILABLE,
             Mount { .. } | Plugin { .. } | Io { .. } => StatusCode::INTERNAL_SERVER_ERROR,
         };
         Self::new(status, proto::with_causes(&error))

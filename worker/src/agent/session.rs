@@ -12,6 +12,7 @@ mod directory;
 mod drain_requests;
 mod held_images;
 mod peer_blobs;
+mod registered_plugins;
 mod registered_routes;
 mod requests;
 mod stats;
@@ -25,6 +26,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use engine::conditions::Conditions;
+use engine::disk::Disk;
 use engine::network::{DirectoryError, Networks, Underlay};
 use engine::services::Services;
 use futures_util::{FutureExt as _, TryFutureExt};
@@ -56,6 +58,7 @@ use crate::tunnels::Tunnels;
 use assignments::AssignmentStream;
 use containers::SessionManager;
 pub(super) use departure::Departure;
+use registered_plugins::RegisteredPlugins;
 use registered_routes::{RegisteredRoutes, RouteReports};
 
 /// The time limit from the connection to the first message of the session.
@@ -92,6 +95,8 @@ pub enum Error {
     NewRoute,
     #[error("this node registers again to report its conditions")]
     NewConditions,
+    #[error("this node registers again to report its volume plugins")]
+    NewPlugins,
     #[error("this machine shuts down and registers again, so that its tasks are replaced")]
     Shutdown,
     #[error("this node is stopping")]
@@ -113,7 +118,11 @@ impl Error {
         is_new_mtu
             || matches!(
                 self,
-                Self::CertificateRenewed | Self::Shutdown | Self::NewRoute | Self::NewConditions
+                Self::CertificateRenewed
+                    | Self::Shutdown
+                    | Self::NewRoute
+                    | Self::NewConditions
+                    | Self::NewPlugins
             )
     }
 
@@ -158,6 +167,7 @@ pub(crate) struct SessionContext {
     pub networks: Networks,
     pub services: Services,
     pub conditions: Conditions,
+    pub disk: Option<Disk>,
     pub draining: DrainingTasks,
     pub logs: LogPublisher,
     pub leases: Leases,
@@ -178,6 +188,7 @@ pub(super) struct Session<'a> {
     /// Changes when this node gets another certificate than the one that it registered with.
     tls: watch::Receiver<TlsInfo>,
     routes: RegisteredRoutes,
+    plugins: RegisteredPlugins,
     conditions: watch::Receiver<NodeConditions>,
     /// It does not change during a session.
     tunnel_end: TunnelEnd,
@@ -222,6 +233,8 @@ impl<'a> Session<'a> {
         let mut dispatcher = dispatcher.max_decoding_message_size(MESSAGE_BYTES);
         let routes = RegisteredRoutes::read(context.networks.routes()).await;
         let mut description = with_routes(context.node.description.clone(), &routes.all());
+        let plugins = Box::pin(RegisteredPlugins::read(context.disk.as_ref())).await;
+        plugins.add_to(&mut description);
         let mtu = context.tunnel_address.mtu(manager).await;
         description.engine.labels.extend(mtu.map(|mtu| (MTU_LABEL.to_owned(), mtu.to_string())));
         if routes.has_ipv6_egress() {
@@ -255,6 +268,7 @@ impl<'a> Session<'a> {
             tls,
             conditions,
             routes,
+            plugins,
             tunnel_end,
             id,
             stream,
@@ -281,6 +295,7 @@ impl<'a> Session<'a> {
             tls,
             conditions,
             routes,
+            plugins,
             tunnel_end,
             id,
             mut stream,
@@ -316,12 +331,11 @@ impl<'a> Session<'a> {
         let claims = async { Ok(networks.claims().serve(manager_of_claims, containers.subscribe()).await) };
         let requests = Box::pin(requests::serve(context, transfers, channel.clone(), &id)).err_into();
         let address_change = context.tunnel_address.until_changed(&manager, tunnel_end).err_into();
-        let renewal = until_renewed(tls);
-        let new_route = routes.until_new(&context.route_reports);
+        let outdated = Box::pin(until_outdated(context, tls, routes, plugins));
         let network = async {
             tokio::try_join!(directory, confirmations, keys, ports, peers, drains, claims, address_change)
         };
-        let others = async { tokio::try_join!(requests, images, stats, conditions, renewal, new_route) };
+        let others = async { tokio::try_join!(requests, images, stats, conditions, outdated) };
         tokio::try_join!(messages, heartbeats, assignments, statuses, network, others)
             .map(|(never, ..)| never)
     }
@@ -368,6 +382,20 @@ impl SessionContext {
 pub(super) fn node(message: &SessionMessage) -> Result<Node, Error> {
     let node = message.node.clone().ok_or(Error::Missing("node"))?;
     Ok(node.try_into()?)
+}
+
+/// Returns an error once the node's registration no longer describes it.
+async fn until_outdated(
+    context: &SessionContext,
+    tls: watch::Receiver<TlsInfo>,
+    routes: RegisteredRoutes,
+    plugins: RegisteredPlugins,
+) -> Result<Infallible, Error> {
+    tokio::select! {
+        ended = until_renewed(tls) => ended,
+        ended = routes.until_new(&context.route_reports) => ended,
+        ended = plugins.until_changed() => ended,
+    }
 }
 
 async fn until_renewed(mut tls: watch::Receiver<TlsInfo>) -> Result<Infallible, Error> {

@@ -14,6 +14,11 @@ impl From<plugin::Error> for Error {
             plugin::Error::NotFound { name, searched } => Self::NoSuchPlugin { name, searched },
             plugin::Error::Call { name, call, reason }
             | plugin::Error::NotListening { name, call, reason } => Self::Plugin { name, call, reason },
+            plugin::Error::OtherKind { name, interface } => Self::Plugin {
+                name,
+                call: "Plugin.Activate",
+                reason: format!("it does not implement {interface}"),
+            },
         }
     }
 }

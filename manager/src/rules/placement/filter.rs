@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 use std::time::SystemTime;
 
-use proto::capabilities::Capabilities;
+use proto::capabilities::{Capabilities, Capability};
 use proto::model::{
     Network, Node, OVERLAY_DRIVER, ServiceId, SwarmImage, Task, TaskCause, TaskSpec, TaskState,
 };
@@ -74,13 +74,15 @@ struct Filter {
 
 /// The indexes of the filters that have a cause of their own.
 const CONSTRAINTS: usize = 1;
+/// From this filter on, a refusal may pass. A stack may bring the plugin that it needs, for example.
+const MISSING_VOLUME_PLUGIN: usize = 6;
 /// The filters after this one are about room that other tasks take.
-const MISSING_PATH: usize = 6;
-const REPLICA_LIMIT: usize = 11;
+const MISSING_PATH: usize = 7;
+const REPLICA_LIMIT: usize = 12;
 
 /// The filters in the order in which they are checked. A node is counted at the first one that refuses it, so the most
 /// useful reasons come first.
-const FILTERS: [Filter; 13] = [
+const FILTERS: [Filter; 14] = [
     Filter {
         fits: |_, info, _| info.accepts_tasks,
         explain: |_, refused| {
@@ -120,6 +122,16 @@ const FILTERS: [Filter; 13] = [
             let missing = Vec::from_iter(missing.collect::<Capabilities>().iter().map(|it| it.to_string()));
             let nodes = describe(refused, |node| format!("{} runs {}", node.name(), node.software()));
             format!("no support for {} on {}: {nodes}", missing.join(" or "), count_nodes(refused))
+        },
+    },
+    Filter {
+        fits: |requirements, info, _| {
+            requirements.spec.volume_plugins().all(|plugin| has_volume_plugin(info.node, plugin))
+        },
+        explain: |requirements, refused| {
+            let is_missing = |plugin: &&str| refused.iter().any(|info| !has_volume_plugin(info.node, plugin));
+            let missing = list(requirements.spec.volume_plugins().filter(is_missing));
+            format!("missing volume plugin {missing} on {}", name_nodes(refused))
         },
     },
     Filter {
@@ -180,7 +192,7 @@ pub fn lasting_refusal(
     indexes: &[usize],
 ) -> Option<Vec<String>> {
     let may_fit = |index: &usize| match refused_by(requirements, nodes, *index) {
-        Some(filter) if filter < MISSING_PATH => false,
+        Some(filter) if filter < MISSING_VOLUME_PLUGIN => false,
         _ => nodes.info(*index).is_large_enough(requirements.spec.reservations),
     };
     let is_refused = !indexes.is_empty() && !indexes.iter().any(may_fit);
@@ -272,4 +284,13 @@ fn has_overlay_driver(node: &Node) -> bool {
     let plugins = node.description.iter().flat_map(|description| &description.engine.plugins);
     let mut drivers = plugins.filter(|(kind, _)| kind == "Network").peekable();
     drivers.peek().is_none() || drivers.any(|(_, name)| name == OVERLAY_DRIVER)
+}
+
+/// A node that does not report its volume plugins may have any. Docker reports a managed plugin with its tag.
+fn has_volume_plugin(node: &Node, wanted: &str) -> bool {
+    let plugins = node.description.iter().flat_map(|description| &description.engine.plugins);
+    let mut drivers = plugins.filter(|(kind, _)| kind == "Volume").peekable();
+
+    let is_reported = drivers.peek().is_some() && node.can(Capability::PluginReports);
+    !is_reported || drivers.any(|(_, name)| name == wanted || name.strip_suffix(":latest") == Some(wanted))
 }
