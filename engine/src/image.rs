@@ -45,7 +45,7 @@ pub use platform::Platform;
 pub use removal::{Pruned, Removal, RemoveError};
 use store::CatalogEntry;
 pub(crate) use store::Store;
-pub use store::{Description, Layer, Pushed, RegistryError, SavedArchive, Step};
+pub use store::{Description, Layer, ManifestDescriptor, Pushed, RegistryError, SavedArchive, Step};
 pub use summary::LayerProgress;
 pub use summary::{ImageSummary, PullPhase, PullProgress, RemoteImage, ResolvedImage};
 pub use transfer::Pulled;

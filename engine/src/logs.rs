@@ -9,6 +9,7 @@ mod changes;
 mod files;
 #[cfg(any(test, feature = "fuzzing"))]
 pub mod fuzzing;
+mod held_end;
 mod lines;
 pub mod live;
 pub(crate) mod liveness;
@@ -41,6 +42,7 @@ use tokio::task::JoinHandle;
 
 pub use attributes::attributes;
 pub use changes::Changes;
+pub use held_end::hold_end;
 pub use origin::Origin;
 use reader::{ReadResult, Reader};
 

@@ -7,3 +7,4 @@ mod events;
 mod other_clients;
 mod pasted_commands;
 mod same_as_dockerd;
+mod sdks;

@@ -39,6 +39,12 @@ pub enum Error {
     SharedNetwork(String),
     #[error("a container cannot have both a restart policy and --rm")]
     RestartAndRemove,
+    #[error(
+        "Restart policy cannot be updated because AutoRemove is enabled: recreate the container without --rm"
+    )]
+    RestartOfAutoRemoved,
+    #[error("Renaming a container with the same name changes nothing: it is already named {0}")]
+    SameName(String),
     #[error("the request was interrupted, since swarmd is stopping")]
     Interrupted,
     #[error(transparent)]

@@ -106,6 +106,17 @@ impl UserContainers {
         Ok(self.store.entry(id)?.subscribe())
     }
 
+    /// Returns once the container's state shows the end of a run that has lost its process. `exits` is the number of runs
+    /// that had ended before that one.
+    pub async fn exit_recorded(&self, id: &str, exits: u64) {
+        let Ok(entry) = self.store.entry(id) else { return };
+        // A short run may end before its start is recorded, and a start that fails has no exit.
+        drop(entry.lock_in_any_status().await);
+
+        let is_recorded = |now: &Container| now.state.exits > exits || !now.state.status.has_process();
+        let _ = entry.subscribe().wait_for(is_recorded).await;
+    }
+
     /// Ends all supervision. The containers keep running, and the next process adopts them.
     pub async fn shutdown(&self) {
         self.supervisor.stop.cancel();

@@ -5,12 +5,11 @@ use std::pin::pin;
 use std::time::Duration;
 
 use futures_util::FutureExt;
-use tokio::sync::oneshot;
 
 use super::streams::{self, InputReceiver, OutputSender};
 use super::{Error, Processes, Streams, Target};
-use crate::logs::LogQuery;
 use crate::logs::live::{Output, STALL_TIMEOUT};
+use crate::logs::{LogQuery, hold_end};
 use crate::runtime::containerd::Containerd;
 use crate::runtime::{ProcessId, TerminalSize};
 
@@ -26,8 +25,14 @@ pub struct AttachOptions {
 }
 
 impl Processes {
-    /// Once this has returned, the client misses no output.
-    pub async fn attach(&self, target: &Target, options: AttachOptions) -> Result<Streams, Error> {
+    /// Once this has returned, the client misses no output. The output of a run ends only once `exit_recorded` has
+    /// returned.
+    pub async fn attach(
+        &self,
+        target: &Target,
+        options: AttachOptions,
+        exit_recorded: impl Future<Output = ()> + Send + 'static,
+    ) -> Result<Streams, Error> {
         target.check_not_paused()?;
         let (streams, input, client) = Streams::new(options.stream && options.stdin && target.open_stdin);
         let live = if options.stream {
@@ -49,6 +54,7 @@ impl Processes {
                 .await;
             }
             if let Some(live) = live {
+                let live = live.map(|live| live.ok().map(|output| hold_end(output, exit_recorded)));
                 serve(&runtime, &target, options, live, input, client).await;
             }
         });
@@ -78,7 +84,7 @@ async fn serve(
     runtime: &Containerd,
     target: &Target,
     options: AttachOptions,
-    live: oneshot::Receiver<Output>,
+    live: impl Future<Output = Option<Output>>,
     input: InputReceiver,
     client: OutputSender,
 ) {
@@ -87,7 +93,7 @@ async fn serve(
         .closed()
         .then(|()| tokio::time::sleep(if input.is_some() { STALL_TIMEOUT } else { Duration::ZERO }));
     let live = tokio::select! {
-        live = live => live.ok(),
+        live = live => live,
         () = left => None,
     };
     let Some(live) = live else { return };

@@ -25,7 +25,7 @@ const NOT_FOUND: u32 = 127;
 
 impl Processes {
     /// Returns the id of the exec.
-    pub fn create_exec(
+    pub async fn create_exec(
         &self,
         target: Target,
         config: ExecConfig,
@@ -33,6 +33,10 @@ impl Processes {
     ) -> Result<String, Error> {
         target.check_running()?;
         target.check_not_paused()?;
+        if !config.user.is_empty() {
+            self.runtime.execs.check_user(&target.id, &config.user).await?;
+        }
+
         let exec = Arc::new(Exec::new(target, config, detach_keys));
         self.execs.lock().insert(exec.clone());
         exec.publish(&self.events, "exec_create");

@@ -41,7 +41,7 @@ use tokio::sync::watch;
 
 pub(crate) use catalog::{CatalogEntry, StoredName};
 pub use commit::{LayerWriter, NewLayer};
-pub use description::{Description, Layer, Step};
+pub use description::{Description, Layer, ManifestDescriptor, Step};
 pub(crate) use info::ImageInfo;
 pub(crate) use load::Loaded;
 pub(crate) use pull::holds_snapshot;

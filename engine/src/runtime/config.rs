@@ -106,7 +106,7 @@ pub struct ContainerConfig {
     pub sysctls: BTreeMap<String, String>,
     pub ulimits: Vec<Ulimit>,
     pub oom_score_adj: Option<i32>,
-    /// Lines of `/etc/hosts` in addition to those for localhost.
+    /// Lines of `/etc/hosts` in addition to those for localhost, and to the node's with `host_network`.
     pub hosts: Vec<HostEntry>,
     pub dns: Dns,
     /// `None`: the node's own name server, at 127.0.0.11.

@@ -3,8 +3,9 @@
 //! The files are in the container's directory, are mounted over those of the image, and are removed with the container.
 //! Its processes may edit them, so a copy of the generated text stays beside each one, to tell the edits apart.
 
+mod hosts;
+
 use std::collections::BTreeSet;
-use std::fmt::Write;
 use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};
 
@@ -12,14 +13,6 @@ use super::ContainerConfig;
 use super::spec::{self, BindMount};
 use crate::resolv_conf::ResolvConf;
 use crate::{Error, dns};
-
-const LOCALHOST: &str = "127.0.0.1\tlocalhost
-::1\tlocalhost ip6-localhost ip6-loopback
-fe00::0\tip6-localnet
-ff00::0\tip6-mcastprefix
-ff02::1\tip6-allnodes
-ff02::2\tip6-allrouters
-";
 
 /// The largest edited file that is updated. Its size is up to the container.
 const MAX_EDITED_BYTES: usize = 16 << 20;
@@ -114,11 +107,10 @@ pub(super) fn remove(container: &Path) -> Result<(), Error> {
 }
 
 fn hosts(config: &ContainerConfig) -> String {
-    let mut text = LOCALHOST.to_owned();
-    for entry in &config.hosts {
-        let _ = writeln!(text, "{}\t{}", entry.address, entry.names.join(" "));
-    }
-    text
+    // A node need not have the file.
+    let of_node =
+        if config.host_network { std::fs::read("/etc/hosts").unwrap_or_default() } else { Vec::new() };
+    hosts::text(config, &String::from_utf8_lossy(&of_node), netdriver::has_ipv6())
 }
 
 fn resolv_conf(config: &ContainerConfig, node: &ResolvConf) -> ResolvConf {
@@ -144,14 +136,6 @@ fn node_resolv_conf() -> ResolvConf {
 mod tests {
     use super::*;
     use crate::runtime::HostEntry;
-
-    #[test]
-    fn hosts_ends_with_the_additional_lines() {
-        let entry = HostEntry { address: "10.0.0.2".parse().unwrap(), names: vec!["a".into(), "b".into()] };
-        let config = ContainerConfig { hosts: vec![entry], ..ContainerConfig::default() };
-        assert!(hosts(&config).starts_with("127.0.0.1\tlocalhost\n"));
-        assert!(hosts(&config).ends_with("\n10.0.0.2\ta b\n"));
-    }
 
     #[test]
     fn an_update_keeps_the_edits_of_the_container() {

@@ -1,8 +1,8 @@
 //! The settings of this node's runtime, and the paths that follow from them.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
-use super::{files, oci_runtime, selinux};
+use super::{BindOptions, Propagation, files, oci_runtime, selinux};
 use crate::image::registry::{Mirrors, Registries};
 use crate::logs::Logs;
 use crate::logs::writer::Limits;
@@ -118,5 +118,22 @@ impl Config {
             self.runtime_binary = Some(oci_runtime::choose(&self.exec_root, &self.runc_root()).await?);
         }
         Ok(())
+    }
+
+    /// A private mount of such a path would keep the daemon's mounts busy, and would miss those that the node adds later.
+    fn overlaps_data_root(&self, path: &Path) -> bool {
+        path.starts_with(&self.data_root) || self.data_root.starts_with(path)
+    }
+
+    /// The propagation of a bind mount that names none.
+    pub fn default_propagation(&self, source: &Path, options: &BindOptions) -> Propagation {
+        // A mount that arrives later would be writable.
+        let must_stay_read_only = options.files_only || options.read_only_recursive == Some(true);
+
+        if self.overlaps_data_root(source) && !must_stay_read_only {
+            Propagation::RSlave
+        } else {
+            Propagation::RPrivate
+        }
     }
 }

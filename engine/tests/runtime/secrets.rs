@@ -62,7 +62,7 @@ async fn exec(node: &Node, id: &str, script: &str, env: &[&str]) -> String {
         stderr: true,
         ..ExecConfig::default()
     };
-    let exec = processes.exec(&processes.create_exec(target, config, String::new()).unwrap()).unwrap();
+    let exec = processes.exec(&processes.create_exec(target, config, String::new()).await.unwrap()).unwrap();
     text(processes.start_exec(exec, None).await.unwrap()).await
 }
 
@@ -174,7 +174,7 @@ async fn users_reach_into_a_task_with_secrets() {
     assert!(has_a_value(&copied("/run").await));
 
     let options = AttachOptions { logs: false, stream: true, stdin: true, stdout: true, stderr: true };
-    let streams = processes.attach(&target, options).await.unwrap();
+    let streams = processes.attach(&target, options, async {}).await.unwrap();
     streams.input.as_ref().unwrap().send(b"it\n".to_vec()).await.unwrap();
     assert_eq!(text(streams).await, "got it\n");
     within_limit(node.runtime().wait("task")).await.unwrap();

@@ -3,12 +3,14 @@
 mod config;
 pub mod create;
 mod devices;
+mod exposed_ports;
 #[cfg(any(test, feature = "fuzzing"))]
 pub mod fuzzing;
 mod host_config;
 pub mod inspect;
 mod keyword;
 pub mod lifecycle;
+pub mod links;
 pub mod list;
 pub mod logs;
 mod machine;
@@ -53,6 +55,22 @@ async fn networks_of(engine: &Engine, container: &Container) -> ContainerState {
     }
 }
 
+/// Returns once an inspect shows the end of the container's current run, or of its next one. Poll it only after the output
+/// of that run has ended.
+pub fn exit_recorded(engine: &Engine, container: &Container) -> impl Future<Output = ()> + Send + use<> {
+    let tasks = engine.tasks.clone();
+    let containers = engine.containers.clone();
+    let container = container.clone();
+
+    async move {
+        if is_task(&container) {
+            tasks.wait(&container).await;
+        } else {
+            containers.exit_recorded(&container.id, container.state.exits).await;
+        }
+    }
+}
+
 pub fn is_task(container: &Container) -> bool {
     Owner::SwarmTask.has(&container.id)
 }
@@ -74,8 +92,10 @@ impl From<engine::container::Error> for Error {
             Network(error) => return error.into(),
             Volume(error) => return error.into(),
             NotFound(_) => StatusCode::NOT_FOUND,
-            Ambiguous(_) | Name(_) | RestartAndRemove | SharedNetwork(_) => StatusCode::BAD_REQUEST,
-            NameInUse { .. } | Dependency { .. } => StatusCode::CONFLICT,
+            Ambiguous(_) | Name(_) | SameName(_) | RestartAndRemove | SharedNetwork(_) => {
+                StatusCode::BAD_REQUEST
+            }
+            NameInUse { .. } | Dependency { .. } | RestartOfAutoRemoved => StatusCode::CONFLICT,
             NotRunning(_) | Paused(_) | NotPaused(_) => StatusCode::CONFLICT,
             Running(_) | PausedAtRemoval(_) | Removing(_) => StatusCode::CONFLICT,
             Interrupted => StatusCode::SERVICE_UNAVAILABLE,

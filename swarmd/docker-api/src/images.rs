@@ -20,6 +20,8 @@ use http::StatusCode;
 use serde_json::Value;
 use swarm_client::Filters;
 
+pub use describe::manifest_descriptor;
+
 use crate::error::Error;
 use crate::request::Request;
 use crate::response::{self, Answer};

@@ -1,9 +1,9 @@
 //! The parameters and the body of a request.
 
-use std::time::{Duration, SystemTime};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
-use http::{HeaderMap, StatusCode};
+use http::{HeaderMap, StatusCode, header};
 use http_body_util::{BodyExt, LengthLimitError, Limited};
 use hyper::body::{Body as _, Incoming};
 use proto::model::Signal;
@@ -17,6 +17,8 @@ use crate::version::Version;
 /// The managers take specs of 1 MiB, and JSON is longer than their encoding.
 const MAX_BODY_BYTES: usize = 4 << 20;
 const BODY_TIMEOUT: Duration = Duration::from_secs(30);
+/// The seconds of Go's zero time, which clients send for a time that they have not set.
+const ZERO_TIME: i64 = -62_135_596_800;
 
 pub struct Request {
     pub api_version: Version,
@@ -49,18 +51,27 @@ impl Request {
         !["", "0", "no", "false", "none"].iter().any(|no| no.eq_ignore_ascii_case(self.parameter(name)))
     }
 
-    /// As in Docker, 0 is no time.
+    /// As in Docker, 0 and Go's zero time are no time.
     pub fn time(&self, name: &str) -> Result<Option<SystemTime>, Error> {
-        let text = Some(self.parameter(name)).filter(|text| !["", "0"].contains(text));
-        text.map(|text| time::parse(text).map_err(|error| Error::invalid(format!("invalid {name} {error}"))))
-            .transpose()
+        let text = self.parameter(name);
+        if ["", "0"].contains(&text) {
+            return Ok(None);
+        }
+
+        match text.split('.').next().and_then(|seconds| seconds.parse::<i64>().ok()) {
+            Some(ZERO_TIME) => Ok(None),
+            Some(..0) if text.parse::<f64>().is_ok() => Ok(Some(UNIX_EPOCH)),
+            _ => {
+                time::parse(text).map(Some).map_err(|error| Error::invalid(format!("invalid {name} {error}")))
+            }
+        }
     }
 
     pub fn signal(&self) -> Result<Option<Signal>, Error> {
         let name = self.parameter("signal");
         let invalid =
-            |_| Error::invalid(format!("invalid signal: {name}: use a name such as SIGTERM, or a number"));
-        (!name.is_empty()).then(|| name.parse().map_err(invalid)).transpose()
+            || Error::invalid(format!("invalid signal: {name}: use a name such as SIGTERM, or a number"));
+        (!name.is_empty()).then(|| parse_signal(name).ok_or_else(invalid)).transpose()
     }
 
     /// The version of the object that an update replaces.
@@ -86,6 +97,26 @@ impl Request {
 
     /// An empty body is `null`.
     pub async fn json(&mut self) -> Result<Value, Error> {
+        if self.body.as_ref().is_some_and(|body| !body.is_end_stream()) {
+            self.check_media_type()?;
+        }
+        self.json_of_any_media_type().await
+    }
+
+    /// Unlike in Docker, the header may be missing: managers send none when they forward a request.
+    fn check_media_type(&self) -> Result<(), Error> {
+        let Some(given) = self.headers.get(header::CONTENT_TYPE) else { return Ok(()) };
+        let given = String::from_utf8_lossy(given.as_bytes());
+
+        let media_type = given.split(';').next().unwrap_or_default().trim();
+        if media_type.eq_ignore_ascii_case("application/json") {
+            return Ok(());
+        }
+        Err(Error::invalid(format!("unsupported Content-Type header ({given}): must be 'application/json'")))
+    }
+
+    /// For the endpoints at which Docker ignores `Content-Type`.
+    pub async fn json_of_any_media_type(&mut self) -> Result<Value, Error> {
         let Some(body) = self.body.take() else { return Ok(Value::Null) };
         let bytes = read(body).await?;
         let text = bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&bytes).trim_ascii();
@@ -98,6 +129,13 @@ impl Request {
         docker_json::read::check_limits(text)?;
         serde_json::from_slice(text).map_err(|error| Error::invalid(format!("invalid JSON: {error}")))
     }
+}
+
+/// Docker has no names such as `SIG42`. Stored specs may contain them, so [`Signal`] itself still reads them.
+pub fn parse_signal(name: &str) -> Option<Signal> {
+    let is_prefixed_number =
+        name.to_ascii_uppercase().strip_prefix("SIG").is_some_and(|rest| rest.parse::<u8>().is_ok());
+    name.parse().ok().filter(|_| !is_prefixed_number)
 }
 
 async fn read(body: Incoming) -> Result<Bytes, Error> {
@@ -118,5 +156,43 @@ async fn read(body: Incoming) -> Result<Bytes, Error> {
             StatusCode::REQUEST_TIMEOUT,
             format!("the request did not arrive within {BODY_TIMEOUT:?}"),
         )),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn with(name: &str, value: &str) -> Request {
+        let query = vec![(name.to_owned(), value.to_owned())];
+        Request { api_version: crate::version::NEWEST, query, headers: HeaderMap::new(), body: None }
+    }
+
+    #[test]
+    fn a_time_may_be_before_1970() {
+        let since = |text| with("since", text).time("since").map_err(|error| error.status);
+
+        assert_eq!(since("-62135596800.000000000"), Ok(None));
+        assert_eq!(since("-5.25"), Ok(Some(UNIX_EPOCH)));
+        assert_eq!(since("7"), Ok(Some(UNIX_EPOCH + Duration::from_secs(7))));
+        assert_eq!(since("-5.x"), Err(StatusCode::BAD_REQUEST));
+    }
+
+    #[test]
+    fn a_signal_is_a_name_or_a_number() {
+        for (name, is_valid) in [("42", true), ("sigusr1", true), ("SIGRTMIN+8", true), ("SIG42", false)] {
+            assert_eq!(with("signal", name).signal().is_ok(), is_valid, "{name}");
+        }
+    }
+
+    #[test]
+    fn json_needs_its_media_type_or_none() {
+        let mut request = with("", "");
+        request.check_media_type().unwrap();
+
+        for (media_type, is_valid) in [("Application/JSON; charset=utf-8", true), ("text/plain", false)] {
+            request.headers.insert(header::CONTENT_TYPE, media_type.parse().unwrap());
+            assert_eq!(request.check_media_type().is_ok(), is_valid, "{media_type}");
+        }
     }
 }

@@ -12,7 +12,7 @@ use crate::response::{self, Answer, Response};
 use crate::routes::{self, Handler, Route};
 use crate::task_audit::Report;
 use crate::tunnel::{remote, restricted};
-use crate::{containers, images, version};
+use crate::{containers, images, system, version};
 
 /// A request that comes through a tunnel has no `daemon`.
 pub async fn answer(daemon: Option<&Daemon>, engine: &Engine, request: http::Request<Incoming>) -> Response {
@@ -48,6 +48,7 @@ async fn dispatch(
 async fn handle(daemon: &Daemon, engine: &Engine, route: &Route, name: &str, request: Request) -> Answer {
     match route.handler {
         Handler::Swarm(handler) => handler((daemon, engine, name, request)).await,
+        Handler::Machine(_) if route.path == "/_ping" => Ok(system::ping_with_role(daemon).await),
         Handler::Machine(handler) => handler((engine, name, request)).await,
         Handler::Container(handler) => {
             let response = match containers::find(engine, name).await {

@@ -9,9 +9,10 @@ use proto::model::DataKind::{Config, Secret};
 
 pub use route::{Handler, Route};
 
-use crate::containers::{self, create, inspect, lifecycle, list, networking, update};
+use crate::containers::{self, create, inspect, lifecycle, links, list, networking, update};
 use crate::images::{archive, build, commit, push};
 use crate::processes::{self, attach, exec, files, stats};
+use crate::system::disk_usage;
 use crate::{data, events, images, logs, networks, nodes, response, services, swarm, system, tasks, volumes};
 
 /// Each block names a kind of [`Handler`] and its arguments. The word `tunnel` after a path lets managers send the request to
@@ -83,7 +84,7 @@ routes! {
         GET    "/_ping"               tunnel => Ok(system::ping());
         HEAD   "/_ping"                      => Ok(system::ping());
         GET    "/events"                     => events::events(engine, &request);
-        GET    "/system/df"           tunnel => Ok(response::json(&system::disk_usage(engine).await?));
+        GET    "/system/df"           tunnel => disk_usage::report(engine, &request, |_| true).await;
         POST   "/auth"                       => push::login(engine, request).await;
         // Portainer lists the plugins before it offers a form for a network, a volume or a service.
         GET    "/plugins"                    => Ok(response::list([(); 0]));
@@ -95,8 +96,8 @@ routes! {
         POST   "/containers/create"          => Box::pin(create::create(engine, request)).await;
         POST   "/containers/prune"           => lifecycle::prune(engine, request).await;
         DELETE "/containers/{name..}"        => lifecycle::remove_link(engine, name, request).await;
-        // `docker inspect` tries the name of an image as the name of a container first.
-        GET    "/containers/{name..}/json"   => Err(engine::container::Error::NotFound(name.into()).into());
+        // `docker inspect` also tries the name of an image as the name of a container.
+        GET    "/containers/{name..}/json"   => inspect::inspect(engine, &links::find(engine, name)?, request).await;
 
         GET    "/images/json"                => images::list(engine, request).await;
         POST   "/images/create"       tunnel => images::create(engine, request).await;

@@ -6,7 +6,8 @@ use docker_json::answer::cluster as json;
 use docker_json::read::{self, Object};
 use http::StatusCode;
 use identity::certificate::Issuer;
-use proto::local::{LeaveRequest, UnlockRequest};
+use proto::local::info_response::State;
+use proto::local::{InfoRequest, LeaveRequest, UnlockRequest};
 use proto::model::{Cluster, TlsInfo};
 use proto::wire::{ClusterSpec, GetUnlockKeyRequest, KeyRotation, UpdateClusterRequest};
 
@@ -42,15 +43,36 @@ pub fn tls_info(tls: &TlsInfo) -> json::TlsInfo {
 }
 
 pub async fn init(daemon: &Daemon, mut request: Request) -> Answer {
-    let init = read::init(&Object::new(&request.json().await?)?)?;
+    let body = request.json().await?;
+    let json = Object::new(&body)?;
+    let init = read::init(&json)?;
+    check_listen_addr(daemon, &json, init.force_new_cluster).await?;
+
     let node = daemon.node().init(init).await.map_err(Error::of_node)?.into_inner().node_id;
     Ok(response::json(&node))
 }
 
 pub async fn join(daemon: &Daemon, mut request: Request) -> Answer {
-    let join = read::join(&Object::new(&request.json().await?)?)?;
+    let body = request.json().await?;
+    let json = Object::new(&body)?;
+    let join = read::join(&json)?;
+    check_listen_addr(daemon, &json, false).await?;
+
     daemon.node().join(join).await.map_err(Error::of_node)?;
     Ok(response::empty(StatusCode::OK))
+}
+
+/// As in Docker, a node that is in a swarm says that first, unless the request is meant for such a node.
+async fn check_listen_addr(daemon: &Daemon, json: &Object<'_>, is_for_member: bool) -> Result<(), Error> {
+    if !json.get::<String>("ListenAddr")?.is_empty() {
+        return Ok(());
+    }
+
+    let state = daemon.node().info(InfoRequest::QUICK).await?.into_inner().state();
+    if state != State::Inactive && !is_for_member {
+        return Ok(());
+    }
+    Err(json.error("ListenAddr", "invalid empty address: use one such as 0.0.0.0:2377").into())
 }
 
 pub async fn leave(daemon: &Daemon, request: Request) -> Answer {

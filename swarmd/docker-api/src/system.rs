@@ -1,5 +1,6 @@
 //! Describes the daemon and its machine, and looks images up in their registries.
 
+pub mod disk_usage;
 mod machine;
 
 use std::collections::BTreeSet;
@@ -15,10 +16,9 @@ use proto::local::{InfoRequest, InfoResponse, ListImagesRequest, ResolveImageReq
 use proto::model::Node;
 
 use crate::daemon::Daemon;
-use crate::error::Error;
 use crate::request::Request;
 use crate::response::{self, Answer, Response};
-use crate::{architecture, containers, images, swarm, version, volumes};
+use crate::{architecture, containers, swarm, version};
 
 /// A proxy must not answer for a daemon that is down.
 pub fn ping() -> Response {
@@ -27,6 +27,21 @@ pub fn ping() -> Response {
         (header::CACHE_CONTROL, HeaderValue::from_static("no-cache, no-store, must-revalidate")),
         (header::PRAGMA, HeaderValue::from_static("no-cache")),
     ]);
+    response
+}
+
+/// Docker's client hides the commands that the node's role rules out. Without an answer of the node, it shows all.
+pub async fn ping_with_role(daemon: &Daemon) -> Response {
+    let mut response = ping();
+    let Ok(info) = daemon.node().info(InfoRequest::QUICK).await else { return response };
+
+    let info = info.into_inner();
+    let role = match info.state() {
+        State::Active if info.control_available => "active/manager",
+        State::Active => "active/worker",
+        other => state_word(other),
+    };
+    response.headers_mut().insert("swarm", HeaderValue::from_static(role));
     response
 }
 
@@ -69,16 +84,6 @@ pub async fn version(daemon: &Daemon, engine: &Engine) -> Answer {
     }))
 }
 
-pub async fn disk_usage(engine: &Engine) -> Result<json::DiskUsage, Error> {
-    let (images, containers, volumes) = tokio::try_join!(
-        images::disk_usage(engine),
-        containers::disk_usage(engine),
-        volumes::disk_usage(engine)
-    )?;
-    let layers_size = images::layers_size(engine).await?;
-    Ok(json::DiskUsage { layers_size, images, containers, volumes, build_cache: Vec::new() })
-}
-
 pub async fn info(daemon: &Daemon, engine: &Engine) -> Answer {
     let containers = containers::all(engine).await?;
     let count = |status| containers.iter().filter(|container| container.state.status == status).count();
@@ -88,7 +93,7 @@ pub async fn info(daemon: &Daemon, engine: &Engine) -> Answer {
     let images = BTreeSet::from_iter(names.into_iter().map(|image| image.digest));
     Ok(response::json(&json::Info {
         machine: machine::describe(&engine.runtime_info()).await,
-        swarm: membership(daemon, &info).await?,
+        swarm: membership(daemon, &info).await,
         id: engine_id(&info.data_root),
         name: info.hostname,
         server_version: version::DOCKER_RELEASE.into(),
@@ -130,28 +135,39 @@ fn engine_id(data_root: &str) -> String {
     hash.as_ref()[..16].iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
-async fn membership(daemon: &Daemon, info: &InfoResponse) -> Result<json::Membership, Error> {
-    let state = match info.state() {
+fn state_word(state: State) -> &'static str {
+    match state {
         State::Inactive => "inactive",
         State::Pending => "pending",
         State::Active => "active",
         State::Error => "error",
         State::Locked => "locked",
-    };
+    }
+}
+
+/// Never fails, since scripts poll it while the node changes its role.
+async fn membership(daemon: &Daemon, info: &InfoResponse) -> json::Membership {
     let mut shown = json::Membership {
         node_id: info.node_id.clone(),
         node_addr: info.node_addr.clone(),
-        local_node_state: state.into(),
+        local_node_state: state_word(info.state()).into(),
         control_available: info.control_available,
         error: info.error.clone(),
         ..json::Membership::default()
     };
     let mut nodes = Vec::new();
     if info.control_available {
-        nodes = daemon.list::<Node>(Default::default()).await?;
-        shown.cluster = Some(swarm::describe(&daemon.cluster().await?));
-        shown.nodes = Some(info.nodes);
-        shown.managers = Some(info.managers);
+        match tokio::try_join!(daemon.list::<Node>(Default::default()), daemon.cluster()) {
+            Ok((listed, cluster)) => {
+                nodes = listed;
+                shown.cluster = Some(swarm::describe(&cluster));
+                shown.nodes = Some(info.nodes);
+                shown.managers = Some(info.managers);
+            }
+            Err(error) if shown.error.is_empty() => shown.error = error.message,
+            // The node's own error is closer to the cause.
+            Err(_) => {}
+        }
     }
     // A worker knows only the addresses of the managers.
     let manager = |addr: &String| {
@@ -163,17 +179,18 @@ async fn membership(daemon: &Daemon, info: &InfoResponse) -> Result<json::Member
         }
     };
     shown.remote_managers = info.manager_addrs.iter().map(manager).collect();
-    Ok(shown)
+    shown
 }
 
 pub async fn distribution(daemon: &Daemon, image: &str, request: Request) -> Answer {
     let request =
         ResolveImageRequest { image: image.to_owned(), registry_auth: request.registry_auth().to_owned() };
     let image = daemon.node().resolve_image(request).await?.into_inner();
-    let platforms = image
-        .platforms
-        .into_iter()
-        .map(|platform| Platform { architecture: platform.architecture, os: platform.os });
+    let platforms = image.platforms.into_iter().map(|platform| Platform {
+        architecture: platform.architecture,
+        os: platform.os,
+        ..Platform::default()
+    });
     Ok(response::json(&Distribution {
         descriptor: Descriptor { digest: image.digest },
         platforms: platforms.collect(),
@@ -187,5 +204,18 @@ mod tests {
     #[test]
     fn a_ping_is_never_cached() {
         assert!(ping().headers()[header::CACHE_CONTROL].to_str().unwrap().contains("no-store"));
+    }
+
+    #[tokio::test]
+    async fn a_manager_that_does_not_answer_is_reported_in_the_membership() {
+        let socket = std::path::PathBuf::from("/nonexistent/swarmd.sock");
+        let manager = swarm_client::transport(swarm_client::socket::connect_lazily(socket.clone()));
+        let info =
+            InfoResponse { state: State::Active.into(), control_available: true, ..Default::default() };
+
+        let shown = membership(&Daemon::new(socket, manager), &info).await;
+
+        assert_eq!(shown.local_node_state, "active");
+        assert!(!shown.error.is_empty() && shown.cluster.is_none(), "{shown:?}");
     }
 }

@@ -49,6 +49,10 @@ impl UserContainers {
         self.operate(id, |this, entry| async move {
             let _lock = entry.lock().await?;
             let old = entry.get();
+            if old.name == name {
+                return Err(Error::SameName(name));
+            }
+
             this.store.registry.write().reserve_name(&name, &entry.id)?;
             let committed = this.store.commit(&entry, |container| container.name.clone_from(&name)).await;
             this.store.registry.write().release_name(if committed.is_ok() { &old.name } else { &name });
@@ -75,7 +79,7 @@ impl UserContainers {
             let mut spec = old.clone();
             change(Arc::make_mut(&mut spec))?;
             if spec.auto_remove && spec.restart != RestartPolicy::No {
-                return Err(Error::RestartAndRemove);
+                return Err(Error::RestartOfAutoRemoved);
             }
             if spec.config.resources != old.config.resources {
                 progress.is_unchanged = false;

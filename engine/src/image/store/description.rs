@@ -12,7 +12,7 @@ use super::info::{self, damaged};
 use crate::Error;
 use crate::containerd::{Client, failed, or_absent};
 use crate::go_json::{self, Field};
-use crate::image::manifest::{ConfigFile, chain_ids};
+use crate::image::manifest::{ConfigFile, OCI_MANIFEST, chain_ids};
 
 /// The label of a committed image's manifest that holds the id of its parent.
 pub(super) const PARENT_LABEL: &str = "swarm.parent";
@@ -66,12 +66,21 @@ pub struct Description {
     /// The whole configuration file (OCI image specification, "Image Configuration").
     pub file: Value,
     pub config_digest: String,
+    pub manifest: ManifestDescriptor,
     /// The id of the image on top of which this one was committed on this machine.
     pub parent: Option<String>,
     pub created: Option<SystemTime>,
     pub labels: BTreeMap<String, String>,
     /// The lowest first.
     pub layers: Vec<Layer>,
+}
+
+/// The manifest of the variant that runs on this machine.
+#[derive(Debug, Default)]
+pub struct ManifestDescriptor {
+    pub media_type: String,
+    pub digest: String,
+    pub size_bytes: u64,
 }
 
 #[derive(Debug)]
@@ -122,7 +131,16 @@ pub(super) async fn read(client: &Client, snapshotter: &str, id: &str) -> Result
         layers.push(Layer { diff_id, chain_id, size_bytes });
     }
     let labels = BTreeMap::deserialize(&file["config"]["Labels"]).unwrap_or_default();
+    // Only OCI's manifests may omit their type.
+    let media_type = Some(documents.parsed.media_type).filter(|kind| !kind.is_empty());
+    let manifest = ManifestDescriptor {
+        media_type: media_type.unwrap_or_else(|| OCI_MANIFEST.to_owned()),
+        size_bytes: documents.manifest.document.len() as u64,
+        digest: documents.manifest.digest,
+    };
+
     Ok(Some(Description {
+        manifest,
         created: time(&file["created"]),
         config_digest: documents.parsed.config.digest,
         parent: content::labels(client, id).await?.remove(PARENT_LABEL),

@@ -99,8 +99,9 @@ fn complete_families(spec: &mut NetworkSpec) -> Result<(), Error> {
     let (ipv4, ipv6) = (option(ENABLE_IPV4)?, option(ENABLE_IPV6)?);
     spec.without_ipv4 |= ipv4 == Some(false);
     spec.ipv6 |= ipv6 == Some(true) || spec.pools.iter().any(|pool| pool.is_ipv6());
-    let reason = if spec.without_ipv4 && !spec.ipv6 {
-        "IPv4 or IPv6 must be enabled"
+    // On other networks, containers may get their addresses by DHCP.
+    let reason = if spec.without_ipv4 && !spec.ipv6 && spec.driver == BRIDGE {
+        "IPv4 or IPv6 must be enabled on a bridge"
     } else if spec.without_ipv4 && spec.pools.iter().any(|pool| !pool.is_ipv6()) {
         "a network without IPv4 cannot have a subnet of IPv4"
     } else if spec.ipv6 && !netdriver::has_ipv6() {

@@ -11,7 +11,7 @@ use proto::with_causes;
 use super::inventory::Inventory;
 use super::record::SavedSpec;
 use crate::Error;
-use crate::runtime::{Config, ContainerConfig, MountKind, Status, rootfs};
+use crate::runtime::{Config, ContainerConfig, MountKind, Propagation, Status, rootfs};
 
 const DOCKER_SOCKETS: [&str; 2] = ["/var/run/docker.sock", "/run/docker.sock"];
 const DOCKER_DATA_ROOT: &str = "/var/lib/docker";
@@ -29,6 +29,20 @@ pub(super) fn with_stand_ins<'a>(daemon: &Config, config: &'a ContainerConfig) -
         }
     }
     changed
+}
+
+/// Lets the bind mounts that overlap the data root follow the node's mounts. The protocol of tasks cannot tell `rprivate`
+/// from no choice, so this applies to both.
+pub(super) fn follow_node_mounts(daemon: &Config, config: &mut Cow<'_, ContainerConfig>) {
+    for index in 0..config.mounts.len() {
+        if let MountKind::Bind { source, propagation: Propagation::RPrivate, options, .. } =
+            &config.mounts[index].kind
+            && daemon.default_propagation(source, options) == Propagation::RSlave
+            && let MountKind::Bind { propagation, .. } = &mut config.to_mut().mounts[index].kind
+        {
+            *propagation = Propagation::RSlave;
+        }
+    }
 }
 
 /// Gives the running containers the sockets of this process in place of those of the previous one.
@@ -69,6 +83,7 @@ fn counterpart(config: &Config, source: &Path, is_read_only: bool) -> Option<Pat
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::runtime::{BindOptions, Mount};
 
     #[test]
     fn only_dockers_socket_and_data_have_counterparts() {
@@ -85,6 +100,33 @@ mod tests {
         ] {
             let found = counterpart(&config, source.as_ref(), is_read_only);
             assert_eq!(found, expected.map(PathBuf::from), "{source}");
+        }
+    }
+
+    #[test]
+    fn a_mount_that_overlaps_the_data_root_follows_the_node() {
+        let daemon = Config::new("/var/data", "/exec", "logger");
+        let plain = BindOptions::default();
+        let always_read_only = BindOptions { read_only_recursive: Some(true), ..plain };
+        let bind = |source: &str, propagation, options| Mount {
+            target: "/host".into(),
+            read_only: true,
+            kind: MountKind::Bind { source: source.into(), propagation, recursive: true, options },
+        };
+
+        for (source, given, options, expected) in [
+            ("/", Propagation::RPrivate, plain, Propagation::RSlave),
+            ("/var/data/volumes", Propagation::RPrivate, plain, Propagation::RSlave),
+            ("/var", Propagation::RShared, plain, Propagation::RShared),
+            ("/var/database", Propagation::RPrivate, plain, Propagation::RPrivate),
+            ("/", Propagation::RPrivate, always_read_only, Propagation::RPrivate),
+        ] {
+            let mounts = vec![bind(source, given, options)];
+            let mut config = Cow::Owned(ContainerConfig { mounts, ..ContainerConfig::default() });
+
+            follow_node_mounts(&daemon, &mut config);
+
+            assert_eq!(config.mounts, [bind(source, expected, options)]);
         }
     }
 }

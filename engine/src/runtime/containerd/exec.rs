@@ -124,16 +124,25 @@ impl Execs {
 
     pub(super) async fn exec_spec(&self, id: &str, config: &ExecConfig) -> Result<Any, Error> {
         let container = self.inventory.existing(id).await?;
-        let mut user = None;
-        if !config.user.is_empty() {
-            // The container may have added users to those of its image.
-            let root = format!("/proc/{}/root", self.inventory.running_pid(id).await?);
-            let accounts = blocking(move || rootfs::read_accounts(root.as_ref())).await?;
-            user = Some(spec::resolve_user(&config.user, &Record::of(&container).groups, &accounts)?);
-        }
+        let user = match config.user.as_str() {
+            "" => None,
+            name => Some(self.resolve_user(id, name, &Record::of(&container).groups).await?),
+        };
         let unreadable = || Error::config("container", "its OCI specification cannot be read");
         let first = SavedSpec::of(&container).process().ok_or_else(unreadable)?.clone();
         Ok(spec::encode(PROCESS_TYPE, &spec::exec_process(first, config, user.as_ref())?))
+    }
+
+    /// Fails if the running container lacks the user or group in `name`.
+    pub async fn check_user(&self, id: &str, name: &str) -> Result<(), Error> {
+        self.resolve_user(id, name, &[]).await.map(drop)
+    }
+
+    async fn resolve_user(&self, id: &str, name: &str, groups: &[String]) -> Result<spec::User, Error> {
+        // The container may have added users to those of its image.
+        let root = format!("/proc/{}/root", self.inventory.running_pid(id).await?);
+        let accounts = blocking(move || rootfs::read_accounts(root.as_ref())).await?;
+        spec::resolve_user(name, groups, &accounts)
     }
 }
 

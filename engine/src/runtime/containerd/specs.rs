@@ -41,7 +41,10 @@ impl Specs {
         snapshot: &str,
         stage: Stage,
     ) -> Result<Any, Error> {
-        let config = &*daemon_paths::with_stand_ins(&self.config, config);
+        let mut config = daemon_paths::with_stand_ins(&self.config, config);
+        daemon_paths::follow_node_mounts(&self.config, &mut config);
+        let config = &*config;
+
         let directory = self.config.container_dir(&config.id);
         let accounts = self.rootfs.accounts(snapshot).await?;
         let wanted = if config.user.is_empty() { image.user.as_deref() } else { Some(&*config.user) };

@@ -8,6 +8,8 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use super::common::{Empty, Health, Map, Ulimit};
+use super::image::ManifestDescriptor;
+use super::service::Mount;
 
 /// The host's ports for each port of the container, such as `80/tcp`. `None`: it is only exposed.
 pub type PortMap = BTreeMap<String, Option<Vec<PortBinding>>>;
@@ -41,6 +43,7 @@ answers! {
         mounts: Vec<MountPoint> = "Mounts",
         config: Config = "Config",
         network_settings: NetworkSettings = "NetworkSettings",
+        image_manifest: Option<ManifestDescriptor> = "ImageManifestDescriptor" omitempty,
     }
 
     /// A container in a list.
@@ -51,6 +54,7 @@ answers! {
         names: Vec<String> = "Names",
         image: String = "Image",
         image_id: String = "ImageID",
+        image_manifest: Option<ManifestDescriptor> = "ImageManifestDescriptor" omitempty,
         command: String = "Command",
         /// In seconds since 1970.
         created: u64 = "Created",
@@ -146,6 +150,7 @@ answers! {
         env: Vec<String> = "Env",
         image: String = "Image",
         working_dir: String = "WorkingDir",
+        mac_address: String = "MacAddress" omitempty,
         labels: Map = "Labels",
     }
 
@@ -192,7 +197,7 @@ answers! {
         oom_kill_disable: bool = "OomKillDisable",
         nano_cpus: u64 = "NanoCpus",
         cpu_shares: u64 = "CpuShares",
-        cpu_quota: u64 = "CpuQuota",
+        cpu_quota: i64 = "CpuQuota",
         cpu_period: u64 = "CpuPeriod",
         cpuset_cpus: String = "CpusetCpus",
         cpuset_mems: String = "CpusetMems",
@@ -233,19 +238,12 @@ answers! {
         cap_add: Vec<String> = "CapAdd",
         cap_drop: Vec<String> = "CapDrop",
         group_add: Vec<String> = "GroupAdd",
-        init: bool = "Init",
+        init: Option<bool> = "Init",
         oom_score_adj: i32 = "OomScoreAdj",
         privileged: bool = "Privileged",
         readonly_rootfs: bool = "ReadonlyRootfs",
         sysctls: Map = "Sysctls",
         ulimits: Vec<Ulimit> = "Ulimits",
-    }
-
-    pub struct Mount {
-        kind: String = "Type",
-        source: String = "Source",
-        target: String = "Target",
-        read_only: bool = "ReadOnly",
     }
 
     pub struct LogConfig {

@@ -75,9 +75,20 @@ answers! {
         digest: String = "digest",
     }
 
+    /// The manifest of the variant that a container runs.
+    #[derive(Deserialize)]
+    pub struct ManifestDescriptor {
+        media_type: String = "mediaType",
+        digest: String = "digest",
+        size: u64 = "size",
+        platform: Platform = "platform",
+    }
+
+    #[derive(Deserialize)]
     pub struct Platform {
         architecture: String = "architecture",
         os: String = "os",
+        variant: String = "variant" omitempty,
     }
 
     pub struct Login {

@@ -97,6 +97,7 @@ answers! {
         security_options: Vec<String> = "SecurityOptions",
         cdi_spec_dirs: Vec<String> = "CDISpecDirs",
         ipv4_forwarding: bool = "IPv4Forwarding",
+        firewall_backend: FirewallBackend = "FirewallBackend",
         operating_system: String = "OperatingSystem",
         os_version: String = "OSVersion",
         registry_config: RegistryConfig = "RegistryConfig",
@@ -116,6 +117,10 @@ answers! {
         cpu_shares: bool = "CPUShares",
         cpu_set: bool = "CPUSet",
         pids_limit: bool = "PidsLimit",
+    }
+
+    pub struct FirewallBackend {
+        driver: String = "Driver",
     }
 
     pub struct Runtime {

@@ -1,6 +1,7 @@
 //! Reads the portable settings of a container (`Config`), for which the image has defaults.
 
 use std::collections::{BTreeMap, HashMap};
+use std::path::{Component, Path, PathBuf};
 use std::time::Duration;
 
 use docker_json::answer::common::Empty;
@@ -10,6 +11,9 @@ use docker_json::read::{Error, Object};
 use engine::container::Spec;
 use engine::health::HealthSettings;
 use serde_json::{Map, Value};
+
+use super::exposed_ports;
+use crate::request::parse_signal;
 
 /// The kernel's limit.
 const MAX_HOSTNAME_BYTES: usize = 64;
@@ -28,25 +32,26 @@ pub fn read(json: &Object<'_>, image: &Object<'_>, spec: &mut Spec) -> Result<Re
     (config.command, config.args, config.clear_entrypoint) = (entrypoint.clone(), command.clone(), true);
     config.env =
         environment(image.get("Env")?, json.get("Env")?).map_err(|reason| json.error("Env", reason))?;
-    (config.dir, config.user) = (text("WorkingDir")?, text("User")?);
+    config.dir = working_dir(text("WorkingDir")?);
+    config.user = text("User")?;
     (config.hostname, config.domainname) = (host_name(json, "Hostname")?, host_name(json, "Domainname")?);
     config.labels = image.get("Labels")?;
     config.labels.extend(json.get::<BTreeMap<String, String>>("Labels")?);
     (config.tty, config.attachable) = (json.get("Tty")?, true);
     (config.open_stdin, config.stdin_once) = (json.get("OpenStdin")?, json.get("StdinOnce")?);
     let (signal, timeout) = (text("StopSignal")?, json.optional("StopTimeout")?);
-    let unknown = |_| {
+    let unknown = || {
         json.error("StopSignal", format!("{signal:?} is no signal: use a name such as SIGTERM, or a number"))
     };
-    config.stop_signal = (!signal.is_empty()).then(|| signal.parse().map_err(unknown)).transpose()?;
+    config.stop_signal =
+        (!signal.is_empty()).then(|| parse_signal(&signal).ok_or_else(unknown)).transpose()?;
     config.stop_grace = timeout.map(grace);
     config.health = health(&json.object("Healthcheck")?)?;
     let shell = words(json, "Shell")?.filter(|shell| !shell.is_empty());
     if let Some(shell) = &shell {
         use_shell(&mut config.health, image.object("Healthcheck")?.get("Test")?, shell);
     }
-    spec.exposed_ports =
-        Vec::from_iter(keys(json, image, "ExposedPorts")?.keys().map(|port| with_protocol(port)));
+    spec.exposed_ports = exposed_ports::single(keys(json, image, "ExposedPorts")?.keys());
 
     Ok(RequestedConfig {
         attach_stdin: json.get("AttachStdin")?,
@@ -67,6 +72,23 @@ pub fn read(json: &Object<'_>, image: &Object<'_>, spec: &mut Spec) -> Result<Re
 /// The time that a stop waits before it kills. With a negative number of seconds it waits for ever.
 pub fn grace(seconds: i64) -> Duration {
     Duration::from_secs(seconds.try_into().unwrap_or(u32::MAX.into()))
+}
+
+/// Drops `.`, `..` and surplus slashes. The runtime refuses a relative path, by the name that the client has given.
+fn working_dir(given: String) -> String {
+    if !given.starts_with('/') {
+        return given;
+    }
+
+    let mut cleaned = PathBuf::new();
+    for part in Path::new(&given).components() {
+        if part == Component::ParentDir {
+            cleaned.pop();
+        } else {
+            cleaned.push(part);
+        }
+    }
+    cleaned.to_string_lossy().into()
 }
 
 /// Turns `80` into `80/tcp`.
@@ -215,6 +237,14 @@ mod tests {
         let (_, spec) =
             shown(&json!({ "Env": ["C=", "A=3", "B"], "ExposedPorts": { "53/UDP": {} } })).unwrap();
         assert_eq!(spec.config.env, ["A=3", "B", "C="]);
-        assert_eq!(spec.exposed_ports, ["53/udp", "80/tcp"]);
+        assert_eq!(spec.exposed_ports, ["80/tcp", "53/udp"]);
+    }
+
+    #[test]
+    fn the_working_directory_is_cleaned() {
+        for (given, expected) in [("/tmp/", "/tmp"), ("//a/./b/../c", "/a/c"), ("/..", "/"), ("", "")] {
+            let (_, spec) = shown(&json!({ "WorkingDir": given })).unwrap();
+            assert_eq!(spec.config.dir, expected);
+        }
     }
 }

@@ -10,10 +10,10 @@ use engine::runtime::SharedMemory;
 use serde_json::{Value, json};
 
 use super::{config, host_config, machine, mounts, namespaces, networking, resources};
-use crate::architecture;
 use crate::error::Error;
 use crate::request::Request;
 use crate::response::{self, Answer};
+use crate::{architecture, images};
 
 /// The parent cgroup that buildx gives its builders by default.
 const BUILDX_CGROUP: &str = "/docker/buildx";
@@ -28,9 +28,11 @@ pub async fn create(engine: &Engine, mut request: Request) -> Answer {
         return Err(json.error("Image", "it is missing").into());
     }
     let image = engine.images.inspect(&image_name).await?;
+    let manifest = images::manifest_descriptor(&image);
     let mut spec = Spec { image: image_name, image_id: image.id, ..Spec::default() };
     spec.config.image = image.reference;
     read_settings(&json, &image.config, &mut spec)?;
+    spec.description["ImageManifestDescriptor"] = json!(manifest);
     warnings.extend(machine::fit(&host, &mut spec.config, &engine.runtime_info())?);
     namespaces::resolve(engine, &host, &mut spec).await?;
     let declared = spec.description["Config"]["Volumes"].as_object();
@@ -86,9 +88,8 @@ pub fn read_settings(json: &Object<'_>, image: &Value, spec: &mut Spec) -> Resul
     let shown_config = config::read(json, &Object::new(image)?, spec)?;
     host_config::read(&host, spec)?;
     resources::read_fixed(&host, &mut spec.config.resources)?;
-    resources::read(&host, spec)?;
     spec.description = json!({ "Config": shown_config, "HostConfig": host_config::describe(&host)? });
-    Ok(())
+    resources::read(&host, spec)
 }
 
 /// swarmd keeps only the variant of an image that runs on this machine.
@@ -184,5 +185,24 @@ mod tests {
                 }
             }
         }
+    }
+
+    #[test]
+    fn lifted_limits_are_shown_as_in_docker() {
+        let mut spec = read(&json!({ "PidsLimit": -1, "CpuQuota": 5000 })).unwrap();
+        assert_eq!(resources::describe(&spec).pids_limit, None);
+
+        let update = json!({ "PidsLimit": -1, "CpuQuota": -1 });
+        resources::update(&Object::new(&update).unwrap(), &mut spec).unwrap();
+
+        let shown = resources::describe(&spec);
+        assert_eq!((shown.pids_limit, shown.cpu_quota), (Some(0), -1));
+        assert_eq!((spec.config.resources.pids, spec.config.resources.cpu_quota), (None, None));
+    }
+
+    #[test]
+    fn a_weight_cannot_be_lifted() {
+        let error = read(&json!({ "CpuShares": -1 })).unwrap_err();
+        assert!(error.contains("invalid CPU shares"), "{error}");
     }
 }

@@ -6,6 +6,7 @@ use std::time::UNIX_EPOCH;
 use docker_json::answer::to_value;
 use docker_json::read::Object;
 use engine::container::{Container, Spec, State};
+use engine::runtime::Config;
 use fuzz_target::{Target, texts};
 use serde_json::Value;
 
@@ -47,7 +48,7 @@ fn inspected(request: &Value) -> Option<Value> {
 
 /// A text is one mount, whose target is absolute.
 fn bind(input: &[u8]) -> Option<()> {
-    let mut mounts = Mounts::default();
+    let mut mounts = Mounts::new(Config::new("/data", "/exec", "logger"), String::new());
     mounts.add_bind(str::from_utf8(input).ok()?).ok()?;
     assert_eq!(mounts.volumes.len() + mounts.others.len(), 1);
     assert!(mounts.targets().iter().all(|target| target.is_absolute()));

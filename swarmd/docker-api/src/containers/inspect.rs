@@ -4,16 +4,17 @@ use std::path::Path;
 use std::time::SystemTime;
 
 use docker_json::answer::common::{self, Empty};
+use docker_json::answer::image::ManifestDescriptor;
 use docker_json::answer::{container as json, to_value};
 use docker_json::{non_empty, timestamp};
 use engine::Engine;
 use engine::container::{Container, Spec, State, Status};
 use engine::health::Health;
 use engine::image::ImageDetails;
-use engine::network::local::Link;
+use engine::network::local::{BRIDGE, ContainerState};
 use serde_json::Value;
 
-use super::{mounts, resources, task};
+use super::{exposed_ports, links, mounts, resources, task};
 use crate::error::Error;
 use crate::networks::endpoints::network_settings;
 use crate::request::Request;
@@ -38,11 +39,12 @@ pub async fn inspect(engine: &Engine, container: &Container, request: Request) -
         exec_ids: non_empty(engine.exec.exec_ids(&container.id)),
         config: config(container),
         mounts: mounts::describe(engine, container),
-        network_settings: network_settings(&network, &spec.exposed_ports),
+        network_settings: network_settings(&network, &exposed_ports::single(&spec.exposed_ports)),
+        image_manifest: image_manifest(spec),
         ..json::Container::default()
     };
     if super::is_task(container) {
-        let requested = task::host_config(&spec.config, &shown.mounts, &shown.network_settings.ports);
+        let requested = task::host_config(&spec.config, &shown.network_settings.ports);
         shown.host_config = with_current_settings(&to_value(requested), spec);
         task::complete(&mut shown, image(engine, container).await);
         if let Ok(Some(check)) = engine.tasks.health_check(&container.id).await {
@@ -50,9 +52,11 @@ pub async fn inspect(engine: &Engine, container: &Container, request: Request) -
         }
     } else {
         shown.host_config = host_config(spec);
+        shown.config.mac_address =
+            chosen_mac(engine, &shown.host_config.network_mode, &network).unwrap_or_default();
     }
     if !spec.links.is_empty() {
-        shown.host_config.links = Some(links(engine, container));
+        shown.host_config.links = Some(links::describe(engine, container));
     }
     add_applied(engine, &container.id, &mut shown).await;
     if request.flag("size") {
@@ -61,13 +65,16 @@ pub async fn inspect(engine: &Engine, container: &Container, request: Request) -
     Ok(response::json(&shown))
 }
 
-/// The links on the default bridge as `/other:/container/alias`, with the current names, as Docker shows them.
-fn links(engine: &Engine, container: &Container) -> Vec<String> {
-    let shown = |link: &Link| {
-        let other = engine.containers.find(&link.container).ok()?;
-        Some(format!("/{}:/{}/{}", other.name, container.name, link.alias))
-    };
-    container.spec.links.iter().filter_map(shown).collect()
+/// The MAC address that the client has chosen on the container's main network.
+fn chosen_mac(engine: &Engine, mode: &str, network: &ContainerState) -> Option<String> {
+    let main = if mode == "default" { BRIDGE } else { mode };
+    let endpoint = network.endpoints.iter().find(|it| engine.networks.is_same(&it.config.network, main))?;
+    endpoint.config.mac.map(|mac| mac.to_string())
+}
+
+/// `None` for a task, and for a container that an earlier release has created.
+pub fn image_manifest(spec: &Spec) -> Option<ManifestDescriptor> {
+    serde_json::from_value(spec.description.get("ImageManifestDescriptor")?.clone()).ok()
 }
 
 /// Adds what depends on the machine, and not on the request alone.
@@ -161,12 +168,15 @@ pub fn config(container: &Container) -> json::Config {
             ..json::RequestedConfig::default()
         }
     });
+    let exposed = exposed_ports::single(&spec.exposed_ports);
+
     json::Config {
         requested,
+        mac_address: String::new(),
         hostname: config.hostname.clone(),
         domainname: config.domainname.clone(),
         user: config.user.clone(),
-        exposed_ports: non_empty(spec.exposed_ports.iter().map(|port| (port.clone(), Empty {})).collect()),
+        exposed_ports: non_empty(exposed.into_iter().map(|port| (port, Empty {})).collect()),
         tty: config.tty,
         open_stdin: config.open_stdin,
         stdin_once: config.stdin_once,

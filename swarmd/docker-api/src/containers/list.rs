@@ -13,7 +13,7 @@ use regex::RegexSet;
 use swarm_client::Filters;
 
 use super::config::with_protocol;
-use super::{find, inspect, is_task, mounts};
+use super::{exposed_ports, find, inspect, is_task, links, mounts};
 use crate::error::Error;
 use crate::networks::endpoints::{endpoints, has_address, listed_ports};
 use crate::request::Request;
@@ -62,6 +62,7 @@ pub async fn list(engine: &Engine, request: Request) -> Answer {
         request.flag("all") || limit.is_some() || !selection.filters.values("status").is_empty(),
     );
     let mut containers = all(engine).await?;
+    let mut link_names = links::names(&containers);
     containers
         .retain(|container| (with_ended || container.state.status.is_active()) && selection.has(container));
     let images = ListedImages::read(engine, &containers).await?;
@@ -72,6 +73,7 @@ pub async fn list(engine: &Engine, request: Request) -> Answer {
         }
         let mut shown = summary(engine, container, &images).await;
         if selection.has_network_of(&shown) {
+            shown.names.extend(link_names.remove(&container.id).unwrap_or_default());
             if with_sizes {
                 shown.sizes = inspect::sizes(engine, container).await?;
             }
@@ -107,10 +109,10 @@ impl<'a> ListedImages<'a> {
 
     fn exposed_ports(&self, container: &Container) -> Vec<String> {
         if !is_task(container) {
-            return container.spec.exposed_ports.clone();
+            return exposed_ports::single(&container.spec.exposed_ports);
         }
         let ports = self.ports_of_tasks.get(container.spec.config.image.as_str());
-        ports.into_iter().flatten().map(|port| with_protocol(port)).collect()
+        exposed_ports::single(ports.into_iter().flatten())
     }
 
     /// The image's id replaces a name that has been moved or removed. A task keeps the name from its service.
@@ -215,6 +217,7 @@ async fn summary(engine: &Engine, container: &Container, images: &ListedImages<'
         names: vec![format!("/{}", container.name)],
         image: images.shown(container),
         image_id: spec.image_id.clone(),
+        image_manifest: inspect::image_manifest(spec),
         command: Vec::from_iter(inspect::program(container).into_iter().map(quoted)).join(" "),
         created: container.created.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs(),
         ports: listed_ports(&network, &exposed),

@@ -1,8 +1,10 @@
 //! Streams the output of a container.
 
+use std::time::SystemTime;
+
 use engine::Engine;
 use engine::container::Container;
-use engine::logs::{LogQuery, LogSource, Origin};
+use engine::logs::{LogQuery, LogSource, LogStream, Origin, hold_end};
 use futures_util::StreamExt;
 use http::StatusCode;
 use proto::log_driver::LogConfig;
@@ -37,7 +39,7 @@ pub fn logs(engine: &Engine, container: &Container, request: &Request) -> Answer
     let format = Format::read(request, config.tty);
     // The time and the details stand only before the first part of a long line.
     let (mut stdout_is_within_line, mut stderr_is_within_line) = (false, false);
-    let parts = engine.logs.read(&container.id, query).ready_chunks(BATCH).map(move |lines| {
+    let parts = read(engine, container, query).ready_chunks(BATCH).map(move |lines| {
         let mut frames = Vec::new();
         for line in lines {
             frames.append(&mut match line {
@@ -59,6 +61,22 @@ pub fn logs(engine: &Engine, container: &Container, request: &Request) -> Answer
         frames.into()
     });
     Ok(response::stream(format.media_type, parts))
+}
+
+/// A follower's stream ends once the exit is recorded, or at `until`.
+fn read(engine: &Engine, container: &Container, query: LogQuery) -> LogStream {
+    let LogQuery { follow, until, .. } = query;
+    let lines = engine.logs.read(&container.id, query);
+    if !follow {
+        return lines;
+    }
+
+    let exit_recorded = super::exit_recorded(engine, container);
+    hold_end(lines, async move {
+        let Some(until) = until else { return exit_recorded.await };
+        let left = until.duration_since(SystemTime::now()).unwrap_or_default();
+        let _ = tokio::time::timeout(left, exit_recorded).await;
+    })
 }
 
 /// The attributes before each line. As in Docker, a space follows them even if there are none.

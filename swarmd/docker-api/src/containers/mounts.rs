@@ -8,7 +8,7 @@ use docker_json::read::{self, Object};
 use engine::Engine;
 use engine::container::Container;
 use engine::container::standalone::VolumeMount;
-use engine::runtime::{BindOptions, Mount, MountKind, Propagation, Relabel, TmpfsOptions};
+use engine::runtime::{BindOptions, Config, Mount, MountKind, Propagation, Relabel, TmpfsOptions};
 use engine::volume::VolumeSpec;
 
 use super::referenced;
@@ -30,7 +30,6 @@ const OPTIONS: [(&str, &str); 4] = [
 /// Each mount is compared with the others.
 const MAX_MOUNTS: usize = 1000;
 
-#[derive(Default)]
 pub struct Mounts {
     pub volumes: Vec<VolumeMount>,
     pub others: Vec<Mount>,
@@ -40,11 +39,12 @@ pub struct Mounts {
     created: Vec<PathBuf>,
     /// The driver of volumes that name none.
     driver: String,
+    daemon: Config,
 }
 
 /// `declared` has the targets that get a volume without a name, unless another mount has them.
 pub async fn read(engine: &Engine, json: &Object<'_>, declared: &[String]) -> Result<Mounts, Error> {
-    let mut mounts = Mounts { driver: json.get("VolumeDriver")?, ..Mounts::default() };
+    let mut mounts = Mounts::new(engine.runtime_info().config, json.get("VolumeDriver")?);
     for bind in json.get::<Vec<String>>("Binds")? {
         mounts.add_bind(&bind).map_err(|reason| json.error("Binds", format!("{bind:?}: {reason}")))?;
     }
@@ -75,6 +75,17 @@ pub async fn read(engine: &Engine, json: &Object<'_>, declared: &[String]) -> Re
 }
 
 impl Mounts {
+    pub(super) fn new(daemon: Config, driver: String) -> Self {
+        Self {
+            volumes: Vec::new(),
+            others: Vec::new(),
+            inherited_anonymous: Vec::new(),
+            created: Vec::new(),
+            driver,
+            daemon,
+        }
+    }
+
     pub fn create_sources(&self) -> Result<(), Error> {
         self.created.iter().filter(|source| !source.exists()).try_for_each(|source| {
             let failed = |error| {
@@ -138,12 +149,9 @@ impl Mounts {
         match source.filter(|_| is_bind).map(clean) {
             Some(source) => {
                 self.created.push(source.clone());
-                let kind = MountKind::Bind {
-                    source,
-                    propagation: propagation.unwrap_or_default(),
-                    recursive: true,
-                    options: BindOptions { relabel, ..BindOptions::default() },
-                };
+                let options = BindOptions { relabel, ..BindOptions::default() };
+                let propagation = self.propagation(&source, propagation, &options)?;
+                let kind = MountKind::Bind { source, propagation, recursive: true, options };
                 self.others.push(Mount { target, read_only, kind });
             }
             None => self.add_volume(source, target, read_only, copy, relabel),
@@ -202,19 +210,40 @@ impl Mounts {
                 (false, false) => None,
                 (is_forced, _) => Some(is_forced),
             };
-        let propagation = match json.get::<String>("Propagation")?.as_str() {
-            "" => Propagation::default(),
-            name => named_propagation(name)
-                .ok_or_else(|| json.error("Propagation", format!("{name:?} is unknown")))?,
+        let options = BindOptions { read_only_recursive, relabel, ..BindOptions::default() };
+        let chosen = match json.get::<String>("Propagation")?.as_str() {
+            "" => None,
+            name => Some(
+                named_propagation(name)
+                    .ok_or_else(|| json.error("Propagation", format!("{name:?} is unknown")))?,
+            ),
         };
+        let propagation = self
+            .propagation(&source, chosen, &options)
+            .map_err(|reason| json.error("Propagation", reason))?;
+
         self.created
             .extend((json.get::<bool>("CreateMountpoint")? && source.is_absolute()).then(|| source.clone()));
-        Ok(MountKind::Bind {
-            source,
-            propagation,
-            recursive: !json.get::<bool>("NonRecursive")?,
-            options: BindOptions { read_only_recursive, relabel, ..BindOptions::default() },
-        })
+        Ok(MountKind::Bind { source, propagation, recursive: !json.get::<bool>("NonRecursive")?, options })
+    }
+
+    fn propagation(
+        &self,
+        source: &Path,
+        chosen: Option<Propagation>,
+        options: &BindOptions,
+    ) -> Result<Propagation, String> {
+        let default = self.daemon.default_propagation(source, options);
+        let Some(chosen) = chosen else { return Ok(default) };
+
+        let follows_node = matches!(chosen, Propagation::RSlave | Propagation::RShared);
+        if default == Propagation::RSlave && !follows_node {
+            let root = self.daemon.data_root.display();
+            return Err(format!(
+                "must use either propagation mode \"rslave\" or \"rshared\", since the source overlaps the data root {root}"
+            ));
+        }
+        Ok(chosen)
     }
 
     fn add_those_of(&mut self, other: &Container, read_only: bool) {
@@ -273,7 +302,12 @@ fn clean(path: &str) -> PathBuf {
 
 /// The `Mounts` of a container, as `inspect` and the list show them.
 pub fn describe(engine: &Engine, container: &Container) -> Vec<MountPoint> {
-    container.spec.config.mounts.iter().map(|mount| mount_point(engine, mount)).collect()
+    // Docker shows these only in `HostConfig`.
+    let of_tmpfs_field = container.spec.description["HostConfig"]["Tmpfs"].as_object();
+    let hidden = Vec::from_iter(of_tmpfs_field.into_iter().flatten().map(|(target, _)| clean(target)));
+
+    let mounts = container.spec.config.mounts.iter().filter(|mount| !hidden.contains(&mount.target));
+    mounts.map(|mount| mount_point(engine, mount)).collect()
 }
 
 fn mount_point(engine: &Engine, mount: &Mount) -> MountPoint {
@@ -315,7 +349,7 @@ mod tests {
     use super::*;
 
     fn bind(text: &str) -> Result<Mounts, String> {
-        let mut mounts = Mounts::default();
+        let mut mounts = Mounts::new(Config::new("/var/data", "/exec", "logger"), String::new());
         mounts.add_bind(text).map(|()| mounts)
     }
 
@@ -336,6 +370,21 @@ mod tests {
         assert_eq!(bind("/b").unwrap().volumes[0].volume.name, None);
         for text in ["", "b", ":/b", "/a:ro", "/a:/b:ro,rw", "/a:/b:nocopy", "db:/b:shared", "/a:/b:ro:z"] {
             assert!(bind(text).is_err(), "{text}");
+        }
+    }
+
+    #[test]
+    fn a_source_that_overlaps_the_data_root_is_never_private() {
+        let propagation = |text| match bind(text)?.others[0].kind {
+            MountKind::Bind { propagation, .. } => Ok::<_, String>(propagation.as_str()),
+            _ => unreachable!(),
+        };
+
+        assert_eq!(propagation("/:/host:ro").unwrap(), "rslave");
+        assert_eq!(propagation("/var/data/volumes:/v:rshared").unwrap(), "rshared");
+        assert_eq!(propagation("/srv:/srv").unwrap(), "rprivate");
+        for text in ["/:/host:rprivate", "/var:/v:private", "/var/data:/v:slave"] {
+            assert!(propagation(text).unwrap_err().contains("data root /var/data"), "{text}");
         }
     }
 }

@@ -7,6 +7,10 @@ use docker_json::read::{Error, Object};
 use engine::container::{RestartPolicy, Spec};
 use engine::runtime::{DeviceLimit, Resources};
 
+/// The key in a container's description for the limits that a client has lifted. Docker shows them unlike those that
+/// were never set.
+const LIFTED: &str = "LiftedLimits";
+
 /// Reads the limits that no update can change.
 pub fn read_fixed(json: &Object<'_>, resources: &mut Resources) -> Result<(), Error> {
     resources.swappiness = match json.optional::<i64>("MemorySwappiness")? {
@@ -33,6 +37,15 @@ pub fn read_fixed(json: &Object<'_>, resources: &mut Resources) -> Result<(), Er
 
 /// A field that is empty or 0 changes nothing, except that a `PidsLimit` of 0 lifts the limit.
 pub fn read(json: &Object<'_>, spec: &mut Spec) -> Result<(), Error> {
+    if let shares @ ..0 = json.get::<i64>("CpuShares")? {
+        return Err(
+            json.error("CpuShares", format!("invalid CPU shares ({shares}): use a weight such as 1024"))
+        );
+    }
+    if json.get::<i64>("CpuQuota")? == -1 {
+        spec.description[LIFTED]["CpuQuota"] = true.into();
+    }
+
     let resources = &mut spec.config.resources;
     let known_fault = fault(resources);
     let limits = [
@@ -73,6 +86,14 @@ pub fn read(json: &Object<'_>, spec: &mut Spec) -> Result<(), Error> {
     }
     spec.restart = restart_policy(&json.object("RestartPolicy")?)?.unwrap_or(spec.restart);
     Ok(())
+}
+
+/// Like [`read`], for a container that exists.
+pub fn update(json: &Object<'_>, spec: &mut Spec) -> Result<(), Error> {
+    if json.optional::<i64>("PidsLimit")?.is_some_and(|limit| limit <= 0) {
+        spec.description[LIFTED]["PidsLimit"] = true.into();
+    }
+    read(json, spec)
 }
 
 /// Finds a limit that would have no effect or that the kernel would refuse, and returns its field and the reason.
@@ -137,6 +158,8 @@ pub fn describe(spec: &Spec) -> json::Resources {
     };
     let resources = &spec.config.resources;
     let io = &resources.block_io;
+    let is_lifted = |name: &str| spec.description[LIFTED][name] == true;
+    let without_quota = if is_lifted("CpuQuota") { -1 } else { 0 };
     let path = |limit: &DeviceLimit| limit.path.to_string_lossy().into_owned();
     let weight = |limit| json::DeviceWeight { path: path(limit), weight: limit.value };
     let rates = |limits: &[DeviceLimit]| {
@@ -150,11 +173,11 @@ pub fn describe(spec: &Spec) -> json::Resources {
         oom_kill_disable: resources.oom_kill_disabled,
         nano_cpus: resources.nano_cpus.unwrap_or_default(),
         cpu_shares: resources.cpu_shares.unwrap_or_default(),
-        cpu_quota: resources.cpu_quota.unwrap_or_default(),
+        cpu_quota: resources.cpu_quota.map_or(without_quota, u64::cast_signed),
         cpu_period: resources.cpu_period.unwrap_or_default(),
         cpuset_cpus: resources.cpuset_cpus.clone(),
         cpuset_mems: resources.cpuset_mems.clone(),
-        pids_limit: resources.pids,
+        pids_limit: resources.pids.or(is_lifted("PidsLimit").then_some(0)),
         blkio_weight: io.weight.unwrap_or_default(),
         blkio_weight_device: io.device_weights.iter().map(weight).collect(),
         blkio_device_read_bps: rates(&io.read_bps),

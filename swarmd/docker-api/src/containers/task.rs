@@ -1,33 +1,24 @@
 //! Shows the settings of a task's container. No client has sent them, so they are derived from the runtime's settings.
 
-use docker_json::answer::common::{Empty, Ulimit};
-use docker_json::answer::container as json;
+use docker_json::answer::common::{Driver, Empty, Ulimit};
+use docker_json::answer::{container as json, service};
 use engine::health::HealthCheck;
 use engine::image::ImageDetails;
-use engine::runtime::ContainerConfig;
+use engine::runtime::{ContainerConfig, Mount, MountKind, Propagation};
 use proto::log_driver::canonical_name;
 use serde_json::{Map, Value};
 
-use super::config::with_protocol;
+use super::exposed_ports;
+use crate::images::manifest_descriptor;
 
-pub fn host_config(
-    config: &ContainerConfig,
-    mounts: &[json::MountPoint],
-    ports: &json::PortMap,
-) -> json::TaskHostConfig {
-    let mount = |mount: &json::MountPoint| json::Mount {
-        kind: mount.kind.clone(),
-        source: if mount.name.is_empty() { &mount.source } else { &mount.name }.clone(),
-        target: mount.destination.clone(),
-        read_only: !mount.is_writable,
-    };
+pub fn host_config(config: &ContainerConfig, ports: &json::PortMap) -> json::TaskHostConfig {
     let ulimits = config.ulimits.iter().map(|limit| Ulimit {
         name: limit.name.clone(),
         soft: limit.soft,
         hard: limit.hard,
     });
     json::TaskHostConfig {
-        mounts: mounts.iter().map(mount).collect(),
+        mounts: config.mounts.iter().map(mount).collect(),
         port_bindings: ports.clone(),
         network_mode: if config.host_network { "host" } else { "default" }.into(),
         log_config: json::LogConfig {
@@ -37,13 +28,57 @@ pub fn host_config(
         cap_add: config.cap_add.clone(),
         cap_drop: config.cap_drop.clone(),
         group_add: config.groups.clone(),
-        init: config.init,
+        init: config.init.then_some(true),
         oom_score_adj: config.oom_score_adj.unwrap_or_default(),
         privileged: config.privileged,
         readonly_rootfs: config.read_only,
         sysctls: config.sysctls.clone(),
         ulimits: ulimits.collect(),
     }
+}
+
+/// The options of a volume's driver are missing, since they may contain a password.
+fn mount(mount: &Mount) -> service::Mount {
+    let mut shown = service::Mount {
+        target: mount.target.to_string_lossy().into(),
+        read_only: mount.read_only,
+        ..service::Mount::default()
+    };
+
+    match &mount.kind {
+        MountKind::Bind { source, propagation, recursive, options } => {
+            let is_chosen = *propagation != Propagation::default();
+            shown.kind = "bind".into();
+            shown.source = source.to_string_lossy().into();
+            shown.bind_options = service::BindOptions {
+                propagation: if is_chosen { propagation.as_str().into() } else { String::new() },
+                non_recursive: !recursive,
+                create_mountpoint: options.create_source,
+                read_only_non_recursive: options.read_only_recursive == Some(false),
+                read_only_force_recursive: options.read_only_recursive == Some(true),
+            };
+        }
+        MountKind::Volume { name, copy, options } => {
+            shown.kind = "volume".into();
+            shown.source = name.clone().unwrap_or_default();
+            shown.volume_options = service::VolumeOptions {
+                no_copy: !copy,
+                labels: options.labels.clone(),
+                subpath: options.subpath.to_string_lossy().into(),
+                driver_config: Driver { name: options.driver.clone(), ..Driver::default() },
+            };
+        }
+        MountKind::Tmpfs(tmpfs) => {
+            let name_and_value = |option: &String| option.splitn(2, '=').map(str::to_owned).collect();
+            shown.kind = "tmpfs".into();
+            shown.tmpfs_options = service::TmpfsOptions {
+                size_bytes: tmpfs.size_bytes.unwrap_or_default(),
+                mode: tmpfs.mode.unwrap_or_default(),
+                options: tmpfs.options.iter().map(name_and_value).collect(),
+            };
+        }
+    }
+    shown
 }
 
 /// A `CMD-SHELL` check appears as `CMD`, with its shell.
@@ -66,6 +101,7 @@ pub fn health_check(check: &HealthCheck) -> Map<String, Value> {
 
 /// Adds the settings that the task takes from its image.
 pub fn complete(shown: &mut json::Container, image: Option<ImageDetails>) {
+    shown.image_manifest = image.as_ref().map(manifest_descriptor);
     let (id, of_image) = image.map(|image| (image.id, image.config)).unwrap_or_default();
     shown.image = id;
     let config = &mut shown.config;
@@ -75,10 +111,37 @@ pub fn complete(shown: &mut json::Container, image: Option<ImageDetails>) {
         }
     }
     let exposed = of_image["ExposedPorts"].as_object().into_iter().flat_map(|ports| ports.keys());
-    for port in exposed {
-        shown.network_settings.ports.entry(with_protocol(port)).or_default();
+    for port in exposed_ports::single(exposed) {
+        shown.network_settings.ports.entry(port).or_default();
     }
     for port in shown.network_settings.ports.keys() {
-        config.exposed_ports.get_or_insert_default().insert(with_protocol(port), Empty {});
+        config.exposed_ports.get_or_insert_default().insert(port.clone(), Empty {});
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use docker_json::answer::to_value;
+    use engine::runtime::{TmpfsOptions, VolumeOptions};
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn mounts_are_shown_with_their_options() {
+        let volume =
+            MountKind::Volume { name: Some("db".into()), copy: false, options: VolumeOptions::default() };
+        let tmpfs = MountKind::Tmpfs(TmpfsOptions { size_bytes: Some(4096), ..TmpfsOptions::default() });
+        let mounts = [volume, tmpfs].map(|kind| Mount { target: "/a".into(), read_only: false, kind });
+        let config = ContainerConfig { mounts: mounts.into(), ..ContainerConfig::default() };
+
+        let shown = to_value(host_config(&config, &json::PortMap::new()));
+
+        let expected = json!([
+            { "Type": "volume", "Source": "db", "Target": "/a", "VolumeOptions": { "NoCopy": true } },
+            { "Type": "tmpfs", "Target": "/a", "TmpfsOptions": { "SizeBytes": 4096 } },
+        ]);
+        assert_eq!(shown["Mounts"], expected);
+        assert_eq!(shown["Init"], Value::Null);
     }
 }

@@ -27,7 +27,7 @@ pub async fn update(engine: &Engine, container: &Container, mut request: Request
     let cgroups = engine.runtime_info().cgroups;
     let change = move |spec: &mut Spec| {
         let json = Object::new(&body)?;
-        resources::read(&json, spec)?;
+        resources::update(&json, spec)?;
         machine::fit_limits(&json, &mut spec.config.resources, &cgroups)
     };
     let warnings = change(&mut Spec::clone(&container.spec))?;

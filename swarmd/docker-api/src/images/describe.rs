@@ -70,6 +70,22 @@ pub fn inspected(image: &ImageDetails) -> json::Image {
     }
 }
 
+pub fn manifest_descriptor(image: &ImageDetails) -> json::ManifestDescriptor {
+    let manifest = &image.description.manifest;
+    let text = |key: &str| image.description.file[key].as_str().unwrap_or_default().to_owned();
+
+    json::ManifestDescriptor {
+        media_type: manifest.media_type.clone(),
+        digest: manifest.digest.clone(),
+        size: manifest.size_bytes,
+        platform: json::Platform {
+            architecture: text("architecture"),
+            os: text("os"),
+            variant: text("variant"),
+        },
+    }
+}
+
 /// The newest step first. Only that one is an image of this machine.
 pub fn history(image: &ImageDetails) -> impl Iterator<Item = json::Step> {
     let step = |(age, step): (usize, Step)| json::Step {

@@ -51,7 +51,7 @@ fn summary(Pushed { name, digest, size_bytes }: &Pushed) -> [Message; 2] {
 }
 
 pub async fn login(engine: &Engine, mut request: Request) -> Answer {
-    let body = request.json().await?;
+    let body = request.json_of_any_media_type().await?;
     Object::new(&body)?;
     let auth = if body.is_null() { None } else { RegistryAuth::parse(&body.to_string())? };
     let auth = auth.ok_or_else(|| Error::invalid("invalid login: it has neither a username nor a token"))?;

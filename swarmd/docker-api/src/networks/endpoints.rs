@@ -95,6 +95,10 @@ pub fn read_port_bindings(host_config: &Object<'_>) -> Result<Vec<PortBinding>, 
                 ..any.clone()
             })
         })?;
+        // As in Docker 28, a port without bindings gets any free port of the host.
+        if bindings.is_empty() {
+            all.push(any);
+        }
         all.extend(bindings);
     }
     all.dedup_by(|one, other| one == other && one.host_ports.as_ref().is_some_and(|ports| ports.len() == 1));
@@ -259,13 +263,14 @@ mod tests {
 
     #[test]
     fn bindings_are_read_as_clients_write_them() {
-        let bindings = json!({ "53/UDP": [{ "HostIp": "[::1]", "HostPort": "5353-5355" }], "80": [{ "HostPort": "0" }], "81/tcp": null });
+        let bindings = json!({ "53/UDP": [{ "HostIp": "[::1]", "HostPort": "5353-5355" }], "80": [{ "HostPort": "0" }], "81/tcp": null, "82/tcp": [] });
         let udp = PortBinding {
             host_address: "::1".parse().ok(),
             host_ports: Some(5353..=5355),
             ..parse_port("53/udp").unwrap()
         };
-        assert_eq!(read(&bindings).unwrap(), [udp, parse_port("80/tcp").unwrap()]);
+        let any = |port| parse_port(port).unwrap();
+        assert_eq!(read(&bindings).unwrap(), [udp, any("80"), any("81"), any("82")]);
     }
 
     #[test]

@@ -9,7 +9,7 @@ use docker_json::read;
 use engine::network::local::{Attached, LocalNetworks};
 use http::StatusCode;
 use proto::local::InfoRequest;
-use proto::model::{Network, Node, Service, Task, is_node_local_driver};
+use proto::model::{Network, Node, Service, Task, TaskState, is_node_local_driver};
 use proto::wire::network_spec::ConfigFrom;
 use proto::wire::{CreateNetworkRequest, NetworkSpec, RemoveNetworkRequest};
 use swarm_client::Object as _;
@@ -150,7 +150,8 @@ async fn remove_by_id(daemon: &Daemon, id: &str) -> Result<(), Error> {
     Ok(())
 }
 
-/// The networks that no service and no container has, and no task that has not ended. The ingress network is never among them.
+/// The networks that no service and no container has, and no task that is meant to run. A removal waits for the other tasks to end.
+/// The ingress network is never among them.
 pub async fn unused(daemon: &Daemon, networks: &[Network]) -> Result<BTreeSet<String>, Error> {
     let mut unused =
         BTreeSet::from_iter(networks.iter().filter(|it| !it.spec.ingress).map(|it| it.id.to_string()));
@@ -158,7 +159,12 @@ pub async fn unused(daemon: &Daemon, networks: &[Network]) -> Result<BTreeSet<St
         return Ok(unused);
     }
     let (tasks, services, nodes) = users(daemon).await?;
-    let tasks = tasks.iter().filter(|task| !task.status.state.is_terminal());
+    let existing = BTreeSet::from_iter(services.iter().map(|service| &service.id));
+    let tasks = tasks.iter().filter(|task| {
+        !task.status.state.is_terminal()
+            && task.desired <= TaskState::Running
+            && existing.contains(&task.service)
+    });
     let of_tasks = tasks.flat_map(|task| &task.attachments).map(|attachment| attachment.network.as_str());
     let of_services =
         services.iter().flat_map(|service| &service.spec.task.networks).map(|it| it.network.as_str());

@@ -3,44 +3,45 @@
 use docker_json::detach_keys::Scanner;
 use engine::Engine;
 use engine::container::{Container, Status};
-use engine::exec::{AttachOptions, Processes, Target};
+use engine::exec::AttachOptions;
 use engine::runtime::TerminalSize;
 use http::StatusCode;
 
 use super::hijack::Session;
 use super::{target, websocket};
-use crate::containers::is_task;
+use crate::containers::{exit_recorded, is_task};
 use crate::error::Error;
 use crate::logs::Format;
 use crate::request::Request;
 use crate::response::{self, Answer};
 
 pub async fn attach(engine: &Engine, container: &Container, mut request: Request) -> Answer {
-    let target = attachable(container, &request)?;
+    check_attachable(container, &request)?;
     request.discard_body().await?;
-    let (options, format) = (options(&request), Format::read(&request, target.tty));
-    let session = session(&engine.exec, target, request.parameter("detachKeys"), options, format).await?;
+
+    let format = Format::read(&request, container.spec.config.tty);
+    let session =
+        session(engine, container, request.parameter("detachKeys"), options(&request), format).await?;
     Ok(session.into_response(&request))
 }
 
 pub async fn over_websocket(engine: &Engine, container: &Container, request: Request) -> Answer {
-    let target = attachable(container, &request)?;
+    check_attachable(container, &request)?;
     let (accept, mut options) = (websocket::accept(&request.headers)?, options(&request));
     // Before version 1.42 a WebSocket had all streams, and its clients name none.
     if !(options.stdin || options.stdout || options.stderr) {
         (options.stdin, options.stdout, options.stderr) = (true, true, true);
     }
-    let session =
-        session(&engine.exec, target, request.parameter("detachKeys"), options, Format::RAW).await?;
+    let session = session(engine, container, request.parameter("detachKeys"), options, Format::RAW).await?;
     Ok(session.into_websocket(accept))
 }
 
-fn attachable(container: &Container, request: &Request) -> Result<Target, Error> {
+fn check_attachable(container: &Container, request: &Request) -> Result<(), Error> {
     // The client would wait for the next start, and a task never starts again.
     if is_task(container) && container.state.status == Status::Exited && request.flag("stream") {
         return Err(engine::container::Error::NotRunning(container.name.clone()).into());
     }
-    Ok(target(container))
+    Ok(())
 }
 
 fn options(request: &Request) -> AttachOptions {
@@ -50,14 +51,17 @@ fn options(request: &Request) -> AttachOptions {
 }
 
 async fn session(
-    processes: &Processes,
-    target: Target,
+    engine: &Engine,
+    container: &Container,
     detach_keys: &str,
     options: AttachOptions,
     format: Format,
 ) -> Result<Session, Error> {
     let detach_keys = Scanner::parse(detach_keys)?;
-    let (streams, processes) = (processes.attach(&target, options).await?, processes.clone());
+    let target = target(container);
+    let processes = engine.exec.clone();
+    let streams = processes.attach(&target, options, exit_recorded(engine, container)).await?;
+
     Ok(Session {
         streams,
         format,

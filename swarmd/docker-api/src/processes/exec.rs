@@ -52,8 +52,8 @@ impl NewExec {
         Ok(Self { config, detach_keys })
     }
 
-    pub fn create(self, engine: &Engine, container: &Container) -> Answer {
-        let id = engine.exec.create_exec(target(container), self.config, self.detach_keys)?;
+    pub async fn create(self, engine: &Engine, container: &Container) -> Answer {
+        let id = engine.exec.create_exec(target(container), self.config, self.detach_keys).await?;
         Ok(response::created(&Created { id }))
     }
 }
@@ -62,7 +62,7 @@ impl NewExec {
 pub async fn create_locally(engine: &Engine, container: &Container, request: Request) -> Answer {
     let exec = NewExec::read(request).await?;
     let command = shell_word::join(exec.config.command.iter().map(String::as_str));
-    let created = exec.create(engine, container)?;
+    let created = exec.create(engine, container).await?;
     if Owner::SwarmTask.has(&container.id) {
         engine.for_tasks.services.report_action(&container.id, Action::Exec, &command).await;
     }

@@ -10,9 +10,9 @@ use http::StatusCode;
 use crate::error::Error;
 use crate::processes::exec::NewExec;
 use crate::request::Request;
-use crate::response::{self, Answer};
+use crate::response::Answer;
 use crate::routes::{self, Handler};
-use crate::system;
+use crate::system::disk_usage;
 
 pub async fn answer(engine: &Engine, method: &str, path: &[&str], request: Request) -> Answer {
     let refused = || forbidden(&format!("{method} /{}", path.join("/")));
@@ -24,9 +24,7 @@ pub async fn answer(engine: &Engine, method: &str, path: &[&str], request: Reque
             Err(forbidden("an import, or the pull of a tag,"))
         }
         Handler::Machine(_) if route.path == "/system/df" => {
-            let mut usage = system::disk_usage(engine).await?;
-            usage.containers.retain(|container| Owner::SwarmTask.has(&container.id));
-            Ok(response::json(&usage))
+            disk_usage::report(engine, &request, |id| Owner::SwarmTask.has(id)).await
         }
         Handler::Machine(handler) => handler((engine, &name, request)).await,
         Handler::Container(_) if route.action() == "exec" => {
@@ -34,7 +32,7 @@ pub async fn answer(engine: &Engine, method: &str, path: &[&str], request: Reque
             if exec.config.privileged {
                 return Err(forbidden("a privileged exec"));
             }
-            exec.create(engine, &task)
+            exec.create(engine, &task).await
         }
         Handler::Container(handler) => handler((engine, &find_task(engine, &name).await?, request)).await,
         Handler::Exec(handler) => {

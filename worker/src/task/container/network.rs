@@ -14,16 +14,13 @@ use crate::task::assigned::AssignedTask;
 
 /// The address of a task's own host name if the task has no network. Debian uses it as well.
 const NO_ADDRESS: IpAddr = IpAddr::V4(Ipv4Addr::new(127, 0, 1, 1));
-/// The settings of a container are saved with it, and the file of a node that blocks advertisements has megabytes.
-const MAX_HOSTS_OF_NODE: usize = 1000;
 
 /// The network namespace in which a task runs.
 pub enum Netns {
     Sandbox(PathBuf),
-    /// That of the node, with the node's name servers and the text of its `/etc/hosts`.
+    /// That of the node, with the node's name servers.
     Node {
         nameservers: Vec<IpAddr>,
-        hosts: String,
     },
 }
 
@@ -48,12 +45,11 @@ pub(super) fn apply(
             config.hosts = own_entries(assigned, &config.hostname);
             config.hosts.extend(entries_of_spec(assigned)?);
         }
-        Netns::Node { nameservers, hosts } => {
+        Netns::Node { nameservers } => {
             let own = &assigned.network.nameservers;
             config.host_network = true;
             config.nameservers = Some(if own.is_empty() { nameservers } else { own.clone() });
             config.hosts = entries_of_spec(assigned)?;
-            config.hosts.extend(hosts.lines().filter_map(entry_of_node).take(MAX_HOSTS_OF_NODE));
         }
     }
     Ok(())
@@ -80,15 +76,6 @@ fn entries_of_spec(assigned: &AssignedTask) -> Result<Vec<HostEntry>, Error> {
         entries.push(HostEntry { address, names: entry.names.clone() });
     }
     Ok(entries)
-}
-
-/// Reads a line of the node's `/etc/hosts`, without the names that the file of every container has.
-fn entry_of_node(line: &str) -> Option<HostEntry> {
-    let mut words = line.split('#').next()?.split_whitespace();
-    let address = words.next()?.parse().ok()?;
-    let names = words.filter(|name| *name != "localhost" && !name.starts_with("ip6-"));
-    let names: Vec<_> = names.map(str::to_owned).collect();
-    (!names.is_empty()).then_some(HostEntry { address, names })
 }
 
 /// The names that stand for this node in the `/etc/hosts` of a task with a sandbox. The address for them is known once the
@@ -119,17 +106,15 @@ mod tests {
         let mut assigned = samples::assigned(|spec| spec.hosts = vec!["host-gateway node".into()]);
         std::sync::Arc::make_mut(&mut assigned.task.spec).network_mode = NetworkMode::Host;
         let nameservers = vec![IpAddr::from([127, 0, 0, 53])];
-        let hosts =
-            "127.0.0.1 localhost\n::1 ip6-loopback\n# 10.0.0.1 a\n\n192.0.2.1\th1 h1.lab # own\n".into();
-        let (mut config, netns) =
-            (ContainerConfig::default(), Netns::Node { nameservers: nameservers.clone(), hosts });
+        let mut config = ContainerConfig::default();
+        let netns = Netns::Node { nameservers: nameservers.clone() };
         apply(&mut config, &assigned, &samples::node(), netns).unwrap();
         assert_eq!(
             (config.host_network, &*config.hostname, config.nameservers),
             (true, "h1", Some(nameservers))
         );
         let hosts = config.hosts.iter().map(|entry| format!("{} {}", entry.address, entry.names.join(" ")));
-        assert_eq!(hosts.collect::<Vec<_>>(), ["127.0.0.1 node", "192.0.2.1 h1 h1.lab"]);
+        assert_eq!(hosts.collect::<Vec<_>>(), ["127.0.0.1 node"]);
         assert!(names_of_node(&assigned).is_empty());
     }
 }

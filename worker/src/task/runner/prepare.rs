@@ -150,10 +150,7 @@ async fn netns(context: &RunnerContext, assigned: &AssignedTask) -> Netns {
     if let Some(owner) = assigned.network_owner().or(assigned.has_sandbox().then_some(assigned.id())) {
         return Netns::Sandbox(context.networks.sandbox_path(&sandbox_key(owner)));
     }
-    // A node need not have the file.
-    let hosts = tokio::fs::read("/etc/hosts").await.unwrap_or_default();
-    let nameservers = context.networks.resolver().node_servers();
-    Netns::Node { nameservers, hosts: String::from_utf8_lossy(&hosts).into_owned() }
+    Netns::Node { nameservers: context.networks.resolver().node_servers() }
 }
 
 /// Removes a container that was never started. Its secrets may have ended with the process that created it,
