@@ -1,18 +1,22 @@
 //! Converts Traefik's labels into routes. See `docs/reference/traefik-labels.md`.
 //!
 //! `router` converts one router: its `rule`, its `backend`, and its `middlewares`, which `setup` looks up. `overlap`
-//! then compares the routers of each host name. `version1` rewrites the labels of Traefik 1 beforehand.
+//! then compares the routers of each host name. Beforehand, `version1` rewrites the labels of Traefik 1, and
+//! `default_rule` adds the missing rules.
 //!
 //! Invariant: if a router is not fully understood, its host names get no route, since it may be the one that asks
 //! for a password.
 
 mod backend;
 mod constraints;
+mod cors;
+mod default_rule;
 mod draft;
 mod headers;
 mod middlewares;
 mod output;
 mod overlap;
+mod pattern;
 mod port;
 mod redirect;
 mod router;
@@ -27,7 +31,8 @@ use std::collections::BTreeMap;
 
 use compose::{Node, Project};
 
-pub use self::output::{Conversion, override_file};
+use self::default_rule::Subject;
+pub use self::output::{Conversion, common_differences, override_file};
 use self::router::Router;
 pub use self::setup::Setup;
 use self::values::Values;
@@ -40,9 +45,13 @@ pub fn convert(project: &Project, mut setup: Setup) -> BTreeMap<String, Conversi
     let mut conversions = BTreeMap::new();
     let mut routers = Vec::new();
     for (key, node) in project.root().entries("services") {
-        let labels = version1::upgrade(key, Values::of_service(node));
+        let mut labels = version1::upgrade(key, Values::of_service(node));
         if !setup.serves(&labels) {
             continue;
+        }
+        if let Some(template) = setup.default_rule() {
+            let subject = Subject::new(project.root().text_of("name").unwrap_or_default(), key, node);
+            default_rule::apply(template, &subject, key, &mut labels);
         }
 
         routers.extend(Router::all(&setup, key, node, &labels));

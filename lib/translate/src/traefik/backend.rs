@@ -30,6 +30,8 @@ pub(super) fn convert(
         "passhostheader",
         "healthcheck",
         "proxyprotocol.version",
+        "serverstransport",
+        "responseforwarding.flushinterval",
     ])?;
 
     if let Some(text) = settings.get("server.port") {
@@ -41,15 +43,8 @@ pub(super) fn convert(
         draft.port = Port::Known(number);
     }
 
-    match settings.get("server.scheme").unwrap_or("http").to_lowercase().as_str() {
-        "http" => {}
-        "h2c" => draft.switch_on("h2c"),
-        "https" => {
-            draft.switch_on("task-tls");
-            draft.note("task-tls verifies the tasks: for a private certificate, use task-tls=config:CA");
-        }
-        other => return Err(format!("routes do not speak {other}")),
-    }
+    let scheme = settings.get("server.scheme").unwrap_or("http").to_lowercase();
+    convert_transport(draft, &scheme, &setup.transport(settings.get("serverstransport"))?)?;
 
     if settings.switch("passhostheader") == Some(false) {
         return Err(
@@ -67,6 +62,36 @@ pub(super) fn convert(
     }
     if settings.enables("healthcheck") {
         draft.note("Traefik's health check is left out, because routes follow the service's own healthcheck");
+    }
+    Ok(())
+}
+
+fn convert_transport(draft: &mut Draft, scheme: &str, transport: &Values) -> Result<(), String> {
+    transport.only(&[
+        "insecureskipverify",
+        "servername",
+        "rootcas",
+        "forwardingtimeouts",
+        "maxidleconnsperhost",
+        "disablehttp2",
+    ])?;
+
+    match scheme {
+        "http" => return Ok(()),
+        "h2c" => {
+            draft.switch_on("h2c");
+            return Ok(());
+        }
+        "https" if transport.is_on("insecureskipverify") => draft.set("task-tls", "insecure"),
+        "https" => {
+            draft.switch_on("task-tls");
+            draft.note("task-tls verifies the tasks: for a private certificate, use task-tls=config:CA");
+        }
+        other => return Err(format!("routes do not speak {other}")),
+    }
+
+    if let Some(name) = transport.get("servername") {
+        draft.set("task-tls-name", name);
     }
     Ok(())
 }

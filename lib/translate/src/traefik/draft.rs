@@ -1,19 +1,31 @@
 //! Collects what the parts of a router ask for, and builds its routes from that.
 
-use proto::model::Route;
+use ipnet::IpNet;
+use proto::model::{Route, parse_address_or_subnet};
 
 use super::port::Port;
 use super::redirect::Redirect;
 use super::rule::Alternative;
 
 /// These options have no meaning for a request that is redirected.
-const FOR_TASKS: [&str; 7] =
-    ["sticky", "strip-prefix", "h2c", "auth-header", "request-header", "compress", "task-tls"];
+const FOR_TASKS: [&str; 8] = [
+    "sticky",
+    "strip-prefix",
+    "h2c",
+    "auth-header",
+    "request-header",
+    "compress",
+    "task-tls",
+    "task-tls-name",
+];
 
 #[derive(Clone, Default)]
 pub(super) struct Draft {
     options: Vec<(&'static str, String)>,
+    /// A host name must be in each of these lists.
+    host_lists: Vec<Vec<String>>,
     pub port: Port,
+    pub answers_preflights: bool,
     pub stripped_prefixes: Vec<String>,
     pub redirects: Vec<Redirect>,
     /// The differences from Traefik, and the steps that are left to the user.
@@ -26,6 +38,10 @@ impl Draft {
         if !self.options.contains(&option) {
             self.options.push(option);
         }
+    }
+
+    pub fn unset(&mut self, name: &'static str, is_meant: impl Fn(&str) -> bool) {
+        self.options.retain(|(own, value)| *own != name || !is_meant(value));
     }
 
     pub fn values(&self, name: &'static str) -> impl Iterator<Item = &str> {
@@ -45,11 +61,26 @@ impl Draft {
         if subnets.is_empty() {
             return Err("its list of addresses is empty".into());
         }
-        if self.values("allow").next().is_some() {
-            return Err("a route has only one list of addresses".into());
+
+        let earlier = parse_subnets(self.values("allow"))?;
+        let mut allowed = parse_subnets(subnets.iter().copied())?;
+        if !earlier.is_empty() {
+            allowed = intersection(&earlier, &allowed);
         }
-        subnets.iter().for_each(|subnet| self.set("allow", *subnet));
+        if allowed.is_empty() {
+            return Err("no address is in all of its lists".into());
+        }
+
+        self.unset("allow", |_| true);
+        allowed.iter().for_each(|subnet| self.set("allow", subnet.to_string()));
         Ok(())
+    }
+
+    /// An empty list allows all host names.
+    pub fn limit_hosts(&mut self, hosts: &[&str]) {
+        if !hosts.is_empty() {
+            self.host_lists.push(hosts.iter().map(|host| host.to_lowercase()).collect());
+        }
     }
 
     /// `clients` are the subnets of all alternatives with this host name and prefix.
@@ -65,6 +96,13 @@ impl Draft {
             || !(path.is_empty() || path.starts_with('/'))
         {
             return Err(format!("{host}{path} is no plain host name and path"));
+        }
+
+        if self.host_lists.iter().any(|list| list.iter().all(|listed| listed != host)) {
+            return Err(format!("its allowedHosts or sslHost does not name {host}"));
+        }
+        if alternative.is_wildcard() && self.redirects.iter().any(Redirect::depends_on_host) {
+            return Err(format!("it redirects only some of the names in {host}"));
         }
 
         if let Some(clients) = clients {
@@ -105,4 +143,19 @@ impl Draft {
         Route::with_options(target, self.options.iter().cloned())
             .map_err(|expected| format!("the route {target} needs {}", expected.0))
     }
+}
+
+fn parse_subnets<'a>(texts: impl Iterator<Item = &'a str>) -> Result<Vec<IpNet>, String> {
+    let parse =
+        |text| parse_address_or_subnet(text).ok_or_else(|| format!("{text:?} is no address or subnet"));
+    texts.map(parse).collect()
+}
+
+/// Two subnets overlap only if one contains the other.
+fn intersection(left: &[IpNet], right: &[IpNet]) -> Vec<IpNet> {
+    let mut common = Vec::new();
+    for (inner, outer) in [(left, right), (right, left)] {
+        common.extend(inner.iter().filter(|subnet| outer.iter().any(|other| other.contains(*subnet))));
+    }
+    common
 }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use super::cors;
 use super::draft::Draft;
 use super::values::Values;
 
@@ -26,38 +27,60 @@ const VALUES: [(&str, &str); 7] = [
 const OTHERS: [&str; 5] =
     ["customrequestheaders", "customresponseheaders", "stsseconds", "stsincludesubdomains", "stspreload"];
 
-/// These only tune when Traefik redirects to HTTPS and sends HSTS, which a route does by itself.
-const IMPLIED: [&str; 4] = ["sslredirect", "forcestsheader", "sslproxyheaders", "hostsproxyheaders"];
+/// These only tune when Traefik redirects to HTTPS and sends HSTS or `Vary`, which a route does by itself.
+const IMPLIED: [&str; 6] = [
+    "sslredirect",
+    "ssltemporaryredirect",
+    "forcestsheader",
+    "sslproxyheaders",
+    "hostsproxyheaders",
+    "addvaryheader",
+];
 
-/// With any of these, Traefik answers CORS preflight requests itself. Without a list of origins, it refuses them all.
-const PREFLIGHT: [&str; 3] =
-    ["accesscontrolallowmethods", "accesscontrolallowheaders", "accesscontrolmaxage"];
+/// With these, Traefik serves only some host names.
+const HOSTS: [&str; 3] = ["allowedhosts", "sslhost", "sslforcehost"];
 
-/// The headers with which the answer to a preflight permits more than a simple request.
-const PREFLIGHT_GRANTS: [&str; 3] =
-    ["Access-Control-Allow-Methods", "Access-Control-Allow-Headers", "Access-Control-Allow-Private-Network"];
+/// People set these for WebSockets, which a route passes on by itself.
+const CONNECTION_HEADERS: [&str; 2] = ["Connection", "Upgrade"];
 
 pub(super) fn convert(draft: &mut Draft, settings: &Values) -> Result<(), String> {
-    let known: [&[&str]; 5] =
-        [&SWITCHES.map(|(key, ..)| key), &VALUES.map(|(key, _)| key), &OTHERS, &IMPLIED, &PREFLIGHT];
+    let known: [&[&str]; 6] = [
+        &SWITCHES.map(|(key, ..)| key),
+        &VALUES.map(|(key, _)| key),
+        &OTHERS,
+        &IMPLIED,
+        &HOSTS,
+        &cors::SETTINGS,
+    ];
     settings.only(&known.concat())?;
 
-    if PREFLIGHT.into_iter().filter_map(|key| settings.get(key)).any(|value| value != "0") {
-        refuse_preflights(draft)?;
+    cors::convert(draft, settings)?;
+    draft.limit_hosts(&settings.list("allowedhosts"));
+    if settings.is_on("sslforcehost") {
+        draft.limit_hosts(&settings.list("sslhost"));
     }
 
-    for (name, value) in settings.section("customrequestheaders").iter() {
-        // The proxy sets this one itself.
-        if (name, value) != ("x-forwarded-proto", "https") {
-            draft.set("request-header", edit(&title_case(name), value));
+    convert_requests(draft, settings);
+    convert_responses(draft, settings);
+    Ok(())
+}
+
+fn convert_requests(draft: &mut Draft, settings: &Values) {
+    for (name, value) in settings.section("customrequestheaders").iter().map(owned) {
+        // A later middleware overwrites the header.
+        draft.unset("request-header", |edit| edited_header(edit) == name);
+
+        let is_implied = name == "X-Forwarded-Proto" && value == "https";
+        if !is_implied && !CONNECTION_HEADERS.contains(&name.as_str()) {
+            draft.set("request-header", edit(&name, &value));
         }
     }
+}
 
+fn convert_responses(draft: &mut Draft, settings: &Values) {
     // A response passes the middlewares in reverse, so the first one has the last word.
     for (name, value) in response_headers(settings) {
-        let is_same_header =
-            |edit: &str| edit.trim_start_matches('-').split(':').next() == Some(name.as_str());
-        let is_set = draft.values("response-header").any(is_same_header);
+        let is_set = draft.values("response-header").any(|edit| edited_header(edit) == name);
         if is_set {
             draft.note(format!("several middlewares set {name}, and the first one counts"));
         } else {
@@ -68,28 +91,12 @@ pub(super) fn convert(draft: &mut Draft, settings: &Values) -> Result<(), String
     if let Some(seconds) = settings.get("stsseconds").filter(|seconds| *seconds != "0") {
         if draft.values("hsts").next().is_some() {
             draft.note("several middlewares set HSTS, and the first one counts");
-            return Ok(());
+            return;
         }
         draft.set("hsts", seconds);
         draft.set("hsts-subdomains", settings.is_on("stsincludesubdomains").to_string());
         draft.set("hsts-preload", settings.is_on("stspreload").to_string());
     }
-    Ok(())
-}
-
-/// The task's `Access-Control-Allow-Origin` stays, because Traefik also passes it on for simple requests.
-fn refuse_preflights(draft: &mut Draft) -> Result<(), String> {
-    if draft.values("response-header").any(|edit| edit.starts_with("Access-Control-Allow-")) {
-        return Err("an earlier middleware adds CORS headers to its answers to preflight requests".into());
-    }
-
-    for name in PREFLIGHT_GRANTS {
-        draft.set("response-header", edit(name, ""));
-    }
-    draft.note(
-        "the CORS settings allow no origin, so the route removes the headers that grant a preflight request",
-    );
-    Ok(())
 }
 
 /// Custom headers override the other settings.
@@ -103,11 +110,18 @@ fn response_headers(settings: &Values) -> BTreeMap<String, String> {
     headers.extend(switched.map(owned));
     headers.extend(valued.map(owned));
     headers.extend(custom.iter().map(owned));
+    headers.retain(|name, _| !CONNECTION_HEADERS.contains(&name.as_str()));
     headers
 }
 
+/// Traefik sends a value of several lines as one.
 fn owned((name, value): (&str, &str)) -> (String, String) {
-    (title_case(name), value.into())
+    (title_case(name), value.replace('\n', " "))
+}
+
+fn edited_header(edit: &str) -> &str {
+    let edit = edit.trim_start_matches('-');
+    edit.split_once(':').map_or(edit, |(name, _)| name)
 }
 
 /// An empty value removes the header.

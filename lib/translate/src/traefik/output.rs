@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use proto::model::Route;
 use proto::model::setting_labels::ROUTES;
+use proto::model::{Route, Tls};
 use serde_json::Value;
 
 use super::router::Router;
@@ -47,6 +47,33 @@ impl Conversion {
             "the deploy label \"{ROUTES}={list}\" replaces them, but not the middlewares of its entry points"
         )
     }
+}
+
+/// Returns the differences from Traefik that no label causes, as far as they concern these routes.
+pub fn common_differences(conversions: &BTreeMap<String, Conversion>) -> Vec<&'static str> {
+    let routes = conversions.values().flat_map(|conversion| &conversion.routes);
+    let mut differences = Vec::new();
+
+    if routes.clone().any(|route| route.redirect.is_none() && route.tls != Tls::Passthrough) {
+        differences.push(
+            "a route answers 504 if a response takes a minute to begin, and ends one that pauses for ten, while \
+             Traefik by default waits: raise timeout= and idle-timeout= for slow requests",
+        );
+    }
+    if routes.clone().any(|route| route.strips_prefix) {
+        differences.push(
+            "unlike Traefik, strip-prefix puts the prefix back into a task's Location header, and redirects the \
+             bare prefix to the path with a slash",
+        );
+    }
+    if routes.clone().any(|route| route.access.basic_auth.is_some()) {
+        differences.push("unlike Traefik, basic-auth limits a client's failed logins");
+    }
+    if routes.clone().any(|route| route.cors.is_some() && route.is_protected()) {
+        differences
+            .push("cors answers preflight requests before any login, whatever the order of the middlewares");
+    }
+    differences
 }
 
 /// Returns a Compose file that adds the routes to the project.

@@ -21,7 +21,10 @@ const LABELS: [&str; 10] = [
     "constraint-label",
     "port",
 ];
+/// A service with these, or with a misspelt `http`, may have protections that its routers do not show.
+const UNSAFE_TO_IGNORE: [&str; 6] = ["frontend", "segments", "routers", "middlewares", "https", "tags"];
 const NEEDS_PORT: &str = "a route carries only HTTP and TLS passthrough, so publish the port instead";
+const TLS_12: &str = "Traefik requires TLS 1.3, but a route also accepts TLS 1.2";
 
 pub(super) struct Router {
     pub name: String,
@@ -112,11 +115,12 @@ impl Source<'_> {
     /// The entry points that a route replaces: those for HTTPS, if there are any.
     fn public_entry_points(&self) -> Result<Vec<String>, String> {
         let mut names = self.entry_points();
-        names.iter().try_for_each(|name| self.setup.scheme(name).map(drop))?;
-
         let is_https = |name: &String| self.setup.scheme(name) == Ok(Scheme::Https);
+
         if names.iter().any(is_https) {
             names.retain(is_https);
+        } else {
+            names.iter().try_for_each(|name| self.setup.scheme(name).map(drop))?;
         }
         Ok(names)
     }
@@ -146,6 +150,7 @@ impl Source<'_> {
 
         for name in self.entry_points() {
             version1::check_entry_point(&name, &self.setup.entry_point(&name))?;
+            draft.notes.extend(self.entry_point_notes(&name));
         }
         let entry_points =
             Vec::from_iter(self.public_entry_points()?.iter().map(|name| self.setup.entry_point(name)));
@@ -171,11 +176,46 @@ impl Source<'_> {
         }
 
         draft.notes.extend(alternatives.iter().filter_map(Alternative::prefix_note));
+        draft.notes.extend(alternatives.iter().filter_map(Alternative::wildcard_note));
         Ok(Converted { routes, notes: draft.notes })
     }
 
+    fn entry_point_notes(&self, name: &str) -> Vec<String> {
+        if self.setup.scheme(name).is_err() {
+            return vec![format!("the entry point {name} is left out, because routes use ports 80 and 443")];
+        }
+
+        let settings = self.setup.entry_point(name);
+        let mut notes = Vec::new();
+        if settings.enables("forwardedheaders.trustedips") || settings.is_on("forwardedheaders.insecure") {
+            notes.push(
+                "Traefik believes a balancer's forwarding headers: add trust=SUBNET, which then also gives allow \
+                 the client's address, and trust-header=NAME for any but X-Forwarded-For and -Proto"
+                    .into(),
+            );
+        }
+        if settings.enables("proxyprotocol") {
+            notes.push(
+                "Traefik accepts the PROXY protocol: run \"swarm update --proxy-protocol-from\"".into(),
+            );
+        }
+        notes
+    }
+
+    /// Traefik 2 and later ignore foreign labels, unless their constraints name them.
+    fn check_labels(&self) -> Result<(), String> {
+        let may_ignore =
+            self.setup.knows_provider() && !UNSAFE_TO_IGNORE.iter().any(|name| self.labels.enables(name));
+
+        if may_ignore {
+            self.labels.section("http").only(&["routers", "services", "middlewares"])
+        } else {
+            self.labels.only(&LABELS)
+        }
+    }
+
     fn check_keys(&self) -> Result<(), String> {
-        self.labels.only(&LABELS)?;
+        self.check_labels()?;
         self.setup.check_constraints(self.container)?;
         if let Some(instance) = self.labels.get("constraint-label").filter(|name| !name.contains("public")) {
             return Err(format!(
@@ -192,6 +232,7 @@ impl Source<'_> {
                 "service",
                 "middlewares",
                 "tls",
+                "observability",
             ]),
             "tcp" if self.settings.is_on("tls.passthrough") => {
                 self.settings.only(&["rule", "priority", "entrypoints", "service", "tls"])
@@ -205,13 +246,19 @@ impl Source<'_> {
         let inherited = entry_points.iter().map(|entry_point| entry_point.section("http.tls"));
 
         for tls in inherited.chain([self.settings.section("tls")]) {
-            self.setup.check_tls_options(tls.get("options").unwrap_or("default"))?;
+            let options = self.setup.tls_options(tls.get("options").unwrap_or("default"))?;
+            if options.get("minversion") == Some("VersionTLS13") {
+                draft.note(TLS_12);
+            }
             if tls.get("certresolver").is_some_and(|resolver| self.setup.uses_dns_challenge(resolver)) {
                 draft.note("Traefik uses a DNS challenge: add tls=acme-dns if the CA cannot reach port 80");
             }
             if tls.iter().any(|(key, _)| key.starts_with("domains")) {
                 draft.note("tls.domains is left out, because each host name gets its own certificate");
             }
+        }
+        if entry_points.iter().any(|entry_point| entry_point.get("tls.minversion") == Some("VersionTLS13")) {
+            draft.note(TLS_12);
         }
         if self.is_plain() {
             draft.note("the route uses HTTPS, although the router names only an entry point for HTTP");

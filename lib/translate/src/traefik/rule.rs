@@ -1,5 +1,7 @@
 //! Parses a router's rule into its alternatives.
 
+use super::pattern;
+
 const MAX_DEPTH: usize = 16;
 const MAX_ALTERNATIVES: usize = 256;
 const MALFORMED: &str = "its rule cannot be read";
@@ -7,8 +9,11 @@ const MALFORMED: &str = "its rule cannot be read";
 /// One way to match a rule. A request must meet all of its conditions.
 #[derive(Clone, Default)]
 pub(super) struct Alternative {
+    /// A name, or `*.DOMAIN`.
     pub host: Option<String>,
     pub prefix: Option<String>,
+    /// Only the prefix itself matches.
+    pub is_exact: bool,
     pub clients: Option<String>,
     /// Names a further condition, which no route can have.
     pub obstacle: Option<String>,
@@ -26,22 +31,46 @@ impl Alternative {
     fn new(matcher: &str, argument: &str) -> Self {
         let mut new = Self::default();
         match matcher.to_lowercase().as_str() {
-            "host" | "hostheader" | "hostsni" if argument.contains('*') => {
+            "host" | "hostheader" | "hostsni" if argument.trim_start_matches("*.").contains('*') => {
                 new.obstacle = Some("a wildcard".into());
             }
             "host" | "hostheader" | "hostsni" => {
                 new.host = Some(argument.trim_end_matches('.').to_lowercase());
             }
+            "hostregexp" | "hostsniregexp" => match pattern::host(argument) {
+                Some(host) => new.host = Some(host),
+                None => new.obstacle = Some(matcher.into()),
+            },
             "pathprefix" => new.prefix = Some(argument.into()),
+            "path" => {
+                new.prefix = Some(argument.into());
+                new.is_exact = true;
+            }
             "clientip" => new.clients = Some(argument.into()),
             _ => new.obstacle = Some(matcher.into()),
         }
         new
     }
 
+    pub fn is_wildcard(&self) -> bool {
+        self.host.as_ref().is_some_and(|host| host.starts_with('*'))
+    }
+
+    pub fn wildcard_note(&self) -> Option<String> {
+        let host = self.host.as_ref().filter(|_| self.is_wildcard())?;
+        Some(format!(
+            "{host} covers any name with exactly one more label, and a public wildcard needs \
+             \"swarm update --acme-dns-add\""
+        ))
+    }
+
     /// Traefik compares characters, and a route compares whole segments.
     pub fn prefix_note(&self) -> Option<String> {
         let prefix = self.prefix.as_deref()?;
+        if self.is_exact {
+            return Some(format!("unlike Path(`{prefix}`), the route also covers the paths below it"));
+        }
+
         match prefix.trim_end_matches('/') {
             "" => None,
             path if path == prefix => Some(format!(
@@ -54,6 +83,7 @@ impl Alternative {
 
     fn and(mut self, other: Self) -> Self {
         self.obstacle = self.obstacle.or(other.obstacle);
+        self.is_exact |= other.is_exact;
 
         for (own, added) in [
             (&mut self.host, other.host),

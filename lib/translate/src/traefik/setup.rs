@@ -1,6 +1,6 @@
 //! Collects what routers refer to: the entry points and the middlewares of the Traefik that serves them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use compose::{Node, Project};
 
@@ -11,6 +11,8 @@ use super::{constraints, version1};
 const HTTP_NAMES: [&str; 2] = ["http", "web"];
 const HTTPS_NAMES: [&str; 3] = ["https", "websecure", "websecured"];
 
+const PROVIDERS: [&str; 2] = ["providers.docker", "providers.swarm"];
+
 /// The known part of Traefik's configuration.
 #[derive(Default)]
 pub struct Setup {
@@ -20,6 +22,8 @@ pub struct Setup {
     middlewares: BTreeMap<String, Vec<Values>>,
     /// The ports that each image exposes, such as `80/tcp`.
     image_ports: BTreeMap<String, Vec<String>>,
+    /// The middlewares that the user does without, by their names without a provider.
+    skipped: BTreeSet<String>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -51,6 +55,15 @@ impl Setup {
     /// Adds the ports that an image exposes, such as `80/tcp`.
     pub fn add_image(&mut self, image: &str, ports: Vec<String>) {
         self.image_ports.insert(image.into(), ports);
+    }
+
+    /// Converts routers as if they lacked this middleware.
+    pub fn skip_middleware(&mut self, name: &str) {
+        self.skipped.insert(without_provider(name));
+    }
+
+    pub(super) fn skips(&self, middleware: &str) -> bool {
+        self.skipped.contains(&without_provider(middleware))
     }
 
     pub(super) fn image_ports(&self, image: &str) -> Option<&[String]> {
@@ -95,6 +108,30 @@ impl Setup {
             .any(|provider| self.settings.switch(&format!("{provider}.exposedbydefault")) == Some(false));
         let has_rule = labels.iter().any(|(key, _)| key.rsplit('.').next() == Some("rule"));
         labels.switch("enable").unwrap_or(has_rule && !is_opt_in)
+    }
+
+    /// Returns whether the provider of Traefik 2 or later is known, and with it any constraints.
+    pub(super) fn knows_provider(&self) -> bool {
+        PROVIDERS.iter().any(|provider| self.settings.enables(provider))
+    }
+
+    pub(super) fn default_rule(&self) -> Option<&str> {
+        PROVIDERS.iter().find_map(|provider| self.settings.get(&format!("{provider}.defaultrule")))
+    }
+
+    /// Returns the settings for the connections to the tasks. A service that names none gets the static ones.
+    pub(super) fn transport(&self, name: Option<&str>) -> Result<Values, String> {
+        let Some(name) = name.filter(|name| *name != "default@internal") else {
+            return Ok(self.settings.section("serverstransport"));
+        };
+
+        let transport = self.settings.section(&format!("http.serverstransports.{}", without_provider(name)));
+        if transport.is_empty() {
+            return Err(format!(
+                "the transport {name} is defined elsewhere, so name that file with --traefik"
+            ));
+        }
+        Ok(transport)
     }
 
     pub(super) fn check_constraints(&self, service: &Node) -> Result<(), String> {
@@ -153,8 +190,8 @@ impl Setup {
         self.settings.section(&format!("entrypoints.{}", name.to_lowercase()))
     }
 
-    /// Refuses TLS options that ask for more than a route does.
-    pub(super) fn check_tls_options(&self, name: &str) -> Result<(), String> {
+    /// Refuses TLS options that may keep clients out.
+    pub(super) fn tls_options(&self, name: &str) -> Result<Values, String> {
         let key = name.trim_end_matches("@file").to_lowercase();
         let options = self.settings.section(&format!("tls.options.{key}"));
 
@@ -162,12 +199,10 @@ impl Setup {
             Err(format!(
                 "the TLS options {name} may ask for client certificates, so name their file with --traefik"
             ))
-        } else if options.enables("clientauth") || options.get("minversion") == Some("VersionTLS13") {
-            Err(format!(
-                "the TLS options {name} ask for client certificates or TLS 1.3, which a route cannot"
-            ))
+        } else if options.enables("clientauth") {
+            Err(format!("the TLS options {name} ask for client certificates, which a route cannot"))
         } else {
-            Ok(())
+            Ok(options)
         }
     }
 
@@ -179,4 +214,8 @@ impl Setup {
 /// Removes the provider from the name of an object that labels define.
 pub(super) fn local_name(name: &str) -> String {
     name.to_lowercase().trim_end_matches("@docker").trim_end_matches("@swarm").into()
+}
+
+fn without_provider(name: &str) -> String {
+    name.split_once('@').map_or(name, |(name, _)| name).to_lowercase()
 }

@@ -1,4 +1,7 @@
+mod cors;
+mod default_rule;
 mod port;
+mod redirect;
 mod version1;
 
 use std::path::Path;
@@ -59,6 +62,12 @@ fn routers_become_https_routes() {
         ("r.a.rule=Host(`a.org`) && (ClientIP(`::1`) || ClientIP(`::2`))", "a.org:80,allow=::1,allow=::2"),
         ("r.b.rule=Host(`a.org`); r.b.entrypoints=http; r.b.middlewares=redirect@file", "a.org:80"),
         ("s.server.scheme=https", "a.org:80,task-tls"),
+        ("r.a.entrypoints=vpn,websecure", "a.org:80"),
+        (
+            "r.a.rule=HostRegexp(`{name:[a-z0-9-]+}.a.test`) || HostRegexp(`^b\\.org$`)",
+            "*.a.test:80 b.org:80",
+        ),
+        ("r.a.rule=HostRegexp(`^.+\\.a\\.test$`) || Host(`*.b.test`)", "*.a.test:80 *.b.test:80"),
         (
             "tcp.routers.t.rule=HostSNI(`b.org`); tcp.routers.t.tls.passthrough=true; \
              tcp.services.t.loadbalancer.server.port=443",
@@ -91,6 +100,33 @@ fn middlewares_become_options() {
             "a.org:80,response-header=X-Frame-Options:DENY",
         ),
         ("m.compress=true", "a.org:80,compress"),
+    ] {
+        assert_routes(&converted(labels, ""), expected);
+    }
+}
+
+#[test]
+fn middlewares_combine_with_each_other_and_with_the_rule() {
+    for (labels, expected) in [
+        ("m.ratelimit.average=6; m.ratelimit.burst=6; r.a.middlewares=m,m@docker", "a.org:80,rate-limit=6/s"),
+        (
+            "m.ipallowlist.sourcerange=10.0.0.0/8,::1; r.a.rule=Host(`a.org`) && ClientIP(`10.1.0.0/16`)",
+            "a.org:80,allow=10.1.0.0/16",
+        ),
+        (
+            "m.forwardauth.address=http://auth:9091/v; m.forwardauth.authResponseHeadersRegex=^X-Auth-",
+            "a.org:80,forward-auth=http://auth:9091/v,auth-header=X-Auth-*",
+        ),
+        ("m.headers.allowedHosts=A.org; m.headers.customRequestHeaders.Upgrade=websocket", "a.org:80"),
+        (
+            "m.headers.customRequestHeaders.A=1; r.a.middlewares=m,n; \
+             http.middlewares.n.headers.customRequestHeaders.A=2\n3",
+            "a.org:80,\"request-header=A:2 3\"",
+        ),
+        (
+            "m.stripprefixregex.regex=^/x; r.a.rule=Host(`a.org`) && PathPrefix(`/x`)",
+            "a.org/x:80,strip-prefix",
+        ),
         ("m.headers.stsSeconds=31536000; m.headers.stsPreload=true", "a.org:80,hsts,hsts-preload"),
         (
             "m.headers.frameDeny=true; m.headers.customRequestHeaders.X-User=",
@@ -128,28 +164,18 @@ fn a_router_that_would_become_weaker_is_left_out_with_its_reason() {
         ("m.basicauth.users=a:b; m.basicauth.headerField=User", "headerfield"),
         ("m.ipallowlist.sourcerange=", "empty"),
         ("m.ipallowlist.sourcerange=::1; m.ipallowlist.ipstrategy.depth=2", "ipstrategy"),
-        ("m.ipallowlist.sourcerange=::1; r.a.rule=Host(`a.org`) && ClientIP(`::/0`)", "one list"),
+        ("m.ipallowlist.sourcerange=::1; r.a.rule=Host(`a.org`) && ClientIP(`::2`)", "all of its lists"),
+        ("m.headers.allowedHosts=b.org", "does not name a.org"),
+        ("m.headers.sslHost=b.org; m.headers.sslForceHost=true", "does not name a.org"),
+        ("r.a.entrypoints=web,vpn", "entry point vpn"),
+        ("r.a.rule=HostRegexp(`{name:(a|b)}.a.org`)", "has HostRegexp"),
+        ("r.a.rule=HostRegexp(`^[0-9]+\\.a\\.org$`)", "has HostRegexp"),
+        ("s.serversTransport=private@file", "defined elsewhere"),
+        ("instance=private", "nothing like instance"),
         ("m.chain.middlewares=m", "more than 100"),
     ] {
         assert_refused(&converted(labels, ""), reason);
     }
-}
-
-#[test]
-fn cors_without_an_origin_grants_no_preflight() {
-    let with = |labels: &str| converted(&format!("m.headers.accessControlAllowMethods=PUT; {labels}"), "");
-    let grant = "headers.customResponseHeaders.Access-Control-Allow-Headers=*";
-    let refusing = "a.org:80,response-header=-Access-Control-Allow-Methods,\
-                    response-header=-Access-Control-Allow-Headers,\
-                    response-header=-Access-Control-Allow-Private-Network";
-
-    assert_routes(&with("m.headers.accessControlMaxAge=100"), refusing);
-    assert_routes(&with(&format!("m.{grant}")), refusing);
-    assert_routes(&with(&format!("http.middlewares.n.{grant}; r.a.middlewares=m,n")), refusing);
-    assert_routes(&converted("m.headers.accessControlMaxAge=0", ""), "a.org:80");
-
-    assert_refused(&with(&format!("http.middlewares.n.{grant}; r.a.middlewares=n,m")), "earlier middleware");
-    assert_refused(&with("m.headers.accessControlAllowOriginList=https://b.org"), "originlist");
 }
 
 #[test]
@@ -171,6 +197,78 @@ fn an_open_route_never_takes_requests_from_a_protected_router() {
         &guarded("Host(`a.org`); r.b.priority=99; r.a.rule=Host(`a.org`) && PathPrefix(`/x`)"),
         "give this router a higher priority than b",
     );
+}
+
+#[test]
+fn an_exact_path_converts_only_if_the_paths_below_it_lose_no_protection() {
+    let labels = "http.middlewares.lan.ipallowlist.sourcerange=::1; r.b.rule=Host(`a.org`) && Path(`/login`)";
+    let guarding = |router: &str| converted(&format!("{labels}; r.{router}.middlewares=lan"), "");
+
+    assert_routes(&guarding("b"), "a.org:80 a.org/login:80,allow=::1");
+    assert_refused(&guarding("a"), "paths below a.org/login");
+}
+
+#[test]
+fn a_wildcard_and_a_name_in_it_keep_their_protections() {
+    let with = |labels: &str| {
+        let both = "r.a.rule=Host(`x.a.test`); r.b.rule=HostRegexp(`^.+\\.a\\.test$`)";
+        converted(&format!("http.middlewares.lan.ipallowlist.sourcerange=::1; {both}; {labels}"), "")
+    };
+
+    assert_routes(&with("r.b.middlewares=lan; r.b.priority=1"), "*.a.test:80,allow=::1 x.a.test:80");
+    assert_refused(&with("r.b.middlewares=lan"), "the exact name wins");
+    assert_refused(&with("r.a.middlewares=unknown"), "from router a");
+    assert_routes(
+        &with("r.a.middlewares=lan; r.a.rule=Host(`x.a.test`) && PathPrefix(`/admin`)"),
+        "x.a.test/admin:80,allow=::1",
+    );
+}
+
+#[test]
+fn a_catch_all_with_a_lower_priority_holds_up_no_other_router() {
+    assert_routes(&converted("r.b.rule=HostRegexp(`.+`); r.b.priority=1", ""), "a.org:80");
+    assert_refused(&converted("r.b.rule=HostRegexp(`.+`)", ""), "from router b");
+}
+
+#[test]
+fn a_skipped_middleware_is_named_and_the_others_stay() {
+    let mut setup = Setup::default();
+    setup.skip_middleware("Bouncer");
+    let project = load(&files("m.basicauth.users=a:b; r.a.middlewares=bouncer@file,m"));
+
+    let conversion = convert(&project, setup).remove("web").unwrap();
+    assert_routes(&conversion, "a.org:80,basic-auth=secret:m");
+    assert!(String::from_iter(conversion.notes).contains("bouncer@file is left out"));
+}
+
+#[test]
+fn the_static_configuration_decides_about_transports_labels_and_notes() {
+    let file = "
+providers: {docker: {}}
+serversTransport: {insecureSkipVerify: true}
+entryPoints: {https: {forwardedHeaders: {trustedIPs: [10.0.0.1]}}}
+tls: {options: {default: {minVersion: VersionTLS13}}}
+http: {serversTransports: {named: {serverName: b.org}}}
+";
+    assert_routes(&converted("s.server.scheme=https; backend=web", file), "a.org:80,task-tls=insecure");
+    assert_routes(
+        &converted("s.server.scheme=https; s.serversTransport=named@file", file),
+        "a.org:80,task-tls,task-tls-name=b.org",
+    );
+    assert_refused(&converted("frontend.auth.basic=a:b", file), "frontend.auth.basic");
+    assert_refused(&converted("http.router.a.middlewares=login", file), "router.a.middlewares");
+
+    let notes = String::from_iter(converted("", file).notes);
+    assert!(notes.contains("trust=SUBNET") && notes.contains("TLS 1.2"), "{notes}");
+}
+
+#[test]
+fn the_timeouts_of_routes_are_named_once() {
+    let differences = |labels: &str| common_differences(&convert(&load(&files(labels)), Setup::default()));
+
+    assert!(differences("").concat().contains("timeout= and idle-timeout="));
+    assert_eq!(differences("m.basicauth.users=a:b").len(), 2);
+    assert_eq!(differences("r.a.entrypoints=vpn"), [""; 0]);
 }
 
 #[test]
@@ -214,6 +312,9 @@ fn differences_from_traefik_get_a_note() {
         ("r.a.rule=Host(`a.org`) && PathPrefix(`/index`)", "/index.html"),
         ("r.a.rule=Host(`a.org`) && PathPrefix(`/x/`)", "/x itself"),
         ("m.forwardauth.address=https://auth.a.org/v", "403 if auth.a.org"),
+        ("m.errors.status=500-599", "no error pages"),
+        ("r.a.entrypoints=vpn,websecure", "entry point vpn"),
+        ("r.a.rule=Host(`*.a.org`)", "--acme-dns-add"),
     ] {
         let notes = converted(labels, "").notes;
         assert!(notes.iter().any(|note| note.contains(expected)), "{labels}: {notes:?}");

@@ -68,7 +68,9 @@ impl Values {
 
     /// Returns whether a section exists, and is not just `false`.
     pub fn enables(&self, name: &str) -> bool {
-        self.section(name).0.len() > usize::from(self.switch(name) == Some(false))
+        let is_off =
+            self.get(name).is_some_and(|value| ["false", "f", "0"].contains(&value.to_lowercase().as_str()));
+        self.section(name).0.len() > usize::from(is_off)
     }
 
     pub fn section(&self, name: &str) -> Self {

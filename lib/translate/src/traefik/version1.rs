@@ -131,10 +131,7 @@ pub(super) fn add_entry_point(settings: &mut Values, argument: &str) {
 
 /// Refuses an entry point that keeps clients out by itself, as later versions do with middlewares and TLS options.
 pub(super) fn check_entry_point(name: &str, settings: &Values) -> Result<(), String> {
-    let needs_tls_13 = settings.get("tls.minversion") == Some("VersionTLS13");
-    let protection = ENTRY_POINT_PROTECTIONS.into_iter().find(|key| !settings.section(key).is_empty());
-
-    match protection.or_else(|| needs_tls_13.then_some("tls.minversion")) {
+    match ENTRY_POINT_PROTECTIONS.into_iter().find(|key| !settings.section(key).is_empty()) {
         Some(key) => Err(format!("the entry point {name} has the setting {key}, which is not converted")),
         None => Ok(()),
     }
