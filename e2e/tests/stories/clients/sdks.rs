@@ -18,6 +18,7 @@ fn containers_behave_as_sdks_expect() {
     the_host_s_network_has_its_names(host);
     a_mount_of_the_root_follows_the_host(host);
     a_macvlan_network_needs_no_addresses(host);
+    a_port_without_bindings_is_published(host, &lab.web_image());
     only_the_chosen_kinds_are_measured(host);
     the_fields_of_newer_versions_are_present(host);
 
@@ -72,6 +73,14 @@ fn a_macvlan_network_needs_no_addresses(host: &Host) {
     let interface = host.sh("docker run --rm --network l2 $IMG ip address show eth0").ok();
     assert!(interface.contains("LOWER_UP") && !interface.contains("inet"), "{interface}");
     host.sh("docker network rm l2").ok();
+}
+
+fn a_port_without_bindings_is_published(host: &Host, image: &str) {
+    let config = json!({ "Image": image, "HostConfig": { "PortBindings": { "80/tcp": [] } } });
+    assert_eq!(host.request("POST /containers/create?name=web", &config.to_string()).0, 201);
+
+    host.sh("docker start web; docker port web").prints("80/tcp -> 0.0.0.0:");
+    host.sh("docker rm --force web").ok();
 }
 
 fn only_the_chosen_kinds_are_measured(host: &Host) {
