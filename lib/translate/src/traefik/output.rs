@@ -62,8 +62,8 @@ pub fn common_differences(conversions: &BTreeMap<String, Conversion>) -> Vec<&'s
     }
     if routes.clone().any(|route| route.strips_prefix) {
         differences.push(
-            "unlike Traefik, strip-prefix puts the prefix back into a task's Location header, and redirects the \
-             bare prefix to the path with a slash",
+            "unlike Traefik, strip-prefix puts the prefix back into a task's Location header, and sends browsers \
+             from the bare prefix to the path with a slash",
         );
     }
     if routes.clone().any(|route| route.access.basic_auth.is_some()) {
