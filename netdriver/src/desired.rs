@@ -17,8 +17,8 @@ use ipnet::IpNet;
 
 use crate::key::{Netns, NetworkKey, PeerKey, SandboxKey};
 pub use local::{
-    IpvlanMode, LocalAttachment, LocalDriver, LocalInterfaces, LocalNetwork, LocalNetworks, MacvlanMode,
-    PortForward,
+    GatewayMode, GatewayModes, InterfaceSysctl, IpvlanMode, LocalAttachment, LocalDriver, LocalInterfaces,
+    LocalNetwork, LocalNetworks, MacvlanMode, PortForward,
 };
 pub use policy::{AllowedPorts, Egress, Guard, Member, NetworkPolicy, Tag};
 pub(crate) use ports::mesh_link_local;

@@ -60,6 +60,7 @@ pub use desired::{
     Subnet,
 };
 pub use desired::{Frontend, HostPort, Mesh, MeshMember, MeshPorts, Port, Restriction, TakenPort, Transport};
+pub use desired::{GatewayMode, GatewayModes, InterfaceSysctl};
 pub use desired::{
     IpvlanMode, LocalAttachment, LocalDriver, LocalInterfaces, LocalNetwork, LocalNetworks, MacvlanMode,
     PortForward,

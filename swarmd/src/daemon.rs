@@ -127,13 +127,18 @@ async fn run_until(
     stop.cancel();
     while tasks.join_next().await.is_some() {}
     snapshots.wait().await;
-    engine.containers.shutdown().await;
-    engine.volumes.shutdown();
-    stop_engine.cancel();
-    engine_work.join_all().await;
+    end_engine(&engine, &stop_engine, engine_work).await;
     containerd.shutdown().await;
     let _ = std::fs::remove_file(&settings.socket);
     if shuts_down { shutdown::remove_networks(&netdriver, &proxy).await } else { Ok(()) }
+}
+
+/// The containers keep running.
+async fn end_engine(engine: &Engine, stop: &CancellationToken, work: JoinSet<()>) {
+    engine.containers.shutdown().await;
+    engine.volumes.shutdown();
+    stop.cancel();
+    work.join_all().await;
 }
 
 /// Locks both directories, and refuses the data of a newer release before anything is changed.

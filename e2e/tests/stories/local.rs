@@ -4,6 +4,7 @@ mod builds;
 mod check;
 mod commands;
 mod containers;
+mod gateway_modes;
 mod images;
 mod networks;
 mod overlays;

@@ -23,6 +23,7 @@ mod sandbox;
 mod spec_rules;
 mod state;
 mod subnets;
+mod sysctls;
 mod views;
 
 use std::collections::BTreeMap;

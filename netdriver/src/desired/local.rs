@@ -45,6 +45,7 @@ pub enum LocalDriver {
         masquerade: bool,
         /// Inter-container communication: sandboxes reach each other over the bridge.
         icc: bool,
+        modes: GatewayModes,
     },
     Macvlan {
         parent: String,
@@ -56,6 +57,24 @@ pub enum LocalDriver {
     },
     /// A plugin creates the device of each attachment.
     Remote,
+}
+
+/// How the packets of one address family pass between a bridge and the outside.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum GatewayMode {
+    /// Sandboxes use the host's addresses, and are reached only through the host's ports.
+    #[default]
+    Nat,
+    /// Like `Nat`, but whoever has a route to a sandbox reaches all of its ports.
+    NatUnprotected,
+    /// Sandboxes use their own addresses, at which their open ports are reached.
+    Routed,
+}
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct GatewayModes {
+    pub ipv4: GatewayMode,
+    pub ipv6: GatewayMode,
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -99,10 +118,22 @@ pub struct LocalAttachment {
     pub gateways: Vec<IpAddr>,
     /// Only on a bridge.
     pub ports: Vec<PortForward>,
+    /// The sandbox's own addresses and ports that others may connect to. Only in a routed family of a bridge.
+    pub open_ports: Vec<(Transport, SocketAddr)>,
+    pub sysctls: Vec<InterfaceSysctl>,
     /// The device of the host that a plugin has created for the sandbox.
     pub device: Option<String>,
     /// Further destinations, each with its gateway unless it is on the link.
     pub routes: Vec<(IpNet, Option<IpAddr>)>,
+}
+
+/// The kernel parameter `net.<family>.<group>.<interface>.<name>`. No part contains a dot or a slash.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct InterfaceSysctl {
+    pub family: String,
+    pub group: String,
+    pub name: String,
+    pub value: String,
 }
 
 /// A port of the host that leads to a sandbox on a bridge.
@@ -118,6 +149,13 @@ pub struct PortForward {
 impl LocalNetwork {
     pub fn key(&self) -> NetworkKey {
         NetworkKey::new(&self.id)
+    }
+
+    /// Returns whether this is a bridge that routes the family of `address`, instead of translating it.
+    pub fn routes_family_of(&self, address: IpAddr) -> bool {
+        let LocalDriver::Bridge { modes, .. } = &self.driver else { return false };
+        let mode = if address.is_ipv4() { modes.ipv4 } else { modes.ipv6 };
+        mode == GatewayMode::Routed
     }
 }
 

@@ -236,6 +236,7 @@ impl Sandboxes {
         }
         let has_routes = !attachments.is_empty() || !earlier.is_empty();
         if outcome.errors.is_empty() && has_routes && !is_settled {
+            local::write_sysctls(handles, key, attachments).await?;
             outcome.append(local::ensure_routes(handles, key, attachments, earlier).await?);
         }
         if let Some(cache) = self.local.lock().get_mut(key) {

@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
-use crate::desired::{LocalAttachment, LocalDriver, LocalNetwork, Port, Transport};
+use crate::desired::{GatewayMode, LocalAttachment, LocalDriver, LocalNetwork, Port, Transport};
 use crate::family::Family;
 use crate::kernel::address::octets;
 use crate::kernel::conntrack::Connection;
@@ -25,7 +25,12 @@ const SAME_BRIDGE: &str = "same_bridge";
 /// The maps of the ports on all addresses, and of those on one address.
 const PORTS: [&str; 2] = ["ip_ports", "ip6_ports"];
 const ADDRESS_PORTS: [&str; 2] = ["ip_address_ports", "ip6_address_ports"];
-pub const SETS: [&str; 9] = [
+/// The bridges in these gateway modes, for IPv4 and for IPv6.
+const ROUTED: [&str; 2] = ["ip_routed", "ip6_routed"];
+const UNPROTECTED: [&str; 2] = ["ip_unprotected", "ip6_unprotected"];
+/// The ports at which sandboxes on routed bridges are reached by their own addresses.
+const OPEN_PORTS: [&str; 2] = ["ip_open_ports", "ip6_open_ports"];
+pub const SETS: [&str; 15] = [
     BRIDGES,
     INTERNAL,
     MASQUERADED,
@@ -35,6 +40,12 @@ pub const SETS: [&str; 9] = [
     PORTS[1],
     ADDRESS_PORTS[0],
     ADDRESS_PORTS[1],
+    ROUTED[0],
+    ROUTED[1],
+    UNPROTECTED[0],
+    UNPROTECTED[1],
+    OPEN_PORTS[0],
+    OPEN_PORTS[1],
 ];
 
 /// Connections that `published` does not translate reach the port's socket, which relays them.
@@ -46,6 +57,12 @@ pub const CHAINS: &str = r#"    set bridges { type ifname; }
     set masqueraded { type ifname; }
     set without_icc { type ifname; }
     set same_bridge { type ifname . ifname; }
+    set ip_routed { type ifname; }
+    set ip6_routed { type ifname; }
+    set ip_unprotected { type ifname; }
+    set ip6_unprotected { type ifname; }
+    set ip_open_ports { type inet_proto . inet_service . ipv4_addr; }
+    set ip6_open_ports { type inet_proto . inet_service . ipv6_addr; }
     map ip_ports { type inet_proto . inet_service : ipv4_addr . inet_service; }
     map ip6_ports { type inet_proto . inet_service : ipv6_addr . inet_service; }
     map ip_address_ports { type inet_proto . inet_service . ipv4_addr : ipv4_addr . inet_service; }
@@ -80,10 +97,19 @@ pub const CHAINS: &str = r#"    set bridges { type ifname; }
         oifname != @bridges accept comment "MARK"
         ct state established,related accept comment "MARK"
         ct status dnat accept comment "MARK"
+        iifname . oifname @same_bridge drop comment "MARK"
+        meta nfproto ipv4 oifname @ip_unprotected accept comment "MARK"
+        meta nfproto ipv6 oifname @ip6_unprotected accept comment "MARK"
+        meta nfproto ipv4 meta l4proto icmp oifname @ip_routed accept comment "MARK"
+        meta nfproto ipv6 meta l4proto ipv6-icmp oifname @ip6_routed accept comment "MARK"
+        meta l4proto { tcp, udp, sctp } meta l4proto . th dport . ip daddr @ip_open_ports accept comment "MARK"
+        meta l4proto { tcp, udp, sctp } meta l4proto . th dport . ip6 daddr @ip6_open_ports accept comment "MARK"
         drop comment "MARK"
     }
     chain postrouting {
         type nat hook postrouting priority 100; policy accept;
+        meta nfproto ipv4 iifname @ip_routed oifname != @bridges accept comment "MARK"
+        meta nfproto ipv6 iifname @ip6_routed oifname != @bridges accept comment "MARK"
         iifname @masqueraded oifname != @bridges masquerade comment "MARK"
         oifname != @bridges accept comment "MARK"
         ip saddr 127.0.0.0/8 masquerade comment "MARK"
@@ -93,7 +119,7 @@ pub const CHAINS: &str = r#"    set bridges { type ifname; }
 "#;
 
 pub fn add_bridge(elements: &mut Elements, network: &LocalNetwork) {
-    let LocalDriver::Bridge { device, masquerade, icc } = &network.driver else { return };
+    let LocalDriver::Bridge { device, masquerade, icc, modes } = &network.driver else { return };
     let mut name = device.as_bytes().to_vec();
     name.resize(crate::name::DEVICE_NAME_MAX + 1, 0);
     let sets =
@@ -101,10 +127,24 @@ pub fn add_bridge(elements: &mut Elements, network: &LocalNetwork) {
     let sets = sets.into_iter().filter(|(_, is_member)| *is_member);
     elements.extend(sets.map(|(set, _)| ((set, name.clone()), Value::None)));
     elements.insert((SAME_BRIDGE, name.repeat(2)), Value::None);
+
+    for (index, mode) in [modes.ipv4, modes.ipv6].into_iter().enumerate() {
+        let set = match mode {
+            GatewayMode::Nat => continue,
+            GatewayMode::NatUnprotected => UNPROTECTED[index],
+            GatewayMode::Routed => ROUTED[index],
+        };
+        elements.insert((set, name.clone()), Value::None);
+    }
 }
 
-/// Adds the ports whose two ends are of one address family.
+/// Adds the open ports, and the host's ports whose two ends are of one address family.
 pub fn add_ports(elements: &mut Elements, attachment: &LocalAttachment) {
+    for (transport, address) in &attachment.open_ports {
+        let key = [key(*transport, address.port()), octets(&address.ip())].concat();
+        elements.insert((OPEN_PORTS[usize::from(address.is_ipv6())], key), Value::None);
+    }
+
     for port in &attachment.ports {
         let family = Family::of(&port.host_address);
         let Some(target) = attachment.target(port).filter(|to| Family::of(&to.ip()) == family) else {

@@ -125,7 +125,12 @@ async fn devices_of_the_host_are_used_and_left_as_they_are() {
     assert!(succeeded(&host.in_sandbox("a", "ip route")).contains("10.9.0.0/16 via 10.2.0.1 dev eth1"));
     assert_eq!(ensure_all(host, &desired).await, [""; 0]);
 
-    let misnamed = LocalDriver::Bridge { device: "up0".to_owned(), masquerade: true, icc: true };
+    let misnamed = LocalDriver::Bridge {
+        device: "up0".to_owned(),
+        masquerade: true,
+        icc: true,
+        modes: Default::default(),
+    };
     let wrong =
         local(&[("c", &[on(&network(3, misnamed), 0, 2)]), ("d", &[on(&network(4, macvlan("up7")), 0, 2)])]);
     let report = host.driver.ensure(&wrong, Scope::All).await;

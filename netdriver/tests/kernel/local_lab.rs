@@ -17,7 +17,15 @@ pub fn network(number: u8, driver: LocalDriver) -> LocalNetwork {
 }
 
 pub fn bridge(number: u8, icc: bool) -> LocalNetwork {
-    network(number, LocalDriver::Bridge { device: format!("br-{number}"), masquerade: true, icc })
+    network(
+        number,
+        LocalDriver::Bridge {
+            device: format!("br-{number}"),
+            masquerade: true,
+            icc,
+            modes: Default::default(),
+        },
+    )
 }
 
 /// The interface `eth<position>` of endpoint `number`. The first interface has the default routes.
@@ -30,6 +38,8 @@ pub fn on(network: &LocalNetwork, position: u8, number: u16) -> LocalAttachment 
         addresses: endpoint.addresses,
         gateways: network.subnets.iter().map(|subnet| subnet.gateway).filter(|_| position == 0).collect(),
         ports: Vec::new(),
+        open_ports: Vec::new(),
+        sysctls: Vec::new(),
         device: None,
         routes: Vec::new(),
     }

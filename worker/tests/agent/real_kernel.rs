@@ -176,7 +176,12 @@ fn bridge(number: u8, device: &str) -> Arc<LocalNetwork> {
         host_addresses: Vec::new(),
         id: format!("{number:064x}"),
         name: format!("net{number}"),
-        driver: LocalDriver::Bridge { device: device.to_owned(), masquerade: true, icc: true },
+        driver: LocalDriver::Bridge {
+            device: device.to_owned(),
+            masquerade: true,
+            icc: true,
+            modes: Default::default(),
+        },
         subnets: vec![subnet],
         mtu: None,
         internal: false,
@@ -192,6 +197,8 @@ fn container(number: u8, host_port: u16) -> (SandboxKey, NetworkConfig) {
         mac: ethernet::mac_for(address),
         addresses: vec![ipnet::IpNet::new(address, 24).unwrap()],
         gateways: vec![[10, 1, 0, 1].into()],
+        open_ports: Vec::new(),
+        sysctls: Vec::new(),
         ports: vec![PortForward {
             protocol: Transport::Tcp,
             host_address: [0; 4].into(),

@@ -96,8 +96,8 @@ fn networks_are_checked_and_listed(user: &User<'_>) {
         ("docker network create six", "network with name six already exists"),
         ("docker network create --subnet 10.97.0.0/16 large", "overlaps 10.97.0.0/24 of network copy"),
         (
-            "docker network create -o com.docker.network.bridge.gateway_mode_ipv4=routed routed",
-            "gateway_mode_ipv4=routed",
+            "docker network create -o com.docker.network.bridge.gateway_mode_ipv4=isolated isolated",
+            "gateway_mode_ipv4=isolated",
         ),
         ("docker network create -o com.docker.network.bridge.name=eth0 taken", "eth0"),
         ("docker network rm host", "pre-defined"),

@@ -2,12 +2,12 @@
 
 use std::time::SystemTime;
 
-use super::Error;
 use super::container::{Container, Endpoint, EndpointConfig};
 use super::network::{BRIDGE, HOST, NONE, is_built_in};
 use super::numbers::is_host_address;
 use super::options::{DEFAULT_INTERFACE_PREFIX, DOCKERS_NAMESPACE, is_device_name};
 use super::state::Entry;
+use super::{Error, sysctls};
 use crate::network_config::LocalDriver;
 
 const INTERFACE_OPTION: &str = "com.docker.network.endpoint.ifname";
@@ -72,6 +72,16 @@ pub fn check_settings(config: &EndpointConfig, Entry { network, settings, .. }: 
             return Err(Error::AddressInUse { address, network: name.to_owned(), holder });
         }
     }
+
+    let sysctls = sysctls::read(config)?;
+    if [HOST, NONE].contains(&name) && !sysctls.is_empty() {
+        return invalid("the container has no interface of its own for sysctls".to_owned());
+    }
+    if network.spec.ipv6 && sysctls.iter().any(sysctls::disables_ipv6) {
+        return invalid(
+            "disable_ipv6 would remove the container's address: use a network without IPv6".to_owned(),
+        );
+    }
     check_driver_options(config)
 }
 
@@ -83,6 +93,12 @@ pub fn check_on_overlay(config: &EndpointConfig) -> Result<(), Error> {
     if !config.link_local.is_empty() {
         return Err(Error::Unsupported("a link-local address on a network of the swarm".to_owned()));
     }
+    if config.driver_options.contains_key(sysctls::OPTION) {
+        return Err(Error::Unsupported(format!(
+            "the driver option {} on a network of the swarm",
+            sysctls::OPTION
+        )));
+    }
     check_driver_options(config)
 }
 
@@ -91,7 +107,9 @@ pub fn exists(container: &Container, network: &str) -> Error {
 }
 
 fn check_driver_options(config: &EndpointConfig) -> Result<(), Error> {
-    let is_refused = |key: &&String| key.starts_with(DOCKERS_NAMESPACE) && *key != INTERFACE_OPTION;
+    let is_refused = |key: &&String| {
+        key.starts_with(DOCKERS_NAMESPACE) && ![INTERFACE_OPTION, sysctls::OPTION].contains(&key.as_str())
+    };
     match config.driver_options.keys().find(is_refused) {
         Some(key) => Err(Error::Unsupported(format!("the driver option {key}"))),
         None => Ok(()),

@@ -128,17 +128,12 @@ impl Shared {
         if container.is_on(HOST) {
             return self.save(id, leases).await;
         }
-        let publishing = Layout::new(&self.state.lock(), container, leases)
+        let wanted = Layout::new(&self.state.lock(), container, leases)
             .publishing()
-            .map(|it| it.entry.settings.host_address);
-        let unpublished = if publishing.is_none() { std::mem::take(&mut leases.ports) } else { Vec::new() };
-        let bindings = publishing.filter(|_| leases.ports.is_empty()).map(|default| {
-            let with_default = |port: &PortBinding| PortBinding {
-                host_address: port.host_address.or(default),
-                ..port.clone()
-            };
-            Vec::from_iter(container.ports.iter().map(with_default))
-        });
+            .map(|interface| interface.host_bindings(&container.ports))
+            .transpose()?;
+        let unpublished = if wanted.is_none() { std::mem::take(&mut leases.ports) } else { Vec::new() };
+        let bindings = wanted.filter(|_| leases.ports.is_empty());
         let mut taken = BTreeMap::new();
         let attached = loop {
             if let Some(bindings) = &bindings {

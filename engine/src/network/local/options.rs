@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
-use netdriver::Subnet;
+use netdriver::{GatewayMode, GatewayModes, Subnet};
 
 use super::Error;
 use super::network::{BRIDGE, HOST, NULL_DRIVER, Network};
@@ -21,6 +21,8 @@ pub const DEFAULT_BRIDGE: &str = "com.docker.network.bridge.default_bridge";
 pub const HOST_BINDING: &str = "com.docker.network.bridge.host_binding_ipv4";
 pub const ICC: &str = "com.docker.network.bridge.enable_icc";
 pub const MASQUERADE: &str = "com.docker.network.bridge.enable_ip_masquerade";
+const GATEWAY_MODE_IPV4: &str = "com.docker.network.bridge.gateway_mode_ipv4";
+const GATEWAY_MODE_IPV6: &str = "com.docker.network.bridge.gateway_mode_ipv6";
 const HOST_ADDRESS: &str = "host_address";
 const MTU: &str = "com.docker.network.driver.mtu";
 const INTERFACE_PREFIX: &str = "com.docker.network.container_iface_prefix";
@@ -30,10 +32,11 @@ pub const DOCKERS_NAMESPACE: &str = "com.docker.network.";
 pub const DEFAULT_INTERFACE_PREFIX: &str = "eth";
 
 /// Options of bridges that are accepted only with the value that they have by default.
-const FIXED: [(&str, &str); 3] = [
-    ("com.docker.network.bridge.gateway_mode_ipv4", "nat"),
-    ("com.docker.network.bridge.gateway_mode_ipv6", "nat"),
-    ("com.docker.network.bridge.inhibit_ipv4", "false"),
+const FIXED: [(&str, &str); 1] = [("com.docker.network.bridge.inhibit_ipv4", "false")];
+const GATEWAY_MODES: [(&str, GatewayMode); 3] = [
+    ("nat", GatewayMode::Nat),
+    ("nat-unprotected", GatewayMode::NatUnprotected),
+    ("routed", GatewayMode::Routed),
 ];
 const MACVLAN_MODES: [(&str, MacvlanMode); 4] = [
     ("bridge", MacvlanMode::Bridge),
@@ -158,6 +161,10 @@ impl Options<'_> {
             device: self.device(BRIDGE_NAME)?.unwrap_or_else(|| format!("br-{:.SHORT_ID$}", network.id)),
             masquerade: self.take(MASQUERADE, "true or false", flag)?.unwrap_or(true),
             icc: self.take(ICC, "true or false", flag)?.unwrap_or(true),
+            modes: GatewayModes {
+                ipv4: self.choice(GATEWAY_MODE_IPV4, &GATEWAY_MODES)?,
+                ipv6: self.choice(GATEWAY_MODE_IPV6, &GATEWAY_MODES)?,
+            },
         })
     }
 }
@@ -223,8 +230,12 @@ mod tests {
 
     #[test]
     fn options_are_obeyed_or_refused_by_name() {
-        let bridge =
-            LocalDriver::Bridge { device: "br-abababababab".to_owned(), masquerade: true, icc: false };
+        let bridge = LocalDriver::Bridge {
+            device: "br-abababababab".to_owned(),
+            masquerade: true,
+            icc: false,
+            modes: GatewayModes::default(),
+        };
         assert_eq!(read("bridge", ICC, " False").unwrap().driver, Some(bridge));
         assert_eq!(read("macvlan", MTU, "1400").unwrap().mtu, Some(1400));
         assert_eq!(
@@ -232,12 +243,13 @@ mod tests {
             [IpAddr::from([10, 1, 0, 9])]
         );
         for (driver, key, value) in
-            [("bridge", "note", "x"), ("bridge", FIXED[0].0, "nat"), ("weave", MTU, "x")]
+            [("bridge", "note", "x"), ("bridge", GATEWAY_MODE_IPV6, "routed"), ("weave", MTU, "x")]
         {
             read(driver, key, value).unwrap();
         }
         for (driver, key, value) in [
-            ("bridge", FIXED[0].0, "routed"),
+            ("bridge", FIXED[0].0, "true"),
+            ("bridge", GATEWAY_MODE_IPV4, "isolated"),
             ("bridge", DEFAULT_BRIDGE, "true"),
             ("bridge", BRIDGE_NAME, "a/b"),
             ("bridge", MTU, "67"),

@@ -1,19 +1,21 @@
 //! Derives the sandbox of a started container from its leases: interfaces, default routes, ports and names. Pure.
 
 use std::cmp::Reverse;
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::SystemTime;
 
 use ipnet::IpNet;
+use netdriver::Transport;
 
 use super::container::{Container, Endpoint, EndpointConfig, Lease, Leases};
-use super::endpoint_rules;
 use super::network::{BRIDGE, GATEWAY, HOST};
 use super::options::DEFAULT_INTERFACE_PREFIX;
 use super::overlay::Overlay;
+use super::ports::PortBinding;
 use super::state::{Entry, State};
+use super::{Error, endpoint_rules, sysctls};
 use crate::dns::{self, Member};
 use crate::network_config::{
     Attachment, LocalAttachment, LocalDriver, LocalNetwork, LocalSandbox, NetworkConfig, PortForward,
@@ -60,6 +62,59 @@ impl Interface<'_> {
 
     fn gateway(&self, is_ipv6: bool) -> Option<IpAddr> {
         self.lease.gateways.iter().copied().find(|gateway| gateway.is_ipv6() == is_ipv6)
+    }
+
+    fn addresses(&self) -> impl Iterator<Item = IpAddr> {
+        self.lease.addresses.iter().map(IpNet::addr)
+    }
+
+    /// The host address of a binding, which may come from the network. `None` stands for all addresses.
+    fn host_address(&self, binding: &PortBinding) -> Option<IpAddr> {
+        binding.host_address.or(self.entry.settings.host_address)
+    }
+
+    /// Returns whether a port on this address of the host leads to the container. In a routed family none does.
+    fn is_translated(&self, host_address: IpAddr) -> bool {
+        let of_family = self.addresses().find(|address| address.is_ipv4() == host_address.is_ipv4());
+        let target = of_family.or_else(|| self.addresses().next());
+        !target.is_some_and(|target| self.network.routes_family_of(target))
+    }
+
+    /// The bindings that need a port of the host, each with its host address.
+    pub fn host_bindings(&self, bindings: &[PortBinding]) -> Result<Vec<PortBinding>, Error> {
+        let has_nat = self.addresses().any(|address| !self.network.routes_family_of(address));
+
+        let mut translated = Vec::new();
+        for binding in bindings {
+            let host_address = self.host_address(binding);
+            if host_address.map_or(has_nat, |address| self.is_translated(address)) {
+                translated.push(PortBinding { host_address, ..binding.clone() });
+            } else if let Some(address) = host_address.filter(|address| !address.is_unspecified()) {
+                // Opening the port instead would admit more clients than the user has asked for.
+                return Err(Error::Invalid(format!(
+                    "cannot publish port {} on {address}, since network {} is routed: leave the host's address out",
+                    binding.container_port, self.network.name
+                )));
+            }
+        }
+        Ok(translated)
+    }
+
+    /// The published ports at the container's own addresses in the routed families.
+    fn open_ports(&self, bindings: &[PortBinding]) -> Vec<(Transport, SocketAddr)> {
+        let mut open = Vec::new();
+        for address in self.addresses().filter(|address| self.network.routes_family_of(*address)) {
+            let is_all_of_family =
+                |host: IpAddr| host.is_unspecified() && host.is_ipv4() == address.is_ipv4();
+            let fitting =
+                bindings.iter().filter(|binding| self.host_address(binding).is_none_or(is_all_of_family));
+            open.extend(
+                fitting.map(|binding| (binding.protocol, SocketAddr::new(address, binding.container_port))),
+            );
+        }
+        open.sort_unstable();
+        open.dedup();
+        open
     }
 }
 
@@ -126,9 +181,28 @@ impl<'a> Layout<'a> {
         self.best(|interface| interface.is_bridge())
     }
 
-    pub fn forwards(&self) -> Vec<PortForward> {
+    fn forwards(&self) -> Vec<PortForward> {
         let has_ipv6 = !self.leases.ports.is_empty() && netdriver::has_ipv6();
-        self.leases.ports.iter().flat_map(|port| port.to_forwards(has_ipv6)).collect()
+        let publishing = self.publishing();
+
+        let forwards = self.leases.ports.iter().flat_map(|port| port.to_forwards(has_ipv6));
+        forwards.filter(|port| publishing.is_none_or(|it| it.is_translated(port.host_address))).collect()
+    }
+
+    /// The ports as users see them. As in Docker, an open port has no port of the host, which is 0 here.
+    pub fn published_ports(&self) -> Vec<PortForward> {
+        let open = self.publishing().map(|it| it.open_ports(&self.container.ports)).unwrap_or_default();
+        let open = open.into_iter().map(|(protocol, address)| PortForward {
+            protocol,
+            host_address: if address.is_ipv4() {
+                Ipv4Addr::UNSPECIFIED.into()
+            } else {
+                Ipv6Addr::UNSPECIFIED.into()
+            },
+            host_port: 0,
+            container_port: address.port(),
+        });
+        self.forwards().into_iter().chain(open).collect()
     }
 
     pub fn to_config(&self) -> NetworkConfig {
@@ -149,6 +223,13 @@ impl<'a> Layout<'a> {
                     .collect(),
                 gateways: gateways.filter_map(|(is_ipv6, _)| interface.gateway(*is_ipv6)).collect(),
                 ports: if is_this(publishing) { self.forwards() } else { Vec::new() },
+                open_ports: if is_this(publishing) {
+                    interface.open_ports(&self.container.ports)
+                } else {
+                    Vec::new()
+                },
+                // They were checked when the endpoint got its lease.
+                sysctls: sysctls::read(&interface.endpoint.config).unwrap_or_default(),
                 device: interface.lease.device.clone(),
                 routes: interface.lease.routes.clone(),
             })

@@ -123,7 +123,7 @@ impl LocalNetworks {
             endpoints: endpoints.collect(),
             ports: leases
                 .as_ref()
-                .map(|leases| Layout::new(&state, container, leases).forwards())
+                .map(|leases| Layout::new(&state, container, leases).published_ports())
                 .unwrap_or_default(),
         }
     }

@@ -1,15 +1,15 @@
-//! The parts of a sandbox that come with local networks: the devices of plugins, and routes.
+//! The parts of a sandbox that come with local networks: the devices of plugins, sysctls and routes.
 //!
 //! Once a user's sandbox is complete, its inside belongs to the container, which may be a VPN client that removes the default
 //! route on purpose. Later calls repair only its outside, until the attachments change or a device is missing.
 
 use crate::apply::apply;
-use crate::desired::LocalAttachment;
+use crate::desired::{InterfaceSysctl, LocalAttachment};
 use crate::ensure::sandbox::Sandboxes;
 use crate::error::Error;
 use crate::kernel::netlink::NetlinkError;
-use crate::kernel::route;
 use crate::kernel::state::StaticRoute;
+use crate::kernel::{netns, route};
 use crate::key::{Netns, SandboxKey};
 use crate::local::interfaces;
 use crate::namespaces::handle::{NetnsHandle, NetnsHandles};
@@ -56,6 +56,29 @@ fn is_creation(action: &Action) -> bool {
 fn changes_port_mtu(action: &Action) -> bool {
     let is_outside = !matches!(action.netns, Netns::Sandbox(_));
     is_outside && matches!(action.change, Change::Link { change: LinkChange::SetMtu(_), .. })
+}
+
+/// Writes the sysctls that the user has chosen for the interfaces.
+pub(super) async fn write_sysctls(
+    handles: &NetnsHandles<'_>,
+    key: &SandboxKey,
+    attachments: &[LocalAttachment],
+) -> Result<(), Error> {
+    let Some(handle) = handles.get(&Netns::Sandbox(key.clone())) else { return Ok(()) };
+
+    for attachment in attachments {
+        for InterfaceSysctl { family, group, name, value } in &attachment.sysctls {
+            let path = format!("/proc/sys/net/{family}/{group}/{}/{name}", attachment.interface);
+            let write = {
+                let path = path.clone();
+                let value = value.clone();
+                move || std::fs::write(path, value)
+            };
+            let written = netns::run_in(handle.file.as_ref(), write).await.and_then(|written| written);
+            written.map_err(|cause| Error::file("write the sysctl", path, cause))?;
+        }
+    }
+    Ok(())
 }
 
 pub(super) async fn ensure_routes(

@@ -151,7 +151,7 @@ pub fn network_settings(state: &ContainerState, exposed: &[String]) -> json::Net
     let sandbox_id = sandbox.and_then(|path| path.to_str()?.rsplit('-').next());
     let binding = |forward: &PortForward| json::PortBinding {
         host_ip: forward.host_address.to_string(),
-        host_port: forward.host_port.to_string(),
+        host_port: non_empty(forward.host_port).map(|port| port.to_string()).unwrap_or_default(),
     };
     let exposed = if has_address(state) { exposed } else { &[] };
     let ports = ports(state, exposed).into_iter().map(|((number, protocol), forwards)| {

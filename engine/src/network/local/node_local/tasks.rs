@@ -54,6 +54,8 @@ impl NodeLocalDrivers for Shared {
                 addresses: lease.addresses,
                 gateways,
                 ports: Vec::new(),
+                open_ports: Vec::new(),
+                sysctls: Vec::new(),
                 device: lease.device,
                 routes: lease.routes,
             });
