@@ -199,7 +199,8 @@ async fn a_task_waits_for_a_node_with_its_volume_plugin() {
     report("n2", "", "local").await;
 
     scheduled(&world, using("db", "shelf")).await;
-    let err = &world.live("db")[0].status.err.clone();
+    let tasks = world.live("db");
+    let err = &tasks[0].status.err;
     assert!(err.starts_with("no suitable node (missing volume plugin shelf on 2 nodes"), "{err}");
 
     report("n2", "", "shelf").await;
