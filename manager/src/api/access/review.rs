@@ -47,7 +47,9 @@ impl CallReview {
                 check.unprivileged(&next.spec)?;
             }
         }
-        Ok(())
+
+        let breach = policy_limits::routes::breaches(tx, &self.grant, coming).pop();
+        breach.map_or(Ok(()), |breach| Err(breach.refusal(&self.grant)))
     }
 
     fn entry(&self, tx: &Transaction, changes: &[Change]) -> AuditEntry {

@@ -3,13 +3,14 @@
 //! The request was checked against the state of its time. Since then the token may have removed an admin's
 //! service, which the rollout would create anew with the token's configs.
 
-use proto::model::{POLICY_OPTION, Rollout, Stack, StackService, StackSpec};
+use proto::model::{Grant, POLICY_OPTION, Rollout, Stack, StackName, StackService, StackSpec};
 use raft_store::{Object, Tables, Transaction};
 
 use super::kind::Kind;
 use super::{default_policies, scratch};
 use crate::error::Error;
 use crate::features::admission::Check;
+use crate::rules::edit;
 use crate::rules::rights::policy_limits;
 
 pub(super) fn check_step(
@@ -73,4 +74,28 @@ pub(super) fn check_beginning(trial: &Transaction, rollout: &Rollout) -> Result<
         allowed.map_err(Error::Denied)?;
     }
     Ok(())
+}
+
+/// Closes what the leader's work on a rollout has just opened. An admin may have closed a route since the request was
+/// checked, and an automatic rollback may return to a revision from before that.
+pub(super) fn keep_routes_closed(tx: &mut Transaction, stack: &StackName, grant: &Grant) {
+    let mut warnings = Vec::new();
+    for breach in policy_limits::routes::breaches(tx, grant, &[]) {
+        let Some(service) = tx.services().by_name(&breach.service).cloned() else { continue };
+        let route = breach.closed_route();
+        let location = route.location();
+
+        edit::route::remove(tx, &service, &location);
+        let Some(service) = tx.service(&service.id).cloned() else { continue };
+        warnings.push(match edit::route::add(tx, &service, &route) {
+            Ok(()) => format!("the route {location} keeps the protections that an admin has given it: add them to the stack file"),
+            Err(error) => format!("the route {location} is removed, since it cannot keep an admin's protections: {error}"),
+        });
+    }
+
+    if let Some(stack) = tx.stacks().by_name(stack.as_str()).filter(|_| !warnings.is_empty()) {
+        let mut stack = Stack::clone(stack);
+        stack.rollout.warnings.extend(warnings);
+        tx.update(stack);
+    }
 }

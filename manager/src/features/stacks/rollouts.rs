@@ -85,7 +85,12 @@ impl Reconciler for Rollouts {
             && stack.rollout.number == action.rollout
         {
             let stack = Stack::clone(stack);
+            let grant = stack.rollout.grant.clone();
+
             action.work.apply(tx, stack);
+            if let Some(grant) = grant {
+                super::on_behalf::keep_routes_closed(tx, &action.stack, &grant);
+            }
         }
     }
 }

@@ -6,7 +6,7 @@
 
 pub(crate) mod logins;
 pub(crate) mod replaced;
-mod routes;
+pub(crate) mod routes;
 
 use std::sync::Arc;
 
@@ -20,6 +20,9 @@ use raft_store::{Tables, Transaction};
 use super::foreign::find_network;
 use super::refusal::needs_role;
 use crate::rules::capabilities;
+
+/// Begins the id of each limit that `replaced` has saved.
+const SAVED: &str = "replaced/";
 
 /// The policy of an object that does not exist.
 static OPEN: Policy = Policy { rules: Vec::new(), is_audit: false };
@@ -118,7 +121,6 @@ pub(crate) fn check_service(
         }
     }
 
-    routes::check(tables, grant, routes_of(current), &spec.routes)?;
     if is_enforced(inbound) { Ok(()) } else { check_exceptions(tables, grant, current, spec) }
 }
 
@@ -143,7 +145,6 @@ pub(crate) fn confine_service(tables: &Tables, grant: &Grant, spec: &mut Service
     if !is_enforced(inbound) && check_exceptions(tables, grant, current, spec).is_err() {
         spec.inbound = current.map(|it| it.inbound.clone()).unwrap_or_default();
     }
-    routes::confine(tables, routes_of(current), &mut spec.routes);
     true
 }
 

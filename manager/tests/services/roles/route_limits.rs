@@ -71,6 +71,53 @@ async fn a_token_keeps_the_exception_that_an_admin_has_made() {
     swarm.stop().await;
 }
 
+fn other(routes: &str) -> ServiceSpec {
+    ServiceSpec { annotations: in_stack("shop", "other"), ..web(routes) }
+}
+
+#[tokio::test]
+async fn no_other_service_of_the_site_takes_a_closed_route_over() {
+    for (own, others, is_refused) in [
+        ("shop.lan/admin:80", "shop.lan:80", true),
+        ("shop.lan:80,weight=9", "shop.lan:80,weight=1", true),
+        ("shop.a.lan:80", "*.a.lan:80", false),
+    ] {
+        let swarm = swarm().await;
+        let token = with_token(&swarm, Role::Operator, "shop").await;
+        send(&token, project(&[&web(own), &other(others)])).await.unwrap();
+        end_steps(&swarm, StepState::Done).await;
+        change(&swarm, &swarm.local(), &format!("{own},allow=10.0.0.0/8")).await.unwrap();
+
+        let pruning = stack::DeployStackRequest { prune: true, ..project(&[&other(others)]) };
+        if is_refused {
+            assert_refused(change(&swarm, &token, "").await, LIMITED);
+            assert_refused(send(&token, pruning).await, LIMITED);
+        } else {
+            send(&token, pruning).await.unwrap();
+        }
+        swarm.stop().await;
+    }
+}
+
+#[tokio::test]
+async fn a_running_deploy_keeps_what_an_admin_closes_meanwhile() {
+    let swarm = swarm().await;
+    let token = with_token(&swarm, Role::Operator, "shop").await;
+    deploy(&token, &web(OPEN)).await.unwrap();
+    end_steps(&swarm, StepState::Done).await;
+
+    // The route moves when the new service has converged, which it does at once without replicas.
+    let renamed = ServiceSpec { mode: Mode::Replicated { replicas: 0 }, ..other(OPEN) };
+    send(&token, stack::DeployStackRequest { prune: true, ..project(&[&renamed]) }).await.unwrap();
+    change(&swarm, &swarm.local(), CLOSED).await.unwrap();
+    roll_out(&swarm).await;
+
+    assert_eq!(stored(&swarm, "shop_other").spec.routes, web(CLOSED).routes);
+    let warnings = swarm.store.view().stacks().by_name("shop").unwrap().rollout.warnings.concat();
+    assert!(warnings.contains("keeps the protections"), "{warnings}");
+    swarm.stop().await;
+}
+
 #[tokio::test]
 async fn an_automatic_rollback_keeps_the_protection_that_its_revision_lacks() {
     let swarm = swarm().await;
@@ -127,6 +174,7 @@ async fn a_login_that_an_admin_has_taken_away_does_not_return() {
 
     assert_refused(deploy(&token, &[ANN, BOB]).await, "2 logins");
     assert_refused(deploy(&token, &[ANN_LATER, BOB]).await, "1 login");
+    assert_refused(change(&swarm, &token, OPEN).await, "to basic-auth=secret:shop_users");
     deploy(&token, &[ANN_LATER, EVE]).await.unwrap();
 
     deploy(&swarm.local(), &[ANN_LATER, BOB]).await.unwrap();

@@ -9,7 +9,8 @@ use crate::field::Expected;
 /// No browser keeps the answer to a preflight request for longer.
 const LONGEST_MAX_AGE: Duration = Duration::from_hours(24);
 
-const ORIGIN: Expected = Expected("an origin without a path, as in cors=https://app.example.com, or cors=*");
+const ORIGIN: Expected =
+    Expected("an origin without a path or a wildcard, as in cors=https://app.example.com, or cors=*");
 pub(super) const CORS_MAX_AGE: Expected =
     Expected("a time in whole seconds of at most 24h, as in cors-max-age=10m");
 

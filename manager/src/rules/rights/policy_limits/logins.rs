@@ -10,7 +10,7 @@ use proto::model::{AccessRole, DataKind, DataObject, Grant, PolicyLimitId};
 use raft_store::{Tables, Transaction};
 use ring::digest::{SHA256, digest};
 
-use super::{can_limit_routes, edit};
+use super::{can_limit_routes, edit, routes, service_id};
 use crate::rules::rights::refusal::needs_role;
 
 const MAX_REVOKED_LOGINS: usize = 1000;
@@ -22,11 +22,14 @@ pub(crate) fn record(tx: &mut Transaction, version: &DataObject) {
         return;
     }
 
-    let is_listed = |tables: &Tables| {
-        tables.routes().iter().any(|(_, route)| route.access.basic_auth.as_deref() == Some(name))
+    let guarded =
+        tx.base().routes().iter().filter(|(_, route)| route.access.basic_auth.as_deref() == Some(name));
+    let guarded = Vec::from_iter(guarded.map(|(service, route)| (service.name().to_owned(), route.clone())));
+    let revoked = |tables: &Tables| {
+        tables.policy_limits().get(&id(name)).map(|limit| limit.revoked_logins.clone()).unwrap_or_default()
     };
-    let is_limited = tx.policy_limits().get(&id(name)).is_some();
-    if !(is_limited || (is_listed(tx.base()) && can_limit_routes(tx))) {
+    let earlier = revoked(tx);
+    if earlier.is_empty() && (guarded.is_empty() || !can_limit_routes(tx)) {
         return;
     }
 
@@ -36,6 +39,12 @@ pub(crate) fn record(tx: &mut Transaction, version: &DataObject) {
         (Some(old), Some(new)) => follow(&mut limit.revoked_logins, &old, &new),
         _ => limit.revoked_logins.clear(),
     });
+
+    if revoked(tx).iter().any(|digest| !earlier.contains(digest)) {
+        for (service, route) in guarded {
+            edit(tx, service_id(&service), |limit| routes::pin_users(&mut limit.routes, &route));
+        }
+    }
 }
 
 fn follow(revoked: &mut Vec<String>, old: &Users, new: &Users) {

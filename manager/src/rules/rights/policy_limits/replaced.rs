@@ -11,10 +11,7 @@ use proto::model::{
 };
 use raft_store::{Object, Tables, Transaction};
 
-use super::{OPEN, default_of, edit, is_within, network_id, routes, service_id};
-
-/// Begins the id of each saved limit.
-const SAVED: &str = "replaced/";
+use super::{OPEN, SAVED, default_of, edit, is_within, network_id, routes, service_id};
 
 /// Saves the policies of `old` that its successor exceeds. After several changes, the tightest one stays.
 pub(super) fn save(tx: &mut Transaction, object: &Annotations, old: &PolicyLimit) {
@@ -129,10 +126,6 @@ pub(crate) fn forget_stack(tx: &mut Transaction, stack: &str) {
 fn is_updating(tables: &Tables, service: &Service) -> bool {
     let status = tables.service(&service.id).and_then(|stored| stored.update_status.as_ref());
     status.is_some_and(|status| matches!(status.state, UpdateState::Updating | UpdateState::Paused))
-}
-
-pub(super) fn is_saved(id: &PolicyLimitId) -> bool {
-    id.as_str().starts_with(SAVED)
 }
 
 fn saved_in(tables: &Tables, stack: &str) -> Vec<PolicyLimitId> {
