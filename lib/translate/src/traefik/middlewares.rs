@@ -32,7 +32,10 @@ const FORWARD_AUTH_DIFFERENCES: [(&str, &str); 3] = [
         "authrequestheaders",
         "forward-auth sends the server all headers of a request, not only the listed ones",
     ),
-    ("addauthcookiestoresponse", "forward-auth passes on all cookies of an approval, not only the listed ones"),
+    (
+        "addauthcookiestoresponse",
+        "forward-auth passes on all cookies of an approval, not only the listed ones",
+    ),
     ("tls.insecureskipverify", "forward-auth verifies the server's certificate"),
 ];
 
