@@ -49,7 +49,8 @@ pub fn request(socket: &Path, line: &str, body: &str) -> (u16, Value) {
 
 /// Sends a request, and returns the whole answer.
 pub fn exchange(socket: &Path, line: &str, body: &str) -> String {
-    let head = format!("{line} HTTP/1.0\r\nContent-Type: application/json\r\nContent-Length: {}", body.len());
+    let headers = "User-Agent: e2e\r\nContent-Type: application/json";
+    let head = format!("{line} HTTP/1.0\r\n{headers}\r\nContent-Length: {}", body.len());
     io::read_to_string(send(socket, &format!("{head}\r\n\r\n{body}")))
         .unwrap_or_else(|error| panic!("{line}: {error}"))
 }

@@ -12,6 +12,7 @@ use engine::container::{Container, Spec, State, Status};
 use engine::health::Health;
 use engine::image::ImageDetails;
 use engine::network::local::{BRIDGE, ContainerState};
+use http::header::USER_AGENT;
 use serde_json::Value;
 
 use super::{exposed_ports, links, mounts, resources, task};
@@ -57,6 +58,11 @@ pub async fn inspect(engine: &Engine, container: &Container, request: Request) -
     }
     if !spec.links.is_empty() {
         shown.host_config.links = Some(links::describe(engine, container));
+    }
+    // A released swarmctl, which names no user agent, cannot read the -1 of a lifted quota.
+    if !request.headers.contains_key(USER_AGENT) {
+        let quota = &mut shown.host_config.resources.cpu_quota;
+        *quota = (*quota).max(0);
     }
     add_applied(engine, &container.id, &mut shown).await;
     if request.flag("size") {

@@ -71,6 +71,7 @@ const LISTS: &[(&str, &str, &str)] = &[
     ("network ls", "", "lan"),
     ("network inspect", "lan closed shop_default", "closed"),
     ("task ls", "", "bank_db"),
+    ("container start", "--attach $(swarmctl container create $IMG echo started)", "started"),
     ("secret ls", "", "users"),
     ("config ls", "", "site"),
     ("volume ls", "", "bank_db"),
