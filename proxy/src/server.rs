@@ -41,6 +41,7 @@ mod refusal;
 mod reply;
 mod request;
 mod resolver;
+mod response_body;
 mod retry;
 mod service;
 mod shared;

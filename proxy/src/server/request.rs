@@ -11,7 +11,7 @@ use proto::model::{Route, Tls};
 
 use super::access_log::Entry;
 use super::backend::may_be_endless;
-use super::body::{Content, ResponseBody};
+use super::body::Content;
 use super::client::Client;
 use super::connection::{Connection, Exchange};
 use super::delivery::fits_buffer;
@@ -24,6 +24,7 @@ use super::permit::{Permit, Stream};
 use super::received::Received;
 use super::refusal::Refusal;
 use super::reply::{self, refuse};
+use super::response_body::ResponseBody;
 use super::table::{Match, Table};
 use super::target::Target;
 use super::timeouts;
@@ -68,7 +69,8 @@ pub async fn handle(mut exchange: Exchange, request: Request<Incoming>) -> Respo
     if let Some(tunnel) = response.extensions_mut().remove::<Tunnel>()
         && let Some(permit) = permit.take()
     {
-        shared.connections.spawn(tunnel.run(permit));
+        // Through the permit, the connection still counts against the limits.
+        shared.connections.spawn(tunnel.run(permit.revoked(Stream::Endless)));
     }
 
     let permit = match response.body() {

@@ -20,7 +20,6 @@ use tokio::io;
 use super::error::Error;
 use super::fields::items;
 use super::headers::remove_hop_by_hop;
-use super::permit::{Permit, Stream};
 
 /// A request with the headers of RFC 6455. Some servers and clients know them only in this spelling.
 const SPELLING_SAMPLE: &[u8] = b"GET / HTTP/1.0\r\n\
@@ -118,15 +117,15 @@ async fn websocket_spelling() -> Extensions {
 }
 
 impl Tunnel {
-    /// Through the permit, the connection still counts against the limits.
-    pub async fn run(self, permit: Permit) {
+    /// Copies in both directions until they end, or until `revoked` returns.
+    pub async fn run(self, revoked: impl Future<Output = ()>) {
         let Ok((client, task)) = tokio::try_join!(self.client, self.task) else { return };
         let mut client = TokioIo::new(client);
         let mut task = TokioIo::new(task);
 
         tokio::select! {
             _ = io::copy_bidirectional(&mut client, &mut task) => {}
-            () = permit.revoked(Stream::Endless) => {}
+            () = revoked => {}
         }
     }
 }
