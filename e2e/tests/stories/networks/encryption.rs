@@ -192,10 +192,11 @@ fn assert_a_rotation_outlives_its_manager(hosts: [&Host; 3], inside: TaskProcess
         });
         h1.kill();
     });
+    // A leader waits only 30 s for h3, and a slow guest needs much of that to restart one.
+    h3.resume();
+    assert!(!associations(h2).is_disjoint(&old[1]), "nothing was left to do");
     h1.launch_with_more(&["--metrics-addr", "127.0.0.1:9323"]);
     h1.wait_ready();
-    assert!(!associations(h2).is_disjoint(&old[1]), "nothing was left to do");
-    h3.resume();
     hosts.iter().zip(&old).for_each(|(host, old)| _ = wait_associations(host, 4, old));
     assert_none_lost(ping);
 }
