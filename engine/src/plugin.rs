@@ -107,7 +107,7 @@ impl Plugins {
         names
     }
 
-    /// Those of `names` that may have the interface. A plugin that does not answer counts, since it may be starting.
+    /// Returns the plugins among `names` that may have the interface. A plugin that does not answer counts, since it may be starting.
     pub(super) async fn of_kind(&self, names: &BTreeSet<String>, interface: &str) -> BTreeSet<String> {
         let answers =
             join_all(names.iter().map(|name| self.activate_within(name, interface, KIND_TIMEOUT))).await;

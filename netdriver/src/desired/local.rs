@@ -59,7 +59,7 @@ pub enum LocalDriver {
     Remote,
 }
 
-/// How the packets of one address family pass between a bridge and the outside.
+/// A gateway mode decides how the packets of one address family pass between a bridge and the outside.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum GatewayMode {
     /// Sandboxes use the host's addresses, and are reached only through the host's ports.

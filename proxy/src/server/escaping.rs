@@ -42,7 +42,7 @@ enum Position {
     Http2(http2::Position),
 }
 
-/// What to do with the first bytes of the input.
+/// A scanner's decision about the first bytes of the input.
 enum Step {
     Pass(usize),
     /// hyper must read these bytes before the next step.

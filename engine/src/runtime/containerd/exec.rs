@@ -139,7 +139,7 @@ impl Execs {
     }
 
     async fn resolve_user(&self, id: &str, name: &str, groups: &[String]) -> Result<spec::User, Error> {
-        // The container may have added users to those of its image.
+        // The container may have users that its image lacks.
         let root = format!("/proc/{}/root", self.inventory.running_pid(id).await?);
         let accounts = blocking(move || rootfs::read_accounts(root.as_ref())).await?;
         spec::resolve_user(name, groups, &accounts)

@@ -8,7 +8,7 @@ use compose::Node;
 
 use super::values::Values;
 
-/// What the template knows about a service.
+/// The names and labels of a service, which the template can use.
 pub(super) struct Subject {
     name: String,
     container_name: Option<String>,

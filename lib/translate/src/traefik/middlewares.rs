@@ -131,7 +131,7 @@ fn reason_to_drop(kind: &str) -> Option<&'static str> {
     match kind {
         "compress" => Some("the option compress has no settings"),
         "retry" | "circuitbreaker" => Some("routes avoid failed tasks and retry by themselves"),
-        "errors" => Some("routes replace no error pages, not even that of a login"),
+        "errors" => Some("routes replace no error pages, not even with a login page"),
         "contenttype" => Some("routes do not guess a Content-Type"),
         _ => None,
     }

@@ -38,7 +38,7 @@ const MARKED_END: &str = "-swarm-gzip\"";
 /// `If-Range` keeps the mark, since a range of the task's bytes does not continue a compressed response.
 const CONDITIONS: [&str; 3] = ["if-match", "if-none-match", "if"];
 
-/// What a request says about compression.
+/// The client's support for gzip, and the kind of copy that it has cached.
 #[derive(Clone, Copy)]
 pub struct Negotiation {
     accepts_gzip: bool,

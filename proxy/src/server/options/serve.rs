@@ -24,7 +24,7 @@ use crate::server::{forwarding, reply};
 /// The name in the access log for a denial by the authentication server.
 const SERVER_REFUSAL: &str = "forward_auth";
 
-/// What becomes of a request that is not denied.
+/// The outcome for a request that is not denied.
 enum Admission {
     Pass(Pass),
     Preflight(Response<Content>),

@@ -18,7 +18,7 @@ const NO_ADDRESS: IpAddr = IpAddr::V4(Ipv4Addr::new(127, 0, 1, 1));
 /// The network namespace in which a task runs.
 pub enum Netns {
     Sandbox(PathBuf),
-    /// That of the node, with the node's name servers.
+    /// The node's namespace, with the node's name servers.
     Node {
         nameservers: Vec<IpAddr>,
     },
