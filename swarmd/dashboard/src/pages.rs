@@ -39,7 +39,16 @@ pub struct Page {
     pub body: Markup,
 }
 
+/// A page takes several calls, and an object that one has named may be replaced before the next asks for it. Only a second
+/// look tells that from a page that is gone, whose error would close an open dialog with all that is typed in it.
 pub async fn render(visit: &Visit) -> Result<Page> {
+    match Box::pin(render_once(visit)).await {
+        Err(error) if error.code() == Code::NotFound => Box::pin(render_once(visit)).await,
+        result => result,
+    }
+}
+
+async fn render_once(visit: &Visit) -> Result<Page> {
     match visit.address.segments()[..] {
         [] => overview::page(visit).await,
         ["nodes" | "disks", ..] if !visit.sees_nodes() => Err(Status::permission_denied(format!(

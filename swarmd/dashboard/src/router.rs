@@ -60,7 +60,7 @@ pub async fn answer(site: Site, remote: SocketAddr, request: Request<Body>) -> R
 
 async fn view(api: Api, address: Address) -> Result<Response, Status> {
     let visit = Visit::new(api, address).await?;
-    match Box::pin(pages::render(&visit)).await {
+    match pages::render(&visit).await {
         Ok(page) => Ok(response::html(layout::app(&visit, &page))),
         Err(error)
             if matches!(error.code(), Code::NotFound | Code::PermissionDenied | Code::InvalidArgument) =>

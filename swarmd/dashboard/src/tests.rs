@@ -12,7 +12,7 @@ mod stack;
 use std::collections::HashMap;
 use std::convert::Infallible;
 use std::future::ready;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 use http::header::AUTHORIZATION;
 use http::{HeaderMap, HeaderValue, Request, Response};
@@ -31,7 +31,11 @@ const ESCAPED: &str = "&lt;script&gt;alert(1)&lt;/script&gt;";
 
 /// The answers by the end of their call's path. Any other call gets an empty message.
 #[derive(Clone, Default)]
-struct Answers(HashMap<&'static str, Result<Bytes, Status>>);
+struct Answers {
+    prepared: HashMap<&'static str, Result<Bytes, Status>>,
+    /// A call that finds nothing the first time.
+    missing_once: Arc<Mutex<Option<&'static str>>>,
+}
 
 impl Answers {
     fn for_role(role: Role) -> Self {
@@ -44,13 +48,17 @@ impl Answers {
     }
 
     fn with(mut self, call: &'static str, answer: impl Payload) -> Self {
-        self.0.insert(call, Ok(answer.into_bytes()));
+        self.prepared.insert(call, Ok(answer.into_bytes()));
         self
     }
 
     fn failing(mut self, call: &'static str, status: Status) -> Self {
-        self.0.insert(call, Err(status));
+        self.prepared.insert(call, Err(status));
         self
+    }
+
+    fn missing_once(self, call: &'static str) -> Self {
+        Self { missing_once: Arc::new(Mutex::new(Some(call))), ..self }
     }
 
     /// Requests the page at `address`, as the script of a logged-in browser does.
@@ -80,7 +88,11 @@ impl Answers {
     }
 
     fn answer(&self, path: &str) -> Response<Body> {
-        let prepared = self.0.iter().find(|(call, _)| path.ends_with(**call));
+        if self.missing_once.lock().unwrap().take_if(|call| path.ends_with(*call)).is_some() {
+            return Status::not_found("it is gone").into_http();
+        }
+
+        let prepared = self.prepared.iter().find(|(call, _)| path.ends_with(**call));
         let message = match prepared.map(|(_, answer)| answer.clone()).transpose() {
             Ok(message) => message.unwrap_or_default(),
             Err(status) => return status.into_http(),

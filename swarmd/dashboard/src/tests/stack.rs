@@ -72,6 +72,13 @@ async fn an_editor_begins_with_the_text_and_cannot_overwrite_a_later_version() {
 }
 
 #[tokio::test]
+async fn an_editor_stays_open_if_its_version_is_replaced_between_two_calls() {
+    for address in ["/configs?action=replace&on=site", "/configs/site?action=replace"] {
+        config().missing_once("GetConfig").view(address).await.has("listen 80</textarea>");
+    }
+}
+
+#[tokio::test]
 async fn the_editor_of_a_variable_has_its_value_only_if_values_are_shown() {
     let address = "/stacks/shop/variables?action=set&name=PASSWORD&services=web";
 
