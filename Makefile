@@ -15,7 +15,7 @@ TARGET := $(or $(CARGO_TARGET_DIR),target)
 
 # The modules of the tests that keep a core busy for a long time. A module named `slow` has such tests of an otherwise quick topic.
 SLOW_MODULES := kill_points simulation::tests size tests::crashes wear \
-	dashboard::data networks::clusters services::endurance services::real_software \
+	clients::compose clients::testcontainers dashboard::data networks::clusters services::endurance services::real_software \
 	data::databases data::failover data::freezes data::recovery \
 	stacks::data::second_day stacks::example stacks::import stacks::lives stacks::postgres stacks::settings \
 	swarm::adding swarm::conditions swarm::histories swarm::notifications swarm::remote_upgrade swarm::role_changes
