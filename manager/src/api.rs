@@ -37,6 +37,7 @@ use std::sync::Arc;
 
 use identity::Signers;
 use proto::Clock;
+use proto::shared_list::{SharedList, WantsSharedList};
 use proto::stack;
 use proto::wire::{self, control_server};
 use raft_store::{Actor, Store};
@@ -85,11 +86,13 @@ impl Control {
 }
 
 /// Implements the service. Calls under `for_client` and `stacks_for_client` depend on what the client can do.
+/// Calls under `long_lists` name a module, whose `list` answers with messages and whose `share` with a [`SharedList`].
 /// Calls under `create` and `once` get the id of the request, with which a repeated request is recognised.
 macro_rules! control {
     (
         calls { $($call:ident($request:ident) -> $response:ident = $function:path;)+ }
         for_client { $($adapted:ident($adapted_request:ident) -> $adapted_response:ident = $adapted_function:path;)+ }
+        long_lists { $($list:ident($list_request:ident) -> $list_response:ident = $list_module:ident;)+ }
         stacks_for_client { $($deploy:ident($deploy_request:ident) -> $deploy_response:ident = $deploy_function:path;)+ }
         create { $($create:ident($create_request:ident) -> $create_response:ident = $create_function:path;)+ }
         stacks { $($stack:ident($stack_request:ident) -> $stack_response:ident = $stack_function:path;)+ }
@@ -109,6 +112,18 @@ macro_rules! control {
             ) -> Result<Response<wire::$adapted_response>, Status> {
                 let client = Client::of(&request, &self.executables).await;
                 $adapted_function(&self.for_sender_of(&request), client, request.into_inner()).await.map(Response::new)
+            })+
+            $(async fn $list(
+                &self,
+                request: Request<wire::$list_request>,
+            ) -> Result<Response<wire::$list_response>, Status> {
+                if request.extensions().get::<WantsSharedList>().is_some() {
+                    let mut response = Response::new(wire::$list_response::default());
+                    response.extensions_mut().insert(SharedList($list_module::share(self, request.into_inner())));
+                    return Ok(response);
+                }
+                let client = Client::of(&request, &self.executables).await;
+                $list_module::list(self, client, request.into_inner()).await.map(Response::new)
             })+
             $(async fn $deploy(
                 &self,
@@ -170,14 +185,16 @@ control! {
     }
     for_client {
         get_task(GetTaskRequest) -> GetTaskResponse = tasks::get;
-        list_tasks(ListTasksRequest) -> ListTasksResponse = tasks::list;
         get_service(GetServiceRequest) -> GetServiceResponse = services::get;
-        list_services(ListServicesRequest) -> ListServicesResponse = services::list;
         update_service(UpdateServiceRequest) -> UpdateServiceResponse = services::update;
         rebalance_service(RebalanceServiceRequest) -> RebalanceServiceResponse = services::rebalance;
         get_network(GetNetworkRequest) -> GetNetworkResponse = networks::get;
         list_networks(ListNetworksRequest) -> ListNetworksResponse = networks::list;
         update_cluster(UpdateClusterRequest) -> UpdateClusterResponse = clusters::update;
+    }
+    long_lists {
+        list_tasks(ListTasksRequest) -> ListTasksResponse = tasks;
+        list_services(ListServicesRequest) -> ListServicesResponse = services;
     }
     stacks_for_client {
         deploy_stack(DeployStackRequest) -> RolloutResponse = stacks::deploy;

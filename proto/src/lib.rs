@@ -98,6 +98,7 @@ pub mod printable;
 mod problem;
 mod redacted;
 mod refusal_cause;
+pub mod shared_list;
 mod traffic;
 pub mod tunnel;
 pub mod units;

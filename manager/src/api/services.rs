@@ -6,6 +6,7 @@ use std::collections::HashSet;
 use std::sync::Arc;
 
 use proto::model::{Service, ServiceId, ServiceSpec, Task};
+use proto::wire::list_services_request;
 use proto::wire::update_service_request::Rollback;
 use proto::wire::{
     CreateServiceRequest, CreateServiceResponse, GetServiceRequest, GetServiceResponse,
@@ -49,12 +50,19 @@ pub(super) async fn list(
     let view = api.store.view();
     let filters = request.filters.unwrap_or_default();
     let page = request.page.unwrap_or_default();
-    let services = view.services().iter_from(page.start.as_str().into()).filter(|service| {
-        common!(filters).matches(service.id.as_str(), service.name(), &service.spec.annotations.labels)
-            && matches_any(&filters.runtimes, |runtime| runtime == RUNTIME)
-    });
+    let services = view.services().iter_from(page.start.as_str().into()).filter(|it| matches(&filters, it));
     let (services, next_page) = page::take(&page, services, |service| service.id.to_string());
     Ok(ListServicesResponse { services: services.iter().map(|it| client.service(it)).collect(), next_page })
+}
+
+pub(super) fn share(api: &Control, request: ListServicesRequest) -> Vec<Arc<Service>> {
+    let filters = request.filters.unwrap_or_default();
+    api.store.view().services().iter().filter(|service| matches(&filters, service)).cloned().collect()
+}
+
+fn matches(filters: &list_services_request::Filters, service: &Service) -> bool {
+    common!(filters).matches(service.id.as_str(), service.name(), &service.spec.annotations.labels)
+        && matches_any(&filters.runtimes, |runtime| runtime == RUNTIME)
 }
 
 pub(super) async fn create(

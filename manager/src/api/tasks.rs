@@ -41,6 +41,24 @@ pub(super) async fn list(
     Ok(ListTasksResponse { tasks: with_wait_reasons(api, client, &view, &tasks), next_page })
 }
 
+/// Copies only the tasks that are held back, to say what they wait for.
+pub(super) fn share(api: &Control, request: ListTasksRequest) -> Vec<Arc<Task>> {
+    let view = api.store.view();
+    let filters = request.filters.unwrap_or_default();
+    let tasks = candidates(&view, &filters, (Slot(0), "".into()));
+    let tasks = Vec::from_iter(tasks.filter(|task| matches(&view, &filters, task)));
+
+    let mut reasons = wait_reasons_of(&view, &tasks, api.store.clock().now());
+    let with_reason = |task: &Arc<Task>| {
+        let mut task = Arc::clone(task);
+        if let Some(reason) = reasons.remove(&task.id) {
+            Arc::make_mut(&mut task).status.message = reason;
+        }
+        task
+    };
+    tasks.into_iter().map(with_reason).collect()
+}
+
 /// Reads the start of a page: `<slot>.<id>`, or nothing.
 fn parse_position(start: &str) -> Result<(Slot, TaskId), Error> {
     if start.is_empty() {

@@ -1,14 +1,18 @@
 //! Calls the services that `swarmctl` uses, and searches for objects through them.
 
 use std::path::PathBuf;
+use std::sync::Arc;
 
 use http::StatusCode;
 use proto::local::node_client::NodeClient;
-use proto::model::{Cluster, NodeId};
+use proto::model::{Cluster, NodeId, Service, Task};
+use proto::shared_list::{SharedList, WantsSharedList};
 use proto::tunnel::Tunnel;
 use proto::wire::ca_client::CaClient;
 use proto::wire::control_client::ControlClient;
-use proto::wire::{self, SubscribeLogsMessage, SubscribeLogsRequest};
+use proto::wire::{
+    self, SubscribeLogsMessage, SubscribeLogsRequest, list_services_request, list_tasks_request,
+};
 use swarm_client::{MAX_ANSWER_BYTES, Object, Transport, logs, search, socket, transport};
 use tonic::transport::Channel;
 use tonic::{Code, Streaming};
@@ -95,6 +99,19 @@ impl Daemon {
         Ok(listed.into_iter().map(T::try_from).collect::<Result<_, _>>()?)
     }
 
+    pub(crate) async fn services(
+        &self,
+        filters: list_services_request::Filters,
+    ) -> Result<Vec<Arc<Service>>, Error> {
+        let request = wire::ListServicesRequest { filters: Some(filters), page: None };
+        Ok(shared_list(self.control().list_services(for_shared_list(request)).await?))
+    }
+
+    pub(crate) async fn tasks(&self, filters: list_tasks_request::Filters) -> Result<Vec<Arc<Task>>, Error> {
+        let request = wire::ListTasksRequest { filters: Some(filters), page: None };
+        Ok(shared_list(self.control().list_tasks(for_shared_list(request)).await?))
+    }
+
     /// Finds an object by its id, its name or the beginning of its id.
     pub(crate) async fn find<T: Object>(&self, wanted: &str) -> Result<T, Error> {
         // Docker's clients mostly send whole ids, which need no search.
@@ -104,6 +121,16 @@ impl Daemon {
         let found = search(wanted, T::id, |names, prefixes| self.list(T::filters(names, prefixes))).await?;
         only_one(T::KIND, wanted, found)
     }
+}
+
+fn for_shared_list<M>(message: M) -> tonic::Request<M> {
+    let mut request = tonic::Request::new(message);
+    request.extensions_mut().insert(WantsSharedList);
+    request
+}
+
+fn shared_list<T: Send + Sync + 'static, M>(mut answer: tonic::Response<M>) -> Vec<Arc<T>> {
+    answer.extensions_mut().remove::<SharedList<T>>().expect("the manager is in this process").0
 }
 
 /// Returns the object that the search for `wanted` has found, if there is exactly one.

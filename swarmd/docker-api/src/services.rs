@@ -1,6 +1,7 @@
 //! Lists, creates, changes and removes services.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use docker_json::answer::common::Updated;
 use docker_json::answer::service as json;
@@ -37,7 +38,7 @@ pub async fn list(daemon: &Daemon, request: Request) -> Answer {
         runtimes: filters.values("runtime").to_vec(),
         ..Default::default()
     };
-    let mut services = daemon.list::<Service>(wanted).await?;
+    let mut services = daemon.services(wanted).await?;
     services.retain(|service| {
         filters.has_text("name", service.name())
             && has_labels(service, &filters)
@@ -62,7 +63,7 @@ fn has_labels(service: &Service, filters: &Filters) -> bool {
 
 async fn statuses(
     daemon: &Daemon,
-    services: &[Service],
+    services: &[Arc<Service>],
 ) -> Result<BTreeMap<String, json::ServiceStatus>, Error> {
     let mut statuses = BTreeMap::new();
     for some in services.chunks(STATUSES_PER_CALL) {

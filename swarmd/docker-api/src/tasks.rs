@@ -43,7 +43,7 @@ pub async fn list(daemon: &Daemon, request: Request) -> Answer {
     for name in filters.values("node") {
         wanted.node_ids.push(daemon.find::<Node>(name).await?.id.into());
     }
-    let mut tasks = daemon.list::<Task>(wanted).await?;
+    let mut tasks = daemon.tasks(wanted).await?;
     // `docker stack ps` finds the tasks by a label of their services.
     tasks.retain(|task| {
         [&task.annotations, &task.service_annotations]
