@@ -18,6 +18,7 @@ fn a_bridge_routes_or_translates_each_family() {
     only_ipv6_is_routed(host, neighbour);
     a_routed_network_takes_no_port_of_the_host(host, neighbour);
     an_unprotected_network_is_open(host, neighbour);
+    an_isolated_network_leaves_the_host_out(host);
     an_interface_gets_its_sysctls(host);
 }
 
@@ -98,6 +99,20 @@ fn an_unprotected_network_is_open(host: &Host, neighbour: &Host) {
 
     wait_served(neighbour, "10.62.0.8");
     assert!(!is_seen_as(host, "exposed", neighbour, &neighbour.addr().to_string(), "10.62.0.8"));
+}
+
+fn an_isolated_network_leaves_the_host_out(host: &Host) {
+    let options =
+        format!("-o {MODE}_ipv4=isolated -o {MODE}_ipv6=isolated -o com.docker.network.bridge.name=cell");
+    host.sh(&format!("docker network create --ipv6 {options} cell")).fails("add --internal");
+
+    host.sh(&format!(
+        "docker network create --internal --ipv6 --subnet 10.63.0.0/31 {options} cell
+         docker run -d --name inmate --network cell $IMG
+         docker run --rm --network cell $IMG sh -c 'ping -4c1 inmate && ping -6c1 inmate'"
+    ))
+    .ok();
+    assert_eq!(host.sh("ip -o address show cell").ok(), "");
 }
 
 fn an_interface_gets_its_sysctls(host: &Host) {

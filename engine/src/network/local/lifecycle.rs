@@ -157,7 +157,7 @@ impl Shared {
         self.kernel.kernel().routes().await.into_iter().chain(servers).collect()
     }
 
-    /// The pools of the spec, and one for each family that it has none of, all with their gateways.
+    /// The pools of the spec, and one for each family that it has none of, with their gateways.
     fn choose_pools(&self, spec: &NetworkSpec, mut used: Vec<IpNet>) -> Result<Vec<Pool>, Error> {
         for (network, other) in self.state.lock().subnets().filter(|(name, _)| *name != spec.name) {
             if let Some(pool) = spec.pools.iter().find(|pool| subnets::overlap(&pool.subnet, &other)) {
@@ -176,7 +176,12 @@ impl Shared {
             pools.push(Pool { subnet: subnet.ok_or(Error::NoSubnetLeft)?, ..Pool::default() });
         }
         pools.sort_by_key(Pool::is_ipv6);
-        pools.into_iter().map(subnets::with_gateway).collect()
+
+        let complete = |pool: Pool| {
+            let leads_nowhere = spec.internal && spec.leaves_host_out(pool.is_ipv6());
+            if leads_nowhere { Ok(pool) } else { subnets::with_gateway(pool) }
+        };
+        pools.into_iter().map(complete).collect()
     }
 }
 

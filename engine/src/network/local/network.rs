@@ -50,7 +50,7 @@ pub struct Pool {
     pub subnet: IpNet,
     /// Containers without a fixed address get one of this part of the subnet.
     pub range: Option<IpNet>,
-    /// Set in every network that is not config-only.
+    /// None in a config-only network, and on an internal bridge that leaves the host out.
     pub gateway: Option<IpAddr>,
     /// Addresses of other machines, by their names.
     pub reserved: BTreeMap<String, IpAddr>,

@@ -8,7 +8,7 @@ use std::net::IpAddr;
 use netdriver::{GatewayMode, GatewayModes, Subnet};
 
 use super::Error;
-use super::network::{BRIDGE, HOST, NULL_DRIVER, Network};
+use super::network::{BRIDGE, HOST, NULL_DRIVER, Network, NetworkSpec};
 use crate::dns::SHORT_ID;
 use crate::network::local::Pool;
 use crate::network_config::{IpvlanMode, LocalDriver, LocalNetwork, MacvlanMode};
@@ -23,6 +23,7 @@ pub const ICC: &str = "com.docker.network.bridge.enable_icc";
 pub const MASQUERADE: &str = "com.docker.network.bridge.enable_ip_masquerade";
 const GATEWAY_MODE_IPV4: &str = "com.docker.network.bridge.gateway_mode_ipv4";
 const GATEWAY_MODE_IPV6: &str = "com.docker.network.bridge.gateway_mode_ipv6";
+const INHIBIT_IPV4: &str = "com.docker.network.bridge.inhibit_ipv4";
 const HOST_ADDRESS: &str = "host_address";
 const MTU: &str = "com.docker.network.driver.mtu";
 const INTERFACE_PREFIX: &str = "com.docker.network.container_iface_prefix";
@@ -31,12 +32,13 @@ pub const ENABLE_IPV6: &str = "com.docker.network.enable_ipv6";
 pub const DOCKERS_NAMESPACE: &str = "com.docker.network.";
 pub const DEFAULT_INTERFACE_PREFIX: &str = "eth";
 
-/// Options of bridges that are accepted only with the value that they have by default.
-const FIXED: [(&str, &str); 1] = [("com.docker.network.bridge.inhibit_ipv4", "false")];
-const GATEWAY_MODES: [(&str, GatewayMode); 3] = [
+const ISOLATED: &str = "isolated";
+const GATEWAY_MODES: [(&str, GatewayMode); 4] = [
     ("nat", GatewayMode::Nat),
     ("nat-unprotected", GatewayMode::NatUnprotected),
     ("routed", GatewayMode::Routed),
+    // The network is internal, so the mode translates nothing.
+    (ISOLATED, GatewayMode::Nat),
 ];
 const MACVLAN_MODES: [(&str, MacvlanMode); 4] = [
     ("bridge", MacvlanMode::Bridge),
@@ -156,7 +158,19 @@ impl Options<'_> {
 
     fn bridge(&mut self, network: &Network) -> Result<LocalDriver, Error> {
         let is_default = (DEFAULT_BRIDGE, if network.is_built_in() { "true" } else { "false" });
-        self.0.retain(|key, value| !FIXED.contains(&(key, value)) && (*key, *value) != is_default);
+        self.0.retain(|key, value| (*key, *value) != is_default);
+
+        // `NetworkSpec::leaves_host_out` obeys these.
+        self.take(INHIBIT_IPV4, "true or false", flag)?;
+        let is_isolated = |key: &&str| network.spec.option(key).eq_ignore_ascii_case(ISOLATED);
+        if let Some(key) = [GATEWAY_MODE_IPV4, GATEWAY_MODE_IPV6].into_iter().find(is_isolated)
+            && !network.spec.internal
+        {
+            return Err(Error::Invalid(format!(
+                "{key}={ISOLATED} can only be used for an internal network: add --internal"
+            )));
+        }
+
         Ok(LocalDriver::Bridge {
             device: self.device(BRIDGE_NAME)?.unwrap_or_else(|| format!("br-{:.SHORT_ID$}", network.id)),
             masquerade: self.take(MASQUERADE, "true or false", flag)?.unwrap_or(true),
@@ -196,16 +210,30 @@ pub fn is_device_name(name: &str) -> bool {
         && name != "lo"
 }
 
+impl NetworkSpec {
+    /// Returns whether this is a bridge on which the host has no address of the family.
+    pub(super) fn leaves_host_out(&self, is_ipv6: bool) -> bool {
+        let mode = self.option(if is_ipv6 { GATEWAY_MODE_IPV6 } else { GATEWAY_MODE_IPV4 });
+        let is_inhibited = !is_ipv6 && flag(self.option(INHIBIT_IPV4)) == Some(true);
+        self.driver == BRIDGE && (mode.eq_ignore_ascii_case(ISOLATED) || is_inhibited)
+    }
+
+    fn option(&self, key: &str) -> &str {
+        self.options.get(key).map_or("", |value| value.trim())
+    }
+}
+
 impl Network {
     /// None for `host`, `none` and config-only networks, which have nothing in the kernel.
     pub(super) fn to_kernel(&self) -> Result<(Option<LocalNetwork>, Settings), Error> {
         let settings = Settings::read(self)?;
         let subnet = |pool: &Pool| Some(Subnet { net: pool.subnet, gateway: pool.gateway? });
+        let has_host = |pool: &&Pool| !self.spec.leaves_host_out(pool.is_ipv6());
         let network = settings.driver.clone().map(|driver| LocalNetwork {
             id: self.id.clone(),
             name: self.spec.name.clone(),
             driver,
-            subnets: self.spec.pools.iter().filter_map(subnet).collect(),
+            subnets: self.spec.pools.iter().filter(has_host).filter_map(subnet).collect(),
             mtu: settings.mtu,
             host_addresses: settings.addresses_of_host.clone(),
             internal: self.spec.internal || settings.is_isolated,
@@ -216,7 +244,6 @@ impl Network {
 
 #[cfg(test)]
 mod tests {
-    use super::super::{NetworkSpec, Pool};
     use super::*;
 
     fn read(driver: &str, key: &str, value: &str) -> Result<Settings, String> {
@@ -248,7 +275,7 @@ mod tests {
             read(driver, key, value).unwrap();
         }
         for (driver, key, value) in [
-            ("bridge", FIXED[0].0, "true"),
+            ("bridge", INHIBIT_IPV4, "perhaps"),
             ("bridge", GATEWAY_MODE_IPV4, "isolated"),
             ("bridge", DEFAULT_BRIDGE, "true"),
             ("bridge", BRIDGE_NAME, "a/b"),
