@@ -66,6 +66,8 @@ pub enum Error {
     Archive { reason: String },
     #[error("invalid {field}: {reason}")]
     Config { field: &'static str, reason: String },
+    #[error("unable to find {kind} {name}: no matching entries in {file} file")]
+    NoAccount { kind: &'static str, name: String, file: &'static str },
     #[error("{program} is not installed: install the package {package}")]
     NotInstalled { program: &'static str, package: &'static str },
     #[error("this node has no init program for --init: install the package tini on it, or leave --init out")]
@@ -154,6 +156,7 @@ impl Error {
             | Self::Platform { .. }
             | Self::Archive { .. }
             | Self::Config { .. }
+            | Self::NoAccount { .. }
             | Self::NotInstalled { .. }
             | Self::NoInit
             | Self::NotOwned(_)

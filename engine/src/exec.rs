@@ -58,8 +58,8 @@ pub enum Error {
     ExecNotRunning { id: String },
     #[error("cannot list the processes with ps: {reason}")]
     Ps { reason: String },
-    #[error("Could not find the file {path} in container {name}")]
-    NoSuchFile { path: String, name: String },
+    #[error("Could not find the file {path} in container {id} ({name})")]
+    NoSuchFile { path: String, id: String, name: String },
     #[error("cannot {action} {path} in container {name}")]
     File { action: &'static str, path: String, name: String, source: io::Error },
 }

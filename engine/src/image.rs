@@ -203,9 +203,13 @@ impl Images {
 fn parse_tag(text: &str) -> Result<Name, Error> {
     let name = Name::parse(text)?;
     let full = name.full();
-    if full.contains('@') || short_name(&full).starts_with("sha256:") {
-        let reason = "a tag must not look like a digest".to_owned();
-        return Err(Error::Reference { reference: text.to_owned(), reason });
-    }
-    Ok(name)
+
+    let reason = if full.contains('@') {
+        "refusing to create a tag with a digest reference"
+    } else if short_name(&full).starts_with("sha256:") {
+        "refusing to create an ambiguous tag using digest algorithm as name"
+    } else {
+        return Ok(name);
+    };
+    Err(Error::Reference { reference: text.to_owned(), reason: reason.to_owned() })
 }

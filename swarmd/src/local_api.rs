@@ -295,6 +295,7 @@ fn to_wire(image: ImageSummary) -> Image {
 
 fn failed_lookup(error: engine::Error) -> Status {
     let mark = match error {
+        engine::Error::Reference { .. } => return Status::invalid_argument(error.to_string()),
         engine::Error::Denied { .. } => Some(SwarmImage::DENIED_BY_REGISTRY),
         engine::Error::NoSuchImage { .. } => Some(SwarmImage::UNKNOWN_TO_REGISTRY),
         _ => None,

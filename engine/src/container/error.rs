@@ -10,7 +10,7 @@ pub enum Error {
     #[error("several containers have an id that begins with {0}: give more of it")]
     Ambiguous(String),
     #[error(
-        "invalid container name {0:?}: use up to 253 letters, digits, '_', '.' and '-', the first a letter or a digit"
+        "Invalid container name {0:?}: use up to 253 letters, digits, '_', '.' and '-', the first a letter or a digit"
     )]
     Name(String),
     #[error(
@@ -35,12 +35,18 @@ pub enum Error {
         "container {name} needs container {other} for {purpose}, which is not running: start that one first"
     )]
     Dependency { name: String, other: String, purpose: &'static str },
+    #[error("failed to join {kind} namespace: container {id} is not running: start {name} first")]
+    NamespaceIsGone { kind: &'static str, id: String, name: String },
+    #[error(
+        "failed to join IPC namespace: container {0} has non-shareable IPC: create it with --ipc shareable"
+    )]
+    IpcIsPrivate(String),
     #[error("container {0} shares the network of another container: connect or disconnect that one")]
     SharedNetwork(String),
     #[error("a container cannot have both a restart policy and --rm")]
     RestartAndRemove,
     #[error(
-        "Restart policy cannot be updated because AutoRemove is enabled: recreate the container without --rm"
+        "Restart policy cannot be updated because AutoRemove is enabled for the container: recreate it without --rm"
     )]
     RestartOfAutoRemoved,
     #[error("Renaming a container with the same name changes nothing: it is already named {0}")]

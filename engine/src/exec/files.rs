@@ -103,9 +103,16 @@ impl Processes {
 
 impl Target {
     pub(super) fn file_error(&self, action: &'static str, path: &str) -> impl FnOnce(io::Error) -> Error {
-        let (name, path) = (self.name.clone(), path.to_owned());
+        let id = self.id.clone();
+        let name = self.name.clone();
+        let path = path.to_owned();
+
         move |source| match source.kind() {
-            ErrorKind::NotFound => Error::NoSuchFile { path, name },
+            ErrorKind::NotFound => Error::NoSuchFile { path, id, name },
+            // Clients look for these words in lower case.
+            ErrorKind::NotADirectory if source.raw_os_error().is_some() => {
+                Error::File { action, path, name, source: ErrorKind::NotADirectory.into() }
+            }
             _ => Error::File { action, path, name, source },
         }
     }

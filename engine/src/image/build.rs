@@ -41,6 +41,8 @@ pub enum BuildError {
     /// docker-py and other clients recognize Docker's words.
     #[error("Cannot locate specified Dockerfile: {0}")]
     NoDockerfile(String),
+    #[error("the Dockerfile ({0}) cannot be empty: it is a file with no instructions")]
+    EmptyDockerfile(String),
     #[error("{0}")]
     Failed(String),
     #[error(transparent)]

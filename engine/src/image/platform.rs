@@ -5,6 +5,10 @@
 use serde::{Deserialize, Serialize};
 
 const LINUX: &str = "linux";
+/// The words that name a platform by themselves.
+const SYSTEMS: [&str; 4] = [LINUX, "darwin", "freebsd", "windows"];
+const ARCHITECTURES: [&str; 9] =
+    ["386", "amd64", "arm", "arm64", "loong64", "mips64le", "ppc64le", "riscv64", "s390x"];
 /// The variants of 32-bit ARM. Each runs those after it.
 const ARM_VARIANTS: [&str; 4] = ["v8", "v7", "v6", "v5"];
 
@@ -87,16 +91,23 @@ impl Platform {
         ranked.min_by_key(|(rank, _)| *rank).map(|(_, entry)| entry)
     }
 
-    /// Returns whether a text such as `linux`, `amd64` or `linux/arm64/v8` names this platform.
-    pub fn is_named(&self, text: &str) -> bool {
-        match Vec::from_iter(text.to_ascii_lowercase().split('/'))[..] {
-            [LINUX] => true,
-            [architecture] | [LINUX, architecture] => {
-                Self::linux(architecture, "").architecture == self.architecture
+    /// Reads a text such as `linux`, `amd64` or `linux/arm64/v8`. What it leaves out is as on this machine.
+    pub fn parse(text: &str) -> Option<Self> {
+        let own = Self::own();
+        let text = text.to_ascii_lowercase();
+        let (os, platform) = match Vec::from_iter(text.trim_end_matches('/').split('/'))[..] {
+            [os] if SYSTEMS.contains(&os) => (os, own.clone()),
+            [word] => {
+                (LINUX, Some(Self::linux(word, "")).filter(|it| ARCHITECTURES.contains(&&*it.architecture))?)
             }
-            [LINUX, architecture, variant] => Self::linux(architecture, variant) == *self,
-            _ => false,
-        }
+            [os, architecture] => (os, Self::linux(architecture, "")),
+            [os, architecture, variant] => {
+                return Some(Self { os: os.into(), ..Self::linux(architecture, variant) });
+            }
+            _ => return None,
+        };
+        let platform = if platform.architecture == own.architecture { own } else { platform };
+        Some(Self { os: os.into(), ..platform })
     }
 }
 
@@ -159,14 +170,15 @@ mod tests {
 
     #[test]
     fn a_platform_has_several_names() {
-        let machine = Platform::linux("aarch64", "");
-        assert!(
-            ["linux", "arm64", "Linux/aarch64", "linux/arm64/v8"].iter().all(|name| machine.is_named(name))
-        );
-        assert!(
-            !["linux/arm", "linux/arm64/v9", "windows/arm64", "amd64", ""]
-                .iter()
-                .any(|name| machine.is_named(name))
-        );
+        let parse = |text| Platform::parse(text).map(|platform| platform.to_string());
+
+        for name in ["arm64", "Linux/aarch64", "linux/arm64/v8", "linux/arm64/"] {
+            assert_eq!(parse(name).unwrap(), "linux/arm64", "{name}");
+        }
+        for name in ["linux/arm/v6", "linux/arm64/v9", "windows/amd64"] {
+            assert_eq!(parse(name).unwrap(), name);
+        }
+        assert_eq!(Platform::parse("linux"), Some(Platform::own()));
+        assert_eq!(["", "nothing", "a/b/c/d"].map(parse), [None, None, None]);
     }
 }

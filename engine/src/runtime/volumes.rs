@@ -60,7 +60,7 @@ pub(super) fn wanted(
         if subpath.components().any(|part| !matches!(part, Component::Normal(_) | Component::CurDir)) {
             return Err(Error::config(
                 "volume subpath",
-                format!("{subpath:?}: use a relative path without \"..\""),
+                format!("{subpath:?}: subpath must be a relative path within the volume"),
             ));
         }
         let mount =
@@ -89,7 +89,7 @@ impl VolumeMount {
     }
 
     pub(super) fn lacks_subpath(&self, held: &Held) -> bool {
-        held.files.join(&self.subpath).symlink_metadata().is_err()
+        open_in(&held.files, &self.subpath, ResolveFlag::RESOLVE_BENEATH).is_err()
     }
 
     pub(super) fn of_whole(self, held: &Held) -> Volume {
@@ -102,11 +102,15 @@ impl VolumeMount {
             let reason = match error.kind() {
                 io::ErrorKind::NotFound => "it does not exist; create it first".to_owned(),
                 io::ErrorKind::CrossesDevices => {
-                    "a link leads out of the volume; use a path within it".to_owned()
+                    "path concatenation escapes the base directory, since a link leads out of the volume"
+                        .to_owned()
                 }
                 _ => error.to_string(),
             };
-            Error::config("volume subpath", format!("{:?} of volume {}: {reason}", self.subpath, held.name))
+            Error::config(
+                "volume subpath",
+                format!("cannot access path {:?} of volume {}: {reason}", self.subpath, held.name),
+            )
         })?;
         let directory = mounts.join(format!("{BOUND_SUBPATH}{index}"));
         remove_mount_point(&directory)?;

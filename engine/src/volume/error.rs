@@ -17,7 +17,7 @@ pub enum Error {
          of the host, use an absolute path"
     )]
     Name { name: String },
-    #[error("volume driver {driver:?} has no plugin in {searched}: start the plugin, or use \"local\"")]
+    #[error("volume plugin {driver:?} not found in {searched}: start the plugin, or use \"local\"")]
     Driver { driver: String, searched: String },
     #[error("invalid volume option {option:?}: {reason}")]
     Option { option: String, reason: &'static str },

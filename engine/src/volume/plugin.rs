@@ -166,7 +166,7 @@ mod tests {
         let missing = VolumePlugin::activate_when_started(&plugins, "shelf").await.err().unwrap();
         let error = crate::Error::from(crate::volume::Error::plugin("db")(missing));
 
-        assert!(error.to_string().starts_with("volume driver \"shelf\" has no plugin in"), "{error}");
+        assert!(error.to_string().starts_with("volume plugin \"shelf\" not found in"), "{error}");
         assert_eq!(error.verdict(), crate::Verdict::Reject);
     }
 }

@@ -29,7 +29,7 @@ async fn invalid_settings_are_refused_at_creation() {
     refused(&|config| config.image = "nope".into(), "No such image: docker.io/library/nope:latest").await;
     refused(
         &|config| config.user = "ghost".into(),
-        "invalid user: unable to find user ghost: no matching entries in passwd file",
+        "unable to find user ghost: no matching entries in passwd file",
     )
     .await;
     refused(&|config| config.mounts = vec![bind.clone()], "bind source path does not exist: /does/not/exist")
@@ -43,7 +43,7 @@ async fn invalid_settings_are_refused_at_creation() {
     .await;
     refused(
         &|config| config.cap_add = vec!["FLY".into()],
-        "invalid added capability: \"FLY\" is unknown; use a name such as NET_ADMIN, or ALL",
+        "invalid added capability: unknown capability \"FLY\"; use a name such as NET_ADMIN, or ALL",
     )
     .await;
     assert_eq!(node.runtime().list().await.unwrap(), []);

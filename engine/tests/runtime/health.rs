@@ -81,7 +81,7 @@ async fn a_check_runs_with_the_settings_of_its_container() {
     node.start_container(&config).await;
     let result =
         probe(&node, "as-itself", "id -u; pwd; echo $COLOUR; hostname; cat /proc/1/comm; exit 3").await;
-    assert_eq!(result, Probed { exit_code: Some(3), output: "101\n/tmp\nred\nas-itself\nsh".into() });
+    assert_eq!(result, Probed { exit_code: Some(3), output: "101\n/tmp\nred\nas-itself\nsh\n".into() });
     let both = probe(&node, "as-itself", "echo out; echo err >&2").await;
     assert_eq!(both.exit_code, Some(0));
     let mut lines: Vec<_> = both.output.lines().collect();
@@ -106,8 +106,8 @@ async fn a_child_that_keeps_the_output_open_is_not_waited_for() {
     let node = Node::start().await;
     container(&node, "parent").await;
     let result = probe(&node, "parent", "(sleep 9; echo late) & echo early").await;
-    assert_eq!(result, Probed { exit_code: Some(0), output: "early".into() });
-    assert_eq!(probe(&node, "parent", "echo next").await.output, "next");
+    assert_eq!(result, Probed { exit_code: Some(0), output: "early\n".into() });
+    assert_eq!(probe(&node, "parent", "echo next").await.output, "next\n");
     node.runtime().shutdown().await;
 }
 
@@ -131,7 +131,10 @@ async fn a_check_is_killed_with_its_processes_after_the_timeout() {
     for _ in 0..3 {
         let begun = Instant::now();
         let result = within_limit(node.runtime().probe("long", &check)).await.unwrap();
-        assert_eq!((result.exit_code, result.output.as_str()), (None, "it takes longer than 300ms: begun"));
+        assert_eq!(
+            (result.exit_code, result.output.as_str()),
+            (None, "Health check exceeded timeout (300ms): begun\n")
+        );
         assert!(begun.elapsed() < Duration::from_secs(5), "{:?}", begun.elapsed());
         until("nothing is left of the check", || other_processes(&node, "long", own).is_empty()).await;
     }

@@ -98,7 +98,7 @@ async fn a_subpath_does_not_lead_out_of_its_volume() {
     let part = |subpath: &str, target| {
         volume(Some("db"), target, VolumeOptions { subpath: subpath.into(), ..VolumeOptions::default() })
     };
-    assert!(rejection(&node, part("out", "/d")).await.contains("\"out\" of volume db: a link leads out"));
+    assert!(rejection(&node, part("out", "/d")).await.ends_with("a link leads out of the volume"));
     assert!(rejection(&node, part("none", "/d")).await.ends_with("it does not exist; create it first"));
 
     let config = task(&node, "parts", "ls /www; cat /f", &[part("within", "/www"), part("file", "/f")]);

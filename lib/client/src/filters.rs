@@ -123,6 +123,11 @@ impl Filters {
         }
     }
 
+    /// For a list, which takes `until` any number of times.
+    pub fn each_until(&self) -> Result<Vec<SystemTime>, Error> {
+        self.values("until").iter().map(|text| time::parse(text).map_err(Error::Until)).collect()
+    }
+
     /// A filter that is true or false.
     pub fn switch(&self, name: &str) -> Result<Option<bool>, Error> {
         let values = self.choices(name, &[("true", true), ("1", true), ("false", false), ("0", false)])?;

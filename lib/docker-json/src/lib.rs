@@ -25,4 +25,4 @@ pub mod units;
 pub use data::data_object;
 pub use empty::non_empty;
 pub use field_names::json_field;
-pub use units::{capitalized, timestamp};
+pub use units::{NEVER, capitalized, timestamp};

@@ -2,6 +2,9 @@
 
 use std::time::{Duration, SystemTime};
 
+/// Go's zero time, which Docker shows for what has not happened.
+pub const NEVER: &str = "0001-01-01T00:00:00Z";
+
 /// Prints a duration as Docker does, for example `3 minutes`.
 pub fn age(duration: Duration) -> String {
     let seconds = duration.as_secs();

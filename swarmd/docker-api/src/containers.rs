@@ -92,14 +92,14 @@ impl From<engine::container::Error> for Error {
             Network(error) => return error.into(),
             Volume(error) => return error.into(),
             NotFound(_) => StatusCode::NOT_FOUND,
-            Ambiguous(_) | Name(_) | SameName(_) | RestartAndRemove | SharedNetwork(_) => {
+            Ambiguous(_) | Name(_) | SameName(_) | RestartAndRemove | SharedNetwork(_) | IpcIsPrivate(_) => {
                 StatusCode::BAD_REQUEST
             }
             NameInUse { .. } | Dependency { .. } | RestartOfAutoRemoved => StatusCode::CONFLICT,
             NotRunning(_) | Paused(_) | NotPaused(_) => StatusCode::CONFLICT,
             Running(_) | PausedAtRemoval(_) | Removing(_) => StatusCode::CONFLICT,
             Interrupted => StatusCode::SERVICE_UNAVAILABLE,
-            Record(_) => StatusCode::INTERNAL_SERVER_ERROR,
+            NamespaceIsGone { .. } | Record(_) => StatusCode::INTERNAL_SERVER_ERROR,
         };
         Self::new(status, proto::with_causes(&error))
     }

@@ -91,9 +91,12 @@ impl From<engine::Error> for Error {
             NoSuchImage { .. } | NoSuchContainer { .. } | Denied { .. } | Platform { .. } => {
                 StatusCode::NOT_FOUND
             }
-            Reference { .. } | Archive { .. } | Config { .. } | BindSource(_) | Start { .. } => {
-                StatusCode::BAD_REQUEST
-            }
+            Reference { .. }
+            | Archive { .. }
+            | Config { .. }
+            | NoAccount { .. }
+            | BindSource(_)
+            | Start { .. } => StatusCode::BAD_REQUEST,
             ImageInUse { .. } | Exists { .. } | NotRunning { .. } => StatusCode::CONFLICT,
             NotOwned(_) => StatusCode::FORBIDDEN,
             Unavailable { .. } => StatusCode::SERVICE_UNAVAILABLE,

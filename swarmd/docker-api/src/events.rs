@@ -12,6 +12,7 @@ use futures_util::future::OptionFuture;
 use swarm_client::Filters;
 use tokio::sync::broadcast::Receiver;
 
+use crate::error::Error;
 use crate::request::Request;
 use crate::response::{self, Answer};
 
@@ -53,6 +54,9 @@ pub fn events(engine: &Engine, request: &Request) -> Answer {
     filters.check_words("scope", &["local", "swarm"])?;
     let since = request.time("since")?;
     let until = request.time("until")?;
+    if since.zip(until).is_some_and(|(since, until)| since > until) {
+        return Err(Error::invalid("`since` cannot be after `until`"));
+    }
     let (mut past, mut live) = engine.events.subscribe();
     // Docker has no events of tasks, so its clients get them only by a filter.
     let with_tasks = request.flag("tasks")

@@ -23,6 +23,7 @@ use swarm_client::Filters;
 pub use describe::manifest_descriptor;
 
 use crate::error::Error;
+use crate::older_versions;
 use crate::request::Request;
 use crate::response::{self, Answer};
 use crate::version::Version;
@@ -42,7 +43,8 @@ pub async fn create(engine: &Engine, request: Request) -> Answer {
 
 pub async fn inspect(engine: &Engine, name: &str, request: &Request) -> Answer {
     check_platform(request)?;
-    Ok(response::json(&describe::inspected(&engine.images.inspect(name).await?)))
+    let shown = describe::inspected(&engine.images.inspect(name).await?);
+    Ok(response::json(&older_versions::image(shown, request.api_version)))
 }
 
 pub async fn history(engine: &Engine, name: &str, request: &Request) -> Answer {
@@ -135,21 +137,35 @@ fn with_tag(name: &str, request: &Request) -> String {
     }
 }
 
-/// Refuses a request for another platform than the machine's. Clients write `linux/amd64`, or the same as a JSON object.
+/// Refuses a request for another platform than the machine's.
 fn check_platform(request: &Request) -> Result<(), Error> {
-    for (_, given) in request.query.iter().filter(|(key, value)| key == "platform" && !value.is_empty()) {
-        let platform = match serde_json::from_str::<Value>(given) {
-            Ok(json) => {
-                ["os", "architecture", "variant"].map(|key| json[key].as_str().unwrap_or_default()).join("/")
-            }
-            Err(_) => given.clone(),
-        };
-        let platform = platform.trim_end_matches('/');
-        if !Platform::own().is_named(platform) {
-            return Err(Error::unsupported(&format!(
-                "platform {platform}, which is not this machine's platform,"
-            )));
+    match requested_platform(request)?.filter(|platform| *platform != Platform::own()) {
+        Some(other) => {
+            Err(Error::unsupported(&format!("platform {other}, which is not this machine's platform,")))
         }
+        None => Ok(()),
     }
-    Ok(())
+}
+
+/// Clients write `linux/amd64`, or the same as a JSON object.
+pub fn requested_platform(request: &Request) -> Result<Option<Platform>, Error> {
+    let given = match Vec::from_iter(request.parameters("platform"))[..] {
+        [] => return Ok(None),
+        [given] => given,
+        _ => return Err(Error::invalid("multiple platform parameters not supported")),
+    };
+    let text = match serde_json::from_str::<Value>(given) {
+        Ok(json @ Value::Object(_)) => {
+            ["os", "architecture", "variant"].map(|key| json[key].as_str().unwrap_or_default()).join("/")
+        }
+        _ => given.to_owned(),
+    };
+
+    let unknown = || {
+        let own = Platform::own();
+        Error::invalid(format!(
+            "{given:?}: unknown operating system or architecture: use a platform such as {own}"
+        ))
+    };
+    Platform::parse(&text).map(Some).ok_or_else(unknown)
 }

@@ -26,6 +26,7 @@ mod images;
 mod logs;
 mod networks;
 mod nodes;
+mod older_versions;
 mod processes;
 mod request;
 mod response;

@@ -20,11 +20,14 @@ use crate::daemon::Daemon;
 use crate::error::Error;
 use crate::request::Request;
 use crate::response::{self, Answer};
+use crate::version::Version;
 
 const FILTERS: [&str; 7] = ["id", "name", "label", "driver", "scope", "type", "dangling"];
 const PRUNE_FILTERS: [&str; 3] = ["label", "label!", "until"];
 const LOCAL: &str = "local";
 const SWARM: &str = "swarm";
+/// Before this version, the list shows the containers of each network.
+const LISTS_NO_CONTAINERS: Version = Version(1, 28);
 
 /// The properties by which networks of both scopes are filtered.
 struct Summary<'a> {
@@ -77,7 +80,10 @@ pub async fn list(daemon: &Daemon, engine: &Engine, request: Request) -> Answer 
         let is_dangling = !network.is_built_in() && !networks.is_in_use(network);
         matches(Summary { id: &network.id, name, driver, scope: LOCAL, labels, is_dangling })
     });
-    let of_machine = of_machine.map(|network| local::to_json(&network, &[]));
+    let of_machine = of_machine.map(|network| {
+        let has_containers = request.api_version < LISTS_NO_CONTAINERS;
+        local::to_json(&network, &if has_containers { networks.attached(&network) } else { Vec::new() })
+    });
     Ok(response::list(of_machine.chain(of_swarm.map(docker_json::network::listed))))
 }
 

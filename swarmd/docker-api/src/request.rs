@@ -8,6 +8,7 @@ use http_body_util::{BodyExt, LengthLimitError, Limited};
 use hyper::body::{Body as _, Incoming};
 use proto::model::Signal;
 use proto::wire;
+use serde::Deserialize as _;
 use serde_json::Value;
 use swarm_client::time;
 
@@ -97,10 +98,12 @@ impl Request {
 
     /// An empty body is `null`.
     pub async fn json(&mut self) -> Result<Value, Error> {
-        if self.body.as_ref().is_some_and(|body| !body.is_end_stream()) {
+        // A client that is still sending would not see a refusal, so the body is read first.
+        let bytes = self.bytes().await?;
+        if !bytes.is_empty() {
             self.check_media_type()?;
         }
-        self.json_of_any_media_type().await
+        parse_json(&bytes)
     }
 
     /// Unlike in Docker, the header may be missing: managers send none when they forward a request.
@@ -117,18 +120,44 @@ impl Request {
 
     /// For the endpoints at which Docker ignores `Content-Type`.
     pub async fn json_of_any_media_type(&mut self) -> Result<Value, Error> {
-        let Some(body) = self.body.take() else { return Ok(Value::Null) };
-        let bytes = read(body).await?;
-        let text = bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&bytes).trim_ascii();
-        if text.is_empty() {
-            return Ok(Value::Null);
-        }
-        if text[..text.len().min(4)].contains(&0) {
-            return Err(Error::invalid("invalid JSON: it is not in UTF-8"));
-        }
-        docker_json::read::check_limits(text)?;
-        serde_json::from_slice(text).map_err(|error| Error::invalid(format!("invalid JSON: {error}")))
+        parse_json(&self.bytes().await?)
     }
+
+    async fn bytes(&mut self) -> Result<Bytes, Error> {
+        match self.body.take() {
+            Some(body) => read(body).await,
+            None => Ok(Bytes::new()),
+        }
+    }
+}
+
+fn parse_json(bytes: &[u8]) -> Result<Value, Error> {
+    let text = bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(bytes).trim_ascii();
+    if text.is_empty() {
+        return Ok(Value::Null);
+    }
+    if text[..text.len().min(4)].contains(&0) {
+        return Err(Error::invalid("invalid JSON: it is not in UTF-8"));
+    }
+    docker_json::read::check_limits(text)?;
+
+    let mut parser = serde_json::Deserializer::from_slice(text);
+    let json = Value::deserialize(&mut parser).map_err(|error| syntax_error(text, &error))?;
+    parser.end().map_err(|error| Error::invalid(format!("unexpected content after JSON: {error}")))?;
+    Ok(json)
+}
+
+/// The usual cause is a shell that has removed the quotes.
+fn syntax_error(text: &[u8], error: &serde_json::Error) -> Error {
+    let first_key = text.strip_prefix(b"{").and_then(|rest| rest.trim_ascii_start().first());
+    let reason = match first_key {
+        Some(byte) if !b"\"}".contains(byte) => format!(
+            "invalid character '{}' looking for beginning of object key string: put each key in double quotes",
+            byte.escape_ascii()
+        ),
+        _ => error.to_string(),
+    };
+    Error::invalid(format!("invalid JSON: {reason}"))
 }
 
 /// Docker has no names such as `SIG42`. Stored specs may contain them, so [`Signal`] itself still reads them.
@@ -182,6 +211,17 @@ mod tests {
     fn a_signal_is_a_name_or_a_number() {
         for (name, is_valid) in [("42", true), ("sigusr1", true), ("SIGRTMIN+8", true), ("SIG42", false)] {
             assert_eq!(with("signal", name).signal().is_ok(), is_valid, "{name}");
+        }
+    }
+
+    #[test]
+    fn faulty_json_is_refused_in_dockers_words() {
+        for (text, words) in [
+            ("{ Image: web }", "invalid character 'I' looking for beginning of object key string"),
+            ("{} {}", "unexpected content after JSON"),
+            (r#"{"Image""#, "invalid JSON: EOF"),
+        ] {
+            assert!(parse_json(text.as_bytes()).unwrap_err().message.contains(words), "{text}");
         }
     }
 

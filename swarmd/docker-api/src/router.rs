@@ -55,8 +55,8 @@ async fn handle(daemon: &Daemon, engine: &Engine, route: &Route, name: &str, req
                 Err(missing) if missing.status == StatusCode::NOT_FOUND && route.is_tunneled => {
                     remote::container(daemon, route, name, request, missing).await?
                 }
-                found => {
-                    let container = found?;
+                Err(error) => return Err(route.first_error(request, error).await),
+                Ok(container) => {
                     let report = Report::of(route, &container, &request);
                     let response = handler((engine, &container, request)).await?;
                     if let Some(report) = report {

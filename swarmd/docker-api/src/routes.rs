@@ -34,7 +34,7 @@ macro_rules! routes {
 routes! {
     Swarm(daemon, engine, name, request) {
         GET    "/version"                    => system::version(daemon, engine).await;
-        GET    "/info"                       => system::info(daemon, engine).await;
+        GET    "/info"                       => system::info(daemon, engine, request).await;
         GET    "/distribution/{name..}/json" => system::distribution(daemon, name, request).await;
 
         GET    "/swarm"                      => swarm::inspect(daemon).await;

@@ -10,15 +10,16 @@ use docker_json::answer::image::{Descriptor, Distribution, Platform};
 use docker_json::answer::system as json;
 use engine::Engine;
 use engine::container::Status;
-use http::{HeaderValue, header};
+use http::{HeaderValue, StatusCode, header};
 use proto::local::info_response::State;
 use proto::local::{InfoRequest, InfoResponse, ListImagesRequest, ResolveImageRequest};
-use proto::model::Node;
+use proto::model::{Node, SwarmImage};
 
 use crate::daemon::Daemon;
+use crate::error::Error;
 use crate::request::Request;
 use crate::response::{self, Answer, Response};
-use crate::{architecture, containers, swarm, version};
+use crate::{architecture, containers, older_versions, swarm, version};
 
 /// A proxy must not answer for a daemon that is down.
 pub fn ping() -> Response {
@@ -84,14 +85,14 @@ pub async fn version(daemon: &Daemon, engine: &Engine) -> Answer {
     }))
 }
 
-pub async fn info(daemon: &Daemon, engine: &Engine) -> Answer {
+pub async fn info(daemon: &Daemon, engine: &Engine, request: Request) -> Answer {
     let containers = containers::all(engine).await?;
     let count = |status| containers.iter().filter(|container| container.state.status == status).count();
     let (running, paused) = (count(Status::Running), count(Status::Paused));
     let info = daemon.node().info(InfoRequest::FULL).await?.into_inner();
     let names = daemon.node().list_images(ListImagesRequest {}).await?.into_inner().images;
     let images = BTreeSet::from_iter(names.into_iter().map(|image| image.digest));
-    Ok(response::json(&json::Info {
+    let shown = json::Info {
         machine: machine::describe(&engine.runtime_info()).await,
         swarm: membership(daemon, &info).await,
         id: engine_id(&info.data_root),
@@ -125,7 +126,8 @@ pub async fn info(daemon: &Daemon, engine: &Engine) -> Answer {
         index_server_address: "https://index.docker.io/v1/".into(),
         system_time: docker_json::timestamp(SystemTime::now()),
         warnings: info.warnings.iter().map(|warning| format!("WARNING: {warning}")).collect(),
-    }))
+    };
+    Ok(response::json(&older_versions::info(shown, request.api_version)))
 }
 
 /// An id that stays over restarts and swarms, and differs between the daemons of one machine.
@@ -182,10 +184,15 @@ async fn membership(daemon: &Daemon, info: &InfoResponse) -> json::Membership {
     shown
 }
 
+fn failed_lookup(status: tonic::Status) -> Error {
+    let is_unknown = status.metadata().contains_key(SwarmImage::UNKNOWN_TO_REGISTRY);
+    if is_unknown { Error::new(StatusCode::NOT_FOUND, status.message()) } else { status.into() }
+}
+
 pub async fn distribution(daemon: &Daemon, image: &str, request: Request) -> Answer {
     let request =
         ResolveImageRequest { image: image.to_owned(), registry_auth: request.registry_auth().to_owned() };
-    let image = daemon.node().resolve_image(request).await?.into_inner();
+    let image = daemon.node().resolve_image(request).await.map_err(failed_lookup)?.into_inner();
     let platforms = image.platforms.into_iter().map(|platform| Platform {
         architecture: platform.architecture,
         os: platform.os,

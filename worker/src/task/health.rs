@@ -158,7 +158,7 @@ fn to_model(health: &engine::health::Health, has_succeeded: bool) -> Health {
         started: probe.start,
         ended: probe.end,
         exit_code: probe.exit_code.map_or(-1, |code| i32::try_from(code).unwrap_or(i32::MAX)),
-        output: probe.output[..probe.output.floor_char_boundary(MAX_OUTPUT_BYTES)].to_owned(),
+        output: probe.output[..probe.output.floor_char_boundary(MAX_OUTPUT_BYTES)].trim().to_owned(),
     };
     let latest = &health.probes[health.probes.len().saturating_sub(MAX_PROBES)..];
     Health {

@@ -50,7 +50,7 @@ fn the_host_s_network_has_its_names(host: &Host) {
     host.sh("echo '10.1.2.3 nas.lan' >/srv/hosts; mount --bind /srv/hosts /etc/hosts").ok();
 
     let hosts = host.sh("docker run --rm --network host --add-host db:10.4.5.6 $IMG cat /etc/hosts").ok();
-    assert!(hosts.ends_with("10.4.5.6\tdb\n10.1.2.3\tnas.lan"), "{hosts}");
+    assert_eq!(hosts, "10.4.5.6\tdb\n10.1.2.3 nas.lan");
     assert!(!host.sh("docker run --rm $IMG cat /etc/hosts").ok().contains("nas.lan"));
     host.sh("umount /etc/hosts").ok();
 }

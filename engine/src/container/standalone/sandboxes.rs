@@ -61,11 +61,13 @@ impl Sandboxes {
             let used = self.networks.use_default_bridge().await;
             warn_if_failed(&container.id, "create the default bridge for host-gateway", used);
         }
-        let (owner, purpose) = (container.sandbox_owner(), "its network");
+
+        let owner = container.sandbox_owner();
+        let missing =
+            |other| Error::Dependency { name: container.name.clone(), other, purpose: "its network" };
         if Owner::SwarmTask.has(owner) {
-            return Ok(tasks::sandbox_of(&self.dependency(container, owner, purpose).await?));
+            return Ok(tasks::sandbox_of(&self.running(owner, missing).await?));
         }
-        let missing = |other| Error::Dependency { name: container.name.clone(), other, purpose };
         let owner = self.store.entry(owner).map_err(|_| missing(owner.to_owned()))?;
         let mut users = owner.sandbox_users.lock().await;
         if users.is_empty() && owner.id != container.id {

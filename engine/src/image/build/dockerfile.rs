@@ -19,7 +19,9 @@ pub async fn read(context: &Path, name: &str) -> Result<String, BuildError> {
             && path.metadata().is_ok_and(|file| file.len() <= MAX_BYTES)
             && let Ok(bytes) = tokio::fs::read(path).await
         {
-            return Ok(String::from_utf8_lossy(&bytes).into_owned());
+            let text = String::from_utf8_lossy(&bytes).into_owned();
+            let is_empty = text.lines().map(str::trim).all(|line| line.is_empty() || line.starts_with('#'));
+            return if is_empty { Err(BuildError::EmptyDockerfile((*name).to_owned())) } else { Ok(text) };
         }
     }
     Err(BuildError::NoDockerfile(names[0].to_owned()))

@@ -12,7 +12,7 @@ use super::info::{self, damaged};
 use crate::Error;
 use crate::containerd::{Client, failed, or_absent};
 use crate::go_json::{self, Field};
-use crate::image::manifest::{ConfigFile, OCI_MANIFEST, chain_ids};
+use crate::image::manifest::{ConfigFile, OCI_INDEX, OCI_MANIFEST, chain_ids};
 
 /// The label of a committed image's manifest that holds the id of its parent.
 pub(super) const PARENT_LABEL: &str = "swarm.parent";
@@ -66,7 +66,10 @@ pub struct Description {
     /// The whole configuration file (OCI image specification, "Image Configuration").
     pub file: Value,
     pub config_digest: String,
+    /// The manifest of the variant that runs on this machine.
     pub manifest: ManifestDescriptor,
+    /// The document whose digest is the image's id: the index if there is one, else the manifest.
+    pub top: ManifestDescriptor,
     /// The id of the image on top of which this one was committed on this machine.
     pub parent: Option<String>,
     pub created: Option<SystemTime>,
@@ -75,8 +78,7 @@ pub struct Description {
     pub layers: Vec<Layer>,
 }
 
-/// The manifest of the variant that runs on this machine.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct ManifestDescriptor {
     pub media_type: String,
     pub digest: String,
@@ -139,8 +141,12 @@ pub(super) async fn read(client: &Client, snapshotter: &str, id: &str) -> Result
         digest: documents.manifest.digest,
     };
 
+    let top = documents
+        .index
+        .map_or_else(|| manifest.clone(), |index| index_descriptor(index.digest, &index.document));
     Ok(Some(Description {
         manifest,
+        top,
         created: time(&file["created"]),
         config_digest: documents.parsed.config.digest,
         parent: content::labels(client, id).await?.remove(PARENT_LABEL),
@@ -148,6 +154,12 @@ pub(super) async fn read(client: &Client, snapshotter: &str, id: &str) -> Result
         layers,
         file,
     }))
+}
+
+fn index_descriptor(digest: String, document: &[u8]) -> ManifestDescriptor {
+    let index: Value = serde_json::from_slice(document).unwrap_or_default();
+    let media_type = index["mediaType"].as_str().unwrap_or(OCI_INDEX).to_owned();
+    ManifestDescriptor { media_type, digest, size_bytes: document.len() as u64 }
 }
 
 /// Reads RFC 3339 with any offset.

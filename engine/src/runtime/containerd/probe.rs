@@ -47,22 +47,40 @@ pub(crate) struct Probes {
     pub(super) starts: Semaphore,
 }
 
+/// The end of a process, with its output as it was written.
+enum Outcome {
+    Ended(Probed),
+    Killed { output: String },
+}
+
 impl Probes {
     pub(super) async fn run_probe(&self, id: &str, check: &HealthCheck) -> Result<Probed, Error> {
         let process = ProcessId { container: id, exec: HEALTH };
-        let config = ExecConfig { command: check.command.clone(), ..ExecConfig::default() };
-        let never = CancellationToken::new();
         let may_have_been_frozen = self.execs.barriers.observe(id);
-
-        let probed = self.run(process, &config, check.timeout, &never).await?;
+        let probed = self.check_once(process, check).await?;
         if probed.exit_code == Some(0) || !may_have_been_frozen() {
             return Ok(probed);
         }
         // The second result counts in any case, or frequent copies would hide a check that hangs.
-        self.run(process, &config, check.timeout, &never).await
+        self.check_once(process, check).await
     }
 
-    /// The process is killed after `limit`, or when `cancel` fires.
+    /// Scripts read the output in Docker's form.
+    async fn check_once(&self, process: ProcessId<'_>, check: &HealthCheck) -> Result<Probed, Error> {
+        let config = ExecConfig { command: check.command.clone(), ..ExecConfig::default() };
+
+        Ok(match self.execute(process, &config, check.timeout, &CancellationToken::new()).await? {
+            Outcome::Ended(probed) => probed,
+            Outcome::Killed { output } => {
+                let separator = if output.is_empty() { "" } else { ": " };
+                let output =
+                    format!("Health check exceeded timeout ({:?}){separator}{output}", check.timeout);
+                Probed { exit_code: None, output }
+            }
+        })
+    }
+
+    /// Runs a hook, whose output becomes part of a message. It is killed after `limit`, or when `cancel` fires.
     pub(crate) async fn run(
         &self,
         process: ProcessId<'_>,
@@ -70,6 +88,24 @@ impl Probes {
         limit: Duration,
         cancel: &CancellationToken,
     ) -> Result<Probed, Error> {
+        Ok(match self.execute(process, config, limit, cancel).await? {
+            Outcome::Ended(Probed { exit_code, output }) => {
+                Probed { exit_code, output: output.trim().to_owned() }
+            }
+            Outcome::Killed { output } => Probed {
+                exit_code: None,
+                output: format!("it takes longer than {limit:?}: {}", output.trim()),
+            },
+        })
+    }
+
+    async fn execute(
+        &self,
+        process: ProcessId<'_>,
+        config: &ExecConfig,
+        limit: Duration,
+        cancel: &CancellationToken,
+    ) -> Result<Outcome, Error> {
         const ACTION: &str = "start a process in the container";
         let id = process.container;
         let spec = self.execs.exec_spec(id, config).await?;
@@ -85,7 +121,9 @@ impl Probes {
         match started.unwrap_or(Err(late)) {
             Ok(leader) => self.finish_probe(process, leader, limit, cancel, &mut output).await,
             Err(Error::Start { reason }) => match self.inventory.status(id).await? {
-                Some((Status::Running { .. }, _)) => Ok(Probed { exit_code: None, output: reason }),
+                Some((Status::Running { .. }, _)) => {
+                    Ok(Outcome::Ended(Probed { exit_code: None, output: reason }))
+                }
                 _ => Err(Error::NotRunning { id: id.to_owned() }),
             },
             Err(error) => Err(error),
@@ -133,7 +171,7 @@ impl Probes {
         limit: Duration,
         cancel: &CancellationToken,
         output: &mut Output,
-    ) -> Result<Probed, Error> {
+    ) -> Result<Outcome, Error> {
         let ended = tokio::select! {
             code = self.wait_probe(process) => Some(code?),
             () = tokio::time::sleep(limit) => None,
@@ -160,8 +198,8 @@ impl Probes {
         }
         let output = output.finish();
         Ok(match ended {
-            Some(code) => Probed { exit_code: Some(code), output },
-            None => Probed { exit_code: None, output: format!("it takes longer than {limit:?}: {output}") },
+            Some(code) => Outcome::Ended(Probed { exit_code: Some(code), output }),
+            None => Outcome::Killed { output },
         })
     }
 
@@ -247,7 +285,7 @@ impl Output {
         while let Ok(length @ 1..) = self.pipe.try_read(&mut chunk) {
             self.keep(&chunk[..length]);
         }
-        String::from_utf8_lossy(&self.kept).trim().to_owned()
+        String::from_utf8_lossy(&self.kept).into_owned()
     }
 
     fn keep(&mut self, bytes: &[u8]) {

@@ -1,7 +1,5 @@
 //! Composes the text of a container's `/etc/hosts`. Pure.
 
-use std::net::IpAddr;
-
 use crate::runtime::{ContainerConfig, HostEntry};
 
 const LOCALHOST_V4: &str = "127.0.0.1\tlocalhost\n";
@@ -12,21 +10,22 @@ ff02::1\tip6-allnodes
 ff02::2\tip6-allrouters
 ";
 
-/// `of_node` is the node's own file, which applies on the node's network. The container's entries come first, so they win.
+/// `of_node` is the node's own file, which replaces the defaults on the node's network. The container's entries come before
+/// it, so they win.
 pub(super) fn text(config: &ContainerConfig, of_node: &str, node_has_ipv6: bool) -> String {
     let has_ipv6 = node_has_ipv6 && !disables_ipv6(config);
-    let inherited = Vec::from_iter(of_node.lines().filter_map(entry_of_node));
 
-    let mut text = LOCALHOST_V4.to_owned();
-    if has_ipv6 {
-        text += LOCALHOST_V6;
+    let mut text = String::new();
+    if of_node.is_empty() {
+        text += LOCALHOST_V4;
+        text += if has_ipv6 { LOCALHOST_V6 } else { "" };
     }
-    for HostEntry { address, names } in config.hosts.iter().chain(&inherited) {
+    for HostEntry { address, names } in &config.hosts {
         if has_ipv6 || address.is_ipv4() {
             text += &format!("{address}\t{}\n", names.join(" "));
         }
     }
-    text
+    text + of_node
 }
 
 /// A program that finds `::1` for `localhost` would fail to listen on it.
@@ -35,16 +34,6 @@ fn disables_ipv6(config: &ContainerConfig) -> bool {
         let parts = Vec::from_iter(name.split(['.', '/']));
         matches!(parts[..], ["net", "ipv6", "conf", "all" | "lo", "disable_ipv6"]) && value.trim() != "0"
     })
-}
-
-/// Reads a line of the node's file, without the names that the file of every container has.
-fn entry_of_node(line: &str) -> Option<HostEntry> {
-    let mut words = line.split('#').next()?.split_whitespace();
-    let address: IpAddr = words.next()?.parse().ok()?;
-
-    let names = words.filter(|name| *name != "localhost" && !name.starts_with("ip6-"));
-    let names = Vec::from_iter(names.map(str::to_owned));
-    (!names.is_empty()).then_some(HostEntry { address, names })
 }
 
 #[cfg(test)]
@@ -60,10 +49,7 @@ mod tests {
     fn the_entries_of_the_node_follow_those_of_the_container() {
         let of_node = "127.0.0.1 localhost\n::1 ip6-loopback\n# 10.0.0.1 a\n\n192.0.2.1\th1 h1.lab # own\n";
 
-        assert_eq!(
-            text(&with_entry("10.0.0.2"), of_node, true),
-            format!("{LOCALHOST_V4}{LOCALHOST_V6}10.0.0.2\ta b\n192.0.2.1\th1 h1.lab\n")
-        );
+        assert_eq!(text(&with_entry("10.0.0.2"), of_node, true), format!("10.0.0.2\ta b\n{of_node}"));
     }
 
     #[test]

@@ -39,7 +39,7 @@ pub(in crate::runtime) fn effective(add: &[String], drop: &[String]) -> Result<B
 
 fn names(field: &'static str, given: &[String]) -> Result<BTreeSet<&'static str>, Error> {
     let unknown = |name: &String| {
-        Error::config(field, format!("{name:?} is unknown; use a name such as NET_ADMIN, or ALL"))
+        Error::config(field, format!("unknown capability {name:?}; use a name such as NET_ADMIN, or ALL"))
     };
     given.iter().map(|name| capability(name).ok_or_else(|| unknown(name))).collect()
 }

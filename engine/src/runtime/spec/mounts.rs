@@ -153,13 +153,16 @@ fn checked_targets(config: &ContainerConfig) -> Result<HashSet<&Path>, Error> {
     for target in config.mounts.iter().map(|mount| &mount.target).chain(of_secrets) {
         let shown = target.display();
         if !target.is_absolute() || target.components().any(|part| part == Component::ParentDir) {
-            return Err(Error::config("mount target", format!("{shown} is not an absolute path")));
+            return Err(Error::config("mount target", format!("{shown}: mount path must be absolute")));
         }
         if target == Path::new("/") {
-            return Err(Error::config("mount target", "/ cannot be mounted over"));
+            return Err(Error::config(
+                "mount target",
+                "destination can't be '/': mount on a directory below it",
+            ));
         }
         if !targets.insert(target.as_path()) {
-            return Err(Error::config("mount target", format!("{shown} is given twice")));
+            return Err(Error::config("mount target", format!("Duplicate mount point: {shown}")));
         }
     }
     Ok(targets)

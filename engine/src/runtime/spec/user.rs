@@ -60,10 +60,7 @@ fn account<'a>(user: &'a str, accounts: &'a Accounts) -> Result<(&'a str, u32, u
     match (found, number) {
         (Some(found), _) => Ok(found),
         (None, Some(uid)) if i32::try_from(uid).is_ok() => Ok(("", uid, 0)),
-        _ => Err(Error::config(
-            "user",
-            format!("unable to find user {user}: no matching entries in passwd file"),
-        )),
+        _ => Err(Error::NoAccount { kind: "user", name: user.to_owned(), file: "passwd" }),
     }
 }
 
@@ -87,8 +84,10 @@ impl Accounts {
     fn gid(&self, group: &str) -> Result<u32, Error> {
         let named = self.groups().find(|entry| entry.name == group).map(|entry| entry.gid);
         let number = || group.parse::<u32>().ok().filter(|gid| i32::try_from(*gid).is_ok());
-        named.or_else(number).ok_or_else(|| {
-            Error::config("group", format!("unable to find group {group}: no matching entries in group file"))
+        named.or_else(number).ok_or_else(|| Error::NoAccount {
+            kind: "group",
+            name: group.to_owned(),
+            file: "group",
         })
     }
 }

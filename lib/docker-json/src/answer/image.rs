@@ -1,7 +1,7 @@
 //! Images, and the messages of their transfers and builds.
 
 use serde::Deserialize;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::common::{Failure, Map};
 
@@ -32,7 +32,7 @@ answers! {
         created: String = "Created" omitempty,
         docker_version: String = "DockerVersion",
         author: String = "Author",
-        /// As it stands in the image.
+        /// The image's settings, on top of [`empty_config`].
         config: Value = "Config",
         architecture: String = "Architecture",
         variant: String = "Variant" omitempty,
@@ -42,6 +42,7 @@ answers! {
         virtual_size: u64 = "VirtualSize",
         root_fs: RootFs = "RootFS",
         metadata: Metadata = "Metadata",
+        descriptor: Option<IndexDescriptor> = "Descriptor" omitempty,
     }
 
     #[derive(Deserialize)]
@@ -73,6 +74,14 @@ answers! {
 
     pub struct Descriptor {
         digest: String = "digest",
+    }
+
+    /// The index of an image, or its manifest if it has no index.
+    #[derive(Deserialize)]
+    pub struct IndexDescriptor {
+        media_type: String = "mediaType",
+        digest: String = "digest",
+        size: u64 = "size",
     }
 
     /// The manifest of the variant that a container runs.
@@ -124,6 +133,14 @@ answers! {
         digest: String = "Digest" omitempty,
         size: usize = "Size" omitempty,
     }
+}
+
+/// The fields that `Config` has even if the image does not set them.
+pub fn empty_config() -> Value {
+    json!({
+        "Cmd": null, "Entrypoint": null, "Env": null, "Labels": null, "OnBuild": null, "Volumes": null,
+        "User": "", "WorkingDir": "",
+    })
 }
 
 impl Message {

@@ -82,7 +82,7 @@ answers! {
     #[derive(Deserialize)]
     pub struct CpuUsage {
         total_usage: u64 = "total_usage",
-        percpu_usage: Vec<u64> = "percpu_usage",
+        percpu_usage: Vec<u64> = "percpu_usage" omitempty,
         usage_in_kernelmode: u64 = "usage_in_kernelmode",
         usage_in_usermode: u64 = "usage_in_usermode",
     }

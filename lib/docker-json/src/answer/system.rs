@@ -97,7 +97,7 @@ answers! {
         security_options: Vec<String> = "SecurityOptions",
         cdi_spec_dirs: Vec<String> = "CDISpecDirs",
         ipv4_forwarding: bool = "IPv4Forwarding",
-        firewall_backend: FirewallBackend = "FirewallBackend",
+        firewall_backend: Option<FirewallBackend> = "FirewallBackend" omitempty,
         operating_system: String = "OperatingSystem",
         os_version: String = "OSVersion",
         registry_config: RegistryConfig = "RegistryConfig",

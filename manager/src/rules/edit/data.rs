@@ -119,7 +119,7 @@ pub(crate) fn remove(tx: &mut Transaction, current: &DataObject) -> Result<(), E
         let (kind, name, users) =
             (current.spec.kind.name(), current.name(), enumerate(&Vec::from_iter(users)));
         return Err(Error::Precondition(format!(
-            "{kind} {name:?} is in use by service {users}: remove the service, or take the {kind} from it with \
+            "{kind} {name:?} is in use by the following services: {users}. Remove them, or take the {kind} from them with \
              \"swarmctl service update --{kind}-rm {name}\""
         )));
     }

@@ -164,7 +164,13 @@ async fn services_follow_unless_they_are_pinned() {
         "has been replaced",
     );
     let removed = remove(&mut control, &second).await;
-    refused(&swarm, &view, removed, Code::FailedPrecondition, "secret \"db\" is in use by service old, web");
+    refused(
+        &swarm,
+        &view,
+        removed,
+        Code::FailedPrecondition,
+        "secret \"db\" is in use by the following services: old, web",
+    );
 
     roll_back(&swarm, "web").await.unwrap();
     assert_eq!(version_of(&swarm, "web"), first.id);

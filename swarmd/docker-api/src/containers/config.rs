@@ -131,7 +131,7 @@ fn environment(image: Vec<String>, own: Vec<String>) -> Result<Vec<String>, &'st
         let name = entry.split('=').next().unwrap_or_default().to_owned();
         // The entry is not shown, since it may be a password.
         if name.is_empty() || entry.contains('\0') {
-            return Err("an environment variable has no name, or contains a zero byte");
+            return Err("invalid environment variable: one has no name, or contains a zero byte");
         }
         match *places.entry(name).or_insert(merged.len()) {
             place if place < merged.len() => merged[place] = entry,
@@ -157,10 +157,17 @@ fn keys(json: &Object<'_>, image: &Object<'_>, name: &str) -> Result<Set, Error>
 }
 
 fn health(json: &Object<'_>) -> Result<HealthSettings, Error> {
-    let time = |name| match Duration::from_nanos(json.get(name)?) {
-        time if time.is_zero() || time >= MIN_HEALTH_TIME => Ok(time),
-        _ => Err(json.error(name, "expected nanoseconds: 0, or 1 ms and more")),
+    let time = |name| match json.get::<i64>(name)?.try_into().map(Duration::from_nanos) {
+        Ok(time) if time.is_zero() || time >= MIN_HEALTH_TIME => Ok(time),
+        _ => {
+            Err(json
+                .error(name, format!("{name} in Healthcheck cannot be less than 1ms: use nanoseconds, or 0")))
+        }
     };
+    if json.get::<i64>("Retries")? < 0 {
+        return Err(json.error("Retries", "Retries in Healthcheck cannot be negative"));
+    }
+
     let test: Vec<String> = json.get("Test")?;
     if test.first().is_some_and(|kind| !["NONE", "CMD", "CMD-SHELL"].contains(&kind.as_str())) {
         return Err(json.error("Test", "expected NONE, CMD or CMD-SHELL as the first word"));

@@ -5,21 +5,26 @@ use docker_json::read::{self, Object};
 use engine::Engine;
 use engine::container::Spec;
 use engine::container::standalone::NewContainer;
+use engine::image::Platform;
 use engine::network::local::ContainerNetworking;
 use engine::runtime::SharedMemory;
+use http::StatusCode;
 use serde_json::{Value, json};
 
 use super::{config, host_config, machine, mounts, namespaces, networking, resources};
 use crate::error::Error;
+use crate::images;
 use crate::request::Request;
 use crate::response::{self, Answer};
-use crate::{architecture, images};
+use crate::version::Version;
 
 /// The parent cgroup that buildx gives its builders by default.
 const BUILDX_CGROUP: &str = "/docker/buildx";
+/// Before this version, the default `IpcMode` is `shareable`.
+const IPC_IS_PRIVATE: Version = Version(1, 40);
 
 pub async fn create(engine: &Engine, mut request: Request) -> Answer {
-    check_platform(request.parameter("platform"))?;
+    let platform = images::requested_platform(&request)?;
     let mut body = request.json().await?;
     let mut warnings = Vec::from_iter(discard_buildx_cgroup(&mut body));
     let json = Object::new(&body)?;
@@ -28,16 +33,21 @@ pub async fn create(engine: &Engine, mut request: Request) -> Answer {
         return Err(json.error("Image", "it is missing").into());
     }
     let image = engine.images.inspect(&image_name).await?;
+    check_platform(platform, &image_name)?;
     let manifest = images::manifest_descriptor(&image);
     let mut spec = Spec { image: image_name, image_id: image.id, ..Spec::default() };
     spec.config.image = image.reference;
     read_settings(&json, &image.config, &mut spec)?;
     spec.description["ImageManifestDescriptor"] = json!(manifest);
+    if request.api_version < IPC_IS_PRIVATE && host.get::<String>("IpcMode")?.is_empty() {
+        spec.config.shared_memory = SharedMemory::Shareable;
+        spec.description["HostConfig"]["IpcMode"] = "shareable".into();
+    }
     warnings.extend(machine::fit(&host, &mut spec.config, &engine.runtime_info())?);
     namespaces::resolve(engine, &host, &mut spec).await?;
     let declared = spec.description["Config"]["Volumes"].as_object();
     let declared = declared.map(|volumes| Vec::from_iter(volumes.keys().cloned())).unwrap_or_default();
-    let mounts = mounts::read(engine, &host, &declared).await?;
+    let mounts = mounts::read(engine, &host, &declared, request.api_version).await?;
     let networking = networking::read(engine, &json, &mut spec).await?;
     warnings.extend(without_effect(&spec, &networking));
 
@@ -93,13 +103,17 @@ pub fn read_settings(json: &Object<'_>, image: &Value, spec: &mut Spec) -> Resul
 }
 
 /// swarmd keeps only the variant of an image that runs on this machine.
-fn check_platform(platform: &str) -> Result<(), Error> {
-    let (own, platform) = (architecture::go_name(std::env::consts::ARCH), platform.to_ascii_lowercase());
-    match Vec::from_iter(platform.split('/'))[..] {
-        ["" | "linux"] => Ok(()),
-        ["linux", given, ..] | [given] if architecture::go_name(given) == own => Ok(()),
-        _ => Err(Error::unsupported(&format!("the platform {platform} on linux/{own}"))),
-    }
+fn check_platform(wanted: Option<Platform>, image: &str) -> Result<(), Error> {
+    let own = Platform::own();
+    let Some(wanted) = wanted.filter(|it| it.os != own.os || it.architecture != own.architecture) else {
+        return Ok(());
+    };
+
+    let message = format!(
+        "image with reference {image} was found but its platform ({own}) does not match the specified platform ({wanted}): \
+         swarmd runs only images for this machine"
+    );
+    Err(Error::new(StatusCode::NOT_FOUND, message))
 }
 
 #[cfg(test)]

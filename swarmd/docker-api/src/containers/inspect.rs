@@ -6,7 +6,7 @@ use std::time::SystemTime;
 use docker_json::answer::common::{self, Empty};
 use docker_json::answer::image::ManifestDescriptor;
 use docker_json::answer::{container as json, to_value};
-use docker_json::{non_empty, timestamp};
+use docker_json::{NEVER, non_empty, timestamp};
 use engine::Engine;
 use engine::container::{Container, Spec, State, Status};
 use engine::health::Health;
@@ -18,11 +18,9 @@ use serde_json::Value;
 use super::{exposed_ports, links, mounts, resources, task};
 use crate::error::Error;
 use crate::networks::endpoints::network_settings;
+use crate::older_versions;
 use crate::request::Request;
 use crate::response::{self, Answer};
-
-/// Docker's time for what has not happened.
-const NEVER: &str = "0001-01-01T00:00:00Z";
 
 pub async fn inspect(engine: &Engine, container: &Container, request: Request) -> Answer {
     let (spec, program) = (&container.spec, program(container));
@@ -68,7 +66,7 @@ pub async fn inspect(engine: &Engine, container: &Container, request: Request) -
     if request.flag("size") {
         shown.sizes = sizes(engine, container).await?;
     }
-    Ok(response::json(&shown))
+    Ok(response::json(&older_versions::container(shown, request.api_version)))
 }
 
 /// The MAC address that the client has chosen on the container's main network.

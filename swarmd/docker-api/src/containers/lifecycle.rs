@@ -26,7 +26,14 @@ pub async fn start(engine: &Engine, container: &Container, request: Request) -> 
     if !request.parameter("checkpoint").is_empty() {
         return Err(Error::unsupported("a start from a checkpoint"));
     }
-    changed(engine.containers.start(of_user(container)?).await)
+
+    match engine.containers.start(of_user(container)?).await {
+        Err(engine::container::Error::Network(cause)) => {
+            let Error { status, message } = cause.into();
+            Err(Error::new(status, format!("failed to set up container networking: {message}")))
+        }
+        started => changed(started),
+    }
 }
 
 pub async fn stop(engine: &Engine, container: &Container, request: Request) -> Answer {

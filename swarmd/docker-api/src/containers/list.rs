@@ -1,7 +1,7 @@
 //! Lists the containers of this machine, the newest first.
 
 use std::cmp::Reverse;
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use docker_json::answer::container as json;
@@ -16,6 +16,7 @@ use super::config::with_protocol;
 use super::{exposed_ports, find, inspect, is_task, links, mounts};
 use crate::error::Error;
 use crate::networks::endpoints::{endpoints, has_address, listed_ports};
+use crate::older_versions;
 use crate::request::Request;
 use crate::response::{self, Answer};
 
@@ -37,7 +38,7 @@ struct Selection {
 
 /// The images of the listed containers, by name.
 struct ListedImages<'a> {
-    /// The ids to which the image names of users' containers lead now.
+    /// The ids to which the containers' image names lead now.
     ids: HashMap<&'a str, String>,
     /// A task's spec lacks the ports that its image exposes.
     ports_of_tasks: HashMap<&'a str, Vec<String>>,
@@ -77,7 +78,7 @@ pub async fn list(engine: &Engine, request: Request) -> Answer {
             if with_sizes {
                 shown.sizes = inspect::sizes(engine, container).await?;
             }
-            listed.push(shown);
+            listed.push(older_versions::listed_container(shown, request.api_version));
         }
     }
     Ok(response::list(listed))
@@ -98,11 +99,11 @@ pub async fn disk_usage(engine: &Engine) -> Result<Vec<json::Summary>, Error> {
 impl<'a> ListedImages<'a> {
     async fn read(engine: &Engine, containers: &'a [Container]) -> Result<Self, Error> {
         let (tasks, of_users): (Vec<_>, Vec<_>) = containers.iter().partition(|container| is_task(container));
-        let names = of_users.iter().map(|container| container.spec.image.as_str()).collect();
-        let references = tasks.iter().map(|task| task.spec.config.image.as_str()).collect();
+        let references = BTreeSet::from_iter(tasks.iter().map(|task| task.spec.config.image.as_str()));
+        let names = of_users.iter().map(|container| container.spec.image.as_str()).chain(references.clone());
 
         Ok(Self {
-            ids: engine.images.ids(names).await?,
+            ids: engine.images.ids(names.collect()).await?,
             ports_of_tasks: engine.images.exposed_ports(references).await?,
         })
     }
@@ -113,6 +114,13 @@ impl<'a> ListedImages<'a> {
         }
         let ports = self.ports_of_tasks.get(container.spec.config.image.as_str());
         exposed_ports::single(ports.into_iter().flatten())
+    }
+
+    /// A task knows its image only by a reference.
+    fn id(&self, container: &Container) -> String {
+        let spec = &container.spec;
+        let of_task = self.ids.get(spec.config.image.as_str()).filter(|_| is_task(container));
+        of_task.unwrap_or(&spec.image_id).clone()
     }
 
     /// The image's id replaces a name that has been moved or removed. A task keeps the name from its service.
@@ -216,7 +224,7 @@ async fn summary(engine: &Engine, container: &Container, images: &ListedImages<'
         id: container.id.clone(),
         names: vec![format!("/{}", container.name)],
         image: images.shown(container),
-        image_id: spec.image_id.clone(),
+        image_id: images.id(container),
         image_manifest: inspect::image_manifest(spec),
         command: Vec::from_iter(inspect::program(container).into_iter().map(quoted)).join(" "),
         created: container.created.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs(),

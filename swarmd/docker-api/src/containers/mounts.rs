@@ -13,6 +13,7 @@ use engine::volume::VolumeSpec;
 
 use super::referenced;
 use crate::error::Error;
+use crate::version::{self, Version};
 
 const PROPAGATIONS: [Propagation; 6] = {
     use Propagation::*;
@@ -29,6 +30,10 @@ const OPTIONS: [(&str, &str); 4] = [
 ];
 /// Each mount is compared with the others.
 const MAX_MOUNTS: usize = 1000;
+/// Before this version, a mount may have the options of a volume or a tmpfs without being one.
+const CHECKS_ALL_OPTIONS: Version = Version(1, 42);
+/// Before this version, the mounts below a read-only bind mount stay writable by default.
+const READ_ONLY_IS_RECURSIVE: Version = Version(1, 44);
 
 pub struct Mounts {
     pub volumes: Vec<VolumeMount>,
@@ -40,11 +45,18 @@ pub struct Mounts {
     /// The driver of volumes that name none.
     driver: String,
     daemon: Config,
+    api_version: Version,
 }
 
 /// `declared` has the targets that get a volume without a name, unless another mount has them.
-pub async fn read(engine: &Engine, json: &Object<'_>, declared: &[String]) -> Result<Mounts, Error> {
+pub async fn read(
+    engine: &Engine,
+    json: &Object<'_>,
+    declared: &[String],
+    api_version: Version,
+) -> Result<Mounts, Error> {
     let mut mounts = Mounts::new(engine.runtime_info().config, json.get("VolumeDriver")?);
+    mounts.api_version = api_version;
     for bind in json.get::<Vec<String>>("Binds")? {
         mounts.add_bind(&bind).map_err(|reason| json.error("Binds", format!("{bind:?}: {reason}")))?;
     }
@@ -83,7 +95,13 @@ impl Mounts {
             created: Vec::new(),
             driver,
             daemon,
+            api_version: version::NEWEST,
         }
+    }
+
+    fn default_bind_options(&self) -> BindOptions {
+        let read_only_recursive = (self.api_version < READ_ONLY_IS_RECURSIVE).then_some(false);
+        BindOptions { read_only_recursive, ..BindOptions::default() }
     }
 
     pub fn create_sources(&self) -> Result<(), Error> {
@@ -149,7 +167,7 @@ impl Mounts {
         match source.filter(|_| is_bind).map(clean) {
             Some(source) => {
                 self.created.push(source.clone());
-                let options = BindOptions { relabel, ..BindOptions::default() };
+                let options = BindOptions { relabel, ..self.default_bind_options() };
                 let propagation = self.propagation(&source, propagation, &options)?;
                 let kind = MountKind::Bind { source, propagation, recursive: true, options };
                 self.others.push(Mount { target, read_only, kind });
@@ -164,7 +182,8 @@ impl Mounts {
             (json.get::<String>("Source")?, clean(&json.get::<String>("Target")?), json.get("ReadOnly")?);
         let kind = json.get::<String>("Type")?.to_ascii_lowercase();
         for (name, of_kind) in OPTIONS {
-            if kind != of_kind && json.object(name)?.is_present() {
+            let is_checked = of_kind == "bind" || self.api_version >= CHECKS_ALL_OPTIONS;
+            if is_checked && kind != of_kind && json.object(name)?.is_present() {
                 return Err(json.error(name, format!("only a mount of the type {of_kind} has them")));
             }
         }
@@ -207,7 +226,7 @@ impl Mounts {
                 (true, true) => {
                     return Err(json.error("ReadOnlyNonRecursive", "it excludes ReadOnlyForceRecursive"));
                 }
-                (false, false) => None,
+                (false, false) => self.default_bind_options().read_only_recursive,
                 (is_forced, _) => Some(is_forced),
             };
         let options = BindOptions { read_only_recursive, relabel, ..BindOptions::default() };

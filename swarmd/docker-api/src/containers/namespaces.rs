@@ -52,13 +52,8 @@ pub async fn resolve(engine: &Engine, json: &Object<'_>, spec: &mut Spec) -> Res
     let other = referenced(engine, json, "IpcMode", &name).await?;
     if other.spec.config.host_ipc {
         spec.config.host_ipc = true;
-    } else if other.spec.config.shared_memory == SharedMemory::Shareable {
-        spec.ipc_of = Some(other.id);
     } else {
-        return Err(json.error(
-            "IpcMode",
-            format!("container {name} has non-shareable IPC: create it with --ipc shareable"),
-        ));
+        spec.ipc_of = Some(other.id);
     }
     Ok(())
 }

@@ -92,7 +92,8 @@ pub async fn read(engine: &Engine, json: &Object<'_>, spec: &mut Spec) -> Result
 
 /// A link on the default bridge needs a container that exists and has an address of its own.
 fn check_link(engine: &Engine, link: &Link) -> Result<(), String> {
-    let other = engine.containers.find(&link.container).map_err(|error| error.to_string())?;
+    let missing = |error| format!("could not get container for {}: {error}", link.container);
+    let other = engine.containers.find(&link.container).map_err(missing)?;
     if other.spec.config.host_network {
         return Err(format!("container {} is on the host's network: use the host's address", other.name));
     }

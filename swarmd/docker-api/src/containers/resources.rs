@@ -137,9 +137,12 @@ fn restart_policy(json: &Object<'_>) -> Result<Option<RestartPolicy>, Error> {
         "always" => Some(RestartPolicy::Always),
         "unless-stopped" => Some(RestartPolicy::UnlessStopped),
         _ => {
-            return Err(
-                json.error("Name", format!("{name:?} is not one of no, always, unless-stopped, on-failure"))
-            );
+            return Err(json.error(
+                "Name",
+                format!(
+                    "invalid restart policy: {name:?} is not one of no, always, unless-stopped, on-failure"
+                ),
+            ));
         }
     };
     if max_restarts > 0 {
@@ -159,6 +162,7 @@ pub fn describe(spec: &Spec) -> json::Resources {
     let resources = &spec.config.resources;
     let io = &resources.block_io;
     let is_lifted = |name: &str| spec.description[LIFTED][name] == true;
+    let default_swap = resources.memory_bytes.map(|bytes| bytes.cast_signed().saturating_mul(2));
     let without_quota = if is_lifted("CpuQuota") { -1 } else { 0 };
     let path = |limit: &DeviceLimit| limit.path.to_string_lossy().into_owned();
     let weight = |limit| json::DeviceWeight { path: path(limit), weight: limit.value };
@@ -168,7 +172,7 @@ pub fn describe(spec: &Spec) -> json::Resources {
     json::Resources {
         memory: resources.memory_bytes.unwrap_or_default(),
         memory_reservation: resources.reserved_memory_bytes.unwrap_or_default(),
-        memory_swap: resources.memory_swap_bytes.unwrap_or_default(),
+        memory_swap: resources.memory_swap_bytes.or(default_swap).unwrap_or_default(),
         memory_swappiness: resources.swappiness,
         oom_kill_disable: resources.oom_kill_disabled,
         nano_cpus: resources.nano_cpus.unwrap_or_default(),

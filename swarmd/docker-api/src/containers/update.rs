@@ -15,13 +15,13 @@ use crate::version::Version;
 /// The OCI runtime cannot change these in a container that runs.
 const FIXED: &str = "BlkioDeviceReadBps BlkioDeviceReadIOps BlkioDeviceWriteBps BlkioDeviceWriteIOps BlkioWeightDevice \
     DeviceCgroupRules DeviceRequests Devices MemorySwappiness OomKillDisable Ulimits";
-/// Older clients send a `PidsLimit` of 0 if they want no change.
-const OPTIONAL_PIDS_LIMIT: Version = Version(1, 40);
+/// Before this version, an update does not change `PidsLimit`, although clients send it.
+const UPDATES_PIDS_LIMIT: Version = Version(1, 40);
 
 pub async fn update(engine: &Engine, container: &Container, mut request: Request) -> Answer {
     let (id, mut body) = (of_user(container)?, request.json().await?);
-    if request.api_version < OPTIONAL_PIDS_LIMIT && body["PidsLimit"] == 0 {
-        body["PidsLimit"].take();
+    if let Some(limit) = body.get_mut("PidsLimit").filter(|_| request.api_version < UPDATES_PIDS_LIMIT) {
+        limit.take();
     }
     refuse_fixed(&Object::new(&body)?, &container.spec)?;
     let cgroups = engine.runtime_info().cgroups;

@@ -181,7 +181,9 @@ impl From<BuildError> for Error {
         let status = match error {
             BuildError::Runtime(error) => return error.into(),
             BuildError::NoBuilder(_) => StatusCode::NOT_IMPLEMENTED,
-            BuildError::Context(_) | BuildError::NoDockerfile(_) => StatusCode::BAD_REQUEST,
+            BuildError::Context(_) | BuildError::NoDockerfile(_) | BuildError::EmptyDockerfile(_) => {
+                StatusCode::BAD_REQUEST
+            }
             BuildError::Failed(_) => StatusCode::INTERNAL_SERVER_ERROR,
         };
         Self::new(status, error.to_string())

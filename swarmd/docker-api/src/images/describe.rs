@@ -47,6 +47,12 @@ pub fn inspected(image: &ImageDetails) -> json::Image {
     let description = &image.description;
     let text = |key: &str| description.file[key].as_str().unwrap_or_default().to_owned();
     let layers = description.layers.iter().map(|layer| layer.diff_id.clone());
+
+    let mut config = json::empty_config();
+    for (name, value) in image.config.as_object().into_iter().flatten().filter(|(_, value)| !value.is_null())
+    {
+        config[name] = value.clone();
+    }
     json::Image {
         id: image.id.clone(),
         repo_tags: image.tags.clone(),
@@ -56,7 +62,7 @@ pub fn inspected(image: &ImageDetails) -> json::Image {
         created: text("created"),
         docker_version: text("docker_version"),
         author: text("author"),
-        config: image.config.clone(),
+        config,
         architecture: text("architecture"),
         variant: text("variant"),
         os: text("os"),
@@ -64,6 +70,11 @@ pub fn inspected(image: &ImageDetails) -> json::Image {
         size: image.size_bytes,
         virtual_size: image.size_bytes,
         root_fs: json::RootFs { kind: "layers".into(), layers: layers.collect() },
+        descriptor: Some(json::IndexDescriptor {
+            media_type: description.top.media_type.clone(),
+            digest: description.top.digest.clone(),
+            size: description.top.size_bytes,
+        }),
         metadata: json::Metadata {
             last_tag_time: docker_json::timestamp(image.last_tagged.unwrap_or(SystemTime::UNIX_EPOCH)),
         },

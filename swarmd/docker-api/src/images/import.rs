@@ -7,7 +7,7 @@ use engine::Engine;
 use engine::image::Platform;
 use serde_json::{Value, json};
 
-use super::{archive, changes, check_platform, progress, with_tag};
+use super::{archive, changes, progress, requested_platform, with_tag};
 use crate::error::Error;
 use crate::request::Request;
 use crate::response::Answer;
@@ -26,16 +26,18 @@ fn config(request: &Request) -> Result<Value, Error> {
     if request.parameter("fromSrc") != "-" {
         return Err(Error::unsupported("importing from a URL, instead of the body with fromSrc=-,"));
     }
-    check_platform(request)?;
+    let platform = requested_platform(request)?.unwrap_or_else(Platform::own);
+    if platform.os != Platform::own().os {
+        return Err(Error::invalid(format!("{platform}: the operating system is not supported: use linux")));
+    }
+
     let mut settings = json!({});
     changes::apply_all(request, &Value::Null, &mut settings)?;
     let now = docker_json::timestamp(SystemTime::now());
     let comment = request.parameters("message").next().unwrap_or("Imported from -");
-    Ok(json!({
-        "architecture": Platform::own().architecture,
-        "os": "linux",
-        "created": now,
-        "config": settings,
-        "history": [{ "created": now, "comment": comment }],
-    }))
+    let mut file = json!(platform);
+    file["created"] = json!(now);
+    file["config"] = settings;
+    file["history"] = json!([{ "created": now, "comment": comment }]);
+    Ok(file)
 }

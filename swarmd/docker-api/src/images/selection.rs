@@ -24,7 +24,7 @@ pub struct Selection {
 impl Selection {
     pub async fn read(engine: &Engine, request: &Request) -> Result<Self, Error> {
         let filters = Filters::parse(request.parameter("filters"), &KNOWN)?;
-        let (mut before, mut since) = (Vec::from_iter(filters.until()?), Vec::new());
+        let (mut before, mut since) = (filters.each_until()?, Vec::new());
         for (filter, times) in [("before", &mut before), ("since", &mut since)] {
             for name in filters.values(filter) {
                 times.push(created(&engine.images.inspect(name).await?));

@@ -79,7 +79,10 @@ pub(super) fn terminal_size(request: &Request) -> Result<TerminalSize, Error> {
     let read = |name, meaning| {
         let given = request.parameter(name);
         given.parse().map_err(|_| {
-            Error::invalid(format!("invalid resize {meaning} {given:?}: expected {name} from 0 to 65535"))
+            let cause = if given.parse::<i128>().is_ok() { "value out of range" } else { "invalid syntax" };
+            Error::invalid(format!(
+                "invalid resize {meaning} {given:?}: {cause}: expected {name} from 0 to 65535"
+            ))
         })
     };
     Ok(TerminalSize { height: read("h", "height")?, width: read("w", "width")? })

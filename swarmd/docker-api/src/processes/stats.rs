@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use async_stream::stream;
+use docker_json::NEVER;
 use docker_json::answer::process as json;
 use engine::Engine;
 use engine::container::Container;
@@ -16,8 +17,6 @@ use crate::request::Request;
 use crate::response::{self, Answer};
 
 const PERIOD: Duration = Duration::from_secs(1);
-/// The zero time of Go, for a sample that does not exist.
-const NEVER: &str = "0001-01-01T00:00:00Z";
 
 pub async fn stats(engine: &Engine, container: &Container, request: Request) -> Answer {
     let (processes, target) = (&engine.exec, target(container));

@@ -6,6 +6,7 @@ use engine::exec::Processes;
 use futures_util::future::BoxFuture;
 
 use crate::daemon::Daemon;
+use crate::error::Error;
 use crate::request::Request;
 use crate::response::Answer;
 
@@ -50,6 +51,12 @@ impl Route {
     /// Orders routes from a fixed path to one that matches any number of segments.
     pub fn generality(&self) -> impl Ord + use<> {
         (self.path.contains(ANY_SEGMENTS), self.path.contains(ONE_SEGMENT))
+    }
+
+    /// Returns the error for a request whose container was not found. As in Docker, a fault of its JSON comes first.
+    pub async fn first_error(&self, mut request: Request, not_found: Error) -> Error {
+        let has_json = ["exec", "update"].contains(&self.action());
+        if has_json && let Err(fault) = request.json().await { fault } else { not_found }
     }
 
     /// The last segment of the path, such as `kill`.

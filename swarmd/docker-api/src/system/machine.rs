@@ -37,7 +37,7 @@ pub async fn describe(runtime: &RuntimeInfo) -> json::Machine {
             .map(|directory| directory.to_string_lossy().into())
             .collect(),
         ipv4_forwarding: forwarding.starts_with(b"1"),
-        firewall_backend: json::FirewallBackend { driver: "nftables".into() },
+        firewall_backend: Some(json::FirewallBackend { driver: "nftables".into() }),
         operating_system: os_release("PRETTY_NAME").unwrap_or_else(|| "Linux".to_owned()),
         os_version: os_release("VERSION_ID").unwrap_or_default(),
         registry_config: registries(&runtime.config),

@@ -41,7 +41,10 @@ pub async fn container(
     missing: Error,
 ) -> Answer {
     let (method, action) = (route.method, route.action());
-    let (task, node) = locate(daemon, name, &missing).await?;
+    let (task, node) = match locate(daemon, name, &missing).await {
+        Ok(found) => found,
+        Err(error) => return Err(route.first_error(request, error).await),
+    };
     let tunnel = daemon.tunnel(&node).await.map_err(|error| match action {
         // `docker inspect` tries a container first, and goes on to the task itself only after this status.
         "json" => because(&missing, &error.message),
