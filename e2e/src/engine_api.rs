@@ -1,7 +1,7 @@
 //! Drives the Engine API of a `swarmd`, with Docker's clients or with plain requests.
 
 use std::collections::BTreeSet;
-use std::io::{self, Write};
+use std::io::{self, Read, Write};
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 
@@ -47,12 +47,21 @@ pub fn request(socket: &Path, line: &str, body: &str) -> (u16, Value) {
     (status.unwrap_or_else(|| panic!("{line}: {answer}")), json.unwrap_or_default())
 }
 
-/// Sends a request, and returns the whole answer.
+/// Sends a request, and returns the whole answer. Bytes that are not UTF-8 are replaced.
 pub fn exchange(socket: &Path, line: &str, body: &str) -> String {
     let headers = "User-Agent: e2e\r\nContent-Type: application/json";
     let head = format!("{line} HTTP/1.0\r\n{headers}\r\nContent-Length: {}", body.len());
-    io::read_to_string(send(socket, &format!("{head}\r\n\r\n{body}")))
-        .unwrap_or_else(|error| panic!("{line}: {error}"))
+
+    let mut answer = Vec::new();
+    match send(socket, &format!("{head}\r\n\r\n{body}")).read_to_end(&mut answer) {
+        // A daemon that refuses a request may leave its body unread.
+        Err(error) if error.kind() != io::ErrorKind::ConnectionReset || answer.is_empty() => {
+            panic!("{line}: {error}")
+        }
+        _ => {
+            String::from_utf8(answer).unwrap_or_else(|error| String::from_utf8_lossy(error.as_bytes()).into())
+        }
+    }
 }
 
 fn send(socket: &Path, text: &str) -> UnixStream {
