@@ -10,6 +10,7 @@ pub(crate) mod options;
 pub(crate) mod settings;
 pub(crate) mod shares;
 
+use ipnet::IpNet;
 use proto::model::{
     CertificateSource, DataKind, HTTP_PORT, HTTPS_PORT, Port, Protocol, Route, ServiceId, ServiceSpec, Tls,
 };
@@ -101,4 +102,9 @@ fn warning(tables: &Tables, route: &Route) -> Option<String> {
         return Some(format!("{location} gets no certificate until you run \"{}\"", missing.command()));
     }
     certificate_secrets::warning(tables, route.secret()?)
+}
+
+/// Returns whether each of the `subnets` lies within one of the `wider` ones.
+pub(crate) fn are_covered(subnets: &[IpNet], wider: &[IpNet]) -> bool {
+    subnets.iter().all(|subnet| wider.iter().any(|net| net.contains(subnet)))
 }

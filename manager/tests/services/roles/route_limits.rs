@@ -34,6 +34,18 @@ async fn closed_shop() -> (Swarm, Client) {
 }
 
 #[tokio::test]
+async fn an_admins_login_stays_encrypted() {
+    let (swarm, token) = closed_shop().await;
+    change(&swarm, &token, &format!("{CLOSED},tls=none")).await.unwrap();
+
+    let login = "shop:80,forward-auth=https://sso.test";
+    change(&swarm, &swarm.local(), login).await.unwrap();
+    assert_refused(change(&swarm, &token, &format!("{login},tls=none")).await, "over TLS");
+    change(&swarm, &token, &format!("{login},tls=internal")).await.unwrap();
+    swarm.stop().await;
+}
+
+#[tokio::test]
 async fn an_admins_protection_holds_on_every_path_until_an_admin_lifts_it() {
     let (swarm, token) = closed_shop().await;
     assert_refused(update(&token, &stored(&swarm, "shop_web"), None).await, LIMITED);

@@ -82,8 +82,8 @@ pub(crate) fn check(
         count => format!("{count} logins"),
     };
     let what = format!(
-        "an admin has removed or replaced {logins} that the new version of secret {name} has: correct the file, \
-         since bringing a login back"
+        "an admin has removed or replaced {logins} that the new version of secret {name} has: ask the admin \
+         which, and deploy a list without it, since bringing a login back"
     );
     Err(needs_role(&what, AccessRole::Admin, grant))
 }

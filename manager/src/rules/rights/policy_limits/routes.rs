@@ -5,12 +5,12 @@
 
 use std::collections::BTreeSet;
 
-use ipnet::IpNet;
-use proto::model::{AccessRole, Grant, Route, Service};
+use proto::model::{AccessRole, Grant, Route, Service, Tls};
 use raft_store::{Change, Object, Transaction};
 
 use super::SAVED;
 use crate::rules::rights::refusal::needs_role;
+use crate::rules::routes::are_covered;
 
 /// The options that decide who gets in, with those that decide who the client is.
 const OPTIONS: [&str; 6] =
@@ -165,9 +165,10 @@ impl Breach {
         let trusts_more =
             !self.limit.access.allowed.is_empty() && !are_covered(&self.route.trusted, &self.limit.trusted);
         let trust = if trusts_more { ", without a further trust=" } else { "" };
+        let tls = if exposes_login(&self.route, &self.limit) { ", over TLS" } else { "" };
 
         let what = format!(
-            "an admin has limited the route {} to {options}{trust}: keep that, also in the stack file, or let an admin \
+            "an admin has limited the route {} to {options}{trust}{tls}: keep that, also in the stack file, or let an admin \
              make this change, since opening {} in service {}",
             self.limit.location(),
             self.route.location(),
@@ -208,11 +209,13 @@ fn is_within(route: &Route, limit: &Route) -> bool {
             && are_covered(&access.allowed, &limited.allowed)
             && are_covered(&route.trusted, &limit.trusted));
 
-    keeps_password && keeps_server && keeps_addresses
+    keeps_password && keeps_server && keeps_addresses && !exposes_login(route, limit)
 }
 
-fn are_covered(subnets: &[IpNet], wider: &[IpNet]) -> bool {
-    subnets.iter().all(|subnet| wider.iter().any(|net| net.contains(subnet)))
+/// Returns whether passwords or sessions that `limit` encrypts would travel in the clear.
+fn exposes_login(route: &Route, limit: &Route) -> bool {
+    let has_login = limit.access.basic_auth.is_some() || limit.access.forward_auth.is_some();
+    has_login && limit.tls != Tls::None && route.tls == Tls::None
 }
 
 fn is_closed(route: &Route) -> bool {

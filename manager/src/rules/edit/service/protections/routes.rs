@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use proto::model::{Route, TaskRoots, Tls};
 
 use crate::error::enumerate;
+use crate::rules::routes::are_covered;
 
 /// A removed route leaves its requests to a shorter path, and a longer path takes some from an older route.
 pub(super) fn weakened(before: &[Route], after: &[Route]) -> Option<String> {
@@ -30,12 +31,17 @@ pub(super) fn weakening(old: &Route, shares: &[&Route]) -> Option<String> {
         return Some(format!("without {}", lost.join(" and ")));
     }
 
-    let allowed = &old.access.allowed;
     let is_as_strict = |new: &&Route| {
-        let subnets = &new.access.allowed;
-        !subnets.is_empty() && subnets.iter().all(|subnet| allowed.iter().any(|net| net.contains(subnet)))
+        !new.access.allowed.is_empty() && are_covered(&new.access.allowed, &old.access.allowed)
     };
-    (is_restricted(old) && !shares.iter().any(is_as_strict)).then(|| "to more addresses".into())
+    if is_restricted(old) && !shares.iter().any(is_as_strict) {
+        return Some("to more addresses".into());
+    }
+
+    let exempt = &old.maintenance.as_ref()?.allowed;
+    let mut maintenances = shares.iter().filter_map(|new| new.maintenance.as_ref());
+    let is_as_closed = maintenances.any(|new| are_covered(&new.allowed, exempt));
+    (!is_as_closed).then(|| "to more addresses during its maintenance".into())
 }
 
 pub(super) fn is_restricted(route: &Route) -> bool {
@@ -84,6 +90,16 @@ mod tests {
             let warning = opened.map(|location| format!("{location} is served without allow"));
             assert_eq!(weakened(&before, &routes(after)), warning, "{after}");
         }
+    }
+
+    #[test]
+    fn a_further_exception_weakens_a_maintenance() {
+        let strict = routes("a.lan:80,maintenance,maintenance-allow=10.1.1.1");
+        let lax = routes("a.lan:80,maintenance,maintenance-allow=0.0.0.0/0");
+
+        let warning = "a.lan is served to more addresses during its maintenance";
+        assert_eq!(weakened(&strict, &lax).as_deref(), Some(warning));
+        assert_eq!(weakened(&lax, &strict), None);
     }
 
     #[test]
