@@ -236,7 +236,11 @@ fn user_list(names: &[&str]) -> DataSpec {
 }
 
 fn deploy_users(tx: &mut Transaction) -> Outcome {
-    let data = [user_list(&["ann", "bob"])];
+    deploy_list(tx, &["ann", "bob"])
+}
+
+fn deploy_list(tx: &mut Transaction, names: &[&str]) -> Outcome {
+    let data = [user_list(names)];
     stacks::deploy(tx, "shop", &shop(NOTHING), &data, Options::default(), &Default::default()).unwrap()
 }
 
@@ -262,4 +266,17 @@ async fn a_rollout_says_that_a_removed_user_regains_access() {
         assert_eq!(plan.changes[0].overwritten, ["content"], "{plan:?}");
         assert!(plan.warnings.concat().contains("1 user regains access to www"), "{plan:?}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_new_user_regains_nothing() {
+    let world = World::with_nodes(0).await;
+    outcome(&world, deploy_users).await;
+    deploy(&world, &shop(NOTHING)).await;
+    by_hand(&world, |spec| spec.routes.push("www:80,basic-auth=secret:shop_users".parse().unwrap())).await;
+    world.write(remove_user).await;
+
+    let plan = outcome(&world, |tx| deploy_list(tx, &["ann", "eve"])).await;
+    assert_eq!(plan.changes[0].overwritten, ["content"], "{plan:?}");
+    assert!(!plan.warnings.concat().contains("regain"), "{plan:?}");
 }

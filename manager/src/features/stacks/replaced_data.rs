@@ -16,13 +16,14 @@ pub(super) fn review(tx: &Transaction, stack: &Stack, kind: Kind, changes: &mut 
     for change in changes {
         let Some((old, new)) = versions(tx, change) else { continue };
 
-        let is_by_hand = is_made_by_hand(tx, stack, kind, old);
-        if is_by_hand {
+        let declared =
+            declared_version(tx, stack, kind, old).filter(|declared| declared.spec.data != old.spec.data);
+        if declared.is_some() {
             change.overwritten.push("content".into());
         }
-        if is_by_hand || kind.is_rollback() {
-            warnings.extend(regained_access(tx, old, new));
-        }
+
+        let earlier = if kind.is_rollback() { Some(new) } else { declared };
+        warnings.extend(earlier.and_then(|earlier| regained_access(tx, earlier, old, new)));
     }
     warnings
 }
@@ -35,7 +36,13 @@ fn versions<'a>(tx: &'a Transaction, change: &Change) -> Option<(&'a DataObject,
     (old.spec.data != new.spec.data).then_some((old, new))
 }
 
-fn is_made_by_hand(tables: &Tables, stack: &Stack, kind: Kind, version: &DataObject) -> bool {
+/// The version of the same secret or config that the stack has last declared.
+fn declared_version<'a>(
+    tables: &'a Tables,
+    stack: &'a Stack,
+    kind: Kind,
+    version: &DataObject,
+) -> Option<&'a DataObject> {
     // An edit takes the changes made by hand into its revision, but the project still lacks them.
     let baseline =
         history::revisions(tables, stack).filter(|(_, status)| kind.is_rollback() || !status.is_edit);
@@ -44,20 +51,31 @@ fn is_made_by_hand(tables: &Tables, stack: &Stack, kind: Kind, version: &DataObj
         .flat_map(|(revision, _)| &revision.data)
         .filter_map(|id| tables.data_objects().get(id))
         .find(|declared| declared.is_named(version.spec.kind, version.name()))
-        .is_some_and(|declared| declared.spec.data != version.spec.data)
+        .map(|declared| &**declared)
 }
 
-/// The warning only counts the users, because their names are part of the secret.
-fn regained_access(tables: &Tables, old: &DataObject, new: &DataObject) -> Option<String> {
+/// Only a user of the `earlier` version can regain access. The warning counts them, because their names are part of the secret.
+fn regained_access(
+    tables: &Tables,
+    earlier: &DataObject,
+    old: &DataObject,
+    new: &DataObject,
+) -> Option<String> {
     let is_list = |name: &str| new.is_named(DataKind::Secret, name);
     let (_, route) =
         tables.routes().iter().find(|(_, route)| route.access.basic_auth.as_deref().is_some_and(is_list))?;
 
-    let present = Users::parse(old.spec.data.expose()).ok()?;
-    let coming = Users::parse(new.spec.data.expose()).ok()?;
-    let logins = BTreeMap::from_iter(present.iter());
+    let parse = |version: &DataObject| Users::parse(version.spec.data.expose()).ok();
+    let earlier = parse(earlier)?;
+    let present = parse(old)?;
+    let coming = parse(new)?;
+    let [earlier, present] = [&earlier, &present].map(|users| BTreeMap::from_iter(users.iter()));
 
-    let users: String = match coming.iter().filter(|(name, hash)| logins.get(name) != Some(hash)).count() {
+    let regains = |(name, hash): &(&str, _)| match present.get(name) {
+        Some(current) => current != hash && earlier.get(name) == Some(hash),
+        None => earlier.contains_key(name),
+    };
+    let users: String = match coming.iter().filter(regains).count() {
         0 => return None,
         1 => "1 user regains".into(),
         count => format!("{count} users regain"),
