@@ -87,6 +87,9 @@ fn a_routed_network_takes_no_port_of_the_host(host: &Host, neighbour: &Host) {
     wait_served(neighbour, "10.61.0.9");
     assert!(!is_served(neighbour, &host.addr().to_string()));
     assert!(is_seen_as(host, "first", neighbour, &neighbour.addr().to_string(), "10.61.0.8"));
+    assert!(
+        host.sh("docker create --network lan -p 81:80 $IMG 2>&1").ok().contains("Host ports are ignored")
+    );
     host.sh("docker run --rm --network lan -p 127.0.0.1:81:80 $IMG true").fails("network lan is routed");
 }
 
@@ -126,7 +129,7 @@ fn an_interface_gets_its_sysctls(host: &Host) {
     };
 
     assert_eq!(run("arp_ignore=2").ok(), "2");
-    run("no_such_thing=1").fails("no_such_thing");
+    run("no_such_thing=1").fails("no_such_thing=1\": this kernel has no such setting");
 
     host.sh(&format!("docker network connect --driver-opt {option}.arp_ignore=3 lan exposed")).ok();
     assert_eq!(host.sh(&format!("docker exec exposed {}", read("eth1"))).ok(), "3");

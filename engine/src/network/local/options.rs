@@ -32,11 +32,12 @@ pub const ENABLE_IPV6: &str = "com.docker.network.enable_ipv6";
 pub const DOCKERS_NAMESPACE: &str = "com.docker.network.";
 pub const DEFAULT_INTERFACE_PREFIX: &str = "eth";
 
+const ROUTED: &str = "routed";
 const ISOLATED: &str = "isolated";
 const GATEWAY_MODES: [(&str, GatewayMode); 4] = [
     ("nat", GatewayMode::Nat),
     ("nat-unprotected", GatewayMode::NatUnprotected),
-    ("routed", GatewayMode::Routed),
+    (ROUTED, GatewayMode::Routed),
     // The network is internal, so the mode translates nothing.
     (ISOLATED, GatewayMode::Nat),
 ];
@@ -213,9 +214,13 @@ pub fn is_device_name(name: &str) -> bool {
 impl NetworkSpec {
     /// Returns whether this is a bridge on which the host has no address of the family.
     pub(super) fn leaves_host_out(&self, is_ipv6: bool) -> bool {
-        let mode = self.option(if is_ipv6 { GATEWAY_MODE_IPV6 } else { GATEWAY_MODE_IPV4 });
+        let mode = self.gateway_mode(is_ipv6);
         let is_inhibited = !is_ipv6 && flag(self.option(INHIBIT_IPV4)) == Some(true);
         self.driver == BRIDGE && (mode.eq_ignore_ascii_case(ISOLATED) || is_inhibited)
+    }
+
+    fn gateway_mode(&self, is_ipv6: bool) -> &str {
+        self.option(if is_ipv6 { GATEWAY_MODE_IPV6 } else { GATEWAY_MODE_IPV4 })
     }
 
     fn option(&self, key: &str) -> &str {
@@ -224,6 +229,12 @@ impl NetworkSpec {
 }
 
 impl Network {
+    /// Returns whether this is a bridge that translates no family, and so uses no port of the host.
+    pub fn is_routed(&self) -> bool {
+        let is_routed = |pool: &Pool| self.spec.gateway_mode(pool.is_ipv6()).eq_ignore_ascii_case(ROUTED);
+        self.spec.driver == BRIDGE && !self.spec.pools.is_empty() && self.spec.pools.iter().all(is_routed)
+    }
+
     /// None for `host`, `none` and config-only networks, which have nothing in the kernel.
     pub(super) fn to_kernel(&self) -> Result<(Option<LocalNetwork>, Settings), Error> {
         let settings = Settings::read(self)?;

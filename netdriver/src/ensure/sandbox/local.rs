@@ -3,6 +3,8 @@
 //! Once a user's sandbox is complete, its inside belongs to the container, which may be a VPN client that removes the default
 //! route on purpose. Later calls repair only its outside, until the attachments change or a device is missing.
 
+use std::io::ErrorKind;
+
 use crate::apply::apply;
 use crate::desired::{InterfaceSysctl, LocalAttachment};
 use crate::ensure::sandbox::Sandboxes;
@@ -75,7 +77,16 @@ pub(super) async fn write_sysctls(
                 move || std::fs::write(path, value)
             };
             let written = netns::run_in(handle.file.as_ref(), write).await.and_then(|written| written);
-            written.map_err(|cause| Error::file("write the sysctl", path, cause))?;
+
+            let invalid = |allowed| {
+                let value = format!("net.{family}.{group}.IFNAME.{name}={value}");
+                Error::Invalid { field: "interface sysctl", value, allowed }
+            };
+            written.map_err(|cause| match cause.kind() {
+                ErrorKind::NotFound => invalid("this kernel has no such setting; check its name"),
+                ErrorKind::InvalidInput => invalid("the kernel refuses this value"),
+                _ => Error::file("write the sysctl", path, cause),
+            })?;
         }
     }
     Ok(())

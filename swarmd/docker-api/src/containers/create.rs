@@ -6,7 +6,7 @@ use engine::Engine;
 use engine::container::Spec;
 use engine::container::standalone::NewContainer;
 use engine::image::Platform;
-use engine::network::local::ContainerNetworking;
+use engine::network::local::{ContainerNetworking, EndpointConfig, PortBinding};
 use engine::runtime::SharedMemory;
 use http::StatusCode;
 use serde_json::{Value, json};
@@ -49,7 +49,7 @@ pub async fn create(engine: &Engine, mut request: Request) -> Answer {
     let declared = declared.map(|volumes| Vec::from_iter(volumes.keys().cloned())).unwrap_or_default();
     let mounts = mounts::read(engine, &host, &declared, request.api_version).await?;
     let networking = networking::read(engine, &json, &mut spec).await?;
-    warnings.extend(without_effect(&spec, &networking));
+    warnings.extend(without_effect(engine, &spec, &networking));
 
     mounts.create_sources()?;
     spec.config.mounts = mounts.others;
@@ -71,7 +71,7 @@ fn discard_buildx_cgroup(body: &mut Value) -> Option<String> {
 }
 
 /// Warns of the settings that others override. Docker accepts them, and tools that copy a container send them.
-fn without_effect(spec: &Spec, networking: &ContainerNetworking) -> Vec<String> {
+fn without_effect(engine: &Engine, spec: &Spec, networking: &ContainerNetworking) -> Vec<String> {
     let (config, mut warnings) = (&spec.config, Vec::new());
     match networking
         .endpoints
@@ -85,6 +85,20 @@ fn without_effect(spec: &Spec, networking: &ContainerNetworking) -> Vec<String> 
         Some("none") => warnings.push("Published ports are ignored, since the container has no network"),
         _ => {}
     }
+
+    let is_routed =
+        |endpoint: &EndpointConfig| engine.networks.find(&endpoint.network).is_ok_and(|it| it.is_routed());
+    let moves_port =
+        |port: &PortBinding| port.host_ports.as_ref().is_some_and(|it| !it.contains(&port.container_port));
+    if networking.ports.iter().any(moves_port)
+        && !networking.endpoints.is_empty()
+        && networking.endpoints.iter().all(is_routed)
+    {
+        warnings.push(
+            "Host ports are ignored, since the network is routed: use the container's own address and port",
+        );
+    }
+
     let has_no_shm = config.host_ipc || spec.ipc_of.is_some() || config.shared_memory == SharedMemory::Absent;
     if has_no_shm && config.shm_bytes.is_some_and(|bytes| bytes != host_config::DEFAULT_SHM_BYTES) {
         warnings.push("ShmSize is ignored, since the container has no /dev/shm of its own");
