@@ -63,7 +63,16 @@ impl Claims {
             Some(claim) => self.name(claim).ok_or_else(|| Error::NoName(claim.into()))?,
             None => USUAL_NAMES.iter().find_map(|claim| self.name(claim)).unwrap_or(subject),
         };
+        if self.is_elsewhere(names.groups) {
+            return Err(Error::TooManyGroups(name.into()));
+        }
         Ok(Identity { subject: subject.into(), name: name.into(), groups: self.groups(names.groups) })
+    }
+
+    /// Microsoft Entra replaces more than 200 groups by a reference to its own API (OpenID Connect Core 1.0, section 5.6.2).
+    fn is_elsewhere(&self, claim: &str) -> bool {
+        self.get(claim).is_none()
+            && self.values.get("_claim_names").is_some_and(|names| names.get(claim).is_some())
     }
 
     fn name(&self, claim: &str) -> Option<&str> {

@@ -13,12 +13,24 @@ pub enum Error {
     Insecure(String),
     #[error("cannot use the provider's metadata: {0}")]
     Metadata(String),
+    #[error("the provider publishes no key for its ID tokens")]
+    NoSigningKey,
     #[error("cannot use {what}: {cause}")]
     Unusable { what: &'static str, cause: String },
     #[error("the provider has refused the sign-in: {0}")]
     Refused(String),
     #[error("the provider does not accept the swarm's client id or secret: an admin must check them")]
     ClientRefused,
+    #[error(
+        "the provider has refused a scope ({0}): an admin must assign it to the swarm's client there, or run \
+         \"swarmctl oidc set --scope profile,email\""
+    )]
+    ScopeRefused(String),
+    #[error(
+        "the provider has left out the groups of {0}, because there are too many: an admin must let it send only \
+         the groups that are assigned to the application, or use app roles with \"swarmctl oidc set --groups-claim roles\""
+    )]
+    TooManyGroups(String),
     #[error("this sign-in has not begun in this tab: sign in again")]
     ForeignCallback,
     #[error("the provider's ID token is not valid: {0}")]

@@ -63,6 +63,11 @@ impl FakeProvider {
         merge(self.documents.lock().entry(path.into()).or_default(), fields);
     }
 
+    /// Empties the document at `path`.
+    pub fn clear(&self, path: &str) {
+        self.documents.lock().insert(path.into(), json!({}));
+    }
+
     /// Only key 0 signs tokens.
     pub fn publish_key(&self, number: u8) {
         let public = BASE64.encode(key(number).public_key());

@@ -68,6 +68,10 @@ impl Provider {
         let metadata = match CoreProviderMetadata::discover_async(issuer, &transport).await {
             Ok(metadata) => metadata,
             Err(DiscoveryError::Request(error)) => return Err(error),
+            // The library reports an empty key set only as a fault of its JSON.
+            Err(error) if root_cause(&error).contains("missing field `keys`") => {
+                return Err(Error::NoSigningKey);
+            }
             Err(error) => return Err(Error::Metadata(root_cause(&error))),
         };
 
@@ -140,7 +144,8 @@ impl Provider {
         }
 
         if let Some(error) = parameters.remove("error") {
-            return Err(Error::Refused(parameters.remove("error_description").unwrap_or(error)));
+            let refusal = if error == "invalid_scope" { Error::ScopeRefused } else { Error::Refused };
+            return Err(refusal(parameters.remove("error_description").unwrap_or(error)));
         }
         parameters.remove("code").map(AuthorizationCode::new).ok_or(Error::ForeignCallback)
     }

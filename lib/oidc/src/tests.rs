@@ -164,3 +164,17 @@ async fn metadata_must_be_small_secure_and_from_the_issuer() {
         assert!(error.contains(expected), "{error}");
     }
 }
+
+#[tokio::test]
+async fn a_providers_usual_mistakes_name_their_remedy() {
+    let flow = Flow::begin().await;
+
+    let callback = flow.sign_in(&json!({ "_claim_names": { "groups": "src1" } }));
+    flow.fails(&callback, "--groups-claim roles").await;
+    flow.finish(&callback, ClaimNames { groups: "roles", ..USUAL }).await.unwrap();
+
+    flow.fails(&format!("{callback}&error=invalid_scope"), "--scope profile,email").await;
+
+    flow.fake.clear("/keys");
+    assert!(matches!(discover(&flow.fake).await, Err(Error::NoSigningKey)));
+}

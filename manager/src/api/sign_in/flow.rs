@@ -166,10 +166,14 @@ fn failure(error: oidc::Error) -> Error {
         Unreachable { .. } | Untrusted { .. } => {
             Error::Unavailable(format!("{error}; access tokens still work"))
         }
-        Refused(_) | ForeignCallback | InvalidToken(_) => Error::Denied(error.to_string()),
-        Insecure(_) | Metadata(_) | Unusable { .. } | ClientRefused | NoName(_) => {
-            Error::Precondition(error.to_string())
-        }
+        Refused(_) | ForeignCallback | InvalidToken(_) | TooManyGroups(_) => Error::Denied(error.to_string()),
+        Insecure(_)
+        | Metadata(_)
+        | Unusable { .. }
+        | NoSigningKey
+        | ClientRefused
+        | ScopeRefused(_)
+        | NoName(_) => Error::Precondition(error.to_string()),
     }
 }
 

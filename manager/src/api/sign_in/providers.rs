@@ -39,16 +39,18 @@ impl providers_server::Providers for Providers {
         let stored = self.store.view().oidc_provider().cloned();
         let next = settings::merge(stored.as_deref(), request.get_ref())?;
 
-        let dashboard_url = next.dashboard_urls.first().map_or("", String::as_str);
-        if let Err(error) = settings::discover(&next, dashboard_url).await {
-            return Err(
-                Error::Precondition(format!("{error}; nothing was changed: {}", remedy(&error))).into()
-            );
-        }
+        let refusal =
+            |error| Error::Precondition(format!("{error}; nothing was changed: {}", remedy(&error)));
+        let issuer = settings::confirm_issuer(&next).await.map_err(refusal)?;
 
-        let actor = caller::actor(&request);
-        let mut answer =
-            self.change(&actor, |stored| settings::merge(stored, request.get_ref()).map(Some)).await?;
+        let edit = |stored: Option<&OidcProvider>| {
+            let mut merged = settings::merge(stored, request.get_ref())?;
+            if settings::is_same_issuer(&merged.issuer, &issuer) {
+                merged.issuer.clone_from(&issuer);
+            }
+            Ok(Some(merged))
+        };
+        let mut answer = self.change(&caller::actor(&request), edit).await?;
         answer
             .get_mut()
             .warnings
@@ -121,8 +123,9 @@ fn remedy(error: &oidc::Error) -> &'static str {
     match error {
         oidc::Error::Untrusted { .. } => "check --issuer, and give --ca if the provider has a private CA",
         oidc::Error::Unreachable { .. } => "check --issuer, and that the managers can reach the provider",
-        oidc::Error::Metadata(_) => {
-            "--issuer must be exactly the provider's issuer, including its path and any final slash"
+        oidc::Error::Metadata(_) => "--issuer must be the provider's issuer, including its path",
+        oidc::Error::NoSigningKey => {
+            "give the provider a signing key, in Authentik under its protocol settings"
         }
         _ => "check the settings here and at the provider",
     }

@@ -37,6 +37,26 @@ pub(super) async fn discover(
     oidc::Provider::discover(registration).await
 }
 
+/// Checks that the provider works. Returns the issuer as the provider spells it, with or without a final slash.
+pub(super) async fn confirm_issuer(settings: &OidcProvider) -> Result<String, oidc::Error> {
+    let dashboard_url = settings.dashboard_urls.first().map_or("", String::as_str);
+    let as_given = match discover(settings, dashboard_url).await {
+        Err(error @ oidc::Error::Metadata(_)) => error,
+        result => return result.map(|_| settings.issuer.clone()),
+    };
+
+    let issuer =
+        settings.issuer.strip_suffix('/').map_or_else(|| format!("{}/", settings.issuer), String::from);
+    match discover(&OidcProvider { issuer: issuer.clone(), ..settings.clone() }, dashboard_url).await {
+        Err(oidc::Error::Metadata(_)) => Err(as_given),
+        result => result.map(|_| issuer),
+    }
+}
+
+pub(super) fn is_same_issuer(one: &str, other: &str) -> bool {
+    one.trim_end_matches('/') == other.trim_end_matches('/')
+}
+
 pub(super) fn merge(stored: Option<&OidcProvider>, request: &SetRequest) -> Result<OidcProvider, Error> {
     let mut settings = match stored {
         Some(stored) => stored.clone(),
@@ -96,7 +116,8 @@ fn initial(request: &SetRequest) -> Result<OidcProvider, Error> {
 }
 
 fn merge_client(settings: &mut OidcProvider, request: &SetRequest) -> Result<(), Error> {
-    let issuer = request.issuer.as_deref().map(issuer).transpose()?.filter(|new| *new != settings.issuer);
+    let issuer = request.issuer.as_deref().map(issuer).transpose()?;
+    let issuer = issuer.filter(|new| !is_same_issuer(new, &settings.issuer));
     let client_id = request.client_id.as_deref().map(|id| name("client_id", id)).transpose()?;
     let client_id = client_id.filter(|new| *new != settings.client_id);
 
@@ -217,6 +238,20 @@ mod tests {
     fn urls_are_accepted_as_people_copy_them() {
         assert_eq!(stored().issuer, "https://id.test/realm");
         assert_eq!(stored().dashboard_urls, ["https://swarm.test", "http://localhost:2378"]);
+    }
+
+    #[tokio::test]
+    async fn the_final_slash_of_the_issuer_is_the_providers() {
+        let _ = rustls::crypto::ring::default_provider().install_default();
+        let provider = oidc::fake::FakeProvider::start().await;
+        let spellings = [provider.issuer.clone(), format!("{}/", provider.issuer)];
+
+        for own in &spellings {
+            provider.set(METADATA_PATH, &serde_json::json!({ "issuer": own }));
+            for issuer in spellings.clone() {
+                assert_eq!(confirm_issuer(&OidcProvider { issuer, ..stored() }).await.unwrap(), *own);
+            }
+        }
     }
 
     #[test]

@@ -222,11 +222,13 @@ async fn likely_mistakes_get_a_warning_or_fitting_advice() {
     let warnings = company.admin().set(moved).await.unwrap().into_inner().warnings.concat();
     assert!(warnings.contains("https://swarm.test was removed"), "{warnings}");
 
-    for suffix in ["/", "/missing"] {
-        let issuer = Some(format!("{}{suffix}", company.provider.issuer));
-        let error =
-            company.admin().set(SetRequest { issuer, ..settings(&company.provider) }).await.unwrap_err();
-        assert!(error.message().ends_with("any final slash"), "{error}");
-    }
+    let with_suffix = |suffix: &str| SetRequest {
+        issuer: Some(format!("{}{suffix}", company.provider.issuer)),
+        ..settings(&company.provider)
+    };
+    company.admin().set(with_suffix("/")).await.unwrap();
+    let error = company.admin().set(with_suffix("/missing")).await.unwrap_err();
+    assert!(error.message().ends_with("including its path"), "{error}");
+
     company.swarm.stop().await;
 }
