@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use super::{Meta, NotifyTargetId, Sensitive};
+use crate::capabilities::Capability;
 use crate::notify::{Delivery, TargetKind};
 
 #[derive(Clone, Debug, PartialEq)]
@@ -25,13 +26,35 @@ impl NotifyTarget {
 }
 
 impl TargetKind {
-    pub const ALL: [Self; 5] = [Self::Ntfy, Self::Slack, Self::Json, Self::Mail, Self::Heartbeat];
+    pub const ALL: [Self; 9] = [
+        Self::Ntfy,
+        Self::Gotify,
+        Self::Slack,
+        Self::Teams,
+        Self::Discord,
+        Self::Mattermost,
+        Self::Json,
+        Self::Mail,
+        Self::Heartbeat,
+    ];
+
+    /// What all managers need to store a target of this kind.
+    pub const fn capability(self) -> Capability {
+        match self {
+            Self::Json | Self::Ntfy | Self::Slack | Self::Mail | Self::Heartbeat => Capability::Notifications,
+            Self::Teams | Self::Discord | Self::Mattermost | Self::Gotify => Capability::ChatTargets,
+        }
+    }
 
     pub const fn name(self) -> &'static str {
         match self {
             Self::Json => "json",
             Self::Ntfy => "ntfy",
             Self::Slack => "slack",
+            Self::Teams => "teams",
+            Self::Discord => "discord",
+            Self::Mattermost => "mattermost",
+            Self::Gotify => "gotify",
             Self::Mail => "mail",
             Self::Heartbeat => "heartbeat",
         }

@@ -62,6 +62,32 @@ fn each_kind_of_webhook_gets_its_form_and_no_url_is_shown() {
 }
 
 #[test]
+fn chats_and_push_services_get_the_field_that_they_need() {
+    let lab = Lab::swarm("chats", 1, 0);
+    let h1 = lab.host(1);
+    let receiver = Webhook::listen(h1, 8001);
+
+    for (flags, path, field) in [
+        ("--type teams", "workflows/1", "/attachments/0/content/body"),
+        ("--type discord", "api/webhooks/1/s3cret", "/content"),
+        ("", "hooks/abcdefghijklmnopqrstuvw123", "/text"),
+        ("", "message?token=s3cret", "/message"),
+    ] {
+        h1.sh(&format!("swarmctl notify add {flags} chat 'http://{}:8001/{path}'", h1.addr())).ok();
+        let request = std::thread::scope(|scope| {
+            scope.spawn(|| h1.sh("swarmctl notify test chat; swarmctl notify rm chat").ok());
+            receiver.answer("This is a test", OK)
+        });
+
+        let body: Value = serde_json::from_str(&request.body).unwrap();
+        assert!(
+            body.pointer(field).is_some_and(|text| text.to_string().contains("This is a test")),
+            "{request:?}"
+        );
+    }
+}
+
+#[test]
 fn messages_survive_a_receiver_that_is_down_and_the_death_of_the_leader() {
     let lab = Lab::swarm("outbox", 3, 0);
     let leader = wait("a leader", TIMEOUT, || {
@@ -136,5 +162,9 @@ fn a_mail_server_gets_a_problem_and_its_end() {
     wait_output(h1, &queue, "ann+ops@mail.test\nbob@mail.test");
     h1.sh("swarmctl service rm gpu").ok();
     wait_output(h1, &queue, "RESOLVED service gpu: down");
+
+    h1.sh(&format!("swarmctl notify add team 'smtp://{addr}?tls=none&from=swarm@mail.test&to=gone@mail.test,cy@mail.test'")).ok();
+    h1.sh("swarmctl notify test team").fails("has refused gone@mail.test");
+    wait_output(h1, &queue, "1\ncy@mail.test\n");
     assert_no_secret(h1);
 }

@@ -6,6 +6,7 @@
 //! Invariant: a target's URL appears in no answer, error or log line.
 
 mod changes;
+mod chat;
 #[cfg(any(test, feature = "fuzzing"))]
 pub mod fuzzing;
 mod mail;

@@ -118,7 +118,6 @@ pub(crate) fn to_manage(tables: &Tables) -> Capabilities {
         (tables.count(Kind::Token) + tables.count(Kind::Dashboard) > 0, Capability::Accounts),
         (tables.oidc_provider().is_some(), Capability::Oidc),
         (uses_checked_backups(tables), Capability::CheckedBackups),
-        (tables.count(Kind::NotifyTarget) > 0, Capability::Notifications),
         (tables.upgrade().is_some(), Capability::Upgrades),
         (
             has_acme || tables.count(Kind::Issuer) + tables.count(Kind::HostCertificate) > 0,
@@ -141,7 +140,8 @@ pub(crate) fn to_manage(tables: &Tables) -> Capabilities {
         .services()
         .iter()
         .flat_map(|service| std::iter::once(&service.spec).chain(&service.previous_spec));
-    of_swarm.chain(specs.flat_map(|spec| to_store_service(spec).iter())).collect()
+    let of_targets = tables.notify_targets().iter().map(|target| target.kind.capability());
+    of_swarm.chain(of_targets).chain(specs.flat_map(|spec| to_store_service(spec).iter())).collect()
 }
 
 fn uses_checked_backups(tables: &Tables) -> bool {

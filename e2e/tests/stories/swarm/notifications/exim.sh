@@ -34,6 +34,8 @@ acl_smtp_rcpt = recipients
 
 begin acl
 recipients:
+  deny   local_parts = gone
+         message = no such mailbox
   accept condition = ${if ={$received_port}{25}}
   accept authenticated = *
          encrypted = *

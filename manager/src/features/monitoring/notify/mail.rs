@@ -4,10 +4,11 @@
 
 use std::time::Duration;
 
-use lettre::address::AddressError;
+use lettre::address::{AddressError, Envelope};
 use lettre::message::SinglePart;
 use lettre::transport::smtp::authentication::Credentials;
 use lettre::transport::smtp::extension::ClientId;
+use lettre::transport::smtp::response::Category;
 use lettre::transport::smtp::{self, SmtpTransport};
 use lettre::{Address, Transport as _};
 use percent_encoding::percent_decode_str;
@@ -48,6 +49,8 @@ pub enum Error {
     Compose(lettre::error::Error),
     #[error("the mail server has not taken the mail: {0}{hint}", hint = hint(.0))]
     Session(smtp::Error),
+    #[error("the mail server has refused {}; the other recipients have got the mail", .0.join(", "))]
+    SomeRefused(Vec<String>),
     #[error("cannot start a thread for the mail: {0}")]
     Thread(std::io::Error),
     #[error("the session with the mail server has not ended within {} s", SESSION_TIMEOUT.as_secs())]
@@ -136,10 +139,41 @@ impl MailServer {
         };
 
         std::thread::Builder::new().name("mail".into()).spawn(session).map_err(Error::Thread)?;
-        result.await?.map_err(Error::Session)
+        result.await?
     }
 
-    fn submit(self, mail: &lettre::Message) -> Result<(), smtp::Error> {
+    fn submit(&self, mail: &lettre::Message) -> Result<(), Error> {
+        let transport = self.transport().map_err(Error::Session)?;
+
+        match transport.send(mail) {
+            Err(error) if self.to.len() > 1 && may_concern_one_recipient(&error) => {
+                self.submit_to_each(&transport, mail)
+            }
+            result => result.map(drop).map_err(Error::Session),
+        }
+    }
+
+    /// The library could skip refused recipients too, but would not say which ones.
+    fn submit_to_each(&self, transport: &SmtpTransport, mail: &lettre::Message) -> Result<(), Error> {
+        let bytes = mail.formatted();
+        let mut refusals = Vec::new();
+
+        for recipient in &self.to {
+            let envelope =
+                Envelope::new(Some(self.from.clone()), vec![recipient.clone()]).map_err(Error::Compose)?;
+            refusals.extend(transport.send_raw(&envelope, &bytes).err().map(|error| (recipient, error)));
+        }
+
+        match refusals.len() {
+            0 => Ok(()),
+            all if all == self.to.len() => Err(Error::Session(refusals.swap_remove(0).1)),
+            _ => Err(Error::SomeRefused(
+                refusals.iter().map(|(to, error)| format!("{to} ({error})")).collect(),
+            )),
+        }
+    }
+
+    fn transport(&self) -> Result<SmtpTransport, smtp::Error> {
         let mut transport = match self.encryption {
             Encryption::Implicit => SmtpTransport::relay(&self.host)?,
             Encryption::StartTls => SmtpTransport::starttls_relay(&self.host)?,
@@ -148,13 +182,18 @@ impl MailServer {
         if let Some(port) = self.port {
             transport = transport.port(port);
         }
-        if let Some(login) = self.login {
-            transport = transport.credentials(login);
+        if let Some(login) = &self.login {
+            transport = transport.credentials(login.clone());
         }
 
         let own_name = ClientId::Domain(self.from.domain().into());
-        transport.hello_name(own_name).timeout(Some(ANSWER_TIMEOUT)).build().send(mail).map(drop)
+        Ok(transport.hello_name(own_name).timeout(Some(ANSWER_TIMEOUT)).build())
     }
+}
+
+/// The codes x3z are about the login (RFC 4954), which a server may lock after further attempts.
+fn may_concern_one_recipient(error: &smtp::Error) -> bool {
+    error.status().is_some_and(|code| code.category != Category::Unspecified3)
 }
 
 fn addresses(parameter: &'static str, list: &str) -> Result<Vec<Address>, InvalidUrl> {

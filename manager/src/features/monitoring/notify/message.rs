@@ -9,8 +9,6 @@ use proto::stats::{Problem, Severity};
 use serde_json::{Value, json};
 
 const MAX_TITLE_BYTES: usize = 240;
-/// Discord's Slack-compatible webhooks take 2,000 characters, and Slack splits a text at 4,000.
-const MAX_CHAT_BYTES: usize = 1900;
 /// Room for the lines that follow the problems.
 const FOOTER_BYTES: usize = 250;
 
@@ -47,13 +45,6 @@ impl Message<'_> {
         self.escaped_text(max_bytes, str::to_owned)
     }
 
-    /// A code block is the only form that Slack, Mattermost and Discord all leave as it is.
-    pub fn for_chat(self) -> Value {
-        let title = escape_for_chat(&self.title());
-        let text = self.escaped_text(MAX_CHAT_BYTES.saturating_sub(title.len()), escape_for_chat);
-        json!({ "text": format!("```\n{title}\n\n{text}```"), "unfurl_links": false, "unfurl_media": false })
-    }
-
     pub fn for_programs(self) -> Value {
         let notification = self.notification;
         let list =
@@ -73,7 +64,7 @@ impl Message<'_> {
         })
     }
 
-    fn escaped_text(self, max_bytes: usize, escape: fn(&str) -> String) -> String {
+    pub fn escaped_text(self, max_bytes: usize, escape: fn(&str) -> String) -> String {
         let Notification { begun, ended, total_begun, total_ended, total_open, dropped, .. } =
             self.notification;
         if self.notification.is_test {
@@ -112,10 +103,4 @@ fn describe(problem: &Problem) -> String {
         line(problem.cause()),
         line(&problem.remedy())
     )
-}
-
-/// Keeps a text from ending its code block, and from making labelled links or mentions.
-fn escape_for_chat(text: &str) -> String {
-    let entities = text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;");
-    entities.replace('`', "'").replace('@', "@\u{200b}")
 }

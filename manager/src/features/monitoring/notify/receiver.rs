@@ -9,10 +9,16 @@ use reqwest::Url;
 
 use super::mail::{self, MailServer};
 use super::message::Message;
-use super::webhook;
+use super::{chat, webhook};
 
 const MAX_URL_BYTES: usize = 2048;
 const MAX_ERROR_BYTES: usize = 400;
+
+const DISCORD_DOMAINS: [&str; 2] = ["discord.com", "discordapp.com"];
+/// Those of workflows, and of the older connectors.
+const TEAMS_DOMAINS: [&str; 4] =
+    ["powerplatform.com", "powerautomate.com", "logic.azure.com", "webhook.office.com"];
+const MATTERMOST_ID_BYTES: usize = 26;
 
 /// No variant repeats a part of the URL.
 #[derive(Debug, thiserror::Error)]
@@ -29,6 +35,8 @@ pub enum InvalidUrl {
     Scheme,
     #[error("it must end with the topic, as in https://HOST/TOPIC")]
     NoTopic,
+    #[error("it must end with /message and the application's token, as in https://HOST/message?token=TOKEN")]
+    NoGotifyToken,
     #[error(transparent)]
     Mail(#[from] mail::InvalidUrl),
 }
@@ -52,6 +60,11 @@ impl Error {
         }
     }
 
+    /// Returns whether some recipients have the message, so that it must not be sent again.
+    pub const fn is_partial(&self) -> bool {
+        matches!(self, Self::Mail(mail::Error::SomeRefused(_)))
+    }
+
     /// A mail server chooses the length of its refusal.
     pub fn abridged(&self) -> String {
         abridged_to(&self.to_string(), MAX_ERROR_BYTES).into()
@@ -67,6 +80,7 @@ pub fn check(url: &str, kind: Option<TargetKind>) -> Result<TargetKind, InvalidU
         (TargetKind::Mail, "smtp" | "smtps") => Ok(MailServer::parse(&url).map(|_| kind)?),
         (TargetKind::Mail, _) => Err(InvalidUrl::Scheme),
         (TargetKind::Ntfy, "http" | "https") if url.path().ends_with('/') => Err(InvalidUrl::NoTopic),
+        (TargetKind::Gotify, "http" | "https") if !is_of_gotify(&url) => Err(InvalidUrl::NoGotifyToken),
         (_, "http" | "https") => Ok(kind),
         _ => Err(InvalidUrl::Scheme),
     }
@@ -79,7 +93,11 @@ pub async fn send(target: &NotifyTarget, notification: &Notification) -> Result<
 
     match target.kind {
         TargetKind::Json => webhook::post_json(url, &message.for_programs()).await?,
-        TargetKind::Slack => webhook::post_json(url, &message.for_chat()).await?,
+        TargetKind::Slack => webhook::post_json(url, &chat::slack(message)).await?,
+        TargetKind::Teams => webhook::post_json(url, &chat::teams(message)).await?,
+        TargetKind::Discord => webhook::post_to_discord(url, &chat::discord(message)).await?,
+        TargetKind::Mattermost => webhook::post_json(url, &chat::mattermost(message)).await?,
+        TargetKind::Gotify => webhook::post_json(url, &chat::gotify(message)).await?,
         TargetKind::Ntfy => webhook::publish_to_ntfy(url, message).await?,
         TargetKind::Heartbeat => webhook::ping(url).await?,
         TargetKind::Mail => MailServer::parse(&url).map_err(InvalidUrl::Mail)?.send(message).await?,
@@ -99,13 +117,33 @@ fn parse(url: &str) -> Result<Url, InvalidUrl> {
 
 fn infer_kind(url: &Url) -> TargetKind {
     let host = url.host_str().unwrap_or_default();
+    let is_in = |domains: &[&str]| domains.iter().any(|it| host == *it || host.ends_with(&format!(".{it}")));
+
     if url.scheme().starts_with("smtp") {
         TargetKind::Mail
     } else if host.starts_with("ntfy.") {
         TargetKind::Ntfy
     } else if host == "hooks.slack.com" || url.path().ends_with("/slack") {
         TargetKind::Slack
+    } else if is_in(&DISCORD_DOMAINS) {
+        TargetKind::Discord
+    } else if is_in(&TEAMS_DOMAINS) {
+        TargetKind::Teams
+    } else if is_of_mattermost(url) {
+        TargetKind::Mattermost
+    } else if is_of_gotify(url) {
+        TargetKind::Gotify
     } else {
         TargetKind::Json
     }
+}
+
+fn is_of_mattermost(url: &Url) -> bool {
+    let id = url.path().rsplit_once("/hooks/").unwrap_or_default().1;
+    id.len() == MATTERMOST_ID_BYTES
+        && id.bytes().all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit())
+}
+
+fn is_of_gotify(url: &Url) -> bool {
+    url.path().ends_with("/message") && url.query_pairs().any(|(name, _)| name == "token")
 }

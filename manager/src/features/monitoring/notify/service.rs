@@ -4,7 +4,6 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
-use proto::capabilities::Capability;
 use proto::model::{Meta, NameRule, NotifyTarget, NotifyTargetId, Sensitive};
 use proto::notify::*;
 use proto::{convert, units};
@@ -38,7 +37,7 @@ impl notifications_server::Notifications for Notifications {
         let target = new_target(request.into_inner())?;
 
         let added = self.store.update(&actor, |tx| {
-            capabilities::check(tx, Capability::Notifications)?;
+            capabilities::check(tx, target.kind.capability())?;
             tx.create(target.clone());
             Ok(TargetSummary::from(&target))
         });

@@ -9,7 +9,7 @@ use proto::stats::{Problem, Severity};
 use super::changes::Changes;
 use super::message::Message;
 use super::service::new_target;
-use super::{notifier, receiver};
+use super::{chat, notifier, receiver};
 use crate::fixtures::{node, put, store};
 use crate::rules::condition;
 
@@ -136,10 +136,40 @@ fn the_text_of_users_stays_text_and_messages_stay_short() {
     assert!(text.len() <= 4000 && text.contains("Further changes"), "{text}");
     assert!(!text.contains("\nBcc") && !text.contains(['\r', '\u{1b}']), "{text}");
 
-    let chat = message.for_chat()["text"].as_str().unwrap().to_owned();
-    assert!(chat.len() <= 2000 && chat.matches('`').count() == 6, "{chat}");
-    assert!(!chat.contains(['<', '>']) && !chat.contains("@everyone"), "{chat}");
+    let slack = chat::slack(message)["text"].to_string();
+    assert!(!slack.contains(['<', '>']), "{slack}");
+    for (body, field, max_bytes) in [
+        (chat::slack(message), "text", 2000),
+        (chat::discord(message), "content", 2000),
+        (chat::mattermost(message), "text", 4000),
+    ] {
+        let text = body[field].as_str().unwrap();
+        assert!(text.len() <= max_bytes && text.matches('`').count() == 6, "{text}");
+        assert!(!text.contains("<!channel>") && !text.contains("@everyone"), "{text}");
+    }
+
+    let card = chat::teams(message).to_string();
+    assert!(card.len() < 28_000 && !card.contains(r#""TextBlock""#), "{card}");
     assert_eq!(message.for_programs()["Problems"][0]["Name"], name);
+}
+
+#[test]
+fn teams_gets_an_adaptive_card_and_gotify_a_priority() {
+    let notification =
+        Notification { begun: vec![problem("n1", NodeDown)], total_begun: 1, ..Notification::default() };
+    let message = Message { target: "ops", notification: &notification };
+
+    let teams = chat::teams(message);
+    let attachment = &teams["attachments"][0];
+    assert_eq!(teams["type"], "message");
+    assert_eq!(attachment["contentType"], "application/vnd.microsoft.card.adaptive");
+    assert_eq!(attachment["content"]["type"], "AdaptiveCard");
+    assert_eq!(attachment["content"]["body"][2]["inlines"][0]["text"], "Cause: n1");
+
+    let gotify = chat::gotify(message);
+    assert_eq!(gotify["title"], "[ops] node n1: bad");
+    assert_eq!(gotify["priority"], 8);
+    assert!(gotify["message"].as_str().unwrap().contains("Cause: n1"));
 }
 
 #[test]
@@ -147,6 +177,13 @@ fn a_url_has_a_kind_or_a_clear_error() {
     for (url, expected) in [
         ("https://ntfy.example.test/topic", "ntfy"),
         ("HTTPS://chat.example.test/1/slack", "slack"),
+        ("https://discord.com/api/webhooks/1/x", "discord"),
+        ("https://discord.com/api/webhooks/1/x/slack", "slack"),
+        ("https://notdiscord.com/api/webhooks/1/x", "json"),
+        ("https://a.environment.api.powerplatform.com/powerautomate/automations/direct?sig=x", "teams"),
+        ("https://chat.example.test/hooks/abcdefghijklmnopqrstuvw123", "mattermost"),
+        ("https://example.test/hooks/deploy", "json"),
+        ("https://push.example.test/message?token=x", "gotify"),
         ("http://[::1]:8080", "json"),
         ("smtps://me:pw@mail.test?from=a@b.test&to=c+d@b.test,e@b.test", "mail"),
         ("https://ntfy.example.test", "it must end with the topic"),

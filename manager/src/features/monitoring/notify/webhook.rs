@@ -36,14 +36,16 @@ pub async fn post_json(url: Url, body: &Value) -> Result<(), Error> {
     send(client(&url)?.post(url).header(CONTENT_TYPE, "application/json").body(body.to_string())).await
 }
 
-/// The title is a parameter, since a header cannot hold every character. Parameters of the URL itself win.
+/// Without `wait`, Discord reports success even for a message that it does not save.
+pub async fn post_to_discord(mut url: Url, body: &Value) -> Result<(), Error> {
+    add_unless_given(&mut url, "wait", "true");
+    post_json(url, body).await
+}
+
+/// The title is a parameter, since a header cannot hold every character.
 pub async fn publish_to_ntfy(mut url: Url, message: Message<'_>) -> Result<(), Error> {
-    let priority = if message.is_critical() { "high" } else { "default" };
-    for (name, value) in [("title", message.title().as_str()), ("priority", priority)] {
-        if url.query_pairs().all(|(given, _)| given != name) {
-            url.query_pairs_mut().append_pair(name, value);
-        }
-    }
+    add_unless_given(&mut url, "title", &message.title());
+    add_unless_given(&mut url, "priority", if message.is_critical() { "high" } else { "default" });
 
     let request = client(&url)?.post(url).header(CONTENT_TYPE, "text/plain; charset=utf-8");
     send(request.body(message.text(MAX_NTFY_BYTES))).await
@@ -51,6 +53,12 @@ pub async fn publish_to_ntfy(mut url: Url, message: Message<'_>) -> Result<(), E
 
 pub async fn ping(url: Url) -> Result<(), Error> {
     send(client(&url)?.get(url)).await
+}
+
+fn add_unless_given(url: &mut Url, name: &str, value: &str) {
+    if url.query_pairs().all(|(given, _)| given != name) {
+        url.query_pairs_mut().append_pair(name, value);
+    }
 }
 
 /// A redirect would take the message to a host that the admin has not chosen.

@@ -87,7 +87,7 @@ impl<'a> Worker<'a> {
         }
     }
 
-    /// Sends once, and records the result.
+    /// Sends once, and records the result. Fails if the message has reached nobody.
     async fn attempt(&mut self, notification: &Notification) -> Result<(), receiver::Error> {
         let Err(error) = Box::pin(receiver::send(&self.target, notification)).await else {
             self.delivery.error.clear();
@@ -100,6 +100,9 @@ impl<'a> Worker<'a> {
             tracing::warn!(name, "cannot deliver to a notification target: see \"swarmctl notify ls\"");
         }
         self.delivery.error = error.abridged();
+        if error.is_partial() {
+            return Ok(());
+        }
 
         let pause = error.retry_after().unwrap_or_default().clamp(self.retry_pause, MAX_RETRY_AFTER);
         self.next_attempt = Instant::now() + pause;
