@@ -18,7 +18,8 @@ SLOW_MODULES := kill_points simulation::tests size tests::crashes wear \
 	clients::compose clients::testcontainers dashboard::data networks::clusters services::endurance services::real_software \
 	data::databases data::failover data::freezes data::recovery \
 	stacks::data::second_day stacks::example stacks::import stacks::lives stacks::postgres stacks::settings \
-	swarm::adding swarm::conditions swarm::histories swarm::notifications swarm::remote_upgrade swarm::role_changes
+	swarm::adding swarm::conditions swarm::histories swarm::notifications swarm::remote_upgrade swarm::role_changes \
+	swarm::system_updates
 # A filter for the tests in these modules.
 in_modules = test(/^($(subst $() ,|,$(strip $(1))))::/)
 SLOW_TESTS := $(call in_modules,$(SLOW_MODULES)) | test(::slow::) | test(/(^|::)in_a_guest$$/) | binary(churn)

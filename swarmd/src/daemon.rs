@@ -93,7 +93,7 @@ async fn run_until(
     let engine =
         Engine::open(containerd.clone(), &networks, &settings.data_root, &settings.buildkit_host).await?;
     warnings.extend(engine::local_damage::warnings(&settings.data_root));
-    let machine = Arc::new(machine(&settings, containerd.version(), warnings, &engine));
+    let machine = Arc::new(machine(&settings, containerd.clone(), warnings, &engine));
     let (manager_availability, manager) = watch::channel(ManagerAvailability::Starting);
     let context = context(&settings, &engine, &netdriver, manager_availability);
     let stop = CancellationToken::new();
@@ -340,13 +340,18 @@ async fn open_network(settings: &Settings) -> Result<Netdriver> {
     Netdriver::open(config).await.context("cannot use this machine's networking")
 }
 
-fn machine(settings: &Settings, containerd_version: &str, warnings: Vec<String>, engine: &Engine) -> Machine {
+fn machine(
+    settings: &Settings,
+    containerd: Arc<Containerd>,
+    warnings: Vec<String>,
+    engine: &Engine,
+) -> Machine {
     let description =
         worker::description::describe(&settings.hostname, Default::default(), None, String::new());
     Machine {
         hostname: settings.hostname.clone(),
         labels: settings.labels.iter().map(|(key, value)| format!("{key}={value}")).collect(),
-        containerd_version: containerd_version.into(),
+        containerd,
         data_root: settings.data_root.display().to_string(),
         architecture: description.platform.architecture.clone(),
         kernel: nix::sys::utsname::uname()

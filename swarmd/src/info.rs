@@ -1,17 +1,20 @@
 //! Describes the node and its machine for `swarmctl info`.
 
+use std::sync::Arc;
+
 use engine::conditions::Conditions;
+use engine::runtime::containerd::Containerd;
 use proto::local::InfoResponse;
 
 use crate::status::Status;
 
-/// The properties of the machine. Only its conditions change while the daemon runs.
+/// The properties of the machine. Only its conditions and containerd change while the daemon runs.
 #[derive(Clone)]
 pub struct Machine {
     pub hostname: String,
     /// Each is `key=value`.
     pub labels: Vec<String>,
-    pub containerd_version: String,
+    pub containerd: Arc<Containerd>,
     pub data_root: String,
     pub architecture: String,
     pub kernel: String,
@@ -23,7 +26,7 @@ pub struct Machine {
 }
 
 impl Machine {
-    pub fn describe(&self, status: &Status) -> InfoResponse {
+    pub async fn describe(&self, status: &Status) -> InfoResponse {
         let amount = |value| i64::try_from(value).unwrap_or(i64::MAX);
         InfoResponse {
             state: status.state.into(),
@@ -40,7 +43,7 @@ impl Machine {
             managers: status.manager_count,
             nodes: status.node_count,
             version: env!("CARGO_PKG_VERSION").into(),
-            containerd_version: self.containerd_version.clone(),
+            containerd_version: self.containerd.current_version().await,
             data_root: self.data_root.clone(),
             architecture: self.architecture.clone(),
             os: "linux".into(),

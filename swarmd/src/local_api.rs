@@ -148,7 +148,7 @@ impl Node for LocalApi {
 
     async fn info(&self, request: Request<InfoRequest>) -> Result<Response<InfoResponse>, Status> {
         let status = self.membership.status();
-        let mut info = self.machine.describe(&status);
+        let mut info = self.machine.describe(&status).await;
         if !request.get_ref().skip_packet_filters {
             info.warnings.extend(self.obstacles(&status).await);
         }

@@ -20,5 +20,6 @@ mod remote_upgrade;
 mod restart;
 mod role_changes;
 mod scale;
+mod system_updates;
 mod upgrade;
 mod web;

@@ -96,6 +96,8 @@ pub use specs::INIT_PROGRAMS;
 
 /// The snapshotters that can be used, the preferred one first.
 const SNAPSHOTTERS: [&str; 2] = ["overlayfs", "native"];
+/// `swarmctl info` must answer even if containerd hangs.
+const VERSION_TIMEOUT: std::time::Duration = std::time::Duration::from_millis(500);
 
 pub struct Containerd {
     pub inventory: Arc<Inventory>,
@@ -294,6 +296,15 @@ impl Containerd {
     /// The version of containerd at the start.
     pub fn version(&self) -> &str {
         &self.version
+    }
+
+    /// Asks containerd, which may have been upgraded since the start.
+    pub async fn current_version(&self) -> String {
+        let mut service = self.client.version();
+        match tokio::time::timeout(VERSION_TIMEOUT, service.version(())).await {
+            Ok(Ok(answer)) => answer.into_inner().version,
+            _ => self.version.clone(),
+        }
     }
 
     /// Returns whether containers share the layers of their images instead of copying them.

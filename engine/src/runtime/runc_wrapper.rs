@@ -20,7 +20,7 @@ use serde_json::{Value, json};
 use super::host_mounts::HostMounts;
 use super::secrets;
 use crate::Error;
-use crate::program::find_program;
+use crate::program::{find_program, locate};
 
 const WRAPPER: &str = "swarm-runc";
 /// The link to the OCI runtime, beside that of the wrapper.
@@ -34,7 +34,7 @@ pub(super) fn path(exec_root: &Path) -> PathBuf {
 /// Creates the links, or replaces those of an earlier process in one step, since shims may call them at any time.
 pub(super) fn install(exec_root: &Path, logger: &Path, runc: &Path) -> Result<(), Error> {
     let wrapper = path(exec_root);
-    let runc = runc.to_str().and_then(find_program).unwrap_or_else(|| runc.to_owned());
+    let runc = locate(runc);
     let link = |name: &str, program: &Path| {
         let new = wrapper.with_file_name("new");
         fs::create_dir_all(exec_root.join("bin"))?;
@@ -47,7 +47,13 @@ pub(super) fn install(exec_root: &Path, logger: &Path, runc: &Path) -> Result<()
 
 /// The OCI runtime of the last [`install`], if it still exists.
 pub(super) fn installed_runtime(exec_root: &Path) -> Option<PathBuf> {
-    fs::read_link(path(exec_root).with_file_name(RUNC)).ok().filter(|runtime| runtime.is_file())
+    runtime_beside(&path(exec_root))
+}
+
+/// A package may have moved the runtime since the link was made.
+fn runtime_beside(wrapper: &Path) -> Option<PathBuf> {
+    let linked = fs::read_link(wrapper.with_file_name(RUNC)).ok()?;
+    if linked.is_file() { Some(linked) } else { find_program(linked.file_name()?.to_str()?) }
 }
 
 /// Becomes runc. `None` if this program was called by another name.
@@ -73,7 +79,7 @@ pub(crate) fn run() -> Option<ExitCode> {
 }
 
 fn execute(link: &Path, mut arguments: Vec<OsString>) -> io::Result<Infallible> {
-    let runc = fs::read_link(link.with_file_name(RUNC))?;
+    let runc = runtime_beside(link).ok_or_else(|| io::Error::other("it is not installed"))?;
     // The id is the last argument of `create`, `start` and `exec`.
     let id = arguments.last().map(|id| id.to_string_lossy().into_owned()).unwrap_or_default();
     let exec_root = link.ancestors().nth(2).unwrap_or(link);

@@ -6,7 +6,7 @@ use super::{BindOptions, Propagation, files, oci_runtime, selinux};
 use crate::image::registry::{Mirrors, Registries};
 use crate::logs::Logs;
 use crate::logs::writer::Limits;
-use crate::{Error, plugin};
+use crate::{Error, plugin, program};
 
 pub const DEFAULT_CGROUP_PARENT: &str = "/swarmd";
 
@@ -115,7 +115,10 @@ impl Config {
             ));
         }
         if self.runtime_binary.is_none() {
-            self.runtime_binary = Some(oci_runtime::choose(&self.exec_root, &self.runc_root()).await?);
+            let chosen = oci_runtime::choose(&self.exec_root, &self.runc_root()).await?;
+            // Only our own containerd has our PATH.
+            self.runtime_binary =
+                Some(if self.containerd.is_none() { program::name_or_path(chosen) } else { chosen });
         }
         Ok(())
     }

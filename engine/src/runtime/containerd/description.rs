@@ -47,18 +47,22 @@ pub struct AppliedSettings {
 }
 
 impl RuntimeInfo {
-    pub fn oci_runtime(&self) -> &Path {
+    pub fn oci_runtime(&self) -> PathBuf {
+        crate::program::locate(self.settled_runtime())
+    }
+
+    fn settled_runtime(&self) -> &Path {
         self.config.runtime_binary.as_deref().expect("it was settled at the start")
     }
 
     /// Such as `runc` or `crun`.
     pub fn oci_runtime_name(&self) -> &str {
-        self.oci_runtime().file_name().and_then(|name| name.to_str()).unwrap_or_default()
+        self.settled_runtime().file_name().and_then(|name| name.to_str()).unwrap_or_default()
     }
 
     /// Asks the program each time, since it may be upgraded while swarmd runs.
     pub async fn oci_runtime_version(&self) -> ProgramVersion {
-        ProgramVersion::parse(&oci_runtime::version_text(self.oci_runtime()).await)
+        ProgramVersion::parse(&oci_runtime::version_text(&self.oci_runtime()).await)
     }
 }
 

@@ -33,10 +33,10 @@ use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use crate::Error;
 use crate::containerd::{Client, NAMESPACE, failed, or_absent};
 use crate::runtime::cgroup::Cgroups;
 use crate::runtime::{Config, supervisor};
+use crate::{Error, program};
 
 const PROGRAM: &str = "containerd-shim-runc-v2";
 
@@ -189,7 +189,7 @@ impl ShimReaper {
     }
 
     async fn remove_remains(&self, id: &str) {
-        let mut runc = Command::new(&self.runc);
+        let mut runc = Command::new(program::locate(&self.runc));
         runc.arg("--root").arg(&self.runc_root).args(["delete", "--force", id]);
         match runc.output().await {
             Ok(output) if output.status.success() => {}

@@ -8,16 +8,17 @@
 use containerd_api::tasks::{CreateTaskRequest, StartRequest};
 use tonic::Code;
 
-use super::Containerd;
 use super::options::options;
 use super::record::Record;
 use super::task_error::not_started;
+use super::{Containerd, readiness};
 use crate::runtime::{Started, Status};
 use crate::timed::timed;
 use crate::{Error, Owner};
 
 impl Containerd {
     pub(super) async fn start_container(&self, id: &str) -> Result<Started, Error> {
+        self.wait_for_new_binary().await?;
         let record = self.inventory.existing_record(id).await?;
         if record.exit.is_some() {
             return Err(Error::Exists { id: id.to_owned() });
@@ -40,6 +41,16 @@ impl Containerd {
             self.images.suspect(&record.snapshot);
         }
         Ok(Started { pid: started?, is_checked: record.health.is_some() })
+    }
+
+    /// An old containerd would start a new shim, and fail to talk to it.
+    async fn wait_for_new_binary(&self) -> Result<(), Error> {
+        if let Some(supervisor) = &self.supervisor
+            && supervisor.catch_up().await
+        {
+            readiness::wait_for_answer(&self.client, None).await?;
+        }
+        Ok(())
     }
 
     /// Returns the id of the process.

@@ -24,10 +24,10 @@ pub(super) struct Process {
 }
 
 impl Process {
-    pub(super) fn launch(paths: &Paths) -> Result<Self, Error> {
+    pub(super) fn launch(binary: &Path, paths: &Paths) -> Result<Self, Error> {
         let log = log::open(&paths.log)?;
         let stderr = log.try_clone().map_err(Error::io("open", &paths.log))?;
-        let child = Command::new(&paths.binary)
+        let child = Command::new(binary)
             .arg("--config")
             .arg(&paths.config)
             .args(["--log-level", "warn"])
@@ -42,13 +42,10 @@ impl Process {
             // An interrupt from the terminal of swarmd does not reach containerd.
             .process_group(0)
             .spawn()
-            .map_err(Error::io("start", &paths.binary))?;
+            .map_err(Error::io("start", binary))?;
         let pid = child.id();
-        let process = Self {
-            pid,
-            handle: pidfd::open(pid).map_err(Error::io("watch", &paths.binary))?,
-            child: Some(child),
-        };
+        let process =
+            Self { pid, handle: pidfd::open(pid).map_err(Error::io("watch", binary))?, child: Some(child) };
         let started = start_time(pid).unwrap_or_default();
         std::fs::write(&paths.pidfile, format!("{pid} {started}\n"))
             .map_err(Error::io("write", &paths.pidfile))?;
