@@ -226,7 +226,7 @@ fix: ## Format, and apply the linters' automatic fixes
 	cargo fmt --all
 
 BENCHES ?= creates snapshot data_path esp converge services stacks logs first_request memory engine_api fleet leaderless failover \
-	without_managers wireguard policy routes ingress prefer_local dns volumes
+	without_managers wireguard policy routes ingress prefer_local port_forward dns volumes
 
 # Builds the lab's binaries and one benchmark, and runs it.
 package_of = $(if $(wildcard swarmd/benches/$(1).rs),swarmd,e2e)

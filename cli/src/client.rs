@@ -149,6 +149,19 @@ impl Client {
         Ok(grant.is_some_and(|grant| grant.role() == account::Role::Admin))
     }
 
+    /// Returns the reason if the managers no longer accept the token. One that cannot be reached gives none.
+    pub async fn token_refusal(&self) -> Option<String> {
+        let status =
+            AccountsClient::new(self.channel.clone()).who_am_i(account::WhoAmIRequest {}).await.err()?;
+        if status.code() == Code::Unauthenticated {
+            return Some(status.message().into());
+        }
+
+        // A new connection checks the token first, and then fails as a whole.
+        let mut causes = std::iter::successors(status.source(), |&cause| cause.source());
+        causes.find_map(|cause| cause.downcast_ref::<managers::Refused>()).map(ToString::to_string)
+    }
+
     /// Returns the same connection for a command that only reads.
     pub fn for_reads(&self, options: ReadOptions) -> Self {
         Self { control: self.control.for_reads(options), ..self.clone() }
@@ -261,9 +274,12 @@ pub fn connection_error(socket: &Path, cause: &(dyn Error + 'static)) -> anyhow:
     let shown = socket.display();
     let cause_kind = cause.downcast_ref::<io::Error>().map(io::Error::kind);
     if cause_kind != Some(io::ErrorKind::PermissionDenied) {
-        return anyhow!(
-            "cannot connect to the daemon at unix://{shown}: {cause}; is swarmd running? For another socket, use --host"
-        );
+        let advice = if cfg!(target_os = "linux") {
+            "is swarmd running? For another socket, use --host"
+        } else {
+            "swarmd runs on Linux machines: name one with --host ssh://USER@MACHINE, or choose a context"
+        };
+        return anyhow!("cannot connect to the daemon at unix://{shown}: {cause}; {advice}");
     }
     let Ok(metadata) = socket.metadata() else {
         return anyhow!(

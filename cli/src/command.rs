@@ -61,6 +61,8 @@ pub enum Command {
     /// List and inspect tasks, and run commands in them on any node
     #[command(subcommand)]
     Task(task::Command),
+    /// Reach a port of a task from this machine, without publishing it
+    PortForward(task::port_forward::PortForward),
     /// Manage secrets
     #[command(subcommand)]
     Secret(data::Command),
@@ -150,6 +152,7 @@ impl Command {
             Self::Service(command) => Box::pin(command.run(&Client::connect(host).await?)).await,
             Self::Stack(command) => command.run(host).await,
             Self::Task(command) => command.run(&Client::connect(host).await?).await,
+            Self::PortForward(command) => Box::pin(command.run(&Client::connect(host).await?)).await,
             Self::Secret(command) => command.run(&Client::connect(host).await?, DataKind::Secret).await,
             Self::Config(command) => command.run(&Client::connect(host).await?, DataKind::Config).await,
             Self::Image(command) => command.run(&Client::connect(host).await?).await,

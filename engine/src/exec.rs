@@ -1,10 +1,11 @@
-//! Reaches into containers of any owner: their input and output, further processes, and their files. See `docs/guides/containers.md`.
+//! Reaches into containers of any owner: their input and output, further processes, their files and their ports. See `docs/guides/containers.md`.
 
 mod archive;
 mod attach;
 mod changes;
 mod extract;
 mod files;
+mod port;
 mod process;
 mod records;
 mod state;
@@ -39,6 +40,8 @@ pub struct Target {
     pub tty: bool,
     pub open_stdin: bool,
     pub stdin_once: bool,
+    /// The main process, while it runs.
+    pub pid: u32,
     pub is_running: bool,
     pub is_paused: bool,
     pub events: ContainerEvents,
@@ -58,6 +61,10 @@ pub enum Error {
     ExecNotRunning { id: String },
     #[error("cannot list the processes with ps: {reason}")]
     Ps { reason: String },
+    #[error("nothing listens on port {port}")]
+    NoListener { port: u16 },
+    #[error("cannot connect to port {port}")]
+    Port { port: u16, source: io::Error },
     #[error("Could not find the file {path} in container {id} ({name})")]
     NoSuchFile { path: String, id: String, name: String },
     #[error("cannot {action} {path} in container {name}")]

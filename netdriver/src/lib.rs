@@ -85,6 +85,7 @@ pub use host::addresses::{HostAddress, Reach};
 pub use host::monitor::HostChange;
 pub use host::offloads::{DisabledOffload, Offload};
 pub use kernel::netlink::NetlinkError;
+pub use kernel::netns::run_in as run_in_namespace;
 pub use kernel::sockets::PortHolder;
 pub use kernel::state::{
     BridgePort, DefaultRoute, KernelState, Link, LinkKind, LinkRef, NetnsState, Stacked, StackedKind,

@@ -5,7 +5,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Result, anyhow, bail};
+use anyhow::{Result, anyhow};
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use http::Uri;
@@ -20,6 +20,11 @@ use crate::output::warning::Lines;
 
 /// Each manager is tried this long after the one before, so that a silent one costs little.
 const STAGGER: Duration = Duration::from_millis(250);
+
+/// The managers do not accept the token.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub struct Refused(String);
 
 enum Failure {
     /// Another manager may work.
@@ -37,7 +42,10 @@ pub async fn connect(addrs: Vec<String>, token: AccessToken) -> Result<(Transpor
         async move {
             match first {
                 Some(stream) => Ok(stream),
-                None => open_any(&swarm.0, &swarm.1).await.map(|(stream, _)| stream),
+                None => open_any(&swarm.0, &swarm.1)
+                    .await
+                    .map(|(stream, _)| stream)
+                    .map_err(anyhow::Error::reallocate_into_boxed_dyn_error_without_backtrace),
             }
         }
     });
@@ -57,7 +65,7 @@ async fn open_any(addrs: &[String], token: &AccessToken) -> Result<(Box<dyn Byte
     while let Some(attempt) = attempts.next().await {
         match attempt {
             Ok(opened) => return Ok(opened),
-            Err(Failure::Refused(reason)) => bail!(reason),
+            Err(Failure::Refused(reason)) => return Err(Refused(reason).into()),
             Err(Failure::Unusable(reason)) => reasons.push(reason),
         }
     }

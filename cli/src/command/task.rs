@@ -2,6 +2,7 @@
 
 mod inspect;
 mod ls;
+pub(super) mod port_forward;
 pub(super) mod reach;
 mod stats;
 mod stopped;

@@ -8,6 +8,7 @@ pub mod everyday;
 mod health;
 pub mod jobs;
 pub mod placement;
+mod port_forward;
 pub mod reach;
 mod real_software;
 pub mod registry;

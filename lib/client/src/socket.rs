@@ -7,6 +7,8 @@ use tonic::transport::{Channel, Endpoint, Error};
 
 /// tonic needs a URI, which the connector ignores.
 const URI: &str = "http://swarmd.local";
+/// The largest one, so that a stalled tunnel holds up no other call.
+const CONNECTION_WINDOW_BYTES: u32 = (1 << 31) - 1;
 
 pub async fn connect(socket: PathBuf) -> Result<Channel, Error> {
     connect_with(Connector::unix(socket)).await
@@ -14,10 +16,14 @@ pub async fn connect(socket: PathBuf) -> Result<Channel, Error> {
 
 /// For a socket that is reached in another way, such as through SSH.
 pub async fn connect_with(connector: Connector) -> Result<Channel, Error> {
-    connector.connect(Endpoint::from_static(URI)).await
+    connector.connect(endpoint()).await
 }
 
 /// Connects at the first call, and again whenever the connection breaks.
 pub fn connect_lazily(socket: PathBuf) -> Channel {
-    Connector::unix(socket).connect_lazily(&Endpoint::from_static(URI))
+    Connector::unix(socket).connect_lazily(&endpoint())
+}
+
+fn endpoint() -> Endpoint {
+    Endpoint::from_static(URI).initial_connection_window_size(CONNECTION_WINDOW_BYTES)
 }

@@ -79,6 +79,8 @@ pub struct Audit {
     errors: Arc<RateLimit<IpAddr>>,
     /// By client and action. Docker's tools poll for the swarm's settings, which contain the join tokens.
     disclosures: Arc<RateLimit<(String, &'static str)>>,
+    /// By client, task and port. A browser's connections through a port forward must not displace other entries.
+    connections: Arc<RateLimit<String>>,
 }
 
 impl Audit {
@@ -87,7 +89,8 @@ impl Audit {
         let (queue, queued) = mpsc::channel(MAX_QUEUED);
         let errors = Arc::new(RateLimit::new(20, Duration::from_secs(1)));
         let disclosures = Arc::new(RateLimit::new(20, Duration::from_secs(600)));
-        (Self { store: store.clone(), own, queue, errors, disclosures }, write(store, queued))
+        let connections = Arc::new(RateLimit::new(1, Duration::from_secs(600)));
+        (Self { store: store.clone(), own, queue, errors, disclosures, connections }, write(store, queued))
     }
 
     /// Describes the sender of a request with these extensions.
@@ -137,6 +140,15 @@ impl Audit {
     pub fn record_disclosure(&self, attempt: Attempt, action: &'static str) {
         if self.disclosures.admit((format!("{}@{}", attempt.who, attempt.from), action)) {
             self.record(&Attempt { action, ..attempt }, Outcome::Done, "read");
+        }
+    }
+
+    /// Records a connection to a task, unless the log has a recent one that is the same.
+    pub fn record_connection(&self, attempt: &Attempt, detail: &str) {
+        let connection = format!("{}@{} {} {detail}", attempt.who, attempt.from, attempt.target);
+        if !self.connections.is_exhausted(&connection) {
+            self.connections.admit(connection);
+            self.record(attempt, Outcome::Done, detail);
         }
     }
 

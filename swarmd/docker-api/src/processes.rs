@@ -3,6 +3,7 @@
 pub mod attach;
 pub mod exec;
 pub mod files;
+pub mod forward;
 pub mod hijack;
 pub mod relay;
 pub mod stats;
@@ -33,6 +34,7 @@ pub fn target(container: &Container) -> Target {
         tty: config.tty,
         open_stdin: config.open_stdin,
         stdin_once: config.stdin_once,
+        pid: container.state.pid,
         is_running: container.state.status.has_process(),
         is_paused: container.state.status == Status::Paused,
         events: container.events(),
@@ -46,6 +48,7 @@ impl From<engine::exec::Error> for Error {
             Runtime(error) => return error.into(),
             NoSuchExec { .. } | NoSuchFile { .. } => StatusCode::NOT_FOUND,
             Paused { .. } | ExecStarted { .. } | ExecNotRunning { .. } => StatusCode::CONFLICT,
+            NoListener { .. } | Port { .. } => StatusCode::BAD_GATEWAY,
             Ps { .. } => StatusCode::BAD_REQUEST,
             File { ref source, .. } => match source.kind() {
                 ErrorKind::ReadOnlyFilesystem => StatusCode::FORBIDDEN,

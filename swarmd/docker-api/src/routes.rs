@@ -11,7 +11,7 @@ pub use route::{Handler, Route};
 
 use crate::containers::{self, create, inspect, lifecycle, links, list, networking, update};
 use crate::images::{archive, build, commit, push};
-use crate::processes::{self, attach, exec, files, stats};
+use crate::processes::{self, attach, exec, files, forward, stats};
 use crate::system::disk_usage;
 use crate::{data, events, images, logs, networks, nodes, response, services, swarm, system, tasks, volumes};
 
@@ -139,6 +139,7 @@ routes! {
         GET    "/containers/{name}/attach/ws"      => attach::over_websocket(engine, container, request).await;
         POST   "/containers/{name}/resize"  tunnel => attach::resize(engine, container, request).await;
         POST   "/containers/{name}/exec"    tunnel => exec::create_locally(engine, container, request).await;
+        POST   "/containers/{name}/forward" tunnel => forward::forward(engine, container, &request).await;
         GET    "/containers/{name}/top"     tunnel => processes::top(engine, container, &request).await;
         GET    "/containers/{name}/stats"   tunnel => stats::stats(engine, container, request).await;
 
@@ -200,7 +201,7 @@ mod tests {
             POST /images/create, POST /images/prune, GET /volumes, POST /volumes/prune, GET /volumes/*, DELETE /volumes/*, \
             GET /containers/*/json, GET /containers/*/top, GET /containers/*/stats, GET /containers/*/archive, \
             HEAD /containers/*/archive, PUT /containers/*/archive, POST /containers/*/attach, POST /containers/*/resize, \
-            POST /containers/*/kill, POST /containers/*/wait, POST /containers/*/exec, \
+            POST /containers/*/kill, POST /containers/*/wait, POST /containers/*/exec, POST /containers/*/forward, \
             GET /exec/*/json, POST /exec/*/start, POST /exec/*/resize, POST /exec/*/kill";
         assert_eq!(tunneled, expected.split(", ").map(|route| route.replace('*', "{name}")).collect());
     }

@@ -95,7 +95,7 @@ impl Cp {
     }
 }
 
-async fn find_running(client: &Client, wanted: &str) -> Result<Task> {
+pub(super) async fn find_running(client: &Client, wanted: &str) -> Result<Task> {
     let task = Box::pin(target::one(client, wanted)).await?;
     let (name, service) = (&task.annotations.name, &task.service_annotations.name);
     let state = if task.status.state.is_started() { "it has ended" } else { task.status.state.name() };
@@ -104,7 +104,7 @@ async fn find_running(client: &Client, wanted: &str) -> Result<Task> {
 }
 
 /// Runs `work` with the Engine API of the task's node. An error names the task and the node.
-async fn on_node(
+pub(super) async fn on_node(
     client: &Client,
     task: &Task,
     work: impl AsyncFnOnce(&EngineApi) -> Result<()>,

@@ -18,11 +18,8 @@ pub async fn one(client: &Client, wanted: &str) -> Result<Task> {
 /// Returns the tasks that are meant, the one with the lowest slot first.
 pub async fn all(client: &Client, wanted: &str) -> Result<Vec<Task>> {
     ensure!(!wanted.is_empty(), "the name of a task is empty");
-    // The name of a task is `<service>.<slot or node>.<id>`, and that of a service has no dot. So one request is enough
-    // for the usual forms.
-    let by_name =
-        running(client, Filters { name_prefixes: vec![format!("{wanted}.")], ..Default::default() });
-    let by_name = by_name.await?;
+    // One request is enough for the usual forms.
+    let by_name = named_after(client, wanted).await?;
     if !by_name.is_empty() {
         return Ok(by_name);
     }
@@ -42,6 +39,12 @@ pub async fn all(client: &Client, wanted: &str) -> Result<Vec<Task>> {
         Some(tasks) => Ok(tasks),
         None => bail!("no such task or service: {wanted}"),
     }
+}
+
+/// Lists the running tasks of `<service>` or `<service>.<slot or node's id>`. A task's name is that and its id, and a
+/// service's name has no dot.
+pub async fn named_after(client: &Client, stem: &str) -> Result<Vec<Task>> {
+    running(client, Filters { name_prefixes: vec![format!("{stem}.")], ..Default::default() }).await
 }
 
 /// Returns `None` if there is no such service. `place` is a slot, or the name or id of a node.

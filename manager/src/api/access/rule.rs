@@ -88,9 +88,9 @@ impl Call {
         let refusal = needs_role(self.action, role, &token.grant);
         match self.scope {
             Scope::Tunnel if token.grant.may_exec => Ok(()),
-            Scope::Tunnel => {
-                Err(format!("{refusal}; for \"task exec\", an operator's token with --allow-exec is enough"))
-            }
+            Scope::Tunnel => Err(format!(
+                "{refusal}; for \"task exec\" and \"port-forward\", an operator's token with --allow-exec is enough"
+            )),
             Scope::Swarm | Scope::Shared | Scope::Target(_) => Err(refusal),
         }
     }

@@ -1,4 +1,4 @@
-//! Records the request at the beginning of a tunnel, if it runs a command in a task, copies files, or deletes something.
+//! Records the request at the beginning of a tunnel, if it runs a command in a task, reaches its port, copies files, or deletes something.
 
 use std::sync::Arc;
 
@@ -13,6 +13,7 @@ use crate::infra::chunks::Chunks;
 /// An exec with a longer request is recorded without its command.
 const MAX_REQUEST_BYTES: usize = 64 << 10;
 const MAX_HEADERS: usize = 100;
+const PORT_FORWARD: &str = "port-forward";
 
 /// It writes its entry when it is dropped: at the beginning of the answer, or when the tunnel breaks.
 pub struct Recording {
@@ -60,6 +61,7 @@ impl Drop for Recording {
             self.attempt.target = view.task(&id.into()).map_or(id, |task| &task.annotations.name).into();
         }
         match self.status {
+            Some(..400) if action == PORT_FORWARD => self.audit.record_connection(&self.attempt, &detail),
             Some(..400) => self.audit.record(&self.attempt, Outcome::Done, &detail),
             Some(status) => {
                 self.audit.record(&self.attempt, Outcome::Failed, &format!("{detail} (status {status})"));
@@ -71,7 +73,7 @@ impl Drop for Recording {
 
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Summary<'a> {
-    action: &'static str,
+    pub action: &'static str,
     task: Option<&'a str>,
     detail: String,
 }
@@ -88,6 +90,9 @@ pub(crate) fn summarize(bytes: &[u8]) -> Option<Summary<'_>> {
     let (action, task, detail) = match (request.method?, &Vec::from_iter(path.split('/'))[..]) {
         ("POST", [.., "containers", task, "exec"]) => {
             ("task exec", Some(*task), command(body).unwrap_or_default())
+        }
+        ("POST", [.., "containers", task, "forward"]) => {
+            (PORT_FORWARD, Some(*task), format!("port {}", parameter("port")))
         }
         ("POST", [.., "containers", task, "attach"]) => ("task attach", Some(*task), String::new()),
         ("POST", [.., "containers", task, "kill"]) => ("task kill", Some(*task), parameter("signal").into()),

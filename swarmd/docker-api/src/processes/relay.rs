@@ -1,4 +1,4 @@
-//! Copies between a client and a process on another node, after both connections were taken over from HTTP.
+//! Copies between a client, whose connection was taken over from HTTP, and a process on another node or a container's port.
 
 use std::future::pending;
 use std::io;
@@ -13,7 +13,7 @@ use proto::tunnel::MAX_CHUNK_BYTES;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, BufReader};
 
 pub struct Relay {
-    pub node: Box<dyn ByteStream>,
+    pub peer: Box<dyn ByteStream>,
     /// The output that came with the node's answer.
     pub unread: Bytes,
 }
@@ -27,16 +27,16 @@ impl Relay {
         head: &[u8],
         hung_up: impl Future<Output = ()>,
     ) {
-        let Self { node, unread } = self;
-        let (mut from_node, mut to_node) = tokio::io::split(node);
+        let Self { peer, unread } = self;
+        let (mut from_peer, mut to_peer) = tokio::io::split(peer);
         let input = async {
-            tokio::io::copy_buf(&mut BufReader::with_capacity(MAX_CHUNK_BYTES, reader), &mut to_node).await?;
-            to_node.shutdown().await
+            tokio::io::copy_buf(&mut BufReader::with_capacity(MAX_CHUNK_BYTES, reader), &mut to_peer).await?;
+            to_peer.shutdown().await
         };
         let output = async {
             let mut buffer = Vec::with_capacity(MAX_CHUNK_BYTES);
             writer.write_all(&[head, &unread].concat()).await?;
-            while let Ok(1..) = from_node.read_buf(&mut buffer).await {
+            while let Ok(1..) = from_peer.read_buf(&mut buffer).await {
                 writer.write_all(&buffer).await?;
                 buffer.clear();
             }
@@ -64,7 +64,7 @@ mod tests {
     #[tokio::test]
     async fn the_output_goes_on_after_the_end_of_the_input() {
         let (ours, mut node) = duplex(64);
-        let relay = Relay { node: Box::new(ours), unread: "first,".into() };
+        let relay = Relay { peer: Box::new(ours), unread: "first,".into() };
         let (input, mut output) = (vec![b'x'; 100_000], Vec::new());
         let counting = async move {
             let bytes = node.read_to_end(&mut Vec::new()).await.unwrap();
@@ -78,7 +78,7 @@ mod tests {
     #[tokio::test]
     async fn the_input_of_a_client_that_has_left_arrives() {
         let (ours, mut node) = duplex(64);
-        let relay = Relay { node: Box::new(ours), unread: Bytes::new() };
+        let relay = Relay { peer: Box::new(ours), unread: Bytes::new() };
         let (input, mut output, mut received) = (vec![b'x'; 100_000], Vec::new(), Vec::new());
         let mut reader = &input[..];
         let ((), read) =

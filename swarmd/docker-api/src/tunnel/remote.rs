@@ -92,7 +92,7 @@ async fn pass(tunnel: Tunnel, method: &str, [kind, id, action]: [&str; 3], mut r
     let query = form_urlencoded::Serializer::new(String::new()).extend_pairs(&request.query).finish();
     let uri = format!("/v{}/{kind}/{id}/{action}?{query}", request.api_version);
     let mut head = http::Request::builder().method(method).uri(uri).header(header::HOST, "node");
-    if ["attach", "start"].contains(&action) {
+    if ["attach", "start"].contains(&action) || request.headers.contains_key(header::UPGRADE) {
         // Without these, the node would hand the connection over after a 200, which the library does not support.
         head = head.header(header::CONNECTION, "Upgrade").header(header::UPGRADE, "tcp");
     }
@@ -109,7 +109,7 @@ async fn pass(tunnel: Tunnel, method: &str, [kind, id, action]: [&str; 3], mut r
             let media_type = headers
                 .remove(header::CONTENT_TYPE)
                 .unwrap_or(HeaderValue::from_static("application/octet-stream"));
-            Ok(Relay { node: connection, unread }.into_response(media_type, &request))
+            Ok(Relay { peer: connection, unread }.into_response(media_type, &request))
         }
     }
 }

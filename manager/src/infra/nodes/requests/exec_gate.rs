@@ -1,4 +1,4 @@
-//! Limits the tunnel of an operator's token to one step of an exec in one of its unprivileged tasks.
+//! Limits the tunnel of an operator's token to one step of an exec, or to a port, in one of its unprivileged tasks.
 //!
 //! Invariant: after the one checked request, bytes reach the node only once it has handed the connection over
 //! to the process. So nodes of every release need no check of their own.
@@ -13,6 +13,7 @@ use tokio::sync::oneshot;
 use tonic::Status;
 
 use super::exec_request::{self, ExecRequest};
+use crate::infra::audit::tunnel::summarize;
 use crate::infra::audit::{Attempt, Audit};
 use crate::infra::chunks::Chunks;
 use crate::rules::rights::{needs_role, outside_of_stack, power_over_node};
@@ -94,7 +95,7 @@ impl ExecGate {
             let task = view.task(&id.as_str().into()).filter(|task| task.node.as_ref() == Some(node));
             let task = task.ok_or_else(|| format!("this node has no task with the id {id}"))?;
 
-            self.attempt.action = "task exec";
+            self.attempt.action = summarize(&request.rewritten).map_or("task exec", |summary| summary.action);
             self.attempt.target.clone_from(&task.annotations.name);
             check_task(&view, task, &self.grant)?;
         }

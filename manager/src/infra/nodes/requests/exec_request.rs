@@ -1,4 +1,5 @@
-//! Reads the HTTP request that an operator sends through a tunnel, and accepts only the steps of an exec.
+//! Reads the HTTP request that an operator sends through a tunnel, and accepts only the steps of an exec or a
+//! port forward.
 //!
 //! Invariant: the node gets a request that this module has written, so the two cannot read it differently.
 
@@ -10,8 +11,8 @@ const EXEC_ID_DIGITS: usize = 64;
 
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct ExecRequest {
-    /// The task in which it creates an exec. The later steps name the exec by its random id instead, which
-    /// only its creator has learned.
+    /// The task in which it creates an exec, or whose port it reaches. The later steps of an exec name its random id
+    /// instead, which only its creator has learned.
     pub task: Option<String>,
     /// The request for the node.
     pub rewritten: Vec<u8>,
@@ -25,7 +26,9 @@ pub(crate) enum Error {
     Malformed(httparse::Error),
     #[error("the request must state its length, and have at most {MAX_BYTES} bytes")]
     Length,
-    #[error("this token may only use \"task exec\": other access to a task or node needs the role admin")]
+    #[error(
+        "this token may only use \"task exec\" and \"port-forward\": other access to a task or node needs the role admin"
+    )]
     NoExec,
 }
 
@@ -66,7 +69,7 @@ fn task_of(method: &str, uri: &str) -> Result<Option<String>, Error> {
     let is_word = |id: &str| id.bytes().all(|byte| byte.is_ascii_alphanumeric());
 
     match (method, &Vec::from_iter(path.split('/'))[..]) {
-        ("POST", ["", "containers", task, "exec"]) if is_word(task) => Ok(Some((*task).into())),
+        ("POST", ["", "containers", task, "exec" | "forward"]) if is_word(task) => Ok(Some((*task).into())),
         ("POST", ["", "exec", id, "start" | "resize" | "kill"]) | ("GET", ["", "exec", id, "json"])
             if is_word(id) && id.len() == EXEC_ID_DIGITS =>
         {
@@ -85,6 +88,7 @@ mod tests {
         let task =
             |line: &str| parse(format!("{line} HTTP/1.1\r\n\r\n").as_bytes()).map(|it| it.unwrap().task);
         assert_eq!(task("POST /containers/t1/exec"), Ok(Some("t1".into())));
+        assert_eq!(task("POST /containers/t1/forward?port=80"), Ok(Some("t1".into())));
         assert_eq!(task(&format!("POST /exec/{:064}/resize?h=1&w=2", 7)), Ok(None));
 
         for other in [
