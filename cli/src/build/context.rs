@@ -7,6 +7,7 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result};
+use folder_copy::names;
 use sha2::{Digest as _, Sha256};
 
 use super::ignore::Ignored;
@@ -43,11 +44,13 @@ impl Context {
     fn add_content(&mut self, name: &Path, ignored: &Ignored) -> Result<()> {
         let path = self.folder.join(name);
         let listed = fs::read_dir(&path).and_then(Iterator::collect::<io::Result<Vec<_>>>);
-        let mut listed = listed.with_context(|| unreadable(&path))?;
-        listed.sort_by_cached_key(fs::DirEntry::file_name);
-        for entry in listed {
-            let name = name.join(entry.file_name());
-            let metadata = entry.metadata().with_context(|| unreadable(&entry.path()))?;
+        let listed = listed.with_context(|| unreadable(&path))?;
+        let mut listed = names::portable(listed.into_iter().map(|entry| (entry.path(), entry)).collect());
+        listed.sort_by(|(one, _), (other, _)| one.cmp(other));
+
+        for (path, entry) in listed {
+            let name = name.join(path.file_name().unwrap_or_default());
+            let metadata = entry.metadata().with_context(|| unreadable(&path))?;
             let text = name.to_string_lossy();
             let is_folder = metadata.is_dir();
             let is_wanted = !ignored.has(&text);

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, Result};
 use clap::Args;
 use compose::{MAX_FILE_BYTES, Project, STANDARD_INPUT};
-use folder_copy::{LocalTree, Metadata, Tree};
+use folder_copy::{LocalTree, Metadata, Tree, names};
 use proto::stack::ProjectName;
 
 use super::text_file;
@@ -138,7 +138,7 @@ impl Tree for LocalFiles {
     }
 
     fn entries(&self, folder: &Path) -> io::Result<Vec<(PathBuf, Metadata)>> {
-        LocalTree.entries(folder)
+        LocalTree.entries(folder).map(names::portable)
     }
 
     fn open(&self, path: &Path) -> io::Result<Box<dyn Read + '_>> {

@@ -2,6 +2,7 @@
 //!
 //! ```text
 //! pack      a folder → a tar archive with gzip
+//! names     a laptop's names of files → those that a checkout on Linux has
 //! index     an archive → its paths, with their owners, modes and hashes
 //! origin    the checkout that each path comes from
 //! merge     the delivered index, the new one and the copy → steps, or conflicts
@@ -16,7 +17,9 @@ mod deliver;
 #[cfg(any(test, feature = "fuzzing"))]
 pub mod fuzzing;
 mod index;
+mod lookalike;
 mod merge;
+pub mod names;
 mod origin;
 mod pack;
 mod target;
@@ -26,6 +29,7 @@ mod tests;
 pub use carry::carry_over;
 pub use deliver::{Delivery, Error, LOCK, STATE_FILES};
 pub use index::{Access, Index};
+pub use lookalike::find_lookalike;
 pub use merge::Preview;
 pub use origin::Checkout;
 pub use pack::{Folder, Kind, LocalTree, Metadata, Tree};

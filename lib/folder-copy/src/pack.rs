@@ -12,7 +12,7 @@ use tar::{Builder, EntryType, Header};
 
 use crate::index::{ROOT, SUITS_READER};
 use crate::origin::{Checkout, Mark, Origin};
-use crate::{MAX_BYTES, MAX_ENTRIES};
+use crate::{MAX_BYTES, MAX_ENTRIES, names};
 
 /// The most that an entry takes in an archive beside its content, unless its name is very long.
 const ENTRY_BYTES: u64 = 2048;
@@ -212,7 +212,8 @@ fn content(
 
     let steps = needed.iter().filter_map(|path| path.ancestors().find(|step| step.parent() == Some(folder)));
     for step in steps {
-        if entries.iter().all(|(path, _)| path != step) {
+        // On macOS, it may be listed in another spelling.
+        if entries.iter().all(|(path, _)| path != step) && tree.metadata(step).is_err() {
             entries.push((step.into(), Metadata::NEW_FOLDER));
         }
     }
@@ -265,7 +266,7 @@ impl Tree for LocalTree {
 
     fn resolve(&self, path: &Path) -> PathBuf {
         match (path.canonicalize(), path.parent().zip(path.file_name())) {
-            (Ok(real), _) => real,
+            (Ok(real), _) => names::composed(real),
             (Err(_), Some((parent, name))) => self.resolve(parent).join(name),
             (Err(_), None) => path.into(),
         }

@@ -17,7 +17,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use compose::Node;
-use folder_copy::{Access, Folder, Kind};
+use folder_copy::{Access, Folder, Kind, find_lookalike};
 use proto::decisions::Decision;
 use proto::model::{
     ARCHIVE_TARGET, Annotations, ContainerSpec, DataKind, DataReference, DataSpec, FILES_IMAGE_LABEL, Mount,
@@ -170,6 +170,18 @@ impl ProjectFiles {
         }
     }
 
+    /// A project that was written on macOS may name a file in a spelling that only macOS finds.
+    fn warn_about_lookalike(&self, context: &mut Context<'_>, missing: &Path, source: &Source<'_>) {
+        let Some(lookalike) = find_lookalike(context.tree, missing) else { return };
+
+        (context.warn)(source.mount.says(format!(
+            "{} does not exist, but {} does, which differs in letter case or Unicode form: rename that, or the task \
+             gets an empty folder",
+            relative(missing, &self.directory).display(),
+            relative(&lookalike, &self.directory).display()
+        )));
+    }
+
     /// Packs the path, or marks it as used in place.
     fn add(
         &mut self,
@@ -182,6 +194,10 @@ impl ProjectFiles {
         let kind = context.tree.metadata(path).ok().map(|metadata| metadata.kind);
         let sharing = self.sharing(path, kind.as_ref(), source, sources);
         let packed = self.pack(context, path, sources);
+
+        if kind.is_none() {
+            self.warn_about_lookalike(context, path, source);
+        }
 
         // A folder that cannot travel in a config mostly holds a database, or the sockets of one.
         let is_simple =
@@ -209,12 +225,9 @@ impl ProjectFiles {
             format!("{shown} cannot travel with the stack: {error}; deploy with --in-place on the node that has it")
         })?;
         for skipped in &folder.skipped {
-            (context.warn)(
-                source.mount.says(format!(
-                    "{} does not travel: it is a socket, a pipe or a device",
-                    skipped.display()
-                )),
-            );
+            let warning =
+                format!("{} does not travel: it is a socket, a pipe or a device", skipped.display());
+            (context.warn)(source.mount.says(warning));
         }
 
         let is_of_fresh_clone = folder.is_of_fresh_clone();

@@ -53,6 +53,15 @@ fn translated(text: &str) -> Translated {
 }
 
 #[test]
+fn a_mount_that_only_macos_would_find_gets_a_warning() {
+    let text = "services: {a: {image: a, volumes: ['./Site:/site:ro']}}";
+    let warnings =
+        translate_with(text, &[("/shop/site/index.html", "")], &Folders::default()).unwrap().warnings;
+
+    assert!(warnings.iter().any(|it| it.contains("./Site does not exist, but ./site does")), "{warnings:?}");
+}
+
+#[test]
 fn an_overlay_is_attachable_unless_it_is_encrypted_or_says_otherwise() {
     for (settings, expected) in [
         ("{}", true),

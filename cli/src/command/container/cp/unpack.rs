@@ -7,7 +7,7 @@ use std::cell::Cell;
 use std::collections::HashSet;
 use std::fs::{self, File, Permissions};
 use std::io::{self, Read};
-use std::os::unix::fs::{PermissionsExt as _, chown};
+use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, chown};
 use std::path::{Component, Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
@@ -34,6 +34,7 @@ pub fn unpack(input: impl Read, plan: &Plan, keeps_owners: bool) -> Result<()> {
         source: None,
         directories: HashSet::new(),
         created: Vec::new(),
+        written: HashSet::new(),
     };
     for entry in archive.entries()? {
         let mut entry = entry.context("the archive is damaged")?;
@@ -60,6 +61,8 @@ struct Tree {
     /// The directories that entries have named, relative to the root.
     directories: HashSet<PathBuf>,
     created: Vec<(PathBuf, Header)>,
+    /// The device and the inode of each file.
+    written: HashSet<(u64, u64)>,
 }
 
 impl Tree {
@@ -69,7 +72,14 @@ impl Tree {
             self.source = Some(normalized(name)?);
         }
         let (relative, path) = self.locate(name)?;
-        let existing = path.symlink_metadata().ok().map(|metadata| metadata.is_dir());
+        let existing = path.symlink_metadata().ok();
+        ensure!(
+            existing.as_ref().is_none_or(|file| !self.written.contains(&(file.dev(), file.ino()))),
+            "it would replace another file of the copy, whose name differs only in letter case or Unicode form: \
+             give - as the destination to get an archive"
+        );
+
+        let existing = existing.map(|metadata| metadata.is_dir());
         let is_users_directory = self.is_merged && relative.as_os_str().is_empty();
         match (kind, if is_users_directory { Some(true) } else { existing }) {
             (EntryType::Directory, Some(false)) => bail!("{path:?} exists and is not a directory"),
@@ -90,7 +100,11 @@ impl Tree {
                 fs::hard_link(target, path)?;
             }
             // The library removes what is there, and never writes through it.
-            (EntryType::Regular | EntryType::Symlink, _) => drop(entry.unpack(path)?),
+            (EntryType::Regular | EntryType::Symlink, _) => {
+                entry.unpack(&path)?;
+                let file = path.symlink_metadata()?;
+                self.written.insert((file.dev(), file.ino()));
+            }
             _ => warn(format_args!("{name:?} is left out, since it is a device or a pipe")),
         }
         Ok(())
@@ -140,7 +154,7 @@ impl<R: Read> Read for Limited<'_, R> {
 
 #[cfg(test)]
 mod tests {
-    use std::os::unix::fs::{MetadataExt as _, symlink};
+    use std::os::unix::fs::symlink;
 
     use proptest::prelude::*;
 
@@ -204,6 +218,20 @@ mod tests {
             unpack(&tar[..], &plan(to.path(), None), false).unwrap();
             assert_eq!(to.path().join("g").metadata().unwrap().nlink(), 2);
         }
+    }
+
+    #[test]
+    fn a_file_of_the_copy_is_not_replaced_by_its_namesake() {
+        let to = tempfile::tempdir().unwrap();
+        // To this file system, only equal names are alike.
+        let tar = archive([
+            (EntryType::Directory, "d/", ""),
+            (EntryType::Regular, "d/readme", ""),
+            (EntryType::Regular, "d/readme", ""),
+        ]);
+
+        let error = unpack(&tar[..], &plan(to.path(), None), false).unwrap_err();
+        assert!(format!("{error:#}").contains("differs only in letter case"), "{error:#}");
     }
 
     proptest! {
