@@ -15,6 +15,8 @@
 //! `local_api` serves `swarm init`, `join` and `leave`, and `local_router` passes all other calls to the manager, if one runs. The
 //! `record` on disk lets the next start resume the same role. See `docs/internals/architecture.md`.
 
+#![cfg(target_os = "linux")]
+
 mod addr;
 mod catch_up;
 mod check;

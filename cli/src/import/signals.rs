@@ -3,6 +3,7 @@
 //! Invariant: a signal that arrives between two waits is not lost, but ends the next one.
 
 use std::future::pending;
+use std::process::Command;
 
 use anyhow::{Context as _, Result, bail};
 use tokio::signal::unix::{Signal, SignalKind, signal};
@@ -23,8 +24,7 @@ impl Signals {
     /// From now on, none of the signals ends the process by itself.
     pub fn catch() -> Result<Self> {
         let catch = |kind| signal(kind).context("cannot catch signals");
-        let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
-        let hangup = if ignores_hangup(&status) { None } else { Some(catch(SignalKind::hangup())?) };
+        let hangup = if ignores_hangup() { None } else { Some(catch(SignalKind::hangup())?) };
 
         Ok(Self {
             interrupt: catch(SignalKind::interrupt())?,
@@ -76,20 +76,28 @@ impl Signals {
     }
 }
 
-/// `status` is the text of `/proc/self/status`, where SIGHUP is the lowest bit of a mask.
-fn ignores_hangup(status: &str) -> bool {
-    let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
-    mask.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok()).is_some_and(|mask| mask & 1 == 1)
+/// A child inherits an ignored signal, and so survives it. Asking the kernel directly would need unsafe code.
+fn ignores_hangup() -> bool {
+    Command::new("/bin/sh").args(["-c", "kill -HUP $$"]).status().is_ok_and(|status| status.success())
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
+    /// The test runs itself again, since the disposition of a signal belongs to the whole process.
     #[test]
     fn nohup_is_recognised() {
-        assert!(ignores_hangup("SigBlk:\t0000000000000000\nSigIgn:\t0000000000001001\n"));
-        assert!(!ignores_hangup("SigBlk:\t0000000000000001\nSigIgn:\t0000000000001000\n"));
-        assert!(!ignores_hangup(""));
+        if let Ok(expected) = std::env::var("IGNORES_HANGUP") {
+            return assert_eq!(ignores_hangup().to_string(), expected);
+        }
+
+        for wrapper in [["IGNORES_HANGUP=true", "nohup"], ["--default-signal=HUP", "IGNORES_HANGUP=false"]] {
+            let mut again = Command::new("env");
+            again.args(wrapper).arg(std::env::current_exe().unwrap()).arg("nohup_is_recognised");
+
+            let output = String::from_utf8(again.output().unwrap().stdout).unwrap();
+            assert!(output.contains("ok. 1 passed"), "{output}");
+        }
     }
 }

@@ -12,24 +12,31 @@
 //!
 //! Invariant: no delivery destroys what somebody has written to the copy, or drops what its sender never had.
 
+#![cfg_attr(not(target_os = "linux"), expect(dead_code, reason = "only nodes deliver"))]
+
 mod carry;
+#[cfg(target_os = "linux")]
 mod deliver;
 #[cfg(any(test, feature = "fuzzing"))]
 pub mod fuzzing;
 mod index;
 mod lookalike;
+#[cfg(target_os = "linux")]
 mod merge;
 pub mod names;
 mod origin;
 mod pack;
+#[cfg(target_os = "linux")]
 mod target;
 #[cfg(test)]
 mod tests;
 
 pub use carry::carry_over;
+#[cfg(target_os = "linux")]
 pub use deliver::{Delivery, Error, LOCK, STATE_FILES};
 pub use index::{Access, Index};
 pub use lookalike::find_lookalike;
+#[cfg(target_os = "linux")]
 pub use merge::Preview;
 pub use origin::Checkout;
 pub use pack::{Folder, Kind, LocalTree, Metadata, Tree};

@@ -8,21 +8,22 @@
 //! Invariant: the token is sent only to a manager of the swarm that it is for, and a failed join leaves nothing on
 //! disk.
 
-use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+#[cfg(target_os = "linux")]
+mod join;
 
-use proto::model::Availability;
+use std::sync::Arc;
+use std::time::Duration;
+
 use proto::wire::GetRootCaCertificateRequest;
 use proto::wire::ca_client::CaClient;
 use rustls::ClientConfig;
 use tonic::transport::Channel;
 
-use crate::certificate::{self, NodeCertificate, NodeIdentity};
-use crate::certificate_dir::{self, CertificateDir};
-use crate::issuance::{self, CertificateRequest};
 use crate::root::{self, RootCertificate, RootDigest};
-use crate::token::JoinToken;
-use crate::{PrivateKey, dial, private_key, tls};
+use crate::{certificate, dial, issuance, private_key, tls};
+
+#[cfg(target_os = "linux")]
+pub use join::{Join, Joined};
 
 /// A manager answers from memory. One that takes longer than this is stuck, or cannot be reached any more.
 const FETCH_TIMEOUT: Duration = Duration::from_secs(5);
@@ -54,58 +55,11 @@ pub enum Error {
     Key(#[from] private_key::Error),
     #[error(transparent)]
     Tls(#[from] tls::Error),
+    #[cfg(target_os = "linux")]
     #[error(transparent)]
-    Disk(#[from] certificate_dir::Error),
+    Disk(#[from] crate::certificate_dir::Error),
     #[error("writing the certificates was interrupted")]
     Interrupted,
-}
-
-/// The swarm to join, and the settings for it.
-#[derive(Clone, Debug)]
-pub struct Join {
-    /// The address of a manager, as `host:port`.
-    pub addr: String,
-    pub token: JoinToken,
-    pub availability: Availability,
-}
-
-/// The new identity of the node. Its id, role and cluster are in `identity.subject()`.
-#[derive(Clone, Debug)]
-pub struct Joined {
-    pub identity: NodeIdentity,
-    pub root: RootCertificate,
-}
-
-impl Join {
-    /// Joins, and writes the identity into `dir`. Each step has a time limit; together they take at most 25 s.
-    pub async fn run(&self, dir: &CertificateDir, now: SystemTime) -> Result<Joined, Error> {
-        let root = fetch_root(&self.addr, self.token.root_digest()).await?;
-        let identity = self.obtain_identity(&root, now).await?;
-        let joined = Joined { identity, root };
-
-        let (dir, saved) = (dir.clone(), joined.clone());
-        let saving = tokio::task::spawn_blocking(move || dir.save(&saved.identity, &saved.root));
-        saving.await.map_err(|_| Error::Interrupted)??;
-        Ok(joined)
-    }
-
-    async fn obtain_identity(&self, root: &RootCertificate, now: SystemTime) -> Result<NodeIdentity, Error> {
-        let addr = || self.addr.clone();
-        let key = PrivateKey::generate()?;
-        let request = key.signing_request()?;
-        let channel = connect(&self.addr, tls::anonymous(root)?).await?;
-        let certificate_request = CertificateRequest {
-            request: &request,
-            token: Some(&self.token),
-            availability: self.availability,
-        };
-        let chain = issuance::request_certificate(channel, &certificate_request).await?;
-
-        let unusable = |source| Error::Certificate { addr: addr(), source };
-        let certificate = NodeCertificate::from_pem(&chain).map_err(unusable)?;
-        root.verify(&certificate, now).map_err(|source| Error::Untrusted { addr: addr(), source })?;
-        NodeIdentity::new(certificate, key).map_err(unusable)
-    }
 }
 
 /// Fetches the root certificate from a server that is not trusted yet, and checks it against the digest of a token.

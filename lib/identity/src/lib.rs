@@ -8,6 +8,7 @@
 
 pub mod bootstrap;
 pub mod certificate;
+#[cfg(target_os = "linux")]
 pub mod certificate_dir;
 mod certificate_error;
 mod chain;
@@ -27,6 +28,7 @@ mod peer;
 pub mod peer_port;
 pub mod private_key;
 pub mod readmission;
+#[cfg(target_os = "linux")]
 pub mod renewal;
 pub mod root;
 pub mod root_ca;
@@ -40,6 +42,7 @@ pub mod verifier;
 pub mod web;
 
 pub use certificate::{NodeCertificate, NodeIdentity, Subject, Validity};
+#[cfg(target_os = "linux")]
 pub use certificate_dir::CertificateDir;
 pub use credentials::Credentials;
 pub use dial::Dialer;

@@ -1,8 +1,9 @@
 //! Options of the connections between nodes.
 
 use std::io;
+use std::time::Duration;
 
-use nix::sys::socket::{setsockopt, sockopt};
+use socket2::{SockRef, TcpKeepalive};
 use tokio::net::TcpStream;
 
 /// The HTTP/2 window for each connection: the largest one (RFC 9113, section 6.9.1).
@@ -11,27 +12,33 @@ use tokio::net::TcpStream;
 /// connection, among them heartbeats. The window of each call still bounds the memory.
 pub const CONNECTION_WINDOW_BYTES: u32 = (1 << 31) - 1;
 
-/// The seconds of silence before the first TCP probe, the seconds between probes, and their number. Together a peer
-/// that has vanished is noticed after 25 s.
-const KEEPALIVE_IDLE_S: u32 = 10;
-const KEEPALIVE_INTERVAL_S: u32 = 5;
-const KEEPALIVE_PROBES: u32 = 3;
+/// Together, they notice after 25 s that a peer has vanished.
+const KEEPALIVE: TcpKeepalive = TcpKeepalive::new()
+    .with_time(Duration::from_secs(10))
+    .with_interval(Duration::from_secs(5))
+    .with_retries(3);
 /// The time for which sent data may stay unacknowledged.
-const USER_TIMEOUT_MS: u32 = 15_000;
+const USER_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Makes small messages leave at once, and detects broken connections.
 pub(crate) fn tune(stream: &TcpStream) -> io::Result<()> {
     stream.set_nodelay(true)?;
-    setsockopt(stream, sockopt::KeepAlive, &true)?;
-    setsockopt(stream, sockopt::TcpKeepIdle, &KEEPALIVE_IDLE_S)?;
-    setsockopt(stream, sockopt::TcpKeepInterval, &KEEPALIVE_INTERVAL_S)?;
-    setsockopt(stream, sockopt::TcpKeepCount, &KEEPALIVE_PROBES)?;
-    setsockopt(stream, sockopt::TcpUserTimeout, &USER_TIMEOUT_MS)?;
-    Ok(())
+    SockRef::from(stream).set_tcp_keepalive(&KEEPALIVE)?;
+    set_user_timeout(stream, Some(USER_TIMEOUT))
 }
 
 /// Lets the reader pause for any time, as it does while its disk syncs. The user timeout also ends a connection whose
 /// window stays closed.
 pub(crate) fn allow_stalls(stream: &TcpStream) -> io::Result<()> {
-    Ok(setsockopt(stream, sockopt::TcpUserTimeout, &0)?)
+    set_user_timeout(stream, None)
+}
+
+fn set_user_timeout(stream: &TcpStream, timeout: Option<Duration>) -> io::Result<()> {
+    cfg_select! {
+        target_os = "linux" => SockRef::from(stream).set_tcp_user_timeout(timeout),
+        _ => {
+            let _ = (stream, timeout);
+            Ok(())
+        }
+    }
 }

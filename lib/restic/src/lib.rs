@@ -3,18 +3,20 @@
 //! A [`Storage`] is a location with its credentials. A [`RecoveryKey`] names a folder there, and yields the password of
 //! each [`Repository`] in it. Dropping the future of a call ends its restic.
 //!
-//! Invariant: no secret appears in an argument, in an error or on a disk.
+//! Invariant: no secret appears in an argument, in an error or on a node's disk.
 
 mod complaints;
 mod credentials;
 mod error;
 #[cfg(any(test, feature = "fuzzing"))]
 pub mod fuzzing;
+#[cfg(target_os = "linux")]
 mod holes;
 mod host_keys;
 mod key;
 mod location;
 mod messages;
+mod private_file;
 mod process;
 mod repository;
 #[cfg(debug_assertions)]

@@ -1,18 +1,14 @@
 //! Runs one program with a low priority and a cleared environment.
 //!
-//! Invariant: the program ends when its future is dropped, and when this process dies.
+//! Invariant: the program ends when its future is dropped, and on Linux also when this process dies.
 
-use std::fs::{self, File, Permissions};
-use std::io::{self, PipeWriter, Write as _};
-use std::os::fd::AsRawFd as _;
-use std::os::unix::fs::PermissionsExt as _;
+use std::io::{self, PipeWriter};
 use std::os::unix::process::CommandExt as _;
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::{Arc, mpsc};
 use std::time::{Duration, Instant};
-use std::{env, thread};
+use std::{env, fs, thread};
 
-use nix::sys::memfd::{MFdFlags, memfd_create};
 use parking_lot::Mutex;
 use rustix::process::{self, Pid, Signal};
 use tokio::io::{AsyncBufReadExt as _, AsyncRead, AsyncReadExt as _, AsyncWrite, BufReader};
@@ -21,6 +17,7 @@ use tokio::sync::oneshot;
 
 use crate::complaints::{Complaints, Work};
 use crate::error::{Error, ErrorKind};
+use crate::private_file::PrivateFile;
 
 const INHERITED: [&str; 7] =
     ["PATH", "HTTP_PROXY", "HTTPS_PROXY", "NO_PROXY", "http_proxy", "https_proxy", "no_proxy"];
@@ -38,8 +35,8 @@ pub(crate) struct Call {
     /// The program gets this signal if the call is abandoned.
     pub(crate) stop_signal: Signal,
     pub(crate) work: Work,
-    files: Vec<File>,
-    /// The path of a memory file with more complaints, which count if the program fails.
+    files: Vec<PrivateFile>,
+    /// The path of a private file with more complaints, which count if the program fails.
     pub(crate) log: Option<String>,
     /// Keeps an unfinished input open until the program has ended.
     open_input: Arc<Mutex<Option<PipeWriter>>>,
@@ -61,16 +58,10 @@ impl Call {
         }
     }
 
-    /// Returns the path of a file that exists only in memory, and only during the call.
-    pub(crate) fn memory_file(&mut self, content: &[u8]) -> io::Result<String> {
-        let mut file = File::from(memfd_create(c"restic", MFdFlags::MFD_CLOEXEC)?);
-        file.set_permissions(Permissions::from_mode(0o600))?;
-        file.write_all(content)?;
-
-        // ssh closes the descriptors that it inherits, so the path leads through this process.
-        let path = format!("/proc/{}/fd/{}", std::process::id(), file.as_raw_fd());
-        self.files.push(file);
-        Ok(path)
+    /// Returns the path of a file that exists only during the call.
+    pub(crate) fn private_file(&mut self, content: &[u8]) -> io::Result<String> {
+        let file = PrivateFile::new(content)?;
+        Ok(self.files.push_mut(file).path.clone())
     }
 
     /// Returns the work of copying `input` to the program, which never sees the end of an input that breaks off.
@@ -170,6 +161,7 @@ fn bind_to_parent(command: &mut Command) {
         process::setsid()?;
         // This fails only if the priority is lower already.
         let _ = process::setpriority_process(None, NICENESS);
+        #[cfg(target_os = "linux")]
         process::set_parent_process_death_signal(Some(Signal::KILL))?;
         if process::getppid() == Some(parent) { Ok(()) } else { Err(io::ErrorKind::Interrupted.into()) }
     };

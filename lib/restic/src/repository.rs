@@ -16,7 +16,6 @@ use zeroize::Zeroizing;
 
 use crate::complaints::Work;
 use crate::error::{Error, ErrorKind};
-use crate::holes;
 use crate::key::{RecoveryKey, SWARM_REPOSITORY, backup_tag};
 use crate::messages::{Message, OnProgress, Snapshot, Summary};
 use crate::process::Call;
@@ -106,7 +105,7 @@ impl Repository {
         let call = || {
             let mut call = self.backup_call(tags)?;
             // Unlike a pipe, a file cannot end early and leave a truncated snapshot.
-            let input = File::open(call.memory_file(bytes)?)?;
+            let input = File::open(call.private_file(bytes)?)?;
             call.command.args(["--stdin", "--stdin-filename", file_name]).stdin(input);
             Ok(call)
         };
@@ -188,8 +187,9 @@ impl Repository {
         call.command.args(["--", snapshot]);
         follow(call, progress).await?;
 
+        #[cfg(target_os = "linux")]
         if !restores_holes {
-            holes::punch(into).await?;
+            crate::holes::punch(into).await?;
         }
         Ok(())
     }

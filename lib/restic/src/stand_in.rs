@@ -9,6 +9,7 @@ use std::sync::OnceLock;
 
 use crate::complaints::Complaints;
 use crate::error::Error;
+use crate::private_file::PrivateFile;
 
 /// Returns the standard output, or else the error output. The file is the standard input, if the call has one in memory.
 pub type StandIn = fn(&Command, Option<&File>) -> Result<Vec<u8>, String>;
@@ -21,8 +22,11 @@ pub fn install(stand_in: StandIn) {
 }
 
 /// Returns `None` if there is no stand-in.
-pub(crate) fn run(command: &Command, files: &[File]) -> Option<Result<Vec<u8>, Error>> {
-    let outcome = STAND_IN.get()?(command, files.last());
+pub(crate) fn run(command: &Command, files: &[PrivateFile]) -> Option<Result<Vec<u8>, Error>> {
+    let stand_in = STAND_IN.get()?;
+    let input = files.last().and_then(|file| File::open(&file.path).ok());
+
+    let outcome = stand_in(command, input.as_ref());
     Some(outcome.map_err(|output| {
         let mut complaints = Complaints::default();
         let retry = output.lines().try_for_each(|line| complaints.note(line)).err();

@@ -98,11 +98,11 @@ impl Storage {
     }
 
     fn configure_ssh(&self, call: &mut Call, server: &str) -> io::Result<()> {
-        let key = call.memory_file(self.credentials.as_bytes())?;
+        let key = call.private_file(self.credentials.as_bytes())?;
         let known = String::from_iter(self.host_keys.iter().map(|key| format!("storage {key}\n")));
-        let known = call.memory_file(known.as_bytes())?;
+        let known = call.private_file(known.as_bytes())?;
         // restic often exits before it has passed on why ssh has failed.
-        let log = call.memory_file(b"")?;
+        let log = call.private_file(b"")?;
 
         let ssh = format!("{SSH} -E {log} -o UserKnownHostsFile={known} -i {key} {server} -s sftp");
         call.command.arg(format!("--option=sftp.command={ssh}"));
@@ -119,7 +119,7 @@ impl Storage {
             call.command.arg(format!("--option=s3.bucket-lookup={}", self.bucket_lookup));
         }
         if !self.ca_pem.is_empty() {
-            let ca = call.memory_file(self.ca_pem.as_bytes())?;
+            let ca = call.private_file(self.ca_pem.as_bytes())?;
             call.command.arg(format!("--cacert={ca}"));
         }
         Ok(())
