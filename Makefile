@@ -167,7 +167,7 @@ machine: build ## Install, upgrade and remove the shipped files on emulated serv
 	@scripts/setup run demo test slow package machine
 	$(if $(filter file,$(origin RELEASE)),$(MAKE) dist ARCH=amd64)
 	scripts/machine/prepare $(lastword $(FROM)) "$(RELEASE)"
-	scripts/machine/run $(if $(filter-out 0,$(KEEP)),playground::start,$(or $(PARTS),first_swarm by_hand server standby))
+	scripts/machine/run $(if $(filter-out 0,$(KEEP)),playground::start,$(or $(PARTS),first_swarm by_hand signatures server standby))
 
 .PHONY: machine-clean
 machine-clean: ## Remove what `make machine KEEP=1` left running
@@ -187,12 +187,21 @@ runtimes: build ## Test containers with containerd 1.7 and 2, the newest runc, a
 	scripts/try-runtimes cargo nextest run --locked --workspace -E '$(RUNTIME_TESTS)'
 
 .PHONY: verify
-verify: format-check lint lint-scripts deny test test-slow arm64 ## What CI checks, the slow tests and the check for ARM; changes no file
+verify: format-check lint lint-scripts deny test test-slow arm64 macos ## What CI checks, the slow tests and the check for ARM; changes no file
+
+.PHONY: ci
+ci: ## What CI checks; it also installs and removes the package, so use a machine that is thrown away
+	.ci/run
 
 .PHONY: arm64
 arm64: ## Type-check the libraries and programs for 64-bit ARM
 	@scripts/setup build arm64
 	scripts/check-arm64
+
+.PHONY: macos
+macos: ## Type-check swarmctl for macOS
+	@scripts/setup build
+	scripts/check-macos
 
 .PHONY: format-check
 format-check:
@@ -210,12 +219,16 @@ lint-scripts:
 	scripts/lint-shell
 	scripts/lint-python
 
-# Advisories need a database from the network, so they are looked at apart from this.
 .PHONY: deny
 deny:
 	@scripts/setup build lint
 	cargo deny --locked check licenses bans sources
 	cargo machete
+
+.PHONY: advisories
+advisories: ## Look up the dependencies in RustSec's database, which this downloads
+	@scripts/setup build lint
+	cargo deny --locked check advisories
 
 .PHONY: fix
 fix: ## Format, and apply the linters' automatic fixes
@@ -280,14 +293,29 @@ cargo-install: build ## Run the demo after `cargo install`, from the checkout an
 	@scripts/setup run demo
 	scripts/try-cargo-install $(FLAGS)
 
-ARCH ?= amd64 arm64
+ARCH ?= amd64 arm64 darwin-amd64 darwin-arm64
 
 .PHONY: dist
-dist: ## Build the files of a release, in target/dist-files (slow; ARCH=amd64 or ARCH=arm64)
+dist: ## Build and sign the files of a release, in target/dist-files (slow; ARCH="<platform> ...", SIGNING_KEY=<file>|none)
 	@scripts/setup build package dist
 	scripts/dist $(ARCH)
+
+.PHONY: reproduce
+reproduce: ## Build a release again in another folder, and compare the files (slow; after `make dist`, or RELEASE=<folder>)
+	@scripts/setup build package dist
+	scripts/reproduce "$(RELEASE)" $(ARCH)
+
+.PHONY: sign
+sign: ## Sign a release that was built elsewhere (RELEASE=<folder>, SIGNING_KEY=<file>)
+	@scripts/setup package
+	scripts/sign "$(RELEASE)"
+
+.PHONY: draft-release
+draft-release: ## Attach a release's files to a draft on GitHub (RELEASE=<folder>)
+	scripts/draft-release "$(RELEASE)"
 
 .PHONY: package
 package: release ## Build a Debian package for systems like this one, in target/package
 	@scripts/setup build package
 	FORMATS=deb scripts/package $(TARGET)/release $(TARGET)/package
+	scripts/sign $(TARGET)/package

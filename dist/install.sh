@@ -1,22 +1,27 @@
 #!/bin/sh
 # Installs or upgrades swarmd from a release folder, without questions.
 #
-# An installed swarmd is not touched until the checksum matches and the new binary has accepted the machine.
+# Nothing of the release runs until its signature and checksum match, and an installed swarmd is not touched until the
+# new binary has accepted the machine.
 # Every step can be repeated, so running the script again completes an interrupted run.
 set -eu
 
 readonly CACHE=/var/cache/swarmd
+readonly INSTALLED_KEY=share/swarmd/release-key
 readonly LOCK_TIMEOUT_SECONDS=900
 
 usage() {
     cat <<EOF
 Usage: install.sh [OPTIONS] [FOLDER|BASE_URL]
 
-Installs or upgrades swarmd, and starts it. The default is the folder of this script.
+Installs or upgrades swarmd, and starts it. On macOS, it installs only swarmctl.
+The default is the folder of this script.
 
   --client              Install only swarmctl, in \$PREFIX (default: /usr/local for root, else ~/.local)
   --format deb|rpm|tar  Use this kind of package (default: the installed kind, else the system's own)
-  --allow-downgrade     Replace a newer version
+  --release-key KEY     Trust this public key, or the one in this file (default: the key of the installed release)
+  --allow-unsigned      Accept a release that has no signature
+  --allow-downgrade     Replace a newer swarmd (a client is always replaced)
 EOF
 }
 
@@ -24,18 +29,32 @@ say() { printf 'install: %s\n' "$*"; }
 die() { say "error: $*" >&2; exit 1; }
 has() { command -v "$1" >/dev/null; }
 has_systemd() { [ -d /run/systemd/system ]; }
-digest_of() { sha256sum <"$1" | cut -d ' ' -f 1; }
+real_folder() { (CDPATH='' cd -- "$1" && pwd -P); }
+
+digest_of() {
+    if has sha256sum; then sha256sum; else shasum -a 256; fi <"$1" | cut -d ' ' -f 1
+}
 
 parse_arguments() {
     scope=node
     format=
     downgrade=refuse
+    unsigned=refuse
+    named_key=
     source=
 
     while [ $# -gt 0 ]; do
         case $1 in
             --client) scope=client ;;
             --allow-downgrade) downgrade=allow ;;
+            --allow-unsigned) unsigned=allow ;;
+            --release-key=?*) named_key=${1#*=} ;;
+            --release-key=) die "--release-key needs a public key, or its file" ;;
+            --release-key)
+                [ -n "${2:-}" ] || die "--release-key needs a public key, or its file"
+                named_key=$2
+                shift
+                ;;
             --format=*) format=${1#*=} ;;
             --format)
                 [ $# -gt 1 ] || die "--format needs a value: deb, rpm or tar"
@@ -72,19 +91,24 @@ resolve_source() {
             [ -e "$source" ] || die "$source does not exist: give a release's folder or URL"
             [ -d "$source" ] || die "$source is not a folder: give the folder with SHA256SUMS and the package"
             [ -f "$source/SHA256SUMS" ] || die "$source has no SHA256SUMS: give a release's folder or URL"
-            source=$(realpath "$source")
+            source=$(real_folder "$source")
             ;;
     esac
 }
 
 source_is_folder() { [ "${source#/}" != "$source" ]; }
 
-detect_architecture() {
+detect_system() {
     case $(uname -sm) in
-        'Linux x86_64') architecture=amd64 ;;
-        'Linux aarch64') architecture=arm64 ;;
-        *) die "swarmd needs 64-bit Linux on x86-64 or arm64, but this is $(uname -sm)" ;;
+        'Linux x86_64') system=linux architecture=amd64 ;;
+        'Linux aarch64') system=linux architecture=arm64 ;;
+        'Darwin x86_64') system=darwin architecture=amd64 ;;
+        'Darwin arm64') system=darwin architecture=arm64 ;;
+        *) die "swarmd needs 64-bit Linux on x86-64 or arm64, and swarmctl that or macOS, but this is $(uname -sm)" ;;
     esac
+
+    product=swarmd
+    [ $system = linux ] || product=swarmctl scope=client
 
     # The 32-bit Raspberry Pi OS boots a 64-bit kernel.
     if [ "$(getconf LONG_BIT 2>/dev/null)" = 32 ]; then
@@ -143,7 +167,8 @@ refuse_other_copies() {
     done
 }
 
-is_other_copy() { [ -e "$1" ] && [ "$(realpath "$1")" != "$(realpath -m "$prefix/bin/${1##*/}")" ]; }
+# shellcheck disable=SC3013 # Every shell has -ef, which POSIX has since adopted.
+is_other_copy() { [ -e "$1" ] && ! [ "$1" -ef "$prefix/bin/${1##*/}" ]; }
 
 refuse_downgrade() {
     # With a tilde, a pre-release sorts before its release.
@@ -154,7 +179,9 @@ refuse_downgrade() {
 }
 
 # Copies one file of the release to the work folder, where nobody else can change it.
-fetch() {
+fetch() { try_to_fetch "$1" || die "cannot get $source/$1"; }
+
+try_to_fetch() {
     if source_is_folder; then
         cp "$source/$1" "$work/$1"
     elif has curl; then
@@ -164,13 +191,92 @@ fetch() {
         logged wget --no-verbose --tries 3 --timeout 30 --output-document "$work/$1" "$source/$1" || show_log
     else
         die "a download needs curl or wget: install one of them, or give a folder"
-    fi || die "cannot get $source/$1"
+    fi
 }
 
-# Prints SHA256SUMS as lines of "DIGEST NAME". Its text is ASCII, so dropping the other bytes also decodes
-# UTF-16 and removes byte order marks.
+# Prints a file whose text is ASCII. Dropping the other bytes decodes UTF-16 and removes byte order marks. Empty lines
+# and spaces at the end of a line come from an editor, and are dropped too.
+read_text() {
+    tr -d '\000\200-\377' <"$1" | tr '\r' '\n' | awk 'NF { sub(/[ \t]+$/, ""); print }'
+}
+
+# Prints the public key that the argument is, or whose file it names.
+read_key() {
+    if [ -f "$1" ]; then read_text "$1"; else printf '%s\n' "$1"; fi | tr -d ' \t' | grep -m 1 -xE 'RW[0-9A-Za-z+/]{54}'
+}
+
+# In keys and signatures alike, the id of the key follows the two bytes of the algorithm.
+id_within() {
+    printf '%s\n' "$1" | base64 --decode 2>/dev/null | od -A n -t x1 -j 2 -N 8 2>/dev/null |
+        awk '{ for (byte = NF; byte > 0; byte--) printf "%s", toupper($byte) }'
+}
+
+# Sets `key` to the key that has signed the index, or to nothing if an unsigned release is acceptable.
+verify_index() {
+    # `swarmctl node add` has verified the release with the swarm's keys.
+    if [ -n "${SWARMD_VERIFIED_SIGNER:-}" ]; then
+        key=$(read_key "$SWARMD_VERIFIED_SIGNER") || key=
+        return
+    fi
+
+    key=
+    [ -n "$named_key" ] || [ ! -e "$prefix/$INSTALLED_KEY" ] || named_key=$prefix/$INSTALLED_KEY
+    if [ -n "$named_key" ]; then
+        key=$(read_key "$named_key") ||
+            die "--release-key needs a public key of minisign, which begins with RW, or an existing file with one"
+    fi
+
+    if ! try_to_fetch SHA256SUMS.minisig 2>/dev/null; then
+        [ -z "$key" ] || [ $unsigned = allow ] ||
+            die "$source has no SHA256SUMS.minisig, so nothing proves who has made the release: get that file too," \
+                "or add --allow-unsigned"
+        say "warning: the release is not signed, so nothing proves who has made it"
+        key=
+    elif [ -n "$key" ]; then
+        can_verify || die "verifying the release needs minisign or OpenSSL 3: install one of them"
+        verify_signature
+    else
+        key=$(try_to_fetch minisign.pub 2>/dev/null && read_key "$work/minisign.pub") ||
+            die "$source has no key in minisign.pub: name its maker's key with --release-key"
+        # This finds only damage, so it does not justify asking for a tool.
+        ! can_verify || verify_signature
+        say "warning: no key is trusted yet, so the release vouches for itself: compare $key with its maker's key"
+    fi
+}
+
+can_verify() { has minisign || openssl pkeyutl -help 2>&1 | grep -q -e -rawin; }
+
+verify_signature() {
+    read_text "$work/SHA256SUMS.minisig" >"$work/signature"
+    signature=$(sed -n 2p "$work/signature")
+    printf '%s\n' "$signature" | grep -qxE 'RU[0-9A-Za-z+/]{97}=' ||
+        die "$source/SHA256SUMS.minisig is not a signature of minisign: download or copy it again"
+
+    [ "$(id_within "$signature")" = "$(id_within "$key")" ] ||
+        die "the release is signed with the key $(id_within "$signature"), which is not trusted: if you know that" \
+            "it is the maker's, name it with --release-key"
+
+    if has minisign; then
+        minisign -V -P "$key" -m "$work/index" -x "$work/signature"
+    else
+        verify_with_openssl
+    fi >/dev/null 2>&1 ||
+        die "$source/SHA256SUMS does not match its signature, so it was changed: get the release again from its maker"
+}
+
+# minisign signs a file's BLAKE2b digest with Ed25519. The constant is the DER header of such a key (RFC 8410).
+verify_with_openssl() {
+    echo MCowBQYDK2VwAyEA | base64 --decode >"$work/key.der" &&
+        echo "$key" | base64 --decode | tail -c 32 >>"$work/key.der" &&
+        echo "$signature" | base64 --decode | tail -c 64 >"$work/signature.raw" &&
+        openssl dgst -blake2b512 -binary -out "$work/index.digest" "$work/index" &&
+        openssl pkeyutl -verify -pubin -keyform DER -inkey "$work/key.der" -rawin -in "$work/index.digest" \
+            -sigfile "$work/signature.raw"
+}
+
+# Prints SHA256SUMS as lines of "DIGEST NAME".
 read_index() {
-    tr -d '\000\200-\377' <"$work/SHA256SUMS" | tr '\r\t' '\n ' | sed -E '
+    tr '\t' ' ' <"$work/index" | sed -E '
         s/^ +| +$//g
         s/^SHA256 \((.*)\) = (.*)/\2 \1/
         s| [ *]*(\./)*| |'
@@ -180,25 +286,26 @@ read_index() {
 # `digest`.
 choose_package() {
     fetch SHA256SUMS
+    read_text "$work/SHA256SUMS" >"$work/index"
     read_index | grep -qE '^[0-9a-fA-F]{64} ' || die "$source/SHA256SUMS lists no checksums: get it again"
 
     for format in $1; do
         suffix=$format
         [ "$format" != tar ] || suffix=tar.gz
-        pattern="[0-9a-fA-F]{64} swarmd-[0-9][0-9A-Za-z.-]*-linux-$architecture\.$suffix\$"
+        pattern="[0-9a-fA-F]{64} $product-[0-9][0-9A-Za-z.-]*-$system-$architecture\.$suffix\$"
         line=$(read_index | grep -aoE "$pattern") || continue
-        [ "$(echo "$line" | wc -l)" = 1 ] || die "$source/SHA256SUMS lists several versions: keep only one"
+        [ "$(echo "$line" | wc -l)" -eq 1 ] || die "$source/SHA256SUMS lists several versions: keep only one"
 
         name=${line#* }
-        version=${name#swarmd-}
-        version=${version%-linux-*}
+        version=${name#"$product"-}
+        version=${version%-"$system"-*}
         digest=$(echo "${line%% *}" | tr A-F a-f)
         if ! source_is_folder || [ -f "$source/$name" ]; then
             return
         fi
     done
 
-    die "$source has no package for $architecture (looked for: ${1# })"
+    die "$source has no package for $system-$architecture (looked for: ${1# })"
 }
 
 fetch_package() {
@@ -206,32 +313,36 @@ fetch_package() {
     fetch "$name"
     package=$work/$name
     if [ "$(digest_of "$package")" != "$digest" ]; then
-        die "the checksum of $source/$name does not match SHA256SUMS: copy or download the release again"
+        die "the checksum of $source/$name does not match SHA256SUMS, so it is damaged or was changed: get it again"
     fi
+}
+
+# Prints a file of the package. Its path is relative to the prefix.
+extract() {
+    case $format in
+        deb) dpkg-deb --fsys-tarfile "$package" | tar -xO "./usr/$1" ;;
+        tar) tar -xzOf "$package" "$product-$version/$1" ;;
+        rpm)
+            # Minimal systems lack either cpio or tar.
+            if has cpio; then
+                rpm2cpio "$package" | cpio --extract --quiet --to-stdout "./usr/$1"
+            else
+                rpm2archive - <"$package" | tar -xzO "./usr/$1"
+            fi
+            ;;
+    esac
 }
 
 # Extracts one binary to the work folder.
 unpack() {
-    case $format in
-        deb) dpkg-deb --fsys-tarfile "$package" | tar -xO "./usr/bin/$1" ;;
-        tar) tar -xzOf "$package" "swarmd-$version/bin/$1" ;;
-        rpm)
-            # Minimal systems lack either cpio or tar.
-            if has cpio; then
-                rpm2cpio "$package" | cpio --extract --quiet --to-stdout "./usr/bin/$1"
-            else
-                rpm2archive - <"$package" | tar -xzO "./usr/bin/$1"
-            fi
-            ;;
-    esac >"$work/$1" || die "cannot unpack $1 from $name"
-
+    extract "bin/$1" >"$work/$1" || die "cannot unpack $1 from $name"
     [ -s "$work/$1" ] || die "$name does not contain $1"
     chmod 755 "$work/$1"
 }
 
 refuse_unless_it_runs() {
     "$work/$1" --version >/dev/null ||
-        die "$1 from $name does not run on this system ($(getconf GNU_LIBC_VERSION 2>&1))"
+        die "$1 from $name does not run on this system ($(getconf GNU_LIBC_VERSION 2>/dev/null || uname -sr))"
 }
 
 check_machine() {
@@ -315,11 +426,12 @@ install_deb_with_apt() {
 }
 
 install_rpm() {
-    set -- --upgrade --replacepkgs --oldpackage "$package"
+    # The index vouches for the package. rpm 6 would demand a signature of its own.
+    set -- --upgrade --replacepkgs --oldpackage --nosignature "$package"
 
     if ! logged rpm --test "$@" && has dnf; then
         say "installing the dependencies with dnf"
-        logged dnf install --assumeyes "$package" || show_log || explain_dnf_failure
+        logged dnf install --assumeyes --setopt=localpkg_gpgcheck=0 "$package" || show_log || explain_dnf_failure
         # dnf skips a file whose version is installed.
         [ "$installed_version" = "$version" ] || return 0
     fi
@@ -359,7 +471,8 @@ install_tar() {
 
 # replace MODE FROM TO: readers of TO see the old file or the whole new one, even after a power cut.
 replace() {
-    install -D -m "$1" "$2" "$3.new"
+    mkdir -p "${3%/*}"
+    install -m "$1" "$2" "$3.new"
     sync "$3.new"
     mv -f "$3.new" "$3"
 }
@@ -390,10 +503,15 @@ ensure_running() {
     fi
 }
 
-# `swarmctl node add` looks there for the packages of other machines.
+# `swarmctl node add` looks at the source for the packages of other machines. The key is trusted from now on.
 record_source() {
     mkdir -p "$prefix/share/swarmd"
     printf '%s\n' "$source" >"$prefix/share/swarmd/release-source"
+
+    if [ -n "$key" ]; then
+        echo "$key" >"$work/key"
+        replace 644 "$work/key" "$prefix/$INSTALLED_KEY"
+    fi
 }
 
 warn_about_path() {
@@ -435,6 +553,7 @@ install_node() {
     choose_package "${format:-${installed_format:-$(native_format) tar}}"
     prefix=/usr
     [ "$format" != tar ] || prefix=/usr/local
+    verify_index
     refuse_other_copies
 
     if is_installed; then
@@ -462,15 +581,21 @@ install_node() {
 install_client() {
     prefix=/usr/local
     [ "$(id -u)" = 0 ] || prefix=$HOME/.local
-    prefix=$(realpath -m "${PREFIX:-$prefix}")
+    prefix=${PREFIX:-$prefix}
     create_work_folder "$prefix"
+    prefix=$(real_folder "$prefix")
 
     choose_package "${format:-tar $(native_format)}"
+    verify_index
     fetch_package
     unpack swarmctl
     refuse_unless_it_runs swarmctl
 
     replace 755 "$work/swarmctl" "$prefix/bin/swarmctl"
+    # This copy can verify the next release. The packages of 0.4 have none.
+    if extract share/swarmd/install.sh >"$work/install.sh" 2>/dev/null && [ -s "$work/install.sh" ]; then
+        replace 755 "$work/install.sh" "$prefix/share/swarmd/install.sh"
+    fi
     record_source
     warn_about_path
     say "swarmctl $version is installed in $prefix/bin"
@@ -482,7 +607,7 @@ main() {
     umask 022
 
     parse_arguments "$@"
-    detect_architecture
+    detect_system
     resolve_source
     "install_$scope"
 }

@@ -80,7 +80,7 @@ if [ "$1" = 0 ]; then
     systemctl disable --quiet swarmd.service || true
     /usr/share/swarmd/selinux/module remove || true
     # install.sh has written these.
-    rm -rf /usr/share/swarmd/release-source /var/cache/swarmd
+    rm -rf /usr/share/swarmd/release-source /usr/share/swarmd/release-key /var/cache/swarmd
 fi
 
 %postun

@@ -22,6 +22,7 @@ test_folder_may_come_through_windows_but_not_damaged() {
     local folder="/tmp/Ann's \"new\" files"
     cp -r /fixtures/new "$folder"
     sed -i '1s/^/\xef\xbb\xbf/; s/[0-9a-f]\{64\}/\U&/; s/  / */; s/$/\r/' "$folder/SHA256SUMS"
+    rm "$folder/SHA256SUMS.minisig"
 
     truncate --size +1 "$folder"/*64.tar.gz
     fails "does not match" new "$folder"
@@ -39,10 +40,17 @@ test_folder_may_come_through_windows_but_not_damaged() {
 
 test_index_may_have_any_style_and_encoding() {
     cp -r /fixtures/new /tmp/release
+    cd /tmp/release || return
 
     for style in --text --binary --tag; do
+        sha256sum $style ./swarmd-* >/tmp/SHA256SUMS
+        minisign -S -s /fixtures/maker.key -m /tmp/SHA256SUMS
+        cp /fixtures/maker.pub /tmp/minisign.pub
+
         for encoding in UTF-8 UTF-16 UTF-16BE; do
-            (cd /tmp/release && sha256sum $style ./swarmd-* | sed 's/$/\r/' | iconv -t $encoding >SHA256SUMS)
+            for file in SHA256SUMS SHA256SUMS.minisig minisign.pub; do
+                sed 's/$/ \r\n\r/' /tmp/$file | iconv -t $encoding >$file
+            done
             prints "1.0.0 is installed" new --client /tmp/release
         done
     done
@@ -63,4 +71,23 @@ test_32_bit_systems_are_refused() {
 
     printf '#!/bin/sh\necho 32\n' >/usr/bin/getconf
     fails "64-bit edition" new
+}
+
+test_mac_gets_only_the_client() {
+    printf '#!/bin/sh\necho Darwin arm64\n' >/usr/bin/uname
+    fails "no package for darwin-arm64" new
+
+    # This machine cannot run the archive's binary, so the stand-in replaces it.
+    cp -r /fixtures/mac /tmp/release
+    cd /tmp/release || return
+    tar -xf swarmctl-1.0.0-darwin-arm64.tar.gz
+    cp /fixtures/built/swarmctl swarmctl-1.0.0/bin/
+    tar -czf swarmctl-1.0.0-darwin-arm64.tar.gz swarmctl-1.0.0
+    sha256sum ./*.tar.gz >SHA256SUMS
+    minisign -S -s /fixtures/maker.key -m SHA256SUMS
+
+    rm /usr/bin/sha256sum /usr/bin/realpath
+    prints "swarmctl 1.0.0 is installed" sh install.sh
+    [ "$(ls /usr/local/bin)" = swarmctl ]
+    prints "swarmctl 1.0.0 is installed" /usr/local/share/swarmd/install.sh .
 }
