@@ -43,6 +43,7 @@ mod node_choice;
 mod progress;
 mod provision;
 mod session;
+mod trust;
 mod units;
 
 use std::env;

@@ -17,6 +17,7 @@ pub(crate) mod survey;
 use anyhow::Result;
 use proto::local::InitRequest;
 use proto::model::{Node, Role};
+use release::Key;
 
 use self::batch::{Batch, IN_TURN, TOGETHER};
 use self::destination::{Destination, Remote as _};
@@ -27,6 +28,7 @@ use self::releases::{Release, Releases};
 use crate::client::host::HostOptions;
 use crate::client::{Client, resolve};
 use crate::input::password;
+use crate::trust::TrustFlags;
 
 pub enum Swarm<'a> {
     Existing(Box<Client>),
@@ -35,6 +37,15 @@ pub enum Swarm<'a> {
         request: Box<InitRequest>,
         current: &'a HostOptions,
     },
+}
+
+impl Swarm<'_> {
+    fn client(&self) -> Option<&Client> {
+        match self {
+            Self::Existing(client) => Some(client),
+            Self::New { .. } => None,
+        }
+    }
 }
 
 pub struct Outcome {
@@ -48,6 +59,7 @@ pub async fn run(
     destinations: Vec<Destination>,
     mut swarm: Swarm<'_>,
     releases: Releases,
+    trust: &TrustFlags,
     joining: &Joining,
     failures: &mut Vec<String>,
 ) -> Result<Option<Outcome>> {
@@ -66,8 +78,9 @@ pub async fn run(
     }
     let roster = roster(&swarm).await?;
     let release = releases.choose(roster.version().as_ref())?;
-    let machines =
-        prepare(&mut batch, machines, Planner::new(&roster, release.index(), joining.role), &release).await;
+    let verdict = trust.verify(release.folder(), swarm.client()).await?;
+    let planner = Planner::new(&roster, release.index(), joining.role);
+    let machines = prepare(&mut batch, machines, planner, &release, verdict.signer()).await;
     let (members, newcomers): (Vec<_>, Vec<_>) =
         machines.into_iter().partition(|(_, action)| matches!(action, Action::Keep(_)));
 
@@ -101,12 +114,13 @@ pub async fn run(
     nodes.extend(
         batch.each(newcomers, joins, async |daemon: Daemon| joining.join(&swarm, daemon).await).await,
     );
+    verdict.remember_or_warn(&swarm).await;
     overlay::check(&mut batch, &swarm, &nodes).await?;
     Ok(Some(Outcome { swarm, nodes: nodes.into_iter().map(|joined| joined.node).collect() }))
 }
 
 async fn roster(swarm: &Swarm<'_>) -> Result<Roster> {
-    let Swarm::Existing(client) = swarm else { return Ok(Roster::default()) };
+    let Some(client) = swarm.client() else { return Ok(Roster::default()) };
     let (cluster, nodes) = tokio::try_join!(resolve::cluster(client), resolve::nodes(client))?;
     Ok(Roster { cluster: Some(cluster.id), nodes })
 }
@@ -117,6 +131,7 @@ async fn prepare(
     machines: Vec<Machine>,
     mut planner: Planner<'_>,
     release: &Release,
+    signer: Option<&Key>,
 ) -> Vec<(Machine, Action)> {
     let mut accepted = Vec::new();
     for machine in machines {
@@ -128,7 +143,7 @@ async fn prepare(
 
     let upload = async |(mut machine, plan): (Machine, plan::Plan)| {
         if let Some(package) = plan.package {
-            machine.upload(release, package).await?;
+            machine.upload(release, package, signer).await?;
         }
         Ok((machine, plan.action))
     };

@@ -68,6 +68,7 @@ pub fn cluster() -> Cluster {
         subnet_size: 24,
         vxlan_port: 4790,
         is_ingress_removed: false,
+        release_keys: Vec::new(),
         recovery: None,
         replaced_nodes: Vec::new(),
     }

@@ -102,6 +102,7 @@ capabilities! {
     CheckedBackups = "checked-backups", "checks of backups and of the swarm's time";
     Notifications = "notifications", "notifications";
     Upgrades = "upgrades", "upgrades through the managers";
+    ReleaseKeys = "release-keys", "the keys of releases";
     PortForwards = "port-forwards", "port forwards";
     ChatTargets = "chat-targets", "notifications to Teams, Discord, Mattermost and Gotify";
     Routes = "routes", "HTTPS routes";

@@ -11,6 +11,7 @@ mod package;
 mod probation;
 mod probe;
 mod process;
+mod proof;
 mod server;
 mod supervisor;
 mod units;

@@ -179,6 +179,7 @@ mod tests {
             subnet_size: 26,
             vxlan_port: 5000,
             is_ingress_removed: false,
+            release_keys: Vec::new(),
             recovery: None,
             replaced_nodes: Vec::new(),
         };

@@ -12,6 +12,7 @@ mod join_token;
 mod leave;
 pub(super) mod network_defaults;
 mod proxy;
+mod release_key;
 pub(super) mod settings;
 mod snapshot;
 mod unlock;
@@ -40,6 +41,9 @@ pub enum Command {
     JoinToken(join_token::JoinToken),
     /// Leave the swarm
     Leave(leave::Leave),
+    /// Manage the keys with which a release must be signed
+    #[command(subcommand)]
+    ReleaseKey(release_key::Command),
     /// Unlock a manager after a restart; the key is read from standard input
     Unlock(unlock::Unlock),
     /// Show or rotate the key that locked managers need after a restart
@@ -62,6 +66,7 @@ impl Command {
             Self::Join(command) => command.run(client).await,
             Self::JoinToken(command) => command.run(client).await,
             Self::Leave(command) => command.run(client).await,
+            Self::ReleaseKey(command) => command.run(client).await,
             Self::Unlock(command) => command.run(client).await,
             Self::UnlockKey(command) => command.run(client).await,
             Self::Snapshot(command) => command.run(client).await,

@@ -7,7 +7,7 @@ use anyhow::{Context as _, Result, ensure};
 use proto::local::info_response::State;
 use proto::local::{InfoRequest, InfoResponse};
 use proto::model::{Node, NodeState, Role};
-use release::{INDEX, INSTALL_SCRIPT, Package};
+use release::{INSTALL_SCRIPT, Key, Package};
 
 use super::destination::{Destination, Remote};
 use super::plan::is_reachable;
@@ -26,6 +26,8 @@ pub struct Machine {
     pub survey: Survey,
     /// The package that is uploaded, but not yet installed.
     pub staged: Option<Package>,
+    /// The key that has signed it.
+    signer: Option<Key>,
 }
 
 pub struct Daemon {
@@ -50,17 +52,19 @@ impl Machine {
         };
 
         shell.call("survey", on_line).await.context("cannot examine the machine")?;
-        Ok(Self { shell, survey: Survey::parse(&facts, SystemTime::now())?, staged: None })
+        Ok(Self { shell, survey: Survey::parse(&facts, SystemTime::now())?, staged: None, signer: None })
     }
 
-    pub async fn upload(&mut self, release: &Release, package: Package) -> Result<()> {
+    pub async fn upload(&mut self, release: &Release, package: Package, signer: Option<&Key>) -> Result<()> {
         self.report(format_args!("uploading {package}"));
-        for name in [&package.to_string(), INSTALL_SCRIPT, INDEX] {
+        let files = [package.to_string(), INSTALL_SCRIPT.into()].into_iter().chain(release.index_files());
+        for name in &Vec::from_iter(files) {
             let path = release.file(name).await?;
             self.shell.upload(&path, name).await.with_context(|| format!("cannot upload {name}"))?;
         }
 
         self.staged = Some(package);
+        self.signer = signer.cloned();
         Ok(())
     }
 
@@ -69,7 +73,8 @@ impl Machine {
             self.report("this release is already installed");
             return Ok(());
         };
-        self.call_aloud(&format!("install_upload {}", package.format)).await
+        let signer = self.signer.as_ref().map_or("nobody".into(), Key::to_string);
+        self.call_aloud(&format!("install_upload {} {signer}", package.format)).await
     }
 
     /// Prepares a running manager to unlock itself after [`install`](Self::install).

@@ -4,13 +4,14 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, ensure};
-use release::{Folder, INDEX, Index, Version};
+use release::{Folder, INDEX, Index, KEY, SIGNATURE, Version};
 use tempfile::TempDir;
 use tokio::process::Command;
 use tokio::sync::Mutex;
 
 use crate::input::text_file;
 use crate::output::warning::{note, warn};
+use crate::trust;
 
 const MAX_DOWNLOAD_BYTES: u64 = 1 << 30;
 
@@ -104,8 +105,7 @@ fn usual_sources() -> Vec<String> {
 
 /// The source from which `install.sh` has installed this binary.
 fn recorded_source() -> Option<String> {
-    let binary = std::env::current_exe().ok()?;
-    let record = text_file::read(&binary.parent()?.parent()?.join("share/swarmd/release-source")).ok()?;
+    let record = text_file::read(&trust::installed_file("share/swarmd/release-source")?).ok()?;
     record.lines().next().map(str::to_owned)
 }
 
@@ -120,6 +120,12 @@ impl Release {
             let has_login = source.split('/').nth(2).is_some_and(|authority| authority.contains('@'));
             ensure!(!has_login, "the release's URL contains a login: put it into ~/.netrc instead");
             download(&source, INDEX, downloads.path()).await?;
+            for name in [SIGNATURE, KEY] {
+                // An unsigned release lacks them, and `trust` decides what follows from that.
+                if download(&source, name, downloads.path()).await.is_err() {
+                    let _ = std::fs::remove_file(downloads.path().join(name));
+                }
+            }
         }
 
         let path = downloads.as_ref().map_or(Path::new(&source), TempDir::path);
@@ -131,11 +137,23 @@ impl Release {
         self.folder.index()
     }
 
+    pub fn folder(&self) -> &Folder {
+        &self.folder
+    }
+
+    /// The names of the index, and of its signature and key if it has them.
+    pub fn index_files(&self) -> impl Iterator<Item = String> {
+        [INDEX, SIGNATURE, KEY]
+            .into_iter()
+            .filter(|name| self.folder.path().join(name).exists())
+            .map(String::from)
+    }
+
     /// Downloads and verifies a file once, however many machines need it.
     pub async fn file(&self, name: &str) -> Result<PathBuf> {
         let path = self.folder.path().join(name);
         let mut verified = self.verified.lock().await;
-        if name == INDEX || verified.contains(name) {
+        if self.index_files().any(|own| own == name) || verified.contains(name) {
             return Ok(path);
         }
 

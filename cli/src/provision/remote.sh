@@ -98,12 +98,13 @@ receive() {
 # The key stays in this shell's memory, so the manager is unlocked even if the client has gone.
 keep_unlock_key() { unlock_key=$(swarmctl -H "unix://$socket" swarm unlock-key --quiet </dev/null); }
 
-# install_upload FORMAT: the files stay on the node, which can then add machines of its own kind.
+# install_upload FORMAT SIGNER: the files stay on the node, which can then add machines of its own kind. The client has
+# verified their signature, so the machine needs no tool for that.
 install_upload() {
     [ -e $lock ] || (umask 077 && : >$lock)
     {
         flock 8 && mkdir -p $cache && rm -rf $cache/release && chmod 755 "$upload" && mv "$upload" $cache/release &&
-            sh $cache/release/install.sh --format "$1" 8<&-
+            SWARMD_VERIFIED_SIGNER=$2 sh $cache/release/install.sh --format "$1" 8<&-
         status=$?
         [ -z "$unlock_key" ] || echo "$unlock_key" | swarmctl -H "unix://$socket" swarm unlock >/dev/null 2>&1
         [ $status = 0 ] || rm -rf $cache/release

@@ -36,7 +36,7 @@ fn the_tutorial_works_as_printed() {
 
 /// Replaces the .deb by another format. The node keeps its data, and so its place in the swarm.
 fn reinstall_as(site: &Site, node: &Guest, format: &str) {
-    let files = format!("swarmd-{VERSION}/{{install.sh,SHA256SUMS,*-amd64.{format}*}}");
+    let files = format!("swarmd-{VERSION}/{{install.sh,SHA256SUMS*,minisign.pub,*-amd64.{format}*}}");
     site.laptop(&format!("scp {files} root@{}:", node.address())).ok();
 
     node.sh(&format!("dpkg --remove swarmd; ./install.sh --format {format}")).ok();

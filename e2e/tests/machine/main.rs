@@ -1,5 +1,5 @@
 //! The shipped files on whole servers with systemd. `make machine` runs the parts `first_swarm`, `by_hand`,
-//! `server` and `standby`.
+//! `signatures`, `server` and `standby`.
 
 #![allow(clippy::unwrap_used, reason = "a story that cannot go on has failed")]
 
@@ -8,6 +8,7 @@ mod first_swarm;
 mod playground;
 mod requests;
 mod server;
+mod signatures;
 mod site;
 mod standby;
 mod upgrade;

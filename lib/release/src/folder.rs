@@ -4,16 +4,20 @@ use std::fs;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
-use crate::INDEX;
 use crate::digest::Digest;
 use crate::index::{File, Index, IndexError};
+use crate::key::{InvalidKey, Key};
+use crate::signature::{Signature, SignatureError};
+use crate::{INDEX, KEY, SIGNATURE};
 
 type Decoder = fn(&[u8]) -> Result<String, String>;
 
-#[derive(Clone, Debug)]
 pub struct Folder {
     path: PathBuf,
     index: Index,
+    index_text: String,
+    signature: Option<Signature>,
+    claimed_key: Option<Key>,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -28,23 +32,35 @@ pub enum FolderError {
     Read { path: PathBuf, source: io::Error },
     #[error("{path} is not the index of a release")]
     Index { path: PathBuf, source: IndexError },
-    #[error("{path} does not match its checksum in {INDEX}: download or copy it again")]
+    #[error(transparent)]
+    Signature(#[from] SignatureError),
+    #[error("cannot use {path}")]
+    Key { path: PathBuf, source: InvalidKey },
+    #[error("{path} does not match its checksum in {INDEX}, so it is damaged or was changed: get it again")]
     Damaged { path: PathBuf },
 }
 
 impl Folder {
-    /// Reads only the index, whose bytes `decode` turns into text.
+    /// Reads only the index, its signature and its key, whose bytes `decode` turns into text. It trusts none of them.
     pub fn open(folder: &Path, decode: Decoder) -> Result<Self, FolderError> {
         let path = folder.join(INDEX);
-        let bytes = read_index(&path).map_err(|source| match source.kind() {
+        let bytes = read_start(&path).map_err(|source| match source.kind() {
             io::ErrorKind::NotFound if folder.exists() => FolderError::NoIndex { path: folder.into() },
             io::ErrorKind::NotFound => FolderError::Missing { path: folder.into() },
             io::ErrorKind::NotADirectory => FolderError::NotAFolder { path: folder.into() },
             _ => FolderError::Read { path: path.clone(), source },
         })?;
 
-        let index = parse_index(&bytes, decode).map_err(|source| FolderError::Index { path, source })?;
-        Ok(Self { path: folder.to_owned(), index })
+        let (index, index_text) =
+            parse_index(&bytes, decode).map_err(|source| FolderError::Index { path, source })?;
+
+        let signature =
+            read_optional(&folder.join(SIGNATURE), decode)?.map(|text| text.parse()).transpose()?;
+        let path = folder.join(KEY);
+        let claimed_key = read_optional(&path, decode)?.map(|text| text.parse()).transpose();
+        let claimed_key = claimed_key.map_err(|source| FolderError::Key { path, source })?;
+
+        Ok(Self { path: folder.to_owned(), index, index_text, signature, claimed_key })
     }
 
     pub fn path(&self) -> &Path {
@@ -53,6 +69,20 @@ impl Folder {
 
     pub fn index(&self) -> &Index {
         &self.index
+    }
+
+    /// The text that the signature covers.
+    pub fn index_text(&self) -> &str {
+        &self.index_text
+    }
+
+    pub fn signature(&self) -> Option<&Signature> {
+        self.signature.as_ref()
+    }
+
+    /// Whoever can change the release can also replace this key.
+    pub fn claimed_key(&self) -> Option<&Key> {
+        self.claimed_key.as_ref()
     }
 
     /// Compares `file` with its checksum, and returns its path. Blocks while it reads the whole file.
@@ -66,17 +96,28 @@ impl Folder {
     }
 }
 
-fn read_index(path: &Path) -> io::Result<Vec<u8>> {
+/// Reads enough to tell that a file is too large.
+fn read_start(path: &Path) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     fs::File::open(path)?.take(Index::MAX_BYTES as u64 + 1).read_to_end(&mut bytes)?;
     Ok(bytes)
 }
 
-fn parse_index(bytes: &[u8], decode: Decoder) -> Result<Index, IndexError> {
+/// A file that is no text counts as empty, which its parser refuses.
+fn read_optional(path: &Path, decode: Decoder) -> Result<Option<String>, FolderError> {
+    match read_start(path) {
+        Ok(bytes) => Ok(Some(decode(&bytes).unwrap_or_default())),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        Err(source) => Err(FolderError::Read { path: path.into(), source }),
+    }
+}
+
+fn parse_index(bytes: &[u8], decode: Decoder) -> Result<(Index, String), IndexError> {
     if bytes.len() > Index::MAX_BYTES {
         return Err(IndexError::TooLarge);
     }
-    decode(bytes).map_err(IndexError::Encoding)?.parse()
+    let text = decode(bytes).map_err(IndexError::Encoding)?;
+    Ok((text.parse()?, text))
 }
 
 #[cfg(test)]

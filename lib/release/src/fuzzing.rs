@@ -1,11 +1,17 @@
-//! The properties of the reader of `SHA256SUMS`.
+//! The properties of the readers of `SHA256SUMS`, its signature and its key.
 
 use fuzz_target::{Target, texts};
 
 use crate::digest::Digest;
+use crate::fixtures;
 use crate::index::Index;
+use crate::key::Key;
+use crate::signature::Signature;
 
-pub const TARGETS: &[Target] = &[Target { name: "release-indexes", seeds, check }];
+pub const TARGETS: &[Target] = &[
+    Target { name: "release-indexes", seeds, check },
+    Target { name: "release-signatures", seeds: signature_seeds, check: check_signature },
+];
 
 fn seeds() -> Vec<Vec<u8>> {
     let digest = Digest::of(b"");
@@ -26,6 +32,23 @@ fn check(input: &[u8]) -> Option<()> {
     for (package, file) in index.packages() {
         assert_eq!(index.package(package.architecture, package.format), Some(file));
     }
+    Some(())
+}
+
+fn signature_seeds() -> Vec<Vec<u8>> {
+    texts(&[fixtures::SIGNATURE, fixtures::KEY_FILE, fixtures::OTHER_KEY])
+}
+
+/// A key survives being printed, and no signature vouches for an index that was never signed.
+fn check_signature(input: &[u8]) -> Option<()> {
+    let text = str::from_utf8(input).ok()?;
+    if let Ok(key) = text.parse::<Key>() {
+        assert_eq!(key.to_string().parse(), Ok(key));
+        return Some(());
+    }
+
+    let signature: Signature = text.parse().ok()?;
+    assert!(signature.verify("another index", &[fixtures::KEY.parse().ok()?]).is_err());
     Some(())
 }
 

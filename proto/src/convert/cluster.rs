@@ -33,6 +33,7 @@ impl TryFrom<wire::Cluster> for Cluster {
             is_ingress_removed: cluster.ingress_removed,
             recovery: cluster.recovery.map(|recovery| Box::new(recovery.into())),
             replaced_nodes: cluster.replaced_nodes.into_iter().map(Into::into).collect(),
+            release_keys: cluster.release_keys,
         })
     }
 }
@@ -51,6 +52,7 @@ impl From<&Cluster> for wire::Cluster {
             ingress_removed: cluster.is_ingress_removed,
             recovery: cluster.recovery.as_deref().map(Into::into),
             replaced_nodes: cluster.replaced_nodes.iter().map(Into::into).collect(),
+            release_keys: cluster.release_keys.clone(),
             ..Default::default()
         }
     }

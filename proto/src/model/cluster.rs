@@ -28,6 +28,8 @@ pub struct Cluster {
     pub recovery: Option<Box<Recovery>>,
     /// The nodes that the last recovery has replaced, each until its machine has joined again.
     pub replaced_nodes: Vec<ReplacedNode>,
+    /// The public keys with which a release must be signed.
+    pub release_keys: Vec<String>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq)]

@@ -13,6 +13,8 @@ pub struct Upgrade {
     pub version: String,
     /// The release's `SHA256SUMS`, which identifies it.
     pub index: String,
+    /// Empty unless the managers have verified it.
+    pub signature: String,
     pub timing: Timing,
     pub sources: Vec<Source>,
     pub steps: Vec<Step>,

@@ -7,18 +7,19 @@
 
 use std::cell::Cell;
 use std::fs::File;
+use std::io::ErrorKind;
 use std::pin::pin;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use proto::upgrade::{Job, Phase, Timing};
-use release::Format;
+use release::{Format, INSTALLED_KEY};
 use tokio::time::{sleep, timeout};
 
 use super::probation::{Health, Observation, Probation, Verdict};
 use super::probe::Probe;
 use super::workspace::{Workspace, format_of};
-use super::{files, package, units};
+use super::{files, package, proof, units};
 use crate::config::Settings;
 use crate::record;
 
@@ -31,7 +32,14 @@ const MIN_ROLLBACK_SECONDS: u32 = 300;
 #[tokio::main(flavor = "current_thread")]
 pub async fn run(settings: Settings) -> Result<()> {
     let workspace = Workspace::new(&settings.data_root);
-    let _lock = workspace.lock();
+    let _lock = match workspace.lock() {
+        Ok(lock) => Some(lock),
+        // Without a workspace there is no job either.
+        Err(error) if error.kind() == ErrorKind::NotFound => None,
+        Err(error) => {
+            return Err(error).with_context(|| format!("cannot lock {}", workspace.path().display()));
+        }
+    };
     let Some(job) = workspace.job() else {
         Format::ALL.into_iter().for_each(units::remove_supervisor);
         return Ok(());
@@ -123,10 +131,18 @@ impl Supervisor {
         }
 
         // Without this copy, the next run of the command would only install the release once more.
-        if let Err(error) = files::copy(&self.workspace.package(), &package::cached(self.format)) {
-            tracing::warn!("{error:#}");
-        }
+        warn_if_failed(files::copy(&self.workspace.package(), &package::cached(self.format)));
+        warn_if_failed(self.remember_key());
+        files::remove(&self.workspace.rescue());
         Phase::Upgraded
+    }
+
+    /// The install script expects this key of the next release.
+    fn remember_key(&self) -> Result<()> {
+        let Some(key) = self.job.package.as_ref().map(proof::signer).transpose()?.flatten() else {
+            return Ok(());
+        };
+        files::write(&package::prefix(self.format).join(INSTALLED_KEY), format!("{key}\n").as_bytes())
     }
 
     async fn install(&mut self, attempt: Phase) -> Result<()> {
@@ -151,7 +167,7 @@ impl Supervisor {
                 package::install_previous(self.format, &self.workspace).await
             };
             let Err(error) = through_package_manager.await else { return Ok(()) };
-            bypassed = Some(error.context("only the files were restored, so reinstall the old package"));
+            bypassed = Some(error.context("only the files were restored"));
             package::restore_files(self.format, &self.workspace).await
         };
         let timeout_seconds = self.timing.timeout_seconds.max(MIN_ROLLBACK_SECONDS);
@@ -159,13 +175,24 @@ impl Supervisor {
 
         match (switched, bypassed) {
             (Ok(()), None) => Phase::RolledBack,
-            (Ok(()), Some(error)) => self.fail(Phase::RolledBack, &error),
+            (Ok(()), Some(error)) => self.fail_and_keep_previous(Phase::RolledBack, &error),
             (Err(error), _) => {
                 // The cause may pass, for example if it is the network.
                 warn_if_failed(units::restart_daemon().await);
-                self.fail(Phase::Stranded, &error.context("the rollback has failed too"))
+                self.fail_and_keep_previous(Phase::Stranded, &error.context("the rollback has failed too"))
             }
         }
+    }
+
+    /// Leaves the old release on the node, for the operator who must finish the rollback.
+    fn fail_and_keep_previous(&mut self, next: Phase, error: &anyhow::Error) -> Phase {
+        self.fail(next, error);
+        let advice = match self.workspace.keep_previous(self.format) {
+            Ok(path) if path.is_dir() => anyhow!("the files of the old release are in {}", path.display()),
+            Ok(path) => anyhow!("reinstall the old package, {}", path.display()),
+            Err(error) => error,
+        };
+        self.fail(next, &advice)
     }
 
     /// This binary is the old release, so it knows which files that can read.

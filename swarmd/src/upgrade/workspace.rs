@@ -10,7 +10,7 @@ use prost::Message as _;
 use proto::upgrade::{self, Job, Piece};
 use release::{Format, Package};
 
-use super::files;
+use super::{files, proof};
 
 const MAX_PACKAGE_BYTES: u64 = 1 << 30;
 
@@ -45,6 +45,25 @@ impl Workspace {
 
     pub fn previous_package(&self) -> PathBuf {
         self.previous().join("package")
+    }
+
+    /// Holds what a failed rollback could not install. No later upgrade touches it, unless that fails in the same way.
+    pub fn rescue(&self) -> PathBuf {
+        self.0.join("rescue")
+    }
+
+    /// Moves the old release to [`rescue`](Self::rescue). Returns the path of its package, or else of its files.
+    pub fn keep_previous(&self, format: Format) -> Result<PathBuf> {
+        let package = self.rescue().join("swarmd").with_added_extension(format.extension());
+
+        // After a power cut, it may have been moved already.
+        if self.previous().exists() {
+            files::remove(&self.rescue());
+            fs::rename(self.previous(), self.rescue()).context("cannot keep the old release")?;
+            // apt and dnf take a file only with its extension.
+            let _ = fs::rename(self.rescue().join("package"), &package);
+        }
+        Ok(if package.exists() { package } else { self.rescue().join("tree") })
     }
 
     pub fn previous_record(&self) -> PathBuf {
@@ -96,8 +115,9 @@ impl Workspace {
         Ok(data)
     }
 
-    /// Fails unless the received package is `expected`, and is on disk.
+    /// Fails unless the received package is `expected`, has the signature that it needs, and is on disk.
     pub fn check_package(&self, expected: &upgrade::File) -> Result<()> {
+        proof::signer(expected)?;
         let is_intact = files::sha256(&self.package()) == expected.sha256;
         ensure!(is_intact, "its copy of {} does not match the checksum", expected.name);
         Ok(File::open(self.package())?.sync_all()?)
@@ -125,7 +145,8 @@ mod tests {
         let root = tempfile::tempdir().unwrap();
         let workspace = Workspace::new(root.path());
         let write = |offset, data: &'static str| workspace.write_piece(&Piece { offset, data: data.into() });
-        let expected = upgrade::File { name: "new".into(), sha256: Digest::of(b"abcd").to_string() };
+        let expected =
+            upgrade::File { name: "new".into(), sha256: Digest::of(b"abcd").to_string(), proof: None };
 
         write(0, "an earlier package").unwrap();
         write(0, "ab").unwrap();
@@ -136,6 +157,21 @@ mod tests {
         assert!(write(MAX_PACKAGE_BYTES, "e").is_err());
         workspace.check_package(&expected).unwrap();
         assert_eq!(workspace.read_piece(1).unwrap(), b"bcd");
+    }
+
+    #[test]
+    fn the_old_release_is_kept_as_a_package_or_else_as_files() {
+        let root = tempfile::tempdir().unwrap();
+        let workspace = Workspace::new(root.path());
+        files::write(&workspace.previous_package(), b"old").unwrap();
+
+        for _ in 0..2 {
+            let kept = workspace.keep_previous(Format::Deb).unwrap();
+            assert!(kept.ends_with("rescue/swarmd.deb") && fs::read(kept).unwrap() == b"old");
+        }
+
+        files::write(&workspace.previous_tree().join("binary"), b"old").unwrap();
+        assert!(workspace.keep_previous(Format::Rpm).unwrap().join("binary").exists());
     }
 
     #[test]

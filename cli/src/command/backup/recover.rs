@@ -26,6 +26,7 @@ use crate::command::volume::progress;
 use crate::output::warning::{note, warn};
 use crate::progress::{Change, WaitOptions, unless_interrupted};
 use crate::provision::destination::Destination;
+use crate::trust::TrustFlags;
 use crate::units;
 
 const POLL_PERIOD: Duration = Duration::from_millis(200);
@@ -54,6 +55,8 @@ pub struct Recover {
     /// Release to install on the machines, as for "node add"
     #[arg(long, value_name = "FOLDER|URL", requires = "machines")]
     release: Option<String>,
+    #[command(flatten)]
+    trust: TrustFlags,
     #[command(flatten)]
     addresses: Addresses,
     /// More machines to add over SSH, as for "node add"
@@ -168,7 +171,7 @@ impl Recover {
     async fn gather_nodes(&self, host: &HostOptions, client: &Client) -> Result<()> {
         let began = Instant::now();
         if !self.machines.is_empty() {
-            Add::workers(self.machines.clone(), self.release.clone()).run(host).await?;
+            Add::workers(self.machines.clone(), self.release.clone(), self.trust.clone()).run(host).await?;
         }
 
         let mut shown = String::new();

@@ -22,6 +22,7 @@ use crate::progress::{unless_interrupted, yield_to_interrupt};
 use crate::provision::destination::Destination;
 use crate::provision::releases::Releases;
 use crate::provision::{self, Joining, Outcome, Swarm};
+use crate::trust::TrustFlags;
 use crate::units;
 
 const INTERRUPTED: &str =
@@ -38,6 +39,8 @@ pub struct Add {
     /// Release to install [env: SWARMD_RELEASE] [default: the source of swarmctl, or a swarmd-VERSION folder here]
     #[arg(long, value_name = "FOLDER|URL")]
     release: Option<String>,
+    #[command(flatten)]
+    trust: TrustFlags,
     /// Set a label on each node; repeatable
     #[arg(long, value_name = "KEY=VALUE", value_parser = units::pair)]
     label: Vec<(String, String)>,
@@ -56,9 +59,9 @@ pub struct Add {
 }
 
 impl Add {
-    /// The command without other flags than `--release`.
-    pub fn workers(machines: Vec<Destination>, release: Option<String>) -> Self {
-        Self { release, machines, ..Self::default() }
+    /// The command without other flags than those about the release.
+    pub fn workers(machines: Vec<Destination>, release: Option<String>, trust: TrustFlags) -> Self {
+        Self { release, trust, machines, ..Self::default() }
     }
 
     pub async fn run(self, host: &HostOptions) -> Result<()> {
@@ -111,9 +114,15 @@ impl Add {
             connect(host).await?
         };
 
-        let outcome =
-            Box::pin(provision::run(self.machines.clone(), swarm, releases, &self.joining(), failures))
-                .await?;
+        let outcome = Box::pin(provision::run(
+            self.machines.clone(),
+            swarm,
+            releases,
+            &self.trust,
+            &self.joining(),
+            failures,
+        ))
+        .await?;
         let Some(Outcome { swarm, nodes }) = outcome else { return Ok(()) };
         if self.init && resolve::cluster(&swarm).await?.spec.auto_lock_managers {
             unlock_key::print(&swarm, false).await?;

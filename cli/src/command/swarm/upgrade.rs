@@ -9,13 +9,15 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Result, ensure};
 use clap::Args;
+use proto::model;
 use proto::upgrade::{PlanRequest, PlanResponse, StartRequest, StepState, Timing};
-use release::Folder;
+use release::{Folder, Signature};
 
 use self::backup::Backup;
 use crate::client::{Answer as _, Client};
 use crate::input::{confirm, text_file};
 use crate::output::warning::{note, warn};
+use crate::trust::TrustFlags;
 use crate::units;
 
 #[derive(Debug, Args)]
@@ -34,6 +36,8 @@ pub struct Upgrade {
     monitor: u32,
     #[command(flatten)]
     backup: Backup,
+    #[command(flatten)]
+    trust: TrustFlags,
     /// Show the state of the last upgrade
     #[arg(long, conflicts_with_all = START_ARGUMENTS, conflicts_with = "cancel")]
     status: bool,
@@ -45,7 +49,8 @@ pub struct Upgrade {
     folder: Option<PathBuf>,
 }
 
-const START_ARGUMENTS: [&str; 6] = ["folder", "dry_run", "timeout", "monitor", "backup", "passphrase_file"];
+const START_ARGUMENTS: [&str; 8] =
+    ["folder", "dry_run", "timeout", "monitor", "backup", "passphrase_file", "release_key", "allow_unsigned"];
 
 impl Upgrade {
     pub async fn run(self, client: &Client) -> Result<()> {
@@ -59,19 +64,29 @@ impl Upgrade {
     async fn upgrade(&self, client: &Client, folder: &Path) -> Result<()> {
         let folder = Folder::open(folder, text_file::decode)?;
         let version = folder.index().version();
-        let index = folder.index().to_string();
+        let index = folder.index_text().to_owned();
+        let signature = folder.signature().map(Signature::to_string).unwrap_or_default();
+        let allow_unsigned = self.trust.allow_unsigned;
 
         self.check_role(client, &index).await?;
-        if follow::last(client).await?.is_some_and(|last| last.is_active() && last.index == index) {
+        let is_running =
+            |last: &model::Upgrade| last.is_active() && last.index.parse().as_ref() == Ok(folder.index());
+        if follow::last(client).await?.as_ref().is_some_and(is_running) {
             follow::status(client).await?;
             return if self.dry_run { Ok(()) } else { follow::until_complete(client).await };
         }
 
-        let plan = client.upgrades().plan(PlanRequest { index: index.clone() }).await.answer()?;
+        let mut verdict = self.trust.verify(&folder, Some(client)).await?;
+        let request = PlanRequest { index: index.clone(), signature: signature.clone(), allow_unsigned };
+        let plan = client.upgrades().plan(request).await.answer()?;
         follow::print_steps(&plan.steps)?;
         plan.warnings.iter().for_each(warn);
         if plan.sources.is_empty() {
-            return report_nothing_to_do(&plan);
+            report_nothing_to_do(&plan)?;
+            if !self.dry_run {
+                verdict.remember_or_warn(client).await;
+            }
+            return Ok(());
         }
 
         let uploads = upload::verify(&folder, &plan.sources)?;
@@ -84,10 +99,15 @@ impl Upgrade {
             upload::send(client, source, &path).await?;
         }
 
+        // With the key, the nodes verify this release already. Managers of 0.4 can take it only after the upgrade.
+        let _ = verdict.remember(client).await;
+
         let timing = Some(Timing { timeout_seconds: self.timeout, monitor_seconds: self.monitor });
-        client.upgrades().start(StartRequest { index, timing }).await.answer()?;
+        client.upgrades().start(StartRequest { index, timing, signature, allow_unsigned }).await.answer()?;
         note("The managers stage the packages, and continue even if this command ends.");
-        follow::until_complete(client).await
+        follow::until_complete(client).await?;
+        verdict.remember_or_warn(client).await;
+        Ok(())
     }
 
     /// Lets the manager refuse the call that the user means, so that the error and the audit log name it.
@@ -98,10 +118,15 @@ impl Upgrade {
 
         let index = index.to_owned();
         if self.dry_run {
-            client.upgrades().plan(PlanRequest { index }).await.answer().map(drop)
+            client.upgrades().plan(PlanRequest { index, ..PlanRequest::default() }).await.answer().map(drop)
         } else {
             // A request without timing starts nothing, whatever the role.
-            client.upgrades().start(StartRequest { index, timing: None }).await.answer().map(drop)
+            client
+                .upgrades()
+                .start(StartRequest { index, ..StartRequest::default() })
+                .await
+                .answer()
+                .map(drop)
         }
     }
 

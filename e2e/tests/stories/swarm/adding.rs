@@ -24,6 +24,7 @@ fn bare_servers_become_a_swarm_and_are_upgraded() {
 
     unfit_machines_stay_untouched(&laptop, second);
     a_user_with_sudo_creates_the_swarm(&laptop, first);
+    a_strangers_release_is_refused(&lab, &laptop);
     an_interrupted_installation_finishes(&laptop, second);
     another_swarm_keeps_its_node(&laptop, second);
     closed_ports_are_named(&laptop, first, second);
@@ -34,6 +35,7 @@ fn bare_servers_become_a_swarm_and_are_upgraded() {
     let _downloads = laptop.0.start_program("busybox", &["httpd", "-fp", "127.0.0.1:8000", "-h", &newer]);
     laptop.0.wait_output(&format!("curl {RELEASE_URL}/SHA256SUMS"), "install.sh");
     members_are_upgraded_in_place(&laptop, first);
+    dockers_client_works_through_ssh(&laptop, first);
     one_command_forms_a_swarm(&laptop, [first, second]);
 }
 
@@ -96,6 +98,16 @@ fn another_swarm_keeps_its_node(laptop: &Laptop<'_>, second: &Host) {
     second.sh("systemctl start swarmd; swarmctl swarm leave --force").ok();
 }
 
+fn a_strangers_release_is_refused(lab: &Lab, laptop: &Laptop<'_>) {
+    laptop.sh(&format!("cp -r swarmd-{VERSION} forged; echo 'touch /run/forged' >>forged/install.sh")).ok();
+    laptop.add("--release forged second").fails("is damaged or was changed");
+
+    laptop.sh("cd forged; sha256sum install.sh *.deb >SHA256SUMS").ok();
+    lab.sign(&lab.folder().join("forged"), "stranger");
+    laptop.add("--release forged second").fails("which is not trusted");
+    lab.host(2).sh("test ! -e /run/forged").ok();
+}
+
 fn closed_ports_are_named(laptop: &Laptop<'_>, first: &Host, second: &Host) {
     block(first, "tcp dport 2377 iifname eth0");
     follow_advice(first, &laptop.add("second"), "drops incoming 2377/tcp");
@@ -153,6 +165,18 @@ fn members_are_upgraded_in_place(laptop: &Laptop<'_>, first: &Host) {
     assert!(output.succeeded() && output.stderr.contains("these machines get 99.0.0"), "{output}");
     assert_eq!(output.stderr.matches("swarmd 99.0.0 is installed").count(), 2, "{output}");
     assert_eq!(task_ids(first), tasks);
+}
+
+fn dockers_client_works_through_ssh(laptop: &Laptop<'_>, first: &Host) {
+    let forward = format!(
+        "ssh -N -o StreamLocalBindUnlink=yes -L /run/node1.sock:{}.docker root@192.168.77.11 &
+         trap 'kill $!' EXIT; until [ -S /run/node1.sock ]; do sleep 0.1; done
+         export DOCKER_HOST=unix:///run/node1.sock",
+        first.socket().trim_start_matches("unix://")
+    );
+    laptop
+        .sh(&format!("{forward}; echo piped | docker exec -i $(docker ps -q --filter name=web) cat"))
+        .prints("piped");
 }
 
 fn task_ids(manager: &Host) -> BTreeSet<String> {

@@ -31,6 +31,7 @@ fn each_kind_of_package_rolls_back_and_is_upgraded_under_requests() {
     let plan = laptop(&lab, "laptop swarm upgrade --dry-run 0.5.0 2>&1").ok();
     assert_eq!(plan.lines().filter(|line| line.ends_with("to upgrade")).count(), 3, "{plan}");
     assert!(plan.contains("h4 is skipped: it has opted out"), "{plan}");
+    assert!(plan.contains("vouches for itself"), "{plan}");
 
     // Each run upgrades the node that has failed before, and stops at the next one.
     rpm.sh("echo 'exit 1' >/srv/fault-0.5.0").ok();
@@ -49,12 +50,16 @@ fn each_kind_of_package_rolls_back_and_is_upgraded_under_requests() {
     deb.sh("rm /srv/postinst-0.5.0; dpkg-query -Wf '${Status} ${Version}' swarmd")
         .prints("ok installed 0.4.0");
 
+    a_failed_rollback_leaves_the_old_package(&lab, deb);
+
     wait_until_planned(&lab, "0.5.0", 1);
     laptop(&lab, UPGRADE).prints("The upgrade to 0.5.0 is complete.");
     deb.wait_nodes(4);
     laptop(&lab, UPGRADE).prints("There is nothing to upgrade.");
     deb.sh("test ! -e /etc/systemd/system/swarmd-upgrade.service; dpkg-query -W swarmd").prints("0.5.0");
     deb.sh("swarmctl audit").prints(".deb sha256:");
+
+    only_the_makers_newer_releases_are_accepted(&lab);
 
     // With three managers, another leader finishes the upgrade.
     deb.sh("swarmctl node promote h2 h3").ok();
@@ -63,6 +68,7 @@ fn each_kind_of_package_rolls_back_and_is_upgraded_under_requests() {
     laptop(&lab, &UPGRADE.replace("0.5.0", "0.6.0")).prints("The upgrade to 0.6.0 is complete.");
     rpm.sh("rpm --query swarmd").prints("0.6.0");
     tar.sh("cat /usr/local/share/swarmd/version").prints("0.6.0");
+    rpm.sh("grep -Ff /usr/share/swarmd/release-key 0.6.0/minisign.pub").ok();
 
     assert_eq!(load.finish().failures, [""; 0]);
     assert_eq!(task_ids(deb), tasks);
@@ -70,6 +76,45 @@ fn each_kind_of_package_rolls_back_and_is_upgraded_under_requests() {
     let inspect = "laptop swarm unlock-key --quiet >key
                    swarmctl swarm snapshot inspect --passphrase-file key $(ls *.snapshot | tail -n 1)";
     laptop(&lab, inspect).prints("Sealed: with a passphrase");
+}
+
+fn a_failed_rollback_leaves_the_old_package(lab: &Lab, node: &Host) {
+    let kept = node.folder().join("data/upgrade/rescue/swarmd.deb").display().to_string();
+    node.sh("echo 'exit 1' | tee /srv/postinst-0.5.0 /srv/postinst-0.4.0").ok();
+    wait_until_planned(lab, "0.5.0", 1);
+
+    laptop(lab, UPGRADE).fails(&format!("reinstall the old package, {kept}"));
+
+    let key = node.sh("swarmctl swarm unlock-key --quiet").ok();
+    node.sh(&format!("rm /srv/postinst-*; dpkg --install {kept}")).ok();
+    node.wait_output(&format!("echo {key} | swarmctl swarm unlock && echo unlocked"), "unlocked");
+}
+
+fn only_the_makers_newer_releases_are_accepted(lab: &Lab) {
+    let upgrade_after = |forgery: &str| {
+        let script = format!(
+            "rm -rf forged; cp -r 0.6.0 forged; (cd forged; {forgery}); laptop swarm upgrade --yes forged"
+        );
+        laptop(lab, &script)
+    };
+    wait_until_planned(lab, "0.6.0", 3);
+
+    let change = "truncate --size +1 *.rpm";
+    upgrade_after(change).fails("is damaged or was changed");
+    upgrade_after(&format!("{change}; sha256sum swarmd-* >SHA256SUMS")).fails("does not match its signature");
+    upgrade_after("rm SHA256SUMS.minisig").fails("--allow-unsigned");
+    laptop(lab, "laptop swarm upgrade --yes 0.4.0").fails("to downgrade");
+
+    lab.sign(&lab.folder().join("forged"), "stranger");
+    laptop(lab, "laptop swarm upgrade --yes --allow-unsigned forged").fails("which is not trusted");
+    laptop(lab, "laptop swarm release-key add forged/minisign.pub; laptop swarm upgrade --dry-run forged")
+        .prints("to upgrade");
+    laptop(lab, "laptop swarm release-key rm forged/minisign.pub; laptop swarm upgrade --dry-run forged")
+        .fails("not trusted");
+    laptop(lab, "laptop swarm release-key rm 0.6.0/minisign.pub").fails("its last key");
+
+    laptop(lab, "laptop swarm upgrade --status").prints("0.5.0");
+    lab.host(1).sh("swarmctl audit").prints("release-key add");
 }
 
 /// A plan skips a node that is between two sessions, as it is after a restart or a promotion.
@@ -89,6 +134,7 @@ fn install(lab: &Lab, deb: &Host, rpm: &Host, tar: &Host) {
             &[version, program("swarmd").trim_end_matches("/swarmd"), &format!("{folder}/{version}")],
         )
         .ok();
+        lab.sign(&lab.folder().join(version), "maker");
     }
 
     deb.sh(&format!("dpkg --install {folder}/0.4.0/*.deb")).ok();

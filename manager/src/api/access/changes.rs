@@ -80,7 +80,12 @@ fn one(change: &Change) -> Option<String> {
 
 fn packages(upgrade: &Upgrade) -> String {
     let files = upgrade.sources.iter().filter_map(|source| source.package.as_ref());
-    Vec::from_iter(files.map(|file| format!("{} sha256:{}", file.name, file.sha256))).join(", ")
+    let files = Vec::from_iter(files.map(|file| format!("{} sha256:{}", file.name, file.sha256))).join(", ");
+
+    match upgrade.signature.parse::<release::Signature>() {
+        Ok(signature) => format!("signed with key {}: {files}", signature.key_id()),
+        Err(_) => format!("without a verified signature: {files}"),
+    }
 }
 
 fn oidc_provider(old: &OidcProvider, new: &OidcProvider) -> String {
@@ -155,6 +160,7 @@ fn cluster(old: &Cluster, new: &Cluster) -> String {
     } = &new.spec;
 
     list([
+        (old.release_keys != new.release_keys, &format!("trusted keys {}", new.release_keys.join(" "))),
         (old.spec.annotations != *annotations, "labels"),
         (old.spec.orchestration != *orchestration, "task history"),
         (old.spec.raft != *raft, "Raft settings"),

@@ -223,6 +223,9 @@ const TABLE: &[(&str, Peers, &[Call])] = &[
         admin("Start").on::<upgrade::StartRequest>().audited("swarm upgrade"),
         admin("Get").named("swarm upgrade status"),
         admin("Cancel").audited("swarm upgrade cancel"),
+        admin("ListKeys").named("swarm release-key ls"),
+        admin("AddKey").on::<upgrade::KeyRequest>().audited("swarm release-key add"),
+        admin("RemoveKey").on::<upgrade::KeyRequest>().audited("swarm release-key rm"),
     ]),
     ("swarm.node.v1.Node", LOCALS, &[
         viewer("Info").shared(),

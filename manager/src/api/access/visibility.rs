@@ -91,7 +91,8 @@ visibility! {
     }
 
     Cluster {
-        visible: id, meta, default_address_pool, subnet_size, vxlan_udp_port, ingress_removed, recovery;
+        visible: id, meta, default_address_pool, subnet_size, vxlan_udp_port, ingress_removed, recovery,
+            release_keys;
         hidden: spec by Hide::hide, root_ca by Hide::hide, network_bootstrap_keys by remove,
             unlock_keys by remove, replaced_nodes by remove;
     }

@@ -58,6 +58,7 @@ pub fn create(init: Init<'_>) -> Result<Vec<Object>, Error> {
         subnet_size: init.network.subnet_size,
         vxlan_port: init.network.vxlan_port,
         is_ingress_removed: false,
+        release_keys: Vec::new(),
         recovery: None,
         replaced_nodes: Vec::new(),
     };

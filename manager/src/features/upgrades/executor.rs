@@ -25,8 +25,8 @@ use tokio::time::{Instant, sleep};
 
 use super::link::{self, Link, MAX_ERROR_BYTES};
 use super::order::{self, Next};
-use super::plan;
 use super::staging::{self, NodeFailure};
+use super::{plan, trust};
 use crate::infra::operation::{self, Due, Executor, Progress};
 use crate::infra::reconcile::LeaderContext;
 
@@ -96,7 +96,8 @@ impl Executor for Upgrader {
         let Some((source, nodes)) = next_batch(upgrade, &self.store.view()) else {
             return self.choose(upgrade).await;
         };
-        staging::stage(&self.link, source, &nodes).await.map_err(Failure::Node)?;
+        let package = trust::proven_package(&self.store.view(), upgrade, source);
+        staging::stage(&self.link, source, package, &nodes).await.map_err(Failure::Node)?;
         Ok(Advance::Staged(nodes))
     }
 
@@ -162,7 +163,7 @@ impl Upgrader {
         let source = upgrade.sources.iter().find(|source| source.name() == step.package);
         let install = Command::Install(Job {
             upgrade_id: upgrade.id.to_string(),
-            package: source.and_then(|source| source.package.clone()),
+            package: source.map(|source| trust::proven_package(&self.store.view(), upgrade, source)),
             timing: Some(upgrade.timing),
             ..Job::default()
         });

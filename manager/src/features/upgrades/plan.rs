@@ -129,7 +129,7 @@ fn judge(index: &Index, node: &Node, installation: &Installation) -> Result<Verd
     Ok(Verdict::Install(Source {
         node_id: node.id.to_string(),
         needs_upload: installation.received_sha256 != sha256,
-        package: Some(File { name: package, sha256 }),
+        package: Some(File { name: package, sha256, proof: None }),
     }))
 }
 

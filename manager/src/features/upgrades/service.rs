@@ -1,19 +1,19 @@
-//! Serves the calls that plan, start, show and cancel an upgrade. `access` admits only admins.
+//! Serves the calls that plan, start, show and cancel an upgrade, and those about keys. `access` admits only admins.
 
 use proto::account::audit_entry::Outcome;
 use proto::capabilities::Capability;
 use proto::model::{Meta, NodeId, Upgrade, UpgradeId};
 use proto::upgrade::command::Kind;
 use proto::upgrade::{
-    Empty, GetResponse, PlanRequest, PlanResponse, StartRequest, State, StepState, Timing, UploadRequest,
-    upgrades_server,
+    Empty, GetResponse, KeyRequest, Keys, PlanRequest, PlanResponse, StartRequest, State, StepState, Timing,
+    UploadRequest, upgrades_server,
 };
 use raft_store::{Store, Tables};
 use release::Index;
 use tonic::{Request, Response, Status};
 
 use super::link::Link;
-use super::{order, plan};
+use super::{order, plan, trust};
 use crate::error::{Error, status};
 use crate::infra::audit::Audit;
 use crate::infra::caller;
@@ -51,8 +51,9 @@ impl Upgrades {
 #[compile_once::async_trait]
 impl upgrades_server::Upgrades for Upgrades {
     async fn plan(&self, request: Request<PlanRequest>) -> Result<Response<PlanResponse>, Status> {
-        let index = parse(&request.get_ref().index)?;
-        Ok(Response::new(self.plan_for(&index).await?))
+        let PlanRequest { index, signature, allow_unsigned } = request.get_ref();
+        trust::check(&self.store.view(), index, signature, *allow_unsigned)?;
+        Ok(Response::new(self.plan_for(&parse(index)?).await?))
     }
 
     async fn upload(&self, request: Request<UploadRequest>) -> Result<Response<Empty>, Status> {
@@ -77,18 +78,20 @@ impl upgrades_server::Upgrades for Upgrades {
 
     async fn start(&self, request: Request<StartRequest>) -> Result<Response<Empty>, Status> {
         let actor = caller::actor(&request);
-        let index = parse(&request.get_ref().index)?;
-        let timing = check_timing(request.get_ref().timing.unwrap_or_default())?;
-        let upgrade = new_upgrade(&index, timing, self.plan_for(&index).await?)?;
+        let StartRequest { index: index_text, timing, signature, allow_unsigned } = request.get_ref();
+        let index = parse(index_text)?;
+        let timing = check_timing(timing.unwrap_or_default())?;
+        let upgrade = new_upgrade(&index, index_text, timing, self.plan_for(&index).await?)?;
 
         let started = self.store.update(&actor, |tx| {
             capabilities::check(tx, Capability::Upgrades)?;
             check_idle(tx)?;
+            let signature = trust::check(tx, index_text, signature, *allow_unsigned)?;
 
             if let Some(last) = tx.upgrade().cloned() {
                 tx.remove(&last.id);
             }
-            tx.create(upgrade.clone());
+            tx.create(Upgrade { signature, ..upgrade.clone() });
             Ok(Empty {})
         });
         started.await.map(Response::new).map_err(status)
@@ -112,6 +115,24 @@ impl upgrades_server::Upgrades for Upgrades {
             Ok(Empty {})
         });
         cancelled.await.map(Response::new).map_err(status)
+    }
+
+    async fn list_keys(&self, _: Request<Empty>) -> Result<Response<Keys>, Status> {
+        // A manager that lags behind may still list a removed key.
+        self.store.linearize().await.map_err(|error| Status::unavailable(error.to_string()))?;
+        Ok(Response::new(Keys { keys: trust::keys(&self.store.view()) }))
+    }
+
+    async fn add_key(&self, request: Request<KeyRequest>) -> Result<Response<Empty>, Status> {
+        let actor = caller::actor(&request);
+        self.store.update(&actor, |tx| trust::add(tx, &request.get_ref().key)).await.map_err(status)?;
+        Ok(Response::new(Empty {}))
+    }
+
+    async fn remove_key(&self, request: Request<KeyRequest>) -> Result<Response<Empty>, Status> {
+        let actor = caller::actor(&request);
+        self.store.update(&actor, |tx| trust::remove(tx, &request.get_ref().key)).await.map_err(status)?;
+        Ok(Response::new(Empty {}))
     }
 }
 
@@ -138,7 +159,12 @@ fn check_idle(view: &Tables) -> Result<(), Error> {
     )))
 }
 
-fn new_upgrade(index: &Index, timing: Timing, plan: PlanResponse) -> Result<Upgrade, Error> {
+fn new_upgrade(
+    index: &Index,
+    index_text: &str,
+    timing: Timing,
+    plan: PlanResponse,
+) -> Result<Upgrade, Error> {
     if let Some(source) = plan.sources.iter().find(|source| source.needs_upload) {
         let name = source.name();
         return Err(Error::Precondition(format!(
@@ -150,7 +176,8 @@ fn new_upgrade(index: &Index, timing: Timing, plan: PlanResponse) -> Result<Upgr
         id: UpgradeId::from_random(rand::random()),
         meta: Meta::default(),
         version: index.version().to_string(),
-        index: index.to_string(),
+        index: index_text.into(),
+        signature: String::new(),
         timing,
         sources: plan.sources,
         steps: plan.steps,

@@ -7,7 +7,7 @@
 use futures_util::future::try_join_all;
 use proto::model::NodeId;
 use proto::upgrade::command::Kind;
-use proto::upgrade::{Piece, Reply, Source};
+use proto::upgrade::{File, Piece, Reply, Source};
 
 use super::link::Link;
 
@@ -16,8 +16,13 @@ pub(super) struct NodeFailure {
     pub reason: String,
 }
 
-pub(super) async fn stage(link: &Link, source: &Source, nodes: &[NodeId]) -> Result<(), NodeFailure> {
-    let package = source.package.clone().unwrap_or_default();
+/// `package` is that of `source`, with its proof.
+pub(super) async fn stage(
+    link: &Link,
+    source: &Source,
+    package: File,
+    nodes: &[NodeId],
+) -> Result<(), NodeFailure> {
     let holder = NodeId::from(source.node_id.as_str());
 
     // An earlier leader, or an upgrade that has stopped, may have copied the package already.

@@ -11,18 +11,20 @@ use proto::upgrade::upgrades_server::Upgrades as _;
 use proto::upgrade::*;
 use raft_store::{Actor, Leadership, Store, Term};
 use release::Digest;
+use release::fixtures::{self, INDEX, KEY, OTHER_KEY, SIGNATURE};
 use tokio_util::sync::CancellationToken;
 use tonic::{Request, Status};
 
 use super::link::Transport;
 use super::order::{self, Next};
 use super::{Link, Upgrades, plan};
-use crate::fixtures::{manager, node, node_id, put, remove, store};
+use crate::fixtures::{cluster, manager, node, node_id, put, remove, store};
 use crate::infra::audit::Audit;
 use crate::infra::operation::repetition;
 use crate::infra::reconcile::LeaderContext;
 
-const PACKAGE: &[u8] = &[7; Piece::MAX_BYTES + 3];
+/// It needs two pieces.
+static PACKAGE: &[u8] = &fixtures::PACKAGE;
 
 struct Machine {
     version: &'static str,
@@ -32,6 +34,8 @@ struct Machine {
     received: Vec<u8>,
     installed_sha256: String,
     verify_error: &'static str,
+    /// The keys with which it was last told to verify a signature.
+    trusted_keys: Vec<String>,
 }
 
 #[derive(Default)]
@@ -66,7 +70,8 @@ impl Transport for Fleet {
                 let rest = &machine.received[offset as usize..];
                 reply.data = rest[..rest.len().min(Piece::MAX_BYTES)].to_vec().into();
             }
-            Kind::Verify(_) => {
+            Kind::Verify(file) => {
+                machine.trusted_keys = file.proof.unwrap_or_default().trusted_keys;
                 assert!(machine.received == PACKAGE);
                 reply.error = machine.verify_error.into();
             }
@@ -97,15 +102,16 @@ fn id(number: u8) -> NodeId {
     if number == 1 { "memory".into() } else { node_id(number) }
 }
 
-fn index() -> String {
-    format!("{}  swarmd-0.5.0-linux-amd64.deb\n", Digest::of(PACKAGE))
-}
-
 /// A request that the guard has let through.
 fn admitted<T>(message: T) -> Request<T> {
     let mut request = Request::new(message);
     request.extensions_mut().insert(Actor::System);
     request
+}
+
+fn start_request(index: &str, signature: &str, allow_unsigned: bool) -> Request<StartRequest> {
+    let timing = Some(Timing { timeout_seconds: 60, monitor_seconds: 1 });
+    admitted(StartRequest { index: index.into(), timing, signature: signature.into(), allow_unsigned })
 }
 
 impl Swarm {
@@ -121,6 +127,7 @@ impl Swarm {
             received: Vec::new(),
             installed_sha256: String::new(),
             verify_error: "",
+            trusted_keys: Vec::new(),
         };
         let fleet = Arc::<Fleet>::default();
         fleet.machines.lock().extend((1..=4).map(|number| (id(number), machine())));
@@ -141,7 +148,16 @@ impl Swarm {
     }
 
     async fn plan(&self) -> Result<PlanResponse, Status> {
-        Ok(self.api.plan(Request::new(PlanRequest { index: index() })).await?.into_inner())
+        let request = PlanRequest { index: INDEX.into(), signature: SIGNATURE.into(), allow_unsigned: false };
+        Ok(self.api.plan(Request::new(request)).await?.into_inner())
+    }
+
+    async fn add_key(&self, key: &str) -> Result<(), Status> {
+        self.api.add_key(admitted(KeyRequest { key: key.into() })).await.map(drop)
+    }
+
+    async fn remove_key(&self, key: &str) -> Result<(), Status> {
+        self.api.remove_key(admitted(KeyRequest { key: key.into() })).await.map(drop)
     }
 
     /// Returns the number of uploads.
@@ -156,8 +172,7 @@ impl Swarm {
                 .unwrap();
         }
 
-        let timing = Some(Timing { timeout_seconds: 60, monitor_seconds: 1 });
-        self.api.start(admitted(StartRequest { index: index(), timing })).await.unwrap();
+        self.api.start(start_request(INDEX, SIGNATURE, false)).await.unwrap();
         sources.len()
     }
 
@@ -304,4 +319,45 @@ async fn the_plan_says_why_it_skips_a_node_or_refuses() {
     assert!(refusal().await.contains("to downgrade"));
     swarm.change_node(2, outdate).await;
     assert!(refusal().await.contains("node add"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_swarm_with_keys_starts_only_what_one_of_them_has_signed() {
+    let swarm = Swarm::new().await;
+    put(&swarm.store, [cluster()]).await;
+    (1..=4).for_each(|number| swarm.change(number, |machine| machine.received = PACKAGE.into()));
+    let refusal = async |request| swarm.api.start(request).await.unwrap_err().message().to_owned();
+
+    swarm.add_key(OTHER_KEY).await.unwrap();
+    assert!(swarm.plan().await.unwrap_err().message().contains("release-key add"));
+    assert!(refusal(start_request(INDEX, SIGNATURE, true)).await.contains("not trusted"));
+
+    swarm.add_key(KEY).await.unwrap();
+    let changed = format!("{INDEX}{}  install.sh\n", Digest::of(b""));
+    assert!(refusal(start_request(&changed, SIGNATURE, true)).await.contains("it was changed"));
+    assert!(refusal(start_request(INDEX, "", false)).await.contains("--allow-unsigned"));
+    assert!(swarm.store.view().upgrade().is_none());
+
+    swarm.start().await;
+    assert_eq!(swarm.lead(1).await.state, State::Complete);
+    swarm.change(3, |machine| assert_eq!(machine.trusted_keys, [OTHER_KEY, KEY]));
+
+    swarm.api.start(start_request(INDEX, "", true)).await.unwrap();
+}
+
+#[tokio::test]
+async fn keys_are_added_once_and_the_last_one_stays() {
+    let swarm = Swarm::new().await;
+    put(&swarm.store, [cluster()]).await;
+    for key in [KEY, fixtures::KEY_FILE, OTHER_KEY] {
+        swarm.add_key(key).await.unwrap();
+    }
+    assert!(swarm.add_key("nonsense").await.unwrap_err().message().contains("not a public key"));
+
+    let id = KEY.parse::<release::Key>().unwrap().id().to_string();
+    swarm.remove_key(&id).await.unwrap();
+    assert!(swarm.remove_key(KEY).await.unwrap_err().message().contains("no such key"));
+    assert!(swarm.remove_key(OTHER_KEY).await.unwrap_err().message().contains("add another key first"));
+
+    assert_eq!(swarm.api.list_keys(Request::new(Empty {})).await.unwrap().into_inner().keys, [OTHER_KEY]);
 }

@@ -119,6 +119,7 @@ pub(crate) fn to_manage(tables: &Tables) -> Capabilities {
         (tables.oidc_provider().is_some(), Capability::Oidc),
         (uses_checked_backups(tables), Capability::CheckedBackups),
         (tables.upgrade().is_some(), Capability::Upgrades),
+        (tables.cluster().is_some_and(|cluster| !cluster.release_keys.is_empty()), Capability::ReleaseKeys),
         (
             has_acme || tables.count(Kind::Issuer) + tables.count(Kind::HostCertificate) > 0,
             Capability::Routes,

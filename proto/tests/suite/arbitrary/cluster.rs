@@ -14,11 +14,11 @@ prop_compose! {
         default_address_pools in few(net()),
         subnet_size: u8,
         (vxlan_port, is_ingress_removed) in any::<(u16, bool)>(),
-        replaced_nodes in few(replaced_node()),
+        (replaced_nodes, release_keys) in (few(replaced_node()), few(text())),
     ) -> Cluster {
         let unlock_key = unlock_key.map(Sensitive::new);
         Cluster { id, meta, spec, root_ca, unlock_key, default_address_pools, subnet_size, vxlan_port, is_ingress_removed,
-            recovery: None, replaced_nodes }
+            recovery: None, replaced_nodes, release_keys }
     }
 }
 

@@ -11,8 +11,9 @@ use crate::upgrade::files;
 use crate::upgrade::process::{run, tool};
 use crate::upgrade::workspace::Workspace;
 
-/// `--force` allows the same or an older version, and the files of an interrupted attempt.
-const UPGRADE: &[&str] = &["--upgrade", "--force"];
+/// `--force` allows the same or an older version, and the files of an interrupted attempt. rpm 6 demands a signature
+/// in the package, but ours is on the release's index, and is verified by now.
+const UPGRADE: &[&str] = &["--upgrade", "--force", "--nosignature"];
 const HEADER_DIGEST: &[&str] = &["--query", "--queryformat=%{SHA256HEADER}"];
 
 /// Minimal systems lack either cpio or tar.

@@ -262,6 +262,8 @@ targets! { |request, tables|
     recovery::VerifyRequest => Target { name: request.backup, ..Target::shared() };
 
     notify::AddRequest, notify::TargetRequest => named_target(request.name);
+    // Other text may be a secret key.
+    upgrade::KeyRequest => Target::of_swarm(release::KeyId::named_by(&request.key).map_or(String::new(), |id| id.to_string()));
     upgrade::StartRequest =>
         Target::of_swarm(request.index.parse::<release::Index>().map_or(String::new(), |it| it.version().to_string()));
     image::PushRequest, image::RemoveRequest, account::CreateTokenRequest => Target::of_swarm(request.name);
