@@ -1,4 +1,5 @@
-# Builds the files of a release for a tag, and attaches them to a draft. See docs/internals/releasing.md.
+# Builds the files of a release for a tag, and attaches them to a draft. The key is not here, so its holder signs them
+# afterwards. See docs/internals/releasing.md.
 name: Release
 
 on:
@@ -10,36 +11,11 @@ permissions:
 
 jobs:
   build:
-    runs-on: ubuntu-24.04
-    timeout-minutes: 240
-    steps:
-      - uses: actions/checkout@v5
-        with:
-          persist-credentials: false
-
-      - name: Compare the tag with Cargo.toml
-        run: |
-          version=$(scripts/packaging/version)
-          if [ "$GITHUB_REF_NAME" != "v$version" ]; then
-            echo "::error::The tag is $GITHUB_REF_NAME, but Cargo.toml has version $version."
-            exit 1
-          fi
-
-      - name: Install the tools
-        run: |
-          rust=$(sed -n 's/^rust-version = "\(.*\)"/\1/p' Cargo.toml)
-          rustup toolchain install "$rust" --profile minimal --target aarch64-unknown-linux-gnu
-          rustup default "$rust"
-          sudo env "PATH=$PATH" "CARGO_HOME=$HOME/.cargo" scripts/setup build package dist
-
-      - run: make dist
-
-      - uses: actions/upload-artifact@v6
-        with:
-          name: release
-          path: target/dist-files/
-          compression-level: 0
-          if-no-files-found: error
+    uses: ./.github/workflows/make.yml
+    with:
+      name: release
+      target: dist SIGNING_KEY=none
+      keep: target/dist-files/
 
   # A job of its own, so that no build script of a dependency runs with the right to write.
   attach:
@@ -48,20 +24,13 @@ jobs:
     permissions:
       contents: write
     steps:
-      - uses: actions/download-artifact@v7
+      - uses: actions/checkout@08c6903cd8c0fde910a37f88322edcfb5dd907a8 # v5.0.0
+        with:
+          persist-credentials: false
+      - uses: actions/download-artifact@d3f86a106a0bac45b974a628896c90dbdf5c8093 # v4.3.0
         with:
           name: release
-
-      - name: Attach the files
+          path: target/dist-files
+      - run: make draft-release
         env:
           GH_TOKEN: ${{ github.token }}
-          GH_REPO: ${{ github.repository }}
-        run: |
-          version=${GITHUB_REF_NAME#v}
-          cd "swarmd-$version"
-          sha256sum --check SHA256SUMS
-
-          flags=(--draft --verify-tag --title "swarmd $version" --notes "CHANGELOG.md lists the changes.")
-          [[ $version != *-* ]] || flags+=(--prerelease)
-          gh release view "$GITHUB_REF_NAME" || gh release create "$GITHUB_REF_NAME" "${flags[@]}"
-          gh release upload --clobber "$GITHUB_REF_NAME" ./*
