@@ -5,8 +5,10 @@
 //!
 //! Invariant: a process that has run is not started a second time.
 
+use std::time::{Duration, Instant};
+
 use containerd_api::tasks::{CreateTaskRequest, StartRequest};
-use tonic::Code;
+use tonic::{Code, Request};
 
 use super::options::options;
 use super::record::Record;
@@ -15,6 +17,10 @@ use super::{Containerd, readiness};
 use crate::runtime::{Started, Status};
 use crate::timed::timed;
 use crate::{Error, Owner};
+
+/// runc is killed with the containerd that has called it. If it has released the process by then, but not yet noted that, its
+/// next `start` waits for ever.
+const REPEATED_START_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl Containerd {
     pub(super) async fn start_container(&self, id: &str) -> Result<Started, Error> {
@@ -117,7 +123,21 @@ impl Containerd {
         record.folders.apply(pid)?;
         self.stdio.connect_waiting(id).await;
         failpoint::reached("container: start process");
-        let request = StartRequest { container_id: id.to_owned(), ..StartRequest::default() };
-        timed(id, "process", self.client.tasks().start(request)).await.map(drop).map_err(not_started)
+
+        let mut request =
+            Request::new(StartRequest { container_id: id.to_owned(), ..StartRequest::default() });
+        let limit = self.shims.is_interrupted(id).then_some(REPEATED_START_TIMEOUT);
+        if let Some(limit) = limit {
+            request.set_timeout(limit);
+        }
+
+        let began = Instant::now();
+        match timed(id, "process", self.client.tasks().start(request)).await {
+            Ok(_) => Ok(()),
+            Err(_) if limit.is_some_and(|limit| began.elapsed() >= limit) => {
+                Err(Error::Start { reason: "the process may have run".to_owned() })
+            }
+            Err(status) => Err(not_started(status)),
+        }
     }
 }

@@ -19,6 +19,12 @@ crash() {
     if [ "$victim" = shim ]; then kill -9 $PPID; else kill -9 "$containerd"; fi
 }
 crash before
+if [ -e "$host/during-$verb" ]; then
+    for id; do :; done
+    cat "$host"/run/runc/*/"$id"/exec.fifo >/dev/null
+    crash during
+    exit 1
+fi
 [ -e "$host/after-$verb" ] || exec runc "$@"
 runc "$@" || exit
 crash after
@@ -53,6 +59,14 @@ fn a_task_starts_and_stops_whenever_containerd_or_its_shim_is_killed() {
             }
         }
     }
+
+    // runc dies after it has released the process, and before it removes the pipe through which it does that.
+    let plan = h1.folder().join("during-start");
+    fs::write(&plan, "containerd\n").unwrap();
+    start(&lab, "half-started", &plan);
+    h1.sh("swarmctl service ps --no-trunc half-started").prints("the process may have run");
+    h1.sh("swarmctl service rm half-started").ok();
+
     wait_no_trace(h1, &before);
 }
 
