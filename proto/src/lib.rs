@@ -84,6 +84,7 @@ pub mod field;
 pub mod frames;
 mod grpc;
 mod heartbeats;
+pub mod http2;
 mod kept_logs;
 pub mod latency;
 pub mod legacy;

@@ -1,13 +1,14 @@
 //! `dial-stdio`: connects standard input and output to the daemon, for a client that comes through `ssh`.
 
 use std::fs::File;
-use std::io::{self, ErrorKind, Write as _};
+use std::io::{self, BufReader, ErrorKind, Write as _};
 use std::net::Shutdown;
 use std::os::fd::AsFd as _;
 use std::os::unix::net::UnixStream;
 
 use anyhow::{Result, bail};
 use clap::Args;
+use proto::http2::MAX_FRAME_BYTES;
 
 use crate::client::host::{Host, HostOptions};
 use crate::client::{self, ssh};
@@ -51,5 +52,5 @@ impl DialStdio {
 
 /// The trait objects keep `io::copy` from using splice(2), which locks the pipe to `sshd` while it waits for data.
 fn copy(from: &mut dyn io::Read, to: &mut dyn io::Write) -> io::Result<u64> {
-    io::copy(from, to)
+    io::copy(&mut BufReader::with_capacity(MAX_FRAME_BYTES as usize, from), to)
 }

@@ -3,12 +3,11 @@
 use std::path::PathBuf;
 
 use proto::Connector;
+use proto::http2::{CONNECTION_WINDOW_BYTES, MAX_FRAME_BYTES};
 use tonic::transport::{Channel, Endpoint, Error};
 
 /// tonic needs a URI, which the connector ignores.
 const URI: &str = "http://swarmd.local";
-/// The largest one, so that a stalled tunnel holds up no other call.
-const CONNECTION_WINDOW_BYTES: u32 = (1 << 31) - 1;
 
 pub async fn connect(socket: PathBuf) -> Result<Channel, Error> {
     connect_with(Connector::unix(socket)).await
@@ -25,5 +24,7 @@ pub fn connect_lazily(socket: PathBuf) -> Channel {
 }
 
 fn endpoint() -> Endpoint {
-    Endpoint::from_static(URI).initial_connection_window_size(CONNECTION_WINDOW_BYTES)
+    Endpoint::from_static(URI)
+        .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
+        .max_frame_size(MAX_FRAME_BYTES)
 }

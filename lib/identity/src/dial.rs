@@ -9,6 +9,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
+use proto::http2::{CONNECTION_WINDOW_BYTES, MAX_FRAME_BYTES};
 use proto::{Connector, Dial, causes, root_cause, with_causes};
 use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
@@ -20,7 +21,6 @@ use tonic::transport::{Channel, Endpoint, Uri};
 
 use crate::coalescing_writer::CoalescingWriter;
 use crate::credentials::Credentials;
-use crate::socket::CONNECTION_WINDOW_BYTES;
 use crate::{certificate_error, socket, tls};
 
 /// The time limit from resolving the name to the end of the handshake.
@@ -28,8 +28,6 @@ pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Together these limit the time until a silent interruption is noticed.
 const PING_INTERVAL: Duration = Duration::from_secs(5);
 const PING_TIMEOUT: Duration = Duration::from_secs(10);
-/// The sender makes a system call for each HTTP/2 frame, and the default of 16 KiB needs many for an image.
-const MAX_FRAME_BYTES: u32 = 128 << 10;
 
 #[derive(Debug, thiserror::Error)]
 pub enum Error {

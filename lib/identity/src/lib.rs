@@ -51,6 +51,5 @@ pub use peer::{Connection, Peer};
 pub use private_key::PrivateKey;
 pub use root::{RootCertificate, RootDigest};
 pub use root_ca::RootCa;
-pub use socket::CONNECTION_WINDOW_BYTES;
 pub use token::{AccessToken, JoinToken};
 pub use unlock_key::UnlockKey;

@@ -9,6 +9,7 @@ use compile_once::compile_once;
 use futures_util::stream::BoxStream;
 use futures_util::{StreamExt as _, TryStreamExt as _};
 use http::{Request, Response};
+use proto::http2::{CONNECTION_WINDOW_BYTES, MAX_FRAME_BYTES};
 use tokio::net::{TcpListener, UnixListener};
 use tokio_util::sync::CancellationToken;
 use tonic::body::Body;
@@ -19,7 +20,6 @@ use tower::util::BoxCloneService;
 use crate::Credentials;
 use crate::listener::{self, Io, Limits, NodeConnections};
 use crate::peer_port::PeerPort;
-use crate::socket::CONNECTION_WINDOW_BYTES;
 
 /// The server pings a silent peer after the interval, and closes the connection if there is no answer within the
 /// timeout. Even in a swarm of 10,000 nodes, a node's next heartbeat comes before the ping is due.
@@ -66,6 +66,7 @@ async fn serve(
 ) -> Result<(), Error> {
     server
         .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
+        .max_frame_size(MAX_FRAME_BYTES)
         .serve_with_incoming_shutdown(service, incoming, stop.cancelled_owned())
         .await
 }

@@ -6,12 +6,6 @@ use std::time::Duration;
 use socket2::{SockRef, TcpKeepalive};
 use tokio::net::TcpStream;
 
-/// The HTTP/2 window for each connection: the largest one (RFC 9113, section 6.9.1).
-///
-/// The unread data of a stalled tunnel or log count against it. With the default, one of them would hold up all calls on its
-/// connection, among them heartbeats. The window of each call still bounds the memory.
-pub const CONNECTION_WINDOW_BYTES: u32 = (1 << 31) - 1;
-
 /// Together, they notice after 25 s that a peer has vanished.
 const KEEPALIVE: TcpKeepalive = TcpKeepalive::new()
     .with_time(Duration::from_secs(10))

@@ -98,7 +98,7 @@ impl Swarm {
         let addr = listener.local_addr().unwrap();
         let stop = CancellationToken::new();
         let serving = Server::builder()
-            .initial_connection_window_size(identity::CONNECTION_WINDOW_BYTES)
+            .initial_connection_window_size(proto::http2::CONNECTION_WINDOW_BYTES)
             .layer(MapRequestLayer::new(identify))
             .add_routes(manager.routes_tcp())
             .serve_with_incoming_shutdown(
