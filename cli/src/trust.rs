@@ -1,7 +1,7 @@
 //! Verifies who has made a release, before `node add` or `swarm upgrade` lets anything of it run.
 //!
-//! The keys are those of the swarm. A swarm without keys gets the one that this client was installed with, or else
-//! the one that the release claims.
+//! The swarm's keys decide. A swarm without keys gets the key that this client was installed with, or else the key
+//! that the release claims.
 
 use std::path::PathBuf;
 

@@ -30,7 +30,7 @@ pub enum InvalidKey {
 }
 
 impl Key {
-    /// Of a key's file, and of a signature's.
+    /// The size limit for key files and signature files.
     pub const MAX_FILE_BYTES: usize = 16 << 10;
 
     pub fn id(&self) -> KeyId {
@@ -67,7 +67,7 @@ impl KeyId {
         Some(Self(u64::from_le_bytes(*bytes.get(2..)?.first_chunk()?)))
     }
 
-    /// Reads an id, or that of a key.
+    /// Reads an id, or takes it from a whole key.
     pub fn named_by(text: &str) -> Option<Self> {
         text.parse().map(|key: Key| key.id).or_else(|_| u64::from_str_radix(text, 16).map(Self)).ok()
     }

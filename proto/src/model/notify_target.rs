@@ -38,7 +38,7 @@ impl TargetKind {
         Self::Heartbeat,
     ];
 
-    /// What all managers need to store a target of this kind.
+    /// The capability that all managers need to store a target of this kind.
     pub const fn capability(self) -> Capability {
         match self {
             Self::Json | Self::Ntfy | Self::Slack | Self::Mail | Self::Heartbeat => Capability::Notifications,

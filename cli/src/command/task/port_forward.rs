@@ -38,7 +38,7 @@ const TOKEN_CHECK: Duration = Duration::from_secs(2);
 /// Further connections wait, so that one forward cannot take all of a node's 128 tunnels.
 const MAX_CONNECTIONS: usize = 100;
 
-/// Those of one listener, each with the task's port.
+/// The connections that one listener accepts, each with the task's port.
 type Connections = LocalBoxStream<'static, (TcpStream, NonZeroU16)>;
 
 #[derive(Debug, Args)]

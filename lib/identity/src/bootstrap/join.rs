@@ -35,7 +35,8 @@ impl Join {
         let identity = self.obtain_identity(&root, now).await?;
         let joined = Joined { identity, root };
 
-        let (dir, saved) = (dir.clone(), joined.clone());
+        let dir = dir.clone();
+        let saved = joined.clone();
         let saving = tokio::task::spawn_blocking(move || dir.save(&saved.identity, &saved.root));
         saving.await.map_err(|_| Error::Interrupted)??;
         Ok(joined)

@@ -16,7 +16,7 @@ pub(super) struct NodeFailure {
     pub reason: String,
 }
 
-/// `package` is that of `source`, with its proof.
+/// `package` is the source's package, with its proof.
 pub(super) async fn stage(
     link: &Link,
     source: &Source,

@@ -15,7 +15,7 @@ const MAX_URL_BYTES: usize = 2048;
 const MAX_ERROR_BYTES: usize = 400;
 
 const DISCORD_DOMAINS: [&str; 2] = ["discord.com", "discordapp.com"];
-/// Those of workflows, and of the older connectors.
+/// The domains of workflows, and of the older connectors.
 const TEAMS_DOMAINS: [&str; 4] =
     ["powerplatform.com", "powerautomate.com", "logic.azure.com", "webhook.office.com"];
 const MATTERMOST_ID_BYTES: usize = 26;
