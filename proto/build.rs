@@ -27,6 +27,7 @@ const FILES: &[&str] = &[
     "swarm/copy.proto",
     "swarm/standby.proto",
     "swarm/stack.proto",
+    "swarm/source.proto",
     "swarm/account.proto",
     "swarm/oidc.proto",
     "swarm/route.proto",

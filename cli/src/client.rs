@@ -37,6 +37,8 @@ use proto::operation::operations_client::OperationsClient;
 use proto::recovery::recoveries_client::RecoveriesClient;
 use proto::recovery::verifications_client::VerificationsClient;
 use proto::route::certificates_client::CertificatesClient;
+use proto::source::image_updates_client::ImageUpdatesClient;
+use proto::source::sources_client::SourcesClient;
 use proto::standby::standbys_client::StandbysClient;
 use proto::stats::summaries_client::SummariesClient;
 use proto::upgrade::upgrades_client::UpgradesClient;
@@ -64,6 +66,8 @@ pub struct Client {
     /// With https://, the `host:port` that has answered.
     manager: Option<String>,
     host: Arc<Host>,
+    /// For a job: the node on which it may build, and whose API `engine` is.
+    builder: Option<NodeId>,
 }
 
 impl Client {
@@ -99,18 +103,45 @@ impl Client {
             engine,
             manager,
             host: host.into(),
+            builder: None,
         })
     }
 
     /// Uses an open connection to the daemon on `host`, and does not reconnect.
     pub async fn over(stream: impl ByteStream + 'static, host: SshHost) -> Result<Self> {
+        Self::over_stream(stream, Host::Ssh(host)).await
+    }
+
+    /// Uses the connection that a manager has given its job, on which it has the rights of a token.
+    #[cfg(target_os = "linux")]
+    pub async fn of_job(stream: impl ByteStream + 'static, builder: Option<NodeId>) -> Result<Self> {
+        let mut client = Self::over_stream(stream, Host::Managers(Vec::new())).await?;
+        if let Some(node) = &builder {
+            client.engine = client.engine_of(node);
+        }
+        Ok(Self { builder, manager: Some(String::new()), ..client })
+    }
+
+    async fn over_stream(stream: impl ByteStream + 'static, host: Host) -> Result<Self> {
         let mut stream = Some(stream);
         let connector = Connector::new(move || std::future::ready(stream.take().ok_or(BROKEN_CONNECTION)));
         let channel = transport(socket::connect_with(connector).await?);
 
         let control = ControlChannel::new(channel.clone());
-        let host = Host::Ssh(host);
-        Ok(Self { control, channel, engine: EngineApi::of(host.clone()), manager: None, host: host.into() })
+        let engine = EngineApi::of(host.clone());
+        Ok(Self { control, channel, engine, manager: None, host: host.into(), builder: None })
+    }
+
+    pub const fn builder(&self) -> Option<&NodeId> {
+        self.builder.as_ref()
+    }
+
+    pub fn sources(&self) -> SourcesClient<Transport> {
+        SourcesClient::new(Transport::new(self.control.clone())).max_decoding_message_size(MAX_ANSWER_BYTES)
+    }
+
+    pub fn image_updates(&self) -> ImageUpdatesClient<Transport> {
+        ImageUpdatesClient::new(self.channel.clone()).max_decoding_message_size(MAX_ANSWER_BYTES)
     }
 
     pub fn host(&self) -> &Host {

@@ -2,6 +2,7 @@
 
 pub(crate) mod checkout;
 pub(crate) mod compose_files;
+pub(crate) mod confinement;
 pub(crate) mod confirm;
 pub(crate) mod csv;
 pub(crate) mod environment;

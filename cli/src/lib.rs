@@ -39,6 +39,8 @@ mod fixtures;
 pub mod fuzzing;
 mod import;
 mod input;
+#[cfg(target_os = "linux")]
+mod job;
 mod node_choice;
 mod progress;
 mod provision;
@@ -81,11 +83,18 @@ const BROKEN_PIPE_EXIT_CODE: u8 = 141;
 const INTERRUPTED_EXIT_CODE: u8 = 130;
 
 /// Runs the command that the process was started with.
-///
+pub fn main() -> ExitCode {
+    #[cfg(target_os = "linux")]
+    if job::is_invoked() {
+        return job::main();
+    }
+    run_own_command_line()
+}
+
 /// The connections have a thread of their own. A manager closes one whose pings get no answer, and a command may block for
 /// minutes, while it builds an image, packs a folder or asks a question.
 #[tokio::main(worker_threads = 1)]
-pub async fn main() -> ExitCode {
+async fn run_own_command_line() -> ExitCode {
     run(env::args_os().collect()).await
 }
 

@@ -17,6 +17,7 @@ pub(crate) mod renewals;
 pub(crate) mod rollout;
 mod services;
 mod slots;
+pub(crate) mod sync;
 mod update;
 mod verdict;
 
@@ -25,13 +26,15 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, Result};
 use clap::Args;
 use clap::builder::BoolishValueParser;
-use proto::model::{Service, Stack};
+use proto::model::{Service, Source, Stack, short_commit};
+use proto::source::SourceStatus;
 use proto::{stack, wire};
 
 use crate::client::{Client, resolve};
 pub use change::Change;
 use display::Display;
 use failure::Failure;
+use interrupt::Interrupted;
 pub use interrupt::{unless_interrupted, yield_to_interrupt};
 
 /// Time between two requests for the state of the service, short enough to show progress smoothly.
@@ -123,19 +126,55 @@ impl WaitOptions {
     /// Waits for the rollout that a request has begun or found, unless `--detach` is set.
     pub async fn wait_for_rollout(self, client: &Client, stack: Option<stack::Stack>) -> Result<()> {
         let stack = Stack::try_from(stack.unwrap_or_default())?;
-        let name = &stack.id;
-        let message = if !stack.rollout.is_in_progress() {
-            format!("stack {name} is up to date")
-        } else if self.detach.detach {
+        if stack.rollout.is_in_progress() {
+            return self.wait_for_numbered_rollout(client, stack.id.as_str(), stack.rollout.number).await;
+        }
+        self.report(&format!("stack {} is up to date", stack.id))
+    }
+
+    /// Waits for a rollout that has begun, unless `--detach` is set.
+    pub async fn wait_for_numbered_rollout(self, client: &Client, name: &str, number: u64) -> Result<()> {
+        if self.detach.detach {
             return Ok(());
-        } else {
-            let goes_on = format!(
-                "The managers continue with stack {name}; \"swarmctl stack history {name}\" shows the result."
-            );
-            let mut display = Display::new(self.quiet);
-            unless_interrupted(Box::pin(rollout::until_ended(client, &stack, &mut display)), goes_on).await?
-        };
-        Ok(if self.quiet { Ok(()) } else { try_println!("{message}") }?)
+        }
+
+        let goes_on = format!(
+            "The managers continue with stack {name}; \"swarmctl stack history {name}\" shows the result."
+        );
+        let mut display = Display::new(self.quiet);
+        let ending = Box::pin(rollout::until_ended(client, name, number, &mut display));
+        self.report(&unless_interrupted(ending, goes_on).await?)
+    }
+
+    /// Waits for the deploy that a command has asked of a source, unless `--detach` is set.
+    pub async fn wait_for_sync(self, client: &Client, requested: SourceStatus) -> Result<()> {
+        if self.detach.detach {
+            return Ok(());
+        }
+        let requested = Source::try_from(requested.source.unwrap_or_default())?;
+        let name = requested.stack();
+
+        let goes_on = format!(
+            "The managers continue with stack {name}; \"swarmctl stack follow ls\" shows the result."
+        );
+        self.report(&format!("fetching {}", requested.spec.reference))?;
+        let (source, sync) =
+            unless_interrupted(Box::pin(sync::until_job_ends(client, &requested)), goes_on).await?;
+
+        self.report(&format!("commit {}", short_commit(&sync.commit)))?;
+        sync.output.lines().try_for_each(|line| self.report(line))?;
+        sync::check(&source, &sync)?;
+
+        let Some(number) = sync.rollout else { return self.report(&format!("stack {name} is up to date")) };
+        let result = self.wait_for_numbered_rollout(client, name, number).await;
+        if !result.as_ref().is_err_and(|error| error.is::<Interrupted>()) {
+            sync::until_recorded(client, &source, sync.request).await?;
+        }
+        result
+    }
+
+    fn report(self, line: &str) -> Result<()> {
+        Ok(if self.quiet { Ok(()) } else { try_println!("{line}") }?)
     }
 
     /// Waits for a stop, a start or a restart, unless `--detach` is set. `result` is the word for a service that is done.

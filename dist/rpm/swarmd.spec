@@ -31,7 +31,7 @@ Requires: (container-selinux if selinux-policy)
 Requires(pre): shadow-utils
 # RHEL has tini only in EPEL.
 Recommends: tini-static, bzip2, crun >= 1.21, lz4, procps-ng, restic >= 0.14, xz, zstd
-Suggests: buildah, lego
+Suggests: buildah, git-core, lego, sops
 
 %description
 swarmd turns a set of Linux machines into one cluster that runs containers, with

@@ -44,6 +44,7 @@ use raft_store::{Actor, Store};
 use tonic::{Request, Response, Status};
 
 use crate::features::copies::inventory::surveyor::Surveyor;
+use crate::features::delivery::ticket::Ticket;
 use crate::infra::caller;
 use crate::infra::managers::Managers;
 use legacy::{Client, Executables};
@@ -54,6 +55,8 @@ pub struct Control {
     store: Store,
     /// The client of the present call.
     actor: Actor,
+    /// Set if that client is a job that deploys from Git.
+    ticket: Option<Ticket>,
     managers: Managers,
     clock: Clock,
     signers: Arc<Signers>,
@@ -68,6 +71,7 @@ impl Control {
             managers,
             store,
             actor: Actor::Unknown,
+            ticket: None,
             clock,
             signers,
             executables: Arc::default(),
@@ -81,7 +85,7 @@ impl Control {
     }
 
     fn for_sender_of<T>(&self, request: &Request<T>) -> Self {
-        Self { actor: caller::actor(request), ..self.clone() }
+        Self { actor: caller::actor(request), ticket: request.extensions().get().cloned(), ..self.clone() }
     }
 }
 

@@ -25,6 +25,9 @@ use proto::recovery::recoveries_server::RecoveriesServer;
 use proto::recovery::verifications_server::VerificationsServer;
 use proto::requests::node_requests_server::NodeRequestsServer;
 use proto::route::certificates_server::CertificatesServer;
+use proto::source::image_updates_server::ImageUpdatesServer;
+use proto::source::sources_server::SourcesServer;
+use proto::source::webhooks_server::WebhooksServer;
 use proto::standby::standbys_server::StandbysServer;
 use proto::stats::stats_server::StatsServer;
 use proto::stats::summaries_server::SummariesServer;
@@ -77,6 +80,17 @@ use crate::features::copies::standbys::service::Standbys;
 use crate::features::copies::verification::request::Verifications;
 use crate::features::copies::verification::schedule::VerificationSchedules;
 use crate::features::copies::verification::sweeper::Sweeper;
+use crate::features::delivery::checks::Checks;
+use crate::features::delivery::commit_status::CommitStatus;
+use crate::features::delivery::images::poller;
+use crate::features::delivery::images::registries::Registries;
+use crate::features::delivery::images::service::ImageUpdates;
+use crate::features::delivery::job::Jobs;
+use crate::features::delivery::results::SyncResults;
+use crate::features::delivery::service::Sources;
+use crate::features::delivery::syncs::Syncs;
+use crate::features::delivery::timer;
+use crate::features::delivery::webhook::Webhooks;
 use crate::features::monitoring::notify::{self, Notifications};
 use crate::features::monitoring::problems::Problems;
 use crate::features::monitoring::stats::{self, Stats};
@@ -107,7 +121,7 @@ const MAX_ACCOUNT_REQUEST_BYTES: usize = 128 << 10;
 const MAX_SIGN_IN_REQUEST_BYTES: usize = 16 << 10;
 
 pub(crate) struct Services {
-    pub tcp: Routes,
+    pub tcp: Arc<Routes>,
     pub local: Routes,
     pub dashboard: DashboardLink,
     pub audit: Audit,
@@ -145,6 +159,9 @@ struct Builder<'a> {
     confirmations: Arc<Confirmations>,
     audit: Audit,
     ca: Ca,
+    jobs: Jobs,
+    checks: Arc<Checks>,
+    registries: Arc<Registries>,
 }
 
 pub(crate) fn start(config: Config, tasks: &Tasks) -> Services {
@@ -177,6 +194,9 @@ pub(crate) fn start(config: Config, tasks: &Tasks) -> Services {
         confirmations: Arc::default(),
         audit,
         ca: Ca::new(store.clone(), config.clock.clone(), Arc::clone(&config.signers)),
+        jobs: Jobs::default(),
+        checks: Arc::new(Checks::new(store.clone())),
+        registries: Arc::new(Registries::new(config.own_daemon.clone())),
         config,
     };
     let loops = control_loops(&builder);
@@ -186,16 +206,16 @@ pub(crate) fn start(config: Config, tasks: &Tasks) -> Services {
     builder.add_images_and_peers();
     let (logs, diagnosis) = builder.add_services_for_clients();
     builder.add_services_for_data();
+    builder.add_services_for_delivery();
     let middleware = Arc::new(Middleware { guard, store });
     let local = middleware.wrap(builder.routes.clone().routes());
     builder.routes.add_service(LogBrokerServer::new(logs)).add_service(QuestionsServer::new(diagnosis));
-    Services {
-        local,
-        audit: builder.audit.clone(),
-        tcp: middleware.wrap(builder.with_services_for_nodes()),
-        dashboard,
-        problems,
-    }
+
+    let audit = builder.audit.clone();
+    let jobs = builder.jobs.clone();
+    let tcp = Arc::new(middleware.wrap(builder.with_services_for_nodes()));
+    jobs.connect(&tcp);
+    Services { tcp, local, dashboard, audit, problems }
 }
 
 impl Builder<'_> {
@@ -306,6 +326,23 @@ impl Builder<'_> {
         self.routes.add_service(StandbysServer::new(standbys).max_decoding_message_size(MAX_REQUEST_BYTES));
     }
 
+    /// The services for sources in Git and for newer images.
+    fn add_services_for_delivery(&mut self) {
+        let store = &self.config.store;
+        let sources = Sources::new(store.clone(), self.jobs.clone(), self.audit.clone());
+        let webhooks =
+            Webhooks { store: store.clone(), checks: self.checks.clone(), audit: self.audit.clone() };
+        let updates = ImageUpdates { store: store.clone(), registries: self.registries.clone() };
+
+        self.tasks.spawn(self.checks.clone().run());
+        self.routes
+            .add_service(SourcesServer::new(sources).max_decoding_message_size(MAX_REQUEST_BYTES))
+            .add_service(WebhooksServer::new(webhooks).max_decoding_message_size(Webhooks::MAX_MESSAGE_BYTES))
+            .add_service(
+                ImageUpdatesServer::new(updates).max_decoding_message_size(MAX_ACCOUNT_REQUEST_BYTES),
+            );
+    }
+
     fn with_services_for_nodes(self) -> Routes {
         let Self { config, tasks, mut routes, connections, bulk, sessions, stats, confirmations, ca, .. } =
             self;
@@ -408,9 +445,28 @@ fn control_loops(parts: &Builder<'_>) -> Vec<ControlLoop> {
         .chain([roles, rollouts, one_offs, holders, autoscaler, certificates])
         .chain([acme, inventories, notifier, upgrader])
         .chain(loops_for_data(parts))
+        .chain(loops_for_delivery(parts))
         .chain(loops_for_backups(parts))
         .chain(loops_for_standbys(parts.copies.clone()))
         .collect()
+}
+
+fn loops_for_delivery(parts: &Builder<'_>) -> [ControlLoop; 2] {
+    let syncs = Syncs { store: parts.config.store.clone(), jobs: parts.jobs.clone() };
+    let checks = parts.checks.clone();
+    let registries = parts.registries.clone();
+
+    let sources = ControlLoop::new("sources", move |context| {
+        let timer = Box::pin(timer::run(context.clone(), checks.clone()));
+        let syncs = Box::pin(operation::run(context.clone(), syncs.clone()));
+        let statuses = Box::pin(operation::run(context.clone(), CommitStatus(context.store.clone())));
+        let images = Box::pin(poller::run(context, registries.clone()));
+        // As one task, they cost one wake-up for each commit.
+        async move {
+            tokio::join!(timer, syncs, statuses, images);
+        }
+    });
+    [sources, ControlLoop::new("sync results", |context| reconcile::run(context, SyncResults))]
 }
 
 /// The leader's loops for copies of volumes.

@@ -4,6 +4,7 @@
 //! | module | feature |
 //! |---|---|
 //! | `monitoring` | problems, statistics, notifications and metrics |
+//! | `delivery` | deploys from Git, and newer images |
 //! | [`stacks`] | deploys and rollbacks |
 //! | `admission` | the check of all that a token's call or deploy writes |
 //! | [`volumes`] | the records of volumes, and the commands for them |
@@ -17,6 +18,7 @@ pub(crate) mod admission;
 pub(crate) mod ca;
 pub mod cluster;
 pub mod copies;
+pub(crate) mod delivery;
 pub mod images;
 pub(crate) mod monitoring;
 pub(crate) mod network;

@@ -101,7 +101,7 @@ impl Manager {
 
     /// The services for other nodes and for clients with a token, over TLS.
     pub fn routes_tcp(&self) -> Routes {
-        self.services.tcp.clone()
+        Routes::clone(&self.services.tcp)
     }
 
     /// The services for clients on this machine, over the unix socket.

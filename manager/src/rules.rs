@@ -26,6 +26,7 @@ pub(crate) mod placement;
 pub(crate) mod published_ports;
 pub(crate) mod rights;
 pub(crate) mod routes;
+pub(crate) mod source_secrets;
 pub mod tasks;
 pub(crate) mod timeline;
 pub mod validate;

@@ -121,6 +121,7 @@ capabilities! {
     TimeLimits = "time-limits", "time limits of jobs and deploys";
     OneNodeStacks = "one-node-stacks", "stacks that stay on one node";
     Namespaces = "namespaces", "shared PID and IPC namespaces";
+    Delivery = "delivery", "sources in Git and updates of images";
     Hooks = "hooks", "post_start and pre_stop";
     KeptLogs = "kept-logs", "logs that outlive their task";
     SeLinux = "selinux", "SELinux labels";

@@ -31,6 +31,7 @@ mod recovery;
 mod route;
 mod scalar;
 mod service;
+mod source;
 mod spec;
 mod stack;
 mod stack_data;

@@ -57,6 +57,8 @@ pub use generated::swarm::recovery::v1 as recovery;
 pub use generated::swarm::requests::v1 as requests;
 /// HTTPS routes and their certificates.
 pub use generated::swarm::route::v1 as route;
+/// The Git repositories that stacks follow, and newer images.
+pub use generated::swarm::source::v1 as source;
 /// Stacks, within the SwarmKit protocol.
 pub use generated::swarm::stack::v1 as stack;
 /// Standbys, and the settings of volumes.
@@ -85,6 +87,7 @@ pub mod frames;
 mod grpc;
 mod heartbeats;
 pub mod http2;
+pub mod job;
 mod kept_logs;
 pub mod latency;
 pub mod legacy;

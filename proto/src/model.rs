@@ -45,6 +45,7 @@ mod service;
 mod service_name;
 mod side_copy;
 mod signal;
+mod source;
 mod stack;
 mod stack_data;
 mod standby;
@@ -92,10 +93,10 @@ pub use hosts::{Family, Hosts, Usage, number};
 pub use id::{
     BackupId, BackupScheduleId, BackupTargetId, ClusterId, ContainerId, CopyId, DashboardId, DataId, DiskId,
     HostName, ImageDigest, IssuerId, KeyringId, LeaseId, NetworkId, NodeId, NotifyTargetId, OidcProviderId,
-    OperationId, PolicyLimitId, RevisionId, ServiceId, StackName, TaskId, TimelineId, TokenId, UpgradeId,
-    VolumeName,
+    OperationId, PolicyLimitId, RevisionId, ServiceId, SourceId, StackName, TaskId, TimelineId, TokenId,
+    UpgradeId, VolumeName,
 };
-pub use image::{ImageReference, InvalidReference};
+pub use image::{ImageReference, InvalidReference, short_digest};
 pub use job::{JobState, JobStatus, Missed, Overlap, Schedule};
 pub use kernel::{
     CAPABILITIES, DEFAULT_CAPABILITIES, MIN_LIMIT_MEMORY_BYTES, MIN_LIMIT_NANO_CPUS, OOM_SCORES, ULIMITS,
@@ -139,9 +140,14 @@ pub use service::{Condition, Dependency, Mode, Service, ServiceSpec};
 pub use service_name::default_service_name;
 pub use side_copy::{ActivationState, CopyPurpose, CopySettings, Expiry, SideCopy};
 pub use signal::{Signal, UnknownSignal};
+pub use source::{
+    FailedCommit, GitReference, GitSync, Source, SourceSecrets, SourceSpec, SyncRequest, SyncState,
+    short_commit,
+};
 pub use stack::{
-    Effect, Failure, Obsolete, PROJECT_FILES_LABEL, PastRollout, Revision, RevisionStatus, Rollout,
-    RolloutState, STACK_IMAGE_LABEL, STACK_LABEL, Stack, StackService, StackSpec, Step, StepState,
+    Effect, Failure, ImageUpdates, NewerImage, Obsolete, PROJECT_FILES_LABEL, PastRollout, Revision,
+    RevisionStatus, Rollout, RolloutState, STACK_IMAGE_LABEL, STACK_LABEL, Stack, StackService, StackSpec,
+    Step, StepState,
 };
 pub use stack_data::{Checkpoint, DataStep, DataStepKind, StorageSpec};
 pub use standby::{Failover, History, HistoryPolicy, Standby, StandbyPolicy, VolumeSettings};

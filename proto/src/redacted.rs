@@ -6,7 +6,8 @@
 use std::fmt::{Debug, Formatter, Result};
 
 use crate::{
-    account, backup, local, network, notify, oidc, raft, recovery, requests, route, store, volume, wire,
+    account, backup, local, network, notify, oidc, raft, recovery, requests, route, source, store, volume,
+    wire,
 };
 
 /// Replaces a secret. Its length shows whether there is one, and helps to debug the replication.
@@ -68,9 +69,12 @@ redacted! {
     recovery::UseStorageRequest { storage; credentials }
     notify::Target { id, meta, name, kind, period, delivery; url }
     notify::AddRequest { name, kind, delay, interval; url }
+    source::DeployFileRequest { stack, dry_run; compose_file, env_file }
+    source::Delivery { stack, signature; token, body }
+    source::Job { stack, dry_run, source, build_node_id; credential, sops_key, compose_file, env_file }
     local::JoinRequest { remote_addrs, listen_addr, advertise_addr, data_path_addr, availability; token }
     local::UnlockRequest { ; unlock_key }
-    local::ResolveImageRequest { image; registry_auth }
+    local::ResolveImageRequest { image, digest_only; registry_auth }
     raft::SnapshotPart { part }
     network::NetworkKey { generation; secret }
     requests::Chunk { target, end, blob, purpose; data }

@@ -276,6 +276,11 @@ async fn ask_registry(
     request: &ResolveImageRequest,
 ) -> Result<ResolveImageResponse, Status> {
     let auth = RegistryAuth::parse(&request.registry_auth).map_err(refused)?;
+    if request.digest_only {
+        let digest = images.newest_digest(&request.image, auth.as_ref()).await.map_err(failed_lookup)?;
+        return Ok(ResolveImageResponse { digest, platforms: Vec::new() });
+    }
+
     let image = images.resolve(&request.image, auth.as_ref()).await.map_err(failed_lookup)?;
     // The managers know no variants.
     let platforms =
@@ -294,15 +299,19 @@ fn to_wire(image: ImageSummary) -> Image {
 }
 
 fn failed_lookup(error: engine::Error) -> Status {
+    let yes = MetadataValue::from_static("yes");
     let mark = match error {
         engine::Error::Reference { .. } => return Status::invalid_argument(error.to_string()),
-        engine::Error::Denied { .. } => Some(SwarmImage::DENIED_BY_REGISTRY),
-        engine::Error::NoSuchImage { .. } => Some(SwarmImage::UNKNOWN_TO_REGISTRY),
+        engine::Error::Denied { .. } => Some((SwarmImage::DENIED_BY_REGISTRY, yes)),
+        engine::Error::NoSuchImage { .. } => Some((SwarmImage::UNKNOWN_TO_REGISTRY, yes)),
+        engine::Error::Busy { pause, .. } => {
+            Some((SwarmImage::REGISTRY_IS_BUSY, pause.map_or(yes, |pause| pause.as_secs().into())))
+        }
         _ => None,
     };
     let mut status = refused(error);
-    if let Some(mark) = mark {
-        status.metadata_mut().insert(mark, MetadataValue::from_static("yes"));
+    if let Some((mark, value)) = mark {
+        status.metadata_mut().insert(mark, value);
     }
     status
 }

@@ -8,6 +8,7 @@ pub mod deploy;
 mod env;
 mod exec;
 mod folders;
+mod follow;
 mod held_layer;
 mod history;
 mod images;
@@ -16,6 +17,7 @@ mod local_networks;
 mod logs;
 mod ls;
 mod members;
+mod outdated;
 mod ps;
 mod pull;
 mod rm;
@@ -40,6 +42,14 @@ pub enum Command {
     Deploy(deploy::Deploy),
     /// Show what a deploy would change, and which tasks it would restart
     Diff(deploy::Diff),
+    /// Deploy each new commit of a Git repository
+    Follow(Box<follow::Follow>),
+    /// Deploy the newest commit now, even if it has failed or the stack differs from Git
+    Sync(follow::Sync),
+    /// Stop following a repository; the stack keeps running
+    Unfollow(follow::Unfollow),
+    /// List the services whose tag has moved to a newer image
+    Outdated(outdated::Outdated),
     /// Download the newest versions of a project's images, for the next deploy
     Pull(pull::Pull),
     /// Check a Compose project, and print it with its files merged and its variables replaced
@@ -83,6 +93,10 @@ impl Command {
         match self {
             Self::Deploy(command) => Box::pin(command.run(host)).await,
             Self::Diff(command) => Box::pin(command.run(host)).await,
+            Self::Follow(command) => Box::pin(command.run(&Client::connect(host).await?)).await,
+            Self::Sync(command) => Box::pin(command.run(&Client::connect(host).await?)).await,
+            Self::Unfollow(command) => command.run(&Client::connect(host).await?).await,
+            Self::Outdated(command) => Box::pin(command.run(&Client::connect(host).await?)).await,
             Self::Pull(command) => Box::pin(command.run(host)).await,
             Self::Config(command) => command.run(),
             Self::ConvertLabels(command) => Box::pin(command.run()).await,

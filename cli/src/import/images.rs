@@ -16,7 +16,8 @@ use crate::output::warning::note;
 /// Looks `image` up in this swarm or in its registry, with the login of `task`.
 pub async fn resolve(import: &Import, task: &TaskSpec, image: &str) -> Result<ResolveImageResponse> {
     let login = task.clone().container_mut().pull_options.take().unwrap_or_default();
-    let request = ResolveImageRequest { image: image.into(), registry_auth: login.registry_auth };
+    let request =
+        ResolveImageRequest { image: image.into(), registry_auth: login.registry_auth, digest_only: false };
     Box::pin(import.client.node().resolve_image(request)).await.answer()
 }
 

@@ -11,6 +11,8 @@ use anyhow::{Context as _, Result};
 use folder_copy::Checkout;
 use sha2::{Digest as _, Sha256};
 
+use super::confinement;
+
 /// The id stays when the directory is renamed. A fresh clone gets another one, even at the same path.
 pub fn identify(directory: &Path, overwritten: &[PathBuf]) -> Result<Checkout> {
     let metadata = directory.metadata().with_context(|| format!("cannot read {}", directory.display()))?;
@@ -33,6 +35,9 @@ pub fn identify(directory: &Path, overwritten: &[PathBuf]) -> Result<Checkout> {
 
 /// Without Git or a repository, no file is tracked. That errs on the side of keeping files.
 pub fn tracked_files(folder: &Path) -> Vec<PathBuf> {
+    if confinement::is_job() {
+        return confinement::all_files(folder);
+    }
     if !folder.ancestors().any(|above| above.join(".git").exists()) {
         return Vec::new();
     }

@@ -1,7 +1,6 @@
 //! The options that select a Compose project.
 
 use std::env;
-use std::fs::File;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
@@ -11,7 +10,7 @@ use compose::{MAX_FILE_BYTES, Project, STANDARD_INPUT};
 use folder_copy::{LocalTree, Metadata, Tree, names};
 use proto::stack::ProjectName;
 
-use super::text_file;
+use super::{confinement, text_file};
 use crate::output::warning::warn;
 
 #[derive(Debug, Args)]
@@ -122,13 +121,21 @@ pub struct LocalFiles;
 
 impl compose::Files for LocalFiles {
     fn read(&self, path: &Path) -> io::Result<String> {
-        let file: Box<dyn Read> =
-            if path == STANDARD_INPUT { Box::new(io::stdin()) } else { Box::new(File::open(path)?) };
+        // A job's standard input is its connection.
+        let file = if path == STANDARD_INPUT && !confinement::is_job() {
+            Box::new(io::stdin())
+        } else {
+            self.open(path)?
+        };
         let mut bytes = Vec::new();
         if file.take(MAX_FILE_BYTES as u64 + 1).read_to_end(&mut bytes)? > MAX_FILE_BYTES {
             return Err(io::Error::other(format!("it is larger than {} MiB", MAX_FILE_BYTES >> 20)));
         }
         text_file::decode(&bytes).map_err(io::Error::other)
+    }
+
+    fn decrypt(&self, file: &sops::Encrypted) -> io::Result<Vec<u8>> {
+        confinement::decrypt(file)
     }
 }
 
@@ -138,11 +145,11 @@ impl Tree for LocalFiles {
     }
 
     fn entries(&self, folder: &Path) -> io::Result<Vec<(PathBuf, Metadata)>> {
-        LocalTree.entries(folder).map(names::portable)
+        LocalTree.entries(folder).map(names::portable).map_err(|error| confinement::explain(folder, error))
     }
 
     fn open(&self, path: &Path) -> io::Result<Box<dyn Read + '_>> {
-        LocalTree.open(path)
+        LocalTree.open(path).map_err(|error| confinement::explain(path, error))
     }
 
     fn resolve(&self, path: &Path) -> PathBuf {

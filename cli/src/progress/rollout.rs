@@ -59,9 +59,14 @@ pub(super) async fn until_removed(client: &Client, name: &str) -> Result<()> {
     Ok(())
 }
 
-/// Returns the last line for the user. `begun` is the stack as the request has left it.
-pub(super) async fn until_ended(client: &Client, begun: &Stack, display: &mut Display) -> Result<String> {
-    let (name, number, start) = (begun.id.as_str(), begun.rollout.number, Instant::now());
+/// Returns the last line for the user. `number` is that of the rollout.
+pub(super) async fn until_ended(
+    client: &Client,
+    name: &str,
+    number: u64,
+    display: &mut Display,
+) -> Result<String> {
+    let start = Instant::now();
     let mut cause = None;
     let stack = loop {
         let (stack, progress) = read(client, name, MAX_OUTAGE).await?.ok_or_else(|| removed(name))?;

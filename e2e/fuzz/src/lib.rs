@@ -19,6 +19,8 @@ const TARGETS: &[&[Target]] = &[
     htpasswd::fuzzing::TARGETS,
     identity::fuzzing::TARGETS,
     lego::fuzzing::TARGETS,
+    git::fuzzing::TARGETS,
+    sops::fuzzing::TARGETS,
     manager::fuzzing::TARGETS,
     proxy::fuzzing::TARGETS,
     proxy_env::fuzzing::TARGETS,

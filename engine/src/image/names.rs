@@ -36,6 +36,11 @@ impl Images {
         self.store.resolve(image, auth).await
     }
 
+    /// Like [`resolve`](Self::resolve) without the platforms. It uses none of a registry's limit of pulls.
+    pub async fn newest_digest(&self, image: &str, auth: Option<&RegistryAuth>) -> Result<String, Error> {
+        self.store.digest(image, auth).await
+    }
+
     /// Removes a name, or all names whose digest begins with `given`.
     ///
     /// # Errors

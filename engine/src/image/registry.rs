@@ -100,15 +100,29 @@ impl Registries {
         auth: Option<&RegistryAuth>,
         fallback: bool,
     ) -> Result<(Session, Fetched), Error> {
+        self.find(name, auth, if fallback { Goal::Refresh } else { Goal::Document }).await
+    }
+
+    /// Like [`resolve`](Self::resolve), but downloads the document only from a registry that answers no `HEAD`.
+    pub(super) async fn digest(&self, name: &Name, auth: Option<&RegistryAuth>) -> Result<String, Error> {
+        self.find(name, auth, Goal::Digest).await.map(|(_, fetched)| fetched.digest)
+    }
+
+    async fn find(
+        &self,
+        name: &Name,
+        auth: Option<&RegistryAuth>,
+        goal: Goal,
+    ) -> Result<(Session, Fetched), Error> {
         for mirrored in self.mirrors.names(name) {
-            match self.ask(name, &mirrored, None, fallback).await {
+            match self.ask(name, &mirrored, None, goal).await {
                 Ok(found) => return Ok(found),
                 Err(error) => {
                     tracing::info!(image = mirrored.full(), %error, "a mirror does not provide the image");
                 }
             }
         }
-        self.ask(name, name, auth, fallback).await
+        self.ask(name, name, auth, goal).await
     }
 
     /// `name` is the name of `image` at the server that is asked, which may be a mirror.
@@ -117,8 +131,9 @@ impl Registries {
         image: &Name,
         name: &Name,
         auth: Option<&RegistryAuth>,
-        fallback: bool,
+        goal: Goal,
     ) -> Result<(Session, Fetched), Error> {
+        let fallback = goal == Goal::Refresh;
         let registry = name.registry();
         let unreachable =
             |reason: String| Error::Unreachable { registry: registry.to_owned(), reason, tls: None };
@@ -129,7 +144,8 @@ impl Registries {
         }
         let timeout = if fallback { FALLBACK_TIMEOUT } else { RESOLVE_TIMEOUT };
         let outcome =
-            match tokio::time::timeout(timeout, Box::pin(self.try_transports(image, name, auth))).await {
+            match tokio::time::timeout(timeout, Box::pin(self.try_transports(image, name, auth, goal))).await
+            {
                 Ok(outcome) => outcome,
                 Err(_) => Err(unreachable(format!("no answer within {} s", timeout.as_secs()))),
             };
@@ -149,12 +165,13 @@ impl Registries {
         image: &Name,
         name: &Name,
         auth: Option<&RegistryAuth>,
+        goal: Goal,
     ) -> Result<(Session, Fetched), Error> {
         let mut last = None;
         for transport in self.transports(name.registry()) {
             let client = self.client(name.registry(), transport, auth)?;
             let session = Session { client, name: name.clone() };
-            match self.current_manifest(image, &session).await {
+            match self.current_manifest(image, &session, goal).await {
                 Ok(fetched) => {
                     self.lock().transports.insert(name.registry().to_owned(), transport);
                     return Ok((session, fetched));
@@ -176,12 +193,15 @@ impl Registries {
     }
 
     /// Downloads the document only if its digest is unknown.
-    async fn current_manifest(&self, image: &Name, session: &Session) -> Result<Fetched, Error> {
-        if self.manifests.knows_repository(image)
+    async fn current_manifest(&self, image: &Name, session: &Session, goal: Goal) -> Result<Fetched, Error> {
+        if (goal == Goal::Digest || self.manifests.knows_repository(image))
             && let Some(digest) = session.digest().await?
-            && let Some(known) = self.manifests.get(image, &digest)
         {
-            return Ok(known);
+            match self.manifests.get(image, &digest) {
+                Some(known) => return Ok(known),
+                None if goal == Goal::Digest => return Ok(Fetched { document: Vec::new(), digest }),
+                None => {}
+            }
         }
 
         let fetched = session.manifest(None).await?;
@@ -273,6 +293,16 @@ impl Registries {
     fn lock(&self) -> MutexGuard<'_, Connections> {
         self.connections.lock()
     }
+}
+
+/// The purpose of a lookup.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Goal {
+    Document,
+    /// There is a local image, which may be outdated.
+    Refresh,
+    /// The document may stay empty.
+    Digest,
 }
 
 impl Session {

@@ -35,7 +35,7 @@ pub fn registry_of(login: &str) -> Option<Registry> {
 /// The request for the digest and the platforms of the container's image.
 pub fn lookup(container: &ContainerSpec) -> ResolveImageRequest {
     let registry_auth = container.pull_options.clone().unwrap_or_default().registry_auth;
-    ResolveImageRequest { image: container.image.clone(), registry_auth }
+    ResolveImageRequest { image: container.image.clone(), registry_auth, digest_only: false }
 }
 
 /// The version of an image that replaces the `current` one of a service.

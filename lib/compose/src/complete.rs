@@ -6,6 +6,7 @@ use std::path::Path;
 use serde_json::json;
 
 use crate::diagnostic::Result;
+use crate::env_file::Syntax;
 use crate::interpolate::Variables;
 use crate::node::{Node, Value};
 use crate::paths::{self, Scope};
@@ -182,13 +183,14 @@ pub(crate) fn read_variable_files(
                 Some(false) => reader.read_optional(path, place)?,
                 _ => Some(reader.read(path, place)?),
             };
-            let parse =
-                if entry.text_of("format") == Some("raw") { env_file::parse_raw } else { env_file::parse };
-            file.iter().try_for_each(|file| parse(reader, file, &[variables, &own], &mut environment))?;
+            let syntax = if entry.text_of("format") == Some("raw") { Syntax::Raw } else { Syntax::Dotenv };
+            if let Some(file) = file {
+                env_file::read(reader, &file, syntax, &[variables, &own], &mut environment)?;
+            }
         }
         for entry in service.items("label_file") {
             let file = reader.read(Path::new(entry.text().unwrap_or_default()), Some(&entry.place))?;
-            env_file::parse(reader, &file, &[], &mut labels)?;
+            env_file::read(reader, &file, Syntax::Dotenv, &[], &mut labels)?;
         }
         service.remove("env_file");
         for (key, values) in [("environment", environment), ("labels", labels)] {

@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use crate::diagnostic::{Diagnostic, Result};
+use crate::env_file::Syntax;
 use crate::interpolate::{self, Variables};
 use crate::node::Node;
 use crate::paths::{self, Scope};
@@ -40,6 +41,8 @@ pub struct Options {
     pub service: Option<String>,
     /// Default: `COMPOSE_PROJECT_NAME`, the key `name`, or the name of the project's directory.
     pub name: Option<String>,
+    /// The search for `compose.yaml` does not go on in the directories above.
+    pub stays_in_directory: bool,
 }
 
 pub(crate) struct Found {
@@ -130,12 +133,14 @@ impl Options {
             let paths = named.iter().map(|path| self.absolute(path));
             return paths.map(|path| reader.read(&path, None).map(|file| (path, file))).collect();
         }
-        for directory in start.ancestors() {
+        let (levels, above) =
+            if self.stays_in_directory { (1, "") } else { (usize::MAX, " or in a directory above it") };
+        for directory in start.ancestors().take(levels) {
             if let Some(file) = first_of(reader, directory, FILE_NAMES)? {
                 return Ok([file].into_iter().chain(first_of(reader, directory, OVERRIDE_NAMES)?).collect());
             }
         }
-        Err(Diagnostic(format!("there is no compose.yaml in {} or in a directory above it", start.display())))
+        Err(Diagnostic(format!("there is no compose.yaml in {}{above}", start.display())))
     }
 
     fn name(
@@ -220,7 +225,9 @@ pub(crate) fn add_variables(
     variables: &mut Variables,
 ) -> Result<()> {
     let mut added = Variables::new();
-    files.iter().try_for_each(|file| env_file::parse(reader, file, &[variables], &mut added))?;
+    files
+        .iter()
+        .try_for_each(|file| env_file::read(reader, file, Syntax::Dotenv, &[variables], &mut added))?;
     added.append(variables);
     *variables = added;
     Ok(())

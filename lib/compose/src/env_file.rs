@@ -3,13 +3,67 @@
 //! A name without a value takes its value from the variables around the file. Values may be secrets, so no message repeats
 //! a line.
 
+use std::collections::BTreeSet;
+
+use sops::{Encrypted, Format};
+
 use crate::diagnostic::{Place, Result};
 use crate::interpolate::{self, Variables, lookup};
 use crate::node::NODE_BYTES;
 use crate::reader::{File, Reader};
+use crate::secrets;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Syntax {
+    Dotenv,
+    Raw,
+}
 
 /// Adds the variables of a file to `variables`. Its values can refer to `outer`, and then to `variables`.
-pub(crate) fn parse(
+pub(crate) fn read(
+    reader: &mut Reader<'_>,
+    file: &File,
+    syntax: Syntax,
+    outer: &[&Variables],
+    variables: &mut Variables,
+) -> Result<()> {
+    let parse = if syntax == Syntax::Raw { parse_raw } else { parse };
+    let Some(encrypted) = Encrypted::recognize("".as_ref(), file.text.as_bytes()) else {
+        return parse(reader, file, outer, variables);
+    };
+    if !matches!(encrypted.format, Format::Dotenv | Format::Binary) {
+        let format = encrypted.format.name();
+        return Err(file
+            .place
+            .says(format!("SOPS has encrypted it as {format}: a file of variables must be dotenv")));
+    }
+
+    let cleartext = reader.decrypt(&encrypted, &file.place)?;
+    let mut found = variables.clone();
+    reader.is_in_cleartext = true;
+    let parsed = parse(reader, &cleartext, outer, &mut found);
+    reader.is_in_cleartext = false;
+    parsed.map_err(|_| {
+        file.place.says("its cleartext is not a valid file of variables: check it with \"sops edit\"")
+    })?;
+
+    // A plain value may refer to an encrypted one.
+    let plain = encrypted.plain_variables().filter(|(_, value)| !value.contains('$'));
+    let plain = BTreeSet::from_iter(plain.map(|(name, _)| name));
+
+    for (name, mut value) in found {
+        let is_new = variables.get(&name) != Some(&value);
+        // Compose's own variables choose files and profiles, so they are needed here.
+        if is_new && !value.is_empty() && !plain.contains(name.as_str()) && !name.starts_with("COMPOSE_") {
+            let revealed = secrets::reveal(reader, &value, &file.place)?;
+            value = reader.hidden.add(&name, revealed);
+        }
+        variables.insert(name, value);
+    }
+    Ok(())
+}
+
+fn parse(
     reader: &mut Reader<'_>,
     file: &File,
     outer: &[&Variables],
@@ -41,7 +95,7 @@ pub(crate) fn parse(
 }
 
 /// Like [`parse`] for `format: raw`, in which a value is the rest of its line, with all quotes and dollar signs.
-pub(crate) fn parse_raw(
+fn parse_raw(
     reader: &mut Reader<'_>,
     file: &File,
     outer: &[&Variables],

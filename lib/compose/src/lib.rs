@@ -9,6 +9,7 @@
 //! complete      adds defaults, and reads the services' `env_file`
 //! profiles      selects services, and the objects that they use
 //! consistency   checks what refers to what
+//! secrets       takes out the variables that come from encrypted files
 //! output        prints the project
 //! ```
 //!
@@ -49,6 +50,7 @@ mod reader;
 mod references;
 mod scalar;
 mod schema;
+mod secrets;
 mod short_forms;
 mod yaml;
 
@@ -75,9 +77,17 @@ pub fn load(
     consistency::check(&project, &disabled)?;
     let inactive = profiles::remove_unused(&mut project, disabled);
     complete::read_variable_files(&mut reader, &mut project, &found.scope.variables)?;
+    let secret_variables = secrets::collect(&mut reader, &project)?;
 
     let is_name_chosen = found.is_name_chosen || options.name.is_some();
-    Ok(Project::new(project, found.scope.directory, is_name_chosen, reader.contents, inactive))
+    Ok(Project::new(
+        project,
+        found.scope.directory,
+        is_name_chosen,
+        reader.contents,
+        secret_variables,
+        inactive,
+    ))
 }
 
 /// The name of a project.

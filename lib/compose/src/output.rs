@@ -8,6 +8,7 @@ use crate::node::{Map, Node, Value};
 use crate::profiles::Inactive;
 use crate::reader::Contents;
 use crate::schema::{Key, PROJECT, Shown, Type};
+use crate::secrets::SecretVariables;
 
 /// A project with all its files merged, its variables replaced and its defaults added.
 pub struct Project {
@@ -15,6 +16,7 @@ pub struct Project {
     directory: PathBuf,
     is_name_chosen: bool,
     contents: Contents,
+    secret_variables: SecretVariables,
     inactive: Inactive,
 }
 
@@ -24,9 +26,10 @@ impl Project {
         directory: PathBuf,
         is_name_chosen: bool,
         contents: Contents,
+        secret_variables: SecretVariables,
         inactive: Inactive,
     ) -> Self {
-        Self { tree, directory, is_name_chosen, contents, inactive }
+        Self { tree, directory, is_name_chosen, contents, secret_variables, inactive }
     }
 
     /// Returns whether the name comes from a key, a variable or an argument, and not from the project's directory.
@@ -73,6 +76,16 @@ impl Project {
     /// Returns the value of the variable that a secret or config names as its `environment`.
     pub fn variable_of(&self, section: &'static str, key: &str) -> Option<&str> {
         self.contents.get(&(section, key.into())).map(String::as_str)
+    }
+
+    /// The variables of a service whose values come from an encrypted file. Its `environment` has placeholders for them.
+    pub fn secret_variables(&self, service: &str) -> impl Iterator<Item = (&str, &str)> {
+        let variables = self.secret_variables.get(service).into_iter().flatten();
+        variables.map(|(name, value)| (name.as_str(), value.expose().as_str()))
+    }
+
+    pub fn has_secret_variables(&self) -> bool {
+        !self.secret_variables.is_empty()
     }
 
     /// The project as `docker compose config --format json` prints it, which leaves out some keys and empty values.

@@ -8,12 +8,17 @@ use std::fmt::Display;
 use std::io::{self, ErrorKind};
 use std::path::Path;
 
+use proto::model::Sensitive;
+use sops::Encrypted;
+
 use crate::diagnostic::{Diagnostic, Place, Result};
+use crate::secrets::Hidden;
 
 pub const MAX_FILE_BYTES: usize = 4 << 20;
 const MAX_PROJECT_BYTES: usize = 128 << 20;
 /// The fixed cost of reading a file, so that empty files cannot be included endlessly.
 const FILE_BYTES: usize = 4096;
+const DECRYPTION_BYTES: usize = 128 << 10;
 const MAX_WARNINGS: usize = 1000;
 /// The limit for the nesting of values, of `${…}`, and of `include` and `extends`.
 pub(crate) const MAX_DEPTH: usize = 64;
@@ -22,6 +27,11 @@ pub trait Files {
     /// Returns the text of a file, with `\n` as its line ends. The path is absolute, or [`STANDARD_INPUT`](crate::STANDARD_INPUT).
     /// A file of more than [`MAX_FILE_BYTES`] must be refused.
     fn read(&self, path: &Path) -> io::Result<String>;
+
+    /// Returns the cleartext of a file that SOPS has encrypted.
+    fn decrypt(&self, _file: &Encrypted) -> io::Result<Vec<u8>> {
+        Err(io::Error::other("it is encrypted with SOPS"))
+    }
 }
 
 /// Files in memory, by their paths.
@@ -48,6 +58,9 @@ pub(crate) struct Reader<'a> {
     /// The values of the secrets and configs that come from variables, by section and key. They stay out of the tree, which is
     /// printed.
     pub contents: Contents,
+    pub hidden: Hidden,
+    /// Set while a decrypted file is parsed, whose text no warning may quote.
+    pub is_in_cleartext: bool,
 }
 
 impl<'a> Reader<'a> {
@@ -63,6 +76,8 @@ impl<'a> Reader<'a> {
             warned: HashSet::new(),
             used_bytes: 0,
             contents: Contents::new(),
+            hidden: Hidden::default(),
+            is_in_cleartext: false,
         }
     }
 
@@ -90,6 +105,15 @@ impl<'a> Reader<'a> {
         Ok(File { text, place })
     }
 
+    pub fn decrypt(&mut self, file: &Encrypted, place: &Place) -> Result<File> {
+        // Each decryption starts a program.
+        self.charge(DECRYPTION_BYTES, place)?;
+
+        let cleartext = Sensitive::new(self.files.decrypt(file).map_err(|error| place.says(error))?);
+        let text = text_encoding::decode(cleartext.expose()).map_err(|reason| place.says(reason))?;
+        Ok(File { text, place: place.clone() })
+    }
+
     /// The name of a file in messages.
     pub fn name(&self, path: &Path) -> String {
         let relative = path.strip_prefix(self.working_directory).ok();
@@ -100,7 +124,11 @@ impl<'a> Reader<'a> {
         if self.warned.len() > MAX_WARNINGS {
             return;
         }
-        let warning = place.says(message);
+        let warning = if self.is_in_cleartext {
+            place.says("its encrypted value names a variable that is not set; if it has a $, put it in single quotes")
+        } else {
+            place.says(message)
+        };
         if self.warned.insert(warning.clone()) {
             let is_last = self.warned.len() > MAX_WARNINGS;
             (self.warn)(&if is_last { Diagnostic("further warnings are not shown".into()) } else { warning });

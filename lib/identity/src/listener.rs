@@ -232,7 +232,7 @@ pub struct Io {
 }
 
 impl Io {
-    fn new(stream: Box<dyn ByteStream>, connection: Connection) -> Self {
+    pub(crate) fn new(stream: Box<dyn ByteStream>, connection: Connection) -> Self {
         Self {
             stream: CoalescingWriter::new(stream),
             connection,

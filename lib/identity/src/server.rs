@@ -6,20 +6,20 @@ use std::io;
 use std::time::Duration;
 
 use compile_once::compile_once;
-use futures_util::stream::BoxStream;
+use futures_util::stream::{self, BoxStream};
 use futures_util::{StreamExt as _, TryStreamExt as _};
 use http::{Request, Response};
 use proto::http2::{CONNECTION_WINDOW_BYTES, MAX_FRAME_BYTES};
-use tokio::net::{TcpListener, UnixListener};
+use tokio::net::{TcpListener, UnixListener, UnixStream};
 use tokio_util::sync::CancellationToken;
 use tonic::body::Body;
 use tonic::service::Routes;
 use tonic::transport::{Error, Server};
 use tower::util::BoxCloneService;
 
-use crate::Credentials;
 use crate::listener::{self, Io, Limits, NodeConnections};
 use crate::peer_port::PeerPort;
+use crate::{Connection, Credentials, Peer};
 
 /// The server pings a silent peer after the interval, and closes the connection if there is no answer within the
 /// timeout. Even in a swarm of 10,000 nodes, a node's next heartbeat comes before the ping is due.
@@ -57,7 +57,15 @@ pub async fn serve_local(socket: UnixListener, service: Service) -> Result<(), E
     serve(Server::builder(), listener::incoming_local(socket).boxed(), service, never).await
 }
 
-/// Both servers have the same types, so that HTTP/2 is compiled once (ADR 0017).
+/// Serves one client, as an anonymous one. It does not return when the client has gone.
+#[compile_once]
+pub async fn serve_connection(stream: UnixStream, service: Service) -> Result<(), Error> {
+    let io = Io::new(Box::new(stream), Connection::new(Peer::Anonymous, None));
+    let incoming = stream::once(ready(Ok(io))).chain(stream::pending());
+    serve(Server::builder(), incoming.boxed(), service, CancellationToken::new()).await
+}
+
+/// All servers have the same types, so that HTTP/2 is compiled once (ADR 0017).
 async fn serve(
     server: Server,
     incoming: BoxStream<'static, io::Result<Io>>,

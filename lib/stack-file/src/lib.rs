@@ -47,10 +47,19 @@ impl StackFile {
         }
         let section = storage::write(&spec.storage, &mut declarations);
 
+        let images = spec.image_updates.map(|updates| {
+            json!({
+                "image-updates": if updates.delay.is_some() { "auto" } else { "notify" },
+                "image-check-every": proto::units::duration(updates.interval),
+                "image-update-delay": updates.delay.map(proto::units::duration),
+            })
+        });
+
         let mut file = declarations.into_sections();
         file["name"] = stack.into();
         file["services"] = services;
-        file["x-swarmd"] = values::merged([section, json!({ "one-node": spec.one_node })]);
+        file["x-swarmd"] =
+            values::merged([section, json!({ "one-node": spec.one_node })].into_iter().chain(images));
         Ok(Self(values::filled(file)))
     }
 

@@ -11,7 +11,10 @@ use super::{Context, Result, amount, hooks, is_set, names, namespaces, parse, pa
 
 pub(super) fn spec(context: &mut Context<'_>, key: &str, service: &Node) -> Result<ContainerSpec> {
     let text = |key| service.text_of(key).unwrap_or_default().to_owned();
-    let variables = service.pairs_of("environment").into_iter();
+    let mut variables = service.pairs_of("environment");
+    // The task gets these from secrets.
+    context.project.secret_variables(key).for_each(|(name, _)| _ = variables.remove(name));
+    let variables = variables.into_iter();
     let hosts = service.items("extra_hosts").iter().map(|entry| {
         let (host, address) = entry.text().and_then(|text| text.split_once('=')).unwrap_or_default();
         parse(entry, &format!("{address} {host}"), "an IP address and a name")

@@ -1,13 +1,14 @@
 //! Translates secrets and configs, and reads their content.
 
-use std::io::Read as _;
+use std::io::{self, Read as _};
 use std::path::Path;
 use std::sync::Arc;
 
 use compose::Node;
-use proto::model::{ContainerSpec, DataKind, DataReference, DataSpec, Sensitive};
+use proto::model::{Annotations, ContainerSpec, DataKind, DataReference, DataSpec, ENV_TARGET, Sensitive};
+use sops::Encrypted;
 
-use super::{Context, Result, choice, is_set, parsed};
+use super::{Context, Result, Service, choice, is_set, names, parsed};
 
 const SECTIONS: [(&str, DataKind); 2] = [("secrets", DataKind::Secret), ("configs", DataKind::Config)];
 
@@ -31,6 +32,18 @@ pub(super) fn specs(context: &Context<'_>) -> Result<Vec<DataSpec>> {
             }
         }
     }
+
+    for (key, _) in context.root().entries("services") {
+        specs.extend(context.project.secret_variables(key).map(|(name, value)| DataSpec {
+            kind: DataKind::Secret,
+            annotations: Annotations {
+                name: names::secret_variable(context.stack, key, name),
+                labels: context.labels(None).into(),
+            },
+            data: Arc::new(Sensitive::new(value.into())),
+            is_template: false,
+        }));
+    }
     Ok(specs)
 }
 
@@ -47,23 +60,40 @@ fn content(
     let Some((place, path)) = node.get("file").zip(node.text_of("file")) else {
         return Ok(node.text_of("content").unwrap_or_default().into());
     };
-    let (mut bytes, limit) = (Vec::new(), kind.max_bytes());
-    match context
-        .tree
-        .open(Path::new(path))
-        .and_then(|file| file.take(limit as u64 + 1).read_to_end(&mut bytes))
-    {
-        Ok(size) if size > limit => {
-            Err(place.says(format!("{path} is larger than {}", proto::units::bytes(limit as u64))))
-        }
-        Ok(_) => Ok(bytes),
-        Err(error) => Err(place.says(format!("cannot read {path}: {error}"))),
+
+    let limit = kind.max_bytes();
+    let bytes = read(context, kind, Path::new(path))
+        .map_err(|error| place.says(format!("cannot read {path}: {error}")))?;
+    if bytes.len() > limit {
+        return Err(place.says(format!("{path} is larger than {}", proto::units::bytes(limit as u64))));
+    }
+    Ok(bytes)
+}
+
+/// Decrypts a secret. A config stays as it is, since operators can read it.
+fn read(context: &Context<'_>, kind: DataKind, path: &Path) -> io::Result<Vec<u8>> {
+    let mut bytes = Vec::new();
+    context.tree.open(path)?.take(compose::MAX_FILE_BYTES as u64).read_to_end(&mut bytes)?;
+
+    match Encrypted::recognize(path, &bytes).filter(|_| kind == DataKind::Secret) {
+        Some(encrypted) => context.tree.decrypt(&encrypted),
+        None => Ok(bytes),
     }
 }
 
-pub(super) fn grant(context: &Context<'_>, service: &Node, container: &mut ContainerSpec) -> Result<()> {
+pub(super) fn grant(
+    context: &Context<'_>,
+    service: &Service<'_>,
+    container: &mut ContainerSpec,
+) -> Result<()> {
+    for (name, _) in context.project.secret_variables(service.key) {
+        let secret = names::secret_variable(context.stack, service.key, name);
+        let reference = DataReference::new(DataKind::Secret, "".into(), secret);
+        container.data_references.push(DataReference { file: format!("{ENV_TARGET}{name}"), ..reference });
+    }
+
     for (section, kind) in SECTIONS {
-        for grant in service.items(section) {
+        for grant in service.node.items(section) {
             let key = grant.text_of("source").unwrap_or_default();
             let default = DataReference::new(kind, "".into(), context.object(section, key).0);
             let mode = grant.text_of("mode").and_then(|mode| u32::from_str_radix(mode, 8).ok());

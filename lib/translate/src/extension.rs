@@ -11,13 +11,14 @@ mod section;
 mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 pub use compose::SECTION;
 use compose::{Diagnostic, Extension, Node, Project};
 use ipnet::IpNet;
 use proto::model::{
-    AFFINITY_LABEL, BackupScheduleSpec, MULTICAST, POLICY_OPTION, Route, StorageSpec, VolumeSettings,
-    parse_address_or_subnet,
+    AFFINITY_LABEL, BackupScheduleSpec, ImageUpdates, MULTICAST, POLICY_OPTION, Route, StorageSpec,
+    VolumeSettings, parse_address_or_subnet,
 };
 use settings::service::{Draft, SETTINGS};
 use settings::{SWITCH, ServiceSettings, Setting, Words, backup, positive_duration, volume};
@@ -79,10 +80,52 @@ const OF_STACK: &[Setting<StackSection>] = &[
     }),
 ];
 
+const OF_IMAGES: &[Setting<ImageSection>] = &[
+    Setting::single("image-updates", |section, text| {
+        let words = Words(&[("notify", "notify"), ("auto", "auto"), ("off", "off")]);
+        section.mode = words.parse(text)?;
+        Ok(())
+    }),
+    Setting::single("image-check-every", |section, text| {
+        section.interval = Some(positive_duration(text)?);
+        Ok(())
+    }),
+    Setting::single("image-update-delay", |section, text| {
+        section.delay =
+            Some(proto::units::parse_duration(text).ok_or("expected a duration, such as 24h or 0s")?);
+        Ok(())
+    }),
+];
+
 #[derive(Default)]
 pub(super) struct StackSection {
     pub storage: StorageSpec,
     pub one_node: Option<bool>,
+    pub image_updates: Option<ImageUpdates>,
+}
+
+#[derive(Default)]
+struct ImageSection {
+    mode: &'static str,
+    interval: Option<Duration>,
+    delay: Option<Duration>,
+}
+
+impl ImageSection {
+    fn finish(self) -> std::result::Result<Option<ImageUpdates>, &'static str> {
+        let interval = self.interval.unwrap_or(ImageUpdates::DEFAULT_INTERVAL);
+        match (self.mode, self.delay) {
+            ("auto", delay) => {
+                Ok(Some(ImageUpdates { interval, delay: delay.or(Some(ImageUpdates::DEFAULT_DELAY)) }))
+            }
+            (_, Some(_)) => Err("image-update-delay: it needs \"image-updates: auto\""),
+            ("notify", None) => Ok(Some(ImageUpdates { interval, delay: None })),
+            _ if self.interval.is_some() => {
+                Err("image-check-every: it needs \"image-updates\" to be notify or auto")
+            }
+            _ => Ok(None),
+        }
+    }
 }
 
 pub(super) struct VolumeSection {
@@ -230,13 +273,16 @@ pub(super) fn of_volume(root: &Node, volume: &Node) -> Result<VolumeSection> {
 /// Returns the settings of the whole stack, without its volumes' settings.
 pub(super) fn of_stack(root: &Node) -> Result<StackSection> {
     let mut stack = StackSection::default();
+    let mut images = ImageSection::default();
     let mut backup = backup::Draft::default();
 
     let mut section = Section::of(root)?;
     section.read(OF_STACK, &mut stack)?;
+    section.read(OF_IMAGES, &mut images)?;
     section.read(backup::SETTINGS, &mut backup)?;
     section.finish()?;
 
+    stack.image_updates = images.finish().map_err(|reason| root.get(SECTION).unwrap_or(root).says(reason))?;
     stack.storage.stack_backup = backup.finish().map_err(|error| in_section(root, &error))?;
     Ok(stack)
 }

@@ -118,13 +118,15 @@ pub fn translate(
     let Shipment { configs, large_folders, folders } = files.into_shipment(&context);
     let data = Vec::from_iter(data::specs(&context)?.into_iter().chain(configs));
     let of_kind = |kind| data.iter().filter(move |spec: &&DataSpec| spec.kind == kind);
+    let section = extension::of_stack(root)?;
     let request = DeployStackRequest {
         name: stack.into(),
         spec: Some(stack::StackSpec {
             services: services.iter().map(Into::into).collect(),
             networks: networks.iter().map(Into::into).collect(),
             storage: storage::spec(root)?.to_wire(),
-            one_node: extension::of_stack(root)?.one_node,
+            one_node: section.one_node,
+            image_updates: section.image_updates.map(Into::into),
             ..stack::StackSpec::default()
         }),
         secrets: of_kind(DataKind::Secret).map(Into::into).collect(),
@@ -217,7 +219,7 @@ impl<'a> Service<'a> {
     ) -> Result<StackService> {
         let mut task =
             TaskSpec { container: container::spec(context, self.key, self.node)?, ..TaskSpec::default() };
-        data::grant(context, self.node, &mut task.container)?;
+        data::grant(context, self, &mut task.container)?;
         mounts::add(context, self, files, &mut task.container)?;
         networks::attach(context, self, links, &mut task)?;
         deploy::limit(self.node, &mut task)?;

@@ -75,6 +75,11 @@ pub(super) fn project_files(stack: &str, path: &str) -> String {
     with_checksum(NameRule::DATA, &format!("{stack}_{last}"), path)
 }
 
+/// The name of the secret that holds an encrypted variable of a service.
+pub(super) fn secret_variable(stack: &str, service: &str, variable: &str) -> String {
+    with_checksum(NameRule::DATA, &format!("{stack}_{service}_{variable}"), &format!("{service}={variable}"))
+}
+
 /// Tells the user about each object that cannot have its usual name.
 pub(super) fn announce_changes(context: &mut Context<'_>) {
     let (root, stack) = (context.root(), context.stack);

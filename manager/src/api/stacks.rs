@@ -7,7 +7,7 @@ use proto::stack::{
     RolloutResponse, SetEnvironmentRequest,
 };
 use proto::volume::Holding;
-use raft_store::{Transaction, View};
+use raft_store::{Tables, Transaction, View};
 use tonic::{Code, Status};
 
 use super::legacy::Client;
@@ -49,7 +49,12 @@ pub(super) async fn deploy(
             stacks::check_directory(tx, &name, spec, &premises.inactive_services)?;
         }
         client.check_deploy(tx, &name, spec)?;
-        stacks::deploy(tx, &name, spec, data, options, premises)
+
+        let deploy = |tx: &mut Transaction| stacks::deploy(tx, &name, spec, data, options, premises);
+        match &api.ticket {
+            Some(ticket) => ticket.redeem(tx, &name, deploy),
+            None => deploy(tx),
+        }
     };
 
     let examined = examine(api, request, &|tx, examined| deploy(tx, examined).map(drop)).await?;
@@ -96,6 +101,7 @@ pub(super) async fn examine(
         denied_images,
         awaits_result,
         is_dry_run: dry_run,
+        is_from_git: api.ticket.is_some(),
         ..Premises::default()
     };
 
@@ -182,6 +188,7 @@ pub(super) async fn set_environment(
     let mut answer = RolloutResponse::default();
     let begun = write::once(&api.store, &api.actor, rand::random(), |tx, _| {
         answer = stacks::set_environment(tx, &request)?;
+        answer.warnings.extend(leaves_git(api, tx, &request.name));
         Ok(())
     });
     begun.await.map_err(status)?;
@@ -209,6 +216,8 @@ pub(super) async fn remove(
     let mut warnings = Vec::new();
     let removed = write::once(&api.store, &api.actor, rand::random(), |tx, _| {
         warnings = queue::removal_warnings(tx, name);
+        let source = tx.sources().by_stack(name);
+        warnings.extend(source.map(|source| format!("stack {name} no longer follows {}", source.spec.url)));
         match stacks::remove(tx, name) {
             // The volumes outlive their stack.
             Err(Error::NotFound { .. }) if remove_volumes && tx.volumes().by_owner(name).next().is_some() => {
@@ -324,10 +333,21 @@ async fn begin(
             Admission::Now => response(rollout(tx)?),
             Admission::Later(waits_for) => RolloutResponse { waits_for, ..RolloutResponse::default() },
         };
+        answer.warnings.extend(leaves_git(api, tx, name));
         Ok(())
     });
     begun.await.map_err(status)?;
     Ok(answer)
+}
+
+/// Warns a person whose request has added a revision to a stack that follows a repository.
+fn leaves_git(api: &Control, tx: &Transaction, name: &str) -> Option<String> {
+    let revision = |tables: &Tables| tables.stacks().by_name(name).map(|stack| stack.revision());
+    tx.sources().by_stack(name).filter(|_| api.ticket.is_none() && revision(tx) != revision(tx.base()))?;
+
+    Some(format!(
+        "stack {name} follows Git, and gets no commits while it differs: \"swarmctl stack sync {name}\" returns to Git"
+    ))
 }
 
 /// Answers like [`begin`], but writes nothing.

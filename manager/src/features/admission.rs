@@ -4,6 +4,7 @@
 //! power runs.
 
 mod backups;
+mod sources;
 mod volume_settings;
 
 use std::collections::BTreeSet;
@@ -63,6 +64,7 @@ impl<'a> Check<'a> {
             Object::Backup(_) if before.is_none() => Ok(()),
             Object::Backup(_) => self.refuse("a change to a backup"),
 
+            Object::Source(_) => sources::check(self.before, self.grant, change),
             Object::Revision(_) if is_removal => Ok(()),
             Object::Revision(revision) => self.revision(revision),
 

@@ -21,7 +21,7 @@ use tokio::sync::mpsc;
 use tonic::{Code, Extensions, Status};
 
 use self::rate_limit::RateLimit;
-use crate::infra::caller;
+use crate::infra::caller::{self, Delegate};
 
 const MAX_FIELD_BYTES: usize = 512;
 /// A deploy names the changes of all its services.
@@ -51,6 +51,18 @@ pub struct Attempt {
 }
 
 impl Attempt {
+    /// An action that the leader takes by itself.
+    pub fn of_managers(action: &'static str, target: &str) -> Self {
+        Self {
+            who: "managers".into(),
+            from: String::new(),
+            action,
+            target: target.into(),
+            arguments: String::new(),
+            address: None,
+        }
+    }
+
     pub fn entry(&self, time: SystemTime, outcome: Outcome, detail: &str) -> AuditEntry {
         let cut = |text: &str, bytes| printable::abridged_to(&printable::cell(text), bytes).into_owned();
         let field = |text: &str| cut(text, MAX_FIELD_BYTES);
@@ -99,6 +111,7 @@ impl Audit {
         let name = |id: &NodeId| view.node(id).map_or(id.as_str(), |node| node.name()).to_owned();
         let who =
             match (extensions.get::<Arc<Token>>(), Peer::of(extensions), connection.and_then(|it| it.uid)) {
+                (Some(token), ..) if extensions.get::<Delegate>().is_some() => token.name.clone(),
                 (Some(token), ..) => format!("{} {}", token.kind_name(), token.name),
                 (_, Peer::Node { id, .. }, _) => format!("node {}", name(id)),
                 (_, Peer::Local, Some(uid)) => user(uid),

@@ -4,9 +4,33 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use identity::{Connection, Peer};
-use proto::model::{Grant, NodeId, Role, Token};
+use proto::model::{Grant, Meta, NodeId, Role, Token, TokenKind};
 use raft_store::Actor;
 use tonic::{Extensions, Request, Status};
+
+/// A process that this manager has started, and to which it has given rights. Only the manager can add it to a request.
+#[derive(Clone)]
+pub struct Delegate(pub Arc<Token>);
+
+impl Delegate {
+    /// `who` is its name in the audit log.
+    pub fn new(who: String, grant: Grant) -> Self {
+        Self(Arc::new(Token {
+            id: who.as_str().into(),
+            meta: Meta::default(),
+            name: who,
+            kind: TokenKind::Api,
+            grant,
+            expires_at: None,
+            parent: None,
+            person: None,
+        }))
+    }
+
+    pub fn with_grant(&self, grant: Grant) -> Self {
+        Self::new(self.0.name.clone(), grant)
+    }
+}
 
 /// The client on whose behalf a handler writes to the store.
 pub fn actor<T>(request: &Request<T>) -> Actor {

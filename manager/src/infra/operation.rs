@@ -227,7 +227,7 @@ async fn attempt_once<E: Executor>(executor: &E, id: &E::Id, state: E::State, pr
 }
 
 /// Returns when an object of one of `kinds` has changed, or the watch has fallen behind.
-async fn until_changed(mut watch: Watch, kinds: &[Kind]) {
+pub(crate) async fn until_changed(mut watch: Watch, kinds: &[Kind]) {
     let is_watched = |change: &Change| kinds.contains(&change.object().kind());
     while let Ok(commit) = watch.next().await {
         if commit.changes.iter().any(is_watched) {

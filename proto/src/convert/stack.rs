@@ -8,8 +8,8 @@ use super::scalar::{
 };
 use super::{Error, Within};
 use crate::model::{
-    DefaultPolicy, Failure, Obsolete, PastRollout, Revision, RevisionStatus, Rollout, Stack, StackService,
-    StackSpec, Step,
+    DefaultPolicy, Failure, ImageUpdates, NewerImage, Obsolete, PastRollout, Revision, RevisionStatus,
+    Rollout, Stack, StackService, StackSpec, Step,
 };
 use crate::stack as wire;
 
@@ -52,6 +52,7 @@ impl TryFrom<wire::StackSpec> for StackSpec {
             one_node: spec.one_node,
             home: optional_id(spec.home_node_id),
             directory: spec.directory,
+            image_updates: spec.image_updates.map(TryInto::try_into).transpose().within("image_updates")?,
         })
     }
 }
@@ -65,7 +66,26 @@ impl From<&StackSpec> for wire::StackSpec {
             one_node: spec.one_node,
             home_node_id: spec.home.as_ref().map(ToString::to_string).unwrap_or_default(),
             directory: spec.directory.clone(),
+            image_updates: spec.image_updates.map(Into::into),
         }
+    }
+}
+
+impl TryFrom<wire::ImageUpdates> for ImageUpdates {
+    type Error = Error;
+
+    fn try_from(updates: wire::ImageUpdates) -> Result<Self, Error> {
+        let interval = duration("interval", updates.interval)?.unwrap_or(Self::DEFAULT_INTERVAL);
+        if interval < Self::MIN_INTERVAL {
+            return Err(Error::invalid("interval", crate::units::duration(interval), "1s or more"));
+        }
+        Ok(Self { interval, delay: duration("delay", updates.delay)? })
+    }
+}
+
+impl From<ImageUpdates> for wire::ImageUpdates {
+    fn from(updates: ImageUpdates) -> Self {
+        Self { interval: duration_out(updates.interval), delay: updates.delay.and_then(duration_out) }
     }
 }
 
@@ -92,6 +112,7 @@ impl TryFrom<wire::Stack> for Stack {
                 author: status.author,
                 is_edit: status.is_edit,
                 checkpoint: status.checkpoint.map(TryInto::try_into).transpose().within("checkpoint")?,
+                commit: optional_id(status.commit),
             })
         };
         let policy =
@@ -99,9 +120,13 @@ impl TryFrom<wire::Stack> for Stack {
         let past = |wire::PastRollout { revision, rollout }| {
             Ok(Box::new(PastRollout { revision, rollout: required("rollout", rollout)?.try_into()? }))
         };
+        let newer = |(service, wire::NewerImage { replaces, digest, seen_at, is_tried })| {
+            Ok((service, NewerImage { replaces, digest, seen_at: time("seen_at", seen_at)?, is_tried }))
+        };
 
         Ok(Self {
             id: id("name", stack.name)?,
+            newer_images: stack.newer_images.into_iter().map(newer).collect::<Result<_, Error>>()?,
             meta: meta_in(stack.meta)?,
             history: each("history", stack.history, status)?,
             rollout: required("rollout", stack.rollout)?.try_into().within("rollout")?,
@@ -126,9 +151,15 @@ impl From<&Stack> for wire::Stack {
             author: status.author.clone(),
             is_edit: status.is_edit,
             checkpoint: status.checkpoint.as_ref().map(Into::into),
+            commit: status.commit.clone().unwrap_or_default(),
         };
+        let newer = |(service, NewerImage { replaces, digest, seen_at, is_tried })| {
+            (service, wire::NewerImage { replaces, digest, seen_at: time_out(seen_at), is_tried })
+        };
+
         Self {
             name: stack.id.to_string(),
+            newer_images: stack.newer_images.clone().into_iter().map(newer).collect(),
             meta: meta_out(&stack.meta),
             history: stack.history.iter().map(status).collect(),
             rollout: Some((&stack.rollout).into()),

@@ -114,6 +114,8 @@ ids! {
     /// `<stack>/<number>`
     RevisionId,
     ServiceId,
+    /// The name of its stack.
+    SourceId,
     /// Users choose it.
     StackName,
     TaskId,

@@ -40,6 +40,13 @@ impl ImageReference {
     }
 }
 
+/// The first digits of a digest, as lists show it.
+pub fn short_digest(digest: &str) -> &str {
+    const DIGITS: usize = 12;
+    let digits = digest.split_once(':').map_or(digest, |(_, digits)| digits);
+    digits.get(..DIGITS).unwrap_or(digits)
+}
+
 impl FromStr for ImageReference {
     type Err = InvalidReference;
 

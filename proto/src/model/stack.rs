@@ -29,6 +29,33 @@ pub struct StackSpec {
     pub home: Option<NodeId>,
     /// The project's directory on the machine of the client. Empty if it is unknown.
     pub directory: String,
+    /// `None`: the managers look for newer images only when they are asked.
+    pub image_updates: Option<ImageUpdates>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ImageUpdates {
+    /// The time between two checks.
+    pub interval: Duration,
+    /// The time for which a newer image waits before it is deployed. `None`: it is only announced.
+    pub delay: Option<Duration>,
+}
+
+impl ImageUpdates {
+    pub const DEFAULT_INTERVAL: Duration = Duration::from_hours(1);
+    pub const MIN_INTERVAL: Duration = Duration::from_secs(1);
+    pub const DEFAULT_DELAY: Duration = Duration::from_hours(24);
+}
+
+/// The digest to which the tag of a service's image has moved.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct NewerImage {
+    /// The image that the service had at the last check, with its digest.
+    pub replaces: String,
+    pub digest: String,
+    pub seen_at: SystemTime,
+    /// A revision has had this digest, so it is not deployed automatically.
+    pub is_tried: bool,
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -68,6 +95,8 @@ pub struct Stack {
     /// The ticket of the deploy that waits for its turn.
     pub next_ticket: Option<u64>,
     pub previous: Option<Box<PastRollout>>,
+    /// By the name of the service.
+    pub newer_images: BTreeMap<String, NewerImage>,
 }
 
 /// The result of the rollout before the last one. Its client may not have read it yet.
@@ -81,6 +110,11 @@ impl Stack {
     /// The number of the current revision; 0 if there is none.
     pub fn revision(&self) -> u64 {
         self.history.last().map_or(0, |status| status.number)
+    }
+
+    /// The commit from which the current revision comes.
+    pub fn commit(&self) -> Option<&str> {
+        self.history.last()?.commit.as_deref()
     }
 
     pub fn revision_id(&self, number: u64) -> RevisionId {
@@ -122,6 +156,8 @@ pub struct RevisionStatus {
     pub author: String,
     /// The revision comes from `stack env`, and not from a project.
     pub is_edit: bool,
+    /// The commit of the stack's source from which the revision comes.
+    pub commit: Option<String>,
 }
 
 /// The last deploy, rollback or removal of a stack.

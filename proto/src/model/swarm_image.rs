@@ -31,6 +31,8 @@ impl SwarmImage {
     pub const DENIED_BY_REGISTRY: &str = "swarm-registry-denied";
     /// The same for a name or a tag that the registry does not have.
     pub const UNKNOWN_TO_REGISTRY: &str = "swarm-registry-lacks";
+    /// The same for a registry that wants fewer requests. The value is the pause in seconds, if it has named one.
+    pub const REGISTRY_IS_BUSY: &str = "swarm-registry-busy";
 
     /// One of its names, for messages.
     pub fn name(&self) -> &str {

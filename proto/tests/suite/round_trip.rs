@@ -63,6 +63,12 @@ proptest! {
     #![proptest_config(cases(64))]
 
     #[test]
+    fn sources_come_back(source in arbitrary::source(), damage in damage()) {
+        probe_damaged::<proto::source::Source, _>(&source, damage);
+        comes_back::<proto::source::Source, _>(source);
+    }
+
+    #[test]
     fn nodes_come_back(node in arbitrary::node()) {
         comes_back::<wire::Node, _>(node);
     }

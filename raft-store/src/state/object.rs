@@ -12,8 +12,8 @@ use proto::model::{
     CopyId, Dashboard, DashboardId, DataId, DataObject, HostCertificate, HostName, ImageDigest, Issuer,
     IssuerId, Keyring, KeyringId, Lease, LeaseId, Meta, Network, NetworkId, Node, NodeId, NotifyTarget,
     NotifyTargetId, OidcProvider, OidcProviderId, OperationId, PolicyLimit, PolicyLimitId, Revision,
-    RevisionId, Service, ServiceId, Stack, StackName, Standby, SwarmImage, Task, TaskId, Timeline,
-    TimelineId, Token, TokenId, Upgrade, UpgradeId, Volume, VolumeName, VolumeOperation,
+    RevisionId, Service, ServiceId, Source, SourceId, Stack, StackName, Standby, SwarmImage, Task, TaskId,
+    Timeline, TimelineId, Token, TokenId, Upgrade, UpgradeId, Volume, VolumeName, VolumeOperation,
 };
 
 /// Passes the kinds of objects to the macro `$generate`: the type of the objects, the type of their ids, and the name
@@ -34,6 +34,7 @@ macro_rules! for_all_kinds {
             SwarmImage, ImageDigest, swarm_images;
             Revision, RevisionId, revisions;
             Stack, StackName, stacks;
+            Source, SourceId, sources;
             Service, ServiceId, services;
             Task, TaskId, tasks;
             Token, TokenId, tokens;
@@ -172,6 +173,10 @@ impl Object {
 
     pub fn as_service(&self) -> Option<&Arc<Service>> {
         if let Self::Service(service) = self { Some(service) } else { None }
+    }
+
+    pub fn as_source(&self) -> Option<&Arc<Source>> {
+        if let Self::Source(source) = self { Some(source) } else { None }
     }
 
     pub fn as_task(&self) -> Option<&Arc<Task>> {

@@ -40,8 +40,8 @@ use std::sync::Arc;
 
 use proto::model::{
     Backup, BackupSchedule, BackupTarget, Cluster, Dashboard, HostCertificate, Issuer, Keyring, Lease, Node,
-    NodeId, NotifyTarget, OidcProvider, PolicyLimit, Service, ServiceId, Stack, Standby, Task, TaskId,
-    Timeline, Token, Upgrade,
+    NodeId, NotifyTarget, OidcProvider, PolicyLimit, Service, ServiceId, Source, Stack, Standby, Task,
+    TaskId, Timeline, Token, Upgrade,
 };
 
 pub use self::addresses::Addresses;
@@ -94,6 +94,7 @@ pub struct Tables {
     swarm_images: SwarmImages,
     revisions: Revisions,
     stacks: Table<Stack>,
+    sources: Table<Source>,
     services: Services,
     tasks: Tasks,
     tokens: Table<Token>,
@@ -209,6 +210,10 @@ impl Tables {
 
     pub fn host_certificates(&self) -> &Table<HostCertificate> {
         &self.host_certificates
+    }
+
+    pub fn sources(&self) -> &Table<Source> {
+        &self.sources
     }
 
     pub fn notify_targets(&self) -> &Table<NotifyTarget> {

@@ -33,6 +33,7 @@ mod server;
 #[cfg(test)]
 mod tests;
 mod visit;
+mod webhook;
 
 use std::sync::Arc;
 

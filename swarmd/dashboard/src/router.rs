@@ -1,4 +1,4 @@
-//! Chooses the answer to a request. Only the empty document, the assets and the login need no token.
+//! Chooses the answer to a request. Only the empty document, the assets, the login and webhooks need no token.
 
 use std::net::SocketAddr;
 
@@ -14,7 +14,7 @@ use crate::api::Api;
 use crate::pages;
 use crate::response::{self, Response, TEXT};
 use crate::visit::Visit;
-use crate::{Site, actions, assets, exec, layout, log_stream, login};
+use crate::{Site, actions, assets, exec, layout, log_stream, login, webhook};
 
 pub async fn answer(site: Site, remote: SocketAddr, request: Request<Body>) -> Response {
     let (request, body) = request.into_parts();
@@ -40,6 +40,7 @@ pub async fn answer(site: Site, remote: SocketAddr, request: Request<Body>) -> R
         }
         ("POST", "act") => act(&api, address, body).await.map(text),
         ("POST", "exec") => Box::pin(exec::answer(&api, address, body)).await,
+        ("POST", "hooks") => Box::pin(webhook::deliver(&visitor, &address, &request.headers, body)).await,
         ("POST", "oidc") if is_visitor => login::sign_in(&visitor, &address, body).await,
         ("POST", "session") => {
             api.accounts().log_in(LogInRequest {}).await.map(|it| text(it.into_inner().secret))

@@ -105,13 +105,13 @@ routes! {
         POST   "/images/load"                => archive::load(engine, request).await;
         GET    "/images/get"                 => archive::save(engine, &Vec::from_iter(request.parameters("names")), &request).await;
         GET    "/images/{name..}/get"        => archive::save(engine, &[name], &request).await;
-        GET    "/images/{name..}/json"       => images::inspect(engine, name, &request).await;
+        GET    "/images/{name..}/json" tunnel => images::inspect(engine, name, &request).await;
         GET    "/images/{name..}/history"    => images::history(engine, name, &request).await;
         POST   "/images/{name..}/tag"        => images::tag(engine, name, &request).await;
         POST   "/images/{name..}/push"       => push::push(engine, name, request).await;
         DELETE "/images/{name..}"            => images::remove(engine, name, request).await;
         POST   "/commit"                     => commit::commit(engine, request).await;
-        POST   "/build"                      => build::build(engine, request).await;
+        POST   "/build"               tunnel => build::build(engine, request).await;
         POST   "/build/prune"                => build::prune(engine, &request).await;
 
         GET    "/volumes"             tunnel => volumes::list(engine, request).await;
@@ -198,7 +198,8 @@ mod tests {
         let tunneled = ROUTES.iter().filter(|route| route.is_tunneled);
         let tunneled = BTreeSet::from_iter(tunneled.map(|route| format!("{} {}", route.method, route.path)));
         let expected = "GET /_ping, GET /system/df, \
-            POST /images/create, POST /images/prune, GET /volumes, POST /volumes/prune, GET /volumes/*, DELETE /volumes/*, \
+            POST /images/create, POST /images/prune, GET /images/{name..}/json, POST /build, \
+            GET /volumes, POST /volumes/prune, GET /volumes/*, DELETE /volumes/*, \
             GET /containers/*/json, GET /containers/*/top, GET /containers/*/stats, GET /containers/*/archive, \
             HEAD /containers/*/archive, PUT /containers/*/archive, POST /containers/*/attach, POST /containers/*/resize, \
             POST /containers/*/kill, POST /containers/*/wait, POST /containers/*/exec, POST /containers/*/forward, \

@@ -190,8 +190,11 @@ fn failed_lookup(status: tonic::Status) -> Error {
 }
 
 pub async fn distribution(daemon: &Daemon, image: &str, request: Request) -> Answer {
-    let request =
-        ResolveImageRequest { image: image.to_owned(), registry_auth: request.registry_auth().to_owned() };
+    let request = ResolveImageRequest {
+        image: image.to_owned(),
+        registry_auth: request.registry_auth().to_owned(),
+        digest_only: false,
+    };
     let image = daemon.node().resolve_image(request).await.map_err(failed_lookup)?.into_inner();
     let platforms = image.platforms.into_iter().map(|platform| Platform {
         architecture: platform.architecture,

@@ -49,11 +49,15 @@ pub async fn push(client: &Client, name: &str, origin: Origin<'_>) -> Result<Hel
         "{name} is an id: give the image a name with \"docker tag\" first"
     );
     let platform = Platform { architecture: local.architecture, os: local.os };
+    let node_id = match client.builder() {
+        Some(node) => node.to_string(),
+        None => client.node().info(InfoRequest::QUICK).await.answer()?.node_id,
+    };
     let request = PushRequest {
         name: name.into(),
         digest: local.id.clone(),
         platform: Some(platform.clone()),
-        node_id: client.node().info(InfoRequest::QUICK).await.answer()?.node_id,
+        node_id,
         build_digest: origin.build_digest.into(),
         built_for: origin.built_for.into(),
         stacks: origin.stacks.into(),

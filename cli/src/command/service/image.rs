@@ -19,6 +19,9 @@ pub struct ImageOptions {
     /// Do not resolve the tag to a digest; each node then resolves it separately
     #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true", hide_default_value = true, value_name = "BOOL", value_parser = BoolishValueParser::new(), action = clap::ArgAction::Set)]
     no_resolve_image: bool,
+    /// Nobody watches the deploy.
+    #[arg(skip)]
+    is_for_source: bool,
 }
 
 /// The version of an image that a service gets.
@@ -30,7 +33,19 @@ pub struct Resolved {
 
 impl ImageOptions {
     pub const fn with_login(with_registry_auth: bool) -> Self {
-        Self { with_registry_auth, no_resolve_image: false }
+        Self { with_registry_auth, no_resolve_image: false, is_for_source: false }
+    }
+
+    /// The options of a manager's job.
+    #[cfg(target_os = "linux")]
+    pub fn of_job(source: Option<&proto::model::SourceSpec>) -> Self {
+        let with_registry_auth = source.is_some_and(|source| source.secrets.registry.is_some());
+        Self { is_for_source: source.is_some(), ..Self::with_login(with_registry_auth) }
+    }
+
+    /// A commit restarts only the services that it changes, so it looks for no newer versions of the others' images.
+    pub const fn keeps_versions(self) -> bool {
+        self.is_for_source
     }
 
     /// Returns whether tags are resolved to digests.
@@ -46,6 +61,7 @@ impl ImageOptions {
         // Having no login is no error: the registry may not need any.
         match registry_auth::find(&container.image).context("--with-registry-auth")? {
             Some(login) => container.pull_options.get_or_insert_default().registry_auth = login,
+            None if self.is_for_source => {}
             None => warn(format!(
                 "--with-registry-auth: you have no login for the registry of {}; \"docker login\" saves one",
                 container.image

@@ -38,6 +38,9 @@ impl Config {
 
         let mut project = self.files.load()?;
         translate::check_settings(&mut project, &mut warn)?;
+        if project.has_secret_variables() && !self.quiet {
+            warn("encrypted variables are shown as ENC[…], so do not deploy this output");
+        }
 
         match self.format {
             _ if self.quiet => {}

@@ -1,5 +1,8 @@
 //! `stack deploy` and `stack diff`, which sends the same request as a dry run.
 
+#[cfg(target_os = "linux")]
+mod unattended;
+
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -7,11 +10,15 @@ use anyhow::{Context as _, Result, ensure};
 use clap::Args;
 use clap::builder::BoolishValueParser;
 use compose::Project;
+use proto::decisions::Decisions;
 use proto::model::RolloutState;
 use proto::stack::{Change, DeployStackRequest, Effect, RolloutResponse, Ticket};
 use proto::standby;
 use translate::{Folders, Translation};
 
+#[cfg(target_os = "linux")]
+pub use self::unattended::Unattended;
+use super::images::Builds;
 use super::images::deployed::Deployed;
 use super::{changes, data_step, folders, images, local_networks};
 use crate::client::host::HostOptions;
@@ -84,6 +91,15 @@ struct Prepared {
     translation: Translation,
 }
 
+/// A request whose images are chosen, but not built yet.
+struct Draft<'a> {
+    client: &'a Client,
+    project: &'a Project,
+    request: DeployStackRequest,
+    builds: Builds<'a>,
+    decisions: Decisions,
+}
+
 impl Deploy {
     pub async fn run(self, host: &HostOptions) -> Result<()> {
         let is_quiet = self.wait_options.is_quiet();
@@ -93,7 +109,7 @@ impl Deploy {
             images::choose(&client, &project, &deployed, &mut translation, self.source.images, self.build);
         let builds = Box::pin(choosing).await?;
 
-        let mut request = DeployStackRequest {
+        let request = DeployStackRequest {
             atomic: self.atomic,
             checkpoint: self.checkpoint,
             force: self.force,
@@ -101,53 +117,12 @@ impl Deploy {
             awaits_result: !self.wait_options.is_detached(),
             ..translation.request
         };
-        let name = &deployed.stack;
-        if rollout::find(&client, name).await?.is_some_and(|it| it.rollout.state == RolloutState::Removing) {
-            note(format_args!("waiting until stack {name} is removed"));
-            WaitOptions::wait_for_removal(&client, name).await?;
-        }
-
-        if !builds.outdated().is_empty() {
-            let mut trial = DeployStackRequest { dry_run: true, ..request.clone() };
-            builds.pretend(&mut trial);
-            check(&client, &project, trial).await?;
-        }
-        Box::pin(builds.run(&mut request, is_quiet)).await?;
-
-        let answer = Box::pin(self.send_in_turn(&client, &project, request)).await?;
-        let is_new = |change: &Change| change.effect() == Effect::Create && change.kind != "checkpoint";
-        if !is_quiet && (answer.is_first || !answer.changes.is_empty()) {
-            if answer.is_first || answer.changes.iter().any(is_new) {
-                print_decisions(&translation.decisions.lines(), &answer)?;
-            }
-            changes::print_volumes(&answer.volumes)?;
-            changes::print(&answer.changes)?;
-        }
-        // They come last, so that a long plan does not hide them.
-        answer.warnings.iter().for_each(warn);
+        let draft =
+            Draft { client: &client, project: &project, request, builds, decisions: translation.decisions };
+        let answer = Box::pin(draft.begin(is_quiet)).await?;
 
         data_step::follow(&client, self.wait_options, &answer).await?;
         self.wait_options.wait_for_rollout(&client, answer.stack).await
-    }
-
-    async fn send_in_turn(
-        &self,
-        client: &Client,
-        project: &Project,
-        mut request: DeployStackRequest,
-    ) -> Result<RolloutResponse> {
-        let mut ticket = Ticket { id: rand::random_range(1..=u64::MAX), has_waited: false };
-        let mut waiting = queue::Waiting::new(client, &request.name, ticket.id, self.timeout);
-        loop {
-            request.ticket = Some(ticket);
-            let answer = ask(client, project, request.clone()).await?;
-            if answer.waits_for.is_empty() {
-                return Ok(answer);
-            }
-
-            waiting.until_turn(answer.waits_for).await?;
-            ticket.has_waited = true;
-        }
     }
 }
 
@@ -157,21 +132,84 @@ impl Diff {
         let choosing =
             images::choose(&client, &project, &deployed, &mut translation, self.source.images, false);
         let builds = Box::pin(choosing).await?;
-        builds.outdated().iter().try_for_each(|build| try_println!("build image {}", build.image))?;
 
-        let mut request = DeployStackRequest { awaits_result: true, ..translation.request };
+        let request = DeployStackRequest { awaits_result: true, ..translation.request };
+        let draft =
+            Draft { client: &client, project: &project, request, builds, decisions: translation.decisions };
+        let answer = Box::pin(draft.show()).await?;
+
+        ensure!(!answer.would_be_refused, "the deploy would be refused: see the warnings above");
+        exit::with_code(if self.exit_code && !answer.changes.is_empty() { 2 } else { 0 })
+    }
+}
+
+impl Draft<'_> {
+    /// Builds the images, waits for the deploy's turn, and prints the plan of the rollout that has begun.
+    async fn begin(self, is_quiet: bool) -> Result<RolloutResponse> {
+        let Self { client, project, mut request, builds, decisions } = self;
+        let name = &request.name;
+        if rollout::find(client, name).await?.is_some_and(|it| it.rollout.state == RolloutState::Removing) {
+            note(format_args!("waiting until stack {name} is removed"));
+            WaitOptions::wait_for_removal(client, name).await?;
+        }
+
+        if !builds.outdated().is_empty() {
+            let mut trial = DeployStackRequest { dry_run: true, ..request.clone() };
+            builds.pretend(&mut trial);
+            check(client, project, trial).await?;
+        }
+        Box::pin(builds.run(&mut request, is_quiet)).await?;
+
+        let answer = Box::pin(send_in_turn(client, project, request)).await?;
+        let is_new = |change: &Change| change.effect() == Effect::Create && change.kind != "checkpoint";
+        if !is_quiet && (answer.is_first || !answer.changes.is_empty()) {
+            if answer.is_first || answer.changes.iter().any(is_new) {
+                print_decisions(&decisions.lines(), &answer)?;
+            }
+            changes::print_volumes(&answer.volumes)?;
+            changes::print(&answer.changes)?;
+        }
+        // They come last, so that a long plan does not hide them.
+        answer.warnings.iter().for_each(warn);
+        Ok(answer)
+    }
+
+    /// Prints what the deploy would do. The request must be a dry run.
+    async fn show(self) -> Result<RolloutResponse> {
+        let Self { client, project, mut request, builds, decisions } = self;
+        builds.outdated().iter().try_for_each(|build| try_println!("build image {}", build.image))?;
         builds.pretend(&mut request);
-        let answer = ask(&client, &project, request).await?;
-        print_decisions(&translation.decisions.lines(), &answer)?;
+
+        let answer = ask(client, project, request).await?;
+        print_decisions(&decisions.lines(), &answer)?;
         changes::print_volumes(&answer.volumes)?;
         changes::print(&answer.changes)?;
         answer.warnings.iter().for_each(warn);
 
-        ensure!(!answer.would_be_refused, "the deploy would be refused: see the warnings above");
-        if answer.changes.is_empty() {
-            return Ok(try_println!("no changes")?);
+        if answer.changes.is_empty() && !answer.would_be_refused {
+            try_println!("no changes")?;
         }
-        exit::with_code(if self.exit_code { 2 } else { 0 })
+        Ok(answer)
+    }
+}
+
+async fn send_in_turn(
+    client: &Client,
+    project: &Project,
+    mut request: DeployStackRequest,
+) -> Result<RolloutResponse> {
+    let timeout = proto::convert::duration("timeout", request.timeout)?;
+    let mut ticket = Ticket { id: rand::random_range(1..=u64::MAX), has_waited: false };
+    let mut waiting = queue::Waiting::new(client, &request.name, ticket.id, timeout);
+    loop {
+        request.ticket = Some(ticket);
+        let answer = ask(client, project, request.clone()).await?;
+        if answer.waits_for.is_empty() {
+            return Ok(answer);
+        }
+
+        waiting.until_turn(answer.waits_for).await?;
+        ticket.has_waited = true;
     }
 }
 

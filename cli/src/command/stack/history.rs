@@ -4,7 +4,7 @@ use std::time::SystemTime;
 
 use anyhow::Result;
 use clap::Args;
-use proto::model::{Checkpoint, RevisionStatus, RolloutState};
+use proto::model::{Checkpoint, RevisionStatus, RolloutState, short_commit};
 use serde_json::json;
 
 use super::{members, selection};
@@ -20,6 +20,7 @@ const COLUMNS: [Column; 4] = [
     ("DESCRIPTION", "Description"),
 ];
 const AUTHOR: Column = ("AUTHOR", "Author");
+const COMMIT: Column = ("COMMIT", "ShortCommit");
 const CHECKPOINT: Column = ("CHECKPOINT", "Checkpoint");
 
 #[derive(Debug, Args)]
@@ -41,7 +42,8 @@ impl History {
         let stack = members::with_history(&client.for_reads(self.read_options), &name).await?;
 
         let row = |revision: &RevisionStatus| {
-            let RevisionStatus { number, created_at, state, description, checkpoint, author, .. } = revision;
+            let RevisionStatus { number, created_at, state, description, checkpoint, author, commit, .. } =
+                revision;
             let status = match state {
                 RolloutState::Deploying if *number == stack.revision() => "Deploying",
                 RolloutState::Deploying | RolloutState::Removing => "Interrupted",
@@ -55,12 +57,15 @@ impl History {
                 "Status": status,
                 "Description": description,
                 "Author": author,
+                "Commit": commit.as_deref().unwrap_or_default(),
+                "ShortCommit": commit.as_deref().map(short_commit).unwrap_or_default(),
                 "Checkpoint": checkpoint.as_ref().map(describe).unwrap_or_default(),
             })
         };
 
         let has_checkpoints = stack.history.iter().any(|status| status.checkpoint.is_some());
         let mut columns = COLUMNS.to_vec();
+        columns.extend(stack.history.iter().any(|status| status.commit.is_some()).then_some(COMMIT));
         columns.extend(self.authors.then_some(AUTHOR));
         columns.extend(has_checkpoints.then_some(CHECKPOINT));
         self.format.print(&columns, &Vec::from_iter(stack.history.iter().map(row)))

@@ -43,7 +43,7 @@ pub async fn choose<'a>(
     let mut services = Vec::new();
     let mut users = builds::Users::new();
     for (name, task) in tasks(request) {
-        let policy = keys.get(&name).map_or(PullPolicy::Always, |(_, node)| PullPolicy::of(node));
+        let policy = keys.get(&name).map_or(PullPolicy::Always, |(_, node)| PullPolicy::of(node, options));
         users.entry(task.container_mut().image.clone()).or_default().push(name.clone());
         services.push(versions::Wanted { name, policy, task });
     }

@@ -17,6 +17,7 @@ use super::images::policy::PullPolicy;
 use super::images::pulled::Pulled;
 use crate::client::host::HostOptions;
 use crate::client::{Client, resolve};
+use crate::command::service::image::ImageOptions;
 use crate::input::compose_files::{ComposeFiles, LocalFiles};
 use crate::input::registry_auth;
 
@@ -99,7 +100,7 @@ fn choose<'a>(project: &'a Project, stack: &str, words: &[String]) -> Result<BTr
 impl Pulling<'_> {
     /// Returns a sentence about the result.
     async fn pull(&mut self, key: &str, service: &Node) -> Result<String> {
-        let policy = PullPolicy::of(service);
+        let policy = PullPolicy::of(service, ImageOptions::with_login(false));
         let Some(image) = service.text_of("image").filter(|_| !translate::is_built(&LocalFiles, service))
         else {
             return Ok("skipped, since it is built".into());

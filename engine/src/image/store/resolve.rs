@@ -45,6 +45,12 @@ impl Store {
         let platforms = timeout(PLATFORMS_TIMEOUT, remote::platforms(&session, &top.document)).await;
         Ok(RemoteImage { digest: top.digest, platforms: platforms.ok().flatten().unwrap_or_default() })
     }
+
+    /// Asks once, and for nothing that counts as a pull.
+    pub(crate) async fn digest(&self, image: &str, auth: Option<&RegistryAuth>) -> Result<String, Error> {
+        let name = Name::parse(image)?;
+        Box::pin(self.shared.registries.digest(&name, login_for(&name, auth))).await
+    }
 }
 
 impl Shared {

@@ -7,6 +7,7 @@ mod discovery;
 mod limits;
 mod profiles;
 mod properties;
+mod secrets;
 
 use std::collections::BTreeMap;
 

@@ -64,6 +64,7 @@ fn one(change: &Change) -> Option<String> {
         (Some(Object::Volume(old)), Object::Volume(new)) => {
             Some(settings::differences(old, new).join(", ")).filter(|names| !names.is_empty())?
         }
+        (_, Object::Source(new)) => format!("{} of {}", new.spec.reference, new.spec.url),
         (None, Object::Upgrade(new)) => packages(new),
         (None, Object::Token(new)) => format!("{} as {}", new.name, new.grant),
         (None, Object::OidcProvider(new)) => format!("issuer {}", new.issuer),

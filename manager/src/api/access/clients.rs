@@ -37,26 +37,45 @@ pub(super) struct Clients {
 impl Clients {
     /// Serves a call with the rights of its token, whatever the connection would allow.
     pub async fn call_with_token(&self, mut request: Request, serve: Serve<'_>) -> Result<Response, Status> {
-        let path = request.uri().path();
-        let call = table::rule(path).ok_or_else(|| Denied::UnknownCall { path: path.into() })?.call;
-
+        let call = find_call(request.uri().path())?;
         let token = self.authenticate(&mut request, call).await?;
         let permit = self.limits.begin_with_token(&token)?;
-        request.extensions_mut().insert(Arc::clone(&token));
         let request = request.map(|body| self.tokens.while_valid(body, token.id.clone(), None));
 
-        let mut response = self.call(request, call, Some(&token), serve).await?;
-        if let Some(redactor) = call.redactor
-            && token.grant != Grant::FULL
-        {
-            response = self.redact(response, redactor, token.grant.clone());
-        }
+        let response = self.call_with_rights_of(&token, request, call, serve).await?;
 
         // A change may revoke its own token, and must still be answered. An error has no body.
         if call.is_audited || response.headers().contains_key(Status::GRPC_STATUS) {
             return Ok(response);
         }
         Ok(response.map(|body| self.tokens.while_valid(body, token.id.clone(), Some(permit))))
+    }
+
+    /// Serves the call of a process that this manager has started. Its token is in no store.
+    pub async fn call_as_delegate(
+        &self,
+        request: Request,
+        token: Arc<Token>,
+        serve: Serve<'_>,
+    ) -> Result<Response, Status> {
+        let call = find_call(request.uri().path())?;
+        self.call_with_rights_of(&token, request, call, serve).await
+    }
+
+    async fn call_with_rights_of(
+        &self,
+        token: &Arc<Token>,
+        mut request: Request,
+        call: &Call,
+        serve: Serve<'_>,
+    ) -> Result<Response, Status> {
+        request.extensions_mut().insert(Arc::clone(token));
+        let response = self.call(request, call, Some(token), serve).await?;
+
+        Ok(match call.redactor.filter(|_| token.grant != Grant::FULL) {
+            Some(redactor) => self.redact(response, redactor, token.grant.clone()),
+            None => response,
+        })
     }
 
     /// Serves a call, and records it if it changes something, discloses a secret or is refused. A caller
@@ -169,4 +188,8 @@ impl Clients {
     fn refuse(&self, attempt: &Attempt, reason: String) -> Status {
         self.audit.record_error(attempt, Status::permission_denied(reason))
     }
+}
+
+fn find_call(path: &str) -> Result<&'static Call, Denied> {
+    table::rule(path).map(|rule| rule.call).ok_or_else(|| Denied::UnknownCall { path: path.into() })
 }

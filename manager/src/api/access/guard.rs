@@ -22,7 +22,7 @@ use super::request_size;
 use super::rule::Call;
 use super::table::Membership;
 use crate::infra::audit::Audit;
-use crate::infra::caller;
+use crate::infra::caller::{self, Delegate};
 use crate::infra::store_wait::until_found;
 
 /// A node that is not in the replica may have just been admitted by another manager. Its call waits this
@@ -55,6 +55,9 @@ impl Guard {
     where
         F: Future<Output = Result<Response, Status>> + Send,
     {
+        if let Some(Delegate(token)) = request.extensions().get().cloned() {
+            return self.clients.call_as_delegate(request, token, boxed(serve)).boxed().await;
+        }
         if request.headers().contains_key(AUTHORIZATION) {
             return self.clients.call_with_token(request, boxed(serve)).boxed().await;
         }

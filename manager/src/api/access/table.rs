@@ -5,9 +5,9 @@ use proto::local::{ListEventsResponse, ResolveImageRequest};
 use proto::network::{FlowsRequest, RotateRequest, SetDefaultRequest, TraceRequest};
 use proto::oidc::{GrantGroupRequest, RevokeGroupRequest};
 use proto::route::HostSelection;
-use proto::stats::{ConvergenceRequest, HistoryRequest, Query};
+use proto::stats::{ConvergenceRequest, HistoryRequest, Query, RollbackQuery};
 use proto::wire::*;
-use proto::{backup, image, notify, operation, recovery, stack, standby, upgrade, volume};
+use proto::{backup, image, notify, operation, recovery, source, stack, standby, upgrade, volume};
 
 use super::callers::Callers;
 use super::rule::{Call, LOG_IN, admin, internal, operator, viewer};
@@ -103,6 +103,18 @@ const TABLE: &[(&str, Peers, &[Call])] = &[
         operator("CreateOneOff").on::<stack::CreateOneOffRequest>().audited("stack run"),
         operator("RenewOneOff").on::<stack::RenewOneOffRequest>().named("stack run"),
     ]),
+    ("swarm.source.v1.Sources", OPERATORS, &[
+        operator("Follow").on::<source::FollowRequest>().audited("stack follow"),
+        viewer("List").on::<source::ListRequest>().named("stack follow ls"),
+        operator("Sync").on::<source::StackRequest>().audited("stack sync"),
+        operator("Unfollow").on::<source::StackRequest>().audited("stack unfollow"),
+        // The job's own call is recorded.
+        operator("DeployFile").on::<source::DeployFileRequest>().named("stack deploy"),
+    ]),
+    ("swarm.source.v1.ImageUpdates", OPERATORS, &[
+        viewer("List").on::<source::OutdatedRequest>().named("stack outdated"),
+        operator("Apply").on::<source::StackRequest>().audited("stack outdated --update"),
+    ]),
     ("docker.swarmkit.v1.Logs", OPERATORS, &[
         viewer("SubscribeLogs").in_stack::<SubscribeLogsRequest>().redacts::<SubscribeLogsMessage>(),
     ]),
@@ -118,6 +130,7 @@ const TABLE: &[(&str, Peers, &[Call])] = &[
         viewer("ListRoutes").in_stack::<Query>(),
         viewer("GetHistory").in_stack::<HistoryRequest>(),
         viewer("GetConvergence").on::<ConvergenceRequest>(),
+        operator("PreviewRollback").on::<RollbackQuery>(),
     ]),
     ("swarm.backup.v1.Backups", OPERATORS, &[
         admin("AddTarget").on::<backup::AddTargetRequest>().audited("backup target add"),
@@ -240,6 +253,8 @@ const TABLE: &[(&str, Peers, &[Call])] = &[
 
     // The handler records each `Finish`, under the person's name.
     ("swarm.oidc.v1.SignIn", VISITORS, &[internal("GetOffer"), internal("Begin"), internal("Finish")]),
+    // The handler checks the signature, and records each refusal.
+    ("swarm.source.v1.Webhooks", VISITORS, &[internal("Deliver")]),
     ("docker.swarmkit.v1.CA", EVERYONE, &[internal("GetRootCACertificate")]),
     ("docker.swarmkit.v1.NodeCA", EVERYONE, &[
         internal("IssueNodeCertificate").audited("swarm join"), internal("NodeCertificateStatus"),

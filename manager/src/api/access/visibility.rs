@@ -74,7 +74,7 @@ visibility! {
     }
 
     StackSpec {
-        visible: networks, one_node, home_node_id, directory;
+        visible: networks, one_node, home_node_id, directory, image_updates;
         hidden: services by Hide::hide, storage by Hide::hide;
     }
     StackService {

@@ -32,6 +32,15 @@ impl Lookup {
         request
     }
 
+    /// Prepares a request that the manager makes for a stack.
+    pub(crate) fn for_stack(message: ResolveImageRequest, stack: &str) -> Request<ResolveImageRequest> {
+        let mut request = Request::new(message);
+        if let Ok(stack) = stack.parse() {
+            request.metadata_mut().insert(STACKS_HEADER, stack);
+        }
+        request
+    }
+
     pub fn of(request: &Request<ResolveImageRequest>) -> Self {
         let list = request.metadata().get(STACKS_HEADER).and_then(|list| list.to_str().ok());
         let stacks = list.unwrap_or_default().split_terminator(',').map(String::from).collect();

@@ -11,6 +11,7 @@ mod chat;
 pub mod fuzzing;
 mod mail;
 mod message;
+mod notices;
 mod notifier;
 mod receiver;
 mod service;

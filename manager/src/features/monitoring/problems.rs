@@ -19,6 +19,7 @@ mod recovery;
 pub(crate) mod routes;
 pub(crate) mod services;
 mod snapshot;
+pub(crate) mod sources;
 pub(crate) mod stacks;
 mod standbys;
 mod swarm;

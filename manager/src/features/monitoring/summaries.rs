@@ -10,6 +10,7 @@ mod networks;
 mod nodes;
 mod overview;
 pub(crate) mod query;
+mod rollback;
 mod routes;
 mod services;
 mod stacks;
@@ -106,6 +107,13 @@ impl summaries_server::Summaries for Summaries {
         request: Request<ConvergenceRequest>,
     ) -> Result<Response<Convergence>, Status> {
         self.answer(request, Vec::new(), convergence::get).await
+    }
+
+    async fn preview_rollback(
+        &self,
+        request: Request<RollbackQuery>,
+    ) -> Result<Response<RollbackPreview>, Status> {
+        self.answer(request, Vec::new(), rollback::preview).await
     }
 
     async fn get_history(&self, request: Request<HistoryRequest>) -> Result<Response<History>, Status> {

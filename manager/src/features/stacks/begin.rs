@@ -49,6 +49,9 @@ pub fn deploy(
     if options.timeout.is_some() {
         capabilities::check(tx, Capability::TimeLimits)?;
     }
+    if spec.image_updates.is_some() {
+        capabilities::check(tx, Capability::Delivery)?;
+    }
 
     let mut untouched = tx.trial();
     begin(tx, name, Target::deploy(spec, data, options), premises).map_err(|error| {
@@ -145,15 +148,23 @@ pub fn roll_back_automatically(
     cause: &Failure,
 ) -> Result<Outcome, Error> {
     let target = Target::automatic_rollback(tx, name, number, cause)?;
-    begin(tx, name, target, &Premises::default())
+    let history = tx.stacks().by_name(name).into_iter().flat_map(|stack| &stack.history);
+    let commit = history.filter(|status| status.number == number).find_map(|status| status.commit.clone());
+
+    let mut outcome = begin(tx, name, target, &Premises::default())?;
+    history::set_commit(tx, &mut outcome.stack, commit);
+    Ok(outcome)
 }
 
-/// Removes the services at once. The rollout removes the rest when their tasks have ended.
+/// Removes the source and the services at once. The rollout removes the rest when their tasks have ended.
 pub fn remove(tx: &mut Transaction, name: &str) -> Result<(), Error> {
+    let source = tx.sources().by_stack(name).cloned();
+    source.iter().for_each(|source| tx.remove(&source.id));
+
     let members = Members::with_one_offs(tx, name);
     let mut stack = match tx.stacks().by_name(name) {
         Some(stack) => Stack::clone(stack),
-        None if members.is_empty() => return Err(Error::not_found("stack", name)),
+        None if members.is_empty() && source.is_none() => return Err(Error::not_found("stack", name)),
         None => history::new_stack(name, tx.now()),
     };
     capabilities::check(tx, Capability::Stacks)?;

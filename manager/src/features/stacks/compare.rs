@@ -89,6 +89,7 @@ pub(super) fn is_same_stack(old: &StackSpec, new: &StackSpec) -> bool {
     old.networks.iter().map(as_attachable).eq(new.networks.iter().map(as_attachable))
         && old.storage == new.storage
         && old.one_node == new.one_node
+        && old.image_updates == new.image_updates
         && old.home.is_some() == new.home.is_some()
         && old.services.len() == new.services.len()
         && old.services.iter().zip(&new.services).all(is_same)

@@ -11,6 +11,9 @@ use super::hand_changes::{self, Baseline};
 use super::{history, maintenance, members};
 use crate::features::stacks::replica_count;
 
+/// Describes the revision of a snapshot.
+pub(super) const CHANGED_BY_HAND: &str = "changed by hand";
+
 /// A revision, with what has been changed by hand since.
 #[derive(Clone)]
 pub(super) struct Snapshot {
@@ -78,7 +81,7 @@ impl Snapshot {
 
     /// Returns the number of the new revision.
     pub fn save(self, tx: &mut Transaction, stack: &mut Stack) -> u64 {
-        history::add(tx, stack, self.spec, self.data, "changed by hand".into());
+        history::add(tx, stack, self.spec, self.data, CHANGED_BY_HAND.into());
         history::set_state(stack, self.state);
         stack.revision()
     }

@@ -27,6 +27,7 @@ pub(super) fn new_stack(name: &str, now: SystemTime) -> Stack {
         replaced_policies: BTreeMap::new(),
         next_ticket: None,
         previous: None,
+        newer_images: BTreeMap::new(),
     }
 }
 
@@ -83,6 +84,16 @@ pub(crate) fn set_author(before: &Tables, stack: &mut Stack, author: &str) {
     }
 }
 
+/// Records the commit from which the current revision comes, in `stack` and in the store.
+pub(crate) fn set_commit(tx: &mut Transaction, stack: &mut Stack, commit: Option<String>) {
+    let Some(mut stored) = tx.stacks().by_name(stack.id.as_str()).map(|it| Stack::clone(it)) else { return };
+
+    for status in [&mut stored, stack].into_iter().filter_map(|it| it.history.last_mut()) {
+        status.commit.clone_from(&commit);
+    }
+    tx.update(stored);
+}
+
 /// The new rollout still waits for the services that the last one has removed.
 pub(super) fn next_rollout(tx: &Transaction, stack: &Stack, state: RolloutState) -> Rollout {
     let last = &stack.rollout;
@@ -127,6 +138,7 @@ pub(super) fn add(
         checkpoint: None,
         author: String::new(),
         is_edit: false,
+        commit: None,
     });
 
     if stack.history.len() > MAX_REVISIONS {

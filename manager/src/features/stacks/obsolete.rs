@@ -39,9 +39,18 @@ impl Names {
     }
 }
 
+/// The members that a deploy may find obsolete.
+pub(super) fn candidates(tx: &Transaction, name: &str, members: Members, premises: &Premises) -> Members {
+    let mut members = without_inactive(tx, members, premises);
+    if premises.is_from_git {
+        keep_declared(tx.base(), name, &mut members);
+    }
+    members
+}
+
 /// Leaves out the services whose profiles are off, and the objects that they use, whether deployed or as
 /// one-off tasks.
-pub(super) fn without_inactive(tables: &Tables, mut members: Members, premises: &Premises) -> Members {
+fn without_inactive(tables: &Tables, mut members: Members, premises: &Premises) -> Members {
     let inactive = &premises.inactive_services;
     if inactive.is_empty() {
         return members;
@@ -63,6 +72,25 @@ pub(super) fn without_inactive(tables: &Tables, mut members: Members, premises: 
     members.data.retain(|data| !declared.has(data.spec.kind.name(), data.name()));
     members.data.retain(|data| !carries_files(data) || was_deployed(tables, data));
     members
+}
+
+/// Leaves out what the stack's project has not declared, such as a secret that somebody has created for the next commit.
+fn keep_declared(tables: &Tables, name: &str, members: &mut Members) {
+    let Some(stack) = tables.stacks().by_name(name) else {
+        // The services of Docker's client are taken over.
+        return members.data.clear();
+    };
+
+    let mut declared = Names::default();
+    let numbers = stack.deployed_revisions().take(1).chain([stack.revision()]);
+    for revision in numbers.filter_map(|number| tables.revisions().get(&stack.revision_id(number))) {
+        let data = revision.data.iter().filter_map(|id| tables.data_objects().get(id));
+        declared.add(&revision.spec, data.map(|version| &version.spec));
+    }
+
+    members.services.retain(|it| declared.has("service", it.name()));
+    members.networks.retain(|it| declared.has("network", it.name()));
+    members.data.retain(|it| declared.has(it.spec.kind.name(), it.name()));
 }
 
 fn carries_files(config: &DataObject) -> bool {

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use proto::model::{DataKind, DataObject, Stack, StackService, StackSpec};
+use proto::model::{DataKind, DataObject, Revision, Stack, StackService, StackSpec};
 use proto::stack::GetRevisionResponse;
 use raft_store::Tables;
 
@@ -27,11 +27,16 @@ pub fn read_revision(tables: &Tables, name: &str, number: Option<u64>) -> Result
 
     let mut response = response(revision.spec.clone(), &data);
     if number == stack.revision() && !stack.rollout.is_in_progress() {
-        let services = revision.spec.services.iter().filter_map(|it| changed_service(tables, stack, it));
-        response.hand_changes =
-            services.chain(data.iter().filter_map(|it| changed_data(tables, it))).collect();
+        response.hand_changes = hand_changes(tables, stack, revision);
     }
     Ok(response)
+}
+
+/// One phrase for each object that differs from the `current` revision. No rollout may be in progress.
+pub(super) fn hand_changes(tables: &Tables, stack: &Stack, current: &Revision) -> Vec<String> {
+    let services = current.spec.services.iter().filter_map(|it| changed_service(tables, stack, it));
+    let data = current.data.iter().filter_map(|id| changed_data(tables, tables.data_objects().get(id)?));
+    services.chain(data).collect()
 }
 
 fn response(mut spec: StackSpec, data: &[Arc<DataObject>]) -> GetRevisionResponse {

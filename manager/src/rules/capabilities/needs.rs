@@ -117,6 +117,7 @@ pub(crate) fn to_manage(tables: &Tables) -> Capabilities {
         (tables.tasks().exceeds_old_limit(), Capability::ManyTasks),
         (tables.count(Kind::Token) + tables.count(Kind::Dashboard) > 0, Capability::Accounts),
         (tables.oidc_provider().is_some(), Capability::Oidc),
+        (uses_delivery(tables), Capability::Delivery),
         (uses_checked_backups(tables), Capability::CheckedBackups),
         (tables.upgrade().is_some(), Capability::Upgrades),
         (tables.cluster().is_some_and(|cluster| !cluster.release_keys.is_empty()), Capability::ReleaseKeys),
@@ -143,6 +144,11 @@ pub(crate) fn to_manage(tables: &Tables) -> Capabilities {
         .flat_map(|service| std::iter::once(&service.spec).chain(&service.previous_spec));
     let of_targets = tables.notify_targets().iter().map(|target| target.kind.capability());
     of_swarm.chain(of_targets).chain(specs.flat_map(|spec| to_store_service(spec).iter())).collect()
+}
+
+fn uses_delivery(tables: &Tables) -> bool {
+    tables.count(Kind::Source) > 0
+        || tables.revisions().iter().any(|revision| revision.spec.image_updates.is_some())
 }
 
 fn uses_checked_backups(tables: &Tables) -> bool {

@@ -9,7 +9,7 @@ use raft_store::{Tables, Transaction};
 use super::service::unproven_since;
 use crate::error::{Error, enumerate};
 use crate::rules::routes::{acme_secrets, certificate_secrets, default_certificate, files};
-use crate::rules::{backup_credentials, validate};
+use crate::rules::{backup_credentials, source_secrets, validate};
 
 /// Writes the labels of `spec`, and if it has other data, a version with the id `next`. Returns the id of the present
 /// version, and those of the services that have followed to it.
@@ -110,6 +110,7 @@ fn followers(tables: &Tables, current: &DataObject, new: &DataObject) -> Result<
 pub(crate) fn remove(tx: &mut Transaction, current: &DataObject) -> Result<(), Error> {
     acme_secrets::check_unused(tx, current)?;
     backup_credentials::check_unused(tx, current)?;
+    source_secrets::check_unused(tx, current)?;
     files::check_unused(tx, current)?;
     default_certificate::check_unused(tx, current)?;
 

@@ -45,6 +45,7 @@ pub fn spec(stack: &str, spec: stack::StackSpec) -> Result<StackSpec, Error> {
         one_node: spec.one_node,
         home: None,
         directory: spec.directory,
+        image_updates: spec.image_updates.map(TryInto::try_into).transpose()?,
     })
 }
 

@@ -19,9 +19,15 @@ prop_compose! {
         networks in few(network().prop_map(|network| network.spec).boxed()),
         (takes_checkpoints, one_node) in any::<(bool, Option<bool>)>(),
         (home, directory) in (option::of(id()), text()),
+        image_updates in option::of(any::<(u16, Option<u16>)>()),
     ) -> Revision {
         let storage = StorageSpec { takes_checkpoints, ..StorageSpec::default() };
-        Revision { id, meta, spec: StackSpec { services, networks, storage, one_node, home, directory }, data }
+        let seconds = |count: u16| Duration::from_secs(u64::from(count) + 1);
+        let image_updates =
+            image_updates.map(|(interval, delay)| ImageUpdates { interval: seconds(interval), delay: delay.map(seconds) });
+
+        let spec = StackSpec { services, networks, storage, one_node, home, directory, image_updates };
+        Revision { id, meta, spec, data }
     }
 }
 
@@ -37,9 +43,16 @@ prop_compose! {
         replaced_policies in btree_map(text(), Just(DefaultPolicy::Audit), 0..2),
         next_ticket in option::of(1..u64::MAX),
         previous in option::of((any::<u64>(), rollout().boxed())),
+        newer_images in btree_map(text(), newer_image(), 0..2),
     ) -> Stack {
         let previous = previous.map(|(revision, rollout)| Box::new(PastRollout { revision, rollout }));
-        Stack { id, meta, history, rollout, replaced_policies, next_ticket, previous }
+        Stack { id, meta, history, rollout, replaced_policies, next_ticket, previous, newer_images }
+    }
+}
+
+prop_compose! {
+    fn newer_image()(replaces in text(), digest in text(), seen_at in time(), is_tried: bool) -> NewerImage {
+        NewerImage { replaces, digest, seen_at, is_tried }
     }
 }
 
@@ -49,8 +62,9 @@ prop_compose! {
         state in value::<wire::rollout::State, _>(),
         checkpoint in option::of(checkpoint()),
         (author, is_edit) in (text(), any::<bool>()),
+        commit in option::of("[0-9a-f]{40}"),
     ) -> RevisionStatus {
-        RevisionStatus { number, created_at, state, description, checkpoint, author, is_edit }
+        RevisionStatus { number, created_at, state, description, checkpoint, author, is_edit, commit }
     }
 }
 

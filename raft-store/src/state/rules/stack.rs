@@ -1,6 +1,6 @@
 //! Stacks and their revisions: a revision keeps the versions of its secrets and configs.
 
-use proto::model::{Revision, Stack};
+use proto::model::{Revision, Source, Stack};
 
 use super::{Check, Rules};
 use crate::state::object::{Object, ObjectId};
@@ -10,6 +10,12 @@ use crate::state::violation::Violation;
 impl Rules for Stack {
     fn limit(&self, _tables: &Tables) -> usize {
         1 << 12
+    }
+}
+
+impl Rules for Source {
+    fn limit(&self, _tables: &Tables) -> usize {
+        Self::LIMIT
     }
 }
 

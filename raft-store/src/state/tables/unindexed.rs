@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::sync::Arc;
 
 use proto::model::{
-    Backup, BackupTarget, Issuer, Keyring, KeyringId, NetworkId, NotifyTarget, Stack, StackName,
+    Backup, BackupTarget, Issuer, Keyring, KeyringId, NetworkId, NotifyTarget, Source, Stack, StackName,
 };
 
 use super::table::Table;
@@ -12,6 +12,12 @@ use super::table::Table;
 impl Table<Stack> {
     pub fn by_name(&self, name: &str) -> Option<&Arc<Stack>> {
         self.get(&StackName::from(name))
+    }
+}
+
+impl Table<Source> {
+    pub fn by_stack(&self, name: &str) -> Option<&Arc<Source>> {
+        self.as_map().get(name)
     }
 }
 

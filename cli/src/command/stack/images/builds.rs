@@ -51,7 +51,7 @@ async fn candidates<'a>(
     users: &Users,
     deployed: &Deployed,
 ) -> Result<BTreeMap<&'a str, Vec<Candidate>>> {
-    let trusts_uploads = !builds.is_empty() && !client.is_admin().await?;
+    let trusts_uploads = !builds.is_empty() && client.builder().is_none() && !client.is_admin().await?;
     let mut candidates = BTreeMap::new();
 
     for build in builds {
@@ -123,11 +123,12 @@ impl<'a> Builds<'a> {
             announce(image, is_quiet);
             let bases =
                 build.bases.iter().map(|(name, base)| (name.as_str(), references[base].clone())).collect();
-            let built = Box::pin(build::daemon::build(self.client.engine(), build, &bases, is_quiet)).await;
+            let named = Build { image: self.name_on_node(image), ..build.clone() };
+            let built = Box::pin(build::daemon::build(self.client.engine(), &named, &bases, is_quiet)).await;
             built.with_context(|| format!("cannot build {image}"))?;
 
-            let digest = swarm::inspect(self.client, image).await?.id;
-            references.insert(image.clone(), image_name::with_digest(image, &digest));
+            let digest = swarm::inspect(self.client, &named.image).await?.id;
+            references.insert(image.clone(), image_name::with_digest(&named.image, &digest));
         }
 
         for Build { image, .. } in outdated.iter().rev() {
@@ -136,10 +137,19 @@ impl<'a> Builds<'a> {
                 built_for: self.stack,
                 stacks: &[],
             };
-            let held = swarm::push(self.client, image, origin).await?;
+            let held = swarm::push(self.client, &self.name_on_node(image), origin).await?;
             self.current.insert(image.clone(), held);
         }
         Ok(())
+    }
+
+    /// A repository must not take over a name that another stack uses.
+    fn name_on_node(&self, image: &str) -> String {
+        if self.client.builder().is_some() {
+            SwarmImage::name_in_stack(self.stack, image)
+        } else {
+            image.into()
+        }
     }
 
     async fn run_here(&mut self, is_quiet: bool) -> Result<()> {

@@ -65,7 +65,8 @@ pub async fn newest(client: &Client, image: &str, login: &Login) -> Result<Versi
 }
 
 async fn ask(client: &Client, image: &str, login: &str) -> Result<Version, Failure> {
-    let request = ResolveImageRequest { image: image.into(), registry_auth: login.into() };
+    let request =
+        ResolveImageRequest { image: image.into(), registry_auth: login.into(), digest_only: false };
     let answer = match Box::pin(client.node().resolve_image(request)).await {
         Ok(answer) => answer.into_inner(),
         Err(status) if status.metadata().contains_key(SwarmImage::DENIED_BY_REGISTRY) => {

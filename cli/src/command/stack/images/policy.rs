@@ -2,6 +2,8 @@
 
 use compose::Node;
 
+use crate::command::service::image::ImageOptions;
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum PullPolicy {
     /// Each deploy looks for the newest version.
@@ -13,10 +15,11 @@ pub enum PullPolicy {
 }
 
 impl PullPolicy {
-    pub fn of(service: &Node) -> Self {
+    pub fn of(service: &Node, options: ImageOptions) -> Self {
         match service.text_of("pull_policy") {
             Some("missing" | "if_not_present") => Self::Missing,
             Some("never") => Self::Never,
+            None if options.keeps_versions() => Self::Missing,
             _ => Self::Always,
         }
     }

@@ -7,7 +7,7 @@ use proto::route::HostSelection;
 use proto::stats::history_request::Subject;
 use proto::wire::update_service_request::Rollback;
 use proto::{
-    account, backup, image, local, network, notify, oidc, operation, recovery, stack, standby, stats,
+    account, backup, image, local, network, notify, oidc, operation, recovery, source, stack, standby, stats,
     upgrade, volume, wire,
 };
 use raft_store::Tables;
@@ -233,12 +233,16 @@ targets! { |request, tables|
     stack::ListStacksRequest =>
         if request.name.is_empty() { Target::shared() } else { Target::of_stack(request.name) };
 
+    source::FollowRequest, source::StackRequest, source::DeployFileRequest => Target::of_stack(request.stack);
+    source::ListRequest, source::OutdatedRequest =>
+        if request.stack.is_empty() { Target::shared() } else { Target::of_stack(request.stack) };
+
     stats::Query, volume::ListRequest => Target::of_stacks(request.stack, request.more_stacks);
     wire::ListClustersRequest => Target { declines_secret: request.without_join_tokens, ..Target::shared() };
     local::ResolveImageRequest => image_name(&request.image);
     volume::PlaceRequest => Target::of_swarm(request.slot.map_or(request.name, |slot| slot.service));
     stats::HistoryRequest => history(tables, request);
-    stats::ConvergenceRequest => service(tables, &request.service_id);
+    stats::ConvergenceRequest, stats::RollbackQuery => service(tables, &request.service_id);
 
     operation::ListRequest => Target::of_stacks(request.stack, request.more_stacks);
     operation::CancelRequest => operation(tables, &request.id);

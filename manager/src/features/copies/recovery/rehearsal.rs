@@ -12,6 +12,10 @@ pub(super) fn isolate(tx: &mut Transaction) {
     for target in Vec::from_iter(tx.notify_targets().iter().cloned()) {
         tx.remove(&target.id);
     }
+    // A deploy from Git would open the services again, and tell the forge.
+    for source in Vec::from_iter(tx.sources().iter().cloned()) {
+        tx.remove(&source.id);
+    }
     for node in Vec::from_iter(tx.nodes().iter().cloned()) {
         succession::give_up(tx, &node.id);
     }

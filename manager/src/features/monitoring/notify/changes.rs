@@ -7,9 +7,10 @@
 use std::collections::{HashMap, HashSet};
 use std::time::{Duration, Instant, SystemTime};
 
-use proto::notify::{Delivery, Notification};
+use proto::notify::{Delivery, Notice, Notification};
 use proto::stats::{Condition, Problem, ProblemCode, Severity};
 
+use super::message;
 use crate::features::monitoring::problems::stacks::included_service;
 
 /// A change that is due waits for later ones until it is so many delays old.
@@ -155,8 +156,7 @@ impl Batch {
         delivery.announced.retain(|problem| !changed.contains(&Key::of(problem)));
         delivery.announced.extend(self.begun.iter().map(without_details));
 
-        let outbox = &mut delivery.outbox;
-        outbox.push(Notification {
+        let notification = Notification {
             id,
             time: Some(time.into()),
             total_begun: self.begun.len() as u32,
@@ -165,11 +165,36 @@ impl Batch {
             begun: self.begun.into_iter().take(MAX_DESCRIBED).collect(),
             ended: self.ended.into_iter().take(MAX_DESCRIBED).collect(),
             ..Notification::default()
-        });
-        if outbox.len() > MAX_OUTBOX {
-            let oldest = outbox.remove(0);
-            outbox[0].dropped = oldest.dropped.saturating_add(1);
-        }
+        };
+        push(&mut delivery.outbox, notification);
+    }
+}
+
+/// Notices join a message of notices that still waits, so that they displace few messages about problems.
+pub fn enqueue_notices(delivery: &mut Delivery, new: Vec<Notice>, open_problems: usize, time: SystemTime) {
+    if new.is_empty() {
+        return;
+    }
+
+    // The oldest message may have arrived, although its sending has failed.
+    let waiting =
+        delivery.outbox.iter().skip(1).position(|it| it.total_notices > 0).map(|position| position + 1);
+    let mut notification = waiting.map(|position| delivery.outbox.remove(position)).unwrap_or_default();
+
+    notification.id = message::new_id();
+    notification.time = Some(time.into());
+    notification.total_open = open_problems as u32;
+    notification.total_notices = notification.total_notices.saturating_add(new.len() as u32);
+    notification.notices.extend(new);
+    notification.notices.truncate(MAX_DESCRIBED);
+    push(&mut delivery.outbox, notification);
+}
+
+fn push(outbox: &mut Vec<Notification>, notification: Notification) {
+    outbox.push(notification);
+    if outbox.len() > MAX_OUTBOX {
+        let oldest = outbox.remove(0);
+        outbox[0].dropped = oldest.dropped.saturating_add(1);
     }
 }
 

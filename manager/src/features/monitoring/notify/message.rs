@@ -3,7 +3,7 @@
 //! Invariant: names and causes, which users choose, add no line and no markup to a message.
 
 use proto::model::id;
-use proto::notify::Notification;
+use proto::notify::{Notice, Notification};
 use proto::printable::{abridged_to, line};
 use proto::stats::{Problem, Severity};
 use serde_json::{Value, json};
@@ -29,10 +29,12 @@ impl Message<'_> {
     }
 
     pub fn title(self) -> String {
-        let Notification { begun, ended, total_begun, total_ended, .. } = self.notification;
+        let Notification { begun, ended, notices, total_begun, total_ended, total_notices, .. } =
+            self.notification;
         let (first, total) = match (begun.first(), ended.first()) {
             (Some(problem), _) => (problem.headline(), *total_begun),
             (None, Some(problem)) => (format!("Resolved: {}", problem.headline()), *total_ended),
+            (None, None) if let Some(notice) = notices.first() => (headline(notice), *total_notices),
             (None, None) => ("Test message".into(), 1),
         };
 
@@ -49,6 +51,8 @@ impl Message<'_> {
         let notification = self.notification;
         let list =
             |problems: &[Problem]| Value::from_iter(problems.iter().map(|it| Value::from_iter(it.fields())));
+        let notice =
+            |Notice { code, stack, text }: &Notice| json!({ "Code": code, "Stack": stack, "Text": text });
         json!({
             "ID": notification.id,
             "Time": self.time(),
@@ -61,6 +65,8 @@ impl Message<'_> {
             "TotalResolved": notification.total_ended,
             "TotalOpen": notification.total_open,
             "Dropped": notification.dropped,
+            "Notices": Value::from_iter(notification.notices.iter().map(notice)),
+            "TotalNotices": notification.total_notices,
         })
     }
 
@@ -72,9 +78,13 @@ impl Message<'_> {
         }
 
         let ends = ended.iter().map(|problem| format!("RESOLVED {}\n\n", line(&problem.headline())));
+        let notices =
+            self.notification.notices.iter().map(|it| format!("NOTICE {}\n\n", line(&headline(it))));
         let mut text = String::new();
-        let mut omitted = total_begun + total_ended;
-        for paragraph in begun.iter().map(describe).chain(ends).map(|paragraph| escape(&paragraph)) {
+        let mut omitted = total_begun + total_ended + self.notification.total_notices;
+        for paragraph in
+            begun.iter().map(describe).chain(ends).chain(notices).map(|paragraph| escape(&paragraph))
+        {
             if text.len() + paragraph.len() + FOOTER_BYTES <= max_bytes {
                 text += &paragraph;
                 omitted = omitted.saturating_sub(1);
@@ -93,6 +103,10 @@ impl Message<'_> {
     fn time(self) -> String {
         prost_types::Timestamp { nanos: 0, ..self.notification.time.unwrap_or_default() }.to_string()
     }
+}
+
+fn headline(notice: &Notice) -> String {
+    format!("stack {}: {}", notice.stack, notice.text)
 }
 
 fn describe(problem: &Problem) -> String {

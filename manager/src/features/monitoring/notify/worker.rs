@@ -13,8 +13,8 @@ use raft_store::Actor;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until, timeout};
 
-use super::changes::Changes;
-use super::{message, receiver};
+use super::changes::{self, Changes};
+use super::{message, notices, receiver};
 use crate::infra::reconcile::LeaderContext;
 
 const FIRST_RETRY_PAUSE: Duration = Duration::from_secs(1);
@@ -73,11 +73,17 @@ impl<'a> Worker<'a> {
     }
 
     fn enqueue_due(&mut self, changes: &mut Changes, list: &[Problem]) {
+        let now = self.context.store.wall_clock().now();
+
         // A target's own failure is news only to the other targets.
         let list = Vec::from_iter(list.iter().filter(|problem| problem.id != self.target.id.as_str()));
         if let Some(batch) = changes.observe(&list, &self.delivery.announced, Instant::now().into_std()) {
-            batch.enqueue(&mut self.delivery, message::new_id(), self.context.store.wall_clock().now());
+            batch.enqueue(&mut self.delivery, message::new_id(), now);
         }
+
+        let listed = notices::list(&self.context.store.view());
+        let new = notices::take_new(listed, self.target.meta.created_at, &mut self.delivery.noticed);
+        changes::enqueue_notices(&mut self.delivery, new, list.len(), now);
     }
 
     async fn send_oldest(&mut self) {

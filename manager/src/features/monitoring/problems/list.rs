@@ -4,12 +4,12 @@ use std::cmp::Reverse;
 use std::collections::HashMap;
 
 use proto::model::{Annotations, BackupOrigin};
-use proto::stats::{Condition, Problem, Severity};
+use proto::stats::{Condition, Problem, ProblemCode, Severity};
 
 use super::services::{self, Judged};
 use super::snapshot::Snapshot;
 use super::{
-    backups, diverged, failover, networks, nodes, recovery, routes, stacks, standbys, swarm, volumes,
+    backups, diverged, failover, networks, nodes, recovery, routes, sources, stacks, standbys, swarm, volumes,
 };
 use crate::features::copies::backups::{coverage, lapses, records};
 use crate::features::copies::state::standbys::groups;
@@ -180,6 +180,19 @@ fn of_services_and_stacks(snapshot: &Snapshot, judged: Vec<Judged<'_>>) -> Vec<P
             } else {
                 list.extend(object.with([condition]));
             }
+        }
+    }
+
+    for source in snapshot.tables.sources().iter() {
+        let name = source.stack();
+        for mut condition in sources::problems(&snapshot.tables, source) {
+            // The commit's problem outlasts that of its rollback, and replaces it.
+            let is_taken_back =
+                |deploy: &Condition| deploy.blame.as_ref().is_some_and(|blame| blame.is_taken_back);
+            if condition.code() == ProblemCode::CommitFailed && deploys.get(name).is_some_and(is_taken_back) {
+                condition.incident = deploys.remove(name).and_then(|deploy| deploy.incident);
+            }
+            list.extend(Object::new("stack", name, name).in_stack(Some(name)).with([condition]));
         }
     }
 

@@ -470,6 +470,7 @@ fn stack_with(rollout: Rollout, state: RolloutState) -> Stack {
         checkpoint: None,
         author: String::new(),
         is_edit: false,
+        commit: None,
     };
     Stack {
         id: "shop".into(),
@@ -479,6 +480,7 @@ fn stack_with(rollout: Rollout, state: RolloutState) -> Stack {
         replaced_policies: Default::default(),
         next_ticket: None,
         previous: None,
+        newer_images: Default::default(),
     }
 }
 

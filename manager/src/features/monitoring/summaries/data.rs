@@ -8,8 +8,8 @@ use raft_store::Tables;
 use super::query::Selection;
 use crate::error::Error;
 use crate::features::monitoring::problems::Snapshot;
-use crate::rules::backup_credentials;
 use crate::rules::routes::acme_secrets;
+use crate::rules::{backup_credentials, source_secrets};
 
 const MAX_USERS: usize = 50;
 
@@ -73,6 +73,13 @@ fn users(tables: &Tables, selection: &Selection<'_>, object: &DataObject) -> Vec
         if route.data_names().any(|named| named == (object.spec.kind, object.name())) {
             users.push(follower(service.name(), format!("route {}", route.location())));
         }
+    }
+
+    let sources = source_secrets::users(tables, object.spec.kind, object.name());
+    for source in sources.filter(|source| {
+        selection.is_whole_swarm() || object.spec.annotations.stack() == Some(source.stack())
+    }) {
+        users.push(follower("", format!("source of stack {}", source.stack())));
     }
 
     if selection.is_whole_swarm() {

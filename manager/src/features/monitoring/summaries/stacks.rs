@@ -8,9 +8,10 @@ use proto::stats::{Condition, Query, Severity, StackList, StackSummary, Usage};
 use super::query::Selection;
 use super::services;
 use crate::error::Error;
-use crate::features::monitoring::problems::Snapshot;
+use crate::features::delivery::images::findings;
 use crate::features::monitoring::problems::services::{Judged, judge};
 use crate::features::monitoring::problems::stacks::judge_rollout;
+use crate::features::monitoring::problems::{Snapshot, sources};
 use crate::features::monitoring::stats::Subject;
 use crate::rules::condition::{condition, problem};
 
@@ -18,6 +19,9 @@ pub(super) fn list(snapshot: &Snapshot, query: &Query) -> Result<StackList, Erro
     let selection = Selection::new(query)?;
     let mut members =
         BTreeMap::from_iter(deployed(snapshot, query).map(|stack| (stack.id.as_str(), Vec::new())));
+    for source in snapshot.tables.sources().iter().filter(|source| query.covers(Some(source.stack()))) {
+        members.entry(source.stack()).or_default();
+    }
     for service in services::of_stack(snapshot, &selection) {
         if let Some(stack) = service.member_of() {
             members.entry(stack).or_default().push(judge(snapshot, service));
@@ -57,16 +61,19 @@ fn summary(snapshot: &Snapshot, name: &str, members: &[Judged<'_>]) -> StackSumm
     };
     let (services, tasks) = services::count(members);
     let usages = members.iter().filter_map(|it| snapshot.usage(&Subject::Service(it.service.id.clone())));
+
+    let tables = &snapshot.tables;
+    let stack = tables.stacks().by_name(name);
+    let own = stack.and_then(|stack| judge_rollout(tables, stack, snapshot.now)).unwrap_or(of_services);
+    let of_source =
+        tables.sources().by_stack(name).and_then(|source| sources::problems(tables, source).next());
+    let is_calm = own.severity() < Severity::Changing;
+
     StackSummary {
         name: name.into(),
-        condition: Some(
-            snapshot
-                .tables
-                .stacks()
-                .by_name(name)
-                .and_then(|stack| judge_rollout(&snapshot.tables, stack, snapshot.now))
-                .unwrap_or(of_services),
-        ),
+        condition: Some(of_source.filter(|_| is_calm).unwrap_or(own)),
+        commit: stack.and_then(|stack| stack.commit()).unwrap_or_default().into(),
+        newer_images: stack.map_or(0, |stack| findings::current(tables, stack).len() as u32),
         services: Some(services),
         tasks: Some(tasks),
         usage: usages.reduce(|a, b| Usage::zip(a, b, |a, b| a + b)),

@@ -79,7 +79,7 @@ impl Draft {
         let policies = default_policies::plan(tx, name, &target.spec.networks);
         let mut stack = open(tx, name, &members)?;
         let snapshot = take_snapshot(tx, &stack, &target);
-        let members = obsolete::without_inactive(tx, members, premises);
+        let members = obsolete::candidates(tx, name, members, premises);
         let current = history::current(tx, &stack).cloned();
 
         // Write what the services refer to. Only a completed spec can be compared with the current one.

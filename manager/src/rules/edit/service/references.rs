@@ -8,7 +8,7 @@ use proto::model::{ContainerSpec, DataObject, DataReference, DataTarget, Service
 use raft_store::Tables;
 
 use crate::error::Error;
-use crate::rules::validate;
+use crate::rules::{source_secrets, validate};
 
 /// Returns whether the specs are the same apart from the versions of their secrets and configs.
 pub(super) fn differ_in_versions_only(first: &ServiceSpec, second: &ServiceSpec) -> bool {
@@ -29,7 +29,7 @@ pub(super) fn resolve(
     current: Option<&Service>,
 ) -> Result<(), Error> {
     if spec.task.container.data_references.is_empty() {
-        return Ok(());
+        return source_secrets::check_service(tables, spec);
     }
     let known = KnownVersions::of(current);
     let container = &mut Arc::make_mut(&mut spec.task).container;
@@ -40,7 +40,8 @@ pub(super) fn resolve(
         reference.file = reference.written_target().into();
     }
     validate::data_targets(container)?;
-    check_variables(tables, container)
+    check_variables(tables, container)?;
+    source_secrets::check_service(tables, spec)
 }
 
 /// The versions that a service has already.

@@ -1,0 +1,59 @@
+//! The deploy of a manager's job. It is atomic, and ends as soon as its rollout has begun.
+
+use anyhow::{Result, bail};
+use compose::Project;
+use proto::model::SourceSpec;
+use proto::stack::DeployStackRequest;
+
+use super::{Deployed, Draft, folders, images, translate};
+use crate::client::Client;
+use crate::command::service::image::ImageOptions;
+
+pub struct Unattended<'a> {
+    /// `None` for a file that was pasted.
+    pub source: Option<&'a SourceSpec>,
+    pub is_dry_run: bool,
+}
+
+impl Unattended<'_> {
+    pub async fn run(self, client: Client, project: Project) -> Result<()> {
+        let mut translation = Box::pin(translate(&client, &project, false, &[], true)).await?;
+        translation.request.dry_run = self.is_dry_run;
+        let deployed = Deployed::read(&client, &translation.request.name).await?;
+
+        let options = ImageOptions::of_job(self.source);
+        let builds =
+            Box::pin(images::choose(&client, &project, &deployed, &mut translation, options, false)).await?;
+        if let Some(build) = builds.outdated().first().filter(|_| client.builder().is_none()) {
+            bail!(
+                "the image {} would have to be built: name an image of a registry, or ask an admin to follow a repository \
+                 with --build-on",
+                build.image
+            );
+        }
+
+        let mut request = DeployStackRequest {
+            atomic: true,
+            prune: self.source.is_some(),
+            timeout: Some(
+                self.source.map_or(SourceSpec::DEFAULT_TIMEOUT, |source| source.timeout).try_into()?,
+            ),
+            awaits_result: true,
+            ..translation.request
+        };
+        Box::pin(folders::send(&client, &translation.large_folders, &mut request)).await?;
+
+        let draft =
+            Draft { client: &client, project: &project, request, builds, decisions: translation.decisions };
+        if !self.is_dry_run {
+            return Box::pin(draft.begin(false)).await.map(drop);
+        }
+
+        // The managers put the reasons for a refusal last.
+        let mut answer = Box::pin(draft.show()).await?;
+        match answer.warnings.pop().filter(|_| answer.would_be_refused) {
+            Some(refusal) => bail!(refusal),
+            None => Ok(()),
+        }
+    }
+}

@@ -1,0 +1,224 @@
+//! Serves the calls that set, list, sync and remove sources, and the deploy of a pasted file.
+
+use std::sync::Arc;
+
+use proto::capabilities::Capability;
+use proto::model::{AccessRole, Meta, Source, SourceSpec, short_commit};
+use proto::source::{
+    self as wire, DeployFileRequest, DeployFileResponse, FollowRequest, FollowResponse, ListRequest,
+    ListResponse, SourceStatus, StackRequest, UnfollowResponse, sources_server,
+};
+use raft_store::{Store, Tables, Transaction};
+use tokio::sync::Semaphore;
+use tonic::{Request, Response, Status};
+
+use super::job::{Jobs, Order};
+use super::ticket::Ticket;
+use super::{settings, sources};
+use crate::error::{Error, status};
+use crate::features::stacks;
+use crate::infra::audit::Audit;
+use crate::infra::caller::{self, Delegate};
+use crate::rules::{capabilities, validate};
+
+/// Each job holds its project in memory.
+const MAX_JOBS: usize = 2;
+
+pub struct Sources {
+    store: Store,
+    jobs: Jobs,
+    audit: Audit,
+    permits: Semaphore,
+}
+
+/// The commit that a job has fetched, and what it has printed.
+struct Printed {
+    commit: String,
+    output: String,
+}
+
+impl Sources {
+    pub const fn new(store: Store, jobs: Jobs, audit: Audit) -> Self {
+        Self { store, jobs, audit, permits: Semaphore::const_new(MAX_JOBS) }
+    }
+
+    async fn run_job(
+        &self,
+        order: &Order,
+        delegate: Delegate,
+        ticket: Option<Ticket>,
+    ) -> Result<Printed, Error> {
+        let _permit = self.permits.acquire().await;
+        let job = self.jobs.start(order).await.map_err(|failure| Error::Precondition(failure.reason))?;
+
+        let commit = job.commit.clone();
+        let outcome = Box::pin(job.deploy(delegate, ticket)).await;
+        match outcome.error {
+            None => Ok(Printed { commit, output: outcome.output }),
+            Some(error) if commit.is_empty() => Err(Error::Precondition(error)),
+            Some(error) => Err(Error::Precondition(format!("commit {}: {error}", short_commit(&commit)))),
+        }
+    }
+
+    async fn catch_up(&self) -> Result<(), Status> {
+        self.store.linearize().await.map(drop).map_err(|error| Status::unavailable(error.to_string()))
+    }
+}
+
+#[compile_once::async_trait]
+impl sources_server::Sources for Sources {
+    async fn follow(&self, request: Request<FollowRequest>) -> Result<Response<FollowResponse>, Status> {
+        let actor = caller::actor(&request);
+        let is_of_admin = caller::grant(&request).role == AccessRole::Admin;
+        let FollowRequest { stack, spec, dry_run } = request.into_inner();
+        validate::stack_name(&stack)?;
+        let spec = settings::read(spec.unwrap_or_default())?;
+
+        // No secret is read, let alone sent to the server, before the client has proved its right to it.
+        self.catch_up().await?;
+        let mut trial = Transaction::trial_on(self.store.view(), self.store.clock().now());
+        store_source(&mut trial, &stack, &spec, is_of_admin)?;
+        actor.review(&mut trial).map_err(Error::Denied)?;
+        let warnings = settings::check_references(trial.base(), &stack, &spec)?;
+
+        let mut order = Order::of_source(trial.base(), &stack, &spec)?;
+        order.job.dry_run = true;
+        let Printed { commit, output } =
+            self.run_job(&order, sources::delegate(&stack), Some(Ticket::Plan)).await?;
+
+        let mut response = FollowResponse { commit, plan: output, warnings, status: None };
+        if !dry_run {
+            let stored = self.store.update(&actor, |tx| {
+                settings::check_references(tx, &stack, &spec)?;
+                store_source(tx, &stack, &spec, is_of_admin)
+            });
+            response.status = Some(stored.await.map_err(status)?);
+        }
+        Ok(Response::new(response))
+    }
+
+    async fn list(&self, request: Request<ListRequest>) -> Result<Response<ListResponse>, Status> {
+        let view = self.store.view();
+        let grant = caller::grant(&request);
+        let stack = &request.get_ref().stack;
+
+        let is_listed = |source: &&Arc<Source>| {
+            grant.covers(Some(source.stack())) && (stack.is_empty() || stack == source.stack())
+        };
+        let sources = view.sources().iter().filter(is_listed).map(|source| describe(&view, source));
+        Ok(Response::new(ListResponse { sources: sources.collect() }))
+    }
+
+    async fn sync(&self, request: Request<StackRequest>) -> Result<Response<SourceStatus>, Status> {
+        let actor = caller::actor(&request);
+        let stack = &request.get_ref().stack;
+        self.catch_up().await?;
+
+        let requested = self.store.update(&actor, |tx| {
+            let source = Source { request: Some(sources::new_request(tx, None)), ..find(tx, stack)? };
+            tx.update(source.clone());
+            Ok(describe(tx, &source))
+        });
+        requested.await.map(Response::new).map_err(status)
+    }
+
+    async fn unfollow(&self, request: Request<StackRequest>) -> Result<Response<UnfollowResponse>, Status> {
+        let actor = caller::actor(&request);
+        self.catch_up().await?;
+
+        let removed = self.store.update(&actor, |tx| {
+            let source = find(tx, &request.get_ref().stack)?;
+            tx.remove(&source.id);
+            Ok(UnfollowResponse {})
+        });
+        removed.await.map(Response::new).map_err(status)
+    }
+
+    async fn deploy_file(
+        &self,
+        request: Request<DeployFileRequest>,
+    ) -> Result<Response<DeployFileResponse>, Status> {
+        let who = self.audit.attempt(request.extensions(), "").who;
+        let delegate = Delegate::new(who, caller::grant(&request));
+        let DeployFileRequest { stack, dry_run, compose_file, env_file } = request.into_inner();
+        validate::stack_name(&stack)?;
+
+        let order =
+            Order::of_files(wire::Job { stack, dry_run, compose_file, env_file, ..wire::Job::default() });
+        let Printed { output, .. } = self.run_job(&order, delegate, None).await?;
+        Ok(Response::new(DeployFileResponse { output }))
+    }
+}
+
+/// A new source deploys at once. One that exists does so too, unless that would undo a change by hand.
+fn store_source(
+    tx: &mut Transaction,
+    stack: &str,
+    spec: &SourceSpec,
+    is_of_admin: bool,
+) -> Result<SourceStatus, Error> {
+    capabilities::check(tx, Capability::Delivery)?;
+    let request = Some(sources::new_request(tx, None));
+    let spec = spec.clone();
+
+    let source = match tx.sources().by_stack(stack).cloned() {
+        Some(stored) => {
+            let request = request.filter(|_| stacks::differences_from_git(tx, &stored).is_empty());
+            let source = Source {
+                spec,
+                is_of_admin,
+                request,
+                fault: None,
+                forge_error: None,
+                ..Source::clone(&stored)
+            };
+            tx.update(source.clone());
+            source
+        }
+        None => {
+            let source = Source {
+                id: stack.into(),
+                meta: Meta::default(),
+                spec,
+                is_of_admin,
+                aligned_at: tx.now(),
+                request,
+                last_sync: None,
+                failure: None,
+                fault: None,
+                forge_error: None,
+            };
+            tx.create(source.clone());
+            source
+        }
+    };
+    Ok(describe(tx, &source))
+}
+
+fn find(tables: &Tables, stack: &str) -> Result<Source, Error> {
+    let source =
+        tables.sources().by_stack(stack).ok_or_else(|| Error::not_found("the source of stack", stack))?;
+    Ok(Source::clone(source))
+}
+
+fn describe(tables: &Tables, source: &Source) -> SourceStatus {
+    let stack = tables.stacks().by_name(source.stack());
+    let differences = stacks::differences_from_git(tables, source);
+
+    let (state, reason) = match (&source.fault, &source.failure) {
+        (Some(fault), _) => ("unreadable", fault.clone()),
+        _ if source.is_busy() => ("deploying", String::new()),
+        _ if !differences.is_empty() => ("differs", differences.join("; ")),
+        (_, Some(failure)) => {
+            ("failed", format!("commit {}: {}", short_commit(&failure.commit), failure.reason))
+        }
+        (None, None) => ("deployed", String::new()),
+    };
+    SourceStatus {
+        source: Some(source.into()),
+        state: state.into(),
+        reason,
+        differences,
+        deployed_commit: stack.and_then(|stack| stack.commit()).unwrap_or_default().into(),
+    }
+}
