@@ -99,7 +99,8 @@ robustness: build ## Play an operator in thousands of random histories (SEEDS=<f
 		::robustness::
 
 # The tests that reach each executor of the manager.
-REPEATED_MODULES := features::copies features::upgrades networks::routes::acme::lifecycle data::backups data::verification
+REPEATED_MODULES := features::copies features::upgrades networks::routes::acme::lifecycle data::backups data::verification \
+	side_by_side::with_followed_stacks
 
 .PHONY: repeats
 repeats: build ## Prove that each step of each executor is safe to repeat
@@ -238,8 +239,8 @@ fix: ## Format, and apply the linters' automatic fixes
 	cargo clippy --workspace --all-targets --fix --allow-dirty --allow-staged
 	cargo fmt --all
 
-BENCHES ?= creates snapshot data_path esp converge services stacks logs first_request memory engine_api fleet leaderless failover \
-	without_managers wireguard policy routes ingress prefer_local port_forward dns volumes
+BENCHES ?= creates snapshot data_path esp converge services stacks delivery logs first_request memory engine_api fleet leaderless \
+	failover without_managers wireguard policy routes ingress prefer_local port_forward dns volumes
 
 # Builds the lab's binaries and one benchmark, and runs it.
 package_of = $(if $(wildcard swarmd/benches/$(1).rs),swarmd,e2e)

@@ -56,11 +56,8 @@ impl Lab {
         };
 
         make_bridge(&lab.paths);
-        lab.registry = Some(Registry::start(
-            &lab.paths.bridge_netns(),
-            &lab.registry_folder(),
-            &lab.paths.logs.join("registry.log"),
-        ));
+        lab.registry =
+            Some(Registry::start(&lab.paths.bridge_netns(), &lab.registry_folder(), &lab.registry_log()));
         (0..hosts).for_each(|_| lab.add_host());
         lab.registry.iter().for_each(Registry::wait_ready);
         lab
@@ -126,6 +123,11 @@ impl Lab {
     /// Returns the reference of `name` in the lab's registry, whether it exists or not.
     pub fn image(&self, name: &str) -> String {
         format!("{}/{name}", registry::ADDRESS)
+    }
+
+    /// Returns the path of the registry's log, which has a line for each request.
+    pub fn registry_log(&self) -> PathBuf {
+        self.paths.logs.join("registry.log")
     }
 
     /// Starts another registry with the same images. The hosts are not set up to use it over plain HTTP.

@@ -24,6 +24,7 @@ pub mod dns;
 pub mod docker;
 pub mod engine_api;
 pub mod firewalld;
+pub mod git;
 pub mod guest;
 mod host;
 mod image;
@@ -56,7 +57,10 @@ pub use lab::underlay::LoopBack;
 pub use load::{Load, Tally};
 pub use paths::program;
 pub use ping::{Ping, PingReport};
-pub use process::{anonymous_kib, cpu_ticks, find_processes, open_files, peak_kib, reset_peak, resident_kib};
+pub use process::{
+    anonymous_kib, cpu_ticks, cpu_ticks_with_children, find_processes, open_files, peak_kib, reset_peak,
+    resident_kib,
+};
 pub use rows::{NetworkRow, NodeRow, ServiceRow, TaskRow};
 pub use shell::quoted;
 pub use swarm::TIMEOUT;

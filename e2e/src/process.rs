@@ -182,6 +182,11 @@ pub fn cpu_ticks(pid: i32) -> Option<u64> {
     Some(ticks(11)? + ticks(12)?)
 }
 
+/// Like [`cpu_ticks`], with the time of the programs that the process has run to their end.
+pub fn cpu_ticks_with_children(pid: i32) -> Option<u64> {
+    (11..=14).map(|index| stat(pid, index)?.parse::<u64>().ok()).sum()
+}
+
 /// Returns the number of files and sockets that a process has open.
 pub fn open_files(pid: i32) -> usize {
     fs::read_dir(format!("/proc/{pid}/fd")).map_or(0, Iterator::count)

@@ -96,6 +96,14 @@ for program in etcd etcdctl redis-server redis-cli nats-server; do
 done
 ";
 
+/// Its hooks begin with `#!/usr/bin/env`.
+const INSTALL_GITEA: &str = "
+cp $(command -v gitea || echo gitea) $(command -v git) bin/
+copy_libraries bin/gitea bin/git
+mkdir -p usr/bin
+ln -s /bin/env usr/bin/
+";
+
 impl Lab {
     /// Adds nginx with the tags 1 and 2; returns its reference without a tag. It runs as user 33, and answers each request
     /// to port 80 with `nginx on <host name>`.
@@ -156,6 +164,11 @@ impl Lab {
     /// Adds etcd, Redis and NATS with the tags 1 and 2; returns its reference without a tag.
     pub fn clusters_image(&self) -> String {
         self.publish_software("clusters", INSTALL_CLUSTERS, &[], json!({}))
+    }
+
+    /// Adds Gitea and git, and returns the image's reference.
+    pub fn gitea_image(&self) -> String {
+        format!("{}:1", self.publish_software("gitea", INSTALL_GITEA, &["USER=root"], json!({})))
     }
 
     /// The script `install` runs in the root of an image that has busybox.

@@ -12,10 +12,11 @@ use crate::networks::published_ports::{self, host_mode, mesh};
 use crate::networks::{addresses, encryption, load_balancing, names, overlay_basics};
 use crate::services::{everyday, jobs, placement, reach, registry, secrets, tasks, text, volumes};
 use crate::stacks::data::{checkouts, copies, host_paths, volumes as stack_volumes};
+use crate::stacks::git::{commits, sops, untrusted};
 use crate::stacks::images::{names as compose_names, versions};
 use crate::stacks::{
     commands as stack_commands, deploys, docker_client, failures, images, machines, mistakes, one_node,
-    one_offs, order, turns,
+    one_offs, order, outdated, turns,
 };
 
 type Story = (&'static str, fn(&Lab));
@@ -198,4 +199,25 @@ group! {
     mistakes::a_project_does_not_take_over_another_one_whose_folder_has_the_same_name,
     mistakes::an_image_with_a_build_is_pulled_first_and_a_build_stays_in_its_stack,
     mistakes::errors_name_the_command_or_flag_that_helps,
+}
+
+group! {
+    with_followed_stacks in |name| Lab::swarm(name, 1, 0);
+    commits::each_commit_that_changes_the_stack_is_one_deploy,
+    commits::a_commit_deploys_only_the_stacks_that_it_changes,
+    commits::a_bad_commit_is_rolled_back_tried_once_and_a_problem_until_a_good_one,
+    commits::a_change_by_hand_holds_the_commits_back_until_a_sync,
+    commits::a_stack_restarts_and_rolls_back_without_its_server,
+    commits::a_wrong_setting_is_named_and_changes_nothing,
+    commits::a_forge_that_refuses_a_status_fails_no_deploy,
+    outdated::a_busy_registry_is_left_alone_for_as_long_as_it_asks,
+    outdated::a_moved_tag_is_listed_without_a_download_and_updated_on_request,
+    outdated::a_newer_image_is_announced_once,
+    outdated::an_automatic_update_waits_and_is_tried_once,
+    outdated::an_automatic_update_is_not_repeated_after_a_rollback,
+    sops::a_deploy_by_hand_decrypts_with_the_users_key,
+    sops::a_source_decrypts_with_a_key_that_nothing_else_may_use,
+    untrusted::a_repository_reads_nothing_outside_its_checkout,
+    untrusted::a_repository_has_the_rights_of_one_stack,
+    untrusted::no_command_of_a_repository_runs_on_a_manager,
 }

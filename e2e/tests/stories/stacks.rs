@@ -9,6 +9,7 @@ pub mod deploys;
 pub mod docker_client;
 mod example;
 pub mod failures;
+pub mod git;
 pub mod images;
 mod import;
 mod lives;
@@ -18,6 +19,7 @@ pub mod mistakes;
 pub mod one_node;
 pub mod one_offs;
 pub mod order;
+pub mod outdated;
 mod postgres;
 mod settings;
 pub mod turns;
@@ -99,6 +101,12 @@ impl<'a> Project<'a> {
     #[track_caller]
     fn exec(&self, service: &str, script: &str) -> Output {
         self.lab.enter(&self.task(service)).sh(script)
+    }
+
+    /// Returns a variable of the main process of a service's task.
+    #[track_caller]
+    fn variable(&self, service: &str, name: &str) -> String {
+        self.exec(service, &format!("tr '\\0' '\\n' </proc/1/environ | sed -n 's/^{name}=//p'")).ok()
     }
 
     /// Waits until the lines of all tasks of a service, in alphabetical order, are these.

@@ -11,7 +11,7 @@ mod managers;
 mod membership;
 mod monitoring;
 mod nodes;
-mod notifications;
+pub mod notifications;
 mod power_cut;
 mod problems;
 mod quorum;

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use e2e::git::Repository;
 use e2e::s3::S3;
 use e2e::{Host, Lab, Output, quoted};
 
@@ -81,6 +82,8 @@ fn a_swarm_is_rehearsed_lost_and_recovered() {
     let s3 = S3::start(&lab);
     add_target(manager, &s3);
     deploy_shop(&lab);
+    let mut site = follow_a_repository(&lab);
+    site.stop_server();
     create_on(manager, "notes", "node.hostname==h2");
     create_on(manager, "unsaved", "node.role==manager");
     manager
@@ -109,11 +112,36 @@ fn a_swarm_is_rehearsed_lost_and_recovered() {
     assert!(!new.sh("swarmctl status").stdout.contains("volume shop_"));
     new.sh_within(PATIENCE, "swarmctl backup target update offsite --read-only=false").ok();
     new.sh_within(PATIENCE, "swarmctl backup create --service notes").ok();
+    the_source_is_back(new, &mut site);
+}
+
+fn follow_a_repository(lab: &Lab) -> Repository<'_> {
+    let site = Repository::create(lab, "site");
+    site.sh(&format!(
+        "echo 'services: {{web: {{image: {}, stop_signal: KILL}}}}' >compose.yaml",
+        lab.web_image()
+    ));
+    site.push();
+
+    lab.host(1).sh(&format!("swarmctl stack follow site --git {} --every 1s", site.url())).ok();
+    site
+}
+
+fn the_source_is_back(new: &Host, site: &mut Repository<'_>) {
+    new.wait_running("site_web", 1);
+
+    site.start_server();
+    site.sh("sed -i 's/KILL/KILL, hostname: pushed/' compose.yaml");
+    let commit = site.push();
+    new.wait_output(
+        "swarmctl stack follow ls --format '{{.Commit}} {{.State}}'",
+        &format!("{commit} deployed"),
+    );
 }
 
 fn looking_changes_nothing(spare: &Host, s3: &S3) {
     let listing = recover(spare, s3, "--dry-run").ok();
-    for part in ["Stacks: shop", "Nodes: h1, h2", "shop.invalid/db", "shop_db", "none"] {
+    for part in ["Stacks: shop, site", "Nodes: h1, h2", "shop.invalid/db", "shop_db", "none"] {
         assert!(listing.contains(part), "{listing}");
     }
 
@@ -130,6 +158,7 @@ fn a_rehearsal_is_cut_off(spare: &Host, s3: &S3) {
     exec(spare, "shop_db", &format!("timeout 1 {REACH_OUTSIDE} || [ $? = 127 ] || echo closed"))
         .prints("closed");
     spare.sh("swarmctl backup create --stack shop").fails("read-only");
+    assert!(!spare.sh("swarmctl stack follow ls").ok().contains("site"));
     spare.power_off();
 }
 

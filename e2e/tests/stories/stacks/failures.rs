@@ -20,10 +20,6 @@ fn about_to_fail<'a>(lab: &'a Lab, name: &'a str) -> Project<'a> {
     project
 }
 
-fn variable(project: &Project<'_>, service: &str) -> String {
-    project.exec(service, "tr '\\0' '\\n' </proc/1/environ | grep ^N=").ok()
-}
-
 pub fn a_failed_deploy_says_why_and_what_became_of_the_others(lab: &Lab) {
     let project = about_to_fail(lab, "failing");
 
@@ -36,7 +32,7 @@ pub fn a_failed_deploy_says_why_and_what_became_of_the_others(lab: &Lab) {
         &failed.stderr,
         &["updated: failing_good", "not updated: failing_last", "stack rollback failing"],
     );
-    assert_eq!([variable(&project, "good"), variable(&project, "last")], ["N=2", "N=1"]);
+    assert_eq!([project.variable("good", "N"), project.variable("last", "N")], ["2", "1"]);
     assert_eq!(project.sh("swarmctl stack deploy").code, 1, "the same project must fail again");
 
     project.sh("swarmctl stack rollback failing").ok();
@@ -53,7 +49,7 @@ pub fn an_atomic_deploy_takes_the_whole_stack_back(lab: &Lab) {
 
     assert_eq!(failed.code, 1, "{failed}");
     assert_has(&failed.stderr, &["no such table", "stack atomic was taken back by a rollback to 1"]);
-    assert_eq!((variable(&project, "good"), project.task("last").id), ("N=1".into(), last));
+    assert_eq!((project.variable("good", "N"), project.task("last").id), ("1".into(), last));
     project.exec("risky", "pidof httpd").ok();
 
     project.sh("swarmctl stack deploy --atomic atomic-new").fails("were removed again");

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::time::{Duration, Instant, SystemTime};
 
+use e2e::git::Repository;
 use e2e::{Host, Lab, wait};
 
 use super::web::Web;
@@ -61,10 +62,24 @@ fn cpu_time(host: &Host) -> Duration {
     Duration::from_millis(ticks * 10)
 }
 
+fn follow_a_repository_and_a_tag(lab: &Lab) -> Repository<'_> {
+    let repository = Repository::create(lab, "site");
+    let project = format!(
+        "x-swarmd: {{image-updates: auto, image-check-every: 10s}}\nservices: {{web: {{image: {}}}}}",
+        lab.web_image()
+    );
+    fs::write(repository.folder().join("compose.yaml"), project).unwrap();
+    repository.push();
+
+    lab.host(1).sh(&format!("swarmctl stack follow site --git {} --every 10s", repository.url())).ok();
+    repository
+}
+
 #[test]
 fn an_idle_swarm_writes_nothing_and_uses_little_cpu_time() {
     let lab = Lab::swarm("idle", 2, 0);
     Web::start(&lab);
+    let _repository = follow_a_repository_and_a_tag(&lab);
 
     let mut last_write = Sample::take(&lab);
     let quiet = wait("the managers to stop writing", 5 * QUIET, || {

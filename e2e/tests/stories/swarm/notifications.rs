@@ -1,6 +1,6 @@
 //! The swarm tells people about its problems, through receivers in the lab.
 
-mod webhook;
+pub mod webhook;
 
 use e2e::{Host, Lab, TIMEOUT, wait};
 use serde_json::Value;

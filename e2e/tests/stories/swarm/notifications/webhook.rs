@@ -16,7 +16,7 @@ pub struct Webhook(TcpListener);
 
 impl Webhook {
     pub fn listen(host: &Host, port: u16) -> Self {
-        let listener = host.in_netns(|| TcpListener::bind((host.addr(), port))).unwrap();
+        let listener = host.in_netns(|| TcpListener::bind(("0.0.0.0", port))).unwrap();
         listener.set_nonblocking(true).unwrap();
         Self(listener)
     }
