@@ -329,7 +329,7 @@ impl Builder<'_> {
     /// The services for sources in Git and for newer images.
     fn add_services_for_delivery(&mut self) {
         let store = &self.config.store;
-        let sources = Sources::new(store.clone(), self.jobs.clone(), self.audit.clone());
+        let sources = Sources::new(store.clone(), self.jobs.clone(), self.checks.clone(), self.audit.clone());
         let webhooks =
             Webhooks { store: store.clone(), checks: self.checks.clone(), audit: self.audit.clone() };
         let updates = ImageUpdates { store: store.clone(), registries: self.registries.clone() };

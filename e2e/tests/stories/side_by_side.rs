@@ -210,7 +210,6 @@ group! {
     commits::a_stack_restarts_and_rolls_back_without_its_server,
     commits::a_wrong_setting_is_named_and_changes_nothing,
     commits::a_forge_that_refuses_a_status_fails_no_deploy,
-    outdated::a_busy_registry_is_left_alone_for_as_long_as_it_asks,
     outdated::a_moved_tag_is_listed_without_a_download_and_updated_on_request,
     outdated::a_newer_image_is_announced_once,
     outdated::an_automatic_update_waits_and_is_tried_once,

@@ -63,7 +63,7 @@ impl Error {
     pub(crate) fn of_output(output: &str) -> Self {
         let says = |phrases: &[&str]| phrases.iter().any(|phrase| output.contains(phrase));
 
-        if says(&["No space left on device", "Out of memory", "out of memory"]) {
+        if says(&["No space left on device", "Out of diskspace", "Out of memory", "out of memory"]) {
             Self::TooLarge
         } else if says(&["Host key verification failed"]) {
             Self::UnknownHostKey

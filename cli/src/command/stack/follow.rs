@@ -81,15 +81,17 @@ impl Follow {
                 "Let the forge send its webhooks to /hooks/{stack} at the dashboard's address."
             ));
         }
-        if status.source.as_ref().is_some_and(|source| source.request.is_none()) {
-            warn(format_args!(
-                "the settings are saved, but stack {stack} differs from Git ({}): \"swarmctl stack sync {stack}\" \
-                 deploys the newest commit",
-                status.differences.join("; ")
-            ));
-            return Ok(());
+        if status.source.as_ref().is_some_and(|source| source.request.is_some()) {
+            return Box::pin(self.wait_options.wait_for_sync(client, status)).await;
         }
-        Box::pin(self.wait_options.wait_for_sync(client, status)).await
+
+        if !status.reason.is_empty() {
+            warn(format_args!(
+                "{}; \"swarmctl stack sync {stack}\" deploys the newest commit",
+                status.reason
+            ));
+        }
+        Ok(try_println!("the source of stack {stack} is saved")?)
     }
 }
 

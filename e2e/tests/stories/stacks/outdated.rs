@@ -87,7 +87,7 @@ pub fn an_automatic_update_waits_and_is_tried_once(lab: &Lab) {
     assert_eq!(project.history().len(), 1);
 
     project.edit("compose.yaml", "delay: 1h", "delay: 1s");
-    project.deploy("--pull never");
+    project.deploy("--no-resolve-image");
     lab.host(1).wait_output("swarmctl stack history automatic | grep Deployed", "rollback to");
     let history = project.history();
     wait_check(&project);
@@ -111,8 +111,13 @@ pub fn an_automatic_update_is_not_repeated_after_a_rollback(lab: &Lab) {
     project.remove();
 }
 
-pub fn a_busy_registry_is_left_alone_for_as_long_as_it_asks(lab: &Lab) {
-    let project = Project::new(lab, "limited", "\nservices: {web: {image: $IMG, deploy: {replicas: 0}}}");
+#[test]
+fn a_busy_registry_is_left_alone_for_as_long_as_it_asks() {
+    let lab = Lab::new("busy registry", 1);
+    lab.host(1).launch_with_more(&["--insecure-registry", "127.0.0.1:8003"]);
+    lab.form(1, "");
+
+    let project = Project::new(&lab, "limited", "\nservices: {web: {image: $IMG, deploy: {replicas: 0}}}");
     let image = format!("127.0.0.1:8003/web:1@sha256:{}", "0".repeat(64));
     project.deploy("");
     project.sh(&format!("swarmctl service update --no-resolve-image --image {image} limited_web")).ok();
@@ -125,5 +130,4 @@ pub fn a_busy_registry_is_left_alone_for_as_long_as_it_asks(lab: &Lab) {
 
     drop(registry);
     project.sh("swarmctl stack outdated limited").fails("has asked for a pause");
-    project.remove();
 }

@@ -12,9 +12,10 @@ use raft_store::{Store, Tables, Transaction};
 use tokio::sync::Semaphore;
 use tonic::{Request, Response, Status};
 
+use super::checks::Checks;
 use super::job::{Jobs, Order};
 use super::ticket::Ticket;
-use super::{settings, sources};
+use super::{repository, settings, sources};
 use crate::error::{Error, status};
 use crate::features::stacks;
 use crate::infra::audit::Audit;
@@ -27,6 +28,7 @@ const MAX_JOBS: usize = 2;
 pub struct Sources {
     store: Store,
     jobs: Jobs,
+    checks: Arc<Checks>,
     audit: Audit,
     permits: Semaphore,
 }
@@ -38,8 +40,8 @@ struct Printed {
 }
 
 impl Sources {
-    pub const fn new(store: Store, jobs: Jobs, audit: Audit) -> Self {
-        Self { store, jobs, audit, permits: Semaphore::const_new(MAX_JOBS) }
+    pub const fn new(store: Store, jobs: Jobs, checks: Arc<Checks>, audit: Audit) -> Self {
+        Self { store, jobs, checks, audit, permits: Semaphore::const_new(MAX_JOBS) }
     }
 
     async fn run_job(
@@ -81,10 +83,18 @@ impl sources_server::Sources for Sources {
         actor.review(&mut trial).map_err(Error::Denied)?;
         let warnings = settings::check_references(trial.base(), &stack, &spec)?;
 
-        let mut order = Order::of_source(trial.base(), &stack, &spec)?;
-        order.job.dry_run = true;
+        // A bad commit must not keep anybody from replacing a credential.
+        let stored = trial.base().sources().by_stack(&stack);
         let Printed { commit, output } =
-            self.run_job(&order, sources::delegate(&stack), Some(Ticket::Plan)).await?;
+            if !dry_run && stored.is_some_and(|it| deploys_alike(&it.spec, &spec)) {
+                let newest = repository::open(trial.base(), &spec)?.newest_commit().await;
+                let commit = newest.map_err(|error| Error::Precondition(error.explain(&spec)))?;
+                Printed { commit, output: String::new() }
+            } else {
+                let mut order = Order::of_source(trial.base(), &stack, &spec)?;
+                order.job.dry_run = true;
+                self.run_job(&order, sources::delegate(&stack), Some(Ticket::Plan)).await?
+            };
 
         let mut response = FollowResponse { commit, plan: output, warnings, status: None };
         if !dry_run {
@@ -93,6 +103,7 @@ impl sources_server::Sources for Sources {
                 store_source(tx, &stack, &spec, is_of_admin)
             });
             response.status = Some(stored.await.map_err(status)?);
+            self.checks.enqueue_first(&stack.into());
         }
         Ok(Response::new(response))
     }
@@ -150,7 +161,15 @@ impl sources_server::Sources for Sources {
     }
 }
 
-/// A new source deploys at once. One that exists does so too, unless that would undo a change by hand.
+/// Returns whether both specs turn a commit into the same deploy.
+fn deploys_alike(old: &SourceSpec, new: &SourceSpec) -> bool {
+    (&old.url, &old.reference, &old.path) == (&new.url, &new.reference, &new.path)
+        && (&old.files, &old.env_files, &old.profiles) == (&new.files, &new.env_files, &new.profiles)
+        && (&old.secrets.sops_key, &old.secrets.registry) == (&new.secrets.sops_key, &new.secrets.registry)
+        && old.build_node == new.build_node
+}
+
+/// A new source deploys at once. So does one that now deploys something else, unless that would undo a change by hand.
 fn store_source(
     tx: &mut Transaction,
     stack: &str,
@@ -163,7 +182,11 @@ fn store_source(
 
     let source = match tx.sources().by_stack(stack).cloned() {
         Some(stored) => {
-            let request = request.filter(|_| stacks::differences_from_git(tx, &stored).is_empty());
+            let request = if deploys_alike(&stored.spec, &spec) {
+                stored.request.clone()
+            } else {
+                request.filter(|_| stacks::differences_from_git(tx, &stored).is_empty())
+            };
             let source = Source {
                 spec,
                 is_of_admin,

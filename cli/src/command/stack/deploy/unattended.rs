@@ -1,6 +1,6 @@
 //! The deploy of a manager's job. It is atomic, and ends as soon as its rollout has begun.
 
-use anyhow::{Result, bail};
+use anyhow::{Result, bail, ensure};
 use compose::Project;
 use proto::model::SourceSpec;
 use proto::stack::DeployStackRequest;
@@ -17,6 +17,10 @@ pub struct Unattended<'a> {
 
 impl Unattended<'_> {
     pub async fn run(self, client: Client, project: Project) -> Result<()> {
+        // A file that was emptied by mistake must not remove the whole stack.
+        let has_services = project.root().entries("services").next().is_some();
+        ensure!(has_services, "the project has no services: to remove a stack, use \"swarmctl stack rm\"");
+
         let mut translation = Box::pin(translate(&client, &project, false, &[], true)).await?;
         translation.request.dry_run = self.is_dry_run;
         let deployed = Deployed::read(&client, &translation.request.name).await?;

@@ -81,6 +81,7 @@ pub fn a_bad_commit_is_rolled_back_tried_once_and_a_problem_until_a_good_one(lab
     lab.host(1).wait_output("swarmctl status", "stack broken: commit failed");
 
     let revisions = stack.revisions();
+    stack.follow("--timeout 5m 2>&1").prints("broken_web has failed");
     stack.git.wait_check();
     assert_eq!((stack.revisions(), revisions.len()), (revisions.clone(), 3));
     assert_eq!(revisions[1], format!("2 Failed {crashing}"));

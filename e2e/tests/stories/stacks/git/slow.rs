@@ -71,7 +71,7 @@ fn gitea_is_followed_over_https_and_hears_the_results_of_its_webhooks() {
 
     // Nobody answers the notifications any more.
     drop(receiver);
-    h1.sh("swarmctl stack follow shop --every 1s").fails(&bad[..8]);
+    h1.sh("swarmctl stack follow shop --every 1s").ok();
     stack.wait_commit(&stack.push_version(3), "deployed");
 
     gitea.call("DELETE", "users/tester/tokens/first", &Value::Null);

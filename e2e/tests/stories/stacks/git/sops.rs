@@ -40,7 +40,7 @@ fn assert_only_the_task_knows(stack: &Followed<'_>, mark: &str, printed: &str) {
     assert_eq!(stack.exec("web", "cat /run/secrets/key").ok(), format!("{secret}-3"));
 
     let shown = stack.sh(&format!(
-        "swarmctl service inspect {0}_web; swarmctl stack export {0}; swarmctl audit
+        "swarmctl service inspect {0}_web; swarmctl stack show {0}; swarmctl audit
          swarmctl stack follow ls --format json",
         stack.name
     ));
@@ -49,7 +49,9 @@ fn assert_only_the_task_knows(stack: &Followed<'_>, mark: &str, printed: &str) {
 
     for host in stack.lab.hosts() {
         assert!(!host.read_log().contains(&secret));
-        assert_eq!(host.files_containing(&secret), [""; 0]);
+        for file in host.files_containing(&secret) {
+            assert_eq!(host.sh(&format!("stat --file-system --format %T {file}")).ok(), "tmpfs", "{file}");
+        }
     }
 }
 

@@ -25,7 +25,7 @@ pub fn a_repository_reads_nothing_outside_its_checkout(lab: &Lab) {
     ] {
         stack.set(&format!("\nservices: {{app: {{<<: *quick, {keys}}}}}\n{top}"));
         stack.git.push();
-        assert_has(&stack.follow("").refused(), &["the repository"]);
+        stack.follow("").fails("the repository");
     }
 
     stack.set("\nservices: {app: {<<: *quick, command: '${PATH:?is not set}'}}");
@@ -42,7 +42,7 @@ pub fn a_repository_has_the_rights_of_one_stack(lab: &Lab) {
     for (keys, top, error) in [
         ("volumes: ['/etc:/host']", "", "/etc"),
         ("network_mode: host", "", "host"),
-        ("cap_add: [SYS_ADMIN]", "", "SYS_ADMIN"),
+        ("cap_add: [SYS_ADMIN]", "", "the repository has the role operator"),
         ("secrets: [a]", "secrets: {a: {external: true, name: of-another}}", "of-another"),
         ("secrets: [a]", "secrets: {a: {external: true, name: greedy_hook}}", "greedy_hook"),
         ("image: greedy-app, build: .", "", "--build-on"),
@@ -91,7 +91,7 @@ pub fn no_command_of_a_repository_runs_on_a_manager(lab: &Lab) {
     listener.set_nonblocking(true).unwrap();
     assert!(listener.accept().is_err());
 
-    stack.git.sh("truncate -s 300M large");
+    stack.git.sh("yes | head -c 260M >large");
     stack.wait_commit(&stack.git.push(), "failed");
     assert_has(&stack.wait_state("failed"), &["256 MiB"]);
     stack.remove();

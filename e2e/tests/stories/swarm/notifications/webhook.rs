@@ -36,6 +36,9 @@ impl Webhook {
 fn serve(mut stream: &TcpStream, status: &str) -> io::Result<Request> {
     stream.set_read_timeout(Some(TIMEOUT))?;
     let mut reader = BufReader::new(stream);
+    if !reader.fill_buf()?.first().is_some_and(u8::is_ascii_uppercase) {
+        return Err(io::Error::other("this is not plain HTTP"));
+    }
 
     let mut head = String::new();
     while reader.read_line(&mut head)? > "\r\n".len() {}
