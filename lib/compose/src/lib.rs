@@ -45,6 +45,7 @@ mod node;
 mod normalize;
 mod output;
 mod paths;
+mod placeholders;
 mod profiles;
 mod reader;
 mod references;

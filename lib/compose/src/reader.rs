@@ -12,7 +12,7 @@ use proto::model::Sensitive;
 use sops::Encrypted;
 
 use crate::diagnostic::{Diagnostic, Place, Result};
-use crate::secrets::Hidden;
+use crate::placeholders::Hidden;
 
 pub const MAX_FILE_BYTES: usize = 4 << 20;
 const MAX_PROJECT_BYTES: usize = 128 << 20;

@@ -9,43 +9,18 @@ use proto::model::{DataKind, Sensitive};
 use crate::diagnostic::{Place, Result};
 use crate::merge::SECTION;
 use crate::node::{Node, Value};
+use crate::placeholders::{Hidden, variable_of};
 use crate::reader::Reader;
-
-/// A placeholder is `ENC[<number>:<name of the variable>]`.
-const BEGINNING: &str = "ENC[";
-const END: char = ']';
 
 /// The variables that a service gets as secrets, by the service's key and their names.
 pub(crate) type SecretVariables = BTreeMap<String, BTreeMap<String, Sensitive<String>>>;
-
-/// The decrypted values, by their placeholders.
-#[derive(Default)]
-pub(crate) struct Hidden(BTreeMap<String, Sensitive<String>>);
-
-impl Hidden {
-    /// Returns the placeholder. `value` has none in it.
-    pub fn add(&mut self, name: &str, value: String) -> String {
-        let placeholder = format!("{BEGINNING}{}:{}{END}", self.0.len() + 1, name.replace(END, ""));
-        self.0.insert(placeholder.clone(), Sensitive::new(value));
-        placeholder
-    }
-
-    fn first_in<'a>(&self, text: &'a str) -> Option<(usize, &'a str)> {
-        let longest = self.0.keys().map(String::len).max()?;
-        text.match_indices(BEGINNING).find_map(|(start, _)| {
-            let length = text.as_bytes()[start..].iter().take(longest).position(|byte| *byte == END as u8)?;
-            let candidate = &text[start..=start + length];
-            self.0.contains_key(candidate).then_some((start, candidate))
-        })
-    }
-}
 
 /// Replaces the placeholders in `text`.
 pub(crate) fn reveal(reader: &mut Reader<'_>, mut text: &str, place: &Place) -> Result<String> {
     let mut revealed = String::new();
     while let Some((start, placeholder)) = reader.hidden.first_in(text) {
         revealed += &text[..start];
-        revealed += reader.hidden.0[placeholder].expose();
+        revealed += reader.hidden.value(placeholder);
         text = &text[start + placeholder.len()..];
 
         if revealed.len() > DataKind::Secret.max_bytes() {
@@ -59,7 +34,7 @@ pub(crate) fn reveal(reader: &mut Reader<'_>, mut text: &str, place: &Place) -> 
 /// Collects the services' variables that have placeholders, and refuses one anywhere else.
 pub(crate) fn collect(reader: &mut Reader<'_>, project: &Node) -> Result<SecretVariables> {
     let mut variables = SecretVariables::new();
-    if reader.hidden.0.is_empty() {
+    if reader.hidden.is_empty() {
         return Ok(variables);
     }
     check(&reader.hidden, project, &mut Vec::new())?;
@@ -105,7 +80,7 @@ fn check<'a>(hidden: &Hidden, node: &'a Node, path: &mut Vec<&'a str>) -> Result
 
 fn refuse_placeholder(hidden: &Hidden, text: &str, node: &Node) -> Result<()> {
     let Some((_, placeholder)) = hidden.first_in(text) else { return Ok(()) };
-    let name = placeholder.trim_end_matches(END).split_once(':').unwrap_or_default().1;
+    let name = variable_of(placeholder);
 
     Err(node.says(format!(
         "the variable {name} is encrypted, and would not stay secret here: use it only in a service's \"environment\" \

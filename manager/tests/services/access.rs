@@ -57,12 +57,12 @@ fn the_table_names_every_call_and_no_other() {
 }
 
 #[test]
-fn clients_without_a_certificate_may_only_join_and_sign_in() {
+fn clients_without_a_certificate_may_only_join_sign_in_and_send_webhooks() {
     for path in paths() {
         let open = rule(&path).unwrap().callers.contains(Callers::ANONYMOUS);
         assert_eq!(
             open,
-            [".CA/GetRoot", ".NodeCA/", ".SignIn/"].iter().any(|part| path.contains(part)),
+            [".CA/GetRoot", ".NodeCA/", ".SignIn/", ".Webhooks/"].iter().any(|part| path.contains(part)),
             "{path}"
         );
     }

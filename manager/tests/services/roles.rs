@@ -36,12 +36,13 @@ const VIEWER: &str = "Control/GetNode Control/ListNodes Control/GetTask Control/
     Control/GetNetwork Control/ListNetworks Control/GetCluster Control/ListClusters Control/ListVolumePlacements Control/ListStacks \
     GetStackRevision \
     .Logs/ Summaries/ WhoAmI GetDashboard CreateLogin LogIn LogOut Images/List Operations/List Volumes/List Node/Info Node/ListEvents ListFlows \
-    Backups/List Standbys/List Operations/History";
-const NOT_FOR_VIEWERS: [&str; 3] = ["Summaries/ListSecrets", "Summaries/ListConfigs", "Volumes/ListNodeData"];
+    Backups/List Standbys/List Operations/History Sources/List ImageUpdates/List";
+const NOT_FOR_VIEWERS: [&str; 4] =
+    ["Summaries/PreviewRollback", "Summaries/ListSecrets", "Summaries/ListConfigs", "Volumes/ListNodeData"];
 /// A viewer may trace only between two services.
 const OPERATOR: &str = "Control/UpdateNode RouteWeights RouteMaintenance RemoveTask Service Control/CreateNetwork Control/RemoveNetwork Secret Config Stack \
     OneOff Keys/Rotate Operations/ Diagnosis/Trace ResolveImage Policies/ Images/Upload Backups/Create Backups/Restore \
-    Standbys/ Verifications/ Certificates/Renew GetRenewals";
+    Standbys/ Verifications/ Certificates/Renew GetRenewals Sources/ ImageUpdates/";
 const ADMIN: &str = "Control/ Token SetDashboard Providers/ Notifications/ ListAudit NodeRequests/Open Images/Push Images/Remove Volumes/Place GetUnlockKey \
     Upgrades/ SaveSnapshot CheckOverlay Backups/ Recoveries/ Certificates/";
 

@@ -67,6 +67,8 @@ fn edited(place: &str, key: &str, value: &Value) -> Value {
     let ruled_out: &[&str] = match (key, value.as_str()) {
         ("failover", Some("manual")) => &["max-age", "lease"],
         ("copy-mode", Some("stop")) => &["max-pause", "before-copy", "after-copy", "hook-timeout"],
+        ("image-updates", Some("notify")) => &["image-update-delay"],
+        ("image-updates", Some("off")) => &["image-update-delay", "image-check-every"],
         _ => &[],
     };
 
@@ -85,7 +87,7 @@ fn the_schema_and_the_reference_have_the_keys_of_the_tables() {
     let reference = include_str!("../../../../docs/reference/x-swarmd.md");
     let of_service = [shapes(&SETTINGS), shapes(OF_SERVICE)].concat();
     let of_volume = [shapes(OF_VOLUME), shapes(volume::SETTINGS), shapes(backup::SETTINGS)].concat();
-    let of_stack = [shapes(OF_STACK), shapes(backup::SETTINGS)].concat();
+    let of_stack = [shapes(OF_STACK), shapes(OF_IMAGES), shapes(backup::SETTINGS)].concat();
     let tables = [of_service, shapes(OF_PORT), shapes(OF_NETWORK), of_volume, of_stack];
 
     for ((definition, _), table) in PLACES.into_iter().zip(tables) {

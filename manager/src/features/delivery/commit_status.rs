@@ -8,19 +8,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use backon::{ExponentialBuilder, Retryable as _};
-use git::{Address, Credential};
+use git::Address;
 use http::header::CONTENT_TYPE;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
-use proto::model::{GitSync, Sensitive, Source, SourceSpec, SyncState};
+use proto::model::{GitSync, Source, SourceSpec, SyncState};
 use proto::source::Forge;
 use raft_store::{Kind, Store, Tables, Transaction};
 use serde_json::{Value, json};
 
-use super::known_commit;
 use super::sources::{self, RequestId};
+use super::{known_commit, repository};
 use crate::error::Error;
 use crate::infra::operation::{Due, Executor, Progress};
-use crate::rules::source_secrets;
 
 /// They last for about two minutes, which covers the restart of a forge that the same commit has updated.
 const RETRIES: ExponentialBuilder =
@@ -74,7 +73,7 @@ impl Executor for CommitStatus {
     }
 
     async fn attempt(&self, (source, sync): &Self::State, _: &Progress<'_>) -> Result<(), Failure> {
-        let token = token(&self.0.view(), &source.spec)?;
+        let token = repository::forge_token(&self.0.view(), &source.spec)?;
         let (url, body) = request(&source.spec, source.stack(), sync)?;
         let unreachable = |error: reqwest::Error| {
             Failure::Unreachable(url.clone(), proto::root_cause(&error.without_url()).to_string())
@@ -110,16 +109,6 @@ fn record(tx: &mut Transaction, source: &Source, error: Option<String>) {
         source.forge_error = error;
         source.last_sync.iter_mut().for_each(|sync| sync.is_reported = true);
     });
-}
-
-pub(super) fn token(view: &Tables, spec: &SourceSpec) -> Result<Sensitive<String>, Error> {
-    let name = spec.secrets.forge.as_deref().or(spec.secrets.credential.as_deref());
-    match source_secrets::content(view, name)?.map(Credential::parse) {
-        Some(Ok(Credential::Login { token, .. })) => Ok(token),
-        _ => Err(Error::Precondition(
-            "--commit-status needs --forge-secret: a secret with a token of the forge".into(),
-        )),
-    }
 }
 
 /// Returns the URL and the body that the forge documents.

@@ -11,8 +11,8 @@ use proto::source::{self as wire, Forge};
 use proto::units;
 use raft_store::Tables;
 
-use super::timer::MIN_INTERVAL;
-use super::{commit_status, repository, webhook};
+use super::sources::MIN_INTERVAL;
+use super::{repository, webhook};
 use crate::error::Error;
 use crate::rules::source_secrets;
 use crate::rules::validate::limits;
@@ -148,7 +148,7 @@ fn check_contents(view: &Tables, spec: &SourceSpec) -> Result<(), Error> {
     check(&spec.secrets.webhook, "a line of text", &|it| webhook::key(it).is_some())?;
     check(&spec.secrets.registry, "Docker's config.json, with logins under \"auths\"", &has_logins)?;
     if spec.forge != Forge::None {
-        commit_status::token(view, spec)?;
+        repository::forge_token(view, spec)?;
     }
     Ok(())
 }

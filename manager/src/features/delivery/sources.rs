@@ -1,7 +1,7 @@
 //! The changes to a source that several steps make.
 
 use std::fmt;
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use proto::model::{AccessRole, FailedCommit, GitSync, Grant, Source, SourceId, SyncRequest, SyncState};
 use proto::printable::abridged_to;
@@ -9,6 +9,8 @@ use raft_store::{Tables, Transaction};
 
 use crate::infra::caller::Delegate;
 
+/// The shortest time between two checks of a source. It also slows down a server that invents commits.
+pub const MIN_INTERVAL: Duration = Duration::from_secs(1);
 const MAX_REASON_BYTES: usize = 2000;
 
 #[derive(Clone, PartialEq, Eq)]

@@ -11,11 +11,10 @@ use raft_store::{Kind, Tables};
 use tokio::time::{Instant, sleep_until};
 
 use super::checks::Checks;
+use super::sources::MIN_INTERVAL;
 use crate::infra::operation::until_changed;
 use crate::infra::reconcile::LeaderContext;
 
-/// The shortest time between two checks of a source. It also slows down a server that invents commits.
-pub const MIN_INTERVAL: Duration = Duration::from_secs(1);
 /// The first checks of a term are this far apart.
 const STAGGER: Duration = Duration::from_millis(50);
 
