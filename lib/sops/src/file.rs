@@ -44,7 +44,7 @@ impl Encrypted {
         let has_line = |wanted: &str| text.lines().any(|line| line.trim_end() == wanted);
         let has_checksum = |key: &str, separator: char| {
             let mut pairs = text.lines().filter_map(|line| line.split_once(separator));
-            pairs.any(|(own, value)| own.trim() == key && value.trim_start().starts_with(ENCRYPTED))
+            pairs.any(|(own, value)| own.trim() == key && value.contains(ENCRYPTED))
         };
 
         let format = if text.trim_start().starts_with('{') {
@@ -98,6 +98,7 @@ mod tests {
     fn the_content_tells_the_format() {
         assert_eq!(format("db.txt", "PASSWORD=%\nsops_mac=%\n"), Some(Format::Dotenv));
         assert_eq!(format(".env", "\u{feff}PASSWORD=%\r\nsops_mac=%\r\n"), Some(Format::Dotenv));
+        assert_eq!(format(".env", "PASSWORD=\"%\"\nsops_mac=\"%\"\n"), Some(Format::Dotenv));
         assert_eq!(format("db", "password: %\nsops:\n    mac: %\n"), Some(Format::Yaml));
         assert_eq!(format("db", "[db]\npassword = %\n\n[sops]\nmac      = %\n"), Some(Format::Ini));
         assert_eq!(format("db", r#"{"password": "%", "sops": {"mac": "%"}}"#), Some(Format::Json));

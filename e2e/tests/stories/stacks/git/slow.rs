@@ -74,15 +74,24 @@ fn gitea_is_followed_over_https_and_hears_the_results_of_its_webhooks() {
     h1.sh("swarmctl stack follow shop --every 1s").ok();
     stack.wait_commit(&stack.push_version(3), "deployed");
 
-    gitea.call("DELETE", "users/tester/tokens/first", &Value::Null);
-    assert_has(&stack.wait_state("unreadable"), &["check the secret token"]);
-    h1.sh(&format!("echo {} | swarmctl secret update token -", gitea.token("second"))).ok();
+    an_expired_token_is_reported_once(&gitea, h1);
     stack.wait_commit(&stack.push_version(4), "deployed");
 
     for host in lab.hosts() {
         assert!(!host.read_log().contains(&token));
         assert_eq!(host.files_containing(&token), [""; 0]);
     }
+}
+
+fn an_expired_token_is_reported_once(gitea: &Gitea<'_>, host: &Host) {
+    let receiver = Webhook::listen(host, 8001);
+    let next_message = || -> Value { serde_json::from_str(&receiver.answer("repository_unreadable", OK).body).unwrap() };
+
+    gitea.call("DELETE", "users/tester/tokens/first", &Value::Null);
+    assert_has(&next_message()["Problems"].to_string(), &["check the secret token"]);
+
+    host.sh(&format!("echo {} | swarmctl secret update token -", gitea.token("second"))).ok();
+    assert_has(&next_message()["Resolved"].to_string(), &["repository_unreadable"]);
 }
 
 fn other_forges_are_heard_and_strangers_are_not(host: &Host) {
