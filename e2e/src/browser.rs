@@ -16,6 +16,8 @@ const AXE: &str =
 pub const ENTER: &str = "\u{e007}";
 pub const ESCAPE: &str = "\u{e00c}";
 pub const TAB: &str = "\u{e004}";
+pub const UP: &str = "\u{e013}";
+const CONTROL: &str = "\u{e009}";
 
 pub struct Browser<'a> {
     host: &'a Host,
@@ -101,10 +103,23 @@ impl<'a> Browser<'a> {
         let actions = keys
             .chars()
             .flat_map(|key| ["keyDown", "keyUp"].map(|kind| json!({ "type": kind, "value": key })));
+        self.perform(&Vec::from_iter(actions));
+    }
+
+    /// Presses a key while Ctrl is held.
+    pub fn press_with_control(&self, key: &str) {
+        let steps = [("keyDown", CONTROL), ("keyDown", key), ("keyUp", key), ("keyUp", CONTROL)];
+        self.perform(&steps.map(|(kind, key)| json!({ "type": kind, "value": key })));
+    }
+
+    /// Puts the text into the clipboard, and presses Ctrl+V.
+    pub fn paste(&self, text: &str) {
         self.call(
-            "/actions",
-            &json!({ "actions": [{ "type": "key", "id": "keys", "actions": Vec::from_iter(actions) }] }),
+            "/permissions",
+            &json!({ "descriptor": { "name": "clipboard-write" }, "state": "granted" }),
         );
+        self.eval(&format!("return navigator.clipboard.writeText({})", json!(text)));
+        self.press_with_control("v");
     }
 
     /// Chooses a file in the page's file field.
@@ -166,6 +181,10 @@ impl<'a> Browser<'a> {
         self.host
             .sh(&format!("curl -sS --noproxy '*' {url} | jq -r .value | base64 -d > {}", file.display()))
             .ok();
+    }
+
+    fn perform(&self, keys: &[Value]) {
+        self.call("/actions", &json!({ "actions": [{ "type": "key", "id": "keys", "actions": keys }] }));
     }
 
     fn call(&self, path: &str, body: &Value) -> Value {

@@ -7,6 +7,7 @@ mod pages;
 mod screenshots;
 mod sign_in;
 mod stacks;
+mod terminal;
 mod traffic;
 
 use e2e::browser::Browser;

@@ -1,6 +1,6 @@
 // Handles links, forms and keys. They change the address or send an action, and the server renders the result.
 
-import { runCommand, stopCommand } from "./console.js";
+import { openTerminal } from "./console.js";
 import { reasonOf, showError, showNotice } from "./dom.js";
 import { privateFields, withFields } from "./forms.js";
 import { download } from "./logs.js";
@@ -44,8 +44,6 @@ function onClick(event) {
     download(address, name);
   } else if (command === "theme") {
     switchTheme();
-  } else if (command === "stop") {
-    stopCommand().catch((error) => showNotice(reasonOf(error)));
   } else if (command === "log-out") {
     logOut().finally(() => location.replace("/"));
   }
@@ -79,7 +77,7 @@ async function submit(form) {
     case "sign-in":
       return beginSignIn();
     case "run":
-      return runCommand(form);
+      return openTerminal(form);
     case "act":
       return act(form);
     case "reload":

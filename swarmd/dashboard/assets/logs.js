@@ -28,9 +28,10 @@ export async function follow(log, response) {
 /**
  * @param {HTMLElement} log
  * @param {DocumentFragment} lines
+ * @param {HTMLElement} [box] The element that scrolls.
  */
-export function append(log, lines) {
-  const isAtEnd = log.scrollHeight - log.scrollTop - log.clientHeight < FOLLOW_PX;
+export function append(log, lines, box = log) {
+  const isAtEnd = box.scrollHeight - box.scrollTop - box.clientHeight < FOLLOW_PX;
   for (const time of lines.querySelectorAll("time")) {
     time.textContent = localTime(time.dateTime).replace("T", " ");
     time.title = time.dateTime;
@@ -39,7 +40,7 @@ export function append(log, lines) {
   alignNames(log, lines);
   log.append(lines);
   for (let surplus = log.childElementCount - MAX_LINES; surplus > 0; surplus -= 1) log.firstElementChild?.remove();
-  if (isAtEnd) log.scrollTop = log.scrollHeight;
+  if (isAtEnd) box.scrollTop = box.scrollHeight;
 }
 
 /**

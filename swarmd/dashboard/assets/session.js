@@ -15,6 +15,10 @@ export async function request(path, options = {}) {
   return response;
 }
 
+export function authorization() {
+  return bearer(localStorage.getItem(KEY) ?? "").Authorization;
+}
+
 /**
  * Returns the text of a successful response, and throws that of any other.
  * @param {Response} response

@@ -17,7 +17,6 @@ mod api;
 mod assets;
 mod data;
 mod data_objects;
-mod exec;
 #[cfg(any(test, feature = "fuzzing"))]
 pub mod fuzzing;
 mod layout;
@@ -30,6 +29,7 @@ mod parts;
 mod response;
 mod router;
 mod server;
+mod terminal;
 #[cfg(test)]
 mod tests;
 mod visit;

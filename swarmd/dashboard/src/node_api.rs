@@ -13,7 +13,7 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 use swarm_client::http_once::{self, Reply};
 use swarm_client::{Transport, tunnel};
-use tokio::io::{AsyncRead, AsyncReadExt as _};
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite};
 use tonic::Status;
 
 use crate::address::Address;
@@ -26,6 +26,12 @@ const TIMEOUT: Duration = Duration::from_secs(5 * 60);
 pub struct NodeApi {
     transport: Transport,
     node: String,
+}
+
+/// The two ends of a process.
+pub struct Streams {
+    pub input: Box<dyn AsyncWrite + Send + Unpin>,
+    pub output: Box<dyn AsyncRead + Send + Unpin>,
 }
 
 impl NodeApi {
@@ -41,12 +47,15 @@ impl NodeApi {
         read(self.send(Request::builder().method("POST"), path, body).await?).await
     }
 
-    /// Returns the output of the process that the request starts.
-    pub async fn attach(&self, path: &Address, body: Value) -> Result<Box<dyn AsyncRead + Send + Unpin>> {
+    /// Connects to the process that the request starts.
+    pub async fn attach(&self, path: &Address, body: Value) -> Result<Streams> {
         let request = Request::builder().method("POST").header(CONNECTION, "Upgrade").header(UPGRADE, "tcp");
 
         match self.send(request, path, Some(body)).await? {
-            Reply::Upgraded { connection, unread, .. } => Ok(Box::new(Cursor::new(unread).chain(connection))),
+            Reply::Upgraded { connection, unread, .. } => {
+                let (output, input) = tokio::io::split(connection);
+                Ok(Streams { input: Box::new(input), output: Box::new(Cursor::new(unread).chain(output)) })
+            }
             refusal => read::<Value>(refusal).await.and(Err(unreadable())),
         }
     }

@@ -1,4 +1,5 @@
 //! Chooses the answer to a request. Only the empty document, the assets, the login and webhooks need no token.
+//! A terminal gets its token later, as a message.
 
 use std::net::SocketAddr;
 
@@ -14,7 +15,7 @@ use crate::api::Api;
 use crate::pages;
 use crate::response::{self, Response, TEXT};
 use crate::visit::Visit;
-use crate::{Site, actions, assets, exec, layout, log_stream, login, webhook};
+use crate::{Site, actions, assets, layout, log_stream, login, terminal, webhook};
 
 pub async fn answer(site: Site, remote: SocketAddr, request: Request<Body>) -> Response {
     let (request, body) = request.into_parts();
@@ -34,12 +35,16 @@ pub async fn answer(site: Site, remote: SocketAddr, request: Request<Body>) -> R
         ("GET", "trace") => pages::trace::result(&api, &address).await.map(response::html),
         ("GET", "stream") => log_stream::open(api, address).await,
         ("GET", "download") => log_stream::download(api, address).await,
+        ("GET", "terminal") if is_visitor => terminal::accept(&request.headers),
+        // The API refuses and records a WebSocket of another origin.
+        ("GET", "terminal") => {
+            api.user().await.and(Err(Status::invalid_argument("send the token as a message")))
+        }
         ("GET" | "HEAD", _) => {
             let others = (site.other_origins)().join(" ");
             Ok(response::with_origins(response::html(layout::document(&others)), &others))
         }
         ("POST", "act") => act(&api, address, body).await.map(text),
-        ("POST", "exec") => Box::pin(exec::answer(&api, address, body)).await,
         ("POST", "hooks") => Box::pin(webhook::deliver(&visitor, &address, &request.headers, body)).await,
         ("POST", "oidc") if is_visitor => login::sign_in(&visitor, &address, body).await,
         ("POST", "session") => {

@@ -3,10 +3,12 @@
 use std::convert::Infallible;
 use std::io;
 use std::net::SocketAddr;
-use std::pin::pin;
+use std::pin::Pin;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
+use http::StatusCode;
 use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
@@ -22,13 +24,13 @@ use tokio::time::timeout;
 use tokio_rustls::TlsAcceptor;
 use tonic::body::Body;
 
-use crate::{Site, router};
+use crate::{Site, router, terminal};
 
 const MAX_CONNECTIONS: usize = 256;
 const MAX_REQUEST_BYTES: usize = 32 << 10;
 /// For a handshake, and for the head of each request.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
-/// Ends the stream of a browser that has stalled or vanished. Any other connects again.
+/// Ends the stream of a browser that has stalled or vanished. Any other connects again. A terminal has pings instead.
 const CONNECTION_LIFETIME: Duration = Duration::from_secs(30 * 60);
 /// The pause after a connection could not be accepted, for lack of file descriptors.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
@@ -93,19 +95,30 @@ impl Server {
 
 async fn serve_connection(stream: TcpStream, remote: SocketAddr, tls: Option<TlsAcceptor>, site: Site) {
     let Ok(Ok(stream)) = timeout(IDLE_TIMEOUT, handshake(stream, tls)).await else { return };
+
+    let is_upgraded = AtomicBool::new(false);
     let service = service_fn(|request: http::Request<Incoming>| {
-        router::answer(site.clone(), remote, request.map(Body::new)).map(Ok::<_, Infallible>).boxed()
+        let answer = router::answer(site.clone(), remote, request.map(Body::new)).inspect(|response| {
+            is_upgraded.store(response.status() == StatusCode::SWITCHING_PROTOCOLS, Ordering::Relaxed);
+        });
+        answer.map(Ok::<_, Infallible>).boxed()
     });
-    let mut connection = pin!(
-        http1::Builder::new()
-            .timer(TokioTimer::new())
-            .header_read_timeout(IDLE_TIMEOUT)
-            .max_buf_size(MAX_REQUEST_BYTES)
-            .serve_connection(TokioIo::new(stream), service)
-    );
-    if timeout(CONNECTION_LIFETIME, &mut connection).await.is_err() {
-        connection.as_mut().graceful_shutdown();
-        let _ = timeout(IDLE_TIMEOUT, connection).await;
+    let mut connection = http1::Builder::new()
+        .timer(TokioTimer::new())
+        .header_read_timeout(IDLE_TIMEOUT)
+        .max_buf_size(MAX_REQUEST_BYTES)
+        .serve_connection(TokioIo::new(stream), service);
+
+    match timeout(CONNECTION_LIFETIME, &mut connection).await {
+        Ok(Ok(())) if is_upgraded.load(Ordering::Relaxed) => {
+            let http1::Parts { io, read_buf, .. } = connection.into_parts();
+            Box::pin(terminal::serve(site.clone(), remote, io.into_inner(), read_buf.into())).await;
+        }
+        Ok(_) => {}
+        Err(_elapsed) => {
+            Pin::new(&mut connection).graceful_shutdown();
+            let _ = timeout(IDLE_TIMEOUT, connection).await;
+        }
     }
 }
 

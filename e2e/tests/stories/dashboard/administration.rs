@@ -1,10 +1,10 @@
-//! An admin runs commands in a task, frees disk space, and revokes a token.
+//! An admin opens a shell in a task, frees disk space, and revokes a token.
 
 use e2e::Host;
 use e2e::browser::{Browser, ENTER};
 
 use super::data::check_layout;
-use super::{log_in, swarm_and_laptop, visit};
+use super::{log_in, swarm_and_laptop, terminal};
 
 #[test]
 fn an_admin_runs_commands_and_cleans_up() {
@@ -19,45 +19,12 @@ fn an_admin_runs_commands_and_cleans_up() {
         .ok();
 
     let browser = log_in(lab.host(3), manager);
-    run_commands(&browser, manager);
+    terminal::run_commands(&browser, manager);
+    terminal::needs_a_valid_token(&browser, manager);
     free_space(&browser, manager, worker);
     remove_an_image(&browser, manager);
     revoke_a_token(&browser, manager);
     browser.assert_no_errors();
-}
-
-pub fn run(browser: &Browser<'_>, command: &str) {
-    browser.wait_text(".console:not([aria-busy])", "");
-    browser.eval("document.querySelector('.console input').select()");
-    browser.press(&[command, ENTER].concat());
-}
-
-fn run_commands(browser: &Browser<'_>, manager: &Host) {
-    visit(browser, "/services/web", "h1", "web");
-    browser.click("td a", "Exec");
-
-    run(browser, r"seq 200000 >/data/f; printf '\033[31m<b>\033[0m'; exit 3");
-    browser.wait_text("#transcript .exit", "exit code 3");
-    browser.wait_text("#transcript .red", "<b>");
-    manager.wait_output("swarmctl audit 'seq 200000'", "session root@h1");
-
-    run(browser, "(printf wait; sleep 987) | cat");
-    browser.wait_text("#transcript .partial", "wait");
-    browser.click("#stop:enabled", "Stop");
-    browser.wait_text("#transcript .exit", "exit code 143");
-    manager.wait_output("swarmctl task top web | grep 'sleep 987' || echo gone", "gone");
-
-    browser.click("option", "No shell");
-    run(browser, "ls -l '/data'");
-    browser.wait_text("#transcript .exit", "exit code 0");
-    run(browser, "absent");
-    browser.wait_text(".console", "not found");
-    check_layout(browser, "console");
-
-    run(browser, "sh -c 'until rm /go; do sleep 0.2; done; seq 50000; touch /finished'");
-    browser.wait_text("#stop:enabled", "");
-    visit(browser, "/services", "h1", "Services");
-    manager.wait_output("swarmctl task exec web sh -c 'touch /go; ls /'", "finished");
 }
 
 fn free_space(browser: &Browser<'_>, manager: &Host, worker: &Host) {

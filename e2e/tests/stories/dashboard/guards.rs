@@ -116,6 +116,8 @@ fn other_origins_and_guessed_tokens_are_refused_and_audited(h1: &Host, laptop: &
         assert!(request(laptop, &token, &drain, &format!("-H '{header}'")).starts_with("403"), "{header}");
     }
     wait_audit(h1, "another origin: https://example.test");
+    assert!(request(laptop, "", "GET /terminal", "-H 'Origin: https://shell.test'").starts_with("403"));
+    wait_audit(h1, "another origin: https://shell.test");
 
     let guess = |number: u32| request(laptop, &format!("{}{number:05}", &token[..80]), "POST /session", "");
     assert!((0..500).map(guess).any(|answer| answer.starts_with("429")));

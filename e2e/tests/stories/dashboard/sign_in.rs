@@ -3,9 +3,8 @@
 use e2e::browser::{Browser, ENTER};
 use e2e::{Background, Host};
 
-use super::administration::run;
 use super::data::check_layout;
-use super::{SITE, swarm_and_laptop, visit};
+use super::{SITE, swarm_and_laptop, terminal, visit};
 
 const OTHER_SITE: &str = "https://192.168.77.12:2378";
 const PROVIDER: &str = "https://192.168.77.13:4593";
@@ -100,7 +99,7 @@ fn commands_are_limited_and_audited(browser: &Browser<'_>, manager: &Host) {
     for (service, result) in [("shop_web", "exit code 0"), ("shop_agent", "needs the role admin")] {
         let task = &manager.wait_running(service, 1)[0];
         visit(browser, &format!("/tasks/{}", task.id), "h1", service);
-        run(browser, "uptime");
+        terminal::open(browser, "uptime");
         browser.wait_text(".console", result);
     }
     manager.wait_output("swarmctl audit 'sh -c uptime'", "user ada");

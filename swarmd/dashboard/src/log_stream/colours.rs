@@ -23,12 +23,12 @@ pub struct Coloured {
 }
 
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
-struct Style {
-    hue: Option<&'static str>,
-    is_bold: bool,
-    is_faint: bool,
-    is_italic: bool,
-    is_underlined: bool,
+pub struct Style {
+    pub hue: Option<&'static str>,
+    pub is_bold: bool,
+    pub is_faint: bool,
+    pub is_italic: bool,
+    pub is_underlined: bool,
 }
 
 impl Coloured {
@@ -57,7 +57,7 @@ impl Render for Coloured {
         html! {
             @for (style, text) in &self.runs {
                 @let text = printable::line(text);
-                @if *style == Style::default() { (text) } @else { span class=(style.classes()) { (text) } }
+                @if *style == Style::default() { (text) } @else { span class=(Vec::from_iter(style.classes()).join(" ")) { (text) } }
             }
         }
     }
@@ -109,7 +109,7 @@ impl Style {
         }
     }
 
-    fn classes(self) -> String {
+    pub fn classes(self) -> impl Iterator<Item = &'static str> {
         let effects = [
             (self.is_bold, "bold"),
             (self.is_faint, "faint"),
@@ -117,7 +117,7 @@ impl Style {
             (self.is_underlined, "underlined"),
         ];
         let effects = effects.into_iter().filter_map(|(is_on, class)| is_on.then_some(class));
-        Vec::from_iter(self.hue.into_iter().chain(effects)).join(" ")
+        self.hue.into_iter().chain(effects)
     }
 }
 
@@ -131,7 +131,7 @@ fn extended(mut arguments: impl Iterator<Item = u16>) -> Option<&'static str> {
 }
 
 /// xterm's palette has 16 basic colours, a cube of 6 × 6 × 6, and then shades of grey.
-fn indexed(index: u16) -> Option<&'static str> {
+pub fn indexed(index: u16) -> Option<&'static str> {
     match index {
         ..16 => HUES[usize::from(index % 8)],
         16..232 => nearest([36, 6, 1].map(|stride| (index - 16) / stride % 6 * 51)),
@@ -139,7 +139,7 @@ fn indexed(index: u16) -> Option<&'static str> {
     }
 }
 
-fn nearest(channels: [u16; 3]) -> Option<&'static str> {
+pub fn nearest(channels: [u16; 3]) -> Option<&'static str> {
     let weakest = channels.into_iter().min()?;
     let strongest = channels.into_iter().max()?;
     let [red, green, blue] = channels.map(|channel| usize::from(channel > weakest.midpoint(strongest)));

@@ -36,7 +36,7 @@ pub fn render(visit: &Visit, list: &TaskList) -> Markup {
             ago(task.since.unwrap_or_default()),
             html! {
                 @if has_node { a href=(logs) { "Logs" } }
-                @if offers_exec { " · " (link("tasks", &task.id, "Exec")) }
+                @if offers_exec { " · " (link("tasks", &task.id, "Shell")) }
             },
         ]
     });

@@ -30,6 +30,28 @@ async fn another_site_cannot_begin_a_sign_in() {
 }
 
 #[tokio::test]
+async fn only_the_own_pages_can_open_a_websocket() {
+    let answers = Answers::default().failing("WhoAmI", Status::permission_denied("another origin"));
+    let open = async |origin: &str| {
+        let request = Request::get("/terminal").header("host", "swarm.test").header("origin", origin);
+        // The key and its proof are the example of RFC 6455.
+        answers
+            .request(
+                request
+                    .header("upgrade", "websocket")
+                    .header("sec-websocket-key", "dGhlIHNhbXBsZSBub25jZQ=="),
+            )
+            .await
+    };
+
+    let own = open("https://swarm.test").await;
+    assert_eq!(own.status, 101);
+    assert_eq!(own.headers["sec-websocket-accept"], "s3pPLMBiTxaQ9kYGzzhZRbK+xOo=");
+    assert_eq!(open("https://swarm.test:8080").await.status, 403);
+    assert_eq!(answers.request(Request::get("/terminal")).await.status, 400);
+}
+
+#[tokio::test]
 async fn expired_tokens_are_listed_but_expired_sessions_are_not() {
     let token = |name: &str, kind: token::Kind| Token {
         id: "1".into(),
