@@ -2,6 +2,7 @@
 
 mod administration;
 mod data;
+mod delivery;
 mod guards;
 mod pages;
 mod screenshots;

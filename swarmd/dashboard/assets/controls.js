@@ -5,6 +5,7 @@ import { reasonOf, showError, showNotice } from "./dom.js";
 import { privateFields, withFields } from "./forms.js";
 import { download } from "./logs.js";
 import { beginSignIn } from "./oidc.js";
+import { discardPlan, needsPlan, showPlan } from "./plan.js";
 import { logIn, logOut, request, textOf } from "./session.js";
 import { navigate, refresh } from "./view.js";
 
@@ -53,6 +54,7 @@ function onClick(event) {
 function onInput({ target }) {
   const form = target instanceof Element ? target.closest("form") : null;
   if (!form || !("live" in form.dataset)) return;
+  discardPlan(form);
   clearTimeout(typingTimer);
   typingTimer = setTimeout(() => navigate(withFields(location.href, form), "replaceState"), TYPING_PAUSE_MS);
 }
@@ -91,6 +93,12 @@ async function submit(form) {
 /** @param {HTMLFormElement} form */
 async function act(form) {
   showError(form, "");
+  if (needsPlan(form)) {
+    // The last keys may not have reached the address, from which the next page is derived.
+    await Promise.all([showPlan(form), navigate(withFields(location.href, form), "replaceState")]);
+    return;
+  }
+
   const response = await request(withFields(form.action, form), { method: "POST", body: await privateFields(form) });
   showNotice(await textOf(response));
   await (form.dataset.next ? navigate(form.dataset.next, "replaceState") : closeDialog());

@@ -83,9 +83,10 @@ export function showNotice(text) {
  * @param {string} text
  */
 export function showError(form, text) {
-  const place = form?.querySelector(".error");
+  const place = form?.querySelector(".error[role=alert]");
   if (place) place.textContent = text;
   else showNotice(text);
+  if (text) place?.scrollIntoView({ block: "nearest" });
 }
 
 /**

@@ -7,9 +7,12 @@ pub mod data_object;
 mod dialog;
 mod form;
 pub mod image;
+pub mod new_stack;
+pub mod newer_images;
 pub mod node;
 pub mod operation;
 pub mod service;
+pub mod source;
 pub mod stack;
 pub mod token;
 pub mod variable;
@@ -89,6 +92,9 @@ pub async fn perform(api: &Api, form: &Form) -> Result<String> {
         ["nodes", id, name] => find::<node::Action>(name)?.perform(api, id).await,
         ["stacks", id, "backup"] => backup::BackUp::perform(api, BackupScope::Stack(id.into()), value).await,
         ["stacks", id, name] => find::<stack::Action>(name)?.perform(api, id, form).await,
+        ["new-stack", "any", name] => Box::pin(find::<new_stack::Action>(name)?.perform(api, form)).await,
+        ["sources", stack, name] => find::<source::Action>(name)?.perform(api, stack).await,
+        ["newer-images", stack, name] => find::<newer_images::Action>(name)?.perform(api, stack).await,
         ["variables", stack, name] => find::<variable::Action>(name)?.perform(api, stack, form).await,
         ["secrets", id, name] => data_object::perform(api, DataKind::Secret, id, name, form).await,
         ["configs", id, name] => data_object::perform(api, DataKind::Config, id, name, form).await,
@@ -109,6 +115,14 @@ pub async fn perform(api: &Api, form: &Form) -> Result<String> {
     }
 }
 
+/// Returns what [`perform`] would do with the same form.
+pub async fn plan(api: &Api, form: &Form) -> Result<Markup> {
+    match form.address.segments()[..] {
+        ["new-stack", name] => Box::pin(find::<new_stack::Action>(name)?.plan(api, form)).await,
+        _ => Err(unknown()),
+    }
+}
+
 fn find<A: Action>(wanted: &str) -> Result<A> {
     A::ALL.iter().find(|(_, name, _)| *name == wanted).map(|(action, ..)| *action).ok_or_else(unknown)
 }
@@ -121,6 +135,11 @@ fn number(value: &str) -> Result<u64> {
     value
         .parse()
         .map_err(|_| Status::invalid_argument(format!("{value:?} is not a number: expected 0 or more")))
+}
+
+/// The entries of a field that has several.
+fn entries(list: &str) -> impl Iterator<Item = &str> {
+    list.split([',', ' ']).filter(|entry| !entry.is_empty())
 }
 
 fn with_warnings(result: String, warnings: &[String]) -> String {

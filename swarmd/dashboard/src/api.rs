@@ -14,6 +14,8 @@ use proto::local::node_client::NodeClient;
 use proto::model::Grant;
 use proto::operation::operations_client::OperationsClient;
 use proto::recovery::verifications_client::VerificationsClient;
+use proto::source::image_updates_client::ImageUpdatesClient;
+use proto::source::sources_client::SourcesClient;
 use proto::standby::standbys_client::StandbysClient;
 use proto::stats::summaries_client::SummariesClient;
 use proto::volume::volumes_client::VolumesClient;
@@ -104,6 +106,14 @@ impl Api {
 
     pub fn verifications(&self) -> VerificationsClient<Transport> {
         VerificationsClient::new(self.transport())
+    }
+
+    pub fn sources(&self) -> SourcesClient<Transport> {
+        SourcesClient::new(self.transport())
+    }
+
+    pub fn image_updates(&self) -> ImageUpdatesClient<Transport> {
+        ImageUpdatesClient::new(self.transport())
     }
 
     pub async fn user(&self) -> Result<User> {

@@ -11,7 +11,7 @@ macro_rules! assets {
 
 const ASSETS: &[(&str, &str, &str)] = assets! {
     "text/javascript; charset=utf-8": "app.js", "console.js", "controls.js", "dom.js", "forms.js", "keyboard.js", "logs.js",
-        "oidc.js", "regions.js", "session.js", "view.js";
+        "oidc.js", "plan.js", "regions.js", "session.js", "view.js";
     "text/css; charset=utf-8": "base.css", "layout.css", "parts.css", "source.css", "logs.css", "network.css", "console.css";
     "image/svg+xml": "icon.svg";
 };

@@ -15,6 +15,7 @@ use std::collections::BTreeSet;
 use std::time::{Duration, SystemTime};
 
 use maud::{Markup, html};
+use proto::model::short_commit;
 use proto::printable;
 use proto::stats::{Condition, Count, Severity};
 use proto::units::rounded_bytes;
@@ -158,6 +159,11 @@ pub fn short_digest(digest: &str) -> Markup {
     const DIGITS: usize = 12;
     let digits = String::from_iter(digest.trim_start_matches("sha256:").chars().take(DIGITS));
     html! { span title=(text(digest)) { (text(&digits)) } }
+}
+
+/// Nothing if there is no commit.
+pub fn commit(id: &str) -> Markup {
+    html! { @if !id.is_empty() { code.commit title=(text(id)) { (text(short_commit(id))) } } }
 }
 
 pub fn ago(time: impl Into<prost_types::Timestamp>) -> Markup {

@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 
 use http::header::{AUTHORIZATION, HOST, ORIGIN};
 use http::{HeaderMap, HeaderValue, Request};
+use maud::Markup;
 use proto::account::{LogInRequest, LogOutRequest};
 use tonic::body::Body;
 use tonic::{Code, Status};
@@ -45,6 +46,7 @@ pub async fn answer(site: Site, remote: SocketAddr, request: Request<Body>) -> R
             Ok(response::with_origins(response::html(layout::document(&others)), &others))
         }
         ("POST", "act") => act(&api, address, body).await.map(text),
+        ("POST", "plan") => plan(&api, address, body).await.map(response::html),
         ("POST", "hooks") => Box::pin(webhook::deliver(&visitor, &address, &request.headers, body)).await,
         ("POST", "oidc") if is_visitor => login::sign_in(&visitor, &address, body).await,
         ("POST", "session") => {
@@ -80,6 +82,11 @@ async fn view(api: Api, address: Address) -> Result<Response, Status> {
 async fn act(api: &Api, address: Address, body: Body) -> Result<String, Status> {
     let form = Form::read(api, address, body).await?;
     Box::pin(actions::perform(api, &form)).await
+}
+
+async fn plan(api: &Api, address: Address, body: Body) -> Result<Markup, Status> {
+    let form = Form::read(api, address, body).await?;
+    actions::plan(api, &form).await
 }
 
 /// The origin of a request that another site has made the browser send.

@@ -3,6 +3,7 @@
 //! The stories cover what needs a browser or a manager: scripts, accessibility, and the rights of tokens.
 
 mod administration;
+mod delivery;
 mod lists;
 mod logs;
 mod service;
@@ -70,8 +71,17 @@ impl Answers {
         self.request(request.header(AUTHORIZATION, "Bearer token")).await
     }
 
+    /// `fields` are the private ones.
+    async fn post(&self, address: &str, fields: &'static str) -> Rendered {
+        let request = Request::post(address).header(AUTHORIZATION, "Bearer token");
+        self.send(request.body(Body::new(Full::<Bytes>::from(fields))).unwrap()).await
+    }
+
     async fn request(&self, request: http::request::Builder) -> Rendered {
-        let request = request.body(Body::empty()).unwrap();
+        self.send(request.body(Body::empty()).unwrap()).await
+    }
+
+    async fn send(&self, request: Request<Body>) -> Rendered {
         let response = router::answer(self.clone().into_site(), ([127, 0, 0, 1], 1).into(), request).await;
 
         let (head, body) = response.into_parts();

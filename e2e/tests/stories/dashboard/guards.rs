@@ -85,6 +85,8 @@ fn every_route_needs_its_role(lab: &Lab) {
         (&format!("POST /act/services/{service}/image?value={image}"), "401 403 403 200 200"),
         (&format!("POST /act/services/{service}/rollback?value=1"), "401 403 403 409 409"),
         (&format!("POST /act/nodes/{node}/drain POST /act/nodes/{node}/activate"), "401 403 403 200 200"),
+        ("POST /act/newer-images/shop/update-images", "401 403 403 200 200"),
+        ("POST /act/sources/shop/sync POST /act/sources/shop/unfollow", "401 403 403 404 404"),
         ("DELETE /session", "401 409 409 409 409"),
     ];
 

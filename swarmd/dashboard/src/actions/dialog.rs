@@ -16,6 +16,8 @@ pub struct Dialog {
     pub is_destructive: bool,
     /// The address of details that the script loads once.
     pub preview: Option<Address>,
+    /// The address that answers the form with a plan. The script shows that first, and again after each change.
+    pub plan: Option<Address>,
     /// The page to show afterwards, if the action removes the current one.
     pub next: Option<Address>,
 }
@@ -27,6 +29,7 @@ pub struct Field {
     control: Control,
     value: String,
     is_required: bool,
+    is_narrow: bool,
 }
 
 enum Control {
@@ -35,6 +38,7 @@ enum Control {
     Hidden,
     Initial,
     Private,
+    PrivateLine,
     File,
 }
 
@@ -54,12 +58,19 @@ impl Dialog {
                             p.loading { "Working out the changes" }
                         }
                     }
+                    @if let Some(plan) = &self.plan {
+                        div.plan data-plan=(plan) data-keep role="status" aria-label="Plan" {}
+                    }
                     div { small { "The same on the command line" } pre { "swarmctl " (text(&self.command.join(" "))) } }
                     p.error role="alert" data-keep {}
                     div.tools {
                         @if self.preview.is_some() { (source::values_link(page)) }
                         a.button data-cancel href=(closed) { "Cancel" }
-                        button.primary.destructive[self.is_destructive] { (label) }
+                        @if self.plan.is_some() {
+                            button.primary { span.before-plan { "Show the plan" } span.after-plan { "Deploy" } }
+                        } @else {
+                            button.primary.destructive[self.is_destructive] { (label) }
+                        }
                     }
                 }
             }
@@ -69,9 +80,18 @@ impl Dialog {
 
 impl Field {
     pub fn text(name: &'static str, label: &'static str, value: &str) -> Self {
-        Self { name, label, hint: "", control: Control::Text, value: value.into(), is_required: true }
+        Self {
+            name,
+            label,
+            hint: "",
+            control: Control::Text,
+            value: value.into(),
+            is_required: true,
+            is_narrow: false,
+        }
     }
 
+    /// An empty option is shown as "None".
     pub fn choice(name: &'static str, label: &'static str, options: Vec<String>, value: &str) -> Self {
         Self { control: Control::Choice(options), ..Self::text(name, label, value) }
     }
@@ -91,6 +111,11 @@ impl Field {
         Self { control: Control::Private, ..Self::text(name, label, value) }
     }
 
+    /// One line that may contain a credential.
+    pub fn private_line(name: &'static str, label: &'static str) -> Self {
+        Self { control: Control::PrivateLine, ..Self::text(name, label, "") }
+    }
+
     pub fn file(name: &'static str, label: &'static str) -> Self {
         Self { control: Control::File, ..Self::text(name, label, "") }
     }
@@ -100,13 +125,19 @@ impl Field {
         Self { is_required: false, ..self }
     }
 
+    /// Two such fields share a row.
+    #[must_use]
+    pub fn narrow(self) -> Self {
+        Self { is_narrow: true, ..self }
+    }
+
     #[must_use]
     pub fn hint(self, hint: &'static str) -> Self {
         Self { hint, ..self }
     }
 
     fn render(&self) -> Markup {
-        let Self { name, label, hint, control, value, is_required } = self;
+        let Self { name, label, hint, control, value, is_required, is_narrow } = self;
         // The focus begins where input is missing, so that nobody types a password over a name.
         let is_missing = *is_required && value.is_empty();
 
@@ -117,14 +148,21 @@ impl Field {
                 input name=(name) value=(value) required[*is_required] autofocus[is_missing] autocomplete="off" spellcheck="false";
             },
             Control::Choice(options) => html! {
-                select name=(name) { @for choice in options { option selected[choice == value] { (choice) } } }
+                select name=(name) {
+                    @for choice in options {
+                        option data-key=(choice) value=(choice) selected[choice == value] { @if choice.is_empty() { "None" } @else { (text(choice)) } }
+                    }
+                }
             },
             // Browsers drop the first line break of a text area.
             Control::Private => html! {
                 textarea name=(name) required[*is_required] autofocus[is_missing] data-private data-keep autocomplete="off" spellcheck="false" { "\n" (value) }
             },
+            Control::PrivateLine => html! {
+                input name=(name) required[*is_required] data-private data-keep autocomplete="off" autocapitalize="off" spellcheck="false";
+            },
             Control::File => html! { input type="file" name=(name) required[*is_required] data-private; },
         };
-        html! { label data-key=(name) { (label) (control) @if !hint.is_empty() { small { (hint) } } } }
+        html! { label.narrow[*is_narrow] data-key=(name) { (label) (control) @if !hint.is_empty() { small { (with_commands(hint)) } } } }
     }
 }

@@ -52,6 +52,12 @@ impl Form {
         let value = fields.find_map(|field| field.strip_prefix(name.as_bytes())?.strip_prefix(b"="))?;
         Some(Sensitive::new(percent_decode(value).collect()))
     }
+
+    /// A private field that was typed.
+    pub fn text(&self, name: &str) -> Result<String> {
+        let text = self.bytes(name).and_then(|bytes| String::from_utf8(bytes.into_inner()).ok());
+        text.ok_or_else(|| Status::invalid_argument(format!("the field {name} is missing, or is not UTF-8")))
+    }
 }
 
 #[cfg(test)]

@@ -1,7 +1,9 @@
 //! One stack: its state, its actions and its rollout, above one of four tabs.
 
 mod history;
+mod newer_images;
 mod overview;
+mod repository;
 mod revision;
 pub mod rollback;
 mod variables;
@@ -20,7 +22,7 @@ use crate::address::Address;
 use crate::api::{Result, missing, model};
 use crate::data;
 use crate::parts::list::{ROWS, table};
-use crate::parts::{badge, callout, section, sentence, state, text};
+use crate::parts::{badge, callout, commit, section, sentence, state, text};
 use crate::visit::Visit;
 
 const TABS: [(&[&str], &str); 4] =
@@ -47,6 +49,7 @@ pub async fn page(visit: &Visit, name: &str, tab: &[&str]) -> Result<Page> {
 
     let tools = html! {
         (state(summary.condition.as_ref()))
+        (commit(&summary.commit))
         div.tools {
             a.button href=(Address::new(&["logs"]).with("stack", name)) { "Logs" }
             (controls::<Action>(visit, &subject))

@@ -12,7 +12,7 @@ use proto::{volume, wire};
 use super::service::web;
 use super::*;
 
-fn shop() -> Answers {
+pub(super) fn shop() -> Answers {
     let state = rollout::State::Deployed as i32;
     let stack = Stack {
         name: "shop".into(),

@@ -8,7 +8,7 @@ use super::revision::{self, read_file};
 use crate::address::Address;
 use crate::api::Result;
 use crate::parts::list::table;
-use crate::parts::{NONE, ago, badge, empty, section_with_tools, sentence, source, text};
+use crate::parts::{NONE, ago, badge, commit, empty, section_with_tools, sentence, source, text};
 use crate::visit::Visit;
 
 pub async fn tab(visit: &Visit, stack: Option<&Stack>) -> Result<Markup> {
@@ -41,7 +41,11 @@ fn row(visit: &Visit, stack: &Stack, status: &RevisionStatus) -> [Markup; 6] {
     [
         html! { a href=(visit.address.with("revision", &number)) aria-current=[is_chosen.then_some("true")] { "Revision " (number) } },
         state,
-        html! { (sentence(&status.description)) @if status.checkpoint.is_some() { small { "has a checkpoint" } } },
+        html! {
+            (sentence(&status.description))
+            @if let Some(id) = &status.commit { " " (commit(id)) }
+            @if status.checkpoint.is_some() { small { "has a checkpoint" } }
+        },
         html! { @if status.author.is_empty() { span.muted { (NONE) } } @else { (text(&status.author)) } },
         ago(status.created_at),
         html! {

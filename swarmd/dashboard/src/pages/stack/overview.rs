@@ -1,4 +1,4 @@
-//! A stack's services, sites, volumes, backups and load.
+//! A stack's services, newer images, repository, sites, volumes, backups and load.
 
 use maud::{Markup, html};
 use proto::backup;
@@ -6,8 +6,9 @@ use proto::model::{Backup, BackupSchedule, BackupScope};
 use proto::stats::history_request::Subject;
 use proto::stats::{Query, RouteSummary};
 
+use super::{newer_images, repository};
 use crate::actions::backup::{BackUp, Selection};
-use crate::actions::controls;
+use crate::actions::{self, controls};
 use crate::api::{Result, model};
 use crate::data;
 use crate::pages::backups::schedule_list;
@@ -24,11 +25,20 @@ pub async fn tab(visit: &Visit, name: &str) -> Result<Markup> {
     let first_rows = Query { stack: name.into(), limit: ROWS, ..Query::default() };
     let services =
         services::list(visit, Query { offset: visit.query(ROWS).offset, ..first_rows.clone() }).await?;
+    let images = newer_images::read(visit, name).await?;
+    let repository = repository::section(visit, name).await?;
     let sites = sites(visit, first_rows.clone()).await?;
     let storage = storage(visit, name, first_rows).await?;
     let charts = charts::section(visit, Subject::Stack(name.into()), &[]).await?;
 
-    Ok(html! { (section("Services", &services)) (sites) (storage) (charts) })
+    Ok(html! {
+        (section_with_tools("Services", &controls::<actions::newer_images::Action>(visit, &images), &services))
+        (newer_images::section(&images.outdated))
+        (repository)
+        (sites)
+        (storage)
+        (charts)
+    })
 }
 
 async fn sites(visit: &Visit, query: Query) -> Result<Markup> {
