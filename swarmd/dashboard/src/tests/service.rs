@@ -5,7 +5,7 @@ use std::sync::Arc;
 use http::Request;
 use proto::account::Role;
 use proto::model::{DataKind, DataReference, Service, UpdateState, UpdateStatus};
-use proto::stats::{Count, DataList, DataSummary, ServiceList, ServiceSummary, TaskList};
+use proto::stats::{Count, DataList, DataSummary, RollbackPreview, ServiceList, ServiceSummary, TaskList};
 use proto::wire::service_spec::Mode;
 use proto::wire::task_spec::Runtime;
 use proto::wire::{self, GetServiceResponse};
@@ -121,6 +121,16 @@ async fn a_rollback_shows_the_settings_and_secrets_that_go_back() {
         .logged_in(Request::get("/preview/service-rollback/s1?values=shown"))
         .await
         .has("PASSWORD: hunter1");
+}
+
+#[tokio::test]
+async fn a_rollback_warns_beforehand_of_a_protection_that_it_loses() {
+    let service = Service { previous_spec: Some(web().spec), ..web() };
+    let warnings = vec!["route shop.test loses a protection".into()];
+    let answers = answers(Role::Operator, &service).with("PreviewRollback", RollbackPreview { warnings });
+
+    let preview = answers.logged_in(Request::get("/preview/service-rollback/s1")).await;
+    preview.has(r#"<p class="callout warning">Route shop.test loses a protection</p>"#);
 }
 
 #[tokio::test]

@@ -1,7 +1,9 @@
-//! The preview of a service's rollback: the versions of its secrets and configs, and the settings that change.
+//! The preview of a service's rollback: the protections that it loses, the versions of its secrets and configs, and the
+//! settings that change.
 
 use maud::{Markup, html};
 use proto::model::{DataReference, Service, ServiceSpec};
+use proto::stats::RollbackQuery;
 use stack_file::{StackFile, Values};
 
 use super::settings::with_network_names;
@@ -17,9 +19,15 @@ pub async fn preview(api: &Api, id: &str, values: Values) -> Result<Markup> {
     let hunks =
         StackFile::of_service(&with_network_names(api, previous).await?).changes_since(&current, values);
     let versions = changed_versions(api, &service.spec, previous).await;
+    let losses = api
+        .summaries()
+        .preview_rollback(RollbackQuery { service_id: id.into() })
+        .await?
+        .into_inner()
+        .warnings;
 
     Ok(html! {
-        @for change in &versions { p.callout.warning { (sentence(change)) } }
+        @for warning in losses.iter().chain(&versions) { p.callout.warning { (sentence(warning)) } }
         @if hunks.is_empty() { p.muted { "Its settings stay the same." } } @else { (source::diff(&hunks)) }
     })
 }
