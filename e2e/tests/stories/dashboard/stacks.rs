@@ -83,7 +83,7 @@ fn replace_a_secret(browser: &Browser<'_>, lab: &Lab) {
 fn change_a_variable(browser: &Browser<'_>, manager: &Host) {
     browser.click("td a.button", "Change");
     browser.wait_text("dialog textarea:focus", "");
-    browser.press(&["top/secret +1", ENTER].concat());
+    browser.press(&["top/secret +1 {{name}} {{.Node.ID}}", ENTER, "end", ENTER].concat());
     confirm(browser, "swarmctl stack env --stack shop --service shop_web LEVEL=<value>");
 
     browser.click(".tabs a", "History");
@@ -91,15 +91,22 @@ fn change_a_variable(browser: &Browser<'_>, manager: &Host) {
     browser.wait_text(".source ins", "[changed]");
     browser.wait_no_text("main", "hunter2");
     browser.click("a.button", "Show values");
-    browser.wait_text(".source ins", "LEVEL: top/secret +1");
+    browser.wait_text(".source ins", "top/secret +1");
     check_layout(browser, "stack-history");
 
     let addresses = browser.eval("return performance.getEntriesByType('resource').map(it => it.name).join()");
     assert!(!addresses.to_string().contains("=top"), "{addresses}");
-    manager.sh("swarmctl task exec shop_web.1 env").prints("LEVEL=top/secret +1");
+    manager
+        .sh(r#"swarmctl task exec shop_web.1 sh -c 'echo "[$LEVEL]"'"#)
+        .prints("[top/secret +1 {{name}} {{.Node.ID}}\nend\n]");
     manager.sh("swarmctl stack show --diff shop 2").prints("+     x-version: 2");
-    manager.sh("LEVEL='top/secret +1' swarmctl stack env --stack shop LEVEL").prints("is up to date");
+    manager
+        .sh(r#"LEVEL=$'top/secret +1 {{"{{"}}name}} {{"{{"}}.Node.ID}}\nend\n' swarmctl stack env --stack shop LEVEL"#)
+        .prints("is up to date");
     manager.sh("swarmctl audit | grep 'stack env' | grep -v top/secret").prints("ada");
+
+    visit(browser, "/stacks/shop/variables?values=shown", "td", r"+1 {{name}} {{.Node.ID}}\nend\n");
+    visit(browser, "/stacks/shop/history?values=shown", "tr", "Revision 3");
 }
 
 fn roll_back(browser: &Browser<'_>, manager: &Host) {

@@ -1,15 +1,20 @@
 //! Sets and removes an environment variable of a stack.
+//!
+//! A stored value is a template. So braces are escaped, unless the user asks for placeholders.
 
 use proto::stack::SetEnvironmentRequest;
-use tonic::Status;
 
-use super::{Dialog, Field, Form, with_warnings, word_or_placeholder, words};
+use super::{Dialog, Field, Form, entries, with_warnings, word_or_placeholder, words};
 use crate::address::Address;
 use crate::api::{Api, Result};
 
+const AS_TEXT: &str = "Keep them as text";
+const AS_PLACEHOLDERS: &str = "Fill them in for each task";
+const ESCAPED_BRACES: &str = r#"{{"{{"}}"#;
+
 pub struct Subject {
     pub stack: String,
-    /// The value that the dialog offers for editing. It is empty while values are hidden.
+    /// The stored value that the dialog offers for editing. It is empty while values are hidden.
     pub value: String,
 }
 
@@ -36,7 +41,7 @@ impl super::Action for Action {
 
         let question = match self {
             Self::Set => {
-                fields.push(Field::private("text", "Value", value));
+                fields.extend(value_fields(value, input));
                 command.push(format!("{name}=<value>"));
                 format!("Set a variable of {stack}")
             }
@@ -77,13 +82,59 @@ impl Action {
 /// Accepts the names with and without the stack's prefix.
 fn services(stack: &str, input: &Address) -> impl Iterator<Item = String> {
     let prefix = format!("{stack}_");
-    let names = input.get("services").split([',', ' ']).filter(|name| !name.is_empty());
-    names.map(move |name| format!("{prefix}{}", name.strip_prefix(&prefix).unwrap_or(name)))
+    entries(input.get("services"))
+        .map(move |name| format!("{prefix}{}", name.strip_prefix(&prefix).unwrap_or(name)))
 }
 
-/// People press Enter after a value, or paste one with its line break.
+fn value_fields(stored: &str, input: &Address) -> [Field; 2] {
+    let typed = as_typed(stored);
+    let braces = match input.get("braces") {
+        "" if typed.is_none() => AS_PLACEHOLDERS,
+        chosen => chosen,
+    };
+
+    [
+        Field::private("text", "Value", typed.as_deref().unwrap_or(stored))
+            .hint("Spaces and line breaks count, even at the end."),
+        Field::choice("braces", "Double braces", vec![AS_TEXT.into(), AS_PLACEHOLDERS.into()], braces)
+            .hint("The command line fills in placeholders such as `{{.Task.Slot}}`."),
+    ]
+}
+
 fn value(form: &Form) -> Result<String> {
-    let text = form.bytes("text").and_then(|bytes| String::from_utf8(bytes.into_inner()).ok());
-    let text = text.ok_or_else(|| Status::invalid_argument("the value is missing, or is not UTF-8"))?;
-    Ok(text.trim_end_matches('\n').into())
+    let typed = form.text("text")?;
+    Ok(if form.get("braces") == AS_PLACEHOLDERS { typed } else { escape(&typed) })
+}
+
+fn escape(typed: &str) -> String {
+    typed.replace("{{", ESCAPED_BRACES)
+}
+
+/// `None` if the value has placeholders.
+pub fn as_typed(stored: &str) -> Option<String> {
+    Some(stored.replace(ESCAPED_BRACES, "{{")).filter(|typed| escape(typed) == stored)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_choice_makes_braces_a_placeholder() {
+        let stored = |braces| {
+            let address = Address::default().with("braces", braces);
+            value(&Form::new(address, b"text={{.Node.ID}}%0A".into())).unwrap()
+        };
+
+        assert_eq!(stored(AS_TEXT), "{{\"{{\"}}.Node.ID}}\n");
+        assert_eq!(stored(AS_PLACEHOLDERS), "{{.Node.ID}}\n");
+        assert_eq!(as_typed(&stored(AS_PLACEHOLDERS)), None);
+    }
+
+    proptest::proptest! {
+        #[test]
+        fn a_value_is_shown_as_it_was_typed(typed in r#"(\{\{"\{\{"\}\}|[{}"a\n]){0,12}"#) {
+            assert_eq!(as_typed(&escape(&typed)), Some(typed));
+        }
+    }
 }

@@ -9,7 +9,7 @@ use stack_file::{HIDDEN, Values};
 
 use super::revision;
 use crate::actions::controls;
-use crate::actions::variable::{Action, Subject};
+use crate::actions::variable::{Action, Subject, as_typed};
 use crate::api::{Result, model};
 use crate::data_objects;
 use crate::pages::data_objects::rows;
@@ -40,7 +40,7 @@ fn environment(visit: &Visit, spec: &StackSpec, stack: Option<&Stack>) -> Markup
         let dialog = visit.address.with("action", "set").with("name", name).with("services", &services.join(", "));
         [
             html! { (text(name)) },
-            html! { @if source::values(visit) == Values::Shown { code { (text(value)) } } @else { span.muted { (HIDDEN) } } },
+            html! { @if source::values(visit) == Values::Shown { (shown(value)) } @else { span.muted { (HIDDEN) } } },
             service_links(services.iter().copied()),
             html! { @if visit.is_operator() && stack.is_some() { div.tools { a.button href=(dialog) { "Change" } } } },
         ]
@@ -61,6 +61,13 @@ fn environment(visit: &Visit, spec: &StackSpec, stack: Option<&Stack>) -> Markup
     };
     let nothing = ("No variables", "No service of this stack sets an environment variable.");
     section_with_tools("Environment", &tools, &paged(visit, ROWS, found.len() as u32, &table, nothing))
+}
+
+fn shown(stored: &str) -> Markup {
+    match as_typed(stored) {
+        Some(typed) => html! { code { (text(&typed)) } },
+        None => html! { code { (text(stored)) } small { "filled in for each task" } },
+    }
 }
 
 /// Includes the external objects, as far as the user may see them.
