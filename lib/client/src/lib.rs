@@ -28,6 +28,7 @@ pub mod http_once;
 pub mod image_name;
 pub mod logs;
 mod lookup;
+pub mod route_options;
 pub mod service_image;
 pub mod socket;
 pub mod time;

@@ -2,9 +2,10 @@
 
 use anyhow::Result;
 use clap::Args;
-use proto::model::{Route, RouteOption};
+use proto::model::Route;
 use proto::stats::{Query, RouteSummary};
 use serde_json::{Value, json};
+use swarm_client::route_options;
 
 use crate::client::{Answer as _, Client};
 use crate::output::format::{Column, ListFormat};
@@ -19,10 +20,6 @@ const COLUMNS: [Column; 8] = [
     ("EXPIRES", "Expires"),
     ("PROBLEM", "Problem"),
 ];
-
-/// These options decide who gets a request. `route inspect` shows all.
-const LISTED_OPTIONS: [&str; 8] =
-    ["basic-auth", "forward-auth", "allow", "rate-limit", "max-body", "redirect", "maintenance", "weight"];
 
 #[derive(Debug, Args)]
 pub struct Ls {
@@ -53,7 +50,7 @@ pub(super) fn spec(summary: &RouteSummary) -> Option<Route> {
 }
 
 pub(super) fn row(route: RouteSummary) -> Value {
-    let options = spec(&route).as_ref().map(listed_options).unwrap_or_default();
+    let options = spec(&route).as_ref().map(route_options::deciding).unwrap_or_default().join(",");
     let condition = route.condition.unwrap_or_default();
     let problem = [condition.reason, condition.remedy.replace('`', "\"")];
 
@@ -68,16 +65,4 @@ pub(super) fn row(route: RouteSummary) -> Value {
         "Options": options,
         "Problem": if problem[0].is_empty() { String::new() } else { problem.join(". ") },
     })
-}
-
-fn listed_options(route: &Route) -> String {
-    let brief = |option: RouteOption| match option.name {
-        "weight" | "redirect" => option.to_string(),
-        name => name.into(),
-    };
-
-    let listed = route.options().into_iter().filter(|option| LISTED_OPTIONS.contains(&option.name));
-    let mut words = Vec::from_iter(listed.map(brief));
-    words.dedup();
-    words.join(",")
 }
