@@ -5,6 +5,7 @@ mod data;
 mod delivery;
 mod guards;
 mod pages;
+mod routes;
 mod screenshots;
 mod sign_in;
 mod stacks;

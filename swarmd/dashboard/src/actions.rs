@@ -7,10 +7,12 @@ pub mod data_object;
 mod dialog;
 mod form;
 pub mod image;
+pub mod new_route;
 pub mod new_stack;
 pub mod newer_images;
 pub mod node;
 pub mod operation;
+pub mod route;
 pub mod service;
 pub mod source;
 pub mod stack;
@@ -95,6 +97,10 @@ pub async fn perform(api: &Api, form: &Form) -> Result<String> {
         ["new-stack", "any", name] => Box::pin(find::<new_stack::Action>(name)?.perform(api, form)).await,
         ["sources", stack, name] => find::<source::Action>(name)?.perform(api, stack).await,
         ["newer-images", stack, name] => find::<newer_images::Action>(name)?.perform(api, stack).await,
+        ["routes", location, name] => {
+            Box::pin(find::<route::Action>(name)?.perform(api, location, form)).await
+        }
+        ["new-route", "any", "add"] => Box::pin(new_route::AddRoute::perform(api, form)).await,
         ["variables", stack, name] => find::<variable::Action>(name)?.perform(api, stack, form).await,
         ["secrets", id, name] => data_object::perform(api, DataKind::Secret, id, name, form).await,
         ["configs", id, name] => data_object::perform(api, DataKind::Config, id, name, form).await,

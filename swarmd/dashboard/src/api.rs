@@ -14,6 +14,7 @@ use proto::local::node_client::NodeClient;
 use proto::model::Grant;
 use proto::operation::operations_client::OperationsClient;
 use proto::recovery::verifications_client::VerificationsClient;
+use proto::route::certificates_client::CertificatesClient;
 use proto::source::image_updates_client::ImageUpdatesClient;
 use proto::source::sources_client::SourcesClient;
 use proto::standby::standbys_client::StandbysClient;
@@ -106,6 +107,10 @@ impl Api {
 
     pub fn verifications(&self) -> VerificationsClient<Transport> {
         VerificationsClient::new(self.transport())
+    }
+
+    pub fn certificates(&self) -> CertificatesClient<Transport> {
+        CertificatesClient::new(self.transport())
     }
 
     pub fn sources(&self) -> SourcesClient<Transport> {

@@ -6,6 +6,7 @@ pub mod list;
 pub mod logs;
 pub mod network_map;
 pub mod operations;
+pub mod sites;
 pub mod source;
 pub mod standbys;
 pub mod tasks;

@@ -6,6 +6,7 @@ mod administration;
 mod delivery;
 mod lists;
 mod logs;
+mod routes;
 mod service;
 mod site;
 mod stack;

@@ -5,7 +5,7 @@ use e2e::{Host, Lab};
 
 use super::data::check_layout;
 use super::pages::confirm;
-use super::{SITE, visit};
+use super::{SITE, routes, visit};
 
 const PROJECT: &str = r#"
 services:
@@ -44,6 +44,7 @@ fn an_operator_runs_a_stack_without_its_files() {
     change_a_variable(&browser, manager);
     roll_back(&browser, manager);
     create_and_edit_configs(&browser, manager);
+    routes::add_and_change(&browser, manager);
 
     visit(&browser, "/services/shop_web", "td[data-title=Memory]", "/ 64");
     browser.wait_text("dd", "limits (memory=64M)");

@@ -2,20 +2,22 @@
 
 use maud::{Markup, html};
 use proto::stats::history_request::Subject;
-use proto::stats::{Count, Overview, Problem, Severity};
+use proto::stats::{Count, Overview, Problem, Query, Severity};
 
 use super::Page;
 use crate::api::Result;
 use crate::parts::list::paged;
 use crate::parts::{
-    charts, count, empty, icon, link, logs, meter, number, sentence, state, text, tone, with_commands,
+    charts, count, empty, icon, link, logs, meter, number, sentence, sites, state, text, tone, with_commands,
 };
 use crate::visit::Visit;
 
 const PROBLEMS: u32 = 10;
+const SITES: u32 = 8;
 
 pub async fn page(visit: &Visit) -> Result<Page> {
     let overview = visit.api.summaries().get_overview(visit.query(PROBLEMS)).await?.into_inner();
+    let sites = sites::list(visit, Query { limit: SITES, ..visit.scope() }).await?;
     let charts =
         charts::section(visit, Subject::Stack(String::new()), &[("capacity", overview.capacity)]).await?;
     let body = html! {
@@ -27,8 +29,9 @@ pub async fn page(visit: &Visit) -> Result<Page> {
             (tile("Tasks running", "/services", overview.tasks))
         }
         @if overview.services.is_none_or(|services| services.total == 0) {
-            (empty("Nothing runs here yet", "Deploy a Compose project with `swarmctl stack deploy`, and it appears here."))
+            (empty("Nothing runs here yet", "Create a stack on the page Stacks, or deploy a Compose project with `swarmctl stack deploy`."))
         }
+        (sites)
         (charts)
     };
     Ok(Page { title: "Overview".into(), tools: html! {}, body })

@@ -7,14 +7,18 @@ use proto::model::Route;
 use proto::stats::{Query, RouteSummary, Traffic};
 
 use super::Page;
+use crate::actions::controls;
+use crate::actions::new_route::AddRoute;
+use crate::actions::route::{Action, Subject};
 use crate::api::{Result, missing};
 use crate::log_view::{LogView, Source};
 use crate::parts::list::{ROWS, paged, search, table};
-use crate::parts::{NONE, callout, charts, chips, link, logs, number, sentence, state, with_commands};
+use crate::parts::{NONE, callout, charts, chips, link, logs, number, sentence, sites, state, with_commands};
 use crate::visit::Visit;
 
-const TITLES: [&str; 7] =
-    ["Route", "State", "Service", "Ready tasks", "Rate (1 min)", "Latency", "Certificate"];
+const TITLES: [&str; 8] =
+    ["Route", "State", "Service", "Access", "Ready tasks", "Rate (1 min)", "Latency", "Certificate"];
+const MAX_SERVICES: u32 = 1000;
 
 pub async fn list(visit: &Visit) -> Result<Page> {
     let list = visit.api.summaries().list_routes(visit.query(ROWS)).await?.into_inner();
@@ -30,12 +34,25 @@ pub async fn list(visit: &Visit) -> Result<Page> {
         let reason = route.condition.as_ref().map_or("", |condition| &condition.reason);
         row(route, &html! { (sentence(reason)) })
     });
-    let nothing = ("No routes yet", "Add one with `swarmctl service update --route-add HOST:PORT SERVICE`.");
+    let nothing =
+        ("No routes yet", "Add one here, or with `swarmctl service update --route-add HOST:PORT SERVICE`.");
+    let services = service_names(visit).await?;
     Ok(Page {
         title: "Routes".into(),
-        tools: search(visit, "Search host names"),
+        tools: html! { div.tools { (search(visit, "Search host names")) (controls::<AddRoute>(visit, &services)) } },
         body: html! { (paged(visit, ROWS, list.total, &table(TITLES, rows), nothing)) (charts) },
     })
+}
+
+async fn service_names(visit: &Visit) -> Result<Vec<String>> {
+    if visit.address.get("action") != "add" {
+        return Ok(Vec::new());
+    }
+
+    let list = visit.api.summaries().list_services(Query { limit: MAX_SERVICES, ..visit.scope() }).await?;
+    let mut names = Vec::from_iter(list.into_inner().services.into_iter().map(|service| service.name));
+    names.sort();
+    Ok(names)
 }
 
 /// `name` is a host name, maybe with a path.
@@ -55,10 +72,19 @@ pub async fn one(visit: &Visit, name: &str) -> Result<Page> {
         (charts)
         (requests(name, &routes))
     };
-    Ok(Page { title: name.into(), tools: state(most_urgent), body })
+    let tools =
+        html! { (state(most_urgent)) div.tools { (controls::<Action>(visit, &subject(name, &routes))) } };
+    Ok(Page { title: name.into(), tools, body })
 }
 
-fn row(route: &RouteSummary, details: &Markup) -> [Markup; 7] {
+/// The page of a host name also lists its paths, whose actions are on their own pages.
+fn subject(location: &str, routes: &[RouteSummary]) -> Subject {
+    let own = routes.iter().filter(|route| route.location() == location);
+    let routes = own.filter_map(|route| Some((route.service_name.clone(), sites::spec(route)?)));
+    Subject { location: location.into(), routes: routes.collect() }
+}
+
+fn row(route: &RouteSummary, details: &Markup) -> [Markup; 8] {
     let service = &route.service_name;
     let traffic = route.traffic.unwrap_or_default();
     [
@@ -67,8 +93,8 @@ fn row(route: &RouteSummary, details: &Markup) -> [Markup; 7] {
         html! {
             (link("services", service, service))
             small { @if route.port == 0 { "redirect" } @else { "port " (route.port) } }
-            @if let Some(weight) = route.spec.as_ref().and_then(|spec| spec.weight) { small { "weight " (weight) } }
         },
+        sites::access(route),
         html! { (number(route.ready_tasks)) },
         rate(traffic),
         percentiles(traffic),
@@ -90,8 +116,7 @@ fn percentiles(traffic: Traffic) -> Markup {
 }
 
 fn options(route: &RouteSummary) -> Markup {
-    let route = route.spec.clone().and_then(|spec| Route::try_from(spec).ok());
-    chips(route.iter().flat_map(Route::options).map(|option| option.to_string()))
+    chips(sites::spec(route).iter().flat_map(Route::options).map(|option| option.to_string()))
 }
 
 fn requests(name: &str, routes: &[RouteSummary]) -> Markup {

@@ -3,8 +3,8 @@
 use maud::{Markup, html};
 use proto::backup;
 use proto::model::{Backup, BackupSchedule, BackupScope};
+use proto::stats::Query;
 use proto::stats::history_request::Subject;
-use proto::stats::{Query, RouteSummary};
 
 use super::{newer_images, repository};
 use crate::actions::backup::{BackUp, Selection};
@@ -13,10 +13,8 @@ use crate::api::{Result, model};
 use crate::data;
 use crate::pages::backups::schedule_list;
 use crate::pages::{services, volumes};
-use crate::parts::list::{ROWS, table};
-use crate::parts::{
-    backups, charts, link, number, section, section_with_tools, sentence, state, with_commands,
-};
+use crate::parts::list::ROWS;
+use crate::parts::{backups, charts, number, section, section_with_tools, sites, with_commands};
 use crate::visit::Visit;
 
 const RECENT_BACKUPS: usize = 3;
@@ -27,7 +25,7 @@ pub async fn tab(visit: &Visit, name: &str) -> Result<Markup> {
         services::list(visit, Query { offset: visit.query(ROWS).offset, ..first_rows.clone() }).await?;
     let images = newer_images::read(visit, name).await?;
     let repository = repository::section(visit, name).await?;
-    let sites = sites(visit, first_rows.clone()).await?;
+    let sites = sites::list(visit, first_rows.clone()).await?;
     let storage = storage(visit, name, first_rows).await?;
     let charts = charts::section(visit, Subject::Stack(name.into()), &[]).await?;
 
@@ -39,24 +37,6 @@ pub async fn tab(visit: &Visit, name: &str) -> Result<Markup> {
         (storage)
         (charts)
     })
-}
-
-async fn sites(visit: &Visit, query: Query) -> Result<Markup> {
-    let list = visit.api.summaries().list_routes(query).await?.into_inner();
-    let table = table(["Site", "State", "Service", "Certificate", "Actions"], list.routes.iter().map(site));
-    Ok(html! { @if list.total > 0 { (section("Sites", &html! { (table) (more("routes", list.total)) })) } })
-}
-
-fn site(route: &RouteSummary) -> [Markup; 5] {
-    let condition = route.condition.as_ref();
-    let host = route.url.split('/').nth(2).unwrap_or_default();
-    [
-        html! { (link("routes", host, &route.url)) small { (sentence(condition.map_or("", |it| &it.reason))) } },
-        state(condition),
-        link("services", &route.service_name, &route.service_name),
-        html! { (route.tls) },
-        html! { @if !host.contains('*') { div.tools { a.button href=(route.url) target="_blank" rel="noreferrer" { "Open" } } } },
-    ]
 }
 
 async fn storage(visit: &Visit, name: &str, query: Query) -> Result<Markup> {
@@ -74,6 +54,7 @@ async fn storage(visit: &Visit, name: &str, query: Query) -> Result<Markup> {
     let selection =
         Selection { scope: BackupScope::Stack(name.into()), targets: data::writable_targets(visit).await? };
 
+    let more = html! { @if list.total > ROWS { a href="/volumes" { (number((list.total - ROWS).into())) " more volumes" } } };
     let backups = html! {
         @if made.is_empty() {
             p.card.muted { (with_commands("These volumes have no backup yet. `swarmctl backup create` makes one, now or on a schedule.")) }
@@ -83,12 +64,7 @@ async fn storage(visit: &Visit, name: &str, query: Query) -> Result<Markup> {
         @if !schedules.is_empty() { (schedule_list(&schedules, &made)) }
     };
     Ok(html! {
-        @if list.total > 0 { (section("Volumes", &html! { (volumes) (more("volumes", list.total)) })) }
+        @if list.total > 0 { (section("Volumes", &html! { (volumes) (more) })) }
         (section_with_tools("Backups", &controls::<BackUp>(visit, &selection), &backups))
     })
-}
-
-/// Leads to the complete list if the table lacks rows.
-fn more(section: &str, total: u32) -> Markup {
-    html! { @if total > ROWS { a href={ "/" (section) } { (number((total - ROWS).into())) " more " (section) } } }
 }
