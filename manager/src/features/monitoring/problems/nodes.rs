@@ -1,5 +1,7 @@
 //! Judges nodes: whether the managers reach them, and what they report about their machines.
 
+use std::time::{Duration, SystemTime};
+
 use proto::model::{Availability, Node, NodeCondition, NodeConditions, NodeState, Reachability, Role};
 use proto::stats::{Condition, ProblemCode, Severity};
 use raft_store::Tables;
@@ -7,13 +9,17 @@ use raft_store::Tables;
 use super::diverged;
 use super::snapshot::Snapshot;
 use crate::features::copies::state::side_copies;
-use crate::features::monitoring::stats::Subject;
+use crate::features::monitoring::stats::{Sample, Subject};
 use crate::rules::condition::{condition, critical, problem, sentence, warning, worst};
 use crate::rules::volumes::disks;
 use crate::rules::volumes::losses::Losses;
 
 /// Beyond this share of a machine's memory, the kernel may soon kill tasks.
 const MEMORY_WARNING: f32 = 0.95;
+/// Beyond this share of a machine's CPUs, on average over the period, tasks wait for each other.
+const CPU_WARNING: f32 = 0.9;
+/// A build or a deploy is usually over sooner.
+const CPU_PERIOD: Duration = Duration::from_mins(10);
 
 /// The node's most urgent problem, or else its state.
 pub fn judge(snapshot: &Snapshot, node: &Node) -> Condition {
@@ -35,6 +41,7 @@ pub(super) fn problems(snapshot: &Snapshot, node: &Node) -> Vec<Condition> {
         problems.extend(lost_tunnel(node));
         problems.extend(taken_port(node));
         problems.extend(low_memory(snapshot, node));
+        problems.extend(cpu_pressure(snapshot, node));
     }
 
     problems.extend(snapshot.certificates.problem(&snapshot.tables, node, snapshot.wall_time));
@@ -180,4 +187,50 @@ fn low_memory(snapshot: &Snapshot, node: &Node) -> Option<Condition> {
     let reason = "more than 95% of its memory is in use";
     let remedy = "Give its services memory reservations, or add a node.";
     (used > size * MEMORY_WARNING).then(|| warning(ProblemCode::LowMemory, "low on memory", reason, remedy))
+}
+
+fn cpu_pressure(snapshot: &Snapshot, node: &Node) -> Option<Condition> {
+    let used = lasting_cpus(&snapshot.stats.recent(&Subject::Node(node.id.clone())), snapshot.now)?;
+    let size = node.description.as_ref()?.nano_cpus as f32 / 1e9;
+
+    let reason = "its CPUs were more than 90% busy over the last 10 minutes";
+    let remedy = "Find the busy services with `swarmctl service stats`, and limit their CPUs, or add a node.";
+    (size > 0.0 && used > size * CPU_WARNING)
+        .then(|| warning(ProblemCode::CpuPressure, "CPU pressure", reason, remedy))
+}
+
+/// The average use during the period. `None` until the samples reach back so far.
+fn lasting_cpus(samples: &[Sample], now: SystemTime) -> Option<f32> {
+    let (earlier, within) =
+        samples.split_at(samples.partition_point(|sample| sample.time() + CPU_PERIOD <= now));
+    let sum: f32 = within.iter().map(|sample| sample.usage.cpus).sum();
+    (!earlier.is_empty() && !within.is_empty()).then(|| sum / within.len() as f32)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::UNIX_EPOCH;
+
+    use proto::stats::Usage;
+
+    use super::*;
+
+    /// One sample for each minute.
+    fn lasting(cpus: &[f32]) -> Option<f32> {
+        let time = |minute: usize| UNIX_EPOCH + Duration::from_mins(minute as u64);
+        let samples = cpus.iter().enumerate().map(|(minute, &cpus)| {
+            let mut sample = Sample::empty(time(minute));
+            sample.add(0, Usage { cpus, ..Usage::default() });
+            sample
+        });
+        lasting_cpus(&Vec::from_iter(samples), time(cpus.len() - 1))
+    }
+
+    #[test]
+    fn only_the_average_of_a_whole_period_counts() {
+        assert_eq!(lasting(&[4.0; 10]), None);
+        assert_eq!(lasting(&[4.0; 11]), Some(4.0));
+        assert_eq!(lasting(&[[0.0; 10].as_slice(), &[4.0; 5]].concat()), Some(2.0));
+        assert_eq!(lasting(&[[0.0; 5].as_slice(), &[4.0; 10]].concat()), Some(4.0));
+    }
 }
