@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use proto::model::{DataObject, Mode, Network, Node, Service, Task};
+use proto::model::{DataObject, Mode, Network, Node, Service, ServiceSpec, Task};
 
 use crate::node::{availability, role, state};
 use crate::service::{job_state, update_state};
@@ -46,7 +46,48 @@ pub fn service(before: Option<&Service>, after: Option<&Service>) -> Option<Even
     let [earlier, latest] = [before, after].map(|service| service?.scalings.last());
     let scaling = latest.filter(|_| latest != earlier);
     event.attributes.extend(scaling.map(|scaling| ("autoscale".to_owned(), scaling.reason.clone())));
+
+    let settings = before.zip(after).and_then(|(before, after)| changed_settings(&before.spec, &after.spec));
+    event.attributes.extend(settings.map(|settings| ("changed".to_owned(), settings)));
     Some(event)
+}
+
+/// Names the settings that differ, without their values. The image and the replicas have attributes of their own.
+fn changed_settings(old: &ServiceSpec, new: &ServiceSpec) -> Option<String> {
+    let [old_task, new_task] = [&old.task, &new.task];
+    let [old_container, new_container] = [&old_task.container, &new_task.container];
+    let settings = [
+        (
+            "command",
+            (&old_container.command, &old_container.args) != (&new_container.command, &new_container.args),
+        ),
+        ("environment", old_container.env != new_container.env),
+        ("secrets or configs", old_container.data_references != new_container.data_references),
+        ("mounts", old_container.mounts != new_container.mounts),
+        ("health check", old_container.health_check != new_container.health_check),
+        (
+            "resources",
+            (&old_task.limits, &old_task.reservations) != (&new_task.limits, &new_task.reservations),
+        ),
+        ("placement", old_task.placement != new_task.placement),
+        ("networks", old_task.networks != new_task.networks),
+        ("ports", old.ports != new.ports),
+        ("routes", old.routes != new.routes),
+        ("network policy", (&old.inbound, &old_task.egress) != (&new.inbound, &new_task.egress)),
+        ("autoscaling", old.autoscale != new.autoscale),
+        ("update policy", (&old.update, &old.rollback) != (&new.update, &new.rollback)),
+        ("restart policy", old_task.restart != new_task.restart),
+        ("labels", old.annotations.labels != new.annotations.labels),
+        ("forced restart", old_task.force_update != new_task.force_update),
+    ];
+
+    let changed = Vec::from_iter(settings.into_iter().filter_map(|(name, differs)| differs.then_some(name)));
+    let has_own_attribute = old_container.image != new_container.image || old.mode != new.mode;
+    match &changed[..] {
+        [] if has_own_attribute || old == new => None,
+        [] => Some("other settings".into()),
+        names => Some(names.join(", ")),
+    }
 }
 
 pub fn node(before: Option<&Node>, after: Option<&Node>) -> Option<Event> {
