@@ -105,6 +105,8 @@ fn update_and_go_back(browser: &Browser<'_>, lab: &Lab) {
     browser.click("a.button", "Restart");
     confirm(browser, "swarmctl service update --force shop_web");
     inspect("ForceUpdate").prints("1");
+    browser.wait_text("[data-key=History] td", "Restarted");
+    browser.wait_text("[data-key=History] td", "Changed update policy");
 }
 
 fn the_map_follows_a_drain(browser: &Browser<'_>, manager: &Host) {

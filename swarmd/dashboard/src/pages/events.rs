@@ -1,25 +1,19 @@
 //! The recent events of the swarm, in words.
 
+mod words;
+
 use maud::{Markup, html};
 use proto::local::{Event, ListEventsRequest};
 use proto::stats::Severity;
-use swarm_client::image_name;
 
+use self::words::describe;
 use super::Page;
 use crate::api::Result;
 use crate::parts::list::{ROWS, paged, search, table};
-use crate::parts::{ago, link, section, sentence, text, tone};
+use crate::parts::{ago, link, section, text, tone};
 use crate::visit::Visit;
 
 const HISTORY_ROWS: usize = 10;
-/// Attributes whose names are not words.
-const WORDS: [(&str, &str); 5] = [
-    ("desiredstate", "desired state"),
-    ("updatestate", "rollout state"),
-    ("desiredrole", "desired role"),
-    ("jobiteration", "run"),
-    ("jobstate", "job"),
-];
 
 pub async fn page(visit: &Visit) -> Result<Page> {
     let query = visit.query(ROWS);
@@ -52,8 +46,17 @@ pub async fn of_object(visit: &Visit, id: &str) -> Result<Markup> {
 
 async fn recent(visit: &Visit) -> Result<Vec<Event>> {
     let mut events = visit.api.node().list_events(ListEventsRequest {}).await?.into_inner().events;
-    events.retain(|event| event.kind != "task" || severity(event).is_some());
+    events.retain(|event| !is_routine(event));
     Ok(events)
+}
+
+/// A service's update that names no change is the managers' own bookkeeping.
+fn is_routine(event: &Event) -> bool {
+    match (&*event.kind, &*event.action) {
+        ("task", _) => severity(event).is_none(),
+        ("service", "update") => words::changes(event).is_empty(),
+        _ => false,
+    }
 }
 
 /// `None` for routine events, such as the many steps of a task's start.
@@ -90,18 +93,4 @@ fn subject(event: &Event) -> Markup {
         ("node", _) => link("nodes", &event.id, name(event)),
         _ => html! { (text(name(event))) },
     }
-}
-
-fn describe(Event { action, attributes, .. }: &Event) -> String {
-    let changes = attributes.iter().filter_map(|(key, new)| {
-        let key = key.strip_suffix(".new")?;
-        let word = WORDS.iter().find(|(name, _)| *name == key).map_or(key, |(_, word)| word);
-        let old = attributes
-            .get(&format!("{key}.old"))
-            .map(|old| format!("{} → ", image_name::without_digest(old)));
-        Some(format!("{word} {}{}", old.unwrap_or_default(), image_name::without_digest(new)))
-    });
-    let changes = Some(Vec::from_iter(changes).join(", ")).filter(|changes| !changes.is_empty());
-    let cause = attributes.get("autoscale").or(attributes.get("error")).map(|cause| format!(": {cause}"));
-    sentence(&(changes.unwrap_or_else(|| format!("{action}d")) + &cause.unwrap_or_default()))
 }
