@@ -36,13 +36,17 @@ function switchTheme() {
 function onClick(event) {
   if (!(event.target instanceof Element) || event.ctrlKey || event.metaKey || event.shiftKey) return;
   const link = event.target.closest("a");
-  const { command, download: address, name } = event.target.closest("button")?.dataset ?? {};
+  const button = event.target.closest("button");
+  const { command, download: address, name } = button?.dataset ?? {};
   if (link?.origin === location.origin && !link.hash) {
     event.preventDefault();
     clearTimeout(typingTimer);
+    document.querySelector(".sidebar .expander")?.setAttribute("aria-expanded", "false");
     navigate(link.href, "cancel" in link.dataset ? "replaceState" : "pushState");
   } else if (address && name) {
     download(address, name);
+  } else if (command === "expand") {
+    button?.setAttribute("aria-expanded", String(button.ariaExpanded !== "true"));
   } else if (command === "theme") {
     switchTheme();
   } else if (command === "log-out") {

@@ -5,7 +5,7 @@ use proto::model::AccessRole;
 
 use crate::assets;
 use crate::pages::Page;
-use crate::parts::{icon, text};
+use crate::parts::{expander, icon, text};
 use crate::visit::Visit;
 
 /// Path, title, and the outline of the icon.
@@ -74,6 +74,7 @@ pub fn app(visit: &Visit, page: &Page) -> Markup {
             a.skip href="#main" { "Skip to the content" }
             (brand())
             (navigation(visit))
+            (expander("More"))
             div.account {
                 p { strong { (text(&visit.user.name)) } small { (grant.role.name()) @if !grant.is_for_whole_swarm() { " of " (grant.stack_list()) } } }
                 button.plain data-command="theme" aria-label="Switch between light and dark" title="Light or dark" {

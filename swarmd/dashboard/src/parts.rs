@@ -50,6 +50,11 @@ pub fn icon(outline: &str) -> Markup {
     html! { svg.icon viewBox="0 0 20 20" aria-hidden="true" { path d=(outline) {} } }
 }
 
+/// On a small screen, it shows the rest of its parent. The styles decide what that is.
+pub fn expander(label: &str) -> Markup {
+    html! { button.expander type="button" data-command="expand" aria-expanded="false" data-keep { (label) (icon("M5 8l5 5 5-5")) } }
+}
+
 pub fn link(section: &str, id: &str, name: &str) -> Markup {
     html! { a href=(Address::new(&[section, id])) { (text(name)) } }
 }

@@ -3,6 +3,7 @@
 use e2e::browser::{Browser, ENTER, ESCAPE, TAB};
 use e2e::{Host, Lab};
 
+use super::data::check_layout;
 use super::{SITE, log_in, swarm_and_laptop, visit};
 
 const MARKUP: &str = "<img src=x onerror=alert(1)>";
@@ -53,6 +54,7 @@ fn an_operator_finds_problems_and_acts_on_them() {
 
     // By now, the nodes have reported enough samples for the charts.
     every_page_is_accessible_and_keeps_text_as_text(&browser, h1);
+    a_phone_shows_the_rest_on_request(&browser);
     browser.assert_no_errors();
     a_viewer_logs_in_with_a_token_until_it_is_revoked(&browser, h1);
 }
@@ -169,6 +171,26 @@ fn every_page_is_accessible_and_keeps_text_as_text(browser: &Browser<'_>, h1: &H
     let foreign =
         format!("return performance.getEntriesByType('resource').some(it => !it.name.startsWith('{SITE}/'))");
     assert_eq!(browser.eval(&foreign), false);
+}
+
+fn a_phone_shows_the_rest_on_request(browser: &Browser<'_>) {
+    browser.resize(375, 667);
+    browser.click(".sidebar button", "More");
+    browser.wait_until(
+        "[...document.querySelectorAll('.sidebar nav a')].every(it => it.getBoundingClientRect().right <= innerWidth)",
+    );
+    check_layout(browser, "menu");
+
+    browser.resize(375, 667);
+    browser.click("nav a", "Logs");
+    browser.wait_until("document.querySelector('.log')?.getBoundingClientRect().top < 0.45 * innerHeight");
+    check_layout(browser, "logs");
+
+    browser.resize(375, 667);
+    browser.click("button", "Time range");
+    browser.click("a", "Last hour");
+    browser.wait_text("code", "--since");
+    check_layout(browser, "logs-range");
 }
 
 fn a_viewer_logs_in_with_a_token_until_it_is_revoked(browser: &Browser<'_>, manager: &Host) {

@@ -11,7 +11,7 @@ use super::Page;
 use crate::address::Address;
 use crate::api::Result;
 use crate::log_view::{LogView, Source};
-use crate::parts::{empty, link, logs, text};
+use crate::parts::{empty, expander, link, logs, text};
 use crate::visit::Visit;
 
 const MAX_CHOICES: u32 = 200;
@@ -90,7 +90,7 @@ fn route_controls(name: &str, only_errors: bool) -> Markup {
 
 fn render(visit: &Visit, view: LogView<'_>, controls: &Markup) -> Page {
     let tools = html! {
-        form.tools role="search" data-live {
+        form.tools.log-filters role="search" data-live {
             (controls)
             input type="search" name="q" value=(view.search) aria-label="Search the output"
                 placeholder="Search" maxlength="200" autocomplete="off";
@@ -100,6 +100,7 @@ fn render(visit: &Visit, view: LogView<'_>, controls: &Markup) -> Page {
     let body = html! {
         section.logs {
             form.heading.range aria-label="Time range" data-live {
+                (expander("Time range"))
                 (time_field("since", "From", view.since))
                 (time_field("until", "To", view.until))
                 div.tools {
@@ -123,7 +124,7 @@ fn shortcuts(address: &Address, view: LogView<'_>) -> Markup {
         @if !view.is_live() { a.button data-key="live" href=(live) { "Follow live" } }
         @for (title, minutes) in RECENT_RANGES {
             @let since = 60 * this_minute.saturating_sub(minutes);
-            a.button href=(live.with("since", &since.to_string())) { (title) }
+            a.button.recent href=(live.with("since", &since.to_string())) { (title) }
         }
     }
 }
