@@ -50,7 +50,7 @@ impl Remote {
             &address,
             &reference,
         ];
-        inside(self.git()?).run(&fetch, FETCH_TIMEOUT).await?;
+        inside(self.git("")?).run(&fetch, FETCH_TIMEOUT).await?;
 
         run(&["checkout", "--quiet", "--detach", "FETCH_HEAD"]).await.map_err(|error| match error {
             Error::Other(reason) => Error::BadCommit(reason),

@@ -14,6 +14,9 @@ const MAX_NAME_BYTES: usize = 255;
 const SSH: &str = "exec ssh -F /dev/null -o BatchMode=yes -o ConnectTimeout=20 -o ServerAliveInterval=20 \
                    -o IdentitiesOnly=yes -o StrictHostKeyChecking=yes -o UpdateHostKeys=no -o CheckHostIP=no \
                    -o GlobalKnownHostsFile=/dev/null";
+/// OpenSSH 9 prefers a post-quantum exchange that takes five times the CPU time of all else in a check. It guards against
+/// later decryption, and a list of references holds nothing to guard.
+const QUICK_KEY_EXCHANGE: &str = "-o KexAlgorithms=^curve25519-sha256";
 
 #[derive(Clone, Debug)]
 pub struct Remote {
@@ -71,7 +74,7 @@ impl Remote {
         let address = self.address.to_string();
         arguments.extend(["--", &address, &name, &peeled]);
 
-        let output = self.git()?.run(&arguments, LIST_TIMEOUT).await?;
+        let output = self.git(QUICK_KEY_EXCHANGE)?.run(&arguments, LIST_TIMEOUT).await?;
         let output = String::from_utf8_lossy(&output);
         let find = |wanted: &str| {
             let mut listed = output.lines().filter_map(|line| line.split_once('\t'));
@@ -81,7 +84,7 @@ impl Remote {
     }
 
     /// Returns a git that may use this remote's protocol, and can log in to its server alone.
-    pub(crate) fn git(&self) -> Result<Git, Error> {
+    pub(crate) fn git(&self, ssh_options: &str) -> Result<Git, Error> {
         let mut git = Git::new();
         git.set(&format!("protocol.{}.allow=always", self.address.scheme.name()));
 
@@ -98,8 +101,9 @@ impl Remote {
                 let key = git.pass(key.expose())?;
                 let hosts = git.pass(&self.known_hosts)?;
                 // ssh closes the descriptors that it inherits, so the paths lead through git.
-                let ssh =
-                    format!("{SSH} -i /proc/$PPID/fd/{key} -o UserKnownHostsFile=/proc/$PPID/fd/{hosts}");
+                let ssh = format!(
+                    "{SSH} {ssh_options} -i /proc/$PPID/fd/{key} -o UserKnownHostsFile=/proc/$PPID/fd/{hosts}"
+                );
                 git.command.env("GIT_SSH_COMMAND", ssh).env("GIT_SSH_VARIANT", "ssh");
             }
             None => {}

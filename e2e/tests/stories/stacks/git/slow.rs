@@ -85,7 +85,8 @@ fn gitea_is_followed_over_https_and_hears_the_results_of_its_webhooks() {
 
 fn an_expired_token_is_reported_once(gitea: &Gitea<'_>, host: &Host) {
     let receiver = Webhook::listen(host, 8001);
-    let next_message = || -> Value { serde_json::from_str(&receiver.answer("repository_unreadable", OK).body).unwrap() };
+    let next_message =
+        || -> Value { serde_json::from_str(&receiver.answer("repository_unreadable", OK).body).unwrap() };
 
     gitea.call("DELETE", "users/tester/tokens/first", &Value::Null);
     assert_has(&next_message()["Problems"].to_string(), &["check the secret token"]);
