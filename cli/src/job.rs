@@ -70,7 +70,14 @@ async fn serve(jail: io::Result<Jail>) -> io::Result<()> {
     send(&mut answers, &Fetched { commit, ..Fetched::default() }).await?;
 
     let error = Box::pin(deploy(&job, spec.as_ref(), connection)).await.err();
-    send(&mut answers, &Finished { error: error.map(|error| format!("{error:#}")).unwrap_or_default() }).await
+    send(&mut answers, &Finished { error: error.as_ref().map(describe).unwrap_or_default() }).await
+}
+
+/// Users know the paths in their repository, and not where a job has it.
+fn describe(error: &anyhow::Error) -> String {
+    format!("{error:#}")
+        .replace(&format!(" {CHECKOUT}/"), " ./")
+        .replace(&format!(" {CHECKOUT}"), " the repository")
 }
 
 fn socket(descriptor: BorrowedFd<'_>) -> io::Result<UnixStream> {
@@ -128,7 +135,8 @@ async fn deploy(job: &Job, spec: Option<&SourceSpec>, connection: UnixStream) ->
 
     let builder = Some(job.build_node_id.as_str()).filter(|id| !id.is_empty()).map(Into::into);
     let client = Client::of_job(connection, builder).await?;
-    Unattended { source: spec, is_dry_run: job.dry_run }.run(client, project).await
+    let overwritten = Vec::from_iter(job.overwritten.iter().map(PathBuf::from));
+    Unattended { source: spec, overwritten: &overwritten, is_dry_run: job.dry_run }.run(client, project).await
 }
 
 /// The project gets no variable of this process.
@@ -148,7 +156,10 @@ fn options(stack: &str, spec: Option<&SourceSpec>) -> Result<compose::Options> {
     options.stays_in_directory = true;
 
     if !options.working_directory.is_dir() {
-        bail!("the repository has no folder {}", spec.path);
+        bail!(
+            "the repository has no folder {}: --path names the project's folder, and -c a file in it",
+            spec.path
+        );
     }
     Ok(options)
 }

@@ -151,6 +151,9 @@ impl WaitOptions {
         if self.detach.detach {
             return Ok(());
         }
+        if requested.state == "deploying" && !requested.reason.is_empty() {
+            self.report(&requested.reason)?;
+        }
         let requested = Source::try_from(requested.source.unwrap_or_default())?;
         let name = requested.stack();
 

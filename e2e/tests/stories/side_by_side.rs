@@ -12,7 +12,7 @@ use crate::networks::published_ports::{self, host_mode, mesh};
 use crate::networks::{addresses, encryption, load_balancing, names, overlay_basics};
 use crate::services::{everyday, jobs, placement, reach, registry, secrets, tasks, text, volumes};
 use crate::stacks::data::{checkouts, copies, host_paths, volumes as stack_volumes};
-use crate::stacks::git::{commits, sops, untrusted};
+use crate::stacks::git::{commits, data as git_data, sops, untrusted};
 use crate::stacks::images::{names as compose_names, versions};
 use crate::stacks::{
     commands as stack_commands, deploys, docker_client, failures, images, machines, mistakes, one_node,
@@ -210,6 +210,11 @@ group! {
     commits::a_stack_restarts_and_rolls_back_without_its_server,
     commits::a_wrong_setting_is_named_and_changes_nothing,
     commits::a_forge_that_refuses_a_status_fails_no_deploy,
+    commits::a_commit_that_hangs_is_replaced_unless_it_migrates,
+    git_data::a_takeover_changes_no_service_unless_it_is_forced,
+    git_data::a_commit_that_exchanges_data_for_an_empty_volume_waits_for_a_sync,
+    git_data::a_file_that_a_task_has_changed_is_overwritten_only_on_request,
+    git_data::a_newer_image_and_its_rollback_do_not_differ_from_git,
     outdated::a_moved_tag_is_listed_without_a_download_and_updated_on_request,
     outdated::a_newer_image_is_announced_once,
     outdated::an_automatic_update_waits_and_is_tried_once,

@@ -42,7 +42,12 @@ impl Error {
     pub fn explain(&self, spec: &SourceSpec) -> String {
         let SourceSpec { url, reference, secrets, .. } = spec;
         let remedy = match (self, &secrets.credential) {
-            (Self::NoReference, _) => return format!("{url} has no {reference}"),
+            (Self::NoReference, _) => {
+                return format!("{url} has no {reference}: \"git ls-remote\" lists its branches and tags");
+            }
+            (Self::Other(words), _) if words.contains("not found") => {
+                ": use the address that \"git clone\" takes".into()
+            }
             (Self::LoginRefused | Self::UnusableKey, Some(secret)) => format!(": check the secret {secret}"),
             (Self::LoginRefused, None) => {
                 ": check the address, or name a secret with a token in --secret".into()

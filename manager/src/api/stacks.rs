@@ -1,13 +1,13 @@
 //! Begins the rollouts of stacks, and shows how far they are.
 
-use proto::model::{DataSpec, StackSpec, clean_path};
+use proto::model::{DataSpec, Source, StackSpec, clean_path};
 use proto::stack::{
     DataRollbackRequest, DeployStackRequest, FoundVolume, GetRevisionRequest, GetRevisionResponse,
     ListStacksRequest, ListStacksResponse, RemoveStackRequest, RemoveStackResponse, RollBackStackRequest,
     RolloutResponse, SetEnvironmentRequest,
 };
 use proto::volume::Holding;
-use raft_store::{Tables, Transaction, View};
+use raft_store::{Transaction, View};
 use tonic::{Code, Status};
 
 use super::legacy::Client;
@@ -35,7 +35,8 @@ pub(super) async fn deploy(
 ) -> Result<RolloutResponse, Status> {
     let name = request.name.clone();
     let project = request.project.clone();
-    let turn = Turn::of(request.ticket, request.force);
+    // A source has waited for its turn before its job began.
+    let turn = Turn::of(request.ticket.filter(|_| api.ticket.is_none()), request.force);
     let is_named_after_directory = request.is_named_after_directory;
 
     let timeout = proto::convert::duration("timeout", request.timeout).map_err(Error::from)?;
@@ -64,6 +65,7 @@ pub(super) async fn deploy(
         if let Err(reason) = api.actor.review(&mut tx) {
             outcome.refusals.push(reason);
         }
+        outcome.warnings.extend(leaves_git(api, &mut tx, &name));
         return Ok(response(outcome));
     }
     begin(api, &name, turn, &|tx| deploy(tx, &examined)).await
@@ -107,6 +109,10 @@ pub(super) async fn examine(
 
     let view = current_view(api).await?;
     let Settled { spec, data, changes } = settle(&view, &name, spec, data, &premises).await?;
+    if let Some(path) = changes.absent.first().filter(|_| premises.is_from_git) {
+        let reason = format!("a service mounts {path}, which the repository does not have: commit it");
+        return Err(Error::Precondition(reason).into());
+    }
     let questions = stacks::volumes::questions(&view, &name, &spec, &premises, &changes.indexes);
 
     let mut examined = Examined { spec, data, premises: Premises { warnings: changes.warnings, ..premises } };
@@ -340,11 +346,19 @@ async fn begin(
     Ok(answer)
 }
 
-/// Warns a person whose request has added a revision to a stack that follows a repository.
-fn leaves_git(api: &Control, tx: &Transaction, name: &str) -> Option<String> {
-    let revision = |tables: &Tables| tables.stacks().by_name(name).map(|stack| stack.revision());
-    tx.sources().by_stack(name).filter(|_| api.ticket.is_none() && revision(tx) != revision(tx.base()))?;
+/// Warns a person whose request has taken a stack away from its repository. A sync that still waits must not undo that.
+fn leaves_git(api: &Control, tx: &mut Transaction, name: &str) -> Option<String> {
+    let source = tx.sources().by_stack(name).filter(|_| api.ticket.is_none())?;
+    let stack = tx.stacks().by_name(name)?;
+    let is_same_revision =
+        tx.base().stacks().by_name(name).is_some_and(|it| it.revision() == stack.revision());
+    if is_same_revision || stacks::runs_last_commit(tx, stack) {
+        return None;
+    }
 
+    if source.request.is_some() {
+        tx.update(Source { request: None, ..Source::clone(source) });
+    }
     Some(format!(
         "stack {name} follows Git, and gets no commits while it differs: \"swarmctl stack sync {name}\" returns to Git"
     ))

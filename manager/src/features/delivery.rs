@@ -3,7 +3,7 @@
 //! ```text
 //! timer, webhook   ask for a check
 //! checks           looks for a new commit, and writes a request
-//! syncs            carries a request out, in a `job`, whose deploy passes `ticket`
+//! syncs            carries a request out in its `turn`, in a `job`, whose deploy passes `ticket`
 //! results          records how the rollout has ended
 //! commit_status    tells the forge
 //! ```
@@ -25,4 +25,6 @@ mod sources;
 pub(crate) mod syncs;
 pub(crate) mod ticket;
 pub(crate) mod timer;
+mod turn;
 pub(crate) mod webhook;
+mod wording;

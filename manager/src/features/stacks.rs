@@ -55,7 +55,7 @@ pub mod volumes;
 pub use begin::{Options, Outcome, deploy, remove, roll_back, roll_back_automatically, roll_back_with_data};
 pub(crate) use compare::differences;
 pub(crate) use data_step::check_data_is_settled;
-pub(crate) use drift::{differences_from_git, forget_scaling};
+pub(crate) use drift::{deployed_commit, differences_from_git, forget_scaling, runs_last_commit};
 pub use environment::set_environment;
 pub(crate) use forecast::{begun_rollout, forecast};
 pub(crate) use history::{set_author, set_commit};

@@ -14,4 +14,4 @@ pub(crate) mod uploads;
 
 pub(crate) use fields::power_over_node;
 pub(crate) use host_access::confine;
-pub(crate) use refusal::{for_repository, needs_role, outside_of_stack};
+pub(crate) use refusal::{needs_role, outside_of_stack};

@@ -121,6 +121,7 @@ impl TryFrom<wire::SyncRequest> for SyncRequest {
         Ok(Self {
             number: request.number,
             seen_commit: optional_id(request.seen_commit),
+            overwritten: request.overwritten,
             failures: request.failures,
             retry_at: time_in("retry_at", request.retry_at)?,
         })
@@ -132,6 +133,7 @@ impl From<&SyncRequest> for wire::SyncRequest {
         Self {
             number: request.number,
             seen_commit: request.seen_commit.clone().unwrap_or_default(),
+            overwritten: request.overwritten.clone(),
             failures: request.failures,
             retry_at: request.retry_at.and_then(time_out),
         }

@@ -74,6 +74,8 @@ pub struct SyncRequest {
     pub number: u64,
     /// The commit that a check has seen. `None`: a person has asked.
     pub seen_commit: Option<String>,
+    /// The paths of `--overwrite`.
+    pub overwritten: Vec<String>,
     /// The number of fetches that have failed.
     pub failures: u32,
     pub retry_at: Option<SystemTime>,
@@ -133,6 +135,12 @@ impl SourceSecrets {
     pub fn names(&self) -> impl Iterator<Item = &str> {
         let Self { credential, sops_key, registry, webhook, forge } = self;
         [credential, sops_key, registry, webhook, forge].into_iter().filter_map(Option::as_deref)
+    }
+}
+
+impl GitSync {
+    pub fn warnings(&self) -> impl Iterator<Item = &str> {
+        self.output.lines().filter_map(|line| line.strip_prefix("warning: "))
     }
 }
 

@@ -6,7 +6,7 @@ mod ls;
 use anyhow::{Result, ensure};
 use clap::{Args, Subcommand};
 use proto::model::short_commit;
-use proto::source::{FollowRequest, StackRequest};
+use proto::source::{FollowRequest, FollowResponse, StackRequest, SyncStackRequest};
 
 use self::flags::SourceFlags;
 use crate::client::{Answer as _, Client, idempotent, resolve};
@@ -27,6 +27,9 @@ pub struct Follow {
     /// Only show what the newest commit would change
     #[arg(long)]
     dry_run: bool,
+    /// Take over a running stack although the repository would change or remove its services
+    #[arg(long)]
+    force: bool,
     #[command(flatten)]
     wait_options: WaitOptions,
 }
@@ -42,6 +45,12 @@ enum Command {
 pub struct Sync {
     /// Name of the stack
     stack: String,
+    /// Make this file or folder of the project as the commit has it; a task's version is set aside
+    #[arg(long, value_name = "PATH")]
+    overwrite: Vec<String>,
+    /// Only show what would change
+    #[arg(long)]
+    dry_run: bool,
     #[command(flatten)]
     wait_options: WaitOptions,
 }
@@ -63,28 +72,29 @@ impl Follow {
         let current = sync::find(client, &stack).await?.and_then(|status| status.source?.spec);
         let spec = self.flags.apply(current.unwrap_or_default())?;
         ensure!(!spec.url.is_empty(), "stack {stack} follows no repository yet: name one with --git");
-        let has_webhook = !spec.webhook_secret.is_empty();
 
         if self.wait_options.shows_progress() {
             note("checking the newest commit");
         }
-        let request = FollowRequest { stack: stack.clone(), spec: Some(spec), dry_run: self.dry_run };
+        let request = FollowRequest {
+            stack: stack.clone(),
+            spec: Some(spec),
+            dry_run: self.dry_run,
+            force: self.force,
+        };
         let answer = Box::pin(client.sources().follow(request)).await.answer()?;
         answer.warnings.iter().for_each(warn);
 
-        let Some(status) = answer.status else {
-            try_println!("commit {}", short_commit(&answer.commit))?;
-            return Ok(write_lines(answer.plan.trim_end())?);
-        };
-        if has_webhook && !self.wait_options.is_quiet() {
-            note(format_args!(
-                "Let the forge send its webhooks to /hooks/{stack} at the dashboard's address."
-            ));
-        }
-        if status.source.as_ref().is_some_and(|source| source.request.is_some()) {
-            return Box::pin(self.wait_options.wait_for_sync(client, status)).await;
+        let Some(status) = answer.status else { return print_plan(&answer) };
+        if !answer.webhook_url.is_empty() && !self.wait_options.is_quiet() {
+            note(format_args!("Let the forge send its webhooks to {}", answer.webhook_url));
         }
 
+        if status.source.as_ref().is_some_and(|source| source.request.is_some()) {
+            let result = Box::pin(self.wait_options.wait_for_sync(client, status)).await;
+            return result
+                .inspect_err(|_| note(format_args!("Stack {stack} follows the repository all the same.")));
+        }
         if !status.reason.is_empty() {
             warn(format_args!(
                 "{}; \"swarmctl stack sync {stack}\" deploys the newest commit",
@@ -97,7 +107,10 @@ impl Follow {
 
 impl Sync {
     pub async fn run(self, client: &Client) -> Result<()> {
-        let request = StackRequest { stack: self.stack };
+        let request = SyncStackRequest { stack: self.stack, overwritten: self.overwrite };
+        if self.dry_run {
+            return print_plan(&Box::pin(client.sources().plan_sync(request)).await.answer()?);
+        }
         let status = client.sources().sync(request).await.answer()?;
 
         if !self.wait_options.is_quiet() {
@@ -115,4 +128,9 @@ impl Unfollow {
         })
         .await
     }
+}
+
+fn print_plan(answer: &FollowResponse) -> Result<()> {
+    try_println!("commit {}", short_commit(&answer.commit))?;
+    Ok(write_lines(answer.plan.trim_end())?)
 }

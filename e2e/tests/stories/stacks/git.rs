@@ -1,6 +1,7 @@
 //! Stacks follow Git repositories.
 
 pub mod commits;
+pub mod data;
 mod robustness;
 mod slow;
 pub mod sops;

@@ -72,6 +72,9 @@ pub fn a_newer_image_is_announced_once(lab: &Lab) {
 
     wait_check(&project);
     assert_eq!(project.variable("web", "VERSION"), "1");
+
+    project.sh("swarmctl stack outdated --update noticed").ok();
+    receiver.answer("service noticed_web runs", "200 OK");
     project.sh("swarmctl notify rm images").ok();
     project.remove();
 }

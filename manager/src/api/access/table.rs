@@ -106,7 +106,8 @@ const TABLE: &[(&str, Peers, &[Call])] = &[
     ("swarm.source.v1.Sources", OPERATORS, &[
         operator("Follow").on::<source::FollowRequest>().audited("stack follow"),
         viewer("List").on::<source::ListRequest>().named("stack follow ls"),
-        operator("Sync").on::<source::StackRequest>().audited("stack sync"),
+        operator("Sync").on::<source::SyncStackRequest>().audited("stack sync"),
+        operator("PlanSync").on::<source::SyncStackRequest>().named("stack sync --dry-run"),
         operator("Unfollow").on::<source::StackRequest>().audited("stack unfollow"),
         // The job's own call is recorded.
         operator("DeployFile").on::<source::DeployFileRequest>().named("stack deploy"),

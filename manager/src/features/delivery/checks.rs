@@ -118,9 +118,9 @@ impl Checks {
     }
 }
 
-/// The leader checks again when a sync has ended. A request that waits for a retry may give way to a newer commit.
+/// A request fetches whatever is newest. But one that waits for a retry may give way to a newer commit.
 fn awaits_commit(source: &Source) -> bool {
-    source.rolling_sync().is_none() && source.request.as_ref().is_none_or(|request| request.failures > 0)
+    source.request.as_ref().is_none_or(|request| request.failures > 0)
 }
 
 /// `checked` is the source as it was when the check began.
@@ -133,6 +133,8 @@ fn record(tx: &mut Transaction, checked: &Source, finding: &Finding) {
     };
 
     match finding {
+        // The rollout may be restarting the Git server.
+        Err(_) if source.rolling_sync().is_some() => {}
         // The words of a lasting fault may vary, and are not worth a write each.
         Err(reason) => _ = source.fault.get_or_insert_with(|| reason.clone()),
         Ok(commit) if source.request.as_ref().is_some_and(|it| it.seen_commit.as_ref() == Some(commit)) => {}

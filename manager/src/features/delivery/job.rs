@@ -25,7 +25,7 @@ use tower::util::BoxCloneService;
 use super::ticket::Ticket;
 use crate::error::Error;
 use crate::infra::caller::Delegate;
-use crate::rules::{rights, source_secrets};
+use crate::rules::source_secrets;
 
 /// git has shorter limits for each of its steps.
 const FETCH_TIMEOUT: Duration = Duration::from_mins(10);
@@ -125,7 +125,6 @@ impl Job {
     /// `ticket` is set if the project comes from Git.
     pub async fn deploy(self, delegate: Delegate, ticket: Option<Ticket>) -> Outcome {
         let Self { mut process, mut channel, connection, api, may_build, commit: _ } = self;
-        let is_from_git = ticket.is_some();
 
         let service = api.map_request(move |mut request: http::Request<Body>| {
             let is_for_build = may_build && BUILD_CALLS.contains(&request.uri().path());
@@ -157,8 +156,6 @@ impl Job {
             },
             _ = serving => Some("the manager cannot serve the deploy".into()),
         };
-
-        let error = error.map(|error| if is_from_git { rights::for_repository(&error) } else { error });
         Outcome { output: String::from_utf8_lossy(&output).into(), error }
     }
 }

@@ -2,7 +2,7 @@
 
 use std::time::SystemTime;
 
-use proto::model::{GitSync, Rollout, RolloutState, Source, SourceId, Stack, SyncState};
+use proto::model::{Failure, GitSync, Rollout, RolloutState, Source, SourceId, Stack, SyncState};
 use raft_store::{Change, Object, Tables, Transaction};
 
 use super::sources;
@@ -74,10 +74,16 @@ fn of_rollout(stack: &Stack, number: u64) -> Option<Ending> {
     let mut known = [&stack.rollout].into_iter().chain(stack.previous.as_ref().map(|past| &past.rollout));
     let Some(rollout) = known.find(is_own) else { return Some(Ending::Interrupted) };
 
-    let failure = rollout.cause.as_ref().or(rollout.failures().next());
+    // A commit may ask for what an earlier commit's rollback is already bringing back.
+    let cause = rollout.cause.as_ref().filter(|_| rollout.number != number);
+    let failure = cause.or(rollout.failures().next());
     Some(match (failure, rollout.data_failure()) {
         (Some(failure), _) => {
-            Ending::Failed(format!("service {} has failed: {}", failure.service, failure.reason))
+            let Failure { service, reason, .. } = failure;
+            let undone = if cause.is_some() { ", and the stack was rolled back" } else { "" };
+            Ending::Failed(format!(
+                "service {service} has failed{undone}: {reason}; \"swarmctl service logs {service}\" has its output"
+            ))
         }
         (None, Some(reason)) => Ending::Failed(reason.into()),
         (None, None) if rollout.state == RolloutState::Deployed => Ending::Deployed,

@@ -3,19 +3,19 @@
 use std::sync::Arc;
 
 use proto::capabilities::Capability;
-use proto::model::{AccessRole, Meta, Source, SourceSpec, short_commit};
+use proto::model::{AccessRole, Meta, Source, SourceSpec, SyncRequest, short_commit};
 use proto::source::{
     self as wire, DeployFileRequest, DeployFileResponse, FollowRequest, FollowResponse, ListRequest,
-    ListResponse, SourceStatus, StackRequest, UnfollowResponse, sources_server,
+    ListResponse, SourceStatus, StackRequest, SyncStackRequest, UnfollowResponse, sources_server,
 };
 use raft_store::{Store, Tables, Transaction};
 use tokio::sync::Semaphore;
 use tonic::{Request, Response, Status};
 
 use super::checks::Checks;
-use super::job::{Jobs, Order};
+use super::job::{Jobs, Order, Outcome};
 use super::ticket::Ticket;
-use super::{repository, settings, sources};
+use super::{repository, settings, sources, turn, wording};
 use crate::error::{Error, status};
 use crate::features::stacks;
 use crate::infra::audit::Audit;
@@ -33,33 +33,41 @@ pub struct Sources {
     permits: Semaphore,
 }
 
-/// The commit that a job has fetched, and what it has printed.
-struct Printed {
-    commit: String,
-    output: String,
-}
-
 impl Sources {
     pub const fn new(store: Store, jobs: Jobs, checks: Arc<Checks>, audit: Audit) -> Self {
         Self { store, jobs, checks, audit, permits: Semaphore::const_new(MAX_JOBS) }
     }
 
+    /// Returns the commit that the job has fetched, and its outcome.
     async fn run_job(
         &self,
         order: &Order,
         delegate: Delegate,
         ticket: Option<Ticket>,
-    ) -> Result<Printed, Error> {
+    ) -> Result<(String, Outcome), Error> {
         let _permit = self.permits.acquire().await;
         let job = self.jobs.start(order).await.map_err(|failure| Error::Precondition(failure.reason))?;
+        Ok((job.commit.clone(), Box::pin(job.deploy(delegate, ticket)).await))
+    }
 
-        let commit = job.commit.clone();
-        let outcome = Box::pin(job.deploy(delegate, ticket)).await;
-        match outcome.error {
-            None => Ok(Printed { commit, output: outcome.output }),
-            Some(error) if commit.is_empty() => Err(Error::Precondition(error)),
-            Some(error) => Err(Error::Precondition(format!("commit {}: {error}", short_commit(&commit)))),
+    async fn plan(&self, mut order: Order, ticket: Ticket) -> Result<FollowResponse, Error> {
+        order.job.dry_run = true;
+        let delegate = sources::delegate(&order.job.stack);
+        let (commit, Outcome { output, error }) = self.run_job(&order, delegate, Some(ticket)).await?;
+
+        if let Some(error) = error {
+            let reason = format!("commit {}: {}", short_commit(&commit), wording::for_source(&error));
+            return Err(Error::Precondition(reason));
         }
+        Ok(FollowResponse { commit, plan: output, ..FollowResponse::default() })
+    }
+
+    /// Any manager would do.
+    fn webhook_url(&self, stack: &str) -> Option<String> {
+        let listen = self.store.view().dashboard()?.listen;
+        let manager = self.store.membership().members().into_iter().next()?;
+        let (host, _) = manager.addr.rsplit_once(':')?;
+        (!listen.ip().is_loopback()).then(|| format!("https://{host}:{}/hooks/{stack}", listen.port()))
     }
 
     async fn catch_up(&self) -> Result<(), Status> {
@@ -72,7 +80,7 @@ impl sources_server::Sources for Sources {
     async fn follow(&self, request: Request<FollowRequest>) -> Result<Response<FollowResponse>, Status> {
         let actor = caller::actor(&request);
         let is_of_admin = caller::grant(&request).role == AccessRole::Admin;
-        let FollowRequest { stack, spec, dry_run } = request.into_inner();
+        let FollowRequest { stack, spec, dry_run, force } = request.into_inner();
         validate::stack_name(&stack)?;
         let spec = settings::read(spec.unwrap_or_default())?;
 
@@ -85,18 +93,20 @@ impl sources_server::Sources for Sources {
 
         // A bad commit must not keep anybody from replacing a credential.
         let stored = trial.base().sources().by_stack(&stack);
-        let Printed { commit, output } =
-            if !dry_run && stored.is_some_and(|it| deploys_alike(&it.spec, &spec)) {
-                let newest = repository::open(trial.base(), &spec)?.newest_commit().await;
-                let commit = newest.map_err(|error| Error::Precondition(error.explain(&spec)))?;
-                Printed { commit, output: String::new() }
-            } else {
-                let mut order = Order::of_source(trial.base(), &stack, &spec)?;
-                order.job.dry_run = true;
-                self.run_job(&order, sources::delegate(&stack), Some(Ticket::Plan)).await?
-            };
+        let mut response = if !dry_run && stored.is_some_and(|it| deploys_alike(&it.spec, &spec)) {
+            let newest = repository::open(trial.base(), &spec)?.newest_commit().await;
+            let commit = newest.map_err(|error| Error::Precondition(error.explain(&spec)))?;
+            FollowResponse { commit, ..FollowResponse::default() }
+        } else {
+            let is_same_project =
+                stored.is_some_and(|it| (&it.spec.url, &it.spec.path) == (&spec.url, &spec.path));
+            let ticket = if dry_run || force || is_same_project { Ticket::Plan } else { Ticket::Takeover };
+            self.plan(Order::of_source(trial.base(), &stack, &spec)?, ticket).await?
+        };
+        response.warnings = warnings;
+        response.webhook_url =
+            spec.secrets.webhook.as_ref().and_then(|_| self.webhook_url(&stack)).unwrap_or_default();
 
-        let mut response = FollowResponse { commit, plan: output, warnings, status: None };
         if !dry_run {
             let stored = self.store.update(&actor, |tx| {
                 settings::check_references(tx, &stack, &spec)?;
@@ -120,17 +130,33 @@ impl sources_server::Sources for Sources {
         Ok(Response::new(ListResponse { sources: sources.collect() }))
     }
 
-    async fn sync(&self, request: Request<StackRequest>) -> Result<Response<SourceStatus>, Status> {
+    async fn sync(&self, request: Request<SyncStackRequest>) -> Result<Response<SourceStatus>, Status> {
         let actor = caller::actor(&request);
-        let stack = &request.get_ref().stack;
+        let SyncStackRequest { stack, overwritten } = request.into_inner();
+        settings::check_overwritten(&overwritten)?;
         self.catch_up().await?;
 
         let requested = self.store.update(&actor, |tx| {
-            let source = Source { request: Some(sources::new_request(tx, None)), ..find(tx, stack)? };
+            let request = SyncRequest { overwritten: overwritten.clone(), ..sources::new_request(tx, None) };
+            let source = Source { request: Some(request), ..find(tx, &stack)? };
             tx.update(source.clone());
             Ok(describe(tx, &source))
         });
         requested.await.map(Response::new).map_err(status)
+    }
+
+    async fn plan_sync(
+        &self,
+        request: Request<SyncStackRequest>,
+    ) -> Result<Response<FollowResponse>, Status> {
+        let SyncStackRequest { stack, overwritten } = request.into_inner();
+        settings::check_overwritten(&overwritten)?;
+        self.catch_up().await?;
+
+        let source = find(&self.store.view(), &stack)?;
+        let mut order = Order::of_source(&self.store.view(), &stack, &source.spec)?;
+        order.job.overwritten = overwritten;
+        Ok(Response::new(self.plan(order, Ticket::Plan).await?))
     }
 
     async fn unfollow(&self, request: Request<StackRequest>) -> Result<Response<UnfollowResponse>, Status> {
@@ -156,8 +182,10 @@ impl sources_server::Sources for Sources {
 
         let order =
             Order::of_files(wire::Job { stack, dry_run, compose_file, env_file, ..wire::Job::default() });
-        let Printed { output, .. } = self.run_job(&order, delegate, None).await?;
-        Ok(Response::new(DeployFileResponse { output }))
+        match self.run_job(&order, delegate, None).await? {
+            (_, Outcome { error: Some(error), .. }) => Err(Error::Precondition(error).into()),
+            (_, Outcome { output, .. }) => Ok(Response::new(DeployFileResponse { output })),
+        }
     }
 }
 
@@ -225,13 +253,18 @@ fn find(tables: &Tables, stack: &str) -> Result<Source, Error> {
 }
 
 fn describe(tables: &Tables, source: &Source) -> SourceStatus {
-    let stack = tables.stacks().by_name(source.stack());
     let differences = stacks::differences_from_git(tables, source);
+
+    let waiting = source.request.as_ref().and_then(|_| turn::obstacle(tables, source)).map(|obstacle| {
+        format!("the newest commit waits for {obstacle}; if that hangs, \"swarmctl stack rollback --force\" ends it")
+    });
 
     let (state, reason) = match (&source.fault, &source.failure) {
         (Some(fault), _) => ("unreadable", fault.clone()),
-        _ if source.is_busy() => ("deploying", String::new()),
-        _ if !differences.is_empty() => ("differs", differences.join("; ")),
+        _ if source.is_busy() => ("deploying", waiting.unwrap_or_default()),
+        _ if !differences.is_empty() => {
+            ("differs", format!("commits wait, because of changes by hand: {}", differences.join("; ")))
+        }
         (_, Some(failure)) => {
             ("failed", format!("commit {}: {}", short_commit(&failure.commit), failure.reason))
         }
@@ -242,6 +275,6 @@ fn describe(tables: &Tables, source: &Source) -> SourceStatus {
         state: state.into(),
         reason,
         differences,
-        deployed_commit: stack.and_then(|stack| stack.commit()).unwrap_or_default().into(),
+        deployed_commit: stacks::deployed_commit(tables, source.stack()).unwrap_or_default().into(),
     }
 }

@@ -14,8 +14,8 @@ use raft_store::Tables;
 use super::sources::MIN_INTERVAL;
 use super::{repository, webhook};
 use crate::error::Error;
-use crate::rules::source_secrets;
 use crate::rules::validate::limits;
+use crate::rules::{rights, source_secrets};
 
 const INTERVALS: RangeInclusive<Duration> = MIN_INTERVAL..=Duration::from_hours(24);
 const MAX_SPEC_BYTES: usize = 64 << 10;
@@ -46,6 +46,10 @@ pub fn read(spec: wire::SourceSpec) -> Result<SourceSpec, Error> {
     check_transport(&spec, &address)?;
     check_forge(&spec)?;
     Ok(spec)
+}
+
+pub fn check_overwritten(paths: &[String]) -> Result<(), Error> {
+    limits::size("overwritten", paths.iter().map(|path| path.len() + 1).sum(), MAX_SPEC_BYTES)
 }
 
 fn is_inside(path: &Path) -> bool {
@@ -88,7 +92,11 @@ fn check_forge(spec: &SourceSpec) -> Result<(), Error> {
 /// The client may use the secrets. Returns warnings.
 pub fn check_references(view: &Tables, stack: &str, spec: &SourceSpec) -> Result<Vec<String>, Error> {
     for name in spec.secrets.names() {
-        let secret = source_secrets::find(view, name)?;
+        let secret = source_secrets::find(view, name).map_err(|error| {
+            refused(format!(
+                "{error}: a source names its secrets, so run \"swarmctl secret create NAME FILE\" first"
+            ))
+        })?;
         if let Some((service, _)) = view.data_usage().references_to(secret).next() {
             return Err(refused(format!(
                 "service {} has the secret {name}, but a source's secrets are for sources alone: create another one",
@@ -117,11 +125,20 @@ pub fn check_references(view: &Tables, stack: &str, spec: &SourceSpec) -> Result
             remote.address.scheme.name()
         ));
     }
-    if spec.secrets.webhook.is_some() && view.dashboard().is_none() {
-        warnings.push(
-            "webhooks arrive on the dashboard's port, which is closed: \"swarmctl dashboard\" opens it"
-                .into(),
-        );
+    if spec.secrets.webhook.is_some() && view.dashboard().is_none_or(|it| it.listen.ip().is_loopback()) {
+        warnings.push(format!(
+            "webhooks arrive at /hooks/{stack} on the dashboard's port, which other machines cannot reach: open it with \
+             \"swarmctl dashboard --listen\", unless a proxy leads there"
+        ));
+    }
+
+    for service in view.services().iter().filter(|service| service.member_of() == Some(stack)) {
+        warnings.extend(rights::power_over_node(view, &service.spec).map(|power| {
+            format!(
+                "service {} has {power}, so a commit that changes it needs an admin's deploy by hand",
+                service.name()
+            )
+        }));
     }
     Ok(warnings)
 }

@@ -7,6 +7,7 @@ use proto::model::{AccessRole, FailedCommit, GitSync, Grant, Source, SourceId, S
 use proto::printable::abridged_to;
 use raft_store::{Tables, Transaction};
 
+use super::wording;
 use crate::infra::caller::Delegate;
 
 /// The shortest time between two checks of a source. It also slows down a server that invents commits.
@@ -44,14 +45,20 @@ pub fn edit(tx: &mut Transaction, stack: &str, change: impl FnOnce(&mut Source))
 
 /// Its number differs from those of all earlier requests, even for a source that was removed since.
 pub fn new_request(tables: &Tables, seen_commit: Option<String>) -> SyncRequest {
-    SyncRequest { number: tables.index() + 1, seen_commit, failures: 0, retry_at: None }
+    SyncRequest {
+        number: tables.index() + 1,
+        seen_commit,
+        overwritten: Vec::new(),
+        failures: 0,
+        retry_at: None,
+    }
 }
 
 /// Records the result of a sync. `reason` is set if it has failed.
 pub fn end_sync(source: &mut Source, sync: GitSync, reason: Option<&str>) {
     if let Some(reason) = reason {
         let count = source.failure.as_ref().map_or(0, |failure| failure.count).saturating_add(1);
-        let reason = abridged_to(reason, MAX_REASON_BYTES).into();
+        let reason = abridged_to(&wording::for_source(reason), MAX_REASON_BYTES).into();
         source.failure = Some(FailedCommit { commit: sync.commit.clone(), reason, count });
     } else if sync.state != SyncState::Interrupted {
         source.failure = None;

@@ -15,6 +15,7 @@ use raft_store::{Kind, Store, Tables, Transaction};
 use super::job::{Jobs, Order, Outcome, Unfetched};
 use super::sources::{self, RequestId};
 use super::ticket::Ticket;
+use super::turn;
 use crate::features::stacks;
 use crate::infra::operation::{Due, Executor, Progress};
 
@@ -37,7 +38,7 @@ impl Executor for Syncs {
     const NAME: &'static str = "syncs";
     /// Each job holds its checkout in memory.
     const MAX_CONCURRENT: usize = 4;
-    const WATCHES: &'static [Kind] = &[Kind::Source];
+    const WATCHES: &'static [Kind] = &[Kind::Source, Kind::Stack];
 
     type Id = RequestId;
     type State = (Arc<Source>, SyncRequest);
@@ -48,11 +49,9 @@ impl Executor for Syncs {
         let now = self.store.clock().now();
         let due = |source: &Arc<Source>| {
             let request = source.request.as_ref()?;
-            if source.rolling_sync().is_some_and(|sync| sync.request != request.number) {
-                return None;
-            }
+            let start = turn::start(view, source, request)?.max(request.retry_at.unwrap_or(now));
 
-            let wait = request.retry_at.and_then(|time| time.duration_since(now).ok());
+            let wait = start.duration_since(now).ok().filter(|wait| !wait.is_zero());
             Some((RequestId::new(source, request.number), wait.map_or(Due::Now, Due::In)))
         };
         view.sources().iter().filter_map(due).collect()
@@ -65,12 +64,13 @@ impl Executor for Syncs {
     }
 
     async fn attempt(&self, (source, request): &Self::State, _: &Progress<'_>) -> Result<Ending, Unfetched> {
-        if source.rolling_sync().is_some() {
+        if source.rolling_sync().is_some_and(|sync| sync.request == request.number) {
             return Ok(Ending::Needless);
         }
 
         let order = Order::of_source(&self.store.view(), source.stack(), &source.spec);
-        let order = order.map_err(|error| Unfetched { reason: error.to_string(), is_lasting: false })?;
+        let mut order = order.map_err(|error| Unfetched { reason: error.to_string(), is_lasting: false })?;
+        order.job.overwritten.clone_from(&request.overwritten);
         let job = self.jobs.start(&order).await?;
 
         let commit = job.commit.clone();
@@ -85,8 +85,8 @@ impl Executor for Syncs {
     fn complete(&self, (source, request): &Self::State, ending: &Ending, tx: &mut Transaction) {
         let now = tx.now();
         let stored = tx.sources().get(&source.id);
-        let was_held_back = !request.is_by_hand()
-            && stored.is_some_and(|it| !stacks::differences_from_git(tx, it).is_empty());
+        let differs = stored.is_some_and(|it| !stacks::differences_from_git(tx, it).is_empty());
+        let was_held_back = !request.is_by_hand() && (differs || turn::obstacle(tx, source).is_some());
 
         sources::edit(tx, source.stack(), |source| {
             source.request = None;

@@ -1,12 +1,16 @@
 //! Ties a job's deploy to its source, within the deploy's own transaction.
 //!
-//! Invariant: a request begins at most one rollout, and none that overwrites a change by hand unless a person has asked.
+//! Invariant: a request begins at most one rollout, and none that overwrites a change by hand or exchanges data for an
+//! empty volume, unless a person has asked.
 
 use proto::model::{GitSync, Source, SyncState};
-use raft_store::Transaction;
+use proto::stack::{Change, Effect};
+use proto::volume::Planned;
+use proto::volume::planned::State;
+use raft_store::{Tables, Transaction};
 
 use super::sources;
-use crate::error::Error;
+use crate::error::{Error, enumerate};
 use crate::features::stacks::{self, Outcome};
 
 /// Marks the calls of a job whose project comes from Git.
@@ -14,6 +18,8 @@ use crate::features::stacks::{self, Outcome};
 pub enum Ticket {
     /// The job shows what a source would deploy.
     Plan,
+    /// Like `Plan`, for a project from another place than before. It must leave the running services as they are.
+    Takeover,
     Sync {
         request: u64,
         commit: String,
@@ -29,7 +35,11 @@ impl Ticket {
     ) -> Result<Outcome, Error> {
         let Self::Sync { request: number, commit } = self else {
             stacks::forget_scaling(tx, stack);
-            return deploy(tx);
+            let outcome = deploy(tx)?;
+            if matches!(self, Self::Takeover) {
+                check_services_stay(stack, &outcome.changes)?;
+            }
+            return Ok(outcome);
         };
 
         let source = tx.sources().by_stack(stack).cloned();
@@ -47,6 +57,9 @@ impl Ticket {
 
         let revision_before = tx.stacks().by_name(stack).map(|stack| stack.revision());
         let mut outcome = deploy(tx)?;
+        if !request.is_by_hand() {
+            check_data_stays(tx.base(), stack, &outcome.volumes)?;
+        }
         if Some(outcome.stack.revision()) != revision_before || outcome.stack.commit().is_none() {
             stacks::set_commit(tx, &mut outcome.stack, Some(commit.clone()));
         }
@@ -64,4 +77,42 @@ impl Ticket {
         }
         Ok(outcome)
     }
+}
+
+/// A deploy by hand has often used files that Git ignores, such as `.env` with its passwords.
+fn check_services_stay(stack: &str, changes: &[Change]) -> Result<(), Error> {
+    let describe = |change: &Change| match change.effect() {
+        Effect::Update => Some(format!("update {} ({})", change.name, change.reasons.join(", "))),
+        Effect::Remove => Some(format!("remove {}", change.name)),
+        Effect::Keep | Effect::Create => None,
+    };
+    let affected =
+        Vec::from_iter(changes.iter().filter(|change| change.kind == "service").filter_map(describe));
+    if affected.is_empty() {
+        return Ok(());
+    }
+    Err(Error::Precondition(format!(
+        "stack {stack} runs, and this would {}: check that the repository has all its files, such as .env, and see the \
+         plan with --dry-run; --force deploys it",
+        enumerate(&affected)
+    )))
+}
+
+/// A renamed volume or service would start its database empty, and only the plan would say so.
+fn check_data_stays(before: &Tables, stack: &str, plan: &[Planned]) -> Result<(), Error> {
+    let subjects =
+        |state| plan.iter().filter(move |line| line.state() == state).map(|line| line.subject.clone());
+    let in_use = stacks::volumes::report::subjects_in_use(before, stack);
+
+    let left = Vec::from_iter(subjects(State::LeftBehind).filter(|subject| in_use.contains(subject)));
+    let empty = Vec::from_iter(subjects(State::New));
+    if left.is_empty() || empty.is_empty() {
+        return Ok(());
+    }
+    Err(Error::Precondition(format!(
+        "{} would start empty, and the data in {} would be left behind: if you mean that, run \"swarmctl stack sync \
+         {stack}\"; with --dry-run, it says how to keep the data",
+        enumerate(&empty),
+        enumerate(&left)
+    )))
 }

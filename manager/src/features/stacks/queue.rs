@@ -96,8 +96,7 @@ pub fn admit(
 
 /// Completes "waits for …", if a deploy has to wait.
 pub fn busy_with(view: &Tables, stack: &Stack) -> Option<String> {
-    let migration =
-        running_migrations(view, stack).first().map(|job| format!("the migration {}", job.name()));
+    let migration = migration(view, stack);
     if stack.rollout.state != RolloutState::Deploying {
         return migration;
     }
@@ -105,6 +104,11 @@ pub fn busy_with(view: &Tables, stack: &Stack) -> Option<String> {
     let kind = if stack.rollout.is_rollback { "rollback" } else { "deploy" };
     let rollout = format!("the {kind} of revision {}", stack.revision());
     Some(migration.map_or(rollout.clone(), |migration| format!("{rollout}, which runs {migration}")))
+}
+
+/// Completes "waits for …", if a migration runs.
+pub fn migration(view: &Tables, stack: &Stack) -> Option<String> {
+    running_migrations(view, stack).first().map(|job| format!("the migration {}", job.name()))
 }
 
 /// A removal waits for nothing, but the data that it leaves behind may be migrated only in part.

@@ -10,8 +10,3 @@ pub(crate) fn outside_of_stack(what: &str, grant: &Grant) -> String {
     let noun = if grant.stacks.len() > 1 { "stacks" } else { "stack" };
     format!("{what} is outside of {noun} {}, to which this token is limited", grant.stack_list())
 }
-
-/// Words a refusal for a deploy from Git, which has rights but no token.
-pub fn for_repository(refusal: &str) -> String {
-    refusal.replace("this token", "the repository")
-}

@@ -1,6 +1,6 @@
 //! Deploys the newest commit of a stack's repository, and ends the following.
 
-use proto::source::StackRequest;
+use proto::source::{StackRequest, SyncStackRequest};
 
 use super::{Dialog, words};
 use crate::address::Address;
@@ -52,14 +52,14 @@ impl super::Action for Action {
 
 impl Action {
     pub(super) async fn perform(self, api: &Api, stack: &str) -> Result<String> {
-        let request = StackRequest { stack: stack.into() };
         match self {
             Self::Sync => {
+                let request = SyncStackRequest { stack: stack.into(), overwritten: Vec::new() };
                 api.sources().sync(request).await.map(|_| format!("Deploying the newest commit of {stack}."))
             }
             Self::Unfollow => api
                 .sources()
-                .unfollow(request)
+                .unfollow(StackRequest { stack: stack.into() })
                 .await
                 .map(|_| format!("Stack {stack} no longer follows a repository.")),
         }

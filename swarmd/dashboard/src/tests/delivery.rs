@@ -39,7 +39,7 @@ async fn a_plan_stays_text_and_says_if_the_stack_exists() {
     let planned = FollowResponse { commit: COMMIT.into(), plan: MARKUP.into(), ..Default::default() };
     let plan = Answers::default()
         .with("Follow", planned)
-        .post("/plan/new-stack/repository?name=shop", "git=a")
+        .post("/plan/new-stack/repository?name=shop", "git=a&host-key=&ca=")
         .await;
     plan.has("commit 01234567<").has(ESCAPED).lacks("exists already");
 
@@ -52,8 +52,11 @@ async fn a_new_source_replaces_no_other_and_has_one_reference() {
     let answers = following(SourceStatus::default());
     let address = "/act/new-stack/any/repository?name=shop";
 
-    answers.post(address, "git=a").await.has("already follows a repository");
-    answers.post(&format!("{address}&branch=main&tag=v1"), "git=a").await.has("a branch or a tag");
+    answers.post(address, "git=a&host-key=&ca=").await.has("already follows a repository");
+    answers
+        .post(&format!("{address}&branch=main&tag=v1"), "git=a&host-key=&ca=")
+        .await
+        .has("a branch or a tag");
 }
 
 #[tokio::test]

@@ -1,17 +1,22 @@
 //! The deploy of a manager's job. It is atomic, and ends as soon as its rollout has begun.
 
+use std::path::PathBuf;
+
 use anyhow::{Result, bail, ensure};
 use compose::Project;
+use proto::decisions::Decisions;
 use proto::model::SourceSpec;
 use proto::stack::DeployStackRequest;
 
-use super::{Deployed, Draft, folders, images, translate};
+use super::{Builds, Deployed, Draft, folders, images, translate};
 use crate::client::Client;
 use crate::command::service::image::ImageOptions;
+use crate::output::warning::warn;
 
 pub struct Unattended<'a> {
     /// `None` for a file that was pasted.
     pub source: Option<&'a SourceSpec>,
+    pub overwritten: &'a [PathBuf],
     pub is_dry_run: bool,
 }
 
@@ -21,7 +26,7 @@ impl Unattended<'_> {
         let has_services = project.root().entries("services").next().is_some();
         ensure!(has_services, "the project has no services: to remove a stack, use \"swarmctl stack rm\"");
 
-        let mut translation = Box::pin(translate(&client, &project, false, &[], true)).await?;
+        let mut translation = Box::pin(translate(&client, &project, false, self.overwritten, true)).await?;
         translation.request.dry_run = self.is_dry_run;
         let deployed = Deployed::read(&client, &translation.request.name).await?;
 
@@ -36,6 +41,10 @@ impl Unattended<'_> {
             );
         }
 
+        if self.source.is_some() {
+            warn_of_what_commits_cannot_change(&client, &translation.request, &deployed, &builds);
+        }
+
         let mut request = DeployStackRequest {
             atomic: true,
             prune: self.source.is_some(),
@@ -47,8 +56,9 @@ impl Unattended<'_> {
         };
         Box::pin(folders::send(&client, &translation.large_folders, &mut request)).await?;
 
+        // The client's own decisions advise flags that a job does not have.
         let draft =
-            Draft { client: &client, project: &project, request, builds, decisions: translation.decisions };
+            Draft { client: &client, project: &project, request, builds, decisions: Decisions::default() };
         if !self.is_dry_run {
             return Box::pin(draft.begin(false)).await.map(drop);
         }
@@ -59,5 +69,24 @@ impl Unattended<'_> {
             Some(refusal) => bail!(refusal),
             None => Ok(()),
         }
+    }
+}
+
+/// A deploy by hand may have left these in the stack.
+fn warn_of_what_commits_cannot_change(
+    client: &Client,
+    request: &DeployStackRequest,
+    deployed: &Deployed,
+    builds: &Builds<'_>,
+) {
+    for service in request.inactive_services.iter().filter(|name| deployed.service(name).is_some()) {
+        warn(format_args!(
+            "no commit updates service {service}, since its profile is off: add --profile to the source"
+        ));
+    }
+    for image in builds.images().filter(|_| client.builder().is_none()) {
+        warn(format_args!(
+            "a commit that changes the image {image} will fail, since the source has no --build-on"
+        ));
     }
 }

@@ -88,6 +88,11 @@ impl<'a> Builds<'a> {
         Ok(Self { client, stack: &deployed.stack, all, digests, current, platforms })
     }
 
+    #[cfg(target_os = "linux")]
+    pub fn images(&self) -> impl Iterator<Item = &str> {
+        self.all.iter().map(|build| build.image.as_str())
+    }
+
     pub fn outdated(&self) -> Vec<Build> {
         self.all.iter().filter(|build| !self.current.contains_key(&build.image)).cloned().collect()
     }

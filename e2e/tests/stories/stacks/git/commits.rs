@@ -16,8 +16,10 @@ pub fn each_commit_that_changes_the_stack_is_one_deploy(lab: &Lab) {
     let tasks = stack.task_ids();
 
     stack.write("README", "This changes no service.");
-    stack.wait_commit(&stack.git.push(), "deployed");
+    let readme = stack.git.push();
+    stack.wait_commit(&readme, "deployed");
     stack.git.wait_check();
+    stack.sh("swarmctl stack follow ls").prints(&readme[..8]);
     assert_eq!((stack.revisions(), stack.task_ids()), (vec![format!("1 Deployed {first}")], tasks));
 
     let second = stack.push_version(2);
@@ -77,7 +79,10 @@ pub fn a_bad_commit_is_rolled_back_tried_once_and_a_problem_until_a_good_one(lab
     stack.edit("compose.yaml", "serve", "[sh, -c, 'exit 3']");
     let crashing = stack.git.push();
     stack.wait_commit(&crashing, "failed");
-    assert_has(&stack.wait_state("failed"), &[&crashing[..8], "broken_web has failed", "exit (3)"]);
+    assert_has(
+        &stack.wait_state("failed"),
+        &[&crashing[..8], "rolled back", "exit (3)", "service logs broken_web"],
+    );
     lab.host(1).wait_output("swarmctl status", "stack broken: commit failed");
 
     let revisions = stack.revisions();
@@ -91,7 +96,12 @@ pub fn a_bad_commit_is_rolled_back_tried_once_and_a_problem_until_a_good_one(lab
     for (script, reason) in [
         ("echo 'services: [' >compose.yaml", "compose.yaml"),
         ("echo 'services: {}' >compose.yaml", "no service"),
-        ("rm compose.yaml", "compose.yaml"),
+        ("echo 'services: {web: {image: $IMG-typo}}' >compose.yaml", "--registry-secret"),
+        (
+            "echo 'services: {web: {image: $IMG, volumes: [./site.conf:/etc/site:ro]}}' >compose.yaml",
+            "./site.conf",
+        ),
+        ("rm compose.yaml", "no compose.yaml in the repository"),
     ] {
         stack.git.sh(script);
         stack.wait_commit(&stack.git.push(), "failed");
@@ -123,6 +133,7 @@ pub fn a_change_by_hand_holds_the_commits_back_until_a_sync(lab: &Lab) {
         let revisions = stack.revisions();
         stack.push_version(version);
         stack.git.wait_check();
+        stack.sh("swarmctl stack sync --dry-run by-hand").prints("by-hand_web");
         assert_eq!(stack.revisions(), revisions, "after {command}");
 
         stack.sh("swarmctl stack sync by-hand 2>&1").prints(difference);
@@ -197,5 +208,33 @@ pub fn a_forge_that_refuses_a_status_fails_no_deploy(lab: &Lab) {
 
     lab.host(1).wait_output("swarmctl status", "stack reported: commit status not sent");
     stack.wait_commit(&first, "deployed");
+    stack.remove();
+}
+
+pub fn a_commit_that_hangs_is_replaced_unless_it_migrates(lab: &Lab) {
+    let never_healthy = WEB.replace("command: serve", "healthcheck: {test: 'false', start_period: 1h}");
+    let migrating = format!(
+        "{}\n      migrate: {{<<: *quick, restart: 'no', command: sleep 1000}}",
+        WEB.replace("command: serve", "depends_on: {migrate: {condition: service_completed_successfully}}")
+    );
+    let stack = Followed::start(lab, "hanging", WEB);
+
+    stack.set(&never_healthy);
+    stack.wait_commit(&stack.git.push(), "deploying");
+    stack.push_version(2);
+    stack.sh("swarmctl stack sync hanging").ok();
+    assert_eq!(stack.version(), "2");
+
+    stack.set(&migrating);
+    stack.git.push();
+    lab.host(1).wait_running("hanging_migrate", 1);
+    stack.push_version(3);
+    lab.host(1).wait_output("swarmctl stack follow ls", "waits for the migration hanging_migrate");
+
+    stack.sh("swarmctl stack sync --detach hanging").ok();
+    stack.sh("swarmctl stack rollback --force hanging 2>&1").prints("gets no commits");
+    stack.wait_state("differs");
+    stack.git.wait_check();
+    assert_eq!(stack.version(), "2");
     stack.remove();
 }

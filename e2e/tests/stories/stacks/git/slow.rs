@@ -235,3 +235,14 @@ fn the_stack_ends_on_the_newest_commit_when_the_leader_dies() {
     dead.wait_nodes(3);
     assert_eq!(stack.revisions()[2..], [format!("3 Deployed {rolling}"), format!("4 Deployed {newest}")]);
 }
+
+#[test]
+fn a_fix_replaces_a_commit_that_hangs_by_itself() {
+    let lab = Lab::swarm("git-hanging", 1, 0);
+    let stack = Followed::start(&lab, "shop", WEB);
+
+    stack.set(&WEB.replace("command: serve", "healthcheck: {test: 'false', start_period: 1h}"));
+    stack.wait_commit(&stack.git.push(), "deploying");
+    stack.wait_commit(&stack.push_version(2), "deployed");
+    assert_eq!(stack.version(), "2");
+}

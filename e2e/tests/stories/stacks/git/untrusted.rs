@@ -42,7 +42,7 @@ pub fn a_repository_has_the_rights_of_one_stack(lab: &Lab) {
     for (keys, top, error) in [
         ("volumes: ['/etc:/host']", "", "/etc"),
         ("network_mode: host", "", "host"),
-        ("cap_add: [SYS_ADMIN]", "", "the repository has the role operator"),
+        ("cap_add: [SYS_ADMIN]", "", "needs an admin's deploy by hand"),
         ("secrets: [a]", "secrets: {a: {external: true, name: of-another}}", "of-another"),
         ("secrets: [a]", "secrets: {a: {external: true, name: greedy_hook}}", "greedy_hook"),
         ("image: greedy-app, build: .", "", "--build-on"),

@@ -233,7 +233,8 @@ targets! { |request, tables|
     stack::ListStacksRequest =>
         if request.name.is_empty() { Target::shared() } else { Target::of_stack(request.name) };
 
-    source::FollowRequest, source::StackRequest, source::DeployFileRequest => Target::of_stack(request.stack);
+    source::FollowRequest, source::StackRequest, source::SyncStackRequest, source::DeployFileRequest =>
+        Target::of_stack(request.stack);
     source::ListRequest, source::OutdatedRequest =>
         if request.stack.is_empty() { Target::shared() } else { Target::of_stack(request.stack) };
 

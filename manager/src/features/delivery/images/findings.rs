@@ -89,7 +89,7 @@ pub fn record(tx: &mut Transaction, name: &str, answers: &[Answer]) {
                 replaces: image.image(),
                 digest: newest.clone(),
                 seen_at: known.as_ref().map_or(tx.now(), |known| known.seen_at),
-                is_tried: known.is_some_and(|it| it.is_tried) || has_had(tx, &stored, &image.service, newest),
+                is_tried: known.is_some_and(|it| it.is_tried) || has_had(tx, &stored, image, newest),
             },
         };
         findings.insert(image.service.clone(), finding);
@@ -100,13 +100,14 @@ pub fn record(tx: &mut Transaction, name: &str, answers: &[Answer]) {
     }
 }
 
-fn has_had(view: &Tables, stack: &Stack, service: &str, digest: &str) -> bool {
+fn has_had(view: &Tables, stack: &Stack, followed: &Followed, digest: &str) -> bool {
+    let (service, image) = (followed.service.as_str(), format!("{}@{digest}", followed.tag));
     let revisions =
         stack.history.iter().filter_map(|status| view.revisions().get(&stack.revision_id(status.number)));
     let declared = revisions.flat_map(|revision| &revision.spec.services).filter(|it| it.name() == service);
     let previous = view.services().by_name(service).and_then(|service| service.previous_spec.as_deref());
 
-    declared.map(|it| &it.spec).chain(previous).any(|spec| spec.task.container.image.ends_with(digest))
+    declared.map(|it| &it.spec).chain(previous).any(|spec| spec.task.container.image == image)
 }
 
 /// The findings that still count, by the names of their services.

@@ -5,11 +5,14 @@
 use std::collections::BTreeSet;
 use std::time::SystemTime;
 
-use proto::model::{Source, Stack, SyncState, short_commit, short_digest};
+use proto::model::{RolloutState, Source, Stack, SyncState, short_commit, short_digest};
 use proto::notify::Notice;
+use proto::printable::abridged_to;
 use raft_store::Tables;
 
 use crate::features::delivery::images::findings;
+
+const MAX_WARNING_BYTES: usize = 1000;
 
 pub struct Listed {
     key: String,
@@ -42,7 +45,13 @@ fn of_source(source: &Source) -> Option<Listed> {
     let commit = short_commit(&sync.commit);
 
     let (code, text) = match (sync.state, &source.failure) {
-        (SyncState::Deployed, _) => ("commit_deployed", format!("commit {commit} is deployed")),
+        (SyncState::Deployed, _) => {
+            let warnings = String::from_iter(sync.warnings().map(|warning| format!("; warning: {warning}")));
+            (
+                "commit_deployed",
+                format!("commit {commit} is deployed{}", abridged_to(&warnings, MAX_WARNING_BYTES)),
+            )
+        }
         (SyncState::Failed, Some(failure)) if failure.count > 1 => {
             ("commit_failed", format!("commit {commit} has failed too: {}", failure.reason))
         }
@@ -56,19 +65,35 @@ fn of_source(source: &Source) -> Option<Listed> {
 fn of_images(view: &Tables, stack: &Stack) -> Vec<Listed> {
     let Some(policy) = findings::policy(view, stack) else { return Vec::new() };
     let advice = match policy.delay {
-        Some(delay) => format!("it is deployed after {}", proto::units::duration(delay)),
-        None => format!("\"swarmctl stack outdated --update {}\" deploys it", stack.id),
+        Some(delay) => format!("; it is deployed after {}", proto::units::duration(delay)),
+        None => format!("; \"swarmctl stack outdated --update {}\" deploys it", stack.id),
     };
 
-    let listed = stack.newer_images.iter().map(|(service, finding)| {
+    let mut listed = Vec::new();
+    for (service, finding) in &stack.newer_images {
         let tag = finding.replaces.split('@').next().unwrap_or_default();
         let digest = short_digest(&finding.digest);
-        let text = format!("{tag} of service {service} has moved to {digest}; {advice}");
+        let mut add = |code: &str, text| {
+            let notice = Notice { code: code.into(), stack: stack.id.to_string(), text };
+            listed.push(Listed { key: format!("{code}/{service}@{digest}"), time: finding.seen_at, notice });
+        };
 
-        let notice = Notice { code: "newer_image".into(), stack: stack.id.to_string(), text };
-        Listed { key: format!("{service}@{digest}"), time: finding.seen_at, notice }
-    });
-    listed.collect()
+        let advice = if finding.is_tried { "" } else { &advice };
+        add("newer_image", format!("{tag} of service {service} has moved to {digest}{advice}"));
+        if is_deployed(view, stack, service, &format!("{tag}@{}", finding.digest)) {
+            add("image_deployed", format!("service {service} runs {digest} of {tag}"));
+        }
+    }
+    listed
+}
+
+/// Any revision counts, so that a later rollout does not announce the digest again.
+fn is_deployed(view: &Tables, stack: &Stack, service: &str, image: &str) -> bool {
+    let deployed = stack.history.iter().filter(|status| status.state == RolloutState::Deployed);
+    let revisions = deployed.filter_map(|status| view.revisions().get(&stack.revision_id(status.number)));
+
+    let mut declared = revisions.flat_map(|revision| &revision.spec.services);
+    declared.any(|it| it.name() == service && it.spec.task.container.image == image)
 }
 
 #[cfg(test)]

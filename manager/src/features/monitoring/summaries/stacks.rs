@@ -72,7 +72,7 @@ fn summary(snapshot: &Snapshot, name: &str, members: &[Judged<'_>]) -> StackSumm
     StackSummary {
         name: name.into(),
         condition: Some(of_source.filter(|_| is_calm).unwrap_or(own)),
-        commit: stack.and_then(|stack| stack.commit()).unwrap_or_default().into(),
+        commit: crate::features::stacks::deployed_commit(tables, name).unwrap_or_default().into(),
         newer_images: stack.map_or(0, |stack| findings::current(tables, stack).len() as u32),
         services: Some(services),
         tasks: Some(tasks),

@@ -23,6 +23,8 @@ pub struct Changes {
     /// The index of each folder that is delivered, by its name.
     pub indexes: BTreeMap<String, Vec<u8>>,
     pub warnings: Vec<String>,
+    /// The read-only paths that neither the project nor the stack has. Tasks get empty folders for them.
+    pub absent: Vec<String>,
 }
 
 /// Puts the deployed files into the request wherever the project's are missing or mean the same, so that no task restarts for
@@ -48,6 +50,7 @@ pub fn settle(
     let missing = BTreeSet::from_iter(folders.iter().filter(|it| it.is_missing).map(|it| it.name.as_str()));
     let mut kept_forms = BTreeMap::new();
     let mut warnings = Vec::new();
+    let mut absent = Vec::new();
 
     for config in data.iter_mut().filter(|it| it.annotations.labels.contains_key(PROJECT_FILES_LABEL)) {
         let name = config.annotations.name.clone();
@@ -82,6 +85,8 @@ pub fn settle(
         }
 
         if is_missing {
+            let is_absent = present.is_none() && access == Access::ReadOnly;
+            absent.extend(folder.filter(|_| is_absent).map(|folder| folder.path.clone()));
             kept_forms.insert(name, KeptForm::Missing);
         } else if present
             .is_some_and(|it| it.data != config.data && index_of(it).is_ok_and(|it| it.is_coarse()))
@@ -100,7 +105,7 @@ pub fn settle(
     }
 
     drop_unreferenced(data, spec, &missing);
-    Ok(Changes { indexes, warnings })
+    Ok(Changes { indexes, warnings, absent })
 }
 
 /// Drops the configs of `missing` folders that no mount needs any more.

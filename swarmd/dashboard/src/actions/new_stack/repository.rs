@@ -11,8 +11,7 @@ use crate::address::Address;
 use crate::api::{Api, Result};
 
 /// These fields are named after the flags of `stack follow`.
-const FLAGS: [&str; 8] =
-    ["branch", "tag", "path", "compose-file", "secret", "host-key", "sops-key", "webhook-secret"];
+const FLAGS: [&str; 7] = ["branch", "tag", "path", "compose-file", "secret", "sops-key", "webhook-secret"];
 
 pub fn dialog(secrets: &[String], input: &Address) -> Dialog {
     let text = |name, label, hint| Field::text(name, label, input.get(name)).optional().narrow().hint(hint);
@@ -30,9 +29,12 @@ pub fn dialog(secrets: &[String], input: &Address) -> Dialog {
         text("path", "Folder", "The project's place in the repository."),
         text("compose-file", "Compose files", "With commas. Empty means compose.yaml."),
         secret("secret", "Credential", "A secret with a token or an SSH key."),
-        text("host-key", "SSH host key", "A line that ssh-keyscan prints."),
         secret("sops-key", "Key for SOPS", "A secret with an age key."),
         secret("webhook-secret", "Webhook secret", "The forge signs its webhooks with it."),
+        Field::private("host-key", "SSH host keys", "").optional().hint("What ssh-keyscan prints."),
+        Field::private("ca", "Certificate of the server's CA", "")
+            .optional()
+            .hint("In PEM, if it is not a public one."),
     ];
 
     let mut command = words(&["stack", "follow"]);
@@ -95,11 +97,13 @@ fn request(form: &Form) -> Result<FollowRequest> {
         reference,
         path: form.get("path").into(),
         files: files.map(String::from).collect(),
-        host_keys: form.get("host-key").into(),
+        host_keys: form.text("host-key")?,
+        ca_pem: form.text("ca")?,
         secret: form.get("secret").into(),
         sops_key: form.get("sops-key").into(),
         webhook_secret: form.get("webhook-secret").into(),
         ..SourceSpec::default()
     };
-    Ok(FollowRequest { stack: form.get("name").into(), spec: Some(spec), dry_run: false })
+    // The user has seen the plan.
+    Ok(FollowRequest { stack: form.get("name").into(), spec: Some(spec), dry_run: false, force: true })
 }
