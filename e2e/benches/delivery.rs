@@ -3,7 +3,7 @@
 use std::time::Duration;
 use std::{fs, thread};
 
-use e2e::bench::{Table, figure, median, seconds};
+use e2e::bench::{Table, median, seconds};
 use e2e::git::{Gitea, Repository};
 use e2e::{Host, Lab, TIMEOUT, cpu_ticks_with_children, quoted, wait_precisely};
 use serde_json::json;
@@ -46,8 +46,9 @@ fn main() {
     );
     let git = format!("--git {} --secret '' --host-key ''", repository.url());
 
-    webhooks(&lab, &repository, &https);
-    idle(&lab, &repository, &[("HTTPS", https), ("SSH", ssh), ("`git://`", git)]);
+    let table = Table::with_columns("a followed stack", &["swarmd"]);
+    webhooks(&lab, &repository, &table, &https);
+    idle(&lab, &repository, &table, &[("HTTPS", https), ("SSH", ssh), ("`git://`", git)]);
 }
 
 fn push(lab: &Lab, repository: &Repository<'_>, replicas: usize, version: usize) {
@@ -59,7 +60,7 @@ fn push(lab: &Lab, repository: &Repository<'_>, replicas: usize, version: usize)
     repository.push();
 }
 
-fn webhooks(lab: &Lab, repository: &Repository<'_>, source: &str) {
+fn webhooks(lab: &Lab, repository: &Repository<'_>, table: &Table, source: &str) {
     let manager = lab.host(1);
     push(lab, repository, 1, 0);
     manager.sh(&format!("swarmctl stack follow pushed {source} --every 24h --webhook-secret hook")).ok();
@@ -82,8 +83,8 @@ fn webhooks(lab: &Lab, repository: &Repository<'_>, source: &str) {
     }
 
     let [pushed, typed] = times.map(median);
-    Table::with_columns("until the new task runs", &["webhook", "`stack deploy`", "difference"])
-        .row("one service, over HTTPS", &[pushed, typed, pushed - typed].map(|time| figure(time, "s")));
+    table.single("from a webhook to the running task", "s", pushed);
+    table.single("the same from `stack deploy`", "s", typed);
     manager.sh("swarmctl stack rm pushed typed").ok();
 }
 
@@ -95,10 +96,9 @@ fn wait_version(manager: &Host, stack: &str, version: usize) {
 }
 
 /// The stacks have no tasks, and all use one repository. No check shares its answer with another.
-fn idle(lab: &Lab, repository: &Repository<'_>, sources: &[(&str, String)]) {
+fn idle(lab: &Lab, repository: &Repository<'_>, table: &Table, sources: &[(&str, String)]) {
     let manager = lab.host(1);
     push(lab, repository, 0, 0);
-    let table = Table::with_columns("200 idle stacks, checked each minute", &["of a core", "writes to Raft"]);
 
     for (name, source) in sources {
         let follow = format!("seq {IDLE_STACKS} | xargs -P2 -I@@ swarmctl stack follow -d idle-@@ {source}");
@@ -114,7 +114,8 @@ fn idle(lab: &Lab, repository: &Repository<'_>, sources: &[(&str, String)]) {
 
         // A tick in each second is one percent.
         let percent = (after.0 - before.0) as f64 / IDLE_TIME.as_secs_f64();
-        table.row(name, &[format!("{percent:.1} %"), (after.1 - before.1).to_string()]);
+        let cost = format!("{percent:.1} % of a core, {} writes", after.1 - before.1);
+        table.row(&format!("{IDLE_STACKS} idle stacks over {name}"), &[cost]);
         manager.sh("swarmctl stack follow ls | grep -c deployed").prints(&IDLE_STACKS.to_string());
     }
 }

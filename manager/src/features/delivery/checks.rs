@@ -107,10 +107,8 @@ impl Checks {
     async fn newest_commit(&self, source: &Source) -> Finding {
         let remote = repository::open(&self.store.view(), &source.spec).map_err(|error| error.to_string())?;
 
-        if remote.address.scheme.is_web()
-            && let Some(known) = source.last_commit()
-            && let Ok(client) = self.clients.get(&source.spec.ca_pem)
-            && known_commit::is_newest(&client, &remote, known).await
+        if let Some(known) = source.last_commit()
+            && known_commit::is_newest(&self.clients, &source.spec.ca_pem, &remote, known).await
         {
             return Ok(known.into());
         }

@@ -1,28 +1,34 @@
-//! Asks a Git server over HTTP whether a reference still has a known commit, for a small part of the cost of `git`.
+//! Asks a Git server whether a reference still has a known commit, for a small part of the cost of `git`.
 //!
-//! It sends one `ls-refs` command of Git's protocol version 2. Only a clear yes counts: `git` judges all else.
+//! It sends one `ls-refs` command of Git's protocol version 2, over HTTP or `git://`. Only a clear yes counts: `git` judges all else.
 
 use std::collections::HashMap;
 use std::time::Duration;
 
-use git::{Credential, Remote};
+use git::{Address, Credential, Remote, Scheme};
 use http::header::CONTENT_TYPE;
 use parking_lot::Mutex;
 use reqwest::redirect::Policy;
 use reqwest::{Certificate, Client};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::TcpStream;
+use tokio::time::timeout;
 
 const TIMEOUT: Duration = Duration::from_secs(15);
 const MAX_ANSWER_BYTES: usize = 64 << 10;
 const MAX_CLIENTS: usize = 64;
 /// A packet begins with its length, in this many hexadecimal digits.
 const LENGTH_DIGITS: usize = 4;
+/// The packet that ends a message.
+const FLUSH: &str = "0000";
+const DAEMON_PORT: u16 = 9418;
 
 /// A client for each set of root certificates. They keep their connections.
 #[derive(Default)]
 pub struct Clients(Mutex<HashMap<String, Client>>);
 
 impl Clients {
-    pub fn get(&self, ca_pem: &str) -> reqwest::Result<Client> {
+    fn get(&self, ca_pem: &str) -> reqwest::Result<Client> {
         if let Some(client) = self.0.lock().get(ca_pem) {
             return Ok(client.clone());
         }
@@ -50,17 +56,38 @@ pub fn client(ca_pem: &str) -> reqwest::Result<Client> {
     builder()?.tls_certs_merge(roots.clone()).build().or_else(|_| builder()?.tls_certs_only(roots).build())
 }
 
-pub async fn is_newest(client: &Client, remote: &Remote, commit: &str) -> bool {
+pub async fn is_newest(clients: &Clients, ca_pem: &str, remote: &Remote, commit: &str) -> bool {
     let reference = remote.reference.full_name();
-    let answer = ask(client, remote, &reference).await;
+    let prefix = packet(&format!("ref-prefix {reference}\n"));
+    let command = format!("{}0001{}{prefix}{FLUSH}", packet("command=ls-refs\n"), packet("peel\n"));
+
+    let answer = match remote.address.scheme {
+        Scheme::Https | Scheme::Http => ask_web_server(clients, ca_pem, remote, command).await,
+        Scheme::Git => timeout(TIMEOUT, ask_daemon(&remote.address, &command)).await.ok().flatten(),
+        Scheme::Ssh => None,
+    };
     answer.is_some_and(|answer| lists(&answer, &reference, commit))
 }
 
-async fn ask(client: &Client, remote: &Remote, reference: &str) -> Option<String> {
-    let packet = |line: &str| format!("{:04x}{line}\n", LENGTH_DIGITS + line.len() + 1);
-    let prefix = packet(&format!("ref-prefix {reference}"));
-    let command = format!("{}0001{}{prefix}0000", packet("command=ls-refs"), packet("peel"));
+fn packet(content: &str) -> String {
+    format!("{:04x}{content}", LENGTH_DIGITS + content.len())
+}
 
+async fn ask_daemon(address: &Address, command: &str) -> Option<String> {
+    let server = format!("{}:{}", address.host, address.port.unwrap_or(DAEMON_PORT));
+    let request = packet(&format!("git-upload-pack /{}\0host={server}\0\0version=2\0", address.path));
+
+    let mut stream = TcpStream::connect(&server).await.ok()?;
+    stream.write_all(format!("{request}{command}{FLUSH}").as_bytes()).await.ok()?;
+    let mut answer = String::new();
+    stream.take(MAX_ANSWER_BYTES as u64).read_to_string(&mut answer).await.ok()?;
+
+    // The daemon first lists its capabilities.
+    Some(answer.split_once(&format!("\n{FLUSH}"))?.1.into())
+}
+
+async fn ask_web_server(clients: &Clients, ca_pem: &str, remote: &Remote, command: String) -> Option<String> {
+    let client = clients.get(ca_pem).ok()?;
     let url = format!("{}/{}/git-upload-pack", remote.address.origin(), remote.address.path);
     let mut request = client.post(url).header("git-protocol", "version=2").body(command);
     request = request.header(CONTENT_TYPE, "application/x-git-upload-pack-request");
@@ -89,7 +116,44 @@ fn lists(answer: &str, reference: &str, commit: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use std::os::fd::OwnedFd;
+
+    use tokio::net::TcpListener;
+    use tokio::process::Command;
+
     use super::*;
+
+    #[tokio::test]
+    async fn the_real_daemon_confirms_a_commit() {
+        let folder = tempfile::tempdir().unwrap();
+        let shell = |script: &str| {
+            let mut command = Command::new("sh");
+            command.args(["-ec", script]).current_dir(folder.path()).env("GIT_CONFIG_GLOBAL", "/dev/null");
+            command
+        };
+        let commit =
+            "git -c user.name=Tester -c user.email=test@example.com commit -q --allow-empty -m First";
+        let output = shell(&format!("git init -q shop; cd shop; {commit}; git rev-parse HEAD"))
+            .output()
+            .await
+            .unwrap();
+        let commit = String::from_utf8(output.stdout).unwrap();
+
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let url = format!("git://{}/shop", listener.local_addr().unwrap());
+        let spec = proto::source::SourceSpec { url, ..Default::default() };
+        let remote = Remote::new(&spec.try_into().unwrap(), None).unwrap();
+
+        let serve = async {
+            let socket = listener.accept().await.unwrap().0.into_std().unwrap();
+            socket.set_nonblocking(false).unwrap();
+            let mut daemon = shell("exec git daemon --inetd --export-all --base-path=.");
+            daemon.stdin(OwnedFd::from(socket.try_clone().unwrap())).stdout(OwnedFd::from(socket));
+            daemon.status().await.unwrap()
+        };
+        let clients = Clients::default();
+        assert!(tokio::join!(is_newest(&clients, "", &remote, commit.trim()), serve).0);
+    }
 
     #[test]
     fn only_the_exact_reference_counts() {
