@@ -234,3 +234,27 @@ pub fn in_state(mut task: Task, state: TaskState) -> Task {
     task.status.state = state;
     task
 }
+
+/// The stack `shop` with one revision in this `state`.
+pub fn stack_with(rollout: Rollout, state: RolloutState) -> Stack {
+    let revision = RevisionStatus {
+        number: 1,
+        state,
+        description: "deploy".into(),
+        created_at: rollout.started_at,
+        checkpoint: None,
+        author: String::new(),
+        is_edit: false,
+        commit: None,
+    };
+    Stack {
+        id: "shop".into(),
+        meta: Meta::default(),
+        history: vec![revision],
+        rollout,
+        replaced_policies: Default::default(),
+        next_ticket: None,
+        previous: None,
+        newer_images: Default::default(),
+    }
+}

@@ -134,3 +134,36 @@ pub fn describe(view: &Tables, stack: &Stack) -> Vec<Outdated> {
     };
     current(view, stack).into_values().map(describe).collect()
 }
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use proto::model::{Registry, Rollout, RolloutState, STACK_LABEL};
+
+    use super::*;
+    use crate::fixtures::{service, stack_with, store};
+
+    #[tokio::test]
+    async fn no_spelling_of_a_name_hides_its_newer_image() {
+        let names = ["nginx:1", "library/nginx:1", "docker.io/nginx:1", "index.docker.io/library/nginx:1"];
+        let mut tx = Transaction::trial_on(store().await.view(), SystemTime::UNIX_EPOCH);
+        tx.create(stack_with(Rollout::new(1, RolloutState::Deployed, tx.now()), RolloutState::Deployed));
+
+        for (number, name) in (1..).zip(names) {
+            let mut service = service(number, &[]);
+            let spec = Arc::make_mut(&mut service.spec);
+            spec.annotations.labels.insert(STACK_LABEL.into(), "shop".into());
+            Arc::make_mut(&mut spec.task).container.image = format!("{name}@sha256:old");
+            tx.create(service);
+        }
+
+        let answers = followed(&tx, |_| true).into_iter().map(|image| (image, "sha256:new".into()));
+        record(&mut tx, "shop", &Vec::from_iter(answers));
+
+        let outdated = describe(&tx, tx.stacks().by_name("shop").unwrap());
+        assert_eq!(Vec::from_iter(outdated.iter().map(|it| it.image.as_str())), names);
+        // One pause holds for all of them.
+        assert!(outdated.iter().all(|it| Registry::of_image(&it.image) == Registry::of_image("nginx")));
+    }
+}

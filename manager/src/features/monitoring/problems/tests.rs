@@ -6,12 +6,11 @@ mod rollouts;
 use std::time::{Duration, SystemTime};
 
 use proto::model::*;
-use proto::model::{RevisionStatus, Rollout, RolloutState, Stack};
 use proto::stats::ProblemCode;
 use raft_store::Tables;
 
 use super::*;
-use crate::fixtures::{cluster, in_state, node, put, service, store, task};
+use crate::fixtures::{cluster, in_state, node, put, service, stack_with, store, task};
 use crate::rules::condition::{critical, warning};
 
 const DAY: u64 = 24 * 3600;
@@ -458,30 +457,6 @@ async fn a_recorded_failure_gets_the_node_of_its_task() {
 
     let failure = Failure { service: "web".into(), reason: "disk full".into(), task: Some(failed.id) };
     assert_eq!(cause::of_deploy(&view, &failure), "web: disk full (on node host1)");
-}
-
-/// The stack `shop` with one revision in this `state`.
-fn stack_with(rollout: Rollout, state: RolloutState) -> Stack {
-    let revision = RevisionStatus {
-        number: 1,
-        state,
-        description: "deploy".into(),
-        created_at: rollout.started_at,
-        checkpoint: None,
-        author: String::new(),
-        is_edit: false,
-        commit: None,
-    };
-    Stack {
-        id: "shop".into(),
-        meta: Meta::default(),
-        history: vec![revision],
-        rollout,
-        replaced_policies: Default::default(),
-        next_ticket: None,
-        previous: None,
-        newer_images: Default::default(),
-    }
 }
 
 #[test]
