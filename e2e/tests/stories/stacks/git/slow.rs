@@ -1,6 +1,7 @@
-//! Sources with a real forge, and with managers that die.
+//! Sources with a real forge, with a private registry, and with managers that die.
 
 use e2e::git::Gitea;
+use e2e::registry::{Options, PASSWORD, USER};
 use e2e::{Host, Lab, TIMEOUT, quoted, wait};
 use serde_json::{Value, json};
 
@@ -245,4 +246,35 @@ fn a_fix_replaces_a_commit_that_hangs_by_itself() {
     stack.wait_commit(&stack.git.push(), "deploying");
     stack.wait_commit(&stack.push_version(2), "deployed");
     assert_eq!(stack.version(), "2");
+}
+
+#[test]
+fn a_worker_pulls_a_private_image_with_the_login_of_the_source() {
+    let lab = Lab::swarm("git-registry", 1, 1);
+    let registry = lab.second_registry(Options { tls: true, password: true });
+    lab.host(1).trust(&registry);
+    lab.host(2).trust(&registry);
+    lab.publish_web("private", "1");
+
+    let on_worker = "deploy: {placement: {constraints: [node.role==worker]}, update_config: {monitor: 1s}}";
+    let text = format!("\nservices: {{web: {{<<: *quick, profiles: [live], {on_worker}}}}}");
+    let stack = Followed::prepare(&lab, "shop", &text);
+    stack.write("live.env", &format!("IMG={}\n", registry.image("private")));
+    stack.git.push();
+
+    let store_login = |verb: &str, password: &str| {
+        let config = json!({ "auths": { registry.address(): { "username": USER, "password": password } } });
+        stack.sh(&format!("echo '{config}' | swarmctl secret {verb} shop_pull -")).ok();
+    };
+    let project = "--profile live --env-file live.env";
+    stack.follow(project).fails("--registry-secret");
+    store_login("create", "expired");
+    stack.follow(&format!("{project} --registry-secret shop_pull")).fails("--registry-secret");
+
+    store_login("update", PASSWORD);
+    stack.follow(&format!("{project} --registry-secret shop_pull")).ok();
+    assert_eq!(stack.variable("web", "VERSION"), "1");
+
+    lab.publish_web("private", "2");
+    assert_has(&stack.sh("swarmctl stack outdated shop").ok(), &["shop_web"]);
 }
