@@ -98,6 +98,7 @@ pub mod long_lines;
 pub mod model;
 mod moment;
 mod payload;
+pub mod plan;
 pub mod printable;
 mod problem;
 mod redacted;

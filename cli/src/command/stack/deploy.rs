@@ -166,8 +166,7 @@ impl Draft<'_> {
             if answer.is_first || answer.changes.iter().any(is_new) {
                 print_decisions(&decisions.lines(), &answer)?;
             }
-            changes::print_volumes(&answer.volumes)?;
-            changes::print(&answer.changes)?;
+            changes::print(&answer.volumes, &answer.changes)?;
         }
         // They come last, so that a long plan does not hide them.
         answer.warnings.iter().for_each(warn);
@@ -182,8 +181,7 @@ impl Draft<'_> {
 
         let answer = ask(client, project, request).await?;
         print_decisions(&decisions.lines(), &answer)?;
-        changes::print_volumes(&answer.volumes)?;
-        changes::print(&answer.changes)?;
+        changes::print(&answer.volumes, &answer.changes)?;
         answer.warnings.iter().for_each(warn);
 
         if answer.changes.is_empty() && !answer.would_be_refused {

@@ -41,7 +41,7 @@ impl Env {
 
         answer.warnings.iter().for_each(warn);
         if !self.wait_options.is_quiet() && !answer.changes.is_empty() {
-            changes::print(&answer.changes)?;
+            changes::print(&[], &answer.changes)?;
             note("Change the project too, or its next deploy takes this back.");
         }
         self.wait_options.wait_for_rollout(client, answer.stack).await

@@ -69,8 +69,7 @@ impl Rollback {
     fn show(&self, plan: &RolloutResponse) -> Result<()> {
         plan.warnings.iter().for_each(warn);
         if !self.wait_options.is_quiet() {
-            changes::print_volumes(&plan.volumes)?;
-            changes::print(&plan.changes)?;
+            changes::print(&plan.volumes, &plan.changes)?;
         }
         Ok(())
     }
