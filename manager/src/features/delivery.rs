@@ -25,6 +25,7 @@ mod sources;
 pub(crate) mod syncs;
 pub(crate) mod ticket;
 pub(crate) mod timer;
+mod transcript;
 mod turn;
 pub(crate) mod webhook;
 mod wording;

@@ -10,10 +10,8 @@ use std::time::Duration;
 
 use proto::job::{PROGRAM_NAME, receive, send};
 use proto::model::{Grant, Sensitive, SourceSpec};
-use proto::printable::abridged_to;
 use proto::source::{self as wire, Fetched, Finished};
 use raft_store::Tables;
-use tokio::io::AsyncReadExt as _;
 use tokio::net::UnixStream;
 use tokio::process::{Child, Command};
 use tokio::time::timeout;
@@ -23,6 +21,7 @@ use tower::ServiceExt as _;
 use tower::util::BoxCloneService;
 
 use super::ticket::Ticket;
+use super::transcript::Transcript;
 use crate::error::Error;
 use crate::infra::caller::Delegate;
 use crate::rules::source_secrets;
@@ -31,7 +30,6 @@ use crate::rules::source_secrets;
 const FETCH_TIMEOUT: Duration = Duration::from_mins(10);
 const DEPLOY_TIMEOUT: Duration = Duration::from_mins(10);
 const BUILD_TIMEOUT: Duration = Duration::from_hours(1);
-const MAX_OUTPUT_BYTES: u64 = 256 << 10;
 /// The calls with which a build reaches its node, and lets the swarm hold the image.
 const BUILD_CALLS: [&str; 2] = ["/swarm.requests.v1.NodeRequests/Open", "/swarm.image.v1.Images/Push"];
 
@@ -51,6 +49,7 @@ pub struct Order {
 /// A job that has its project, and waits for its rights.
 pub struct Job {
     pub commit: String,
+    pub transcript: Transcript,
     process: Child,
     channel: UnixStream,
     connection: UnixStream,
@@ -117,14 +116,22 @@ impl Jobs {
             return Err(Unfetched { reason: error, is_lasting });
         }
         let may_build = !order.job.build_node_id.is_empty();
-        Ok(Job { commit, process, channel, connection, api: Routes::clone(&api), may_build })
+        Ok(Job {
+            commit,
+            transcript: Transcript::default(),
+            process,
+            channel,
+            connection,
+            api: Routes::clone(&api),
+            may_build,
+        })
     }
 }
 
 impl Job {
     /// `ticket` is set if the project comes from Git.
     pub async fn deploy(self, delegate: Delegate, ticket: Option<Ticket>) -> Outcome {
-        let Self { mut process, mut channel, connection, api, may_build, commit: _ } = self;
+        let Self { transcript, mut process, mut channel, connection, api, may_build, commit: _ } = self;
 
         let service = api.map_request(move |mut request: http::Request<Body>| {
             let is_for_build = may_build && BUILD_CALLS.contains(&request.uri().path());
@@ -139,11 +146,9 @@ impl Job {
         });
         let serving = identity::server::serve_connection(connection, BoxCloneService::new(service));
 
-        let mut output = Vec::new();
-        let mut pipe = process.stderr.take().expect("its output is piped");
+        let pipe = process.stderr.take().expect("its output is piped");
         let finishing = async {
-            (&mut pipe).take(MAX_OUTPUT_BYTES).read_to_end(&mut output).await?;
-            tokio::io::copy(&mut pipe, &mut tokio::io::sink()).await?;
+            transcript.record(pipe).await?;
             receive::<Finished>(&mut channel).await
         };
 
@@ -156,15 +161,7 @@ impl Job {
             },
             _ = serving => Some("the manager cannot serve the deploy".into()),
         };
-        Outcome { output: String::from_utf8_lossy(&output).into(), error }
-    }
-}
-
-impl Outcome {
-    /// The output as a source stores it.
-    pub fn short_output(&self) -> String {
-        const MAX_STORED_BYTES: usize = 6 << 10;
-        abridged_to(&self.output, MAX_STORED_BYTES).into()
+        Outcome { output: transcript.text(), error }
     }
 }
 

@@ -13,6 +13,7 @@ use crate::infra::caller::Delegate;
 /// The shortest time between two checks of a source. It also slows down a server that invents commits.
 pub const MIN_INTERVAL: Duration = Duration::from_secs(1);
 const MAX_REASON_BYTES: usize = 2000;
+const MAX_OUTPUT_BYTES: usize = 6 << 10;
 
 #[derive(Clone, PartialEq, Eq)]
 pub struct RequestId {
@@ -64,6 +65,11 @@ pub fn end_sync(source: &mut Source, sync: GitSync, reason: Option<&str>) {
         source.failure = None;
     }
     source.last_sync = Some(sync);
+}
+
+/// A job's output as a source stores it.
+pub fn short_output(output: &str) -> String {
+    abridged_to(output, MAX_OUTPUT_BYTES).into()
 }
 
 /// A recovered swarm deploys nothing by itself until its data is back.

@@ -77,7 +77,11 @@ impl Executor for Syncs {
         if !request.is_by_hand() && source.last_commit() == Some(&commit) {
             return Ok(Ending::Needless);
         }
-        let ticket = Ticket::Sync { request: request.number, commit: commit.clone() };
+        let ticket = Ticket::Sync {
+            request: request.number,
+            commit: commit.clone(),
+            transcript: job.transcript.clone(),
+        };
         let outcome = Box::pin(job.deploy(sources::delegate(source.stack()), Some(ticket))).await;
         Ok(Ending::Ran { commit, outcome })
     }
@@ -92,7 +96,7 @@ impl Executor for Syncs {
             source.request = None;
             source.fault = None;
             let Ending::Ran { commit, outcome } = ending else { return };
-            let output = outcome.short_output();
+            let output = sources::short_output(&outcome.output);
 
             match (&mut source.last_sync, &outcome.error) {
                 (Some(sync), _) if sync.request == request.number => sync.output = output,

@@ -7,9 +7,11 @@ use proto::model::{GitSync, Source, SyncState};
 use proto::stack::{Change, Effect};
 use proto::volume::Planned;
 use proto::volume::planned::State;
+use proto::{plan, printable};
 use raft_store::{Tables, Transaction};
 
 use super::sources;
+use super::transcript::Transcript;
 use crate::error::{Error, enumerate};
 use crate::features::stacks::{self, Outcome};
 
@@ -23,6 +25,7 @@ pub enum Ticket {
     Sync {
         request: u64,
         commit: String,
+        transcript: Transcript,
     },
 }
 
@@ -33,7 +36,7 @@ impl Ticket {
         stack: &str,
         deploy: impl FnOnce(&mut Transaction) -> Result<Outcome, Error>,
     ) -> Result<Outcome, Error> {
-        let Self::Sync { request: number, commit } = self else {
+        let Self::Sync { request: number, commit, transcript } = self else {
             stacks::forget_scaling(tx, stack);
             let outcome = deploy(tx)?;
             if matches!(self, Self::Takeover) {
@@ -71,12 +74,23 @@ impl Ticket {
                 source.aligned_at = now;
                 source.last_sync = rollout.is_in_progress().then(|| GitSync {
                     rollout: Some(rollout.number),
+                    output: expected_output(transcript, &outcome),
                     ..sources::new_sync(*number, commit, SyncState::RollingOut, now)
                 });
             });
         }
         Ok(outcome)
     }
+}
+
+/// The job's own output replaces this when it ends, unless the leader dies before that.
+fn expected_output(transcript: &Transcript, outcome: &Outcome) -> String {
+    let warnings = outcome.warnings.iter().map(|warning| format!("warning: {warning}"));
+    let lines = plan::lines(&outcome.volumes, &outcome.changes).chain(warnings);
+
+    let mut output = transcript.text();
+    output.extend(lines.map(|line| format!("{}\n", printable::line(&line))));
+    sources::short_output(&output)
 }
 
 /// A deploy by hand has often used files that Git ignores, such as `.env` with its passwords.

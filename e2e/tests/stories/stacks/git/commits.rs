@@ -1,6 +1,6 @@
 //! What becomes of good commits, of bad ones, and of changes by hand.
 
-use e2e::Lab;
+use e2e::{Lab, TIMEOUT, wait};
 
 use super::{Followed, WEB};
 use crate::services::assert_has;
@@ -206,7 +206,12 @@ pub fn a_forge_that_refuses_a_status_fails_no_deploy(lab: &Lab) {
     let request = forge.answer(&format!("/statuses/{first}"), "403 Forbidden");
     assert_has(&request.head, &["POST /api/v3/repos/reported/", "authorization: Bearer forge-token"]);
 
-    lab.host(1).wait_output("swarmctl status", "stack reported: commit status not sent");
+    wait("the problem", TIMEOUT, || {
+        // The request may be repeated.
+        _ = forge.answer_next("403 Forbidden");
+        let status = lab.host(1).sh("swarmctl status").stdout;
+        if status.contains("stack reported: commit status not sent") { Ok(()) } else { Err(status) }
+    });
     stack.wait_commit(&first, "deployed");
     stack.remove();
 }

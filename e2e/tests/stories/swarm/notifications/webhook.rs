@@ -24,12 +24,17 @@ impl Webhook {
     /// Answers all requests with `status`, until one contains `text`.
     pub fn answer(&self, text: &str, status: &str) -> Request {
         wait(&format!("a request with {text}"), TIMEOUT, || {
-            let request = serve(&self.0.accept()?.0, status)?;
+            let request = self.answer_next(status)?;
             if request.head.contains(text) || request.body.contains(text) {
                 return Ok(request);
             }
             Err(io::Error::other(format!("{request:?}")))
         })
+    }
+
+    /// Fails if no request is waiting.
+    pub fn answer_next(&self, status: &str) -> io::Result<Request> {
+        serve(&self.0.accept()?.0, status)
     }
 }
 
