@@ -193,7 +193,9 @@ fn gitea_is_a_stack_of_the_swarm_that_follows_it() {
 
 #[test]
 fn the_stack_ends_on_the_newest_commit_when_the_leader_dies() {
-    let lab = Lab::swarm("git-leader", 3, 0);
+    let lab = Lab::swarm("git-leader", 3, 1);
+    // A task on the dead leader would hold its rollout up for so long that the next commit replaces it.
+    lab.host(1).sh("for node in h1 h2 h3; do swarmctl node update --availability drain $node; done").ok();
     let stack = Followed::start(&lab, "shop", WEB);
     let leader = || {
         let node = wait("a leader", TIMEOUT, || {
@@ -219,7 +221,7 @@ fn the_stack_ends_on_the_newest_commit_when_the_leader_dies() {
     });
     wait_source(survivor(dead), "shop", &format!("{newest} deployed"));
     dead.start();
-    dead.wait_nodes(3);
+    dead.wait_nodes(4);
     assert_eq!((stack.version(), stack.revisions().len()), ("3".into(), 2));
 
     let dead = leader();
@@ -233,7 +235,7 @@ fn the_stack_ends_on_the_newest_commit_when_the_leader_dies() {
 
     wait_source(survivor(dead), "shop", &format!("{newest} deployed"));
     dead.start();
-    dead.wait_nodes(3);
+    dead.wait_nodes(4);
     assert_eq!(stack.revisions()[2..], [format!("3 Deployed {rolling}"), format!("4 Deployed {newest}")]);
 }
 
