@@ -15,11 +15,13 @@ TARGET := $(or $(CARGO_TARGET_DIR),target)
 
 # The modules of the tests that keep a core busy for a long time. A module named `slow` has such tests of an otherwise quick topic.
 SLOW_MODULES := kill_points simulation::tests size tests::crashes wear \
-	clients::compose clients::testcontainers dashboard::data networks::clusters services::endurance services::real_software \
-	data::databases data::failover data::freezes data::recovery \
-	stacks::data::second_day stacks::example stacks::import stacks::lives stacks::postgres stacks::settings \
-	swarm::adding swarm::conditions swarm::histories swarm::notifications swarm::remote_upgrade swarm::role_changes \
-	swarm::system_updates
+	clients::compose clients::testcontainers services::endurance services::real_software \
+	dashboard::administration dashboard::data dashboard::delivery dashboard::sign_in dashboard::stacks dashboard::traffic \
+	data::databases data::failover data::freezes data::moves data::peers data::recovery data::standbys data::verification \
+	networks::clusters networks::published_ports::availability networks::trace networks::underlay \
+	stacks::data::second_day stacks::example stacks::images::builds stacks::import stacks::lives stacks::postgres stacks::settings \
+	swarm::adding swarm::conditions swarm::histories swarm::idle swarm::notifications swarm::remote_upgrade swarm::role_changes \
+	swarm::scale swarm::system_updates
 # A filter for the tests in these modules.
 in_modules = test(/^($(subst $() ,|,$(strip $(1))))::/)
 SLOW_TESTS := $(call in_modules,$(SLOW_MODULES)) | test(::slow::) | test(/(^|::)in_a_guest$$/) | binary(churn)
