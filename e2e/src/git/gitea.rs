@@ -91,7 +91,7 @@ impl<'a> Gitea<'a> {
         format!("ssh://git@{HOST}:{SSH_PORT}/tester/{}.git", repository.name)
     }
 
-    /// What `ssh-keyscan` prints for the server.
+    /// The server's public keys, as `ssh-keyscan` prints them.
     pub fn host_keys(&self) -> String {
         self.lab.bridge_sh(&format!("ssh-keyscan -p {SSH_PORT} {HOST}")).ok()
     }

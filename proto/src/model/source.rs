@@ -91,7 +91,7 @@ pub struct GitSync {
     pub since: SystemTime,
     /// The number of the stack's rollout, if one has begun.
     pub rollout: Option<u64>,
-    /// What the job has printed.
+    /// The job's output: the plan and the warnings.
     pub output: String,
     /// The result has been sent to the forge.
     pub is_reported: bool,

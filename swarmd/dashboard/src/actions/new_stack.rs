@@ -25,7 +25,7 @@ pub enum Action {
 struct Plan {
     title: String,
     warnings: Vec<String>,
-    /// What `stack diff` prints.
+    /// The plan, as `stack diff` prints it.
     changes: String,
 }
 

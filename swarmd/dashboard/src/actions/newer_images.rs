@@ -8,7 +8,7 @@ use crate::api::{Api, Result};
 
 pub struct Subject {
     pub stack: String,
-    /// What earlier checks have found.
+    /// The newer images that earlier checks have found.
     pub outdated: Vec<Outdated>,
 }
 
