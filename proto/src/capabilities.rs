@@ -124,6 +124,7 @@ capabilities! {
     Delivery = "delivery", "sources in Git and updates of images";
     Hooks = "hooks", "post_start and pre_stop";
     KeptLogs = "kept-logs", "logs that outlive their task";
+    SafeData = "safe-data", "the protection of all data by default";
     SeLinux = "selinux", "SELinux labels";
     PolicyEnforcement = "policy-enforcement", "enforcing network policy";
     OverlayCheck = "overlay-check", "checks of overlay traffic";

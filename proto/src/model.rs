@@ -163,7 +163,8 @@ pub use timeline::{ClockCorrection, TimeGap, Timeline};
 pub use update::{FailureAction, RebalanceStatus, UpdateConfig, UpdateOrder, UpdateState, UpdateStatus};
 pub use upgrade::Upgrade;
 pub use volume::{
-    Candidate, DISK_LABEL, KeptData, SlotMount, Volume, VolumeCopy, VolumeKind, WHOLE_PROJECT, clean_path,
+    Candidate, DISK_LABEL, KeptData, LOCAL_PLUGINS_LABEL, SlotCopy, SlotMount, Volume, VolumeCopy,
+    VolumeKind, WHOLE_PROJECT, clean_path, is_cache,
 };
 pub use volume_operation::{Move, OperationKind, OperationState, Revert, VolumeOperation};
 pub use wireguard::{TunnelNames, WireguardNode, WireguardReport};

@@ -275,7 +275,8 @@ fn mounts(stack: &Translated, key: &str) -> Vec<String> {
 }
 
 fn with_volume(kind: VolumeKind) -> Folders {
-    let copy = VolumeCopy { node: "n1".into(), hostname: "n1".into(), disk: None, has_data: true };
+    let copy =
+        VolumeCopy { node: "n1".into(), hostname: "n1".into(), disk: None, has_data: true, is_blank: false };
     let mut folders = Folders::default();
     folders.remember(&Volume { current: Some(copy), ..Volume::new("any".into(), kind) });
     folders

@@ -147,6 +147,8 @@ impl TryFrom<wire::ContainerStatus> for ContainerStatus {
             exit_code: status.exit_code,
             health: status.health.map(Health::try_from).transpose().within("health")?,
             kept_data: status.kept_data.into_iter().map(Into::into).collect(),
+            blank_mounts: status.blank_mounts,
+            shared_mounts: status.shared_mounts,
             restarts: status.restarts,
         })
     }
@@ -161,6 +163,8 @@ impl From<&TaskStatus> for wire::TaskStatus {
                 exit_code: container.exit_code,
                 health: container.health.as_ref().map(Into::into),
                 kept_data: container.kept_data.iter().map(Into::into).collect(),
+                blank_mounts: container.blank_mounts.clone(),
+                shared_mounts: container.shared_mounts.clone(),
                 restarts: container.restarts,
             })
         });

@@ -7,7 +7,7 @@ use super::scalar::{
 };
 use crate::model::{
     ActivationState, Candidate, CopyOptions, CopyPurpose, CopySettings, Expiry, KeptData, SideCopy, Slot,
-    SlotMount, Volume, VolumeCopy, VolumeKind,
+    SlotCopy, SlotMount, Volume, VolumeCopy, VolumeKind,
 };
 use crate::wire::side_copy::Purpose;
 use crate::wire::{self, volume_placement::Kind};
@@ -22,6 +22,7 @@ impl TryFrom<wire::VolumePlacement> for Volume {
             hostname: volume.hostname,
             disk_id: volume.disk_id,
             has_data: volume.created,
+            is_blank: volume.is_blank,
         };
         let current = Some(current).filter(|copy| !copy.node_id.is_empty());
 
@@ -33,6 +34,7 @@ impl TryFrom<wire::VolumePlacement> for Volume {
             driver: volume.driver.map(Into::into),
             current: current.map(copy_in).transpose()?,
             former: volume.former.into_iter().map(copy_in).collect::<Result<_, _>>()?,
+            slot_copies: each("slot_copies", volume.slot_copies, slot_copy_in)?,
             candidates: each("candidates", volume.candidates, candidate_in)?,
             epoch: volume.epoch,
             side_copies: each("side_copies", volume.side_copies, side_copy_in)?,
@@ -43,6 +45,7 @@ impl TryFrom<wire::VolumePlacement> for Volume {
             },
             hold: optional_id(volume.hold),
             is_pinned: volume.is_pinned,
+            is_excluded: volume.is_excluded,
             standby: boxed("standby", volume.standby)?,
         })
     }
@@ -67,6 +70,7 @@ impl From<&Volume> for wire::VolumePlacement {
             node_id: current.node_id,
             hostname: current.hostname,
             created: current.has_data,
+            is_blank: current.is_blank,
             disk_id: current.disk_id,
             owner: volume.owner.as_ref().map(ToString::to_string).unwrap_or_default(),
             kind: kind.into(),
@@ -76,6 +80,7 @@ impl From<&Volume> for wire::VolumePlacement {
             slot: slot_mount.map_or(0, |mount| mount.slot.0),
             driver: volume.driver.as_ref().map(Into::into),
             former: volume.former.iter().map(copy_out).collect(),
+            slot_copies: volume.slot_copies.iter().map(slot_copy_out).collect(),
             candidates: volume.candidates.iter().map(candidate_out).collect(),
             epoch: volume.epoch,
             side_copies: volume.side_copies.iter().map(side_copy_out).collect(),
@@ -84,6 +89,7 @@ impl From<&Volume> for wire::VolumePlacement {
             bytes_per_second: settings.bytes_per_second,
             hold: volume.hold.as_ref().map(ToString::to_string).unwrap_or_default(),
             is_pinned: volume.is_pinned,
+            is_excluded: volume.is_excluded,
             standby: volume.standby.as_deref().map(Into::into),
         }
     }
@@ -110,6 +116,7 @@ fn copy_in(copy: wire::VolumeCopy) -> Result<VolumeCopy, Error> {
         hostname: copy.hostname,
         disk: optional_id(copy.disk_id),
         has_data: copy.has_data,
+        is_blank: copy.is_blank,
     })
 }
 
@@ -119,7 +126,17 @@ fn copy_out(copy: &VolumeCopy) -> wire::VolumeCopy {
         hostname: copy.hostname.clone(),
         disk_id: copy.disk.as_ref().map(ToString::to_string).unwrap_or_default(),
         has_data: copy.has_data,
+        is_blank: copy.is_blank,
     }
+}
+
+fn slot_copy_in(copy: wire::SlotCopy) -> Result<SlotCopy, Error> {
+    let place = copy_in(required("place", copy.place)?)?;
+    Ok(SlotCopy { service: copy.service, slot: Slot(copy.slot), place })
+}
+
+fn slot_copy_out(copy: &SlotCopy) -> wire::SlotCopy {
+    wire::SlotCopy { service: copy.service.clone(), slot: copy.slot.0, place: Some(copy_out(&copy.place)) }
 }
 
 fn candidate_in(candidate: wire::VolumeCandidate) -> Result<Candidate, Error> {

@@ -231,8 +231,11 @@ pub struct ContainerStatus {
     pub exit_code: i32,
     /// None if it has no health check.
     pub health: Option<Health>,
-    /// Empty unless the task belongs to a stack.
     pub kept_data: Vec<super::KeptData>,
+    /// The targets of the mounts to which nobody has written a file. All others count as data.
+    pub blank_mounts: Vec<String>,
+    /// The targets of the mounts whose storage other nodes can reach.
+    pub shared_mounts: Vec<String>,
     /// The number of restarts that the node has made by itself while it reached no manager.
     pub restarts: u32,
 }

@@ -4,18 +4,24 @@ use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
 use super::{
-    ContainerSpec, CopyId, CopyPurpose, CopySettings, DataTarget, DiskId, Driver, Expiry, FILES_IMAGE_LABEL,
-    HistoryPolicy, Meta, Node, NodeId, NodeState, OperationId, SideCopy, Slot, StackName, StandbyPolicy,
-    Task, TaskStatus, VolumeName,
+    AFFINITY_LABEL, Annotations, ContainerSpec, CopyId, CopyPurpose, CopySettings, DataTarget, DiskId,
+    Driver, Expiry, FILES_IMAGE_LABEL, HistoryPolicy, Meta, Node, NodeId, NodeState, OperationId, SideCopy,
+    Slot, StackName, StandbyPolicy, Task, TaskStatus, VolumeName,
 };
 
 /// The engine label with the identity of a node's disk.
 pub const DISK_LABEL: &str = "swarm.disk";
+/// The engine label with the volume plugins whose scope is `local`, separated by commas.
+pub const LOCAL_PLUGINS_LABEL: &str = "swarm.local-volume-plugins";
 /// The path in a project that means its own directory.
 pub const WHOLE_PROJECT: &str = ".";
 
 /// The most characters of a path that the name of an unnamed volume repeats.
 const MAX_FOLDER_CHARS: usize = 32;
+
+/// By the Filesystem Hierarchy Standard, programs must cope with the loss of what they keep here.
+const CACHE_ROOTS: [&str; 5] = ["/var/cache", "/tmp", "/var/tmp", "/run", "/var/run"];
+const CACHE_FOLDERS: [&str; 3] = ["cache", ".cache", "tmp"];
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Volume {
@@ -29,6 +35,8 @@ pub struct Volume {
     pub current: Option<VolumeCopy>,
     /// Copies with data that were current once, each on another node.
     pub former: Vec<VolumeCopy>,
+    /// The copy that each replica uses, unless they all follow the current one.
+    pub slot_copies: Vec<SlotCopy>,
     /// The copies that could be the current one, the newest first. Tasks wait until a person has chosen.
     pub candidates: Vec<Candidate>,
     /// Grows whenever another copy becomes the current one.
@@ -39,6 +47,8 @@ pub struct Volume {
     pub hold: Option<OperationId>,
     /// All replicas that mount it by name follow it, even outside of its stack.
     pub is_pinned: bool,
+    /// The user does without a backup or a standby of it.
+    pub is_excluded: bool,
     /// It covers the volume's whole group.
     pub standby: Option<Box<StandbyPolicy>>,
 }
@@ -66,6 +76,17 @@ pub struct VolumeCopy {
     pub disk: Option<DiskId>,
     /// The copy is known to exist, so no task may start without it.
     pub has_data: bool,
+    /// The copy exists, but has nothing that would be missed: no task has written a file, or it is a cache.
+    pub is_blank: bool,
+}
+
+/// The copy of a volume or host path that one replica uses.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SlotCopy {
+    /// The name of the service, which outlives its id.
+    pub service: String,
+    pub slot: Slot,
+    pub place: VolumeCopy,
 }
 
 /// A current or former copy, with what its node has told a restored swarm about it.
@@ -110,12 +131,14 @@ impl Volume {
             driver: None,
             current: None,
             former: Vec::new(),
+            slot_copies: Vec::new(),
             candidates: Vec::new(),
             epoch: 0,
             side_copies: Vec::new(),
             copy_settings: CopySettings::default(),
             hold: None,
             is_pinned: false,
+            is_excluded: false,
             standby: None,
         }
     }
@@ -132,6 +155,11 @@ impl Volume {
     /// Returns whether the current copy is known to exist.
     pub fn has_data(&self) -> bool {
         self.current.as_ref().is_some_and(|copy| copy.has_data)
+    }
+
+    /// Returns whether the current copy has something that would be missed.
+    pub fn holds_data(&self) -> bool {
+        self.current.as_ref().is_some_and(VolumeCopy::holds_data)
     }
 
     /// Returns whether a person has to choose the current copy.
@@ -172,7 +200,7 @@ impl Volume {
         self.owner.as_ref().is_some_and(|owner| owner.as_str() == stack)
     }
 
-    /// Makes the copy on `node` the current one. The one before is remembered if it has data.
+    /// Makes the copy on `node` the current one. The one before is remembered if it holds data.
     pub fn place_on(&mut self, node: &Node) {
         if self.node() == Some(&node.id) {
             return;
@@ -195,7 +223,7 @@ impl Volume {
 
     /// Lets the next task choose any node.
     pub fn release(&mut self) {
-        self.former.extend(self.current.take().filter(|copy| copy.has_data));
+        self.former.extend(self.current.take().filter(VolumeCopy::holds_data));
     }
 }
 
@@ -237,7 +265,17 @@ impl VolumeKind {
 
 impl VolumeCopy {
     pub fn on(node: &Node) -> Self {
-        Self { node: node.id.clone(), hostname: node.hostname().into(), disk: node.disk(), has_data: false }
+        Self {
+            node: node.id.clone(),
+            hostname: node.hostname().into(),
+            disk: node.disk(),
+            has_data: false,
+            is_blank: false,
+        }
+    }
+
+    pub const fn holds_data(&self) -> bool {
+        self.has_data && !self.is_blank
     }
 }
 
@@ -269,6 +307,13 @@ impl KeptData {
     pub fn path(&self) -> &str {
         let (Self::UnnamedVolume(path) | Self::HostPath(path)) = self;
         path
+    }
+}
+
+impl Annotations {
+    /// Returns whether a service says that its unnamed volumes and host paths hold nothing that would be missed.
+    pub fn is_disposable(&self) -> bool {
+        self.labels.get(AFFINITY_LABEL).is_some_and(|affinity| affinity == "none")
     }
 }
 
@@ -305,8 +350,25 @@ impl Task {
 }
 
 impl TaskStatus {
+    /// Returns whether the status says anything about the task's data.
     pub fn keeps_data(&self) -> bool {
-        self.container.as_ref().is_some_and(|container| !container.kept_data.is_empty())
+        self.container.as_ref().is_some_and(|container| {
+            !container.kept_data.is_empty()
+                || !container.blank_mounts.is_empty()
+                || !container.shared_mounts.is_empty()
+        })
+    }
+
+    /// Returns whether the node has seen that nobody has written to the mount at this path.
+    pub fn is_blank_at(&self, target: &str) -> bool {
+        let mut blank = self.container.iter().flat_map(|container| &container.blank_mounts);
+        blank.any(|path| Path::new(path) == Path::new(target))
+    }
+
+    /// Returns whether the node has seen that the mount at this path is on shared storage.
+    pub fn is_shared_at(&self, target: &str) -> bool {
+        let mut shared = self.container.iter().flat_map(|container| &container.shared_mounts);
+        shared.any(|path| Path::new(path) == Path::new(target))
     }
 }
 
@@ -319,6 +381,19 @@ impl Node {
     pub fn disk(&self) -> Option<DiskId> {
         Some(self.description.as_ref()?.engine.labels.get(DISK_LABEL)?.as_str().into())
     }
+
+    /// Returns whether the node has this volume plugin, and the plugin says that its volumes are the node's own.
+    pub fn has_local_plugin(&self, name: &str) -> bool {
+        let plugins = self.description.as_ref().and_then(|it| it.engine.labels.get(LOCAL_PLUGINS_LABEL));
+        plugins.is_some_and(|plugins| plugins.split(',').any(|plugin| plugin == name))
+    }
+}
+
+/// Returns whether programs keep only what they can do without at this path of a container.
+pub fn is_cache(target: impl AsRef<Path>) -> bool {
+    let target = target.as_ref();
+    CACHE_ROOTS.iter().any(|root| target.starts_with(root))
+        || CACHE_FOLDERS.iter().any(|name| target.ends_with(name))
 }
 
 /// Gives all spellings of an absolute path one form, without repeated or final slashes.

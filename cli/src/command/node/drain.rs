@@ -77,7 +77,13 @@ mod tests {
     use super::*;
 
     fn volume_of(service: &str, kind: VolumeKind, node: &str) -> Known {
-        let copy = VolumeCopy { node: node.into(), hostname: node.into(), disk: None, has_data: true };
+        let copy = VolumeCopy {
+            node: node.into(),
+            hostname: node.into(),
+            disk: None,
+            has_data: true,
+            is_blank: false,
+        };
         let volume = Volume { current: Some(copy), ..Volume::new("data".into(), kind) };
         Known {
             volume,

@@ -33,8 +33,13 @@ mod tests {
 
     #[test]
     fn only_the_source_of_a_standby_and_diverged_data_get_a_warning() {
-        let on =
-            |node: &str| VolumeCopy { node: node.into(), hostname: node.into(), disk: None, has_data: true };
+        let on = |node: &str| VolumeCopy {
+            node: node.into(),
+            hostname: node.into(),
+            disk: None,
+            has_data: true,
+            is_blank: false,
+        };
         let text = |volume: &Volume, node: &str| warning(volume, &node.into(), NodeState::Ready);
         let mut volume =
             Volume { current: Some(on("source")), ..Volume::new("db".into(), VolumeKind::Named) };

@@ -165,8 +165,13 @@ mod tests {
     #[test]
     fn each_placement_is_shown() {
         let placed = |name: &str, node: &str| {
-            let copy =
-                VolumeCopy { node: node.into(), hostname: node.to_uppercase(), disk: None, has_data: true };
+            let copy = VolumeCopy {
+                node: node.into(),
+                hostname: node.to_uppercase(),
+                disk: None,
+                has_data: true,
+                is_blank: false,
+            };
             let new = model::Volume::new(name.into(), VolumeKind::Named);
             let volume = model::Volume { owner: Some("shop".into()), current: Some(copy), ..new };
             let sizes = [(node.into(), Size { bytes: 2048, is_lower_bound: false })].into();

@@ -122,7 +122,7 @@ pub fn follow(view: &Tables, volume: &Volume) -> Option<Volume> {
     let moved = |copy: &VolumeCopy| match holder(view, copy) {
         Some(node) if node.id != copy.node || copy.disk.is_none() => {
             let hostname = hostname(view, copy).into();
-            VolumeCopy { node: node.id.clone(), hostname, disk: node.disk(), has_data: copy.has_data }
+            VolumeCopy { node: node.id.clone(), hostname, disk: node.disk(), ..copy.clone() }
         }
         _ => copy.clone(),
     };
@@ -134,6 +134,9 @@ pub fn follow(view: &Tables, volume: &Volume) -> Option<Volume> {
         }
     }
     for copy in &mut followed.side_copies {
+        copy.place = moved(&copy.place);
+    }
+    for copy in &mut followed.slot_copies {
         copy.place = moved(&copy.place);
     }
     for candidate in &mut followed.candidates {

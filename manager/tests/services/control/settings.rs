@@ -189,7 +189,13 @@ async fn other_options_are_refused_while_a_task_has_the_volume() {
 async fn a_placement_is_dropped_only_on_its_own_node() {
     let swarm = Swarm::start().await;
     let mut control = control(&swarm);
-    let copy = VolumeCopy { node: node_id(1), hostname: "host1".into(), disk: None, has_data: true };
+    let copy = VolumeCopy {
+        node: node_id(1),
+        hostname: "host1".into(),
+        disk: None,
+        has_data: true,
+        is_blank: false,
+    };
     let placement = Volume { current: Some(copy), ..Volume::new("db-1".into(), VolumeKind::Named) };
     put(&swarm.store, [placement]).await;
     for (node, is_removed) in [("node2", false), ("node1", true)] {

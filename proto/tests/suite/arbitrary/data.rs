@@ -22,8 +22,14 @@ prop_compose! {
 }
 
 prop_compose! {
-    fn volume_copy()(node in id(), hostname in text(), disk in proptest::option::of(id()), has_data in any::<bool>()) -> VolumeCopy {
-        VolumeCopy { node, hostname, disk, has_data }
+    fn volume_copy()(node in id(), hostname in text(), disk in proptest::option::of(id()), (has_data, is_blank) in any::<(bool, bool)>()) -> VolumeCopy {
+        VolumeCopy { node, hostname, disk, has_data, is_blank }
+    }
+}
+
+prop_compose! {
+    fn slot_copy()(service in text(), slot: u64, place in volume_copy()) -> SlotCopy {
+        SlotCopy { service, slot: Slot(slot), place }
     }
 }
 
@@ -95,15 +101,15 @@ prop_compose! {
         kind in volume_kind(),
         driver in proptest::option::of(text().prop_map(|name| Driver { name, ..Driver::default() })),
         current in proptest::option::of(volume_copy()),
-        (former, candidates) in (few(volume_copy()), few(candidate())),
+        (former, slot_copies, candidates) in (few(volume_copy()), few(slot_copy()), few(candidate())),
         epoch in any::<u64>(),
         (side_copies, copy_settings) in (few(side_copy()), copy_settings()),
-        (hold, is_pinned) in (proptest::option::of(id()), any::<bool>()),
+        (hold, is_pinned, is_excluded) in (proptest::option::of(id()), any::<bool>(), any::<bool>()),
         standby in proptest::option::of(standby_policy().prop_map(Box::new)),
     ) -> Volume {
         Volume {
             id, meta, owner, kind, driver, current, former, epoch, side_copies, copy_settings, hold, is_pinned,
-            standby, candidates,
+            is_excluded, standby, slot_copies, candidates,
         }
     }
 }

@@ -77,8 +77,15 @@ impl Runner {
         let container_id = self.id().to_string();
         let kept_data = self.kept_data.clone();
         let restarts = self.restarts.count();
-        status.container =
-            Some(ContainerStatus { container_id, pid, exit_code, health, kept_data, restarts });
+        status.container = Some(ContainerStatus {
+            container_id,
+            pid,
+            exit_code,
+            health,
+            kept_data,
+            restarts,
+            ..Default::default()
+        });
         status
     }
 
