@@ -230,7 +230,7 @@ pub(super) async fn remove(
             }
             removed => removed?,
         }
-        warnings.extend(RouteTransition::of_stack(tx, name).check_removal()?);
+        warnings.extend(RouteTransition::of_stack(&stacks::after_removal(tx, name), name).check_removal()?);
         Ok(())
     });
     let removed = removed.await.map_err(status);

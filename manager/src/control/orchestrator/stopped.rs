@@ -3,6 +3,7 @@
 //! The tasks stay in their slots as history, so their output can be read and a start fills the same slots. As in Compose,
 //! a service stops after those that depend on it.
 
+use std::collections::BTreeSet;
 use std::time::SystemTime;
 
 use proto::model::{Service, ServiceId, TaskState};
@@ -39,10 +40,27 @@ pub(super) fn affected(change: &Change, view: &Tables) -> Vec<ServiceId> {
 }
 
 /// The time until which the service waits for the tasks of its stopped dependents. `None` if these have ended.
+///
+/// A dependent begins to stop only after its own dependents. So the limit leaves each of them its time in turn, and does not
+/// shrink while they end.
 fn dependents_deadline(view: &Tables, service: &Service) -> Option<SystemTime> {
+    let mut direct = stopped_dependents(view, service).flat_map(|it| view.tasks().by_service(&it.id));
+    direct.find(|task| may_still_run(view, task))?;
+
+    let mut seen = BTreeSet::from([&service.id]);
+    let mut unread = vec![service];
+    let mut deadline = service.stopped_at?;
+    while let Some(needed) = unread.pop() {
+        for dependent in stopped_dependents(view, needed).filter(|it| seen.insert(&it.id)) {
+            let tasks = view.tasks().by_service(&dependent.id);
+            deadline += tasks.map(|task| restart::time_to_stop(task)).max().unwrap_or_default();
+            unread.push(dependent);
+        }
+    }
+    Some(deadline)
+}
+
+fn stopped_dependents<'a>(view: &'a Tables, service: &'a Service) -> impl Iterator<Item = &'a Service> {
     let dependents = view.services().dependents(service.name()).filter_map(|id| view.service(id));
-    let tasks = dependents.filter(|it| it.is_stopped()).flat_map(|it| view.tasks().by_service(&it.id));
-    let longest =
-        tasks.filter(|task| may_still_run(view, task)).map(|task| restart::time_to_stop(task)).max();
-    Some(service.stopped_at? + longest?)
+    dependents.map(|dependent| &**dependent).filter(|dependent| dependent.is_stopped())
 }

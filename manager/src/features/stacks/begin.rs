@@ -1,6 +1,6 @@
-//! Begins a rollout: a deploy, a rollback or a removal.
+//! Begins the rollout of a deploy or a rollback.
 //!
-//! Deploys and rollbacks take the same steps, in the caller's transaction:
+//! Both take the same steps, in the caller's transaction:
 //!
 //! 1. `target` turns the request into the state that the stack should reach.
 //! 2. `draft` writes the networks, secrets, configs and volumes, and works out the rollout of the services.
@@ -14,9 +14,7 @@ mod target;
 mod verdict;
 
 use proto::capabilities::Capability;
-use proto::model::{
-    DataSpec, DataStepKind, Effect, Failure, Revision, RolloutState, Service, Stack, StackSpec,
-};
+use proto::model::{DataSpec, DataStepKind, Effect, Failure, Revision, RolloutState, Service, StackSpec};
 use proto::stack::Change;
 use raft_store::{Tables, Transaction};
 
@@ -29,10 +27,9 @@ use super::data_step::{self, checkpoint, revert};
 use super::kind::TargetRevision;
 use super::members::Members;
 use super::trial::change;
-use super::volumes::{self, Premises};
-use super::{history, obsolete, reservations, resources};
+use super::volumes::Premises;
+use super::{history, reservations, resources};
 use crate::error::{Error, enumerate};
-use crate::features::copies::backups::schedules;
 use crate::rules::volumes::listing;
 use crate::rules::{capabilities, validate};
 
@@ -154,37 +151,6 @@ pub fn roll_back_automatically(
     let mut outcome = begin(tx, name, target, &Premises::default())?;
     history::set_commit(tx, &mut outcome.stack, commit);
     Ok(outcome)
-}
-
-/// Removes the source and the services at once. The rollout removes the rest when their tasks have ended.
-pub fn remove(tx: &mut Transaction, name: &str) -> Result<(), Error> {
-    let source = tx.sources().by_stack(name).cloned();
-    source.iter().for_each(|source| tx.remove(&source.id));
-
-    let members = Members::with_one_offs(tx, name);
-    let mut stack = match tx.stacks().by_name(name) {
-        Some(stack) => Stack::clone(stack),
-        None if members.is_empty() && source.is_none() => return Err(Error::not_found("stack", name)),
-        None => history::new_stack(name, tx.now()),
-    };
-    capabilities::check(tx, Capability::Stacks)?;
-
-    for service in &members.services {
-        tx.remove(&service.id);
-    }
-    // A service that the last rollout had not reached may have declared the volume again.
-    if let Some(revision) = history::current(tx, &stack).cloned() {
-        volumes::disown_external(tx, name, &revision.spec);
-    }
-
-    checkpoint::abandon(tx, &stack);
-    schedules::set_owned(tx, &stack.id, Vec::new(), tx.now())?;
-
-    stack.next_ticket = None;
-    stack.rollout = history::next_rollout(tx, &stack, RolloutState::Removing);
-    stack.rollout.obsolete = obsolete::ids(&members);
-    history::save(tx, stack);
-    Ok(())
 }
 
 fn begin(tx: &mut Transaction, name: &str, target: Target, premises: &Premises) -> Result<Outcome, Error> {

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeSet;
 
-use proto::model::{Effect, Rollout, Route, Service, StackService, StepState};
+use proto::model::{Effect, Rollout, RolloutState, Route, Service, StackService, StepState};
 use raft_store::{Tables, Transaction};
 
 use super::interim;
@@ -39,8 +39,15 @@ pub(super) fn awaits_step(tables: &Tables, service: &Service) -> bool {
     step.is_some_and(|step| step.effect == Effect::Create && step.state == StepState::Waiting)
 }
 
-/// Refuses to start a service that [awaits its step](awaits_step). Any update would start it.
+/// Refuses to start a service that [awaits its step](awaits_step), or its removal. Any update would start it.
 pub(crate) fn check_may_start(tables: &Tables, service: &Service) -> Result<(), Error> {
+    let stack = service.member_of().and_then(|stack| tables.stacks().by_name(stack));
+    if let Some(stack) = stack.filter(|stack| stack.rollout.state == RolloutState::Removing) {
+        return Err(Error::Precondition(format!(
+            "stack {} is being removed: deploy it again when its tasks have stopped",
+            stack.id
+        )));
+    }
     if awaits_step(tables, service) {
         return Err(Error::Precondition(format!(
             "service {} is new, and the running deploy will start it: try again when that has ended",

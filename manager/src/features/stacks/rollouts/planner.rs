@@ -160,6 +160,9 @@ impl<'a> Planner<'a> {
                 Kind::AutomaticRollback => {
                     self.add_at(rollout.started_at + OUTPUT_GRACE, Work::RemoveServices);
                 }
+                // A removal has stopped its services, which keep their addresses until the last task has ended.
+                _ if rollout.state == RolloutState::Removing
+                    && obsolete::is_stopping(self.view, &rollout.obsolete.services) => {}
                 Kind::Deploy | Kind::Rollback => self.add(Work::RemoveServices),
             }
         } else if obsolete::is_released(self.view, rollout) {
