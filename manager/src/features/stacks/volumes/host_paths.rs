@@ -31,7 +31,10 @@ pub(super) fn record(tx: &mut Transaction, context: &mut Context<'_>, spec: &Sta
     let mut users = BTreeMap::<String, Vec<&ServiceSpec>>::new();
     for service in spec.services.iter().map(|service| &service.spec).filter(|service| has_slots(service)) {
         for (path, mount) in affinity::host_paths(&service.annotations, &service.task) {
-            if !mount.read_only || is_to_be_created(context, path) {
+            if !mount.read_only
+                || is_to_be_created(context, path)
+                || is_filled_on_some_nodes(tx, context, service, path)
+            {
                 users.entry(clean_path(path)).or_default().push(service);
             }
         }
@@ -189,6 +192,16 @@ fn is_to_be_created(context: &Context<'_>, path: &str) -> bool {
     context.premises.creatable_paths.contains(&path)
         && context.survey().path(&path).all(|(_, holding)| !holding.exists)
         && storage(context, &path).is_some_and(|storage| storage != Storage::System)
+}
+
+/// Returns whether the service could start on a node where the folder is empty, although another one has its files. A node
+/// that lacks the folder rejects the task by itself.
+fn is_filled_on_some_nodes(view: &Tables, context: &Context<'_>, service: &ServiceSpec, path: &str) -> bool {
+    let path = clean_path(path);
+    let suits = |id: &NodeId| view.node(id).is_some_and(|node| placement::may_stay(&service.task, node));
+    let folders = || context.survey().path(&path).filter(|(node, holding)| holding.exists && suits(node));
+
+    folders().any(|(_, holding)| holding.is_empty) && folders().any(|(_, holding)| !holding.is_empty)
 }
 
 /// The objects that replicas have for this path, or for one in it.
