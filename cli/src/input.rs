@@ -8,6 +8,7 @@ pub(crate) mod csv;
 pub(crate) mod environment;
 pub(crate) mod health;
 pub(crate) mod invalid_value;
+pub(crate) mod left_data;
 pub(crate) mod list_changes;
 pub(crate) mod password;
 pub(crate) mod publish;

@@ -136,7 +136,13 @@ async fn deploy(job: &Job, spec: Option<&SourceSpec>, connection: UnixStream) ->
     let builder = Some(job.build_node_id.as_str()).filter(|id| !id.is_empty()).map(Into::into);
     let client = Client::of_job(connection, builder).await?;
     let overwritten = Vec::from_iter(job.overwritten.iter().map(PathBuf::from));
-    Unattended { source: spec, overwritten: &overwritten, is_dry_run: job.dry_run }.run(client, project).await
+    let deploy = Unattended {
+        source: spec,
+        overwritten: &overwritten,
+        left_data: &job.left_data,
+        is_dry_run: job.dry_run,
+    };
+    deploy.run(client, project).await
 }
 
 /// The project gets no variable of this process.

@@ -256,5 +256,6 @@ pub fn stack_with(rollout: Rollout, state: RolloutState) -> Stack {
         next_ticket: None,
         previous: None,
         newer_images: Default::default(),
+        is_imported: false,
     }
 }

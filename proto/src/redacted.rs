@@ -71,7 +71,7 @@ redacted! {
     notify::AddRequest { name, kind, delay, interval; url }
     source::DeployFileRequest { stack, dry_run; compose_file, env_file }
     source::Delivery { stack, signature; token, body }
-    source::Job { stack, dry_run, source, build_node_id, overwritten; credential, sops_key, compose_file, env_file }
+    source::Job { stack, dry_run, source, build_node_id, overwritten, left_data; credential, sops_key, compose_file, env_file }
     local::JoinRequest { remote_addrs, listen_addr, advertise_addr, data_path_addr, availability; token }
     local::UnlockRequest { ; unlock_key }
     local::ResolveImageRequest { image, digest_only; registry_auth }

@@ -24,6 +24,7 @@ use super::{Control, page, write};
 use crate::error::{Error, status};
 use crate::features::stacks::{check_data_is_settled, check_may_start};
 use crate::rules::edit;
+use crate::rules::edit::data_guard::{self, Command, Findings, Guard};
 use crate::rules::edit::service::protections::RouteTransition;
 use crate::rules::edit::service::warnings;
 use crate::rules::tasks::count::service_status;
@@ -79,6 +80,7 @@ pub(super) async fn create(
         Some((other.id.clone().into(), other.name().to_owned()))
     };
     let mut route_warnings = Vec::new();
+    let mut data_warnings = Vec::new();
     let created = write::once(&api.store, &api.actor, once, |tx, attempt| {
         if tx.service(&id).is_some() {
             return Ok(());
@@ -87,6 +89,7 @@ pub(super) async fn create(
             return Err(Error::Exists { kind: "service", name });
         }
         edit::service::create(tx, &id, &spec, attempt)?;
+        data_warnings = check_data_stays(tx.base(), None, &spec, &[], Command::Create)?;
         route_warnings = RouteTransition::of_service(tx, &id).losses();
         Ok(())
     });
@@ -95,7 +98,10 @@ pub(super) async fn create(
     failpoint::reached("api: service created");
     let view = api.store.view();
     let service = view.service(&id).map(|service| (&**service).into());
-    Ok(CreateServiceResponse { service, warnings: [warnings::of(&view, &id), route_warnings].concat() })
+    Ok(CreateServiceResponse {
+        service,
+        warnings: [warnings::of(&view, &id), route_warnings, data_warnings].concat(),
+    })
 }
 
 pub(super) async fn update(
@@ -107,6 +113,8 @@ pub(super) async fn update(
         .map_err(|_| Error::invalid("rollback", request.rollback, "none or previous is needed"))?;
     let version = request.service_version.unwrap_or_default().index;
     let id = ServiceId::from(request.service_id);
+    let left_data = request.left_data;
+    data_guard::check_names(&left_data)?;
     let spec = match rollback {
         Rollback::None => Some(validate::service(request.spec)?),
         Rollback::Previous => None,
@@ -114,6 +122,7 @@ pub(super) async fn update(
 
     let mut replaced = None;
     let mut route_warnings = Vec::new();
+    let mut data_warnings = Vec::new();
     let updated = write::once(&api.store, &api.actor, rand::random(), |tx, attempt| {
         let current = &Arc::clone(find(tx, id.as_str())?);
         if !current.has_spec_of_version(version) {
@@ -132,6 +141,11 @@ pub(super) async fn update(
         } else {
             edit::service::roll_back(tx, current, attempt)?;
         }
+
+        let arguments = format!("service rollback {}", current.name());
+        let command = if spec.is_some() { Command::Update } else { Command::Rollback(&arguments) };
+        let next = &find(tx, id.as_str())?.spec;
+        data_warnings = check_data_stays(tx.base(), Some(&current.spec), next, &left_data, command)?;
         route_warnings = RouteTransition::of_service(tx, &id).warnings();
         Ok(())
     });
@@ -143,7 +157,21 @@ pub(super) async fn update(
         warnings.extend(lost_settings(&api.store.view(), &id, before, rollback));
     }
     warnings.extend(route_warnings);
+    warnings.extend(data_warnings);
     Ok(UpdateServiceResponse { service, warnings })
+}
+
+/// Returns a warning for each loss that the user has confirmed. No node is asked, so only the store tells what holds data.
+fn check_data_stays(
+    view: &Tables,
+    current: Option<&ServiceSpec>,
+    next: &ServiceSpec,
+    left_data: &[String],
+    command: Command<'_>,
+) -> Result<Vec<String>, Error> {
+    let guard = Guard { view, findings: &Findings::default() };
+    let losses = current.map_or_else(|| guard.creation(next), |current| guard.update(current, next));
+    data_guard::verdict(losses, left_data, command).map_err(Error::Precondition)
 }
 
 /// Compares the service with the spec that a request has replaced. An update of a stack's service may be a

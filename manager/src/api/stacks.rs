@@ -18,6 +18,7 @@ use crate::features::stacks::queue::{self, Admission, Turn};
 use crate::features::stacks::volumes::folders;
 use crate::features::stacks::{self, Options, Outcome, Premises};
 use crate::features::volumes::removal;
+use crate::rules::edit::data_guard;
 use crate::rules::edit::service::protections::RouteTransition;
 use crate::rules::validate;
 
@@ -80,7 +81,7 @@ pub(super) async fn examine(
     #[rustfmt::skip]
     let DeployStackRequest {
         name, spec, secrets, configs, dry_run, found_volumes, folders, client_node_id, creatable_paths,
-        inactive_services, inactive_resources, awaits_result, denied_images,
+        inactive_services, inactive_resources, awaits_result, denied_images, left_data, is_import,
         // These are the caller's.
         prune: _, atomic: _, checkpoint: _, project: _, ticket: _, force: _, timeout: _,
         is_named_after_directory: _,
@@ -89,6 +90,7 @@ pub(super) async fn examine(
     let spec = validate::stack_spec(&name, spec.unwrap_or_default())?;
     let data = validate::stack_data(&name, secrets, configs)?;
     validate::stack_folders(&folders, &creatable_paths)?;
+    data_guard::check_names(&left_data)?;
     validate::limits::count("denied_images", denied_images.len())?;
     for text in denied_images.keys().chain(denied_images.values()) {
         validate::limits::length("denied_images", text)?;
@@ -104,6 +106,8 @@ pub(super) async fn examine(
         awaits_result,
         is_dry_run: dry_run,
         is_from_git: api.ticket.is_some(),
+        is_import,
+        left_data,
         ..Premises::default()
     };
 
@@ -125,11 +129,12 @@ pub(super) async fn roll_back(
     api: &Control,
     request: RollBackStackRequest,
 ) -> Result<RolloutResponse, Status> {
-    let RollBackStackRequest { name, revision: number, force } = request;
+    let RollBackStackRequest { name, revision: number, force, left_data, keep_secrets } = request;
     let roll_back =
         |tx: &mut Transaction, premises: &Premises| stacks::roll_back(tx, &name, number, premises);
 
-    let premises = examine_revision(api, &name, number, &roll_back).await?;
+    let premises = Premises { left_data, keeps_secrets: keep_secrets, ..Premises::default() };
+    let premises = examine_revision(api, &name, number, premises, &roll_back).await?;
     begin(api, &name, Turn::of(None, force), &|tx| roll_back(tx, &premises)).await
 }
 
@@ -137,11 +142,12 @@ pub(super) async fn plan_rollback(
     api: &Control,
     request: RollBackStackRequest,
 ) -> Result<RolloutResponse, Status> {
-    let RollBackStackRequest { name, revision: number, force: _ } = request;
+    let RollBackStackRequest { name, revision: number, force: _, left_data, keep_secrets } = request;
     let roll_back =
         |tx: &mut Transaction, premises: &Premises| stacks::roll_back(tx, &name, number, premises);
 
-    let premises = examine_revision(api, &name, number, &roll_back).await?;
+    let premises = Premises { left_data, keeps_secrets: keep_secrets, ..Premises::default() };
+    let premises = examine_revision(api, &name, number, premises, &roll_back).await?;
     plan(api, &|tx| roll_back(tx, &premises))
 }
 
@@ -149,11 +155,12 @@ pub(super) async fn roll_back_with_data(
     api: &Control,
     request: DataRollbackRequest,
 ) -> Result<RolloutResponse, Status> {
-    let DataRollbackRequest { name, revision: number, dry_run, force } = request;
+    let DataRollbackRequest { name, revision: number, dry_run, force, left_data, keep_secrets } = request;
     let roll_back =
         |tx: &mut Transaction, premises: &Premises| stacks::roll_back_with_data(tx, &name, number, premises);
 
-    let premises = examine_revision(api, &name, number, &roll_back).await?;
+    let premises = Premises { left_data, keeps_secrets: keep_secrets, ..Premises::default() };
+    let premises = examine_revision(api, &name, number, premises, &roll_back).await?;
     if dry_run {
         return plan(api, &|tx| roll_back(tx, &premises));
     }
@@ -165,9 +172,10 @@ async fn examine_revision(
     api: &Control,
     name: &str,
     number: u64,
+    mut premises: Premises,
     roll_back: &(dyn Fn(&mut Transaction, &Premises) -> Result<Outcome, Error> + Sync),
 ) -> Result<Premises, Status> {
-    let mut premises = Premises::default();
+    data_guard::check_names(&premises.left_data)?;
 
     let view = current_view(api).await?;
     if let Some(revision) =
@@ -224,13 +232,13 @@ pub(super) async fn remove(
         warnings = queue::removal_warnings(tx, name);
         let source = tx.sources().by_stack(name);
         warnings.extend(source.map(|source| format!("stack {name} no longer follows {}", source.spec.url)));
+        warnings.extend(RouteTransition::of_stack(&stacks::after_removal(tx, name), name).check_removal()?);
         match stacks::remove(tx, name) {
             // The volumes outlive their stack.
             Err(Error::NotFound { .. }) if remove_volumes && tx.volumes().by_owner(name).next().is_some() => {
             }
             removed => removed?,
         }
-        warnings.extend(RouteTransition::of_stack(&stacks::after_removal(tx, name), name).check_removal()?);
         Ok(())
     });
     let removed = removed.await.map_err(status);

@@ -3,6 +3,7 @@
 //! The API and the rollouts of stacks share these functions, so both obey the same rules.
 
 pub(crate) mod data;
+pub(crate) mod data_guard;
 pub(crate) mod network;
 pub(crate) mod policy;
 pub(crate) mod route;

@@ -155,7 +155,10 @@ impl Life {
         let view = self.world.store.view();
         let questions =
             stacks::volumes::questions(&view, STACK, spec, &Premises::default(), &Default::default());
-        Premises { survey: self.machines.answer(&view, &questions), ..Premises::default() }
+        // The user confirms each loss, so that the lives reach what follows it.
+        let places = self.project.places().map(|(name, _)| name.to_owned());
+        let left_data = places.into_iter().chain([project::unnamed_volume().to_string()]).collect();
+        Premises { survey: self.machines.answer(&view, &questions), left_data, ..Premises::default() }
     }
 
     /// A refusal writes nothing.

@@ -1,5 +1,6 @@
 //! Rollouts of stacks, with simulated workers.
 
+mod data;
 mod one_node;
 mod reservations;
 mod switches;

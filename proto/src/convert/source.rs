@@ -122,6 +122,7 @@ impl TryFrom<wire::SyncRequest> for SyncRequest {
             number: request.number,
             seen_commit: optional_id(request.seen_commit),
             overwritten: request.overwritten,
+            left_data: request.left_data,
             failures: request.failures,
             retry_at: time_in("retry_at", request.retry_at)?,
         })
@@ -134,6 +135,7 @@ impl From<&SyncRequest> for wire::SyncRequest {
             number: request.number,
             seen_commit: request.seen_commit.clone().unwrap_or_default(),
             overwritten: request.overwritten.clone(),
+            left_data: request.left_data.clone(),
             failures: request.failures,
             retry_at: request.retry_at.and_then(time_out),
         }

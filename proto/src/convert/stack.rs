@@ -137,6 +137,7 @@ impl TryFrom<wire::Stack> for Stack {
                 .collect::<Result<_, Error>>()?,
             next_ticket: Some(stack.next_ticket).filter(|id| *id != 0),
             previous: stack.previous.map(past).transpose().within("previous")?,
+            is_imported: stack.is_imported,
         })
     }
 }
@@ -160,6 +161,7 @@ impl From<&Stack> for wire::Stack {
         Self {
             name: stack.id.to_string(),
             newer_images: stack.newer_images.clone().into_iter().map(newer).collect(),
+            is_imported: stack.is_imported,
             meta: meta_out(&stack.meta),
             history: stack.history.iter().map(status).collect(),
             rollout: Some((&stack.rollout).into()),

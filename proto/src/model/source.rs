@@ -76,6 +76,8 @@ pub struct SyncRequest {
     pub seen_commit: Option<String>,
     /// The paths of `--overwrite`.
     pub overwritten: Vec<String>,
+    /// The names of `--leave-data`.
+    pub left_data: Vec<String>,
     /// The number of fetches that have failed.
     pub failures: u32,
     pub retry_at: Option<SystemTime>,

@@ -97,6 +97,8 @@ pub struct Stack {
     pub previous: Option<Box<PastRollout>>,
     /// By the name of the service.
     pub newer_images: BTreeMap<String, NewerImage>,
+    /// It was a project of Docker Compose, so its services keep the versions of their images by default.
+    pub is_imported: bool,
 }
 
 /// The result of the rollout before the last one. Its client may not have read it yet.

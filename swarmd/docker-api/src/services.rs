@@ -144,6 +144,7 @@ pub async fn update(daemon: &Daemon, engine: &Engine, name: &str, mut request: R
         service_version: Some(request.object_version()?),
         spec,
         rollback: rollback.into(),
+        left_data: Vec::new(),
     };
     let warnings = daemon.control().update_service(update).await?.into_inner().warnings;
     Ok(response::json(&Updated { warnings }))

@@ -5,10 +5,13 @@ use clap::Args;
 
 use super::update::roll_back;
 use crate::client::Client;
+use crate::input::left_data::LeftData;
 use crate::progress::WaitOptions;
 
 #[derive(Debug, Args)]
 pub struct Rollback {
+    #[command(flatten)]
+    left_data: LeftData,
     #[command(flatten)]
     wait_options: WaitOptions,
     #[arg(value_name = "SERVICE")]
@@ -17,6 +20,6 @@ pub struct Rollback {
 
 impl Rollback {
     pub async fn run(self, client: &Client) -> Result<()> {
-        roll_back(client, &self.service, self.wait_options).await
+        roll_back(client, &self.service, &self.left_data, self.wait_options).await
     }
 }

@@ -17,6 +17,7 @@ use super::options::{self, Options};
 use super::{image, restart};
 use crate::client::save::save;
 use crate::client::{Client, resolve};
+use crate::input::left_data::LeftData;
 use crate::input::list_changes::{change_by_key, change_environment, change_map};
 use crate::input::publish::{self, Publish};
 use crate::input::settings;
@@ -82,13 +83,20 @@ pub struct Update {
     #[command(flatten)]
     name_resolution: NameResolution,
     #[command(flatten)]
+    left_data: LeftData,
+    #[command(flatten)]
     wait_options: WaitOptions,
     #[arg(value_name = "SERVICE")]
     service: String,
 }
 
 /// Restores the settings that the service `name` had before its last update.
-pub async fn roll_back(client: &Client, name: &str, wait_options: WaitOptions) -> Result<()> {
+pub async fn roll_back(
+    client: &Client,
+    name: &str,
+    left_data: &LeftData,
+    wait_options: WaitOptions,
+) -> Result<()> {
     let mut undone: Option<Service> = None;
     let answer = save(async || {
         let service: Service = resolve::find(client, name).await?;
@@ -107,6 +115,7 @@ pub async fn roll_back(client: &Client, name: &str, wait_options: WaitOptions) -
             service_version: Some(wire::Version { index: service.meta.version }),
             spec: None,
             rollback: Rollback::Previous.into(),
+            left_data: left_data.names.clone(),
         };
         Ok(client.control().update_service(request).await)
     });
@@ -128,7 +137,7 @@ impl Update {
             if spec != before {
                 bail!("--rollback restores the previous settings: it cannot be combined with changes");
             }
-            return roll_back(client, &self.service, self.wait_options).await;
+            return roll_back(client, &self.service, &self.left_data, self.wait_options).await;
         }
         let (mut resolved, mut before) = (None, None);
         let answer = save(async || {
@@ -143,6 +152,7 @@ impl Update {
                 service_version: Some(wire::Version { index: service.meta.version }),
                 spec: Some(spec),
                 rollback: Rollback::None.into(),
+                left_data: self.left_data.names.clone(),
             };
             before = Some(service);
             Ok(client.control().update_service(request).await)

@@ -27,6 +27,7 @@ use crate::client::{Answer as _, Client, idempotent};
 use crate::command::service::image::ImageOptions;
 use crate::input::checkout;
 use crate::input::compose_files::{ComposeFiles, LocalFiles};
+use crate::input::left_data::LeftData;
 use crate::output::warning::{note, warn};
 use crate::progress::{WaitOptions, queue, rollout};
 use crate::{exit, units};
@@ -47,6 +48,8 @@ struct Source {
     /// Make this file or folder of the project as it is here; other versions and other checkouts' files are set aside
     #[arg(long, value_name = "PATH")]
     overwrite: Vec<PathBuf>,
+    #[command(flatten)]
+    left_data: LeftData,
     #[command(flatten)]
     images: ImageOptions,
 }
@@ -105,13 +108,13 @@ impl Deploy {
         let is_quiet = self.wait_options.is_quiet();
         let Prepared { client, project, deployed, mut translation } =
             self.source.prepare(host, false).await?;
+        translation.request.checkpoint = self.checkpoint;
         let choosing =
             images::choose(&client, &project, &deployed, &mut translation, self.source.images, self.build);
         let builds = Box::pin(choosing).await?;
 
         let request = DeployStackRequest {
             atomic: self.atomic,
-            checkpoint: self.checkpoint,
             force: self.force,
             timeout: self.timeout.map(TryInto::try_into).transpose()?,
             awaits_result: !self.wait_options.is_detached(),
@@ -229,6 +232,7 @@ impl Source {
         let request = &mut translation.request;
         request.dry_run = is_dry_run;
         request.prune = self.prune;
+        request.left_data.clone_from(&self.left_data.names);
         request.project = self.files.project_name(&project);
         request.is_named_after_directory = !project.is_name_chosen();
         request.spec.get_or_insert_default().directory = project.directory().to_string_lossy().into();

@@ -10,6 +10,7 @@ use proto::source::{FollowRequest, FollowResponse, StackRequest, SyncStackReques
 
 use self::flags::SourceFlags;
 use crate::client::{Answer as _, Client, idempotent, resolve};
+use crate::input::left_data::LeftData;
 use crate::output::stdout::write_lines;
 use crate::output::warning::{note, warn};
 use crate::progress::{WaitOptions, sync};
@@ -31,6 +32,8 @@ pub struct Follow {
     #[arg(long)]
     force: bool,
     #[command(flatten)]
+    left_data: LeftData,
+    #[command(flatten)]
     wait_options: WaitOptions,
 }
 
@@ -48,6 +51,8 @@ pub struct Sync {
     /// Make this file or folder of the project as the commit has it; a task's version is set aside
     #[arg(long, value_name = "PATH")]
     overwrite: Vec<String>,
+    #[command(flatten)]
+    left_data: LeftData,
     /// Only show what would change
     #[arg(long)]
     dry_run: bool,
@@ -81,6 +86,7 @@ impl Follow {
             spec: Some(spec),
             dry_run: self.dry_run,
             force: self.force,
+            left_data: self.left_data.names,
         };
         let answer = Box::pin(client.sources().follow(request)).await.answer()?;
         answer.warnings.iter().for_each(warn);
@@ -107,7 +113,11 @@ impl Follow {
 
 impl Sync {
     pub async fn run(self, client: &Client) -> Result<()> {
-        let request = SyncStackRequest { stack: self.stack, overwritten: self.overwrite };
+        let request = SyncStackRequest {
+            stack: self.stack,
+            overwritten: self.overwrite,
+            left_data: self.left_data.names,
+        };
         if self.dry_run {
             return print_plan(&Box::pin(client.sources().plan_sync(request)).await.answer()?);
         }

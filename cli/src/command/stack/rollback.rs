@@ -1,12 +1,15 @@
 //! `stack rollback`: brings a stack back to an earlier revision.
 
+use std::io::IsTerminal as _;
+
 use anyhow::{Context as _, Result, ensure};
 use clap::Args;
-use proto::stack::{DataRollbackRequest, RollBackStackRequest, RolloutResponse};
+use proto::stack::{Change, DataRollbackRequest, Effect, RollBackStackRequest, RolloutResponse};
 
 use super::{changes, data_step, members, selection};
 use crate::client::{Answer as _, Client, idempotent};
 use crate::input::confirm;
+use crate::input::left_data::LeftData;
 use crate::output::warning::warn;
 use crate::progress::WaitOptions;
 
@@ -15,6 +18,11 @@ pub struct Rollback {
     /// Also take the volumes back to the revision's checkpoint; all later writes are lost
     #[arg(long)]
     with_data: bool,
+    /// Keep the present values of the secrets, such as a password that has changed since
+    #[arg(long)]
+    keep_secrets: bool,
+    #[command(flatten)]
+    left_data: LeftData,
     /// Only show what the rollback would change
     #[arg(long, conflicts_with = "quiet")]
     dry_run: bool,
@@ -45,7 +53,8 @@ impl Rollback {
         let answer = if self.with_data {
             self.begin_with_data(client, name, revision).await?
         } else {
-            let request = RollBackStackRequest { name, revision, force: self.force };
+            let request = self.request(name, revision);
+            self.confirm_older_secrets(client, &request).await?;
             let answer =
                 idempotent::send(request, async |request| client.control().roll_back_stack(request).await)
                     .await?;
@@ -54,6 +63,32 @@ impl Rollback {
         };
         data_step::follow(client, self.wait_options, &answer).await?;
         self.wait_options.wait_for_rollout(client, answer.stack).await
+    }
+
+    fn request(&self, name: String, revision: u64) -> RollBackStackRequest {
+        let left_data = self.left_data.names.clone();
+        RollBackStackRequest { name, revision, force: self.force, left_data, keep_secrets: self.keep_secrets }
+    }
+
+    fn data_request(&self, name: String, revision: u64, dry_run: bool) -> DataRollbackRequest {
+        let RollBackStackRequest { name, revision, force, left_data, keep_secrets } =
+            self.request(name, revision);
+        DataRollbackRequest { name, revision, dry_run, force, left_data, keep_secrets }
+    }
+
+    /// After the rollback, the offer to keep the present secrets would come too late. A script is not asked.
+    async fn confirm_older_secrets(&self, client: &Client, request: &RollBackStackRequest) -> Result<()> {
+        if self.force || self.keep_secrets || !std::io::stdin().is_terminal() {
+            return Ok(());
+        }
+
+        let plan = client.control().plan_stack_rollback(request.clone()).await.answer()?;
+        let is_older_secret = |change: &Change| change.kind == "secret" && change.effect() == Effect::Update;
+        if plan.changes.iter().any(is_older_secret) {
+            plan.warnings.iter().for_each(warn);
+            ensure!(confirm::ask("This brings older secrets back.")?, "nothing was rolled back");
+        }
+        Ok(())
     }
 
     async fn preview(&self, client: &Client, name: String, revision: u64) -> Result<()> {
@@ -76,14 +111,10 @@ impl Rollback {
 
     async fn show_plan(&self, client: &Client, name: String, revision: u64) -> Result<RolloutResponse> {
         let plan = if self.with_data {
-            let request = DataRollbackRequest { name, revision, dry_run: true, force: self.force };
+            let request = self.data_request(name, revision, true);
             client.control().roll_back_stack_with_data(request).await.answer()?
         } else {
-            client
-                .control()
-                .plan_stack_rollback(RollBackStackRequest { name, revision, force: self.force })
-                .await
-                .answer()?
+            client.control().plan_stack_rollback(self.request(name, revision)).await.answer()?
         };
 
         self.show(&plan)?;
@@ -96,7 +127,7 @@ impl Rollback {
         let plan = self.show_plan(client, name.clone(), revision).await?;
         ensure!(self.force || confirm::ask(&question)?, "nothing was rolled back");
 
-        let request = DataRollbackRequest { name, revision, dry_run: false, force: self.force };
+        let request = self.data_request(name, revision, false);
         let answer = client.control().roll_back_stack_with_data(request).await.answer()?;
         answer.warnings.iter().filter(|warning| !plan.warnings.contains(warning)).for_each(warn);
         Ok(answer)

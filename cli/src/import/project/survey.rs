@@ -48,6 +48,7 @@ impl Survey {
 
         let mut request = Box::pin(deploy::request_in_place(&import.client, project)).await?;
         request.project = own_name;
+        request.is_import = true;
 
         let services = services(project, &request)?;
         let containers = Container::list(import, name).await?;

@@ -20,6 +20,7 @@ use crate::error::{Error, status};
 use crate::features::stacks;
 use crate::infra::audit::Audit;
 use crate::infra::caller::{self, Delegate};
+use crate::rules::edit::data_guard;
 use crate::rules::{capabilities, validate};
 
 /// Each job holds its project in memory.
@@ -80,14 +81,15 @@ impl sources_server::Sources for Sources {
     async fn follow(&self, request: Request<FollowRequest>) -> Result<Response<FollowResponse>, Status> {
         let actor = caller::actor(&request);
         let is_of_admin = caller::grant(&request).role == AccessRole::Admin;
-        let FollowRequest { stack, spec, dry_run, force } = request.into_inner();
+        let FollowRequest { stack, spec, dry_run, force, left_data } = request.into_inner();
+        data_guard::check_names(&left_data)?;
         validate::stack_name(&stack)?;
         let spec = settings::read(spec.unwrap_or_default())?;
 
         // No secret is read, let alone sent to the server, before the client has proved its right to it.
         self.catch_up().await?;
         let mut trial = Transaction::trial_on(self.store.view(), self.store.clock().now());
-        store_source(&mut trial, &stack, &spec, is_of_admin)?;
+        store_source(&mut trial, &stack, &spec, is_of_admin, &left_data)?;
         actor.review(&mut trial).map_err(Error::Denied)?;
         let warnings = settings::check_references(trial.base(), &stack, &spec)?;
 
@@ -101,16 +103,24 @@ impl sources_server::Sources for Sources {
             let is_same_project =
                 stored.is_some_and(|it| (&it.spec.url, &it.spec.path) == (&spec.url, &spec.path));
             let ticket = if dry_run || force || is_same_project { Ticket::Plan } else { Ticket::Takeover };
-            self.plan(Order::of_source(trial.base(), &stack, &spec)?, ticket).await?
+            let mut order = Order::of_source(trial.base(), &stack, &spec)?;
+            order.job.left_data.clone_from(&left_data);
+            self.plan(order, ticket).await?
         };
         response.warnings = warnings;
+        if !left_data.is_empty() && !dry_run && stored.is_some_and(|it| deploys_alike(&it.spec, &spec)) {
+            let warning = format!(
+                "these settings deploy nothing: give --leave-data to \"swarmctl stack sync {stack}\""
+            );
+            response.warnings.push(warning);
+        }
         response.webhook_url =
             spec.secrets.webhook.as_ref().and_then(|_| self.webhook_url(&stack)).unwrap_or_default();
 
         if !dry_run {
             let stored = self.store.update(&actor, |tx| {
                 settings::check_references(tx, &stack, &spec)?;
-                store_source(tx, &stack, &spec, is_of_admin)
+                store_source(tx, &stack, &spec, is_of_admin, &left_data)
             });
             response.status = Some(stored.await.map_err(status)?);
             self.checks.enqueue_first(&stack.into());
@@ -132,12 +142,14 @@ impl sources_server::Sources for Sources {
 
     async fn sync(&self, request: Request<SyncStackRequest>) -> Result<Response<SourceStatus>, Status> {
         let actor = caller::actor(&request);
-        let SyncStackRequest { stack, overwritten } = request.into_inner();
+        let SyncStackRequest { stack, overwritten, left_data } = request.into_inner();
+        data_guard::check_names(&left_data)?;
         settings::check_overwritten(&overwritten)?;
         self.catch_up().await?;
 
         let requested = self.store.update(&actor, |tx| {
-            let request = SyncRequest { overwritten: overwritten.clone(), ..sources::new_request(tx, None) };
+            let request =
+                SyncRequest { overwritten: overwritten.clone(), ..request_by_hand(tx, &left_data)? };
             let source = Source { request: Some(request), ..find(tx, &stack)? };
             tx.update(source.clone());
             Ok(describe(tx, &source))
@@ -149,13 +161,15 @@ impl sources_server::Sources for Sources {
         &self,
         request: Request<SyncStackRequest>,
     ) -> Result<Response<FollowResponse>, Status> {
-        let SyncStackRequest { stack, overwritten } = request.into_inner();
+        let SyncStackRequest { stack, overwritten, left_data } = request.into_inner();
+        data_guard::check_names(&left_data)?;
         settings::check_overwritten(&overwritten)?;
         self.catch_up().await?;
 
         let source = find(&self.store.view(), &stack)?;
         let mut order = Order::of_source(&self.store.view(), &stack, &source.spec)?;
         order.job.overwritten = overwritten;
+        order.job.left_data = left_data;
         Ok(Response::new(self.plan(order, Ticket::Plan).await?))
     }
 
@@ -203,9 +217,10 @@ fn store_source(
     stack: &str,
     spec: &SourceSpec,
     is_of_admin: bool,
+    left_data: &[String],
 ) -> Result<SourceStatus, Error> {
     capabilities::check(tx, Capability::Delivery)?;
-    let request = Some(sources::new_request(tx, None));
+    let request = Some(request_by_hand(tx, left_data)?);
     let spec = spec.clone();
 
     let source = match tx.sources().by_stack(stack).cloned() {
@@ -244,6 +259,13 @@ fn store_source(
         }
     };
     Ok(describe(tx, &source))
+}
+
+fn request_by_hand(tables: &Tables, left_data: &[String]) -> Result<SyncRequest, Error> {
+    if !left_data.is_empty() {
+        capabilities::check(tables, Capability::SafeData)?;
+    }
+    Ok(SyncRequest { left_data: left_data.to_vec(), ..sources::new_request(tables, None) })
 }
 
 fn find(tables: &Tables, stack: &str) -> Result<Source, Error> {

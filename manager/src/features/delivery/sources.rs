@@ -50,6 +50,7 @@ pub fn new_request(tables: &Tables, seen_commit: Option<String>) -> SyncRequest 
         number: tables.index() + 1,
         seen_commit,
         overwritten: Vec::new(),
+        left_data: Vec::new(),
         failures: 0,
         retry_at: None,
     }
@@ -59,7 +60,8 @@ pub fn new_request(tables: &Tables, seen_commit: Option<String>) -> SyncRequest 
 pub fn end_sync(source: &mut Source, sync: GitSync, reason: Option<&str>) {
     if let Some(reason) = reason {
         let count = source.failure.as_ref().map_or(0, |failure| failure.count).saturating_add(1);
-        let reason = abridged_to(&wording::for_source(reason), MAX_REASON_BYTES).into();
+        let reason = wording::for_sync(&wording::for_source(reason), source.stack());
+        let reason = abridged_to(&reason, MAX_REASON_BYTES).into();
         source.failure = Some(FailedCommit { commit: sync.commit.clone(), reason, count });
     } else if sync.state != SyncState::Interrupted {
         source.failure = None;

@@ -71,6 +71,7 @@ impl Executor for Syncs {
         let order = Order::of_source(&self.store.view(), source.stack(), &source.spec);
         let mut order = order.map_err(|error| Unfetched { reason: error.to_string(), is_lasting: false })?;
         order.job.overwritten.clone_from(&request.overwritten);
+        order.job.left_data.clone_from(&request.left_data);
         let job = self.jobs.start(&order).await?;
 
         let commit = job.commit.clone();

@@ -1,14 +1,11 @@
 //! Ties a job's deploy to its source, within the deploy's own transaction.
 //!
-//! Invariant: a request begins at most one rollout, and none that overwrites a change by hand or exchanges data for an
-//! empty volume, unless a person has asked.
+//! Invariant: a request begins at most one rollout, and none that overwrites a change by hand, unless a person has asked.
 
 use proto::model::{GitSync, Source, SyncState};
 use proto::stack::{Change, Effect};
-use proto::volume::Planned;
-use proto::volume::planned::State;
 use proto::{plan, printable};
-use raft_store::{Tables, Transaction};
+use raft_store::Transaction;
 
 use super::sources;
 use super::transcript::Transcript;
@@ -60,9 +57,6 @@ impl Ticket {
 
         let revision_before = tx.stacks().by_name(stack).map(|stack| stack.revision());
         let mut outcome = deploy(tx)?;
-        if !request.is_by_hand() {
-            check_data_stays(tx.base(), stack, &outcome.volumes)?;
-        }
         if Some(outcome.stack.revision()) != revision_before || outcome.stack.commit().is_none() {
             stacks::set_commit(tx, &mut outcome.stack, Some(commit.clone()));
         }
@@ -109,24 +103,5 @@ fn check_services_stay(stack: &str, changes: &[Change]) -> Result<(), Error> {
         "stack {stack} runs, and this would {}: check that the repository has all its files, such as .env, and see the \
          plan with --dry-run; --force deploys it",
         enumerate(&affected)
-    )))
-}
-
-/// A renamed volume or service would start its database empty, and only the plan would say so.
-fn check_data_stays(before: &Tables, stack: &str, plan: &[Planned]) -> Result<(), Error> {
-    let subjects =
-        |state| plan.iter().filter(move |line| line.state() == state).map(|line| line.subject.clone());
-    let in_use = stacks::volumes::report::subjects_in_use(before, stack);
-
-    let left = Vec::from_iter(subjects(State::LeftBehind).filter(|subject| in_use.contains(subject)));
-    let empty = Vec::from_iter(subjects(State::New));
-    if left.is_empty() || empty.is_empty() {
-        return Ok(());
-    }
-    Err(Error::Precondition(format!(
-        "{} would start empty, and the data in {} would be left behind: if you mean that, run \"swarmctl stack sync \
-         {stack}\"; with --dry-run, it says how to keep the data",
-        enumerate(&empty),
-        enumerate(&left)
     )))
 }

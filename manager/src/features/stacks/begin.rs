@@ -80,7 +80,7 @@ pub fn roll_back(
     number: u64,
     premises: &Premises,
 ) -> Result<Outcome, Error> {
-    let target = Target::rollback(tx, name, number)?;
+    let target = Target::rollback(tx, name, number, premises)?;
     let revision_before = tx.stacks().by_name(name).map(|stack| stack.revision());
     let mut outcome = begin(tx, name, target, premises)?;
 
@@ -103,7 +103,7 @@ pub fn roll_back_with_data(
 ) -> Result<Outcome, Error> {
     data_step::check_not_reverting(tx, name)?;
     let stack = tx.stacks().by_name(name).cloned().ok_or_else(|| Error::not_found("stack", name))?;
-    let mut target = Target::rollback(tx, name, number)?;
+    let mut target = Target::rollback(tx, name, number, premises)?;
     let started = revert::start(tx, &stack, number)?;
     target.revert = Some(started.step);
 

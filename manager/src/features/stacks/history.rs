@@ -28,6 +28,7 @@ pub(super) fn new_stack(name: &str, now: SystemTime) -> Stack {
         next_ticket: None,
         previous: None,
         newer_images: BTreeMap::new(),
+        is_imported: false,
     }
 }
 

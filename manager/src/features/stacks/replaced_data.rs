@@ -9,6 +9,7 @@ use raft_store::{Tables, Transaction};
 
 use super::history;
 use super::kind::Kind;
+use crate::error::enumerate;
 
 /// Marks the `changes` that overwrite a version made by hand. Returns warnings about users who regain access.
 pub(super) fn review(tx: &Transaction, stack: &Stack, kind: Kind, changes: &mut [Change]) -> Vec<String> {
@@ -26,6 +27,23 @@ pub(super) fn review(tx: &Transaction, stack: &Stack, kind: Kind, changes: &mut 
         warnings.extend(earlier.and_then(|earlier| regained_access(tx, earlier, old, new)));
     }
     warnings
+}
+
+/// Warns of the secrets that a rollback takes back. `arguments` are those of its command.
+pub(super) fn older_secrets(tx: &Transaction, changes: &[Change], arguments: &str) -> Option<String> {
+    let older = changes.iter().filter_map(|change| versions(tx, change)).map(|(_, version)| version);
+    let secrets = older.filter(|version| version.spec.kind == DataKind::Secret);
+    let names = Vec::from_iter(secrets.map(|version| version.name().to_owned()));
+
+    let fact = match names.len() {
+        0 => return None,
+        1 => format!("secret {} returns to an older value", names[0]),
+        _ => format!("the secrets {} return to older values", enumerate(&names)),
+    };
+    Some(format!(
+        "{fact}, which a database or another server may no longer accept: \"swarmctl {arguments} --keep-secrets\" \
+         rolls back with the present secrets instead"
+    ))
 }
 
 /// The versions before and after a change of content.

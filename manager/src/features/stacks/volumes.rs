@@ -10,6 +10,7 @@
 //! rollback     which of these changes a rollback keeps
 //! groups       which services run together
 //! placing      on which node
+//! guard        whether a service would start without its data
 //! writers      who must stop before another one starts
 //! report       the plan's line for each volume
 //! earlier_data where the data of a volume that starts empty still is
@@ -22,12 +23,13 @@ mod context;
 mod earlier_data;
 pub mod folders;
 pub(crate) mod groups;
+mod guard;
 mod host_paths;
 mod layout;
 mod owners;
 mod placing;
 pub(crate) mod questions;
-pub(crate) mod report;
+mod report;
 mod rollback;
 mod switches;
 mod writers;
@@ -37,6 +39,7 @@ use raft_store::Transaction;
 
 pub(super) use context::Context;
 pub use context::Premises;
+pub(super) use guard::check_data_stays;
 pub(super) use host_paths::storage;
 pub(super) use owners::{disown_external, forget_unused};
 pub use questions::questions;

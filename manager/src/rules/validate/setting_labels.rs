@@ -12,6 +12,9 @@ use settings::labels::OF_SERVICE;
 
 use crate::error::Error;
 
+/// The label of a service that names the data without which it may start, for the clients that have no `--leave-data`.
+pub(crate) const LEAVE_DATA_LABEL: &str = "swarmd.leave-data";
+
 /// The most letters that a typing error has added, dropped, changed or swapped.
 const MAX_TYPOS: usize = 2;
 
@@ -88,6 +91,7 @@ fn objection(owner: Owner, key: &str, value: &str) -> Option<String> {
 
     Some(match (owner, nearest_setting(&folded)) {
         (Owner::Volume, _) if key == AFFINITY_LABEL => return None,
+        (Owner::Service, _) if key == LEAVE_DATA_LABEL => return None,
         (Owner::Service, _) if key == AFFINITY_LABEL => match value {
             "" | "required" | "none" => return None,
             _ => format!("a service takes required or none, not {value:?}"),
@@ -125,7 +129,7 @@ fn intended_setting(key: &str) -> Option<&'static str> {
 }
 
 fn nearest_setting(key: &str) -> Option<&'static str> {
-    let settings = OF_SERVICE.iter().copied().chain([AFFINITY_LABEL]);
+    let settings = OF_SERVICE.iter().copied().chain([AFFINITY_LABEL, LEAVE_DATA_LABEL]);
     let candidates = settings.filter(|setting| setting.len().abs_diff(key.len()) <= MAX_TYPOS);
     let (typos, setting) = candidates.map(|setting| (strsim::osa_distance(key, setting), setting)).min()?;
     (typos <= MAX_TYPOS).then_some(setting)

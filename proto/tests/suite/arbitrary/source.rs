@@ -51,9 +51,9 @@ prop_compose! {
 prop_compose! {
     fn request()(
         number: u64, seen_commit in option::of(word()), failures: u32, retry_at in option::of(time()),
-        overwritten in few(text()),
+        overwritten in few(text()), left_data in few(text()),
     ) -> SyncRequest {
-        SyncRequest { number, seen_commit, overwritten, failures, retry_at }
+        SyncRequest { number, seen_commit, overwritten, left_data, failures, retry_at }
     }
 }
 

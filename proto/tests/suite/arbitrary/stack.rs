@@ -44,9 +44,10 @@ prop_compose! {
         next_ticket in option::of(1..u64::MAX),
         previous in option::of((any::<u64>(), rollout().boxed())),
         newer_images in btree_map(text(), newer_image(), 0..2),
+        is_imported in any::<bool>(),
     ) -> Stack {
         let previous = previous.map(|(revision, rollout)| Box::new(PastRollout { revision, rollout }));
-        Stack { id, meta, history, rollout, replaced_policies, next_ticket, previous, newer_images }
+        Stack { id, meta, history, rollout, replaced_policies, next_ticket, previous, newer_images, is_imported }
     }
 }
 

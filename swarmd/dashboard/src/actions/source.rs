@@ -54,7 +54,7 @@ impl Action {
     pub(super) async fn perform(self, api: &Api, stack: &str) -> Result<String> {
         match self {
             Self::Sync => {
-                let request = SyncStackRequest { stack: stack.into(), overwritten: Vec::new() };
+                let request = SyncStackRequest { stack: stack.into(), ..SyncStackRequest::default() };
                 api.sources().sync(request).await.map(|_| format!("Deploying the newest commit of {stack}."))
             }
             Self::Unfollow => api

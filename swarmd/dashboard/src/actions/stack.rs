@@ -140,7 +140,7 @@ impl Action {
 }
 
 async fn roll_back(api: &Api, name: &str, revision: u64) -> Result<String> {
-    let request = RollBackStackRequest { name: name.into(), revision, force: false };
+    let request = RollBackStackRequest { name: name.into(), revision, ..RollBackStackRequest::default() };
     let warnings = api.control().roll_back_stack(request).await?.into_inner().warnings;
     Ok(with_warnings(format!("Rolling {name} back to revision {revision}."), &warnings))
 }

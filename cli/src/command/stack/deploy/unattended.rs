@@ -17,6 +17,7 @@ pub struct Unattended<'a> {
     /// `None` for a file that was pasted.
     pub source: Option<&'a SourceSpec>,
     pub overwritten: &'a [PathBuf],
+    pub left_data: &'a [String],
     pub is_dry_run: bool,
 }
 
@@ -52,6 +53,7 @@ impl Unattended<'_> {
                 self.source.map_or(SourceSpec::DEFAULT_TIMEOUT, |source| source.timeout).try_into()?,
             ),
             awaits_result: true,
+            left_data: self.left_data.to_vec(),
             ..translation.request
         };
         Box::pin(folders::send(&client, &translation.large_folders, &mut request)).await?;

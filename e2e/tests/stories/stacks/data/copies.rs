@@ -5,6 +5,10 @@ use e2e::Lab;
 use super::LocalProject;
 use crate::services::assert_has;
 
+/// Pastes the flags that the refusal prints.
+const PRUNE_AND_CONFIRM: &str =
+    r#"--prune $(swarmctl stack diff --prune 2>&1 | grep -o -- '--leave-data [^" ]*')"#;
+
 pub fn a_copied_folder_is_updated_file_by_file(lab: &Lab) {
     let project = LocalProject::new(lab, "copied");
     let app = "app: {<<: *on-worker, volumes: ['./data/app:/app', './key:/key', './large:/large:ro']}";
@@ -43,7 +47,8 @@ pub fn a_copied_folder_is_updated_file_by_file(lab: &Lab) {
     project.sh("echo mine >key; echo seed >app.db").ok();
     let app = "app: {<<: *quick, volumes: ['./key:/key', './app.db:/app.db']}";
     project.set(&[app]);
-    project.deploy("--prune");
+    project.sh("swarmctl stack deploy --prune").fails("would start without the data in volume copied_");
+    project.deploy(PRUNE_AND_CONFIRM);
     project.exec("app", "echo rotated >>/key; echo row >>/app.db");
     assert_eq!(project.sh("swarmctl stack run app cat /app.db").ok(), "seed\nrow");
     project.sh("swarmctl stack rm --volumes").ok();
@@ -88,7 +93,7 @@ pub fn what_a_task_writes_to_a_file_outlives_a_change_of_its_mounts(lab: &Lab) {
         .fails("the rollback would replace what a task has written to state");
 
     project.set(&["app: *on-manager"]);
-    project.deploy("--prune");
+    project.deploy(PRUNE_AND_CONFIRM);
     let plan = project.sh("swarmctl stack diff").ok();
     assert_has(&plan, &["it is the copy of a project's file"]);
     assert!(!plan.contains("name:"), "a volume by that name would be a folder: {plan}");

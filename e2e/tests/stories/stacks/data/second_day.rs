@@ -56,7 +56,7 @@ fn no_rollback_starts_on_a_folder_that_was_renamed() {
 
     shop.sh("echo 1 >a.conf").ok();
     shop.set(&["app: {<<: *quick, volumes: ['./a.conf:/conf:ro']}"]);
-    shop.deploy("");
+    shop.deploy("--leave-data /srv/shop/new");
     shop.sh("mv a.conf b.conf; sed -i s/a.conf/b.conf/ compose.yaml").ok();
     shop.deploy("");
     shop.sh("swarmctl service rollback shop_app").fails("/srv/shop/a.conf");

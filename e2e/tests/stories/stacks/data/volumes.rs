@@ -112,7 +112,8 @@ fn a_named_volume_outlives_the_name_of_its_service(shop: &LocalProject<'_>) {
     assert_has(&shop.deploy("--prune"), &["volume shop_data: found on h2, 4 B"]);
 
     set_service("postgres", "other");
-    let plan = shop.sh("swarmctl stack diff").ok();
+    shop.sh("swarmctl stack deploy").fails("would start without the data in volume shop_data at /db");
+    let plan = shop.sh("swarmctl stack diff --leave-data shop_data").ok();
     assert_has(&plan, &["shop_other: new and empty", "shop_data: left behind on"]);
     set_service("postgres", "data");
 }

@@ -44,14 +44,17 @@ pub fn a_commit_that_exchanges_data_for_an_empty_volume_waits_for_a_sync(lab: &L
 
     stack.set(&project.replace("'data:", "'db:").replace("{data:", "{db:"));
     stack.wait_commit(&stack.git.push(), "failed");
-    assert_has(
-        &stack.wait_state("failed"),
-        &["renamed_db would start empty", "renamed_data", "stack sync renamed"],
-    );
-    stack.exec("web", "cat /data/file").prints("orders");
-    stack.sh("swarmctl stack sync --dry-run renamed").prints("name: renamed_data");
+    let sync = "swarmctl stack sync renamed --leave-data renamed_data";
+    assert_has(&stack.wait_state("failed"), &["the empty volume renamed_db", "name: renamed_data", sync]);
 
-    stack.sh("swarmctl stack sync renamed").ok();
+    // Neither a sync nor another setting of the source confirms the loss.
+    let refusal = "would start without the data in volume renamed_data";
+    stack.sh("swarmctl stack sync renamed").fails(refusal);
+    stack.sh("swarmctl stack sync renamed --leave-data renamed_other").fails(refusal);
+    stack.sh("swarmctl stack follow renamed --profile tools").fails(refusal);
+    stack.exec("web", "cat /data/file").prints("orders");
+
+    stack.sh(sync).ok();
     assert_eq!(stack.exec("web", "ls /data").ok(), "");
 
     // Only the data that the commit itself leaves behind counts.

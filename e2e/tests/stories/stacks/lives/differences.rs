@@ -17,12 +17,13 @@ pub enum Scope {
     CopiedFolders,
 }
 
-pub const ALL: [&Difference; 9] = [
+pub const ALL: [&Difference; 10] = [
     &TAG_IS_FOLLOWED,
     &REMOVAL_FORGETS_VERSIONS,
     &RESTART_IS_A_NEW_CONTAINER,
     &UNNAMED_VOLUME_RETURNS,
     &RENAME_NEEDS_PRUNE,
+    &DATA_IS_GUARDED,
     &SCALE_IS_KEPT,
     &EDIT_RESTARTS,
     &WRITES_STAY_IN_THE_COPY,
@@ -33,7 +34,7 @@ pub const TAG_IS_FOLLOWED: Difference = Difference {
     scope: Scope::AllStacks,
     when: "The tag of a service without `pull_policy` moves, and you deploy.",
     compose: "The service keeps the image that the machine has.",
-    stack: "The service is updated. With `pull_policy: missing`, it keeps its version.",
+    stack: "The service is updated, unless it has data or the project was imported. With `pull_policy: missing`, it keeps its version.",
 };
 
 pub const REMOVAL_FORGETS_VERSIONS: Difference = Difference {
@@ -62,6 +63,13 @@ pub const RENAME_NEEDS_PRUNE: Difference = Difference {
     when: "You rename a service that writes to a named volume.",
     compose: "The old and the new container both run, and write to the volume.",
     stack: "The deploy is refused. With `--prune`, the new service replaces the old one.",
+};
+
+pub const DATA_IS_GUARDED: Difference = Difference {
+    scope: Scope::AllStacks,
+    when: "You rename a volume that has data, or change its mount.",
+    compose: "The service starts with an empty volume.",
+    stack: "The deploy is refused. With `--leave-data`, the service starts with an empty volume.",
 };
 
 pub const SCALE_IS_KEPT: Difference = Difference {

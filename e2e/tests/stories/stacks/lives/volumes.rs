@@ -1,9 +1,9 @@
 //! The life of a project with named volumes, unnamed volumes and a path of the host.
 
-use super::differences::{RENAME_NEEDS_PRUNE, UNNAMED_VOLUME_RETURNS};
+use super::differences::{DATA_IS_GUARDED, RENAME_NEEDS_PRUNE, UNNAMED_VOLUME_RETURNS};
 use super::life::Action::{Crash, Edit, EditAndPrune, RemoveAndDeploy, Write};
 use super::life::{Folders, Life, step};
-use super::view::{ABSENT, ASKS_FOR_PRUNE, KEPT_RUNNING, STARTED, SUCCEEDS};
+use super::view::{ABSENT, ASKS_FOR_PRUNE, KEPT_RUNNING, RESTARTED, STARTED, SUCCEEDS};
 
 /// No host has `/srv/files` yet.
 const COMPOSE: &str = "
@@ -46,8 +46,16 @@ pub fn life() -> Life {
         step("add a service that shares the data of two others", Edit(ADD_BACKUP)),
         step("write to the shared volume", Write { service: "db", script: "echo second >>/mnt/data/latest" }),
         step("add a volume", Edit(ADD_VOLUME)),
-        step("rename a volume", Edit("sed -i s/uploads:/media:/g compose.yaml")),
-        step("rename it back", Edit("sed -i s/media:/uploads:/g compose.yaml")),
+        step("rename a volume", Edit("sed -i s/uploads:/media:/g compose.yaml"))
+            .differs(&DATA_IS_GUARDED, "deploy", SUCCEEDS, "fails")
+            .differs(&DATA_IS_GUARDED, "files.1", RESTARTED, KEPT_RUNNING)
+            .differs(&DATA_IS_GUARDED, "files.1 /mnt/uploads/photo", ABSENT, "-rw-r--r-- 0:0 rw photo"),
+        step("rename it back", Edit("sed -i s/media:/uploads:/g compose.yaml")).differs(
+            &DATA_IS_GUARDED,
+            "files.1",
+            RESTARTED,
+            KEPT_RUNNING,
+        ),
         step("remove a volume", Edit("sed -i -e 's/ wal: ,//' -e \"s|, 'wal:/mnt/wal'||\" compose.yaml")),
         step("rename a service", Edit("sed -i 's/ db:/ postgres:/' compose.yaml"))
             .differs(&RENAME_NEEDS_PRUNE, "deploy", SUCCEEDS, ASKS_FOR_PRUNE)

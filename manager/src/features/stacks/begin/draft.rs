@@ -7,7 +7,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use proto::capabilities::Capability;
-use proto::model::{DataId, Effect, POLICY_OPTION, Revision, Rollout, RolloutState, Stack, StackSpec};
+use proto::model::{
+    DataId, Effect, POLICY_OPTION, Revision, Rollout, RolloutState, ServiceId, Stack, StackSpec,
+};
 use proto::stack::Change;
 use proto::volume::Planned;
 use raft_store::Transaction;
@@ -26,6 +28,7 @@ use crate::features::stacks::{
     scratch, storage,
 };
 use crate::rules::capabilities;
+use crate::rules::edit::data_guard::Command;
 use crate::rules::routes::certificate_secrets;
 
 /// A rollout that is not stored yet.
@@ -78,6 +81,7 @@ impl Draft {
         let members = Members::of(tx, name);
         let policies = default_policies::plan(tx, name, &target.spec.networks);
         let mut stack = open(tx, name, &members)?;
+        stack.is_imported |= premises.is_import && capabilities::obstacle(tx, Capability::SafeData).is_none();
         let snapshot = take_snapshot(tx, &stack, &target);
         let members = obsolete::candidates(tx, name, members, premises);
         let current = history::current(tx, &stack).cloned();
@@ -105,10 +109,9 @@ impl Draft {
         let obsolete =
             obsolete::choose(tx, members, &wanted, &|kind, name| target.request.prunes(kind, name));
         let mut rollout = new_rollout(tx, &stack, &target.request, &obsolete);
-        let mut displaced = BTreeSet::from_iter(obsolete::displaced(tx, name, &target.spec, &obsolete));
-        displaced.extend(volumes::predecessors(tx, &mut placement, &target.spec, &obsolete)?);
+        rollout.displaced.extend(displaced(tx, &mut placement, &target.spec, &obsolete)?);
+        guard(tx, &mut placement, &target, &rollout, &resources.changes)?;
         let volumes = volumes::report(tx, &placement, &target.spec);
-        rollout.displaced.extend(displaced);
         let copy = scratch::copy(tx, &rollout, &target.spec.services);
 
         // A data step may fail, so the displaced services stay until it has ended.
@@ -145,6 +148,38 @@ impl Draft {
 
         Ok(Self { target, revision, resources, snapshot, checkpoint, rollout, outcome })
     }
+}
+
+/// The services that must go before the others change.
+fn displaced(
+    tx: &Transaction,
+    context: &mut volumes::Context<'_>,
+    spec: &StackSpec,
+    obsolete: &Members,
+) -> Result<BTreeSet<ServiceId>, Error> {
+    let mut displaced = BTreeSet::from_iter(obsolete::displaced(tx, context.stack, spec, obsolete));
+    displaced.extend(volumes::predecessors(tx, context, spec, obsolete)?);
+    Ok(displaced)
+}
+
+/// Refuses to part a service from its data, and warns of older secrets. An automatic rollback only undoes a failed deploy.
+fn guard(
+    tx: &Transaction,
+    context: &mut volumes::Context<'_>,
+    target: &Target,
+    rollout: &Rollout,
+    changes: &[Change],
+) -> Result<(), Error> {
+    if context.is_unattended() {
+        return Ok(());
+    }
+
+    let rollback = target.rollback_arguments(context.stack, context.premises.keeps_secrets);
+    if let Some(arguments) = &rollback {
+        context.warnings.extend(replaced_data::older_secrets(tx, changes, arguments));
+    }
+    let command = rollback.as_deref().map_or(Command::Deploy, Command::Rollback);
+    volumes::check_data_stays(tx, context, &target.spec, &rollout.obsolete.services, command)
 }
 
 /// A rollback is not refused for a certificate that has expired meanwhile: its routes keep the valid one.

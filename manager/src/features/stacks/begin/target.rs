@@ -3,12 +3,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use proto::model::{DataId, DataObject, DataSpec, DataStep, Failure, Revision, Stack, StackSpec};
+use proto::model::{DataId, DataKind, DataObject, DataSpec, DataStep, Failure, Revision, Stack, StackSpec};
 use raft_store::Tables;
 
 use crate::error::Error;
 use crate::features::stacks::kind::Kind;
 use crate::features::stacks::obsolete::Names;
+use crate::features::stacks::volumes::Premises;
 use crate::features::stacks::{history, on_behalf, volumes};
 
 /// The revision before a stack's first one, which has no objects.
@@ -68,10 +69,13 @@ impl Target {
         }
     }
 
-    pub fn rollback(tables: &Tables, name: &str, number: u64) -> Result<Self, Error> {
+    pub fn rollback(tables: &Tables, name: &str, number: u64, premises: &Premises) -> Result<Self, Error> {
         let stack = tables.stacks().by_name(name).ok_or_else(|| Error::not_found("stack", name))?;
-        let (mut spec, data) = read_revision(tables, stack, number)?;
+        let (mut spec, mut data) = read_revision(tables, stack, number)?;
         volumes::keep_in_rollback(tables, name, &mut spec);
+        if premises.keeps_secrets {
+            keep_secrets(tables, name, &mut data);
+        }
 
         let rollback = Rollback::to(tables, stack, number);
         Ok(Self { request: Request::Rollback(rollback), spec, data, revert: None })
@@ -100,6 +104,14 @@ impl Target {
         let rollback = Rollback::to(tables, stack, number);
         let request = Request::AutomaticRollback { rollback, cause: cause.clone(), warnings };
         Ok(Self { request, spec, data, revert: None })
+    }
+
+    /// The arguments of `swarmctl` that ask for this rollback. `None` if no client has asked for one.
+    pub fn rollback_arguments(&self, stack: &str, keeps_secrets: bool) -> Option<String> {
+        let Request::Rollback(Rollback { revision, .. }) = &self.request else { return None };
+        let with_data = if self.revert.is_some() { " --with-data" } else { "" };
+        let keep_secrets = if keeps_secrets { " --keep-secrets" } else { "" };
+        Some(format!("stack rollback {stack} {revision}{with_data}{keep_secrets}"))
     }
 
     pub fn takes_checkpoint(&self) -> bool {
@@ -170,6 +182,15 @@ fn read_revision(tables: &Tables, stack: &Stack, number: u64) -> Result<(StackSp
     let data = versions(tables, revision)
         .map(|version| Data { spec: version.spec.clone(), earlier_version: Some(version.id.clone()) });
     Ok((revision.spec.clone(), data.collect()))
+}
+
+fn keep_secrets(tables: &Tables, stack: &str, data: &mut [Data]) {
+    for secret in data.iter_mut().filter(|data| data.spec.kind == DataKind::Secret) {
+        let present = tables.data_objects().by_name(DataKind::Secret, &secret.spec.annotations.name);
+        if let Some(present) = present.filter(|it| it.spec.annotations.stack() == Some(stack)) {
+            *secret = Data { spec: present.spec.clone(), earlier_version: None };
+        }
+    }
 }
 
 fn versions<'a>(tables: &'a Tables, revision: &'a Revision) -> impl Iterator<Item = &'a Arc<DataObject>> {

@@ -32,6 +32,12 @@ pub struct Premises {
     pub is_dry_run: bool,
     /// Nobody watches the deploy, so it prunes only what the project has declared before.
     pub is_from_git: bool,
+    /// The project comes from Docker Compose.
+    pub is_import: bool,
+    /// The volumes and host paths without whose data tasks may start.
+    pub left_data: Vec<String>,
+    /// A rollback leaves the secrets that exist as they are.
+    pub keeps_secrets: bool,
     /// The findings about the project's files, which are made before the transaction.
     pub warnings: Vec<String>,
 }

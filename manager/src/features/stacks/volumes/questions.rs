@@ -37,6 +37,9 @@ pub fn questions(
         let index = indexes.get(&successor).cloned().unwrap_or_default();
         questions.about_copy(view, volume, Question { index, find_written: true, ..Question::default() });
     }
+    for volume in view.volumes().by_owner(stack).filter(|it| switches::is_abandoned(view, it, spec)) {
+        questions.about_copy(view, volume, Question { find_written: true, ..Question::default() });
+    }
     for copy in layout::covered(view, stack, spec, &premises.folders) {
         questions.about_copy(view, copy.volume, Question { find_written: true, ..Question::default() });
     }

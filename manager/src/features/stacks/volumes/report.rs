@@ -58,15 +58,6 @@ pub(in crate::features::stacks) fn report(
     lines
 }
 
-/// The volumes of the stack's deployed services, as a plan calls them.
-pub fn subjects_in_use(view: &Tables, stack: &str) -> BTreeSet<String> {
-    let services = view.services().iter().filter(|service| service.member_of() == Some(stack));
-    services
-        .flat_map(|service| volumes_of(view, &service.spec))
-        .map(|volume| listing::subject(&volume))
-        .collect()
-}
-
 /// The volumes that the plan calls new.
 pub(super) fn starting_empty(view: &Tables, context: &Context<'_>, spec: &StackSpec) -> Vec<Volume> {
     let mut empty = Vec::new();

@@ -35,6 +35,7 @@ pub(super) fn check(view: &Tables, context: &mut Context<'_>, spec: &StackSpec) 
             |holding: &&Holding| volume.kind.slot_mount().is_none() || !holding.project_file.is_empty();
         if let Some(holding) = holding.filter(is_copy)
             && !is_still_in_slot(view, volume, spec)
+            && !is_abandoned(view, volume, spec)
         {
             hidden.push(&**volume);
             descriptions.push(format!("{} in {}", enumerate(&holding.written), listing::subject(volume)));
@@ -53,6 +54,19 @@ pub(super) fn check(view: &Tables, context: &mut Context<'_>, spec: &StackSpec) 
         "the tasks would no longer see what they have written to {}: {remedy}",
         enumerate(&descriptions)
     ))
+}
+
+/// Returns whether a service gives up the copy of a folder for a volume, or for nothing. `guard` judges that.
+pub(super) fn is_abandoned(view: &Tables, volume: &Volume, spec: &StackSpec) -> bool {
+    let mounts_it = |service: &ServiceSpec| {
+        service.task.container.mounts.iter().any(|it| it.source == volume.id.as_str())
+    };
+    let mut deployed = spec.services.iter().filter_map(|wanted| view.services().by_name(wanted.name()));
+
+    matches!(volume.kind, VolumeKind::ProjectFolder { .. })
+        && deployed.any(|service| mounts_it(&service.spec))
+        && !spec.services.iter().any(|wanted| mounts_it(&wanted.spec))
+        && successor_of_folder(view, volume, spec).is_none()
 }
 
 /// Returns whether the replica keeps its copy of a file, on the same node unless that is lost.

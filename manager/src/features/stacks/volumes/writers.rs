@@ -67,6 +67,11 @@ fn places_of<'a>(view: &'a Tables, service: &'a ServiceSpec) -> Vec<(Place<'a>, 
         places.push((unnamed.map_or(place, Place::Unnamed), sharing));
     }
 
+    // A renamed service takes the unnamed volumes of several replicas along by a name with a placeholder.
+    let by_pattern = slot_names::of(service).into_iter().filter(|(_, mount)| !mount.read_only);
+    let by_pattern = by_pattern.filter_map(|(name, _)| view.volumes().get(&name)).map(|it| &**it);
+    places.extend(by_pattern.filter(is_unnamed).map(|volume| (Place::Unnamed(volume), Sharing::Exclusive)));
+
     // A project cannot declare these external.
     let of_slots = affinity::in_slots_of(view, service).filter(is_unnamed);
     places.extend(of_slots.map(|volume| (Place::Unnamed(volume), Sharing::Shared)));
@@ -189,7 +194,9 @@ fn writes(service: &ServiceSpec, place: Place<'_>) -> bool {
 
 fn mounts_writable(task: &TaskSpec, place: Place<'_>) -> bool {
     let is_there = |own| match (own, place) {
-        (Place::Volume(own), Place::Unnamed(other)) => own == other.id.as_str(),
+        (Place::Volume(own), Place::Unnamed(other)) => {
+            own == other.id.as_str() || slot_names::may_become(own, other.id.as_str())
+        }
         (Place::Volume(own), Place::Volume(other)) => {
             own == other || slot_names::may_become(own, other) || slot_names::may_become(other, own)
         }

@@ -105,5 +105,10 @@ fn request(form: &Form) -> Result<FollowRequest> {
         ..SourceSpec::default()
     };
     // The user has seen the plan.
-    Ok(FollowRequest { stack: form.get("name").into(), spec: Some(spec), dry_run: false, force: true })
+    Ok(FollowRequest {
+        stack: form.get("name").into(),
+        spec: Some(spec),
+        force: true,
+        ..FollowRequest::default()
+    })
 }

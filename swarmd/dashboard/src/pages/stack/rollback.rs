@@ -15,7 +15,7 @@ use crate::parts::{badge, sentence, source, text};
 pub async fn preview(api: &Api, name: &str, number: &str, values: Values) -> Result<Markup> {
     let revision = number.parse().map_err(|_| missing("revision", number))?;
 
-    let request = RollBackStackRequest { name: name.into(), revision, force: false };
+    let request = RollBackStackRequest { name: name.into(), revision, ..RollBackStackRequest::default() };
     let plan = api.control().plan_stack_rollback(request).await?.into_inner();
     let current = read_file(api, name, None).await?;
     let hunks = read_file(api, name, Some(revision)).await?.changes_since(&current, values);
