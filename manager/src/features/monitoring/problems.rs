@@ -26,6 +26,7 @@ mod swarm;
 #[cfg(test)]
 mod tests;
 mod time_gap;
+mod unused_data;
 mod volumes;
 
 use std::sync::Arc;

@@ -9,7 +9,8 @@ use proto::stats::{Condition, Problem, ProblemCode, Severity};
 use super::services::{self, Judged};
 use super::snapshot::Snapshot;
 use super::{
-    backups, diverged, failover, networks, nodes, recovery, routes, sources, stacks, standbys, swarm, volumes,
+    backups, diverged, failover, networks, nodes, recovery, routes, sources, stacks, standbys, swarm,
+    unused_data, volumes,
 };
 use crate::features::copies::backups::{coverage, lapses, records};
 use crate::features::copies::state::standbys::groups;
@@ -62,6 +63,11 @@ pub fn with_services(snapshot: &Snapshot, judged: Vec<Judged<'_>>) -> Vec<Proble
         list.extend(object.with(volumes::left_behind(tables, volume)));
         list.extend(object.with(volumes::found_copy(tables, volume)));
         list.extend(object.with(diverged::problems(tables, volume, snapshot.now)));
+    }
+    for (volume, condition) in unused_data::all(tables) {
+        let name = volume.id.as_str();
+        let object = Object::new("volume", name, name).in_stack(volume.owner.as_ref().map(|it| it.as_str()));
+        list.extend(object.with([condition]));
     }
     list.extend(of_operations(snapshot));
     list.extend(of_standbys(snapshot));
