@@ -64,7 +64,7 @@ pub(super) const KEYS: &[(&str, &str, Support)] = &[
         "services.",
         "pull_policy",
         Works(
-            "With `missing`, a service keeps its version until `stack pull`. With `never`, the tag is not resolved to a digest. Otherwise each deploy looks for the newest version.",
+            "With `missing`, a service keeps its version until `stack pull`. With `never`, the tag is not resolved to a digest. With `always`, each deploy takes the newest version. That is the default, except for a service with data and in an imported project.",
         ),
     ),
     (

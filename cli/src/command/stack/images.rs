@@ -19,7 +19,7 @@ use proto::stack::DeployStackRequest;
 use proto::wire::TaskSpec;
 use translate::{Build, Translation};
 
-use self::policy::PullPolicy;
+use self::policy::{Defaults, PullPolicy};
 use crate::client::Client;
 use crate::command::service::image::ImageOptions;
 pub use builds::Builds;
@@ -40,10 +40,19 @@ pub async fn choose<'a>(
     };
     let keys = BTreeMap::from_iter(keys.iter().filter_map(with_node));
 
+    let storage = request.spec.as_ref().and_then(|spec| spec.storage.as_ref());
+    let takes_checkpoint =
+        request.checkpoint.unwrap_or_else(|| storage.is_some_and(|it| it.takes_checkpoints));
+    let defaults = if options.keeps_versions() {
+        Defaults::KEEP_VERSIONS
+    } else {
+        Box::pin(Defaults::read(client, deployed, takes_checkpoint)).await?
+    };
+
     let mut services = Vec::new();
     let mut users = builds::Users::new();
     for (name, task) in tasks(request) {
-        let policy = keys.get(&name).map_or(PullPolicy::Always, |(_, node)| PullPolicy::of(node, options));
+        let policy = keys.get(&name).map_or(PullPolicy::Always, |(_, node)| defaults.policy(&name, node));
         users.entry(task.container_mut().image.clone()).or_default().push(name.clone());
         services.push(versions::Wanted { name, policy, task });
     }

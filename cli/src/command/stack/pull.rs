@@ -13,11 +13,10 @@ use compose::{Node, Project};
 use self::download::Downloads;
 use super::images::deployed::{Deployed, image_of};
 use super::images::lookup::{self, Login};
-use super::images::policy::PullPolicy;
+use super::images::policy::{Defaults, PullPolicy};
 use super::images::pulled::Pulled;
 use crate::client::host::HostOptions;
 use crate::client::{Client, resolve};
-use crate::command::service::image::ImageOptions;
 use crate::input::compose_files::{ComposeFiles, LocalFiles};
 use crate::input::registry_auth;
 
@@ -41,6 +40,7 @@ pub struct Pull {
 struct Pulling<'a> {
     client: &'a Client,
     deployed: &'a Deployed,
+    defaults: Defaults,
     downloads: Downloads<'a>,
     with_registry_auth: bool,
     /// As in [`Pulled`].
@@ -59,6 +59,7 @@ impl Pull {
         let mut pulling = Pulling {
             client: &client,
             deployed: &deployed,
+            defaults: Box::pin(Defaults::read(&client, &deployed, false)).await?,
             downloads: Downloads::new(&client).await?,
             with_registry_auth: self.with_registry_auth,
             successors: pulled.successors.clone(),
@@ -100,7 +101,8 @@ fn choose<'a>(project: &'a Project, stack: &str, words: &[String]) -> Result<BTr
 impl Pulling<'_> {
     /// Returns a sentence about the result.
     async fn pull(&mut self, key: &str, service: &Node) -> Result<String> {
-        let policy = PullPolicy::of(service, ImageOptions::with_login(false));
+        let name = translate::service_name(&self.deployed.stack, key);
+        let policy = self.defaults.policy(&name, service);
         let Some(image) = service.text_of("image").filter(|_| !translate::is_built(&LocalFiles, service))
         else {
             return Ok("skipped, since it is built".into());
@@ -109,13 +111,12 @@ impl Pulling<'_> {
             return Ok("skipped, since its pull_policy is never".into());
         }
 
-        let name = translate::service_name(&self.deployed.stack, key);
         let given = if self.with_registry_auth { registry_auth::find(image)? } else { None };
         let login = Login::choose(given, self.deployed.login(&name, image));
         let newest = lookup::newest(self.client, image, &login).await?.image;
 
         let user = self.deployed.user_of(&name, image);
-        if let Some(current) = user.map(image_of).filter(|_| policy == PullPolicy::Missing) {
+        if let Some(current) = user.map(image_of).filter(|_| policy.awaits_pull()) {
             self.successors.remove(current);
             if current != newest {
                 self.successors.insert(current.into(), newest.clone());

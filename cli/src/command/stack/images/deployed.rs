@@ -37,6 +37,10 @@ impl Deployed {
         async move { reading.join_next().await.expect("a task was spawned")? }
     }
 
+    pub fn services(&self) -> impl Iterator<Item = &Service> {
+        self.services.values()
+    }
+
     pub fn service(&self, name: &str) -> Option<&Service> {
         self.services.get(name)
     }

@@ -1,4 +1,4 @@
-//! The newer versions that `stack pull` has found for services with `pull_policy: missing`.
+//! The newer versions that `stack pull` has found for the services that keep their versions otherwise.
 //!
 //! Compose remembers them in the tags of its machine. Here they are a config of the stack, so that a deploy from any machine
 //! finds them, and no service changes before that.

@@ -48,7 +48,7 @@ pub async fn assign(
 ) -> Result<BTreeMap<String, String>> {
     let logins = set_logins(options, deployed, &mut services)?;
     let mut pulled = Pulled::default();
-    if services.iter().any(|service| service.policy == PullPolicy::Missing) {
+    if services.iter().any(|service| service.policy.awaits_pull()) {
         pulled = Pulled::read(client, &deployed.stack).await?;
     }
 
@@ -77,7 +77,12 @@ pub async fn assign(
         let version = match plan {
             Plan::Use(version) => version.clone(),
             Plan::LookUp(query) => match &answers[&(query, login)] {
-                Ok(version) => version.clone(),
+                Ok(version) => {
+                    let user = deployed.user_of(&service.name, query);
+                    let kept = user.and_then(|user| hold_back(query, service.policy, user, version));
+                    warnings.extend(kept.as_ref().and_then(|kept| kept.warning.clone()));
+                    kept.map_or_else(|| version.clone(), |kept| kept.version)
+                }
                 Err(failure) => {
                     // A pulled version counts only if its registry confirms it, since a token can write that record.
                     let image = &service.task.container_mut().image;
@@ -134,12 +139,32 @@ fn plan(image: &str, policy: PullPolicy, user: Option<&Service>, pulled: &Pulled
         (PullPolicy::Never, Some(user)) if is_uploaded(user) => Plan::Use(version_of(user)),
         // The managers add the digest that the service has.
         (PullPolicy::Never, _) => Plan::Use(as_written(image)),
-        (PullPolicy::Missing, Some(user)) => match pulled.successors.get(image_of(user)) {
-            Some(successor) if is_version_of(successor, image) => Plan::LookUp(successor.clone()),
-            _ => Plan::Use(version_of(user)),
-        },
-        (PullPolicy::Missing, None) | (PullPolicy::Always, _) => Plan::LookUp(image.into()),
+        (PullPolicy::Missing | PullPolicy::OnRequest, Some(user)) => {
+            match pulled.successors.get(image_of(user)) {
+                Some(successor) if is_version_of(successor, image) => Plan::LookUp(successor.clone()),
+                _ if policy == PullPolicy::OnRequest => Plan::LookUp(image.into()),
+                _ => Plan::Use(version_of(user)),
+            }
+        }
+        (PullPolicy::Missing | PullPolicy::OnRequest, None) | (PullPolicy::Always, _) => {
+            Plan::LookUp(image.into())
+        }
     }
+}
+
+/// Keeps a service with data on its version if the tag `image` has moved.
+fn hold_back(image: &str, policy: PullPolicy, user: &Service, newest: &Version) -> Option<Fallback> {
+    let digest = |image: &str| image.split_once('@').map(|(_, digest)| digest.to_owned());
+    let has_moved = !is_uploaded(user) && digest(image_of(user)) != digest(&newest.image);
+
+    (policy == PullPolicy::OnRequest && has_moved).then(|| Fallback {
+        version: version_of(user),
+        warning: Some(format!(
+            "{} keeps its version of {image}, since a newer one may convert its data: deploy with --checkpoint, or \
+             run \"swarmctl stack pull\" first; \"pull_policy: always\" takes each new version",
+            user.name()
+        )),
+    })
 }
 
 /// Decides what a service gets whose lookup has failed.
@@ -225,6 +250,25 @@ mod tests {
 
         pulled.successors.insert(version(1), version(2));
         assert_eq!(plan(tag, PullPolicy::Missing, Some(&db), &pulled), Plan::LookUp(version(2)));
+    }
+
+    #[test]
+    fn a_moved_tag_reaches_a_service_with_data_only_after_a_pull() {
+        let db = running(&version(1));
+        let mut pulled = Pulled::default();
+        let tag = "example.com/db";
+        let held_back = |policy, digit| hold_back(tag, policy, &db, &as_written(&version(digit)));
+
+        assert_eq!(plan(tag, PullPolicy::OnRequest, Some(&db), &pulled), Plan::LookUp(tag.into()));
+        let kept = held_back(PullPolicy::OnRequest, 2).unwrap();
+        assert_eq!(kept.version.image, version(1));
+        assert!(kept.warning.unwrap().contains("swarmctl stack pull"));
+        assert_eq!(held_back(PullPolicy::OnRequest, 1), None);
+        assert_eq!(held_back(PullPolicy::Always, 2), None);
+
+        pulled.successors.insert(version(1), version(2));
+        assert_eq!(plan(tag, PullPolicy::OnRequest, Some(&db), &pulled), Plan::LookUp(version(2)));
+        assert!(!is_version_of(image_of(&db), &version(2)), "the pulled version would be held back");
     }
 
     #[test]
