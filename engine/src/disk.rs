@@ -4,15 +4,18 @@ mod docker;
 mod inventory;
 pub(crate) mod paths;
 mod survey;
+mod task_data;
+mod writes;
 
 use std::collections::BTreeMap;
 use std::path::Path;
+use std::sync::{Arc, OnceLock};
 
-use proto::model::{KeptData, SlotMount, Task, Volume, VolumeName, clean_path};
-use proto::volume::holding::Storage;
+use proto::model::{SlotMount, Task, Volume, VolumeName};
 
+pub use self::task_data::MountedData;
+use self::writes::Writes;
 use crate::Error;
-use crate::blocking::blocking;
 use crate::container::standalone::UserContainers;
 use crate::image::Images;
 use crate::name::random_id;
@@ -33,9 +36,20 @@ pub struct Disk {
     /// `None` if the runtime has no store of images.
     pub(crate) images: Option<Images>,
     pub(crate) services: Services,
+    /// Opened for the first task with a blank mount.
+    writes: Arc<OnceLock<Option<Arc<Writes>>>>,
 }
 
 impl Disk {
+    pub(crate) fn new(
+        volumes: Volumes,
+        containers: Option<UserContainers>,
+        images: Option<Images>,
+        services: Services,
+    ) -> Self {
+        Self { volumes, containers, images, services, writes: Arc::default() }
+    }
+
     /// The first call chooses the identity. It lies with the volumes, so it outlives the node's membership in a swarm.
     pub fn identity(&self) -> Result<String, Error> {
         let path = self.volumes.root().join(IDENTITY);
@@ -60,27 +74,6 @@ impl Disk {
     /// The plugins that can provide further volumes.
     pub async fn drivers(&self) -> Drivers {
         self.volumes.drivers().await
-    }
-
-    /// The unnamed volumes and writable local paths of a stack's task that has a container.
-    pub async fn kept_data(&self, task: &Task) -> Vec<KeptData> {
-        let service = &task.service_annotations;
-        if service.stack().is_none() {
-            return Vec::new();
-        }
-        let unnamed = self.volumes.unnamed_paths(task.id.as_str(), &service.name, task.slot).await;
-        let mut kept = Vec::from_iter(unnamed.into_iter().map(KeptData::UnnamedVolume));
-
-        let writable = task.spec.container.mounts.iter().filter(|mount| !mount.read_only);
-        let mut host_paths = Vec::from_iter(writable.filter_map(|mount| mount.host_path()).map(clean_path));
-        if !host_paths.is_empty() {
-            let local = blocking(move || {
-                host_paths.retain(|path| paths::locate(Path::new(path)) == Some(Storage::Disk));
-                host_paths
-            });
-            kept.extend(local.await.into_iter().map(KeptData::HostPath));
-        }
-        kept
     }
 
     /// Returns a host path that the task would create empty, although the managers know that it has held data here, and their

@@ -154,12 +154,7 @@ impl Engine {
         };
         let containers = UserContainers::open(parts, data_root).await?;
         let services = for_tasks.services.clone();
-        let disk = Disk {
-            volumes: volumes.clone(),
-            containers: Some(containers.clone()),
-            images: Some(images.clone()),
-            services,
-        };
+        let disk = Disk::new(volumes.clone(), Some(containers.clone()), Some(images.clone()), services);
         Ok(Self {
             containers,
             builder: Builder::open(images.clone(), buildkit_host, data_root).await,

@@ -4,6 +4,8 @@
 //!
 //! Invariant: a volume with a user is not removed, and one that a service needs only by [`Volumes::discard`].
 
+mod backing;
+mod blank;
 mod containers;
 mod directory;
 mod drivers;
@@ -27,6 +29,8 @@ use parking_lot::Mutex;
 use proto::with_causes;
 use tokio_util::sync::CancellationToken;
 
+pub(crate) use backing::Backing;
+pub(crate) use blank::Tree;
 pub(crate) use containers::{Held, digest};
 pub(crate) use directory::{measure, size_bytes};
 pub use drivers::Drivers;

@@ -63,13 +63,23 @@ impl TaskStatuses {
         self.notify();
     }
 
-    /// Sends the status of a task again if it names kept data, which a manager of 0.3.0 has acknowledged and dropped.
+    /// Sends the status of a task again if it names kept data, which a manager of an earlier release may have dropped.
     pub fn resend_kept_data(&self, task: &TaskId) {
         let mut entries = self.shared.entries.lock();
         let Some(entry) = entries.get_mut(task).filter(|entry| entry.status.keeps_data()) else { return };
         entry.is_acknowledged = false;
         drop(entries);
         self.notify();
+    }
+
+    /// Sends the last status of a task again, with the mounts that are still blank.
+    pub fn report_blank_mounts(&self, task: &TaskId, blank_mounts: Vec<String>) {
+        let last = self.shared.entries.lock().get(task).map(|entry| entry.status.clone());
+        let Some(mut status) = last else { return };
+        if let Some(container) = &mut status.container {
+            container.blank_mounts = blank_mounts;
+            self.report(task, status);
+        }
     }
 
     /// Sends the last status of a task again. `status` is used if there is none.

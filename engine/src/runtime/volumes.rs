@@ -20,7 +20,7 @@ use nix::mount::{MsFlags, mount};
 use super::host_mounts::remove_mount_point;
 use super::spec::BindMount;
 use super::{Mount, MountKind, Relabel, VolumeOptions};
-use crate::volume::{Held, VolumeSpec, digest};
+use crate::volume::{Held, Tree, VolumeSpec, digest};
 use crate::{Error, records};
 
 /// The beginning of the name of a file that exists while a volume is being filled.
@@ -187,6 +187,11 @@ impl Volume {
     fn copy_durably(&self, source: &Path) -> io::Result<()> {
         let target = File::open(&self.directory)?;
         copy::copy_directory(source, &target)?;
+
+        // A subpath and the folder of a plugin have no place for the note.
+        if self.directory.parent() == self.mark.parent() {
+            Tree::of_volume(self.directory.clone()).note_filled()?;
+        }
 
         failpoint::reached("volume: sync files");
         match std::fs::read_dir(source)?.next() {

@@ -1,7 +1,7 @@
 //! Gives a container its volumes, and takes them back. The runtime calls this.
 //!
-//! A task has no record of its own in the engine, so the volume that it gets for a mount without a name has the task as its *owner*.
-//! In a stack, `slots` names that volume instead.
+//! A task has no record of its own in the engine, so an unnamed volume that ends with it has the task as its *owner*.
+//! `slots` names those that outlive it.
 
 use std::collections::BTreeSet;
 use std::fmt::Write;

@@ -3,8 +3,10 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use futures_util::future::join_all;
+
 use super::Volumes;
-use super::plugin::INTERFACE;
+use super::plugin::{INTERFACE, VolumePlugin};
 
 /// The directories of plugins need not exist, so they are read again instead of being watched.
 const POLL: Duration = Duration::from_secs(3);
@@ -26,6 +28,19 @@ impl Volumes {
 }
 
 impl Drivers {
+    /// The plugins whose volumes are this node's own, as far as anybody can tell.
+    pub async fn local(&self) -> Vec<String> {
+        let plugins = &self.volumes.plugins;
+        let scopes =
+            join_all(self.names.iter().map(|name| VolumePlugin::has_global_scope(plugins, name))).await;
+        self.names
+            .iter()
+            .zip(scopes)
+            .filter(|(_, is_global)| !is_global)
+            .map(|(name, _)| name.clone())
+            .collect()
+    }
+
     /// Returns when a volume plugin has appeared or disappeared.
     pub async fn changed(mut self) {
         loop {

@@ -21,6 +21,8 @@ pub(super) const INTERFACE: &str = "VolumeDriver";
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(120);
 /// The time for each call when all plugins are asked, so that one that hangs does not stop the work with other volumes.
 const SEARCH_TIMEOUT: Duration = Duration::from_secs(5);
+/// The node's registration waits for the scope of each plugin.
+const SCOPE_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub(super) struct VolumePlugin(Plugin);
 
@@ -36,6 +38,12 @@ impl VolumePlugin {
     /// The volume plugins that answer.
     pub(super) async fn all(plugins: &Plugins) -> Vec<Self> {
         plugins.activate_all(INTERFACE, SEARCH_TIMEOUT).await.into_iter().map(Self).collect()
+    }
+
+    /// Returns whether the plugin says that it has the same volumes on all nodes.
+    pub(super) async fn has_global_scope(plugins: &Plugins, driver: &str) -> bool {
+        let ask = async { Some(Self::activate(plugins, driver).await.ok()?.is_global().await) };
+        tokio::time::timeout(SCOPE_TIMEOUT, ask).await == Ok(Some(true))
     }
 
     /// The volume with this name that the first plugin has.

@@ -99,7 +99,8 @@ impl Volumes {
             Err(reason) => {
                 let directory = Directory::new(&self.root, &name)?;
                 let is_of_users = move || {
-                    directory.is_users_only() || directory.read().is_ok_and(|volume| volume.is_anonymous)
+                    directory.is_users_only()
+                        || directory.read().is_ok_and(|volume| is_for_one_container(&volume))
                 };
                 let may_be_needed = !blocking(is_of_users).await;
                 Ok(may_be_needed.then(|| Error::MayBeNeeded { name, reason: reason.clone() }))
@@ -166,7 +167,12 @@ impl Volumes {
 }
 
 fn is_needed(volume: &Volume, usage: &Result<Usage, Unanswered>) -> bool {
-    usage.as_ref().map_or(!volume.is_anonymous, |usage| usage.volumes.contains_key(&volume.name))
+    usage.as_ref().map_or(!is_for_one_container(volume), |usage| usage.volumes.contains_key(&volume.name))
+}
+
+/// The unnamed volume of a slot is anonymous too, but the slot's next task needs it.
+fn is_for_one_container(volume: &Volume) -> bool {
+    volume.is_anonymous && volume.unnamed_at().is_none()
 }
 
 /// The managers name no service for a volume that a standby or an operation needs.

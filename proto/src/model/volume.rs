@@ -180,6 +180,15 @@ impl Volume {
         self.current.iter().chain(&self.former)
     }
 
+    /// Like [`copies`](Self::copies), with those of slots. A node may occur more than once.
+    pub fn live_places(&self) -> impl Iterator<Item = &VolumeCopy> {
+        self.copies().chain(self.slot_copies.iter().map(|copy| &copy.place))
+    }
+
+    pub fn slot_copy(&self, service: &str, slot: Slot) -> Option<&SlotCopy> {
+        self.slot_copies.iter().find(|copy| copy.slot == slot && copy.service == service)
+    }
+
     pub fn side_copy(&self, id: &CopyId) -> Option<&SideCopy> {
         self.side_copies.iter().find(|copy| copy.id == *id)
     }
@@ -223,7 +232,26 @@ impl Volume {
 
     /// Lets the next task choose any node.
     pub fn release(&mut self) {
-        self.former.extend(self.current.take().filter(VolumeCopy::holds_data));
+        let Some(current) = self.current.take() else { return };
+        self.slot_copies.retain(|copy| copy.place.node != current.node);
+        self.former.extend(Some(current).filter(VolumeCopy::holds_data));
+    }
+
+    /// Lets the slots with these copies choose any node.
+    pub fn release_slots(&mut self, is_released: impl Fn(&VolumeCopy) -> bool) {
+        for SlotCopy { place, .. } in
+            Vec::from_iter(self.slot_copies.extract_if(.., |it| is_released(&it.place)))
+        {
+            if place.holds_data() && self.copies().all(|copy| copy.node != place.node) {
+                self.former.push(place);
+            }
+        }
+    }
+
+    /// Makes all replicas follow the copy that becomes the current one next.
+    pub fn unite_slot_copies(&mut self) {
+        self.is_pinned |= !self.slot_copies.is_empty();
+        self.release_slots(|_| true);
     }
 }
 
@@ -346,6 +374,18 @@ impl Task {
     pub fn has_unnamed_volume(&self) -> bool {
         let mut kept = self.status.container.iter().flat_map(|container| &container.kept_data);
         kept.any(|data| matches!(data, KeptData::UnnamedVolume(path) if !self.spec.container.has_project_files_at(path)))
+    }
+
+    /// Returns whether the task has a mount that holds nothing yet, but would hold data after a write.
+    pub fn has_blank_mount(&self) -> bool {
+        let mut blank = self.status.container.iter().flat_map(|container| &container.blank_mounts);
+        blank.any(|target| !is_cache(target))
+    }
+
+    /// Returns whether the task may write to storage that other nodes can reach.
+    pub fn writes_to_shared_storage(&self) -> bool {
+        let mut writable = self.spec.container.mounts.iter().filter(|mount| !mount.read_only);
+        writable.any(|mount| mount.may_be_shared() || self.status.is_shared_at(&mount.target))
     }
 }
 

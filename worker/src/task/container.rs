@@ -14,8 +14,8 @@ use engine::runtime::{ContainerConfig, Resources, SharedMemory, Ulimit};
 use proto::log_driver;
 use proto::model::template::{self, Context};
 use proto::model::{
-    ContainerSpec, Driver, GenericResource, HOST_GATEWAY, HealthCheck, Namespace, ONE_OFF_LABEL, Task,
-    TaskSpec,
+    AFFINITY_LABEL, ContainerSpec, Driver, GenericResource, HOST_GATEWAY, HealthCheck, Namespace,
+    ONE_OFF_LABEL, Task, TaskSpec,
 };
 
 pub use data::add_data;
@@ -179,6 +179,9 @@ fn with_swarm_labels(
     labels.extend(own.map(|(name, value)| (name.to_owned(), value)));
     if let Some(service) = task.service_annotations.labels.get(ONE_OFF_LABEL) {
         labels.insert(ONE_OFF_LABEL.into(), service.clone());
+    }
+    if task.service_annotations.is_disposable() || task.service.is_sandboxed() {
+        labels.insert(AFFINITY_LABEL.into(), "none".into());
     }
     labels
 }

@@ -10,6 +10,7 @@ mod files;
 mod gate;
 mod health;
 mod hooks;
+mod mounts;
 mod prepare;
 mod restart;
 mod status;
@@ -18,12 +19,12 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use backon::{BackoffBuilder, ExponentialBuilder};
-use engine::disk::Disk;
+use engine::disk::{Disk, MountedData};
 use engine::network::Networks;
 use engine::runtime::{Exit, Status};
 use engine::timed::timed;
 use engine::{Containers, Verdict};
-use proto::model::{ContainerSpec, KeptData, TaskId, TaskState, TaskStatus};
+use proto::model::{ContainerSpec, TaskId, TaskState, TaskStatus};
 use proto::with_causes;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use tokio::time::Instant;
@@ -81,7 +82,7 @@ pub struct Runner {
     failures: Arc<SlotFailures>,
     restarts: Restarts,
     /// Known once the task has a container.
-    kept_data: Vec<KeptData>,
+    mounted: MountedData,
     /// `None` once the task has ended.
     ticket: Option<Ticket>,
     /// Set if a `pre_stop` hook has failed.
@@ -109,7 +110,7 @@ impl Runner {
             permit: None,
             checker: None,
             since: SystemTime::now(),
-            kept_data: Vec::new(),
+            mounted: MountedData::default(),
             stop_warning: None,
         }
     }
@@ -117,7 +118,7 @@ impl Runner {
     /// Returns when the task is no longer assigned and nothing is left of it, or when it has ended for a shutdown.
     pub async fn run(mut self) -> TaskId {
         if self.progress.container != Container::Absent {
-            self.find_kept_data().await;
+            self.observe_mounts().await;
         }
         let mut was_stopped = false;
         loop {
@@ -168,7 +169,7 @@ impl Runner {
     async fn prepare(&mut self) {
         // The task of a job is released only when it is fully prepared.
         let is_held = !self.goal.borrow().run && self.assigned.task.job_iteration == 0;
-        if is_held && self.assigned.has_exclusive_resources() {
+        if is_held && prepare::must_follow_predecessor(&self.context, &self.assigned).await {
             return self.preflight().await;
         }
 
@@ -183,7 +184,7 @@ impl Runner {
             Ok(permit) => {
                 self.permit = permit;
                 self.progress.container = Container::Created;
-                self.find_kept_data().await;
+                self.observe_mounts().await;
             }
             Err(failure) => self.progress.failure = Some(failure),
         }
@@ -208,12 +209,6 @@ impl Runner {
         }
     }
 
-    async fn find_kept_data(&mut self) {
-        if let Some(disk) = &self.context.disk {
-            self.kept_data = disk.kept_data(&self.assigned.task).await;
-        }
-    }
-
     async fn start(&mut self) {
         let mut goal = self.goal.clone();
         tokio::select! {
@@ -233,6 +228,8 @@ impl Runner {
                 () = until_it_must_end(&mut goal) => return,
             }
         }
+        // The predecessor may have written since this task was prepared.
+        self.mounted.refresh().await;
         match self.start_and_save().await {
             Ok((container, health)) => {
                 (self.progress.container, self.progress.health) = (container, health);
@@ -302,6 +299,7 @@ impl Runner {
             exit = self.until_exit() => Some(exit),
             () = self.until_goal_changes() => None,
             () = self.check_health(checker.as_mut()) => None,
+            never = self.report_writes() => match never {},
         };
         self.checker = checker;
         match exit {
@@ -404,6 +402,8 @@ impl Runner {
     }
 
     async fn end(&mut self, ending: Ending) {
+        // Some programs write only when they are stopped.
+        self.mounted.refresh().await;
         let status = self.final_status(ending);
         let state = status.state;
         self.failures.record_end(state);
@@ -433,6 +433,7 @@ impl Runner {
         if let Err(error) = self.context.containers.remove_logs(self.id().as_str()).await {
             tracing::warn!(task = %self.id(), error = with_causes(&error), "cannot remove the output of the task");
         }
+        self.remove_blank_volumes().await;
         if let Err(error) = self.context.database.write(vec![Change::Remove(self.id().clone())]).await {
             tracing::error!(task = %self.id(), error = with_causes(&error), "cannot remove the task from the database");
         }

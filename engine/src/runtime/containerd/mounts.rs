@@ -64,16 +64,9 @@ impl Mounts {
         let declared: Vec<_> = image.volumes.iter().flat_map(|volumes| volumes.keys().cloned()).collect();
         let mut placed = Vec::new();
         let replica = Replica::of(&config.id, &config.labels);
-        for (index, (mut spec, mount)) in volumes::wanted(&config.mounts, &declared)?.into_iter().enumerate()
-        {
-            let keeper = replica.as_ref().filter(|_| spec.name.is_none() && !mount.read_only);
-            if let Some(replica) = keeper {
-                replica.name(&mut spec, &mount.target);
-            }
-            let held = self.volumes.acquire(spec, &config.id, &mount.target).await?;
-            if keeper.is_some() {
-                self.volumes.mark_unnamed(&held.name, &mount.target).await?;
-            }
+        for (index, (spec, mount)) in volumes::wanted(&config.mounts, &declared)?.into_iter().enumerate() {
+            let keeper = replica.as_ref().filter(|_| !mount.read_only);
+            let held = self.volumes.acquire_for(keeper, spec, &config.id, &mount.target).await?;
 
             let mut relabel = mount.relabel;
             if let Some(archive) = config.archives.get(&mount.target) {

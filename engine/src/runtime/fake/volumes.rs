@@ -32,7 +32,7 @@ impl Fake {
 
         let fake = Arc::new(Self { volumes: Some(volumes.clone()), ..Self::default() });
         let copies = Some(Copies::open_on(fake.clone()).await);
-        let disk = Some(Disk { volumes, containers: None, images: None, services: services.clone() });
+        let disk = Some(Disk::new(volumes, None, None, services.clone()));
         let handles = Handles::new(Owner::SwarmTask, fake.clone(), networks, Default::default(), services);
         Ok((fake, Handles { disk, copies, ..handles }))
     }
@@ -63,15 +63,9 @@ impl Fake {
         let replica = Replica::of(&config.id, &config.labels);
 
         let mut mounted = Vec::new();
-        for (mut spec, mount) in volumes::wanted(&config.mounts, &[])? {
-            let keeper = replica.as_ref().filter(|_| spec.name.is_none() && !mount.read_only);
-            if let Some(replica) = keeper {
-                replica.name(&mut spec, &mount.target);
-            }
-            let held = all.acquire(spec, &config.id, &mount.target).await?;
-            if keeper.is_some() {
-                all.mark_unnamed(&held.name, &mount.target).await?;
-            }
+        for (spec, mount) in volumes::wanted(&config.mounts, &[])? {
+            let keeper = replica.as_ref().filter(|_| !mount.read_only);
+            let held = all.acquire_for(keeper, spec, &config.id, &mount.target).await?;
 
             mount.of_whole(&held).prepare(None)?;
             mounted.push(held.files);

@@ -8,7 +8,7 @@ use crate::model::meta::Driver;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Mount {
     pub kind: MountType,
-    /// A path of the node, or the name of a volume. A volume without a name is removed with its container. May contain
+    /// A path of the node, or the name of a volume. A volume without a name belongs to the slot. May contain
     /// placeholders.
     pub source: String,
     /// A path in the container. May contain placeholders.
@@ -21,7 +21,8 @@ pub struct Mount {
     pub tmpfs: Option<TmpfsOptions>,
 }
 
-/// The label by which users choose whether tasks return to the node of a volume. On a service, it is about its host paths.
+/// The label by which users choose whether tasks return to the node of a volume. On a service, it is about its
+/// host paths and unnamed volumes.
 pub const AFFINITY_LABEL: &str = "swarmd.affinity";
 /// The label of a volume whose files are the layer of this image, because they are too large for a config.
 pub const FILES_IMAGE_LABEL: &str = "swarmd.files-image";
@@ -69,11 +70,26 @@ impl Mount {
         self.volume_label(AFFINITY_LABEL)
     }
 
+    /// Returns whether the mount says that it holds nothing that would be missed.
+    pub fn is_disposable(&self) -> bool {
+        self.affinity_label() == Some("none")
+    }
+
     /// Returns whether a volume is a directory of its node, and neither a device nor a plugin's.
     pub fn is_on_disk_of_node(&self) -> bool {
         self.volume_driver().is_none_or(|driver| {
             matches!(driver.name.as_str(), "" | "local") && !driver.options.contains_key("device")
         })
+    }
+
+    /// The name of the volume's plugin.
+    pub fn plugin(&self) -> Option<&str> {
+        self.volume_driver().map(|driver| driver.name.as_str()).filter(|name| !matches!(*name, "" | "local"))
+    }
+
+    /// Returns whether this is a volume of a plugin, a file server or a device, which other nodes may reach too.
+    pub fn may_be_shared(&self) -> bool {
+        !self.is_on_disk_of_node() && self.host_path().is_none() && !self.is_volume_in_memory()
     }
 
     /// Returns `None` if this is no volume, or if it names neither a driver nor its options.

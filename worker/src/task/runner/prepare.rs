@@ -41,7 +41,7 @@ pub(super) async fn prepare(
     let id = assigned.id().as_str();
     let config = container_config(context, assigned, data).await?;
     let has_secrets = !(config.secret_files.is_empty() && config.secret_env.is_empty());
-    if is_left_over && (has_secrets || assigned.has_exclusive_resources()) {
+    if is_left_over && (has_secrets || must_follow_predecessor(context, assigned).await) {
         remove_created(context, id).await?;
     }
 
@@ -73,6 +73,15 @@ pub(super) async fn prepare(
     let (permit, ()) = tokio::try_join!(creating, attaching)?;
     failpoint::reached("task: prepared");
     Ok(permit)
+}
+
+/// Returns whether the task's container can be created only after the previous task of its slot has ended.
+pub(super) async fn must_follow_predecessor(context: &RunnerContext, assigned: &AssignedTask) -> bool {
+    match &context.disk {
+        _ if assigned.has_exclusive_resources() => true,
+        Some(disk) => disk.keeps_image_files(&assigned.task).await,
+        None => false,
+    }
 }
 
 /// Finds the mistakes that [`prepare`] would find, as far as that needs no network and no plugin's volume.

@@ -74,17 +74,15 @@ impl Runner {
             Container::Exited(exit) => (0, exit_code(exit)),
         };
         let health = self.checker.as_ref().map(|checker| checker.health().clone());
-        let container_id = self.id().to_string();
-        let kept_data = self.kept_data.clone();
-        let restarts = self.restarts.count();
         status.container = Some(ContainerStatus {
-            container_id,
+            container_id: self.id().to_string(),
             pid,
             exit_code,
             health,
-            kept_data,
-            restarts,
-            ..Default::default()
+            kept_data: self.mounted.kept.clone(),
+            blank_mounts: self.mounted.blank(),
+            shared_mounts: self.mounted.shared.clone(),
+            restarts: self.restarts.count(),
         });
         status
     }

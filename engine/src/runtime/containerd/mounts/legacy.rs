@@ -1,9 +1,9 @@
-//! Adopts the volumes of the containers that releases up to 0.3 have started.
+//! Adopts the volumes of the containers that earlier releases have started.
 
 use super::*;
 
 impl Mounts {
-    /// Up to 0.3.0, the unnamed volumes of a stack's task were removed with its container.
+    /// Up to 0.5, and in stacks up to 0.3, the unnamed volumes of a task were removed with its container.
     pub(super) async fn pass_volumes_to_slots(&self) -> Result<(), Error> {
         let listed = self
             .inventory
