@@ -98,7 +98,7 @@ fn jobs_volumes_and_configs_outlast_the_loss_of_a_node() {
             r"head -c 499000 /dev/zero | tr '\0' x > big
             for i in $(seq 20); do swarmctl config create big$i big; done
             swarmctl service create -d --name big --mode global {QUICK} $(seq -f '--config big%g' 20) $IMG sh -c 'cat /big* | wc -c; sleep 1d'
-            swarmctl service create -d --name db --replicas 3 {QUICK} --mount 'src=db-{{{{.Task.Slot}}}},dst=/d' $IMG sleep 1d
+            swarmctl service create -d --name db --replicas 3 {QUICK} --mount 'src=db-{{{{.Task.Slot}}}},dst=/d' $IMG sh -c 'touch /d/row; sleep 1d'
             swarmctl service create -d --name spread --replicas 3 --rebalance on-join {QUICK} $IMG sleep 1d
             swarmctl service create -d --name once --mode replicated-job --constraint node.hostname==h3 \
                 --mount type=bind,src=$PWD,dst=/lab $IMG sh -c 'echo ran >> /lab/runs; until test -e /lab/end; do sleep 0.1; done'"

@@ -20,7 +20,6 @@ use raft_store::{Change, Object, Tables, Transaction};
 
 use crate::infra::reconcile::{Plan, Reconciler, WorkItems, versions};
 use crate::rules::availability;
-use crate::rules::placement::missing_paths::has_bind_mounts;
 use crate::rules::tasks::pending_task;
 use crate::rules::volumes::edit;
 
@@ -125,7 +124,8 @@ fn node_matters(change: &Change) -> bool {
         || before.status.addr != after.status.addr
 }
 
-/// Returns whether the task now waits for a node, leaves room for another one, or shows that its node has its paths.
+/// Returns whether the task now waits for a node, leaves room for another one, or shows that its node has its paths
+/// or a copy of its data.
 fn task_matters(change: &Change) -> bool {
     let has_node = |task: &Task| task.node.is_some() && !task.status.state.is_terminal();
     let is_live = |task: &Task| task.desired <= TaskState::Running;
@@ -136,7 +136,7 @@ fn task_matters(change: &Change) -> bool {
                 before.status.state < TaskState::Running && after.status.state == TaskState::Running;
             (has_node(before) && !has_node(after))
                 || (is_live(before) && !is_live(after))
-                || (has_started && has_bind_mounts(&after.spec))
+                || (has_started && !after.spec.container.mounts.is_empty())
         }
         (Some(before), None) => has_node(before) || is_live(before),
         (None, _) => false,

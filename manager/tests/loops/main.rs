@@ -21,6 +21,7 @@ mod lives;
 mod missing_paths;
 mod node_trouble;
 mod orchestrator;
+mod own_data;
 mod ports;
 mod properties;
 mod rebalance;

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use anyhow::Result;
-use proto::model::{NodeId, VolumeKind};
+use proto::model::NodeId;
 use proto::operation::DrainRequest;
 use proto::stack::GetRevisionRequest;
 use proto::volume::ListRequest;
@@ -61,18 +61,15 @@ fn services_with_data<'a>(volumes: impl Iterator<Item = &'a Known>, node: &NodeI
     with_data(volumes, node).flat_map(|known| &known.users).collect()
 }
 
-/// Unnamed volumes do not count, since a task leaves them behind on a drained node.
 fn with_data<'a>(volumes: impl Iterator<Item = &'a Known>, node: &NodeId) -> impl Iterator<Item = &'a Known> {
-    volumes
-        .filter(move |known| known.volume.node() == Some(node) && known.volume.has_data())
-        .filter(|known| !matches!(known.volume.kind, VolumeKind::Unnamed(_)))
+    volumes.filter(move |known| known.volume.node() == Some(node) && known.volume.holds_data())
 }
 
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeMap;
 
-    use proto::model::{Slot, SlotMount, Volume, VolumeCopy};
+    use proto::model::{Slot, SlotMount, Volume, VolumeCopy, VolumeKind};
 
     use super::*;
 
@@ -82,7 +79,7 @@ mod tests {
             hostname: node.into(),
             disk: None,
             has_data: true,
-            is_blank: false,
+            is_blank: service == "web",
         };
         let volume = Volume { current: Some(copy), ..Volume::new("data".into(), kind) };
         Known {

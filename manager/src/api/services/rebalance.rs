@@ -13,6 +13,7 @@ use crate::api::legacy::Client;
 use crate::error::{Error, status};
 use crate::rules::capabilities;
 use crate::rules::placement::moves::{self, Move};
+use crate::rules::tasks::at_most_one;
 use crate::rules::tasks::update_state::is_updating;
 
 pub(in crate::api) async fn rebalance(
@@ -52,7 +53,7 @@ fn check(tables: &Tables, service: &Service) -> Result<(), Error> {
             "its mode is {}, and only the tasks of a replicated service can move",
             service.spec.mode.name()
         )
-    } else if service.spec.at_most_one {
+    } else if at_most_one::applies(tables, service) {
         "it runs at most one task in a slot, and a move starts the new task first".into()
     } else if is_updating(tables, service) {
         "an update of it is under way or paused: wait for its end, or roll it back".into()

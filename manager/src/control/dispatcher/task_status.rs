@@ -87,6 +87,10 @@ fn read_status(status: Option<proto::wire::TaskStatus>) -> Result<TaskStatus, Ma
         limits::shorten(&mut container.container_id, MAX_ID_BYTES);
         container.kept_data.retain(|data| data.path().len() <= MAX_TEXT_BYTES);
         container.kept_data.truncate(reports::MAX_OF_SLOT);
+        for targets in [&mut container.blank_mounts, &mut container.shared_mounts] {
+            targets.retain(|target| target.len() <= MAX_TEXT_BYTES);
+            targets.truncate(reports::MAX_OF_SLOT);
+        }
     }
     if let Some(health) = status.container.as_mut().and_then(|container| container.health.as_mut()) {
         let surplus = health.probes.len().saturating_sub(MAX_PROBES);

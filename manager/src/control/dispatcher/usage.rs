@@ -37,7 +37,7 @@ pub fn find(view: &Tables, node: &NodeId, request: GetUsageRequest) -> GetUsageR
     let needs = Needs::of(view, node);
     let is_created = |name: &&String| {
         let volume = view.volumes().get(&name.as_str().into());
-        volume.is_some_and(|volume| volume.copies().any(|copy| copy.node == *node && copy.has_data))
+        volume.is_some_and(|volume| volume.live_places().any(|copy| copy.node == *node && copy.has_data))
     };
     GetUsageResponse {
         created_volumes: request.volumes.iter().filter(is_created).cloned().collect(),

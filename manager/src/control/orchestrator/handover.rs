@@ -5,7 +5,7 @@
 //!
 //! Invariant: a task never waits for a successor that cannot get ready while the task runs.
 
-use proto::model::{NetworkMode, Node, Service, Task, TaskSpec, TaskState, UpdateOrder};
+use proto::model::{NetworkMode, Node, Service, Slot, Task, TaskSpec, TaskState, UpdateOrder};
 use raft_store::Tables;
 
 use super::large_update;
@@ -21,6 +21,16 @@ pub(super) fn prepares_first(view: &Tables, service: &Service, old: &Task) -> bo
         && can_prepare_on_node_of(view, &service.spec.task, old)
         && !may_listen_on_new_ports(service, old)
         && !large_update::must_stop_first(view, service, old)
+        && !must_leave_blank_mount(view, service, old)
+}
+
+/// The task may write its first file when it stops, so its successor gets another node only after that.
+fn must_leave_blank_mount(view: &Tables, service: &Service, old: &Task) -> bool {
+    let suits = |node: &Node| could_take(view, node, &service.spec.task);
+    old.has_blank_mount()
+        && old.slot != Slot(0)
+        && old.node.as_ref().and_then(|id| view.node(id)).is_some_and(|node| !suits(node))
+        && view.nodes().iter().any(|node| suits(node))
 }
 
 /// Returns whether `old` still waits for `new`.

@@ -12,7 +12,7 @@ use raft_store::Tables;
 use super::service_plan::ServicePlan;
 use super::slot_index::SlotIndex;
 use super::{ServicePlanner, plan};
-use crate::rules::tasks::slot_addresses;
+use crate::rules::tasks::{at_most_one, slot_addresses};
 
 /// Smaller services are cheap to read in full, and may be too many to keep an index for each.
 const MIN_REPLICAS: u64 = 200;
@@ -39,7 +39,10 @@ impl IncrementalOrchestrator {
         let index = self.indexes.lock().remove(id);
         let service = view.service(id)?;
         // The index does not know why the slots of these services wait.
-        if service.is_stopped() || service.spec.at_most_one || slot_addresses::are_kept(view, service) {
+        if service.is_stopped()
+            || at_most_one::applies(view, service)
+            || slot_addresses::are_kept(view, service)
+        {
             return None;
         }
 

@@ -14,6 +14,7 @@ use super::Action;
 use super::service_plan::ServicePlan;
 use crate::rules::availability::accepts_tasks;
 use crate::rules::placement::moves;
+use crate::rules::tasks::at_most_one;
 use crate::rules::tasks::slot::{SlotId, SlotTasks, cause, is_viable};
 use crate::rules::tasks::status::rebalance_started_at;
 use crate::rules::tasks::update_state::is_updating;
@@ -66,7 +67,9 @@ pub(super) fn begin_moves(view: &Tables, service: &Service, now: SystemTime, pla
         return;
     };
     let parallelism = usize::try_from(service.spec.update.parallelism).ok().filter(|count| *count > 0);
-    let moves = moves::plan(view, service, since, now, parallelism.unwrap_or(usize::MAX));
+    // A move starts the new task first.
+    let limit = if at_most_one::applies(view, service) { 0 } else { parallelism.unwrap_or(usize::MAX) };
+    let moves = moves::plan(view, service, since, now, limit);
     let status = RebalanceStatus::new;
     match under_way {
         None if moves.is_empty() => {}

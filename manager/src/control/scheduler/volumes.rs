@@ -11,6 +11,9 @@ use crate::features::copies::state::choice;
 use crate::features::copies::state::standbys::records::awaits_promotion;
 use crate::rules::availability::accepts_tasks;
 use crate::rules::placement::filter::no_suitable_node;
+use crate::rules::placement::reach::own_copies;
+use crate::rules::tasks::slot::may_still_run;
+use crate::rules::volumes::affinity::slot_copies::OwnCopy;
 use crate::rules::volumes::affinity::{self, Affinity, Claim};
 use crate::rules::volumes::{disks, edit, holds};
 
@@ -26,6 +29,8 @@ pub struct PlacedVolume<'a> {
     pub name: VolumeName,
     pub is_required: bool,
     pub node: &'a NodeId,
+    /// `None` if only this plan has placed it.
+    copy: Option<&'a VolumeCopy>,
 }
 
 /// The other services with volumes in the stack of a task whose volumes are new.
@@ -53,9 +58,21 @@ impl<'a> Placements<'a> {
                         stored_node(self.view, &name).or_else(|| self.node_before_affinity(task, &name))?
                     }
                 };
-                Some(PlacedVolume { is_required: holds(self.view, &name, affinity, node), name, node })
+                let copy = self.view.volumes().get(&name).and_then(|volume| volume.current.as_ref());
+                Some(PlacedVolume {
+                    is_required: holds(self.view, task, &name, affinity, node),
+                    name,
+                    node,
+                    copy,
+                })
             });
-        let mut placed = Vec::from_iter(placed);
+        let own = own_copies(self.view, task).into_iter().map(|OwnCopy { volume, place, affinity }| {
+            let node = disks::holder(self.view, place).map_or(&place.node, |node| &node.id);
+            let is_required = holds(self.view, task, &volume.id, affinity, node);
+            PlacedVolume { name: volume.id.clone(), is_required, node, copy: Some(place) }
+        });
+
+        let mut placed = Vec::from_iter(placed.chain(own));
         placed.sort_by_key(|volume| !volume.is_required);
         placed
     }
@@ -114,7 +131,7 @@ impl<'a> Placements<'a> {
         for volume in volumes {
             let stored = self.view.volumes().get(&volume.name);
             let planned = self.view.node(volume.node).map(|node| VolumeCopy::on(node));
-            let Some(copy) = planned.as_ref().or_else(|| stored?.current.as_ref()) else { continue };
+            let Some(copy) = planned.as_ref().or(volume.copy) else { continue };
             let subject = match stored.and_then(|stored| stored.kind.host_path()) {
                 Some(path) => format!("path {path}"),
                 None => format!("volume {}", volume.name),
@@ -178,13 +195,23 @@ fn node_until_deploy<'a>(view: &'a Tables, volume: &Volume) -> Option<&'a NodeId
 }
 
 /// Returns whether a volume on `node` keeps its task from running elsewhere.
-fn holds(view: &Tables, name: &VolumeName, affinity: Affinity, node: &NodeId) -> bool {
+fn holds(view: &Tables, task: &Task, name: &VolumeName, affinity: Affinity, node: &NodeId) -> bool {
     match affinity {
         Affinity::Required => true,
         _ if holds::awaits_move(view, name) => true,
-        Affinity::UnlessLost => !disks::is_down_or_drained(view, view.node(node).map(|node| &**node)),
+        Affinity::UnlessLost => is_in_use(view, task, name, node),
         Affinity::Preferred => false,
     }
+}
+
+/// Some programs write only when they stop, so a volume is known to be blank only after its tasks have ended. The task
+/// that `task` replaces counts once it is stopping, since the orchestrator may be waiting for `task` until then.
+fn is_in_use(view: &Tables, task: &Task, name: &VolumeName, node: &NodeId) -> bool {
+    let uses_it = |other: &Task| match (&other.service, other.slot) == (&task.service, task.slot) {
+        true => other.desired > TaskState::Running,
+        false => affinity::of(view, other).iter().any(|claim| claim.name == *name),
+    };
+    view.tasks().by_node(node).any(|other| may_still_run(view, other) && uses_it(other))
 }
 
 /// The drained node that takes this task all the same, because its volumes still wait there for their move.
@@ -203,12 +230,10 @@ pub fn previous_writer<'a>(view: &'a Tables, task: &Task, node: &NodeId) -> Opti
         is_of_slot || view.service(&other.service).is_none()
     };
     let is_stopping = |other: &Task| other.is_placed() && other.status.state.is_started();
-    let own = affinity::of(view, task);
-    let shares_volume = |other: &Task| {
-        affinity::written(view, other)
-            .iter()
-            .any(|name| own.iter().any(|it| it.is_mounted && it.name == *name))
-    };
+    let claimed =
+        affinity::of(view, task).into_iter().filter(|claim| claim.is_mounted).map(|claim| claim.name);
+    let own = Vec::from_iter(claimed.chain(own_copies(view, task).iter().map(|it| it.volume.id.clone())));
+    let shares_volume = |other: &Task| affinity::written(view, other).iter().any(|name| own.contains(name));
 
     let mut others = view.tasks().by_node(node).map(|other| &**other);
     others.find(|other| {
@@ -242,10 +267,15 @@ pub fn record(tx: &mut Transaction, task: &Task, node: &Node) -> bool {
     let claims = affinity::of(tx.base(), task);
     let is_required_elsewhere = |claim: &Claim| {
         stored_node(tx, &claim.name)
-            .is_some_and(|own| *own != node.id && holds(tx, &claim.name, claim.affinity, own))
+            .is_some_and(|own| *own != node.id && holds(tx, task, &claim.name, claim.affinity, own))
     };
     let must_wait = holds::holder(tx.base(), task).is_some() || choice::awaited_by(tx.base(), task).is_some();
-    if must_wait || claims.iter().any(is_required_elsewhere) {
+    let has_data_elsewhere =
+        |own: &OwnCopy<'_>| own.affinity == Affinity::Required && !disks::is_on(tx, own.place, &node.id);
+    if must_wait
+        || claims.iter().any(is_required_elsewhere)
+        || own_copies(tx.base(), task).iter().any(has_data_elsewhere)
+    {
         return false;
     }
 

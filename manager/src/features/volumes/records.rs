@@ -1,13 +1,14 @@
-//! The control loop that keeps the volumes up to date: it declares those of services that no deploy has declared, and lets each
-//! copy follow its disk.
+//! The control loop that keeps the volumes up to date: it declares those of services that no deploy has declared, lets each
+//! copy follow its disk, and forgets the blank volumes of removed services.
 
 use std::time::SystemTime;
 
-use proto::model::{Service, ServiceId, Volume};
+use proto::capabilities::Capability;
+use proto::model::{Node, ServiceId, Task, Volume};
 use raft_store::{Change, Object, Tables, Transaction};
 
 use crate::infra::reconcile::{Plan, Reconciler, WorkItems, versions};
-use crate::rules::volumes::declarations::{declared, has_options, once_each};
+use crate::rules::volumes::declarations::declared;
 use crate::rules::volumes::{disks, edit, reports};
 
 pub struct Records;
@@ -16,6 +17,7 @@ pub struct Records;
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Work {
     Disks,
+    Leftovers,
     Service(ServiceId),
 }
 
@@ -26,10 +28,12 @@ impl Reconciler for Records {
 
     fn affected(&self, change: &Change, view: &Tables) -> Vec<Work> {
         match change.object() {
-            Object::Service(service) if may_have_volumes(service) => vec![Work::Service(service.id.clone())],
+            Object::Service(service) if view.service(&service.id).is_none() => vec![Work::Leftovers],
+            Object::Service(service) => vec![Work::Service(service.id.clone())],
             Object::Node(node) => {
                 let (before, after) = versions(change, Object::as_node);
-                if before.map(|it| (it.disk(), it.has_left())) == after.map(|it| (it.disk(), it.has_left())) {
+                let facts = |node: &Node| (node.disk(), node.has_left(), node.can(Capability::SafeData));
+                if before.map(|it| facts(it)) == after.map(|it| facts(it)) {
                     Vec::new()
                 } else if node.manager.is_some() {
                     // It may be the last manager that was upgraded.
@@ -47,39 +51,45 @@ impl Reconciler for Records {
             WorkItems::All => all_work(view),
             WorkItems::Only(items) => items.iter().cloned().collect(),
         };
-        actions.retain(|work| !changes(view, work).is_empty());
+        actions.retain(|work| {
+            let adds_something = |task: &Task| !reports::changes(view, task, &task.status).is_empty();
+            !changes(view, work).is_empty() || tasks(view, work).any(adds_something)
+        });
         Plan { actions, wake_ups: Vec::new() }
     }
 
     fn apply(&self, work: &Work, _: SystemTime, tx: &mut Transaction) {
+        for task in Vec::from_iter(tasks(tx, work).cloned()) {
+            reports::record(tx, &task, &task.status);
+        }
         for volume in changes(tx, work) {
-            edit::save(tx, volume);
+            match work {
+                Work::Leftovers => edit::save_or_remove(tx, volume),
+                Work::Disks | Work::Service(_) => edit::save(tx, volume),
+            }
         }
     }
 }
 
-fn may_have_volumes(service: &Service) -> bool {
-    service.spec.annotations.stack().is_some() || service.spec.task.container.mounts.iter().any(has_options)
+fn all_work(view: &Tables) -> Vec<Work> {
+    let services = view.services().iter().map(|service| Work::Service(service.id.clone()));
+    [Work::Disks, Work::Leftovers].into_iter().chain(services).collect()
 }
 
-fn all_work(view: &Tables) -> Vec<Work> {
-    let services = view.services().iter().filter(|service| may_have_volumes(service));
-    std::iter::once(Work::Disks).chain(services.map(|service| Work::Service(service.id.clone()))).collect()
+/// The tasks whose status is read again. The dispatcher drops what they report while a manager of an earlier release is left.
+fn tasks<'a>(view: &'a Tables, work: &'a Work) -> impl Iterator<Item = &'a Task> {
+    let service = if let Work::Service(id) = work { Some(id) } else { None };
+    service.into_iter().flat_map(|id| view.tasks().by_service(id)).map(|task| &**task)
 }
 
 fn changes(view: &Tables, work: &Work) -> Vec<Volume> {
     if !edit::is_supported(view) {
         return Vec::new();
     }
-    let Work::Service(id) = work else {
-        let placed = view.volumes().node_ids().flat_map(|node| view.volumes().by_node(node));
-        let with_copies = placed.chain(view.volumes().with_side_copies());
-        return once_each(with_copies.filter_map(|volume| disks::follow(view, volume)));
-    };
-    let Some(service) = view.service(id) else { return Vec::new() };
-
-    // The dispatcher drops what tasks report while a manager of an earlier release is left.
-    let with_data = view.tasks().by_service(id).filter(|task| task.status.keeps_data());
-    let reported = with_data.flat_map(|task| reports::changes(view, task, &task.status));
-    once_each(reported.chain(declared(view, &service.spec)))
+    let volumes = view.volumes().iter();
+    match work {
+        Work::Disks => volumes.filter_map(|volume| disks::follow(view, volume)).collect(),
+        Work::Leftovers => volumes.filter_map(|volume| reports::without_leftovers(view, volume)).collect(),
+        Work::Service(id) => view.service(id).map(|it| declared(view, &it.spec)).unwrap_or_default(),
+    }
 }

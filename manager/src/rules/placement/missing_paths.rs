@@ -88,7 +88,7 @@ impl<'a> MissingPaths<'a> {
     }
 }
 
-pub fn has_bind_mounts(spec: &TaskSpec) -> bool {
+fn has_bind_mounts(spec: &TaskSpec) -> bool {
     bind_mounts(spec).next().is_some()
 }
 

@@ -45,7 +45,8 @@ pub fn nodes_with_data<'a>(view: &'a Tables, spec: &StackSpec) -> BTreeSet<&'a N
     let mut nodes = BTreeSet::new();
     for service in spec.services.iter().map(|wanted| &wanted.spec).filter(|it| !it.mode.is_global()) {
         let shared = service.volume_group.iter().filter_map(|name| view.volumes().get(name));
-        let shared = shared.filter(|it| !affinity::is_in_memory(it)).map(|it| (&**it, Affinity::Required));
+        let shared =
+            shared.filter(|it| !affinity::is_in_memory(it)).map(|it| (&**it, affinity::of_volume(it)));
         let own =
             affinity::in_slots_of(view, service).map(|it| (it, affinity::slot_affinity(it, &service.task)));
 

@@ -1,19 +1,22 @@
 //! Refuses constraints that would part a service from its data, before any of its tasks stops.
 
-use proto::model::{Node, ServiceSpec, Volume};
+use proto::model::{Node, ServiceSpec, SlotCopy, Task, Volume};
 use raft_store::Tables;
 
 use crate::error::Error;
 use crate::rules::placement;
+use crate::rules::volumes::affinity::slot_copies::{self, OwnCopy};
 use crate::rules::volumes::affinity::{self, Affinity};
 use crate::rules::volumes::{disks, listing, slot_names};
 
+/// The task's copies of the volumes and host paths that have no placement.
+pub fn own_copies<'a>(view: &'a Tables, task: &Task) -> Vec<OwnCopy<'a>> {
+    slot_copies::of(view, task, |node| placement::may_stay(&task.spec, node))
+}
+
 pub fn check(view: &Tables, service: &ServiceSpec) -> Result<(), Error> {
-    let holds_replica = |volume: &&Volume| match affinity::slot_affinity(volume, &service.task) {
-        Affinity::Required => true,
-        Affinity::UnlessLost => !disks::is_down_or_drained(view, disks::node_of(view, volume)),
-        Affinity::Preferred => false,
-    };
+    let holds_replica =
+        |volume: &&Volume| affinity::slot_affinity(volume, &service.task) == Affinity::Required;
     let of_slots = view.volumes().by_service(&service.annotations.name).map(|volume| &**volume);
     let of_slots = of_slots.filter(|volume| affinity::is_used_by(volume, service)).filter(holds_replica);
 
@@ -25,7 +28,26 @@ pub fn check(view: &Tables, service: &ServiceSpec) -> Result<(), Error> {
     let pinned = filled.filter(|volume| volume.is_pinned && !service.mode.is_global());
 
     of_slots.chain(named).chain(pinned).try_for_each(|volume| check_volume(view, service, volume))?;
+    check_slot_copies(view, service)?;
     check_new_mode(view, service)
+}
+
+/// A replica may leave its copy if another one keeps a copy of that name.
+fn check_slot_copies(view: &Tables, service: &ServiceSpec) -> Result<(), Error> {
+    let mut copies = slot_copies::of_service(view, service);
+    copies.retain(|(_, copy)| copy.place.holds_data());
+    let ruled_out = |copy: &SlotCopy| {
+        disks::holder(view, &copy.place).filter(|node| !placement::may_stay(&service.task, node))
+    };
+
+    for (volume, copy) in &copies {
+        let has_other =
+            || copies.iter().any(|(other, copy)| other.id == volume.id && ruled_out(copy).is_none());
+        if let Some(node) = ruled_out(copy).filter(|_| !has_other()) {
+            return Err(out_of_reach(volume, node));
+        }
+    }
+    Ok(())
 }
 
 /// A global service has no group. It must still reach the volumes that it has filled while it was replicated.
@@ -41,7 +63,9 @@ fn check_new_mode(view: &Tables, service: &ServiceSpec) -> Result<(), Error> {
 }
 
 fn check_volume(view: &Tables, service: &ServiceSpec, volume: &Volume) -> Result<(), Error> {
-    match disks::node_of(view, volume).filter(|_| volume.has_data() && !affinity::is_in_memory(volume)) {
+    match disks::node_of(view, volume)
+        .filter(|_| volume.has_data() && affinity::of_volume(volume) == Affinity::Required)
+    {
         Some(node) if !placement::may_stay(&service.task, node) => Err(out_of_reach(volume, node)),
         _ => Ok(()),
     }

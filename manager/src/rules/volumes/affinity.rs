@@ -1,11 +1,15 @@
 //! Decides which volumes of a task have a placement, which brings later tasks with that volume to the same node.
+//!
+//! `slot_copies` does that for each replica where a name has no placement. See `docs/internals/volumes.md`.
+
+pub mod slot_copies;
 
 use std::path::Path;
 
 use proto::model::template::Context;
 use proto::model::{
-    AFFINITY_LABEL, Annotations, Mount, MountType, NodeDescription, NodeId, ONE_OFF_LABEL, STACK_LABEL,
-    Service, ServiceSpec, Slot, Task, TaskSpec, TaskState, Volume, VolumeKind, VolumeName,
+    Annotations, Mount, MountType, NodeDescription, NodeId, ONE_OFF_LABEL, STACK_LABEL, Service, ServiceSpec,
+    Slot, Task, TaskSpec, TaskState, Volume, VolumeKind, VolumeName, is_cache,
 };
 use raft_store::Tables;
 
@@ -13,7 +17,7 @@ use raft_store::Tables;
 pub enum Affinity {
     /// The task runs only on the volume's node.
     Required,
-    /// The task runs elsewhere only if that node is down, drained or removed.
+    /// The task runs elsewhere if it cannot run there, and no task there can still write to the volume.
     UnlessLost,
     /// The task runs elsewhere if it cannot run there.
     Preferred,
@@ -43,6 +47,7 @@ pub fn has_placed_volumes(view: &Tables, service: &Service) -> bool {
         || view.volumes().by_service(service.name()).any(|volume| holds_slot(volume))
         || stack_paths_of(view, &spec.annotations, &spec.task).next().is_some()
         || filled_volumes_of(view, &spec.annotations, &spec.task).next().is_some()
+        || !slot_copies::of_service(view, spec).is_empty()
 }
 
 /// The task's own volumes, and those of its service's group.
@@ -51,32 +56,50 @@ pub fn of(view: &Tables, task: &Task) -> Vec<Claim> {
         return Vec::new();
     }
     let mounted = |name, affinity| Claim { name, affinity, is_mounted: true };
-    let mut claims = Vec::from_iter(of_mounts(task).map(|(name, affinity, _)| mounted(name, affinity)));
+    let of_name = |name: &VolumeName| view.volumes().get(name).map_or(Affinity::Required, |it| of_volume(it));
+
+    let mut claims = Vec::from_iter(of_mounts(task).map(|(name, asked, mount)| {
+        let affinity = if mount.affinity_label().is_some() { asked } else { of_name(&name) };
+        mounted(name, affinity)
+    }));
     claims.extend(of_slot(view, task).map(|it| mounted(it.id.clone(), slot_affinity(it, &task.spec))));
     let paths = stack_paths_of(view, &task.service_annotations, &task.spec);
     claims.extend(paths.map(|volume| mounted(volume.id.clone(), Affinity::Required)));
 
     for name in view.service(&task.service).into_iter().flat_map(|service| &service.spec.volume_group) {
-        let stored = view.volumes().get(name);
         // Only a deploy creates the object of a host path.
-        let is_forgotten = stored.is_none() && name.as_str().contains(':');
+        let is_forgotten = view.volumes().get(name).is_none() && name.as_str().contains(':');
         if !is_forgotten {
-            let is_volatile = stored.is_some_and(|volume| is_in_memory(volume));
-            let affinity = if is_volatile { Affinity::UnlessLost } else { Affinity::Required };
-            claims.push(Claim { name: name.clone(), affinity, is_mounted: has_mount(task, name) });
+            claims.push(Claim {
+                name: name.clone(),
+                affinity: of_name(name),
+                is_mounted: has_mount(task, name),
+            });
         }
     }
 
     // A service that Docker's client has added to the stack has no group.
     for volume in filled_volumes_of(view, &task.service_annotations, &task.spec) {
         if claims.iter().all(|claim| claim.name != volume.id) {
-            claims.push(mounted(volume.id.clone(), Affinity::Required));
+            claims.push(mounted(volume.id.clone(), of_volume(volume)));
         }
     }
     claims
 }
 
-/// The volumes that a service mounts by name, and that are pinned, or are its stack's and have data on one node.
+/// A volume that holds nothing lets its tasks go, unless the user has had it copied.
+pub fn of_volume(volume: &Volume) -> Affinity {
+    let is_blank = volume.current.as_ref().is_some_and(|copy| copy.is_blank);
+    let holds_nothing = is_in_memory(volume) || (is_blank && !volume.is_pinned && !volume.has_standby());
+    if holds_nothing { Affinity::UnlessLost } else { Affinity::Required }
+}
+
+/// Returns whether the mount's plugin says on some node that its volumes are that node's own.
+pub fn is_of_local_plugin(view: &Tables, mount: &Mount) -> bool {
+    mount.plugin().is_some_and(|plugin| view.nodes().iter().any(|node| node.has_local_plugin(plugin)))
+}
+
+/// The volumes that a service mounts by name, and that are pinned, or that its stack's deploy has placed.
 pub fn filled_volumes_of<'a>(
     view: &'a Tables,
     service: &'a Annotations,
@@ -85,7 +108,8 @@ pub fn filled_volumes_of<'a>(
     plain_names(spec).filter_map(|name| {
         let volume = view.volumes().get(&name)?;
         let is_of_stack = service.stack().is_some_and(|stack| volume.is_owned_by(stack));
-        (volume.is_pinned || (is_of_stack && volume.has_data())).then_some(&**volume)
+        let is_deployed = is_of_stack && volume.has_data() && volume.slot_copies.is_empty();
+        (volume.is_pinned || is_deployed).then_some(&**volume)
     })
 }
 
@@ -135,9 +159,8 @@ pub fn host_paths<'a>(
     service: &Annotations,
     spec: &'a TaskSpec,
 ) -> impl Iterator<Item = (&'a str, &'a Mount)> + use<'a> {
-    let pins = service.labels.get(AFFINITY_LABEL).is_none_or(|affinity| affinity != "none");
-    let mounts =
-        spec.container.mounts.iter().filter(move |mount| pins && mount.affinity_label() != Some("none"));
+    let pins = !service.is_disposable();
+    let mounts = spec.container.mounts.iter().filter(move |mount| pins && !mount.is_disposable());
     let paths = mounts.filter_map(|mount| Some((mount.host_path()?, mount)));
     // A monitor that mounts the whole machine shares no data with anybody.
     paths.filter(|(path, _)| Path::new(path).parent().is_some() && !path.contains("{{"))
@@ -220,7 +243,9 @@ fn is_mounted_by(volume: &Volume, service: &Annotations, spec: &TaskSpec) -> boo
     match &volume.kind {
         VolumeKind::Unnamed(own) => {
             let mount = spec.container.mounts.iter().find(|it| Path::new(&it.target) == Path::new(&own.path));
+            let is_disposable = service.is_disposable() || mount.is_some_and(Mount::is_disposable);
             mount.is_none_or(|it| it.kind == MountType::Volume && it.source.is_empty() && !it.read_only)
+                && (service.stack().is_some() || !is_disposable)
         }
         VolumeKind::SlotPath(own) => host_paths(service, spec).any(|(path, _)| overlap(path, &own.path)),
         VolumeKind::Named | VolumeKind::ProjectFolder { .. } | VolumeKind::HostPath { .. } => false,
@@ -231,8 +256,12 @@ fn is_mounted_by(volume: &Volume, service: &Annotations, spec: &TaskSpec) -> boo
 pub fn slot_affinity(volume: &Volume, spec: &TaskSpec) -> Affinity {
     match &volume.kind {
         VolumeKind::Unnamed(mount) if spec.container.has_project_files_at(&mount.path) => Affinity::Preferred,
-        VolumeKind::Unnamed(_) if !volume.has_standby() => Affinity::UnlessLost,
-        _ => Affinity::Required,
+        VolumeKind::Unnamed(mount)
+            if (is_cache(&mount.path) || !volume.has_data()) && !volume.has_standby() =>
+        {
+            Affinity::UnlessLost
+        }
+        _ => of_volume(volume),
     }
 }
 
@@ -286,7 +315,7 @@ pub fn has_placeholder(text: &str, field: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use proto::model::{Driver, VolumeOptions};
+    use proto::model::{AFFINITY_LABEL, Driver, VolumeOptions};
 
     use super::Affinity::{Preferred, Required};
     use super::*;

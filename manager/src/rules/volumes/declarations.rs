@@ -42,11 +42,11 @@ pub(crate) fn declared(view: &Tables, spec: &ServiceSpec) -> Vec<Volume> {
     once_each(declared)
 }
 
-pub(crate) fn once_each(volumes: impl Iterator<Item = Volume>) -> Vec<Volume> {
+fn once_each(volumes: impl Iterator<Item = Volume>) -> Vec<Volume> {
     BTreeMap::from_iter(volumes.map(|volume| (volume.id.clone(), volume))).into_values().collect()
 }
 
-pub(crate) fn has_options(mount: &Mount) -> bool {
+fn has_options(mount: &Mount) -> bool {
     mount.volume_driver().is_some_and(|Driver { options, .. }| !options.is_empty())
         || !mount.is_on_disk_of_node()
 }

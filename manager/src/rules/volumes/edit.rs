@@ -8,6 +8,7 @@ use proto::capabilities::Capability;
 use proto::model::{CopySettings, Node, NodeId, Volume, VolumeCopy, VolumeKind, VolumeName};
 use raft_store::{Tables, Transaction};
 
+use super::disks;
 use crate::error::Error;
 
 /// Returns whether all managers can store more than the placement of a named volume.
@@ -61,11 +62,19 @@ pub fn forget(tx: &mut Transaction, name: &VolumeName) {
     change(tx, name, |volume| {
         volume.current = None;
         volume.former.clear();
+        volume.slot_copies.clear();
         volume.candidates.clear();
     });
 }
 
-/// Lets the next task with this volume choose any node. A volume that has no current copy is forgotten.
+/// Like [`save`], but removes a record that says nothing any more.
+pub fn save_or_remove(tx: &mut Transaction, volume: Volume) {
+    let bare = Volume { meta: volume.meta, ..Volume::new(volume.id.clone(), volume.kind.clone()) };
+    if volume == bare { tx.remove(&volume.id) } else { save(tx, volume) }
+}
+
+/// Lets the next task with this volume choose any node. A volume that has no current copy is forgotten. If replicas have
+/// copies on several nodes, and some of these are away, the others keep theirs.
 pub fn release(tx: &mut Transaction, name: &VolumeName) -> Result<(), Error> {
     let stored = tx.volumes().get(name).ok_or_else(|| Error::not_found("placement of volume", name))?;
     let mut volume = Volume::clone(stored);
@@ -73,7 +82,17 @@ pub fn release(tx: &mut Transaction, name: &VolumeName) -> Result<(), Error> {
         forget(tx, &folder);
     }
 
-    if volume.current.is_none() || volume.owner.is_none() || !is_supported(tx) {
+    if volume.current.is_none() && !volume.slot_copies.is_empty() {
+        let is_away = |copy: &VolumeCopy| disks::is_down_or_drained(tx, disks::holder(tx, copy));
+        let are_some_away = volume.slot_copies.iter().any(|copy| is_away(&copy.place));
+        volume.release_slots(|copy| !are_some_away || is_away(copy));
+        tx.update(volume);
+        return Ok(());
+    }
+
+    // The released copy is remembered where a task's next report would otherwise bring it back.
+    let is_reported = volume.kind.slot_mount().is_some() || !volume.slot_copies.is_empty();
+    if volume.current.is_none() || (volume.owner.is_none() && !is_reported) || !is_supported(tx) {
         forget(tx, name);
         return Ok(());
     }
@@ -98,13 +117,14 @@ pub(crate) fn folders_of_project(view: &Tables, volume: &Volume) -> Vec<VolumeNa
 
 /// Notes that a node no longer has its copy. Returns false if it had none.
 pub fn drop_copy(tx: &mut Transaction, name: &VolumeName, node: &NodeId) -> bool {
-    let stored = tx.volumes().get(name).filter(|volume| volume.copies().any(|copy| copy.node == *node));
+    let stored = tx.volumes().get(name).filter(|volume| volume.live_places().any(|copy| copy.node == *node));
     let Some(mut volume) = stored.map(|volume| Volume::clone(volume)) else { return false };
     volume.current.take_if(|copy| copy.node == *node);
     volume.former.retain(|copy| copy.node != *node);
+    volume.slot_copies.retain(|copy| copy.place.node != *node);
     volume.candidates.retain(|candidate| candidate.place.node != *node);
 
-    if volume.copies().next().is_none() || (volume.current.is_none() && !is_supported(tx)) {
+    if volume.live_places().next().is_none() || (volume.current.is_none() && !is_supported(tx)) {
         forget(tx, name);
     } else {
         tx.update(volume);
@@ -115,17 +135,23 @@ pub fn drop_copy(tx: &mut Transaction, name: &VolumeName, node: &NodeId) -> bool
 /// Gives the copies of a node to the one that takes its place. They keep their disk, by which they move on if that node turns
 /// out to be another machine.
 pub fn pass_on(tx: &mut Transaction, from: &NodeId, to: &Node) {
-    let volumes = tx.volumes().by_node(from).chain(tx.volumes().with_side_copies());
-    for name in Vec::from_iter(volumes.map(|volume| volume.id.clone())) {
+    for name in Vec::from_iter(tx.volumes().iter().map(|volume| volume.id.clone())) {
         change(tx, &name, |volume| {
             places_mut(volume).filter(|copy| copy.node == *from).for_each(|copy| copy.node = to.id.clone());
         });
     }
 }
 
-/// The places of all copies: the current one, former ones, side copies and candidates.
+/// The places of all copies: the current one, former ones, those of slots, side copies and candidates.
 pub(crate) fn places_mut(volume: &mut Volume) -> impl Iterator<Item = &mut VolumeCopy> {
     let of_side_copies = volume.side_copies.iter_mut().map(|copy| &mut copy.place);
     let of_candidates = volume.candidates.iter_mut().map(|candidate| &mut candidate.place);
-    volume.current.iter_mut().chain(&mut volume.former).chain(of_side_copies).chain(of_candidates)
+    let of_slots = volume.slot_copies.iter_mut().map(|copy| &mut copy.place);
+    volume
+        .current
+        .iter_mut()
+        .chain(&mut volume.former)
+        .chain(of_slots)
+        .chain(of_side_copies)
+        .chain(of_candidates)
 }

@@ -2,10 +2,15 @@
 //!
 //! Invariant: a node names only paths. The volumes follow from its own tasks, so it cannot claim another one's data.
 
+mod slot_copies;
+
 use std::path::Path;
 
+use proto::capabilities::Capability;
+use proto::model::template::Context;
 use proto::model::{
-    KeptData, Node, Slot, SlotMount, Task, TaskState, TaskStatus, Volume, VolumeCopy, VolumeKind, clean_path,
+    KeptData, Mount, MountType, Node, Slot, SlotMount, Task, TaskState, TaskStatus, Volume, VolumeCopy,
+    VolumeKind, clean_path, is_cache,
 };
 use raft_store::{Tables, Transaction};
 
@@ -25,38 +30,112 @@ pub fn record(tx: &mut Transaction, task: &Task, status: &TaskStatus) {
     }
 }
 
+/// The status of a task that has a container.
+#[derive(Clone, Copy)]
+struct Report<'a> {
+    view: &'a Tables,
+    task: &'a Task,
+    status: &'a TaskStatus,
+    node: &'a Node,
+}
+
+impl Report<'_> {
+    fn kept(&self) -> &[KeptData] {
+        self.status.container.as_ref().map_or(&[], |container| &container.kept_data)
+    }
+
+    /// Fills in the placeholders as the node has done.
+    fn expand(&self, text: &str) -> Option<String> {
+        let description = self.node.description.as_ref()?;
+        Context { task: self.task, node: &self.node.id, description }.expand("mount", text).ok()
+    }
+
+    /// Returns whether the mount holds nothing that would be missed.
+    fn is_blank(&self, mount: &Mount) -> bool {
+        let is_unwritten = || self.expand(&mount.target).is_some_and(|it| self.status.is_blank_at(&it));
+        mount.affinity_label() != Some("required") && (is_cache(&mount.target) || is_unwritten())
+    }
+
+    /// Returns whether the task's mounts of a named volume say that it holds nothing.
+    fn is_blank_by_name(&self, volume: &Volume) -> bool {
+        let mounts = self.task.spec.container.mounts_of(MountType::Volume);
+        let mut own =
+            mounts.filter(|mount| self.expand(&mount.source).as_deref() == Some(volume.id.as_str()));
+        volume.kind == VolumeKind::Named && own.all(|mount| self.is_blank(mount))
+    }
+
+    /// Like [`is_blank`](Self::is_blank), for the unnamed volume at this path.
+    fn is_blank_at(&self, path: &str) -> bool {
+        let container = &self.task.spec.container;
+        let mount = container.mounts.iter().find(|mount| Path::new(&mount.target) == Path::new(path));
+        let service = self.view.service(&self.task.service);
+        let is_disposable = mount.is_some_and(Mount::is_disposable)
+            || service.is_some_and(|service| service.spec.annotations.is_disposable());
+
+        !container.has_project_files_at(path)
+            && (is_disposable || is_cache(path) || self.status.is_blank_at(path))
+    }
+}
+
 pub fn changes(view: &Tables, task: &Task, status: &TaskStatus) -> Vec<Volume> {
     // A task with a plugin's volume gets its container only when it may start.
     let first_state = if task.spec.has_volume_of_plugin() { TaskState::Starting } else { TaskState::Ready };
-    let has_container = (first_state..=TaskState::Complete).contains(&status.state)
-        || (status.state == TaskState::Failed && status.container.is_some());
-    if !has_container || task.status.state.is_terminal() {
-        return Vec::new();
-    }
-
-    let mounted = affinity::of(view, task).into_iter().filter(|claim| claim.is_mounted);
-    let mounted = Vec::from_iter(mounted.filter_map(|claim| view.volumes().get(&claim.name)));
-    let kept = status.container.as_ref().map_or(&[][..], |container| &container.kept_data);
-    if mounted.is_empty() && kept.is_empty() {
+    let has_container = match status.state {
+        TaskState::Ready | TaskState::Shutdown | TaskState::Failed if status.container.is_none() => false,
+        state => (first_state..=TaskState::Failed).contains(&state),
+    };
+    let has_mounts = !task.spec.container.mounts.is_empty() || status.keeps_data();
+    if !has_container || !has_mounts || task.status.state.is_terminal() {
         return Vec::new();
     }
     // The copies of a node that has left may have passed to its successor.
     let node = task.node.as_ref().and_then(|id| view.node(id)).filter(|node| !node.has_left());
     let Some(node) = node else { return Vec::new() };
+    let report = Report { view, task, status, node };
 
-    let mut changed = Vec::new();
-    for volume in mounted.into_iter().filter(|volume| volume.node() == Some(&node.id)) {
-        if is_proven_by(task, volume) {
-            changed.push(found_on(Volume::clone(volume), node));
-        }
+    let mounted = affinity::of(view, task).into_iter().filter(|claim| claim.is_mounted);
+    let mounted = mounted.filter_map(|claim| view.volumes().get(&claim.name));
+    let mut changed = Vec::from_iter(mounted.filter_map(|volume| of_placed(&report, volume)));
+    if edit::is_supported(view) {
+        changed.extend(report.kept().iter().filter_map(|data| of_slot(&report, data)));
+        changed.extend(slot_copies::changes(&report));
     }
-    if !kept.is_empty() && edit::is_supported(view) {
-        changed.extend(kept.iter().filter_map(|data| of_slot(view, task, node, data)));
-    }
+
     changed.retain(|volume| view.volumes().get(&volume.id).is_none_or(|stored| **stored != *volume));
     changed.sort_by(|a, b| a.id.cmp(&b.id));
     changed.dedup_by(|a, b| a.id == b.id);
     changed
+}
+
+/// Returns the volume without what removed services have left of it and nobody would miss, if that changes it.
+pub fn without_leftovers(view: &Tables, volume: &Volume) -> Option<Volume> {
+    let VolumeKind::Unnamed(mount) = &volume.kind else {
+        return slot_copies::without_leftovers(view, volume);
+    };
+    let is_left_over = volume.owner.is_none()
+        && view.services().by_name(&mount.service).is_none()
+        && !volume.holds_data()
+        && volume.former.is_empty()
+        && !edit::uses_copies(volume);
+    is_left_over.then(|| Volume::new(volume.id.clone(), volume.kind.clone()))
+}
+
+/// Several services may share the volume, so it is blank only until one of them reports data.
+fn of_placed(report: &Report<'_>, volume: &Volume) -> Option<Volume> {
+    let node = report.node;
+    if volume.node() == Some(&node.id) {
+        let was_blank = !volume.holds_data();
+        let is_blank = was_blank && report.is_blank_by_name(volume);
+        return is_proven_by(report.task, volume).then(|| found_on(volume.clone(), node, is_blank));
+    }
+
+    // The task was cut off before it wrote its first file, and its successor has moved on.
+    let has_written = report.node.can(Capability::SafeData)
+        && report.status.state > TaskState::Starting
+        && volume.kind == VolumeKind::Named
+        && !report.is_blank_by_name(volume);
+    let is_left_behind = has_written && volume.current.is_some() && !edit::uses_copies(volume);
+    is_left_behind.then(|| left_on(volume.clone(), node))
 }
 
 /// Returns whether the volume must exist, since the task has a container.
@@ -73,33 +152,51 @@ fn is_proven_by(task: &Task, volume: &Volume) -> bool {
     }
 }
 
-fn found_on(mut volume: Volume, node: &Node) -> Volume {
+fn found_on(mut volume: Volume, node: &Node, is_blank: bool) -> Volume {
     if !volume.has_data_on(&node.id) || volume.current.as_ref().is_some_and(|copy| copy.disk != node.disk()) {
         volume.find_on(node);
+    }
+    volume.current.iter_mut().for_each(|copy| copy.is_blank = is_blank);
+    volume
+}
+
+fn left_on(mut volume: Volume, node: &Node) -> Volume {
+    if volume.copies().all(|copy| copy.node != node.id) {
+        volume.former.push(VolumeCopy { has_data: true, ..VolumeCopy::on(node) });
     }
     volume
 }
 
-fn of_slot(view: &Tables, task: &Task, node: &Node, data: &KeptData) -> Option<Volume> {
+fn of_slot(report: &Report<'_>, data: &KeptData) -> Option<Volume> {
+    let Report { view, task, status, node } = *report;
     let service = &task.service_annotations;
-    let stack = service.stack().filter(|_| !service.is_one_off())?;
+    if service.is_one_off() || task.service.is_sandboxed() {
+        return None;
+    }
+
+    let stack = service.stack();
     let mount = |path| SlotMount { service: service.name.clone(), slot: task.slot, path: clean_path(path) };
-    let (id, kind) = match data {
-        KeptData::UnnamedVolume(path) => (mount(path).volume_name(), VolumeKind::Unnamed(mount(path))),
-        KeptData::HostPath(path) if is_path_of_slot(view, task, stack, path) => {
-            (mount(path).host_path_name(), VolumeKind::SlotPath(mount(path)))
+    let (id, kind, is_blank) = match data {
+        KeptData::UnnamedVolume(path) => {
+            (mount(path).volume_name(), VolumeKind::Unnamed(mount(path)), report.is_blank_at(path))
+        }
+        KeptData::HostPath(path) if is_path_of_slot(view, task, stack?, path) => {
+            (mount(path).host_path_name(), VolumeKind::SlotPath(mount(path)), false)
         }
         KeptData::HostPath(_) => return None,
     };
+    let is_live = task.desired <= TaskState::Running;
 
-    let mut volume = match view.volumes().get(&id) {
+    let volume = match view.volumes().get(&id) {
         Some(stored) if stored.kind == kind => Volume::clone(stored),
-        // The project had mounted the volume by its name, at another path.
-        Some(stored) if stored.kind == VolumeKind::Named && stored.is_owned_by(stack) => {
+        // The service had mounted the volume by its name, at another path.
+        Some(stored) if stored.kind == VolumeKind::Named && stored.owner == stack.map(Into::into) => {
             Volume { kind, ..Volume::clone(stored) }
         }
-        None if view.volumes().by_slot(&service.name, task.slot).count() < MAX_OF_SLOT => {
-            Volume { owner: Some(stack.into()), ..Volume::new(id, kind) }
+        None if (is_live || !is_blank)
+            && view.volumes().by_slot(&service.name, task.slot).count() < MAX_OF_SLOT =>
+        {
+            Volume { owner: stack.map(Into::into), ..Volume::new(id, kind) }
         }
         _ => return None,
     };
@@ -107,18 +204,20 @@ fn of_slot(view: &Tables, task: &Task, node: &Node, data: &KeptData) -> Option<V
     if task.slot == Slot(0) {
         return Some(volume);
     }
-    let is_first = volume.current.is_none() && (volume.epoch == 0 || task.desired <= TaskState::Running);
+
+    // A copy that the user has released under a running task stays released.
+    let is_starting = is_live && task.status.state < TaskState::Running;
+    let is_first = volume.current.is_none() && (volume.epoch == 0 || is_starting);
     if is_first || volume.node() == Some(&node.id) {
-        return Some(found_on(volume, node));
+        // A task that is only prepared has not seen the last writes of its predecessor.
+        let is_blank = is_blank && (!volume.holds_data() || status.state == TaskState::Running);
+        return Some(found_on(volume, node, is_blank));
     }
-    if volume.copies().all(|copy| copy.node != node.id) {
-        volume.former.push(VolumeCopy { has_data: true, ..VolumeCopy::on(node) });
-    }
-    Some(volume)
+    Some(if is_blank { volume } else { left_on(volume, node) })
 }
 
-/// Returns whether the task writes to this path, and no deploy has placed the path for the whole stack. The stacks of Docker's
-/// client keep Docker's behaviour.
+/// Returns whether the task writes to this path, and no deploy has placed the path for the whole stack. The paths of other
+/// services have `slot_copies`.
 fn is_path_of_slot(view: &Tables, task: &Task, stack: &str, path: &str) -> bool {
     let mut mounted = affinity::host_paths(&task.service_annotations, &task.spec);
     task.slot != Slot(0)

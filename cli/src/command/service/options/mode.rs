@@ -30,7 +30,7 @@ pub struct Scaling {
     /// Spread the tasks evenly again when a node becomes available (on-join), or only on request (never)
     #[arg(long, value_enum, ignore_case = true, value_name = "WHEN")]
     rebalance: Option<Rebalance>,
-    /// Replace a task only when it has surely ended, even if its node is down
+    /// Replace a task only when it has surely ended, even if its node is down (always so for a single stop-first replica on shared storage)
     #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "BOOL")]
     #[arg(value_parser = BoolishValueParser::new(), hide_possible_values = true)]
     at_most_one: Option<bool>,

@@ -73,7 +73,7 @@ pub fn on_node(view: &Tables, node: &NodeId) -> Result<Vec<Group>, Error> {
     ties.groups(names)
 }
 
-/// For each loose volume, the nodes on which tasks have last had it. A service that is scaled to 0 has no tasks.
+/// For each loose volume, the nodes on which tasks have last had it.
 pub fn loose_volumes(view: &Tables) -> BTreeMap<VolumeName, BTreeSet<&NodeId>> {
     Ties::read(view).loose
 }
@@ -118,7 +118,10 @@ impl<'a> Ties<'a> {
             let had_it = |task: &&Task| task.status.container.is_some() && affinity::has_mount(task, name);
             let tasks = self.view.tasks().by_slot(&service.id, slot).map(|task| &**task);
             let last = tasks.filter(had_it).max_by_key(|task| task.meta.created_at);
-            self.loose.entry(name.clone()).or_default().extend(last.and_then(|task| task.node.as_ref()));
+            let recorded = self.view.volumes().get(name).and_then(|it| it.slot_copy(service.name(), slot));
+            let recorded = recorded.map(|copy| disks::holder_id(self.view, &copy.place));
+            let node = recorded.or_else(|| last?.node.as_ref());
+            self.loose.entry(name.clone()).or_default().extend(node);
         }
         self.replicas.push(Replica { service, slot, claimed, loose });
     }

@@ -2,11 +2,11 @@
 //!
 //! A service that waits for its volume has a problem of its own.
 
-use std::path::Path;
 use std::time::{Duration, SystemTime};
 
 use proto::model::{
     CopyPurpose, Expiry, OperationKind, OperationState, SideCopy, Volume, VolumeKind, VolumeOperation,
+    is_cache,
 };
 use proto::stats::{Condition, ProblemCode};
 use raft_store::Tables;
@@ -15,10 +15,6 @@ use crate::features::copies::operations::{describe, queue};
 use crate::features::copies::state::{choice, side_copies};
 use crate::rules::condition::{critical, sentence, warning};
 use crate::rules::volumes::{disks, listing};
-
-/// By the Filesystem Hierarchy Standard, programs must cope with the loss of what they keep here.
-const CACHE_ROOTS: [&str; 5] = ["/var/cache", "/tmp", "/var/tmp", "/run", "/var/run"];
-const CACHE_FOLDERS: [&str; 3] = ["cache", ".cache", "tmp"];
 
 /// An election or a daemon's restart causes fewer failures than this.
 const MIN_FAILURES: u32 = 4;
@@ -37,18 +33,13 @@ pub(super) fn left_behind(view: &Tables, volume: &Volume) -> Option<Condition> {
     }
 
     let (reason, remedy) = match &volume.kind {
-        VolumeKind::Unnamed(mount) if is_cache(Path::new(&mount.path)) => return None,
+        VolumeKind::Unnamed(mount) if is_cache(&mount.path) => return None,
         VolumeKind::Unnamed(_) => listing::failover(view, volume)?,
         VolumeKind::Named | VolumeKind::ProjectFolder { .. } => other_copies(view, volume)?,
         // The swarm deletes no host path, so no command could end such a problem.
         VolumeKind::HostPath { .. } | VolumeKind::SlotPath(_) => return None,
     };
     Some(warning(ProblemCode::DataLeftBehind, "left behind", &reason, &sentence(&remedy)))
-}
-
-fn is_cache(path: &Path) -> bool {
-    CACHE_ROOTS.iter().any(|root| path.starts_with(root))
-        || CACHE_FOLDERS.iter().any(|name| path.ends_with(name))
 }
 
 fn other_copies(view: &Tables, volume: &Volume) -> Option<(String, String)> {
