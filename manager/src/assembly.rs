@@ -301,11 +301,7 @@ impl Builder<'_> {
     /// The services for copies of volumes.
     fn add_services_for_data(&mut self) {
         let surveyor = Surveyor::new(self.tunnels.clone());
-        let backups = Backups {
-            store: self.config.store.clone(),
-            link: self.copies.clone(),
-            surveyor: surveyor.clone(),
-        };
+        let backups = Backups { store: self.config.store.clone(), link: self.copies.clone() };
         self.routes
             .add_service(BackupsServer::new(backups).max_decoding_message_size(Backups::MAX_MESSAGE_BYTES));
         self.routes.add_service(VerificationsServer::new(Verifications(self.config.store.clone())));

@@ -78,6 +78,7 @@ fn lines(overview: &Overview) -> Vec<String> {
         lines.push(String::new());
     }
 
+    lines.extend(notes(overview).map(|note| format!("Note: {note}")));
     lines.push(match overview.problems.len() {
         0 => "All is well.".into(),
         1 => "1 problem needs attention.".into(),
@@ -86,10 +87,15 @@ fn lines(overview: &Overview) -> Vec<String> {
     lines
 }
 
+fn notes(overview: &Overview) -> impl Iterator<Item = String> {
+    overview.notes.iter().map(|note| note.replace('`', "\""))
+}
+
 fn object(overview: &Overview) -> Value {
     let problems =
         Value::from_iter(overview.problems.iter().map(|problem| Value::from_iter(problem.fields())));
     let mut object = json!({ "Healthy": overview.problems.is_empty(), "Problems": problems });
+    object["Notes"] = notes(overview).collect();
     for (title, _, Count { healthy, total }) in counts(overview) {
         object[title] = json!({ "Healthy": healthy, "Total": total });
     }

@@ -79,7 +79,7 @@ impl<'a> Group<'a> {
             if live.is_host_path() {
                 scope.host_paths.push(live.files.clone());
             } else {
-                scope.volumes.push(self.runtime.volumes().mountpoint(&live.volume.name));
+                scope.volumes.push(self.runtime.volumes().mountpoint(live.volume.local_name()));
             }
         }
         scope

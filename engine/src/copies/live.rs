@@ -59,7 +59,7 @@ impl Live {
     }
 
     fn of_volume(volumes: &Volumes, volume: &VolumeRef, mounts: &[PathBuf]) -> Result<Self, Error> {
-        let labels = match volumes.read(&volume.name)? {
+        let labels = match volumes.read(volume.local_name())? {
             Some(found) if found.has_plugin() => {
                 return Err(refusal(volume, "a plugin has its data, so use the tools of that storage"));
             }
@@ -72,12 +72,12 @@ impl Live {
             found => found.map(|found| found.labels).unwrap_or_default(),
         };
 
-        let mountpoint = volumes.mountpoint(&volume.name);
+        let mountpoint = volumes.mountpoint(volume.local_name());
         let files = resolve(&mountpoint);
         let is_plain = files == mountpoint && top_of(&files, mounts) == top_of(volumes.root(), mounts);
         Ok(Self {
             volume: volume.clone(),
-            state: volumes.root().join(&volume.name),
+            state: volumes.root().join(volume.local_name()),
             area: volumes.root().join(COPIES),
             swap_obstacle: (!is_plain).then_some("its directory is a symlink or a mount point"),
             identity: identity(&files),

@@ -29,7 +29,7 @@ pub(super) struct Description {
 /// Brings `tree` up to date. It touches nothing that is equal, since that would count as a change.
 pub(super) fn export(live: &Live, tree: &Path) -> io::Result<()> {
     let description = Description {
-        name: live.volume.name.clone(),
+        name: live.volume.local_name().to_owned(),
         labels: live.labels.clone(),
         is_file: live.files.is_file(),
     };

@@ -13,6 +13,7 @@ const KEY_DIGITS: usize = 24;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct VolumeRef {
+    /// The managers' name. For data that each node has for itself, it ends with `@` and the node.
     pub name: String,
     /// `None` if the data is in the node's directory of volumes.
     pub host_path: Option<PathBuf>,
@@ -25,6 +26,12 @@ pub struct SideCopyRef {
 }
 
 impl VolumeRef {
+    /// The name in this node's directory of volumes.
+    pub(super) fn local_name(&self) -> &str {
+        let split = self.name.split_once('@').filter(|_| self.host_path.is_none());
+        split.map_or(self.name.as_str(), |(name, _)| name)
+    }
+
     /// A file name for the volume. Its own name may be a long path.
     pub(super) fn key(&self) -> String {
         digest(&[self.name.as_bytes()])[..KEY_DIGITS].to_owned()

@@ -122,7 +122,8 @@ impl Copies {
 
         let volumes = self.runtime.volumes();
         let named = group.members.iter().filter(|live| !live.is_host_path());
-        let _locks = Vec::from_iter(named.map(|live| block_on(volumes.lock_for_swap(&live.volume.name))));
+        let _locks =
+            Vec::from_iter(named.map(|live| block_on(volumes.lock_for_swap(live.volume.local_name()))));
 
         let generation = Generation::random(SystemTime::now());
         let mut swap = Swap { store: &self.store, volumes, group, generation, renames: Vec::new() };
@@ -223,10 +224,10 @@ impl Swap<'_> {
             let labels = match description {
                 _ if !activation.labels.is_empty() => activation.labels.clone(),
                 // Under another name, the data does not belong to the stack that its labels name.
-                Some(description) if description.name == live.volume.name => description.labels,
+                Some(description) if description.name == live.volume.local_name() => description.labels,
                 _ => live.labels.clone(),
             };
-            self.volumes.stage(&live.volume.name, labels, state)?;
+            self.volumes.stage(live.volume.local_name(), labels, state)?;
         }
         metadata::import(&tree, state).map_err(Error::io("write to", state))?;
 

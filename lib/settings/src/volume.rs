@@ -9,7 +9,7 @@ use proto::units;
 
 use crate::setting::{Error, Setting, refuse_any};
 use crate::values::{positive_duration, some};
-use crate::words::Words;
+use crate::words::{SWITCH, Words};
 
 const AUTOMATIC: Words<bool> = Words(&[("auto", true), ("manual", false)]);
 const STOPPING: Words<bool> = Words(&[("freeze", false), ("stop", true)]);
@@ -19,6 +19,7 @@ const STOPPING: Words<bool> = Words(&[("freeze", false), ("stop", true)]);
 pub struct Draft {
     standby: StandbyDraft,
     copies: CopiesDraft,
+    is_excluded: Option<bool>,
 }
 
 #[derive(Default, PartialEq)]
@@ -68,7 +69,11 @@ pub const SETTINGS: &[Setting<Draft>] = &[
         some(&mut it.copies.bytes_per_second, units::parse_bytes(text.trim_end_matches("/s")))
     }),
     Setting::single("keep", |it, text| some(&mut it.copies.keep, positive_duration(text))),
+    Setting::single("exclude", |it, text| some(&mut it.is_excluded, SWITCH.parse(text))),
 ];
+
+/// The rows for standbys, which a stack may have too.
+pub const STANDBY_SETTINGS: &[Setting<Draft>] = SETTINGS.split_at(8).0;
 
 impl Draft {
     pub fn hooks_mut(&mut self) -> impl Iterator<Item = &mut Hook> {
@@ -77,7 +82,7 @@ impl Draft {
 
     /// Returns only the parts in which the user has named a setting. Their other settings come from `base`.
     pub fn finish(self, base: VolumeSettings) -> Result<VolumeSettings, Error> {
-        let mut settings = VolumeSettings::default();
+        let mut settings = VolumeSettings { is_excluded: self.is_excluded, ..VolumeSettings::default() };
         if self.standby != StandbyDraft::default() {
             settings.standby = Some(self.standby.finish(base.standby.unwrap_or_default())?);
         }

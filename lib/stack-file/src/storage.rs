@@ -12,13 +12,21 @@ use crate::values::{bytes, duration, if_set, merged};
 
 /// Gives the volumes their `x-swarmd` sections, and returns the stack's section.
 pub fn write(spec: &StorageSpec, declarations: &mut Declarations<'_>) -> Value {
-    let StorageSpec { volumes, stack_backup, volume_backups, takes_checkpoints, checkpoint_keep } = spec;
+    let StorageSpec {
+        volumes,
+        stack_standby,
+        stack_backup,
+        volume_backups,
+        takes_checkpoints,
+        checkpoint_keep,
+    } = spec;
 
     for name in volumes.keys().chain(volume_backups.keys()) {
-        let VolumeSettings { copies, standby } = volumes.get(name).cloned().unwrap_or_default();
+        let VolumeSettings { copies, standby, is_excluded } = volumes.get(name).cloned().unwrap_or_default();
         let parts = [
             copies.map(|settings| copy_keys(&settings, declarations)),
             standby.as_ref().map(standby_keys),
+            is_excluded.map(|is_excluded| json!({ "exclude": is_excluded })),
             volume_backups.get(name).map(backup_keys),
         ];
         declarations.entry("volumes", name)["x-swarmd"] = merged(parts.into_iter().flatten());
@@ -26,7 +34,8 @@ pub fn write(spec: &StorageSpec, declarations: &mut Declarations<'_>) -> Value {
 
     let checkpoints =
         json!({ "checkpoint": if_set(takes_checkpoints), "checkpoint-keep": duration(checkpoint_keep) });
-    merged(stack_backup.iter().map(backup_keys).chain([checkpoints]))
+    let standby = stack_standby.iter().map(standby_keys);
+    merged(standby.chain(stack_backup.iter().map(backup_keys)).chain([checkpoints]))
 }
 
 fn backup_keys(

@@ -274,15 +274,19 @@ pub(super) fn of_volume(root: &Node, volume: &Node) -> Result<VolumeSection> {
 pub(super) fn of_stack(root: &Node) -> Result<StackSection> {
     let mut stack = StackSection::default();
     let mut images = ImageSection::default();
+    let mut standby = volume::Draft::default();
     let mut backup = backup::Draft::default();
 
     let mut section = Section::of(root)?;
     section.read(OF_STACK, &mut stack)?;
     section.read(OF_IMAGES, &mut images)?;
+    section.read(volume::STANDBY_SETTINGS, &mut standby)?;
     section.read(backup::SETTINGS, &mut backup)?;
     section.finish()?;
 
     stack.image_updates = images.finish().map_err(|reason| root.get(SECTION).unwrap_or(root).says(reason))?;
+    stack.storage.stack_standby =
+        standby.finish(VolumeSettings::default()).map_err(|error| in_section(root, &error))?.standby;
     stack.storage.stack_backup = backup.finish().map_err(|error| in_section(root, &error))?;
     Ok(stack)
 }

@@ -60,8 +60,7 @@ impl<'a> Check<'a> {
             Object::VolumeOperation(operation) => self.volume_operation(operation),
 
             Object::BackupSchedule(_) => backups::check_schedule(self.before, &self.ownership, change),
-            // The operations that save its volumes are checked.
-            Object::Backup(_) if before.is_none() => Ok(()),
+            Object::Backup(backup) if before.is_none() => backups::check_backup(&self.ownership, backup),
             Object::Backup(_) => self.refuse("a change to a backup"),
 
             Object::Source(_) => sources::check(self.before, self.grant, change),

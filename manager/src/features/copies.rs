@@ -5,6 +5,7 @@
 //! | module | job |
 //! |---|---|
 //! | `executor` | runs the operations on the leader, each kind by its own function |
+//! | `protection`, `remedy` | say which copies a volume has, and how they replace a lost node |
 //! | [`recovery`], `verification` | bring a swarm back from a snapshot or its backups, and test those backups |
 //! | `backups`, `standbys` | keep copies in a restic repository, and on other nodes |
 //! | `operations` | the steps that all of them share, and moves and reverts |
@@ -15,7 +16,9 @@ pub(crate) mod backups;
 pub(crate) mod executor;
 pub mod inventory;
 pub(crate) mod operations;
+pub(crate) mod protection;
 pub mod recovery;
+pub(crate) mod remedy;
 pub(crate) mod standbys;
 pub(crate) mod state;
 pub(crate) mod verification;

@@ -244,6 +244,7 @@ fn part_in(part: wire::Part) -> Result<BackupPart, Error> {
             }),
             None => PartState::Failed(reason),
         },
+        Some(wire::part::State::LeftOut(reason)) if part.is_unsavable => PartState::Unsavable(reason),
         Some(wire::part::State::LeftOut(reason)) => PartState::LeftOut(reason),
     };
 
@@ -269,7 +270,9 @@ fn part_out(part: &BackupPart) -> wire::Part {
         PartState::Pending => None,
         PartState::Saved(snapshot) => Some(wire::part::State::Saved(snapshot.into())),
         PartState::Failed(reason) => Some(wire::part::State::Failed(reason.clone())),
-        PartState::LeftOut(reason) => Some(wire::part::State::LeftOut(reason.clone())),
+        PartState::LeftOut(reason) | PartState::Unsavable(reason) => {
+            Some(wire::part::State::LeftOut(reason.clone()))
+        }
         PartState::Lost(lost) => Some(wire::part::State::Failed(lost.reason.clone())),
     };
     let lost = if let PartState::Lost(lost) = &part.state { Some(lost) } else { None };
@@ -281,6 +284,7 @@ fn part_out(part: &BackupPart) -> wire::Part {
         lost: lost.map(|lost| (&lost.snapshot).into()),
         is_corrupt: lost.is_some_and(|lost| lost.is_corrupt),
         repository: part.repository,
+        is_unsavable: matches!(part.state, PartState::Unsavable(_)),
     }
 }
 

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::enums::enum_in;
 use super::scalar::{duration, duration_out, optional_id, required, time_in, time_out};
 use super::{Error, Within};
-use crate::model::{BackupScheduleSpec, Checkpoint, DataStep, StorageSpec};
+use crate::model::{BackupScheduleSpec, Checkpoint, DataStep, StandbyPolicy, StorageSpec};
 use crate::stack as wire;
 
 impl TryFrom<wire::StorageSpec> for StorageSpec {
@@ -14,6 +14,11 @@ impl TryFrom<wire::StorageSpec> for StorageSpec {
     fn try_from(spec: wire::StorageSpec) -> Result<Self, Error> {
         Ok(Self {
             volumes: by_volume_in(spec.volumes)?,
+            stack_standby: spec
+                .stack_standby
+                .map(StandbyPolicy::try_from)
+                .transpose()
+                .within("stack_standby")?,
             stack_backup: spec.stack_backup.map(BackupScheduleSpec::try_from).transpose()?,
             volume_backups: by_volume_in(spec.volume_backups)?,
             takes_checkpoints: spec.takes_checkpoints,
@@ -27,6 +32,7 @@ impl StorageSpec {
     pub fn to_wire(&self) -> Option<wire::StorageSpec> {
         (*self != Self::default()).then(|| wire::StorageSpec {
             volumes: self.volumes.iter().map(|(name, it)| (name.clone(), it.into())).collect(),
+            stack_standby: self.stack_standby.as_ref().map(Into::into),
             stack_backup: self.stack_backup.as_ref().map(Into::into),
             volume_backups: self.volume_backups.iter().map(|(name, it)| (name.clone(), it.into())).collect(),
             takes_checkpoints: self.takes_checkpoints,

@@ -135,6 +135,7 @@ impl TryFrom<wire::VolumeSettings> for VolumeSettings {
         Ok(Self {
             copies: settings.copies.map(copies_in).transpose().within("copies")?,
             standby: settings.standby.map(StandbyPolicy::try_from).transpose().within("standby")?,
+            is_excluded: settings.is_excluded,
         })
     }
 }
@@ -144,6 +145,7 @@ impl From<&VolumeSettings> for wire::VolumeSettings {
         Self {
             copies: settings.copies.as_ref().map(copies_out),
             standby: settings.standby.as_ref().map(Into::into),
+            is_excluded: settings.is_excluded,
         }
     }
 }

@@ -138,8 +138,10 @@ pub enum PartState {
     Pending,
     Saved(BackupSnapshot),
     Failed(String),
-    /// No backup could hold the volume, for this reason. That is no failure.
+    /// The backup need not have the volume, for this reason.
     LeftOut(String),
+    /// The backup should have the volume, but no attempt could save it. So it is incomplete, but as good as any.
+    Unsavable(String),
     /// The volume was saved, but the storage does not give it back.
     Lost(LostSnapshot),
 }
@@ -186,6 +188,28 @@ impl BackupTarget {
     pub const LIMIT: usize = 16;
 }
 
+impl VolumeName {
+    /// The name under which backups know the data that one node has under this name or at this path.
+    pub fn on_node(&self, node: &str) -> Self {
+        format!("{self}@{node}").into()
+    }
+
+    /// Reverses [`on_node`](Self::on_node): returns the node's own name for the data, and the name of the node.
+    pub fn split_node(&self) -> Option<(&str, &str)> {
+        // The names of other host paths begin with their owner and a colon.
+        self.as_str().rsplit_once('@').filter(|(name, _)| name.starts_with('/') || !name.contains(':'))
+    }
+
+    pub fn is_per_node(&self) -> bool {
+        self.split_node().is_some()
+    }
+
+    /// The name by which containers mount the data.
+    pub fn local_name(&self) -> &str {
+        self.split_node().map_or(self.as_str(), |(name, _)| name)
+    }
+}
+
 impl BackupId {
     /// The beginning that tables and messages show.
     pub fn short(&self) -> &str {
@@ -202,15 +226,24 @@ impl Backup {
             BackupState::Running => BackupStatus::Running,
             BackupState::Removing => BackupStatus::Removing,
             BackupState::Finished if self.is_lost() => BackupStatus::Lost,
-            BackupState::Finished if self.failures().next().is_none() => BackupStatus::Complete,
-            BackupState::Finished if self.saved().next().is_some() => BackupStatus::Incomplete,
+            BackupState::Finished if self.has_succeeded() && self.gaps().next().is_none() => {
+                BackupStatus::Complete
+            }
+            BackupState::Finished if self.has_succeeded() || self.saved().next().is_some() => {
+                BackupStatus::Incomplete
+            }
             BackupState::Finished => BackupStatus::Failed,
         }
     }
 
-    /// Returns whether the backup is complete, and has not failed a verification.
+    /// Returns whether the backup has all that could be saved.
+    pub fn has_succeeded(&self) -> bool {
+        self.state == BackupState::Finished && !self.is_lost() && self.failures().next().is_none()
+    }
+
+    /// Returns whether the backup has succeeded, and has not failed a verification.
     pub fn is_good(&self) -> bool {
-        self.status() == BackupStatus::Complete && self.verdict() != Some(Verdict::Failed)
+        self.has_succeeded() && self.verdict() != Some(Verdict::Failed)
     }
 
     /// Returns whether the storage has lost any of the backup.
@@ -231,7 +264,7 @@ impl Backup {
     pub fn saved(&self) -> impl Iterator<Item = (&BackupPart, &BackupSnapshot)> {
         self.parts.iter().filter_map(|part| match &part.state {
             PartState::Saved(snapshot) => Some((part, snapshot)),
-            PartState::Pending | PartState::Failed(_) | PartState::LeftOut(_) | PartState::Lost(_) => None,
+            _ => None,
         })
     }
 
@@ -247,16 +280,21 @@ impl Backup {
     pub fn failures(&self) -> impl Iterator<Item = String> {
         let of_parts = self.parts.iter().filter_map(|part| match &part.state {
             PartState::Failed(reason) => Some(format!("volume {}: {reason}", part.volume)),
-            PartState::Pending | PartState::Saved(_) | PartState::LeftOut(_) | PartState::Lost(_) => None,
+            _ => None,
         });
         of_parts.chain(self.error.clone())
+    }
+
+    /// Describes each volume that could not be saved, although nothing has failed.
+    pub fn gaps(&self) -> impl Iterator<Item = String> {
+        self.parts.iter().filter_map(BackupPart::gap)
     }
 
     /// Describes each thing that the storage has lost.
     pub fn losses(&self) -> impl Iterator<Item = String> {
         let of_parts = self.parts.iter().filter_map(|part| match &part.state {
             PartState::Lost(lost) => Some(format!("volume {}: {}", part.volume, lost.reason)),
-            PartState::Pending | PartState::Saved(_) | PartState::Failed(_) | PartState::LeftOut(_) => None,
+            _ => None,
         });
         of_parts.chain(self.state_loss.clone())
     }
@@ -267,8 +305,15 @@ impl BackupPart {
     pub const fn recorded_snapshot(&self) -> Option<&BackupSnapshot> {
         match &self.state {
             PartState::Saved(snapshot) | PartState::Lost(LostSnapshot { snapshot, .. }) => Some(snapshot),
-            PartState::Pending | PartState::Failed(_) | PartState::LeftOut(_) => None,
+            PartState::Pending | PartState::Failed(_) | PartState::LeftOut(_) | PartState::Unsavable(_) => {
+                None
+            }
         }
+    }
+
+    pub fn gap(&self) -> Option<String> {
+        let PartState::Unsavable(reason) = &self.state else { return None };
+        Some(format!("{} cannot be saved: {reason}", self.volume))
     }
 
     /// A warning for the user if the volume is left out.

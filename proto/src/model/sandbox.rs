@@ -51,6 +51,13 @@ impl SandboxId {
     }
 }
 
+impl super::VolumeName {
+    /// Returns whether a verification has filled the volume from a backup.
+    pub fn is_sandboxed(&self) -> bool {
+        self.as_str().starts_with(PREFIX)
+    }
+}
+
 impl ServiceId {
     /// Returns whether the service is a clone that runs on a backup.
     pub fn is_sandboxed(&self) -> bool {

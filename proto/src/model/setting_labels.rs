@@ -9,7 +9,7 @@ pub const ROUTES: &str = "swarmd.routes";
 pub const ALLOW_FROM: &str = "swarmd.allow-from";
 
 /// The names of the settings that no label can carry, since a node keeps a volume's first labels.
-pub const OF_VOLUME: [&str; 20] = [
+pub const OF_VOLUME: [&str; 21] = [
     "standby",
     "every",
     "standby-node",
@@ -25,6 +25,7 @@ pub const OF_VOLUME: [&str; 20] = [
     "hook-timeout",
     "rate-limit",
     "keep",
+    "exclude",
     "backup-schedule",
     "backup-timezone",
     "backup-target",

@@ -75,6 +75,7 @@ pub struct Failover {
 pub struct VolumeSettings {
     pub copies: Option<CopySettings>,
     pub standby: Option<StandbyPolicy>,
+    pub is_excluded: Option<bool>,
 }
 
 impl Standby {

@@ -72,9 +72,9 @@ impl Create {
             target: self.target.unwrap_or_default(),
         };
         let backup = Backup::try_from(client.backups().create(request).await.answer()?)?;
-        backup.parts.iter().filter_map(BackupPart::omission).for_each(warn);
         if self.detach {
-            backup.failures().for_each(warn);
+            backup.parts.iter().filter_map(BackupPart::omission).for_each(warn);
+            backup.failures().chain(backup.gaps()).for_each(warn);
             try_println!("{}", backup.id.short())?;
             return Ok(());
         }
@@ -88,8 +88,9 @@ impl Create {
 
         let backup =
             unless_interrupted(Box::pin(until_finished(client, &backup)), ls::GOES_ON.into()).await?;
+        backup.parts.iter().filter_map(BackupPart::omission).for_each(warn);
         try_println!("Backup {} of {}: {}.", backup.id.short(), backup.scope, backup.status())?;
-        resolve::fail_with(&Vec::from_iter(backup.losses().chain(backup.failures())))
+        resolve::fail_with(&Vec::from_iter(backup.losses().chain(backup.failures()).chain(backup.gaps())))
     }
 }
 

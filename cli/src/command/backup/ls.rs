@@ -110,7 +110,7 @@ fn row(backup: &Backup) -> Value {
         "Volumes": format!("{}/{}", backup.saved().count(), backup.parts.len()),
         "Size": rounded_bytes(backup.size_bytes() as f32),
         "Verified": backup.verdict().map_or("", Verdict::name),
-        "Error": Vec::from_iter(backup.losses().chain(backup.failures())).join("; "),
+        "Error": Vec::from_iter(backup.losses().chain(backup.failures()).chain(backup.gaps())).join("; "),
     })
 }
 
@@ -120,6 +120,7 @@ fn part_row(part: &BackupPart) -> Value {
         PartState::Saved(snapshot) => ("saved", Some(snapshot), ""),
         PartState::Failed(reason) => ("failed", None, reason.as_str()),
         PartState::LeftOut(reason) => ("left out", None, reason.as_str()),
+        PartState::Unsavable(reason) => ("cannot be saved", None, reason.as_str()),
         PartState::Lost(lost) => ("lost", Some(&lost.snapshot), lost.reason.as_str()),
     };
 

@@ -82,13 +82,7 @@ mod tests {
             is_blank: service == "web",
         };
         let volume = Volume { current: Some(copy), ..Volume::new("data".into(), kind) };
-        Known {
-            volume,
-            users: vec![service.into()],
-            sizes: BTreeMap::new(),
-            problem: String::new(),
-            lost_copies: Vec::new(),
-        }
+        Known { users: vec![service.into()], ..Known::bare(volume) }
     }
 
     #[test]

@@ -9,7 +9,7 @@ use proto::wire::RemoveNodeRequest;
 use super::last_writes;
 use crate::client::{Client, idempotent, resolve};
 use crate::command::volume::known;
-use crate::output::warning::warn;
+use crate::output::warning::{note, warn};
 
 #[derive(Debug, Args)]
 pub struct Rm {
@@ -42,8 +42,10 @@ impl Rm {
 async fn name_data(client: &Client, node: &Node) {
     let request = ListNodeDataRequest { node_id: node.id.to_string() };
     let listed = client.for_local_reads().volumes().list_node_data(request).await;
+    let listed = listed.map(tonic::Response::into_inner).unwrap_or_default();
 
-    for subject in listed.map(|answer| answer.into_inner().subjects).unwrap_or_default() {
+    for subject in listed.subjects {
         warn(format_args!("node {} takes data out of the swarm: {subject}", node.name()));
     }
+    listed.remedies.iter().for_each(note);
 }

@@ -1,6 +1,7 @@
 //! The volumes that the managers know: their owners, sizes and users, and `volume place`.
 
 use std::collections::BTreeMap;
+use std::time::{Duration, SystemTime};
 
 use anyhow::Result;
 use clap::Args;
@@ -25,6 +26,9 @@ pub struct Known {
     pub problem: String,
     /// The ids of the side copies whose disk no node has.
     pub lost_copies: Vec<String>,
+    /// The names of the nodes on which a standby has a whole copy.
+    pub standby_nodes: Vec<String>,
+    pub backup_age: Option<Duration>,
 }
 
 #[derive(Debug, Args)]
@@ -51,17 +55,10 @@ pub async fn list(client: &Client, request: ListRequest) -> Result<KnownVolumes>
             if request.stack.is_empty()
                 && matches!(status.code(), Code::Unimplemented | Code::PermissionDenied) =>
         {
-            let bare = |volume| Known {
-                volume,
-                users: Vec::new(),
-                sizes: BTreeMap::new(),
-                problem: String::new(),
-                lost_copies: Vec::new(),
-            };
             return Ok(placements::list(client)
                 .await?
                 .into_iter()
-                .map(|(name, volume)| (name, bare(volume)))
+                .map(|(name, volume)| (name, Known::bare(volume)))
                 .collect());
         }
         listed => listed.answer()?,
@@ -80,6 +77,8 @@ pub async fn list(client: &Client, request: ListRequest) -> Result<KnownVolumes>
                 sizes,
                 problem: listed.problem,
                 lost_copies: listed.lost_copy_ids,
+                standby_nodes: listed.standby_nodes,
+                backup_age: listed.backup_age.and_then(|age| age.try_into().ok()),
             },
         );
     }
@@ -87,6 +86,33 @@ pub async fn list(client: &Client, request: ListRequest) -> Result<KnownVolumes>
 }
 
 impl Known {
+    pub const fn bare(volume: Volume) -> Self {
+        Self {
+            volume,
+            users: Vec::new(),
+            sizes: BTreeMap::new(),
+            problem: String::new(),
+            lost_copies: Vec::new(),
+            standby_nodes: Vec::new(),
+            backup_age: None,
+        }
+    }
+
+    pub fn standby(&self) -> String {
+        if self.standby_nodes.is_empty() && self.volume.has_standby() {
+            return "none yet".into();
+        }
+        self.standby_nodes.join(",")
+    }
+
+    pub fn last_backup(&self) -> String {
+        match self.backup_age {
+            _ if self.volume.is_excluded => "excluded".into(),
+            Some(age) => units::ago(SystemTime::UNIX_EPOCH, SystemTime::UNIX_EPOCH + age),
+            None => String::new(),
+        }
+    }
+
     pub fn owner(&self) -> &str {
         self.volume.owner.as_ref().map_or("", |owner| owner.as_str())
     }
@@ -106,6 +132,8 @@ impl Known {
             "FormerNodes": Vec::from_iter(volume.former.iter().map(|copy| &copy.hostname)),
             "Copies": Vec::from_iter(volume.side_copies.iter().map(side_copy_json)),
             "Problem": self.problem,
+            "Standby": self.standby(),
+            "Backup": self.last_backup(),
         });
         if volume.standby.is_some() || volume.copy_settings != CopySettings::default() {
             shown["Settings"] = settings(volume);

@@ -1,12 +1,13 @@
 //! `volume ls`: lists the volumes of this machine, those of nodes with what the managers know, or those of a stack.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::IsTerminal as _;
 
 use anyhow::Result;
 use clap::Args;
 use docker_json::answer::volume::{List, Volume};
 use go_template::text;
+use proto::local::InfoRequest;
 use proto::model::NodeId;
 use proto::volume::ListRequest;
 use serde_json::{Value, json};
@@ -20,8 +21,8 @@ use crate::output::format::{Column, ListFormat};
 use crate::output::warning::{note, warn};
 
 const FILTERS: [&str; 4] = ["dangling", "driver", "label", "name"];
-/// The volumes of this machine have only the first two.
-const COLUMNS: [Column; 7] = [
+/// The volumes of this machine have only the first two, and on a manager the last two.
+const COLUMNS: [Column; 9] = [
     ("DRIVER", "Driver"),
     ("VOLUME NAME", "Name"),
     ("NODE", "Node"),
@@ -29,6 +30,8 @@ const COLUMNS: [Column; 7] = [
     ("OWNER", "Owner"),
     ("SIZE", "Size"),
     ("USERS", "Users"),
+    ("STANDBY", "Standby"),
+    ("BACKUP", "Backup"),
 ];
 
 #[derive(Debug, Args)]
@@ -57,15 +60,7 @@ impl Ls {
             return self.print(&COLUMNS[1..], rows);
         }
         if self.nodes.is_local() {
-            let listed = self.list(client.engine()).await?;
-            listed.warnings.iter().for_each(warn);
-            self.print(&COLUMNS[..2], listed.volumes.iter().map(row).collect())?;
-            if std::io::stdout().is_terminal() && !self.format.is_quiet() && client.is_manager().await {
-                note(
-                    "These are on this machine. --all-nodes lists those of the swarm, with owner, size and users.",
-                );
-            }
-            return Ok(());
+            return self.list_local(client).await;
         }
 
         // Otherwise each node would refuse the key.
@@ -93,6 +88,28 @@ impl Ls {
         resolve::fail_with(&answers.failures)
     }
 
+    async fn list_local(&self, client: &Client) -> Result<()> {
+        let listed = self.list(client.engine()).await?;
+        listed.warnings.iter().for_each(warn);
+        let mut rows = Vec::from_iter(listed.volumes.iter().map(row));
+
+        let of_manager = if self.format.is_quiet() { None } else { known_here(client).await };
+        let Some((node, known)) = of_manager else { return self.print(&COLUMNS[..2], rows) };
+
+        let per_node = per_node_records(&known);
+        for row in &mut rows {
+            add_protection(row, node.as_str(), &known, &per_node);
+        }
+        self.print(&[&COLUMNS[..2], &COLUMNS[7..]].concat(), rows)?;
+
+        if std::io::stdout().is_terminal() {
+            note(
+                "These are on this machine. --all-nodes lists those of the swarm, with owner, size and users.",
+            );
+        }
+        Ok(())
+    }
+
     async fn list(&self, api: &EngineApi) -> Result<List> {
         api.get(&["volumes"]).optional("filters", self.filters.parameter()).json().await
     }
@@ -108,6 +125,15 @@ impl Ls {
         }
         Ok(())
     }
+}
+
+/// Returns this node's id and the swarm's volumes, if it is a manager that answers.
+async fn known_here(client: &Client) -> Option<(NodeId, KnownVolumes)> {
+    let info = client.node().info(InfoRequest::QUICK).await.ok()?.into_inner();
+    if !info.control_available {
+        return None;
+    }
+    Some((info.node_id.into(), known::list(client, ListRequest::default()).await.ok()?))
 }
 
 fn row(volume: &Volume) -> Value {
@@ -127,7 +153,8 @@ fn on_node(mut row: Value, id: &NodeId, name: &str) -> Value {
 
 /// One row for each copy, or one without a node if the volume has none.
 fn recorded_rows(Known { volume, .. }: &Known) -> Vec<Value> {
-    let bare = || row(&Volume { name: volume.id.to_string(), driver: "-".into(), ..Volume::default() });
+    let bare =
+        || row(&Volume { name: volume.id.local_name().into(), driver: "-".into(), ..Volume::default() });
     let rows = Vec::from_iter(volume.copies().map(|copy| on_node(bare(), &copy.node, &copy.hostname)));
     if rows.is_empty() { vec![on_node(bare(), &"".into(), "")] } else { rows }
 }
@@ -140,8 +167,34 @@ fn not_listed(known: &KnownVolumes, rows: &[Value]) -> Vec<Value> {
     recorded.filter(|row| row["NodeID"] != "" && !listed.contains(&key(row))).collect()
 }
 
+/// The records of the data that each node has for itself, by its name and the node's id.
+type PerNode<'a> = BTreeMap<(&'a str, &'a str), &'a Known>;
+
+fn per_node_records(known: &KnownVolumes) -> PerNode<'_> {
+    let records = known.values().filter(|known| known.volume.id.is_per_node());
+    records.filter_map(|it| Some(((it.volume.id.local_name(), it.volume.node()?.as_str()), it))).collect()
+}
+
+/// Only the copy on `node` counts, since another node may have other data under the same name.
+fn add_protection(row: &mut Value, node: &str, known: &KnownVolumes, per_node: &PerNode<'_>) {
+    let name = text(&row["Name"]);
+    let is_here = |known: &&Known| known.volume.node().is_some_and(|own| own.as_str() == node);
+    let of_name = known
+        .get(name.as_str())
+        .filter(|known| node.is_empty() || is_here(known) || known.volume.is_excluded);
+
+    let own = per_node.get(&(name.as_str(), node)).copied();
+    let protected = of_name.filter(|known| known.volume.is_excluded).or(own).or(of_name);
+    row["Standby"] = of_name.filter(is_here).map(Known::standby).unwrap_or_default().into();
+    row["Backup"] = protected.map(Known::last_backup).unwrap_or_default().into();
+}
+
 fn add_known(rows: &mut [Value], known: &KnownVolumes) {
+    let per_node = per_node_records(known);
     for row in rows {
+        let node = text(&row["NodeID"]);
+        add_protection(row, &node, known, &per_node);
+
         let known = row["Name"].as_str().and_then(|name| known.get(name));
         let current = known.and_then(|known| known.volume.current.as_ref());
         let size = known.and_then(|known| known.sizes.get(row["NodeID"].as_str()?));
@@ -157,56 +210,71 @@ fn add_known(rows: &mut [Value], known: &KnownVolumes) {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use proto::model::{self, VolumeCopy, VolumeKind};
     use proto::volume::Size;
 
     use super::*;
 
-    #[test]
-    fn each_placement_is_shown() {
-        let placed = |name: &str, node: &str| {
-            let copy = VolumeCopy {
-                node: node.into(),
-                hostname: node.to_uppercase(),
-                disk: None,
-                has_data: true,
-                is_blank: false,
-            };
-            let new = model::Volume::new(name.into(), VolumeKind::Named);
-            let volume = model::Volume { owner: Some("shop".into()), current: Some(copy), ..new };
-            let sizes = [(node.into(), Size { bytes: 2048, is_lower_bound: false })].into();
-            (
-                name.into(),
-                Known {
-                    volume,
-                    users: vec!["db".into()],
-                    sizes,
-                    problem: String::new(),
-                    lost_copies: Vec::new(),
-                },
-            )
-        };
-        let known = KnownVolumes::from([placed("db-1", "a"), placed("db-2", "b")]);
-        let volume = |name: &str| {
-            on_node(
-                row(&Volume { name: name.into(), driver: "local".into(), ..Volume::default() }),
-                &"a".into(),
-                "A",
-            )
-        };
-        let mut rows = vec![volume("db-1"), volume("db-2"), volume("other")];
+    fn placed(name: &str, node: &str) -> Known {
+        let hostname = node.to_uppercase();
+        let copy = VolumeCopy { node: node.into(), hostname, disk: None, has_data: true, is_blank: false };
+        let new = model::Volume::new(name.into(), VolumeKind::Named);
+        Known::bare(model::Volume { current: Some(copy), ..new })
+    }
+
+    /// Node `a` has the `listed` volumes.
+    fn lines(listed: &[&str], known: Vec<Known>) -> Vec<String> {
+        let known = KnownVolumes::from_iter(known.into_iter().map(|it| (it.volume.id.clone(), it)));
+        let volume =
+            |name: &&str| Volume { name: (*name).into(), driver: "local".into(), ..Volume::default() };
+        let mut rows =
+            Vec::from_iter(listed.iter().map(|name| on_node(row(&volume(name)), &"a".into(), "A")));
 
         rows.extend(not_listed(&known, &rows));
         add_known(&mut rows, &known);
+        rows.iter().map(|row| COLUMNS.map(|(_, field)| text(&row[field])).join(",")).collect()
+    }
 
-        let lines =
-            Vec::from_iter(rows.iter().map(|row| COLUMNS.map(|(_, field)| text(&row[field])).join(",")));
+    #[test]
+    fn each_placement_is_shown() {
+        let of_shop = |name, node: &str| {
+            let mut known = placed(name, node);
+            known.volume.owner = Some("shop".into());
+            let sizes = [(node.into(), Size { bytes: 2048, is_lower_bound: false })].into();
+            Known { users: vec!["db".into()], sizes, ..known }
+        };
+
         let expected = [
-            "local,db-1,A,A,shop,2 KiB,db",
-            "local,db-2,A,B,shop,,db",
-            "local,other,A,,,,",
-            "-,db-2,B,B,shop,2 KiB,db",
+            "local,db-1,A,A,shop,2 KiB,db,,",
+            "local,db-2,A,B,shop,,db,,",
+            "local,other,A,,,,,,",
+            "-,db-2,B,B,shop,2 KiB,db,,",
         ];
-        assert_eq!(lines, expected);
+        assert_eq!(
+            lines(&["db-1", "db-2", "other"], vec![of_shop("db-1", "a"), of_shop("db-2", "b")]),
+            expected
+        );
+    }
+
+    #[test]
+    fn only_the_protected_copy_shows_its_standby_and_its_backup() {
+        let saved = |name, node| Known { backup_age: Some(Duration::from_hours(3)), ..placed(name, node) };
+        let mut scratch = placed("scratch", "a");
+        scratch.volume.is_excluded = true;
+        let known = vec![
+            Known { standby_nodes: vec!["C".into()], ..saved("db", "b") },
+            saved("logs@A", "a"),
+            scratch,
+        ];
+
+        let expected = [
+            "local,db,A,B,,,,,",
+            "local,logs,A,,,,,,3 hours ago",
+            "local,scratch,A,A,,,,,excluded",
+            "-,db,B,B,,,,C,3 hours ago",
+        ];
+        assert_eq!(lines(&["db", "logs", "scratch"], known), expected);
     }
 }

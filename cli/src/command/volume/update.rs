@@ -57,6 +57,9 @@ pub struct Update {
     /// Time for which replaced data is kept (default: 24h)
     #[arg(long, value_name = "DURATION")]
     keep: Option<String>,
+    /// The volume needs no protection: backups leave it out, and "status" does not ask for any
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    exclude: Option<String>,
     /// Name of the volume
     volume: String,
 }
@@ -68,6 +71,10 @@ impl Update {
 
         let request = GetSettingsRequest { volume: self.volume.clone() };
         let current = client.standbys().get_settings(request).await.answer()?;
+        ensure!(
+            self.exclude.is_none() || current.is_excluded.is_some(),
+            "--exclude: the manager is too old for it: run \"swarmctl swarm upgrade\""
+        );
         let wanted = draft.finish(current.try_into()?).map_err(blame)?;
         ensure!(
             wanted != VolumeSettings::default(),
@@ -91,7 +98,7 @@ impl Update {
     }
 
     /// In the order of the table.
-    fn flags(&self) -> [(&str, &[String]); 15] {
+    fn flags(&self) -> [(&str, &[String]); 16] {
         [
             ("standby", self.standby.as_slice()),
             ("every", self.every.as_slice()),
@@ -108,6 +115,7 @@ impl Update {
             ("hook-timeout", self.hook_timeout.as_slice()),
             ("rate-limit", self.rate_limit.as_slice()),
             ("keep", self.keep.as_slice()),
+            ("exclude", self.exclude.as_slice()),
         ]
     }
 }

@@ -116,6 +116,44 @@ fn a_token_sees_only_its_own_stack(manager: &Host) {
 }
 
 #[test]
+fn a_backup_of_everything_brings_back_the_data_of_each_node() {
+    let lab = Lab::swarm_with_own_folders("backup-all", 1, 1);
+    let manager = lab.host(1);
+    let worker = lab.host(2);
+    let store = lab.folder().join("store").display().to_string();
+    manager
+        .sh(r#"swarmctl service create --detach --name agent --mode global --network none --stop-signal SIGKILL \
+                   --mount source=logs,target=/data $IMG sh -c 'test -e /data/row || echo old >/data/row; sleep 9999'"#)
+        .ok();
+    manager.wait_running("agent", 2);
+    let in_container = |script: &str| {
+        worker.sh(&format!(
+            "swarmctl run --rm --network none -v logs:/logs -v notes:/notes -v /srv/pg:/pg $IMG sh -ec {}",
+            quoted(script)
+        ))
+    };
+    worker
+        .sh("mkdir -p /srv/pg; swarmctl container create --name lone -v notes:/notes -v /srv/pg:/pg $IMG")
+        .ok();
+    in_container("for folder in logs notes pg; do echo $folder >/$folder/row; done").ok();
+
+    manager.wait_output("swarmctl status", "No backup or standby protects the data in logs");
+    manager.sh(&format!("swarmctl status; mkdir {store}")).ok();
+    backup(manager, &format!("target add nas {store}")).ok();
+    manager.sh("swarmctl status || true").prints("volume logs: unprotected");
+
+    backup(manager, "create").prints("of everything: complete");
+    manager.sh("swarmctl status").prints("All is well");
+    manager.sh("swarmctl volume ls | grep logs").prints("ago");
+
+    in_container("for folder in logs notes pg; do echo broken >/$folder/row; done").ok();
+    backup(manager, "restore --force $(swarmctl backup ls --quiet)").ok();
+    assert_eq!(in_container("cat /logs/row /notes/row /pg/row").ok(), "logs\nnotes\npg\n");
+    manager.wait_running("agent", 2);
+    manager.sh("swarmctl run --rm --network none -v logs:/logs $IMG cat /logs/row").prints("old");
+}
+
+#[test]
 fn a_clock_that_was_ahead_expires_no_copy_and_misdates_no_backup() {
     let lab = Lab::swarm_with_own_folders("backup-clock", 1, 0);
     let manager = lab.host(1);

@@ -87,7 +87,9 @@ fn the_schema_and_the_reference_have_the_keys_of_the_tables() {
     let reference = include_str!("../../../../docs/reference/x-swarmd.md");
     let of_service = [shapes(&SETTINGS), shapes(OF_SERVICE)].concat();
     let of_volume = [shapes(OF_VOLUME), shapes(volume::SETTINGS), shapes(backup::SETTINGS)].concat();
-    let of_stack = [shapes(OF_STACK), shapes(OF_IMAGES), shapes(backup::SETTINGS)].concat();
+    let of_stack =
+        [shapes(OF_STACK), shapes(OF_IMAGES), shapes(volume::STANDBY_SETTINGS), shapes(backup::SETTINGS)]
+            .concat();
     let tables = [of_service, shapes(OF_PORT), shapes(OF_NETWORK), of_volume, of_stack];
 
     for ((definition, _), table) in PLACES.into_iter().zip(tables) {

@@ -82,11 +82,11 @@ visibility! {
         hidden: spec by Hide::hide;
     }
     StorageSpec {
-        visible: stack_backup, volume_backups, takes_checkpoints, checkpoint_keep;
+        visible: stack_standby, stack_backup, volume_backups, takes_checkpoints, checkpoint_keep;
         hidden: volumes by Hide::hide;
     }
     VolumeSettings {
-        visible: standby;
+        visible: standby, is_excluded;
         hidden: copies by remove;
     }
 

@@ -2,7 +2,9 @@
 //!
 //! Invariant: data goes back only to a stack that the token covers, and only if it came from such a stack.
 
-use proto::model::{AccessRole, BackupOrigin, BackupSchedule, BackupScope, Restore, StackName, Verify};
+use proto::model::{
+    AccessRole, Backup, BackupOrigin, BackupSchedule, BackupScope, Restore, StackName, Verify,
+};
 use raft_store::{Change, Object, Tables};
 
 use crate::features::copies::backups::{coverage, retention};
@@ -67,6 +69,17 @@ fn is_own(ownership: &Ownership<'_>, schedule: &BackupSchedule) -> bool {
         BackupScope::Service(_) | BackupScope::Everything => false,
     };
     ownership.grant.is_for_whole_swarm() || (is_within_stack && ownership.grant.covers(Some(owner)))
+}
+
+/// The operations that save the groups are checked. The leader adds the data that each node has for itself, with its own rights.
+pub(super) fn check_backup(ownership: &Ownership<'_>, backup: &Backup) -> Result<(), String> {
+    let Ownership { tables, grant, .. } = *ownership;
+    if grant.covers(coverage::stack_of(tables, &backup.scope))
+        || !coverage::has_remainder(tables, &backup.scope)
+    {
+        return Ok(());
+    }
+    Err(outside_of_stack(&format!("a backup of {}", backup.scope), grant))
 }
 
 /// `before` is the ownership before the restore has recorded its new volumes.

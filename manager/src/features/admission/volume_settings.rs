@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use proto::model::{AccessRole, Hook, ServiceSpec, Stack, Volume};
+use proto::model::{AccessRole, Backup, Hook, ServiceSpec, Stack, Volume};
 use raft_store::Transaction;
 
 use crate::features::copies::state::{group, side_copies};
@@ -19,8 +19,19 @@ pub(super) fn check(
     let name = &volume.id;
     let blank = Volume::new(name.clone(), volume.kind.clone());
     let before = before.map_or(&blank, |stored| &**stored);
-    if before.standby == volume.standby && before.copy_settings == volume.copy_settings {
+    if before.standby == volume.standby
+        && before.copy_settings == volume.copy_settings
+        && before.is_excluded == volume.is_excluded
+    {
         return Ok(());
+    }
+
+    // An admin's schedule would no longer save it.
+    let is_saved = |backup: &Arc<Backup>| {
+        backup.saved().any(|(part, _)| part.volume == *name || part.volume.local_name() == name.as_str())
+    };
+    if volume.is_excluded && !before.is_excluded && tables.backups().iter().any(is_saved) {
+        return Err(needs_role(&format!("excluding {name}, which has backups,"), AccessRole::Admin, grant));
     }
 
     // The settings of one volume freeze, stop and move all services of its group.

@@ -3,7 +3,7 @@
 //! | Topic | Pure | With effects |
 //! |---|---|---|
 //! | targets | `targets` | `target_setup`, `repositories`, `catalog` |
-//! | making a backup | `coverage`, `records` | `saving`, `finisher`, `swarm_state`, `image_archive` |
+//! | making a backup | `coverage`, `remainder`, `records` | `saving`, `finisher`, `swarm_state`, `image_archive` |
 //! | schedules | `schedules`, `timetable`, `shadows` | |
 //! | checking backups | `losses`, `lapses` | `inspection`, `checker` |
 //! | removing backups | `retention` | `pruner`, `journal` |
@@ -22,6 +22,7 @@ pub(crate) mod lapses;
 pub(crate) mod losses;
 pub(crate) mod pruner;
 pub(crate) mod records;
+mod remainder;
 pub(crate) mod repositories;
 mod restore_plan;
 pub(crate) mod restoring;

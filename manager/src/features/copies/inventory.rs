@@ -79,6 +79,15 @@ pub fn questions() -> Questions {
     Questions { takes_inventory: true, ..Questions::default() }
 }
 
+/// Like [`questions`], with the data outside of the nodes' directories of volumes. The nodes also look at the `paths`.
+pub fn questions_for_backup(view: &Tables, paths: impl Iterator<Item = (NodeId, VolumeName)>) -> Questions {
+    let mut questions = Questions { with_external_data: true, ..questions() };
+    for (node, path) in host_paths(view).into_iter().map(|entry| (entry.node, entry.name)).chain(paths) {
+        questions.by_node.entry(node).or_default().host_paths.insert(path.to_string(), path.to_string());
+    }
+    questions
+}
+
 /// Asks one node, which cannot tell [`Custody::Idle`] from [`Custody::Ambiguous`].
 pub fn questions_to(node: &NodeId) -> Questions {
     let request = wire::Survey { take_inventory: true, ..wire::Survey::default() };
@@ -89,11 +98,17 @@ pub fn questions_to(node: &NodeId) -> Questions {
 pub fn all(view: &Tables, survey: &Survey) -> Vec<Entry> {
     let clerk = Clerk::new(view, survey);
     let mut entries = Vec::from_iter(view.volumes().iter().flat_map(|volume| recorded(view, volume)));
+    // Such a record only stands in for its node's own list.
+    entries.retain(|entry| {
+        !(entry.name.is_per_node()
+            && entry.custody == Custody::Current
+            && survey.reports.contains_key(&entry.node))
+    });
 
     let live = entries.iter().filter(|entry| !matches!(entry.custody, Custody::SideCopy(_)));
     let mut known = BTreeSet::from_iter(live.map(|entry| (entry.node.clone(), entry.name.clone())));
     let listed = survey.inventory().filter_map(|(node, item)| clerk.listed(node, item));
-    let others = clerk.loose().chain(listed).chain(host_paths(view));
+    let others = clerk.loose().chain(host_paths(view)).chain(listed);
     entries.extend(others.filter(|entry| known.insert((entry.node.clone(), entry.name.clone()))));
 
     entries.sort_by(|a, b| (&a.node, &a.name).cmp(&(&b.node, &b.name)));

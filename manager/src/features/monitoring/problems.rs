@@ -15,6 +15,7 @@ pub(crate) mod list;
 pub(crate) mod networks;
 pub(crate) mod nodes;
 mod placement;
+mod protection;
 mod recovery;
 pub(crate) mod routes;
 pub(crate) mod services;

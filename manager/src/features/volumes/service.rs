@@ -1,7 +1,7 @@
 //! Serves the operators' calls about volumes.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use proto::capabilities::Capability;
 use proto::model::{
@@ -19,9 +19,12 @@ use crate::error::{Error, status};
 use crate::features::copies::inventory;
 use crate::features::copies::inventory::survey::Questions;
 use crate::features::copies::inventory::surveyor::Surveyor;
-use crate::features::copies::operations::describe::volume_names;
+use crate::features::copies::operations::describe::{node_name, volume_names};
 use crate::features::copies::operations::lifecycle;
-use crate::features::copies::state::choice;
+use crate::features::copies::protection::Protections;
+use crate::features::copies::remedy::{self, Cause};
+use crate::features::copies::state::group::{self, Group};
+use crate::features::copies::state::{choice, side_copies};
 use crate::infra::caller;
 use crate::rules::volumes::{affinity, disks, edit, listing};
 use crate::rules::{availability, capabilities, timeline};
@@ -48,6 +51,8 @@ impl volumes_server::Volumes for Volumes {
         let survey = self.surveyor.ask(&view, &questions).await;
 
         let users = listing::users(&view);
+        let protections = Protections::of(&view);
+        let now = self.store.clock().now();
         let describe = |volume: &Volume| {
             let holding = survey.copy(&view, volume);
             let is_expected = volume.has_data();
@@ -61,6 +66,8 @@ impl volumes_server::Volumes for Volumes {
                 .former
                 .iter()
                 .filter_map(|copy| Some((copy.node.to_string(), survey.holding(&view, volume, copy)?.size?)));
+            let backup_age =
+                protections.last_backup(&volume.id).map(|at| now.duration_since(at).unwrap_or_default());
 
             Listed {
                 volume: Some((&without_secrets(&view, volume)).into()),
@@ -69,6 +76,8 @@ impl volumes_server::Volumes for Volumes {
                 former_sizes: former_sizes.collect(),
                 problem: problem.or(lost).or_else(left_behind).unwrap_or_default(),
                 lost_copy_ids: listing::lost_copies(&view, volume),
+                standby_nodes: standby_nodes(&view, volume),
+                backup_age: backup_age.and_then(|age| age.try_into().ok()),
             }
         };
         Ok(Response::new(ListResponse { volumes: volumes.into_iter().map(describe).collect(), total }))
@@ -80,6 +89,13 @@ impl volumes_server::Volumes for Volumes {
         self.store.linearize().await.map_err(|error| status(error.into()))?;
         let view = self.store.view();
         capabilities::check(&view, Capability::VolumeObjects)?;
+
+        if VolumeName::from(name.as_str()).is_per_node() {
+            return Err(Error::Precondition(format!(
+                "no task follows {name}: give the name without its node"
+            ))
+            .into());
+        }
 
         let id = NodeId::from(node_id);
         let node = view.node(&id).ok_or_else(|| Error::not_found("node", &id))?;
@@ -113,7 +129,10 @@ impl volumes_server::Volumes for Volumes {
         let questions = inventory::questions_to(&id);
         let survey = timeout(LISTING_TIMEOUT, self.surveyor.ask(&view, &questions)).await.unwrap_or_default();
         let subjects = inventory::on_node(&view, &survey, &id).into_iter().map(|entry| entry.subject(&view));
-        Ok(Response::new(ListNodeDataResponse { subjects: inventory::abridge(subjects.collect()) }))
+        Ok(Response::new(ListNodeDataResponse {
+            subjects: inventory::abridge(subjects.collect()),
+            remedies: remedies(&view, &id, self.store.clock().now()),
+        }))
     }
 }
 
@@ -138,6 +157,29 @@ impl Volumes {
     }
 }
 
+fn standby_nodes(view: &Tables, volume: &Volume) -> Vec<String> {
+    let standbys = volume.side_copies.iter().filter_map(|copy| view.standbys().get(&copy.id));
+    let whole = standbys
+        .filter(|standby| standby.volumes.contains_key(&volume.id) && view.node(&standby.node).is_some());
+    whole.map(|standby| node_name(view, &standby.node)).collect()
+}
+
+/// Says how the services whose data is on the node can start without it.
+fn remedies(view: &Tables, node: &NodeId, now: SystemTime) -> Vec<String> {
+    let groups = group::on_node(view, node).unwrap_or_default();
+    let remedy = |group: &Group| {
+        let volume = side_copies::stored(view, &group.volumes).find(|volume| volume.holds_data())?;
+        let advice = remedy::plain(&remedy::for_lost_data(view, volume, Cause::NodeLost, now));
+        Some(format!("Tasks will wait for {}. {advice}", volume_names(&group.volumes)))
+    };
+    groups
+        .iter()
+        .filter(|group| !group.services.is_empty())
+        .filter_map(remedy)
+        .take(inventory::MAX_NAMED)
+        .collect()
+}
+
 /// Returns one page, and the number of all volumes that match.
 fn select<'a>(view: &'a Tables, request: &ListRequest) -> (Vec<&'a Volume>, u32) {
     let mut volumes = match request.stack.as_str() {
@@ -149,6 +191,13 @@ fn select<'a>(view: &'a Tables, request: &ListRequest) -> (Vec<&'a Volume>, u32)
     };
     let search = request.search.to_lowercase();
     volumes.retain(|volume| volume.id.as_str().to_lowercase().contains(&search));
+    // Such a record only says which nodes the replicas with this path use.
+    volumes.retain(|volume| {
+        volume.kind.host_path().is_none()
+            || volume.owner.is_some()
+            || volume.current.is_some()
+            || !volume.side_copies.is_empty()
+    });
 
     let total = volumes.len() as u32;
     let limit = if request.limit == 0 { usize::MAX } else { request.limit as usize };

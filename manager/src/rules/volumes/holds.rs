@@ -4,7 +4,9 @@
 //! Invariant: no task gets a node while one of its volumes is held.
 
 use std::collections::BTreeSet;
+use std::path::Path;
 
+use proto::model::template::Context;
 use proto::model::{
     Node, NodeState, OperationKind, OperationState, Task, TaskState, Volume, VolumeName, VolumeOperation,
 };
@@ -23,7 +25,33 @@ pub fn volumes_of<'a>(view: &'a Tables, task: &Task) -> Vec<&'a Volume> {
     let named = task.spec.container.mounts.iter().map(|mount| VolumeName::from(mount.source.as_str()));
     let paths = affinity::stack_paths_of(view, &task.service_annotations, &task.spec).map(|it| it.id.clone());
     let may_meet = |volume: &&Volume| task.node.is_none() || task.node.as_ref() == volume.node();
-    claimed.chain(named.chain(paths).filter_map(stored).filter(may_meet)).collect()
+    let unfollowed = named.chain(paths).filter_map(stored).chain(per_node_volumes_of(view, task));
+    claimed.chain(unfollowed.filter(may_meet)).collect()
+}
+
+/// Only those in an operation count, since nothing else about them concerns a task.
+fn per_node_volumes_of<'a>(view: &'a Tables, task: &Task) -> Vec<&'a Volume> {
+    let names = view.volume_operations().unfinished().flat_map(|operation| &operation.volumes);
+    let volumes = names.filter(|name| name.is_per_node()).filter_map(|name| view.volumes().get(name));
+    volumes.map(|volume| &**volume).filter(|volume| mounts_per_node(view, task, volume)).collect()
+}
+
+fn mounts_per_node(view: &Tables, task: &Task, volume: &Volume) -> bool {
+    let name = volume.id.local_name();
+    let Some(node) = disks::node_of(view, volume) else { return false };
+    let Some(description) = &node.description else { return false };
+
+    let context = Context { task, node: &node.id, description };
+    let is_mounted = task.spec.container.mounts.iter().any(|mount| match mount.host_path() {
+        // A monitor that only reads the whole machine need not stop.
+        Some(own) if mount.read_only => {
+            volume.kind.host_path().is_some_and(|path| Path::new(own).starts_with(path))
+        }
+        Some(own) => volume.kind.host_path().is_some_and(|path| affinity::overlap(own, path)),
+        None => context.expand("source", &mount.source).is_ok_and(|source| source == name),
+    });
+    // The image may ask for an unnamed volume, whose name begins with its slot.
+    is_mounted || name.starts_with(&format!("{}.{}-", task.service_annotations.name, task.slot.0))
 }
 
 /// Returns a held volume of the task, and the operation that holds it.

@@ -42,8 +42,11 @@ impl<'a> Losses<'a> {
         self.has_node(disks::holder(self.view, copy).map_or(&copy.node, |node| &node.id))
     }
 
+    /// No task waits for the data that a node had for itself.
     pub(super) fn has_volume(self, volume: &Volume) -> bool {
-        holds_data(volume) && volume.current.as_ref().is_some_and(|copy| self.has_copy(copy))
+        holds_data(volume)
+            && !volume.id.is_per_node()
+            && volume.current.as_ref().is_some_and(|copy| self.has_copy(copy))
     }
 
     pub(crate) fn volumes(self) -> impl Iterator<Item = &'a Volume> {

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use proto::backup::CreateRequest;
-use proto::model::{Backup, BackupScope, BackupStatus};
+use proto::model::{Backup, BackupScope};
 use proto::recovery::VerifyRequest;
 
 use super::{Action, Dialog, Field, words};
@@ -72,7 +72,7 @@ impl Action for Verify {
     }
 
     fn dialog(self, backup: &Backup, _: &Address) -> Option<Dialog> {
-        (backup.status() == BackupStatus::Complete).then(|| Dialog {
+        backup.has_succeeded().then(|| Dialog {
             question: format!("Verify backup {}?", backup.id.short()),
             effect: "Copies of its services start on its data, in a closed network, and must pass their health checks. \
                      The running services are not touched.".into(),

@@ -108,6 +108,9 @@ fn part(part: &BackupPart) -> [Markup; 3] {
         PartState::LeftOut(reason) => {
             [volume, badge(Severity::Idle, "left out"), html! { (sentence(reason)) }]
         }
+        PartState::Unsavable(reason) => {
+            [volume, badge(Severity::Warning, "cannot be saved"), html! { (sentence(reason)) }]
+        }
         PartState::Lost(lost) => {
             [volume, badge(Severity::Critical, "lost"), html! { (sentence(&lost.reason)) }]
         }

@@ -38,6 +38,7 @@ fn a_project_declares_its_backups() {
     manager.sh("swarmctl backup schedule ls").prints("daily=7");
 
     with_section(yearly, "diff").prints("no changes");
-    with_section("", "deploy 2>&1").prints("makes no more backups");
+    with_section("", "deploy 2>&1").prints("backup schedule rm stack/shop@disk");
+    manager.sh("swarmctl backup schedule rm stack/shop@disk").ok();
     manager.sh("swarmctl stack rollback shop").prints("create backup schedule");
 }

@@ -47,6 +47,7 @@ const VOLUME: &[(&str, &str)] = &[
     ("hook-timeout", "30s"),
     ("rate-limit", "50M"),
     ("keep", "2h"),
+    ("exclude", "false"),
     ("backup-schedule", "0 3 29 2 *"),
     ("backup-timezone", "Europe/Berlin"),
     ("backup-target", "offsite"),

@@ -1,24 +1,25 @@
 //! Decides what a backup of a scope saves, and says why it cannot save the rest.
 //!
-//! Invariant: each volume and each writable mount of the scope ends up in a group or in an omission. For a backup of
-//! everything, so does all live data in the nodes' `inventory`.
+//! Invariant: each volume and each writable mount of the scope ends up in a group or in an omission, or is left to
+//! `remainder`, which asks the nodes.
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use proto::capabilities::Capability;
 use proto::model::{
-    BackupPart, BackupScope, Mount, MountType, NodeId, PartState, Service, StackName, Volume, VolumeCopy,
-    VolumeKind, VolumeName,
+    BackupPart, BackupScope, Mount, MountType, PartState, Service, StackName, Volume, VolumeName,
 };
 use raft_store::Tables;
 
 use crate::error::Error;
-use crate::features::copies::inventory::survey::Survey;
-use crate::features::copies::inventory::{self, Custody, Entry};
-use crate::features::copies::operations::describe::node_name;
 use crate::features::copies::state::group::{self, Group};
-use crate::rules::volumes::{affinity, listing};
+use crate::features::copies::state::per_node::{self, Mounted, Storage};
+use crate::rules::capabilities;
+use crate::rules::volumes::listing;
 
-const NOT_ON_A_DISK: &str = "it is on a file server, on a device or in memory";
+pub(super) const NOT_ON_A_DISK: &str = "it is on a file server, on a device or in memory";
+pub(super) const EXCLUDED: &str = "it is excluded";
+pub(super) const DISPOSABLE: &str = "it has the affinity none";
 
 pub(super) struct Coverage {
     pub groups: Vec<Group>,
@@ -34,69 +35,125 @@ pub(super) fn plan(view: &Tables, scope: &BackupScope) -> Result<Coverage, Error
 
     let mut groups: Vec<Group> = Vec::new();
     for name in volumes(view, scope) {
-        if groups.iter().any(|group| saves(view, group, &name)) {
-            continue;
-        }
-        match group::of_volume(view, &name) {
-            Ok(group) if saves(view, &group, &name) => groups.push(group),
-            other => {
-                let state = why_not(view, &name, other.err());
-                omissions.entry(name.clone()).or_insert_with(|| part(view, &name, state));
+        if is_excluded(view, scope, &name) {
+            omissions.insert(name.clone(), part(view, &name, PartState::LeftOut(EXCLUDED.into())));
+        } else if !name.is_per_node() && !groups.iter().any(|group| saves(view, group, &name)) {
+            match group::of_volume(view, &name) {
+                Ok(group) if saves(view, &group, &name) => groups.push(group),
+                other => {
+                    let state = why_not(view, &name, other.err());
+                    omissions.entry(name.clone()).or_insert_with(|| part(view, &name, state));
+                }
             }
         }
+    }
+    for group in &mut groups {
+        group.volumes.retain(|name| !is_excluded(view, scope, name));
+    }
+    groups.retain(|group| !group.volumes.is_empty());
+
+    for Mounted { name, storage, .. } in mounted_per_node(view, scope) {
+        let state = match storage {
+            _ if is_excluded(view, scope, &name) => Some(PartState::LeftOut(EXCLUDED.into())),
+            Storage::Disposable => Some(PartState::LeftOut(DISPOSABLE.into())),
+            Storage::OutOfReach => Some(out_of_reach(view, scope, &name)),
+            Storage::Node => None,
+        };
+        match state {
+            Some(state) => omissions.insert(name.clone(), part(view, &name, state)),
+            None => omissions.remove(&name),
+        };
     }
 
     omissions.retain(|name, _| !groups.iter().any(|group| group.volumes.contains(name)));
     let omissions = Vec::from_iter(omissions.into_values());
-    if groups.is_empty() && *scope != BackupScope::Everything {
+    if groups.is_empty() && !has_remainder(view, scope) {
         return Err(nothing_to_save(view, scope, &omissions));
     }
     Ok(Coverage { groups, omissions })
 }
 
-/// The parts that a backup of everything lacks, to name all data in the inventory. A node that has not answered gets one too.
-pub(super) fn uncovered(view: &Tables, survey: &Survey, parts: &[BackupPart]) -> Vec<BackupPart> {
-    let is_named = |entry: &Entry| {
-        let is_there = |part: &BackupPart| part.place.as_ref().is_none_or(|place| place.node == entry.node);
-        matches!(entry.custody, Custody::SideCopy(_))
-            || parts.iter().any(|part| part.volume == entry.name && is_there(part))
+/// Returns whether nodes may have data of the scope that is in no group.
+pub fn has_remainder(view: &Tables, scope: &BackupScope) -> bool {
+    let is_on_a_node = |name: &VolumeName| {
+        let names_node =
+            |(_, node)| view.nodes().iter().any(|it| it.name() == node || it.id.as_str() == node);
+        name.split_node().is_some_and(names_node)
+            || per_node::records(view).any(|it| it.id.local_name() == name.as_str())
     };
-    let entries = inventory::all(view, survey).into_iter().filter(|entry| !is_named(entry));
-
-    // Volumes that nothing uses are the first to go unnamed.
-    let mut entries = Vec::from_iter(entries);
-    entries.sort_by_key(|entry| entry.custody == Custody::Unused);
-    let rest = entries.split_off(entries.len().min(inventory::MAX_NAMED));
-
-    let mut omissions =
-        Vec::from_iter(entries.iter().map(|it| on_node(view, &it.node, it.name.as_str(), it.obstacle(view))));
-    if let Some(next) = rest.first() {
-        let reason = format!("{} more volumes, which \"swarmctl volume ls --all-nodes\" shows", rest.len());
-        omissions.push(on_node(view, &next.node, "others", reason));
+    match scope {
+        BackupScope::Everything => true,
+        BackupScope::Volume(name) if is_on_a_node(name) => true,
+        _ => mounted_per_node(view, scope).any(|mounted| mounted.storage == Storage::Node),
     }
-    for (node, reason) in survey.failures.iter().take(inventory::MAX_NAMED) {
-        omissions.push(on_node(
-            view,
-            node,
-            "unlisted",
-            format!("its node {reason}, and may have further data"),
-        ));
-    }
-    omissions.retain(|omission| parts.iter().all(|part| part.volume != omission.volume));
-    omissions
 }
 
-/// Several nodes may have data under one name, so the part's name has the node's too.
-fn on_node(view: &Tables, node: &NodeId, name: &str, reason: String) -> BackupPart {
-    BackupPart {
-        volume: format!("{name}@{}", node_name(view, node)).into(),
-        stack: None,
-        kind: VolumeKind::Named,
-        place: view.node(node).map(|node| VolumeCopy::on(node)),
-        operation: None,
-        repository: 0,
-        state: PartState::LeftOut(reason),
+/// The data of the scope that tasks write to, and that is in no group.
+pub(super) fn mounted_per_node<'a>(
+    view: &'a Tables,
+    scope: &'a BackupScope,
+) -> impl Iterator<Item = Mounted<'a>> {
+    let (users, name) = match scope {
+        BackupScope::Volume(name) => (&EVERYTHING, Some(name)),
+        _ => (scope, None),
+    };
+    let mounted = services(view, users).flat_map(move |service| per_node::of_service(view, service));
+    mounted.filter(move |mounted| name.is_none_or(|name| mounted.name == *name))
+}
+
+static EVERYTHING: BackupScope = BackupScope::Everything;
+
+/// The records of [`per_node`] data that a backup of the scope saves.
+pub fn per_node_volumes(view: &Tables, scope: &BackupScope) -> BTreeSet<VolumeName> {
+    let mut records = BTreeSet::from_iter(per_node::records(view).map(|volume| volume.id.clone()));
+    if !records.is_empty() {
+        let names = PerNodeNames::of(view, scope);
+        records.retain(|id| names.contain(id) && !is_excluded(view, scope, id));
     }
+    records
+}
+
+/// The names under which a scope has data on any node.
+pub(super) struct PerNodeNames(Option<BTreeSet<VolumeName>>);
+
+impl PerNodeNames {
+    pub fn of(view: &Tables, scope: &BackupScope) -> Self {
+        Self(match scope {
+            BackupScope::Everything => None,
+            BackupScope::Volume(name) => Some(BTreeSet::from([name.clone()])),
+            _ => Some(mounted_per_node(view, scope).map(|mounted| mounted.name).collect()),
+        })
+    }
+
+    pub fn contain(&self, id: &VolumeName) -> bool {
+        self.0
+            .as_ref()
+            .is_none_or(|names| names.contains(id) || names.contains(&VolumeName::from(id.local_name())))
+    }
+}
+
+/// A backup that names the volume saves it all the same.
+pub(super) fn is_excluded(view: &Tables, scope: &BackupScope, name: &VolumeName) -> bool {
+    let is_named =
+        matches!(scope, BackupScope::Volume(own) if own == name || own.as_str() == name.local_name());
+    !is_named && per_node::is_excluded(view, name)
+}
+
+/// Only a backup of everything promises to have all data.
+pub(super) fn lacking(view: &Tables, scope: &BackupScope, reason: String) -> PartState {
+    if *scope == BackupScope::Everything && capabilities::check(view, Capability::SafeData).is_ok() {
+        PartState::Unsavable(reason)
+    } else {
+        PartState::LeftOut(reason)
+    }
+}
+
+pub(super) fn out_of_reach(view: &Tables, scope: &BackupScope, name: &VolumeName) -> PartState {
+    let command = format!("swarmctl volume update --exclude {}", shell_word::quote(name.as_str()));
+    let reason = format!(
+        "it is on a file server, on a device or with a plugin: use that storage's tools, and run \"{command}\""
+    );
+    lacking(view, scope, reason)
 }
 
 /// The volumes that the scope owns or mounts. Their groups may have more.
@@ -110,8 +167,19 @@ pub fn volumes(view: &Tables, scope: &BackupScope) -> BTreeSet<VolumeName> {
 
     // A host path that no service mounts any more belongs to its machine again.
     let owned = owned.into_iter().filter(|volume| volume.has_data() && volume.kind.host_path().is_none());
+    let owned = owned.filter(|volume| !volume.id.is_per_node());
     let mounted = services(view, scope).flat_map(|service| listing::used_by(view, service));
     owned.map(|volume| volume.id.clone()).chain(mounted).collect()
+}
+
+/// The volumes that any schedule saves. Their groups may have more.
+pub fn scheduled(view: &Tables) -> BTreeSet<VolumeName> {
+    let mut names = BTreeSet::new();
+    for scope in view.backup_schedules().iter().map(|schedule| &schedule.scope) {
+        names.extend(volumes(view, scope).into_iter().filter(|name| !is_excluded(view, scope, name)));
+        names.extend(per_node_volumes(view, scope));
+    }
+    names
 }
 
 /// Returns whether the scope has neither services nor volumes any more.
@@ -123,6 +191,7 @@ pub fn is_gone(view: &Tables, scope: &BackupScope) -> bool {
     *scope != BackupScope::Everything
         && services(view, scope).next().is_none()
         && !volumes(view, scope).iter().any(exists)
+        && !has_remainder(view, scope)
 }
 
 pub fn stack_of<'a>(view: &'a Tables, scope: &'a BackupScope) -> Option<&'a str> {
@@ -178,45 +247,26 @@ fn why_not(view: &Tables, name: &VolumeName, refusal: Option<Error>) -> PartStat
     PartState::LeftOut(reason.into())
 }
 
-/// The mounts whose data the managers do not keep on one node.
+/// The named volumes that are in no group, unless a node turns out to have data under their name.
 fn uncopied_mounts<'a>(view: &'a Tables, service: &'a Service) -> impl Iterator<Item = BackupPart> {
-    service.spec.task.container.mounts.iter().filter_map(move |mount| {
-        let state = PartState::LeftOut(obstacle(view, service, mount)?.into());
-        let name = match mount.source.as_str() {
-            "" => format!("{}:{}", service.name(), mount.target),
-            source => source.into(),
-        };
+    let named =
+        service.spec.task.container.mounts_of(MountType::Volume).filter(|mount| mount.has_plain_name());
+    named.filter_map(move |mount| {
+        let state = PartState::LeftOut(obstacle(service, mount)?.into());
         let stack = service.spec.annotations.stack().map(Into::into);
-        Some(BackupPart {
-            volume: name.into(),
-            stack,
-            kind: VolumeKind::Named,
-            place: None,
-            operation: None,
-            state,
-            repository: 0,
-        })
+        Some(BackupPart { stack, ..part(view, &mount.source.as_str().into(), state) })
     })
 }
 
-fn obstacle(view: &Tables, service: &Service, mount: &Mount) -> Option<&'static str> {
-    if let Some(path) = mount.host_path() {
-        let known = listing::used_by(view, service);
-        let mut paths = known.iter().filter_map(|name| view.volumes().get(name)?.kind.host_path());
-        let is_unknown = !mount.read_only && !paths.any(|known| affinity::overlap(known, path));
-        return is_unknown.then_some("the swarm does not keep data at this host path");
-    }
-
-    let has_one_node = mount.source.is_empty()
-        || affinity::of_mount(mount).is_some()
-        || (mount.has_plain_name() && mount.affinity_label().is_none());
-    let is_ephemeral =
-        mount.source.is_empty() && !mount.read_only && service.spec.annotations.stack().is_none();
-    match mount.kind {
-        MountType::Volume if !mount.is_on_disk_of_node() => Some(NOT_ON_A_DISK),
-        MountType::Volume if is_ephemeral => Some("it is unnamed, and ends with its task"),
-        MountType::Volume if service.spec.mode.is_global() || !has_one_node => Some("each node has its own"),
-        _ => None,
+fn obstacle(service: &Service, mount: &Mount) -> Option<&'static str> {
+    if mount.host_path().is_some() {
+        None
+    } else if !mount.is_on_disk_of_node() {
+        Some(NOT_ON_A_DISK)
+    } else if mount.affinity_label() == Some("none") {
+        Some(DISPOSABLE)
+    } else {
+        service.spec.mode.is_global().then_some("no task has written to it")
     }
 }
 

@@ -1,6 +1,6 @@
 //! Takes a backup from `Running` to `Finished`, once the operations of all its groups have ended.
 //!
-//! 1. Mark the parts that are still pending as failed. For a scheduled backup of everything, name the data that it lacks.
+//! 1. Mark the parts that are still pending as failed. Add the `remainder`, and start again once that is saved.
 //! 2. Write the catalog and the swarm's state to the storage. If that fails, the backup ends with an error.
 //! 3. End the backup, and mark those that its schedule no longer keeps as `Removing`, for the `pruner`.
 
@@ -12,9 +12,8 @@ use raft_store::{Kind, Store, Tables, Transaction};
 use restic::SWARM_REPOSITORY;
 
 use super::repositories::{Access, Locks};
-use super::{catalog, coverage, inspection, records, retention, targets};
+use super::{catalog, inspection, records, remainder, retention, targets};
 use crate::features::copies::backups::swarm_state::Saver;
-use crate::features::copies::inventory;
 use crate::features::copies::inventory::surveyor::Surveyor;
 use crate::features::copies::operations::failure::Failure;
 use crate::infra::nodes::requests::Tunnels;
@@ -30,6 +29,12 @@ pub struct Finisher {
     pub tunnels: Arc<Tunnels>,
 }
 
+pub enum Outcome {
+    /// Further operations have started.
+    Extended,
+    Finished,
+}
+
 impl Executor for Finisher {
     const NAME: &'static str = "backup finisher";
     const MAX_CONCURRENT: usize = 16;
@@ -37,7 +42,7 @@ impl Executor for Finisher {
 
     type Id = BackupId;
     type State = Arc<Backup>;
-    type Output = ();
+    type Output = Outcome;
     type Error = Failure;
 
     fn list(&self, view: &Tables) -> Vec<(BackupId, Due)> {
@@ -52,26 +57,33 @@ impl Executor for Finisher {
         view.backups().get(id).filter(|backup| backup.state == BackupState::Running).cloned()
     }
 
-    async fn attempt(&self, backup: &Arc<Backup>, progress: &Progress<'_>) -> Result<(), Failure> {
+    async fn attempt(&self, backup: &Arc<Backup>, progress: &Progress<'_>) -> Result<Outcome, Failure> {
         progress.save(|tx| fail_pending_parts(tx, &backup.id)).await?;
-        if backup.saved().next().is_none() && backup.scope != BackupScope::Everything {
-            return Ok(());
+        if remainder::is_due(&self.store.view(), backup) {
+            Box::pin(self.add_remainder(&backup.id, progress)).await?;
         }
-        if backup.scope == BackupScope::Everything && backup.origin != BackupOrigin::Manual {
-            self.name_uncovered_data(&backup.id, progress).await?;
+
+        let backup = self.load(&self.store.view(), &backup.id).unwrap_or_else(|| Arc::clone(backup));
+        if backup.parts.iter().any(|part| part.state == PartState::Pending) {
+            return Ok(Outcome::Extended);
+        }
+        if backup.saved().next().is_none() && backup.scope != BackupScope::Everything {
+            return Ok(Outcome::Finished);
         }
 
         for pause in RETRY_PAUSES {
-            match Box::pin(self.publish(backup)).await {
+            match Box::pin(self.publish(&backup)).await {
                 Err(Failure::Transient(_)) => tokio::time::sleep(pause).await,
-                result => return result,
+                result => return result.map(|()| Outcome::Finished),
             }
         }
-        Box::pin(self.publish(backup)).await
+        Box::pin(self.publish(&backup)).await.map(|()| Outcome::Finished)
     }
 
-    fn complete(&self, backup: &Arc<Backup>, (): &(), tx: &mut Transaction) {
-        finish(tx, backup);
+    fn complete(&self, backup: &Arc<Backup>, outcome: &Outcome, tx: &mut Transaction) {
+        if matches!(outcome, Outcome::Finished) {
+            finish(tx, backup);
+        }
     }
 
     fn fail(&self, backup: &Arc<Backup>, failure: &Failure, tx: &mut Transaction) {
@@ -91,19 +103,10 @@ impl Executor for Finisher {
 }
 
 impl Finisher {
-    /// A schedule starts its backup without asking the nodes. Their idle volumes are pinned for the next one.
-    async fn name_uncovered_data(&self, id: &BackupId, progress: &Progress<'_>) -> Result<(), Failure> {
-        let survey =
-            Surveyor::new(self.tunnels.clone()).ask(&self.store.view(), &inventory::questions()).await;
-        let record = |tx: &mut Transaction| {
-            let Some(backup) = tx.backups().get(id) else { return };
-            let omissions = coverage::uncovered(tx, &survey, &backup.parts);
-            records::edit(tx, id, |backup| backup.parts.extend(omissions));
-
-            let entries = inventory::all(tx, &survey);
-            inventory::adopt(tx, &entries);
-        };
-        Ok(progress.save(record).await?)
+    async fn add_remainder(&self, id: &BackupId, progress: &Progress<'_>) -> Result<(), Failure> {
+        let view = self.store.view();
+        let survey = Surveyor::new(self.tunnels.clone()).ask(&view, &remainder::questions(&view)).await;
+        Ok(progress.save(|tx| remainder::add(tx, id, &survey)).await?)
     }
 
     /// Writes what another swarm needs to find the backup, or to take this one's place.

@@ -1,9 +1,11 @@
 //! Finds the volumes whose backups protect less than they did: those that were emptied, or have left their schedule.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};
 
-use proto::model::{Backup, BackupOrigin, BackupSchedule, BackupState, Volume, VolumeName};
+use proto::model::{
+    Backup, BackupOrigin, BackupSchedule, BackupScheduleSpec, BackupState, Volume, VolumeName,
+};
 use proto::units::rounded_bytes;
 use raft_store::Tables;
 
@@ -60,7 +62,7 @@ pub fn unscheduled(view: &Tables) -> Vec<Unscheduled<'_>> {
         return Vec::new();
     }
 
-    let covered = BTreeSet::from_iter(schedules.iter().flat_map(|it| coverage::volumes(view, &it.scope)));
+    let covered = coverage::scheduled(view);
     let by_series = BTreeMap::from_iter(schedules.iter().map(|it| ((&it.scope, &it.spec.target), &**it)));
 
     let mut left = BTreeMap::new();
@@ -75,7 +77,10 @@ pub fn unscheduled(view: &Tables) -> Vec<Unscheduled<'_>> {
         group::of_volume(view, name).is_ok_and(|group| group.volumes.iter().any(|it| covered.contains(it)))
     };
     let unscheduled = left.into_iter().filter_map(|(name, schedule)| {
-        let volume = view.volumes().get(name).filter(|it| it.has_data() && !is_saved_with_others(name))?;
+        let volume = view
+            .volumes()
+            .get(name)
+            .filter(|it| it.has_data() && !it.is_excluded && !is_saved_with_others(name))?;
         Some(Unscheduled { volume, schedule })
     });
     unscheduled.collect()
@@ -109,18 +114,19 @@ impl Unscheduled<'_> {
 
     /// The command that gives the volume the same schedule again.
     pub fn command(&self) -> String {
-        let spec = &self.schedule.spec;
         let scope = match &self.volume.owner {
             Some(stack) => format!("--stack {stack}"),
             None => format!("--volume {}", self.volume.id),
         };
-
-        let mut command =
-            format!("swarmctl backup create {scope} --target {} --schedule '{}'", spec.target, spec.cron);
-        command
-            .extend((!spec.timezone.is_empty()).then(|| format!(" --schedule-timezone {}", spec.timezone)));
-        command.extend(spec.keep.as_ref().map(|keep| format!(" --keep {keep}")));
-        command.extend(spec.verify_cron.as_ref().map(|cron| format!(" --verify '{cron}'")));
-        command
+        format!("swarmctl backup create {scope} {}", flags(&self.schedule.spec))
     }
+}
+
+/// The flags of `backup create` that make such a schedule.
+pub fn flags(spec: &BackupScheduleSpec) -> String {
+    let mut flags = format!("--target {} --schedule '{}'", spec.target, spec.cron);
+    flags.extend((!spec.timezone.is_empty()).then(|| format!(" --schedule-timezone {}", spec.timezone)));
+    flags.extend(spec.keep.as_ref().map(|keep| format!(" --keep {keep}")));
+    flags.extend(spec.verify_cron.as_ref().map(|cron| format!(" --verify '{cron}'")));
+    flags
 }

@@ -14,9 +14,9 @@ use raft_store::Tables;
 use super::{coverage, records, restoring};
 use crate::error::{Error, enumerate};
 use crate::features::copies::operations::describe::{node_name, volume_names};
-use crate::features::copies::state::{destination, group, side_copies};
-use crate::rules::availability;
+use crate::features::copies::state::{destination, group, per_node, side_copies};
 use crate::rules::volumes::{disks, listing};
+use crate::rules::{availability, capabilities};
 
 const MAX_NAME_BYTES: usize = 128;
 
@@ -49,19 +49,27 @@ pub(super) struct Step {
 
 pub(super) fn plan(view: &Tables, order: &Order, now: SystemTime) -> Result<Plan, Error> {
     let backup = choose_backup(view, order)?;
-    let (saved, unsaved): (Vec<_>, Vec<_>) =
-        select(view, &backup, &order.scope).into_iter().partition(|part| part.recorded_snapshot().is_some());
+    let selected = with_lost_mates(view, order, &backup, select(view, &backup, &order.scope));
+    let (mut saved, unsaved): (Vec<_>, Vec<_>) =
+        selected.into_iter().partition(|part| part.recorded_snapshot().is_some());
     check_selection(view, order, &backup, &saved)?;
     check_groups(&backup, &saved, &unsaved)?;
 
+    // Only the user can say which node takes the place of a lost one, and for one volume at a time.
+    let is_only_part = saved.len() == 1;
+    let is_stranded =
+        |part: &mut &BackupPart| !is_only_part && part.volume.is_per_node() && origin(view, part).is_none();
+    let stranded = Vec::from_iter(saved.extract_if(.., is_stranded));
+
     let mut groups = BTreeMap::<_, Vec<_>>::new();
     for part in &saved {
-        let node = choose_node(view, order, &backup, part)?;
-        let name = order.into.as_ref().unwrap_or(&part.volume);
-        groups
-            .entry((&part.operation, node.id.clone()))
-            .or_default()
-            .push((part.volume.clone(), name.clone()));
+        let (node, name) = if part.volume.is_per_node() && order.into.is_none() {
+            let node = choose_own_node(view, order.node.as_ref().filter(|_| is_only_part), part)?;
+            (node, per_node::record_name(view, part.volume.local_name(), node))
+        } else {
+            (choose_node(view, order, &backup, part)?, order.into.as_ref().unwrap_or(&part.volume).clone())
+        };
+        groups.entry((&part.operation, node.id.clone())).or_default().push((part.volume.clone(), name));
     }
     let steps = Vec::from_iter(groups.into_iter().map(|((_, node), names)| Step { node, names }));
     steps.iter().try_for_each(|step| step.check(view, now))?;
@@ -78,8 +86,60 @@ pub(super) fn plan(view: &Tables, order: &Order, now: SystemTime) -> Result<Plan
     lacking.extend(unsaved.iter().map(|part| part.volume.clone()));
     effects.extend(lacking.iter().map(|name| format!("The backup lacks {name}, which stays as it is.")));
 
-    let replaces_data = steps.iter().any(|step| !restoring::groups(view, &step.volumes()).is_empty());
+    effects.extend(stranded.iter().map(|part| {
+        let name = shell_word::quote(part.volume.as_str());
+        format!("The node of {name} is lost: restore it with \"--volume {name} --node NODE\".")
+    }));
+
+    let replaces = |step: &Step| step.is_per_node() || !restoring::groups(view, &step.volumes()).is_empty();
+    let replaces_data = steps.iter().any(replaces);
     Ok(Plan { backup, steps, effects, replaces_data })
+}
+
+/// A volume cannot leave a lost node without the others of its group.
+fn with_lost_mates<'a>(
+    view: &Tables,
+    order: &Order,
+    backup: &'a Backup,
+    mut parts: Vec<&'a BackupPart>,
+) -> Vec<&'a BackupPart> {
+    let BackupScope::Volume(name) = &order.scope else { return parts };
+    let is_lost = view.volumes().get(name).is_some_and(|volume| listing::outage(view, volume).is_some());
+
+    if let Some(group) =
+        group::of_volume(view, name).ok().filter(|_| is_lost && order.into.is_none() && !parts.is_empty())
+    {
+        parts.extend(
+            backup.parts.iter().filter(|part| part.volume != *name && group.volumes.contains(&part.volume)),
+        );
+    }
+    parts
+}
+
+/// The node that had the data, unless it is down or gone.
+fn origin<'a>(view: &'a Tables, part: &BackupPart) -> Option<&'a Node> {
+    disks::holder(view, part.place.as_ref()?).filter(|node| node.status.state != NodeState::Down)
+}
+
+/// Data that a node had for itself returns there, or replaces what the chosen node has under that name.
+fn choose_own_node<'a>(
+    view: &'a Tables,
+    chosen: Option<&NodeId>,
+    part: &BackupPart,
+) -> Result<&'a Node, Error> {
+    let node = match chosen {
+        Some(id) => &**view.node(id).ok_or_else(|| Error::not_found("node", id))?,
+        None => origin(view, part).ok_or_else(|| {
+            Error::Precondition(format!(
+                "the node of {} is down or gone: choose another one with --node",
+                part.volume
+            ))
+        })?,
+    };
+    capabilities::check(view, Capability::SafeData)?;
+    node.require(Capability::SafeData)
+        .map_err(|reason| Error::Precondition(reason).about("node", node.name()))?;
+    Ok(node)
 }
 
 /// The user has asked for the newest backup, and gets an older one.
@@ -107,7 +167,12 @@ fn volumes_added_since(view: &Tables, order: &Order, backup: &Backup) -> BTreeSe
 
     let mut volumes = coverage::volumes(view, scope);
     volumes.retain(|name| {
-        order.into.is_none() && is_visible(name) && backup.parts.iter().all(|part| part.volume != *name)
+        order.into.is_none()
+            && is_visible(name)
+            && backup
+                .parts
+                .iter()
+                .all(|part| part.volume != *name && part.volume.local_name() != name.as_str())
     });
     volumes
 }
@@ -204,8 +269,16 @@ fn has_all_of(view: &Tables, backup: &Backup, scope: &BackupScope) -> bool {
 /// The scope may have been removed, so the backup's own account of it counts too.
 fn select<'a>(view: &Tables, backup: &'a Backup, scope: &BackupScope) -> Vec<&'a BackupPart> {
     let present = coverage::volumes(view, scope);
+    let per_node = coverage::PerNodeNames::of(view, scope);
+    // A name means the copy that tasks follow, if the backup has one.
+    let is_followed =
+        |name: &str| backup.parts.iter().any(|it| it.volume.as_str() == name && it.operation.is_some());
+
     let is_selected = |part: &&BackupPart| match scope {
         BackupScope::Everything => true,
+        BackupScope::Volume(name) if *name == part.volume => true,
+        BackupScope::Volume(name) => part.volume.local_name() == name.as_str() && !is_followed(name.as_str()),
+        _ if part.volume.is_per_node() => backup.scope == *scope || per_node.contain(&part.volume),
         BackupScope::Stack(stack) if part.stack.as_ref() == Some(stack) => true,
         _ if present.is_empty() => backup.scope == *scope,
         _ => present.contains(&part.volume),
@@ -300,13 +373,12 @@ fn choose_node<'a>(
         None => view.node(&group::of_volume(view, name).ok()?.node).map(|node| &**node),
     };
     let mates = backup.parts.iter().filter(|mate| mate.operation == part.operation);
-    let origin = part.place.as_ref().and_then(|place| disks::holder(view, place));
     let of_stack = backup.parts.iter().filter(|other| other.stack.is_some() && other.stack == part.stack);
     let home = [name, &part.volume]
         .into_iter()
         .chain(mates.map(|mate| &mate.volume))
         .filter_map(node_of)
-        .chain(origin.filter(|node| availability::accepts_tasks(view, node)))
+        .chain(origin(view, part).filter(|node| availability::accepts_tasks(view, node)))
         .chain(of_stack.filter_map(|other| node_of(&other.volume)))
         .find(|node| node.status.state != NodeState::Down);
 
@@ -334,11 +406,19 @@ impl Step {
         self.names.iter().map(|(_, name)| name.clone()).collect()
     }
 
+    fn is_per_node(&self) -> bool {
+        self.names.iter().any(|(_, name)| name.is_per_node())
+    }
+
     /// Refuses to part a group, or to take its services to a node on which they cannot run.
     fn check(&self, view: &Tables, now: SystemTime) -> Result<(), Error> {
         let node = view.node(&self.node).ok_or_else(|| Error::not_found("node", &self.node))?;
         if node.status.state == NodeState::Down {
             return Err(Error::Precondition(format!("node {} is down", node.name())));
+        }
+
+        if self.is_per_node() {
+            return Ok(());
         }
 
         let volumes = self.volumes();
@@ -360,11 +440,16 @@ impl Step {
         let names = Vec::from_iter(volumes.iter().map(VolumeName::as_str)).join(", ");
         let node = node_name(view, &self.node);
         let groups = restoring::groups(view, &volumes);
+        let keep = units::duration(keep.unwrap_or_else(|| side_copies::keep_time(view, &volumes)));
+        if self.is_per_node() {
+            return vec![format!(
+                "It replaces {names}, and restarts its tasks. Any present data is kept for {keep}."
+            )];
+        }
         if groups.is_empty() {
             return vec![format!("It creates {names} on {node}.")];
         }
 
-        let keep = units::duration(keep.unwrap_or_else(|| side_copies::keep_time(view, &volumes)));
         let mut effects = vec![match restoring::outage(view, &volumes, &self.node) {
             Some(outage) => format!(
                 "It puts {names} on {node}. The present data is out of reach ({outage}), and is kept until you \

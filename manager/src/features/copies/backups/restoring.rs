@@ -29,6 +29,7 @@ use crate::features::copies::operations::attempt::Attempt;
 use crate::features::copies::operations::failure::Failure;
 use crate::features::copies::operations::{lifecycle, preflight, reverting};
 use crate::features::copies::state::group::{self, Group};
+use crate::features::copies::state::per_node;
 use crate::features::copies::state::side_copies::{self, CopySet, OldData};
 use crate::rules::volumes::{edit, listing};
 
@@ -62,7 +63,11 @@ pub fn start(
 
     for (source, name) in names {
         let (part, _) = recorded(backup, source)?;
-        if tx.volumes().get(name).is_none() {
+        if name.is_per_node() {
+            // Whatever the node has under that name is set aside like any current data.
+            let node = tx.node(node).cloned().ok_or_else(|| Error::not_found("node", node))?;
+            per_node::record(tx, name, part.kind.host_path(), &node);
+        } else if tx.volumes().get(name).is_none() {
             edit::save(tx, new_volume(part, name));
         }
     }
@@ -233,7 +238,7 @@ fn generation(copy: &CopyId) -> u64 {
 
 /// Brings tasks to a restored volume that no stack would place for them.
 fn pin(tx: &mut Transaction, restore: &Restore) {
-    for (name, source) in &restore.sources {
+    for (name, source) in restore.sources.iter().filter(|(name, _)| !name.is_per_node()) {
         edit::change(tx, name, |volume| {
             volume.is_pinned |=
                 volume.kind == VolumeKind::Named && (volume.owner.is_none() || name != source);

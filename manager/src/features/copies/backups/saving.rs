@@ -64,21 +64,26 @@ pub(super) fn start(tx: &mut Transaction, mut backup: Backup) -> Result<Backup, 
     backup.target.clone_from(&target.name);
 
     for group in &coverage.groups {
-        let (operation, state) = match start_group(tx, &backup, group) {
-            Ok(operation) => (Some(operation), PartState::Pending),
-            Err(error) => (None, PartState::Failed(error.to_string())),
-        };
-        let parts = group.volumes.iter().map(|name| coverage::part(tx, name, state.clone()));
-        backup.parts.extend(parts.map(|part| BackupPart {
-            operation: operation.clone(),
-            repository: RepositoryId::current(&target, &part.volume).number(),
-            ..part
-        }));
+        add_group(tx, &mut backup, &target, group);
     }
 
     backup.parts.extend(coverage.omissions);
     tx.create(backup.clone());
     Ok(backup)
+}
+
+/// Starts the operation that saves the group, and adds its parts. The caller stores the backup.
+pub(super) fn add_group(tx: &mut Transaction, backup: &mut Backup, target: &BackupTarget, group: &Group) {
+    let (operation, state) = match start_group(tx, backup, group) {
+        Ok(operation) => (Some(operation), PartState::Pending),
+        Err(error) => (None, PartState::Failed(error.to_string())),
+    };
+    let parts = group.volumes.iter().map(|name| coverage::part(tx, name, state.clone()));
+    backup.parts.extend(parts.map(|part| BackupPart {
+        operation: operation.clone(),
+        repository: RepositoryId::current(target, &part.volume).number(),
+        ..part
+    }));
 }
 
 fn start_group(tx: &mut Transaction, backup: &Backup, group: &Group) -> Result<OperationId, Error> {

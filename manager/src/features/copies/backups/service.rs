@@ -12,9 +12,6 @@ use super::restore_plan::{self, Order};
 use super::target_setup::Setup;
 use super::{coverage, inspection, records, restoring, retention, saving, schedules, targets};
 use crate::error::{Error, status};
-use crate::features::copies::inventory;
-use crate::features::copies::inventory::survey::Survey;
-use crate::features::copies::inventory::surveyor::Surveyor;
 use crate::features::copies::operations::link::Link;
 use crate::infra::caller;
 
@@ -23,7 +20,6 @@ type Answer<T> = Result<Response<T>, Status>;
 pub struct Backups {
     pub store: Store,
     pub link: Link,
-    pub surveyor: Surveyor,
 }
 
 impl Backups {
@@ -127,11 +123,7 @@ impl backups_server::Backups for Backups {
     }
 
     async fn create(&self, request: Request<CreateRequest>) -> Answer<Backup> {
-        let mut survey = None;
-        if BackupScope::from(request.get_ref().scope.clone()) == BackupScope::Everything {
-            survey = Some(self.surveyor.ask(&self.store.view(), &inventory::questions()).await);
-        }
-        self.write(request, |tx, request| create(tx, request, survey.as_ref())).await
+        self.write(request, create).await
     }
 
     async fn list(&self, request: Request<ListRequest>) -> Answer<Catalog> {
@@ -166,7 +158,7 @@ fn set_schedule(tx: &mut Transaction, request: &SetScheduleRequest) -> Result<Se
     let omissions = coverage::plan(tx, &scope)?.omissions;
     let warnings = omissions.iter().filter_map(|part| match &part.state {
         PartState::Failed(reason) => Some(format!("{} will fail: {reason}", part.volume)),
-        _ => part.omission(),
+        _ => part.omission().or_else(|| part.gap()),
     });
 
     let now = tx.now();
@@ -186,19 +178,10 @@ fn remove_schedule(tx: &mut Transaction, request: &NameRequest) -> Result<Done, 
     Ok(Done {})
 }
 
-fn create(tx: &mut Transaction, request: &CreateRequest, survey: Option<&Survey>) -> Result<Backup, Error> {
+fn create(tx: &mut Transaction, request: &CreateRequest) -> Result<Backup, Error> {
     let id = BackupId::from_random(rand::random());
     let draft = saving::draft(id, request.scope.clone().into(), &request.target, tx.now());
-    if let Some(survey) = survey {
-        let entries = inventory::all(tx, survey);
-        inventory::adopt(tx, &entries);
-    }
-
-    let mut backup = saving::start(tx, draft)?;
-    if let Some(survey) = survey {
-        backup.parts.extend(coverage::uncovered(tx, survey, &backup.parts));
-        records::edit(tx, &backup.id, |stored| stored.parts.clone_from(&backup.parts));
-    }
+    let backup = saving::start(tx, draft)?;
     Ok(records::dated(tx, &backup))
 }
 

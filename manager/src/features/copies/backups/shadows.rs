@@ -9,8 +9,7 @@ use super::coverage;
 use crate::features::copies::state::side_copies::CopySet;
 
 pub(super) fn unneeded(view: &Tables) -> Vec<CopySet> {
-    let scheduled =
-        view.backup_schedules().iter().flat_map(|schedule| coverage::volumes(view, &schedule.scope));
+    let scheduled = coverage::scheduled(view).into_iter();
     // A group's shadows share their id, so one scheduled volume keeps them all.
     let needed =
         BTreeSet::from_iter(scheduled.filter_map(|name| Some(&reusable(view.volumes().get(&name)?)?.id)));

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeSet;
 
-use proto::model::{Backup, BackupOrigin, BackupStatus, BackupTarget, ImageDigest, SwarmImage};
+use proto::model::{Backup, BackupOrigin, BackupTarget, ImageDigest, SwarmImage};
 use raft_store::{Store, Tables, View};
 use restic::{Repository, STATE_FILE, STATE_TAG, Snapshot, backup_tag};
 use tokio_util::io::StreamReader;
@@ -99,7 +99,7 @@ impl Saver<'_> {
 /// The images that the target may lack. A complete backup keeps all that were there when it began.
 fn changed_images<'a>(view: &'a Tables, target: &str) -> Vec<&'a SwarmImage> {
     let own = view.backups().iter().filter(|it| it.target == target && it.origin != BackupOrigin::Imported);
-    let complete = own.filter(|backup| backup.status() == BackupStatus::Complete);
+    let complete = own.filter(|backup| backup.has_succeeded());
     let saved_until = complete.map(|backup| backup.started_at).max();
 
     let images = view.swarm_images().iter().map(|image| &**image);

@@ -1,6 +1,7 @@
 //! The decisions about backups, on a store without nodes behind it.
 
 mod checks;
+mod everything;
 mod expiry;
 mod restores;
 mod rights;
@@ -8,17 +9,15 @@ mod rights;
 use std::time::Duration;
 
 use proto::model::*;
-use proto::volume::{InventoryItem, Report};
 use raft_store::{Store, Transaction};
 
-use super::finisher::Finisher;
+use super::finisher::{Finisher, Outcome};
 use super::fixtures::{backup, day, empty_backup, lost_backup, schedule, shop, target};
 use super::repositories::Locks;
 use super::timetable::Timetable;
 use super::{coverage, lapses, saving, shadows, targets};
-use crate::features::copies::inventory::survey::Survey;
 use crate::features::copies::operations::lifecycle;
-use crate::fixtures::{node, node_id, put, store};
+use crate::fixtures::{node, put, store};
 use crate::infra::operation::Executor as _;
 use crate::infra::reconcile::{Reconciler as _, WorkItems};
 
@@ -71,32 +70,6 @@ async fn a_backup_names_what_it_cannot_save_and_saves_the_rest() {
 }
 
 #[tokio::test]
-async fn a_backup_of_everything_names_the_data_that_only_nodes_know() {
-    let store = swarm().await;
-    let item = |name: &str, container: &str| InventoryItem {
-        name: name.into(),
-        container: container.into(),
-        ..InventoryItem::default()
-    };
-    let report = Report { inventory: vec![item("shop_a", ""), item("notes", "lone")], ..Report::default() };
-    let survey =
-        Survey { reports: [(node_id(1), report)].into(), failures: [(node_id(2), "is down".into())].into() };
-
-    let mut tx = trial(&store);
-    let mut parts =
-        saving::start(&mut tx, saving::draft("1".into(), BackupScope::Everything, "", day(9))).unwrap().parts;
-    parts.extend(coverage::uncovered(&tx, &survey, &parts));
-    assert_eq!(
-        Vec::from_iter(parts.iter().filter_map(BackupPart::omission)),
-        [
-            "notes@host1 is left out: it belongs to the standalone container lone",
-            "unlisted@host2 is left out: its node is down, and may have further data",
-        ]
-    );
-    assert_eq!(coverage::uncovered(&tx, &survey, &parts), [], "a repeated attempt adds nothing");
-}
-
-#[tokio::test]
 async fn missed_times_lead_to_one_backup_and_backups_never_overlap() {
     let store = swarm().await;
     let mut tx = trial(&store);
@@ -107,7 +80,7 @@ async fn missed_times_lead_to_one_backup_and_backups_never_overlap() {
     assert!(finisher.list(&tx).is_empty());
     lifecycle::cancel_all(&mut tx, &["shop_a".into(), "shop_b".into()], "cancelled");
     let id = finisher.list(&tx).remove(0).0;
-    finisher.complete(&finisher.load(&tx, &id).unwrap(), &(), &mut tx);
+    finisher.complete(&finisher.load(&tx, &id).unwrap(), &Outcome::Finished, &mut tx);
 
     assert_eq!(tx.backups().get(&id).unwrap().status(), BackupStatus::Failed);
     assert_eq!(run_timetable(&mut tx, 6), 1);

@@ -24,6 +24,8 @@ pub struct Questions {
     pub to_all: wire::Survey,
     /// Asks all nodes for their inventory of the stack `project`.
     pub takes_inventory: bool,
+    /// The inventories also list data outside of the nodes' directories of volumes.
+    pub with_external_data: bool,
 }
 
 #[derive(Debug, Default)]
@@ -52,7 +54,7 @@ impl Questions {
         let survey = self.by_node.entry(node.id.clone()).or_default();
         match volume.kind.host_path() {
             Some(path) => survey.paths.push(path.into()),
-            None => add(survey, &volume.id, question),
+            None => add(survey, &volume.id.local_name().into(), question),
         }
     }
 
@@ -81,6 +83,7 @@ impl Questions {
             request.paths.dedup();
             request.project.clone_from(&self.project);
             request.measure = true;
+            request.with_external_data = self.with_external_data;
             request.take_inventory |= self.takes_inventory;
             (&**node, request)
         })
@@ -123,7 +126,7 @@ impl Survey {
         let report = self.reports.get(&disks::holder(view, copy)?.id)?;
         match volume.kind.host_path() {
             Some(path) => report.paths.get(path),
-            None => report.volumes.get(volume.id.as_str()),
+            None => report.volumes.get(volume.id.local_name()),
         }
     }
 }

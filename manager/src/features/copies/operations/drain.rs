@@ -3,7 +3,7 @@
 //! Invariant: each entry of the node's `inventory` moves, or is named. None is deleted unless the user has said so.
 
 use proto::capabilities::Capability;
-use proto::model::{Availability, Node, NodeId, NodeState, OperationId, OperationState};
+use proto::model::{Availability, Node, NodeId, NodeState, OperationId, OperationState, VolumeName};
 use raft_store::{Tables, Transaction};
 
 use super::{lifecycle, moving};
@@ -36,7 +36,8 @@ impl Order<'_> {
 
         let mut entries = inventory::on_node(tx, self.survey, id);
         inventory::adopt(tx, &entries);
-        let groups = group::on_node(tx, id)?;
+        let mut groups = group::on_node(tx, id)?;
+        groups.retain(|group| !group.volumes.iter().any(VolumeName::is_per_node));
         if !groups.is_empty() {
             check_can_send(&node)?;
         }

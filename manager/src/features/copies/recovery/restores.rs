@@ -2,6 +2,7 @@
 //!
 //! Invariant: the volumes of a group come from one backup, and never replace data that a node still has.
 
+use proto::capabilities::Capability;
 use proto::model::{
     Backup, BackupState, CopyPurpose, Node, NodeState, PartState, Recovery, Volume, VolumeCopy, VolumeName,
 };
@@ -12,7 +13,7 @@ use crate::error::Error;
 use crate::features::copies::backups::{records, restoring};
 use crate::features::copies::operations::describe::volume_names;
 use crate::features::copies::state::group::{self, Group};
-use crate::features::copies::state::{choice, side_copies};
+use crate::features::copies::state::{choice, per_node, side_copies};
 use crate::rules::placement::is_eligible;
 use crate::rules::volumes::losses::{self, Losses};
 use crate::rules::volumes::{disks, listing};
@@ -46,8 +47,41 @@ pub(super) fn start(tx: &mut Transaction) -> Result<Vec<String>, Error> {
         ));
     }
 
+    let lost = per_node::records(tx).filter(|it| {
+        it.current.as_ref().is_some_and(|copy| Losses { view: tx, recovery: &recovery }.has_copy(copy))
+    });
+    for volume in Vec::from_iter(lost.cloned()) {
+        notes.extend(start_per_node(tx, &recovery, &volume)?);
+    }
+
     losses::record(tx, Some(recovery));
     Ok(notes)
+}
+
+/// The data that a node had for itself goes only to the machine that takes its place.
+fn start_per_node(
+    tx: &mut Transaction,
+    recovery: &Recovery,
+    volume: &Volume,
+) -> Result<Option<String>, Error> {
+    let name = &volume.id;
+    let Some(backup) = source(tx, &recovery.target, volume).map(|(backup, _)| backup.clone()) else {
+        return Ok(None);
+    };
+
+    let successor = volume.node().and_then(|lost| tx.node(recovery.former_nodes.get(lost)?.as_ref()?));
+    let Some(node) = successor.filter(|node| node.can(Capability::SafeData)).cloned() else {
+        let name = shell_word::quote(name.as_str());
+        return Ok(Some(format!(
+            "No machine takes the place of the node of {name}: \"swarmctl backup restore --volume {name} --node NODE\" \
+             brings it back."
+        )));
+    };
+
+    per_node::forget(tx, name);
+    let new_name = per_node::record_name(tx, name.local_name(), &node);
+    restoring::start(tx, &backup, &[(name.clone(), new_name)], &node.id, None)?;
+    Ok(Some(format!("Restoring {name} on {} from backup {}.", node.name(), backup.id.short())))
 }
 
 /// Plans the restore of a lost volume's group. The error tells the user what to do instead.
@@ -78,8 +112,9 @@ pub(super) fn source<'a>(view: &'a Tables, target: &str, volume: &Volume) -> Opt
     let group = group::of_volume(view, &volume.id).ok()?;
     let has_group = |backup: &Backup| {
         let mut parts = backup.parts.iter().filter(|part| group.volumes.contains(&part.volume));
-        parts.all(|part| matches!(part.state, PartState::Saved(_) | PartState::LeftOut(_)))
-            && group.volumes.iter().any(|name| backup.snapshot(name).is_some())
+        parts.all(|part| {
+            matches!(part.state, PartState::Saved(_) | PartState::LeftOut(_) | PartState::Unsavable(_))
+        }) && group.volumes.iter().any(|name| backup.snapshot(name).is_some())
     };
 
     let usable = view.backups().iter().filter(|it| it.target == target && it.state != BackupState::Removing);

@@ -5,15 +5,16 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, SystemTime};
 
-use proto::model::{CopyId, CopyPurpose, Node, NodeId, Standby, VolumeName};
+use proto::model::{CopyId, CopyPurpose, Node, NodeId, Standby, Volume, VolumeName};
 use raft_store::{Change, Object, Tables, Transaction};
 
-use crate::features::copies::standbys::obstacles;
+use crate::features::copies::standbys::{inheritance, obstacles};
 use crate::features::copies::state::side_copies::CopySet;
 use crate::features::copies::state::standbys::groups::{self, Protected};
 use crate::features::copies::state::standbys::records;
 use crate::features::copies::state::{choice, destination};
 use crate::infra::reconcile::{Plan, Reconciler, WorkItems, versions};
+use crate::rules::volumes::edit;
 
 /// The time for which a standby's node may be down or drained. A reboot must not cost a whole new copy.
 pub const REPLACE_AFTER: Duration = Duration::from_mins(10);
@@ -26,6 +27,8 @@ pub enum Action {
         anchor: VolumeName,
         node: NodeId,
     },
+    /// The volume gets the policy of its stack.
+    Inherit(VolumeName),
     /// The group has changed, so the next refresh should not wait.
     Expedite(CopyId),
     /// The standby's machine has joined the swarm again.
@@ -65,13 +68,16 @@ impl Reconciler for Placer {
             _ => false,
         };
         let is_used = || !view.standbys().is_empty() || view.volumes().with_standby_policy().next().is_some();
-        if matters && is_used() { vec![()] } else { Vec::new() }
+        let is_heir = change.object().as_volume().is_some_and(|volume| awaits_policy(view, volume));
+        if is_heir || (matters && is_used()) { vec![()] } else { Vec::new() }
     }
 
     fn plan(&self, view: &Tables, _: &WorkItems<()>, now: SystemTime) -> Plan<(), Action> {
         let Ok(groups) = groups::try_all(view) else { return Plan::default() };
 
         let mut actions = Vec::from_iter(view.standbys().iter().filter_map(|it| tidy(view, &groups, it)));
+        let heirs = view.volumes().iter().filter(|volume| awaits_policy(view, volume));
+        actions.extend(heirs.map(|volume| Action::Inherit(volume.id.clone())));
         if actions.is_empty() {
             let settled = groups.iter().filter(|group| is_settled(view, group));
             actions.extend(settled.flat_map(|group| plan_group(view, group, now)));
@@ -83,6 +89,7 @@ impl Reconciler for Placer {
     fn apply(&self, action: &Action, now: SystemTime, tx: &mut Transaction) {
         match action {
             Action::Add { anchor, node } => add(tx, anchor, node),
+            Action::Inherit(name) => inherit(tx, name),
             Action::Expedite(id) => records::edit(tx, id, |standby| standby.due_at = Some(now)),
             Action::FollowDisk { standby, node } => records::edit(tx, standby, |it| it.node = node.clone()),
             Action::End { standby, .. } => records::end(tx, standby),
@@ -96,8 +103,19 @@ impl Reconciler for Placer {
             Action::SetAside { standby, reason } => {
                 tracing::info!(%standby, reason, "a standby was set aside");
             }
-            Action::Add { .. } | Action::Expedite(_) | Action::FollowDisk { .. } => {}
+            Action::Add { .. } | Action::Inherit(_) | Action::Expedite(_) | Action::FollowDisk { .. } => {}
         }
+    }
+}
+
+fn awaits_policy(view: &Tables, volume: &Volume) -> bool {
+    volume.standby.is_none() && inheritance::policy_for(view, volume).is_some()
+}
+
+fn inherit(tx: &mut Transaction, name: &VolumeName) {
+    let bare = tx.volumes().get(name).filter(|volume| volume.standby.is_none());
+    if let Some(policy) = bare.and_then(|volume| inheritance::policy_for(tx, volume)).cloned() {
+        edit::change(tx, name, |volume| volume.standby = Some(Box::new(policy)));
     }
 }
 

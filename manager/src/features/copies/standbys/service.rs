@@ -55,7 +55,8 @@ impl standbys_server::Standbys for Standbys {
     ) -> Result<Response<wire::VolumeSettings>, Status> {
         let view = self.fresh_view().await?;
         let volume = view.volumes().get(&request.into_inner().volume.into());
-        Ok(Response::new(volume.map(|volume| (&settings::of(volume)).into()).unwrap_or_default()))
+        let unknown = VolumeSettings { is_excluded: Some(false), ..VolumeSettings::default() };
+        Ok(Response::new((&volume.map_or(unknown, |volume| settings::of(volume))).into()))
     }
 
     async fn update_settings(

@@ -4,22 +4,29 @@ use std::time::SystemTime;
 
 use proto::capabilities::Capability;
 use proto::model::{
-    CopyOptions, CopySettings, FreezeOptions, StandbyPolicy, Volume, VolumeName, VolumeSettings,
+    CopyOptions, CopySettings, FreezeOptions, StandbyPolicy, Volume, VolumeKind, VolumeName, VolumeSettings,
 };
 use proto::units;
 use raft_store::{Tables, Transaction};
 
-use super::status;
+use super::{inheritance, status};
 use crate::error::{Error, enumerate};
 use crate::features::copies::standbys::obstacles;
 use crate::features::copies::state::group::{self, Group};
-use crate::features::copies::state::side_copies;
 use crate::features::copies::state::standbys::{groups, records};
+use crate::features::copies::state::{per_node, side_copies};
 use crate::rules::capabilities;
-use crate::rules::volumes::edit;
+use crate::rules::volumes::{edit, listing};
+
+/// The name of a host path contains the path.
+const MAX_NAME_BYTES: usize = 4400;
 
 pub fn of(volume: &Volume) -> VolumeSettings {
-    VolumeSettings { copies: Some(volume.copy_settings.clone()), standby: Some(policy(volume)) }
+    VolumeSettings {
+        copies: Some(volume.copy_settings.clone()),
+        standby: Some(policy(volume)),
+        is_excluded: Some(volume.is_excluded),
+    }
 }
 
 pub fn applied(volume: &Volume, settings: &VolumeSettings) -> Volume {
@@ -30,6 +37,7 @@ pub fn applied(volume: &Volume, settings: &VolumeSettings) -> Volume {
     if let Some(policy) = &settings.standby {
         changed.standby = (policy.count > 0).then(|| Box::new(policy.clone()));
     }
+    changed.is_excluded = settings.is_excluded.unwrap_or(volume.is_excluded);
     changed
 }
 
@@ -40,7 +48,20 @@ pub fn update(
     settings: &VolumeSettings,
 ) -> Result<Vec<String>, Error> {
     capabilities::check(tx, Capability::VolumeCopies)?;
+    if let Some(is_excluded) = settings.is_excluded {
+        exclude(tx, name, is_excluded)?;
+        if settings.copies.is_none() && settings.standby.is_none() {
+            return Ok(conflict_with_file(tx, name).into_iter().collect());
+        }
+    }
+
     let group = group::of_volume(tx, name)?;
+    if settings.standby.as_ref().is_some_and(|policy| policy.count > 0) && name.is_per_node() {
+        return Err(Error::Precondition(format!(
+            "each node has its own {}, so only a backup can protect it",
+            name.local_name()
+        )));
+    }
     if !group.volumes.contains(name) {
         return Err(Error::Precondition(format!("volume {name} has no data of its own on a node's disk")));
     }
@@ -49,6 +70,7 @@ pub fn update(
     let before = tx.volumes().get(name).cloned().ok_or_else(|| Error::not_found("volume", name))?;
     let after = applied(&before, settings);
     check_names(tx, &group, &before, &after)?;
+    check_inheritance(tx, &before, &after)?;
     let shortening = has_shorter_history(&before, &after).then(|| {
         format!("the next refresh deletes the points of volume {name} that the new setting no longer covers")
     });
@@ -57,6 +79,49 @@ pub fn update(
 
     let warnings = warnings(tx, name, tx.now()).into_iter().chain(shortening);
     Ok(warnings.chain(conflict_with_file(tx, name)).collect())
+}
+
+/// Any data can be excluded, even if no operation could copy it.
+fn exclude(tx: &mut Transaction, name: &VolumeName, is_excluded: bool) -> Result<(), Error> {
+    capabilities::check(tx, Capability::SafeData)?;
+    let stored = tx.volumes().get(name).map(|stored| Volume::clone(stored));
+    if stored.is_none() && !is_known(tx, name) {
+        return Err(Error::Precondition(format!(
+            "the managers know no volume {name}: for one that only a node has, write {name}@NODE"
+        )));
+    }
+
+    let volume = stored.unwrap_or_else(|| Volume::new(name.clone(), VolumeKind::Named));
+    if volume.is_excluded != is_excluded {
+        edit::save(tx, Volume { is_excluded, ..volume });
+    }
+    Ok(())
+}
+
+fn is_known(view: &Tables, name: &VolumeName) -> bool {
+    if let Some((local, node)) = name.split_node().filter(|_| name.as_str().len() <= MAX_NAME_BYTES)
+        && view.nodes().iter().any(|it| it.name() == node || it.id.as_str() == node)
+    {
+        return !local.is_empty();
+    }
+    let mut mounted = view.services().iter().flat_map(|service| per_node::of_service(view, service));
+    mounted.any(|data| data.name == *name)
+        || listing::users(view).contains_key(name)
+        || per_node::records(view).any(|volume| volume.id.local_name() == name.as_str())
+}
+
+/// The stack would give the volume its standby again at once.
+fn check_inheritance(view: &Tables, before: &Volume, after: &Volume) -> Result<(), Error> {
+    let loses_standby = before.standby.is_some() && after.standby.is_none();
+    match &after.owner {
+        Some(stack) if loses_standby && inheritance::policy_for(view, after).is_some() => {
+            Err(Error::Precondition(format!(
+                "stack {stack} asks for a standby of all its volumes: give this one \"standby: 0\" in the file, or add \
+                 --exclude if it needs no backup either"
+            )))
+        }
+        _ => Ok(()),
+    }
 }
 
 /// Stores a volume to which `settings` were applied. A history of 0 also deletes earlier standbys' histories.
@@ -161,6 +226,7 @@ pub fn warnings(view: &Tables, name: &VolumeName, now: SystemTime) -> Vec<String
 pub fn differences(old: &Volume, new: &Volume) -> Vec<String> {
     let settings = policy_differences(&policy(old), &policy(new)).into_iter();
     let settings = settings.chain(copy_differences(&old.copy_settings, &new.copy_settings));
+    let settings = settings.chain([("exclude", old.is_excluded != new.is_excluded)]);
     settings.filter(|(_, differs)| *differs).map(|(name, _)| name.to_owned()).collect()
 }
 
@@ -197,6 +263,7 @@ pub fn losses(old: &Volume, new: &Volume) -> Vec<&'static str> {
 
     let losses = [
         ("a standby", policy(new).count < policy(old).count),
+        ("its place in backups", new.is_excluded && !old.is_excluded),
         ("a part of its history", has_shorter_history(old, new)),
         ("automatic failover", policy(old).failover.is_some() && policy(new).failover.is_none()),
         ("a command around its copies", hooks(new) < hooks(old)),

@@ -47,6 +47,9 @@ pub fn candidates<'a>(view: &'a Tables, group: &Group, now: SystemTime) -> Vec<&
 
 /// Refuses a group that no node could take.
 fn check_movable(view: &Tables, group: &Group) -> Result<(), Error> {
+    if let Some(name) = group.volumes.iter().find(|name| name.is_per_node()) {
+        return Err(Error::Precondition(format!("{name} cannot leave its node: each node has its own")));
+    }
     if let Some(anchor) = group.anchors.iter().find_map(|name| view.volumes().get(name)) {
         let reason = if anchor.kind.is_in_place() {
             "it belongs to a project that is deployed --in-place"

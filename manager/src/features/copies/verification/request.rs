@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use proto::model::{Backup, BackupScope, BackupStatus, OperationId, OperationKind, Verify, VolumeOperation};
+use proto::model::{Backup, BackupScope, OperationId, OperationKind, Verify, VolumeOperation};
 use proto::recovery::{VerifyRequest, VerifyResponse, verifications_server};
 use raft_store::{Store, Tables, Transaction};
 use tonic::{Request, Response, Status};
@@ -62,7 +62,7 @@ fn choose<'a>(view: &'a Tables, request: &VerifyRequest) -> Result<&'a Backup, E
 
 pub(super) fn newest_complete(view: &Tables, is_wanted: impl Fn(&Backup) -> bool) -> Option<&Backup> {
     let mut backups = view.backups().newest_first().into_iter();
-    backups.find(|backup| backup.status() == BackupStatus::Complete && is_wanted(backup))
+    backups.find(|backup| backup.has_succeeded() && is_wanted(backup))
 }
 
 /// Joins the verification of the same backup, if one is under way.
@@ -86,7 +86,7 @@ pub(super) fn start(tx: &mut Transaction, verify: Verify) -> Result<OperationId,
 
     let backup =
         tx.backups().get(&verify.backup).ok_or_else(|| Error::not_found("backup", &verify.backup))?;
-    if backup.status() != BackupStatus::Complete {
+    if !backup.has_succeeded() {
         return Err(Error::Precondition(format!(
             "only a complete backup can be verified, and the status of {} is {}",
             backup.id.short(),

@@ -4,14 +4,15 @@ use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};
 
 use proto::model::{
-    Backup, BackupOrigin, BackupSchedule, BackupScheduleId, BackupScope, BackupState, BackupStatus,
-    BackupTarget,
+    Backup, BackupOrigin, BackupPart, BackupSchedule, BackupScheduleId, BackupScope, BackupState,
+    BackupStatus, BackupTarget,
 };
 use proto::stats::{Condition, ProblemCode};
 use raft_store::Tables;
 
 use crate::features::copies::backups::lapses::{Emptied, Unscheduled};
 use crate::features::copies::backups::{coverage, losses, records};
+use crate::features::copies::state::per_node;
 use crate::rules::condition::{critical, warning};
 
 /// The least and the most time that a scheduled backup may take. Between them, it has until the next one is due.
@@ -69,7 +70,9 @@ impl<'a> Series<'a> {
 
     fn last_failure(&self, view: &Tables) -> Option<Condition> {
         let backup = self.newest_first.first()?;
-        let reason = backup.failures().next().filter(|_| !self.is_made_up_for(view, backup))?;
+        let gaps = backup.parts.iter().filter(|part| !per_node::is_excluded(view, &part.volume));
+        let gaps = gaps.filter_map(BackupPart::gap);
+        let reason = backup.failures().chain(gaps).next().filter(|_| !self.is_made_up_for(view, backup))?;
         let remedy = format!(
             "See `swarmctl backup ls {}`, fix the cause, and run `{}`.",
             backup.id.short(),

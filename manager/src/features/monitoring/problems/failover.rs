@@ -2,11 +2,12 @@
 
 use std::time::SystemTime;
 
-use proto::model::VolumeName;
+use proto::model::Volume;
 use proto::stats::{Condition, ProblemCode};
 use raft_store::Tables;
 
 use crate::features::copies::operations::describe::node_name;
+use crate::features::copies::remedy::{self, Cause};
 use crate::features::copies::standbys::failover::status::{self, Obstacle, Status};
 use crate::features::copies::standbys::promotion;
 use crate::features::copies::state::standbys::groups::{self, Protected};
@@ -48,14 +49,15 @@ pub(super) fn judge(view: &Tables, group: &Protected, now: SystemTime) -> Option
     Some(warning(ProblemCode::FailoverDisarmed, "failover disarmed", &obstacle.to_string(), &remedy))
 }
 
-/// Advises on a volume whose node is away, and that has a standby.
-pub(super) fn remedy_for_lost_source(view: &Tables, volume: &VolumeName, now: SystemTime) -> String {
-    match groups::of(view, volume).and_then(|group| status::of(view, &group, now)) {
+/// Advises on a volume whose node is away.
+pub(super) fn remedy_for_lost_source(view: &Tables, volume: &Volume, now: SystemTime) -> String {
+    let group = volume.has_standby().then(|| groups::of(view, &volume.id)).flatten();
+    match group.and_then(|group| status::of(view, &group, now)) {
         Some(Status::FailingOver) => "Wait: a failover is under way. See `swarmctl volume standby ls`".into(),
         Some(Status::Armed) => "Bring back its node. The failover begins once that counts as down.".into(),
-        _ if promotion::under_way(view, volume).is_some() => {
+        _ if promotion::under_way(view, &volume.id).is_some() => {
             "Wait: a promotion is under way. See `swarmctl volume operation ls`".into()
         }
-        _ => format!("Bring back its node, or start on the standby: `swarmctl volume promote {volume}`"),
+        _ => remedy::for_lost_data(view, volume, Cause::NodeLost, now),
     }
 }

@@ -9,10 +9,11 @@ use proto::stats::{Condition, Problem, ProblemCode, Severity};
 use super::services::{self, Judged};
 use super::snapshot::Snapshot;
 use super::{
-    backups, diverged, failover, networks, nodes, recovery, routes, sources, stacks, standbys, swarm,
-    unused_data, volumes,
+    backups, diverged, failover, networks, nodes, protection, recovery, routes, sources, stacks, standbys,
+    swarm, unused_data, volumes,
 };
 use crate::features::copies::backups::{coverage, lapses, records};
+use crate::features::copies::protection::{Protections, is_expected};
 use crate::features::copies::state::standbys::groups;
 use crate::features::network::routes::status::RouteJudge;
 use crate::rules::volumes::listing;
@@ -73,10 +74,35 @@ pub fn with_services(snapshot: &Snapshot, judged: Vec<Judged<'_>>) -> Vec<Proble
     list.extend(of_standbys(snapshot));
     list.extend(of_backups(snapshot));
     list.extend(of_lapsed_backups(snapshot));
+    if is_expected(tables) {
+        list.extend(of_unprotected_data(snapshot));
+    }
 
     list.sort_by(|a, b| rank(a).cmp(&rank(b)));
     // The routes of one host share its certificate and its entry nodes.
     list.dedup();
+    list
+}
+
+/// These are problems only once the swarm protects any data.
+pub fn of_unprotected_data(snapshot: &Snapshot) -> Vec<Problem> {
+    let tables = &snapshot.tables;
+    let protections = Protections::of(tables);
+    let weakened = protections.weakened();
+
+    let mut list = Vec::new();
+    for it in &weakened {
+        let name = it.volume.id.as_str();
+        let object =
+            Object::new("volume", name, name).in_stack(it.volume.owner.as_ref().map(|it| it.as_str()));
+        list.extend(object.with([protection::weakened(tables, it)]));
+    }
+    for data in
+        protections.unprotected().iter().filter(|data| weakened.iter().all(|it| it.volume.id != data.name))
+    {
+        let object = Object::new("volume", data.name.as_str(), data.name.as_str()).in_stack(data.stack);
+        list.extend(object.with([protection::unprotected(tables, data)]));
+    }
     list
 }
 

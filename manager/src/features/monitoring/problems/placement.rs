@@ -9,7 +9,6 @@ use raft_store::Tables;
 use super::failover;
 use crate::features::copies::recovery::restored;
 use crate::features::copies::state::choice;
-use crate::features::copies::state::standbys::records::awaits_promotion;
 use crate::rules::condition::{condition, explained, resting, sentence, warning};
 use crate::rules::placement::one_node;
 use crate::rules::tasks::global;
@@ -94,9 +93,7 @@ fn remedy_for_data(view: &Tables, task: &Task, now: SystemTime) -> Option<String
         }
         node if disks::is_down_or_drained(view, node) => {
             let handover = node.and_then(|node| disks::handover_advice(view, node));
-            let promotion = awaits_promotion(view, volume)
-                .then(|| failover::remedy_for_lost_source(view, &volume.id, now));
-            Some(handover.or(promotion).unwrap_or_else(|| "Bring back the node that has its data.".into()))
+            Some(handover.unwrap_or_else(|| failover::remedy_for_lost_source(view, volume, now)))
         }
         _ => None,
     })

@@ -9,7 +9,7 @@ use raft_store::Tables;
 
 use super::failover;
 use crate::features::copies::operations::describe::node_name;
-use crate::features::copies::standbys::promotion;
+use crate::features::copies::remedy::{Cause, for_lost_data};
 use crate::features::copies::standbys::status::{self, State};
 use crate::features::copies::state::standbys::groups::Protected;
 use crate::features::copies::state::standbys::{records, retention};
@@ -90,11 +90,8 @@ fn remedy(view: &Tables, group: &Protected, standby: &Standby, state: &State, no
     let name = &group.anchor;
     let node = node_name(view, &standby.node);
 
-    if !records::is_ready(view, &group.source) {
-        return match promotion::candidate(view, group, None, now) {
-            Ok(_) => failover::remedy_for_lost_source(view, name, now),
-            Err(_) => "Bring back the node that has its data.".into(),
-        };
+    if let Some(anchor) = view.volumes().get(name).filter(|_| !records::is_ready(view, &group.source)) {
+        return failover::remedy_for_lost_source(view, anchor, now);
     }
     if view.node(&standby.node).is_none_or(|node| records::is_away(view, node)) {
         return format!(
@@ -103,15 +100,10 @@ fn remedy(view: &Tables, group: &Protected, standby: &Standby, state: &State, no
     }
 
     match state {
-        State::Failing(_) if let Some(missing) = &standby.missing_volume => {
-            if promotion::candidate(view, group, None, now).is_ok() {
-                format!("Start on the standby, which still has the data: `swarmctl volume promote {name}`")
-            } else {
-                format!(
-                    "Look for a copy or a backup: `swarmctl volume history {missing}`. Or start with an empty volume: \
-                     `swarmctl volume release {missing}`"
-                )
-            }
+        State::Failing(_)
+            if let Some(missing) = standby.missing_volume.as_ref().and_then(|it| view.volumes().get(it)) =>
+        {
+            for_lost_data(view, missing, Cause::Disappeared, now)
         }
         State::Failing(_) => format!(
             "Fix the cause; the managers keep trying. If {node} lacks room, free some or choose another node: \

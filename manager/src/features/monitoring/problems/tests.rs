@@ -1,5 +1,6 @@
 mod copies;
 mod incidents;
+mod protection;
 mod remedies;
 mod rollouts;
 

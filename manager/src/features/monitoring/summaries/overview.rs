@@ -5,7 +5,8 @@ use proto::stats::{Count, Overview, Query};
 
 use super::query::{Selection, window};
 use super::{nodes, services, sum};
-use crate::error::Error;
+use crate::error::{Error, enumerate};
+use crate::features::copies::protection;
 use crate::features::monitoring::problems::services::judge;
 use crate::features::monitoring::problems::{Snapshot, list};
 
@@ -34,5 +35,23 @@ pub(super) fn get(snapshot: &Snapshot, query: &Query) -> Result<Overview, Error>
         problems: problems.collect(),
         total_problems,
         capacity: Some(sum(ready().map(|node| nodes::capacity(node)))),
+        notes: unprotected_data(snapshot, &selection).into_iter().collect(),
+    })
+}
+
+/// Until the swarm protects any data, such data is only worth a mention.
+fn unprotected_data(snapshot: &Snapshot, selection: &Selection<'_>) -> Option<String> {
+    if protection::is_expected(&snapshot.tables) {
+        return None;
+    }
+    let selected =
+        list::of_unprotected_data(snapshot).into_iter().filter(|problem| selection.has_problem(problem));
+    let names = Vec::from_iter(selected.map(|problem| problem.name));
+
+    (!names.is_empty()).then(|| {
+        format!(
+            "No backup or standby protects the data in {}: see `swarmctl backup target add` and `swarmctl volume update --standby`.",
+            enumerate(&names)
+        )
     })
 }

@@ -2,6 +2,7 @@
 //! node has any, the scheduler chooses one.
 
 use std::collections::BTreeSet;
+use std::time::SystemTime;
 
 use proto::model::{
     AFFINITY_LABEL, Mount, MountType, NodeId, STACK_LABEL, ServiceSpec, StackSpec, TaskState, Volume,
@@ -13,6 +14,7 @@ use raft_store::{Tables, Transaction};
 use super::context::{Context, has_slots, hostname};
 use super::groups::Group;
 use crate::error::{Error, enumerate};
+use crate::features::copies::remedy::{self, Cause};
 use crate::features::copies::state::choice;
 use crate::rules::placement::reach::out_of_reach;
 use crate::rules::volumes::{affinity, disks, edit, listing};
@@ -42,7 +44,7 @@ pub(super) fn place(
     for name in &group.volumes {
         let stored = tx.volumes().get(name).map(|volume| Volume::clone(volume));
         let volume = stored.unwrap_or_else(|| Volume::new(name.clone(), VolumeKind::Named));
-        let whereabouts = locate(tx, context, &members, &volume).map_err(about_group)?;
+        let whereabouts = locate(tx, context, &members, &volume, tx.now()).map_err(about_group)?;
         volumes.push((volume, whereabouts));
     }
 
@@ -74,6 +76,7 @@ fn locate(
     context: &mut Context<'_>,
     members: &[&ServiceSpec],
     volume: &Volume,
+    now: SystemTime,
 ) -> Result<Whereabouts, Error> {
     if affinity::is_in_memory(volume) {
         let running = view.tasks().by_volume(volume.id.as_str()).filter_map(|task| task.node.clone());
@@ -83,7 +86,7 @@ fn locate(
         context.refuse_for_now(choice::question(view, volume))?;
     }
     if volume.current.is_some() {
-        return locate_recorded(view, context, volume);
+        return locate_recorded(view, context, volume, now);
     }
     // Only a rollback mounts a released folder of the project without saying on which node it is.
     if let (VolumeKind::HostPath { project_path: Some(_), .. }, Some(copy)) =
@@ -109,7 +112,12 @@ fn locate(
     }
 }
 
-fn locate_recorded(view: &Tables, context: &mut Context<'_>, volume: &Volume) -> Result<Whereabouts, Error> {
+fn locate_recorded(
+    view: &Tables,
+    context: &mut Context<'_>,
+    volume: &Volume,
+    now: SystemTime,
+) -> Result<Whereabouts, Error> {
     let Some(copy) = &volume.current else { return Ok(Whereabouts::Nowhere) };
     let Some(node) = disks::holder(view, copy) else {
         // A placement of 0.3.0 names no disk, so only the host name tells that the machine is back.
@@ -128,18 +136,13 @@ fn locate_recorded(view: &Tables, context: &mut Context<'_>, volume: &Volume) ->
     // The survey may have come before an operation has brought the data there.
     let is_arriving = view.volume_operations().active_on(&volume.id).is_some();
     if copy.has_data && !is_arriving && holding.is_some_and(|holding| !holding.exists) {
-        let purpose = match volume.kind {
-            VolumeKind::HostPath { project_path: Some(_), .. } => {
-                "if you have moved the project, and deploy it --in-place again"
-            }
-            _ => "to start with an empty one",
-        };
-        context.refuse_for_now(format!(
-            "{} has disappeared from node {}: restore or create it there, or run \"swarmctl volume release {}\" {purpose}",
-            listing::subject(volume),
-            node.hostname(),
-            volume.id
-        ))?;
+        let mut advice = remedy::plain(&remedy::for_lost_data(view, volume, Cause::Disappeared, now));
+        if volume.kind.is_in_place() {
+            advice.push_str(". Do that too if you have moved the project, and deploy it --in-place again");
+        }
+        let subject = listing::subject(volume);
+        context
+            .refuse_for_now(format!("{subject} has disappeared from node {}. {advice}", node.hostname()))?;
     }
     let nodes = Nodes::from([node.id.clone()]);
     let has_data = copy.has_data || holding.is_some_and(|holding| holding.exists && !holding.is_empty);

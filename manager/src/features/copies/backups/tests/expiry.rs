@@ -3,7 +3,7 @@
 use proto::model::*;
 
 use super::{run_timetable, swarm, trial, volume};
-use crate::features::copies::backups::finisher::Finisher;
+use crate::features::copies::backups::finisher::{Finisher, Outcome};
 use crate::features::copies::backups::fixtures::{backup, day, empty_backup, lost_backup, schedule, target};
 use crate::features::copies::backups::repositories::Locks;
 use crate::features::copies::backups::{journal, retention};
@@ -71,7 +71,7 @@ async fn each_expiry_deletion_and_loss_is_logged_with_its_reason() {
     let mut tx = trial(&store);
     let finisher =
         Finisher { tunnels: crate::infra::nodes::fixtures::tunnels(&store), store, locks: Locks::default() };
-    finisher.complete(&finisher.load(&tx, &"2".into()).unwrap(), &(), &mut tx);
+    finisher.complete(&finisher.load(&tx, &"2".into()).unwrap(), &Outcome::Finished, &mut tx);
 
     let good = backup(1, "A");
     let lost = lost_backup(1, "A");

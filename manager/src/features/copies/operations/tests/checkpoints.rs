@@ -222,7 +222,7 @@ async fn a_deploy_changes_only_the_settings_that_a_revision_names() {
     Swarm::run(async |swarm| {
         let standby = |count| VolumeSettings {
             standby: Some(StandbyPolicy { count, ..Default::default() }),
-            copies: None,
+            ..VolumeSettings::default()
         };
         deploy(swarm, &shop("old")).await;
         swarm.update(|tx| settings::update(tx, &"shop_db".into(), &standby(2))).await;
@@ -237,8 +237,8 @@ async fn a_deploy_changes_only_the_settings_that_a_revision_names() {
         assert_eq!(deploy(swarm, &spec).await.changes, []);
 
         let outcome = swarm.update(|tx| stacks::roll_back(tx, "shop", 2, &Premises::default())).await;
-        assert!(outcome.warnings.concat().contains("volume shop_db loses a protection: a standby"));
-        assert!(swarm.volume("shop_db").standby.is_none());
+        assert!(outcome.warnings.concat().contains("volume shop_db keeps its standby"));
+        assert!(swarm.volume("shop_db").standby.is_some());
     })
     .await;
 }

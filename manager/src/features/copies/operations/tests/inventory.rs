@@ -66,6 +66,8 @@ async fn a_drain_names_all_that_stays() {
     Swarm::run(async |swarm| {
         swarm.create(1, &["db"]).await;
         scale(swarm, 0).await;
+        // An earlier release has not recorded which copy the service had.
+        remove(&swarm.store, VolumeName::from("db")).await;
         swarm.disks.lock().live.entry((node_id(2), "db".into())).or_default().writes = 1;
         swarm.create(2, &["moving"]).await;
 
@@ -112,7 +114,7 @@ async fn the_removal_of_a_stack_ends_the_standbys_of_all_volumes_that_no_other_s
         Swarm::run(async |swarm| {
             swarm.create(1, &["db", "wal"]).await;
             let policy = StandbyPolicy { count: 1, ..StandbyPolicy::default() };
-            let wanted = VolumeSettings { standby: Some(policy), copies: None };
+            let wanted = VolumeSettings { standby: Some(policy), ..VolumeSettings::default() };
             swarm.update(|tx| settings::update(tx, &"db".into(), &wanted)).await;
             swarm.until("a standby", |view| view.standbys().iter().find_map(|it| it.as_of)).await;
 

@@ -115,7 +115,7 @@ async fn set_state(swarm: &Swarm, node: u8, state: NodeState) {
 async fn restore_across_a_promotion(swarm: &Swarm) {
     swarm.create(1, &["db", "wal"]).await;
     let policy = StandbyPolicy { count: 1, ..StandbyPolicy::default() };
-    let wanted = VolumeSettings { standby: Some(policy), copies: None };
+    let wanted = VolumeSettings { standby: Some(policy), ..VolumeSettings::default() };
     swarm.update(|tx| settings::update(tx, &"db".into(), &wanted)).await;
     swarm.until("a standby", |view| view.standbys().iter().find_map(|it| it.as_of)).await;
     let snapshot = save(swarm);
@@ -266,7 +266,7 @@ async fn only_a_complete_copy_that_was_found_is_offered_for_a_revert() {
         Swarm::run(async |swarm| {
             swarm.create(1, &["db"]).await;
             let policy = StandbyPolicy { count: 1, ..StandbyPolicy::default() };
-            let wanted = VolumeSettings { standby: Some(policy), copies: None };
+            let wanted = VolumeSettings { standby: Some(policy), ..VolumeSettings::default() };
             swarm.update(|tx| settings::update(tx, &"db".into(), &wanted)).await;
             swarm.until("a standby", |view| view.standbys().iter().find_map(|it| it.as_of)).await;
 

@@ -22,11 +22,17 @@ use crate::rules::volumes::edit;
 pub(super) const MINUTE: Duration = Duration::from_mins(1);
 
 pub(super) fn asking_for(count: u32) -> VolumeSettings {
-    VolumeSettings { standby: Some(StandbyPolicy { count, ..StandbyPolicy::default() }), copies: None }
+    VolumeSettings {
+        standby: Some(StandbyPolicy { count, ..StandbyPolicy::default() }),
+        ..VolumeSettings::default()
+    }
 }
 
 fn copying(options: CopyOptions) -> VolumeSettings {
-    VolumeSettings { copies: Some(CopySettings { options, ..CopySettings::default() }), standby: None }
+    VolumeSettings {
+        copies: Some(CopySettings { options, ..CopySettings::default() }),
+        ..VolumeSettings::default()
+    }
 }
 
 pub(super) async fn update(swarm: &Swarm, wanted: VolumeSettings) -> String {

@@ -13,7 +13,7 @@ async fn another_node_is_no_remedy_for_a_task_whose_volume_is_away() {
     assert!(remedy().starts_with("Add a node"));
 
     put(&store, [down(node(1))]).await;
-    assert_eq!(remedy(), "Bring back the node that has its data.");
+    assert!(remedy().starts_with("Bring back the node that has its data. Or start with an empty"));
 
     let mut drained = node(1);
     drained.spec.availability = Availability::Drain;
