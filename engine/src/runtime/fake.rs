@@ -68,6 +68,8 @@ struct Records {
     /// The results of health checks, by container. Other health checks succeed.
     health: BTreeMap<String, Probed>,
     logs: BTreeMap<String, Vec<LogLine>>,
+    /// The paths that images declare as volumes, by the beginning of the image's reference.
+    image_volumes: Vec<(String, PathBuf)>,
     next_pid: u32,
 }
 

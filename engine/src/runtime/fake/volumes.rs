@@ -23,11 +23,12 @@ use crate::{Error, Handles, Owner};
 const POWER_CUT: u32 = 255;
 
 impl Fake {
-    /// Returns a fake with the volumes in `data_root`, and the handles with which a worker runs tasks on it.
+    /// Returns a fake with the volumes in `data_root`, and the handles with which a worker runs tasks on it. It looks
+    /// for plugins in `data_root/plugins`.
     pub async fn with_volumes(data_root: &Path, networks: &Networks) -> Result<(Arc<Self>, Handles), Error> {
         let services = Services::default();
         services.set_swarm_data(data_root.join("worker"));
-        let volumes = Volumes::open(data_root, Vec::new()).await?;
+        let volumes = Volumes::open(data_root, vec![data_root.join("plugins")]).await?;
         volumes.keep_for(services.clone());
 
         let fake = Arc::new(Self { volumes: Some(volumes.clone()), ..Self::default() });
@@ -41,6 +42,17 @@ impl Fake {
     /// The fake does not come from [`with_volumes`](Self::with_volumes).
     pub fn volumes(&self) -> &Volumes {
         self.volumes.as_ref().expect("the fake has volumes")
+    }
+
+    /// From now on, the images whose reference begins with `image` have a `VOLUME` at `path`.
+    pub fn declare_volume(&self, image: &str, path: &Path) {
+        self.lock().image_volumes.push((image.to_owned(), path.to_owned()));
+    }
+
+    fn declared_volumes(&self, image: &str) -> Vec<PathBuf> {
+        let state = self.lock();
+        let own = state.image_volumes.iter().filter(|(beginning, _)| image.starts_with(beginning));
+        own.map(|(_, path)| path.clone()).collect()
     }
 
     /// The settings of each running container, and the directories of its volumes.
@@ -63,7 +75,7 @@ impl Fake {
         let replica = Replica::of(&config.id, &config.labels);
 
         let mut mounted = Vec::new();
-        for (spec, mount) in volumes::wanted(&config.mounts, &[])? {
+        for (spec, mount) in volumes::wanted(&config.mounts, &self.declared_volumes(&config.image))? {
             let keeper = replica.as_ref().filter(|_| !mount.read_only);
             let held = all.acquire_for(keeper, spec, &config.id, &mount.target).await?;
 
