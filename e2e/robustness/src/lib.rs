@@ -10,7 +10,7 @@
 //!
 //! Invariant: this library uses no code of the product. It sees only commands, their output, and files.
 
-mod disks;
+pub mod disks;
 mod history;
 mod model;
 mod operator;

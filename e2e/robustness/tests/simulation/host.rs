@@ -22,6 +22,7 @@ use nix::sys::memfd::{MFdFlags, memfd_create};
 use nix::unistd::{alarm, dup2_stderr, dup2_stdout};
 use rand::rngs::Xoshiro256PlusPlus;
 use rand::{Rng as _, SeedableRng as _};
+use tempfile::TempDir;
 use tokio::runtime::Handle;
 use tokio::time::Instant;
 use tracing_subscriber::EnvFilter;
@@ -43,6 +44,11 @@ static OTHER_DRAWS: AtomicU64 = AtomicU64::new(1 << 32);
 thread_local! {
     /// Only the simulation's own thread has a count, so the order in which other threads run does not change its numbers.
     static OWN_DRAWS: Cell<Option<u64>> = const { Cell::new(None) };
+}
+
+/// Makes the folder of one run. In memory, a sync costs nothing.
+pub fn new_folder() -> TempDir {
+    tempfile::Builder::new().prefix("robustness").tempdir_in("/dev/shm").unwrap()
 }
 
 /// `RUST_LOG` shows the log of the swarm.

@@ -1,4 +1,4 @@
-//! Stands in for the parts of the daemon that need containerd: two calls of the node's own API, and Docker's API for volumes.
+//! Stands in for the parts of the daemon that need containerd: three calls of the node's own API, and Docker's API for volumes.
 
 use std::convert::Infallible;
 use std::future::ready;
@@ -13,7 +13,7 @@ use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
-use proto::local::{InfoResponse, ResolveImageResponse, info_response};
+use proto::local::{InfoResponse, InspectSnapshotResponse, ResolveImageResponse, info_response};
 use proto::model::NodeId;
 use serde_json::{Value, json};
 use tokio::net::UnixListener;
@@ -22,16 +22,19 @@ use tonic::server::Grpc;
 use tonic::service::Routes;
 use tonic_prost::ProstCodec;
 
-pub fn with_node_api(routes: Routes, node: &NodeId) -> Routes {
+pub fn with_node_api(routes: Routes, cluster: &str, node: &NodeId) -> Routes {
     let info = InfoResponse {
         state: info_response::State::Active.into(),
         node_id: node.to_string(),
+        cluster_id: cluster.into(),
         control_available: true,
         ..InfoResponse::default()
     };
     let image = ResolveImageResponse { digest: format!("sha256:{:064}", 1), platforms: Vec::new() };
+    let snapshot = InspectSnapshotResponse { cluster_id: cluster.into(), ..Default::default() };
 
     let router = routes.into_axum_router().route("/swarm.node.v1.Node/Info", always(info));
+    let router = router.route("/swarm.node.v1.Node/InspectSnapshot", always(snapshot));
     router.route("/swarm.node.v1.Node/ResolveImage", always(image)).into()
 }
 

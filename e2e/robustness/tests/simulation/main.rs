@@ -1,6 +1,6 @@
-//! Plays histories on a simulated swarm: the real manager, workers and `swarmctl` in one process, in paused time.
+//! Plays random histories and fixed scripts on a simulated swarm: the real manager, workers and `swarmctl` in one process, in paused time.
 //!
-//! Only containers, the kernel's networking, Raft and restic are stand-ins. Each history gets a process of its own, since it
+//! Only containers, the kernel's networking, Raft and restic are stand-ins. Each run gets a process of its own, since it
 //! replaces the process's clock, randomness and output.
 
 #![allow(clippy::unwrap_used, reason = "tests")]
@@ -10,8 +10,12 @@ mod kernel;
 mod local_api;
 mod network;
 mod node;
+mod plugin;
+mod scripts;
+mod session;
 mod storage;
 mod swarm;
+mod table;
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -97,8 +101,7 @@ fn shrink(seed: u64, steps: Vec<Step>, mut shortest: Report, kind: &str) -> Repo
 }
 
 fn play(seed: u64, steps: &[Step]) -> Report {
-    // In memory, a sync costs nothing.
-    let folder = tempfile::Builder::new().prefix("robustness").tempdir_in("/dev/shm").unwrap();
+    let folder = host::new_folder();
     fs::write(folder.path().join("steps"), serde_json::to_vec(&(seed, steps)).unwrap()).unwrap();
 
     let mut child = Command::new(env::current_exe().unwrap());

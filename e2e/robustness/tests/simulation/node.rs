@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use engine::network::Networks;
 use engine::runtime::fake::Fake;
+use engine::runtime::{MountKind, Runtime as _};
 use engine::{Handles, Owner};
 use identity::Peer;
 use proto::model::{NodeId, Role};
@@ -22,13 +23,27 @@ use crate::network::{self, Cable, Dialer, Port};
 pub const CLUSTER: &str = "simulation";
 
 const SERVICE_LABEL: &str = "com.docker.swarm.service.name";
+const BOOT_LABEL: &str = "swarm.boot-id";
+/// `<service>.<slot>.<task>`
+const TASK_LABEL: &str = "com.docker.swarm.task.name";
+
+/// A running container, with more than an operator's [`Task`] tells.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Replica {
+    pub id: String,
+    pub node: Node,
+    pub service: String,
+    pub slot: String,
+    /// The directories of its volumes and host paths.
+    pub mounts: Vec<PathBuf>,
+}
 
 pub struct Machine {
     node: Node,
     pub id: NodeId,
     pub data_root: PathBuf,
     pub cable: Cable,
-    runtime: Arc<Fake>,
+    pub runtime: Arc<Fake>,
     engine: Handles,
     worker: Option<Worker>,
 }
@@ -94,7 +109,28 @@ impl Machine {
     pub async fn power_off(&mut self) {
         self.cable.pull();
         self.stop_daemon().await;
+        let running = self.runtime.running();
         self.runtime.power_off().await;
+
+        // The process keeps the machine's boot id, so the containers must show that they are from an earlier boot.
+        for (mut config, _) in running {
+            let status = self.runtime.inspect(&config.id).await.unwrap().unwrap().status;
+            config.labels.insert(BOOT_LABEL.into(), "earlier".into());
+            self.runtime.put(config, status);
+        }
+    }
+
+    /// As `poweroff` does: the managers learn that the tasks have ended.
+    pub async fn shut_down(&mut self) {
+        self.worker.as_ref().unwrap().evacuate().await;
+        self.power_off().await;
+    }
+
+    /// As `swarm leave` does. The next start of the daemon is that of a new node.
+    pub async fn leave(&mut self) {
+        self.worker.take().unwrap().shutdown().await.unwrap();
+        worker::discard_database(&self.data_root).unwrap();
+        self.id = NodeId::from_random(rand::random());
     }
 
     pub fn power_on(&mut self) {
@@ -111,4 +147,19 @@ impl Machine {
             version: config.labels.get("version").and_then(|version| version.parse().ok()),
         })
     }
+}
+
+/// All machines share one file system, so each one's files at a host path are in a folder with its name there.
+pub fn replicas(node: Node, runtime: &Fake) -> impl Iterator<Item = Replica> + use<> {
+    runtime.running().into_iter().map(move |(config, mut mounts)| {
+        for mount in &config.mounts {
+            if let MountKind::Bind { source, .. } = &mount.kind {
+                mounts.push(source.join(node.to_string()));
+            }
+        }
+
+        let service = config.labels[SERVICE_LABEL].clone();
+        let slot = config.labels[TASK_LABEL].rsplit('.').nth(1).unwrap().to_owned();
+        Replica { id: config.id, node, service, slot, mounts }
+    })
 }

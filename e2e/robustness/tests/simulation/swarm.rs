@@ -1,5 +1,7 @@
 //! Puts a manager and four workers together, and runs them while the operator types or waits.
 
+mod incidents;
+
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::ffi::OsString;
@@ -67,17 +69,20 @@ impl Simulation {
 impl Simulation {
     /// Returns whether the command has succeeded in time.
     async fn run(&self, arguments: Vec<&str>, patience: Duration) -> bool {
-        let host = format!("--host=unix://{}", self.parts.machines[&MANAGER].socket().display());
+        let host = format!("--host=unix://{}", self.machine(MANAGER).socket().display());
         let line = Vec::from_iter(["swarmctl", &host].into_iter().chain(arguments).map(OsString::from));
-        let ticker = self.parts.port.tasks.spawn(async {
-            loop {
-                sleep(SOCKET_LATENCY).await;
-            }
-        });
+        self.over_sockets(timeout(patience, Box::pin(cli::run(line)))).await == Ok(ExitCode::SUCCESS)
+    }
 
-        let code = timeout(patience, Box::pin(cli::run(line))).await;
+    async fn over_sockets<T>(&self, work: impl Future<Output = T>) -> T {
+        let ticker = self.parts.port.tasks.spawn(tick());
+        let result = work.await;
         ticker.abort();
-        code == Ok(ExitCode::SUCCESS)
+        result
+    }
+
+    pub fn machine(&self, node: Node) -> &Machine {
+        &self.parts.machines[&node]
     }
 }
 
@@ -101,7 +106,11 @@ impl Swarm for Simulation {
     }
 
     fn wait(&mut self, duration: Duration) {
-        self.runtime.block_on(async { sleep(duration).await });
+        self.runtime.block_on(async {
+            // Otherwise the whole time would pass before the nodes hear of the files that the operator has written.
+            sleep(SOCKET_LATENCY).await;
+            sleep(duration).await;
+        });
     }
 
     fn now(&self) -> SystemTime {
@@ -228,7 +237,7 @@ impl Parts {
 
         let _ = fs::remove_file(machine.socket());
         let listener = UnixListener::bind(machine.socket()).unwrap();
-        let routes = local_api::with_node_api(manager.routes_local(), &machine.id);
+        let routes = local_api::with_node_api(manager.routes_local(), CLUSTER, &machine.id);
         let port = self.port.clone();
         let closed = CancellationToken::new();
         let broken = [closed.clone(), closed.clone()];
@@ -245,6 +254,13 @@ impl Parts {
         closed.cancel();
         self.port.close();
         manager.stop().await;
+    }
+}
+
+/// Keeps paused time from skipping ahead while bytes are in a unix socket.
+async fn tick() {
+    loop {
+        sleep(SOCKET_LATENCY).await;
     }
 }
 
@@ -270,16 +286,20 @@ fn first_objects(machines: &BTreeMap<Node, Machine>) -> Vec<Object> {
     let mut objects = manager::features::cluster::create(init).unwrap();
 
     let Some(Object::Node(manager)) = objects.last().cloned() else { panic!("the node comes last") };
-    objects.extend(WORKERS.map(|node| {
-        Object::from(model::Node {
-            id: machines[&node].id.clone(),
-            spec: NodeSpec { desired_role: Role::Worker, ..NodeSpec::default() },
-            status: NodeStatus::default(),
-            manager: None,
-            certificate: model::Certificate { role: Role::Worker, ..manager.certificate.clone() },
-            role: Role::Worker,
-            ..model::Node::clone(&manager)
-        })
-    }));
+    objects.extend(WORKERS.map(|node| Object::from(new_worker(machines[&node].id.clone(), &manager))));
     objects
+}
+
+fn new_worker(id: NodeId, manager: &model::Node) -> model::Node {
+    model::Node {
+        id,
+        spec: NodeSpec { desired_role: Role::Worker, ..NodeSpec::default() },
+        description: None,
+        attachments: Vec::new(),
+        status: NodeStatus::default(),
+        manager: None,
+        certificate: model::Certificate { role: Role::Worker, ..manager.certificate.clone() },
+        role: Role::Worker,
+        ..manager.clone()
+    }
 }

@@ -1,0 +1,59 @@
+//! Backups bring back a volume whose node is lost, and a swarm whose manager is.
+
+use robustness::Event;
+
+use super::*;
+use crate::session::{NOTICING_TIME, simulate};
+
+/// Returns the storage and its recovery key.
+fn add_target(session: &mut Session) -> (String, String) {
+    let storage = session.swarm.shared_folder().join("backups").display().to_string();
+    fs::create_dir(&storage).unwrap();
+    let key = session.ok(&format!("backup target add offsite {storage}"));
+    (storage, key)
+}
+
+#[test]
+fn a_backup_replaces_the_data_of_a_lost_node() {
+    simulate(|session| {
+        add_target(session);
+        let saved = deploy_shop(session);
+        session.prints("backup create --stack shop", "complete");
+        session.write(DB);
+
+        session.disturb(Event::PowerOff(H2));
+        session.ok("node rm --force h2");
+        session.wait(NOTICING_TIME);
+        assert_eq!(session.tasks(DB), []);
+
+        session.ok("backup restore --stack shop --node h4 --force");
+        assert_eq!(session.assert_has(DB, &saved), H4);
+    });
+}
+
+#[test]
+fn a_recovery_restores_what_is_lost_and_leaves_a_survivor_its_newer_data() {
+    simulate(|session| {
+        let (storage, key) = add_target(session);
+        let saved = deploy_shop(session);
+        let flags = "--name notes --constraint node.hostname==h3 --mount src=notes,dst=/data";
+        session.ok(&format!("service create {flags} {}", session.swarm.image()));
+        session.write("notes");
+        session.prints("backup create", "complete");
+        session.write(DB);
+        let newer = session.write("notes");
+
+        session.note("# empty machines take the places of h1 and h2");
+        session.swarm.recover(&storage, &key, H2);
+        session.wait(NOTICING_TIME);
+        session.fails("status", "recovery unfinished");
+        assert_eq!(session.tasks(DB), []);
+
+        let key_file = session.file("key", &key);
+        let recover =
+            format!("backup recover {storage} --recovery-key-file {} --wait 0s", key_file.display());
+        session.prints(&recover, "The swarm is recovered");
+        session.assert_has(DB, &saved);
+        assert_eq!(session.assert_has("notes", &newer), H3);
+    });
+}

@@ -1,0 +1,78 @@
+//! A standby follows its volume, and takes over from a node that has died or lost its data.
+
+use robustness::Event;
+
+use super::*;
+use crate::session::{NOTICING_TIME, simulate};
+
+#[test]
+fn a_standby_takes_over_and_the_old_node_keeps_its_later_writes_aside() {
+    simulate(|session| {
+        let copied = deploy_shop(session);
+        add_standby(session, "1h");
+        let latest = session.write(DB);
+
+        session.disturb(Event::PowerOff(H2));
+        assert_eq!(session.tasks(DB), []);
+        session.prints("service ps --no-trunc shop_db", "swarmctl volume promote");
+        session.fails("volume promote shop_db", "all later writes");
+        session.ok("volume promote --force shop_db");
+        assert_eq!(session.assert_has(DB, &copied), H3);
+        session.fails("status", "later writes are only on h2, which is down");
+
+        session.disturb(Event::PowerOn(H2));
+        assert_eq!(session.assert_has(DB, &copied), H3);
+        session.wait_output("status", "swarmctl volume revert shop_db");
+
+        let diverged = copy_id(session, DB, "diverged");
+        session.ok(&format!("volume revert --force shop_db {diverged}"));
+        assert_eq!(session.assert_has(DB, &latest), H2);
+    });
+}
+
+#[test]
+fn a_promotion_beside_a_living_node_loses_nothing_and_makes_a_new_standby() {
+    simulate(|session| {
+        deploy_shop(session);
+        add_standby(session, "1h");
+        let latest = session.write(DB);
+
+        session.ok("volume promote shop_db");
+        assert_eq!(session.assert_has(DB, &latest), H3);
+        wait_for_standby(session, "h3,h2,fresh");
+    });
+}
+
+#[test]
+fn a_standby_follows_the_writes_and_says_when_it_cannot() {
+    simulate(|session| {
+        deploy_shop(session);
+        add_standby(session, "30s");
+
+        session.disturb(Event::Isolate(H3));
+        let latest = session.write(DB);
+        wait_for_standby(session, "h2,h3,stale");
+        session.fails("status", "standby");
+
+        session.disturb(Event::Reconnect(H3));
+        wait_for_standby(session, "h2,h3,fresh");
+        session.wait(NOTICING_TIME);
+        session.disturb(Event::PowerOff(H2));
+        session.ok("volume promote --force shop_db");
+        assert_eq!(session.assert_has(DB, &latest), H3);
+    });
+}
+
+#[test]
+fn a_promotion_undoes_a_wipe_that_the_standby_has_not_seen() {
+    simulate(|session| {
+        let copied = deploy_shop(session);
+        fs::write(session.task(DB).mounts[0].join("table"), vec![1; 4_000_000]).unwrap();
+        add_standby(session, "1h");
+
+        wipe(session);
+        session.fails("volume promote shop_db", "has lost the data of shop_db");
+        session.ok("volume promote --force shop_db");
+        assert_eq!(session.assert_has(DB, &copied), H3);
+    });
+}
