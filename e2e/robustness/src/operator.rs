@@ -28,6 +28,8 @@ use crate::workload::Workload;
 const SETTLING_TIME: Duration = Duration::from_secs(5);
 /// The time in which the swarm notices that a node has gone or returned.
 const NOTICING_TIME: Duration = Duration::from_secs(40);
+/// The time in which a node reports the first file in a volume.
+const REPORTING_TIME: Duration = Duration::from_secs(1);
 /// Longer than the interval of standbys.
 const REFRESH_TIME: Duration = Duration::from_secs(35);
 
@@ -56,8 +58,6 @@ struct Operator<'a> {
 #[derive(Clone, Default)]
 struct Setup {
     is_shop_renamed: bool,
-    /// An operation has tied the tasks of [`Workload::Solo`] to their volume.
-    is_solo_pinned: bool,
     scaled: Vec<Workload>,
     deleted: Vec<Workload>,
 }
@@ -169,9 +169,6 @@ impl Operator<'_> {
                 model.give_up_displaced();
                 model.has_forsaken_absent_copy |= !self.away.is_empty();
             }
-        }
-        if named == Some(Workload::Solo) && says(&["volume rm", "volume release"]) {
-            self.setup.is_solo_pinned = false;
         }
         output
     }

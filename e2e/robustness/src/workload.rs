@@ -8,14 +8,14 @@ pub enum Workload {
     Shop,
     /// A stack with a group of two volumes, a named and an unnamed one.
     Wiki,
-    /// A service outside of stacks with a named volume. As in Docker, nothing holds its task near its data at first.
+    /// A service outside of stacks with a named volume.
     Solo,
-    /// A service outside of stacks with an unnamed volume. As in Docker, its data ends with its task.
-    Cache,
+    /// A service outside of stacks with an unnamed volume.
+    Queue,
 }
 
 impl Workload {
-    pub const ALL: [Self; 4] = [Self::Shop, Self::Wiki, Self::Solo, Self::Cache];
+    pub const ALL: [Self; 4] = [Self::Shop, Self::Wiki, Self::Solo, Self::Queue];
 
     /// The names of its stacks, services and volumes begin with this.
     pub const fn name(self) -> &'static str {
@@ -23,7 +23,7 @@ impl Workload {
             Self::Shop => "shop",
             Self::Wiki => "wiki",
             Self::Solo => "solo",
-            Self::Cache => "cache",
+            Self::Queue => "queue",
         }
     }
 
@@ -51,7 +51,7 @@ impl Workload {
     /// The value of `--mount` outside of stacks.
     pub(crate) fn mount(self) -> String {
         match self {
-            Self::Cache => "type=volume,target=/db".into(),
+            Self::Queue => "type=volume,target=/db".into(),
             _ => format!("type=volume,source={},target=/db", self.volume()),
         }
     }

@@ -120,9 +120,7 @@ impl Operator<'_> {
     /// All nodes return to the restored swarm, which could not know of their data otherwise.
     pub(super) fn restore_state(&mut self) {
         let Some(saved) = self.saved.clone().filter(|_| self.has_quorum) else { return };
-        let is_still_pinned = saved.is_solo_pinned && self.setup.is_solo_pinned;
         self.setup = saved;
-        self.setup.is_solo_pinned = is_still_pinned;
         self.change_fate(None, Fate::NoticeablyGone, Fate::Gone);
 
         self.cause(Event::RestoreState);

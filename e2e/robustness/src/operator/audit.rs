@@ -18,10 +18,10 @@ impl Operator<'_> {
             self.release_alone()?;
         }
         self.solve_problems()?;
-        for workload in Workload::ALL.into_iter().filter(|workload| *workload != Workload::Cache) {
+        for workload in Workload::ALL {
             self.require_within_reach(workload)?;
         }
-        if self.problems().is_some_and(|problems| problems.is_empty()) {
+        if self.is_all_well() {
             self.restore_backups()?;
         }
         Ok(())

@@ -52,8 +52,7 @@ impl Operator<'_> {
         if parts.iter().all(|part| text(part, "Status") == "saved") {
             let volumes = Vec::from_iter(parts.iter().map(|part| text(part, "Volume").to_owned()));
             let model = &self.models[&workload];
-            let is_known = !model.is_going_back && self.follows_its_data(workload);
-            let writes = (is_known && self.home(workload).is_some())
+            let writes = (!model.is_going_back && self.home(workload).is_some())
                 .then(|| &model.current & &self.writes_to(&volumes));
             self.change_fate(Some(workload), Fate::Gone, Fate::NoticeablyGone);
             self.backups.push(Backup { id, workload, volumes, writes, fate: Fate::Stored });

@@ -16,7 +16,7 @@ impl Operator<'_> {
         }
         self.check_promises()?;
 
-        if self.problems().is_some_and(|problems| problems.is_empty()) {
+        if self.is_all_well() {
             self.check_backups()?;
             Workload::ALL.into_iter().try_for_each(|workload| self.check_standbys(workload))?;
         }
@@ -27,9 +27,10 @@ impl Operator<'_> {
         self.list("status")?.first()?["Problems"].as_array().cloned()
     }
 
-    /// Returns whether the swarm has promised to run the workload's task where its data is.
-    pub(super) fn follows_its_data(&self, workload: Workload) -> bool {
-        workload.is_stack() || (workload == Workload::Solo && self.setup.is_solo_pinned)
+    /// Data that lacks a protection casts no doubt on the backups and standbys that are listed.
+    pub(super) fn is_all_well(&mut self) -> bool {
+        self.problems()
+            .is_some_and(|problems| problems.iter().all(|it| text(it, "Code") == "data_unprotected"))
     }
 
     /// A task on a node that is cut off writes to a copy that the operator has given up.
@@ -49,17 +50,11 @@ impl Operator<'_> {
     }
 
     fn check_task(&mut self, workload: Workload) -> Checked {
-        let Some(task) = self.task(workload) else {
-            if workload == Workload::Cache {
-                self.model(workload).give_up_all();
-            }
-            return Ok(());
-        };
+        let Some(task) = self.task(workload) else { return Ok(()) };
         let found = contents(&task);
         let model = &self.models[&workload];
 
-        let may_differ = model.is_going_back || !self.follows_its_data(workload);
-        Invariant::SuccessIsTrue.require(may_differ || found.is_superset(&model.current), || {
+        Invariant::SuccessIsTrue.require(model.is_going_back || found.is_superset(&model.current), || {
             let missing = disks::names(model.current.difference(&found));
             format!(
                 "{} runs on {} without {missing}, and nobody has agreed to that.",
@@ -83,7 +78,7 @@ impl Operator<'_> {
     pub(super) fn check_promises(&mut self) -> Checked {
         let kept = &disks::traces(self.swarm) | &self.writes_in_backups();
         let now = self.swarm.now();
-        for (workload, model) in self.models.iter().filter(|(workload, _)| **workload != Workload::Cache) {
+        for (workload, model) in &self.models {
             let gone = &model.promised(now) - &kept;
             Invariant::DataStays.require(gone.is_empty(), || {
                 format!("No disk and no backup has {} of {} any more.", disks::names(&gone), workload.name())

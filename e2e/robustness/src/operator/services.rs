@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use super::{Checked, Operator, SETTLING_TIME, contents, text};
+use super::{Checked, Operator, REPORTING_TIME, SETTLING_TIME, contents, text};
 use crate::disks::{self, Writes};
 use crate::report::Invariant;
 use crate::swarm::{Node, WORKERS};
@@ -82,9 +82,10 @@ impl Operator<'_> {
 
         let output = if workload.is_stack() {
             self.enter(&format!("stack rm --volumes {}", self.stack(workload)))
-        } else if self.remove(workload) && workload == Workload::Solo {
+        } else if self.remove(workload) {
             self.wait(SETTLING_TIME);
-            self.enter(&format!("volume rm --discard --node {} {}", task.node, workload.volume()))
+            let volume = disks::volume_name(&task.mounts[0]);
+            self.enter(&format!("volume rm --discard --node {} {volume}", task.node))
         } else {
             return Ok(());
         };
@@ -123,6 +124,7 @@ impl Operator<'_> {
                 model.keep(&new, (is_deleted || model.has_forsaken_absent_copy).then_some(now));
             }
         }
+        self.swarm.wait(REPORTING_TIME);
     }
 
     pub(super) fn drain(&mut self, node: Node) {

@@ -15,11 +15,9 @@ use crate::workload::Workload;
 const INTERNAL_COPIES: [&str; 2] = ["shadow", "incoming"];
 
 impl Operator<'_> {
-    /// Enters a command that starts an operation on the workload's volume. Returns whether it has succeeded.
+    /// Enters a command that starts an operation on the workload's named volume. Returns whether it has succeeded.
     pub(super) fn operate(&mut self, workload: Workload, line: &str) -> bool {
-        let is_done = workload != Workload::Cache && self.enter(line).is_success;
-        self.setup.is_solo_pinned |= is_done && workload == Workload::Solo && self.task(workload).is_some();
-        is_done
+        workload != Workload::Queue && self.enter(line).is_success
     }
 
     pub(super) fn move_volume(&mut self, workload: Workload, choice: usize) -> Checked {
@@ -31,8 +29,7 @@ impl Operator<'_> {
         let model = &self.models[&workload];
         let wanted = &model.current & &self.writes_to(&[workload.volume()]);
         let arrived = self.live_on(workload, target).unwrap_or_default();
-        let is_unknown = model.is_going_back || !self.follows_its_data(workload);
-        Invariant::SuccessIsTrue.require(is_unknown || arrived.is_superset(&wanted), || {
+        Invariant::SuccessIsTrue.require(model.is_going_back || arrived.is_superset(&wanted), || {
             format!("{target} has {}, and not {}.", disks::names(&arrived), disks::names(&wanted))
         })
     }
