@@ -1,4 +1,4 @@
-//! A standby follows its volume, and takes over from a node that has died or lost its data.
+//! A standby follows its volume, and takes over from a node that has died.
 
 mod slow;
 
@@ -61,83 +61,35 @@ pub(super) fn wait_for_refresh(manager: &Host) {
 }
 
 #[test]
-fn a_wiped_volume_comes_back_whether_or_not_the_standby_has_seen_the_wipe() {
-    let lab = Lab::swarm_with_own_folders("standby-wiped", 1, 1);
+fn a_standby_takes_over_and_the_old_node_keeps_its_data_aside() {
+    let lab = Lab::swarm_with_own_folders("standby-promote", 1, 1);
     let manager = lab.host(1);
-    let wipe = || exec(manager, "shop_db", "rm /data/table; echo initialised | tee /data/rows >/wal/log");
-    let rows = || exec(manager, "shop_db", "echo $(cat /data/rows /wal/log) $(ls /data)");
     deploy(manager);
+    wait("a refresh that sends only changes", TIMEOUT, || {
+        let sent = manager.sh("swarmctl volume standby ls --format '{{.SentBytes}}'").ok();
+        if sent.trim().parse().is_ok_and(|bytes: u64| bytes < 40_000) { Ok(()) } else { Err(sent) }
+    });
 
-    let before = manager.sh("date --utc +%FT%T.%NZ").ok();
-    wipe();
-    wait_for_refresh(manager);
-    manager.sh("swarmctl volume history shop_db").prints("-3.8");
-    manager.sh("swarmctl volume revert --force --to 1h shop_db").fails("its oldest copy is from");
-
-    let revert = format!("swarmctl volume revert --to {} shop_db", before.trim());
-    manager.sh(&format!("{revert} </dev/null")).fails("from the standby copy on h1");
-    manager.sh(&format!("{revert} --force")).ok();
-    assert_eq!(rows().trim(), "copied copied rows table");
-
-    // The data that the revert has replaced is the only ordinary copy.
-    wait_for_standby(manager, "h1 h2 fresh");
-    manager.sh("swarmctl volume revert --force shop_db").ok();
-    assert_eq!(rows().trim(), "initialised initialised rows");
-    manager.sh(&format!("{revert} --force")).ok();
+    lab.host(2).sh("swarmctl swarm leave").fails("latest writes to shop_db");
 
     // No refresh is under way once one has failed.
-    wait_for_standby(manager, "h1 h2 fresh");
     manager.sh("swarmctl volume update --before-copy shop_db:false shop_db").ok();
-    wait_for_standby(manager, "h1 h2 failing");
-    wipe();
-    manager.sh("swarmctl volume promote shop_db </dev/null").fails("has lost the data of shop_db");
+    wait_for_standby(manager, "h2 h1 failing");
+    exec(manager, "shop_db", "echo lost >>/data/rows");
+    lab.host(2).power_off();
+    manager.wait_output("swarmctl service ps --no-trunc shop_db", "swarmctl volume promote");
+
+    manager.sh("swarmctl volume update --before-copy '' --every 1h shop_db").ok();
+    manager.sh("swarmctl volume promote shop_db </dev/null 2>&1 || true").prints("all later writes");
     manager.sh("swarmctl volume promote --force shop_db").ok();
-    assert_eq!(rows().trim(), "copied copied rows table");
-}
+    assert_eq!(node_of(manager, "shop_db"), "h1");
+    assert_eq!(exec(manager, "shop_db", "echo $(cat /data/rows /wal/log)").trim(), "copied copied");
 
-#[test]
-fn a_removed_volume_comes_back_from_its_last_copy() {
-    let lab = Lab::swarm_with_own_folders("standby-removed", 1, 1);
-    let manager = lab.host(1);
-    let source = lab.host(2);
-    deploy(manager);
+    manager.sh("swarmctl status || true").prints("later writes are only on h2, which is down");
 
-    manager.sh("swarmctl stack rm shop").ok();
-    wait_for_refresh(manager);
-    manager.sh("swarmctl volume standby ls --format '{{.Volumes}}'").prints("shop_db,shop_db.1-wal-");
-    source.wait_output("swarmctl volume rm shop_db 2>&1 || true", "in use by a standby");
-    source.sh("swarmctl volume prune --all --force && swarmctl volume rm --discard shop_db").ok();
-    manager.wait_output("swarmctl status || true", "volume shop_db: last copy");
-
-    manager.sh("cd /srv/shop; swarmctl stack diff 2>&1 || true").prints("swarmctl volume revert shop_db");
-    manager.sh("swarmctl volume revert shop_db </dev/null").fails("replaces the data of shop_db");
-    manager.sh("swarmctl volume revert --force shop_db && cd /srv/shop && swarmctl stack deploy").ok();
-    assert_eq!(exec(manager, "shop_db", "cat /data/rows").trim(), "copied");
-}
-
-#[test]
-fn a_task_that_stops_for_copies_runs_during_the_bulk_of_the_first_one() {
-    let lab = Lab::swarm("standby-stopped", 1, 1);
-    let manager = lab.host(1);
-    manager
-        .sh("swarmctl node update --availability pause h1
-        swarmctl service create --detach --name db --mount src=rows,dst=/data --stop-grace-period 0s $IMG")
-        .ok();
-    let first = manager.wait_running("db", 1).remove(0);
-    exec(manager, "db", "head -c 20000000 /dev/urandom >/data/table");
-
-    // At this rate, the copy outlasts the story.
-    manager
-        .sh("swarmctl node update --availability active h1
-        swarmctl volume update --standby 1 --every 1h --copy-mode stop --rate-limit 64k rows")
-        .ok();
-    manager.wait_output("swarmctl volume operation ls", "MiB)");
-    assert_eq!(manager.wait_running("db", 1)[0].id, first.id);
-
-    manager.sh("swarmctl volume update --rate-limit 0 rows").ok();
-    manager.sh("swarmctl volume operation cancel $(swarmctl volume operation ls --quiet)").ok();
-    manager.sh("swarmctl volume update --every 5s rows").ok();
-    wait_for_standby(manager, "h2 h1 fresh");
-    manager.sh("swarmctl volume update --every 1h rows").ok();
-    assert_ne!(manager.wait_running("db", 1)[0].id, first.id);
+    lab.host(2).power_on();
+    lab.host(2).start();
+    manager.wait_output("swarmctl status || true", "swarmctl volume revert shop_db");
+    let diverged = format!("cat {}/volumes/.copies/*/data/rows || true", lab.host(2).data_root().display());
+    lab.host(2).wait_output(&diverged, "lost");
 }

@@ -1,37 +1,30 @@
-//! A standby takes over from a node that dies.
+//! A standby of a task that stops for its copies.
 
 use super::*;
 
 #[test]
-fn a_standby_takes_over_and_the_old_node_keeps_its_data_aside() {
-    let lab = Lab::swarm_with_own_folders("standby-promote", 1, 1);
+fn a_task_that_stops_for_copies_runs_during_the_bulk_of_the_first_one() {
+    let lab = Lab::swarm("standby-stopped", 1, 1);
     let manager = lab.host(1);
-    deploy(manager);
-    wait("a refresh that sends only changes", TIMEOUT, || {
-        let sent = manager.sh("swarmctl volume standby ls --format '{{.SentBytes}}'").ok();
-        if sent.trim().parse().is_ok_and(|bytes: u64| bytes < 40_000) { Ok(()) } else { Err(sent) }
-    });
+    manager
+        .sh("swarmctl node update --availability pause h1
+        swarmctl service create --detach --name db --mount src=rows,dst=/data --stop-grace-period 0s $IMG")
+        .ok();
+    let first = manager.wait_running("db", 1).remove(0);
+    exec(manager, "db", "head -c 20000000 /dev/urandom >/data/table");
 
-    lab.host(2).sh("swarmctl swarm leave").fails("latest writes to shop_db");
+    // At this rate, the copy outlasts the story.
+    manager
+        .sh("swarmctl node update --availability active h1
+        swarmctl volume update --standby 1 --every 1h --copy-mode stop --rate-limit 64k rows")
+        .ok();
+    manager.wait_output("swarmctl volume operation ls", "MiB)");
+    assert_eq!(manager.wait_running("db", 1)[0].id, first.id);
 
-    // No refresh is under way once one has failed.
-    manager.sh("swarmctl volume update --before-copy shop_db:false shop_db").ok();
-    wait_for_standby(manager, "h2 h1 failing");
-    exec(manager, "shop_db", "echo lost >>/data/rows");
-    lab.host(2).power_off();
-    manager.wait_output("swarmctl service ps --no-trunc shop_db", "swarmctl volume promote");
-
-    manager.sh("swarmctl volume update --before-copy '' --every 1h shop_db").ok();
-    manager.sh("swarmctl volume promote shop_db </dev/null 2>&1 || true").prints("all later writes");
-    manager.sh("swarmctl volume promote --force shop_db").ok();
-    assert_eq!(node_of(manager, "shop_db"), "h1");
-    assert_eq!(exec(manager, "shop_db", "echo $(cat /data/rows /wal/log)").trim(), "copied copied");
-
-    manager.sh("swarmctl status || true").prints("later writes are only on h2, which is down");
-
-    lab.host(2).power_on();
-    lab.host(2).start();
-    manager.wait_output("swarmctl status || true", "swarmctl volume revert shop_db");
-    let diverged = format!("cat {}/volumes/.copies/*/data/rows || true", lab.host(2).data_root().display());
-    lab.host(2).wait_output(&diverged, "lost");
+    manager.sh("swarmctl volume update --rate-limit 0 rows").ok();
+    manager.sh("swarmctl volume operation cancel $(swarmctl volume operation ls --quiet)").ok();
+    manager.sh("swarmctl volume update --every 5s rows").ok();
+    wait_for_standby(manager, "h2 h1 fresh");
+    manager.sh("swarmctl volume update --every 1h rows").ok();
+    assert_ne!(manager.wait_running("db", 1)[0].id, first.id);
 }
