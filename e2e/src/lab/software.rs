@@ -1,6 +1,7 @@
 //! Builds images of real programs from the files on this machine.
 //!
-//! Like the official ones, the nginx and PostgreSQL images have a user, a volume, a stop signal and a health check.
+//! Like the official ones, the nginx and PostgreSQL images have a user, a volume, a stop signal and a health check, and the
+//! Redis image has a volume.
 
 use std::fs;
 use std::time::Duration;
@@ -63,6 +64,12 @@ exec postgres -c listen_addresses='*' -c unix_socket_directories=/tmp -c shared_
 END
 chmod +x bin/start-postgres
 "#;
+
+const INSTALL_REDIS: &str = "
+cp $(command -v redis-server) $(command -v redis-cli) bin/
+copy_libraries bin/redis-server bin/redis-cli
+mkdir data
+";
 
 const INSTALL_OTHER_DATABASES: &str = "
 programs='/usr/sbin/mariadbd /usr/bin/mariadb /usr/bin/sqlite3'
@@ -131,6 +138,16 @@ impl Lab {
             "Healthcheck": health_check(&["pg_isready", "-h", "127.0.0.1"]),
         });
         self.publish_software("postgres", INSTALL_POSTGRES, &["PGDATA=/var/lib/postgresql/data"], config)
+    }
+
+    /// Adds Redis and `redis-cli`, and returns the image's reference. It keeps its data in `/data`, and lets everybody in.
+    pub fn redis_image(&self) -> String {
+        let config = json!({
+            "Entrypoint": ["redis-server", "--protected-mode", "no"],
+            "WorkingDir": "/data",
+            "Volumes": { "/data": {} },
+        });
+        format!("{}:1", self.publish_software("redis", INSTALL_REDIS, &[], config))
     }
 
     /// Adds PostgreSQL, MariaDB and SQLite with the script `bank`, which runs one of them under writes; returns

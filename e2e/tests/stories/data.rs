@@ -3,6 +3,7 @@
 mod backups;
 mod checkpoints;
 mod databases;
+mod defaults;
 mod failover;
 mod freezes;
 mod moves;
