@@ -27,6 +27,7 @@ use crate::rules::edit;
 use crate::rules::edit::data_guard::{self, Command, Findings, Guard};
 use crate::rules::edit::service::protections::RouteTransition;
 use crate::rules::edit::service::warnings;
+use crate::rules::placement::reach;
 use crate::rules::tasks::count::service_status;
 use crate::rules::validate::{self, limits};
 
@@ -169,6 +170,10 @@ fn check_data_stays(
     left_data: &[String],
     command: Command<'_>,
 ) -> Result<Vec<String>, Error> {
+    if current.is_none_or(|current| current.task.placement != next.task.placement) {
+        reach::check(view, next)?;
+    }
+
     let guard = Guard { view, findings: &Findings::default() };
     let losses = current.map_or_else(|| guard.creation(next), |current| guard.update(current, next));
     data_guard::verdict(losses, left_data, command).map_err(Error::Precondition)

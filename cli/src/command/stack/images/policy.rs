@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use anyhow::Result;
 use compose::Node;
-use proto::model::{AFFINITY_LABEL, Mount, MountType, Service, Volume, VolumeKind, is_cache};
+use proto::model::{Mount, MountType, Service, Volume, VolumeKind, is_cache};
 use proto::volume::ListRequest;
 use tonic::Code;
 
@@ -89,7 +89,7 @@ async fn volumes_of(client: &Client, stack: &str) -> Result<Vec<Volume>> {
 fn has_data(service: &Service, volumes: &[Volume]) -> bool {
     let container = &service.spec.task.container;
     let may_hold_data = |volume: &Volume| volume.current.is_none() || volume.holds_data();
-    let is_disposable = service.spec.annotations.labels.get(AFFINITY_LABEL).is_some_and(|it| it == "none");
+    let is_disposable = service.spec.annotations.is_disposable();
 
     let in_mount = |mount: &Mount| match mount.host_path() {
         Some(path) => {
@@ -101,10 +101,7 @@ fn has_data(service: &Service, volumes: &[Volume]) -> bool {
         None => volumes.iter().find(|volume| volume.id.as_str() == mount.source).is_none_or(may_hold_data),
     };
     let is_lasting = |mount: &&Mount| {
-        !mount.read_only
-            && !mount.is_volume_in_memory()
-            && !is_cache(&mount.target)
-            && mount.affinity_label() != Some("none")
+        !mount.read_only && !mount.is_volume_in_memory() && !is_cache(&mount.target) && !mount.is_disposable()
     };
     let is_own_unnamed = |volume: &&Volume| match &volume.kind {
         VolumeKind::Unnamed(own) => {

@@ -3,8 +3,8 @@
 use std::fmt;
 
 use proto::model::{
-    AFFINITY_LABEL, KeptData, Mount, MountType, ServiceSpec, Slot, SlotMount, Task, TaskState, Volume,
-    VolumeKind, clean_path, is_cache,
+    KeptData, Mount, MountType, ServiceSpec, Slot, SlotMount, Task, TaskState, Volume, VolumeKind,
+    VolumeName, clean_path, is_cache,
 };
 use raft_store::Tables;
 
@@ -199,15 +199,15 @@ pub(super) fn holds_data(findings: &Findings, volume: &Volume) -> bool {
 
 fn is_disposable(spec: &ServiceSpec, data: &Data) -> bool {
     let is_path = matches!(data.place, Place::Path(_));
-    let of_service = spec.annotations.labels.get(AFFINITY_LABEL).filter(|_| is_path || data.is_unnamed());
-    let affinity = data.mount.as_ref().and_then(Mount::affinity_label).or(of_service.map(String::as_str));
-
-    affinity == Some("none") || is_cache(&data.target) || (is_path && data.is_read_only())
+    let is_labelled = match &data.mount {
+        Some(mount) if mount.affinity_label().is_some() => mount.is_disposable(),
+        _ => spec.annotations.is_disposable() && (is_path || data.is_unnamed()),
+    };
+    is_labelled || is_cache(&data.target) || (is_path && data.is_read_only())
 }
 
 fn exists(view: &Tables, findings: &Findings, spec: &ServiceSpec, data: &Data) -> bool {
-    let is_remote =
-        data.mount.as_ref().is_some_and(|it| it.host_path().is_none() && !it.is_on_disk_of_node());
+    let is_remote = data.mount.as_ref().is_some_and(Mount::may_be_shared);
     let is_placed = records(view, spec, &data.place).any(|volume| volume.current.is_some());
 
     // The store has no copy of what is on a file server, or of what each node has for itself.
@@ -215,7 +215,7 @@ fn exists(view: &Tables, findings: &Findings, spec: &ServiceSpec, data: &Data) -
     if is_of_node || (is_remote && !is_placed) {
         let service = view.services().by_name(&data.service);
         let mut tasks = service.into_iter().flat_map(|service| view.tasks().by_service(&service.id));
-        return !findings.vacant.contains(&data.place.name().into())
+        return !findings.vacant.contains(&VolumeName::from(data.place.name()))
             && tasks.any(|task| has_written(task, data));
     }
     records(view, spec, &data.place).any(|volume| holds_data(findings, volume))
