@@ -23,7 +23,6 @@ services:
 volumes: {data: }
 ";
 
-const AUDIT_VOLUME: &str = "shop_audit.1-data-b9979e13";
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(300);
 
 #[test]
@@ -63,10 +62,6 @@ fn no_committed_row_is_lost_from_compose_to_a_restored_swarm() {
 
     rejoin(server, lab.host(2));
     orders.assert_survives("the rejoin");
-    // A replica with an unnamed volume has failed over meanwhile, and the plan names the way back to its data.
-    let way_back = format!("swarmctl volume place {AUDIT_VOLUME} h1");
-    assert_has(&in_project(server, "swarmctl stack diff --prune"), &[&way_back]);
-    in_project(server, &format!("swarmctl stack stop audit; {way_back}; swarmctl stack start audit"));
     audit.assert_survives("the rejoin");
 
     restore(server);

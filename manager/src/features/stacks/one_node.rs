@@ -134,7 +134,10 @@ fn first_use_of_machine(context: &Context<'_>, spec: &StackSpec) -> Option<Strin
 }
 
 fn has_placement(service: &ServiceSpec) -> bool {
-    let is_free = |mount: &Mount| mount.affinity_label() == Some("none") || mount.source.contains("{{");
+    // A disposable volume says nothing about the machine.
+    let is_of_machine = |mount: &Mount| mount.host_path().is_some() || mount.is_volume_in_memory();
+    let is_free =
+        |mount: &Mount| (mount.is_disposable() && is_of_machine(mount)) || mount.source.contains("{{");
     !one_node::binds(&service.task)
         || !service.task.placement.preferences.is_empty()
         || service.mode.is_global()

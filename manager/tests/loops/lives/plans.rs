@@ -60,14 +60,13 @@ async fn the_plan_says_what_becomes_of_unnamed_volumes() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_failover_is_announced_before_and_after() {
+async fn an_unnamed_volume_is_found_while_its_node_is_drained() {
     let mut life = Life::of(Project::with_unnamed_volume()).await;
 
-    life.take(Step::Drain(life.machines.home_of(unnamed_volume().as_str()))).await;
-    assert_eq!(life.states(|_| {}), [State::LeftBehind]);
+    life.finish(Step::Drain(life.machines.home_of(unnamed_volume().as_str()))).await;
 
-    life.come_to_rest().await;
-    assert!(life.warnings().contains("other data have stayed on"), "{}", life.warnings());
+    assert_eq!(life.states(|_| {}), [State::Found]);
+    assert!(life.warnings().contains("waits for a node"), "{}", life.warnings());
 }
 
 #[tokio::test(start_paused = true)]

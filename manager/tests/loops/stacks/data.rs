@@ -13,6 +13,13 @@ impl World {
         outcome.map(|outcome| outcome.warnings).map_err(|error| error.to_string())
     }
 
+    /// The simulated nodes report nothing about volumes.
+    async fn fill(&self, name: &str) {
+        let mut volume = Volume::clone(self.store.view().volumes().get(&name.into()).unwrap());
+        volume.find_on(&capable_node("n1"));
+        self.write(|tx| tx.update(volume.clone())).await;
+    }
+
     async fn deploy_with(&self, spec: &StackSpec, data: &[DataSpec], options: Options, premises: &Premises) {
         self.write(|tx| drop(stacks::deploy(tx, "shop", spec, data, options, premises).unwrap())).await;
         self.roll_out_for(50).await;
@@ -34,6 +41,7 @@ fn leaving(volume: &str) -> Premises {
 async fn a_deploy_and_a_rollback_leave_data_only_by_name() {
     let world = World::for_stacks().await;
     world.deploy_spec(&database("old")).await;
+    world.fill("old").await;
 
     for premises in [Premises::default(), leaving("other")] {
         let refusal = world.judge(&database("new"), &premises).unwrap_err();
@@ -43,6 +51,7 @@ async fn a_deploy_and_a_rollback_leave_data_only_by_name() {
         );
     }
     world.deploy_with(&database("new"), &[], PRUNE, &leaving("old")).await;
+    world.fill("new").await;
 
     let roll_back = |premises| stacks::roll_back(&mut world.stack_trial(), "shop", 1, &premises).map(drop);
     let refusal = roll_back(Premises::default()).unwrap_err().to_string();
@@ -55,11 +64,15 @@ async fn a_deploy_and_a_rollback_leave_data_only_by_name() {
 async fn a_failed_atomic_deploy_returns_to_the_data_that_it_has_left() {
     let world = World::for_stacks().await;
     world.deploy_spec(&database("old")).await;
+    world.fill("old").await;
     let mut broken = database("new");
     set_image(&mut broken.services[0].spec, "broken");
 
-    world.deploy_with(&broken, &[], ATOMIC, &leaving("old")).await;
-    world.roll_out_for(50).await;
+    let premises = leaving("old");
+    world.write(|tx| drop(stacks::deploy(tx, "shop", &broken, &[], ATOMIC, &premises).unwrap())).await;
+    world.roll_out_for(1).await;
+    world.fill("new").await;
+    world.roll_out_for(100).await;
 
     assert_eq!(world.service("db").spec.task.container.mounts[0].source, "old");
     assert_eq!(world.history().last(), Some(&(3, RolloutState::Deployed)));
@@ -85,6 +98,29 @@ async fn a_service_reads_a_host_folder_on_the_node_that_has_its_files() {
         world.deploy_with(&spec, &[], PRUNE, &premises).await;
 
         assert_eq!(world.running_on(world.service("player").id.as_str()), [filled, filled]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn services_that_share_the_volume_of_a_local_plugin_form_a_group() {
+    let world = World::for_stacks().await;
+    let add_plugin = |node: &mut Node| {
+        node.description.as_mut().unwrap().engine.labels.insert(LOCAL_PLUGINS_LABEL.into(), "persist".into());
+    };
+    world.change_node("n1", add_plugin).await;
+
+    for (plugin, is_local) in [("persist", true), ("cloud", false)] {
+        let mut spec = with_volumes("db=data backup=data");
+        for service in &mut spec.services {
+            let driver = Some(Driver { name: plugin.into(), ..Driver::default() });
+            let mount = &mut Arc::make_mut(&mut service.spec.task).container.mounts[0];
+            mount.volume = Some(VolumeOptions { driver, ..VolumeOptions::default() });
+            service.spec.volume_group.clear();
+        }
+
+        let Outcome { volumes, decisions, .. } = world.try_deploy(&spec);
+        assert_eq!(volumes[0].remark.contains("the task stays there"), is_local, "{volumes:?}");
+        assert_eq!(decisions.concat().contains("on the one node that has data"), is_local, "{decisions:?}");
     }
 }
 

@@ -11,7 +11,8 @@ fn volumes_outlive_crashes_renames_and_the_node_that_has_them() {
 
     let cache = LocalProject::new(&lab, "cache");
     an_unnamed_volume_outlives_a_crash_and_an_update(&cache);
-    an_unnamed_volume_fails_over_and_its_old_data_can_be_returned_to(&cache);
+    an_unnamed_volume_holds_its_task_during_a_drain(&cache);
+    no_client_leaves_an_unnamed_volume_and_a_rename_takes_it_along(&cache);
     cache.sh("swarmctl stack rm --volumes").ok();
 
     a_file_that_no_task_has_written_leaves_no_data_behind(&LocalProject::new(&lab, "site"));
@@ -49,22 +50,37 @@ fn an_unnamed_volume_outlives_a_crash_and_an_update(cache: &LocalProject<'_>) {
     assert_eq!(cache.exec("db", "cat /db/table"), "row");
 }
 
-fn an_unnamed_volume_fails_over_and_its_old_data_can_be_returned_to(cache: &LocalProject<'_>) {
-    let manager = cache.lab.host(1);
-    let first = cache.task("db");
+fn an_unnamed_volume_holds_its_task_during_a_drain(cache: &LocalProject<'_>) {
+    cache.sh("swarmctl node update --availability drain h2").ok();
+    cache.lab.host(1).wait_output("swarmctl service ps --no-trunc cache_db", "which is drained");
+    cache.sh("swarmctl node update --availability active h2").ok();
 
-    manager.sh("swarmctl node update --availability drain h2").ok();
-    manager.wait_running_without(&first, "cache_db", 1);
-    manager.sh("swarmctl node update --availability active h2").ok();
-
-    assert_eq!(cache.exec("db", "ls /db"), "");
-    cache.sh("swarmctl stack diff").prints("other data have stayed on h2");
-    cache.sh("swarmctl volume ls --stack cache --format '{{.Node}} {{.Size}}'").prints("h2 4 B");
-
-    let place = "swarmctl volume place $(swarmctl volume ls --stack cache -q | uniq) h2";
-    cache.sh(place).fails("service cache_db runs with volume cache_db.1-db-");
-    cache.sh(&format!("swarmctl stack stop; {place}; swarmctl stack start")).ok();
     assert_eq!(cache.exec("db", "cat /db/table"), "row");
+}
+
+fn no_client_leaves_an_unnamed_volume_and_a_rename_takes_it_along(cache: &LocalProject<'_>) {
+    let volume = cache.sh("swarmctl volume ls --stack cache -q").ok();
+    let refusal = format!("would start without the data in volume {volume} at /db");
+    for command in [
+        "swarmctl service update --mount-add source=other,target=/db cache_db",
+        "docker service update --mount-rm /db cache_db",
+        "docker service create -d --no-resolve-image --name cache_kv --label com.docker.stack.namespace=cache $IMG",
+    ] {
+        cache.sh(command).fails(&refusal);
+    }
+
+    cache.set(&["kv: {<<: *quick, volumes: [/db]}"]);
+    cache
+        .sh("swarmctl stack deploy --prune")
+        .fails(&format!("mount a volume with \"name: {volume}\" at /db"));
+    cache.set(&["kv: {<<: *quick, volumes: ['old:/db']}", &format!("volumes: {{old: {{name: {volume}}}}}")]);
+    cache.deploy("--prune");
+    assert_eq!(cache.exec("kv", "cat /db/table"), "row");
+
+    cache.set(&["kv: *quick"]);
+    cache.deploy(&format!("--leave-data {volume}"));
+    cache.lab.host(1).wait_output("swarmctl status || true", "a change has left its data on node h2");
+    cache.sh(&format!("swarmctl volume rm --discard --node h2 {volume}")).ok();
 }
 
 fn a_file_that_no_task_has_written_leaves_no_data_behind(site: &LocalProject<'_>) {
@@ -89,6 +105,7 @@ fn a_stack_on_one_node_waits_as_a_whole_for_its_data(home: &LocalProject<'_>) {
         "volumes: {data: }",
     ]);
     deploy_on_worker(home);
+    home.exec("db", "echo row >/db/table");
 
     home.sh("swarmctl node update --availability drain h2 2>&1").prints("all its services stay down");
     home.lab.host(1).wait_output("swarmctl status", "Activate the node on which its stack runs");

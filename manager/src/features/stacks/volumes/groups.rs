@@ -37,11 +37,12 @@ pub(super) fn assign(view: &Tables, context: &mut Context<'_>, spec: &mut StackS
 
     let mut all = named;
     if edit::is_supported(view) {
-        let in_memory = shared_in_memory(spec);
+        let shared = shared_on_node(view, spec);
         for (volumes, service) in all.iter_mut().zip(&spec.services) {
             let ServiceSpec { annotations, task, .. } = &service.spec;
             volumes.extend(affinity::stack_paths_of(view, annotations, task).map(|path| path.id.clone()));
-            volumes.extend(names_in_memory(&service.spec).filter(|name| in_memory.contains(name)));
+            volumes
+                .extend(names_on_node(view, &service.spec).into_iter().filter(|name| shared.contains(name)));
         }
     }
     let groups = connect(spec, &all);
@@ -70,16 +71,18 @@ pub(in crate::features::stacks) fn mounts_on_disk(service: &ServiceSpec, name: &
     service.task.container.mounts_of(MountType::Volume).any(|it| it.source == name.as_str() && is_on_disk(it))
 }
 
-fn names_in_memory(service: &ServiceSpec) -> impl Iterator<Item = VolumeName> {
-    let mounts = service.task.container.mounts.iter().filter(|mount| mount.is_volume_in_memory());
-    let placed = mounts.filter(|mount| mount.has_plain_name() && mount.affinity_label() != Some("none"));
-    placed.map(|mount| mount.source.as_str().into())
+/// The volumes that are a node's own although they are not on its disk: in its memory, or with a plugin of the scope `local`.
+fn names_on_node(view: &Tables, service: &ServiceSpec) -> BTreeSet<VolumeName> {
+    let mounts = service.task.container.mounts.iter().filter(|it| it.has_plain_name() && !it.is_disposable());
+    let on_node =
+        mounts.filter(|mount| mount.is_volume_in_memory() || affinity::is_of_local_plugin(view, mount));
+    on_node.map(|mount| mount.source.as_str().into()).collect()
 }
 
-/// A tmpfs holds nothing that lasts, so it matters only if several services mount it.
-fn shared_in_memory(spec: &StackSpec) -> BTreeSet<VolumeName> {
+/// Such a volume needs a group only if several services mount it. A replica returns to its plugin's volume by itself.
+fn shared_on_node(view: &Tables, spec: &StackSpec) -> BTreeSet<VolumeName> {
     let mut seen = BTreeSet::new();
-    let names = spec.services.iter().flat_map(|service| BTreeSet::from_iter(names_in_memory(&service.spec)));
+    let names = spec.services.iter().flat_map(|service| names_on_node(view, &service.spec));
     names.filter(|name| !seen.insert(name.clone())).collect()
 }
 

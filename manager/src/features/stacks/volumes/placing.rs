@@ -333,7 +333,11 @@ fn is_freed(view: &Tables, spec: &StackSpec, name: &VolumeName) -> bool {
     let mut others =
         view.services().iter().filter(|other| spec.services.iter().all(|it| it.name() != other.name()));
 
-    !own.is_empty()
-        && own.iter().all(|mount| mount.affinity_label().is_none())
-        && others.all(|other| !other.spec.volume_group.contains(name))
+    // Earlier clients leave the label out.
+    let is_free = |mount: &&Mount| match mount.affinity_label() {
+        Some(_) => mount.is_disposable(),
+        None => !affinity::is_of_local_plugin(view, mount),
+    };
+
+    !own.is_empty() && own.iter().all(is_free) && others.all(|other| !other.spec.volume_group.contains(name))
 }

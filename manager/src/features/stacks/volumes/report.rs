@@ -16,6 +16,9 @@ use crate::features::stacks::replica_count::as_scaled;
 use crate::rules::volumes::affinity::{self, Affinity};
 use crate::rules::volumes::{disks, listing, slot_names};
 
+const LOCAL_PLUGIN: &str = "its plugin keeps it on one node, so the task stays there; \"affinity: none\" suits a plugin \
+                            whose storage is shared after all, such as rclone's";
+
 pub(in crate::features::stacks) fn report(
     view: &Tables,
     context: &Context<'_>,
@@ -74,34 +77,9 @@ pub(super) fn starting_empty(view: &Tables, context: &Context<'_>, spec: &StackS
     empty
 }
 
-/// Warns of what no plan can know: replicas that have failed over, and new volumes that only an image asks for.
+/// Warns of what no plan can know: replicas that have failed over meanwhile.
 pub(in crate::features::stacks) fn after_rollout(view: &Tables, stack: &Stack) -> Vec<String> {
-    let owned = || view.volumes().by_owner(stack.id.as_str());
-    let mut warnings = listing::failover_warnings(view, owned());
-
-    for volume in owned().filter(|volume| volume.meta.created_at > stack.rollout.started_at) {
-        let VolumeKind::Unnamed(own) = &volume.kind else { continue };
-        let Some(service) = view.services().by_name(&own.service).filter(|_| own.slot == Slot(1)) else {
-            continue;
-        };
-
-        if service.spec.task.container.mounts.iter().all(|mount| clean_path(&mount.target) != own.path) {
-            warnings.push(format!(
-                "the image of {} has a new unnamed volume at {}: {}",
-                own.service,
-                own.path,
-                advise_name(volume)
-            ));
-        }
-    }
-    warnings
-}
-
-fn advise_name(unnamed: &Volume) -> String {
-    format!(
-        "it starts empty elsewhere if its node is lost; to prevent that, mount a volume with \"name: {}\" there",
-        unnamed.id
-    )
+    listing::failover_warnings(view, view.volumes().by_owner(stack.id.as_str()))
 }
 
 fn stored_or_new(view: &Tables, name: VolumeName) -> Volume {
@@ -144,14 +122,6 @@ fn in_use(view: &Tables, context: &Context<'_>, service: &ServiceSpec, volume: &
     if is_project_file && volume.former.iter().all(is_unwritten) {
         return None;
     }
-    let may_fail_over = affinity::slot_affinity(volume, &service.task) == Affinity::UnlessLost
-        && !service.mode.is_global()
-        && !service.volume_group.contains(&volume.id);
-    if may_fail_over && volume.has_data() && disks::is_down_or_drained(view, disks::node_of(view, volume)) {
-        let condition = disks::condition(view, volume.current.as_ref()?);
-        let remark = format!("that node {condition}, so the replica starts elsewhere with an empty volume");
-        return Some(line(view, context, volume, State::LeftBehind, remark));
-    }
 
     let holding = context.survey().copy(view, volume);
     let is_of_slot =
@@ -166,7 +136,7 @@ fn in_use(view: &Tables, context: &Context<'_>, service: &ServiceSpec, volume: &
 
     let mut remarks = Vec::new();
     match &volume.kind {
-        _ if may_fail_over => remarks.push(advise_name(volume)),
+        _ if stays_with_plugin(view, service, volume) => remarks.push(LOCAL_PLUGIN.into()),
         VolumeKind::HostPath { project_path: Some(path), .. } => {
             remarks.push(format!("{path} is used in place"));
         }
@@ -185,6 +155,12 @@ fn in_use(view: &Tables, context: &Context<'_>, service: &ServiceSpec, volume: &
     remarks.extend(listing::outage(view, volume));
     remarks.extend(listing::left_behind(view, volume).map(listing::as_plain_text));
     Some(line(view, context, volume, state, remarks.join("; ")))
+}
+
+fn stays_with_plugin(view: &Tables, service: &ServiceSpec, volume: &Volume) -> bool {
+    let mut mounts = service.task.container.mounts.iter().filter(|mount| mount.source == volume.id.as_str());
+    !service.mode.is_global()
+        && mounts.any(|mount| !mount.is_disposable() && affinity::is_of_local_plugin(view, mount))
 }
 
 fn findings_of_node(volume: &Volume, holding: &Holding) -> Vec<String> {
@@ -230,10 +206,7 @@ fn new_unnamed(view: &Tables, context: &Context<'_>, service: &ServiceSpec) -> V
         let known = affinity::in_slots_of(view, service).filter_map(|volume| volume.kind.slot_mount());
         let known = known.filter(|known| known.path == clean_path(&mount.target)).count() as u64;
         let whose = if known == 0 { "" } else { "each further replica of " };
-        let remark = match service.mode.is_global() {
-            true => "each node has its own",
-            false => "it starts empty elsewhere if its node is lost; a name prevents that",
-        };
+        let remark = if service.mode.is_global() { "each node has its own" } else { "" };
         (known < replicas).then(|| Planned {
             subject: format!("the unnamed volume of {whose}{} at {}", context.key(service), mount.target),
             remark: remark.into(),
