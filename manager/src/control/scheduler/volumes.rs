@@ -199,7 +199,7 @@ fn holds(view: &Tables, task: &Task, name: &VolumeName, affinity: Affinity, node
     match affinity {
         Affinity::Required => true,
         _ if holds::awaits_move(view, name) => true,
-        Affinity::UnlessLost => is_in_use(view, task, name, node),
+        Affinity::WhileInUse => is_in_use(view, task, name, node),
         Affinity::Preferred => false,
     }
 }

@@ -54,7 +54,7 @@ pub fn nodes_with_data<'a>(view: &'a Tables, spec: &StackSpec) -> BTreeSet<&'a N
             let Some(node) = disks::node_of(view, volume) else { continue };
             let holds_tasks = match affinity {
                 Affinity::Required => true,
-                Affinity::UnlessLost => !disks::is_down_or_drained(view, Some(node)),
+                Affinity::WhileInUse => !disks::is_down_or_drained(view, Some(node)),
                 Affinity::Preferred => false,
             };
             nodes.extend(holds_tasks.then_some(&node.id));

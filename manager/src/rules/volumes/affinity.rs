@@ -18,7 +18,7 @@ pub enum Affinity {
     /// The task runs only on the volume's node.
     Required,
     /// The task runs elsewhere if it cannot run there, and no task there can still write to the volume.
-    UnlessLost,
+    WhileInUse,
     /// The task runs elsewhere if it cannot run there.
     Preferred,
 }
@@ -91,7 +91,7 @@ pub fn of(view: &Tables, task: &Task) -> Vec<Claim> {
 pub fn of_volume(volume: &Volume) -> Affinity {
     let is_blank = volume.current.as_ref().is_some_and(|copy| copy.is_blank);
     let holds_nothing = is_in_memory(volume) || (is_blank && !volume.is_pinned && !volume.has_standby());
-    if holds_nothing { Affinity::UnlessLost } else { Affinity::Required }
+    if holds_nothing { Affinity::WhileInUse } else { Affinity::Required }
 }
 
 /// Returns whether the mount's plugin says on some node that its volumes are that node's own.
@@ -259,7 +259,7 @@ pub fn slot_affinity(volume: &Volume, spec: &TaskSpec) -> Affinity {
         VolumeKind::Unnamed(mount)
             if (is_cache(&mount.path) || !volume.has_data()) && !volume.has_standby() =>
         {
-            Affinity::UnlessLost
+            Affinity::WhileInUse
         }
         _ => of_volume(volume),
     }

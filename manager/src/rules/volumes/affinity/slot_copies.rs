@@ -36,7 +36,7 @@ pub fn of<'a>(view: &'a Tables, task: &Task, may_run_on: impl Fn(&Node) -> bool)
         let own = volume.slot_copy(service.name(), task.slot).map(|copy| &copy.place);
         let place = own.or_else(|| inherited(view, &service.spec, task.slot, volume, is_allowed))?;
         let must_wait = place.holds_data() && !runs_on_other_copy(view, task, volume, place);
-        let affinity = if must_wait { Affinity::Required } else { Affinity::UnlessLost };
+        let affinity = if must_wait { Affinity::Required } else { Affinity::WhileInUse };
         Some(OwnCopy { volume, place, affinity })
     };
     let mounts = &task.spec.container.mounts;

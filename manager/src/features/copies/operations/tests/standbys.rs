@@ -359,6 +359,6 @@ fn an_unnamed_volume_with_a_standby_holds_its_replica() {
     let volume = Volume::new(mount.volume_name(), VolumeKind::Unnamed(mount));
     let protected = settings::applied(&volume, &asking_for(1));
 
-    assert_eq!(affinity::slot_affinity(&volume, &TaskSpec::default()), Affinity::UnlessLost);
+    assert_eq!(affinity::slot_affinity(&volume, &TaskSpec::default()), Affinity::WhileInUse);
     assert_eq!(affinity::slot_affinity(&protected, &TaskSpec::default()), Affinity::Required);
 }
