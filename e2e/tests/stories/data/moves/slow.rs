@@ -42,15 +42,13 @@ fn a_drain_moves_or_names_the_data_outside_of_stacks() {
     exec(manager, "queue", "echo job >/data/jobs");
     worker.sh("swarmctl run --name lone --network none -v notes:/n --entrypoint touch $IMG /n/note").ok();
 
-    let drain = "swarmctl node update --availability drain --move-volumes h2";
     manager.sh("swarmctl node update --availability active h1").ok();
-    manager.sh(drain).fails("of service queue");
-    assert_eq!(exec(manager, "queue", "cat /data/jobs").trim(), "job");
-
-    let forced = manager.sh(&format!("{drain} --force 2>&1")).ok();
-    for part in ["is deleted with its task", "volume notes stays on h2", "the data of data is on h1"] {
-        assert!(forced.contains(part), "{forced}");
+    let drained = manager.sh("swarmctl node update --availability drain --move-volumes h2 2>&1").ok();
+    for part in ["volume notes stays on h2", "the data of data is on h1"] {
+        assert!(drained.contains(part), "{drained}");
     }
+    assert_eq!(node_of(manager, "queue"), "h1");
+    assert_eq!(exec(manager, "queue", "cat /data/jobs").trim(), "job");
     manager.sh("swarmctl service scale --detach db=1").ok();
     wait_for_log(manager, "db", 1);
 
