@@ -29,7 +29,10 @@ pub(super) struct Watches {
 }
 
 impl Writes {
-    #[expect(deprecated, reason = "its successor is unsafe, and an `OwnedFd` cannot be closed behind its back")]
+    #[expect(
+        deprecated,
+        reason = "its successor is unsafe, and an `OwnedFd` cannot be closed behind its back"
+    )]
     pub(super) fn new() -> io::Result<Self> {
         let inotify = inotify::init(CreateFlags::NONBLOCK | CreateFlags::CLOEXEC)?;
         let inotify = AsyncFd::with_interest(inotify, Interest::READABLE)?;

@@ -67,8 +67,6 @@ fn with_data<'a>(volumes: impl Iterator<Item = &'a Known>, node: &NodeId) -> imp
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeMap;
-
     use proto::model::{Slot, SlotMount, Volume, VolumeCopy, VolumeKind};
 
     use super::*;

@@ -148,9 +148,34 @@ fn a_backup_of_everything_brings_back_the_data_of_each_node() {
 
     in_container("for folder in logs notes pg; do echo broken >/$folder/row; done").ok();
     backup(manager, "restore --force $(swarmctl backup ls --quiet)").ok();
-    assert_eq!(in_container("cat /logs/row /notes/row /pg/row").ok(), "logs\nnotes\npg\n");
+    assert_eq!(in_container("cat /logs/row /notes/row /pg/row").ok(), "logs\nnotes\npg");
     manager.wait_running("agent", 2);
     manager.sh("swarmctl run --rm --network none -v logs:/logs $IMG cat /logs/row").prints("old");
+}
+
+#[test]
+fn the_remedy_for_a_dead_node_can_be_pasted() {
+    let lab = Lab::swarm_with_own_folders("backup-remedy", 1, 1);
+    let manager = lab.host(1);
+    let store = lab.folder().join("store").display().to_string();
+    manager.sh(&format!("mkdir {store}; swarmctl node update --availability pause h1")).ok();
+    backup(manager, &format!("target add nas {store}")).ok();
+    manager
+        .sh("swarmctl service create --detach --name shop_db --network none --stop-signal SIGKILL \
+                 --mount source=db,target=/data --mount source=wal,target=/wal $IMG")
+        .ok();
+    in_db(manager, "echo one >/data/row; echo two >/wal/row");
+    backup(manager, "create").prints("complete");
+
+    manager.sh("swarmctl node update --availability active h1").ok();
+    lab.host(2).power_off();
+    manager.wait_output("swarmctl service ps --no-trunc shop_db", "Restore backup");
+    manager.sh("swarmctl node rm --force h2 2>&1").prints("Restore backup");
+
+    let status = manager.sh("swarmctl status").stdout;
+    let command = status.split('"').find(|it| it.contains("backup restore")).expect(&status);
+    manager.sh_within(PATIENCE, &format!("{command} --force")).ok();
+    assert_eq!(in_db(manager, "cat /data/row /wal/row"), "one\ntwo");
 }
 
 #[test]

@@ -10,11 +10,12 @@ use raft_store::{Tables, Transaction};
 use super::volumes::Context;
 use crate::error::Error;
 use crate::features::copies::inventory::survey::{Survey, may_answer};
+use crate::features::copies::remedy::{self, Cause};
 use crate::rules::placement::filter::{self, Requirements};
 use crate::rules::placement::node_set::NodeSet;
 use crate::rules::placement::one_node;
 use crate::rules::tasks::future_task::future_task;
-use crate::rules::volumes::{disks, holds};
+use crate::rules::volumes::{disks, holds, listing};
 
 /// `trial` has the services as the deploy would leave them.
 pub(super) fn check(
@@ -38,7 +39,13 @@ pub(super) fn check(
         }
 
         let obstacle = missing_path(context, service).or_else(|| missing_node(trial, &nodes, spec, service));
-        match obstacle {
+        let lost = lost_data(trial, service);
+        if let Some((fact, advice)) = lost.as_ref().filter(|_| obstacle.is_none()) {
+            context.warnings.push(format!("service {name} will wait: {fact}. {advice}"));
+        }
+
+        let advice = lost.map(|(_, advice)| format!(". {advice}")).unwrap_or_default();
+        match obstacle.map(|reason| reason + &advice) {
             Some(reason) if context.premises.awaits_result => {
                 context.refuse_for_now(format!("service {name} cannot start: {reason}"))?;
             }
@@ -47,6 +54,21 @@ pub(super) fn check(
         }
     }
     Ok(())
+}
+
+/// Says which data of the service is on a lost node, and what to do about that.
+fn lost_data(trial: &Transaction, service: &Service) -> Option<(String, String)> {
+    if service.spec.mode.is_global() {
+        return None;
+    }
+    let task = future_task(service, &service.spec, Slot(1));
+    let mut copies = remedy::required_copies(trial, &task).into_iter();
+    let (volume, copy) = copies.find(|(_, copy)| remedy::is_lost(trial, copy))?;
+
+    let node = disks::hostname(trial, copy);
+    let fact =
+        format!("{} is on node {node}, which {}", listing::subject(volume), disks::condition(trial, copy));
+    Some((fact, remedy::plain(&remedy::for_lost_data(trial, volume, Cause::NodeLost, trial.now()))))
 }
 
 fn missing_image(view: &Tables, context: &mut Context<'_>, service: &Service) -> Option<String> {

@@ -27,7 +27,7 @@ use crate::features::copies::state::group::{self, Group};
 use crate::features::copies::state::{choice, side_copies};
 use crate::infra::caller;
 use crate::rules::volumes::{affinity, disks, edit, listing};
-use crate::rules::{availability, capabilities, timeline};
+use crate::rules::{capabilities, timeline};
 
 /// A node that is being removed may hang.
 const LISTING_TIMEOUT: Duration = Duration::from_secs(3);
@@ -169,7 +169,7 @@ fn remedies(view: &Tables, node: &NodeId, now: SystemTime) -> Vec<String> {
     let groups = group::on_node(view, node).unwrap_or_default();
     let remedy = |group: &Group| {
         let volume = side_copies::stored(view, &group.volumes).find(|volume| volume.holds_data())?;
-        let advice = remedy::plain(&remedy::for_lost_data(view, volume, Cause::NodeLost, now));
+        let advice = remedy::plain(&remedy::for_lost_data(view, volume, Cause::NodeRemoval, now));
         Some(format!("Tasks will wait for {}. {advice}", volume_names(&group.volumes)))
     };
     groups
@@ -240,7 +240,6 @@ fn place(tx: &mut Transaction, wanted: &Volume, node: &Node) -> Result<Vec<Volum
     let mut volume = tx.volumes().get(&wanted.id).map_or(wanted, |stored| &**stored).clone();
     if let Some(before) = volume.node().filter(|before| **before != node.id) {
         check_unused(tx, &volume, before)?;
-        check_may_return(tx, &volume, node)?;
         for folder in edit::folders_of_project(tx, &volume) {
             edit::forget(tx, &folder);
         }
@@ -249,6 +248,7 @@ fn place(tx: &mut Transaction, wanted: &Volume, node: &Node) -> Result<Vec<Volum
         return Ok(choice::make(tx, &volume.id, node));
     }
 
+    volume.unite_slot_copies();
     volume.find_on(node);
     edit::save(tx, volume);
     Ok(Vec::new())
@@ -268,17 +268,4 @@ fn check_unused(view: &Tables, volume: &Volume, node: &NodeId) -> Result<(), Err
          scale {service}=0\"",
         listing::subject(volume)
     )))
-}
-
-/// The replica would fail over again at once.
-fn check_may_return(view: &Tables, volume: &Volume, node: &Node) -> Result<(), Error> {
-    if matches!(volume.kind, VolumeKind::Unnamed(_)) && disks::is_down_or_drained(view, Some(node)) {
-        return Err(Error::Precondition(format!(
-            "node {} {}, so the replica would start elsewhere without {}: make the node active first",
-            node.hostname(),
-            availability::condition(node),
-            listing::subject(volume)
-        )));
-    }
-    Ok(())
 }

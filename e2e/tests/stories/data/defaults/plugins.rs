@@ -27,7 +27,7 @@ fn start_plugins(lab: &Lab, scope: &str, volumes: impl Fn(&Host) -> PathBuf) -> 
 }
 
 #[test]
-fn a_volume_of_a_local_plugin_holds_its_task() {
+fn a_volume_of_a_local_plugin_holds_its_task_and_is_backed_up() {
     let lab = three_hosts("a local plugin");
     let manager = lab.host(1);
     let _plugins = start_plugins(&lab, "local", |host| host.folder().join("shelf"));
@@ -41,6 +41,14 @@ fn a_volume_of_a_local_plugin_holds_its_task() {
     manager.sh("swarmctl node update --availability drain h2").ok();
     assert_waits_for_h2(manager, "shop_db");
     manager.sh("swarmctl node update --availability active h2").ok();
+    assert_eq!(exec(manager, "shop_db", "cat /data/rows"), "order");
+
+    let store = lab.folder().join("store").display().to_string();
+    let patiently = |script: &str| manager.sh_within(4 * TIMEOUT, script);
+    patiently(&format!("mkdir {store}; swarmctl backup target add nas {store}")).ok();
+    patiently("swarmctl backup create --stack shop").prints("complete");
+    exec(manager, "shop_db", "echo mistake >/data/rows");
+    patiently("swarmctl backup restore --force --volume shop_db").ok();
     assert_eq!(exec(manager, "shop_db", "cat /data/rows"), "order");
 }
 

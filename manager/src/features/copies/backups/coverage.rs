@@ -76,8 +76,9 @@ pub(super) fn plan(view: &Tables, scope: &BackupScope) -> Result<Coverage, Error
 /// Returns whether nodes may have data of the scope that is in no group.
 pub fn has_remainder(view: &Tables, scope: &BackupScope) -> bool {
     let is_on_a_node = |name: &VolumeName| {
-        let names_node =
-            |(_, node)| view.nodes().iter().any(|it| it.name() == node || it.id.as_str() == node);
+        let names_node = |(_, node): (&str, &str)| {
+            view.nodes().iter().any(|it| it.name() == node || it.id.as_str() == node)
+        };
         name.split_node().is_some_and(names_node)
             || per_node::records(view).any(|it| it.id.local_name() == name.as_str())
     };
@@ -263,7 +264,7 @@ fn obstacle(service: &Service, mount: &Mount) -> Option<&'static str> {
         None
     } else if !mount.is_on_disk_of_node() {
         Some(NOT_ON_A_DISK)
-    } else if mount.affinity_label() == Some("none") {
+    } else if mount.is_disposable() {
         Some(DISPOSABLE)
     } else {
         service.spec.mode.is_global().then_some("no task has written to it")

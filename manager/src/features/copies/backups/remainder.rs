@@ -17,7 +17,7 @@ use raft_store::{Tables, Transaction};
 
 use super::coverage::{self, DISPOSABLE, EXCLUDED, NOT_ON_A_DISK, PerNodeNames};
 use super::{saving, targets};
-use crate::features::copies::inventory::survey::Survey;
+use crate::features::copies::inventory::survey::{Questions, Survey};
 use crate::features::copies::inventory::{self, Custody, Entry};
 use crate::features::copies::state::group;
 use crate::features::copies::state::per_node::{self, Storage};
@@ -30,8 +30,17 @@ const MAX_VOLUMES: usize = 1000;
 /// The nodes are asked once for each backup, so that it ends even if they keep creating volumes.
 pub(super) fn is_due(view: &Tables, backup: &Backup) -> bool {
     backup.error.is_none()
-        && !backup.parts.iter().any(|part| part.volume.is_per_node())
+        && !backup.parts.iter().any(|part| part.volume.is_per_node() && part.place.is_some())
         && coverage::has_remainder(view, &backup.scope)
+}
+
+/// They are the same for each scope, since the answers also say which records are obsolete.
+pub(super) fn questions(view: &Tables) -> Questions {
+    let everything = BackupScope::Everything;
+    let mounted = coverage::mounted_per_node(view, &everything);
+    let paths = mounted.filter(|data| data.name.as_str().starts_with('/'));
+    let paths = Vec::from_iter(paths.map(|data| (data.node.clone(), data.name)));
+    inventory::questions_for_backup(view, paths.into_iter())
 }
 
 pub(super) fn add(tx: &mut Transaction, id: &BackupId, survey: &Survey) {
@@ -167,9 +176,10 @@ impl<'a> Planner<'a> {
             return;
         }
 
-        let name = entry.name.local_name();
+        // A host path may contain an `@` too.
+        let stored = self.view.volumes().get(&entry.name).filter(|it| it.id.is_per_node() && it.has_data());
+        let name = if stored.is_some() { entry.name.local_name() } else { entry.name.as_str() };
         let item = self.items.get(&(&node.id, name)).copied();
-        let stored = self.view.volumes().get(&entry.name).filter(|_| entry.name.is_per_node());
         let path = match item {
             Some(item) if !item.path.is_empty() => Some(item.path.as_str()),
             Some(_) => Some(name).filter(|name| name.starts_with('/')),
@@ -188,7 +198,7 @@ impl<'a> Planner<'a> {
             Some(PartState::LeftOut(_)) if self.backup.parts.iter().any(|it| it.volume.as_str() == name) => {}
             Some(state) => self.plan.omissions.push(on_node(self.view, name, node, state)),
             None if matches!(entry.custody, Custody::Idle { .. }) && path.is_none() => {
-                self.plan.idle.push(entry)
+                self.plan.idle.push(entry);
             }
             None => self.plan.wanted.push(Wanted { id, node: Node::clone(node), path: path.map(Into::into) }),
         }
@@ -226,7 +236,7 @@ impl<'a> Planner<'a> {
     ) -> Option<PartState> {
         let scope = &self.backup.scope;
         let left_out = |reason: &str| Some(PartState::LeftOut(reason.into()));
-        let storage = self.mounted.get(&(&node.id, id.local_name().into())).copied();
+        let storage = self.mounted.get(&(&node.id, VolumeName::from(id.local_name()))).copied();
 
         if coverage::is_excluded(self.view, scope, id) {
             return left_out(EXCLUDED);
@@ -258,8 +268,7 @@ impl<'a> Planner<'a> {
         let task = self.view.task(&item.task_id.as_str().into()).filter(|_| item.ends_with_task);
         task.is_some_and(|task| {
             let mut unnamed = task.spec.container.mounts.iter().filter(|mount| mount.source.is_empty());
-            task.service_annotations.is_disposable()
-                || unnamed.any(|mount| mount.affinity_label() == Some("none"))
+            task.service_annotations.is_disposable() || unnamed.any(|mount| mount.is_disposable())
         })
     }
 

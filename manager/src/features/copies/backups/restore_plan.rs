@@ -136,6 +136,13 @@ fn choose_own_node<'a>(
             ))
         })?,
     };
+    if per_node::is_bound_to_node(part) && origin(view, part).is_none_or(|own| own.id != node.id) {
+        return Err(Error::Precondition(format!(
+            "the driver of {} may use another folder on {}: restore it --into a plain volume, and copy the files",
+            part.volume,
+            node.name()
+        )));
+    }
     capabilities::check(view, Capability::SafeData)?;
     node.require(Capability::SafeData)
         .map_err(|reason| Error::Precondition(reason).about("node", node.name()))?;

@@ -15,8 +15,8 @@ use std::time::Duration;
 use proto::backup::{Download, restic_command};
 use proto::copy::outcome;
 use proto::model::{
-    Backup, BackupId, BackupPart, BackupSnapshot, CopyId, CopyPurpose, NodeId, OperationId, OperationKind,
-    PartState, Restore, Volume, VolumeKind, VolumeName,
+    Backup, BackupId, BackupPart, BackupSnapshot, CopyId, CopyPurpose, NodeId, NodeState, OperationId,
+    OperationKind, PartState, Restore, Volume, VolumeCopy, VolumeKind, VolumeName,
 };
 use proto::printable::abridged_to;
 use raft_store::{Tables, Transaction};
@@ -31,7 +31,7 @@ use crate::features::copies::operations::{lifecycle, preflight, reverting};
 use crate::features::copies::state::group::{self, Group};
 use crate::features::copies::state::per_node;
 use crate::features::copies::state::side_copies::{self, CopySet, OldData};
-use crate::rules::volumes::{edit, listing};
+use crate::rules::volumes::{disks, edit, listing};
 
 /// Limits a node's text before it is stored.
 const MAX_DAMAGE_BYTES: usize = 600;
@@ -244,6 +244,23 @@ fn pin(tx: &mut Transaction, restore: &Restore) {
                 volume.kind == VolumeKind::Named && (volume.owner.is_none() || name != source);
         });
     }
+    for source in restore.sources.iter().filter(|(name, _)| name.is_per_node()).map(|(_, source)| source) {
+        lead_slots(tx, restore, source);
+    }
+}
+
+/// The replicas that wait for a lost node's own data follow it to the node on which it was restored.
+fn lead_slots(tx: &mut Transaction, restore: &Restore, source: &VolumeName) {
+    let place = records::part(tx, &restore.backup, source).and_then(|part| part.place.clone());
+    let is_lost =
+        |place: &VolumeCopy| disks::holder(tx, place).is_none_or(|it| it.status.state == NodeState::Down);
+    let Some((lost, node)) = place.filter(is_lost).zip(tx.node(&restore.node).cloned()) else { return };
+
+    edit::change(tx, &source.local_name().into(), |volume| {
+        for copy in volume.slot_copies.iter_mut().filter(|copy| copy.place.node == lost.node) {
+            copy.place = VolumeCopy { has_data: true, ..VolumeCopy::on(&node) };
+        }
+    });
 }
 
 /// A lost part is tried all the same: its storage may be back, or the damage may have spared it.

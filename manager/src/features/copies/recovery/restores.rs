@@ -69,11 +69,12 @@ fn start_per_node(
         return Ok(None);
     };
 
+    let is_bound = backup.parts.iter().any(|part| part.volume == *name && per_node::is_bound_to_node(part));
     let successor = volume.node().and_then(|lost| tx.node(recovery.former_nodes.get(lost)?.as_ref()?));
-    let Some(node) = successor.filter(|node| node.can(Capability::SafeData)).cloned() else {
+    let Some(node) = successor.filter(|node| node.can(Capability::SafeData) && !is_bound).cloned() else {
         let name = shell_word::quote(name.as_str());
         return Ok(Some(format!(
-            "No machine takes the place of the node of {name}: \"swarmctl backup restore --volume {name} --node NODE\" \
+            "{name} has belonged to its node alone: \"swarmctl backup restore --volume {name} --node NODE\" \
              brings it back."
         )));
     };

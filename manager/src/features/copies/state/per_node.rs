@@ -5,8 +5,8 @@
 
 use proto::model::template::Context;
 use proto::model::{
-    KeptData, Mount, MountType, Node, NodeId, NodeState, Service, SlotMount, Task, TaskState, Volume,
-    VolumeKind, VolumeName, clean_path, is_cache,
+    BackupPart, KeptData, Mount, MountType, Node, NodeId, NodeState, Service, SlotMount, Task, TaskState,
+    Volume, VolumeKind, VolumeName, clean_path, is_cache,
 };
 use raft_store::{Tables, Transaction};
 
@@ -36,7 +36,13 @@ pub enum Storage {
 /// Includes the tasks that have ended, whose data is still on their nodes.
 pub fn of_service<'a>(view: &'a Tables, service: &Service) -> impl Iterator<Item = Mounted<'a>> {
     let tasks = view.tasks().by_service(&service.id).filter(|task| task.status.container.is_some());
-    tasks.flat_map(move |task| of_task(view, task))
+    let mounts = &service.spec.task.container.mounts;
+    let relevant = tasks.filter(move |task| is_live(task) || task.spec.container.mounts == *mounts);
+    relevant.flat_map(move |task| of_task(view, task))
+}
+
+fn is_live(task: &Task) -> bool {
+    task.is_placed() && task.desired <= TaskState::Running
 }
 
 fn of_task<'a>(view: &'a Tables, task: &'a Task) -> Vec<Mounted<'a>> {
@@ -58,10 +64,9 @@ fn of_task<'a>(view: &'a Tables, task: &'a Task) -> Vec<Mounted<'a>> {
 
     let describe = |(name, target): (VolumeName, &str)| {
         let storage = storage_of(task, node, target);
-        let is_live = task.is_placed() && task.desired <= TaskState::Running;
         let is_missed =
             storage != Storage::Disposable && !is_cache(target) && !task.status.is_blank_at(target);
-        Mounted { node: &node.id, name, storage, holds_data: is_live && is_missed }
+        Mounted { node: &node.id, name, storage, holds_data: is_live(task) && is_missed }
     };
     named.chain(unnamed).filter(|(name, _)| !is_in_group(view, task, node, name)).map(describe).collect()
 }
@@ -87,9 +92,7 @@ fn name_of(task: &Task, node: &Node, mount: &Mount) -> Option<VolumeName> {
 fn storage_of(task: &Task, node: &Node, target: &str) -> Storage {
     let mount = task.spec.container.mounts.iter().find(|mount| mount.target == target);
     let is_named = mount.is_some_and(|mount| mount.kind == MountType::Volume && !mount.source.is_empty());
-    if mount.and_then(Mount::affinity_label) == Some("none")
-        || (!is_named && task.service_annotations.is_disposable())
-    {
+    if mount.is_some_and(Mount::is_disposable) || (!is_named && task.service_annotations.is_disposable()) {
         return Storage::Disposable;
     }
 
@@ -106,7 +109,10 @@ fn storage_of(task: &Task, node: &Node, target: &str) -> Storage {
 }
 
 fn is_in_group(view: &Tables, task: &Task, node: &Node, name: &VolumeName) -> bool {
-    let is_here = |volume: &Volume| volume.node() == Some(&node.id) && group::is_folder(volume);
+    // The data may have moved since the task has ended.
+    let is_here = |volume: &Volume| {
+        volume.node().is_some_and(|own| *own == node.id || !is_live(task)) && group::is_folder(volume)
+    };
     if !name.as_str().starts_with('/') {
         return view.volumes().get(name).is_some_and(|volume| is_here(volume));
     }
@@ -137,6 +143,11 @@ pub fn record_name(view: &Tables, name: &str, node: &Node) -> VolumeName {
         return name.on_node(node.id.as_str());
     }
     by_name
+}
+
+/// Returns whether a plugin or the options of a volume have chosen the part's folder, which may differ on another node.
+pub fn is_bound_to_node(part: &BackupPart) -> bool {
+    part.kind.host_path().is_some_and(|path| path != part.volume.local_name())
 }
 
 /// Records that the node has the data, at `path` if that is outside of its directory of volumes.

@@ -8,12 +8,13 @@ use raft_store::Tables;
 
 use super::failover;
 use crate::features::copies::recovery::restored;
+use crate::features::copies::remedy;
 use crate::features::copies::state::choice;
 use crate::rules::condition::{condition, explained, resting, sentence, warning};
 use crate::rules::placement::one_node;
 use crate::rules::tasks::global;
 use crate::rules::tasks::slot::SlotTasks;
-use crate::rules::volumes::affinity::{self, Affinity};
+use crate::rules::volumes::affinity;
 use crate::rules::volumes::disks;
 
 /// Judges a service that should have no task at the moment.
@@ -80,22 +81,20 @@ fn remedy_for_inventory(view: &Tables, task: &Task) -> Option<String> {
 
 /// Another node does not help a task whose data are on an unavailable node.
 fn remedy_for_data(view: &Tables, task: &Task, now: SystemTime) -> Option<String> {
-    let required = affinity::of(view, task).into_iter().filter(|claim| claim.affinity == Affinity::Required);
-    let mut volumes =
-        required.filter_map(|claim| view.volumes().get(&claim.name)).filter(|volume| volume.has_data());
-
-    volumes.find_map(|volume| match disks::node_of(view, volume) {
-        Some(node)
-            if node.status.state != NodeState::Down && node.spec.availability != Availability::Active =>
-        {
-            let command = format!("swarmctl node update --availability active {}", node.name());
-            Some(format!("Activate the node that has its data: `{command}`"))
+    remedy::required_copies(view, task).into_iter().find_map(|(volume, copy)| {
+        match disks::holder(view, copy) {
+            Some(node)
+                if node.status.state != NodeState::Down && node.spec.availability != Availability::Active =>
+            {
+                let command = format!("swarmctl node update --availability active {}", node.name());
+                Some(format!("Activate the node that has its data: `{command}`"))
+            }
+            node if disks::is_down_or_drained(view, node) => {
+                let handover = node.and_then(|node| disks::handover_advice(view, node));
+                Some(handover.unwrap_or_else(|| failover::remedy_for_lost_source(view, volume, now)))
+            }
+            _ => None,
         }
-        node if disks::is_down_or_drained(view, node) => {
-            let handover = node.and_then(|node| disks::handover_advice(view, node));
-            Some(handover.unwrap_or_else(|| failover::remedy_for_lost_source(view, volume, now)))
-        }
-        _ => None,
     })
 }
 

@@ -47,8 +47,7 @@ pub(super) fn warnings(view: &Tables, stack: &str, current: &StackSpec, next: &S
 fn named_volumes_of(spec: &ServiceSpec) -> impl Iterator<Item = VolumeName> {
     let plain = spec.task.container.mounts_of(MountType::Volume).filter(|mount| mount.has_plain_name());
     let named = plain.map(|mount| (mount.source.as_str().into(), mount)).chain(slot_names::of(spec));
-    let lasting =
-        named.filter(|(_, it)| !it.read_only && !is_cache(&it.target) && it.affinity_label() != Some("none"));
+    let lasting = named.filter(|(_, it)| !it.read_only && !is_cache(&it.target) && !it.is_disposable());
     lasting.map(|(name, _)| name)
 }
 
