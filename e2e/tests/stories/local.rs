@@ -9,3 +9,4 @@ mod images;
 mod networks;
 mod overlays;
 mod processes;
+mod volume_plugins;

@@ -253,9 +253,23 @@ impl Directory {
     }
 
     /// The directory on which the plugin has mounted the volume for a holder since the last boot.
-    pub(super) fn mountpoint_of(&self, container: &str) -> Option<PathBuf> {
-        let text = fs::read_to_string(self.path.join(HOLDERS).join(container)).ok()?;
-        text.strip_prefix(&boot_id()).filter(|path| !path.is_empty()).map(PathBuf::from)
+    pub(super) fn mountpoint_of(&self, container: &str) -> Result<Option<PathBuf>, Error> {
+        let holder = self.path.join(HOLDERS).join(container);
+        let text = match fs::read_to_string(&holder) {
+            // A power cut can leave any bytes in the file.
+            Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::InvalidData) => {
+                return Ok(None);
+            }
+            text => text.map_err(Error::io("read", holder))?,
+        };
+        Ok(text.strip_prefix(&boot_id()).filter(|path| !path.is_empty()).map(PathBuf::from))
+    }
+
+    /// Returns once the holders' names would survive a power cut.
+    pub(super) fn sync_holders(&self) -> Result<(), Error> {
+        let holders = self.path.join(HOLDERS);
+        let synced = File::open(&holders).and_then(|folder| folder.sync_all());
+        synced.and_then(|()| records::sync_name(&holders)).map_err(Error::io("write to", holders))
     }
 
     pub(super) fn set_mountpoint_of(&self, container: &str, path: Option<&Path>) -> Result<(), Error> {

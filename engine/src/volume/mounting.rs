@@ -36,31 +36,61 @@ impl Volumes {
         .await
     }
 
-    /// The holder is written first, so that the plugin gets its `Unmount` also after a crash.
+    /// The holder is written first and outlasts an error, since the plugin may have mounted the volume all the same.
     fn mount_by_plugin(
         &self,
         directory: &Directory,
         volume: &Volume,
         container: &str,
     ) -> Result<PathBuf, Error> {
-        if let Some(path) = directory.mountpoint_of(container) {
+        if let Some(path) = directory.mountpoint_of(container)? {
             return Ok(path);
         }
-        let (name, plugin) = (&volume.name, self.started_plugin(&volume.name, &volume.driver)?);
+        let name = &volume.name;
+        let plugin = self.started_plugin(name, &volume.driver)?;
+        let refused = self.send_owed_unmounts(directory, volume)?;
+
         directory.add_holder(container)?;
-        let mounted = self.wait_for(plugin.mount(name, container))?.map_err(Error::plugin(name));
-        let path = mounted.inspect_err(|_| _ = directory.remove_holder(container))?;
+        directory.sync_holders()?;
+        let path = self.wait_for(plugin.mount(name, container))?.map_err(Error::plugin(name))?;
         directory.set_mountpoint_of(container, Some(&path))?;
         self.publish("mount", name, &volume.driver, Some(container));
+
+        // The plugin works, so it has refused ids that it does not know.
+        for holder in refused.iter().filter(|holder| *holder != container) {
+            directory.remove_holder(holder)?;
+        }
         Ok(path)
+    }
+
+    /// Returns the holders for which the call has failed.
+    ///
+    /// A plugin that remembers its mounts refuses an id that it knows. One that only counts them would take a later
+    /// `Unmount` for that of the new container, so the calls for all holders come before the `Mount`.
+    fn send_owed_unmounts(&self, directory: &Directory, volume: &Volume) -> Result<Vec<String>, Error> {
+        let mut refused = Vec::new();
+        for holder in directory.holders() {
+            if directory.mountpoint_of(&holder)?.is_none()
+                && let Err(error) = self.unmount_by_plugin(directory, volume, &holder)
+            {
+                tracing::warn!(container = holder, error = with_causes(&error), "cannot unmount a volume");
+                refused.push(holder);
+            }
+        }
+        Ok(refused)
     }
 
     /// Idempotent, also if the volume has gone.
     pub async fn unmount(&self, name: &str, container_id: &str) -> Result<(), Error> {
         let container = container_id.to_owned();
         self.change(name, move |volumes, directory| {
-            if let Some(volume) = directory.read().ok().filter(Volume::has_plugin) {
-                return volumes.unmount_by_plugin(directory, &volume, &container);
+            match directory.read() {
+                Ok(volume) if volume.has_plugin() => {
+                    return volumes.unmount_by_plugin(directory, &volume, &container);
+                }
+                Ok(_) | Err(Error::NotFound { .. }) => {}
+                // The volume may be a plugin's, so the holder stays.
+                Err(error) => return Err(error),
             }
             if directory.remove_holder(&container)? {
                 volumes.publish("unmount", directory.name(), DRIVER, Some(&container));
@@ -70,7 +100,8 @@ impl Volumes {
         .await
     }
 
-    /// If the plugin is away, the holder stays, and the call is made at the next start of swarmd or before a removal.
+    /// After an error the holder stays, and the call is made before the next `Mount`, before a removal, or at the next start
+    /// of swarmd.
     pub(super) fn unmount_by_plugin(
         &self,
         directory: &Directory,
@@ -82,10 +113,10 @@ impl Volumes {
         }
         directory.set_mountpoint_of(container, None)?;
         let (name, plugin) = (&volume.name, self.plugin(&volume.name, &volume.driver)?);
-        let unmounted = self.wait_for(plugin.unmount(name, container))?.map_err(Error::plugin(name));
+        self.wait_for(plugin.unmount(name, container))?.map_err(Error::plugin(name))?;
         directory.remove_holder(container)?;
         self.publish("unmount", name, &volume.driver, Some(container));
-        unmounted
+        Ok(())
     }
 
     /// Makes `containers` users of the volumes that they hold, and unmounts for the owner's other holders, which a crash has left.

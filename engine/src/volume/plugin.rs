@@ -1,9 +1,9 @@
 //! The calls of Docker's protocol for volume plugins.
 //!
 //! A volume is created with `Get`, then `Create` if the plugin lacks it. `Mount` and `Unmount` carry the container's id, and a
-//! restart of the daemon makes no calls for running containers. A plugin that is down when a container ends gets the `Unmount`
-//! at the next start of the daemon, or before the volume is removed. A mount without a driver asks all plugins for an unknown
-//! volume, which is `local` if none has it.
+//! restart of the daemon makes no calls for running containers. Each `Mount`, even a failed one, is followed by an `Unmount`. If
+//! that fails, it is repeated before the volume's next `Mount` or its removal, and at the next start of the daemon. A mount without
+//! a driver asks all plugins for an unknown volume, which is `local` if none has it.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -96,10 +96,9 @@ impl VolumePlugin {
         }
     }
 
-    /// Returns the directory with the files. After an error the plugin has not mounted the volume for the container.
+    /// Returns the directory with the files.
     pub(super) async fn mount(&self, name: &str, container: &str) -> Result<PathBuf, Error> {
-        let request = json!({ "Name": name, "ID": container });
-        let answer = self.0.call("VolumeDriver.Mount", request.clone()).await?;
+        let answer = self.0.call("VolumeDriver.Mount", json!({ "Name": name, "ID": container })).await?;
         let path = match answer.get::<PathBuf>(&["Mountpoint"]) {
             Ok(path) if path != Path::new("") => path,
             _ => self.path(name).await.unwrap_or_default(),
@@ -107,7 +106,6 @@ impl VolumePlugin {
         if path.is_absolute() && path.is_dir() {
             return Ok(path);
         }
-        self.0.call_or_warn("VolumeDriver.Unmount", request).await;
         Err(answer.error(format!("its Mountpoint {path:?} is no directory of this node")))
     }
 
