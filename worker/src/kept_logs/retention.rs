@@ -82,7 +82,7 @@ impl Index {
     }
 }
 
-fn age(log: &Record, now: u64) -> Duration {
+pub(super) fn age(log: &Record, now: u64) -> Duration {
     Duration::from_millis(now.saturating_sub(log.kept_at))
 }
 

@@ -428,7 +428,14 @@ impl Runner {
         if let Some(log) = self.context.containers.log_directory(self.id().as_str())
             && let Err(error) = self.context.kept_logs.keep(&self.assigned.task, has_failed, &log).await
         {
-            tracing::warn!(task = %self.id(), %error, "cannot keep the output of the task");
+            if error.kind() == std::io::ErrorKind::StorageFull {
+                tracing::warn!(task = %self.id(), "deleting the output of the task, because the disk is full");
+            } else {
+                // The task stays in the database, so the next start of the daemon tries again.
+                tracing::warn!(task = %self.id(), %error, "cannot move the output of the task");
+                self.context.statuses.remove(self.id());
+                return;
+            }
         }
         if let Err(error) = self.context.containers.remove_logs(self.id().as_str()).await {
             tracing::warn!(task = %self.id(), error = with_causes(&error), "cannot remove the output of the task");
