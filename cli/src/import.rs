@@ -6,6 +6,7 @@
 //! Invariant: no data of Docker's is deleted, and a move that fails starts Docker's containers again.
 
 mod api;
+mod copy_back;
 mod files;
 #[cfg(test)]
 mod fixtures;

@@ -4,7 +4,6 @@
 //! `record` that the move has left in Docker.
 
 mod container;
-mod copy_back;
 mod image;
 pub mod move_in;
 mod plan;

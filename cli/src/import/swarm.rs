@@ -2,7 +2,7 @@
 //!
 //! Both swarms serve Docker's API, so one `snapshot` reads either, and `disks` adds what only the machines
 //! know. `plan` groups Docker's services into *steps*, `verdict` asks the managers about each, and `step`
-//! carries one out.
+//! carries one out. `undo` takes services back with their data.
 
 pub mod compose_file;
 mod data;
@@ -10,6 +10,7 @@ mod disks;
 pub mod docker_service;
 #[cfg(test)]
 mod fixtures;
+mod incomplete;
 mod keeper;
 mod machines;
 mod mounts;
@@ -19,4 +20,5 @@ mod secrets;
 pub mod snapshot;
 pub mod step;
 pub mod survey;
+pub mod undo;
 pub mod verdict;

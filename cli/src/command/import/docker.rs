@@ -17,6 +17,7 @@ use crate::import::swarm::compose_file::{self, ComposeFile};
 use crate::import::swarm::plan::{self, Fate, Step};
 use crate::import::swarm::snapshot::Snapshot;
 use crate::import::swarm::survey::Survey;
+use crate::import::swarm::undo::Undo;
 use crate::import::swarm::{docker_service, resources, step, verdict};
 use crate::import::{Import, helper};
 use crate::output::warning::warn;
@@ -31,9 +32,12 @@ pub struct Docker {
     /// Only write a Compose file for each stack, below this directory
     #[arg(long, value_name = "DIR", group = "mode")]
     write: Option<PathBuf>,
-    /// Remove the imported services, and start Docker's again with the data that they had
+    /// Remove the imported services, copy their volumes back, and start Docker's services again
     #[arg(long, group = "mode")]
     undo: bool,
+    /// With --undo, leave Docker's volumes as they were at the import
+    #[arg(long, requires = "undo")]
+    no_copy_back: bool,
     /// Do not ask for confirmation
     #[arg(short, long)]
     force: bool,
@@ -110,10 +114,11 @@ impl Docker {
     }
 
     async fn undo(&self, import: &Import, signals: &mut Signals) -> Result<()> {
-        let docker = signals.unless_stopped(self.survey(import)).await?.docker;
+        let survey = signals.unless_stopped(self.survey(import)).await?;
+        let docker = &survey.docker;
         signals.unless_stopped(Box::pin(helper::remove_all(import))).await?;
 
-        let units = self.units(&docker)?;
+        let units = self.units(docker)?;
         let services = Vec::from_iter(
             docker
                 .services
@@ -122,14 +127,12 @@ impl Docker {
         );
         ensure!(!services.is_empty(), "no import has stopped any of these services");
 
-        let listed = Vec::from_iter(services.iter().map(|service| service.name())).join(", ");
-        let question = format!(
-            "This removes {listed} from this swarm. In Docker, they lack all data written since the import."
-        );
-        ensure!(self.force || signals.confirm(question).await?, "nothing was changed");
+        let planning = Undo::plan(import, &survey, services, !self.no_copy_back);
+        let undo = signals.unless_stopped(Box::pin(planning)).await?;
+        ensure!(self.force || signals.confirm(undo.announcement()).await?, "nothing was changed");
 
-        signals.unless_ctrl_c(Box::pin(step::undo(import, &services))).await?;
-        Ok(try_println!("started in Docker again: {listed}")?)
+        signals.unless_ctrl_c(Box::pin(undo.run(import))).await?;
+        Ok(try_println!("started in Docker again: {}", undo.names())?)
     }
 
     fn write(&self, docker: &Snapshot, folder: &Path) -> Result<()> {

@@ -4,10 +4,11 @@ use anyhow::{Result, bail};
 use compose::Project;
 use proto::stack::Stack;
 
-use super::record::{Copied, Record};
+use super::record::Record;
 use super::survey::Ready;
 use super::{container, image, stack};
 use crate::command::stack::deploy;
+use crate::import::copy_back::Copied;
 use crate::import::placement::Placement;
 use crate::import::signals::Signals;
 use crate::import::volumes::Copies;

@@ -11,6 +11,7 @@ use serde_json::json;
 
 use super::container::Saved;
 use crate::client::engine_api;
+use crate::import::copy_back::Copied;
 use crate::import::{Import, exists, find};
 use crate::output::warning::warn;
 
@@ -22,12 +23,6 @@ pub struct Record {
     /// In the order of their depths.
     pub containers: Vec<Saved>,
     pub volumes: Vec<Copied>,
-}
-
-#[derive(Debug, Serialize, Deserialize)]
-pub struct Copied {
-    pub docker_name: String,
-    pub name: String,
 }
 
 impl Record {

@@ -7,16 +7,14 @@ use proto::model::Volume;
 use proto::volume::ListRequest;
 
 use super::container::{self, Container};
-use super::copy_back::CopyBack;
 use super::record::Record;
 use super::{stack, survey};
 use crate::client::{Answer as _, resolve};
 use crate::import::api::task::Task;
+use crate::import::copy_back::{self, CopyBack, WITHOUT_COPY};
 use crate::import::machine::Machine;
 use crate::import::{Import, exists};
 use crate::output::warning::note;
-
-const WITHOUT_COPY: &str = "--no-copy-back starts Docker's containers with the data that they had";
 
 pub struct Undo {
     machine: Machine,
@@ -76,7 +74,7 @@ impl Undo {
             stack::remove(import, &record.project).await?;
         }
         if let Some(copy_back) = copy_back {
-            let copied = copy_back.run(import).await;
+            let copied = copy_back::run(import, vec![copy_back]).await;
             copied.with_context(|| {
                 format!("{} is down: run --undo again, or {WITHOUT_COPY}", record.project)
             })?;

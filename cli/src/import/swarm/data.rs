@@ -7,7 +7,7 @@ mod search;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use proto::model::{AFFINITY_LABEL, SlotMount};
+use proto::model::SlotMount;
 
 use super::docker_service::WayBack;
 use super::mounts;
@@ -119,7 +119,7 @@ impl Data {
         way_back
     }
 
-    /// Only the tasks of a stack keep their unnamed volumes, so any other service mounts the copies by name.
+    /// A service without a stack mounts the copies by name.
     pub fn mount_unnamed(&self, spec: &mut ServiceSpec) {
         if self.unnamed.is_empty() || is_of_stack(spec) {
             return;
@@ -131,10 +131,6 @@ impl Data {
             let mut mount = declared.unwrap_or_else(|| Mount::volume("", path));
 
             mount.source = name_without_stack(spec, path);
-            // As in Docker, the task does not wait for a lost node.
-            if !spec.is_global() {
-                mount.set_label(AFFINITY_LABEL, "preferred");
-            }
             all.push(mount);
         }
         spec.task.container.mounts = all;
@@ -147,7 +143,7 @@ impl Data {
 }
 
 /// The name under which the task of a slot finds the copy of its unnamed volume.
-fn name_of_copy(spec: &ServiceSpec, mount: &SlotMount) -> String {
+pub(super) fn name_of_copy(spec: &ServiceSpec, mount: &SlotMount) -> String {
     if is_of_stack(spec) {
         mount.volume_name().to_string()
     } else {

@@ -50,6 +50,16 @@ pub fn restores_unnamed(service: &Service) -> bool {
     service.spec.labels.contains_key(UNNAMED_LABEL)
 }
 
+/// Returns what [`stop`] has recorded in a stopped service.
+pub fn way_back(service: &Service) -> Result<WayBack> {
+    let labels = &service.spec.labels;
+    let unnamed = labels.get(UNNAMED_LABEL).map(|json| serde_json::from_str(json)).transpose()?;
+    Ok(WayBack {
+        node: labels.get(STOPPED_LABEL).cloned().unwrap_or_default(),
+        unnamed: unnamed.unwrap_or_default(),
+    })
+}
+
 pub async fn stop(docker: &EngineApi, service: &Service, way_back: &WayBack) -> Result<()> {
     update(docker, service, &stopped_spec(service, way_back)?).await
 }
@@ -65,7 +75,7 @@ pub fn forget_way_back(spec: &mut ServiceSpec) {
     forget_node(spec);
 }
 
-fn stopped_spec(service: &Service, way_back: &WayBack) -> Result<ServiceSpec> {
+pub(super) fn stopped_spec(service: &Service, way_back: &WayBack) -> Result<ServiceSpec> {
     let mut spec = service.spec.clone();
     spec.labels.insert(STOPPED_LABEL.into(), way_back.node.clone());
     if !way_back.unnamed.is_empty() {
@@ -91,14 +101,12 @@ fn restarted_spec(service: &Service) -> Result<ServiceSpec> {
         spec.name
     );
 
-    let labels = &service.spec.labels;
-    if let Some(node) = labels.get(STOPPED_LABEL)
-        && !node.is_empty()
-    {
-        return_to(&mut spec, node);
+    let WayBack { node, unnamed } = way_back(service)?;
+    if !node.is_empty() {
+        return_to(&mut spec, &node);
     }
-    if let Some(unnamed) = labels.get(UNNAMED_LABEL) {
-        mount_by_name(&mut spec, &serde_json::from_str(unnamed)?);
+    if !unnamed.is_empty() {
+        mount_by_name(&mut spec, &unnamed);
     }
     Ok(spec)
 }

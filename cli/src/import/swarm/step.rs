@@ -6,10 +6,10 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, Result, ensure};
 use proto::wire::{CreateServiceRequest, ServiceSpec};
 
-use super::docker_service;
 use super::keeper::{self, Keepers};
 use super::plan::{self, Planned};
 use super::verdict::{self, ImageSource};
+use super::{docker_service, incomplete};
 use crate::client::idempotent;
 use crate::import::api::service::Service;
 use crate::import::api::task::Task;
@@ -49,13 +49,13 @@ pub async fn run(import: &Import, signals: &mut Signals, step: &[Planned]) -> Re
     };
 
     if let Err(second) = signals.unless_ctrl_c(Box::pin(take_back(import, step, &done))).await {
-        warn(format_args!("not everything was taken back; try --undo: {second:#}"));
+        warn(format_args!("not everything was taken back; try --undo --no-copy-back: {second:#}"));
     }
     Err(error)
 }
 
-/// Removes this swarm's services with the names of Docker's `services`, and starts those again.
-pub async fn undo(import: &Import, services: &[&Service]) -> Result<()> {
+/// Removes this swarm's services with the names of Docker's `services`, and waits until their tasks have ended.
+pub(super) async fn remove_ours(import: &Import, services: &[&Service]) -> Result<()> {
     let mut ours = Vec::new();
     for name in services.iter().map(|service| service.name()) {
         // The API also finds a service by a prefix of its id.
@@ -66,8 +66,7 @@ pub async fn undo(import: &Import, services: &[&Service]) -> Result<()> {
         }
     }
 
-    tasks::remove_services(import, &ours).await?;
-    start_in_docker(import, services).await
+    tasks::remove_services(import, &ours).await
 }
 
 /// No signal interrupts a request that stops or creates a service, since it could take effect after the step
@@ -75,10 +74,13 @@ pub async fn undo(import: &Import, services: &[&Service]) -> Result<()> {
 async fn advance(import: &Import, signals: &mut Signals, step: &[Planned], done: &mut Done) -> Result<()> {
     let specs = signals.unless_stopped(Box::pin(prepare(import, step, done))).await?;
 
+    let sources = Vec::from_iter(step.iter().map(|planned| &planned.source));
     done.phase = Phase::Copying;
+    incomplete::mark(import, &sources).await?;
     stop_in_docker(import, step).await?;
-    signals.unless_stopped(until_stopped(import, step.iter().map(|planned| &planned.source))).await?;
+    signals.unless_stopped(until_stopped(import, sources.iter().copied())).await?;
     signals.unless_stopped(Box::pin(done.copies.fill(import))).await?;
+    incomplete::unmark(import, &sources).await?;
 
     done.phase = Phase::Starting;
     place(import, step).await?;
@@ -112,11 +114,15 @@ async fn take_back(import: &Import, step: &[Planned], done: &Done) -> Result<()>
     match done.phase {
         Phase::Preparing => done.keepers.remove(import).await?,
         Phase::Copying => start_in_docker(import, &services).await?,
-        Phase::Starting => return undo(import, &services).await,
+        Phase::Starting => {
+            remove_ours(import, &services).await?;
+            return start_in_docker(import, &services).await;
+        }
     }
 
     helper::clean_up(import).await?;
-    done.copies.discard(import).await
+    done.copies.discard(import).await?;
+    incomplete::unmark(import, &services).await
 }
 
 async fn spec_with_image(import: &Import, planned: &Planned) -> Result<ServiceSpec> {
@@ -160,7 +166,7 @@ async fn until_stopped(import: &Import, services: impl Iterator<Item = &Service>
     import.until(async || Ok(tasks::all_ended(tasks::of_services(&import.docker, &ids).await?.iter()))).await
 }
 
-async fn start_in_docker(import: &Import, services: &[&Service]) -> Result<()> {
+pub(super) async fn start_in_docker(import: &Import, services: &[&Service]) -> Result<()> {
     let mut stopped = Vec::new();
     for service in services {
         stopped.push(import.docker.get(&["services", &service.id]).json().await?);

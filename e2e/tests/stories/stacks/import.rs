@@ -134,9 +134,10 @@ fn a_docker_swarm_moves_in_with_its_secrets_and_its_database() {
     both_files_describe_what_runs(&swarms, &project);
     a_failed_move_is_taken_back_and_a_drained_manager_gives_its_secrets(&swarms, &third);
 
+    h1.sh("swarmctl task exec shop_db.1 psql -h /tmp -c 'INSERT INTO orders VALUES (1)'").ok();
     swarms.import_as_printed(undo);
     swarms.wait_replicas(&["shop_web 2/2", "shop_db 1/1"]);
-    assert_eq!(swarms.sql_in_docker("SELECT number FROM orders"), "42");
+    assert_eq!(swarms.sql_in_docker("SELECT sum(number) FROM orders"), "43");
 }
 
 /// Runs `import` in the background, and hangs up as soon as it stops something in Docker. Returns its output.

@@ -62,11 +62,20 @@ fn unnamed_volumes_host_paths_and_idle_volumes_survive_an_import_and_its_undo() 
     h1.sh("swarmctl task exec cache.1 cat /cache/warm").prints("yes");
     the_idle_service_finds_its_files(&lab, &project);
 
+    h1.sh("swarmctl task exec ledger_db.1 psql -h /tmp -c 'INSERT INTO orders VALUES (1)'").ok();
+    h1.sh("swarmctl task exec cache.1 sh -c 'echo still >/cache/warm'").ok();
+    project.exec("idle", "touch /archive/new").ok();
+
     swarms.import("--force --undo ledger cache").ok();
     swarms.wait_replicas(&["ledger_db 1/1", "ledger_files 1/1", "cache 1/1"]);
-    assert_eq!(sql_in_docker(&swarms, "SELECT number FROM orders"), "42");
+    assert_eq!(sql_in_docker(&swarms, "SELECT sum(number) FROM orders"), "43");
     assert_eq!(swarms.exec_in_docker("ledger_files", "cat /files/note"), "kept");
-    assert_eq!(swarms.exec_in_docker("cache", "cat /cache/warm"), "yes");
+    assert_eq!(swarms.exec_in_docker("cache", "cat /cache/warm"), "still");
+    let archive = "cd $(docker volume inspect -f {{.Mountpoint}} ledger_archive)";
+    let listed =
+        swarms.docker.daemons()[2].sh(&format!("{archive}; echo * / $(ls ../../ledger_archive.*/_data)"));
+    assert_eq!(listed.ok(), "new old / old");
+    assert_eq!(h1.sh("swarmctl config ls --quiet").ok(), "");
     assert!(!swarms.docker("docker service ls").ok().contains("swarmd-"));
 }
 
