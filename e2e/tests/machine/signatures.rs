@@ -1,4 +1,4 @@
-//! A swarm of the last release, which knows no signatures, comes to trust only its maker's releases.
+//! A swarm of the last release, which trusts no key yet, comes to trust only its maker's releases.
 
 use e2e::manual::split_around;
 

@@ -1,6 +1,7 @@
 //! An upgrade from an earlier version, node by node.
 
 mod fourth_release;
+mod plain_volumes;
 mod route_options;
 mod second_release;
 mod third_release;
@@ -8,8 +9,10 @@ mod third_release;
 use std::path::{Path, PathBuf};
 
 use e2e::{Host, Lab, Load, TIMEOUT, TaskProcess, run, wait};
+use serde_json::Value;
 
 use self::fourth_release::Data;
+use self::plain_volumes::PlainVolumes;
 use self::third_release::Stacks;
 
 /// The variable with the folder of this version's programs. The earlier ones are where this program is.
@@ -50,8 +53,8 @@ fn nodes_are_upgraded_one_by_one_while_tasks_serve_requests() {
     late.start();
 
     let h1 = lab.host(1);
-    let earlier = engine_version(h1, "h1");
-    let release = Release::of(&earlier);
+    let (version, _) = software(h1, "h1");
+    let release = Release::of(&version);
 
     h1.create_network("net", "10.0.9.0/24");
     let image = lab.graceful_image();
@@ -60,6 +63,7 @@ fn nodes_are_upgraded_one_by_one_while_tasks_serve_requests() {
     let described = (release >= Release::Second).then(|| second_release::create(&lab));
     let stacks = (release >= Release::Third).then(|| Stacks::create(&lab, late));
     let data = (release >= Release::FourthOrLater).then(|| Data::create(&lab));
+    let volumes = (release >= Release::Second).then(|| PlainVolumes::create(&lab));
 
     let web = web_processes(&lab);
     let ids = h1.object_ids();
@@ -76,8 +80,9 @@ fn nodes_are_upgraded_one_by_one_while_tasks_serve_requests() {
 
     // Workers first, and the leader last.
     for host in members.iter().rev() {
-        upgrade(&lab, host, &earlier);
+        upgrade(&lab, host);
         assert_eq!(web_processes(&lab), web, "the upgrade of {} has restarted a task", host.name());
+        volumes.as_ref().inspect(|volumes| volumes.assert_undisturbed());
     }
 
     assert_eq!(h1.object_ids(), ids);
@@ -90,6 +95,7 @@ fn nodes_are_upgraded_one_by_one_while_tasks_serve_requests() {
     described.inspect(|before| second_release::check(&lab, before));
     stacks.inspect(|stacks| stacks.check(&earlier_client()));
     data.inspect(Data::check);
+    volumes.inspect(PlainVolumes::check);
     everything_can_be_changed(&lab, members);
     the_earlier_client_works(&lab);
 
@@ -108,15 +114,16 @@ fn web_processes(lab: &Lab) -> Vec<TaskProcess> {
 }
 
 /// Restarts the daemon of a host with the new program, and checks that the swarm accepts changes afterwards.
-fn upgrade(lab: &Lab, host: &Host, earlier_version: &str) {
+fn upgrade(lab: &Lab, host: &Host) {
     let h1 = lab.host(1);
+    let earlier = software(h1, host.name());
     assert!(host.terminate().success());
     host.start();
 
     h1.wait_status(host.name(), "Ready", TIMEOUT);
     wait(&format!("{} to report its new version", host.name()), TIMEOUT, || {
-        let version = engine_version(h1, host.name());
-        if version == earlier_version { Err(version) } else { Ok(()) }
+        let present = software(h1, host.name());
+        if present == earlier { Err(present.0) } else { Ok(()) }
     });
 
     let manager = if host.name() == "h4" { h1 } else { host };
@@ -163,9 +170,10 @@ fn the_earlier_client_works(lab: &Lab) {
     }
 }
 
-fn engine_version(manager: &Host, node: &str) -> String {
-    let shown = manager.inspect("node", node);
-    shown.pointer("/Description/Engine/EngineVersion").unwrap().as_str().unwrap().to_owned()
+/// Returns a node's version and capabilities. The first commits after a release differ from it only in the latter.
+fn software(manager: &Host, node: &str) -> (String, Value) {
+    let engine = &manager.inspect("node", node)["Description"]["Engine"];
+    (engine["EngineVersion"].as_str().unwrap().to_owned(), engine["Labels"]["swarm.capabilities"].clone())
 }
 
 /// Replaces the programs from which the hosts start, as a package manager does: running ones keep their file.
