@@ -157,13 +157,19 @@ buildkit: build ## Build images with the real BuildKit (needs buildkitd, buildct
 	@hash buildkitd buildctl docker-buildx
 	cargo test --locked --workspace --bins --tests --quiet -- --ignored builds::buildkit::
 
-# The releases 0.1.0, 0.2.0, 0.3.0 and 0.4.0.
-FROM ?= b4bea57 f67cb850 439ad38e 33ad4ea0
+# The releases 0.1.0, 0.2.0, 0.3.0, 0.4.0 and 0.5.0.
+FROM ?= b4bea57 f67cb850 439ad38e 33ad4ea0 33d6797d
 
 .PHONY: upgrade
 upgrade: build ## Upgrade a swarm node by node from each release, with tasks running (FROM=<revision>)
 	@scripts/setup run demo test slow package
 	scripts/try-upgrade $(FROM)
+
+.PHONY: freeze
+freeze: build ## Freeze the data that the newest release writes, in e2e/releases (FROM=<revision>)
+	@scripts/setup run demo test
+	earlier=$$(scripts/build-revision $(lastword $(FROM))) && \
+		SWARMD_BINARIES=$$earlier/bin "$$(scripts/test-binary stories)" --ignored --nocapture frozen::freeze::
 
 .PHONY: machine
 machine: build ## Install, upgrade and remove the shipped files on emulated servers (slow; RELEASE=<folder>, PARTS=, KEEP=1)

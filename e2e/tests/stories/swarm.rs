@@ -4,6 +4,7 @@ mod adding;
 mod alert_rules;
 mod conditions;
 mod cut_off;
+mod frozen;
 mod histories;
 mod idempotency;
 mod idle;
