@@ -17,7 +17,7 @@ TARGET := $(or $(CARGO_TARGET_DIR),target)
 SLOW_MODULES := kill_points simulation::tests size tests::crashes wear \
 	clients::compose clients::testcontainers services::endurance services::real_software \
 	dashboard::administration dashboard::data dashboard::delivery dashboard::sign_in dashboard::stacks dashboard::traffic \
-	data::databases data::failover data::freezes data::moves data::peers data::recovery data::standbys data::verification \
+	data::databases data::defaults data::freezes data::peers data::verification \
 	networks::clusters networks::published_ports::availability networks::trace networks::underlay \
 	stacks::data::second_day stacks::example stacks::images::builds stacks::import stacks::lives stacks::postgres stacks::settings \
 	swarm::adding swarm::conditions swarm::histories swarm::idle swarm::notifications swarm::remote_upgrade swarm::role_changes \
@@ -94,8 +94,9 @@ HOST_SEEDS ?= 0..3
 
 .PHONY: robustness
 robustness: SEEDS = 10000..12000
-robustness: build ## Play an operator in thousands of random histories (SEEDS=<first>..<end>), and in some on real hosts (HOST_SEEDS=)
+robustness: build ## Play the table of data, thousands of random histories (SEEDS=<first>..<end>), and some on real hosts (HOST_SEEDS=)
 	@scripts/setup run demo test slow
+	cargo nextest run --locked --workspace --run-ignored all -E 'package(robustness) & test(/^table::/)'
 	SEEDS=$(SEEDS) cargo test --locked --workspace --bins --tests --quiet -- --ignored --nocapture --exact many_histories_keep_the_invariants
 	HOST_SEEDS=$(HOST_SEEDS) cargo test --locked --workspace --bins --tests --quiet -- --ignored --nocapture --test-threads=1 \
 		::robustness::
