@@ -7,6 +7,7 @@ use proto::model::{
 };
 use raft_store::{Tables, Transaction};
 
+use crate::features::copies::remedy;
 use crate::features::copies::state::choice;
 use crate::features::copies::state::standbys::records::awaits_promotion;
 use crate::rules::availability::accepts_tasks;
@@ -149,6 +150,9 @@ impl<'a> Placements<'a> {
         }
 
         let mut stored = volumes.iter().filter_map(|volume| self.view.volumes().get(&volume.name));
+        if let Some(offers) = stored.clone().find_map(|volume| remedy::for_waiting_task(self.view, volume)) {
+            return format!("{}. {offers}", no_suitable_node(&reasons));
+        }
         if let Some(name) = stored.find(|volume| awaits_promotion(self.view, volume)).map(|it| &it.id) {
             let advice = format!("\"swarmctl volume promote {name}\" starts the task on the standby");
             return format!("{}: {advice}", no_suitable_node(&reasons));
