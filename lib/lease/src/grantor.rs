@@ -56,7 +56,7 @@ pub struct Grantor {
 impl Grantor {
     #[must_use]
     pub fn answer(mut self, request: Request) -> Answer {
-        // This holds after a revocation too: a failover that a waiver has blocked can then proceed.
+        // This holds after a revocation too: a holder that has lost only the managers can then be replaced.
         if request == (Request::Arm { waivers: self.waivers }) {
             self.arming = Arming::Armed;
         }

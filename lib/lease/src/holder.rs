@@ -39,6 +39,10 @@ pub struct Holder {
     deadline: Instant,
     /// The round since which the kernel may lack the fence.
     unconfirmed_since: Option<Instant>,
+    /// The last round that the standby has answered.
+    standby_heard_at: Instant,
+    /// The holder was out of touch with the standby, and has not found the lease intact since.
+    was_away: bool,
     is_stopping: bool,
 }
 
@@ -69,6 +73,8 @@ impl Holder {
             asked_at: now,
             deadline: now,
             unconfirmed_since: None,
+            standby_heard_at: now,
+            was_away: true,
             is_stopping: false,
         }
     }
@@ -81,6 +87,8 @@ impl Holder {
     /// Starts a round. The requests must not be sent before `now`.
     pub fn ask(&mut self, now: Instant) -> Both<Request> {
         self.asked_at = now;
+        self.was_away |= now > self.standby_heard_at + self.timing.length;
+
         let standby = self.request(self.contacts.standby);
         let is_standby_armed = matches!(self.contacts.standby, Contact::Answered(it) if it.is_armed());
         let managers = match self.request(self.contacts.managers) {
@@ -99,6 +107,8 @@ impl Holder {
         let Contact::Answered(grantor) = contact else { return Request::Renew };
 
         match (self.state, self.cause_to_disarm()) {
+            // Its own return must not start the failover that its absence has blocked.
+            (State::Revoked, _) if self.was_away => Request::Renew,
             (State::Fenced, None) | (State::Revoked, _) => {
                 let may_arm = self.unconfirmed_since.is_none() && !grantor.is_armed();
                 if may_arm { Request::Arm { waivers: grantor.waivers } } else { Request::Renew }
@@ -125,6 +135,10 @@ impl Holder {
     pub fn conclude(&mut self, answers: Both<Option<Answer>>) -> Option<Fence> {
         self.contacts.managers.record(answers.managers, self.asked_at);
         self.contacts.standby.record(answers.standby, self.asked_at);
+        if let Some(answer) = answers.standby {
+            self.standby_heard_at = self.asked_at;
+            self.was_away &= answer.grantor.is_revoked;
+        }
 
         let answers = Vec::from_iter(answers.managers.into_iter().chain(answers.standby));
         if answers.iter().any(|answer| answer.verdict != Verdict::Refused) {

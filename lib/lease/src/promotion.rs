@@ -30,24 +30,20 @@ pub fn plan(managers: Grantor, has_expired: bool, holder: Presence) -> Option<St
     }
 }
 
-/// The standby's wait for the last renewal of either grantor to run out.
+/// The standby's wait for the last renewal of either grantor to run out. It is also the holder's time to return.
 #[derive(Clone, Copy, Debug)]
 pub struct Wait {
     end: Instant,
 }
 
 impl Wait {
-    /// Both grantors must have revoked the lease before `now`.
-    pub fn start(timing: Timing, now: Instant) -> Self {
-        Self { end: now + timing.length_with_margin() }
+    /// Returns `None` until the standby is revoked and armed, which is final. So a holder that has run without a fence
+    /// gets the whole wait after it has raised the fence again.
+    pub fn start(timing: Timing, standby: Grantor, now: Instant) -> Option<Self> {
+        (standby.is_revoked && standby.is_armed()).then(|| Self { end: now + timing.length_with_margin() })
     }
 
     pub fn end(self) -> Instant {
         self.end
-    }
-
-    /// A standby that has waived the fence waits until the holder has raised it again.
-    pub fn is_over(self, standby: Grantor, now: Instant) -> bool {
-        standby.is_armed() && now >= self.end
     }
 }

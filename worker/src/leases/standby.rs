@@ -106,9 +106,15 @@ impl Standby<'_> {
 
     async fn report_expiry(&self) -> Infallible {
         if self.grantor().is_revoked {
-            let wait = Wait::start(self.record.lease.timing, Instant::now());
+            let wait = loop {
+                match Wait::start(self.record.lease.timing, self.grantor(), Instant::now()) {
+                    Some(wait) => break wait,
+                    None => sleep(REPORT_PAUSE).await,
+                }
+            };
             sleep_until(wait.end().into()).await;
-            while !(wait.is_over(self.grantor(), Instant::now()) && self.send_report().await) {
+
+            while !self.send_report().await {
                 sleep(REPORT_PAUSE).await;
             }
         }

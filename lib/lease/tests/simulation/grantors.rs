@@ -26,7 +26,7 @@ fn answer(machine: &Machine, saved: &mut Grantor, mut request: Request) -> Optio
 pub struct Standby {
     pub machine: Machine,
     pub grantor: Grantor,
-    epoch: Epoch,
+    pub epoch: Epoch,
     wait: Option<Wait>,
 }
 
@@ -71,8 +71,13 @@ impl Standby {
             self.grantor.arming = Arming::Armed;
         }
 
-        let wait = self.wait.get_or_insert(Wait::start(timing, self.machine.now));
-        let is_over = wait.is_over(self.grantor, self.machine.now);
+        let mut at_start = self.grantor;
+        if self.machine.omits(Rule::WaitAfterArming) {
+            at_start.arming = Arming::Armed;
+        }
+
+        self.wait = self.wait.or(Wait::start(timing, at_start, self.machine.now));
+        let is_over = self.grantor.is_armed() && self.wait.is_some_and(|wait| self.machine.now >= wait.end());
         Outbox::from_iter(is_over.then_some((Party::Managers, Message::Expired(self.epoch))))
     }
 }
@@ -83,7 +88,7 @@ pub struct Managers {
     pub has_promoted: bool,
     /// The silence after which the writer counts as lost.
     pub patience: Duration,
-    epoch: Epoch,
+    pub epoch: Epoch,
     has_expired: bool,
     heard_at: Instant,
     /// The outdated state of a deposed leader, while the writer's messages go there.

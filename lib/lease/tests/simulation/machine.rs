@@ -39,6 +39,8 @@ pub enum Rule {
     RefuseOldEpochs,
     DurableRevocation,
     StandbyMustBeArmed,
+    WaitAfterArming,
+    NoArmingOnReturn,
     Margin,
     StartOnlyWithLease,
 }

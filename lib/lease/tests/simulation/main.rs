@@ -64,13 +64,13 @@ fn armed(seed: u64) -> World {
 }
 
 #[test]
-fn there_are_never_two_writers_and_in_the_end_there_is_one() {
+fn each_failover_is_safe_and_in_the_end_there_is_one_writer() {
     for seed in seeds(0..500) {
         // Each run has only a few kinds of faults, since rare sequences drown in a mix of all.
         let mut world = World::new(seed, None);
         let faults: [Fault; 6] = std::array::from_fn(|_| random_fault(&mut world));
         let world = chaos(world, &faults);
-        assert!(!world.had_two_writers, "seed {seed}: {:?}", world.history);
+        assert!(world.is_safe(), "seed {seed}: {:?}", world.history);
 
         let has_recovered = world.writer.serves() && world.is_armed();
         assert!(has_recovered || world.managers.has_promoted, "seed {seed}: {:?}", world.history);
@@ -95,6 +95,13 @@ fn each_rule_is_needed() {
         assert_needed(rule, |world| chaos(world, faults));
     }
 
+    assert_needed(Rule::NoArmingOnReturn, |world| reach_only_standby(block_failover(world), 3 * LEASE));
+    assert_needed(Rule::WaitAfterArming, |mut world| {
+        world.managers.patience = PATIENCE_WITH_PINGS;
+        world.run(2 * LEASE);
+        reach_only_standby(world, 6 * LEASE)
+    });
+
     // Random faults rarely let a request to arm arrive after the last waiver.
     assert_needed(Rule::QuoteWaivers, |mut world| {
         world.managers.patience = PATIENCE_WITH_PINGS;
@@ -108,10 +115,10 @@ fn each_rule_is_needed() {
 }
 
 fn assert_needed(rule: Rule, run: impl Fn(World) -> World) {
-    let fails = |seed, omitted| run(World::new(seed, omitted)).had_two_writers;
+    let fails = |seed, omitted| !run(World::new(seed, omitted)).is_safe();
     let seed = (0..10_000).find(|seed| fails(*seed, Some(rule)));
     let seed = seed.unwrap_or_else(|| panic!("no run fails without {rule:?}"));
-    println!("without {rule:?}, seed {seed} has two writers");
+    println!("without {rule:?}, seed {seed} is not safe");
     assert!(!fails(seed, None), "seed {seed} fails with {rule:?} too");
 }
 
@@ -154,9 +161,43 @@ fn a_lost_writer_is_replaced() {
         world.managers.patience = world.choose(&[world.managers.patience, PATIENCE_WITH_PINGS]);
         let loss = world.choose(&losses);
 
+        // A writer that still reaches the standby may have to raise its fence again before the wait begins.
+        let arming = if matches!(loss, Cut(..)) { LEASE / 2 } else { Duration::ZERO };
         world.inject(loss);
-        world.run(world.managers.patience + 2 * LEASE);
-        assert!(world.managers.has_promoted && !world.had_two_writers, "seed {seed}: {loss:?}");
+        world.run(world.managers.patience + arming + 2 * LEASE);
+        assert!(world.managers.has_promoted && world.is_safe(), "seed {seed}: {loss:?}");
+    }
+}
+
+/// The managers are away until the fence is lifted, and then find the writer cut off.
+fn block_failover(mut world: World) -> World {
+    world.run(2 * LEASE);
+    for fault in [Kill(Managers), Isolate(Writer), Recover(Managers)] {
+        world.inject(fault);
+        world.run(3 * LEASE);
+    }
+    world
+}
+
+fn reach_only_standby(mut world: World, time: Duration) -> World {
+    for fault in [Reconnect, Cut(Writer, Managers), Cut(Managers, Writer)] {
+        world.inject(fault);
+    }
+    world.run(time);
+    world
+}
+
+#[test]
+fn a_writer_that_returns_to_a_blocked_failover_keeps_its_volume() {
+    for seed in seeds(0..100) {
+        let mut world = block_failover(World::new(seed, None));
+        assert!(world.writer.serves() && world.managers.grantor.is_revoked, "seed {seed}");
+
+        let head_start = world.choose(&[Duration::ZERO, LEASE / 2, 5 * LEASE]);
+        let mut world = reach_only_standby(world, head_start);
+        heal(&mut world);
+        assert!(!world.managers.has_promoted, "seed {seed}: the standby was reached {head_start:?} earlier");
+        assert!(world.writer.serves() && world.is_armed(), "seed {seed}");
     }
 }
 

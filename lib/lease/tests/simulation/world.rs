@@ -3,12 +3,13 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
+use lease::Fence;
 use rand::rngs::SmallRng;
 use rand::seq::IndexedRandom as _;
 use rand::{RngExt as _, SeedableRng as _};
 
 use crate::grantors::{Managers, Standby};
-use crate::machine::{Daemon, LEASE, Machine, Message, Outbox, Party, Rule};
+use crate::machine::{Daemon, Epoch, LEASE, Machine, Message, Outbox, Party, Rule};
 use crate::writer::Writer;
 
 const TICK: Duration = Duration::from_millis(250);
@@ -53,6 +54,14 @@ pub struct World {
     /// The writer has served after the promotion.
     pub had_two_writers: bool,
     pub had_outage: bool,
+    /// The promotion has come less than a lease after the writer ran without a fence.
+    pub had_hasty_failover: bool,
+    /// The promotion has used a lease that was blocked while the writer was away.
+    pub had_failover_by_return: bool,
+    unfenced_at: Duration,
+    /// The last time at which nothing blocked a failover, or the standby answered the writer.
+    unblocked_at: Duration,
+    blocked_lease: Option<Epoch>,
     rng: SmallRng,
     time: Duration,
     bad_links: BTreeMap<(Party, Party), Link>,
@@ -76,6 +85,11 @@ impl World {
             history: Vec::new(),
             had_two_writers: false,
             had_outage: false,
+            had_hasty_failover: false,
+            had_failover_by_return: false,
+            unfenced_at: Duration::ZERO,
+            unblocked_at: Duration::ZERO,
+            blocked_lease: None,
             rng,
             time: Duration::ZERO,
             bad_links: BTreeMap::new(),
@@ -85,6 +99,10 @@ impl World {
 
     pub fn is_armed(&self) -> bool {
         self.managers.grantor.is_armed() && self.standby.grantor.is_armed()
+    }
+
+    pub fn is_safe(&self) -> bool {
+        !(self.had_two_writers || self.had_hasty_failover || self.had_failover_by_return)
     }
 
     pub fn choose<T: Copy>(&mut self, values: &[T]) -> T {
@@ -140,10 +158,30 @@ impl World {
         let end = self.time + time;
         while self.time < end {
             self.time += TICK;
+            let had_promoted = self.managers.has_promoted;
             PARTIES.into_iter().for_each(|party| self.step(party));
 
-            self.had_two_writers |= self.writer.serves() && self.managers.has_promoted;
-            self.had_outage |= !self.writer.serves();
+            self.observe();
+            if self.managers.has_promoted && !had_promoted {
+                self.had_hasty_failover = self.time < self.unfenced_at + LEASE;
+                self.had_failover_by_return = self.blocked_lease == Some(self.managers.epoch);
+            }
+        }
+    }
+
+    fn observe(&mut self) {
+        self.had_two_writers |= self.writer.serves() && self.managers.has_promoted;
+        self.had_outage |= !self.writer.serves();
+
+        let is_unfenced = self.writer.task == Some(Fence::Lifted);
+        if is_unfenced {
+            self.unfenced_at = self.time;
+        }
+
+        if !(is_unfenced && self.standby.grantor.is_revoked) {
+            self.unblocked_at = self.time;
+        } else if self.time > self.unblocked_at + 2 * LEASE {
+            self.blocked_lease = Some(self.standby.epoch);
         }
     }
 
@@ -180,6 +218,9 @@ impl World {
             let reply = match party {
                 _ if !self.machine(party).runs() => None,
                 Party::Writer => {
+                    if from == Party::Standby {
+                        self.unblocked_at = self.time;
+                    }
                     self.writer.receive(from, message);
                     None
                 }

@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use lease::{Answer, Both, Fence, Holder};
+use lease::{Answer, Both, Fence, Holder, Request};
 
 use crate::machine::{Daemon, Epoch, Machine, Message, Outbox, Party, Rule, TIMING};
 
@@ -16,6 +16,7 @@ pub struct Writer {
     round: u64,
     asked_at: Instant,
     is_last_round: bool,
+    standby_waivers: u64,
 }
 
 /// The daemon can freeze or die between any two phases.
@@ -36,6 +37,7 @@ impl Writer {
             round: 0,
             asked_at: machine.now,
             is_last_round: false,
+            standby_waivers: 0,
             machine,
         }
     }
@@ -91,12 +93,20 @@ impl Writer {
         self.asked_at = self.machine.now;
         self.phase = Phase::Asking(Both::default());
 
-        let requests = self.holder.ask(self.asked_at);
+        let mut requests = self.holder.ask(self.asked_at);
+        let is_fenced = self.task != Some(Fence::Lifted);
+        if self.machine.omits(Rule::NoArmingOnReturn) && is_fenced && requests.standby == Request::Renew {
+            requests.standby = Request::Arm { waivers: self.standby_waivers };
+        }
+
         let message = |request| Message::Request { epoch: self.epoch, round: self.round, request };
         vec![(Party::Managers, message(requests.managers)), (Party::Standby, message(requests.standby))]
     }
 
     fn conclude(&mut self, answers: Both<Option<Answer>>) {
+        if let Some(answer) = answers.standby {
+            self.standby_waivers = answer.grantor.waivers;
+        }
         if self.machine.omits(Rule::CountFromRequest) {
             self.holder.ask(self.machine.now);
         }
