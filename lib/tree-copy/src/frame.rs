@@ -143,6 +143,12 @@ impl Frames<File> {
     }
 }
 
+/// The length that [`Frames::write`] would return.
+pub fn length(message: &impl Serialize, data: &[u8]) -> Result<u64> {
+    let message = postcard::to_extend(message, Vec::new()).map_err(|_| Error::Protocol("a frame is invalid"))?;
+    Ok((HEADER_BYTES + message.len() + data.len()) as u64)
+}
+
 /// Writes and syncs a file of one message.
 pub fn save(path: &Path, message: &impl Serialize) -> Result<()> {
     let mut file = Frames::create(path)?;

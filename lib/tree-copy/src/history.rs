@@ -25,7 +25,7 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use self::step::{Step, Writer};
+use self::step::{SizeCounter, Step, Writer};
 use self::timeline::{Point, Timeline};
 use crate::disk;
 use crate::error::{Context, Result};
@@ -41,6 +41,12 @@ pub struct History {
     folder: PathBuf,
 }
 
+/// The size of the steps that a thinning would replace, and of what it would leave in their place.
+pub struct Forecast {
+    pub bytes_before: u64,
+    pub bytes_after: u64,
+}
+
 impl History {
     /// `parent` is a side copy, or the journal in which the next part of its history waits.
     pub fn of(parent: &Path) -> Self {
@@ -50,6 +56,11 @@ impl History {
     /// Reads the timeline even while the copy is in use.
     pub fn peek(&self) -> Result<Option<Timeline>> {
         frame::load(&self.folder.join(TIMELINE))
+    }
+
+    /// The timeline may be damaged or outdated.
+    pub fn has_timeline(&self) -> Result<bool> {
+        self.folder.join(TIMELINE).try_exists().context("inspect", &self.folder)
     }
 
     /// Returns `None` unless the history leads back from this revision of the tree.
@@ -132,6 +143,29 @@ impl History {
         Ok(())
     }
 
+    /// Measures what [`Self::drop_points`] would do for consecutive points, and writes nothing.
+    pub fn forecast(
+        &self,
+        timeline: &Timeline,
+        numbers: &BTreeSet<u64>,
+        observer: &dyn Observer,
+    ) -> Result<Forecast> {
+        let is_dropped = |point: &&Point| numbers.contains(&point.number);
+        let previous = timeline.points.iter().take_while(|point| !is_dropped(point)).last();
+        let dropped = Vec::from_iter(timeline.points.iter().filter(is_dropped));
+        let previous = previous.filter(|_| !dropped.is_empty());
+
+        let steps = previous.into_iter().chain(dropped).filter_map(|point| point.step);
+        let steps = Vec::from_iter(steps.filter(|step| !step.is_empty()));
+        let mut counter = SizeCounter::new(observer);
+        if previous.is_some() {
+            for batch in steps.chunks(merge::MAX_STEPS) {
+                merge::visit(&Vec::from_iter(batch.iter().map(|step| self.folder_of(step))), &mut counter)?;
+            }
+        }
+        Ok(Forecast { bytes_before: steps.iter().map(|step| step.bytes).sum(), bytes_after: counter.bytes })
+    }
+
     /// The oldest step comes first.
     fn merge(&self, mut steps: Vec<Step>, observer: &dyn Observer) -> Result<Step> {
         steps.retain(|step| !step.is_empty());
@@ -161,6 +195,7 @@ impl History {
         // No crash may leave a timeline without its steps.
         let timeline = self.folder.join(TIMELINE);
         if disk::unless_missing(fs::remove_file(&timeline)).context("remove", &timeline)?.is_some() {
+            tracing::info!(history = %self.folder.display(), "deleting a history that no longer fits its copy");
             disk::sync(&self.folder)?;
         }
         disk::remove(&self.folder).context("remove", &self.folder)

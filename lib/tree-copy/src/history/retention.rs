@@ -1,6 +1,7 @@
 //! Chooses the points that a history gives up: for their age, and for its limit.
 //!
-//! Pure. Invariant: until its time is up, the last point before the largest deletion stays, whatever the limit.
+//! Pure. Invariant: until its time is up, the last point before each large deletion stays, whatever the limit. Only a disk
+//! that fills up costs such points, and never the one before the largest or the latest deletion.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -18,6 +19,9 @@ const TIERS: [(Duration, Duration); 4] = [
 
 /// The tiers leave about half as many, but spare each point before a large deletion.
 const MAX_POINTS: usize = 2000;
+
+/// Any merge saves a few records, even of files that have only grown.
+const MIN_FREED_BYTES: u64 = 64 << 10;
 
 #[derive(Clone, Debug)]
 pub struct Retention {
@@ -81,38 +85,74 @@ pub fn crowded(points: &[Summary], retention: &Retention) -> BTreeSet<u64> {
     points.windows(2).filter(is_crowded).map(|pair| pair[0].number).collect()
 }
 
-/// The next points that must go for the limit. Merging frees an unknown amount, so ask again afterwards.
-pub fn over_limit(points: &[Summary], limit_bytes: u64) -> Option<(BTreeSet<u64>, Cut)> {
-    let protected = before_largest_deletion(points);
+/// The deletions whose last point stays.
+#[derive(Clone, Copy, Debug)]
+pub enum Spared {
+    All,
+    LargestAndLatest,
+}
+
+/// Points that could go for a limit.
+#[derive(Debug)]
+pub struct Candidate {
+    pub numbers: BTreeSet<u64>,
+    pub cut: Cut,
+    /// They go even if that frees little: the history then fits, or it has too many points.
+    pub is_due: bool,
+}
+
+/// The best choice comes first. Merging frees an unknown amount, so ask again afterwards.
+pub fn over_limit(points: &[Summary], limit_bytes: u64, spared: Spared) -> Vec<Candidate> {
+    let spared = spared.among(points);
     // What was deleted had its room on the disk before.
-    let counted = |index: usize| if Some(index) == protected { 0 } else { points[index].step_bytes };
+    let counted = |index: usize| if spared.contains(&index) { 0 } else { points[index].step_bytes };
     let needed_bytes = (0..points.len()).map(counted).sum();
     let fits = |bytes: u64, count: usize| bytes <= limit_bytes && count <= MAX_POINTS;
     if fits(needed_bytes, points.len()) {
-        return None;
+        return Vec::new();
     }
 
     let last = points.len() - 1;
-    let dropped = if protected == Some(0) {
-        // The points after it lie on the way back to it, so they can only be merged.
-        2..last.min(2 + last / 2)
-    } else {
-        let mut rest = needed_bytes;
-        let mut end = 0;
-        while end < protected.unwrap_or(last) && !fits(rest, points.len() - end) {
-            rest -= counted(end);
-            end += 1;
-        }
-        0..end
-    };
-    if dropped.is_empty() {
-        return None;
+    let mut rest = needed_bytes;
+    let mut end = 0;
+    while end < *spared.first().unwrap_or(&last) && !fits(rest, points.len() - end) {
+        rest -= counted(end);
+        end += 1;
+    }
+    let mut choices = vec![(0..end, fits(rest, points.len() - end))];
+
+    // The points after a spared one lie on the way back to it, so they can only be merged. The very next one stays,
+    // which keeps their steps apart from the deletion's.
+    let stops = spared.iter().copied().skip(1).chain([last]);
+    for run in spared.iter().zip(stops).map(|(index, stop)| index + 2..stop) {
+        let older_half = run.start..run.start + run.len().div_ceil(2);
+        choices.extend([(older_half, false), (run, false)]);
     }
 
     // No limit would have kept a point that goes because there are too many.
     let needed_bytes = if needed_bytes > limit_bytes { needed_bytes } else { u64::MAX };
-    let cut = Cut { replaced_at: points[dropped.end].taken_at, needed_bytes };
-    Some((points[dropped].iter().map(|point| point.number).collect(), cut))
+    let candidate = |(dropped, is_enough): (Range<usize>, bool)| Candidate {
+        cut: Cut { replaced_at: points[dropped.end].taken_at, needed_bytes },
+        numbers: points[dropped].iter().map(|point| point.number).collect(),
+        is_due: is_enough || points.len() > MAX_POINTS,
+    };
+    choices.into_iter().filter(|(dropped, _)| !dropped.is_empty()).map(candidate).collect()
+}
+
+/// Returns whether steps shrink by enough to give up points for it.
+pub fn is_worthwhile(bytes_before: u64, bytes_after: u64) -> bool {
+    bytes_before.saturating_sub(bytes_after) >= (bytes_before / 10).max(MIN_FREED_BYTES)
+}
+
+impl Spared {
+    /// The positions of the points that stay.
+    fn among(self, points: &[Summary]) -> BTreeSet<usize> {
+        let mut all = (0..points.len()).filter(|index| points[*index].deleted_bytes > 0);
+        match self {
+            Self::All => all.collect(),
+            Self::LargestAndLatest => all.next_back().into_iter().chain(before_largest_deletion(points)).collect(),
+        }
+    }
 }
 
 /// A deletion may take several refreshes, so consecutive ones count as one. The earliest wins a tie.
@@ -193,19 +233,43 @@ mod tests {
         assert_eq!(kept.len(), 1 + 18 + 5 * 6 + 60);
     }
 
-    #[test]
-    fn the_limit_takes_the_oldest_points_up_to_the_one_before_the_largest_deletion() {
-        let mut points = points(0..10);
-        let kept = |points: &[Summary], limit| over_limit(points, limit).map(|it| without(points, &it.0));
-        assert_eq!(kept(&points, 100), None);
-        assert_eq!(kept(&points, 30).unwrap(), [7, 8, 9]);
+    fn choices(points: &[Summary], limit_bytes: u64, spared: Spared) -> Vec<Vec<u64>> {
+        let candidates = over_limit(points, limit_bytes, spared).into_iter();
+        candidates.map(|candidate| candidate.numbers.into_iter().collect()).collect()
+    }
 
+    #[test]
+    fn the_limit_takes_the_oldest_points_and_then_merges_between_the_deletions() {
+        let mut points = points(0..13);
+        assert!(choices(&points, 130, Spared::All).is_empty());
+        assert_eq!(choices(&points, 100, Spared::All), [[0, 1, 2]]);
+
+        points[1].deleted_bytes = 500;
+        points[7].deleted_bytes = 100;
+        let expected: [&[u64]; _] = [&[0], &[3, 4], &[3, 4, 5, 6], &[9, 10], &[9, 10, 11]];
+        assert_eq!(choices(&points, 30, Spared::All), expected);
+    }
+
+    #[test]
+    fn no_limit_takes_the_point_before_any_deletion() {
+        for deletions in 0..1 << 8 {
+            let mut points = points(0..9);
+            for (index, point) in points.iter_mut().enumerate() {
+                point.deleted_bytes = (deletions >> index) & 1;
+            }
+            let dropped = choices(&points, 0, Spared::All).concat();
+            assert!(dropped.iter().all(|number| points[*number as usize].deleted_bytes == 0), "{deletions:b}");
+        }
+    }
+
+    #[test]
+    fn a_full_disk_spares_the_largest_and_the_latest_deletion() {
+        let mut points = points(0..10);
         // The second deletion has taken two refreshes.
-        for (index, bytes) in [(1, 500), (3, 300), (4, 300)] {
+        for (index, bytes) in [(0, 500), (2, 300), (3, 300), (5, 1), (7, 1)] {
             points[index].deleted_bytes = bytes;
         }
-        assert_eq!(kept(&points, 30).unwrap(), [3, 4, 5, 6, 7, 8, 9]);
-        assert_eq!(kept(&points[3..], 30).unwrap(), [3, 4, 8, 9]);
-        assert_eq!(kept(&points[3..6], 0), None);
+        let expected: [&[u64]; _] = [&[0, 1], &[4, 5], &[4, 5, 6]];
+        assert_eq!(choices(&points, 0, Spared::LargestAndLatest), expected);
     }
 }

@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize};
 use crate::disk::{self, Budget};
 use crate::entry::Entry;
 use crate::error::{Context, Result};
-use crate::frame::Frames;
+use crate::frame::{self, Frames};
 use crate::path::TreePath;
 use crate::progress::{Meter, Observer};
 use crate::tree::root::proc_path;
@@ -173,6 +173,41 @@ impl Visitor for Writer<'_> {
         match extent {
             Extent::Bytes { offset, bytes } => self.write(&Item::Bytes { offset }, bytes),
             Extent::Hole(range) => self.write(&Item::Hole(range), &[]),
+        }
+    }
+}
+
+/// Adds up the bytes that a [`Writer`] would take.
+pub struct SizeCounter<'a> {
+    pub bytes: u64,
+    meter: Meter<'a>,
+}
+
+impl<'a> SizeCounter<'a> {
+    pub fn new(observer: &'a dyn Observer) -> Self {
+        Self { bytes: 0, meter: Meter::new(observer) }
+    }
+
+    fn count(&mut self, item: &Item, data: &[u8]) -> Result<()> {
+        self.bytes += frame::length(item, data)?;
+        self.meter.tick()
+    }
+}
+
+impl Visitor for SizeCounter<'_> {
+    fn record(&mut self, record: &Record) -> Result<()> {
+        self.count(&Item::Record(record.clone()), &[])
+    }
+
+    fn base(&mut self, file: &File) -> Result<()> {
+        self.bytes += file.metadata().context("inspect", proc_path(file.as_fd()))?.blocks() * 512;
+        self.count(&Item::Base(0), &[])
+    }
+
+    fn extent(&mut self, extent: Extent<'_>) -> Result<()> {
+        match extent {
+            Extent::Bytes { offset, bytes } => self.count(&Item::Bytes { offset }, bytes),
+            Extent::Hole(range) => self.count(&Item::Hole(range), &[]),
         }
     }
 }

@@ -53,6 +53,9 @@ pub fn prepare(parts: Vec<Part<'_>>, generation: &Generation, time: SessionTime)
 fn timeline(copy: &SideCopy, time: SessionTime) -> Result<Option<Timeline>> {
     let Some((revision, generation)) = copy.revision().zip(copy.generation()) else { return Ok(None) };
     if copy.timeline()?.is_none() {
+        if copy.has_unreadable_history()? {
+            tracing::warn!(copy = %copy.folder.display(), "beginning a new history, since the timeline is damaged");
+        }
         let first = Point::after(0, generation.taken_at.min(time.begun_at));
         copy.history().save(&Timeline::new(revision, first))?;
     }

@@ -93,6 +93,11 @@ impl SideCopy {
         self.revision().map_or(Ok(None), |revision| self.history().load(revision))
     }
 
+    /// Returns whether there is a history, but its timeline or the copy's state is damaged.
+    pub(crate) fn has_unreadable_history(&self) -> Result<bool> {
+        Ok(self.history().has_timeline()? && (self.state.is_none() || self.history().peek()?.is_none()))
+    }
+
     /// Like [`Self::timeline`], but walks the tree if its last point has no size yet.
     pub(crate) fn measured_timeline(&self, observer: &dyn Observer) -> Result<Option<Timeline>> {
         let mut timeline = self.timeline()?;

@@ -103,6 +103,80 @@ fn a_wipe_needs_no_room_and_outlasts_the_limit_and_the_thinning_until_its_time_i
 }
 
 #[test]
+fn the_point_before_each_deletion_outlasts_the_limit() {
+    let disk = Disk::new("tmpfs");
+    let pair = Pair::new(&disk, &disk);
+    let steps = ["head -c 6M /dev/urandom >old; head -c 3M /dev/urandom >orders", "rm old"];
+    let appends = ["head -c 100K /dev/urandom >>orders"; 4];
+
+    for (minute, script) in (0..).zip(steps.into_iter().chain(appends)) {
+        pair.sh(script);
+        refresh(&[&pair], minute).unwrap();
+    }
+    pair.sh("cp -a . ../before; rm orders");
+    refresh(&[&pair], 6).unwrap();
+
+    assert!(!thin_at(&[&pair], 7, Some(2 * MIB)).is_cut_short);
+    assert_eq!(minutes(&pair), [0, 1, 2, 3, 4, 5, 6]);
+    assert_rewinds_to(&pair, list(&[&pair])[5].number, &disk.path.join("before"));
+}
+
+#[test]
+fn the_limit_merges_only_steps_that_overlap() {
+    for (offsets, kept) in [([0, 1, 2, 3], &[0, 1, 2, 3, 4, 5][..]), ([0; 4], &[0, 1, 5][..])] {
+        let disk = Disk::new("tmpfs");
+        let pair = Pair::new(&disk, &disk);
+        pair.sh("head -c 4M /dev/urandom | tee table >old");
+        refresh(&[&pair], 0).unwrap();
+        pair.sh("rm old");
+        refresh(&[&pair], 1).unwrap();
+
+        for (minute, offset) in (2..).zip(offsets) {
+            pair.sh(&format!("dd if=/dev/urandom of=table bs=1M count=1 seek={offset} conv=notrunc"));
+            refresh(&[&pair], minute).unwrap();
+        }
+        thin_at(&[&pair], 6, Some(MIB));
+        assert_eq!(minutes(&pair), kept);
+    }
+}
+
+#[test]
+fn deletions_do_not_fill_the_disk() {
+    let disk = Disk::new("ext4");
+    let source = Disk::new("tmpfs");
+    let pair = Pair::at(&source.path, &disk.path);
+    disk.fill_but(64 * MIB);
+
+    for minute in 0..40 {
+        pair.sh(&format!("rm -f *; head -c 2M /dev/urandom >{minute}"));
+        refresh(&[&pair], minute).unwrap();
+        thin_at(&[&pair], minute, Some(MIB));
+    }
+    assert!(thin_at(&[&pair], 40, Some(MIB)).is_cut_short);
+    assert!(minutes(&pair).ends_with(&[38, 39]), "{:?}", minutes(&pair));
+}
+
+#[test]
+fn an_error_costs_no_point() {
+    for damaged in ["history/timeline", "state", "history/*/records"] {
+        let disk = Disk::new("tmpfs");
+        let [db, wal] = ["db", "wal"].map(|name| Pair::at(&disk.path.join(name), &disk.path.join(name)));
+        for minute in 0..4 {
+            db.sh(&format!("touch {minute}"));
+            wal.sh(&format!("touch {minute}"));
+            refresh(&[&db, &wal], 9 + minute).unwrap();
+        }
+
+        sh(&wal.copy, &format!("for it in {damaged}; do cp $it $it.whole; truncate -s 1 $it; done"));
+        let retention = Retention { now: minute(120), unseen: Vec::new(), keep: DAY, limit_bytes: Some(0) };
+        thin(&open(&[&db, &wal]), &retention, &()).unwrap_err();
+
+        sh(&wal.copy, &format!("for it in {damaged}; do mv $it.whole $it; done"));
+        assert_eq!(list(&[&db, &wal]).len(), 4, "{damaged}");
+    }
+}
+
+#[test]
 fn a_step_without_room_fails_the_session_and_leaves_the_copy_whole() {
     let disk = Disk::new("ext4");
     let pair = Pair::new(&disk, &disk);
