@@ -1,5 +1,6 @@
 //! The `volume` commands, for the volumes on this machine. A manager can also ask other nodes.
 
+pub(crate) mod consume;
 mod create;
 mod history;
 mod inspect;

@@ -67,6 +67,27 @@ impl Copies {
     ) -> Result<Copied, Error> {
         let target = |copy: &SideCopyRef| SideCopyRef::new(copy.volume.clone(), into.into());
         let targets = side_copies.iter().map(target).collect::<Result<Vec<_>, _>>()?;
+        self.rewind_into(side_copies, point, targets, job).await
+    }
+
+    /// Like [`rewind`](Self::rewind), for a side copy of another volume, which gets no history.
+    pub async fn extract(
+        &self,
+        copy: SideCopyRef,
+        point: Option<NonZeroU64>,
+        into: SideCopyRef,
+        job: &Job,
+    ) -> Result<Copied, Error> {
+        self.rewind_into(vec![copy], point, vec![into], job).await
+    }
+
+    async fn rewind_into(
+        &self,
+        side_copies: Vec<SideCopyRef>,
+        point: Option<NonZeroU64>,
+        targets: Vec<SideCopyRef>,
+        job: &Job,
+    ) -> Result<Copied, Error> {
         let keys = BTreeSet::from_iter(side_copies.iter().chain(&targets).map(SideCopyRef::key));
         if keys.is_empty() || keys.len() < 2 * targets.len() {
             return Err(Error::Invalid("it names no copy, or one twice".into()));
@@ -124,8 +145,10 @@ impl Copies {
         let live = Live::locate(self.runtime.volumes(), &target.volume)?;
         let mut trees = self.store.ensure(target, &live)?.open()?;
         let meter = job.meter();
+        let rebuild =
+            if source.copy().volume == target.volume { tree_copy::rewind } else { tree_copy::extract };
         let rebuilt = (source.open()?.iter().zip(&mut trees))
-            .try_for_each(|(from, to)| tree_copy::rewind(from, point, to, &generation.for_tree(), &meter));
+            .try_for_each(|(from, to)| rebuild(from, point, to, &generation.for_tree(), &meter));
 
         if rebuilt.is_err() {
             // No attempt resumes it, and it may have filled the disk.

@@ -246,6 +246,7 @@ impl Stored {
             generation: generation.map_or(0, |generation| generation.number),
             taken_at: generation.map(|generation| generation.taken_at.into()),
             size_bytes: 0,
+            duplicate_bytes: 0,
             was_live: self.record.was_live,
             path: self.folder.join(DATA).display().to_string(),
             is_file: description.is_some_and(|description| description.is_file),
@@ -255,7 +256,8 @@ impl Stored {
     /// Like [`state`](Self::state), but walks the files for their size.
     pub fn measured_state(&self) -> SideCopyState {
         let size_bytes = tree_copy::measure(&self.folder.join(DATA), &()).map_or(0, |usage| usage.bytes);
-        SideCopyState { size_bytes, ..self.state() }
+        let duplicate_bytes = if tree_copy::can_clone(&self.folder) { 0 } else { size_bytes };
+        SideCopyState { size_bytes, duplicate_bytes, ..self.state() }
     }
 
     fn save(&self) -> Result<(), Error> {

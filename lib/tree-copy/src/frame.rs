@@ -145,7 +145,8 @@ impl Frames<File> {
 
 /// The length that [`Frames::write`] would return.
 pub fn length(message: &impl Serialize, data: &[u8]) -> Result<u64> {
-    let message = postcard::to_extend(message, Vec::new()).map_err(|_| Error::Protocol("a frame is invalid"))?;
+    let message =
+        postcard::to_extend(message, Vec::new()).map_err(|_| Error::Protocol("a frame is invalid"))?;
     Ok((HEADER_BYTES + message.len() + data.len()) as u64)
 }
 

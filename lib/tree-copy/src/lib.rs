@@ -38,7 +38,7 @@ pub use history::retention::Retention;
 pub use progress::{Observer, Progress};
 pub use protocol::Generation;
 pub use receive::{Mode, SideCopy, receive};
-pub use rewind::{Point, TreeAtPoint, points, rewind};
+pub use rewind::{Point, TreeAtPoint, can_clone, extract, points, rewind};
 pub use send::{Prediction, Report, Sender, Source};
 pub use thin::{Thinned, thin};
 pub use tree::walk::{Usage, measure};

@@ -2,7 +2,7 @@
 //!
 //! Invariant: the copy with the history is only read.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
 use crate::disk;
@@ -10,7 +10,7 @@ use crate::error::{Error, Result};
 use crate::history::restore::Restorer;
 use crate::history::snapshot::Snapshot;
 use crate::history::step::Visitor;
-use crate::history::timeline::{self, GroupPoint};
+use crate::history::timeline::{self, GroupPoint, Timeline};
 use crate::history::{History, merge};
 use crate::path::TreePath;
 use crate::progress::{Meter, Observer};
@@ -53,6 +53,35 @@ pub fn rewind(
     generation: &Generation,
     observer: &dyn Observer,
 ) -> Result<()> {
+    let timeline = rebuild(from, point, to, observer)?;
+
+    let revision = Revision::random();
+    if let Some(mut timeline) = timeline.filter(|_| point.is_none()) {
+        timeline.revision = revision;
+        from.history().share_with(&to.history(), &timeline)?;
+    }
+    to.seal_as(revision, generation)
+}
+
+/// Like [`rewind`], but `to` never gets the history, and so may be on another file system.
+pub fn extract(
+    from: &SideCopy,
+    point: Option<u64>,
+    to: &mut SideCopy,
+    generation: &Generation,
+    observer: &dyn Observer,
+) -> Result<()> {
+    rebuild(from, point, to, observer)?;
+    to.seal(generation)
+}
+
+/// Returns the timeline of `from`.
+fn rebuild(
+    from: &SideCopy,
+    point: Option<u64>,
+    to: &mut SideCopy,
+    observer: &dyn Observer,
+) -> Result<Option<Timeline>> {
     let timeline = from.timeline()?;
     let steps = match (point, &timeline) {
         (None, _) => Vec::new(),
@@ -75,13 +104,12 @@ pub fn rewind(
         let folders = Vec::from_iter(batch.iter().map(|step| from.history().folder_of(step)));
         restore(to, &mut meter, |restorer| merge::visit(&folders, restorer))?;
     }
+    Ok(timeline)
+}
 
-    let revision = Revision::random();
-    if let Some(mut timeline) = timeline.filter(|_| point.is_none()) {
-        timeline.revision = revision;
-        from.history().share_with(&to.history(), &timeline)?;
-    }
-    to.seal_as(revision, generation)
+/// Returns whether a duplicate of the side copy in this folder would share its blocks.
+pub fn can_clone(folder: &Path) -> bool {
+    clones::are_possible(folder, folder)
 }
 
 /// The room that the copy's disk lacks for a second tree of this size.

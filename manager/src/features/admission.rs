@@ -271,15 +271,31 @@ impl<'a> Check<'a> {
             backups::check_restore(&Ownership::of(self.before, self.grant), restore)?;
         }
 
+        if operation.source_volume().is_some() && !operation.state.has_ended() {
+            self.new_volumes(operation)?;
+        }
+
         if let OperationKind::Verify(verify) = &operation.kind
             && !operation.state.has_ended()
         {
             backups::check_verification(&self.ownership, verify)?;
         }
 
-        let mut volumes = operation.volumes.iter().filter_map(|name| self.after.volumes().get(name));
+        let names = operation.volumes.iter().chain(operation.source_volume());
+        let mut volumes = names.filter_map(|name| self.after.volumes().get(name));
         match volumes.find_map(|volume| volume.kind.host_path()).filter(|_| !operation.state.has_ended()) {
             Some(path) => self.refuse(&format!("a {kind} of the host path {path}")),
+            None => Ok(()),
+        }
+    }
+
+    /// A stack's token must not plant data under a name that another stack will mount.
+    fn new_volumes(&self, operation: &VolumeOperation) -> Result<(), String> {
+        let stack = operation.stack.as_ref().map(|stack| stack.as_str());
+        let mut foreign =
+            operation.volumes.iter().filter(|name| !self.ownership.is_own_name(stack, name.as_str()));
+        match foreign.next().filter(|_| !self.grant.is_for_whole_swarm()) {
+            Some(name) => Err(outside_of_stack(name.as_str(), self.grant)),
             None => Ok(()),
         }
     }

@@ -52,7 +52,7 @@ pub struct Move {
     pub bytes_per_second: u64,
 }
 
-/// Makes a side copy current, or a point of its history.
+/// Makes a duplicate of a side copy current, or a point of its history.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Revert {
     pub copy: CopyId,
@@ -60,6 +60,10 @@ pub struct Revert {
     pub point: Option<NonZeroU64>,
     /// The time for which the present data is kept.
     pub keep: Duration,
+    /// The copy itself becomes live. A manager that drops this field only asks for more room.
+    pub consume: bool,
+    /// The volume that has the copy, if the operation's volume is a new one.
+    pub source: Option<VolumeName>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -77,6 +81,22 @@ pub enum OperationState {
 }
 
 impl VolumeOperation {
+    /// The side copy that this operation reads.
+    pub const fn source_copy(&self) -> Option<&CopyId> {
+        match &self.kind {
+            OperationKind::Revert(revert) => Some(&revert.copy),
+            _ => None,
+        }
+    }
+
+    /// The volume besides its own whose side copy this operation reads.
+    pub const fn source_volume(&self) -> Option<&VolumeName> {
+        match &self.kind {
+            OperationKind::Revert(revert) => revert.source.as_ref(),
+            _ => None,
+        }
+    }
+
     /// The node that this operation empties as a part of a drain.
     pub const fn drained_node(&self) -> Option<&NodeId> {
         match &self.kind {

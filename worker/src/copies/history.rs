@@ -3,7 +3,7 @@
 use std::num::NonZeroU64;
 use std::time::SystemTime;
 
-use engine::copies::{Job, Retention};
+use engine::copies::{Job, Retention, SideCopyRef, VolumeRef};
 use proto::copy::outcome::Kind;
 use proto::copy::{Failure, ListPoints, Rewind, Thin};
 use proto::model::HistoryPolicy;
@@ -27,9 +27,15 @@ pub(super) async fn list_points(commands: &Commands, command: ListPoints) -> Ans
 }
 
 pub(super) async fn rewind(commands: &Commands, command: Rewind, job: &Job) -> Answer {
-    let copies = parse_all(command.copies)?;
+    let copies: Vec<SideCopyRef> = parse_all(command.copies)?;
     let point = NonZeroU64::new(command.point);
-    Ok(Some(Kind::Copied(commands.copies()?.rewind(copies, point, &command.into, job).await?)))
+    if command.into_volume.is_empty() {
+        return Ok(Some(Kind::Copied(commands.copies()?.rewind(copies, point, &command.into, job).await?)));
+    }
+
+    let [copy] = &copies[..] else { return Err(refusal("a new volume takes exactly one copy")) };
+    let into = SideCopyRef::new(VolumeRef { name: command.into_volume, host_path: None }, command.into)?;
+    Ok(Some(Kind::Copied(commands.copies()?.extract(copy.clone(), point, into, job).await?)))
 }
 
 fn time(stamp: Option<impl TryInto<SystemTime, Error: ToString>>) -> Result<SystemTime, Failure> {

@@ -1,4 +1,4 @@
-//! `volume revert`: returns to a side copy, or to a time.
+//! `volume revert`: returns to a side copy, or to a time, or opens that state as a new volume.
 
 use std::time::{Duration, SystemTime};
 
@@ -6,13 +6,14 @@ use anyhow::{Context as _, Result, bail};
 use clap::Args;
 use proto::model::SideCopy;
 use proto::operation::history_request::Until;
-use proto::operation::{HistoryRequest, RevertRequest};
+use proto::operation::revert_into_request::Moment;
+use proto::operation::{HistoryRequest, RevertIntoRequest, RevertRequest};
 use proto::volume::ListRequest;
 use swarm_client::time;
 
 use super::known::{self, KnownVolumes};
-use super::progress;
 use super::side_copy::{find_copy, find_volume};
+use super::{consume, progress};
 use crate::client::{Answer as _, Client};
 use crate::input::confirm;
 use crate::output::warning::{note, warn};
@@ -23,6 +24,12 @@ pub struct Revert {
     /// Return to the last kept moment up to this time, such as 2027-01-04T09:30:00Z or 10m
     #[arg(long, value_name = "TIME", value_parser = until, conflicts_with = "copy")]
     to: Option<Until>,
+    /// Put that state into this new volume, and leave the present data and its tasks alone
+    #[arg(long, value_name = "NEW", conflicts_with_all = ["keep", "consume"])]
+    into: Option<String>,
+    /// Make the copy itself the live data, which needs no disk space but uses the copy up
+    #[arg(long)]
+    consume: bool,
     /// Time for which the present data is kept (default: the volume's setting, or 24h)
     #[arg(long, value_name = "DURATION", value_parser = units::duration)]
     keep: Option<Duration>,
@@ -40,6 +47,10 @@ pub struct Revert {
 
 impl Revert {
     pub async fn run(self, client: &Client) -> Result<()> {
+        if let Some(into) = &self.into {
+            return self.open(client, into.clone()).await;
+        }
+
         let request = match self.to {
             Some(until) => self.choose_moment(client, until).await?,
             None => self.choose_copy(client).await?,
@@ -49,8 +60,31 @@ impl Revert {
         }
 
         let keep = self.keep.map(prost_types::Duration::try_from).transpose()?;
-        let request = RevertRequest { volume: self.volume, keep, ..request };
-        let started = client.operations().revert(request).await.answer()?;
+        let request = RevertRequest { volume: self.volume, keep, consume: self.consume, ..request };
+        let started = match client.operations().revert(request.clone()).await.answer() {
+            Err(refusal) => {
+                consume::offer(refusal, self.force)?;
+                client.operations().revert(RevertRequest { consume: true, ..request }).await.answer()?
+            }
+            Ok(started) => started,
+        };
+        progress::follow_unless(self.detach, client, started).await
+    }
+
+    /// This replaces nothing, so it asks no question.
+    async fn open(&self, client: &Client, into: String) -> Result<()> {
+        let moment = match self.to {
+            Some(Until::At(time)) => Moment::At(time),
+            Some(Until::Ago(ago)) => Moment::Ago(ago),
+            None => {
+                let known = known::list(client, ListRequest::default()).await?;
+                let copy = find_copy(find_volume(&known, &self.volume)?, self.copy.as_deref())?;
+                Moment::CopyId(copy.id.to_string())
+            }
+        };
+
+        let request = RevertIntoRequest { volume: self.volume.clone(), into, moment: Some(moment) };
+        let started = client.operations().revert_into(request).await.answer()?;
         progress::follow_unless(self.detach, client, started).await
     }
 

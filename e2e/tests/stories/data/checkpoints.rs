@@ -49,4 +49,20 @@ fn code_and_data_go_back_together() {
     manager.wait_output(history, "Deployed: rollback to 1 with data");
     assert_eq!(versions(), "1 1");
     manager.sh("swarmctl volume copy ls").prints("replaced");
+    manager.sh("swarmctl stack history shop").prints("expires in");
+
+    // The data that the rollback has replaced opens beside the live data.
+    let task = manager.wait_running("shop_db", 1).remove(0);
+    manager
+        .sh("swarmctl volume create taken && swarmctl volume revert --to 0s --into taken shop_db")
+        .fails("taken");
+    manager.sh("swarmctl volume revert --to 0s --into old shop_db").prints("volume rm --node h1 old");
+    manager.sh("swarmctl service create --detach --name old --mount src=old,dst=/data --stop-grace-period 0s $IMG").ok();
+    manager.wait_running("old", 1);
+    assert_eq!(exec(manager, "old", "echo $(cat /data/versions)").trim(), "1 2");
+    assert_eq!(manager.wait_running("shop_db", 1)[0].id, task.id);
+
+    manager.sh("swarmctl service rm old && swarmctl volume ls").prints("old");
+    manager.wait_output("swarmctl volume rm --node h1 old 2>&1 || true", "h1: old");
+    manager.sh("swarmctl volume revert --to 0s --into old shop_db").ok();
 }

@@ -37,6 +37,13 @@ async fn a_group_returns_to_one_point_and_a_later_member_keeps_its_latest_state(
         assert_eq!(site.copied(&side(volume, "back"), "row").await, row);
     }
 
+    for (point, row) in [(first, "1"), (None, "2")] {
+        let into = side(&format!("b{row}"), "opened");
+        site.copies.extract(standby[1].clone(), point, into.clone(), &job).await.unwrap();
+        assert_eq!(site.copied(&into, "row").await, row);
+        assert!(site.copies.points(vec![into]).await.unwrap().points.is_empty());
+    }
+
     let keep = Duration::from_hours(1);
     let retention =
         Retention { now: SystemTime::now() + 2 * keep, unseen: Vec::new(), keep, limit_bytes: None };

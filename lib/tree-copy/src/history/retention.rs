@@ -150,7 +150,9 @@ impl Spared {
         let mut all = (0..points.len()).filter(|index| points[*index].deleted_bytes > 0);
         match self {
             Self::All => all.collect(),
-            Self::LargestAndLatest => all.next_back().into_iter().chain(before_largest_deletion(points)).collect(),
+            Self::LargestAndLatest => {
+                all.next_back().into_iter().chain(before_largest_deletion(points)).collect()
+            }
         }
     }
 }
@@ -258,7 +260,10 @@ mod tests {
                 point.deleted_bytes = (deletions >> index) & 1;
             }
             let dropped = choices(&points, 0, Spared::All).concat();
-            assert!(dropped.iter().all(|number| points[*number as usize].deleted_bytes == 0), "{deletions:b}");
+            assert!(
+                dropped.iter().all(|number| points[*number as usize].deleted_bytes == 0),
+                "{deletions:b}"
+            );
         }
     }
 

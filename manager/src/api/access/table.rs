@@ -214,6 +214,7 @@ const TABLE: &[(&str, Peers, &[Call])] = &[
         operator("Drain").on::<operation::DrainRequest>().audited("node update --move-volumes"),
         viewer("History").on::<operation::HistoryRequest>().named("volume history"),
         operator("Revert").on::<operation::RevertRequest>().audited("volume revert"),
+        operator("RevertInto").on::<operation::RevertIntoRequest>().audited("volume revert --into"),
         operator("RemoveCopy").on::<operation::RemoveCopyRequest>().audited("volume copy rm"),
     ]),
     ("swarm.standby.v1.Standbys", OPERATORS, &[

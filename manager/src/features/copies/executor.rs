@@ -11,7 +11,7 @@ use super::operations::activity::Activities;
 use super::operations::attempt::Attempt;
 use super::operations::failure::Failure;
 use super::operations::link::Link;
-use super::operations::{checkpointing, lifecycle, moving, queue, reverting, startup};
+use super::operations::{checkpointing, extracting, lifecycle, moving, queue, reverting, startup};
 use crate::features::copies::backups::repositories::Locks;
 use crate::features::copies::backups::{restoring, saving};
 use crate::features::copies::standbys::{promotion, stopped_refresh};
@@ -50,7 +50,10 @@ impl Operations {
     fn steps<'a>(&'a self, attempt: &'a Attempt<'a>) -> BoxFuture<'a, Result<(), Failure>> {
         match &attempt.operation.kind {
             OperationKind::Move(order) => moving::run(attempt, order).boxed(),
-            OperationKind::Revert(revert) => reverting::run(attempt, revert).boxed(),
+            OperationKind::Revert(revert) => match &revert.source {
+                Some(source) => extracting::run(attempt, revert, source).boxed(),
+                None => reverting::run(attempt, revert).boxed(),
+            },
             OperationKind::Backup(backup) => {
                 saving::run(attempt, &self.tools.repository_locks, backup).boxed()
             }

@@ -9,6 +9,7 @@
 //! link       the commands to nodes, which `tunnels` delivers
 //! moving     a move, after its `preflight`; `drain` moves everything on a node
 //! reverting  the return to a side copy, such as one that `checkpointing` has made, or to one of its `moments`
+//! extracting opens such a state as a new volume; `room` checks the space for both
 //! preserving saves the history of a standby that is about to become live
 //! janitor    deletes expired copies, and finishes the `retirement` of data that is no longer current
 //! found      the side copies that a restored store lacks
@@ -19,6 +20,7 @@ pub(crate) mod attempt;
 pub(crate) mod checkpointing;
 pub(crate) mod describe;
 pub(crate) mod drain;
+pub(crate) mod extracting;
 pub(crate) mod failure;
 pub(crate) mod found;
 pub(crate) mod janitor;
@@ -31,6 +33,7 @@ pub(crate) mod preserving;
 pub(crate) mod queue;
 mod retirement;
 pub(crate) mod reverting;
+pub(crate) mod room;
 pub(crate) mod service;
 pub(crate) mod startup;
 mod switch;

@@ -17,12 +17,14 @@ impl proto::Dial for NoOtherManagers {
     }
 }
 
+pub fn connections() -> Connections {
+    Connections::new(Arc::new(NoOtherManagers))
+}
+
 pub fn tunnels(store: &Store) -> Arc<Tunnels> {
-    let connections = Connections::new(Arc::new(NoOtherManagers));
-    Arc::new(Tunnels::new(node_id(1), store.clone(), Arc::default(), connections, Default::default()))
+    Arc::new(Tunnels::new(node_id(1), store.clone(), Arc::default(), connections(), Default::default()))
 }
 
 pub fn logs(store: &Store) -> Logs {
-    let connections = Connections::new(Arc::new(NoOtherManagers));
-    Logs::new(node_id(1), store.clone(), Arc::default(), connections, Default::default())
+    Logs::new(node_id(1), store.clone(), Arc::default(), connections(), Default::default())
 }

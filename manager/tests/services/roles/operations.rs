@@ -1,7 +1,10 @@
 //! A token sees and changes only the operations and copies of its stacks.
 
 use proto::operation::operations_client::OperationsClient;
-use proto::operation::{CancelRequest, DrainRequest, ListRequest, MoveRequest, RemoveCopyRequest};
+use proto::operation::revert_into_request::Moment;
+use proto::operation::{
+    CancelRequest, DrainRequest, ListRequest, MoveRequest, RemoveCopyRequest, RevertIntoRequest,
+};
 
 use super::*;
 use crate::fixtures::node;
@@ -22,6 +25,8 @@ async fn add_stack(swarm: &Swarm, stack: &str) {
             copy: "shared".into(),
             point: None,
             keep: CopySettings::DEFAULT_KEEP,
+            consume: false,
+            source: None,
         }),
         state: OperationState::Cancelled,
         failures: 0,
@@ -59,6 +64,43 @@ async fn a_token_reaches_no_operation_or_copy_of_another_stack() {
         swarm.store.view().volumes().get(&"bank_db".into()).unwrap().side_copies[0].expiry,
         Expiry::Never
     );
+    swarm.stop().await;
+}
+
+#[tokio::test]
+async fn a_token_opens_only_its_own_volumes_and_only_under_its_own_names() {
+    let swarm = swarm().await;
+    let mut holder = node(9);
+    let labels = &mut holder.description.as_mut().unwrap().engine.labels;
+    labels.insert(proto::capabilities::LABEL.into(), proto::capabilities::Capabilities::OWN.to_string());
+    put(&swarm.store, [holder]).await;
+
+    add_stack(&swarm, "shop").await;
+    add_stack(&swarm, "bank").await;
+    let kind = VolumeKind::HostPath { path: "/srv".into(), project_path: None };
+    let shop_db = Volume::clone(swarm.store.view().volumes().get(&"shop_db".into()).unwrap());
+    put(&swarm.store, [Volume { id: "shop:/srv".into(), meta: Meta::default(), kind, ..shop_db }]).await;
+
+    // Its token makes `shop_eu` a stack.
+    with_token(&swarm, Role::Operator, "shop_eu").await;
+    let mut client = OperationsClient::new(with_token(&swarm, Role::Operator, "shop").await);
+    let request = |volume: &str, into: &str| RevertIntoRequest {
+        volume: volume.into(),
+        into: into.into(),
+        moment: Some(Moment::CopyId("shared".into())),
+    };
+
+    for (volume, into, reason) in [
+        ("bank_db", "shop_old", "bank"),
+        ("shop_db", "bank_old", "shop"),
+        ("shop_db", "old", "shop"),
+        ("shop_db", "shop_eu_db", "shop_eu_db"),
+        ("shop:/srv", "shop_old", "host path"),
+    ] {
+        assert_refused(client.revert_into(request(volume, into)).await, reason);
+    }
+
+    client.revert_into(request("shop_db", "shop_old")).await.unwrap();
     swarm.stop().await;
 }
 

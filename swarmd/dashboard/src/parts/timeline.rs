@@ -14,7 +14,7 @@ pub fn list(volume: &str, history: &HistoryResponse) -> Markup {
     let rows = history.moments.iter().rev().map(row);
     html! {
         @for warning in &history.warnings { p { (sentence(warning)) } }
-        p.muted { "To return to one of these times: " code { "swarmctl volume revert --to TIME " (text(volume)) } }
+        p.muted { "To return to one of these times: " code { "swarmctl volume revert --to TIME " (text(volume)) } ". With " code { "--into NEW" } ", it opens as a new volume instead." }
         (table(["Time", "Kind", "Place", "Size", "Change", "Copy"], rows))
     }
 }

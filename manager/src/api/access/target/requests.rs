@@ -14,6 +14,7 @@ use raft_store::Tables;
 
 use super::{Owner, Target, Targeted};
 use crate::features::copies::backups::coverage;
+use crate::features::copies::operations::extracting;
 
 fn node(tables: &Tables, id: &str) -> Target {
     Target::of_swarm(tables.node(&id.into()).map_or(id, |node| node.name()))
@@ -106,6 +107,13 @@ fn owned(name: &str, stack: Option<&StackName>) -> Target {
 /// A volume that the store lacks may still exist on a node, outside of all stacks.
 fn volume(tables: &Tables, name: &str) -> Target {
     owned(name, tables.volumes().get(&name.into()).and_then(|volume| volume.owner.as_ref()))
+}
+
+/// The admission judges the new name again, against the names of all stacks.
+fn revert_into(tables: &Tables, request: operation::RevertIntoRequest) -> Target {
+    let stack = extracting::owner(tables, &request.volume.as_str().into(), &request.into.as_str().into());
+    let both = Target::several([volume(tables, &request.volume), owned(&request.into, stack.as_ref())]);
+    Target { name: request.volume, arguments: request.into, ..both }
 }
 
 fn operation(tables: &Tables, id: &str) -> Target {
@@ -250,6 +258,7 @@ targets! { |request, tables|
     operation::MoveRequest =>
         Target { arguments: node(tables, &request.node_id).name, ..volume(tables, &request.volume) };
     operation::DrainRequest => node(tables, &request.node_id);
+    operation::RevertIntoRequest => revert_into(tables, request);
     operation::HistoryRequest => volume(tables, &request.volume);
     operation::RevertRequest, operation::RemoveCopyRequest =>
         Target { arguments: request.copy_id, ..volume(tables, &request.volume) };

@@ -27,6 +27,7 @@ pub fn title(view: &Tables, operation: &VolumeOperation) -> String {
         }
         OperationKind::Move(Move { from, .. }) => format!("move of {volumes} from {}", node_name(view, from)),
         OperationKind::Verify(verify) => format!("{kind} of backup {}", verify.backup.short()),
+        _ if let Some(source) = operation.source_volume() => format!("{kind} of {source} into {volumes}"),
         _ if volumes.is_empty() => kind.to_owned(),
         _ => format!("{kind} of {volumes}"),
     }
@@ -47,7 +48,7 @@ pub fn idle_step(view: &Tables, operation: &VolumeOperation, now: SystemTime) ->
         return "preparing".into();
     }
 
-    match operation.volumes.iter().find_map(|name| view.volume_operations().active_on(name)) {
+    match queue::needed_volumes(operation).find_map(|name| view.volume_operations().active_on(name)) {
         Some(other) => format!("waiting for the {}", title(view, other)),
         None => "waiting for its turn".into(),
     }

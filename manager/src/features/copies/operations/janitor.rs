@@ -16,9 +16,7 @@ use std::time::{Duration, SystemTime};
 use proto::Clock;
 use proto::copy::command::Kind as Command;
 use proto::copy::{Remove, SetAside};
-use proto::model::{
-    CopyId, CopyPurpose, Expiry, NodeId, NodeState, OperationKind, OperationState, SideCopy, Volume,
-};
+use proto::model::{CopyId, CopyPurpose, Expiry, NodeId, NodeState, OperationState, SideCopy, Volume};
 use raft_store::{Kind, Store, Tables, Transaction};
 
 use super::describe::{node_name, volume_names};
@@ -200,10 +198,8 @@ fn due_at(view: &Tables, volume: &Volume, copy: &SideCopy) -> Option<SystemTime>
             .then_some(SystemTime::UNIX_EPOCH);
     }
 
-    let is_needed = operations.any(|operation| {
-        operation.state.is_active()
-            || matches!(&operation.kind, OperationKind::Revert(it) if it.copy == copy.id)
-    });
+    let is_needed = operations.any(|operation| operation.state.is_active())
+        || view.volume_operations().unfinished().any(|operation| operation.source_copy() == Some(&copy.id));
     let may_be_last =
         copy.purpose.is_kept() && (listing::outage(view, volume).is_some() || !volume.has_data());
     match copy.expiry {

@@ -246,8 +246,29 @@ impl Link {
         point: Option<NonZeroU64>,
         into: &CopyId,
     ) -> Result<Copied, Failure> {
+        self.rebuild(copies, point, Rewind { into: into.to_string(), ..Rewind::default() }).await
+    }
+
+    /// Like [`rewind`](Self::rewind), from the copy of one volume into a side copy of another.
+    pub async fn extract(
+        &self,
+        copy: &CopySet,
+        point: Option<NonZeroU64>,
+        into: &CopyId,
+        volume: &VolumeName,
+    ) -> Result<Copied, Failure> {
+        let target = Rewind { into: into.to_string(), into_volume: volume.to_string(), ..Rewind::default() };
+        self.rebuild(copy, point, target).await
+    }
+
+    async fn rebuild(
+        &self,
+        copies: &CopySet,
+        point: Option<NonZeroU64>,
+        target: Rewind,
+    ) -> Result<Copied, Failure> {
         let point = point.map_or(0, NonZeroU64::get);
-        let command = Rewind { copies: copies.refs(&self.store.view()), point, into: into.to_string() };
+        let command = Rewind { copies: copies.refs(&self.store.view()), point, ..target };
         match self.call(&copies.node, Kind::Rewind(command)).await? {
             Some(outcome::Kind::Copied(copied)) => Ok(copied),
             _ => Err(self.unexpected(&copies.node)),

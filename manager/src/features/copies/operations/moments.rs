@@ -91,6 +91,22 @@ impl Moments {
         name: &VolumeName,
         time: SystemTime,
     ) -> Result<HistoryResponse, Error> {
+        let index = self.position(name, time)?;
+        let chosen = &self.moments[index];
+
+        let selection = select(link, view, name, &chosen.id.as_str().into(), chosen.point).await?;
+        let plan = describe(chosen, self.moments.get(index + 1), &selection);
+        Ok(HistoryResponse { moments: vec![chosen.clone()], warnings: self.gaps, plan })
+    }
+
+    /// Returns the latest moment that is not after `time`, and warnings about the histories that were not seen.
+    pub fn up_to(mut self, name: &VolumeName, time: SystemTime) -> Result<(Moment, Vec<String>), Error> {
+        let index = self.position(name, time)?;
+        Ok((self.moments.swap_remove(index), self.gaps))
+    }
+
+    /// Also rounds the times, as they are listed.
+    fn position(&mut self, name: &VolumeName, time: SystemTime) -> Result<usize, Error> {
         let index = self.moments.iter().rposition(|moment| instant(moment).is_some_and(|at| at <= time));
         self.round_times();
 
@@ -99,11 +115,7 @@ impl Moments {
         if let Some(gap) = self.gaps.first().filter(|_| chosen.is_none_or(|moment| moment.point == 0)) {
             return Err(Error::Precondition(format!("cannot tell which moment comes closest, since {gap}")));
         }
-        let chosen = chosen.ok_or_else(|| self.too_early(name, time))?;
-
-        let selection = select(link, view, name, &chosen.id.as_str().into(), chosen.point).await?;
-        let plan = describe(chosen, index.and_then(|index| self.moments.get(index + 1)), &selection);
-        Ok(HistoryResponse { moments: vec![chosen.clone()], warnings: self.gaps, plan })
+        index.ok_or_else(|| self.too_early(name, time))
     }
 
     fn too_early(&self, name: &VolumeName, time: SystemTime) -> Error {
@@ -136,6 +148,11 @@ impl Moments {
             next = Some(exact);
         }
     }
+}
+
+/// The latest state of one copy.
+pub fn latest_of(view: &Tables, volume: &Volume, id: &CopyId) -> Result<Moment, Error> {
+    volume.side_copy(id).map(|copy| of_copy(view, copy)).ok_or_else(|| Error::not_found("copy", id))
 }
 
 /// The volumes that a revert to a copy concerns.

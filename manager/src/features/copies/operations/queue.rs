@@ -51,6 +51,11 @@ pub fn is_paused(operation: &VolumeOperation) -> bool {
     operation.state == OperationState::Queued && operation.failures > 0 && operation.retry_at.is_none()
 }
 
+/// Includes a volume whose side copy it reads, since a node gives each copy to one command at a time.
+pub(super) fn needed_volumes(operation: &VolumeOperation) -> impl Iterator<Item = &VolumeName> {
+    operation.volumes.iter().chain(operation.source_volume())
+}
+
 fn backoff(operation: &VolumeOperation, now: SystemTime) -> Due {
     let left = operation.retry_at.and_then(|at| at.duration_since(now).ok());
     left.filter(|left| !left.is_zero()).map_or(Due::Now, Due::In)
@@ -66,7 +71,7 @@ struct Busy<'a> {
 
 impl<'a> Busy<'a> {
     fn add(&mut self, view: &'a Tables, operation: &'a VolumeOperation) {
-        self.volumes.extend(&operation.volumes);
+        self.volumes.extend(needed_volumes(operation));
         self.draining.extend(operation.drained_node());
 
         let is_reading = matches!(operation.state, OperationState::Queued | OperationState::Running);
@@ -77,7 +82,7 @@ impl<'a> Busy<'a> {
 
     fn blocks(&self, view: &Tables, operation: &VolumeOperation) -> bool {
         let readers = source(view, operation).and_then(|node| self.readers.get(node));
-        operation.volumes.iter().any(|name| self.volumes.contains(name))
+        needed_volumes(operation).any(|name| self.volumes.contains(name))
             || operation.drained_node().is_some_and(|node| self.draining.contains(node))
             || readers.is_some_and(|count| *count >= MAX_PER_NODE)
     }

@@ -1,45 +1,60 @@
 //! Returns to a side copy or to a point of its history, on any node. The data that was current becomes a side copy in turn.
 //!
 //! 1. Pull the images on the copy's node.
-//! 2. Prepare the copy while the tasks run. An ordinary copy becomes live itself, once its history is saved. A standby and
-//!    its history stay as they are, so their node rebuilds the chosen state in an incoming copy.
+//! 2. Have that node rebuild the chosen state in an incoming copy, while the tasks run.
 //! 3. Hold the volumes, which stops the tasks.
 //! 4. [Switch](super::switch).
 //!
 //! An attempt that finds the operation `Switching` continues with step 3.
+//!
+//! Invariant: the chosen copy stays as it is, unless the user lets the revert consume it.
 
 use std::num::NonZeroU64;
 use std::time::{Duration, SystemTime};
 
 use proto::model::{
-    CopyId, CopyPurpose, NodeId, NodeState, OperationId, OperationKind, OperationState, Revert, SideCopy,
-    StackName, VolumeName,
+    CopyId, CopyPurpose, Expiry, NodeId, NodeState, OperationId, OperationKind, OperationState, Revert,
+    SideCopy, StackName, VolumeName,
 };
 use raft_store::{Tables, Transaction};
 
 use super::attempt::Attempt;
 use super::describe::node_name;
 use super::failure::Failure;
-use super::{lifecycle, link, preserving};
+use super::{lifecycle, link};
 use crate::error::Error;
 use crate::features::copies::state::destination;
 use crate::features::copies::state::group::{self, Group};
 use crate::features::copies::state::side_copies::{self, CopySet, OldData};
 use crate::features::copies::state::standbys::retention;
 
-pub fn start(tx: &mut Transaction, copy: &CopyId, keep: Option<Duration>) -> Result<OperationId, Error> {
-    let copies = CopySet::by_id(tx, copy).ok_or_else(|| Error::not_found("copy", copy))?;
-    start_with(tx, copies, None, keep)
+pub const CONSUME_ADVICE: &str = "add --consume to make the copy itself the live data, which uses it up";
+
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Options {
+    /// `None`: the latest state of the copy.
+    pub point: Option<NonZeroU64>,
+    /// The time for which the present data is kept.
+    pub keep: Option<Duration>,
+    /// The copy itself becomes live, which needs no room.
+    pub consume: bool,
 }
 
-pub fn start_with(
-    tx: &mut Transaction,
-    copies: CopySet,
-    point: Option<NonZeroU64>,
-    keep: Option<Duration>,
-) -> Result<OperationId, Error> {
+pub fn start(tx: &mut Transaction, copy: &CopyId, options: Options) -> Result<OperationId, Error> {
+    let copies = CopySet::by_id(tx, copy).ok_or_else(|| Error::not_found("copy", copy))?;
+    start_with(tx, copies, options)
+}
+
+pub fn start_with(tx: &mut Transaction, copies: CopySet, options: Options) -> Result<OperationId, Error> {
+    let Options { point, keep, consume } = options;
     check_present(tx, &copies)?;
-    if is_rebuilt(tx, &copies, point) {
+    if !is_consumable(tx, &copies, point) {
+        if consume {
+            return Err(Error::Precondition(
+                "a revert to a standby or to its history always works on a duplicate: leave out --consume"
+                    .into(),
+            ));
+        }
         retention::check_supported(tx, &copies.node)?;
         check_source_of_standby(tx, &copies)?;
     }
@@ -49,15 +64,27 @@ pub fn start_with(
 
     let keep = keep.unwrap_or_else(|| side_copies::keep_time(tx, &copies.volumes));
     let stack = stack_of(tx, &copies);
-    lifecycle::start(
-        tx,
-        stack,
-        copies.volumes,
-        OperationKind::Revert(Revert { copy: copies.id, point, keep }),
-    )
+    let revert = Revert { copy: copies.id, point, keep, consume, source: None };
+    lifecycle::start(tx, stack, copies.volumes, OperationKind::Revert(revert))
 }
 
 pub(crate) async fn run(attempt: &Attempt<'_>, revert: &Revert) -> Result<(), Failure> {
+    let result = Box::pin(return_to(attempt, revert)).await;
+    if let Err(Failure::Permanent(_)) = result {
+        attempt.save(|tx| discard_duplicate(tx, &attempt.operation.id)).await?;
+    }
+    result
+}
+
+/// Nothing resumes the duplicate of a revert that has failed, and the next one needs its room.
+pub(super) fn discard_duplicate(tx: &mut Transaction, operation: &OperationId) {
+    let duplicate = CopySet::by_id(tx, &operation.as_str().into());
+    if let Some(duplicate) = duplicate.filter(|it| !it.records(tx).any(SideCopy::may_be_live)) {
+        duplicate.discard(tx);
+    }
+}
+
+async fn return_to(attempt: &Attempt<'_>, revert: &Revert) -> Result<(), Failure> {
     let volumes = attempt.operation.volumes.clone();
     let found = CopySet::by_id(&attempt.view(), &revert.copy)
         .ok_or_else(|| Error::not_found("copy", &revert.copy))?;
@@ -66,12 +93,28 @@ pub(crate) async fn run(attempt: &Attempt<'_>, revert: &Revert) -> Result<(), Fa
 
     let copies = match being_activated(attempt, &chosen) {
         Some(copies) => copies,
-        None => prepare(attempt, chosen, revert.point).await?,
+        None => prepare(attempt, chosen.clone(), revert).await?,
     };
 
     let generation = attempt.link.generation(&copies).await?;
     attempt.hold().await?;
-    attempt.switch(&copies, generation, OldData::Replaced { keep: revert.keep }).await
+
+    let settle = |tx: &mut Transaction| {
+        if revert.point.is_none() {
+            start_expiry(tx, &chosen);
+        }
+    };
+    attempt.switch_with(&copies, generation, OldData::Replaced { keep: revert.keep }, settle).await
+}
+
+/// A diverged or found copy waits for a person's decision. Once its data is live, it expires like replaced data.
+fn start_expiry(tx: &mut Transaction, chosen: &CopySet) {
+    let expires_at = tx.now() + side_copies::keep_time(tx, &chosen.volumes);
+    chosen.edit(tx, |copy| {
+        if matches!(copy.purpose, CopyPurpose::Diverged | CopyPurpose::Found) && !copy.is_discarded() {
+            copy.expiry = Expiry::At(expires_at);
+        }
+    });
 }
 
 /// The copies that an earlier attempt may have made live in place of the current data.
@@ -86,11 +129,7 @@ fn being_activated(attempt: &Attempt<'_>, chosen: &CopySet) -> Option<CopySet> {
 }
 
 /// Returns the copies that are to become live.
-async fn prepare(
-    attempt: &Attempt<'_>,
-    chosen: CopySet,
-    point: Option<NonZeroU64>,
-) -> Result<CopySet, Failure> {
+async fn prepare(attempt: &Attempt<'_>, chosen: CopySet, revert: &Revert) -> Result<CopySet, Failure> {
     check_present(&attempt.view(), &chosen)?;
     attempt.retire(&chosen.node, |_| true).await?;
 
@@ -101,23 +140,28 @@ async fn prepare(
         attempt.link.pull_images(&chosen.node, &group.services).await?;
     }
 
-    if !is_rebuilt(&attempt.view(), &chosen, point) {
-        preserving::preserve(attempt, &chosen).await?;
+    if revert.consume {
         return Ok(chosen);
     }
 
     let incoming = attempt.side_copies(&chosen.node, CopyPurpose::Incoming).await?;
     attempt.announce(format!("rebuilding the data on {node}"));
-    attempt.link.rewind(&chosen, point, &incoming.id).await?;
-    Ok(incoming)
+    match attempt.link.rewind(&chosen, revert.point, &incoming.id).await {
+        Ok(_) => Ok(incoming),
+        Err(Failure::Permanent(cause)) if is_consumable(&attempt.view(), &chosen, revert.point) => Err(
+            Failure::Permanent(format!("cannot duplicate the copy: {cause}; fix that, or {CONSUME_ADVICE}")),
+        ),
+        Err(failure) => Err(failure),
+    }
 }
 
-fn is_rebuilt(view: &Tables, copies: &CopySet, point: Option<NonZeroU64>) -> bool {
+/// Returns whether the copy itself could become live. A standby would lose its history.
+pub fn is_consumable(view: &Tables, copies: &CopySet, point: Option<NonZeroU64>) -> bool {
     let is_standby = |copy: &SideCopy| matches!(copy.purpose, CopyPurpose::Standby | CopyPurpose::History);
-    point.is_some() || copies.records(view).any(is_standby)
+    point.is_none() && !copies.records(view).any(is_standby)
 }
 
-fn check_present(view: &Tables, copies: &CopySet) -> Result<(), Error> {
+pub(super) fn check_present(view: &Tables, copies: &CopySet) -> Result<(), Error> {
     let present = copies.records(view).filter(|copy| !copy.is_discarded());
     if present.count() < copies.volumes.len() {
         return Err(Error::not_found("copy", &copies.id));
@@ -186,7 +230,7 @@ fn arriving_groups(view: &Tables, copies: &CopySet, now: SystemTime) -> Result<V
     Ok(groups)
 }
 
-fn on_lost_machine(view: &Tables, copies: &CopySet) -> Error {
+pub(super) fn on_lost_machine(view: &Tables, copies: &CopySet) -> Error {
     let hostname = copies.records(view).next().map_or("", |copy| &copy.place.hostname);
     Error::Precondition(format!(
         "copy {} is on the lost machine {hostname}, whose disk no node has: let that machine join the swarm again, \

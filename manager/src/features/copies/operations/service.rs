@@ -7,21 +7,27 @@ use std::time::{Duration, SystemTime};
 
 use proto::capabilities::Capability;
 use proto::convert::duration;
-use proto::model::{CopyId, CopyPurpose, NodeId, OperationId, OperationState, VolumeName, VolumeOperation};
+use proto::model::{
+    CopyId, CopyPurpose, NodeId, OperationId, OperationState, Volume, VolumeName, VolumeOperation,
+};
 use proto::operation::history_request::Until;
+use proto::operation::revert_into_request::Moment as Wanted;
 use proto::operation::{
     Activity, CancelRequest, DrainRequest, Empty, HistoryRequest, HistoryResponse, ListRequest, ListResponse,
-    Listed, MoveOptions, MoveRequest, RemoveCopyRequest, RevertRequest, Started, operations_server,
+    Listed, Moment, MoveOptions, MoveRequest, RemoveCopyRequest, RevertIntoRequest, RevertRequest, Started,
+    operations_server,
 };
+use proto::volume::Question;
 use raft_store::{Store, Tables, Transaction, View};
 use tonic::{Request, Response, Status};
 
 use super::activity::Activities;
 use super::link::Link;
 use super::moments::{self, Moments};
-use super::{describe, drain, lifecycle, moving, preflight, reverting};
+use super::{describe, drain, extracting, lifecycle, moving, preflight, reverting, room};
 use crate::error::{Error, enumerate, status};
 use crate::features::copies::inventory;
+use crate::features::copies::inventory::survey::Questions;
 use crate::features::copies::inventory::surveyor::Surveyor;
 use crate::features::copies::state::group::{self, Group};
 use crate::features::copies::state::{choice, destination};
@@ -145,16 +151,40 @@ impl operations_server::Operations for Operations {
         let copy = CopyId::from(request.copy_id);
 
         let view = self.fresh_view().await?;
-        let purpose = purpose_of(&view, &name, &copy)?;
-        if !purpose.is_kept() && purpose != CopyPurpose::Standby {
-            return Err(Error::invalid("copy", &copy, format!("{purpose} copies may be incomplete")).into());
-        }
+        check_complete(&view, &name, &copy)?;
 
         let copies = moments::select(&self.link, &view, &name, &copy, request.point).await?.copies;
         let point = NonZeroU64::new(request.point);
-        let start = |tx: &mut Transaction| reverting::start_with(tx, copies.clone(), point, keep);
+        let options = reverting::Options { point, keep, consume: request.consume };
+        let start = |tx: &mut Transaction| reverting::start_with(tx, copies.clone(), options);
+
+        // The user is asked about the room only for a revert that could otherwise start.
+        start(&mut self.trial(&view))?;
+        if !options.consume
+            && let Err(shortage) = room::check(&self.link, &view, std::slice::from_ref(&copies)).await
+        {
+            let has_choice = reverting::is_consumable(&view, &copies, point);
+            return Err(if has_choice { shortage.question() } else { shortage.refusal() });
+        }
+
         let id = self.store.update(&actor, start).await.map_err(status)?;
         Ok(started(&[id], Vec::new()))
+    }
+
+    async fn revert_into(&self, request: Request<RevertIntoRequest>) -> Result<Response<Started>, Status> {
+        let actor = caller::actor(&request);
+        let view = self.fresh_view().await?;
+        let (order, notes) = Box::pin(self.plan_extraction(&view, request.into_inner())).await?;
+
+        // Nodes are asked only if the caller may have that name.
+        let mut trial = self.trial(&view);
+        extracting::start(&mut trial, &order)?;
+        actor.review(&mut trial).map_err(Error::Denied)?;
+        drop(trial);
+        Box::pin(self.check_extraction(&view, &order)).await?;
+
+        let id = self.store.update(&actor, |tx| extracting::start(tx, &order)).await.map_err(status)?;
+        Ok(started(&[id], notes))
     }
 
     async fn remove_copy(&self, request: Request<RemoveCopyRequest>) -> Result<Response<Empty>, Status> {
@@ -175,6 +205,60 @@ impl Operations {
         let view = self.store.view();
         capabilities::check(&view, Capability::VolumeCopies)?;
         Ok(view)
+    }
+
+    fn trial(&self, view: &View) -> Transaction {
+        Transaction::trial_on(view.clone(), self.store.clock().now())
+    }
+
+    /// Returns the order, and sentences about it.
+    async fn plan_extraction(
+        &self,
+        view: &Tables,
+        request: RevertIntoRequest,
+    ) -> Result<(extracting::Order, Vec<String>), Error> {
+        let source = VolumeName::from(request.volume);
+        let into = VolumeName::from(request.into);
+        let volume = view.volumes().get(&source).ok_or_else(|| Error::not_found("volume", &source))?;
+        extracting::check_name(view, &into)?;
+
+        let (moment, mut notes) = match request.moment {
+            Some(Wanted::At(time)) => self.moment_up_to(view, volume, Until::At(time)).await?,
+            Some(Wanted::Ago(ago)) => self.moment_up_to(view, volume, Until::Ago(ago)).await?,
+            Some(Wanted::CopyId(id)) => (moments::latest_of(view, volume, &id.into())?, Vec::new()),
+            None => return Err(Error::invalid("moment", "", "name a copy or a time")),
+        };
+
+        let copy = CopyId::from(moment.id.as_str());
+        check_complete(view, &source, &copy)?;
+        let group = moments::select(&self.link, view, &source, &copy, moment.point).await?.copies;
+
+        let order = extracting::Order { source, copy, point: NonZeroU64::new(moment.point), into };
+        notes.extend(order.describe(view, &moment, &group.volumes));
+        Ok((order, notes))
+    }
+
+    async fn moment_up_to(
+        &self,
+        view: &Tables,
+        volume: &Volume,
+        until: Until,
+    ) -> Result<(Moment, Vec<String>), Error> {
+        let time = time_of(until, timeline::date(view, self.store.clock().now()))?;
+        Moments::of_copies(&self.link, view, volume).await.up_to(&volume.id, time)
+    }
+
+    async fn check_extraction(&self, view: &Tables, order: &extracting::Order) -> Result<(), Status> {
+        let mut questions = Questions::default();
+        questions.about_volume_everywhere(&order.into, Question::default());
+        extracting::check_survey(view, &self.surveyor.ask(view, &questions).await, &order.into)?;
+
+        // The room beside a host path says nothing about the directory of volumes.
+        if view.volumes().get(&order.source).is_some_and(|volume| volume.kind.host_path().is_some()) {
+            return Ok(());
+        }
+        let chosen = extracting::source_copy(view, &order.source, &order.copy)?;
+        room::check(&self.link, view, &[chosen]).await.map_err(room::Shortage::refusal)
     }
 
     async fn check_move(&self, view: &Tables, group: &Group, to: &NodeId) -> Result<(), Status> {
@@ -271,6 +355,14 @@ pub(super) fn cancel(tx: &mut Transaction, id: &OperationId) -> Result<(), Error
         }
     };
     Err(Error::Precondition(format!("cannot cancel the {}: {obstacle}", describe::title(tx, &operation))))
+}
+
+fn check_complete(view: &Tables, name: &VolumeName, id: &CopyId) -> Result<(), Error> {
+    let purpose = purpose_of(view, name, id)?;
+    if !purpose.is_kept() && purpose != CopyPurpose::Standby {
+        return Err(Error::invalid("copy", id, format!("{purpose} copies may be incomplete")));
+    }
+    Ok(())
 }
 
 fn purpose_of(view: &Tables, name: &VolumeName, id: &CopyId) -> Result<CopyPurpose, Error> {

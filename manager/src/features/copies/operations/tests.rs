@@ -3,6 +3,7 @@ mod disks;
 mod history;
 mod inventory;
 mod restores;
+mod reverts;
 mod standbys;
 mod swarm;
 
@@ -297,7 +298,7 @@ async fn a_revert_in_place_keeps_its_hold_until_the_node_has_answered() {
             succeeds(swarm, &start_move(swarm, "db", 1).await).await;
 
             swarm.inject(fault, is_activation);
-            let id = swarm.update(|tx| reverting::start(tx, &copy, None)).await;
+            let id = swarm.update(|tx| reverting::start(tx, &copy, reverting::Options::default())).await;
             let state = |view: &raft_store::Tables| Some(view.volume_operations().get(&id)?.state);
             swarm.until("the switch", |view| state(view).filter(|it| *it == OperationState::Switching)).await;
             // The first task has made two writes.

@@ -124,7 +124,8 @@ async fn the_copies_of_a_lost_machine_do_not_pass_for_those_of_its_namesake() {
     });
 
     assert_eq!(listing::lost_copies(&tx, tx.volumes().get(&"shop_a".into()).unwrap()), ["last"]);
-    let refusal = reverting::start(&mut tx, &"last".into(), None).unwrap_err().to_string();
+    let refusal =
+        reverting::start(&mut tx, &"last".into(), reverting::Options::default()).unwrap_err().to_string();
     assert!(refusal.starts_with("copy last is on the lost machine host2"), "{refusal}");
 }
 

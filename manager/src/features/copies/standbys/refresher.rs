@@ -257,10 +257,11 @@ fn may_refresh(view: &Tables, standby: &Standby) -> bool {
         OperationKind::Move(order) if order.to.as_ref().is_none_or(|to| *to == standby.node) => {
             operation.state != OperationState::Switched
         }
-        // A refresh would cancel the command that reads this standby.
-        OperationKind::Revert(revert) if revert.copy == standby.id => true,
         _ => is_held,
     });
+    // A refresh would cancel the command that reads this standby.
+    let mut active = view.volume_operations().unfinished().filter(|operation| operation.state.is_active());
+    let is_busy = is_busy || active.any(|operation| operation.source_copy() == Some(&standby.id));
 
     let may_be_live = records::side_copy(view, standby).is_some_and(|copy| copy.may_be_live());
     let is_undecided =

@@ -5,7 +5,7 @@
 
 use std::time::{Duration, SystemTime};
 
-use proto::model::{CopyPurpose, Node, NodeState, OperationKind, OperationState, SideCopy, Volume};
+use proto::model::{CopyPurpose, Expiry, Node, NodeState, OperationKind, OperationState, SideCopy, Volume};
 use proto::stats::{Condition, ProblemCode};
 use raft_store::Tables;
 
@@ -35,8 +35,10 @@ pub(super) fn caution(view: &Tables, node: &Node) -> Option<String> {
         .then(|| format!("Keep its disk, which may have the only copy of writes to {}.", enumerate(&names)))
 }
 
+/// A copy gets an expiry when a revert makes its writes live.
 fn copies(volume: &Volume) -> impl Iterator<Item = &SideCopy> {
-    side_copies::kept(volume).filter(|copy| copy.purpose == CopyPurpose::Diverged)
+    side_copies::kept(volume)
+        .filter(|copy| copy.purpose == CopyPurpose::Diverged && copy.expiry == Expiry::Never)
 }
 
 /// A node that returns sets its data aside at once.

@@ -37,7 +37,7 @@ pub fn start(tx: &mut Transaction, stack: &Stack, revision: u64) -> Result<Start
     for copies in &sets {
         check_ready(tx, copies)?;
         consequences.extend(describe(tx, stack, copies, &age));
-        let started = reverting::start(tx, &copies.id, None);
+        let started = reverting::start(tx, &copies.id, reverting::Options::default());
         step.operations.push(started.map_err(|error| with_place(tx, copies, error))?);
     }
     if !is_mixed {
@@ -139,14 +139,15 @@ fn uncovered(view: &Tables, stack: &Stack, sets: &[CopySet]) -> Option<String> {
         .then(|| format!("The checkpoint lacks {}, whose data stays as it is.", volume_names(&names)))
 }
 
-/// Drops the copies that have become current from the checkpoint, so that a second try does only the rest.
-pub fn consume(view: &Tables, stack: &mut Stack, step: &mut DataStep) {
+/// Notes whether any data has gone back. A copy that was used up leaves the checkpoint, so that a second try does the rest.
+pub fn conclude(view: &Tables, stack: &mut Stack, step: &mut DataStep) {
     let operations = step.operations.iter().filter_map(|id| view.volume_operations().get(id));
     let mut status = stack.history.iter_mut().find(|status| status.number == step.revision);
 
     for operation in operations.filter(|operation| has_taken_effect(operation)) {
         step.kind = DataStepKind::PartialRevert;
         if let OperationKind::Revert(revert) = &operation.kind
+            && CopySet::by_id(view, &revert.copy).is_none()
             && let Some(status) = &mut status
         {
             status.checkpoint.iter_mut().for_each(|it| it.copies.retain(|id| *id != revert.copy));

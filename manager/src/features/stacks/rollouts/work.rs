@@ -114,7 +114,7 @@ fn finish_data_step(tx: &mut Transaction, stack: &mut Stack, mut step: DataStep)
     stack.rollout.displaced.iter().for_each(|service| tx.remove(service));
 
     // All newer code goes at once, so that no command can start it. Tasks still wait for their dependencies.
-    revert::consume(tx, stack, &mut step);
+    revert::conclude(tx, stack, &mut step);
     stack.rollout.obsolete.services.iter().for_each(|service| tx.remove(service));
 
     let Some(revision) = history::current(tx, stack).cloned() else { return };
@@ -146,7 +146,7 @@ fn finish_checkpoint(tx: &mut Transaction, stack: &mut Stack, step: DataStep) {
 
 fn fail_data_step(tx: &mut Transaction, stack: &mut Stack, mut step: DataStep, cause: &str) {
     if step.kind != DataStepKind::Checkpoint {
-        revert::consume(tx, stack, &mut step);
+        revert::conclude(tx, stack, &mut step);
     }
     let consequence = match step.kind {
         DataStepKind::Checkpoint => {

@@ -111,6 +111,23 @@ async fn no_code_runs_while_the_data_goes_back() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_checkpoint_serves_one_rollback_after_another_until_it_expires() {
+    Swarm::run(async |swarm| {
+        let checkpoint = migrate(swarm).await.checkpoint(1).cloned();
+        for _ in 0..2 {
+            swarm.update(roll_back).await;
+            assert_eq!(ended(swarm).await.checkpoint(1), checkpoint.as_ref());
+            assert_eq!(swarm.disks.lock().acknowledged["shop_db"], 2);
+            deploy(swarm, &shop("new")).await;
+        }
+
+        sleep(KEEP + SETTLING).await;
+        assert!(roll_back(&mut trial(swarm)).unwrap_err().to_string().contains("has expired"));
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_failed_checkpoint_changes_no_service() {
     Swarm::run(async |swarm| {
         deploy(swarm, &shop("old")).await;

@@ -22,6 +22,8 @@ pub struct Disks {
     pub acknowledged: BTreeMap<VolumeName, u64>,
     /// An activation may take writes back.
     pub accepts_loss: bool,
+    /// The room for side copies. A duplicate takes one byte for each write.
+    pub free_bytes: Option<u64>,
     last_generation: u64,
     /// The instant of the latest refresh.
     history_time: Option<prost_types::Timestamp>,
@@ -108,7 +110,12 @@ impl Disks {
 
     fn describe(&self, node: &NodeId, name: &str) -> LiveData {
         let exists = self.live.contains_key(&(node.clone(), name.into()));
-        LiveData { name: name.into(), exists, ..LiveData::default() }
+        LiveData {
+            name: name.into(),
+            exists,
+            free_bytes: self.free_bytes.unwrap_or(u64::MAX),
+            ..LiveData::default()
+        }
     }
 
     pub fn states(&self, node: &NodeId) -> Vec<SideCopyState> {
@@ -116,7 +123,8 @@ impl Disks {
         for ((_, name, id), data) in self.side.iter().filter(|((own, ..), _)| own == node) {
             let volume = Some(proto::copy::VolumeRef { name: name.clone(), host_path: String::new() });
             let copy = Some(SideCopyRef { volume, id: id.clone() });
-            states.push(SideCopyState { copy, generation: data.generation, ..SideCopyState::default() });
+            let Data { generation, writes: duplicate_bytes, .. } = *data;
+            states.push(SideCopyState { copy, generation, duplicate_bytes, ..SideCopyState::default() });
         }
         states
     }
@@ -150,9 +158,10 @@ impl Disks {
     }
 
     fn rewind(&mut self, node: &NodeId, copy: &SideCopyRef, command: &Rewind) {
-        let into = key(node, &SideCopyRef { id: command.into.clone(), ..copy.clone() });
+        let volume = if command.into_volume.is_empty() { copy.volume_name() } else { &command.into_volume };
+        let into = (node.clone(), volume.to_owned(), command.into.clone());
         let points = self.histories.get(&key(node, copy)).cloned().unwrap_or_default();
-        let mut data = self.side[&key(node, copy)];
+        let mut data = Data { generation: self.last_generation, ..self.side[&key(node, copy)] };
 
         if command.point == 0 {
             self.histories.insert(into.clone(), points);

@@ -19,7 +19,7 @@ use crate::features::copies::standbys::promotion::Loss;
 use crate::fixtures::node_id;
 
 /// Returns a time at which the volume has had one write, and which later writes have left behind.
-async fn write_later(swarm: &Swarm) -> SystemTime {
+pub(super) async fn write_later(swarm: &Swarm) -> SystemTime {
     protect(swarm).await;
     sleep(SETTLING).await;
     let before = swarm.store.clock().now();
@@ -46,7 +46,8 @@ async fn start_revert(swarm: &Swarm, time: SystemTime) -> OperationId {
     let copies = selection.unwrap().copies;
 
     swarm.disks.lock().accepts_loss = true;
-    swarm.update(|tx| reverting::start_with(tx, copies.clone(), NonZeroU64::new(moment.point), None)).await
+    let options = reverting::Options { point: NonZeroU64::new(moment.point), ..Default::default() };
+    swarm.update(|tx| reverting::start_with(tx, copies.clone(), options)).await
 }
 
 /// The writes that both volumes had when their task started.
