@@ -44,6 +44,7 @@ use raft_store::{Actor, Store};
 use tonic::{Request, Response, Status};
 
 use crate::features::copies::inventory::surveyor::Surveyor;
+use crate::features::copies::operations::link::Link;
 use crate::features::delivery::ticket::Ticket;
 use crate::infra::caller;
 use crate::infra::managers::Managers;
@@ -62,6 +63,8 @@ pub struct Control {
     signers: Arc<Signers>,
     executables: Arc<Executables>,
     surveyor: Surveyor,
+    /// `None` if no node can be asked.
+    link: Option<Link>,
 }
 
 impl Control {
@@ -76,12 +79,13 @@ impl Control {
             signers,
             executables: Arc::default(),
             surveyor: Surveyor::default(),
+            link: None,
         }
     }
 
-    /// Lets deploys ask the nodes about their data.
-    pub(crate) fn with_surveyor(self, surveyor: Surveyor) -> Self {
-        Self { surveyor, ..self }
+    /// Lets deploys and rollbacks ask the nodes about their data.
+    pub(crate) fn with_nodes(self, surveyor: Surveyor, link: Link) -> Self {
+        Self { surveyor, link: Some(link), ..self }
     }
 
     fn for_sender_of<T>(&self, request: &Request<T>) -> Self {

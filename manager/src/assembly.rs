@@ -271,7 +271,7 @@ impl Builder<'_> {
         let logs = self.operations.logs.clone();
         let tunnels = self.tunnels.clone();
         let surveyor = Surveyor::new(tunnels.clone());
-        let control = control.with_surveyor(surveyor.clone());
+        let control = control.with_nodes(surveyor.clone(), self.copies.clone());
         let upgrades =
             Upgrades { store: store.clone(), link: Link(tunnels.clone()), audit: self.audit.clone() };
         let requests = NodeRequests { sessions, registry, tunnels, audit: self.audit.clone() };

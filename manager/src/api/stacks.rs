@@ -14,6 +14,7 @@ use super::legacy::Client;
 use super::{Control, write};
 use crate::error::{Error, status};
 use crate::features::copies::inventory::survey::{Questions, Survey};
+use crate::features::copies::operations::room;
 use crate::features::stacks::queue::{self, Admission, Turn};
 use crate::features::stacks::volumes::folders;
 use crate::features::stacks::{self, Options, Outcome, Premises};
@@ -155,12 +156,27 @@ pub(super) async fn roll_back_with_data(
     api: &Control,
     request: DataRollbackRequest,
 ) -> Result<RolloutResponse, Status> {
-    let DataRollbackRequest { name, revision: number, dry_run, force, left_data, keep_secrets } = request;
+    let DataRollbackRequest { name, revision: number, dry_run, force, left_data, keep_secrets, consume } =
+        request;
     let roll_back =
         |tx: &mut Transaction, premises: &Premises| stacks::roll_back_with_data(tx, &name, number, premises);
 
-    let premises = Premises { left_data, keeps_secrets: keep_secrets, ..Premises::default() };
+    let premises = Premises {
+        left_data,
+        keeps_secrets: keep_secrets,
+        consumes_checkpoint: consume,
+        ..Premises::default()
+    };
     let premises = examine_revision(api, &name, number, premises, &roll_back).await?;
+    if let Some(link) = api.link.as_ref().filter(|_| !consume) {
+        // The user is asked about the room only for a rollback that could otherwise begin.
+        plan(api, &|tx| roll_back(tx, &premises))?;
+
+        let view = api.store.view();
+        let copies = stacks::checkpoint_copies(&view, &name, number, api.store.clock().now());
+        Box::pin(room::check(link, &view, &copies)).await.map_err(room::Shortage::question)?;
+    }
+
     if dry_run {
         return plan(api, &|tx| roll_back(tx, &premises));
     }

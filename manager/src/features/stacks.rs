@@ -56,6 +56,7 @@ pub mod volumes;
 pub use begin::{Options, Outcome, deploy, roll_back, roll_back_automatically, roll_back_with_data};
 pub(crate) use compare::differences;
 pub(crate) use data_step::check_data_is_settled;
+pub(crate) use data_step::revert::checkpoint_copies;
 pub(crate) use drift::{deployed_commit, differences_from_git, forget_scaling, runs_last_commit};
 pub use environment::set_environment;
 pub(crate) use forecast::{begun_rollout, forecast};

@@ -8,6 +8,7 @@ use proto::stack::{Change, DataRollbackRequest, Effect, RollBackStackRequest, Ro
 
 use super::{changes, data_step, members, selection};
 use crate::client::{Answer as _, Client, idempotent};
+use crate::command::volume::consume;
 use crate::input::confirm;
 use crate::input::left_data::LeftData;
 use crate::output::warning::warn;
@@ -18,6 +19,9 @@ pub struct Rollback {
     /// Also take the volumes back to the revision's checkpoint; all later writes are lost
     #[arg(long)]
     with_data: bool,
+    /// Make the checkpoint itself the live data, which needs no disk space but uses it up
+    #[arg(long, requires = "with_data")]
+    consume: bool,
     /// Keep the present values of the secrets, such as a password that has changed since
     #[arg(long)]
     keep_secrets: bool,
@@ -38,7 +42,7 @@ pub struct Rollback {
 }
 
 impl Rollback {
-    pub async fn run(self, client: &Client) -> Result<()> {
+    pub async fn run(mut self, client: &Client) -> Result<()> {
         let (name, revision) =
             selection::stack_and_revision(client, self.stack.as_deref(), self.revision).await?;
         let stack = members::with_history(client, &name).await?;
@@ -73,7 +77,7 @@ impl Rollback {
     fn data_request(&self, name: String, revision: u64, dry_run: bool) -> DataRollbackRequest {
         let RollBackStackRequest { name, revision, force, left_data, keep_secrets } =
             self.request(name, revision);
-        DataRollbackRequest { name, revision, dry_run, force, left_data, keep_secrets }
+        DataRollbackRequest { name, revision, dry_run, force, left_data, keep_secrets, consume: self.consume }
     }
 
     /// After the rollback, the offer to keep the present secrets would come too late. A script is not asked.
@@ -122,9 +126,22 @@ impl Rollback {
         Ok(plan)
     }
 
-    async fn begin_with_data(&self, client: &Client, name: String, revision: u64) -> Result<RolloutResponse> {
+    async fn begin_with_data(
+        &mut self,
+        client: &Client,
+        name: String,
+        revision: u64,
+    ) -> Result<RolloutResponse> {
         let question = format!("This stops stack {name}, and starts revision {revision} on its checkpoint.");
-        let plan = self.show_plan(client, name.clone(), revision).await?;
+        let first_plan = self.show_plan(client, name.clone(), revision).await;
+        let plan = match first_plan {
+            Ok(plan) => plan,
+            Err(refusal) => {
+                consume::offer(refusal, self.force)?;
+                self.consume = true;
+                self.show_plan(client, name.clone(), revision).await?
+            }
+        };
         ensure!(self.force || confirm::ask(&question)?, "nothing was rolled back");
 
         let request = self.data_request(name, revision, false);

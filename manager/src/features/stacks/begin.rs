@@ -104,7 +104,7 @@ pub fn roll_back_with_data(
     data_step::check_not_reverting(tx, name)?;
     let stack = tx.stacks().by_name(name).cloned().ok_or_else(|| Error::not_found("stack", name))?;
     let mut target = Target::rollback(tx, name, number, premises)?;
-    let started = revert::start(tx, &stack, number)?;
+    let started = revert::start(tx, &stack, number, premises.consumes_checkpoint)?;
     target.revert = Some(started.step);
 
     // A service without volumes stops too, because it may reach the data through a database.

@@ -2,6 +2,7 @@ mod checkpoints;
 mod disks;
 mod history;
 mod inventory;
+mod protection;
 mod restores;
 mod reverts;
 mod standbys;

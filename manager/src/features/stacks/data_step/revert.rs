@@ -24,7 +24,7 @@ pub struct Started {
 }
 
 /// The caller stops the services in the same transaction.
-pub fn start(tx: &mut Transaction, stack: &Stack, revision: u64) -> Result<Started, Error> {
+pub fn start(tx: &mut Transaction, stack: &Stack, revision: u64, consume: bool) -> Result<Started, Error> {
     let (checkpoint, sets) =
         find(tx, stack, revision, tx.now()).ok_or_else(|| missing(tx, stack, revision))?;
     let age = status::rounded(tx.now().duration_since(checkpoint.taken_at).unwrap_or_default());
@@ -37,13 +37,22 @@ pub fn start(tx: &mut Transaction, stack: &Stack, revision: u64) -> Result<Start
     for copies in &sets {
         check_ready(tx, copies)?;
         consequences.extend(describe(tx, stack, copies, &age));
-        let started = reverting::start(tx, &copies.id, reverting::Options::default());
+        let started = reverting::start(tx, &copies.id, reverting::Options { consume, ..Default::default() });
         step.operations.push(started.map_err(|error| with_place(tx, copies, error))?);
+    }
+    if consume {
+        consequences.push("This uses the checkpoint up.".into());
     }
     if !is_mixed {
         consequences.extend(uncovered(tx, stack, &sets));
     }
     Ok(Started { step, consequences })
+}
+
+/// Returns none if the revision has no whole checkpoint.
+pub fn checkpoint_copies(view: &Tables, stack: &str, revision: u64, now: SystemTime) -> Vec<CopySet> {
+    let found = view.stacks().by_name(stack).and_then(|stack| find(view, stack, revision, now));
+    found.map(|(_, sets)| sets).unwrap_or_default()
 }
 
 /// The obstacle may be on a node that the stack has left, which the user does not expect to matter.

@@ -30,6 +30,8 @@ pub struct Premises {
     /// The client waits for the result, so it would not leave tasks waiting for a node that is yet to come.
     pub awaits_result: bool,
     pub is_dry_run: bool,
+    /// A rollback with data makes the checkpoint itself live, instead of a duplicate.
+    pub consumes_checkpoint: bool,
     /// Nobody watches the deploy, so it prunes only what the project has declared before.
     pub is_from_git: bool,
     /// The project comes from Docker Compose.

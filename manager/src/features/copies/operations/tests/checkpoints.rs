@@ -11,6 +11,7 @@ use tokio::time::sleep;
 use super::swarm::{Fault, Swarm};
 use super::{KEEP, SETTLING, is_activation, start_move, succeeds};
 use crate::error::Error;
+use crate::features::copies::operations::room;
 use crate::features::copies::standbys::settings;
 use crate::features::stacks::{self, Options, Outcome, Premises};
 use crate::fixtures::{node_id, service};
@@ -123,6 +124,26 @@ async fn a_checkpoint_serves_one_rollback_after_another_until_it_expires() {
 
         sleep(KEEP + SETTLING).await;
         assert!(roll_back(&mut trial(swarm)).unwrap_err().to_string().contains("has expired"));
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_rollback_without_room_uses_the_checkpoint_up_only_on_request() {
+    Swarm::run(async |swarm| {
+        migrate(swarm).await;
+        let view = swarm.store.view();
+        let copies = stacks::checkpoint_copies(&view, "shop", 1, swarm.store.clock().now());
+
+        // Each of the two volumes would fit alone.
+        swarm.disks.lock().free_bytes = Some(1);
+        room::check(&swarm.link(), &view, &copies[..1]).await.unwrap();
+        room::check(&swarm.link(), &view, &copies).await.unwrap_err();
+
+        let premises = Premises { consumes_checkpoint: true, ..Premises::default() };
+        swarm.update(|tx| stacks::roll_back_with_data(tx, "shop", 1, &premises)).await;
+        let stack = ended(swarm).await;
+        assert_eq!((stack.rollout.state, stack.checkpoint(1)), (RolloutState::Deployed, None));
     })
     .await;
 }

@@ -17,7 +17,8 @@ use crate::fixtures::{put, service};
 fn shop(services: &[(&str, &str)], storage: StorageSpec) -> StackSpec {
     let member = |(name, volume): &(&str, &str)| {
         let mut spec = Arc::unwrap_or_clone(service(1, &[]).spec);
-        spec.annotations = Annotations { name: (*name).into(), labels: [(STACK_LABEL.into(), "shop".into())].into() };
+        spec.annotations =
+            Annotations { name: (*name).into(), labels: [(STACK_LABEL.into(), "shop".into())].into() };
         spec.mode = Mode::Replicated { replicas: 1 };
         spec.volume_group.push((*volume).into());
 
@@ -49,8 +50,10 @@ fn by_hand(count: u32) -> VolumeSettings {
 /// Returns the warnings.
 async fn deploy(swarm: &Swarm, spec: &StackSpec) -> String {
     let options = Options { checkpoint: None, prune: true, atomic: false, timeout: None };
-    let outcome = swarm.update(|tx| stacks::deploy(tx, "shop", spec, &[], options, &Premises::default())).await;
-    let has_ended = |view: &Tables| view.stacks().by_name("shop").filter(|it| !it.rollout.is_in_progress()).map(drop);
+    let outcome =
+        swarm.update(|tx| stacks::deploy(tx, "shop", spec, &[], options, &Premises::default())).await;
+    let has_ended =
+        |view: &Tables| view.stacks().by_name("shop").filter(|it| !it.rollout.is_in_progress()).map(drop);
     swarm.until("the end of the rollout", has_ended).await;
     sleep(SETTLING).await;
     outcome.warnings.join("\n")
@@ -68,7 +71,9 @@ async fn a_stacks_standby_covers_later_volumes_and_ends_only_by_name() {
         deploy(swarm, &shop(&all[..1], of_stack(1))).await;
         assert_eq!(counts(swarm), [1]);
 
-        let refused = swarm.store.update(&raft_store::Actor::System, |tx| settings::update(tx, &"shop_a".into(), &by_hand(0)));
+        let refused = swarm
+            .store
+            .update(&raft_store::Actor::System, |tx| settings::update(tx, &"shop_a".into(), &by_hand(0)));
         assert!(refused.await.is_err(), "the stack would undo it");
         swarm.update(|tx| settings::update(tx, &"shop_a".into(), &by_hand(2))).await;
 
@@ -100,7 +105,8 @@ async fn a_backup_schedule_outlasts_its_keys() {
         put(&swarm.store, [target()]).await;
         let spec = BackupScheduleSpec { cron: "@yearly".into(), ..schedule().spec };
         let services = [("shop_db", "shop_db")];
-        deploy(swarm, &shop(&services, StorageSpec { stack_backup: Some(spec), ..StorageSpec::default() })).await;
+        deploy(swarm, &shop(&services, StorageSpec { stack_backup: Some(spec), ..StorageSpec::default() }))
+            .await;
 
         let warnings = deploy(swarm, &shop(&services, StorageSpec::default())).await;
         assert!(warnings.contains("backup schedule rm stack/shop@offsite"), "{warnings}");
@@ -121,7 +127,10 @@ async fn a_plan_warns_of_a_move_to_a_volume_with_less_protection() {
             swarm.update(|tx| settings::update(tx, &"shop_pgdata".into(), &by_hand(1))).await;
 
             // A volume that has been filled beforehand replaces no data with nothing.
-            let mut filled = Volume { owner: Some("shop".into()), ..Volume::new("shop_pgdata16".into(), VolumeKind::Named) };
+            let mut filled = Volume {
+                owner: Some("shop".into()),
+                ..Volume::new("shop_pgdata16".into(), VolumeKind::Named)
+            };
             filled.current.clone_from(&swarm.volume("shop_pgdata").current);
             put(&swarm.store, [filled]).await;
 
