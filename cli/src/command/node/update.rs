@@ -29,7 +29,7 @@ pub struct Update {
     /// With --availability drain: move the node's volumes to other nodes, with their services
     #[arg(long, conflicts_with_all = ["role", "label_add", "label_rm"])]
     move_volumes: bool,
-    /// With --move-volumes: drain even if that deletes the unnamed volumes of services outside of stacks
+    /// With --move-volumes: drain even if that deletes unnamed volumes that end with their tasks, such as caches
     #[arg(long, requires = "move_volumes")]
     force: bool,
     #[command(flatten)]

@@ -58,7 +58,7 @@ pub enum Custody {
     PerNode {
         service: String,
     },
-    /// An unnamed volume outside of stacks, which the node deletes with its task.
+    /// An unnamed cache or disposable volume outside of stacks, which the node deletes with its task.
     Task {
         service: String,
     },
@@ -180,9 +180,9 @@ impl Entry {
             Custody::SideCopy(CopyPurpose::Standby) => "the managers replace standbys themselves".into(),
             Custody::SideCopy(_) => "such a copy stays on its node".into(),
             Custody::PerNode { service } => format!("service {service} uses whichever one its node has"),
-            Custody::Task { service } => format!(
-                "it ends with its task: give service {service} a named volume, or deploy it in a stack"
-            ),
+            Custody::Task { service } => {
+                format!("it ends with its task: give service {service} a named volume")
+            }
             Custody::HostPath { service } => format!("it is a bind mount of service {service}"),
             Custody::Container { name } => format!("it belongs to the standalone container {name}"),
             Custody::Unused => "no service or container uses it".into(),
