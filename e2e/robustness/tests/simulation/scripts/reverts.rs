@@ -30,6 +30,35 @@ fn a_wiped_volume_returns_to_the_moment_before_and_back_again() {
 }
 
 #[test]
+fn an_earlier_moment_of_a_group_opens_beside_the_live_data() {
+    simulate(|session| {
+        let whole = deploy_shop(session);
+        add_standby(session, "30s");
+        session.wait(NOTICING_TIME);
+        let before = humantime::format_rfc3339_seconds(session.swarm.now());
+        let wiped = wipe(session);
+        session.wait(NOTICING_TIME);
+
+        session.fails(&format!("volume revert --to {before} --into shop_db shop_db"), "already exists");
+        let opened = session.run(&format!("volume revert --to {before} --into old-db shop_db")).text();
+        let advice = opened.split('"').find_map(|it| it.strip_prefix("swarmctl volume revert --into NAME "));
+        session
+            .ok(&format!("volume revert --into old-wal {}", advice.expect("a command for the other volume")));
+
+        let mounts = "--mount source=old-db,target=/data --mount source=old-wal,target=/wal";
+        session.ok(&format!("service create --detach --name old {mounts} {}", session.swarm.image()));
+        assert_eq!(session.assert_has("old", &whole), H3);
+        assert_eq!(session.assert_has(DB, &wiped), H2);
+
+        session.ok("service rm old");
+        session.wait(NOTICING_TIME);
+        session.prints("volume ls --all-nodes", "old-wal");
+        session.ok("volume rm --node h3 old-db old-wal");
+        assert!(!session.ok("volume ls --all-nodes").contains("old-"));
+    });
+}
+
+#[test]
 fn a_moved_volume_returns_to_the_data_that_it_has_left_behind() {
     simulate(|session| {
         let earlier = deploy_shop(session);
@@ -41,6 +70,10 @@ fn a_moved_volume_returns_to_the_data_that_it_has_left_behind() {
         session.ok(&format!("volume revert --force shop_db {replaced}"));
         assert_eq!(session.assert_has(DB, &earlier), H2);
         assert!(disks::traces(&session.swarm).is_superset(&later));
+
+        wipe(session);
+        session.ok(&format!("volume revert --force shop_db {replaced}"));
+        session.assert_has(DB, &earlier);
     });
 }
 

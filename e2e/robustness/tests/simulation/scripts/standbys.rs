@@ -27,6 +27,8 @@ fn a_standby_takes_over_and_the_old_node_keeps_its_later_writes_aside() {
         let diverged = copy_id(session, DB, "diverged");
         session.ok(&format!("volume revert --force shop_db {diverged}"));
         assert_eq!(session.assert_has(DB, &latest), H2);
+        session.prints("volume copy ls", &diverged);
+        assert!(!session.run("status").text().contains(&diverged));
     });
 }
 
