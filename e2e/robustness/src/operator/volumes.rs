@@ -13,6 +13,8 @@ use crate::workload::Workload;
 
 /// The purposes of the copies that exist only for the swarm's own work.
 const INTERNAL_COPIES: [&str; 2] = ["shadow", "incoming"];
+/// The purposes of the copies that keep one state of the data.
+const FIXED_COPIES: [&str; 3] = ["replaced", "diverged", "found"];
 
 impl Operator<'_> {
     /// Enters a command that starts an operation on the workload's named volume. Returns whether it has succeeded.
@@ -91,10 +93,17 @@ impl Operator<'_> {
         let members = rows.iter().filter(|row| row["ID"] == id).map(|row| text(row, "Volume").to_owned());
         let volumes = Vec::from_iter(members);
 
+        // A standby and a history go on changing.
+        let is_fixed = |row: &Value| row["ID"] == id && FIXED_COPIES.contains(&text(row, "Purpose"));
+        let must_stay = rows.iter().any(is_fixed);
+
         let before = self.writes_in_copy(&id);
         if !self.operate(workload, &format!("volume revert {} {id}", workload.volume())) {
             return Ok(());
         }
+        Invariant::DataStays.require(!must_stay || self.writes_in_copy(&id) == before, || {
+            format!("The revert has used up the copy {id}.")
+        })?;
         before.map_or(Ok(()), |wanted| self.require_live(workload, &volumes, &wanted))
     }
 
