@@ -27,6 +27,7 @@ mod keyring;
 mod labels;
 mod lease;
 mod meta;
+mod mount_facts;
 mod name_rule;
 mod network;
 mod node;
@@ -106,6 +107,7 @@ pub use keyring::{INCARNATION_BYTES, Keyring, KeyringMember, NetworkKey, SECRET_
 pub use labels::Labels;
 pub use lease::Lease;
 pub use meta::{Annotations, Driver, Meta};
+pub use mount_facts::MountFacts;
 pub use name_rule::NameRule;
 pub use network::{
     Attachment, CONFIG_ONLY_DRIVER, DEFAULT_VXLAN_PORT, DriverState, ENCRYPTED, FLOATING_ADDRESSES,

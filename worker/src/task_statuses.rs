@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use proto::model::{TaskId, TaskState, TaskStatus};
+use proto::model::{MountFacts, TaskId, TaskState, TaskStatus};
 use tokio::sync::watch;
 
 #[derive(Debug, Clone, Default)]
@@ -72,12 +72,12 @@ impl TaskStatuses {
         self.notify();
     }
 
-    /// Sends the last status of a task again, with the mounts that are still blank.
-    pub fn report_blank_mounts(&self, task: &TaskId, blank_mounts: Vec<String>) {
+    /// Sends the last status of a task again, with new facts about its mounts.
+    pub fn report_mounts(&self, task: &TaskId, mounts: MountFacts) {
         let last = self.shared.entries.lock().get(task).map(|entry| entry.status.clone());
         let Some(mut status) = last else { return };
         if let Some(container) = &mut status.container {
-            container.blank_mounts = blank_mounts;
+            container.mounts = mounts;
             self.report(task, status);
         }
     }

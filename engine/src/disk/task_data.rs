@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use proto::model::{KeptData, Mount, MountType, Task, clean_path};
+use proto::model::{KeptData, Mount, MountFacts, MountType, Task, clean_path};
 use proto::volume::holding::Storage;
 
 use super::writes::Writes;
@@ -24,14 +24,18 @@ const PAUSE: Duration = Duration::from_millis(50);
 #[derive(Default)]
 pub struct MountedData {
     pub kept: Vec<KeptData>,
-    pub shared: Vec<String>,
+    shared: Vec<String>,
     /// The mounts that never hold data of this node, such as those in memory.
     volatile: Vec<String>,
     unwritten: Mutex<Vec<(String, Tree)>>,
 }
 
 impl MountedData {
-    pub fn blank(&self) -> Vec<String> {
+    pub fn facts(&self) -> MountFacts {
+        MountFacts::new(self.blank(), self.shared.clone())
+    }
+
+    fn blank(&self) -> Vec<String> {
         let unwritten = self.unwritten.lock();
         self.volatile.iter().chain(unwritten.iter().map(|(target, _)| target)).cloned().collect()
     }

@@ -64,9 +64,9 @@ fn status(world: &World, task: &Task, state: TaskState, writes: Writes) -> TaskS
         Some(mount) => Vec::from_iter(mount.host_path().map(|path| KeptData::HostPath(path.into()))),
     };
     let is_blank = writes == Writes::Never || (writes == Writes::AtStop && !state.is_terminal());
-    let blank_mounts = Vec::from_iter(is_blank.then(|| TARGET.to_owned()));
+    let mounts = MountFacts::new(Vec::from_iter(is_blank.then(|| TARGET.to_owned())), Vec::new());
 
-    let container = ContainerStatus { pid: 1, kept_data, blank_mounts, ..ContainerStatus::default() };
+    let container = ContainerStatus { pid: 1, kept_data, mounts, ..ContainerStatus::default() };
     TaskStatus { container: Some(container), ..TaskStatus::new(state, "", world.now()) }
 }
 

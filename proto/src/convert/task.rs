@@ -10,7 +10,8 @@ use super::scalar::{
 };
 use super::{Error, Within};
 use crate::model::{
-    Attachment, ContainerStatus, Endpoint, Health, Slot, Task, TaskId, TaskSpec, TaskState, TaskStatus,
+    Attachment, ContainerStatus, Endpoint, Health, MountFacts, Slot, Task, TaskId, TaskSpec, TaskState,
+    TaskStatus,
 };
 use crate::{legacy, wire};
 
@@ -147,8 +148,7 @@ impl TryFrom<wire::ContainerStatus> for ContainerStatus {
             exit_code: status.exit_code,
             health: status.health.map(Health::try_from).transpose().within("health")?,
             kept_data: status.kept_data.into_iter().map(Into::into).collect(),
-            blank_mounts: status.blank_mounts,
-            shared_mounts: status.shared_mounts,
+            mounts: MountFacts::new(status.blank_mounts, status.shared_mounts),
             restarts: status.restarts,
         })
     }
@@ -163,8 +163,8 @@ impl From<&TaskStatus> for wire::TaskStatus {
                 exit_code: container.exit_code,
                 health: container.health.as_ref().map(Into::into),
                 kept_data: container.kept_data.iter().map(Into::into).collect(),
-                blank_mounts: container.blank_mounts.clone(),
-                shared_mounts: container.shared_mounts.clone(),
+                blank_mounts: container.mounts.blank().to_vec(),
+                shared_mounts: container.mounts.shared().to_vec(),
                 restarts: container.restarts,
             })
         });

@@ -232,10 +232,7 @@ pub struct ContainerStatus {
     /// None if it has no health check.
     pub health: Option<Health>,
     pub kept_data: Vec<super::KeptData>,
-    /// The targets of the mounts to which nobody has written a file. All others count as data.
-    pub blank_mounts: Vec<String>,
-    /// The targets of the mounts whose storage other nodes can reach.
-    pub shared_mounts: Vec<String>,
+    pub mounts: super::MountFacts,
     /// The number of restarts that the node has made by itself while it reached no manager.
     pub restarts: u32,
 }

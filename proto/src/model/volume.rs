@@ -378,7 +378,7 @@ impl Task {
 
     /// Returns whether the task has a mount that holds nothing yet, but would hold data after a write.
     pub fn has_blank_mount(&self) -> bool {
-        let mut blank = self.status.container.iter().flat_map(|container| &container.blank_mounts);
+        let mut blank = self.status.container.iter().flat_map(|container| container.mounts.blank());
         blank.any(|target| !is_cache(target))
     }
 
@@ -392,22 +392,20 @@ impl Task {
 impl TaskStatus {
     /// Returns whether the status says anything about the task's data.
     pub fn keeps_data(&self) -> bool {
-        self.container.as_ref().is_some_and(|container| {
-            !container.kept_data.is_empty()
-                || !container.blank_mounts.is_empty()
-                || !container.shared_mounts.is_empty()
-        })
+        self.container
+            .as_ref()
+            .is_some_and(|container| !container.kept_data.is_empty() || !container.mounts.is_empty())
     }
 
     /// Returns whether the node has seen that nobody has written to the mount at this path.
     pub fn is_blank_at(&self, target: &str) -> bool {
-        let mut blank = self.container.iter().flat_map(|container| &container.blank_mounts);
+        let mut blank = self.container.iter().flat_map(|container| container.mounts.blank());
         blank.any(|path| Path::new(path) == Path::new(target))
     }
 
     /// Returns whether the node has seen that the mount at this path is on shared storage.
     pub fn is_shared_at(&self, target: &str) -> bool {
-        let mut shared = self.container.iter().flat_map(|container| &container.shared_mounts);
+        let mut shared = self.container.iter().flat_map(|container| container.mounts.shared());
         shared.any(|path| Path::new(path) == Path::new(target))
     }
 }

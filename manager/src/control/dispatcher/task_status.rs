@@ -8,7 +8,7 @@
 use std::time::Duration;
 
 use proto::convert::{Error as Malformed, Within};
-use proto::model::{NodeId, Task, TaskId, TaskState, TaskStatus};
+use proto::model::{MountFacts, NodeId, Task, TaskId, TaskState, TaskStatus};
 use proto::wire::update_task_status_request::TaskStatusUpdate;
 use raft_store::{Actor, Store, Tables, Transaction, UpdateError};
 use tokio::sync::{mpsc, oneshot};
@@ -87,10 +87,12 @@ fn read_status(status: Option<proto::wire::TaskStatus>) -> Result<TaskStatus, Ma
         limits::shorten(&mut container.container_id, MAX_ID_BYTES);
         container.kept_data.retain(|data| data.path().len() <= MAX_TEXT_BYTES);
         container.kept_data.truncate(reports::MAX_OF_SLOT);
-        for targets in [&mut container.blank_mounts, &mut container.shared_mounts] {
-            targets.retain(|target| target.len() <= MAX_TEXT_BYTES);
-            targets.truncate(reports::MAX_OF_SLOT);
-        }
+        let limited = |targets: &[String]| {
+            let short = targets.iter().filter(|target| target.len() <= MAX_TEXT_BYTES);
+            short.take(reports::MAX_OF_SLOT).cloned().collect()
+        };
+        container.mounts =
+            MountFacts::new(limited(container.mounts.blank()), limited(container.mounts.shared()));
     }
     if let Some(health) = status.container.as_mut().and_then(|container| container.health.as_mut()) {
         let surplus = health.probes.len().saturating_sub(MAX_PROBES);

@@ -67,10 +67,10 @@ prop_compose! {
         exit_code: i32,
         health in option::of(health()),
         kept_data in few(prop_oneof![text().prop_map(KeptData::UnnamedVolume), text().prop_map(KeptData::HostPath)]),
-        (blank_mounts, shared_mounts) in (few(text()), few(text())),
+        mounts in (few(text()), few(text())).prop_map(|(blank, shared)| MountFacts::new(blank, shared)),
         restarts in any::<u32>(),
     ) -> ContainerStatus {
-        ContainerStatus { container_id, pid, exit_code, health, kept_data, blank_mounts, shared_mounts, restarts }
+        ContainerStatus { container_id, pid, exit_code, health, kept_data, mounts, restarts }
     }
 }
 

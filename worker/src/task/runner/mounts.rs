@@ -27,7 +27,7 @@ impl Runner {
         let Some(disk) = &self.context.disk else { return std::future::pending().await };
         loop {
             disk.until_written(&self.mounted).await;
-            self.context.statuses.report_blank_mounts(self.id(), self.mounted.blank());
+            self.context.statuses.report_mounts(self.id(), self.mounted.facts());
         }
     }
 

@@ -80,8 +80,7 @@ impl Runner {
             exit_code,
             health,
             kept_data: self.mounted.kept.clone(),
-            blank_mounts: self.mounted.blank(),
-            shared_mounts: self.mounted.shared.clone(),
+            mounts: self.mounted.facts(),
             restarts: self.restarts.count(),
         });
         status

@@ -81,8 +81,8 @@ async fn the_data_of_a_global_service_needs_protection_unless_it_is_blank_a_cach
         mount.volume = Some(options);
 
         let mut running = Task { slot: Slot(0), ..in_state(task(1, &agent, 1, &[]), TaskState::Running) };
-        let blank_mounts = Vec::from_iter(is_blank.then(|| target_path.into()));
-        running.status.container = Some(ContainerStatus { blank_mounts, ..ContainerStatus::default() });
+        let mounts = MountFacts::new(Vec::from_iter(is_blank.then(|| target_path.into())), Vec::new());
+        running.status.container = Some(ContainerStatus { mounts, ..ContainerStatus::default() });
         put(&store, [node(1)]).await;
         put(&store, [target()]).await;
         put(&store, [agent]).await;
