@@ -81,6 +81,32 @@ fn a_machine_that_shuts_down_hands_over_its_last_writes() {
 }
 
 #[test]
+fn a_node_that_returns_to_a_blocked_failover_keeps_its_writes() {
+    let lab = armed(Lab::swarm("return to a blocked failover", 1, 2));
+    let [manager, writer, standby] = [1, 2, 3].map(|number| lab.host(number));
+
+    manager.kill();
+    wait_lifted(writer);
+    for host in [manager, standby] {
+        block(host, &format!("ip saddr {} th sport != 8080", writer.addr()));
+    }
+    wait_write(&lab, 2, "recent");
+
+    manager.start();
+    wait("a blocked failover", BOUND, || {
+        let list = manager.sh("swarmctl volume standby ls");
+        if list.stdout.contains("blocked") { Ok(()) } else { Err(list) }
+    });
+
+    // The node reaches its standby first, and learns there of the revocation.
+    unblock(standby);
+    writer.wait_log("the lease has expired");
+    unblock(manager);
+    assert!(wait_write(&lab, 2, "returned").contains("recent"));
+    wait_armed(&lab);
+}
+
+#[test]
 fn three_managers_fail_over_among_themselves() {
     let lab = armed(Lab::swarm("failover among managers", 3, 0));
     lab.host(2).power_off();
