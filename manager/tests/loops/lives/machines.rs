@@ -19,8 +19,6 @@ pub struct Machines {
     machines: [Machine; MACHINES],
     /// For each volume and host path, the machine with its last row.
     last_rows: BTreeMap<String, usize>,
-    /// The unnamed volumes whose machine was lost since their last row, so that their tasks may fail over.
-    may_fail_over: BTreeSet<String>,
     joins: u32,
 }
 
@@ -112,7 +110,6 @@ impl Machines {
         if is_removed {
             world.write(|tx| tx.remove(&old)).await;
         }
-        self.excuse(machine);
         world.plan_all().await;
 
         let node = self.new_node(machine);
@@ -195,12 +192,6 @@ impl Machines {
     pub async fn work(&mut self, world: &World) -> bool {
         let view = world.store.view();
         let mut has_worked = false;
-        for index in 0..MACHINES {
-            let node = view.node(&self.node(index)).unwrap();
-            if node.status.state == NodeState::Down || node.spec.availability == Availability::Drain {
-                self.excuse(index);
-            }
-        }
 
         let questions = restored::questions(&view);
         if !questions.is_empty() {
@@ -231,11 +222,6 @@ impl Machines {
         has_worked
     }
 
-    fn excuse(&mut self, machine: usize) {
-        let there = self.last_rows.iter().filter(|(place, last)| **last == machine && place.contains(".1-"));
-        self.may_fail_over.extend(there.map(|(place, _)| place.clone()));
-    }
-
     /// Returns false while the task's process is still stopping.
     fn reach(&mut self, index: usize, task: &Task, state: TaskState) -> bool {
         let machine = &mut self.machines[index];
@@ -257,12 +243,8 @@ impl Machines {
 
         let name = &task.annotations.name;
         for (place, read_only) in &mounts {
-            let is_excused = self.may_fail_over.remove(place);
             let last = self.last_rows.get(place).copied().unwrap_or(index);
-            assert!(
-                last == index || is_excused,
-                "{name} starts on m{index}, but the data of {place} are on m{last}"
-            );
+            assert!(last == index, "{name} starts on m{index}, but the data of {place} are on m{last}");
             if !read_only {
                 let writer = machine.processes.iter().find(|(_, written)| written.contains(place));
                 assert_eq!(writer, None, "{name} is a second writer of {place}");
