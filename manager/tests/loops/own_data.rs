@@ -278,6 +278,26 @@ async fn disposable_data_holds_nothing() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_renamed_service_waits_for_the_last_task_of_the_removed_one_on_shared_storage() {
+    let on_file_server = |name| {
+        let mut service = with_mount(name, 1, Kind::Named);
+        let options = with_driver("local", &[("type", "nfs"), ("device", ":/db")]);
+        task_spec_of(&mut service).container.mounts[0].volume = Some(options);
+        service
+    };
+    let world = running(on_file_server("db"), Writes::AtStart).await;
+    set_state(&world, "n1", NodeState::Down).await;
+    world.write(|tx| tx.remove(ServiceId::from("db"))).await;
+    world.put(on_file_server("renamed")).await;
+    work(&world, Writes::AtStart).await;
+    assert!(world.live("renamed")[0].status.err.contains("swarmctl node rm n1"));
+
+    set_state(&world, "n1", NodeState::Ready).await;
+    work(&world, Writes::AtStart).await;
+    assert_eq!(world.running_on("renamed").len(), 1);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_single_replica_on_shared_storage_never_runs_twice() {
     for (read_only, order, fails_over) in [
         (false, UpdateOrder::StopFirst, false),

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::time::SystemTime;
 
-use proto::model::{Node, ServiceId, ServiceSpec, Slot, Task, TaskCause};
+use proto::model::{Node, NodeState, ServiceId, ServiceSpec, Slot, Task, TaskCause};
 use raft_store::Tables;
 
 use super::volumes::{self, Placements};
@@ -140,6 +140,11 @@ impl<'a> Planner<'a> {
             return true;
         }
 
+        if let Some(writer) = volumes::removed_writer(self.view, task) {
+            self.wait_for_writer(task, writer);
+            return true;
+        }
+
         let unused = self.placements.release_unused(task);
         self.actions.extend(unused.into_iter().map(|volume| Action::Release { volume }));
         let volumes = self.placements.of(task);
@@ -159,11 +164,7 @@ impl<'a> Planner<'a> {
         match index {
             Some(index) if filter::fits(requirements, &self.nodes, index) => {
                 if let Some(writer) = volumes::previous_writer(self.view, task, first.node) {
-                    let name = &writer.annotations.name;
-                    self.set_reason(
-                        task,
-                        &format!("waits until task {name} has stopped, which writes to the same volume"),
-                    );
+                    self.wait_for_writer(task, writer);
                     return true;
                 }
                 self.nodes.place(index, task);
@@ -329,6 +330,19 @@ impl<'a> Planner<'a> {
             node.get_or_insert(index);
         }
         self.actions.push(assignment(&mut self.nodes, &mut self.placements, task, index));
+    }
+
+    fn wait_for_writer(&mut self, task: &Task, writer: &Task) {
+        let name = &writer.annotations.name;
+        let mut reason = format!("waits until task {name} has stopped, which writes to the same volume");
+
+        let node = writer.node.as_ref().and_then(|id| self.view.node(id));
+        if let Some(node) = node.filter(|node| node.status.state == NodeState::Down).map(|it| it.hostname()) {
+            reason.push_str(&format!(
+                ": bring node {node} back, or make sure that it is off and run \"swarmctl node rm {node}\""
+            ));
+        }
+        self.set_reason(task, &reason);
     }
 
     fn set_reason(&mut self, task: &Task, reason: &str) {

@@ -2,8 +2,10 @@
 
 use std::collections::HashMap;
 
+use proto::model::template::Context;
 use proto::model::{
-    Node, NodeId, NodeState, ServiceSpec, Task, TaskState, Volume, VolumeCopy, VolumeKind, VolumeName,
+    MountType, Node, NodeId, NodeState, ServiceSpec, Task, TaskState, Volume, VolumeCopy, VolumeKind,
+    VolumeName, clean_path,
 };
 use raft_store::{Tables, Transaction};
 
@@ -237,13 +239,39 @@ pub fn previous_writer<'a>(view: &'a Tables, task: &Task, node: &NodeId) -> Opti
     let claimed =
         affinity::of(view, task).into_iter().filter(|claim| claim.is_mounted).map(|claim| claim.name);
     let own = Vec::from_iter(claimed.chain(own_copies(view, task).iter().map(|it| it.volume.id.clone())));
-    let shares_volume = |other: &Task| affinity::written(view, other).iter().any(|name| own.contains(name));
+    let shares_volume = |other: &Task| {
+        let description = view.node(node).and_then(|node| node.description.as_ref());
+        let expand =
+            |text: &str| Context { task: other, node, description: description? }.expand("source", text).ok();
+
+        let writable = other.spec.container.mounts.iter().filter(|mount| !mount.read_only);
+        let sources = writable.filter_map(|mount| expand(mount.host_path().unwrap_or(&mount.source)));
+        let names = sources.map(|source| VolumeName::from(clean_path(&source)));
+        affinity::written(view, other).into_iter().chain(names).any(|name| own.contains(&name))
+    };
 
     let mut others = view.tasks().by_node(node).map(|other| &**other);
     others.find(|other| {
         let is_ending = other.desired > TaskState::Running || view.service(&other.service).is_none();
         is_ending && is_stopping(other) && is_predecessor(other) && shares_volume(other)
     })
+}
+
+/// Returns a task of a removed service that may still write to a volume of `task`, on any node. On shared storage, a node that
+/// is down proves no end.
+pub fn removed_writer<'a>(view: &'a Tables, task: &Task) -> Option<&'a Task> {
+    let named =
+        task.spec.container.mounts_of(MountType::Volume).filter(|it| it.has_plain_name() && !it.read_only);
+    let writers = named.flat_map(|mount| {
+        let name = VolumeName::from(mount.source.as_str());
+        let removed = view.tasks().by_volume(&mount.source).filter(|it| view.service(&it.service).is_none());
+        removed.filter(move |other| affinity::written(view, other).contains(&name))
+    });
+    let may_write = |other: &&Task| {
+        let has_node = other.node.as_ref().is_some_and(|node| view.node(node).is_some());
+        may_still_run(view, other) || (other.writes_to_shared_storage() && other.is_placed() && has_node)
+    };
+    writers.map(|other| &**other).filter(|other| other.status.state.is_started()).find(may_write)
 }
 
 /// Returns whether the placement came with a task in the slot of `waiting` that the node has refused, and no other task
