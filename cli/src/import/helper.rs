@@ -6,6 +6,7 @@ use anyhow::{Context as _, Result, ensure};
 use docker_json::answer::common::Created;
 use docker_json::answer::process::Exec;
 use futures_util::stream;
+use proto::model::AFFINITY_LABEL;
 use serde::de::IgnoredAny;
 use serde_json::json;
 use tokio::io::AsyncReadExt as _;
@@ -208,5 +209,7 @@ fn spec(import: &Import, image: &str, node: &str, mut container: ContainerSpec) 
 
     let mut spec = ServiceSpec::one_shot(format!("swarmd-import-{}", random_suffix()), container, node);
     spec.labels.insert(LABEL.into(), import.id.clone());
+    // The volumes and host paths are not its own, so the managers must not record them for its slot.
+    spec.labels.insert(AFFINITY_LABEL.into(), "none".into());
     spec
 }
