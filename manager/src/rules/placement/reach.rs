@@ -32,9 +32,10 @@ pub fn check(view: &Tables, service: &ServiceSpec) -> Result<(), Error> {
     check_new_mode(view, service)
 }
 
-/// A replica may leave its copy if another one keeps a copy of that name.
+/// A renamed service must reach the data too. A replica may leave its copy if another one keeps a copy of that name.
 fn check_slot_copies(view: &Tables, service: &ServiceSpec) -> Result<(), Error> {
     let mut copies = slot_copies::of_service(view, service);
+    copies.extend(slot_copies::left_for(view, service));
     copies.retain(|(_, copy)| copy.place.holds_data());
     let ruled_out = |copy: &SlotCopy| {
         disks::holder(view, &copy.place).filter(|node| !placement::may_stay(&service.task, node))
@@ -79,4 +80,34 @@ pub fn out_of_reach(volume: &Volume, node: &Node) -> Error {
         node.hostname(),
         volume.id
     ))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use proto::model::{Mount, MountType, Slot, VolumeCopy, VolumeKind};
+
+    use super::*;
+    use crate::fixtures::{node, node_id, put, service, store};
+
+    #[tokio::test]
+    async fn a_new_service_must_reach_the_data_of_a_removed_one_but_not_of_one_that_stays() {
+        for (owner, is_refused) in [("removed", true), ("svc1", true), ("svc2", false)] {
+            let store = store().await;
+            let place = VolumeCopy { has_data: true, ..VolumeCopy::on(&node(1)) };
+            let slot_copies = vec![SlotCopy { service: owner.into(), slot: Slot(1), place }];
+            put(&store, [node(1), node(2)]).await;
+            put(&store, [service(2, &[])]).await;
+            put(&store, [Volume { slot_copies, ..Volume::new("db".into(), VolumeKind::Named) }]).await;
+
+            let mut spec = ServiceSpec::clone(&service(1, &[]).spec);
+            let task = Arc::make_mut(&mut spec.task);
+            let mount = Mount { kind: MountType::Volume, source: "db".into(), ..Mount::default() };
+            task.container.mounts.push(mount);
+            task.placement.constraints.push(format!("node.id=={}", node_id(2)));
+
+            assert_eq!(check(&store.view(), &spec).is_err(), is_refused, "{owner}");
+        }
+    }
 }

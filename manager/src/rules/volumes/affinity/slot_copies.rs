@@ -52,6 +52,18 @@ pub fn of_service<'a>(view: &'a Tables, spec: &ServiceSpec) -> Vec<(&'a Volume, 
         .collect()
 }
 
+/// The copies of named volumes that a new service with this spec would take over from removed ones.
+pub fn left_for<'a>(view: &'a Tables, spec: &ServiceSpec) -> Vec<(&'a Volume, &'a SlotCopy)> {
+    let is_new_user =
+        |volume: &&Volume| volume.slot_copies.iter().all(|copy| copy.service != spec.annotations.name);
+    let records = records(view, spec, &spec.task.container.mounts).into_iter();
+    let named = records.filter(|volume| volume.kind.host_path().is_none()).filter(is_new_user);
+
+    let copies = named.flat_map(|volume| volume.slot_copies.iter().map(move |copy| (volume, copy)));
+    let is_left = |copy: &SlotCopy| view.services().by_name(&copy.service).is_none();
+    copies.filter(|(_, copy)| is_left(copy) && super::has_slot(spec, copy.slot)).collect()
+}
+
 /// The name under which the store has the slots' copies of a mount, with the mount's placeholders. `None` if another rule
 /// places the mount, or if its data is disposable.
 pub fn name_of(view: &Tables, service: &Annotations, mount: &Mount) -> Option<String> {
