@@ -58,7 +58,16 @@ async fn runs_on_one_node(client: &Client, stack: &str) -> bool {
 }
 
 fn services_with_data<'a>(volumes: impl Iterator<Item = &'a Known>, node: &NodeId) -> BTreeSet<&'a String> {
-    with_data(volumes, node).flat_map(|known| &known.users).collect()
+    let mut services = BTreeSet::new();
+    for known in volumes {
+        let follows = known.volume.node() == Some(node) && known.volume.holds_data();
+        let has_own_copy = |service: &String| {
+            let mut copies = known.volume.slot_copies.iter();
+            copies.any(|copy| copy.service == *service && copy.place.node == *node && copy.place.holds_data())
+        };
+        services.extend(known.users.iter().filter(|service| follows || has_own_copy(service)));
+    }
+    services
 }
 
 fn with_data<'a>(volumes: impl Iterator<Item = &'a Known>, node: &NodeId) -> impl Iterator<Item = &'a Known> {
@@ -67,7 +76,7 @@ fn with_data<'a>(volumes: impl Iterator<Item = &'a Known>, node: &NodeId) -> imp
 
 #[cfg(test)]
 mod tests {
-    use proto::model::{Slot, SlotMount, Volume, VolumeCopy, VolumeKind};
+    use proto::model::{Slot, SlotCopy, SlotMount, Volume, VolumeCopy, VolumeKind};
 
     use super::*;
 
@@ -86,13 +95,18 @@ mod tests {
     #[test]
     fn each_service_that_is_tied_to_the_node_is_named_once() {
         let cache = SlotMount { service: "web".into(), slot: Slot(1), path: "/cache".into() };
+        let mut scattered = volume_of("wiki", VolumeKind::Named, "drained");
+        let place = scattered.volume.current.take().unwrap();
+        scattered.volume.slot_copies.push(SlotCopy { service: "wiki".into(), slot: Slot(1), place });
+        scattered.users.push("elsewhere".into());
         let volumes = [
+            scattered,
             volume_of("db", VolumeKind::Named, "drained"),
             volume_of("db", VolumeKind::Named, "drained"),
             volume_of("queue", VolumeKind::Named, "other"),
             volume_of("web", VolumeKind::Unnamed(cache), "drained"),
         ];
 
-        assert_eq!(Vec::from_iter(services_with_data(volumes.iter(), &"drained".into())), ["db"]);
+        assert_eq!(Vec::from_iter(services_with_data(volumes.iter(), &"drained".into())), ["db", "wiki"]);
     }
 }
