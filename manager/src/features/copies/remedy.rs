@@ -7,7 +7,8 @@ use std::time::{Duration, SystemTime};
 
 use proto::capabilities::Capability;
 use proto::model::{
-    Backup, BackupOrigin, BackupPart, BackupState, Node, NodeState, Task, Volume, VolumeCopy, VolumeName,
+    Availability, Backup, BackupOrigin, BackupPart, BackupState, Node, NodeState, Task, Volume, VolumeCopy,
+    VolumeName,
 };
 use raft_store::Tables;
 
@@ -118,11 +119,26 @@ fn offers(view: &Tables, volume: &Volume, cause: Cause, now: SystemTime) -> Vec<
 
 fn standby(view: &Tables, volume: &Volume, now: SystemTime) -> Option<Offer> {
     let group = volume.has_standby().then(|| groups::of(view, &volume.id))??;
-    let standby = promotion::candidate(view, &group, None, now).ok()?;
+    let promote = format!("swarmctl volume promote {}", quoted(volume));
+
+    let Ok(standby) = promotion::candidate(view, &group, None, now) else {
+        let mut complete = group.standbys(view).into_iter().filter(|it| group.missing_in(it).is_none());
+        return complete.find_map(|standby| {
+            let node = view.node(&standby.node).filter(|node| node.status.state == NodeState::Ready)?;
+            let name = name_of(view, Some(node));
+            (node.spec.availability != Availability::Active).then_some(Offer {
+                as_of: standby.as_of?,
+                action: format!(
+                    "run `swarmctl node update --availability active {name}`, and start on its standby"
+                ),
+                command: promote.clone(),
+            })
+        });
+    };
     Some(Offer {
         as_of: standby.as_of?,
         action: format!("start on the standby on {}", node_name(view, &standby.node)),
-        command: format!("swarmctl volume promote {}", quoted(volume)),
+        command: promote,
     })
 }
 

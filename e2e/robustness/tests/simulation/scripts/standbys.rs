@@ -33,6 +33,21 @@ fn a_standby_takes_over_and_the_old_node_keeps_its_later_writes_aside() {
 }
 
 #[test]
+fn a_standby_on_a_paused_node_is_offered_too() {
+    simulate(|session| {
+        let copied = deploy_shop(session);
+        add_standby(session, "1h");
+        session.ok("node update --availability pause h3");
+
+        session.disturb(Event::PowerOff(H2));
+        session.fails("status", "and start on its standby");
+        session.ok("node update --availability active h3");
+        session.ok("volume promote --force shop_db");
+        assert_eq!(session.assert_has(DB, &copied), H3);
+    });
+}
+
+#[test]
 fn a_promotion_beside_a_living_node_loses_nothing_and_makes_a_new_standby() {
     simulate(|session| {
         deploy_shop(session);
