@@ -1,4 +1,4 @@
-//! What a node has seen of the mounts of a task.
+//! A node's observations about the mounts of a task.
 
 /// Mounts are named by their targets. Most tasks have no such mounts, so this takes only a pointer.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

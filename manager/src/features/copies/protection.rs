@@ -29,7 +29,7 @@ pub struct Unprotected<'a> {
     pub means: Means,
 }
 
-/// What could protect some data.
+/// The means that could protect some data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Means {
     BackupOrStandby,

@@ -23,7 +23,7 @@ use crate::rules::volumes::affinity::{self, Affinity};
 use crate::rules::volumes::disks;
 use crate::rules::{availability, placement, timeline};
 
-/// What has happened to the current copy.
+/// The reason why the current copy is not available.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Cause {
     /// Its node is away, or was removed.

@@ -27,7 +27,7 @@ use crate::rules::placement;
 use crate::rules::validate::setting_labels::LEAVE_DATA_LABEL;
 use crate::rules::volumes::project_files::mount_at;
 
-/// What the nodes have said about the data. Only the rollouts of stacks ask them.
+/// The nodes' answers about the data. Only the rollouts of stacks ask for them.
 #[derive(Debug, Default)]
 pub struct Findings {
     /// The volumes that have nothing to lose, whatever the store says.
