@@ -50,6 +50,21 @@ fn first_mount(service: &mut ServiceSpec) -> &mut Mount {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_new_volume_of_a_group_goes_to_the_unnamed_data_of_a_member() {
+    for machine in 0..MACHINES {
+        let mut project = Project::with_both_volumes();
+        project.machine = Some(machine);
+        let mut life = Life::of(project).await;
+        life.finish(Step::Remove).await;
+
+        life.project.machine = None;
+        life.project.has_backup = true;
+        life.finish(Step::RenameVolume).await;
+        assert_eq!(life.machines.home_of("shop_other"), machine);
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn the_plan_says_what_becomes_of_unnamed_volumes() {
     let life = Life::of(Project::with_unnamed_volume()).await;
 

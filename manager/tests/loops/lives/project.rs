@@ -52,6 +52,10 @@ impl Project {
         Self { has_volume: true, ..Self::default() }
     }
 
+    pub fn with_both_volumes() -> Self {
+        Self { has_volume: true, has_unnamed_volume: true, ..Self::default() }
+    }
+
     pub fn with_host_path() -> Self {
         Self { has_host_path: true, ..Self::default() }
     }

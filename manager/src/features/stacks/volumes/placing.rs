@@ -255,6 +255,12 @@ fn choose(
     }));
 
     let Some((first, nodes)) = with_data.first() else {
+        // Otherwise another member could start first, and place the group away from a replica's own data.
+        let of_replicas = members.iter().flat_map(|member| affinity::holding_replicas(view, member));
+        if let Some(node) = of_replicas.filter_map(|it| disks::node_of(view, it)).find(|it| suits(&it.id)) {
+            return Ok(Some(node.id.clone()));
+        }
+
         let hints = volumes.iter().filter_map(|(volume, whereabouts)| match whereabouts {
             Whereabouts::Empty(nodes) => Some((volume, nodes)),
             Whereabouts::Nowhere | Whereabouts::Data(_) => None,
