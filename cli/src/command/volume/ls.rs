@@ -155,7 +155,9 @@ fn on_node(mut row: Value, id: &NodeId, name: &str) -> Value {
 fn recorded_rows(Known { volume, .. }: &Known) -> Vec<Value> {
     let bare =
         || row(&Volume { name: volume.id.local_name().into(), driver: "-".into(), ..Volume::default() });
-    let rows = Vec::from_iter(volume.copies().map(|copy| on_node(bare(), &copy.node, &copy.hostname)));
+    let mut nodes = BTreeSet::new();
+    let places = volume.live_places().filter(|copy| nodes.insert(&copy.node));
+    let rows = Vec::from_iter(places.map(|copy| on_node(bare(), &copy.node, &copy.hostname)));
     if rows.is_empty() { vec![on_node(bare(), &"".into(), "")] } else { rows }
 }
 
@@ -196,7 +198,10 @@ fn add_known(rows: &mut [Value], known: &KnownVolumes) {
         add_protection(row, &node, known, &per_node);
 
         let known = row["Name"].as_str().and_then(|name| known.get(name));
-        let current = known.and_then(|known| known.volume.current.as_ref());
+        let current = known.and_then(|known| {
+            let mut of_slots = known.volume.slot_copies.iter().map(|copy| &copy.place);
+            known.volume.current.as_ref().or_else(|| of_slots.find(|copy| copy.node.as_str() == node))
+        });
         let size = known.and_then(|known| known.sizes.get(row["NodeID"].as_str()?));
 
         row["Placement"] = current.map_or("", |copy| &copy.hostname).into();

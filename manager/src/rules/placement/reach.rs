@@ -7,7 +7,7 @@ use crate::error::Error;
 use crate::rules::placement;
 use crate::rules::volumes::affinity::slot_copies::{self, OwnCopy};
 use crate::rules::volumes::affinity::{self, Affinity};
-use crate::rules::volumes::{disks, listing, slot_names};
+use crate::rules::volumes::{disks, listing};
 
 /// The task's copies of the volumes and host paths that have no placement.
 pub fn own_copies<'a>(view: &'a Tables, task: &Task) -> Vec<OwnCopy<'a>> {
@@ -15,19 +15,12 @@ pub fn own_copies<'a>(view: &'a Tables, task: &Task) -> Vec<OwnCopy<'a>> {
 }
 
 pub fn check(view: &Tables, service: &ServiceSpec) -> Result<(), Error> {
-    let holds_replica =
-        |volume: &&Volume| affinity::slot_affinity(volume, &service.task) == Affinity::Required;
-    let of_slots = view.volumes().by_service(&service.annotations.name).map(|volume| &**volume);
-    let of_slots = of_slots.filter(|volume| affinity::is_used_by(volume, service)).filter(holds_replica);
-
-    let names =
-        slot_names::of(service).into_iter().map(|(name, _)| name).chain(service.volume_group.iter().cloned());
-    let named = names.filter_map(|name| view.volumes().get(&name)).map(|volume| &**volume);
-
+    let of_replicas = affinity::holding_replicas(view, service);
+    let of_group = service.volume_group.iter().filter_map(|name| view.volumes().get(name)).map(|it| &**it);
     let filled = affinity::filled_volumes_of(view, &service.annotations, &service.task);
     let pinned = filled.filter(|volume| volume.is_pinned && !service.mode.is_global());
 
-    of_slots.chain(named).chain(pinned).try_for_each(|volume| check_volume(view, service, volume))?;
+    of_replicas.chain(of_group).chain(pinned).try_for_each(|volume| check_volume(view, service, volume))?;
     check_slot_copies(view, service)?;
     check_new_mode(view, service)
 }
@@ -49,6 +42,28 @@ fn check_slot_copies(view: &Tables, service: &ServiceSpec) -> Result<(), Error> 
         }
     }
     Ok(())
+}
+
+/// Warns if a single replica gets its own empty volume, while other services have data under that name.
+pub fn warnings(view: &Tables, service: &ServiceSpec) -> Vec<String> {
+    let mut warnings = Vec::new();
+    for volume in slot_copies::to_join(view, service) {
+        let filled = volume.slot_copies.iter().filter(|copy| copy.place.holds_data());
+        let nodes = Vec::from_iter(filled.filter_map(|copy| disks::holder(view, &copy.place)));
+
+        if let Some(node) = nodes.first()
+            && !nodes.iter().any(|node| placement::may_stay(&service.task, node))
+        {
+            warnings.push(format!(
+                "{} has its data on node {}, which the constraints or the platform rule out, so {} gets an empty \
+                 volume of that name: allow that node to share the data",
+                listing::subject(volume),
+                node.hostname(),
+                service.annotations.name
+            ));
+        }
+    }
+    warnings
 }
 
 /// A global service has no group. It must still reach the volumes that it has filled while it was replicated.
@@ -86,13 +101,13 @@ pub fn out_of_reach(volume: &Volume, node: &Node) -> Error {
 mod tests {
     use std::sync::Arc;
 
-    use proto::model::{Mount, MountType, Slot, VolumeCopy, VolumeKind};
+    use proto::model::{Mode, Mount, MountType, Slot, VolumeCopy, VolumeKind};
 
     use super::*;
     use crate::fixtures::{node, node_id, put, service, store};
 
     #[tokio::test]
-    async fn a_new_service_must_reach_the_data_of_a_removed_one_but_not_of_one_that_stays() {
+    async fn a_new_service_must_reach_the_data_of_a_removed_one_and_is_warned_of_one_that_stays() {
         for (owner, is_refused) in [("removed", true), ("svc1", true), ("svc2", false)] {
             let store = store().await;
             let place = VolumeCopy { has_data: true, ..VolumeCopy::on(&node(1)) };
@@ -102,12 +117,14 @@ mod tests {
             put(&store, [Volume { slot_copies, ..Volume::new("db".into(), VolumeKind::Named) }]).await;
 
             let mut spec = ServiceSpec::clone(&service(1, &[]).spec);
+            spec.mode = Mode::Replicated { replicas: 1 };
             let task = Arc::make_mut(&mut spec.task);
             let mount = Mount { kind: MountType::Volume, source: "db".into(), ..Mount::default() };
             task.container.mounts.push(mount);
             task.placement.constraints.push(format!("node.id=={}", node_id(2)));
 
             assert_eq!(check(&store.view(), &spec).is_err(), is_refused, "{owner}");
+            assert!(is_refused || warnings(&store.view(), &spec)[0].contains("gets an empty volume"));
         }
     }
 }

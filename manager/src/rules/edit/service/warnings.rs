@@ -13,6 +13,7 @@ use raft_store::Tables;
 use crate::error::enumerate;
 use crate::rules::edit::policy;
 use crate::rules::placement::constraint::Key;
+use crate::rules::placement::reach;
 use crate::rules::routes::entry_nodes::runs_proxy;
 use crate::rules::routes::{self, options};
 use crate::rules::tasks::global;
@@ -43,6 +44,7 @@ pub(crate) fn among(tables: &Tables, service: &ServiceId, neighbours: &mut Neigh
     full_mesh(tables.nodes().iter(), service)
         .into_iter()
         .chain(without_nodes(tables, service))
+        .chain(reach::warnings(tables, &service.spec))
         .chain(validate::label_near_misses(&service.spec))
         .chain(names)
         .chain(policy::warnings(tables, &service.spec))

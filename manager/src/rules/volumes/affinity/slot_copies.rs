@@ -54,14 +54,27 @@ pub fn of_service<'a>(view: &'a Tables, spec: &ServiceSpec) -> Vec<(&'a Volume, 
 
 /// The copies of named volumes that a new service with this spec would take over from removed ones.
 pub fn left_for<'a>(view: &'a Tables, spec: &ServiceSpec) -> Vec<(&'a Volume, &'a SlotCopy)> {
-    let is_new_user =
-        |volume: &&Volume| volume.slot_copies.iter().all(|copy| copy.service != spec.annotations.name);
-    let records = records(view, spec, &spec.task.container.mounts).into_iter();
-    let named = records.filter(|volume| volume.kind.host_path().is_none()).filter(is_new_user);
-
+    let named = new_to(view, spec).into_iter();
     let copies = named.flat_map(|volume| volume.slot_copies.iter().map(move |copy| (volume, copy)));
     let is_left = |copy: &SlotCopy| view.services().by_name(&copy.service).is_none();
     copies.filter(|(_, copy)| is_left(copy) && super::has_slot(spec, copy.slot)).collect()
+}
+
+/// The named volumes whose other users a service with this spec would join.
+pub fn to_join<'a>(view: &'a Tables, spec: &ServiceSpec) -> Vec<&'a Volume> {
+    if is_single(spec) && !spec.mode.is_global() { new_to(view, spec) } else { Vec::new() }
+}
+
+/// The named volumes that the spec mounts, and of which its service has no copy yet.
+fn new_to<'a>(view: &'a Tables, spec: &ServiceSpec) -> Vec<&'a Volume> {
+    let is_own = |copy: &SlotCopy| copy.service == spec.annotations.name;
+    let mut volumes = records(view, spec, &spec.task.container.mounts);
+    volumes.retain(|volume| volume.kind.host_path().is_none() && !volume.slot_copies.iter().any(is_own));
+    volumes
+}
+
+fn is_single(spec: &ServiceSpec) -> bool {
+    spec.mode.replicas().is_none_or(|count| count <= 1)
 }
 
 /// The name under which the store has the slots' copies of a mount, with the mount's placeholders. `None` if another rule
@@ -139,8 +152,7 @@ fn inherited<'a>(
     is_allowed: impl Fn(&VolumeCopy) -> bool,
 ) -> Option<&'a VolumeCopy> {
     let is_vacant = |copy: &SlotCopy| copy.slot == slot && view.services().by_name(&copy.service).is_none();
-    let is_single = spec.mode.replicas().is_none_or(|count| count <= 1);
-    let joins_others = is_single && volume.kind.host_path().is_none();
+    let joins_others = is_single(spec) && volume.kind.host_path().is_none();
 
     let of_slots = volume.slot_copies.iter().filter(|copy| is_vacant(copy) || joins_others);
     let candidates = of_slots.map(|copy| (&copy.place, is_vacant(copy)));
