@@ -13,7 +13,7 @@ use sha2::{Digest, Sha256};
 
 use super::directory::Directory;
 use super::options::Device;
-use super::{ANONYMOUS, Error, Requester, VolumeSpec, Volumes};
+use super::{ANONYMOUS, Error, Requester, Tree, Volume, VolumeSpec, Volumes};
 use crate::Owner;
 use crate::blocking::blocking;
 
@@ -109,22 +109,29 @@ impl Volumes {
         self.users.lock().owned.remove(container);
     }
 
-    /// Learns the owners of volumes, and removes those whose owner is not among `containers`. One whose directory is among
-    /// `mounted` stays, since a user's container has taken it over.
+    /// Learns the owners of volumes, and removes the blank ones whose owner is not among `containers`. The others stay until
+    /// a prune: they may have the data of a task of 0.5, and without its container nothing tells to which slot they belong.
+    /// One whose directory is among `mounted` stays too, since a user's container has taken it over.
     pub(crate) async fn adopt_owned(
         &self,
         containers: &BTreeSet<String>,
         mounted: &BTreeSet<PathBuf>,
     ) -> Result<(), Error> {
+        let mut gone = BTreeSet::new();
         for volume in self.recorded().await?.0 {
-            let Some(owner) = volume.owner else { continue };
-            if !containers.contains(&owner) && mounted.contains(&volume.mountpoint) {
-                continue;
+            let Some(owner) = volume.owner.clone() else { continue };
+            if containers.contains(&owner) {
+                self.add_owned(&volume.name, &owner);
+            } else if !mounted.contains(&volume.mountpoint) && is_blank(&volume).await {
+                self.add_owned(&volume.name, &owner);
+                gone.insert(owner);
+            } else {
+                tracing::info!(volume = volume.name, owner, "kept an unnamed volume whose task has gone");
             }
-            self.add_owned(&volume.name, &owner);
-            if !containers.contains(&owner) {
-                self.remove_owned(&owner).await;
-            }
+        }
+
+        for owner in gone {
+            self.remove_owned(&owner).await;
         }
         Ok(())
     }
@@ -136,6 +143,12 @@ impl Volumes {
     pub(crate) fn used_by(&self, container: &str) -> BTreeSet<String> {
         self.users.lock().by_container.get(container).cloned().unwrap_or_default()
     }
+}
+
+/// Only its plugin could tell what a plugin's volume holds.
+async fn is_blank(volume: &Volume) -> bool {
+    let tree = Tree::of_volume(volume.mountpoint.clone());
+    !volume.has_plugin() && blocking(move || tree.is_blank()).await
 }
 
 /// 64 hexadecimal digits that depend only on `parts`.

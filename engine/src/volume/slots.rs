@@ -229,6 +229,21 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn a_start_deletes_only_the_blank_volumes_of_a_lost_container() {
+        let root = tempfile::tempdir().unwrap();
+        let volumes = Volumes::open(root.path(), Vec::new()).await.unwrap();
+        let acquire = |target| volumes.acquire(VolumeSpec::default(), TASK, Path::new(target));
+        let filled = acquire("/data").await.unwrap().files;
+        let blank = acquire("/empty").await.unwrap().files;
+        std::fs::write(filled.join("row"), "1").unwrap();
+        drop(volumes);
+
+        let volumes = Volumes::open(root.path(), Vec::new()).await.unwrap();
+        volumes.adopt_owned(&[].into(), &[].into()).await.unwrap();
+        assert!(filled.join("row").exists() && !blank.exists());
+    }
+
+    #[tokio::test]
     async fn an_earlier_images_files_go_unless_a_task_uses_them_or_has_written() {
         for (has_ended, has_written, are_kept) in
             [(true, false, false), (false, false, true), (true, true, true)]
