@@ -60,7 +60,7 @@ impl Copies {
             is_empty: live.is_empty(),
             size_bytes: usage.transpose()?.map_or(0, |usage| usage.bytes),
             free_bytes: live.free_bytes()?,
-            epoch: live.origin().epoch,
+            epoch: live.origin()?.epoch,
             containers: group.running_users()?.iter().map(DataUser::name).collect(),
             copy_refusal: String::new(),
             swap_refusal: live.check_swappable().err().map(|error| error.to_string()).unwrap_or_default(),

@@ -1,6 +1,7 @@
 //! Finds the live data of a volume or host path, and decides whether it can be copied and swapped.
 
 use std::collections::BTreeMap;
+use std::io::ErrorKind;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Component, Path, PathBuf};
 
@@ -143,10 +144,14 @@ impl Live {
         paths::is_empty(&self.files)
     }
 
-    /// Data that was never activated has the default.
-    pub fn origin(&self) -> Origin {
-        let text = std::fs::read(self.state.join(Origin::FILE)).unwrap_or_default();
-        serde_json::from_slice(&text).unwrap_or_default()
+    /// Data that was never activated has the default, and so has data whose record is damaged.
+    pub fn origin(&self) -> Result<Origin, Error> {
+        let path = self.state.join(Origin::FILE);
+        match std::fs::read(&path) {
+            Ok(text) => Ok(serde_json::from_slice(&text).unwrap_or_default()),
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(Origin::default()),
+            Err(error) => Err(Error::io("read", path)(error)),
+        }
     }
 
     /// Fails unless the data exists, and has been neither removed nor replaced since it was located.
@@ -175,7 +180,7 @@ impl Live {
 
 /// The epoch with which the live data was activated, or 0 if it is no activated copy.
 pub(crate) fn activation_epoch(volumes: &Volumes, volume: &VolumeRef) -> u64 {
-    Live::locate(volumes, volume).map_or(0, |live| live.origin().epoch)
+    Live::locate(volumes, volume).and_then(|live| live.origin()).map_or(0, |origin| origin.epoch)
 }
 
 pub(super) fn refusal(volume: &VolumeRef, reason: &str) -> Error {

@@ -67,7 +67,10 @@ impl Copies {
             let _claim = claim;
             copies.renames.finish_pending()?;
             let all = Group::locate(&copies.runtime, incoming.iter().map(|copy| &copy.volume))?;
-            activations.retain(|activation| !all.members.iter().any(|live| activation.has_made(live)));
+            for live in all.members.iter().filter(|live| live.exists()) {
+                let origin = live.origin()?;
+                activations.retain(|activation| !activation.has_made(live, &origin));
+            }
 
             let group = Group::locate(&copies.runtime, activations.iter().map(|it| &it.copy.volume))?;
             copies.swap(&group, |swap| {
@@ -92,7 +95,7 @@ impl Copies {
             let mut due = Vec::new();
             for retirement in &retirements {
                 let live = Live::locate(copies.runtime.volumes(), &retirement.copy.volume)?;
-                if retirement.applies_to(&live) && copies.store.find(&retirement.copy)?.is_none() {
+                if retirement.applies_to(&live)? && copies.store.find(&retirement.copy)?.is_none() {
                     due.push(retirement);
                 }
             }
@@ -100,8 +103,12 @@ impl Copies {
             let group = Group::locate(&copies.runtime, due.iter().map(|it| &it.copy.volume))?;
             copies.swap(&group, |swap| {
                 // An activation may have come first while this command waited for its barrier.
-                let mut still_due = due.iter().zip(&group.members).filter(|(it, live)| it.applies_to(live));
-                still_due.try_for_each(|(it, live)| swap.set_aside(live, &it.copy))
+                for (retirement, live) in due.iter().zip(&group.members) {
+                    if retirement.applies_to(live)? {
+                        swap.set_aside(live, &retirement.copy)?;
+                    }
+                }
+                Ok(())
             })?;
             copies.set_aside(&aside)
         })
@@ -150,18 +157,14 @@ impl Copies {
 }
 
 impl Activation {
-    fn has_made(&self, live: &Live) -> bool {
-        let Origin { id, generation, .. } = live.origin();
-        live.volume == self.copy.volume
-            && id == self.copy.id
-            && generation == self.generation
-            && live.exists()
+    fn has_made(&self, live: &Live, origin: &Origin) -> bool {
+        live.volume == self.copy.volume && origin.id == self.copy.id && origin.generation == self.generation
     }
 }
 
 impl Retirement {
-    fn applies_to(&self, live: &Live) -> bool {
-        live.exists() && live.origin().epoch < self.epoch
+    fn applies_to(&self, live: &Live) -> Result<bool, Error> {
+        Ok(live.exists() && live.origin()?.epoch < self.epoch)
     }
 }
 
