@@ -89,10 +89,13 @@ fn missing(tx: &Transaction, stack: &Stack, revision: u64) -> Error {
     let others = Vec::from_iter(
         numbers.filter(|it| find(tx, stack, *it, tx.now()).is_some()).map(|it| it.to_string()),
     );
-    Error::Precondition(if others.is_empty() {
-        format!("{fact}: roll back without --with-data, or see \"swarmctl backup ls\"")
-    } else {
-        format!("{fact}: there is one for revision {}", enumerate(&others))
+    Error::Precondition(match others.first() {
+        None => format!("{fact}: roll back without --with-data, or see \"swarmctl backup ls\""),
+        Some(newest) => format!(
+            "{fact}: there is one for revision {}, as in \"swarmctl stack rollback --with-data {} {newest}\"",
+            enumerate(&others),
+            stack.id
+        ),
     })
 }
 
