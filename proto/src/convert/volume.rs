@@ -46,6 +46,7 @@ impl TryFrom<wire::VolumePlacement> for Volume {
             hold: optional_id(volume.hold),
             is_pinned: volume.is_pinned,
             is_excluded: volume.is_excluded,
+            writer_images: volume.writer_images,
             standby: boxed("standby", volume.standby)?,
         })
     }
@@ -90,6 +91,7 @@ impl From<&Volume> for wire::VolumePlacement {
             hold: volume.hold.as_ref().map(ToString::to_string).unwrap_or_default(),
             is_pinned: volume.is_pinned,
             is_excluded: volume.is_excluded,
+            writer_images: volume.writer_images.clone(),
             standby: volume.standby.as_deref().map(Into::into),
         }
     }

@@ -49,6 +49,8 @@ pub struct Volume {
     pub is_pinned: bool,
     /// The user does without a backup or a standby of it.
     pub is_excluded: bool,
+    /// The images that have last written a stack's data, the latest first, and one version of each tag.
+    pub writer_images: Vec<String>,
     /// It covers the volume's whole group.
     pub standby: Option<Box<StandbyPolicy>>,
 }
@@ -139,6 +141,7 @@ impl Volume {
             hold: None,
             is_pinned: false,
             is_excluded: false,
+            writer_images: Vec::new(),
             standby: None,
         }
     }

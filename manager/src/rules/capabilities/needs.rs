@@ -108,6 +108,7 @@ pub(crate) fn to_manage(tables: &Tables) -> Capabilities {
         (tables.volumes().iter().any(|volume| volume.has_history_setting()), Capability::VolumeHistory),
         (tables.standbys().iter().any(|standby| standby.history.is_some()), Capability::VolumeHistory),
         (tables.volumes().iter().any(|volume| !volume.slot_copies.is_empty()), Capability::SafeData),
+        (tables.volumes().iter().any(|volume| !volume.writer_images.is_empty()), Capability::SafeData),
         (tables.volumes().iter().any(|it| it.is_excluded || it.id.is_per_node()), Capability::SafeData),
         (tables.revisions().iter().any(|it| it.spec.storage.needs_safe_data()), Capability::SafeData),
         (tables.count(Kind::Lease) > 0, Capability::VolumeCopies),

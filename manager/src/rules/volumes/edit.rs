@@ -64,6 +64,7 @@ pub fn forget(tx: &mut Transaction, name: &VolumeName) {
         volume.former.clear();
         volume.slot_copies.clear();
         volume.candidates.clear();
+        volume.writer_images.clear();
     });
 }
 

@@ -3,6 +3,7 @@
 //! Invariant: a node names only paths. The volumes follow from its own tasks, so it cannot claim another one's data.
 
 mod slot_copies;
+mod writers;
 
 use std::path::Path;
 
@@ -99,6 +100,7 @@ pub fn changes(view: &Tables, task: &Task, status: &TaskStatus) -> Vec<Volume> {
     if edit::is_supported(view) {
         changed.extend(report.kept().iter().filter_map(|data| of_slot(&report, data)));
         changed.extend(slot_copies::changes(&report));
+        changed.iter_mut().for_each(|volume| writers::note(&report, volume));
     }
 
     changed.retain(|volume| view.volumes().get(&volume.id).is_none_or(|stored| **stored != *volume));

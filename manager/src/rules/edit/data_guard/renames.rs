@@ -289,7 +289,7 @@ fn add_unnamed<'a>(guard: Guard<'_>, volumes: impl Iterator<Item = &'a Volume>, 
         if view.services().by_name(&data.service).is_none() && !known.contains_key(&data.service) {
             let old = found.entry(data.service.clone()).or_insert_with(|| Predecessor {
                 standing: Standing::Removed,
-                image: image_of_last_task(view, volume, &data.service),
+                image: last_image(view, volume, &data.service),
                 data: Vec::new(),
             });
             old.data.push(data);
@@ -298,10 +298,10 @@ fn add_unnamed<'a>(guard: Guard<'_>, volumes: impl Iterator<Item = &'a Volume>, 
     known.append(&mut found);
 }
 
-/// Docker's client removes a service just before it creates the new one, so the old task is still stopping.
-fn image_of_last_task(view: &Tables, volume: &Volume, service: &str) -> Option<String> {
-    let task = view.tasks().by_node(volume.node()?).find(|task| task.service_annotations.name == service)?;
-    Some(without_tag(&task.spec.container.image))
+/// Docker's client removes a service just before it creates the new one, so the old task may still be stopping.
+fn last_image(view: &Tables, volume: &Volume, service: &str) -> Option<String> {
+    let task = view.tasks().by_node(volume.node()?).find(|task| task.service_annotations.name == service);
+    task.map(|task| &task.spec.container.image).or(volume.writer_images.first()).map(|it| without_tag(it))
 }
 
 fn without_tag(image: &str) -> String {

@@ -258,6 +258,11 @@ async fn a_rename_counts_beside_the_old_service_and_after_its_removal() {
     assert_eq!(summary(&swarm.create("web nginx")), "");
     assert_eq!(summary(&swarm.deploy(&["db redis", "web nginx data:/site"], true, &none)), "");
     assert_eq!(summary(&swarm.deploy(&["cache redis"], true, &none)), "dropped");
+
+    let record = Volume { writer_images: vec!["redis:7".into()], ..unnamed("db", 1) };
+    crate::rules::volumes::edit::save(&mut swarm.0, record);
+    assert_eq!(summary(&swarm.create("cache redis")), "dropped");
+    assert_eq!(summary(&swarm.create("web nginx")), "");
 }
 
 #[tokio::test]

@@ -1,0 +1,60 @@
+//! Remembers the images that have written a stack's data.
+//!
+//! The record outlives the service. So after a rename or a removal, a deploy still knows which version the data expects, and
+//! which new service takes the old one's place.
+
+use proto::capabilities::Capability;
+use proto::model::{TaskState, Volume};
+
+use super::Report;
+use crate::rules::volumes::affinity;
+
+/// The most images that one volume remembers.
+const MAX_IMAGES: usize = 4;
+
+pub(super) fn note(report: &Report<'_>, volume: &mut Volume) {
+    let Report { view, task, status, node } = *report;
+    let is_running = task.desired == TaskState::Running && status.state == TaskState::Running;
+    let is_stack_data = volume.owner.is_some() && volume.holds_data() && volume.node() == Some(&node.id);
+    let writes = || volume.kind.slot_mount().is_some() || affinity::written(view, task).contains(&volume.id);
+
+    if is_running
+        && is_stack_data
+        && !task.service_annotations.is_one_off()
+        && writes()
+        && view.nodes().managers().all(|manager| manager.can(Capability::SafeData))
+    {
+        add(&mut volume.writer_images, &task.spec.container.image);
+    }
+}
+
+/// A known image keeps its place, so that the reports of several writers change nothing.
+fn add(images: &mut Vec<String>, image: &str) {
+    if images.iter().any(|known| known == image) {
+        return;
+    }
+    images.retain(|known| without_digest(known) != without_digest(image));
+    images.insert(0, image.into());
+    images.truncate(MAX_IMAGES);
+}
+
+fn without_digest(image: &str) -> &str {
+    image.split_once('@').map_or(image, |(tag, _)| tag)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_tag_has_the_version_that_has_written_last() {
+        let mut images = Vec::new();
+        for image in ["db:1@sha256:a", "cron@sha256:b", "db:1@sha256:c", "cron@sha256:b"] {
+            add(&mut images, image);
+        }
+        assert_eq!(images, ["db:1@sha256:c", "cron@sha256:b"]);
+
+        (2..9).for_each(|tag| add(&mut images, &format!("db:{tag}")));
+        assert_eq!(images, ["db:8", "db:7", "db:6", "db:5"]);
+    }
+}
