@@ -157,6 +157,7 @@ group! {
     stack_commands::a_project_is_operated_from_its_folder,
     stack_volumes::a_deploy_makes_no_second_writer_beside_a_container_and_misses_no_volume,
     versions::a_service_gets_a_new_version_by_its_pull_policy_and_never_misses_one_silently,
+    versions::a_moved_tag_reaches_data_only_after_a_pull,
 }
 
 group! {

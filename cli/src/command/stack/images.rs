@@ -19,7 +19,7 @@ use proto::stack::DeployStackRequest;
 use proto::wire::TaskSpec;
 use translate::{Build, Translation};
 
-use self::policy::{Defaults, PullPolicy};
+use self::policy::{Defaults, PullPolicy, Rule};
 use crate::client::Client;
 use crate::command::service::image::ImageOptions;
 pub use builds::Builds;
@@ -43,11 +43,14 @@ pub async fn choose<'a>(
     let storage = request.spec.as_ref().and_then(|spec| spec.storage.as_ref());
     let takes_checkpoint =
         request.checkpoint.unwrap_or_else(|| storage.is_some_and(|it| it.takes_checkpoints));
-    let defaults = if options.keeps_versions() {
-        Defaults::KEEP_VERSIONS
+    let rule = if options.keeps_versions() {
+        Rule::KeepAll
+    } else if takes_checkpoint {
+        Rule::TakeNewest
     } else {
-        Box::pin(Defaults::read(client, deployed, takes_checkpoint)).await?
+        Rule::KeepWithData
     };
+    let defaults = Box::pin(Defaults::read(client, deployed, rule)).await?;
 
     let mut services = Vec::new();
     let mut users = builds::Users::new();
@@ -85,7 +88,8 @@ pub async fn choose<'a>(
 
     services
         .retain_mut(|service| wanted.iter().all(|build| build.image != service.task.container_mut().image));
-    request.denied_images = Box::pin(versions::assign(client, options, deployed, services)).await?;
+    request.denied_images =
+        Box::pin(versions::assign(client, options, deployed, &defaults, services)).await?;
     Builds::plan(client, wanted, &users, deployed, forces_builds).await
 }
 

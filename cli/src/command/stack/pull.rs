@@ -13,7 +13,7 @@ use compose::{Node, Project};
 use self::download::Downloads;
 use super::images::deployed::{Deployed, image_of};
 use super::images::lookup::{self, Login};
-use super::images::policy::{Defaults, PullPolicy};
+use super::images::policy::{Defaults, PullPolicy, Rule};
 use super::images::pulled::Pulled;
 use crate::client::host::HostOptions;
 use crate::client::{Client, resolve};
@@ -40,7 +40,7 @@ pub struct Pull {
 struct Pulling<'a> {
     client: &'a Client,
     deployed: &'a Deployed,
-    defaults: Defaults,
+    defaults: Defaults<'a>,
     downloads: Downloads<'a>,
     with_registry_auth: bool,
     /// As in [`Pulled`].
@@ -59,12 +59,12 @@ impl Pull {
         let mut pulling = Pulling {
             client: &client,
             deployed: &deployed,
-            defaults: Box::pin(Defaults::read(&client, &deployed, false)).await?,
+            defaults: Box::pin(Defaults::read(&client, &deployed, Rule::KeepWithData)).await?,
             downloads: Downloads::new(&client).await?,
             with_registry_auth: self.with_registry_auth,
             successors: pulled.successors.clone(),
         };
-        pulling.successors.retain(|version, _| deployed.runs(version));
+        pulling.successors.retain(|version, _| pulling.defaults.is_in_use(version));
 
         let mut failures = Vec::new();
         for (key, service) in chosen {
@@ -115,11 +115,11 @@ impl Pulling<'_> {
         let login = Login::choose(given, self.deployed.login(&name, image));
         let newest = lookup::newest(self.client, image, &login).await?.image;
 
-        let user = self.deployed.user_of(&name, image);
-        if let Some(current) = user.map(image_of).filter(|_| policy.awaits_pull()) {
-            self.successors.remove(current);
+        let current = self.defaults.current(&name, image, policy).filter(|_| policy.awaits_pull());
+        if let Some(current) = current.map(|current| current.version.image) {
+            self.successors.remove(&current);
             if current != newest {
-                self.successors.insert(current.into(), newest.clone());
+                self.successors.insert(current, newest.clone());
             }
         }
 

@@ -20,11 +20,12 @@ impl Deployed {
     pub async fn read(client: &Client, stack: &str) -> Result<Self> {
         let filters = Filters { labels: [(STACK_LABEL.into(), stack.into())].into(), ..Filters::default() };
         let services = Service::request_list(client.control(), filters).await.map_err(explain)?;
-        let services: Vec<Service> = resolve::readable(Service::KIND, services);
-        Ok(Self {
-            stack: stack.into(),
-            services: services.into_iter().map(|it| (it.name().to_owned(), it)).collect(),
-        })
+        Ok(Self::new(stack, resolve::readable(Service::KIND, services)))
+    }
+
+    pub fn new(stack: &str, services: Vec<Service>) -> Self {
+        let services = services.into_iter().map(|it| (it.name().to_owned(), it)).collect();
+        Self { stack: stack.into(), services }
     }
 
     /// Reads on another thread, so that the caller can translate the project meanwhile.
@@ -35,10 +36,6 @@ impl Deployed {
         reading.spawn(async move { Self::read(&client, &stack).await });
 
         async move { reading.join_next().await.expect("a task was spawned")? }
-    }
-
-    pub fn services(&self) -> impl Iterator<Item = &Service> {
-        self.services.values()
     }
 
     pub fn service(&self, name: &str) -> Option<&Service> {

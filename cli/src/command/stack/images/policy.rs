@@ -3,7 +3,7 @@
 //! Invariant: a newer version, which may convert data or refuse it, reaches a service with data only after a checkpoint, or
 //! when the user has asked for it.
 
-use std::collections::BTreeSet;
+use std::cmp::Reverse;
 
 use anyhow::Result;
 use compose::Node;
@@ -11,7 +11,8 @@ use proto::model::{Mount, MountType, Service, Volume, VolumeKind, is_cache};
 use proto::volume::ListRequest;
 use tonic::Code;
 
-use super::deployed::Deployed;
+use super::deployed::{Deployed, image_of, is_version_of};
+use super::lookup::Version;
 use crate::client::{Answer as _, Client, resolve};
 use crate::progress::rollout;
 
@@ -27,32 +28,35 @@ pub enum PullPolicy {
     Never,
 }
 
-/// The policies of the services that have no `pull_policy`.
-#[derive(Default)]
-pub struct Defaults {
-    /// All services keep their versions, as under Compose.
-    keeps_versions: bool,
-    /// The names of the services whose data no checkpoint protects.
-    with_data: BTreeSet<String>,
+/// Decides about the services that have no `pull_policy`, and finds the versions that services keep.
+pub struct Defaults<'a> {
+    deployed: &'a Deployed,
+    rule: Rule,
+    volumes: Vec<Volume>,
 }
 
-impl Defaults {
-    pub const KEEP_VERSIONS: Self = Self { keeps_versions: true, with_data: BTreeSet::new() };
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Rule {
+    /// A checkpoint protects the data.
+    TakeNewest,
+    KeepWithData,
+    /// As under Compose.
+    KeepAll,
+}
 
-    pub async fn read(client: &Client, deployed: &Deployed, takes_checkpoint: bool) -> Result<Self> {
-        if deployed.services().next().is_none() {
-            return Ok(Self::default());
-        }
-        if rollout::find(client, &deployed.stack).await?.is_some_and(|stack| stack.is_imported) {
-            return Ok(Self::KEEP_VERSIONS);
-        }
-        if takes_checkpoint {
-            return Ok(Self::default());
-        }
+/// The version of its tag that a service runs, or that has written the data of its stack.
+pub struct Current {
+    pub service: String,
+    pub version: Version,
+}
 
-        let volumes = volumes_of(client, &deployed.stack).await?;
-        let with_data = deployed.services().filter(|service| has_data(service, &volumes));
-        Ok(Self { keeps_versions: false, with_data: with_data.map(|it| it.name().to_owned()).collect() })
+impl<'a> Defaults<'a> {
+    /// An imported project keeps all versions, whatever `rule` says.
+    pub async fn read(client: &Client, deployed: &'a Deployed, rule: Rule) -> Result<Self> {
+        let stack = &deployed.stack;
+        let (stack, volumes) = tokio::try_join!(rollout::find(client, stack), volumes_of(client, stack))?;
+        let rule = if stack.is_some_and(|stack| stack.is_imported) { Rule::KeepAll } else { rule };
+        Ok(Self { deployed, rule, volumes })
     }
 
     /// `service` is the project's entry for the service with the full name `name`.
@@ -60,10 +64,49 @@ impl Defaults {
         match service.text_of("pull_policy") {
             Some("missing" | "if_not_present") => PullPolicy::Missing,
             Some("never") => PullPolicy::Never,
-            None if self.keeps_versions => PullPolicy::Missing,
-            None if self.with_data.contains(name) => PullPolicy::OnRequest,
-            _ => PullPolicy::Always,
+            Some(_) => PullPolicy::Always,
+            None => self.default_policy(name, service.text_of("image").unwrap_or_default()),
         }
+    }
+
+    fn default_policy(&self, name: &str, image: &str) -> PullPolicy {
+        let meets_data = match self.deployed.service(name) {
+            Some(service) => has_data(service, &self.volumes),
+            None => self.last_writer(image).is_some(),
+        };
+        match self.rule {
+            Rule::KeepAll => PullPolicy::Missing,
+            Rule::KeepWithData if meets_data => PullPolicy::OnRequest,
+            Rule::KeepWithData | Rule::TakeNewest => PullPolicy::Always,
+        }
+    }
+
+    /// A service that is not deployed may be a renamed one, or its stack may have been removed.
+    pub fn current(&self, name: &str, image: &str, policy: PullPolicy) -> Option<Current> {
+        let version = if self.deployed.service(name).is_none() && policy.awaits_pull() {
+            Version { image: self.last_writer(image)?.into(), platforms: Vec::new() }
+        } else {
+            let service = self.deployed.user_of(name, image)?;
+            let platforms = service.spec.task.placement.platforms.iter().map(Into::into).collect();
+            Version { image: image_of(service).into(), platforms }
+        };
+        Some(Current { service: name.into(), version })
+    }
+
+    /// Returns whether a service runs this version, or could return to it.
+    pub fn is_in_use(&self, version: &str) -> bool {
+        self.deployed.runs(version) || self.writers().any(|writer| writer == version)
+    }
+
+    fn last_writer(&self, image: &str) -> Option<&str> {
+        self.writers().find(|writer| writer.contains('@') && is_version_of(writer, image))
+    }
+
+    /// A volume that was left behind has an earlier record, and so comes last.
+    fn writers(&self) -> impl Iterator<Item = &str> {
+        let mut filled = Vec::from_iter(self.volumes.iter().filter(|volume| volume.holds_data()));
+        filled.sort_by_key(|volume| Reverse(volume.meta.updated_at));
+        filled.into_iter().flat_map(|volume| &volume.writer_images).map(String::as_str)
     }
 }
 
@@ -138,6 +181,29 @@ mod tests {
         let copy =
             VolumeCopy { node: "n1".into(), hostname: "n1".into(), disk: None, has_data: true, is_blank };
         Volume { current: Some(copy), ..Volume::new(name.into(), kind) }
+    }
+
+    #[test]
+    fn a_service_that_is_not_deployed_keeps_the_version_that_has_written_its_stacks_data() {
+        let version = format!("example.com/db:latest@sha256:{:064}", 1);
+        let deployed = Deployed::new("shop", Vec::new());
+
+        for (rule, is_blank, image, policy, is_kept) in [
+            (Rule::KeepWithData, false, "example.com/db", PullPolicy::OnRequest, true),
+            (Rule::KeepWithData, false, "example.com/db:2", PullPolicy::Always, false),
+            (Rule::KeepWithData, true, "example.com/db", PullPolicy::Always, false),
+            (Rule::TakeNewest, false, "example.com/db", PullPolicy::Always, false),
+            (Rule::KeepAll, false, "example.com/db", PullPolicy::Missing, true),
+            (Rule::KeepAll, false, "example.com/web", PullPolicy::Missing, false),
+        ] {
+            let written = placed("shop_db", VolumeKind::Named, is_blank);
+            let volumes = vec![Volume { writer_images: vec![version.clone()], ..written }];
+            let defaults = Defaults { deployed: &deployed, rule, volumes };
+
+            assert_eq!(defaults.default_policy("shop_db", image), policy, "{image}");
+            let kept = defaults.current("shop_db", image, policy).map(|current| current.version.image);
+            assert_eq!(kept, is_kept.then(|| version.clone()), "{image}");
+        }
     }
 
     #[test]

@@ -6,13 +6,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Result, bail};
 use futures_util::{StreamExt as _, stream};
-use proto::model::{Service, SwarmImage};
+use proto::model::SwarmImage;
 use proto::printable;
 use proto::wire::TaskSpec;
 
-use super::deployed::{Deployed, image_of, is_version_of};
+use super::deployed::{Deployed, is_version_of};
 use super::lookup::{self, CONCURRENT_LOOKUPS, Failure, Login, Version};
-use super::policy::PullPolicy;
+use super::policy::{Current, Defaults, PullPolicy};
 use super::pulled::Pulled;
 use crate::client::Client;
 use crate::command::image::swarm;
@@ -44,6 +44,7 @@ pub async fn assign(
     client: &Client,
     options: ImageOptions,
     deployed: &Deployed,
+    defaults: &Defaults<'_>,
     mut services: Vec<Wanted<'_>>,
 ) -> Result<BTreeMap<String, String>> {
     let logins = set_logins(options, deployed, &mut services)?;
@@ -55,10 +56,10 @@ pub async fn assign(
     let mut plans = Vec::new();
     for service in &mut services {
         let image = &service.task.container_mut().image;
-        let user = deployed.user_of(&service.name, image);
-        let may_ask = options.resolves() && !has_later_upload(client, image, user).await?;
+        let current = defaults.current(&service.name, image, service.policy);
+        let may_ask = options.resolves() && !has_later_upload(client, image, current.as_ref()).await?;
         let policy = if may_ask { service.policy } else { PullPolicy::Never };
-        plans.push(plan(image, policy, user, &pulled));
+        plans.push(plan(image, policy, current.as_ref(), &pulled));
     }
 
     let mut queries = BTreeSet::new();
@@ -78,15 +79,16 @@ pub async fn assign(
             Plan::Use(version) => version.clone(),
             Plan::LookUp(query) => match &answers[&(query, login)] {
                 Ok(version) => {
-                    let user = deployed.user_of(&service.name, query);
-                    let kept = user.and_then(|user| hold_back(query, service.policy, user, version));
+                    let current = defaults.current(&service.name, query, service.policy);
+                    let kept = current.and_then(|it| hold_back(query, service.policy, &it, version));
                     warnings.extend(kept.as_ref().and_then(|kept| kept.warning.clone()));
                     kept.map_or_else(|| version.clone(), |kept| kept.version)
                 }
                 Err(failure) => {
                     // A pulled version counts only if its registry confirms it, since a token can write that record.
                     let image = &service.task.container_mut().image;
-                    let fallback = fall_back(image, deployed.user_of(&service.name, image), failure)?;
+                    let current = defaults.current(&service.name, image, service.policy);
+                    let fallback = fall_back(image, current.as_ref(), failure)?;
                     if let Failure::Denied(answer) | Failure::Unknown(answer) = failure
                         && fallback.version.image == *image
                     {
@@ -123,27 +125,26 @@ fn set_logins(options: ImageOptions, deployed: &Deployed, services: &mut [Wanted
     Ok(logins)
 }
 
-/// Returns whether the name `image` leads to an earlier build than the one that a token has uploaded for `user`. An upload
+/// Returns whether the name `image` leads to an earlier build than the one that a token has uploaded for the service. An upload
 /// does not move the name, so `--no-build` would go back to that build.
-async fn has_later_upload(client: &Client, image: &str, user: Option<&Service>) -> Result<bool> {
-    let Some(user) = user.filter(|user| is_uploaded(user)) else { return Ok(false) };
+async fn has_later_upload(client: &Client, image: &str, current: Option<&Current>) -> Result<bool> {
+    let Some(current) = current.filter(|current| is_uploaded(current)) else { return Ok(false) };
     let Some(named_at) = swarm::held_since(client, image).await? else { return Ok(false) };
 
-    let uploaded_at = swarm::held_since(client, image_of(user)).await?;
+    let uploaded_at = swarm::held_since(client, &current.version.image).await?;
     Ok(uploaded_at.is_some_and(|uploaded_at| named_at < uploaded_at))
 }
 
-/// `user` is the deployed service, if it runs a version of the image.
-fn plan(image: &str, policy: PullPolicy, user: Option<&Service>, pulled: &Pulled) -> Plan {
-    match (policy, user) {
-        (PullPolicy::Never, Some(user)) if is_uploaded(user) => Plan::Use(version_of(user)),
+fn plan(image: &str, policy: PullPolicy, current: Option<&Current>, pulled: &Pulled) -> Plan {
+    match (policy, current) {
+        (PullPolicy::Never, Some(current)) if is_uploaded(current) => Plan::Use(current.version.clone()),
         // The managers add the digest that the service has.
         (PullPolicy::Never, _) => Plan::Use(as_written(image)),
-        (PullPolicy::Missing | PullPolicy::OnRequest, Some(user)) => {
-            match pulled.successors.get(image_of(user)) {
+        (PullPolicy::Missing | PullPolicy::OnRequest, Some(current)) => {
+            match pulled.successors.get(&current.version.image) {
                 Some(successor) if is_version_of(successor, image) => Plan::LookUp(successor.clone()),
                 _ if policy == PullPolicy::OnRequest => Plan::LookUp(image.into()),
-                _ => Plan::Use(version_of(user)),
+                _ => Plan::Use(current.version.clone()),
             }
         }
         (PullPolicy::Missing | PullPolicy::OnRequest, None) | (PullPolicy::Always, _) => {
@@ -153,26 +154,26 @@ fn plan(image: &str, policy: PullPolicy, user: Option<&Service>, pulled: &Pulled
 }
 
 /// Keeps a service with data on its version if the tag `image` has moved.
-fn hold_back(image: &str, policy: PullPolicy, user: &Service, newest: &Version) -> Option<Fallback> {
+fn hold_back(image: &str, policy: PullPolicy, current: &Current, newest: &Version) -> Option<Fallback> {
     let digest = |image: &str| image.split_once('@').map(|(_, digest)| digest.to_owned());
-    let has_moved = !is_uploaded(user) && digest(image_of(user)) != digest(&newest.image);
+    let has_moved = !is_uploaded(current) && digest(&current.version.image) != digest(&newest.image);
 
     (policy == PullPolicy::OnRequest && has_moved).then(|| Fallback {
-        version: version_of(user),
+        version: current.version.clone(),
         warning: Some(format!(
             "{} keeps its version of {image}, since a newer one may convert its data: deploy with --checkpoint, or \
              run \"swarmctl stack pull\" first; \"pull_policy: always\" takes each new version",
-            user.name()
+            current.service
         )),
     })
 }
 
 /// Decides what a service gets whose lookup has failed.
-fn fall_back(image: &str, user: Option<&Service>, failure: &Failure) -> Result<Fallback> {
+fn fall_back(image: &str, current: Option<&Current>, failure: &Failure) -> Result<Fallback> {
     if image.contains('@') {
         return Ok(Fallback { version: as_written(image), warning: None });
     }
-    let Some(user) = user.filter(|user| image_of(user).contains('@')) else {
+    let Some(current) = current.filter(|current| current.version.image.contains('@')) else {
         // The managers judge a denial, since the nodes may have the image.
         let warning = matches!(failure, Failure::Other(_)).then(|| {
             format!("nodes may run different versions of {image}, since its digest is unknown: {failure}")
@@ -180,10 +181,10 @@ fn fall_back(image: &str, user: Option<&Service>, failure: &Failure) -> Result<F
         return Ok(Fallback { version: as_written(image), warning });
     };
 
-    let name = user.name();
+    let name = &current.service;
     let warning = match failure {
         // No registry needs to have it.
-        Failure::Denied(_) if is_uploaded(user) => None,
+        Failure::Denied(_) if is_uploaded(current) => None,
         Failure::Denied(_) => bail!(
             "cannot look for a newer version of {image} for {name}: {failure}; to keep the deployed versions, add \
              --no-resolve-image"
@@ -192,7 +193,7 @@ fn fall_back(image: &str, user: Option<&Service>, failure: &Failure) -> Result<F
             Some(format!("{name} keeps its version of {image}, since the newest one is unknown: {failure}"))
         }
     };
-    Ok(Fallback { version: version_of(user), warning })
+    Ok(Fallback { version: current.version.clone(), warning })
 }
 
 /// The project's `platform` overrides the image's platforms.
@@ -209,33 +210,21 @@ fn as_written(image: &str) -> Version {
     Version { image: image.into(), platforms: Vec::new() }
 }
 
-fn version_of(service: &Service) -> Version {
-    let platforms = service.spec.task.placement.platforms.iter().map(Into::into).collect();
-    Version { image: image_of(service).into(), platforms }
-}
-
-/// Returns whether the service runs an image that a deploy with a token has built.
-fn is_uploaded(service: &Service) -> bool {
-    SwarmImage::stack_of_name(image_of(service)).is_some()
+/// Returns whether a deploy with a token has built the version.
+fn is_uploaded(current: &Current) -> bool {
+    SwarmImage::stack_of_name(&current.version.image).is_some()
 }
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
-
-    use proto::model::{Mode, RestartCondition};
-
     use super::*;
-    use crate::progress::fixtures;
 
     fn version(digit: u8) -> String {
         format!("example.com/db:latest@sha256:{digit:064}")
     }
 
-    fn running(image: &str) -> Service {
-        let mut service = fixtures::service(RestartCondition::Any, Mode::Global);
-        Arc::make_mut(&mut Arc::make_mut(&mut service.spec).task).container.image = image.into();
-        service
+    fn running(image: &str) -> Current {
+        Current { service: "shop_db".into(), version: as_written(image) }
     }
 
     #[test]
@@ -268,7 +257,7 @@ mod tests {
 
         pulled.successors.insert(version(1), version(2));
         assert_eq!(plan(tag, PullPolicy::OnRequest, Some(&db), &pulled), Plan::LookUp(version(2)));
-        assert!(!is_version_of(image_of(&db), &version(2)), "the pulled version would be held back");
+        assert!(!is_version_of(&db.version.image, &version(2)), "the pulled version would be held back");
     }
 
     #[test]
@@ -287,7 +276,7 @@ mod tests {
         );
 
         let uploaded = running(&format!("stack.invalid/shop-app:shop@sha256:{:064}", 1));
-        let kept = Fallback { version: version_of(&uploaded), warning: None };
+        let kept = Fallback { version: uploaded.version.clone(), warning: None };
         assert_eq!(fall_back("shop-app", Some(&uploaded), &denied).unwrap(), kept);
     }
 }

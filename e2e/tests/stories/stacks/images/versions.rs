@@ -57,3 +57,32 @@ pub fn a_service_gets_a_new_version_by_its_pull_policy_and_never_misses_one_sile
     assert_has(&project.deploy(""), &["pulled_web keeps its version", "stack pulled is up to date"]);
     project.sh("swarmctl stack pull web").fails("cannot reach registry");
 }
+
+pub fn a_moved_tag_reaches_data_only_after_a_pull(lab: &Lab) {
+    let image = lab.publish_web("store", "1");
+    let text = format!(
+        "
+        services: {{db: {{<<: *quick, image: '{image}', volumes: ['data:/data']}}}}
+        volumes: {{data: {{}}}}"
+    );
+    let project = Project::new(lab, "kept", &text);
+    let version = |service| project.exec(service, "tr '\\0' '\\n' </proc/1/environ | grep VERSION").ok();
+    project.deploy("");
+    project.exec("db", "touch /data/row").ok();
+
+    lab.publish_web("store", "2");
+    assert_has(&project.deploy(""), &["kept_db keeps its version"]);
+
+    project.sh("swarmctl stack down").ok();
+    assert_has(&project.deploy(""), &["kept_db keeps its version"]);
+    assert_eq!(version("db"), "VERSION=1");
+
+    project.edit("compose.yaml", "{db:", "{store:");
+    project.deploy("--prune");
+    assert_eq!(version("store"), "VERSION=1");
+
+    project.sh("swarmctl stack down && swarmctl stack pull").ok();
+    project.deploy("");
+    assert_eq!(version("store"), "VERSION=2");
+    project.remove();
+}
