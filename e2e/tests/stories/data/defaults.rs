@@ -64,6 +64,8 @@ fn the_tasks_of_a_dead_node_run_elsewhere_if_they_have_no_data() {
     exec(manager, "cache", "test -s /var/cache/nginx/nginx.pid");
     assert!(services.iter().all(|(name, _)| node_of(manager, name) == "h2"));
     open_h3(manager);
+    // The times that are printed leave out the download.
+    lab.host(3).sh(&format!("swarmctl image pull $IMG && swarmctl image pull {}", services[3].1)).ok();
 
     let died = Instant::now();
     lab.host(2).power_off();
