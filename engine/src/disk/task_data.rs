@@ -64,7 +64,7 @@ impl MountedData {
 }
 
 impl Disk {
-    /// `mounts` are those of the task, without placeholders. The task has a container, which may have ended.
+    /// `mounts` are the task's mounts, without placeholders. The task has a container, which may have ended.
     pub async fn mounted_data(&self, task: &Task, mounts: &[Mount], has_ended: bool) -> MountedData {
         let mut data = MountedData::default();
 

@@ -66,7 +66,7 @@ impl Volumes {
     /// Returns the holders for which the call has failed.
     ///
     /// A plugin that remembers its mounts refuses an id that it knows. One that only counts them would take a later
-    /// `Unmount` for that of the new container, so the calls for all holders come before the `Mount`.
+    /// `Unmount` as the new container's, so the calls for all holders come before the `Mount`.
     fn send_owed_unmounts(&self, directory: &Directory, volume: &Volume) -> Result<Vec<String>, Error> {
         let mut refused = Vec::new();
         for holder in directory.holders() {

@@ -1,7 +1,7 @@
 //! Keeps the unnamed volumes of a task for the next task in its slot.
 //!
 //! Such a volume has a name that follows from the service, the slot and the path. Outside of stacks, a cache or a volume with
-//! the affinity `none` ends with its task instead, and so do read-only volumes and those of one-off tasks.
+//! the affinity `none` ends with its task instead, and so do read-only volumes and the volumes of one-off tasks.
 
 use std::collections::BTreeMap;
 use std::path::Path;

@@ -183,7 +183,7 @@ impl Volume {
         self.current.iter().chain(&self.former)
     }
 
-    /// Like [`copies`](Self::copies), with those of slots. A node may occur more than once.
+    /// Like [`copies`](Self::copies), with the slot copies. A node may occur more than once.
     pub fn live_places(&self) -> impl Iterator<Item = &VolumeCopy> {
         self.copies().chain(self.slot_copies.iter().map(|copy| &copy.place))
     }

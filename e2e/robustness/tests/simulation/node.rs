@@ -126,7 +126,7 @@ impl Machine {
         self.power_off().await;
     }
 
-    /// As `swarm leave` does. The next start of the daemon is that of a new node.
+    /// As `swarm leave` does. The daemon next starts as a new node.
     pub async fn leave(&mut self) {
         self.worker.take().unwrap().shutdown().await.unwrap();
         worker::discard_database(&self.data_root).unwrap();

@@ -29,7 +29,7 @@ pub(super) fn review(tx: &Transaction, stack: &Stack, kind: Kind, changes: &mut 
     warnings
 }
 
-/// Warns of the secrets that a rollback takes back. `arguments` are those of its command.
+/// Warns of the secrets that a rollback takes back. `arguments` repeat its command.
 pub(super) fn older_secrets(tx: &Transaction, changes: &[Change], arguments: &str) -> Option<String> {
     let older = changes.iter().filter_map(|change| versions(tx, change)).map(|(_, version)| version);
     let secrets = older.filter(|version| version.spec.kind == DataKind::Secret);

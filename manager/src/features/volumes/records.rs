@@ -1,4 +1,4 @@
-//! The control loop that keeps the volumes up to date: it declares those of services that no deploy has declared, lets each
+//! The control loop that keeps the volumes up to date: it declares the volumes that no deploy has declared, lets each
 //! copy follow its disk, and forgets the blank volumes of removed services.
 
 use std::time::SystemTime;

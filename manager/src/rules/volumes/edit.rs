@@ -143,7 +143,7 @@ pub fn pass_on(tx: &mut Transaction, from: &NodeId, to: &Node) {
     }
 }
 
-/// The places of all copies: the current one, former ones, those of slots, side copies and candidates.
+/// The places of all copies: the current one, former ones, slot copies, side copies and candidates.
 pub(crate) fn places_mut(volume: &mut Volume) -> impl Iterator<Item = &mut VolumeCopy> {
     let of_side_copies = volume.side_copies.iter_mut().map(|copy| &mut copy.place);
     let of_candidates = volume.candidates.iter_mut().map(|candidate| &mut candidate.place);

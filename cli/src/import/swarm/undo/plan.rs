@@ -43,7 +43,7 @@ struct Source {
     docker_name: Option<String>,
 }
 
-/// `services` are those of Docker's stopped services whose volumes were copied completely.
+/// `services` are Docker's stopped services whose volumes were copied completely.
 pub fn plan(survey: &Survey, stock: &Stock, services: &[&Service]) -> Result<Plan> {
     let mut plan = Plan::default();
     for service in services {

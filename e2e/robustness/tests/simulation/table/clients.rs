@@ -20,7 +20,7 @@ pub enum Client {
     Service,
     /// `swarmctl stack deploy`
     Stack,
-    /// `docker stack deploy`. The specs of `docker service create` are those of `swarmctl`.
+    /// `docker stack deploy`. `docker service create` sends the same specs as `swarmctl`.
     Docker,
 }
 

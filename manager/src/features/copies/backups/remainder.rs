@@ -1,5 +1,5 @@
-//! Adds to a backup the data that only the nodes can list: that of global services, containers and nobody, names that
-//! several nodes have, other host paths, and the volumes of plugins. Each becomes a [`per_node`] record, and a group of its own.
+//! Adds to a backup the data that only the nodes can list: unused volumes, the volumes of global services, containers and
+//! plugins, names that several nodes have, and other host paths. Each becomes a [`per_node`] record, and a group of its own.
 //!
 //! Invariant: a backup of everything names all live data in the nodes' `inventory`, and is complete only if it has saved
 //! whatever is neither excluded nor disposable.

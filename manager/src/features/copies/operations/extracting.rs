@@ -143,7 +143,7 @@ fn is_leftover(volume: &Volume) -> bool {
     *volume == bare && volume.side_copies.iter().all(is_remnant)
 }
 
-/// Refuses the name of a volume that only a node knows, such as that of a standalone container.
+/// Refuses the name of a volume that only a node knows, such as a standalone container's volume.
 pub fn check_survey(view: &Tables, survey: &Survey, name: &VolumeName) -> Result<(), Error> {
     let Some((node, _)) = survey.volume(name).find(|(_, holding)| holding.exists) else { return Ok(()) };
     Err(Error::Precondition(format!(

@@ -1,5 +1,5 @@
-//! Finds the data that no placement describes, because each node has its own: that of global services and containers, for
-//! example. Backups record it under the name `NAME@NODE`, so that operations can treat it like any other volume.
+//! Finds the data that no placement describes, because each node has its own, such as the volumes of global services and
+//! containers. Backups record it under the name `NAME@NODE`, so that operations can treat it like any other volume.
 //!
 //! Invariant: no task follows such a record, and its data never leaves its node.
 

@@ -28,7 +28,7 @@ pub fn check_names(names: &[String]) -> Result<(), Error> {
     names.iter().try_for_each(|name| limits::length("left_data", name))
 }
 
-/// Returns warnings if the change may proceed, and the reason otherwise. `names` are those of `--leave-data`.
+/// Returns warnings if the change may proceed, and the reason otherwise. `names` come from `--leave-data`.
 pub fn verdict(mut losses: Vec<Loss>, names: &[String], command: Command<'_>) -> Result<Vec<String>, String> {
     let mut seen = BTreeSet::new();
     losses.retain(|loss| seen.insert((loss.service.clone(), loss.data.name.clone())));

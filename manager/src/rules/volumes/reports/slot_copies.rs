@@ -75,7 +75,7 @@ fn new_record(name: VolumeName, mount: &Mount) -> Volume {
     Volume { driver: mount.plugin().and(mount.volume_driver()).cloned(), ..Volume::new(name, kind) }
 }
 
-/// A node that cannot tell counts as keeping its volumes, but not those of plugins.
+/// If a node cannot tell, its volumes count as local, and a plugin's volumes as shared.
 fn is_local(report: &Report<'_>, mount: &Mount, name: &VolumeName) -> bool {
     if mount.host_path().is_some() {
         return report.kept().contains(&KeptData::HostPath(clean_path(name.as_str())));
