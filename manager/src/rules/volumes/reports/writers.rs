@@ -24,16 +24,20 @@ pub(super) fn note(report: &Report<'_>, volume: &mut Volume) {
         && writes()
         && view.nodes().managers().all(|manager| manager.can(Capability::SafeData))
     {
-        add(&mut volume.writer_images, &task.spec.container.image);
+        let has_just_started = task.status.state < TaskState::Running;
+        add(&mut volume.writer_images, &task.spec.container.image, has_just_started);
     }
 }
 
-/// A known image keeps its place, so that the reports of several writers change nothing.
-fn add(images: &mut Vec<String>, image: &str) {
-    if images.iter().any(|known| known == image) {
+/// Only a start displaces another image, so that the repeated reports of several writers change nothing.
+fn add(images: &mut Vec<String>, image: &str, has_just_started: bool) {
+    let has_same_tag = |known: &String| without_digest(known) == without_digest(image);
+    let displaces = images.len() >= MAX_IMAGES || images.iter().any(has_same_tag);
+    if images.iter().any(|known| known == image) || (displaces && !has_just_started) {
         return;
     }
-    images.retain(|known| without_digest(known) != without_digest(image));
+
+    images.retain(|known| !has_same_tag(known));
     images.insert(0, image.into());
     images.truncate(MAX_IMAGES);
 }
@@ -47,14 +51,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_tag_has_the_version_that_has_written_last() {
+    fn each_tag_has_the_version_that_has_started_last() {
         let mut images = Vec::new();
         for image in ["db:1@sha256:a", "cron@sha256:b", "db:1@sha256:c", "cron@sha256:b"] {
-            add(&mut images, image);
+            add(&mut images, image, true);
         }
+        add(&mut images, "db:1@sha256:a", false);
         assert_eq!(images, ["db:1@sha256:c", "cron@sha256:b"]);
 
-        (2..9).for_each(|tag| add(&mut images, &format!("db:{tag}")));
+        (2..9).for_each(|tag| add(&mut images, &format!("db:{tag}"), true));
+        add(&mut images, "db:2", false);
         assert_eq!(images, ["db:8", "db:7", "db:6", "db:5"]);
     }
 }
