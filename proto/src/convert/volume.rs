@@ -47,6 +47,7 @@ impl TryFrom<wire::VolumePlacement> for Volume {
             is_pinned: volume.is_pinned,
             is_excluded: volume.is_excluded,
             writer_images: volume.writer_images,
+            is_from_mount: volume.is_from_mount,
             standby: boxed("standby", volume.standby)?,
         })
     }
@@ -92,6 +93,7 @@ impl From<&Volume> for wire::VolumePlacement {
             is_pinned: volume.is_pinned,
             is_excluded: volume.is_excluded,
             writer_images: volume.writer_images.clone(),
+            is_from_mount: volume.is_from_mount,
             standby: volume.standby.as_deref().map(Into::into),
         }
     }

@@ -51,6 +51,8 @@ pub struct Volume {
     pub is_excluded: bool,
     /// The images that have last written a stack's data, the latest first, and one version of each tag.
     pub writer_images: Vec<String>,
+    /// A stack's service has asked for this unnamed volume with a mount, so its image need not declare one.
+    pub is_from_mount: bool,
     /// It covers the volume's whole group.
     pub standby: Option<Box<StandbyPolicy>>,
 }
@@ -142,6 +144,7 @@ impl Volume {
             is_pinned: false,
             is_excluded: false,
             writer_images: Vec::new(),
+            is_from_mount: false,
             standby: None,
         }
     }

@@ -65,6 +65,7 @@ pub fn forget(tx: &mut Transaction, name: &VolumeName) {
         volume.slot_copies.clear();
         volume.candidates.clear();
         volume.writer_images.clear();
+        volume.is_from_mount = false;
     });
 }
 

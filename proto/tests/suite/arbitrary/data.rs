@@ -102,14 +102,14 @@ prop_compose! {
         driver in proptest::option::of(text().prop_map(|name| Driver { name, ..Driver::default() })),
         current in proptest::option::of(volume_copy()),
         (former, slot_copies, candidates) in (few(volume_copy()), few(slot_copy()), few(candidate())),
-        (epoch, writer_images) in (any::<u64>(), few(any::<String>())),
+        (epoch, writer_images, is_from_mount) in (any::<u64>(), few(any::<String>()), any::<bool>()),
         (side_copies, copy_settings) in (few(side_copy()), copy_settings()),
         (hold, is_pinned, is_excluded) in (proptest::option::of(id()), any::<bool>(), any::<bool>()),
         standby in proptest::option::of(standby_policy().prop_map(Box::new)),
     ) -> Volume {
         Volume {
             id, meta, owner, kind, driver, current, former, epoch, side_copies, copy_settings, hold, is_pinned,
-            is_excluded, writer_images, standby, slot_copies, candidates,
+            is_excluded, writer_images, is_from_mount, standby, slot_copies, candidates,
         }
     }
 }

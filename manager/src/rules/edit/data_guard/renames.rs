@@ -58,15 +58,25 @@ pub(super) fn of_service(guard: Guard<'_>, spec: &ServiceSpec) -> Vec<Loss> {
     let mut losses = named_after_service(guard, spec);
     for old in predecessors.values() {
         for data in old.data.iter().filter(|data| data.is_unnamed()) {
-            let is_successor = data.service == *name
-                || old.has_image_of(spec)
-                || (old.image.is_none() && writes_at(spec, &data.target));
-            if is_successor {
+            let is_alike = old.has_image_of(spec) || (old.image.is_none() && writes_at(spec, &data.target));
+            if data.service == *name || (is_alike && gets_new_volume(view, spec, data)) {
                 losses.extend(old.loss(guard, data, &[spec]));
             }
         }
     }
     losses
+}
+
+/// Returns whether the service would start with new, lasting storage at the data's path. Otherwise it is a sibling that only
+/// shares the image, such as a worker beside its application.
+fn gets_new_volume(view: &Tables, spec: &ServiceSpec, data: &Data) -> bool {
+    let record = |name: &str| view.volumes().get(&name.into());
+    let Some(mount) = mount_at(&spec.task.container, &data.target) else {
+        return data.mount.is_none() && record(data.place.name()).is_none_or(|volume| !volume.is_from_mount);
+    };
+    !mount.read_only
+        && mounted::place_at(spec, Slot(1), &data.target).is_some()
+        && record(&mount.source).is_none()
 }
 
 /// The volumes and paths with the placeholder for the service's name, if a service with the same image mounts them alike.

@@ -10,6 +10,7 @@ use raft_store::Transaction;
 
 use super::*;
 use crate::fixtures::{self, node};
+use crate::rules::volumes::edit;
 
 /// `text` is `NAME IMAGE WORD…`. A word is `global`, `xREPLICAS`, `LABEL=VALUE`, or a mount as `[SOURCE:]TARGET[:OPTION]`.
 fn spec(text: &str) -> ServiceSpec {
@@ -48,7 +49,11 @@ fn mount(word: &str) -> Mount {
         _ => {}
     }
     Mount {
-        kind: if source.starts_with('/') { MountType::Bind } else { MountType::Volume },
+        kind: match option {
+            "tmpfs" => MountType::Tmpfs,
+            _ if source.starts_with('/') => MountType::Bind,
+            _ => MountType::Volume,
+        },
         source: source.into(),
         target: target.into(),
         read_only: option == "ro",
@@ -260,9 +265,32 @@ async fn a_rename_counts_beside_the_old_service_and_after_its_removal() {
     assert_eq!(summary(&swarm.deploy(&["cache redis"], true, &none)), "dropped");
 
     let record = Volume { writer_images: vec!["redis:7".into()], ..unnamed("db", 1) };
-    crate::rules::volumes::edit::save(&mut swarm.0, record);
+    edit::save(&mut swarm.0, record);
     assert_eq!(summary(&swarm.create("cache redis")), "dropped");
     assert_eq!(summary(&swarm.create("web nginx")), "");
+}
+
+#[tokio::test]
+async fn a_sibling_with_the_same_image_is_no_renamed_service() {
+    for (old, new, expected) in [
+        ("db redis", "cache redis /data", "empty"),
+        ("db redis", "cache redis new:/data", "empty"),
+        ("db redis", "cache redis blank:/data", ""),
+        ("db redis", "cache redis :/data:tmpfs", ""),
+        ("db app /data", "site app /data", "empty"),
+        ("db app /data", "worker app", ""),
+    ] {
+        let mut swarm = Swarm::running(&[old]).await;
+        assert_eq!(summary(&swarm.create(new)), expected, "{new} beside {old}");
+
+        swarm.remove_services();
+        swarm.forget_tasks();
+        let container = &spec(old).task.container;
+        let writer_images = vec![container.image.clone()];
+        let is_from_mount = !container.mounts.is_empty();
+        edit::save(&mut swarm.0, Volume { writer_images, is_from_mount, ..unnamed("db", 1) });
+        assert_eq!(summary(&swarm.create(new)), expected, "{new} after {old}");
+    }
 }
 
 #[tokio::test]

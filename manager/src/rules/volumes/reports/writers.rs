@@ -4,10 +4,11 @@
 //! which new service takes the old one's place.
 
 use proto::capabilities::Capability;
-use proto::model::{TaskState, Volume};
+use proto::model::{TaskState, Volume, VolumeKind};
 
 use super::Report;
 use crate::rules::volumes::affinity;
+use crate::rules::volumes::project_files::mount_at;
 
 /// The most images that one volume remembers.
 const MAX_IMAGES: usize = 4;
@@ -26,6 +27,10 @@ pub(super) fn note(report: &Report<'_>, volume: &mut Volume) {
     {
         let has_just_started = task.status.state < TaskState::Running;
         add(&mut volume.writer_images, &task.spec.container.image, has_just_started);
+
+        if let VolumeKind::Unnamed(own) = &volume.kind {
+            volume.is_from_mount = mount_at(&task.spec.container, &own.path).is_some();
+        }
     }
 }
 
