@@ -1,5 +1,7 @@
 //! Refuses constraints that would part a service from its data, before any of its tasks stops.
 
+use std::collections::BTreeMap;
+
 use proto::model::{Node, ServiceSpec, SlotCopy, Task, Volume};
 use raft_store::Tables;
 
@@ -22,6 +24,7 @@ pub fn check(view: &Tables, service: &ServiceSpec) -> Result<(), Error> {
 
     of_replicas.chain(of_group).chain(pinned).try_for_each(|volume| check_volume(view, service, volume))?;
     check_slot_copies(view, service)?;
+    check_left_copies(view, service)?;
     check_new_mode(view, service)
 }
 
@@ -39,6 +42,27 @@ fn check_slot_copies(view: &Tables, service: &ServiceSpec) -> Result<(), Error> 
             || copies.iter().any(|(other, copy)| other.id == volume.id && ruled_out(copy).is_none());
         if let Some(node) = ruled_out(copy).filter(|_| !has_other()) {
             return Err(out_of_reach(volume, node));
+        }
+    }
+    Ok(())
+}
+
+/// If several removed services have left data for one slot, a person chooses.
+fn check_left_copies(view: &Tables, service: &ServiceSpec) -> Result<(), Error> {
+    let mut seen = BTreeMap::new();
+    for (volume, copy) in slot_copies::left_for(view, service) {
+        let holder = disks::holder(view, &copy.place).filter(|_| copy.place.holds_data());
+        let Some(node) = holder.filter(|node| placement::may_stay(&service.task, node)) else { continue };
+
+        if let Some(other) = seen.insert((&volume.id, copy.slot), node).filter(|other| other.id != node.id) {
+            return Err(Error::Precondition(format!(
+                "{} has different data on the nodes {} and {}: choose one with a constraint, or with \
+                 \"swarmctl volume place {} NODE\"",
+                listing::subject(volume),
+                other.hostname(),
+                node.hostname(),
+                volume.id
+            )));
         }
     }
     Ok(())
@@ -106,6 +130,18 @@ mod tests {
     use super::*;
     use crate::fixtures::{node, node_id, put, service, store};
 
+    /// One replica that mounts `db`.
+    fn on_second_node() -> ServiceSpec {
+        let mut spec = ServiceSpec::clone(&service(1, &[]).spec);
+        spec.mode = Mode::Replicated { replicas: 1 };
+
+        let task = Arc::make_mut(&mut spec.task);
+        let mount = Mount { kind: MountType::Volume, source: "db".into(), ..Mount::default() };
+        task.container.mounts.push(mount);
+        task.placement.constraints.push(format!("node.id=={}", node_id(2)));
+        spec
+    }
+
     #[tokio::test]
     async fn a_new_service_must_reach_the_data_of_a_removed_one_and_is_warned_of_one_that_stays() {
         for (owner, is_refused) in [("removed", true), ("svc1", true), ("svc2", false)] {
@@ -116,15 +152,30 @@ mod tests {
             put(&store, [service(2, &[])]).await;
             put(&store, [Volume { slot_copies, ..Volume::new("db".into(), VolumeKind::Named) }]).await;
 
-            let mut spec = ServiceSpec::clone(&service(1, &[]).spec);
-            spec.mode = Mode::Replicated { replicas: 1 };
-            let task = Arc::make_mut(&mut spec.task);
-            let mount = Mount { kind: MountType::Volume, source: "db".into(), ..Mount::default() };
-            task.container.mounts.push(mount);
-            task.placement.constraints.push(format!("node.id=={}", node_id(2)));
-
+            let spec = on_second_node();
             assert_eq!(check(&store.view(), &spec).is_err(), is_refused, "{owner}");
             assert!(is_refused || warnings(&store.view(), &spec)[0].contains("gets an empty volume"));
         }
+    }
+
+    #[tokio::test]
+    async fn a_person_chooses_between_the_copies_of_removed_services() {
+        let store = store().await;
+        let copy = |owner: &str, number| {
+            let place = VolumeCopy { has_data: true, ..VolumeCopy::on(&node(number)) };
+            SlotCopy { service: owner.into(), slot: Slot(1), place }
+        };
+        let slot_copies = vec![copy("a", 1), copy("b", 2)];
+        put(&store, [node(1), node(2)]).await;
+        put(&store, [Volume { slot_copies, ..Volume::new("db".into(), VolumeKind::Named) }]).await;
+
+        let mut spec = on_second_node();
+        assert!(check(&store.view(), &spec).is_ok());
+
+        Arc::make_mut(&mut spec.task).placement.constraints.clear();
+        assert!(check(&store.view(), &spec).unwrap_err().to_string().contains("volume place db"));
+
+        spec.annotations.name = "b".into();
+        assert!(check(&store.view(), &spec).is_ok());
     }
 }
