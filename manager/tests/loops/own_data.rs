@@ -226,6 +226,31 @@ async fn a_first_write_during_a_partition_is_kept_as_a_former_copy() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn data_that_a_restore_has_set_aside_is_no_former_copy() {
+    let world = running(with_mount("db", 1, Kind::OfImage), Writes::AtStart).await;
+    set_state(&world, "n1", NodeState::Down).await;
+
+    let view = world.store.view();
+    let mut volume = Volume::clone(view.volumes().iter().next().unwrap());
+    volume.side_copies.push(SideCopy {
+        id: "diverged".into(),
+        place: volume.current.take().unwrap(),
+        purpose: CopyPurpose::Diverged,
+        generation: 0,
+        taken_at: None,
+        expiry: Expiry::Never,
+        activation: ActivationState::SetAside,
+    });
+    volume.find_on(view.node(&"spare".into()).unwrap());
+    world.write(|tx| edit::save(tx, volume.clone())).await;
+    work(&world, Writes::AtStart).await;
+
+    set_state(&world, "n1", NodeState::Ready).await;
+    work(&world, Writes::AtStart).await;
+    assert_eq!(world.store.view().volumes().get(&volume.id).unwrap().former, []);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_replica_moves_on_only_while_another_runs_on_a_copy_of_that_name() {
     for kind in [Kind::Named, Kind::HostPath, Kind::LocalPlugin] {
         let world = running(with_mount("web", 2, kind), Writes::AtStart).await;

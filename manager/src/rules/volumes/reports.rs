@@ -10,8 +10,8 @@ use std::path::Path;
 use proto::capabilities::Capability;
 use proto::model::template::Context;
 use proto::model::{
-    KeptData, Mount, MountType, Node, Slot, SlotMount, Task, TaskState, TaskStatus, Volume, VolumeCopy,
-    VolumeKind, clean_path, is_cache,
+    CopyPurpose, KeptData, Mount, MountType, Node, SideCopy, Slot, SlotMount, Task, TaskState, TaskStatus,
+    Volume, VolumeCopy, VolumeKind, clean_path, is_cache,
 };
 use raft_store::{Tables, Transaction};
 
@@ -163,7 +163,9 @@ fn found_on(mut volume: Volume, node: &Node, is_blank: bool) -> Volume {
 }
 
 fn left_on(mut volume: Volume, node: &Node) -> Volume {
-    if volume.copies().all(|copy| copy.node != node.id) {
+    // A restore or a promotion has accounted for that data already.
+    let is_set_aside = |copy: &SideCopy| copy.purpose == CopyPurpose::Diverged && *copy.node() == node.id;
+    if volume.copies().all(|copy| copy.node != node.id) && !volume.side_copies.iter().any(is_set_aside) {
         volume.former.push(VolumeCopy { has_data: true, ..VolumeCopy::on(node) });
     }
     volume
