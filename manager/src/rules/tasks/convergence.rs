@@ -18,6 +18,8 @@ use super::update_state::{self, PENDING_TIMEOUT, Serving, is_under_way};
 use super::wait_reason::wait_reasons;
 use super::{at_most_one, restart};
 
+const IS_PENDING: &str = " is pending: ";
+
 /// A slot with so many failed tasks has failed. Many programs fail once or twice while their database starts.
 const MAX_FAILURES: u64 = 3;
 /// The time in which the orchestrator pauses or rolls back an update after a failure, even across an election.
@@ -181,6 +183,11 @@ fn judge_run<'a>(
     Convergence::Progressing { done: total - open.len() as u64, total, wake_up: deadline }
 }
 
+/// Returns whether a stored reason says that a task has found no node.
+pub fn is_about_placement(reason: &str) -> bool {
+    reason.contains(IS_PENDING)
+}
+
 impl<'a> Convergence<'a> {
     fn failed(task: &'a Task) -> Self {
         let reason = format!("task {} {}: {}", task.annotations.name, task.status.state, cause(task));
@@ -188,7 +195,7 @@ impl<'a> Convergence<'a> {
     }
 
     fn unplaced(task: &Task) -> Self {
-        let reason = format!("task {} is pending: {}", task.annotations.name, task.status.err);
+        let reason = format!("task {}{IS_PENDING}{}", task.annotations.name, task.status.err);
         Self::Failed { reason, task: None }
     }
 

@@ -20,7 +20,6 @@ const STUCK_AFTER: Duration = Duration::from_mins(10);
 /// Returns `None` if the stack's revision has been deployed successfully.
 pub fn judge_rollout(view: &Tables, stack: &Stack, now: SystemTime) -> Option<Condition> {
     let rollout = &stack.rollout;
-    let describe = |failure: &Failure| cause::of_deploy(view, failure);
     let has_run_before = stack.history.last().is_some_and(|last| last.state == RolloutState::Deployed);
 
     match rollout.state {
@@ -43,7 +42,8 @@ pub fn judge_rollout(view: &Tables, stack: &Stack, now: SystemTime) -> Option<Co
         RolloutState::Failed if has_run_before => None,
         RolloutState::Failed => {
             let name = &stack.id;
-            let reason = rollout.failures().next().map(describe).unwrap_or_default();
+            let reason = rollout.failures().next().map(|it| cause::of_lasting_failure(view, it));
+            let reason = reason.unwrap_or_default();
             let remedy = if stack.history.iter().any(|earlier| earlier.state == RolloutState::Deployed) {
                 format!("Fix the cause and deploy it again, or go back: `swarmctl stack rollback {name}`")
             } else {
@@ -59,7 +59,7 @@ pub fn judge_rollout(view: &Tables, stack: &Stack, now: SystemTime) -> Option<Co
         }
         RolloutState::Deployed if rollout.started_at + ROLLBACK_NOTICE > now => {
             let failure = rollout.cause.as_ref()?;
-            let reason = describe(failure);
+            let reason = cause::of_deploy(view, failure);
             let remedy = "The deploy was taken back. Fix the cause and deploy again.";
             let incident = incident::of_deploy(view, failure);
             let blame = Some(blame(failure, true));

@@ -460,6 +460,20 @@ async fn a_recorded_failure_gets_the_node_of_its_task() {
     assert_eq!(cause::of_deploy(&view, &failure), "web: disk full (on node host1)");
 }
 
+#[tokio::test]
+async fn a_failed_deploy_drops_the_advice_for_a_task_that_runs_now() {
+    let reason = "task svc1.1 is pending: run \"swarmctl volume release db\"";
+    let failure = Failure { service: "svc1".into(), reason: reason.into(), task: None };
+
+    for (state, has_advice) in [(TaskState::Pending, true), (TaskState::Running, false)] {
+        let store = store().await;
+        put(&store, [node(1)]).await;
+        put(&store, [service(1, &[])]).await;
+        put(&store, [in_state(task(1, &service(1, &[]), 1, &[]), state)]).await;
+        assert_eq!(cause::of_lasting_failure(&store.view(), &failure).contains("release"), has_advice);
+    }
+}
+
 #[test]
 fn a_failed_deploy_of_a_revision_that_has_run_before_is_left_to_its_services() {
     let now = SystemTime::UNIX_EPOCH;
