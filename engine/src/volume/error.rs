@@ -5,6 +5,7 @@ use std::path::PathBuf;
 
 use proto::with_causes;
 
+use crate::Owner;
 use crate::plugin;
 use crate::services::Unanswered;
 
@@ -31,7 +32,7 @@ pub enum Error {
          delete it with its data by \"swarmctl volume rm --discard {name}\" on this node"
     )]
     OtherDriver { name: String, driver: String, wanted: String },
-    #[error("remove {name}: volume is in use - [{}]", containers.join(", "))]
+    #[error("remove {name}: volume is in use - [{}]{}", containers.join(", "), hint_about_tasks(containers))]
     InUse { name: String, containers: Vec<String> },
     #[error(
         "remove {name}: volume is in use by service {service}, whose spec or previous spec names it; to delete its data \
@@ -85,5 +86,14 @@ impl From<Error> for crate::Error {
             Error::Io { action, path, source } => Self::io(action, path)(source),
             error => Self::Volume { reason: with_causes(&error) },
         }
+    }
+}
+
+/// A removed service is in no list any more, while its tasks are still stopping.
+fn hint_about_tasks(containers: &[String]) -> &'static str {
+    if containers.iter().all(|id| Owner::SwarmTask.has(id)) {
+        "; a task keeps it until it has stopped, even after the removal of its service"
+    } else {
+        ""
     }
 }

@@ -16,7 +16,7 @@ async fn a_volume_stays_until_its_last_user_has_gone() {
     }
     volumes.remove_user("a");
     let refused = volumes.remove("db").await.unwrap_err();
-    assert_eq!(refused.to_string(), "remove db: volume is in use - [b]");
+    assert!(refused.to_string().starts_with("remove db: volume is in use - [b]; a task keeps it until"));
     assert!(volumes.prune(|_| true).await.unwrap().removed.is_empty());
     volumes.remove_user("b");
     volumes.remove("db").await.unwrap();

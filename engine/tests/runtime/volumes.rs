@@ -66,7 +66,8 @@ async fn a_device_is_in_use_until_the_task_ends_also_over_a_restart() {
 
     let volumes = node.runtime().volumes();
     assert_eq!(volumes.inspect("db").await.unwrap().labels["app"], "shop");
-    assert_eq!(volumes.remove("db").await.unwrap_err().to_string(), "remove db: volume is in use - [holder]");
+    let refusal = volumes.remove("db").await.unwrap_err().to_string();
+    assert!(refusal.starts_with("remove db: volume is in use - [holder]"), "{refusal}");
     let as_it_is = [volume(Some("db"), "/d", VolumeOptions::default())];
     let reader = task(&node, "reader", "cat /d/index.html; df -k /d | tail -n 1 | tr -s ' '", &as_it_is);
     assert!(node.stdout_of(&reader).await.starts_with("hello\ntmpfs 1024 "));

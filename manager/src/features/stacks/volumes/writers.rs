@@ -107,8 +107,7 @@ fn of_new_writer(
     let (leaving, left): (Vec<&Service>, Vec<&Service>) = own.iter().copied().partition(is_leaving);
     if let Some(old) = left.into_iter().find(|old| may_run(view, old)) {
         return Err(Error::Precondition(format!(
-            "{place} would get a second writer, since service {} still has it: deploy with --prune, which stops that \
-             service first",
+            "{place} would get a second writer, since service {} still has it: stop or remove that service first",
             old.name()
         )));
     }
