@@ -41,7 +41,7 @@ pub const REMOVAL_FORGETS_VERSIONS: Difference = Difference {
     scope: Scope::AllStacks,
     when: "The tag of a service with `pull_policy: missing` moves, and you remove the project and deploy it again.",
     compose: "The service starts with the image that the machine has.",
-    stack: "`stack rm` forgets the deployed versions, so the service starts with the newest. `stack stop` keeps them.",
+    stack: "The service starts with the newest version, unless it has data. `stack stop` keeps all versions.",
 };
 
 pub const RESTART_IS_A_NEW_CONTAINER: Difference = Difference {
