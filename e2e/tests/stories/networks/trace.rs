@@ -164,7 +164,7 @@ fn mac(address: Ipv4Addr) -> String {
 
 /// Returns the command that adds the neighbour entry of a task on another node.
 fn add_neighbour(address: Ipv4Addr) -> String {
-    format!("ip neigh add {address} lladdr {} dev vx0 nud permanent", mac(address))
+    format!("ip neigh replace {address} lladdr {} dev vx0 nud permanent", mac(address))
 }
 
 /// Removes a forwarding entry and a neighbour entry.
