@@ -57,3 +57,32 @@ fn a_recovery_restores_what_is_lost_and_leaves_a_survivor_its_newer_data() {
         assert_eq!(session.assert_has("notes", &newer), H3);
     });
 }
+
+#[test]
+fn a_restored_swarm_asks_about_the_data_that_a_replica_has_written_after_a_release() {
+    simulate(|session| {
+        session.schedule_on(&[H2]);
+        session.ok(&format!(
+            "service create --name notes --mount src=notes,dst=/data {}",
+            session.swarm.image()
+        ));
+        session.write("notes");
+        session.disturb(Event::SaveState);
+
+        session.disturb(Event::PowerOff(H2));
+        session.schedule_on(&[H3]);
+        session.wait(NOTICING_TIME);
+        session.ok("volume release notes");
+        let newer = session.write("notes");
+
+        session.disturb(Event::RestoreState);
+        session.disturb(Event::PowerOn(H2));
+        session.wait(NOTICING_TIME);
+        session.fails("status", "volume place notes h3");
+        assert_eq!(session.tasks("notes"), []);
+
+        session.schedule_on(&[H3]);
+        session.ok("volume place notes h3");
+        assert_eq!(session.assert_has("notes", &newer), H3);
+    });
+}

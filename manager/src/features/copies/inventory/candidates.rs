@@ -35,7 +35,7 @@ pub struct Sightings<'a> {
 pub enum Namesakes {
     /// Tasks follow the volume, so such data is a copy of it.
     Copies,
-    /// Tasks take whatever their node has, until an operation pins the volume.
+    /// Each replica returns to its own copy, until an operation pins the volume.
     Loose,
     /// Each node has its own.
     Unrelated,
@@ -83,11 +83,17 @@ impl<'a> Sightings<'a> {
         let none = BTreeMap::new();
         let items = self.by_name.get(volume.id.as_str()).unwrap_or(&none);
         let was_moved = items.values().any(|item| item.activation_epoch > 0);
+        // All replicas were on one node, so they can have reached another one only by leaving their data.
+        let held_replicas = volume.current.is_some() && !volume.slot_copies.is_empty();
         let judge = Judge {
             view,
             volume,
             current: self.current(view, volume, items),
-            counts_unknown: namesakes == Namesakes::Copies || (namesakes == Namesakes::Loose && was_moved),
+            counts_unknown: match namesakes {
+                Namesakes::Copies => true,
+                Namesakes::Loose => was_moved || held_replicas,
+                Namesakes::Unrelated => false,
+            },
         };
 
         let seen = items.iter().filter_map(|(node, item)| judge.candidate(view.node(node)?, item));

@@ -158,7 +158,7 @@ fn reconsider(tx: &mut Transaction, sightings: &Sightings<'_>, name: &VolumeName
     match &candidates[..] {
         [only] if !only.was_former && !is_current(only) => {
             let node = tx.node(&only.place.node).cloned()?;
-            volume.is_pinned |= namesakes == Namesakes::Loose;
+            pin_if_loose(&mut volume, namesakes);
             follow(tx, volume, &node);
             Some(Decision::Follow { volume: name.clone(), node: node.name().into() })
         }
@@ -169,13 +169,21 @@ fn reconsider(tx: &mut Transaction, sightings: &Sightings<'_>, name: &VolumeName
         // A manager of 0.4 would forget the question. The other copies are reported as left behind.
         _ if capabilities::check(tx, Capability::DataInventory).is_err() => None,
         _ => {
-            volume.is_pinned |= namesakes == Namesakes::Loose;
+            pin_if_loose(&mut volume, namesakes);
             offer(tx, &mut volume, candidates);
             let facts = choice::facts(tx, &volume);
             edit::save(tx, volume);
             lifecycle::cancel_all(tx, std::slice::from_ref(name), "another copy may be the current one");
             Some(Decision::Ask { volume: name.clone(), facts })
         }
+    }
+}
+
+/// Makes all replicas follow the current copy. Their own copies are among the candidates, or gone.
+fn pin_if_loose(volume: &mut Volume, namesakes: Namesakes) {
+    if namesakes == Namesakes::Loose {
+        volume.is_pinned = true;
+        volume.slot_copies.clear();
     }
 }
 
