@@ -7,6 +7,7 @@
 
 pub(crate) mod candidates;
 pub(crate) mod discovery;
+pub(crate) mod orphans;
 pub mod survey;
 pub(crate) mod surveyor;
 

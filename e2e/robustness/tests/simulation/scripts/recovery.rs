@@ -86,3 +86,26 @@ fn a_restored_swarm_asks_about_the_data_that_a_replica_has_written_after_a_relea
         assert_eq!(session.assert_has("notes", &newer), H3);
     });
 }
+
+#[test]
+fn a_service_that_the_snapshot_lacks_finds_its_data_when_it_is_created_again() {
+    simulate(|session| {
+        let services = [("named", "src=notes,"), ("slot", "src=db-{{.Task.Slot}},"), ("unnamed", "")];
+        let create = |session: &mut Session, name: &str, source: &str| {
+            let image = session.swarm.image();
+            session.ok(&format!("service create --name {name} --mount {source}dst=/data {image}"));
+        };
+        session.disturb(Event::SaveState);
+        session.schedule_on(&[H2]);
+        let written = services.map(|(name, source)| {
+            create(session, name, source);
+            session.write(name)
+        });
+
+        session.disturb(Event::RestoreState);
+        for ((name, source), writes) in services.into_iter().zip(&written) {
+            create(session, name, source);
+            assert_eq!(session.assert_has(name, writes), H2);
+        }
+    });
+}

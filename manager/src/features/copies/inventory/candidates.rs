@@ -18,6 +18,7 @@ use proto::model::{Candidate, MountType, Node, NodeId, ServiceSpec, Volume, Volu
 use proto::volume::InventoryItem;
 use raft_store::Tables;
 
+use super::orphans;
 use super::survey::Survey;
 use crate::rules::volumes::{affinity, disks};
 
@@ -219,6 +220,7 @@ pub fn namesakes(view: &Tables, name: &VolumeName) -> Option<Namesakes> {
     let is_own_everywhere = stored.is_some_and(|volume| {
         let service = volume.kind.slot_mount().and_then(|mount| view.services().by_name(&mount.service));
         volume.kind.host_path().is_some()
+            || orphans::is_orphan(volume)
             || service
                 .is_some_and(|it| it.spec.mode.is_global() || affinity::is_file_of_replica(volume, &it.spec))
     });

@@ -12,7 +12,7 @@ use super::survey::Survey;
 use crate::rules::volumes::{disks, edit, slot_names};
 
 /// The most items of one node that count.
-const MAX_ITEMS: usize = 1000;
+pub(super) const MAX_ITEMS: usize = 1000;
 const MAX_PATH_BYTES: usize = 4096;
 
 /// Returns whether nodes may have copies that the store lacks. The first manager of a restored swarm is a new node.
@@ -102,7 +102,7 @@ fn volume_of(view: &Tables, stack: &str, item: &InventoryItem, patterns: &[Strin
 /// Each node has its own volume of a global service, whose slot is 0.
 fn slot_of(stack: &str, item: &InventoryItem) -> Option<SlotMount> {
     let mount = SlotMount::of_volume(&item.name, &item.unnamed_at)?;
-    let is_of_stack = mount.service.starts_with(&format!("{stack}_"));
+    let is_of_stack = stack.is_empty() || mount.service.starts_with(&format!("{stack}_"));
     let is_valid = NameRule::SERVICE.check(&mount.service).is_ok() && mount.path.len() <= MAX_PATH_BYTES;
     (is_of_stack && is_valid && mount.slot != Slot(0)).then_some(mount)
 }

@@ -17,8 +17,8 @@ use proto::volume as wire;
 use raft_store::{Tables, Transaction};
 
 use crate::features::copies::inventory::candidates::{self, Namesakes, Sightings};
-use crate::features::copies::inventory::discovery;
 use crate::features::copies::inventory::survey::{Questions, Survey};
+use crate::features::copies::inventory::{discovery, orphans};
 use crate::features::copies::operations::lifecycle;
 use crate::features::copies::state::{choice, group};
 use crate::rules::capabilities;
@@ -138,6 +138,7 @@ fn record_copies(tx: &mut Transaction, survey: &Survey) -> Vec<Decision> {
         }
     }
     stop_misplaced_tasks(tx, &changed);
+    orphans::record(tx, survey);
     decisions
 }
 
@@ -238,9 +239,9 @@ fn stop_misplaced_tasks(tx: &mut Transaction, volumes: &BTreeSet<VolumeName>) {
 }
 
 /// The names of the volumes that hold tasks on a node, with placeholders for slots, by the stack that owns them.
-/// Each stack has an entry, since its images may ask for unnamed volumes.
+/// Each stack has an entry, and so have the services without one, since images may ask for unnamed volumes.
 fn placed_names(view: &Tables) -> BTreeMap<String, Vec<String>> {
-    let mut names = BTreeMap::<String, Vec<String>>::new();
+    let mut names = BTreeMap::from([(String::new(), Vec::new())]);
     for spec in view.services().iter().map(|service| &service.spec).filter(|spec| !spec.mode.is_global()) {
         let stack = spec.annotations.stack().unwrap_or_default();
         names.entry(stack.into()).or_default();
