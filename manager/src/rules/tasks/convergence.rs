@@ -111,7 +111,7 @@ fn judge<'a>(
     for slot in slots.values() {
         if let Some(task) = ready_task(view, service, slot) {
             done += 1;
-            wake_ups.extend(monitored_until(task, monitor, since).filter(|at| *at > now));
+            wake_ups.extend(monitored_until(task, slot, monitor, since).filter(|at| *at > now));
         } else if let Some(task) = failed_task(view, service, slot, since) {
             if let Some(deadline) = decision_deadline.filter(|_| !task.status.is_registry_fault()) {
                 wake_ups.push(deadline);
@@ -301,10 +301,18 @@ fn decision_deadline(
     may_roll_back.then_some(now + DECISION_TIME)
 }
 
-/// A broken program often fails soon after its start. A health check tells that sooner than waiting does.
-fn monitored_until(task: &Task, monitor: Duration, since: SystemTime) -> Option<SystemTime> {
+/// A broken program often fails soon after its start. A health check tells that sooner than waiting does. An older task is
+/// monitored too if its predecessor has failed, or a service in a crash loop would pass between two crashes.
+fn monitored_until(
+    task: &Task,
+    slot: &SlotTasks<'_>,
+    monitor: Duration,
+    since: SystemTime,
+) -> Option<SystemTime> {
     let is_unproven = task.status.state == TaskState::Running && task.status.health().is_none();
-    (is_unproven && task.meta.created_at >= since).then(|| task.status.since() + monitor)
+    let predecessor = slot.not_removed().rfind(|other| other.id != task.id);
+    let is_retry = predecessor.is_some_and(|other| other.status.state == TaskState::Failed);
+    (is_unproven && (task.meta.created_at >= since || is_retry)).then(|| task.status.since() + monitor)
 }
 
 fn failed_task<'a>(
@@ -336,4 +344,42 @@ fn pending_task<'a>(view: &Tables, slot: &SlotTasks<'a>) -> Option<&'a Task> {
     let is_stopping =
         slot.tasks.iter().any(|task| task.desired > TaskState::Running && may_still_run(view, task));
     slot.live().next_back().filter(|task| finds_no_node(task) && !is_stopping)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use proto::model::{Mode, Slot};
+    use raft_store::Transaction;
+
+    use super::*;
+    use crate::fixtures::{in_state, node, service, store, task};
+
+    #[tokio::test]
+    async fn an_unchanged_service_does_not_pass_between_two_crashes() {
+        let started = SystemTime::UNIX_EPOCH + Duration::from_secs(100);
+        let monitor = Duration::from_secs(5);
+
+        for (earlier, is_monitored) in [(TaskState::Shutdown, false), (TaskState::Failed, true)] {
+            let mut web = service(1, &[]);
+            Arc::make_mut(&mut web.spec).mode = Mode::Replicated { replicas: 1 };
+            let mut tx = Transaction::trial_on(store().await.view(), started);
+            tx.create(node(1));
+            tx.create(web.clone());
+            for (number, state) in [(1, earlier), (2, TaskState::Running)] {
+                let mut task = Task { slot: Slot(1), ..in_state(task(number, &web, 1, &[]), state) };
+                task.desired = state.min(TaskState::Shutdown);
+                task.status.timestamp = started;
+                tx.create(task);
+            }
+
+            let has_passed = |now| {
+                let since = started + Duration::from_secs(1);
+                matches!(judge(&tx, &web, monitor, since, now), Convergence::Converged)
+            };
+            assert_eq!(has_passed(started + Duration::from_secs(1)), !is_monitored);
+            assert!(has_passed(started + monitor));
+        }
+    }
 }
