@@ -192,6 +192,10 @@ fn of_slot(report: &Report<'_>, data: &KeptData) -> Option<Volume> {
     let is_live = task.desired <= TaskState::Running;
 
     let volume = match view.volumes().get(&id) {
+        // `stack rm --volumes` has left only this record, for a side copy on a node that is down.
+        Some(stored) if stored.kind == kind && stored.owner.is_none() && !stored.has_data() && is_live => {
+            Volume { owner: stack.map(Into::into), ..Volume::clone(stored) }
+        }
         Some(stored) if stored.kind == kind => Volume::clone(stored),
         // The service had mounted the volume by its name, at another path.
         Some(stored) if stored.kind == VolumeKind::Named && stored.owner == stack.map(Into::into) => {

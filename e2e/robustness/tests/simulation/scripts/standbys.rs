@@ -93,3 +93,18 @@ fn a_promotion_undoes_a_wipe_that_the_standby_has_not_seen() {
         assert_eq!(session.assert_has(DB, &copied), H3);
     });
 }
+
+#[test]
+fn a_stack_owns_its_new_volumes_while_a_standby_of_the_removed_ones_is_out_of_reach() {
+    simulate(|session| {
+        deploy_shop(session);
+        add_standby(session, "30s");
+        session.disturb(Event::PowerOff(H3));
+        session.ok("stack rm --volumes shop");
+
+        deploy_shop(session);
+        let mounts = session.task(DB).mounts;
+        session.ok("stack rm --volumes shop");
+        assert!(mounts.iter().all(|mount| !mount.exists()), "{mounts:?}");
+    });
+}
