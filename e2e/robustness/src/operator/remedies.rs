@@ -23,8 +23,18 @@ impl Operator<'_> {
         self.follow(&line)
     }
 
-    /// Tries the remedies of each problem in their order. One of them must end it.
+    /// One remedy of each problem must end it. It gets a second try, since it may work only after another problem is solved.
     pub(super) fn solve_problems(&mut self) -> Checked {
+        if self.try_remedies()?.is_none() {
+            return Ok(());
+        }
+        let lasting = self.try_remedies()?.inspect(|problem| self.quote(problem));
+        Invariant::RemediesHelp
+            .require(lasting.is_none(), || "The problem has outlasted its remedies.".into())
+    }
+
+    /// Tries the remedies of each problem in their order. Returns a problem that has outlasted them.
+    fn try_remedies(&mut self) -> Result<Option<Value>, Violation> {
         let mut tried = BTreeSet::new();
         for _ in 0..MAX_REMEDIES {
             let problems = self.problems().unwrap_or_default();
@@ -47,9 +57,7 @@ impl Operator<'_> {
             let offered = commands(text(problem, "Remedy"));
             !offered.is_empty() && offered.iter().all(|line| tried.contains(&attempt(problem, line)))
         };
-        let lasting = problems.iter().find(is_exhausted).inspect(|problem| self.quote(problem));
-        Invariant::RemediesHelp
-            .require(lasting.is_none(), || "The problem has outlasted its remedies.".into())
+        Ok(problems.iter().find(is_exhausted).cloned())
     }
 
     fn quote(&mut self, problem: &Value) {
