@@ -32,6 +32,26 @@ fn a_backup_replaces_the_data_of_a_lost_node() {
 }
 
 #[test]
+fn the_remedy_for_a_volume_that_has_disappeared_is_its_backup() {
+    simulate(|session| {
+        add_target(session);
+        let saved = deploy_shop(session);
+        session.ok("backup create --stack shop");
+
+        let mounts = session.task(DB).mounts;
+        session.ok("stack stop --stack shop");
+        fs::remove_dir_all(mounts[0].parent().unwrap()).unwrap();
+        session.run("stack start --stack shop");
+        session.wait(NOTICING_TIME);
+
+        let status = session.run("status").text();
+        let restore = status.split('"').find_map(|it| it.strip_prefix("swarmctl backup restore "));
+        session.ok(&format!("backup restore --force {}", restore.expect("a command that restores it")));
+        session.assert_has(DB, &saved);
+    });
+}
+
+#[test]
 fn a_recovery_restores_what_is_lost_and_leaves_a_survivor_its_newer_data() {
     simulate(|session| {
         let (storage, key) = add_target(session);

@@ -79,6 +79,14 @@ fn remedy_for_inventory(view: &Tables, task: &Task) -> Option<String> {
     ))
 }
 
+/// A node names the volume that it lacks only in the error with which it rejects the task.
+pub(super) fn remedy_for_missing_data(view: &Tables, task: &Task, now: SystemTime) -> Option<String> {
+    let mut volumes = remedy::required_copies(view, task).into_iter().map(|(volume, _)| volume);
+    let missing =
+        volumes.find(|it| task.status.err.contains(&format!("volume {} has disappeared", it.id)))?;
+    Some(remedy::for_lost_data(view, missing, remedy::Cause::Disappeared, now))
+}
+
 /// Another node does not help a task whose data are on an unavailable node.
 fn remedy_for_data(view: &Tables, task: &Task, now: SystemTime) -> Option<String> {
     remedy::required_copies(view, task).into_iter().find_map(|(volume, copy)| {

@@ -164,7 +164,8 @@ fn of_replicas(
     }
     if let Some(task) = current_failure(snapshot, service, running < total) {
         let remedy = match task.status.state {
-            TaskState::Rejected => "Check the image and the mounts, then update the service.".into(),
+            TaskState::Rejected => placement::remedy_for_missing_data(&snapshot.tables, task, snapshot.now)
+                .unwrap_or_else(|| "Check the image and the mounts, then update the service.".into()),
             _ => read_logs(service.name()),
         };
         let reason = cause::of_task(&snapshot.tables, task);
