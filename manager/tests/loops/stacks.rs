@@ -393,3 +393,22 @@ async fn a_rollback_warns_if_it_changes_nothing() {
     assert!(warns(2));
     assert!(!warns(1));
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_unchanged_stack_is_not_up_to_date_while_a_replica_has_failed() {
+    let world = World::for_stacks().await;
+    world.begin("web=1", Options::default()).await;
+    world.roll_out_for(60).await;
+    let state = || world.store.view().stacks().by_name("shop").unwrap().rollout.state;
+
+    world.begin("web=1", Options::default()).await;
+    assert_eq!(state(), RolloutState::Deployed);
+
+    let task = world.store.view().tasks().iter().next().unwrap().id.clone();
+    world.observe(&task, TaskState::Failed).await;
+    world.begin("web=1", Options::default()).await;
+    assert_eq!(state(), RolloutState::Deploying);
+
+    world.roll_out_for(60).await;
+    assert_eq!(state(), RolloutState::Deployed);
+}

@@ -7,6 +7,7 @@ use raft_store::Tables;
 
 use super::draft::Draft;
 use crate::features::stacks::kind::TargetRevision;
+use crate::rules::tasks::slot::{SlotTasks, slots};
 
 pub(super) enum Verdict {
     RollOut,
@@ -54,9 +55,29 @@ fn follows_automatic_rollback(tables: &Tables, draft: &Draft) -> bool {
         || services.any(|service| service.automatic_rollback().is_some())
 }
 
-/// A stack with a stuck task is not what the project says, so it gets a rollout, which fails with the reason.
+/// A stack with a stuck or failed task is not what the project says. So it gets a rollout, which waits for the task, or fails
+/// with the reason.
 fn is_up_to_date(tables: &Tables, draft: &Draft) -> bool {
-    draft.outcome.changes.is_empty() && stuck_services(tables, draft).next().is_none()
+    draft.outcome.changes.is_empty()
+        && stuck_services(tables, draft).next().is_none()
+        && !unchanged_services(tables, draft).any(|service| awaits_retry(tables, service))
+}
+
+/// Returns whether a replica has failed, and no replacement runs yet.
+fn awaits_retry(tables: &Tables, service: &Service) -> bool {
+    let is_between_attempts = |slot: &SlotTasks<'_>| {
+        let mut states = slot.not_removed().map(|task| task.status.state);
+        matches!(
+            states.rfind(|state| *state >= TaskState::Running),
+            Some(TaskState::Failed | TaskState::Rejected)
+        )
+    };
+    !service.spec.mode.is_job() && slots(tables, service).values().any(is_between_attempts)
+}
+
+fn unchanged_services<'a>(tables: &'a Tables, draft: &'a Draft) -> impl Iterator<Item = &'a Service> {
+    let unchanged = draft.rollout.steps.iter().filter(|(_, step)| step.effect == Effect::Keep);
+    unchanged.filter_map(|(name, _)| tables.services().by_name(name)).map(|service| &**service)
 }
 
 /// Says what the rollout will wait for. Clients show the progress only of services that change.
@@ -70,14 +91,10 @@ pub(super) fn wait_warnings(tables: &Tables, draft: &Draft) -> Vec<String> {
 
 /// The unchanged services that have stuck tasks, each with one of these tasks.
 fn stuck_services<'a>(tables: &'a Tables, draft: &'a Draft) -> impl Iterator<Item = (&'a Service, &'a Task)> {
-    let unchanged = draft.rollout.steps.iter().filter(|(_, step)| step.effect == Effect::Keep);
-    unchanged
-        .filter_map(|(name, _)| tables.services().by_name(name))
-        .filter(|service| !service.spec.mode.is_global())
-        .filter_map(|service| {
-            let task = tables.tasks().by_service(&service.id).find(|task| is_stuck(task))?;
-            Some((&**service, &**task))
-        })
+    unchanged_services(tables, draft).filter(|service| !service.spec.mode.is_global()).filter_map(|service| {
+        let task = tables.tasks().by_service(&service.id).find(|task| is_stuck(task))?;
+        Some((service, &**task))
+    })
 }
 
 /// Returns whether no node fits the task, for example because the node with its volume is down.
