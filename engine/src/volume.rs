@@ -10,6 +10,7 @@ mod containers;
 mod directory;
 mod drivers;
 mod error;
+mod hash;
 pub(crate) mod mount_table;
 mod mounting;
 mod options;
@@ -31,10 +32,11 @@ use tokio_util::sync::CancellationToken;
 
 pub(crate) use backing::Backing;
 pub(crate) use blank::Tree;
-pub(crate) use containers::{Held, digest};
+pub(crate) use containers::Held;
 pub(crate) use directory::{measure, size_bytes};
 pub use drivers::Drivers;
 pub use error::Error;
+pub(crate) use hash::digest;
 pub use removal::Pruned;
 pub(crate) use slots::Replica;
 

@@ -4,14 +4,13 @@
 //! `slots` names those that outlive it.
 
 use std::collections::BTreeSet;
-use std::fmt::Write;
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
 use proto::with_causes;
-use sha2::{Digest, Sha256};
 
 use super::directory::Directory;
+use super::hash::digest;
 use super::options::Device;
 use super::{ANONYMOUS, Error, Requester, Tree, Volume, VolumeSpec, Volumes};
 use crate::Owner;
@@ -149,12 +148,4 @@ impl Volumes {
 async fn is_blank(volume: &Volume) -> bool {
     let tree = Tree::of_volume(volume.mountpoint.clone());
     !volume.has_plugin() && blocking(move || tree.is_blank()).await
-}
-
-/// 64 hexadecimal digits that depend only on `parts`.
-pub(crate) fn digest(parts: &[&[u8]]) -> String {
-    Sha256::digest(parts.join(&0)).iter().fold(String::new(), |mut text, byte| {
-        let _ = write!(text, "{byte:02x}");
-        text
-    })
 }

@@ -9,15 +9,27 @@ use crate::error::Error;
 use crate::rules::placement;
 use crate::rules::volumes::affinity::slot_copies::{self, OwnCopy};
 use crate::rules::volumes::affinity::{self, Affinity};
-use crate::rules::volumes::{disks, listing};
+use crate::rules::volumes::{disks, listing, slot_names};
 
 /// The task's copies of the volumes and host paths that have no placement.
 pub fn own_copies<'a>(view: &'a Tables, task: &Task) -> Vec<OwnCopy<'a>> {
     slot_copies::of(view, task, |node| placement::may_stay(&task.spec, node))
 }
 
+/// The volumes that hold single replicas of a service with this spec on their nodes.
+pub fn holding_replicas<'a>(view: &'a Tables, spec: &'a ServiceSpec) -> impl Iterator<Item = &'a Volume> {
+    let of_service = view.volumes().by_service(&spec.annotations.name).map(|volume| &**volume);
+    let of_slots = of_service.filter(move |volume| affinity::is_used_by(volume, spec));
+    let named = slot_names::of(spec).into_iter().filter_map(|(name, _)| view.volumes().get(&name));
+
+    let own = of_slots.chain(named.map(|volume| &**volume));
+    own.filter(move |volume| {
+        volume.has_data() && affinity::slot_affinity(volume, &spec.task) == Affinity::Required
+    })
+}
+
 pub fn check(view: &Tables, service: &ServiceSpec) -> Result<(), Error> {
-    let of_replicas = affinity::holding_replicas(view, service);
+    let of_replicas = holding_replicas(view, service);
     let of_group = service.volume_group.iter().filter_map(|name| view.volumes().get(name)).map(|it| &**it);
     let filled = affinity::filled_volumes_of(view, &service.annotations, &service.task);
     let pinned = filled.filter(|volume| volume.is_pinned && !service.mode.is_global());

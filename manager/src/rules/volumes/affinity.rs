@@ -13,8 +13,6 @@ use proto::model::{
 };
 use raft_store::Tables;
 
-use super::slot_names;
-
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Affinity {
     /// The task runs only on the volume's node.
@@ -265,16 +263,6 @@ pub fn slot_affinity(volume: &Volume, spec: &TaskSpec) -> Affinity {
         }
         _ => of_volume(volume),
     }
-}
-
-/// The volumes that hold single replicas of a service with this spec on their nodes.
-pub fn holding_replicas<'a>(view: &'a Tables, spec: &'a ServiceSpec) -> impl Iterator<Item = &'a Volume> {
-    let of_service = view.volumes().by_service(&spec.annotations.name).map(|volume| &**volume);
-    let of_slots = of_service.filter(move |volume| is_used_by(volume, spec));
-    let named = slot_names::of(spec).into_iter().filter_map(|(name, _)| view.volumes().get(&name));
-
-    let own = of_slots.chain(named.map(|volume| &**volume));
-    own.filter(move |volume| volume.has_data() && slot_affinity(volume, &spec.task) == Affinity::Required)
 }
 
 /// Returns whether the volume is a replica's own copy of a file of the project, and a service with this spec mounts it.

@@ -16,7 +16,7 @@ use super::groups::Group;
 use crate::error::{Error, enumerate};
 use crate::features::copies::remedy::{self, Cause};
 use crate::features::copies::state::choice;
-use crate::rules::placement::reach::out_of_reach;
+use crate::rules::placement::reach::{holding_replicas, out_of_reach};
 use crate::rules::volumes::{affinity, disks, edit, listing};
 use crate::rules::{availability, placement};
 
@@ -256,7 +256,7 @@ fn choose(
 
     let Some((first, nodes)) = with_data.first() else {
         // Otherwise another member could start first, and place the group away from a replica's own data.
-        let of_replicas = members.iter().flat_map(|member| affinity::holding_replicas(view, member));
+        let of_replicas = members.iter().flat_map(|member| holding_replicas(view, member));
         if let Some(node) = of_replicas.filter_map(|it| disks::node_of(view, it)).find(|it| suits(&it.id)) {
             return Ok(Some(node.id.clone()));
         }
