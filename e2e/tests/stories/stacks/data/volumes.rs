@@ -64,7 +64,7 @@ fn no_client_leaves_an_unnamed_volume_and_a_rename_takes_it_along(cache: &LocalP
     for command in [
         "swarmctl service update --mount-add source=other,target=/db cache_db",
         "docker service update --mount-rm /db cache_db",
-        "docker service create -d --no-resolve-image --name cache_kv --label com.docker.stack.namespace=cache $IMG",
+        "docker service create -d --no-resolve-image --name cache_kv --label com.docker.stack.namespace=cache --mount target=/db $IMG",
     ] {
         cache.sh(command).fails(&refusal);
     }

@@ -71,6 +71,7 @@ pub fn a_moved_tag_reaches_data_only_after_a_pull(lab: &Lab) {
     project.exec("db", "touch /data/row").ok();
 
     lab.publish_web("store", "2");
+    lab.host(1).wait_output("cd kept; swarmctl stack diff 2>&1", "kept_db keeps its version");
     assert_has(&project.deploy(""), &["kept_db keeps its version"]);
 
     project.sh("swarmctl stack down").ok();
