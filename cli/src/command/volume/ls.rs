@@ -104,7 +104,7 @@ impl Ls {
 
         if std::io::stdout().is_terminal() {
             note(
-                "These are on this machine. --all-nodes lists those of the swarm, with owner, size and users.",
+                "These volumes are on this machine. --all-nodes lists the whole swarm's volumes, with owner, size and users.",
             );
         }
         Ok(())
