@@ -10,7 +10,11 @@ since() { [ "$MINOR" -ge "$1" ]; }
 
 # The client needs the daemons' clock, because it checks certificates, and hides the logins that have expired.
 if [ -e clock-offset ]; then
-    swarmctl() { FAKETIME_DONT_FAKE_MONOTONIC=1 faketime -f "$(cat "$LAB/clock-offset")" swarmctl "$@"; }
+    # The faketime program would fail on the semaphore that a killed process with the same pid has left behind.
+    swarmctl() {
+        env LD_PRELOAD="$(ls /usr/lib/*/faketime/libfaketime.so.1)" FAKETIME="$(cat "$LAB/clock-offset")" \
+            FAKETIME_DONT_FAKE_MONOTONIC=1 swarmctl "$@"
+    }
 fi
 
 # These run swarmctl on a worker.
