@@ -71,9 +71,10 @@ fn check_at_rest(view: &Tables, name: &VolumeName) -> Result<(), Error> {
     let mut running = view.tasks().by_node(&node.id).filter(|task| task.status.state == TaskState::Running);
     match running.find(|task| writes_to_copy(task)) {
         Some(task) => Err(Error::Precondition(format!(
-            "service {} still writes to {}: run \"swarmctl stack stop\" before you copy its data and release it",
+            "service {} still writes to {}: run \"{}\" before you copy its data and release it",
             task.service_annotations.name,
-            listing::subject(volume)
+            listing::subject(volume),
+            listing::stop_command(view, task)
         ))),
         None => Ok(()),
     }

@@ -15,7 +15,7 @@ use raft_store::Tables;
 
 use crate::rules::tasks::future_task::future_task;
 use crate::rules::volumes::affinity::has_placeholder;
-use crate::rules::volumes::slot_names;
+use crate::rules::volumes::{disks, slot_names};
 
 /// Stands for all slots in the name of a volume. No service has so many replicas.
 const ANY_SLOT: Slot = Slot(u64::MAX);
@@ -55,7 +55,7 @@ fn is_copied(view: &Tables, node: &NodeId, name: &str) -> bool {
         return volume.has_standby() || view.volume_operations().by_volume(&volume.id).next().is_some();
     }
     // Such data is about to become current, or to be set aside.
-    volume.side_copies.iter().any(|copy| copy.node() == node && copy.may_be_live())
+    disks::may_be_live_on(volume, node)
 }
 
 fn with_services<'a>(

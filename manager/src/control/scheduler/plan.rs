@@ -15,7 +15,7 @@ use crate::rules::placement::filter::{self, Requirements};
 use crate::rules::placement::node_set::{NodeInfo, NodeSet};
 use crate::rules::placement::rank::Ranking;
 use crate::rules::placement::{is_eligible, missing_paths, one_node, predecessor};
-use crate::rules::volumes::{affinity, disks, holds, losses};
+use crate::rules::volumes::{affinity, disks, holds, listing, losses};
 
 /// Places all waiting tasks. Takes O(groups × nodes + waiting tasks × log nodes) steps.
 pub fn plan(view: &Tables, now: SystemTime) -> Plan<(), Action> {
@@ -211,7 +211,8 @@ impl<'a> Planner<'a> {
         required: Option<usize>,
     ) -> bool {
         let Some(old) = predecessor::sharing_room_with(self.view, task) else { return false };
-        let index = old.node.as_ref().and_then(|node| self.nodes.index_of(node));
+        let node = old.node.as_ref().filter(|node| volumes::outdated_on(self.view, task, node).is_none());
+        let index = node.and_then(|node| self.nodes.index_of(node));
         let Some(index) = index.filter(|_| required.is_none() || required == index) else { return false };
 
         self.nodes.without(index, old, |nodes| {
@@ -325,6 +326,13 @@ impl<'a> Planner<'a> {
 
     /// Assigns a task that `nodes` counts already.
     fn assign(&mut self, task: &'a Task, index: usize) {
+        let node = self.nodes.info(index).node;
+        if let Some(volume) = volumes::outdated_on(self.view, task, &node.id) {
+            let (node, subject) = (node.name(), listing::subject(volume));
+            let reason = format!("waits until node {node} has set aside its old data of {subject}");
+            return self.set_reason(task, &reason);
+        }
+
         let stack = task.service_annotations.stack().filter(|_| one_node::binds(&task.spec));
         if let Some(node) = stack.and_then(|stack| self.stack_nodes.get_mut(stack)) {
             node.get_or_insert(index);

@@ -257,6 +257,13 @@ pub fn previous_writer<'a>(view: &'a Tables, task: &Task, node: &NodeId) -> Opti
     })
 }
 
+/// Returns a volume of the task whose old data `node` has yet to set aside. The task would start with that data, or lose
+/// its volume before it starts.
+pub fn outdated_on<'a>(view: &'a Tables, task: &Task, node: &NodeId) -> Option<&'a Volume> {
+    let is_outdated = |volume: &&Volume| volume.node() != Some(node) && disks::may_be_live_on(volume, node);
+    holds::volumes_of(view, task).into_iter().find(is_outdated)
+}
+
 /// Returns a task of a removed service that may still write to a volume of `task`, on any node. On shared storage, a node that
 /// is down proves no end.
 pub fn removed_writer<'a>(view: &'a Tables, task: &Task) -> Option<&'a Task> {

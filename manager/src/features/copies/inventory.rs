@@ -314,8 +314,7 @@ impl<'a> Clerk<'a> {
     /// Returns `None` for data that its node is about to set aside, which is in the entry of its side copy.
     fn custody(&self, node: &NodeId, name: &VolumeName, item: &InventoryItem) -> Option<Custody> {
         let stored = self.view.volumes().get(name);
-        let mut side_copies = stored.iter().flat_map(|volume| &volume.side_copies);
-        if side_copies.any(|copy| copy.node() == node && copy.may_be_live()) {
+        if stored.is_some_and(|volume| disks::may_be_live_on(volume, node)) {
             return None;
         }
 

@@ -26,7 +26,7 @@ use crate::features::copies::remedy::{self, Cause};
 use crate::features::copies::state::group::{self, Group};
 use crate::features::copies::state::{choice, side_copies};
 use crate::infra::caller;
-use crate::rules::volumes::{affinity, disks, edit, listing};
+use crate::rules::volumes::{affinity, disks, edit, holds, listing};
 use crate::rules::{capabilities, timeline};
 
 /// A node that is being removed may hang.
@@ -238,8 +238,8 @@ fn of_slot(SlotData { stack, service, slot, path, is_host_path }: SlotData) -> V
 fn place(tx: &mut Transaction, wanted: &Volume, node: &Node) -> Result<Vec<VolumeName>, Error> {
     lifecycle::check_idle(tx, &wanted.id)?;
     let mut volume = tx.volumes().get(&wanted.id).map_or(wanted, |stored| &**stored).clone();
-    if let Some(before) = volume.node().filter(|before| **before != node.id) {
-        check_unused(tx, &volume, before)?;
+    check_unused(tx, &volume, &node.id)?;
+    if volume.node().is_some_and(|before| *before != node.id) {
         for folder in edit::folders_of_project(tx, &volume) {
             edit::forget(tx, &folder);
         }
@@ -255,17 +255,21 @@ fn place(tx: &mut Transaction, wanted: &Volume, node: &Node) -> Result<Vec<Volum
 }
 
 /// A task that runs elsewhere would keep writing to a copy that its successor does not get.
-fn check_unused(view: &Tables, volume: &Volume, node: &NodeId) -> Result<(), Error> {
-    let mut running =
-        view.tasks().by_node(node).filter(|it| it.is_placed() && it.desired <= TaskState::Running);
+fn check_unused(view: &Tables, volume: &Volume, chosen: &NodeId) -> Result<(), Error> {
+    let is_released = volume.current.is_none() && !volume.is_undecided();
+    let has_data = |node: &NodeId| is_released || volume.has_data_on(node);
+    let others = holds::nodes_in_use(view, volume).into_iter().filter(|it| *it != chosen && has_data(it));
+    let tasks = others.flat_map(|node| view.tasks().by_node(node));
+
+    let mut running = tasks.filter(|it| it.is_placed() && it.desired <= TaskState::Running);
     let user =
         running.find(|task| affinity::of(view, task).iter().any(|it| it.is_mounted && it.name == volume.id));
-    let Some(task) = user.filter(|_| volume.has_data_on(node)) else { return Ok(()) };
+    let Some(task) = user else { return Ok(()) };
 
-    let service = &task.service_annotations.name;
     Err(Error::Precondition(format!(
-        "service {service} runs with {} on another node: stop it first, with \"swarmctl stack stop\" or \"swarmctl service \
-         scale {service}=0\"",
-        listing::subject(volume)
+        "service {} runs with {} on another node: stop it first, with \"{}\"",
+        task.service_annotations.name,
+        listing::subject(volume),
+        listing::stop_command(view, task)
     )))
 }

@@ -34,6 +34,11 @@ pub fn is_on(view: &Tables, copy: &VolumeCopy, node: &NodeId) -> bool {
     holder_id(view, copy) == node
 }
 
+/// Returns whether the node may offer a side copy to containers as the volume.
+pub fn may_be_live_on(volume: &Volume, node: &NodeId) -> bool {
+    volume.side_copies.iter().any(|copy| copy.node() == node && copy.may_be_live())
+}
+
 /// The nodes that have not listed their volumes since a restore. The first manager has no description until it registers.
 pub(crate) fn unlisted_nodes(view: &Tables) -> impl Iterator<Item = &Node> {
     let nodes = view.nodes().iter().map(|node| &**node).filter(|node| node.owes_inventory);

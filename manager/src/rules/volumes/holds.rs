@@ -8,7 +8,8 @@ use std::path::Path;
 
 use proto::model::template::Context;
 use proto::model::{
-    Node, NodeState, OperationKind, OperationState, Task, TaskState, Volume, VolumeName, VolumeOperation,
+    Node, NodeId, NodeState, OperationKind, OperationState, Task, TaskState, Volume, VolumeName,
+    VolumeOperation,
 };
 use raft_store::{Tables, Transaction};
 
@@ -70,9 +71,20 @@ pub fn wait_phrase(view: &Tables, task: &Task) -> Option<String> {
     Some(format!("for the {} of volume {}", operation.kind.name(), volume.id))
 }
 
-/// The tasks that have one of the volumes on its node, and have not ended.
+/// The nodes on which tasks may use the volume. A release leaves its running tasks where they are.
+pub fn nodes_in_use<'a>(view: &'a Tables, volume: &'a Volume) -> Vec<&'a NodeId> {
+    if let Some(node) = volume.node() {
+        return vec![node];
+    }
+    let mounting = view.tasks().by_volume(volume.id.as_str()).filter_map(|task| task.node.as_ref());
+    let nodes = volume.former.iter().map(|copy| &copy.node).chain(mounting);
+    nodes.filter(|id| view.node(id).is_some_and(|node| node.status.state == NodeState::Ready)).collect()
+}
+
+/// The tasks that use one of the volumes, and have not ended.
 pub fn users<'a>(view: &'a Tables, names: &[VolumeName]) -> Vec<&'a Task> {
-    let nodes = BTreeSet::from_iter(names.iter().filter_map(|name| view.volumes().get(name)?.node()));
+    let volumes = names.iter().filter_map(|name| view.volumes().get(name));
+    let nodes = BTreeSet::from_iter(volumes.flat_map(|volume| nodes_in_use(view, volume)));
     let tasks = nodes.into_iter().flat_map(|node| view.tasks().by_node(node)).map(|task| &**task);
     let has_volume = |task: &Task| volumes_of(view, task).iter().any(|volume| names.contains(&volume.id));
     tasks.filter(|task| task.is_placed() && has_volume(task)).collect()

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use proto::model::{MountType, NodeState, Service, Slot, TaskState, Volume, VolumeKind, VolumeName};
+use proto::model::{MountType, NodeState, Service, Slot, Task, TaskState, Volume, VolumeKind, VolumeName};
 use raft_store::Tables;
 
 use super::affinity::{self, Affinity};
@@ -38,6 +38,14 @@ pub fn used_by(view: &Tables, service: &Service) -> Vec<VolumeName> {
         );
     }
     used
+}
+
+/// The command that stops the task, and lets no other take its place.
+pub fn stop_command(view: &Tables, task: &Task) -> String {
+    match view.service(&task.service).and_then(|service| service.member_of()) {
+        Some(stack) => format!("swarmctl stack stop --stack {stack}"),
+        None => format!("swarmctl service scale {}=0", task.service_annotations.name),
+    }
 }
 
 /// The ids of the side copies whose disk no node has.

@@ -78,6 +78,20 @@ fn a_moved_volume_returns_to_the_data_that_it_has_left_behind() {
 }
 
 #[test]
+fn a_task_that_runs_with_a_released_volume_follows_its_revert() {
+    simulate(|session| {
+        let earlier = deploy_shop(session);
+        session.ok("volume move shop_db h4");
+        session.write(DB);
+        let replaced = copy_id(session, DB, "replaced");
+
+        session.ok("volume release shop_db");
+        session.ok(&format!("volume revert --force shop_db {replaced}"));
+        assert_eq!(session.assert_has(DB, &earlier), H2);
+    });
+}
+
+#[test]
 fn a_removed_volume_comes_back_from_its_last_copy() {
     simulate(|session| {
         let written = deploy_shop(session);

@@ -33,6 +33,41 @@ fn a_standby_takes_over_and_the_old_node_keeps_its_later_writes_aside() {
 }
 
 #[test]
+fn a_released_volume_starts_empty_on_a_node_that_returns_with_older_data() {
+    simulate(|session| {
+        deploy_shop(session);
+        add_standby(session, "1h");
+        session.disturb(Event::PowerOff(H2));
+        session.ok("volume promote --force shop_db");
+        session.write(DB);
+
+        session.schedule_on(&[H2, H3]);
+        session.disturb(Event::PowerOff(H3));
+        let volumes = session.ok("volume standby ls --format {{.Volumes}}").replace(',', " ");
+        session.ok(&format!("volume release {volumes}"));
+        session.disturb(Event::PowerOn(H2));
+
+        assert_eq!(session.assert_has(DB, &Writes::new()), H2);
+        assert!(session.task(DB).mounts.iter().all(|mount| mount.exists()));
+        copy_id(session, DB, "diverged");
+    });
+}
+
+#[test]
+fn data_remains_a_problem_when_its_node_is_removed_during_the_restart_delay() {
+    simulate(|session| {
+        deploy_shop(session);
+        session.ok("service update --restart-delay 10m --detach shop_db");
+        session.wait(NOTICING_TIME);
+        session.disturb(Event::PowerOff(H2));
+        session.prints("service ps --format {{.DesiredState}} shop_db", "Ready");
+
+        session.ok("node rm --force h2");
+        session.fails("status", "swarmctl volume release");
+    });
+}
+
+#[test]
 fn a_standby_on_a_paused_node_is_offered_too() {
     simulate(|session| {
         let copied = deploy_shop(session);

@@ -11,7 +11,7 @@ use super::failure::Failure;
 use crate::features::copies::state::group::Group;
 use crate::features::copies::state::side_copies::CopySet;
 use crate::rules::tasks::slot::is_up_to_date;
-use crate::rules::volumes::{affinity, holds};
+use crate::rules::volumes::{affinity, disks, holds};
 
 /// Checks that each task which the move stops comes back as it was, and with its data.
 pub(super) fn check_services(view: &Tables, group: &Group) -> Result<(), Failure> {
@@ -137,8 +137,7 @@ pub fn check_restore(view: &Tables, copies: &CopySet, target: &Inspected) -> Res
 
 fn is_foreign(view: &Tables, name: &VolumeName, node: &NodeId, data: &LiveData) -> bool {
     let is_known = view.volumes().get(name).is_some_and(|volume| {
-        volume.copies().any(|copy| copy.node == *node)
-            || volume.side_copies.iter().any(|copy| copy.node() == node && copy.may_be_live())
+        volume.copies().any(|copy| copy.node == *node) || disks::may_be_live_on(volume, node)
     });
     !is_known && data.exists && !data.is_empty
 }

@@ -42,8 +42,13 @@ pub(super) fn unplaced<'a>(
     service: &Service,
     now: SystemTime,
 ) -> Option<(&'a str, String)> {
+    let has_data_on_removed_node = |task: &Task| {
+        remedy::required_copies(view, task).into_iter().any(|(_, copy)| disks::holder(view, copy).is_none())
+    };
     let is_missed = |task: &Task| match task.desired {
-        TaskState::Ready => SlotTasks::read(view, service, task.slot).is_on_down_node(view),
+        TaskState::Ready => {
+            SlotTasks::read(view, service, task.slot).is_on_down_node(view) || has_data_on_removed_node(task)
+        }
         desired => matches!(desired, TaskState::Running | TaskState::Complete),
     };
     let refused_in = |state| {
