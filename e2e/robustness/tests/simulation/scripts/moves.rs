@@ -24,6 +24,22 @@ fn a_stack_leaves_a_drained_node_with_all_its_data() {
 }
 
 #[test]
+fn the_volume_of_a_single_service_is_listed_only_on_its_new_node() {
+    simulate(|session| {
+        session.schedule_on(&[H2]);
+        let image = session.swarm.image();
+        session.ok(&format!("service create --detach --name db --mount source=db,target=/data {image}"));
+        let written = session.write("db");
+        session.schedule_on(&WORKERS);
+
+        session.ok("volume move db h3");
+        assert_eq!(session.assert_has("db", &written), H3);
+        session.wait(NOTICING_TIME);
+        assert_eq!(session.ok("volume ls --all-nodes --format {{.Node}}"), "h3");
+    });
+}
+
+#[test]
 fn the_removal_of_a_stack_with_its_volumes_leaves_no_copy() {
     simulate(|session| {
         deploy_shop(session);

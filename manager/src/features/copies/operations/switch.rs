@@ -120,6 +120,11 @@ impl Switch<'_> {
             .side_copies
             .retain(|copy| copy.id != self.copies.id && (copy.id != displaced || was_displaced));
 
+        let source = volume.node().cloned();
+        for copy in volume.slot_copies.iter_mut().filter(|copy| Some(&copy.place.node) == source.as_ref()) {
+            copy.place = VolumeCopy { has_data: true, ..VolumeCopy::on(node) };
+        }
+
         match volume.current.take() {
             Some(old) if old.node == node.id => {
                 if let Some(record) = volume.side_copies.iter_mut().find(|copy| copy.id == displaced) {
