@@ -328,8 +328,8 @@ impl<'a> Planner<'a> {
     fn assign(&mut self, task: &'a Task, index: usize) {
         let node = self.nodes.info(index).node;
         if let Some(volume) = volumes::outdated_on(self.view, task, &node.id) {
-            let (node, subject) = (node.name(), listing::subject(volume));
-            let reason = format!("waits until node {node} has set aside its old data of {subject}");
+            let subject = listing::subject(volume);
+            let reason = format!("waits until node {} has set aside its old data of {subject}", node.name());
             return self.set_reason(task, &reason);
         }
 
