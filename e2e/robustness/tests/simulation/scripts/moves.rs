@@ -40,6 +40,31 @@ fn the_volume_of_a_single_service_is_listed_only_on_its_new_node() {
 }
 
 #[test]
+fn a_released_volume_is_placed_elsewhere_only_after_its_task_has_stopped() {
+    simulate(|session| {
+        let earlier = deploy_shop(session);
+        session.wait(NOTICING_TIME);
+        let volumes = session.ok("volume ls --stack shop --quiet");
+        session.disturb(Event::PowerOff(H2));
+        session.ok(&format!("volume release {volumes}"));
+        session.write(DB);
+        session.disturb(Event::PowerOn(H2));
+
+        session.ok(&format!("volume release {volumes}"));
+        for volume in volumes.lines() {
+            session.fails(&format!("volume place {volume} h2"), "swarmctl stack stop --stack shop");
+        }
+
+        session.ok("stack stop --stack shop");
+        for volume in volumes.lines() {
+            session.ok(&format!("volume place {volume} h2"));
+        }
+        session.ok("stack start --stack shop");
+        assert_eq!(session.assert_has(DB, &earlier), H2);
+    });
+}
+
+#[test]
 fn the_removal_of_a_stack_with_its_volumes_leaves_no_copy() {
     simulate(|session| {
         deploy_shop(session);
