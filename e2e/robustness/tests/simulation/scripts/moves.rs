@@ -30,6 +30,7 @@ fn the_volume_of_a_single_service_is_listed_only_on_its_new_node() {
         let image = session.swarm.image();
         session.ok(&format!("service create --detach --name db --mount source=db,target=/data {image}"));
         let written = session.write("db");
+        session.wait_output("volume ls --all-nodes --format {{.Placement}}", "h2");
         session.schedule_on(&WORKERS);
 
         session.ok("volume move db h3");
