@@ -69,16 +69,38 @@ async fn pools_avoid_the_routes_of_the_nodes() {
     let world = World::with_nodes(2).await;
     world.change_node("n1", |node| routed(node, "10.0.0.0/23,192.168.77.0/24")).await;
     // A route to the whole pool is ignored, and so is an invalid one.
-    world.change_node("n2", |node| routed(node, "10.0.2.7/32,10.0.0.0/8,nonsense,fd00::/8")).await;
+    world.change_node("n2", |node| routed(node, "10.1.2.7/32,10.0.0.0/8,nonsense,fd00::/8")).await;
     world.put(ipv6("a", &[])).await;
     world.put(network("named", &["10.0.0.0/24"])).await;
     world.settle(&Allocator).await;
-    assert_eq!(subnets(&world, "a")[0], "10.0.3.0/24");
+    assert_eq!(subnets(&world, "a")[0], "10.2.0.0/24");
     assert_eq!(
         subnets(&world, "named"),
         ["10.0.0.0/24"],
         "a subnet that the user has chosen may overlap with routes"
     );
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_new_network_keeps_out_of_the_vpc_around_a_node() {
+    for (pool, routes, expected) in [
+        ("10.0.0.0/8", "10.0.1.0/24", "10.1.0.0/24"),
+        // Some clouds give a machine only a route to its gateway.
+        ("10.0.0.0/8", "10.0.200.1/32", "10.1.0.0/24"),
+        ("10.0.0.0/8", "10.0.0.0/14", "10.4.0.0/24"),
+        ("10.0.0.0/8", "10.128.0.0/20", "10.0.0.0/24"),
+        // The admin has chosen this pool.
+        ("10.0.0.0/16", "10.0.0.0/24", "10.0.1.0/24"),
+    ] {
+        let world = World::new();
+        world.put(Cluster { default_address_pools: vec![pool.parse().unwrap()], ..cluster() }).await;
+        world.put(node("n1")).await;
+        world.change_node("n1", |node| routed(node, routes)).await;
+
+        world.put(network("a", &[])).await;
+        world.settle(&Allocator).await;
+        assert_eq!(subnets(&world, "a"), [expected], "{routes} in {pool}");
+    }
 }
 
 #[tokio::test(start_paused = true)]

@@ -1,6 +1,6 @@
 //! Chooses the VXLAN network identifiers (VNI) and subnets of networks.
 //!
-//! Subnets from the swarm's pools avoid those of other networks and the destinations of the nodes' own routes, as far
+//! Subnets from the swarm's pools avoid those of other networks and the surroundings of the nodes' own routes, as far
 //! as nodes report them: a task must be able to reach through its node what the node reaches. A route to a whole pool
 //! or more is ignored, as it does not show which part of the pool is in use. A subnet that a user has chosen is not
 //! compared with routes.
@@ -21,6 +21,9 @@ const FIRST_VNI: u32 = 4097;
 
 /// The mask length of a block of unique local addresses (RFC 4193, section 3.1).
 const UNIQUE_LOCAL_MASK: u8 = 48;
+
+/// The mask of a route's surroundings is this much longer than that of the pool: /16 in the default pool.
+const SURROUNDINGS_BITS: u8 = 8;
 
 /// Allocates networks during a plan: what it has allocated counts as in use.
 pub(super) struct NetworkAllocator<'a> {
@@ -133,9 +136,11 @@ impl<'a> NetworkAllocator<'a> {
         })
     }
 
-    /// The routes to a part of the pool.
-    fn routes_in<'b>(&'b self, pool: &'b IpNet) -> impl Iterator<Item = &'b IpNet> {
-        self.view.nodes().route_destinations().filter(move |route| pool.contains(*route) && *route != pool)
+    /// The routes to a part of the pool, each with its surroundings.
+    fn routes_in<'b>(&'b self, pool: &'b IpNet) -> impl Iterator<Item = IpNet> {
+        let routes = self.view.nodes().route_destinations();
+        let inside = routes.filter(move |route| pool.contains(*route) && *route != pool);
+        inside.map(move |route| with_surroundings(route, pool))
     }
 
     /// Finds the lowest free subnet in one pass over what is in use, which is in order.
@@ -147,7 +152,7 @@ impl<'a> NetworkAllocator<'a> {
         let mut start = align(self.last_subnets.get(pool).map_or(pool_start, |last| bounds(last).1 + 1));
         let mut in_plan: Vec<(u128, u128)> =
             self.taken_subnets.iter().filter(is_of(family)).map(bounds).collect();
-        in_plan.extend(self.routes_in(pool).map(bounds));
+        in_plan.extend(self.routes_in(pool).map(|route| bounds(&route)));
         in_plan.sort_unstable();
         let in_view =
             self.view.networks().subnets_in_use().map(|(net, _)| net).filter(is_of(family)).map(bounds);
@@ -162,6 +167,13 @@ impl<'a> NetworkAllocator<'a> {
         let fits = start + (size - 1) <= pool_end;
         fits.then(|| IpNet::new(family.address(start), mask).ok())?
     }
+}
+
+/// A node in a cloud reaches the other subnets of its VPC by its default route, and they are usually in the same /16. In a
+/// smaller pool the block is smaller, so that a few routes cannot use the pool up.
+fn with_surroundings(route: &IpNet, pool: &IpNet) -> IpNet {
+    let mask = route.prefix_len().min(pool.prefix_len() + SURROUNDINGS_BITS);
+    IpNet::new_assert(route.addr(), mask).trunc()
 }
 
 /// Every network has IPv4, as in SwarmKit.
