@@ -1,10 +1,12 @@
 //! Rotates the keys of encrypted networks on request. The keys themselves are never shown.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use proto::model::{Keyring, NetworkId};
 use proto::network::keys_server::Keys;
 use proto::network::{RotateRequest, RotateResponse};
+use raft_store::{Transaction, UpdateError};
 use tonic::{Request, Response, Status};
 
 use super::Control;
@@ -28,16 +30,13 @@ impl Keys for Control {
                 return Err(Error::Precondition(reason));
             }
             let no_key = || Error::Precondition(format!("network {name:?} has no key yet: try again"));
-            let mut keyring = Keyring::clone(tx.keyrings().by_network(&id).ok_or_else(no_key)?);
+            let keyring = Arc::clone(tx.keyrings().by_network(&id).ok_or_else(no_key)?);
             if keyring.is_rotating() {
                 let reason =
                     format!("the key of network {name:?} is being rotated: try again when that is done");
                 return Err(Error::Precondition(reason));
             }
-            keyring.wanted = keyring.newest() + 1;
-            let generation = keyring.wanted;
-            tx.update(keyring);
-            Ok(generation)
+            Ok(request_rotation(tx, &keyring))
         });
         let generation = requested.await.map_err(status)?;
         let rotated = until_found(&self.store, |view| {
@@ -47,4 +46,32 @@ impl Keys for Control {
         let complete = tokio::time::timeout(ROTATION_TIMEOUT, rotated).await.is_ok();
         Ok(Response::new(RotateResponse { generation, complete }))
     }
+}
+
+pub(super) fn rotate_all(tx: &mut Transaction) {
+    for keyring in Vec::from_iter(tx.keyrings().iter().cloned()) {
+        request_rotation(tx, &keyring);
+    }
+}
+
+/// Like [`rotate_all`], in one entry of the log for each network.
+pub(super) async fn rotate_each(api: &Control) -> Result<(), UpdateError<Error>> {
+    let ids = Vec::from_iter(api.store.view().keyrings().iter().map(|keyring| keyring.id.clone()));
+    for id in ids {
+        let requested = api.store.update(&api.actor, |tx| {
+            if let Some(keyring) = tx.keyrings().get(&id).cloned() {
+                request_rotation(tx, &keyring);
+            }
+            Ok::<_, Error>(())
+        });
+        requested.await?;
+    }
+    Ok(())
+}
+
+/// Returns the generation of the new key. If a rotation is in progress, this one follows it.
+fn request_rotation(tx: &mut Transaction, keyring: &Keyring) -> u64 {
+    let wanted = keyring.newest() + 1;
+    tx.update(Keyring { wanted, ..keyring.clone() });
+    wanted
 }

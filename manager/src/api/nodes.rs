@@ -12,7 +12,7 @@ use raft_store::{Member, Tables, Transaction, UpdateError};
 use tonic::Status;
 
 use super::filter::{common, has_labels, matches_any};
-use super::{Control, page, quorum};
+use super::{Control, network_keys, page, quorum};
 use crate::error::{Error, status};
 use crate::features::ca::Ca;
 use crate::features::copies::operations::drain;
@@ -127,12 +127,14 @@ pub(super) async fn readmit(
 
 pub(super) async fn remove(api: &Control, request: RemoveNodeRequest) -> Result<RemoveNodeResponse, Status> {
     let members = api.managers.status().await;
-    let mut removed = remove_with(api, &request, &members, orphan_tasks).await;
-    if let Err(UpdateError::TooLarge { .. }) = removed {
-        // There are too many tasks for one entry of the log: the reaper orphans them, in several entries.
-        removed = remove_with(api, &request, &members, |_, _| {}).await;
+    match remove_with(api, &request, &members, release).await {
+        // The tasks and keys do not fit into one entry of the log. The reaper then orphans the tasks.
+        Err(UpdateError::TooLarge { .. }) => {
+            remove_with(api, &request, &members, |_, _| {}).await.map_err(status)?;
+            network_keys::rotate_each(api).await.map_err(status)?;
+        }
+        removed => removed.map_err(status)?,
     }
-    removed.map_err(status)?;
     api.managers.remove_from_group(&request.node_id.into()).await;
     Ok(RemoveNodeResponse {})
 }
@@ -141,7 +143,7 @@ async fn remove_with(
     api: &Control,
     request: &RemoveNodeRequest,
     members: &[Member],
-    update_tasks: fn(&mut Transaction, &NodeId),
+    release: fn(&mut Transaction, &NodeId),
 ) -> Result<(), UpdateError<Error>> {
     let removed = api.store.update(&api.actor, |tx| {
         let node = Arc::clone(find(tx, &request.node_id)?);
@@ -154,7 +156,7 @@ async fn remove_with(
             check_removable(tx, &node, request.force, members)?;
         }
         drain::cancel(tx, &node.id, "the node was removed");
-        update_tasks(tx, &node.id);
+        release(tx, &node.id);
         tx.remove(&node.id);
         Ok(())
     });
@@ -193,8 +195,10 @@ fn check_removable(tables: &Tables, node: &Node, force: bool, members: &[Member]
     )))
 }
 
-fn orphan_tasks(tx: &mut Transaction, node: &NodeId) {
+/// Gives up the node's tasks, and the keys that it may know. Those include the keys of networks that it has left.
+fn release(tx: &mut Transaction, node: &NodeId) {
     orphan_all(tx, node, "the task's node was removed from the swarm");
+    network_keys::rotate_all(tx);
 }
 
 fn find<'a>(tables: &'a Tables, id: &str) -> Result<&'a Arc<Node>, Error> {

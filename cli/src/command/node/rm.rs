@@ -2,7 +2,7 @@
 
 use anyhow::Result;
 use clap::Args;
-use proto::model::{Node, NodeState};
+use proto::model::{Node, NodeState, Role};
 use proto::volume::{ListNodeDataRequest, ListRequest};
 use proto::wire::RemoveNodeRequest;
 
@@ -32,10 +32,24 @@ impl Rm {
             }
 
             let request = RemoveNodeRequest { node_id: node.id.to_string(), force: self.force };
-            idempotent::remove(request, async |request| client.control().remove_node(request).await).await
+            idempotent::remove(request, async |request| client.control().remove_node(request).await).await?;
+
+            if self.force {
+                note(how_to_lock_out(&node));
+            }
+            Ok(())
         };
         resolve::for_each(&self.nodes, remove).await
     }
+}
+
+/// A manager has known both tokens and the root's key, even if it has been demoted while it was away.
+fn how_to_lock_out(node: &Node) -> String {
+    let command = match node.certificate.role {
+        Role::Manager => "swarm ca --rotate",
+        Role::Worker => "swarm join-token --rotate worker",
+    };
+    format!("If you no longer trust {}, keep it from joining again: swarmctl {command}", node.name())
 }
 
 /// A manager of an earlier release cannot list the data, which must not fail the command.

@@ -40,7 +40,7 @@ fn a_removed_node_stops_its_tasks_and_can_join_again_with_the_current_token() {
     let old_token = h1.token("worker");
     let manager_token = h1.token("manager");
 
-    h1.sh("swarmctl node rm --force h2").ok();
+    h1.sh("swarmctl node rm --force h2 2>&1").prints("swarmctl swarm join-token --rotate worker");
     wait_reports_removal(h2);
     web.on(h2).wait_ended();
 

@@ -1,11 +1,48 @@
 //! The calls that list, change and remove nodes.
 
-use proto::model::{NodeState, Role, TaskState};
+use proto::model::{Keyring, KeyringId, NetworkKey, NodeState, Role, SECRET_BYTES, Sensitive, TaskState};
 use proto::wire;
 use tonic::{Code, Status};
 
 use super::*;
-use crate::fixtures::{in_state, manager, node, node_id, put, task, task_id};
+use crate::fixtures::{in_state, manager, network_id, node, node_id, put, task, task_id};
+
+/// With two generations, a rotation is in progress.
+fn keyring(network: u8, generations: &[u64]) -> Keyring {
+    let key = |&generation| NetworkKey { generation, secret: Sensitive::new(vec![0; SECRET_BYTES]) };
+    Keyring {
+        id: KeyringId::of(&network_id(network)),
+        meta: Default::default(),
+        keys: generations.iter().map(key).collect(),
+        sending: generations[0],
+        epoch: 1,
+        since: std::time::SystemTime::now(),
+        wanted: 0,
+        members: Default::default(),
+        roster: 0,
+        settled: 0,
+    }
+}
+
+fn wanted_generations(swarm: &Swarm) -> Vec<u64> {
+    swarm.store.view().keyrings().iter().map(|keyring| keyring.wanted).collect()
+}
+
+#[tokio::test]
+async fn a_removal_asks_for_keys_that_the_node_has_never_had() {
+    for (state, force) in [(NodeState::Ready, true), (NodeState::Down, false)] {
+        let swarm = Swarm::start().await;
+        let mut stolen = node(1);
+        stolen.status.state = state;
+        put(&swarm.store, [stolen]).await;
+        put(&swarm.store, [keyring(1, &[1]), keyring(2, &[4, 5])]).await;
+
+        let request = wire::RemoveNodeRequest { node_id: "node1".into(), force };
+        control(&swarm).remove_node(request).await.unwrap();
+        assert_eq!(wanted_generations(&swarm), [2, 6]);
+        swarm.stop().await;
+    }
+}
 
 #[tokio::test]
 async fn a_node_is_removed_when_it_is_down_or_by_force() {
@@ -39,9 +76,12 @@ async fn a_node_with_more_tasks_than_fit_into_an_entry_is_removed_too() {
     for number in 1..=5 {
         put(&swarm.store, [in_state(task(number, &web, 1, &[]), TaskState::Running)]).await;
     }
+    put(&swarm.store, [keyring(1, &[1])]).await;
+
     let remove = wire::RemoveNodeRequest { node_id: "node1".into(), force: true };
     control(&swarm).remove_node(remove).await.unwrap();
     assert!(swarm.store.view().node(&node_id(1)).is_none());
+    assert_eq!(wanted_generations(&swarm), [2]);
     swarm.stop().await;
 }
 
