@@ -32,6 +32,10 @@ impl Delegate {
     }
 }
 
+/// The one node that a delegate may reach, whatever its role.
+#[derive(Clone)]
+pub struct OnlyNode(pub NodeId);
+
 /// The client on whose behalf a handler writes to the store.
 pub fn actor<T>(request: &Request<T>) -> Actor {
     request.extensions().get().cloned().unwrap_or(Actor::Unknown)
@@ -61,6 +65,16 @@ pub fn check_stack(extensions: &Extensions, stack: &str) -> Result<(), Status> {
         Some(token) if !token.grant.covers(Some(stack)) => Err(Status::permission_denied(
             crate::rules::rights::outside_of_stack(&format!("{stack:?}"), &token.grant),
         )),
+        _ => Ok(()),
+    }
+}
+
+/// Refuses a delegate that is limited to another node.
+pub fn check_node(extensions: &Extensions, node: &str) -> Result<(), Status> {
+    match extensions.get() {
+        Some(OnlyNode(only)) if only.as_str() != node => {
+            Err(Status::permission_denied("a commit's deploy may reach only the node of --build-on"))
+        }
         _ => Ok(()),
     }
 }

@@ -9,7 +9,7 @@ use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use proto::job::{PROGRAM_NAME, receive, send};
-use proto::model::{Grant, Sensitive, SourceSpec};
+use proto::model::{Grant, NodeId, Sensitive, SourceSpec};
 use proto::source::{self as wire, Fetched, Finished};
 use raft_store::Tables;
 use tokio::net::UnixStream;
@@ -23,7 +23,7 @@ use tower::util::BoxCloneService;
 use super::ticket::Ticket;
 use super::transcript::Transcript;
 use crate::error::Error;
-use crate::infra::caller::Delegate;
+use crate::infra::caller::{Delegate, OnlyNode};
 use crate::rules::source_secrets;
 
 /// git has shorter limits for each of its steps.
@@ -54,7 +54,7 @@ pub struct Job {
     channel: UnixStream,
     connection: UnixStream,
     api: Routes,
-    may_build: bool,
+    build_node: Option<NodeId>,
 }
 
 pub struct Unfetched {
@@ -115,7 +115,7 @@ impl Jobs {
         if !error.is_empty() {
             return Err(Unfetched { reason: error, is_lasting });
         }
-        let may_build = !order.job.build_node_id.is_empty();
+        let build_node = Some(order.job.build_node_id.as_str()).filter(|id| !id.is_empty()).map(Into::into);
         Ok(Job {
             commit,
             transcript: Transcript::default(),
@@ -123,7 +123,7 @@ impl Jobs {
             channel,
             connection,
             api: Routes::clone(&api),
-            may_build,
+            build_node,
         })
     }
 }
@@ -131,14 +131,19 @@ impl Jobs {
 impl Job {
     /// `ticket` is set if the project comes from Git.
     pub async fn deploy(self, delegate: Delegate, ticket: Option<Ticket>) -> Outcome {
-        let Self { transcript, mut process, mut channel, connection, api, may_build, commit: _ } = self;
+        let Self { transcript, mut process, mut channel, connection, api, build_node, commit: _ } = self;
+        let limit = if build_node.is_some() { BUILD_TIMEOUT } else { DEPLOY_TIMEOUT };
 
         let service = api.map_request(move |mut request: http::Request<Body>| {
-            let is_for_build = may_build && BUILD_CALLS.contains(&request.uri().path());
-            let delegate = if is_for_build { delegate.with_grant(Grant::FULL) } else { delegate.clone() };
-
+            let is_for_build = BUILD_CALLS.contains(&request.uri().path());
             let extensions = request.extensions_mut();
-            extensions.insert(delegate);
+
+            if let Some(node) = build_node.as_ref().filter(|_| is_for_build) {
+                extensions.insert(delegate.with_grant(Grant::FULL));
+                extensions.insert(OnlyNode(node.clone()));
+            } else {
+                extensions.insert(delegate.clone());
+            }
             if let Some(ticket) = &ticket {
                 extensions.insert(ticket.clone());
             }
@@ -152,7 +157,6 @@ impl Job {
             receive::<Finished>(&mut channel).await
         };
 
-        let limit = if may_build { BUILD_TIMEOUT } else { DEPLOY_TIMEOUT };
         let error = tokio::select! {
             finished = timeout(limit, finishing) => match finished {
                 Ok(Ok(Finished { error })) => Some(error).filter(|error| !error.is_empty()),

@@ -39,6 +39,7 @@ impl images_server::Images for Images {
 
     async fn push(&self, request: Request<PushRequest>) -> Result<Response<PushResponse>, Status> {
         let actor = caller::actor(&request);
+        caller::check_node(request.extensions(), &request.get_ref().node_id)?;
         let pushed = check(request.into_inner())?;
         self.linearize().await?;
         self.store.update(&actor, |tx| super::push(tx, &pushed)).await.map_err(status)?;

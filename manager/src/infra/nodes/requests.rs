@@ -65,17 +65,53 @@ impl node_requests_server::NodeRequests for NodeRequests {
         self.tunnels.accept(&node, request.into_inner()).await.map(Response::new)
     }
 
-    async fn open(&self, request: Request<Streaming<Chunk>>) -> Result<Response<Chunks>, Status> {
+    async fn open(&self, mut request: Request<Streaming<Chunk>>) -> Result<Response<Chunks>, Status> {
+        let first = tunnels::first_chunk(request.get_mut()).await?;
+        let attempt = self.audit.attempt(request.extensions(), "access to a task or node");
+        caller::check_node(request.extensions(), &first.target)
+            .map_err(|refusal| self.audit.record_error(&attempt, refusal))?;
+
         let is_relayed = caller::is_relayed(&request, tunnels::RELAYED);
         let recording = (!is_relayed)
             .then(|| Recording::new(self.audit.clone(), self.audit.attempt(request.extensions(), "")));
 
         let grant = caller::grant(&request);
-        let gate = (grant.role < AccessRole::Admin).then(|| ExecGate {
-            grant,
-            audit: self.audit.clone(),
-            attempt: self.audit.attempt(request.extensions(), "access to a task or node"),
-        });
-        self.tunnels.open(request.into_inner(), recording, gate).await.map(Response::new)
+        let gate =
+            (grant.role < AccessRole::Admin).then(|| ExecGate { grant, audit: self.audit.clone(), attempt });
+        self.tunnels.open(&first, request.into_inner(), recording, gate).await.map(Response::new)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proto::requests::node_requests_client::NodeRequestsClient;
+    use proto::requests::node_requests_server::NodeRequestsServer;
+    use tonic::Code;
+
+    use super::*;
+    use crate::fixtures::{node_id, store};
+    use crate::infra::caller::OnlyNode;
+    use crate::infra::nodes::fixtures;
+
+    #[tokio::test]
+    async fn a_delegate_opens_tunnels_only_to_its_node() {
+        let store = store().await;
+        let (audit, _writer) = Audit::new(store.clone(), node_id(1));
+        let service = NodeRequests {
+            sessions: Arc::default(),
+            registry: Arc::default(),
+            tunnels: fixtures::tunnels(&store),
+            audit,
+        };
+        let mut client = NodeRequestsClient::new(NodeRequestsServer::new(service));
+
+        // Neither node exists, so a permitted request fails later.
+        for (target, code) in [("node2", Code::NotFound), ("node3", Code::PermissionDenied)] {
+            let first = Chunk { target: target.into(), ..Chunk::default() };
+            let mut request = Request::new(futures_util::stream::iter([first]));
+            request.extensions_mut().insert(OnlyNode(node_id(2)));
+
+            assert_eq!(client.open(request).await.unwrap_err().code(), code, "{target}");
+        }
     }
 }

@@ -92,11 +92,11 @@ impl Tunnels {
     /// Returns the chunks from the node, once it has accepted. A relayed tunnel has no `recording`: the first manager has it.
     pub async fn open(
         &self,
-        mut from_operator: Streaming<Chunk>,
+        first: &Chunk,
+        from_operator: Streaming<Chunk>,
         recording: Option<Recording>,
         gate: Option<ExecGate>,
     ) -> Result<Chunks, Status> {
-        let first = first_chunk(&mut from_operator).await?;
         let destination = match &first.blob {
             Some(blob) => Destination::Blob(blob),
             None if first.purpose.is_none() => Destination::EngineApi,
@@ -302,7 +302,7 @@ impl Tunnels {
     }
 }
 
-async fn first_chunk(chunks: &mut Streaming<Chunk>) -> Result<Chunk, Status> {
+pub(super) async fn first_chunk(chunks: &mut Streaming<Chunk>) -> Result<Chunk, Status> {
     let late = |_| Status::deadline_exceeded("the first chunk has not arrived");
     match timeout(OPEN_TIMEOUT, chunks.message()).await.map_err(late)?? {
         Some(first) if !first.end && first.data.is_empty() && first.target.len() <= MAX_TARGET_BYTES => {
