@@ -13,6 +13,7 @@
 //! Invariant: as long as nothing changes outside the swarm, nothing is written to the store.
 
 pub(crate) mod checks;
+mod cleartext;
 pub(crate) mod commit_status;
 pub(crate) mod images;
 pub(crate) mod job;

@@ -25,6 +25,9 @@ pub struct Follow {
     stack: Option<String>,
     #[command(flatten)]
     flags: SourceFlags,
+    /// Send a token to an http:// server outside of the swarm, although others can read it
+    #[arg(long)]
+    allow_http: bool,
     /// Only show what the newest commit would change
     #[arg(long)]
     dry_run: bool,
@@ -87,6 +90,7 @@ impl Follow {
             dry_run: self.dry_run,
             force: self.force,
             left_data: self.left_data.names,
+            allow_http: self.allow_http,
         };
         let answer = Box::pin(client.sources().follow(request)).await.answer()?;
         answer.warnings.iter().for_each(warn);

@@ -15,7 +15,7 @@ use tonic::{Request, Response, Status};
 use super::checks::Checks;
 use super::job::{Jobs, Order, Outcome};
 use super::ticket::Ticket;
-use super::{repository, settings, sources, turn, wording};
+use super::{cleartext, repository, settings, sources, turn, wording};
 use crate::error::{Error, status};
 use crate::features::stacks;
 use crate::infra::audit::Audit;
@@ -81,7 +81,7 @@ impl sources_server::Sources for Sources {
     async fn follow(&self, request: Request<FollowRequest>) -> Result<Response<FollowResponse>, Status> {
         let actor = caller::actor(&request);
         let is_of_admin = caller::grant(&request).role == AccessRole::Admin;
-        let FollowRequest { stack, spec, dry_run, force, left_data } = request.into_inner();
+        let FollowRequest { stack, spec, dry_run, force, left_data, allow_http } = request.into_inner();
         data_guard::check_names(&left_data)?;
         validate::stack_name(&stack)?;
         let spec = settings::read(spec.unwrap_or_default())?;
@@ -93,8 +93,12 @@ impl sources_server::Sources for Sources {
         actor.review(&mut trial).map_err(Error::Denied)?;
         let warnings = settings::check_references(trial.base(), &stack, &spec)?;
 
-        // A bad commit must not keep anybody from replacing a credential.
         let stored = trial.base().sources().by_stack(&stack);
+        if !allow_http {
+            cleartext::check(trial.base(), &spec, stored.map(|source| &source.spec))?;
+        }
+
+        // A bad commit must not keep anybody from replacing a credential.
         let mut response = if !dry_run && stored.is_some_and(|it| deploys_alike(&it.spec, &spec)) {
             let newest = repository::open(trial.base(), &spec)?.newest_commit().await;
             let commit = newest.map_err(|error| Error::Precondition(error.explain(&spec)))?;

@@ -200,6 +200,10 @@ pub fn a_forge_that_refuses_a_status_fails_no_deploy(lab: &Lab) {
     let first = stack.git.push();
 
     stack.sh("echo forge-token | swarmctl secret create reported_forge -").ok();
+    let outside = "--commit-status gitea --forge-url http://192.168.77.1:8002 --forge-secret reported_forge";
+    stack.follow(outside).fails("--allow-http");
+    stack.follow(&format!("{outside} --allow-http --dry-run")).ok();
+
     stack
         .follow("--commit-status GitHub --forge-url http://127.0.0.1:8002 --forge-secret reported_forge")
         .ok();
