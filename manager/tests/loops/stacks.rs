@@ -186,7 +186,10 @@ async fn a_failed_atomic_deploy_returns_to_the_changes_made_by_hand() {
 
         assert_eq!(specs(), before);
         assert_eq!(world.history().last(), Some(&(revisions, RolloutState::Deployed)));
-        assert_eq!(world.store.view().audit_log().entries().last().unwrap().detail, "rollback completed");
+        assert_eq!(
+            world.store.view().audit_log().entries().next_back().unwrap().detail,
+            "rollback completed"
+        );
     }
 
     world.deploy("db=1 web=1", PRUNE).await;

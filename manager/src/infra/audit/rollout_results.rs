@@ -63,11 +63,13 @@ pub(crate) fn record_update(tx: &mut Transaction, service: &Service, next: &Upda
     }
 }
 
-/// Managers of release 0.3 show the entry by itself, so it is complete.
+/// The entry has the same actor as its request, so a full log drops the request first.
 fn record(tx: &mut Transaction, rollout: String, action: &str, target: &str, reason: &str) {
+    let request = tx.audit_log().entries().rfind(|entry| entry.rollout == rollout);
+
     tx.audit(AuditEntry {
         time: Some(tx.now().into()),
-        who: "swarm".into(),
+        who: request.map_or_else(|| "swarm".into(), |request| request.who),
         from: "leader".into(),
         action: action.into(),
         target: target.into(),

@@ -39,8 +39,10 @@ async fn a_deploy_names_its_changes_and_fails_with_its_rollout() {
 
     remove(&swarm.local(), &stored(&swarm, "shop_web")).await;
     roll_out(&swarm).await;
-    let result = swarm.store.view().audit_log().entries().last().unwrap();
+    let log = Vec::from_iter(swarm.store.view().audit_log().entries());
+    let result = log.last().unwrap();
     assert_eq!(result.detail, "rollback of shop_web failed: somebody has removed it");
+    assert_eq!(result.who, log[0].who, "a result counts towards the entries of its request's actor");
     swarm.stop().await;
 }
 
