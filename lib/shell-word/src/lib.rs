@@ -1,5 +1,9 @@
 //! Quotes words for a POSIX shell. Common arguments stay bare, because people read the result too.
 
+mod passwords;
+
+pub use passwords::join_without_passwords;
+
 /// Quotes `text` if a POSIX shell would not read it as one literal word.
 pub fn quote(text: &str) -> String {
     let is_plain =

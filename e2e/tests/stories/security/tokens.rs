@@ -189,9 +189,12 @@ fn a_token_works_beside_an_admins_service_and_the_audit_log_has_the_day() {
            swarmctl swarm snapshot save state.snapshot
            docker service update -d --label-add a=b blog_x
            task=$(docker ps -q --filter name=shop_agent)
+           docker exec $task env PGPASSWORD=hunter2 true
            docker cp compose.yaml $task:/
            docker kill $task")
         .ok();
+    ci("swarmctl task exec shop_web true --password hunter2").ok();
+    ci("swarmctl stack run --stack shop web true --token hunter2").ok();
     ci("swarmctl service update -d --entrypoint /missing --update-failure-action rollback shop_web").ok();
     wait_audit(
         h1,
@@ -201,6 +204,9 @@ fn a_token_works_beside_an_admins_service_and_the_audit_log_has_the_day() {
             "root|h1|swarm join-token||done|read",
             "root|h1|swarm snapshot save||done",
             "root via Docker API|h1|service update|blog_x|done|deploy.labels",
+            "|done|env PGPASSWORD=[hidden]",
+            "|done|true --password [hidden]",
+            "|done|true --token [hidden]",
             "|task cp|shop_agent.1.",
             "|task kill|shop_agent.1.",
             "token ci|192.168.77.12|service update|shop_web|failed|",

@@ -1,11 +1,13 @@
 //! Records the request at the beginning of a tunnel, if it runs a command in a task, reaches its port, copies files, or deletes something.
 
+use std::iter;
 use std::sync::Arc;
 
 use futures_util::{StreamExt as _, TryStreamExt as _};
 use parking_lot::Mutex;
 use proto::account::audit_entry::Outcome;
 use serde_json::Value;
+use shell_word::join_without_passwords;
 
 use crate::infra::audit::{Attempt, Audit};
 use crate::infra::chunks::Chunks;
@@ -118,8 +120,8 @@ fn command(body: &[u8]) -> Option<String> {
     let json = &body[body.iter().position(|byte| *byte == b'{')?..];
     let exec: Value = serde_json::Deserializer::from_slice(json).into_iter().next()?.ok()?;
     match exec.as_object()?.iter().find(|(field, _)| field.eq_ignore_ascii_case("Cmd"))?.1 {
-        Value::Array(words) => Some(shell_word::join(words.iter().filter_map(Value::as_str))),
-        word => word.as_str().map(String::from),
+        Value::Array(words) => Some(join_without_passwords(words.iter().filter_map(Value::as_str))),
+        word => Some(join_without_passwords(iter::once(word.as_str()?))),
     }
 }
 
@@ -130,6 +132,12 @@ mod tests {
     #[test]
     fn arguments_keep_their_bounds() {
         assert_eq!(command(br#"{"Cmd":["rm","a b","","it's"]}"#).unwrap(), r"rm 'a b' '' 'it'\''s'");
+    }
+
+    #[test]
+    fn a_password_is_hidden_in_both_forms_of_a_command() {
+        assert_eq!(command(br#"{"Cmd":["redis-cli","-a","x"]}"#).unwrap(), "redis-cli -a [hidden]");
+        assert_eq!(command(br#"{"Cmd":"redis-cli -a x"}"#).unwrap(), "'redis-cli -a [hidden]");
     }
 
     #[test]

@@ -61,7 +61,7 @@ impl NewExec {
 /// An exec that comes through a tunnel is recorded by the manager instead.
 pub async fn create_locally(engine: &Engine, container: &Container, request: Request) -> Answer {
     let exec = NewExec::read(request).await?;
-    let command = shell_word::join(exec.config.command.iter().map(String::as_str));
+    let command = shell_word::join_without_passwords(exec.config.command.iter().map(String::as_str));
     let created = exec.create(engine, container).await?;
     if Owner::SwarmTask.has(&container.id) {
         engine.for_tasks.services.report_action(&container.id, Action::Exec, &command).await;

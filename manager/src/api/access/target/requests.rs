@@ -60,7 +60,7 @@ fn one_off(request: stack::CreateOneOffRequest) -> Target {
     let command = [request.entrypoint, request.command].concat();
     // An empty first word only clears the image's entrypoint.
     let words = command.iter().map(String::as_str).skip_while(|word| word.is_empty());
-    Target { arguments: shell_word::join(words), ..Target::of_stack(request.name) }
+    Target { arguments: shell_word::join_without_passwords(words), ..Target::of_stack(request.name) }
 }
 
 fn task(tables: &Tables, id: &str) -> Target {
