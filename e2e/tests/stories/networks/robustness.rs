@@ -1,6 +1,6 @@
 //! Random histories of failures on real hosts. With or without a quorum, two things hold once a failure has been noticed:
 //!
-//! - Each request from a node reaches a live replica, if that node can reach one.
+//! - Each request from a node reaches a live replica, if the managers have told that node of one that it can reach.
 //! - No address is in use twice.
 
 use std::collections::BTreeMap;
@@ -14,6 +14,7 @@ use rand::{RngExt as _, SeedableRng as _};
 use super::published_ports::get_within;
 use super::tasks::{SILENCE, virtual_addresses};
 
+const MANAGERS: usize = 3;
 const STEPS: usize = 16;
 const REQUESTS: usize = 24;
 const SUBNET: &str = "10.0.9.";
@@ -47,7 +48,7 @@ const FAULTS: [Step; 6] = [
 #[ignore = "make robustness"]
 fn requests_reach_live_replicas_and_no_address_is_used_twice() {
     for seed in crate::data::robustness::host_seeds() {
-        let lab = Lab::swarm(&format!("network robustness {seed}"), 3, 1);
+        let lab = Lab::swarm(&format!("network robustness {seed}"), MANAGERS as u8, 1);
         let mut history = History::begin(&lab);
         let mut random = StdRng::seed_from_u64(seed);
         for _ in 0..STEPS {
@@ -140,9 +141,18 @@ impl<'a> History<'a> {
         });
     }
 
-    /// A node without a replica may know none that lives: it learns of new ones only from a manager.
+    fn reaches_quorum(&self, host: &Host) -> bool {
+        let managers_up = self.states[..MANAGERS].iter().filter(|state| **state == State::Up).count();
+        managers_up > MANAGERS / 2 && self.hosts_in(&[State::Up]).any(|up| up.name() == host.name())
+    }
+
+    /// A node may know no replica that lives: it learns of new ones only from a manager, even of its own.
     fn try_requests(&self, host: &Host) -> Result<(), String> {
         let Some(client) = replicas(host).first().copied() else { return Ok(()) };
+        if !self.reaches_quorum(host) && !is_in_directory(client)? {
+            return Ok(());
+        }
+
         let paths =
             [(client.netns(), SocketAddr::new(self.vip, 80)), (host.netns(), (host.addr(), 8080).into())];
         for (netns, to) in paths {
@@ -180,6 +190,16 @@ fn replicas(host: &Host) -> Vec<TaskProcess> {
     servers.sort_by_key(|server| (namespace(server), server.pid));
     servers.dedup_by_key(|server| namespace(server));
     servers
+}
+
+/// Returns whether the task's node has heard from the managers that the task runs.
+fn is_in_directory(task: TaskProcess) -> Result<bool, String> {
+    let outcome = std::panic::catch_unwind(|| task.lookup_once("tasks.web.", SILENCE));
+    let answer =
+        outcome.map_err(|_| "the client has ended")?.map_err(|error| format!("tasks.web: {error}"))?;
+
+    let addresses = addresses_of(task);
+    Ok(answer.records.iter().any(|record| addresses.contains(&format!("{record}/24"))))
 }
 
 /// The task's addresses on swarm networks. It has none if it has just ended.
