@@ -204,6 +204,7 @@ fn is_in_directory(task: TaskProcess) -> Result<bool, String> {
 
 /// The task's addresses on swarm networks. It has none if it has just ended.
 fn addresses_of(task: TaskProcess) -> Vec<String> {
-    let listed = task.net("ip", &["-br", "-4", "address"]).stdout;
+    let listed = std::panic::catch_unwind(|| task.net("ip", &["-br", "-4", "address"]).stdout);
+    let listed = listed.unwrap_or_default();
     listed.split_whitespace().filter(|word| word.starts_with("10.")).map(str::to_owned).collect()
 }
