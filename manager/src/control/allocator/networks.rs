@@ -1,7 +1,7 @@
 //! Chooses the VXLAN network identifiers (VNI) and subnets of networks.
 //!
-//! Subnets from the swarm's pools avoid those of other networks and the surroundings of the nodes' own routes, as far
-//! as nodes report them: a task must be able to reach through its node what the node reaches. A route to a whole pool
+//! A subnet from the swarm's pools overlaps neither another network nor the address block around a route that a node
+//! has reported: a task must be able to reach through its node what the node reaches. A route to a whole pool
 //! or more is ignored, as it does not show which part of the pool is in use. A subnet that a user has chosen is not
 //! compared with routes.
 
@@ -22,7 +22,7 @@ const FIRST_VNI: u32 = 4097;
 /// The mask length of a block of unique local addresses (RFC 4193, section 3.1).
 const UNIQUE_LOCAL_MASK: u8 = 48;
 
-/// The mask of a route's surroundings is this much longer than that of the pool: /16 in the default pool.
+/// The block around a route has the pool's prefix length plus these bits: /16 in the default pool.
 const SURROUNDINGS_BITS: u8 = 8;
 
 /// Allocates networks during a plan: what it has allocated counts as in use.

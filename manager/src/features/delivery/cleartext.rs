@@ -17,7 +17,7 @@ struct Exposure<'a> {
     server: String,
 }
 
-/// What the `stored` source exposes was allowed before, so a change of other settings needs no flag.
+/// Refuses a secret that would go to a server without TLS, unless the `stored` source already sends it there.
 pub fn check(view: &Tables, spec: &SourceSpec, stored: Option<&SourceSpec>) -> Result<(), Error> {
     let allowed = stored.map(|stored| exposures(view, stored)).unwrap_or_default();
 

@@ -1,7 +1,7 @@
 //! The entries of the audit log. They are not objects, and no decision depends on them, so managers of earlier releases
 //! can skip them.
 //!
-//! Invariant: an actor displaces only its own entries, and those of actors that have at least as many.
+//! Invariant: a full list drops an entry only from the actor that has the most entries.
 
 use std::cmp::Reverse;
 
